@@ -17,40 +17,41 @@ pub(crate) const SLOTS_COMMAND: &[u8] = b"*2\r\n$7\r\nCLUSTER\r\n$5\r\nSLOTS\r\n
 /// a standalone server.
 pub(crate) fn bootstrap(config: &Config) -> Result<(SocketAddr, Option<Vec<SlotRange>>), RunError> {
     let name = format!("{}:{}", config.host, config.port);
-    let failed = |source| RunError::Connect { address: name.clone(), source };
-    let mut addresses = (config.host.as_str(), config.port).to_socket_addrs().map_err(failed)?;
-    let nowhere = || failed(io::Error::new(io::ErrorKind::NotFound, "the host name resolves to no address"));
-    let first = addresses.next().ok_or_else(nowhere)?;
+    let connect_error = |source| RunError::Connect { address: name.clone(), source };
+    let mut addresses = (config.host.as_str(), config.port).to_socket_addrs().map_err(connect_error)?;
+    let unresolved =
+        || connect_error(io::Error::new(io::ErrorKind::NotFound, "the host name resolves to no address"));
+    let first = addresses.next().ok_or_else(unresolved)?;
     let mut attempt = TcpStream::connect_timeout(&first, START_TIMEOUT).map(|stream| (stream, first));
     for address in addresses {
         if attempt.is_err() {
             attempt = TcpStream::connect_timeout(&address, START_TIMEOUT).map(|stream| (stream, address));
         }
     }
-    let (stream, address) = attempt.map_err(failed)?;
-    if !config.login.is_empty()
-        && let Value::Error(answer) = ask(&stream, &config.login).map_err(failed)?
+    let (stream, address) = attempt.map_err(connect_error)?;
+    if !config.auth_command.is_empty()
+        && let Value::Error(message) = send_command(&stream, &config.auth_command).map_err(connect_error)?
     {
-        let answer = String::from_utf8_lossy(&answer).into_owned();
-        return Err(RunError::Login { address: name, answer });
+        let message = String::from_utf8_lossy(&message).into_owned();
+        return Err(RunError::Login { address: name, message });
     }
     if config.topology == Topology::Single {
         return Ok((address, None));
     }
-    let reply = ask(&stream, SLOTS_COMMAND).map_err(failed)?;
+    let reply = send_command(&stream, SLOTS_COMMAND).map_err(connect_error)?;
     let ranges = slot_ranges(&reply).filter(|ranges| !ranges.is_empty());
     if ranges.is_none() && config.topology == Topology::Cluster {
-        let answer = match reply {
+        let message = match reply {
             Value::Error(error) => String::from_utf8_lossy(&error).into_owned(),
             _ => "it serves no slots".to_owned(),
         };
-        return Err(RunError::NoCluster { address: name, answer });
+        return Err(RunError::NoCluster { address: name, message });
     }
     Ok((address, ranges))
 }
 
 /// Sends one command and waits for its reply.
-fn ask(mut stream: &TcpStream, command: &[u8]) -> io::Result<Value> {
+fn send_command(mut stream: &TcpStream, command: &[u8]) -> io::Result<Value> {
     stream.set_read_timeout(Some(START_TIMEOUT))?;
     stream.write_all(command)?;
     let invalid = |text: String| io::Error::new(io::ErrorKind::InvalidData, text);

@@ -30,14 +30,14 @@ pub enum Pace {
 
 /// Length of the run, excluding the warm-up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Length {
+pub enum RunLength {
     Ops(u64),
     Time(Duration),
 }
 
 /// Distribution from which keys are drawn.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum KeyOrder {
+pub enum KeyDistribution {
     /// All keys are equally likely.
     Uniform,
     /// Key `n` is drawn with a probability proportional to `1 / (n + 1) ^ exponent`.
@@ -76,7 +76,7 @@ pub struct Config {
     pub host: String,
     pub port: u16,
     /// The encoded AUTH command that is sent first on every connection. Empty for no authentication.
-    pub login: Vec<u8>,
+    pub auth_command: Vec<u8>,
     pub topology: Topology,
     /// The memcached protocols require [`Topology::Single`] and no authentication.
     pub protocol: Protocol,
@@ -84,7 +84,7 @@ pub struct Config {
     /// primaries, at least one each.
     pub connections: u32,
     pub pace: Pace,
-    pub length: Length,
+    pub length: RunLength,
     /// How long to apply load before the measurement starts.
     pub warmup: Duration,
     /// Number of distinct keys, at least 1.
@@ -96,7 +96,7 @@ pub struct Config {
     /// `reads` and `writes` set the read/write ratio. At least one must be nonzero.
     pub reads: u32,
     pub writes: u32,
-    pub key_order: KeyOrder,
+    pub key_distribution: KeyDistribution,
     /// TTL of written keys in seconds, sent as `EX`.
     pub expire_s: Option<u32>,
     /// Busy-poll instead of sleeping. Accurate to about a microsecond, but uses a full core.
@@ -115,19 +115,19 @@ impl Config {
         Self {
             host: host.into(),
             port,
-            login: Vec::new(),
+            auth_command: Vec::new(),
             topology: Topology::Auto,
             protocol: Protocol::Redis,
             connections: 50,
             pace: Pace::Closed { pipeline: 1 },
-            length: Length::Time(Duration::from_secs(10)),
+            length: RunLength::Time(Duration::from_secs(10)),
             warmup: Duration::ZERO,
             key_count: 100_000,
             key_size: 16,
             value_size: 100,
             reads: 10,
             writes: 1,
-            key_order: KeyOrder::Uniform,
+            key_distribution: KeyDistribution::Uniform,
             expire_s: None,
             spin: false,
             lag_max: Duration::from_secs(1),
@@ -151,10 +151,10 @@ impl Config {
                 in_range("pipeline", u64::from(pipeline), 1, u64::from(PIPELINE_MAX))?
             }
         }
-        if matches!(self.length, Length::Ops(0) | Length::Time(Duration::ZERO)) {
+        if matches!(self.length, RunLength::Ops(0) | RunLength::Time(Duration::ZERO)) {
             return Err(ConfigError::new("length", "must be above 0"));
         }
-        if let Length::Time(time) = self.length {
+        if let RunLength::Time(time) = self.length {
             in_range("duration_s", time.as_secs(), 0, RUN_SECONDS_MAX)?;
         }
         in_range("warmup_s", self.warmup.as_secs(), 0, RUN_SECONDS_MAX)?;
@@ -165,7 +165,7 @@ impl Config {
         if self.reads == 0 && self.writes == 0 {
             return Err(ConfigError::new("reads", "and writes must not both be 0"));
         }
-        if let KeyOrder::Zipf { exponent } = self.key_order
+        if let KeyDistribution::Zipf { exponent } = self.key_distribution
             && !(exponent > 0.0 && exponent <= 10.0)
         {
             return Err(ConfigError::new("zipf_exponent", "must be above 0 and at most 10"));
@@ -173,7 +173,9 @@ impl Config {
         if self.expire_s == Some(0) {
             return Err(ConfigError::new("expire_s", "must be above 0"));
         }
-        if self.protocol != Protocol::Redis && (self.topology != Topology::Single || !self.login.is_empty()) {
+        if self.protocol != Protocol::Redis
+            && (self.topology != Topology::Single || !self.auth_command.is_empty())
+        {
             return Err(ConfigError::new("protocol", "must be redis for a cluster or with authentication"));
         }
         in_range("lag_max_s", self.lag_max.as_secs(), 0, LAG_SECONDS_MAX)

@@ -16,7 +16,7 @@ use crate::workload::Op;
 /// Initial size of the input buffer. It grows only for a longer reply.
 const INPUT_BYTES_START: usize = 64 << 10;
 /// An output buffer that has grown beyond this size is freed once it is empty.
-const OUTPUT_BYTES_KEPT: usize = 1 << 20;
+const OUTPUT_BYTES_RETAINED: usize = 1 << 20;
 
 /// An in-flight operation.
 #[derive(Clone, Copy, Debug)]
@@ -27,12 +27,12 @@ pub(crate) struct Task {
     /// Index of the closed-loop client that issued the operation.
     pub client: u32,
     /// Number of redirects followed so far.
-    pub hops: u8,
+    pub redirects: u8,
 }
 
 /// A request that awaits its reply.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Expected {
+pub(crate) enum PendingRequest {
     Task(Task),
     Asking,
     Login,
@@ -41,7 +41,7 @@ pub(crate) enum Expected {
 
 /// A reply, matched with its request.
 #[derive(Debug)]
-pub(crate) enum Answer {
+pub(crate) enum Response {
     Done {
         task: Task,
         nil: bool,
@@ -51,28 +51,28 @@ pub(crate) enum Answer {
         error: Vec<u8>,
     },
     /// The reply to AUTH or ASKING. It is ignored, because a failure shows in the replies to later commands.
-    Prepared,
+    Ignored,
     SlotTable(Option<Value>),
 }
 
 /// The reason why a connection was lost.
 #[derive(Debug)]
-pub(crate) enum Loss {
+pub(crate) enum Disconnect {
     Closed,
     Socket(Errno),
     Protocol(ProtocolError),
     /// A reply arrived while no request was in flight.
-    Unasked,
+    UnexpectedReply,
 }
 
-impl From<Errno> for Loss {
+impl From<Errno> for Disconnect {
     fn from(error: Errno) -> Self {
         Self::Socket(error)
     }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Link {
+pub(crate) enum ConnectionState {
     Down { retry_at_ns: u64 },
     Connecting { since_ns: u64 },
     Up,
@@ -81,7 +81,7 @@ pub(crate) enum Link {
 /// A socket and its buffers. The token and the endpoint stay the same across reconnects.
 pub(crate) struct Connection {
     pub endpoint: usize,
-    pub link: Link,
+    pub state: ConnectionState,
     /// True if output was appended since the last flush attempt.
     pub dirty: bool,
     protocol: Protocol,
@@ -89,29 +89,29 @@ pub(crate) struct Connection {
     socket: Option<OwnedFd>,
     output: Vec<u8>,
     output_sent: usize,
-    watches_writing: bool,
+    write_interest: bool,
     input: Vec<u8>,
     input_start: usize,
     input_end: usize,
-    expected: VecDeque<Expected>,
+    pending: VecDeque<PendingRequest>,
 }
 
 impl Connection {
     pub fn new(token: usize, endpoint: usize, protocol: Protocol) -> Self {
         Self {
             endpoint,
-            link: Link::Down { retry_at_ns: 0 },
+            state: ConnectionState::Down { retry_at_ns: 0 },
             dirty: false,
             protocol,
             token,
             socket: None,
             output: Vec::new(),
             output_sent: 0,
-            watches_writing: false,
+            write_interest: false,
             input: Vec::new(),
             input_start: 0,
             input_end: 0,
-            expected: VecDeque::new(),
+            pending: VecDeque::new(),
         }
     }
 
@@ -128,37 +128,37 @@ impl Connection {
         }
         poller.add(socket.as_fd(), self.token, true)?;
         self.socket = Some(socket);
-        self.watches_writing = true;
-        self.link = Link::Connecting { since_ns: now_ns };
+        self.write_interest = true;
+        self.state = ConnectionState::Connecting { since_ns: now_ns };
         Ok(())
     }
 
     /// Completes the connect once the socket is writable, or returns its error.
-    pub fn finish_connect(&mut self, poller: &Poller) -> Result<(), Loss> {
-        let socket = self.socket.as_ref().ok_or(Loss::Closed)?;
-        sockopt::socket_error(socket)?.map_err(Loss::Socket)?;
-        self.link = Link::Up;
+    pub fn finish_connect(&mut self, poller: &Poller) -> Result<(), Disconnect> {
+        let socket = self.socket.as_ref().ok_or(Disconnect::Closed)?;
+        sockopt::socket_error(socket)?.map_err(Disconnect::Socket)?;
+        self.state = ConnectionState::Up;
         self.flush(poller)
     }
 
     /// Closes the socket, clears the buffers and returns the unanswered requests.
-    pub fn reset(&mut self, retry_at_ns: u64) -> VecDeque<Expected> {
+    pub fn reset(&mut self, retry_at_ns: u64) -> VecDeque<PendingRequest> {
         self.socket = None;
-        self.link = Link::Down { retry_at_ns };
+        self.state = ConnectionState::Down { retry_at_ns };
         self.output.clear();
         self.output_sent = 0;
-        self.watches_writing = false;
+        self.write_interest = false;
         (self.input_start, self.input_end) = (0, 0);
-        std::mem::take(&mut self.expected)
+        std::mem::take(&mut self.pending)
     }
 
     pub fn is_up(&self) -> bool {
-        self.link == Link::Up
+        self.state == ConnectionState::Up
     }
 
     /// Returns the number of queued or sent commands that have no reply yet.
     pub fn outstanding(&self) -> usize {
-        self.expected.len()
+        self.pending.len()
     }
 
     pub fn output_bytes(&self) -> usize {
@@ -167,13 +167,13 @@ impl Connection {
 
     /// Registers `expected` as in flight and returns the output buffer, to which the caller appends exactly
     /// one command.
-    pub fn expect(&mut self, expected: Expected) -> &mut Vec<u8> {
-        self.expected.push_back(expected);
+    pub fn enqueue(&mut self, expected: PendingRequest) -> &mut Vec<u8> {
+        self.pending.push_back(expected);
         &mut self.output
     }
 
     /// Writes the buffered output. If the socket is full, the rest is sent when it becomes writable.
-    pub fn flush(&mut self, poller: &Poller) -> Result<(), Loss> {
+    pub fn flush(&mut self, poller: &Poller) -> Result<(), Disconnect> {
         let Some(socket) = &self.socket else {
             return Ok(());
         };
@@ -189,22 +189,22 @@ impl Connection {
         if !unsent {
             self.output.clear();
             self.output_sent = 0;
-            if self.output.capacity() > OUTPUT_BYTES_KEPT {
+            if self.output.capacity() > OUTPUT_BYTES_RETAINED {
                 self.output = Vec::new();
             }
-        } else if self.output_sent > OUTPUT_BYTES_KEPT {
+        } else if self.output_sent > OUTPUT_BYTES_RETAINED {
             self.output.drain(..self.output_sent);
             self.output_sent = 0;
         }
-        if unsent != self.watches_writing {
-            poller.watch_writing(socket.as_fd(), self.token, unsent)?;
-            self.watches_writing = unsent;
+        if unsent != self.write_interest {
+            poller.set_write_interest(socket.as_fd(), self.token, unsent)?;
+            self.write_interest = unsent;
         }
         Ok(())
     }
 
     /// Reads once and returns the number of bytes read, or 0 if the read would block.
-    pub fn receive(&mut self) -> Result<usize, Loss> {
+    pub fn receive(&mut self) -> Result<usize, Disconnect> {
         let Some(socket) = &self.socket else {
             return Ok(0);
         };
@@ -222,7 +222,7 @@ impl Connection {
             }
         }
         match rustix::io::read(socket, &mut self.input[self.input_end..]) {
-            Ok(0) => Err(Loss::Closed),
+            Ok(0) => Err(Disconnect::Closed),
             Ok(count) => {
                 self.input_end += count;
                 Ok(count)
@@ -233,25 +233,25 @@ impl Connection {
     }
 
     /// Returns the next complete reply from the input buffer.
-    pub fn next_answer(&mut self) -> Result<Option<Answer>, Loss> {
+    pub fn next_response(&mut self) -> Result<Option<Response>, Disconnect> {
         let bytes = &self.input[self.input_start..self.input_end];
         if bytes.is_empty() {
             return Ok(None);
         }
         let scan = if self.protocol == Protocol::Redis { resp::scan } else { memcached::scan };
-        let Some(reply) = scan(bytes).map_err(Loss::Protocol)? else {
+        let Some(reply) = scan(bytes).map_err(Disconnect::Protocol)? else {
             return Ok(None);
         };
-        let expected = self.expected.pop_front().ok_or(Loss::Unasked)?;
+        let expected = self.pending.pop_front().ok_or(Disconnect::UnexpectedReply)?;
         let bytes = &bytes[..reply.len];
         self.input_start += reply.len;
         Ok(Some(match (expected, reply.kind) {
-            (Expected::Task(task), ReplyKind::Error) => {
-                Answer::Failed { task, error: bytes.trim_ascii().to_vec() }
+            (PendingRequest::Task(task), ReplyKind::Error) => {
+                Response::Failed { task, error: bytes.trim_ascii().to_vec() }
             }
-            (Expected::Task(task), kind) => Answer::Done { task, nil: kind == ReplyKind::Nil },
-            (Expected::Asking | Expected::Login, _) => Answer::Prepared,
-            (Expected::SlotTable, _) => Answer::SlotTable(resp::parse(bytes)),
+            (PendingRequest::Task(task), kind) => Response::Done { task, nil: kind == ReplyKind::Nil },
+            (PendingRequest::Asking | PendingRequest::Login, _) => Response::Ignored,
+            (PendingRequest::SlotTable, _) => Response::SlotTable(resp::parse(bytes)),
         }))
     }
 }

@@ -6,18 +6,18 @@ use std::net::SocketAddr;
 use crate::bootstrap::{SLOTS_COMMAND, START_TIMEOUT, bootstrap};
 use crate::clock::{MILLISECOND_NS, SECOND_NS, monotonic_ns, thread_cpu_ns};
 use crate::config::{Config, Pace};
-use crate::connection::{Answer, Expected, Link, Loss, Task};
+use crate::connection::{ConnectionState, Disconnect, PendingRequest, Response, Task};
 use crate::error::RunError;
-use crate::fleet::Fleet;
 use crate::pace::Source;
 use crate::poller::{Poller, Ready};
+use crate::pools::ConnectionPools;
 use crate::report::{Recorder, Report};
 use crate::resp::Value;
 use crate::slots::{SLOT_COUNT, host_and_port, key_slot, slot_ranges};
 use crate::workload::Workload;
 
 /// Maximum number of redirects that an operation follows before it fails.
-const HOPS_MAX: u8 = 5;
+const REDIRECTS_MAX: u8 = 5;
 /// Maximum number of operations that wait for a connection, across all servers. Further operations are shed.
 const WAITING_MAX: usize = 1 << 20;
 /// Maximum number of due operations dispatched before the loop polls for events again.
@@ -51,17 +51,17 @@ pub fn run_until(config: &Config, should_stop: &mut dyn FnMut() -> bool) -> Resu
     config.check()?;
     let cpu_start_ns = thread_cpu_ns();
     let (address, ranges) = bootstrap(config)?;
-    let mut fleet = Fleet::new(config.connections as usize);
-    fleet.login.clone_from(&config.login);
+    let mut fleet = ConnectionPools::new(config.connections as usize);
+    fleet.auth_command.clone_from(&config.auth_command);
     fleet.protocol = config.protocol;
     match &ranges {
         None => fleet.serve_single(&config.host, address),
         Some(ranges) => {
             // Use the address that accepted the connection, not the host name, whose other addresses may have
             // no listener.
-            if !fleet.adopt(ranges, &address.ip().to_string()) {
+            if !fleet.apply_slot_table(ranges, &address.ip().to_string()) {
                 let answer = "no server in its slot table can be reached".to_owned();
-                return Err(RunError::NoCluster { address: address.to_string(), answer });
+                return Err(RunError::NoCluster { address: address.to_string(), message: answer });
             }
         }
     }
@@ -80,32 +80,32 @@ struct Client {
 
 /// State of the slot table refresh.
 #[derive(Clone, Copy, Default)]
-struct Refresh {
-    wanted: bool,
+struct SlotRefresh {
+    needed: bool,
     unanswered: bool,
-    asked_ns: u64,
-    turn: usize,
+    requested_ns: u64,
+    attempt: usize,
 }
 
 struct Driver<'a> {
     config: &'a Config,
     workload: Workload,
     source: Source,
-    fleet: Fleet,
+    fleet: ConnectionPools,
     poller: Poller,
     recorder: Recorder,
     clients: Vec<Client>,
     idle_clients: Vec<u32>,
     dirty: Vec<usize>,
-    refresh: Refresh,
+    refresh: SlotRefresh,
     lag_max_ns: u64,
     in_flight: usize,
     waiting: usize,
-    source_dry: bool,
+    source_exhausted: bool,
 }
 
 impl<'a> Driver<'a> {
-    fn new(config: &'a Config, fleet: Fleet) -> Result<Self, RunError> {
+    fn new(config: &'a Config, fleet: ConnectionPools) -> Result<Self, RunError> {
         let client_count = match config.pace {
             Pace::Open { .. } => 0,
             Pace::Closed { .. } => config.connections,
@@ -120,36 +120,36 @@ impl<'a> Driver<'a> {
             clients: vec![Client::default(); client_count as usize],
             idle_clients: (0..client_count).collect(),
             dirty: Vec::new(),
-            refresh: Refresh::default(),
+            refresh: SlotRefresh::default(),
             lag_max_ns: config.lag_max.as_nanos() as u64,
             in_flight: 0,
             waiting: 0,
-            source_dry: false,
+            source_exhausted: false,
         })
     }
 
     /// Establishes all connections before the first operation is due.
     fn connect_all(&mut self, address: &SocketAddr) -> Result<(), RunError> {
         let deadline_ns = monotonic_ns() + START_TIMEOUT.as_nanos() as u64;
-        let refused = |source: io::Error| RunError::Connect { address: address.to_string(), source };
+        let connect_error = |source: io::Error| RunError::Connect { address: address.to_string(), source };
         let mut ready = Vec::new();
         while !self.fleet.all_up() {
             let now_ns = monotonic_ns();
             if now_ns >= deadline_ns {
-                return Err(refused(io::ErrorKind::TimedOut.into()));
+                return Err(connect_error(io::ErrorKind::TimedOut.into()));
             }
             if let Some((_, error)) = self.fleet.connect_due(&self.poller, now_ns).into_iter().next() {
-                return Err(refused(error.into()));
+                return Err(connect_error(error.into()));
             }
             self.poller.wait(now_ns + HOUSEKEEPING_NS, &mut ready)?;
             for event in &ready {
                 let Some(connection) = self.fleet.connections.get_mut(event.token) else {
                     continue;
                 };
-                if event.writable && matches!(connection.link, Link::Connecting { .. }) {
-                    connection.finish_connect(&self.poller).map_err(|loss| {
-                        refused(match loss {
-                            Loss::Socket(error) => error.into(),
+                if event.writable && matches!(connection.state, ConnectionState::Connecting { .. }) {
+                    connection.finish_connect(&self.poller).map_err(|reason| {
+                        connect_error(match reason {
+                            Disconnect::Socket(error) => error.into(),
                             _ => io::ErrorKind::ConnectionReset.into(),
                         })
                     })?;
@@ -171,18 +171,18 @@ impl<'a> Driver<'a> {
         loop {
             let now_ns = monotonic_ns();
             self.dispatch_due(now_ns);
-            if self.source_dry {
+            if self.source_exhausted {
                 drain_until_ns = drain_until_ns.min(now_ns + self.lag_max_ns + DRAIN_MAX_NS);
                 if self.in_flight == 0 {
                     return Ok(false);
                 }
                 if now_ns >= drain_until_ns {
-                    self.give_up();
+                    self.fail_unanswered();
                     return Ok(false);
                 }
             }
             if now_ns >= housekeeping_ns {
-                self.keep_house(now_ns);
+                self.run_housekeeping(now_ns);
                 self.flush_dirty(now_ns);
                 housekeeping_ns = now_ns + HOUSEKEEPING_NS;
             }
@@ -222,11 +222,11 @@ impl<'a> Driver<'a> {
                 return;
             };
             let Some(due_ns) = schedule.take(now_ns) else {
-                self.source_dry = schedule.next_due_ns().is_none();
+                self.source_exhausted = schedule.next_due_ns().is_none();
                 return;
             };
-            let task = Task { op: self.workload.next_op(), due_ns, client: 0, hops: 0 };
-            self.begin(task, now_ns);
+            let task = Task { op: self.workload.next_op(), due_ns, client: 0, redirects: 0 };
+            self.start_task(task, now_ns);
         }
     }
 
@@ -239,36 +239,36 @@ impl<'a> Driver<'a> {
             };
             let count = quota.take(*pipeline, now_ns);
             if count == 0 {
-                self.source_dry = true;
+                self.source_exhausted = true;
                 continue;
             }
             self.clients[client as usize].unanswered = count;
             for _ in 0..count {
-                let task = Task { op: self.workload.next_op(), due_ns: now_ns, client, hops: 0 };
-                self.begin(task, now_ns);
+                let task = Task { op: self.workload.next_op(), due_ns: now_ns, client, redirects: 0 };
+                self.start_task(task, now_ns);
             }
         }
     }
 
-    fn begin(&mut self, task: Task, now_ns: u64) {
+    fn start_task(&mut self, task: Task, now_ns: u64) {
         self.in_flight += 1;
-        self.recorder.due(&task);
+        self.recorder.record_scheduled(&task);
         let owner = if self.fleet.is_cluster() {
             self.fleet.owner(key_slot(self.workload.key(task.op.key)))
         } else {
             Some(0)
         };
         let Some(endpoint) = owner else {
-            self.refresh.wanted = true;
+            self.refresh.needed = true;
             return self.fail(task, "no owner");
         };
         if self.fleet.endpoints[endpoint].waiting.is_empty()
             && let Some(token) = self.pick(endpoint, &task)
         {
-            self.recorder.sent(&task, now_ns);
+            self.recorder.record_sent(&task, now_ns);
             return self.send(token, task);
         }
-        self.wait(endpoint, task);
+        self.queue_task(endpoint, task);
     }
 
     fn pick(&mut self, endpoint: usize, task: &Task) -> Option<usize> {
@@ -276,7 +276,7 @@ impl<'a> Driver<'a> {
         self.fleet.pick(endpoint, client)
     }
 
-    fn wait(&mut self, endpoint: usize, task: Task) {
+    fn queue_task(&mut self, endpoint: usize, task: Task) {
         if self.waiting >= WAITING_MAX {
             return self.shed(task);
         }
@@ -286,7 +286,7 @@ impl<'a> Driver<'a> {
 
     fn send(&mut self, token: usize, task: Task) {
         let connection = &mut self.fleet.connections[token];
-        self.workload.encode(task.op, connection.expect(Expected::Task(task)));
+        self.workload.encode(task.op, connection.enqueue(PendingRequest::Task(task)));
         self.mark_dirty(token);
     }
 
@@ -302,8 +302,8 @@ impl<'a> Driver<'a> {
         while let Some(token) = self.dirty.pop() {
             let connection = &mut self.fleet.connections[token];
             connection.dirty = false;
-            if let Err(loss) = connection.flush(&self.poller) {
-                self.lose(token, &loss, now_ns);
+            if let Err(reason) = connection.flush(&self.poller) {
+                self.handle_disconnect(token, &reason, now_ns);
             }
         }
     }
@@ -313,36 +313,36 @@ impl<'a> Driver<'a> {
             return;
         };
         let endpoint = connection.endpoint;
-        let outcome = match connection.link {
-            Link::Connecting { .. } if event.writable => connection.finish_connect(&self.poller),
-            Link::Up if event.readable => self.receive(event.token),
-            Link::Up if event.writable => connection.flush(&self.poller),
+        let outcome = match connection.state {
+            ConnectionState::Connecting { .. } if event.writable => connection.finish_connect(&self.poller),
+            ConnectionState::Up if event.readable => self.receive(event.token),
+            ConnectionState::Up if event.writable => connection.flush(&self.poller),
             _ => return,
         };
-        if let Err(loss) = outcome {
-            return self.lose(event.token, &loss, monotonic_ns());
+        if let Err(reason) = outcome {
+            return self.handle_disconnect(event.token, &reason, monotonic_ns());
         }
         if !self.fleet.endpoints[endpoint].waiting.is_empty() {
             self.send_waiting(endpoint);
         }
     }
 
-    fn receive(&mut self, token: usize) -> Result<(), Loss> {
+    fn receive(&mut self, token: usize) -> Result<(), Disconnect> {
         if self.fleet.connections[token].receive()? == 0 {
             return Ok(());
         }
         let now_ns = monotonic_ns();
-        while let Some(answer) = self.fleet.connections[token].next_answer()? {
+        while let Some(answer) = self.fleet.connections[token].next_response()? {
             match answer {
-                Answer::Done { task, nil } => {
-                    self.recorder.done(&task, nil, now_ns);
-                    self.settle(task);
+                Response::Done { task, nil } => {
+                    self.recorder.record_success(&task, nil, now_ns);
+                    self.complete(task);
                 }
-                Answer::Failed { task, error } => {
+                Response::Failed { task, error } => {
                     self.handle_error(token, task, &String::from_utf8_lossy(&error))
                 }
-                Answer::Prepared => {}
-                Answer::SlotTable(reply) => self.adopt(token, reply.as_ref()),
+                Response::Ignored => {}
+                Response::SlotTable(reply) => self.apply_slot_table(token, reply.as_ref()),
             }
         }
         Ok(())
@@ -350,33 +350,33 @@ impl<'a> Driver<'a> {
 
     /// Follows a redirect, or records the error.
     fn handle_error(&mut self, token: usize, task: Task, error: &str) {
-        let mut words = error.trim_start_matches('-').split_ascii_whitespace();
-        let kind = words.next().unwrap_or("");
+        let mut tokens = error.trim_start_matches('-').split_ascii_whitespace();
+        let kind = tokens.next().unwrap_or("");
         if !self.fleet.is_cluster() || !matches!(kind, "MOVED" | "ASK") {
             // CLUSTERDOWN means that the node has lost its slots or its link. Another node may serve them by
             // now.
-            self.refresh.wanted |= self.fleet.is_cluster() && kind == "CLUSTERDOWN";
+            self.refresh.needed |= self.fleet.is_cluster() && kind == "CLUSTERDOWN";
             return self.fail(task, kind);
         }
-        let slot = words.next().and_then(|slot| slot.parse().ok()).filter(|&slot: &usize| slot < SLOT_COUNT);
-        let target = words.next().and_then(host_and_port);
-        let asked = self.fleet.connections[token].endpoint;
-        let asked_host = self.fleet.endpoints[asked].host().to_owned();
-        let endpoint = target.and_then(|(host, port)| self.fleet.endpoint(host, port, &asked_host));
+        let slot = tokens.next().and_then(|slot| slot.parse().ok()).filter(|&slot: &usize| slot < SLOT_COUNT);
+        let target = tokens.next().and_then(host_and_port);
+        let queried = self.fleet.connections[token].endpoint;
+        let queried_host = self.fleet.endpoints[queried].host().to_owned();
+        let endpoint = target.and_then(|(host, port)| self.fleet.endpoint(host, port, &queried_host));
         let (Some(slot), Some(endpoint)) = (slot, endpoint) else {
             return self.fail(task, kind);
         };
-        if task.hops >= HOPS_MAX {
+        if task.redirects >= REDIRECTS_MAX {
             return self.fail(task, "too many redirects");
         }
-        self.recorder.redirected();
-        let task = Task { hops: task.hops + 1, ..task };
+        self.recorder.record_redirect();
+        let task = Task { redirects: task.redirects + 1, ..task };
         if kind == "MOVED" {
-            self.refresh.wanted = true;
+            self.refresh.needed = true;
             self.fleet.move_slot(slot, endpoint);
             return match self.pick(endpoint, &task) {
                 Some(token) => self.send(token, task),
-                None => self.wait(endpoint, task),
+                None => self.queue_task(endpoint, task),
             };
         }
         self.fleet.ensure_connection(endpoint);
@@ -385,30 +385,30 @@ impl<'a> Driver<'a> {
         match self.pick(endpoint, &task) {
             Some(token) => {
                 let connection = &mut self.fleet.connections[token];
-                connection.expect(Expected::Asking).extend_from_slice(ASKING_COMMAND);
+                connection.enqueue(PendingRequest::Asking).extend_from_slice(ASKING_COMMAND);
                 self.send(token, task);
             }
-            None => self.wait(asked, task),
+            None => self.queue_task(queried, task),
         }
     }
 
-    fn adopt(&mut self, token: usize, reply: Option<&Value>) {
+    fn apply_slot_table(&mut self, token: usize, reply: Option<&Value>) {
         self.refresh.unanswered = false;
-        let asked = self.fleet.connections[token].endpoint;
-        let asked_host = self.fleet.endpoints[asked].host().to_owned();
+        let queried = self.fleet.connections[token].endpoint;
+        let queried_host = self.fleet.endpoints[queried].host().to_owned();
         let ranges = reply.and_then(slot_ranges).unwrap_or_default();
-        if !self.fleet.adopt(&ranges, &asked_host) {
-            self.refresh.wanted = true;
+        if !self.fleet.apply_slot_table(&ranges, &queried_host) {
+            self.refresh.needed = true;
             return;
         }
-        self.recorder.refreshed();
+        self.recorder.record_refresh();
         // Reroute the queued operations, because a failed server may have been replaced.
-        let stranded: Vec<Task> =
+        let queued: Vec<Task> =
             self.fleet.endpoints.iter_mut().flat_map(|endpoint| endpoint.waiting.drain(..)).collect();
         self.waiting = 0;
-        for task in stranded {
+        for task in queued {
             match self.fleet.owner(key_slot(self.workload.key(task.op.key))) {
-                Some(endpoint) => self.wait(endpoint, task),
+                Some(endpoint) => self.queue_task(endpoint, task),
                 None => self.fail(task, "no owner"),
             }
         }
@@ -428,7 +428,7 @@ impl<'a> Driver<'a> {
         }
     }
 
-    fn settle(&mut self, task: Task) {
+    fn complete(&mut self, task: Task) {
         self.in_flight -= 1;
         if let Some(client) = self.clients.get_mut(task.client as usize) {
             client.unanswered -= 1;
@@ -439,44 +439,47 @@ impl<'a> Driver<'a> {
     }
 
     fn fail(&mut self, task: Task, kind: &str) {
-        self.recorder.failed(&task, kind);
-        self.settle(task);
+        self.recorder.record_failure(&task, kind);
+        self.complete(task);
     }
 
     fn shed(&mut self, task: Task) {
-        self.recorder.shed(&task);
-        self.settle(task);
+        self.recorder.record_shed(&task);
+        self.complete(task);
     }
 
     /// Handles a lost connection: fails its in-flight operations and schedules a reconnect.
-    fn lose(&mut self, token: usize, loss: &Loss, now_ns: u64) {
-        self.recorder.connection_lost();
-        self.refresh.wanted |= self.fleet.is_cluster();
-        let kind = match loss {
-            Loss::Closed | Loss::Socket(_) => "connection lost".to_owned(),
-            Loss::Protocol(error) => format!("protocol error: {error}"),
-            Loss::Unasked => "protocol error: unasked reply".to_owned(),
+    fn handle_disconnect(&mut self, token: usize, reason: &Disconnect, now_ns: u64) {
+        self.recorder.record_disconnect();
+        self.refresh.needed |= self.fleet.is_cluster();
+        let kind = match reason {
+            Disconnect::Closed | Disconnect::Socket(_) => "connection lost".to_owned(),
+            Disconnect::Protocol(error) => format!("protocol error: {error}"),
+            Disconnect::UnexpectedReply => "protocol error: unasked reply".to_owned(),
         };
-        for expected in self.fleet.connections[token].reset(Fleet::retry_at_ns(now_ns)) {
+        for expected in self.fleet.connections[token].reset(ConnectionPools::retry_at_ns(now_ns)) {
             match expected {
-                Expected::Task(task) => self.fail(task, &kind),
+                PendingRequest::Task(task) => self.fail(task, &kind),
                 // Housekeeping repeats an unanswered slot table request.
-                Expected::Asking | Expected::Login | Expected::SlotTable => {}
+                PendingRequest::Asking | PendingRequest::Login | PendingRequest::SlotTable => {}
             }
         }
     }
 
-    fn keep_house(&mut self, now_ns: u64) {
+    fn run_housekeeping(&mut self, now_ns: u64) {
         for (token, error) in self.fleet.connect_due(&self.poller, now_ns) {
-            self.lose(token, &Loss::Socket(error), now_ns);
+            self.handle_disconnect(token, &Disconnect::Socket(error), now_ns);
         }
         self.shed_late(now_ns);
-        let refresh = self.refresh.wanted || self.refresh.unanswered;
-        if refresh && self.refresh.asked_ns + REFRESH_INTERVAL_NS <= now_ns {
-            self.refresh.turn += 1;
-            if let Some(token) = self.fleet.any_up(self.refresh.turn) {
-                self.refresh = Refresh { wanted: false, unanswered: true, asked_ns: now_ns, ..self.refresh };
-                self.fleet.connections[token].expect(Expected::SlotTable).extend_from_slice(SLOTS_COMMAND);
+        let refresh = self.refresh.needed || self.refresh.unanswered;
+        if refresh && self.refresh.requested_ns + REFRESH_INTERVAL_NS <= now_ns {
+            self.refresh.attempt += 1;
+            if let Some(token) = self.fleet.any_up(self.refresh.attempt) {
+                self.refresh =
+                    SlotRefresh { needed: false, unanswered: true, requested_ns: now_ns, ..self.refresh };
+                self.fleet.connections[token]
+                    .enqueue(PendingRequest::SlotTable)
+                    .extend_from_slice(SLOTS_COMMAND);
                 self.mark_dirty(token);
             }
         }
@@ -496,10 +499,10 @@ impl<'a> Driver<'a> {
     }
 
     /// Fails all in-flight operations as unanswered once the drain timeout has expired.
-    fn give_up(&mut self) {
+    fn fail_unanswered(&mut self) {
         for token in 0..self.fleet.connections.len() {
             for expected in self.fleet.connections[token].reset(u64::MAX) {
-                if let Expected::Task(task) = expected {
+                if let PendingRequest::Task(task) = expected {
                     self.fail(task, "unanswered");
                 }
             }

@@ -13,9 +13,9 @@ pub enum RunError {
     /// The initial connection to the server failed.
     Connect { address: String, source: io::Error },
     /// The server rejected the credentials.
-    Login { address: String, answer: String },
+    Login { address: String, message: String },
     /// Cluster mode was required, but CLUSTER SLOTS returned no usable slot table.
-    NoCluster { address: String, answer: String },
+    NoCluster { address: String, message: String },
     /// A system call on an epoll instance, a timer or a socket failed.
     System(io::Error),
 }
@@ -25,8 +25,8 @@ impl fmt::Display for RunError {
         match self {
             Self::Config(error) => write!(f, "{error}"),
             Self::Connect { address, source } => write!(f, "cannot connect to {address}: {source}"),
-            Self::Login { address, answer } => write!(f, "authentication with {address} failed: {answer}"),
-            Self::NoCluster { address, answer } => write!(f, "{address} is not a cluster node: {answer}"),
+            Self::Login { address, message } => write!(f, "authentication with {address} failed: {message}"),
+            Self::NoCluster { address, message } => write!(f, "{address} is not a cluster node: {message}"),
             Self::System(error) => write!(f, "{error}"),
         }
     }

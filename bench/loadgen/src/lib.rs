@@ -15,10 +15,10 @@ mod config;
 mod connection;
 mod driver;
 mod error;
-mod fleet;
 mod memcached;
 mod pace;
 mod poller;
+mod pools;
 mod report;
 mod resp;
 mod slots;
@@ -27,7 +27,7 @@ mod workload;
 #[cfg(feature = "python")]
 mod python;
 
-pub use config::{Config, ConfigError, KeyOrder, Length, Pace, Protocol, Topology};
+pub use config::{Config, ConfigError, KeyDistribution, Pace, Protocol, RunLength, Topology};
 pub use driver::{run, run_until};
 pub use error::RunError;
 pub use report::{LatencySummary, Report};

@@ -11,10 +11,10 @@ pub(crate) fn scan(bytes: &[u8]) -> Result<Option<Reply>, ProtocolError> {
         return if bytes.len() > REPLY_BYTES_MAX { Err(ProtocolError::TooLong) } else { Ok(None) };
     };
     let line = bytes[..end].trim_ascii_end();
-    let mut words = line.split(|&byte| byte == b' ');
-    let (kind, more) = match words.next().unwrap_or_default() {
-        b"VALUE" => (ReplyKind::Value, length(words.nth(2))? + 2 + VALUES_END),
-        b"VA" => (ReplyKind::Value, length(words.next())? + 2),
+    let mut tokens = line.split(|&byte| byte == b' ');
+    let (kind, more) = match tokens.next().unwrap_or_default() {
+        b"VALUE" => (ReplyKind::Value, length(tokens.nth(2))? + 2 + VALUES_END),
+        b"VA" => (ReplyKind::Value, length(tokens.next())? + 2),
         b"STORED" | b"HD" => (ReplyKind::Value, 0),
         b"END" | b"EN" => (ReplyKind::Nil, 0),
         b"ERROR" | b"CLIENT_ERROR" | b"SERVER_ERROR" | b"NOT_STORED" | b"NS" => (ReplyKind::Error, 0),
@@ -24,8 +24,8 @@ pub(crate) fn scan(bytes: &[u8]) -> Result<Option<Reply>, ProtocolError> {
     Ok((len <= bytes.len()).then_some(Reply { kind, len }))
 }
 
-fn length(word: Option<&[u8]>) -> Result<usize, ProtocolError> {
-    let text = word.and_then(|word| std::str::from_utf8(word).ok());
+fn length(token: Option<&[u8]>) -> Result<usize, ProtocolError> {
+    let text = token.and_then(|token| std::str::from_utf8(token).ok());
     let length = text.and_then(|text| text.parse().ok()).ok_or(ProtocolError::BadLength)?;
     if length > REPLY_BYTES_MAX { Err(ProtocolError::TooLong) } else { Ok(length) }
 }
@@ -36,7 +36,7 @@ mod tests {
 
     #[test]
     fn reply_is_found_only_when_complete() {
-        for (whole, kind) in [
+        for (complete, kind) in [
             (b"VALUE key:1 0 5\r\nab\r\nc\r\nEND\r\n".as_slice(), ReplyKind::Value),
             (b"VALUE key:1 0 0\r\n\r\nEND\r\n", ReplyKind::Value),
             (b"END\r\n", ReplyKind::Nil),
@@ -47,11 +47,11 @@ mod tests {
             (b"HD\r\n", ReplyKind::Value),
             (b"SERVER_ERROR out of memory storing object\r\n", ReplyKind::Error),
         ] {
-            for cut in 0..whole.len() {
-                assert_eq!(scan(&whole[..cut]), Ok(None), "cut at {cut} of {whole:?}");
+            for cut in 0..complete.len() {
+                assert_eq!(scan(&complete[..cut]), Ok(None), "cut at {cut} of {complete:?}");
             }
-            let more = [whole, b"END\r\n"].concat();
-            assert_eq!(scan(&more), Ok(Some(Reply { kind, len: whole.len() })));
+            let more = [complete, b"END\r\n"].concat();
+            assert_eq!(scan(&more), Ok(Some(Reply { kind, len: complete.len() })));
         }
     }
 

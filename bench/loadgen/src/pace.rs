@@ -1,7 +1,7 @@
 //! Computes when operations are due. Pure arithmetic on nanoseconds, without I/O.
 
 use crate::clock::SECOND_NS;
-use crate::config::{Config, Length, Pace};
+use crate::config::{Config, Pace, RunLength};
 
 /// The send times of an open loop, evenly spaced regardless of the server's progress.
 #[derive(Clone, Debug)]
@@ -18,8 +18,8 @@ impl Schedule {
     pub fn new(rate_per_s: f64, config: &Config, start_ns: u64) -> Self {
         let warmup = (config.warmup.as_secs_f64() * rate_per_s).round() as u64;
         let measured = match config.length {
-            Length::Ops(ops) => ops,
-            Length::Time(time) => ((time.as_secs_f64() * rate_per_s).round() as u64).max(1),
+            RunLength::Ops(ops) => ops,
+            RunLength::Time(time) => ((time.as_secs_f64() * rate_per_s).round() as u64).max(1),
         };
         let interval_ns = SECOND_NS as f64 / rate_per_s;
         Self { start_ns, interval_ns, issued: 0, total: warmup.saturating_add(measured) }
@@ -52,8 +52,8 @@ impl Quota {
     pub fn new(config: &Config, start_ns: u64) -> Self {
         let measure_from_ns = start_ns + config.warmup.as_nanos() as u64;
         match config.length {
-            Length::Ops(ops) => Self { measure_from_ns, end_ns: u64::MAX, ops_left: ops },
-            Length::Time(time) => {
+            RunLength::Ops(ops) => Self { measure_from_ns, end_ns: u64::MAX, ops_left: ops },
+            RunLength::Time(time) => {
                 Self { measure_from_ns, end_ns: measure_from_ns + time.as_nanos() as u64, ops_left: u64::MAX }
             }
         }
@@ -93,13 +93,13 @@ mod tests {
     use super::*;
     use std::time::Duration;
 
-    fn config(length: Length) -> Config {
+    fn config(length: RunLength) -> Config {
         Config { length, warmup: Duration::from_secs(1), ..Config::new("localhost", 1) }
     }
 
     #[test]
     fn operations_are_due_evenly_without_drift() {
-        let mut schedule = Schedule::new(30_000.0, &config(Length::Time(Duration::from_secs(9))), 500);
+        let mut schedule = Schedule::new(30_000.0, &config(RunLength::Time(Duration::from_secs(9))), 500);
         let mut last_ns = 0;
         let mut count = 0_u64;
         while let Some(due_ns) = schedule.take(u64::MAX) {
@@ -113,7 +113,7 @@ mod tests {
 
     #[test]
     fn operation_is_not_issued_before_it_is_due() {
-        let mut schedule = Schedule::new(1_000.0, &config(Length::Ops(10)), 0);
+        let mut schedule = Schedule::new(1_000.0, &config(RunLength::Ops(10)), 0);
         assert_eq!(schedule.take(0), Some(0));
         assert_eq!(schedule.take(999_999), None);
         assert_eq!(schedule.take(1_000_000), Some(1_000_000));
@@ -121,14 +121,14 @@ mod tests {
 
     #[test]
     fn late_driver_gets_every_operation_with_its_scheduled_time() {
-        let mut schedule = Schedule::new(1_000.0, &config(Length::Ops(10)), 0);
+        let mut schedule = Schedule::new(1_000.0, &config(RunLength::Ops(10)), 0);
         let dues: Vec<u64> = std::iter::from_fn(|| schedule.take(3_500_000)).collect();
         assert_eq!(dues, [0, 1_000_000, 2_000_000, 3_000_000]);
     }
 
     #[test]
     fn operation_quota_starts_after_the_warmup() {
-        let mut quota = Quota::new(&config(Length::Ops(20)), 0);
+        let mut quota = Quota::new(&config(RunLength::Ops(20)), 0);
         assert_eq!(quota.take(16, SECOND_NS - 1), 16);
         assert_eq!(
             [quota.take(16, SECOND_NS), quota.take(16, SECOND_NS), quota.take(16, SECOND_NS)],
@@ -138,7 +138,7 @@ mod tests {
 
     #[test]
     fn time_quota_ends_at_its_deadline() {
-        let mut quota = Quota::new(&config(Length::Time(Duration::from_secs(2))), 0);
+        let mut quota = Quota::new(&config(RunLength::Time(Duration::from_secs(2))), 0);
         assert_eq!(quota.take(16, 3 * SECOND_NS - 1), 16);
         assert_eq!(quota.take(16, 3 * SECOND_NS), 0);
     }

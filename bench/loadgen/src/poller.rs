@@ -52,7 +52,7 @@ impl Poller {
     }
 
     /// Enables or disables write events for a socket.
-    pub fn watch_writing(&self, socket: BorrowedFd<'_>, token: usize, write: bool) -> Result<(), Errno> {
+    pub fn set_write_interest(&self, socket: BorrowedFd<'_>, token: usize, write: bool) -> Result<(), Errno> {
         epoll::modify(&self.epoll, socket, EventData::new_u64(token as u64), interest(write))
     }
 

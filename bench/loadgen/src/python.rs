@@ -6,7 +6,7 @@ use pyo3::exceptions::{PyConnectionError, PyOSError, PyValueError};
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
 
-use crate::config::{Config, KeyOrder, Length, Pace, Protocol, Topology};
+use crate::config::{Config, KeyDistribution, Pace, Protocol, RunLength, Topology};
 use crate::driver::run_until;
 use crate::error::RunError;
 use crate::report::{LatencySummary, Report};
@@ -54,7 +54,7 @@ fn run<'py>(
     protocol: &str,
 ) -> PyResult<Bound<'py, PyDict>> {
     let config = Config {
-        login: login(username.as_deref(), password.as_deref()),
+        auth_command: encode_auth(username.as_deref(), password.as_deref()),
         protocol: match protocol {
             "redis" => Protocol::Redis,
             "memcached" => Protocol::Memcached,
@@ -72,8 +72,8 @@ fn run<'py>(
         connections,
         pace: rate.map_or(Pace::Closed { pipeline }, |rate_per_s| Pace::Open { rate_per_s }),
         length: match (ops, duration_s) {
-            (Some(ops), None) => Length::Ops(ops),
-            (None, Some(duration_s)) => Length::Time(seconds("duration_s", duration_s)?),
+            (Some(ops), None) => RunLength::Ops(ops),
+            (None, Some(duration_s)) => RunLength::Time(seconds("duration_s", duration_s)?),
             _ => return Err(PyValueError::new_err("exactly one of ops and duration_s is required")),
         },
         warmup: seconds("warmup_s", warmup_s)?,
@@ -82,10 +82,10 @@ fn run<'py>(
         value_size,
         reads,
         writes,
-        key_order: match distribution {
-            "uniform" => KeyOrder::Uniform,
-            "zipf" => KeyOrder::Zipf { exponent: zipf_exponent },
-            "sequential" => KeyOrder::Sequential,
+        key_distribution: match distribution {
+            "uniform" => KeyDistribution::Uniform,
+            "zipf" => KeyDistribution::Zipf { exponent: zipf_exponent },
+            "sequential" => KeyDistribution::Sequential,
             _ => {
                 return Err(PyValueError::new_err("distribution must be uniform, zipf or sequential"));
             }
@@ -113,13 +113,13 @@ fn run<'py>(
 }
 
 /// Encodes the AUTH command. Returns no bytes if there is no password.
-fn login(username: Option<&str>, password: Option<&str>) -> Vec<u8> {
+fn encode_auth(username: Option<&str>, password: Option<&str>) -> Vec<u8> {
     let Some(password) = password else {
         return Vec::new();
     };
     let words: Vec<&str> = ["AUTH"].into_iter().chain(username).chain([password]).collect();
-    let words_encoded = words.iter().map(|word| format!("${}\r\n{word}\r\n", word.len()));
-    format!("*{}\r\n{}", words.len(), words_encoded.collect::<String>()).into_bytes()
+    let encoded_args = words.iter().map(|arg| format!("${}\r\n{arg}\r\n", arg.len()));
+    format!("*{}\r\n{}", words.len(), encoded_args.collect::<String>()).into_bytes()
 }
 
 fn seconds(name: &str, value: f64) -> PyResult<Duration> {

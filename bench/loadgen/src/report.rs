@@ -77,7 +77,7 @@ pub struct Report {
 /// Collects measurements during a run.
 pub(crate) struct Recorder {
     measure_from_ns: u64,
-    last_answer_ns: u64,
+    last_reply_ns: u64,
     reads: Histogram<u64>,
     writes: Histogram<u64>,
     lateness: Histogram<u64>,
@@ -89,7 +89,7 @@ impl Recorder {
     pub fn new(measure_from_ns: u64) -> Self {
         Self {
             measure_from_ns,
-            last_answer_ns: measure_from_ns,
+            last_reply_ns: measure_from_ns,
             reads: histogram(),
             writes: histogram(),
             lateness: histogram(),
@@ -97,22 +97,22 @@ impl Recorder {
         }
     }
 
-    fn counts(&self, task: &Task) -> bool {
+    fn is_measured(&self, task: &Task) -> bool {
         task.due_ns >= self.measure_from_ns
     }
 
-    pub fn due(&mut self, task: &Task) {
-        self.report.ops += u64::from(self.counts(task));
+    pub fn record_scheduled(&mut self, task: &Task) {
+        self.report.ops += u64::from(self.is_measured(task));
     }
 
-    pub fn sent(&mut self, task: &Task, now_ns: u64) {
-        if self.counts(task) {
+    pub fn record_sent(&mut self, task: &Task, now_ns: u64) {
+        if self.is_measured(task) {
             self.lateness.saturating_record(now_ns.saturating_sub(task.due_ns));
         }
     }
 
-    pub fn done(&mut self, task: &Task, nil: bool, now_ns: u64) {
-        if !self.counts(task) {
+    pub fn record_success(&mut self, task: &Task, nil: bool, now_ns: u64) {
+        if !self.is_measured(task) {
             return;
         }
         let latency_ns = now_ns.saturating_sub(task.due_ns);
@@ -125,13 +125,13 @@ impl Recorder {
             OpKind::Write => self.writes.saturating_record(latency_ns),
         }
         self.report.ops_done += 1;
-        self.last_answer_ns = now_ns;
+        self.last_reply_ns = now_ns;
     }
 
     /// Records a failed operation. `error` is the reply's error prefix or a kind that the load generator
     /// defines.
-    pub fn failed(&mut self, task: &Task, error: &str) {
-        if !self.counts(task) {
+    pub fn record_failure(&mut self, task: &Task, error: &str) {
+        if !self.is_measured(task) {
             return;
         }
         let errors = &mut self.report.errors;
@@ -143,25 +143,25 @@ impl Recorder {
         }
     }
 
-    pub fn shed(&mut self, task: &Task) {
-        self.report.ops_shed += u64::from(self.counts(task));
+    pub fn record_shed(&mut self, task: &Task) {
+        self.report.ops_shed += u64::from(self.is_measured(task));
     }
 
-    pub fn redirected(&mut self) {
+    pub fn record_redirect(&mut self) {
         self.report.redirects += 1;
     }
 
-    pub fn refreshed(&mut self) {
+    pub fn record_refresh(&mut self) {
         self.report.refreshes += 1;
     }
 
-    pub fn connection_lost(&mut self) {
+    pub fn record_disconnect(&mut self) {
         self.report.connections_lost += 1;
     }
 
     /// Builds the final report.
     pub fn finish(self, interrupted: bool, primaries: usize, cpu_ns: u64) -> Report {
-        let elapsed_s = (self.last_answer_ns - self.measure_from_ns) as f64 / SECOND_NS as f64;
+        let elapsed_s = (self.last_reply_ns - self.measure_from_ns) as f64 / SECOND_NS as f64;
         let mut all = self.reads.clone();
         // Both come from `histogram` and have the same bounds, so the merge cannot fail.
         if all.add(&self.writes).is_err() {
@@ -213,16 +213,16 @@ mod tests {
     use crate::workload::Op;
 
     fn task(kind: OpKind, due_ns: u64) -> Task {
-        Task { op: Op { kind, key: 0 }, due_ns, client: 0, hops: 0 }
+        Task { op: Op { kind, key: 0 }, due_ns, client: 0, redirects: 0 }
     }
 
     #[test]
     fn latency_is_measured_from_the_scheduled_time_and_excludes_the_warmup() {
         let mut recorder = Recorder::new(1_000_000);
-        for (due_ns, answer_ns) in [(999_999, 9_000_000), (1_000_000, 6_000_000), (2_000_000, 3_000_000)] {
+        for (due_ns, reply_ns) in [(999_999, 9_000_000), (1_000_000, 6_000_000), (2_000_000, 3_000_000)] {
             let task = task(OpKind::Read, due_ns);
-            recorder.due(&task);
-            recorder.done(&task, false, answer_ns);
+            recorder.record_scheduled(&task);
+            recorder.record_success(&task, false, reply_ns);
         }
         let report = recorder.finish(false, 1, 0);
         assert_eq!((report.ops, report.ops_done, report.hits), (2, 2, 2));
@@ -233,8 +233,8 @@ mod tests {
     #[test]
     fn reads_and_writes_are_also_summarized_separately() {
         let mut recorder = Recorder::new(0);
-        recorder.done(&task(OpKind::Read, 0), true, 1_000);
-        recorder.done(&task(OpKind::Write, 0), false, 9_000);
+        recorder.record_success(&task(OpKind::Read, 0), true, 1_000);
+        recorder.record_success(&task(OpKind::Write, 0), false, 9_000);
         let report = recorder.finish(false, 1, 0);
         assert_eq!((report.latency.count, report.read_latency.count, report.write_latency.count), (2, 1, 1));
         assert_eq!((report.hits, report.misses), (0, 1));
@@ -244,7 +244,7 @@ mod tests {
     fn number_of_error_kinds_is_bounded() {
         let mut recorder = Recorder::new(0);
         for number in 0..1_000 {
-            recorder.failed(&task(OpKind::Read, 0), &format!("E{number}"));
+            recorder.record_failure(&task(OpKind::Read, 0), &format!("E{number}"));
         }
         let report = recorder.finish(false, 1, 0);
         assert_eq!(report.errors.len(), ERROR_KINDS_MAX + 1);

@@ -170,14 +170,14 @@ mod tests {
 
     #[test]
     fn reply_is_found_only_when_complete() {
-        for whole in
+        for complete in
             [b"+OK\r\n".as_slice(), b":12\r\n", b"$5\r\nab\r\nc\r\n", b"$0\r\n\r\n", b"*0\r\n", NESTED]
         {
-            for cut in 0..whole.len() {
-                assert_eq!(scan(&whole[..cut]), Ok(None), "cut at {cut} of {whole:?}");
+            for cut in 0..complete.len() {
+                assert_eq!(scan(&complete[..cut]), Ok(None), "cut at {cut} of {complete:?}");
             }
-            let more = [whole, b"+NEXT\r\n"].concat();
-            assert_eq!(scan(&more), Ok(Some(Reply { kind: ReplyKind::Value, len: whole.len() })));
+            let more = [complete, b"+NEXT\r\n"].concat();
+            assert_eq!(scan(&more), Ok(Some(Reply { kind: ReplyKind::Value, len: complete.len() })));
         }
     }
 

@@ -5,7 +5,7 @@ use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use rand_distr::Zipf;
 
-use crate::config::{Config, KEY_PREFIX, KeyOrder, Protocol};
+use crate::config::{Config, KEY_PREFIX, KeyDistribution, Protocol};
 
 /// Minimum size of the pool of random letters. Each value is a slice of the pool at a random offset.
 const VALUE_POOL_BYTES_MIN: usize = 64 << 10;
@@ -25,14 +25,14 @@ pub(crate) struct Op {
     pub key: u64,
 }
 
-enum KeyDraw {
+enum KeySampler {
     Uniform(Uniform<u64>),
     Zipf(Zipf<f64>),
     Sequential { next: u64 },
 }
 
 /// The precomputed protocol bytes that surround keys and values.
-struct Frame {
+struct CommandTemplate {
     read_head: Vec<u8>,
     read_tail: Vec<u8>,
     write_head: Vec<u8>,
@@ -40,7 +40,7 @@ struct Frame {
     write_tail: Vec<u8>,
 }
 
-impl Frame {
+impl CommandTemplate {
     fn new(config: &Config) -> Self {
         let (key_size, value_size) = (config.key_size, config.value_size);
         let [read_head, read_tail, write_head, value_head, write_tail] = match config.protocol {
@@ -76,12 +76,12 @@ impl Frame {
 /// Generates and encodes operations. The same configuration and seed produce the same operations.
 pub(crate) struct Workload {
     rng: SmallRng,
-    draw: KeyDraw,
+    key_sampler: KeySampler,
     key_count: u64,
     key: Vec<u8>,
     reads: u32,
     writes: u32,
-    frame: Frame,
+    template: CommandTemplate,
     value_pool: Vec<u8>,
     value_size: usize,
 }
@@ -98,12 +98,12 @@ impl Workload {
         key[..KEY_PREFIX.len()].copy_from_slice(KEY_PREFIX);
         Self {
             rng,
-            draw: KeyDraw::new(config),
+            key_sampler: KeySampler::new(config),
             key_count: config.key_count,
             key,
             reads: config.reads,
             writes: config.writes,
-            frame: Frame::new(config),
+            template: CommandTemplate::new(config),
             value_pool,
             value_size: config.value_size,
         }
@@ -120,11 +120,11 @@ impl Workload {
         } else {
             OpKind::Write
         };
-        let key = match &mut self.draw {
-            KeyDraw::Uniform(uniform) => uniform.sample(&mut self.rng),
+        let key = match &mut self.key_sampler {
+            KeySampler::Uniform(uniform) => uniform.sample(&mut self.rng),
             // The sample is an integer from 1 to the key count.
-            KeyDraw::Zipf(zipf) => (zipf.sample(&mut self.rng) as u64).clamp(1, self.key_count) - 1,
-            KeyDraw::Sequential { next } => {
+            KeySampler::Zipf(zipf) => (zipf.sample(&mut self.rng) as u64).clamp(1, self.key_count) - 1,
+            KeySampler::Sequential { next } => {
                 let key = *next;
                 *next = (key + 1) % self.key_count;
                 key
@@ -137,9 +137,9 @@ impl Workload {
     pub fn key(&mut self, number: u64) -> &[u8] {
         let mut text = itoa::Buffer::new();
         let digits = text.format(number).as_bytes();
-        let place = self.key.len() - digits.len();
-        self.key[KEY_PREFIX.len()..place].fill(b'0');
-        self.key[place..].copy_from_slice(digits);
+        let digits_start = self.key.len() - digits.len();
+        self.key[KEY_PREFIX.len()..digits_start].fill(b'0');
+        self.key[digits_start..].copy_from_slice(digits);
         &self.key
     }
 
@@ -148,34 +148,34 @@ impl Workload {
         self.key(op.key);
         match op.kind {
             OpKind::Read => {
-                out.extend_from_slice(&self.frame.read_head);
+                out.extend_from_slice(&self.template.read_head);
                 out.extend_from_slice(&self.key);
-                out.extend_from_slice(&self.frame.read_tail);
+                out.extend_from_slice(&self.template.read_tail);
             }
             OpKind::Write => {
                 let offset = self.rng.random_range(0..VALUE_POOL_BYTES_MIN);
-                out.extend_from_slice(&self.frame.write_head);
+                out.extend_from_slice(&self.template.write_head);
                 out.extend_from_slice(&self.key);
-                out.extend_from_slice(&self.frame.value_head);
+                out.extend_from_slice(&self.template.value_head);
                 out.extend_from_slice(&self.value_pool[offset..offset + self.value_size]);
-                out.extend_from_slice(&self.frame.write_tail);
+                out.extend_from_slice(&self.template.write_tail);
             }
         }
     }
 }
 
-impl KeyDraw {
+impl KeySampler {
     fn new(config: &Config) -> Self {
         let uniform =
             || Uniform::new(0, config.key_count).expect("the key count was checked to be at least 1");
-        match config.key_order {
-            KeyOrder::Uniform => Self::Uniform(uniform()),
-            KeyOrder::Zipf { exponent } => match Zipf::new(config.key_count as f64, exponent) {
+        match config.key_distribution {
+            KeyDistribution::Uniform => Self::Uniform(uniform()),
+            KeyDistribution::Zipf { exponent } => match Zipf::new(config.key_count as f64, exponent) {
                 Ok(zipf) => Self::Zipf(zipf),
                 // Unreachable with a validated configuration. Fall back to uniform keys instead of panicking.
                 Err(_) => Self::Uniform(uniform()),
             },
-            KeyOrder::Sequential => Self::Sequential { next: 0 },
+            KeyDistribution::Sequential => Self::Sequential { next: 0 },
         }
     }
 }
@@ -251,7 +251,7 @@ mod tests {
     #[test]
     fn zipf_prefers_low_keys_and_stays_in_range() {
         let mut workload =
-            Workload::new(&Config { key_order: KeyOrder::Zipf { exponent: 0.99 }, ..config() });
+            Workload::new(&Config { key_distribution: KeyDistribution::Zipf { exponent: 0.99 }, ..config() });
         let keys: Vec<u64> = (0..10_000).map(|_| workload.next_op().key).collect();
         assert!(keys.iter().all(|&key| key < 1_000));
         let first = keys.iter().filter(|&&key| key == 0).count();
@@ -263,8 +263,11 @@ mod tests {
 
     #[test]
     fn sequential_keys_visit_every_key_before_repeating() {
-        let mut workload =
-            Workload::new(&Config { key_count: 3, key_order: KeyOrder::Sequential, ..config() });
+        let mut workload = Workload::new(&Config {
+            key_count: 3,
+            key_distribution: KeyDistribution::Sequential,
+            ..config()
+        });
         let keys: Vec<u64> = (0..5).map(|_| workload.next_op().key).collect();
         assert_eq!(keys, [0, 1, 2, 0, 1]);
     }

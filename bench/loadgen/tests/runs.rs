@@ -7,33 +7,33 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use pycluster_loadgen::{Config, Length, Pace, RunError, Topology, run};
+use pycluster_loadgen::{Config, Pace, RunError, RunLength, Topology, run};
 
 /// A fake server's command handler. Returns the reply bytes, or `None` to close the connection.
-type Behaviour = dyn Fn(&[String]) -> Option<Vec<u8>> + Send + Sync;
+type Handler = dyn Fn(&[String]) -> Option<Vec<u8>> + Send + Sync;
 
-/// Serves `behaviour` on an ephemeral port until the test process exits.
-fn serve(behaviour: Arc<Behaviour>) -> u16 {
+/// Serves `handler` on an ephemeral port until the test process exits.
+fn serve(handler: Arc<Handler>) -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
     thread::spawn(move || {
         for stream in listener.incoming().flatten() {
-            let behaviour = Arc::clone(&behaviour);
-            thread::spawn(move || converse(stream, &*behaviour));
+            let handler = Arc::clone(&handler);
+            thread::spawn(move || serve_connection(stream, &*handler));
         }
     });
     port
 }
 
-fn converse(stream: TcpStream, behaviour: &Behaviour) {
+fn serve_connection(stream: TcpStream, handler: &Handler) {
     stream.set_nodelay(true).unwrap();
     let mut writer = stream.try_clone().unwrap();
     let mut reader = BufReader::new(stream);
     while let Some(command) = read_command(&mut reader) {
-        let Some(answer) = behaviour(&command) else {
+        let Some(default_reply) = handler(&command) else {
             return;
         };
-        if writer.write_all(&answer).is_err() {
+        if writer.write_all(&default_reply).is_err() {
             return;
         }
     }
@@ -57,7 +57,7 @@ fn read_command(reader: &mut impl BufRead) -> Option<Vec<String>> {
         .collect()
 }
 
-fn answer(command: &[String]) -> Vec<u8> {
+fn default_reply(command: &[String]) -> Vec<u8> {
     match command[0].as_str() {
         "GET" => b"$3\r\nabc\r\n".to_vec(),
         "SET" => b"+OK\r\n".to_vec(),
@@ -65,23 +65,23 @@ fn answer(command: &[String]) -> Vec<u8> {
     }
 }
 
-fn open(port: u16, rate_per_s: f64, ops: u64) -> Config {
+fn open_loop(port: u16, rate_per_s: f64, ops: u64) -> Config {
     Config {
         pace: Pace::Open { rate_per_s },
-        length: Length::Ops(ops),
+        length: RunLength::Ops(ops),
         connections: 4,
         ..Config::new("127.0.0.1", port)
     }
 }
 
-fn closed(port: u16, pipeline: u32, ops: u64) -> Config {
-    Config { pace: Pace::Closed { pipeline }, ..open(port, 1.0, ops) }
+fn closed_loop(port: u16, pipeline: u32, ops: u64) -> Config {
+    Config { pace: Pace::Closed { pipeline }, ..open_loop(port, 1.0, ops) }
 }
 
 #[test]
 fn every_operation_is_answered_and_counted() {
-    let port = serve(Arc::new(|command| Some(answer(command))));
-    for config in [open(port, 5_000.0, 1_000), closed(port, 16, 1_000)] {
+    let port = serve(Arc::new(|command| Some(default_reply(command))));
+    for config in [open_loop(port, 5_000.0, 1_000), closed_loop(port, 16, 1_000)] {
         let report = run(&config).unwrap();
         assert_eq!((report.ops, report.ops_done, report.latency.count), (1_000, 1_000, 1_000));
         assert_eq!(report.hits + report.write_latency.count, 1_000);
@@ -95,10 +95,10 @@ fn misses_and_errors_are_counted_by_kind() {
         Some(match command[0].as_str() {
             "GET" => b"$-1\r\n".to_vec(),
             "SET" => b"-OOM command not allowed\r\n".to_vec(),
-            _ => answer(command),
+            _ => default_reply(command),
         })
     }));
-    let report = run(&Config { reads: 1, writes: 1, ..closed(port, 4, 400) }).unwrap();
+    let report = run(&Config { reads: 1, writes: 1, ..closed_loop(port, 4, 400) }).unwrap();
     let refused = report.errors["OOM"];
     assert_eq!((report.misses + refused, report.ops_done), (400, report.misses));
     assert!(refused > 0 && report.misses > 0);
@@ -111,9 +111,9 @@ fn server_stall_delays_every_operation_scheduled_during_it() {
         if command[0] == "GET" && count.fetch_add(1, Ordering::Relaxed) == 100 {
             thread::sleep(Duration::from_millis(300));
         }
-        Some(answer(command))
+        Some(default_reply(command))
     }));
-    let config = Config { connections: 1, reads: 1, writes: 0, ..open(port, 1_000.0, 500) };
+    let config = Config { connections: 1, reads: 1, writes: 0, ..open_loop(port, 1_000.0, 500) };
     let report = run(&config).unwrap();
     // 300 of the 500 operations were scheduled during the stall, half of them at least 150 ms before its end.
     assert_eq!(report.ops_done, 500);
@@ -123,9 +123,11 @@ fn server_stall_delays_every_operation_scheduled_during_it() {
 
 #[test]
 fn a_server_that_never_answers_is_reported_as_saturated() {
-    let port =
-        serve(Arc::new(|command| Some(if command[0] == "CLUSTER" { answer(command) } else { Vec::new() })));
-    let config = Config { connections: 1, lag_max: Duration::from_millis(100), ..open(port, 5_000.0, 2_000) };
+    let port = serve(Arc::new(|command| {
+        Some(if command[0] == "CLUSTER" { default_reply(command) } else { Vec::new() })
+    }));
+    let config =
+        Config { connections: 1, lag_max: Duration::from_millis(100), ..open_loop(port, 5_000.0, 2_000) };
     let report = run(&config).unwrap();
     assert!(report.saturated);
     assert_eq!((report.ops, report.ops_done), (2_000, 0));
@@ -137,9 +139,9 @@ fn lost_connection_is_counted_and_reestablished() {
     let count = AtomicU64::new(0);
     let port = serve(Arc::new(move |command| {
         let lose = command[0] == "GET" && count.fetch_add(1, Ordering::Relaxed) == 50;
-        (!lose).then(|| answer(command))
+        (!lose).then(|| default_reply(command))
     }));
-    let report = run(&Config { connections: 1, ..open(port, 1_000.0, 300) }).unwrap();
+    let report = run(&Config { connections: 1, ..open_loop(port, 1_000.0, 300) }).unwrap();
     assert_eq!(report.connections_lost, 1);
     let lost = report.errors["connection lost"];
     assert_eq!((report.ops, report.ops_done), (300, 300 - lost));
@@ -151,9 +153,9 @@ fn malformed_reply_closes_the_connection_but_the_run_continues() {
     let count = AtomicU64::new(0);
     let port = serve(Arc::new(move |command| {
         let garbage = command[0] == "GET" && count.fetch_add(1, Ordering::Relaxed) == 50;
-        Some(if garbage { b"garbage\r\n".to_vec() } else { answer(command) })
+        Some(if garbage { b"garbage\r\n".to_vec() } else { default_reply(command) })
     }));
-    let report = run(&Config { connections: 1, ..closed(port, 1, 300) }).unwrap();
+    let report = run(&Config { connections: 1, ..closed_loop(port, 1, 300) }).unwrap();
     assert_eq!(report.errors["protocol error: unknown reply type 0x67"], 1);
     assert_eq!(report.ops_done, 299);
 }
@@ -179,7 +181,7 @@ fn moving_cluster(moved_at: u64) -> u16 {
             _ if moved => format!("-MOVED 1 127.0.0.1:{other}\r\n").into_bytes(),
             _ => {
                 seen.fetch_add(1, Ordering::Relaxed);
-                answer(command)
+                default_reply(command)
             }
         })
     }));
@@ -187,7 +189,7 @@ fn moving_cluster(moved_at: u64) -> u16 {
     let second = serve(Arc::new(move |command| {
         Some(match command[0].as_str() {
             "CLUSTER" => all_slots(to.load(Ordering::Relaxed) & 0xFFFF),
-            _ => answer(command),
+            _ => default_reply(command),
         })
     }));
     target.store(u64::from(first) << 16 | u64::from(second), Ordering::Relaxed);
@@ -197,11 +199,11 @@ fn moving_cluster(moved_at: u64) -> u16 {
 #[test]
 fn moved_redirect_is_followed_and_refreshes_the_slot_table() {
     for pipeline in [1, 8] {
-        let report = run(&closed(moving_cluster(200), pipeline, 2_000)).unwrap();
+        let report = run(&closed_loop(moving_cluster(200), pipeline, 2_000)).unwrap();
         assert_eq!((report.ops, report.ops_done), (2_000, 2_000), "{report:?}");
         assert!(report.redirects > 0 && report.errors.is_empty(), "{report:?}");
     }
-    let report = run(&open(moving_cluster(200), 4_000.0, 2_000)).unwrap();
+    let report = run(&open_loop(moving_cluster(200), 4_000.0, 2_000)).unwrap();
     assert_eq!((report.ops_done, report.primaries), (2_000, 1), "{report:?}");
     assert!(report.refreshes > 0 && report.redirects > 0, "{report:?}");
 }
@@ -218,15 +220,15 @@ fn redirect_loop_fails_after_the_redirect_limit() {
         })
     }));
     own_port.store(u64::from(port), Ordering::Relaxed);
-    let report = run(&closed(port, 1, 20)).unwrap();
+    let report = run(&closed_loop(port, 1, 20)).unwrap();
     assert_eq!((report.errors["too many redirects"], report.redirects), (20, 100));
 }
 
 #[test]
 fn unreachable_server_or_missing_cluster_is_an_error() {
     let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-    assert!(matches!(run(&closed(port, 1, 1)), Err(RunError::Connect { .. })));
-    let alone = serve(Arc::new(|command| Some(answer(command))));
-    let config = Config { topology: Topology::Cluster, ..closed(alone, 1, 1) };
+    assert!(matches!(run(&closed_loop(port, 1, 1)), Err(RunError::Connect { .. })));
+    let standalone = serve(Arc::new(|command| Some(default_reply(command))));
+    let config = Config { topology: Topology::Cluster, ..closed_loop(standalone, 1, 1) };
     assert!(matches!(run(&config), Err(RunError::NoCluster { .. })));
 }

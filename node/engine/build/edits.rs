@@ -1,22 +1,22 @@
 //! Patches applied to Lua 5.1.5: memory safety fixes, read-only tables, and uncatchable script termination.
 
 /// A search-and-replace patch to one Lua source file.
-pub struct Edit {
+pub struct Patch {
     pub file: &'static str,
-    /// The text to replace. It must occur exactly `times` times in the file.
+    /// The text to replace. It must occur exactly `occurrences` times in the file.
     pub old: &'static str,
-    pub times: usize,
+    pub occurrences: usize,
     pub new: &'static str,
 }
 
-const fn edit(file: &'static str, old: &'static str, new: &'static str) -> Edit {
-    Edit { file, old, times: 1, new }
+const fn patch(file: &'static str, old: &'static str, new: &'static str) -> Patch {
+    Patch { file, old, occurrences: 1, new }
 }
 
-pub const EDITS: &[Edit] = &[
+pub const PATCHES: &[Patch] = &[
     // CVE-2025-49844: nothing referenced the chunk name string during parsing, so the garbage collector could
     // free it. Anchor it on the stack.
-    edit(
+    patch(
         "lparser.c",
         "  luaX_setinput(L, &lexstate, z, luaS_new(L, name));\n",
         "  TString *chunkname = luaS_new(L, name);\n  \
@@ -24,20 +24,20 @@ pub const EDITS: &[Edit] = &[
            incr_top(L);\n  \
            luaX_setinput(L, &lexstate, z, chunkname);\n",
     ),
-    edit(
+    patch(
         "lparser.c",
         "  lua_assert(lexstate.fs == NULL);\n",
         "  lua_assert(lexstate.fs == NULL);\n  L->top--;  /* chunkname */\n",
     ),
     // CVE-2025-46817: the element count overflowed, so more values were pushed than the stack could hold.
-    edit(
+    patch(
         "lbaselib.c",
         "  n = e - i + 1;  /* number of elements */\n",
         "  n = ((double)e - (double)i >= LUAI_MAXCSTACK) ? 0 : e - i + 1;\n",
     ),
     // CVE-2025-46819: the count of `=` signs in a long bracket overflowed, causing a read before the start of
     // the buffer.
-    edit(
+    patch(
         "llex.c",
         "    save_and_next(ls);\n    count++;\n",
         "    save_and_next(ls);\n    \
@@ -45,7 +45,7 @@ pub const EDITS: &[Edit] = &[
     ),
     // Lua does not verify precompiled bytecode, so disable it: every chunk is parsed as source text, and
     // bytecode fails to parse.
-    edit(
+    patch(
         "ldo.c",
         "  int c = luaZ_lookahead(p->z);\n  luaC_checkGC(L);\n  \
            tf = ((c == LUA_SIGNATURE[0]) ? luaU_undump : luaY_parser)(L, p->z,\n",
@@ -53,18 +53,18 @@ pub const EDITS: &[Edit] = &[
     ),
     // Limit the recursion depth of pattern matching, because a pattern with thousands of items could overflow
     // the C stack. Also call the count hook, so that a slow match can be interrupted like a loop.
-    edit(
+    patch(
         "lstrlib.c",
         "  int level;  /* total",
         "  int depth;\n  unsigned int steps;\n  int level;  /* total",
     ),
-    Edit {
+    Patch {
         file: "lstrlib.c",
         old: "ms.L = L;\n",
-        times: 3,
+        occurrences: 3,
         new: "ms.L = L;\n  ms.depth = 0;\n  ms.steps = 0;\n",
     },
-    edit(
+    patch(
         "lstrlib.c",
         "static const char *match (MatchState *ms, const char *s, const char *p) {\n",
         "static const char *match_here (MatchState *ms, const char *s, const char *p);\n\n\
@@ -84,7 +84,7 @@ pub const EDITS: &[Edit] = &[
     ),
     // Lua hashes only some bytes of a long string, which makes collisions easy to produce. Use MurmurHash3
     // (Austin Appleby, public domain) as Valkey does, so that `pairs` returns keys in the same order.
-    edit(
+    patch(
         "lstring.c",
         "TString *luaS_newlstr (lua_State *L, const char *str, size_t l) {\n",
         "#define rotated(x, bits) (((x) << (bits)) | ((x) >> (32 - (bits))))\n\n\
@@ -106,7 +106,7 @@ pub const EDITS: &[Edit] = &[
          }\n\n\
          TString *luaS_newlstr (lua_State *L, const char *str, size_t l) {\n",
     ),
-    edit(
+    patch(
         "lstring.c",
         "  unsigned int h = cast(unsigned int, l);  /* seed */\n  \
            size_t step = (l>>5)+1;  /* if string is too long, don't hash all its chars */\n  \
@@ -116,40 +116,40 @@ pub const EDITS: &[Edit] = &[
         "  unsigned int h = hash_of(str, l);\n",
     ),
     // Make `string.rep` return immediately for an empty string.
-    edit(
+    patch(
         "lstrlib.c",
         "  while (n-- > 0)\n    luaL_addlstring(&b, s, l);\n",
         "  if (l == 0) n = 0;\n  while (n-- > 0)\n    luaL_addlstring(&b, s, l);\n",
     ),
     // Add read-only tables, enforced on every write path.
-    edit("lobject.h", "  lu_byte lsizenode;", "  lu_byte readonly;\n  lu_byte lsizenode;"),
-    edit("ltable.c", "  t->flags = cast_byte(~0);\n", "  t->flags = cast_byte(~0);\n  t->readonly = 0;\n"),
-    edit(
+    patch("lobject.h", "  lu_byte lsizenode;", "  lu_byte readonly;\n  lu_byte lsizenode;"),
+    patch("ltable.c", "  t->flags = cast_byte(~0);\n", "  t->flags = cast_byte(~0);\n  t->readonly = 0;\n"),
+    patch(
         "lvm.c",
         "      TValue *oldval = luaH_set(L, h, key); /* do a primitive set */\n",
         "      TValue *oldval;\n      \
                if (h->readonly) luaG_runerror(L, \"Attempt to modify a readonly table\");\n      \
                oldval = luaH_set(L, h, key);\n",
     ),
-    edit(
+    patch(
         "lapi.c",
         "  setobj2t(L, luaH_set(L, hvalue(t), L->top-2), L->top-1);\n",
         "  if (hvalue(t)->readonly) luaG_runerror(L, \"Attempt to modify a readonly table\");\n  \
            setobj2t(L, luaH_set(L, hvalue(t), L->top-2), L->top-1);\n",
     ),
-    edit(
+    patch(
         "lapi.c",
         "  setobj2t(L, luaH_setnum(L, hvalue(o), n), L->top-1);\n",
         "  if (hvalue(o)->readonly) luaG_runerror(L, \"Attempt to modify a readonly table\");\n  \
            setobj2t(L, luaH_setnum(L, hvalue(o), n), L->top-1);\n",
     ),
-    edit(
+    patch(
         "lapi.c",
         "      hvalue(obj)->metatable = mt;\n",
         "      if (hvalue(obj)->readonly) luaG_runerror(L, \"Attempt to modify a readonly table\");\n      \
                hvalue(obj)->metatable = mt;\n",
     ),
-    edit(
+    patch(
         "lua.h",
         "LUA_API int   (lua_error) (lua_State *L);\n",
         "LUA_API int   (lua_error) (lua_State *L);\n\
@@ -158,7 +158,7 @@ pub const EDITS: &[Edit] = &[
          LUA_API void  (lua_setended) (lua_State *L, int ended);\n\
          LUA_API int   (lua_isended) (lua_State *L);\n",
     ),
-    edit(
+    patch(
         "lapi.c",
         "LUA_API int lua_error (lua_State *L) {\n",
         "LUA_API void lua_setreadonly (lua_State *L, int idx, int readonly) {\n  \
@@ -176,21 +176,21 @@ pub const EDITS: &[Edit] = &[
          LUA_API int lua_error (lua_State *L) {\n",
     ),
     // A script that is being terminated cannot catch the error that terminates it.
-    edit("lstate.h", "  lu_byte gcstate;", "  lu_byte ended;\n  lu_byte gcstate;"),
-    edit("lstate.c", "  g->gcpause = LUAI_GCPAUSE;\n", "  g->ended = 0;\n  g->gcpause = LUAI_GCPAUSE;\n"),
-    edit(
+    patch("lstate.h", "  lu_byte gcstate;", "  lu_byte ended;\n  lu_byte gcstate;"),
+    patch("lstate.c", "  g->gcpause = LUAI_GCPAUSE;\n", "  g->ended = 0;\n  g->gcpause = LUAI_GCPAUSE;\n"),
+    patch(
         "lbaselib.c",
         "  status = lua_pcall(L, 0, LUA_MULTRET, 1);\n",
         "  status = lua_pcall(L, 0, LUA_MULTRET, 1);\n  if (status != 0 && lua_isended(L)) lua_error(L);\n",
     ),
-    edit(
+    patch(
         "lbaselib.c",
         "  r = auxresume(L, co, lua_gettop(L) - 1);\n  if (r < 0) {\n",
         "  r = auxresume(L, co, lua_gettop(L) - 1);\n  if (r < 0) {\n    if (lua_isended(L)) lua_error(L);\n",
     ),
     // Server errors are tables with the message in `err`. For backward compatibility, `pcall` returns just
     // the message.
-    edit(
+    patch(
         "lbaselib.c",
         "  status = lua_pcall(L, lua_gettop(L) - 1, LUA_MULTRET, 0);\n",
         "  status = lua_pcall(L, lua_gettop(L) - 1, LUA_MULTRET, 0);\n  \

@@ -8,7 +8,7 @@ use std::panic;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
-use edits::{EDITS, Edit};
+use edits::{PATCHES, Patch};
 
 /// The Lua source files that scripts need. The libraries for files, processes and modules are deliberately
 /// left out.
@@ -39,7 +39,7 @@ fn main() {
 /// Applies the patches for one file. Panics if a patch does not match exactly as often as expected, because a
 /// silently skipped patch could leave a vulnerability.
 fn apply(file: &str, mut text: String) -> String {
-    for Edit { old, new, times, .. } in EDITS.iter().filter(|edit| edit.file == file) {
+    for Patch { old, new, occurrences: times, .. } in PATCHES.iter().filter(|edit| edit.file == file) {
         let found = text.matches(old).count();
         assert_eq!(found, *times, "Lua's {file} does not match a patch in build/edits.rs: {old}");
         text = text.replace(old, new);
@@ -71,7 +71,7 @@ fn compile(dir: &Path) {
 fn source_dir() -> PathBuf {
     let dir = env::var_os("PYCLUSTER_LUA_SOURCE").map_or_else(
         || {
-            let file = place_of_panic(|| {
+            let file = panic_location_file(|| {
                 lua_src::Build::new().target("unknown").build(lua_src::Lua51);
             });
             Path::new(&file)
@@ -90,19 +90,19 @@ fn source_dir() -> PathBuf {
     dir
 }
 
-/// Runs `act` and returns the path of the source file in which it panics.
-fn place_of_panic(act: impl FnOnce() + panic::UnwindSafe) -> String {
-    let place = Arc::new(Mutex::new(String::new()));
-    let found = Arc::clone(&place);
-    let usual = panic::take_hook();
+/// Runs `action` and returns the path of the source file in which it panics.
+fn panic_location_file(action: impl FnOnce() + panic::UnwindSafe) -> String {
+    let file = Arc::new(Mutex::new(String::new()));
+    let found = Arc::clone(&file);
+    let previous_hook = panic::take_hook();
     panic::set_hook(Box::new(move |info| {
         if let (Some(location), Ok(mut found)) = (info.location(), found.lock()) {
             location.file().clone_into(&mut found);
         }
     }));
-    let panicked = panic::catch_unwind(act).is_err();
-    panic::set_hook(usual);
+    let panicked = panic::catch_unwind(action).is_err();
+    panic::set_hook(previous_hook);
     assert!(panicked, "lua-src no longer panics on an unknown target: set PYCLUSTER_LUA_SOURCE instead");
-    let place = place.lock().expect("the mutex should not be poisoned");
-    place.clone()
+    let file = file.lock().expect("the mutex should not be poisoned");
+    file.clone()
 }

@@ -15,14 +15,14 @@ use pycluster_engine::slot::SLOT_COUNT;
 use rustix::event::{PollFd, PollFlags, poll};
 
 /// Time budget of one event-loop iteration in microseconds, the same as in a real node process.
-const TURN_US: u64 = 1_000;
+const TURN_BUDGET_US: u64 = 1_000;
 
 fn main() -> Result<(), Box<dyn Error>> {
-    let mut words: Vec<String> = std::env::args().skip(1).collect();
-    let cluster = words.iter().any(|word| word == "--cluster");
-    words.retain(|word| word != "--cluster");
-    let port: u16 = words.first().ok_or("usage: serve PORT [--cluster] [NAME VALUE ...]")?.parse()?;
-    let settings = words[1..].chunks_exact(2).map(|pair| (pair[0].as_str(), pair[1].as_str()));
+    let mut args: Vec<String> = std::env::args().skip(1).collect();
+    let cluster = args.iter().any(|arg| arg == "--cluster");
+    args.retain(|arg| arg != "--cluster");
+    let port: u16 = args.first().ok_or("usage: serve PORT [--cluster] [NAME VALUE ...]")?.parse()?;
+    let settings = args[1..].chunks_exact(2).map(|pair| (pair[0].as_str(), pair[1].as_str()));
     let identity = Identity { node_id: "0".repeat(40), run_id: "1".repeat(40), cluster };
     let mut engine = Engine::new(identity, settings)?;
     if engine.config_get("appendonly").iter().any(|(_, value)| value == b"yes") {
@@ -40,7 +40,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         let fd = engine.fd();
         let mut polled = [PollFd::new(&fd, PollFlags::IN)];
         poll(&mut polled, None)?;
-        for request in engine.turn(TURN_US)? {
+        for request in engine.turn(TURN_BUDGET_US)? {
             engine.reply(
                 request.id,
                 &ReplyValue::Error(

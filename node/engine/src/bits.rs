@@ -4,7 +4,7 @@
 #[inline]
 pub fn count(bytes: &[u8]) -> u64 {
     #[cfg(target_arch = "x86_64")]
-    if bytes.len() >= WIDE_BYTES_MIN && std::arch::is_x86_feature_detected!("avx2") {
+    if bytes.len() >= SIMD_BYTES_MIN && std::arch::is_x86_feature_detected!("avx2") {
         // SAFETY: AVX2 support was just detected at run time, and every CPU with AVX2 also has POPCNT.
         return unsafe { count_avx2(bytes) };
     }
@@ -13,7 +13,7 @@ pub fn count(bytes: &[u8]) -> u64 {
 
 /// Minimum length in bytes at which CPU feature detection pays off.
 #[cfg(target_arch = "x86_64")]
-const WIDE_BYTES_MIN: usize = 64;
+const SIMD_BYTES_MIN: usize = 64;
 
 // With AVX2, the compiler vectorizes the loop to 32 bytes per step. Baseline x86-64 does not even have
 // POPCNT.
@@ -34,8 +34,8 @@ fn count_words(bytes: &[u8]) -> u64 {
 pub fn count_between(bytes: &[u8], first: u64, last: u64) -> u64 {
     let (first_byte, last_byte) = (byte_of(first), byte_of(last));
     let before = bytes[first_byte] & !head_mask(first);
-    let behind = bytes[last_byte] & !tail_mask(last);
-    count(&bytes[first_byte..=last_byte]) - u64::from(before.count_ones() + behind.count_ones())
+    let after = bytes[last_byte] & !tail_mask(last);
+    count(&bytes[first_byte..=last_byte]) - u64::from(before.count_ones() + after.count_ones())
 }
 
 /// Returns the position of the first bit equal to `bit` in `first..=last`. The range must lie within `bytes`.

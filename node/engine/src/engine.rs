@@ -2,33 +2,33 @@
 
 mod error;
 mod export;
-mod final_save;
 mod loading;
 mod plain_port;
 mod pubsub;
 mod replication;
+mod shutdown;
 mod users;
 
 use std::os::fd::{AsRawFd, BorrowedFd, RawFd};
 use std::path::Path;
 
-use crate::acl::{Basis, Users};
-use crate::clients::{Asker, ControlRequest, ReplyValue, SessionFlags};
+use crate::acl::{RuleContext, Users};
+use crate::clients::{ControlRequest, ReplyValue, Requester, SessionFlags};
 use crate::clock::{Now, Rng, random_seeds};
 use crate::command_table::error_code;
 use crate::commands::registry;
 use crate::config::Config;
-use crate::disk::DirectoryTaken;
+use crate::disk::DirectoryLocked;
 use crate::evict::SampledEvictor;
-use crate::image::{Images, Purpose, remove_stale_files};
 use crate::keyspace::Keyspace;
 use crate::log_lines;
 use crate::migration::Migrations;
 use crate::ownership::Topology;
-use crate::reactor::{Access, Reactor};
-use crate::server::images::cancel;
-use crate::server::observe::info::{self, Subject};
+use crate::reactor::{Reactor, SocketPermissions};
+use crate::server::observe::info::{self, InfoContext};
+use crate::server::snapshots::cancel;
 use crate::server::{Core, Identity, Server};
+use crate::snapshot::{Purpose, Snapshots, remove_stale_files};
 use crate::tls::TlsStream;
 
 pub use error::EngineError;
@@ -38,7 +38,7 @@ pub struct Engine {
     core: Core,
     reactor: Reactor,
     /// The descriptor and TLS state of a connection that Python is about to pass to the engine.
-    secured: Option<(RawFd, TlsStream)>,
+    pending_tls: Option<(RawFd, TlsStream)>,
     closed: bool,
 }
 
@@ -55,11 +55,11 @@ impl Engine {
         let mut config = Config::default();
         config.set_at_start(settings)?;
         let lines = std::mem::take(&mut config.users);
-        let basis = Basis { commands: registry(), all_channels: config.acl_all_channels };
+        let basis = RuleContext { commands: registry(), all_channels: config.acl_all_channels };
         let users = (!lines.is_empty()).then(|| Users::from_settings(&lines, basis)).transpose();
         let users = users.map_err(EngineError::Invalid)?;
         if users.is_some() && !config.aclfile.is_empty() {
-            return Err(EngineError::Invalid(USERS_TWICE.to_owned()));
+            return Err(EngineError::Invalid(USERS_DEFINED_TWICE.to_owned()));
         }
         config.tls.is_member = identity.cluster;
         if identity.cluster {
@@ -68,7 +68,7 @@ impl Engine {
         let databases = usize::try_from(config.databases).unwrap_or(1);
         let reactor = Reactor::new(config.hz)?;
         let mut server = Server::new(identity, config, registry(), Rng::from_system(), Now::read());
-        server.images = Images::new(Some(reactor.waker()));
+        server.snapshots = Snapshots::new(Some(reactor.waker()));
         server.migrations = Migrations::new(Some(reactor.waker()));
         let mut core = Core {
             keyspace: Keyspace::new(random_seeds(), databases),
@@ -83,12 +83,13 @@ impl Engine {
             server.access.load_users(&mut server.clients, users, &server.config.requirepass);
         }
         let directory = Path::new(&core.server.config.dir);
-        let rewritten = Some(directory.join(&core.server.config.aof.folder)).filter(|folder| folder.is_dir());
-        let folders = std::iter::once(directory).chain(rewritten.as_deref());
+        let aof_folder =
+            Some(directory.join(&core.server.config.aof.dir_name)).filter(|folder| folder.is_dir());
+        let folders = std::iter::once(directory).chain(aof_folder.as_deref());
         for error in folders.filter_map(|folder| remove_stale_files(folder).err()) {
             log_lines::add(&format!("cannot remove old temporary files: {error}"));
         }
-        Ok(Self { core, reactor, secured: None, closed: false })
+        Ok(Self { core, reactor, pending_tls: None, closed: false })
     }
 
     /// Listens on every address of `host` and returns the port. Port 0 selects an ephemeral port.
@@ -128,7 +129,7 @@ impl Engine {
     /// # Errors
     /// No certificates are configured for outgoing connections, or `host` is not a valid server name.
     pub fn connect_tls(&mut self, host: &str) -> Result<TlsStream, EngineError> {
-        self.open()?;
+        self.ensure_open()?;
         let connector = self.core.server.tls.connector.clone();
         let connector = connector.ok_or_else(|| {
             EngineError::Invalid("no TLS certificates are configured for outgoing connections".to_owned())
@@ -136,34 +137,34 @@ impl Engine {
         TlsStream::connect(connector, host).map_err(EngineError::Invalid)
     }
 
-    /// Stores the TLS state of the connection that is passed to [`Engine::follow`] or
+    /// Stores the TLS state of the connection that is passed to [`Engine::attach`] or
     /// [`Engine::export_slots`] next.
-    pub fn secure(&mut self, fd: BorrowedFd<'_>, stream: TlsStream) {
-        self.secured = Some((fd.as_raw_fd(), stream));
+    pub fn attach_tls(&mut self, fd: BorrowedFd<'_>, stream: TlsStream) {
+        self.pending_tls = Some((fd.as_raw_fd(), stream));
     }
 
     /// Takes the stored TLS state, if it belongs to this connection.
-    fn take_secured(&mut self, fd: BorrowedFd<'_>) -> Option<TlsStream> {
-        let (secured, stream) = self.secured.take()?;
-        (secured == fd.as_raw_fd()).then_some(stream)
+    fn take_pending_tls(&mut self, fd: BorrowedFd<'_>) -> Option<TlsStream> {
+        let (pending_tls, stream) = self.pending_tls.take()?;
+        (pending_tls == fd.as_raw_fd()).then_some(stream)
     }
 
     /// Loads the configured certificates before the first listener opens. [`Engine::config_set`] handles
     /// later changes.
     fn prepare_to_listen(&mut self) -> Result<(), EngineError> {
-        self.open()?;
+        self.ensure_open()?;
         if !self.core.server.ports.is_empty() {
             return Ok(());
         }
-        let done = self.core.server.set_up_tls();
-        done.map_err(|reason| EngineError::Invalid(format!("Failed to configure TLS. {reason}")))
+        let result = self.core.server.set_up_tls();
+        result.map_err(|reason| EngineError::Invalid(format!("Failed to configure TLS. {reason}")))
     }
 
     /// Also listens on a Unix socket at `path`. The socket file is removed when the engine stops listening.
     ///
     /// # Errors
     /// Another server is listening there, the path exists and is not a socket, or a system call failed.
-    pub fn listen_unix(&mut self, path: &Path, access: Access) -> Result<(), EngineError> {
+    pub fn listen_unix(&mut self, path: &Path, access: SocketPermissions) -> Result<(), EngineError> {
         self.prepare_to_listen()?;
         Ok(self.reactor.listen_unix(&mut self.core, path, access)?)
     }
@@ -178,7 +179,7 @@ impl Engine {
     /// # Errors
     /// Polling failed, the engine is closed, or a file being loaded is corrupt.
     pub fn turn(&mut self, budget_us: u64) -> Result<Vec<ControlRequest>, EngineError> {
-        self.open()?;
+        self.ensure_open()?;
         self.reactor.turn(&mut self.core, budget_us)?;
         if let Some(failure) = self.core.server.loading.take_failure() {
             return Err(failure.into());
@@ -191,23 +192,23 @@ impl Engine {
     ///
     /// # Errors
     /// Shared memory can't be allocated, or the engine is closed.
-    pub fn life_page(&mut self) -> Result<BorrowedFd<'_>, EngineError> {
-        self.open()?;
+    pub fn heartbeat_page(&mut self) -> Result<BorrowedFd<'_>, EngineError> {
+        self.ensure_open()?;
         let server = &mut self.core.server;
-        Ok(server.life.share(server.commands)?)
+        Ok(server.heartbeat.share(server.commands)?)
     }
 
     /// Accepts writes only under the lease in `file` from now on. With `None`, the topology alone decides.
     ///
     /// # Errors
     /// The file does not contain a lease page, or the engine is closed.
-    pub fn follow_lease(&mut self, file: Option<BorrowedFd<'_>>) -> Result<(), EngineError> {
-        self.open()?;
+    pub fn set_lease_file(&mut self, file: Option<BorrowedFd<'_>>) -> Result<(), EngineError> {
+        self.ensure_open()?;
         let lease = &mut self.core.server.lease;
         match file {
-            Some(file) => Ok(lease.follow(file)?),
+            Some(file) => Ok(lease.attach(file)?),
             None => {
-                lease.forget();
+                lease.detach();
                 Ok(())
             }
         }
@@ -218,7 +219,7 @@ impl Engine {
     /// # Errors
     /// The descriptor can't be polled, or the engine is closed.
     pub fn watch(&mut self, fd: BorrowedFd<'_>) -> Result<(), EngineError> {
-        self.open()?;
+        self.ensure_open()?;
         Ok(self.reactor.watch(fd)?)
     }
 
@@ -235,15 +236,15 @@ impl Engine {
     /// # Errors
     /// The request is unknown or already answered, or setting a timer failed.
     pub fn reply(&mut self, request_id: u64, value: &ReplyValue) -> Result<(), EngineError> {
-        self.open()?;
-        let asker = self.core.server.control.answer(request_id).ok_or_else(|| {
+        self.ensure_open()?;
+        let requester = self.core.server.control.take_requester(request_id).ok_or_else(|| {
             EngineError::Invalid(format!("control request {request_id} is unknown or already answered"))
         })?;
         if let ReplyValue::Error(text) = value {
             self.core.server.stats.count_error(error_code(text.as_bytes()));
         }
-        let Asker::Client(key) = asker else {
-            self.core.server.scripts.answer(value);
+        let Requester::Client(key) = requester else {
+            self.core.server.scripts.deliver_control_reply(value);
             return Ok(());
         };
         let Some(client) = self.core.server.clients.get_mut(key) else {
@@ -253,11 +254,11 @@ impl Engine {
         value.write(&mut client.reply);
         if let Some(partial) = &mut client.session.partial_reply {
             let answer = client.reply.take_since(mark);
-            let Some(whole) = partial.fill(request_id, answer) else {
+            let Some(full_reply) = partial.fill(request_id, answer) else {
                 return Ok(());
             };
             client.session.partial_reply = None;
-            client.reply.raw(&whole);
+            client.reply.raw(&full_reply);
         }
         let flags = &mut client.session.flags;
         if flags.intersects(SessionFlags::REPLY_OFF | SessionFlags::REPLY_SKIP_CONTROL) {
@@ -271,12 +272,12 @@ impl Engine {
     ///
     /// # Errors
     /// Another node holds the lock.
-    pub fn claim_directory(&mut self) -> Result<(), DirectoryTaken> {
-        let Server { config, owner, .. } = &mut self.core.server;
-        if config.aof.on {
-            owner.claim_aof(config)?;
+    pub fn lock_directory(&mut self) -> Result<(), DirectoryLocked> {
+        let Server { config, file_locks: owner, .. } = &mut self.core.server;
+        if config.aof.enabled {
+            owner.lock_aof(config)?;
         }
-        if config.save.is_empty() { Ok(()) } else { owner.claim_dump(config) }
+        if config.save.is_empty() { Ok(()) } else { owner.lock_rdb(config) }
     }
 
     /// Sets the assignment of slots to nodes.
@@ -284,8 +285,8 @@ impl Engine {
     /// # Errors
     /// The engine is closed, or setting a timer failed.
     pub fn set_topology(&mut self, topology: Topology) -> Result<(), EngineError> {
-        self.open()?;
-        self.core.take_topology(topology);
+        self.ensure_open()?;
+        self.core.set_topology(topology);
         Ok(self.reactor.topology_changed(&mut self.core)?)
     }
 
@@ -310,7 +311,7 @@ impl Engine {
 
     /// Returns the INFO fields of the given sections, or of the default sections if none are given.
     pub fn info(&self, sections: &[&str]) -> Vec<(String, String)> {
-        let subject = Subject { keyspace: &self.core.keyspace, server: &self.core.server, session: None };
+        let subject = InfoContext { keyspace: &self.core.keyspace, server: &self.core.server, session: None };
         info::fields(&subject, sections)
     }
 
@@ -347,26 +348,26 @@ impl Engine {
             // Cancel a running save. The disk thread removes the partial file before it exits.
             let Core { keyspace, server, .. } = &mut self.core;
             cancel(keyspace, server, Purpose::Save);
-            server.images = Images::default();
-            server.owner.release();
+            server.snapshots = Snapshots::default();
+            server.file_locks.release();
         }
     }
 
     /// Aborts a busy script before a role change or the final save. Its writes so far remain, as if it had
     /// raised an error.
-    fn end_script(&mut self) {
-        self.reactor.end_script(
+    fn abort_script(&mut self) {
+        self.reactor.abort_script(
             &mut self.core,
             "ERR The script was aborted because this node is shutting down or changing its role",
         );
     }
 
-    fn open(&self) -> Result<(), EngineError> {
+    fn ensure_open(&self) -> Result<(), EngineError> {
         if self.closed { Err(EngineError::Closed) } else { Ok(()) }
     }
 }
 
-const USERS_TWICE: &str =
+const USERS_DEFINED_TWICE: &str =
     "users are defined both in the settings and in an ACL file: use only one of the two";
 
 #[cfg(test)]
@@ -444,7 +445,7 @@ mod tests {
                 break request;
             }
         };
-        engine.end_script();
+        engine.abort_script();
         engine.reply(request.id, &ReplyValue::Integer(1)).unwrap();
         engine.close();
         let mut received = String::new();

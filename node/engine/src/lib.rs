@@ -24,7 +24,6 @@ mod geo;
 pub mod glob;
 pub mod hot_keys;
 mod hyperloglog;
-pub mod image;
 pub mod keyspace;
 pub mod links;
 pub mod loading;
@@ -48,6 +47,7 @@ pub mod scripts;
 pub mod segmented;
 pub mod server;
 pub mod slot;
+pub mod snapshot;
 #[cfg(test)]
 mod testing;
 mod text;

@@ -15,7 +15,7 @@ const LINE_CHARACTERS_MAX: usize = 4_096;
 
 static LINES: Mutex<VecDeque<String>> = Mutex::new(VecDeque::new());
 /// True if there are buffered lines. Checked after each event-loop iteration.
-static ANY: AtomicBool = AtomicBool::new(false);
+static HAS_PENDING: AtomicBool = AtomicBool::new(false);
 
 /// Adds a line. `text` may come from a client, so it is truncated and its control characters are escaped.
 pub fn add(text: &str) {
@@ -25,18 +25,18 @@ pub fn add(text: &str) {
         lines.pop_front();
     }
     lines.push_back(line);
-    ANY.store(true, Ordering::Release);
+    HAS_PENDING.store(true, Ordering::Release);
 }
 
 /// Returns true if there are lines for [`take`] to return.
-pub fn any() -> bool {
-    ANY.load(Ordering::Acquire)
+pub fn has_pending() -> bool {
+    HAS_PENDING.load(Ordering::Acquire)
 }
 
 /// Removes and returns all buffered lines.
 pub fn take() -> Vec<String> {
     let mut lines = LINES.lock().unwrap_or_else(PoisonError::into_inner);
-    ANY.store(false, Ordering::Release);
+    HAS_PENDING.store(false, Ordering::Release);
     lines.drain(..).collect()
 }
 
@@ -46,9 +46,9 @@ mod tests {
 
     #[test]
     fn a_script_cannot_forge_a_log_line_or_fill_the_log_buffer() {
-        let mut node = crate::testing::Node::alone();
+        let mut node = crate::testing::Node::standalone();
         for message in ["'first\\nforged\\27[2J'", "string.rep('x', 1000000)"] {
-            node.run_words(&[b"EVAL", format!("redis.log(redis.LOG_WARNING, {message})").as_bytes(), b"0"]);
+            node.run_binary(&[b"EVAL", format!("redis.log(redis.LOG_WARNING, {message})").as_bytes(), b"0"]);
         }
         assert!(take().ends_with(&["first\\x0aforged\\x1b[2J".to_owned(), "x".repeat(LINE_CHARACTERS_MAX)]));
     }
@@ -58,7 +58,7 @@ mod tests {
         for number in 0..=LINES_MAX {
             add(&format!("line {number} of this test"));
         }
-        assert!(any());
+        assert!(has_pending());
         let lines = take();
         assert!(lines.len() <= LINES_MAX);
         assert!(lines.contains(&format!("line {LINES_MAX} of this test")));

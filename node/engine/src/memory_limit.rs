@@ -10,7 +10,7 @@
 //! slice.
 
 use crate::clock::{Now, monotonic_us};
-use crate::evict::{Evictor, NoCandidate, Policy, lasting_bytes, time_budget_us};
+use crate::evict::{Evictor, NoCandidate, Policy, time_budget_us, unevictable_bytes};
 use crate::keyspace::Keyspace;
 use crate::observe::LatencyEvent;
 use crate::server::Server;
@@ -24,14 +24,14 @@ const FREED_PER_STEP: usize = 64;
 const BUDGETS_PER_BATCH: u64 = 10;
 /// Once eviction has taken this long in a batch of requests, reading of large values pauses for the rest of
 /// the batch.
-const HIGH_US: u64 = 2_000;
+const HIGH_PRESSURE_US: u64 = 2_000;
 /// When the time budget runs out, usage may remain above the limit by 1/256 of the limit.
 const SLACK_SHIFT: u32 = 8;
 
-/// Eviction continues below the limit by `limit >> AHEAD_SHIFT`, at most `AHEAD_BYTES_MAX`, so that not every
+/// Eviction continues below the limit by `limit >> AHEAD_SHIFT`, at most `HEADROOM_BYTES_MAX`, so that not every
 /// new key triggers it.
-const AHEAD_SHIFT: u32 = 14;
-const AHEAD_BYTES_MAX: u64 = 64 << 10;
+const HEADROOM_SHIFT: u32 = 14;
+const HEADROOM_BYTES_MAX: u64 = 64 << 10;
 
 /// A single request may cause at most half of the limit to be evicted.
 const DISPLACED_SHIFT: u32 = 1;
@@ -45,35 +45,35 @@ const READ_OVERHEAD_SHIFT: u32 = 3;
 
 /// The result of an eviction cycle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Room {
+pub enum EvictionOutcome {
     /// Memory usage is within the limit.
-    Enough,
+    WithinLimit,
     /// The time budget ran out. Commands still run, and the next command or the timer continues evicting.
     Unfinished,
 }
 
 /// Eviction state that persists between commands.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Pressure {
-    batch_us: u64,
+pub struct MemoryPressure {
+    batch_start_us: u64,
     /// Time spent evicting in the current batch of requests.
     spent_us: u64,
     /// Memory usage after the last eviction cycle, or at the last check that needed none.
-    reached_bytes: u64,
+    baseline_bytes: u64,
     /// The latest sampled estimate of the bytes in unevictable keys.
-    lasting_bytes: u64,
+    unevictable_bytes: u64,
     /// The keyspace's change counter when usage was last known to be within the limit.
-    kept_at_dirty: Option<u64>,
+    dirty_at_last_fit: Option<u64>,
     /// Bytes above the limit that were allocated since then without any change to the data.
     read_overhead_bytes: u64,
     /// Whether the last eviction cycle failed for lack of evictable keys.
     pub has_no_candidate: bool,
 }
 
-impl Pressure {
-    fn spent_in_batch(&mut self, batch_us: u64) -> &mut u64 {
-        if self.batch_us != batch_us {
-            (self.batch_us, self.spent_us) = (batch_us, 0);
+impl MemoryPressure {
+    fn spent_in_batch(&mut self, batch_start_us: u64) -> &mut u64 {
+        if self.batch_start_us != batch_start_us {
+            (self.batch_start_us, self.spent_us) = (batch_start_us, 0);
         }
         &mut self.spent_us
     }
@@ -81,39 +81,39 @@ impl Pressure {
     /// Records that all writes so far fit within the limit, so that later growth is attributed to reads.
     #[inline]
     pub fn begin_read_overhead(&mut self, keyspace: &Keyspace) {
-        self.kept_at_dirty = Some(keyspace.stats.dirty);
+        self.dirty_at_last_fit = Some(keyspace.stats.dirty);
     }
 
     /// Stops tolerating read overhead above the limit.
     #[inline]
     pub fn end_read_overhead(&mut self) {
-        (self.kept_at_dirty, self.read_overhead_bytes) = (None, 0);
+        (self.dirty_at_last_fit, self.read_overhead_bytes) = (None, 0);
     }
 
-    /// Whether eviction reached `HIGH_US` in the last batch that needed it.
+    /// Whether eviction reached `HIGH_PRESSURE_US` in the last batch that needed it.
     #[inline]
     pub fn was_high(&self) -> bool {
-        self.spent_us >= HIGH_US
+        self.spent_us >= HIGH_PRESSURE_US
     }
 
-    /// Whether eviction has reached `HIGH_US` in the current batch.
+    /// Whether eviction has reached `HIGH_PRESSURE_US` in the current batch.
     #[inline]
     pub fn is_high(&self, now: Now) -> bool {
-        self.was_high() && self.batch_us == now.monotonic_us
+        self.was_high() && self.batch_start_us == now.monotonic_us
     }
 }
 
 /// Records that usage is within the limit, or that this node does not enforce the limit.
-pub fn note_limit_kept(keyspace: &Keyspace, server: &mut Server) {
-    (server.pressure.reached_bytes, server.pressure.spent_us) = (charged_bytes(keyspace, server), 0);
+pub fn record_within_limit(keyspace: &Keyspace, server: &mut Server) {
+    (server.pressure.baseline_bytes, server.pressure.spent_us) = (charged_bytes(keyspace, server), 0);
     server.pressure.begin_read_overhead(keyspace);
 }
 
 /// Records that the limit may have been lowered, so that the memory now in use may be freed in time slices.
-pub fn note_limit_changed(keyspace: &Keyspace, server: &mut Server) {
+pub fn record_limit_change(keyspace: &Keyspace, server: &mut Server) {
     server.clients.count_buffers(server.config.maxmemory > 0);
     server.pressure.end_read_overhead();
-    (server.pressure.reached_bytes, server.pressure.spent_us) = (charged_bytes(keyspace, server), 0);
+    (server.pressure.baseline_bytes, server.pressure.spent_us) = (charged_bytes(keyspace, server), 0);
 }
 
 /// Returns the memory in use, excluding client buffers and script heaps.
@@ -137,17 +137,17 @@ pub fn is_exceeded(keyspace: &Keyspace, server: &Server) -> bool {
         // A replica leaves eviction to its primary, and a paused node must not change data.
         && !server.topology.is_replica()
         && !server.replication.is_replica()
-        && !server.pauses.are_any()
-        && !server.scripts.are_busy()
+        && !server.pauses.is_active()
+        && !server.scripts.is_busy()
 }
 
 /// Re-estimates the size of the unevictable keys. This is skipped while usage is below half of the limit,
 /// where the estimate has no effect.
-pub fn measure_lasting(keyspace: &Keyspace, server: &mut Server) {
+pub fn update_unevictable_estimate(keyspace: &Keyspace, server: &mut Server) {
     let (limit_bytes, policy) = (server.config.maxmemory, server.config.maxmemory_policy);
-    let matters = limit_bytes > 0 && keyspace.used_bytes() > limit_bytes >> DISPLACED_SHIFT;
-    server.pressure.lasting_bytes =
-        if matters { lasting_bytes(keyspace, policy, &mut server.rng) } else { 0 };
+    let is_relevant = limit_bytes > 0 && keyspace.used_bytes() > limit_bytes >> DISPLACED_SHIFT;
+    server.pressure.unevictable_bytes =
+        if is_relevant { unevictable_bytes(keyspace, policy, &mut server.rng) } else { 0 };
 }
 
 /// Returns the maximum bytes that may be evicted for one client: half of the limit, but no more than eviction
@@ -158,19 +158,19 @@ fn displaced_bytes_max(server: &Server) -> u64 {
         return limit_bytes;
     }
     let backlog_bytes = server.stream.log.len().min(backlog_bytes_max(server));
-    let staying_bytes = server.startup_bytes + backlog_bytes + server.pressure.lasting_bytes;
-    limit_bytes.saturating_sub(staying_bytes).min(limit_bytes >> DISPLACED_SHIFT)
+    let fixed_bytes = server.startup_bytes + backlog_bytes + server.pressure.unevictable_bytes;
+    limit_bytes.saturating_sub(fixed_bytes).min(limit_bytes >> DISPLACED_SHIFT)
 }
 
 fn backlog_bytes_max(server: &Server) -> u64 {
-    if server.replication.backlog { server.config.backlog_bytes() } else { 0 }
+    if server.replication.has_backlog { server.config.backlog_bytes() } else { 0 }
 }
 
 /// Returns the maximum bytes that a command may add: the free memory, or the amount that may be evicted for
 /// it. Nothing is evicted inside a transaction or script, so the memory added by its earlier commands counts
 /// too.
 pub fn added_bytes_max(keyspace: &Keyspace, server: &Server) -> u64 {
-    let before_bytes = server.config.maxmemory.max(server.pressure.reached_bytes);
+    let before_bytes = server.config.maxmemory.max(server.pressure.baseline_bytes);
     request_bytes_max(keyspace, server, 0, charged_bytes(keyspace, server).saturating_sub(before_bytes))
 }
 
@@ -219,11 +219,11 @@ pub fn uncounted_bytes(keyspace: &Keyspace, server: &Server) -> u64 {
 /// Returns the bytes waiting to be written to replicas, other nodes or files. Evicting keys would only
 /// increase them.
 fn outgoing_bytes(keyspace: &Keyspace, server: &Server) -> u64 {
-    keyspace.image_only_bytes()
-        + server.images.pending_bytes()
-        + server.exported_bytes_waiting()
+    keyspace.snapshot_retained_bytes()
+        + server.snapshots.pending_bytes()
+        + server.pending_export_bytes()
         + server.stream.log.len().saturating_sub(backlog_bytes_max(server))
-        + server.aof.sizes().waiting_bytes
+        + server.aof.stats().queued_bytes
 }
 
 /// Frees lazily deleted data, then evicts keys, until usage is within the limit or the time budget runs out.
@@ -231,59 +231,65 @@ fn outgoing_bytes(keyspace: &Keyspace, server: &Server) -> u64 {
 /// # Errors
 /// [`NoCandidate`] if usage exceeds the limit and the policy allows no existing key to be evicted.
 #[cold]
-pub fn make_room(
+pub fn enforce_limit(
     keyspace: &mut Keyspace,
     server: &mut Server,
     evictor: &mut dyn Evictor,
-) -> Result<Room, NoCandidate> {
+) -> Result<EvictionOutcome, NoCandidate> {
     if tolerate_read_overhead(keyspace, server) {
-        return Ok(Room::Enough);
+        return Ok(EvictionOutcome::WithinLimit);
     }
     let config = &server.config;
     let policy = config.maxmemory_policy;
     evictor.configure(policy, usize::try_from(config.maxmemory_samples).unwrap_or(1));
     let limit_bytes = config.maxmemory;
     let budget_us = time_budget_us(u32::try_from(config.maxmemory_eviction_tenacity).unwrap_or_default());
-    let batch_us = server.now.monotonic_us;
-    let spent_us = *server.pressure.spent_in_batch(batch_us);
+    let batch_start_us = server.now.monotonic_us;
+    let spent_us = *server.pressure.spent_in_batch(batch_start_us);
     let allowed_us =
         budget_us.map(|budget_us| budget_us.min((budget_us * BUDGETS_PER_BATCH).saturating_sub(spent_us)));
     // Memory usage peaks just before eviction.
     server.stats.memory_peak_bytes = server.stats.memory_peak_bytes.max(keyspace.used_bytes());
-    let reached_bytes = server.pressure.reached_bytes;
+    let baseline_bytes = server.pressure.baseline_bytes;
     let start_us = monotonic_us();
-    let goal_bytes = limit_bytes - (limit_bytes >> AHEAD_SHIFT).min(AHEAD_BYTES_MAX);
+    let target_bytes = limit_bytes - (limit_bytes >> HEADROOM_SHIFT).min(HEADROOM_BYTES_MAX);
     let transient_bytes = transient_bytes(server);
     let mut steps = 0;
     let result = loop {
         let used_bytes = keyspace.used_bytes().saturating_sub(transient_bytes);
         let counted_bytes = used_bytes.saturating_sub(outgoing_bytes(keyspace, server));
-        if counted_bytes <= if steps == 0 { limit_bytes } else { goal_bytes } {
-            break Ok(Room::Enough);
+        if counted_bytes <= if steps == 0 { limit_bytes } else { target_bytes } {
+            break Ok(EvictionOutcome::WithinLimit);
         }
         let over_bytes = counted_bytes.saturating_sub(limit_bytes);
         if steps > 0
             && steps % STEPS_PER_CHECK == 0
-            && (used_bytes <= reached_bytes || over_bytes <= limit_bytes >> SLACK_SHIFT)
+            && (used_bytes <= baseline_bytes || over_bytes <= limit_bytes >> SLACK_SHIFT)
             && allowed_us.is_some_and(|allowed_us| monotonic_us() - start_us >= allowed_us)
         {
-            break Ok(if over_bytes == 0 { Room::Enough } else { Room::Unfinished });
+            break Ok(if over_bytes == 0 {
+                EvictionOutcome::WithinLimit
+            } else {
+                EvictionOutcome::Unfinished
+            });
         }
         steps += 1;
         // Free already deleted data before evicting anything.
-        if keyspace.has_garbage() {
+        if keyspace.has_lazy_free_pending() {
             keyspace.free_step(FREED_PER_STEP);
-        } else if evictor.evict_one(keyspace, &mut server.rng).is_err() && !evict_rare(keyspace, policy) {
-            break if over_bytes == 0 { Ok(Room::Enough) } else { Err(NoCandidate) };
+        } else if evictor.evict_one(keyspace, &mut server.rng).is_err() && !evict_by_search(keyspace, policy)
+        {
+            break if over_bytes == 0 { Ok(EvictionOutcome::WithinLimit) } else { Err(NoCandidate) };
         }
     };
     let elapsed_us = monotonic_us() - start_us;
-    *server.pressure.spent_in_batch(batch_us) += elapsed_us;
-    server.pressure.reached_bytes = charged_bytes(keyspace, server);
-    server.pressure.kept_at_dirty = (result == Ok(Room::Enough)).then_some(keyspace.stats.dirty);
+    *server.pressure.spent_in_batch(batch_start_us) += elapsed_us;
+    server.pressure.baseline_bytes = charged_bytes(keyspace, server);
+    server.pressure.dirty_at_last_fit =
+        (result == Ok(EvictionOutcome::WithinLimit)).then_some(keyspace.stats.dirty);
     server.pressure.has_no_candidate = result.is_err();
-    server.stats.eviction.note(result != Ok(Room::Enough), server.now);
-    server.note_latency(LatencyEvent::EvictionCycle, elapsed_us);
+    server.stats.eviction.record(result != Ok(EvictionOutcome::WithinLimit), server.now);
+    server.record_latency(LatencyEvent::EvictionCycle, elapsed_us);
     result
 }
 
@@ -291,7 +297,7 @@ pub fn make_room(
 /// the next write.
 fn tolerate_read_overhead(keyspace: &Keyspace, server: &mut Server) -> bool {
     server.pressure.read_overhead_bytes = 0;
-    if server.pressure.kept_at_dirty != Some(keyspace.stats.dirty) {
+    if server.pressure.dirty_at_last_fit != Some(keyspace.stats.dirty) {
         return false;
     }
     let limit_bytes = server.config.maxmemory;
@@ -305,6 +311,6 @@ fn tolerate_read_overhead(keyspace: &Keyspace, server: &mut Server) -> bool {
 }
 
 /// Falls back to a full search for an evictable key when most keys are protected.
-fn evict_rare(keyspace: &mut Keyspace, policy: Policy) -> bool {
+fn evict_by_search(keyspace: &mut Keyspace, policy: Policy) -> bool {
     policy != Policy::NoEviction && keyspace.has_protected() && keyspace.evict_any(policy.is_volatile_only())
 }

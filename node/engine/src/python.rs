@@ -21,15 +21,15 @@ use pyo3::types::{PyBytes, PyDict, PyTuple};
 
 use crate::engine;
 use crate::ownership::Topology;
-use crate::reactor::Access;
-use crate::replication::{COUNTS_WITHIN_MS, Copies, Handshake};
+use crate::reactor::SocketPermissions;
+use crate::replication::{Handshake, IN_SYNC_LAG_MAX_MS, InSyncReplicas};
 use crate::server::Identity;
 use crate::slot::SlotIndex;
 use crate::version::REDIS_VERSION;
 use control_request::ControlRequest;
-use error::{DirectoryTakenError, EngineError, to_py_err};
+use error::{DirectoryLockedError, EngineError, to_py_err};
 use reply::{Reply, to_reply};
-use settings::{pairs, read_settings, settings_out};
+use settings::{pairs, read_settings, settings_to_dict};
 use tls::TlsLink;
 
 /// The data path of one node. The mutex only makes the type `Sync`. It is never locked, because every method
@@ -72,8 +72,8 @@ impl Engine {
         Ok(Self(Mutex::new(engine)))
     }
 
-    fn claim_directory(&mut self) -> PyResult<()> {
-        self.core().claim_directory().map_err(|taken| DirectoryTakenError::new_err(taken.to_string()))
+    fn lock_directory(&mut self) -> PyResult<()> {
+        self.core().lock_directory().map_err(|taken| DirectoryLockedError::new_err(taken.to_string()))
     }
 
     fn stored_aof<'py>(&mut self, py: Python<'py>) -> PyResult<Option<Bound<'py, PyDict>>> {
@@ -113,9 +113,9 @@ impl Engine {
         self.core().listen_tls(host, port).map_err(to_py_err)
     }
 
-    fn secure(&mut self, fd: i32, tls: PyRefMut<'_, TlsLink>) -> PyResult<()> {
+    fn attach_tls(&mut self, fd: i32, tls: PyRefMut<'_, TlsLink>) -> PyResult<()> {
         let stream = tls::take(tls)?;
-        self.core().secure(borrow_fd(fd)?, stream);
+        self.core().attach_tls(borrow_fd(fd)?, stream);
         Ok(())
     }
 
@@ -136,12 +136,12 @@ impl Engine {
         self.core().open_plain_port().map_err(to_py_err)
     }
 
-    fn take_leave(&mut self) -> PyResult<()> {
-        self.core().take_leave().map_err(to_py_err)
+    fn drain_plain_port(&mut self) -> PyResult<()> {
+        self.core().drain_plain_port().map_err(to_py_err)
     }
 
-    fn part_with_idle(&mut self) -> PyResult<()> {
-        self.core().part_with_idle().map_err(to_py_err)
+    fn close_idle_plain_clients(&mut self) -> PyResult<()> {
+        self.core().close_idle_plain_clients().map_err(to_py_err)
     }
 
     fn close_plain_port(&mut self) -> PyResult<()> {
@@ -155,15 +155,15 @@ impl Engine {
 
     #[pyo3(signature = (path, *, mode = None, group = None))]
     fn listen_unix(&mut self, path: PathBuf, mode: Option<u32>, group: Option<u32>) -> PyResult<()> {
-        self.core().listen_unix(&path, Access { mode, group }).map_err(to_py_err)
+        self.core().listen_unix(&path, SocketPermissions { mode, group }).map_err(to_py_err)
     }
 
-    fn life_page(&mut self) -> PyResult<i32> {
-        Ok(self.core().life_page().map_err(to_py_err)?.as_raw_fd())
+    fn heartbeat_page(&mut self) -> PyResult<i32> {
+        Ok(self.core().heartbeat_page().map_err(to_py_err)?.as_raw_fd())
     }
 
-    fn follow_lease(&mut self, fd: Option<i32>) -> PyResult<()> {
-        self.core().follow_lease(fd.map(borrow_fd).transpose()?).map_err(to_py_err)
+    fn set_lease_file(&mut self, fd: Option<i32>) -> PyResult<()> {
+        self.core().set_lease_file(fd.map(borrow_fd).transpose()?).map_err(to_py_err)
     }
 
     fn fileno(&mut self) -> i32 {
@@ -190,12 +190,12 @@ impl Engine {
     }
 
     fn config_get<'py>(&mut self, py: Python<'py>, pattern: &str) -> PyResult<Bound<'py, PyDict>> {
-        settings_out(py, self.core().config_get(pattern))
+        settings_to_dict(py, self.core().config_get(pattern))
     }
 
     #[getter]
     fn config_changes(&mut self) -> u64 {
-        self.core().core_mut().server.config.changes
+        self.core().core_mut().server.config.change_count
     }
 
     fn set_shard(&mut self, shard_id: String) {
@@ -221,11 +221,11 @@ impl Engine {
 
     #[getter]
     fn passed_over_rules(&mut self) -> Vec<String> {
-        self.core().core_mut().server.access.users.passed_over().iter().map(str::to_owned).collect()
+        self.core().core_mut().server.access.users.ignored_rules().iter().map(str::to_owned).collect()
     }
 
-    fn admit(&mut self, secret: &str) {
-        self.core().admit(secret.as_bytes());
+    fn set_secret(&mut self, secret: &str) {
+        self.core().set_secret(secret.as_bytes());
     }
 
     #[getter]
@@ -302,17 +302,17 @@ impl Engine {
         self.core().end_export().map_err(to_py_err)
     }
 
-    fn announce(&mut self, channel: &[u8], message: &[u8]) -> PyResult<()> {
-        self.core().announce(channel, message).map_err(to_py_err)
+    fn publish(&mut self, channel: &[u8], message: &[u8]) -> PyResult<()> {
+        self.core().publish(channel, message).map_err(to_py_err)
     }
 
     #[getter]
-    fn has_pubsub(&mut self) -> bool {
-        self.core().has_pubsub()
+    fn has_pubsub_changes(&mut self) -> bool {
+        self.core().has_pubsub_changes()
     }
 
-    fn take_ended_links(&mut self) -> Vec<(String, bool, String)> {
-        let ended = self.core().take_ended_links().into_iter();
+    fn take_closed_links(&mut self) -> Vec<(String, bool, String)> {
+        let ended = self.core().take_closed_links().into_iter();
         ended.map(|link| (link.name, link.is_outgoing, link.reason)).collect()
     }
 
@@ -324,15 +324,15 @@ impl Engine {
         self.core().bus_lost();
     }
 
-    fn take_subscriptions<'py>(&mut self, py: Python<'py>) -> Option<pubsub::PortionOut<'py>> {
-        self.core().take_subscriptions().map(|portion| pubsub::portion_out(py, portion))
+    fn take_subscriptions<'py>(&mut self, py: Python<'py>) -> Option<pubsub::BatchTuple<'py>> {
+        self.core().take_subscriptions().map(|portion| pubsub::batch_to_tuple(py, portion))
     }
 
-    fn subscriptions_heard(&mut self, number: u64) -> PyResult<()> {
-        self.core().subscriptions_heard(number).map_err(to_py_err)
+    fn confirm_subscriptions(&mut self, number: u64) -> PyResult<()> {
+        self.core().confirm_subscriptions(number).map_err(to_py_err)
     }
 
-    fn change_interest(
+    fn update_peer_subscriptions(
         &mut self,
         node_id: &str,
         link: &str,
@@ -340,31 +340,31 @@ impl Engine {
         added: Vec<Bound<'_, PyBytes>>,
         removed: Vec<Bound<'_, PyBytes>>,
     ) -> PyResult<()> {
-        let topic = pubsub::topic_named(topic)?;
+        let topic = pubsub::parse_topic(topic)?;
         let added: Vec<&[u8]> = added.iter().map(|name| name.as_bytes()).collect();
         let removed: Vec<&[u8]> = removed.iter().map(|name| name.as_bytes()).collect();
-        self.core().change_interest(node_id, link, topic, &added, &removed);
+        self.core().update_peer_subscriptions(node_id, link, topic, &added, &removed);
         Ok(())
     }
 
-    fn renew_interest(&mut self, node_id: &str) {
-        self.core().renew_interest(node_id);
+    fn begin_peer_resync(&mut self, node_id: &str) {
+        self.core().begin_peer_resync(node_id);
     }
 
-    fn complete_interest(&mut self, node_id: &str) {
-        self.core().complete_interest(node_id);
+    fn finish_peer_resync(&mut self, node_id: &str) {
+        self.core().finish_peer_resync(node_id);
     }
 
     fn forget_peer(&mut self, node_id: &str) -> bool {
-        self.core().forget_peer(node_id)
+        self.core().remove_peer(node_id)
     }
 
-    fn send_on(&mut self, fd: i32, link: &str) -> PyResult<()> {
-        self.core().send_on(borrow_fd(fd)?, link).map_err(to_py_err)
+    fn attach_outgoing_link(&mut self, fd: i32, link: &str) -> PyResult<()> {
+        self.core().attach_outgoing_link(borrow_fd(fd)?, link).map_err(to_py_err)
     }
 
-    fn receive_on(&mut self, fd: i32) -> PyResult<()> {
-        self.core().receive_on(borrow_fd(fd)?).map_err(to_py_err)
+    fn attach_incoming_link(&mut self, fd: i32) -> PyResult<()> {
+        self.core().attach_incoming_link(borrow_fd(fd)?).map_err(to_py_err)
     }
 
     fn set_primary(&mut self, host: &str, port: u16) -> PyResult<()> {
@@ -377,7 +377,7 @@ impl Engine {
 
     #[expect(clippy::too_many_arguments, reason = "these are keyword arguments in Python")]
     #[pyo3(signature = (fd, *, replication_id, offset, full, received, data_version = None, version_since = 0))]
-    fn follow(
+    fn attach_primary_link(
         &mut self,
         fd: i32,
         replication_id: String,
@@ -388,7 +388,7 @@ impl Engine {
         version_since: u64,
     ) -> PyResult<()> {
         let handshake = Handshake { replication_id, offset, full, data_version, version_since };
-        self.core().follow(borrow_fd(fd)?, handshake, received).map_err(to_py_err)
+        self.core().attach_primary_link(borrow_fd(fd)?, handshake, received).map_err(to_py_err)
     }
 
     fn set_data_version(&mut self, version: u64, shard_id: &str) -> PyResult<()> {
@@ -409,15 +409,17 @@ impl Engine {
         events.map(|event| PyTuple::new(py, replication::event(event))).collect()
     }
 
-    #[pyo3(signature = (sync_set, next = None))]
-    fn set_copies(&mut self, sync_set: Vec<String>, next: Option<Vec<String>>) -> PyResult<()> {
-        let copies =
-            Copies { sync_set: Some(replication::run_ids(sync_set)), next: next.map(replication::run_ids) };
-        self.core().set_copies(copies).map_err(to_py_err)
+    #[pyo3(signature = (in_sync_set, next = None))]
+    fn set_in_sync_replicas(&mut self, in_sync_set: Vec<String>, next: Option<Vec<String>>) -> PyResult<()> {
+        let copies = InSyncReplicas {
+            in_sync_set: Some(replication::run_ids(in_sync_set)),
+            next: next.map(replication::run_ids),
+        };
+        self.core().set_in_sync_replicas(copies).map_err(to_py_err)
     }
 
-    fn is_confirmed_by(&mut self, runs: Vec<String>) -> bool {
-        self.core().is_confirmed_by(&replication::run_ids(runs))
+    fn is_confirmed_by(&mut self, run_ids: Vec<String>) -> bool {
+        self.core().is_confirmed_by(&replication::run_ids(run_ids))
     }
 
     fn is_replicated(&mut self, offset: u64) -> bool {
@@ -436,9 +438,9 @@ impl Engine {
         self.core().core_mut().server.config_file = path;
     }
 
-    fn set_link_problem(&mut self, problem: &str) {
+    fn set_link_error(&mut self, problem: &str) {
         let server = &mut self.core().core_mut().server;
-        server.replication.set_link_problem(problem, server.now.monotonic_us);
+        server.replication.set_link_error(problem, server.now.monotonic_us);
     }
 
     fn set_failover_state(&mut self, state: String) {
@@ -464,8 +466,8 @@ impl Engine {
     }
 
     #[getter]
-    fn is_aof_beginning(&mut self) -> bool {
-        self.core().is_aof_beginning()
+    fn is_aof_base_missing(&mut self) -> bool {
+        self.core().is_aof_base_missing()
     }
 
     #[getter]
@@ -494,7 +496,7 @@ impl Engine {
 /// Returns whether [`take_log_lines`] has anything to return.
 #[pyfunction]
 fn has_log_lines() -> bool {
-    crate::log_lines::any()
+    crate::log_lines::has_pending()
 }
 
 /// Takes the pending log lines of all engines in this process.
@@ -506,14 +508,14 @@ fn take_log_lines() -> Vec<String> {
 /// Starts the memory holder process, which briefly keeps this process's memory alive after it exits. Returns
 /// the holder's pid.
 #[pyfunction]
-fn start_keeper() -> PyResult<i32> {
-    Ok(crate::memory::start_keeper()?)
+fn start_memory_holder() -> PyResult<i32> {
+    Ok(crate::memory::start_memory_holder()?)
 }
 
 /// Requests short scheduler time slices, so that the calling thread runs promptly when it is woken.
 #[pyfunction]
-fn ask_for_short_slices() -> PyResult<()> {
-    Ok(crate::scheduling::ask_for_short_slices()?)
+fn request_short_time_slices() -> PyResult<()> {
+    Ok(crate::scheduling::request_short_time_slice()?)
 }
 
 /// Hash slot of a key, by its hash tag when it has one.
@@ -530,9 +532,9 @@ fn _engine(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<TlsLink>()?;
     module.add_class::<rdb::RdbSplitter>()?;
     module.add("EngineError", module.py().get_type::<EngineError>())?;
-    module.add("DirectoryTakenError", module.py().get_type::<DirectoryTakenError>())?;
+    module.add("DirectoryLockedError", module.py().get_type::<DirectoryLockedError>())?;
     module.add_function(wrap_pyfunction!(aof::check_aof, module)?)?;
-    module.add_function(wrap_pyfunction!(aof::rdb_place, module)?)?;
+    module.add_function(wrap_pyfunction!(aof::rdb_position, module)?)?;
     module.add_function(wrap_pyfunction!(rdb::check_rdb, module)?)?;
     module.add_function(wrap_pyfunction!(has_log_lines, module)?)?;
     module.add_function(wrap_pyfunction!(take_log_lines, module)?)?;
@@ -540,8 +542,8 @@ fn _engine(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(settings::read_setting, module)?)?;
     module.add_function(wrap_pyfunction!(settings::command_names, module)?)?;
     module.add("REDIS_VERSION", REDIS_VERSION.to_string())?;
-    module.add("COUNTS_WITHIN_MS", COUNTS_WITHIN_MS)?;
-    module.add_function(wrap_pyfunction!(start_keeper, module)?)?;
-    module.add_function(wrap_pyfunction!(ask_for_short_slices, module)?)?;
+    module.add("IN_SYNC_LAG_MAX_MS", IN_SYNC_LAG_MAX_MS)?;
+    module.add_function(wrap_pyfunction!(start_memory_holder, module)?)?;
+    module.add_function(wrap_pyfunction!(request_short_time_slices, module)?)?;
     module.add_function(wrap_pyfunction!(key_slot, module)?)
 }

@@ -16,7 +16,7 @@ const SLICE_NS: u64 = 500_000;
 /// # Errors
 ///
 /// Returns an error if the system call is denied, for example by a sandbox.
-pub fn ask_for_short_slices() -> io::Result<()> {
+pub fn request_short_time_slice() -> io::Result<()> {
     let mut attributes = attributes()?;
     if attributes.sched_policy != libc::SCHED_OTHER as u32 || attributes.sched_nice < 0 {
         return Ok(());
@@ -55,15 +55,15 @@ mod tests {
 
     #[test]
     fn short_time_slice_applies_only_to_the_caller_and_keeps_its_nice_value() {
-        let asking = spawn(|| {
-            let usual_ns = slice_ns();
+        let thread = spawn(|| {
+            let default_ns = slice_ns();
             rustix::process::setpriority_process(None, 19).unwrap();
-            ask_for_short_slices().unwrap();
+            request_short_time_slice().unwrap();
             // A kernel without custom time slices reports 0.
-            assert_eq!(slice_ns(), if usual_ns == 0 { 0 } else { SLICE_NS });
+            assert_eq!(slice_ns(), if default_ns == 0 { 0 } else { SLICE_NS });
             assert_eq!(attributes().unwrap().sched_nice, 19);
-            assert_eq!(spawn(slice_ns).join().unwrap(), usual_ns);
+            assert_eq!(spawn(slice_ns).join().unwrap(), default_ns);
         });
-        asking.join().unwrap();
+        thread.join().unwrap();
     }
 }

@@ -105,7 +105,7 @@ impl SlotSet {
     }
 
     /// Returns true if the sets have a slot in common.
-    pub fn meets(&self, other: &Self) -> bool {
+    pub fn intersects(&self, other: &Self) -> bool {
         self.0.iter().zip(&*other.0).any(|(mine, others)| mine & others != 0)
     }
 }
@@ -254,7 +254,7 @@ mod tests {
         let set = |slots: &[u16]| slots.iter().filter_map(|slot| SlotIndex::new(*slot)).collect::<SlotSet>();
         assert!(set(&[1, 70]).is_subset_of(&set(&[1, 2, 70])));
         assert!(!set(&[1, 70]).is_subset_of(&set(&[1, 2])));
-        assert!(set(&[1, 70]).meets(&set(&[70])) && !set(&[1, 70]).meets(&set(&[2])));
+        assert!(set(&[1, 70]).intersects(&set(&[70])) && !set(&[1, 70]).intersects(&set(&[2])));
     }
 
     #[test]

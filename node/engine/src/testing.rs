@@ -18,8 +18,8 @@ use crate::replication::Log;
 use crate::resp::{Arg, Args, Parser, Progress, Protocol, Reply, RequestLimits};
 use crate::server::{Core, Identity, Server};
 
-pub use host::{Host, Wire};
-pub use system::{Scratch, resident_kb};
+pub use host::{TestClient, TestServer};
+pub use system::{TempDir, resident_kb};
 
 /// Initial Unix time of a test node, in milliseconds.
 pub const START_MS: i64 = 1_700_000_000_000;
@@ -29,17 +29,17 @@ pub struct Node {
     pub core: Core,
     pub session: Session,
     pub protocol: Protocol,
-    others: Vec<Session>,
+    other_sessions: Vec<Session>,
 }
 
 impl Node {
     /// Creates a standalone node.
-    pub fn alone() -> Self {
+    pub fn standalone() -> Self {
         Self::new(false)
     }
 
     /// Creates a cluster node that has no topology yet.
-    pub fn member() -> Self {
+    pub fn cluster_member() -> Self {
         Self::new(true)
     }
 
@@ -52,11 +52,11 @@ impl Node {
             server: Server::new(identity, Config::default(), registry(), Rng::from_seed(1), now),
             evictor: Box::new(SampledEvictor::default()),
         };
-        let key = ClientKey { index: 0, stamp: 1 };
+        let key = ClientKey { index: 0, generation: 1 };
         let mut session =
             Session::new(1, key, -1, "127.0.0.1:5000".to_owned(), "127.0.0.1:6379".to_owned(), now);
-        core.server.access.greet(&mut session);
-        Self { core, session, protocol: Protocol::Resp2, others: Vec::new() }
+        core.server.access.authenticate_new_client(&mut session);
+        Self { core, session, protocol: Protocol::Resp2, other_sessions: Vec::new() }
     }
 
     /// Connects `count` more clients, with ids starting at 2. Returns the client ends of their sockets.
@@ -68,52 +68,58 @@ impl Node {
             server.clients.reserve(id);
         }
         let connect = |_| {
-            let (ours, theirs) = UnixStream::pair().expect("socketpair should succeed");
+            let (server_end, client_end) = UnixStream::pair().expect("socketpair should succeed");
             let id = server.clients.next_id();
             let key = server.clients.reserve(id);
             let address = format!("127.0.0.1:{}", 5_000 + id);
-            let mut session =
-                Session::new(id, key, ours.as_raw_fd(), address, "127.0.0.1:6379".to_owned(), server.now);
-            server.access.greet(&mut session);
-            server.clients.put(Box::new(Client::new(ours.into(), session)));
-            theirs
+            let mut session = Session::new(
+                id,
+                key,
+                server_end.as_raw_fd(),
+                address,
+                "127.0.0.1:6379".to_owned(),
+                server.now,
+            );
+            server.access.authenticate_new_client(&mut session);
+            server.clients.put(Box::new(Client::new(server_end.into(), session)));
+            client_end
         };
         (0..count).map(connect).collect()
     }
 
     /// Runs a command as another client, using a socketless session with the given id.
-    pub fn run_as(&mut self, id: u64, words: &str) -> String {
-        let index = self.others.iter().position(|session| session.id == id).unwrap_or_else(|| {
-            let key = ClientKey { index: u32::MAX, stamp: id as u32 };
+    pub fn run_as(&mut self, id: u64, command: &str) -> String {
+        let index = self.other_sessions.iter().position(|session| session.id == id).unwrap_or_else(|| {
+            let key = ClientKey { index: u32::MAX, generation: id as u32 };
             let server = &self.core.server;
             let mut session =
                 Session::new(id, key, -1, "other:1".to_owned(), "other:2".to_owned(), server.now);
-            server.access.greet(&mut session);
-            self.others.push(session);
-            self.others.len() - 1
+            server.access.authenticate_new_client(&mut session);
+            self.other_sessions.push(session);
+            self.other_sessions.len() - 1
         });
-        std::mem::swap(&mut self.session, &mut self.others[index]);
-        let reply = self.run(words);
-        std::mem::swap(&mut self.session, &mut self.others[index]);
+        std::mem::swap(&mut self.session, &mut self.other_sessions[index]);
+        let reply = self.run(command);
+        std::mem::swap(&mut self.session, &mut self.other_sessions[index]);
         reply
     }
 
     /// Advances the clock.
-    pub fn wait_ms(&mut self, milliseconds: u32) {
+    pub fn advance_ms(&mut self, milliseconds: u32) {
         let now = &mut self.core.server.now;
         now.unix_us += i64::from(milliseconds) * 1_000;
         now.monotonic_us += u64::from(milliseconds) * 1_000;
     }
 
     /// Runs a command whose arguments are separated by single spaces. Returns the encoded reply.
-    pub fn run(&mut self, words: &str) -> String {
-        let words: Vec<&[u8]> = words.split(' ').map(str::as_bytes).collect();
-        String::from_utf8_lossy(&self.run_words(&words)).into_owned()
+    pub fn run(&mut self, command: &str) -> String {
+        let command: Vec<&[u8]> = command.split(' ').map(str::as_bytes).collect();
+        String::from_utf8_lossy(&self.run_binary(&command)).into_owned()
     }
 
     /// Runs a command with binary arguments.
-    pub fn run_words(&mut self, words: &[&[u8]]) -> Vec<u8> {
-        let args: Vec<Arg> = words.iter().map(|word| Arg::from(word.to_vec())).collect();
+    pub fn run_binary(&mut self, raw_args: &[&[u8]]) -> Vec<u8> {
+        let args: Vec<Arg> = raw_args.iter().map(|arg| Arg::from(arg.to_vec())).collect();
         self.run_args(Args::owned(&args))
     }
 
@@ -126,7 +132,7 @@ impl Node {
     }
 
     /// Enables the replication stream, as if a replica were connected.
-    pub fn follow(&mut self) {
+    pub fn enable_replication(&mut self) {
         let Core { keyspace, server, .. } = &mut self.core;
         server.set_stream_wanted(keyspace, true);
         server.stream.set_messages_wanted(true);
@@ -134,36 +140,36 @@ impl Node {
 
     /// Returns the commands replicated since the last call, separated by `; `.
     pub fn replicated(&mut self) -> String {
-        replicated_by(&mut self.core)
+        take_replicated(&mut self.core)
     }
 
     /// Runs each command and asserts what it replicates.
-    pub fn expect_replicated(&mut self, conversation: &[(&str, &str)]) {
-        for (words, replicated) in conversation {
-            self.run(words);
-            assert_eq!(self.replicated(), *replicated, "{words}");
+    pub fn expect_replicated(&mut self, cases: &[(&str, &str)]) {
+        for (command, replicated) in cases {
+            self.run(command);
+            assert_eq!(self.replicated(), *replicated, "{command}");
         }
     }
 
     /// Runs each command and asserts its reply.
-    pub fn expect(&mut self, conversation: &[(&str, &str)]) {
-        for (words, reply) in conversation {
-            assert_eq!(self.run(words), *reply, "{words}");
+    pub fn expect(&mut self, cases: &[(&str, &str)]) {
+        for (command, reply) in cases {
+            assert_eq!(self.run(command), *reply, "{command}");
         }
     }
 }
 
 /// Returns the commands that a node has replicated since the last call, separated by `; `.
-pub fn replicated_by(core: &mut Core) -> String {
+pub fn take_replicated(core: &mut Core) -> String {
     let Core { keyspace, server, .. } = core;
-    server.settle(keyspace);
+    server.dispatch_changes(keyspace);
     let log = &mut server.stream.log;
-    let bytes = log.pieces_from(log.start()).collect::<Vec<_>>().concat();
+    let bytes = log.chunks_from(log.start()).collect::<Vec<_>>().concat();
     *log = Log::at(log.end());
     let (mut parser, mut commands, mut at) = (Parser::default(), Vec::new(), 0);
     while let Ok(Progress::Complete { consumed }) = parser.advance(&bytes[at..], &RequestLimits::default()) {
-        let words = parser.args(&bytes[at..]).to_vec();
-        commands.push(String::from_utf8_lossy(&words.join(&b' ')).into_owned());
+        let args = parser.args(&bytes[at..]).to_vec();
+        commands.push(String::from_utf8_lossy(&args.join(&b' ')).into_owned());
         parser.reset();
         at += consumed;
     }

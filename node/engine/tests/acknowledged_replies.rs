@@ -110,14 +110,18 @@ struct Shard {
 impl Shard {
     fn new(port: Port) -> Self {
         let (mut primary, mut replica) = (Node::new(port, 1), Node::new(port, 2));
-        let link = replica.follow(&mut primary);
+        let link = replica.replicate_from(&mut primary);
         let mut shard = Self { primary, replica, link, requests: Vec::new() };
-        shard.send(DATA.iter().map(|line| words(line)).collect());
+        shard.send(DATA.iter().map(|line| field_values(line)).collect());
         shard.send(vec![["FUNCTION", "LOAD", LIBRARY].map(Vec::from).to_vec()]);
         shard.link.catch_up(&mut shard.primary, &mut shard.replica);
         for (client, _) in shard.requests.drain(..) {
             let replies = shard.primary.receive(client);
-            assert!(!shard.primary.defers(client) && !replies.is_empty() && !replies.starts_with(b"-"));
+            assert!(
+                !shard.primary.has_deferred_reply(client)
+                    && !replies.is_empty()
+                    && !replies.starts_with(b"-")
+            );
         }
         shard
     }
@@ -131,12 +135,12 @@ impl Shard {
     }
 
     /// Promotes the replica and checks all replies. Returns how many the old primary had released.
-    fn fail_over(mut self, is_diagnostic: bool, comes_back: bool) -> usize {
+    fn fail_over(mut self, is_diagnostic: bool, fails_back: bool) -> usize {
         self.replica.core.become_primary();
         let requests = std::mem::take(&mut self.requests);
-        let history: Vec<String> = requests.iter().map(|(_, commands)| shown(commands)).collect();
+        let history: Vec<String> = requests.iter().map(|(_, commands)| format_commands(commands)).collect();
         let (deferred, released): (Vec<_>, Vec<_>) =
-            requests.into_iter().partition(|(client, _)| self.primary.defers(*client));
+            requests.into_iter().partition(|(client, _)| self.primary.has_deferred_reply(*client));
         for (client, commands) in &released {
             let sent = self.primary.receive(*client);
             if sent.is_empty() {
@@ -150,32 +154,32 @@ impl Shard {
             assert!(
                 is_diagnostic || sent == expected,
                 "{}: got {sent}, expected {expected}, in {history:#?}",
-                shown(commands)
+                format_commands(commands)
             );
         }
         deferred.iter().for_each(|(client, _)| drop(self.primary.receive(*client)));
-        if comes_back {
-            self.return_as_primary();
+        if fails_back {
+            self.fail_back();
         } else {
             self.primary.core.set_primary("there", 1);
-            self.primary.settle();
+            self.primary.finish_batch();
         }
         for (client, commands) in &deferred {
             let sent = self.primary.receive(*client);
-            assert!(sent.starts_with(b"-NOACK "), "{}: {}", shown(commands), sent.escape_ascii());
+            assert!(sent.starts_with(b"-NOACK "), "{}: {}", format_commands(commands), sent.escape_ascii());
         }
         released.len()
     }
 
     /// Makes the old primary sync from the new one, get promoted again, and confirm offsets beyond its old
     /// history.
-    fn return_as_primary(&mut self) {
+    fn fail_back(&mut self) {
         let (old, new) = (&mut self.primary, &mut self.replica);
         let (old_end, client) = (old.offset(), new.connect());
         new.run(client, &["SET", "padding", &"x".repeat(old_end as usize)]);
-        old.follow(new).catch_up(new, old);
+        old.replicate_from(new).catch_up(new, old);
         old.core.become_primary();
-        let (mut link, client) = (new.follow(old), old.connect());
+        let (mut link, client) = (new.replicate_from(old), old.connect());
         old.run(client, &["SET", "padding", "y"]);
         link.catch_up(old, new);
         assert_eq!(old.receive(client), b"+OK\r\n");
@@ -183,13 +187,13 @@ impl Shard {
     }
 }
 
-fn words(line: &str) -> Command {
+fn field_values(line: &str) -> Command {
     let word =
         |word: &str| if word == "DUMPED" { DUMPED.to_vec() } else { word.replace('\t', " ").into_bytes() };
     line.split(' ').map(word).collect()
 }
 
-fn shown(commands: &[Command]) -> String {
+fn format_commands(commands: &[Command]) -> String {
     let line =
         |command: &Command| command.join(&b' ').escape_ascii().take(200).map(char::from).collect::<String>();
     commands.iter().map(line).collect::<Vec<_>>().join("; ")
@@ -197,14 +201,15 @@ fn shown(commands: &[Command]) -> String {
 
 /// Generates deterministic invocations of a command on keys of its type. MIGRATE always targets
 /// `migration_port`.
-fn forms(spec: &'static CommandSpec, migration_port: u16) -> impl Iterator<Item = Command> {
+fn invocations(spec: &'static CommandSpec, migration_port: u16) -> impl Iterator<Item = Command> {
     let prefix = format!("{} ", spec.name.replace('|', " ").to_ascii_uppercase());
-    let examples = EXAMPLES.iter().filter(move |line| line.starts_with(&prefix)).map(|line| words(line));
+    let examples =
+        EXAMPLES.iter().filter(move |line| line.starts_with(&prefix)).map(|line| field_values(line));
     let mut rng =
         Rng::from_seed(spec.name.bytes().fold(0, |seed, byte| seed * 31 % 1_000_003 + u64::from(byte)));
     examples.chain(std::iter::repeat_with(move || {
         if spec.name == "migrate" {
-            return words(&format!("MIGRATE 127.0.0.1 {migration_port} string 0 1"));
+            return field_values(&format!("MIGRATE 127.0.0.1 {migration_port} string 0 1"));
         }
         let key = match spec.group {
             Group::String | Group::Bitmap => "string",
@@ -222,16 +227,16 @@ fn forms(spec: &'static CommandSpec, migration_port: u16) -> impl Iterator<Item 
             b"c" => format!("{{{key}}}3").into_bytes(),
             _ => word,
         };
-        Choices::new(&bytes).command_of(spec).into_iter().map(rename).collect()
+        Choices::new(&bytes).command_for(spec).into_iter().map(rename).collect()
     }))
 }
 
-/// Wraps the command according to `how`: unchanged, in a transaction, or in a script.
-fn wrapped(command: Command, how: usize) -> Vec<Command> {
-    match how % 3 {
+/// Wraps the command according to `variant`: unchanged, in a transaction, or in a script.
+fn wrap_command(command: Command, variant: usize) -> Vec<Command> {
+    match variant % 3 {
         0 => vec![command],
-        1 => vec![words("MULTI"), command, words("PING"), words("EXEC")],
-        _ => vec![[words("EVAL return(redis.call(unpack(ARGV))) 0"), command].concat()],
+        1 => vec![field_values("MULTI"), command, field_values("PING"), field_values("EXEC")],
+        _ => vec![[field_values("EVAL return(redis.call(unpack(ARGV))) 0"), command].concat()],
     }
 }
 
@@ -243,21 +248,21 @@ fn local_listener() -> (TcpListener, u16) {
 
 #[test]
 fn no_command_reveals_an_unconfirmed_deletion() {
-    const FORMS: usize = 12;
+    const INVOCATIONS: usize = 12;
     let (_listener, migration_port) = local_listener();
     let mut released = 0;
     for port in [Port::Cluster, Port::Plain] {
         for spec in registry().all() {
             let mut shard = Shard::new(port);
             for (index, key) in KEYS.iter().enumerate() {
-                shard.send(wrapped(words(&format!("DEL {key}")), index));
+                shard.send(wrap_command(field_values(&format!("DEL {key}")), index));
             }
             if spec.group == Group::Scripting {
-                shard.send(vec![words("FUNCTION FLUSH")]);
+                shard.send(vec![field_values("FUNCTION FLUSH")]);
             }
             let is_keyed = !spec.key_specs.is_empty();
-            for (index, command) in forms(spec, migration_port).take(FORMS).enumerate() {
-                shard.send(wrapped(command, if is_keyed { index / 4 } else { 0 }));
+            for (index, command) in invocations(spec, migration_port).take(INVOCATIONS).enumerate() {
+                shard.send(wrap_command(command, if is_keyed { index / 4 } else { 0 }));
             }
             released +=
                 shard.fail_over(DIAGNOSTICS.iter().any(|prefix| spec.name.starts_with(prefix)), false);
@@ -276,22 +281,29 @@ fn no_unconfirmed_write_is_acknowledged_or_revealed_to_readers() {
     for (index, spec) in writes().enumerate().filter(|(_, spec)| spec.name != "migrate") {
         for (trial, port) in [Port::Cluster, Port::Plain].repeat(3).into_iter().enumerate() {
             let mut shard = Shard::new(port);
-            let mut attempts = forms(spec, 0).take(ATTEMPTS_MAX);
+            let mut attempts = invocations(spec, 0).take(ATTEMPTS_MAX);
             let mut attempt = |command| {
                 shard.requests.clear();
-                shard.send(wrapped(command, trial))
+                shard.send(wrap_command(command, trial))
             };
             if !attempts.any(&mut attempt) {
                 continue;
             }
             ineffective.remove(spec.name);
-            assert!(shard.primary.defers(shard.requests[0].0), "{}", shown(&shard.requests[0].1));
+            assert!(
+                shard.primary.has_deferred_reply(shard.requests[0].0),
+                "{}",
+                format_commands(&shard.requests[0].1)
+            );
             let derived = KEYS.iter().flat_map(|key| [format!("{{{key}}}2"), format!("{{{key}}}3")]);
             for key in KEYS.iter().map(|key| (*key).to_owned()).chain(derived) {
-                shard.send(vec![words(&format!("DUMP {key}")), words(&format!("PEXPIRETIME {key}"))]);
+                shard.send(vec![
+                    field_values(&format!("DUMP {key}")),
+                    field_values(&format!("PEXPIRETIME {key}")),
+                ]);
             }
             for line in ["DBSIZE", "KEYS *", "FUNCTION LIST"] {
-                shard.send(vec![words(line)]);
+                shard.send(vec![field_values(line)]);
             }
             let released = shard.fail_over(false, trial == index % 6);
             assert!(
@@ -308,9 +320,9 @@ fn no_unconfirmed_write_is_acknowledged_or_revealed_to_readers() {
 fn deferred_replies_are_sent_unchanged_once_the_replica_has_the_write() {
     for port in [Port::Cluster, Port::Plain] {
         let mut shard = Shard::new(port);
-        shard.send(wrapped(words("INCR string"), 2));
-        shard.send(vec![words("GET string"), words("LLEN list")]);
-        shard.send(vec![words("LLEN list")]);
+        shard.send(wrap_command(field_values("INCR string"), 2));
+        shard.send(vec![field_values("GET string"), field_values("LLEN list")]);
+        shard.send(vec![field_values("LLEN list")]);
         let clients: Vec<ClientKey> = shard.requests.iter().map(|(client, _)| *client).collect();
         let receive =
             |node: &mut Node| clients.iter().map(|client| node.receive(*client)).collect::<Vec<_>>();
@@ -324,16 +336,16 @@ fn deferred_replies_are_sent_unchanged_once_the_replica_has_the_write() {
 fn wait_does_not_confirm_a_write_lost_in_a_failover() {
     for wait in ["WAIT 1 0", "WAITAOF 0 0 0"] {
         let mut shard = Shard::new(Port::Plain);
-        let (loser, reader) = (shard.primary.connect(), shard.primary.connect());
+        let (writer, reader) = (shard.primary.connect(), shard.primary.connect());
         for line in ["CLIENT CONSISTENCY EVENTUAL", "SET lost 1"] {
-            shard.primary.run(loser, &words(line));
+            shard.primary.run(writer, &field_values(line));
         }
-        assert_eq!(shard.primary.receive(loser), b"+OK\r\n+OK\r\n");
+        assert_eq!(shard.primary.receive(writer), b"+OK\r\n+OK\r\n");
         shard.replica.core.become_primary();
-        shard.return_as_primary();
-        shard.primary.run(loser, &words(wait));
-        assert!(shard.primary.receive(loser).starts_with(b"-NOACK a full sync has replaced"), "{wait}");
-        shard.primary.run(reader, &words("WAIT 1 0"));
+        shard.fail_back();
+        shard.primary.run(writer, &field_values(wait));
+        assert!(shard.primary.receive(writer).starts_with(b"-NOACK a full sync has replaced"), "{wait}");
+        shard.primary.run(reader, &field_values("WAIT 1 0"));
         assert_eq!(shard.primary.receive(reader), b":1\r\n");
     }
 }

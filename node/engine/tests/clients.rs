@@ -8,7 +8,7 @@ use pycluster_engine::engine::Engine;
 use pycluster_engine::server::Identity;
 
 /// Timeout for every wait in these tests.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 struct Node {
     engine: Engine,
@@ -38,13 +38,13 @@ impl Node {
         let start = Instant::now();
         let mut received = Vec::new();
         while received.len() < count {
-            assert!(start.elapsed() < PATIENCE, "received only {:?}", String::from_utf8_lossy(&received));
+            assert!(start.elapsed() < TIMEOUT, "received only {:?}", String::from_utf8_lossy(&received));
             self.serve();
-            let mut piece = [0; 4096];
-            let room = piece.len().min(count - received.len());
-            match client.read(&mut piece[..room]) {
+            let mut chunk = [0; 4096];
+            let max_len = chunk.len().min(count - received.len());
+            match client.read(&mut chunk[..max_len]) {
                 Ok(0) => break,
-                Ok(length) => received.extend_from_slice(&piece[..length]),
+                Ok(length) => received.extend_from_slice(&chunk[..length]),
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {}
                 Err(error) if error.kind() == ErrorKind::ConnectionReset => break,
                 Err(error) => panic!("{error}"),
@@ -191,7 +191,7 @@ fn monitor_that_never_reads_is_disconnected_without_affecting_other_clients() {
     let request = format!("ECHO {}\r\n", "x".repeat(60_000));
     let start = Instant::now();
     while node.clients() == 2 {
-        assert!(start.elapsed() < PATIENCE);
+        assert!(start.elapsed() < TIMEOUT);
         other.write_all(request.as_bytes()).unwrap();
         node.receive(&mut other, 60_010);
     }
@@ -208,7 +208,7 @@ fn client_over_the_hard_output_buffer_limit_is_closed() {
     node.expect(&mut other, &format!("SET k {}\r\n", "x".repeat(60_000)), "+OK\r\n");
     let start = Instant::now();
     while node.clients() == 2 {
-        assert!(start.elapsed() < PATIENCE);
+        assert!(start.elapsed() < TIMEOUT);
         // The client never reads, so its socket eventually fills in both directions.
         let _ = greedy.write(b"GET k\r\n");
         node.serve();
@@ -233,8 +233,8 @@ fn large_value_received_while_the_client_is_blocked_stays_in_order() {
         let (mut client, mut other) = (node.connect(), node.connect());
         client.set_nodelay(true).unwrap();
         let head = format!("BLPOP list 0\r\n*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$40000\r\n{}", &value[..20_000]);
-        for piece in [head.as_str(), &value[20_000..21_000]] {
-            client.write_all(piece.as_bytes()).unwrap();
+        for chunk in [head.as_str(), &value[20_000..21_000]] {
+            client.write_all(chunk.as_bytes()).unwrap();
             (0..5).for_each(|_| node.serve());
         }
         other.write_all(b"RPUSH list x\r\n").unwrap();

@@ -30,9 +30,9 @@ fn client_gets_an_error_when_file_descriptors_run_out() {
     let _first = connect();
     let mut second = connect();
     engine.turn(0).unwrap();
-    let mut words = String::new();
-    second.read_to_string(&mut words).unwrap();
-    assert_eq!(words, "-ERR max number of clients reached\r\n");
+    let mut reply = String::new();
+    second.read_to_string(&mut reply).unwrap();
+    assert_eq!(reply, "-ERR max number of clients reached\r\n");
     let server = &engine.core_mut().server;
     assert_eq!((server.clients.len(), server.stats.connections_rejected), (1, 1));
 

@@ -12,7 +12,7 @@ mod node;
 mod replies;
 
 use commands::Choices;
-use node::{Node, commands_of};
+use node::{Node, generate_commands};
 
 proptest! {
     #![proptest_config(ProptestConfig { max_shrink_iters: 2_000, ..ProptestConfig::default() })]
@@ -27,17 +27,17 @@ proptest! {
             static NODES: RefCell<[Option<Node>; 2]> = const { RefCell::new([None, None]) };
         }
         NODES.with_borrow_mut(|nodes| {
-            let place = &mut nodes[usize::from(cluster)];
+            let cached = &mut nodes[usize::from(cluster)];
             // A node that panicked is not reused, so that the shrunk case reproduces on its own.
-            let mut node = place.take().unwrap_or_else(|| Node::start(cluster));
-            node.check(&commands_of(&mut Choices::new(&bytes)), resp3);
-            *place = Some(node);
+            let mut node = cached.take().unwrap_or_else(|| Node::start(cluster));
+            node.check(&generate_commands(&mut Choices::new(&bytes)), resp3);
+            *cached = Some(node);
         });
     }
 }
 
 /// Tokens of the memcached text protocol, which often combine into valid commands.
-const WORDS: &[&str] = &[
+const TOKENS: &[&str] = &[
     "get",
     "gets",
     "gat",
@@ -84,15 +84,15 @@ const WORDS: &[&str] = &[
 proptest! {
     #[test]
     fn arbitrary_memcached_lines_get_complete_replies_and_leak_nothing(
-        words in prop::collection::vec(prop::sample::select(WORDS), 1..100),
+        tokens in prop::collection::vec(prop::sample::select(TOKENS), 1..100),
     ) {
         thread_local! {
             static NODE: RefCell<Option<Node>> = const { RefCell::new(None) };
         }
-        NODE.with_borrow_mut(|place| {
-            let mut node = place.take().unwrap_or_else(|| Node::start(false));
-            node.check_memcached(words.join(" ").replace(" \r\n", "\r\n").as_bytes());
-            *place = Some(node);
+        NODE.with_borrow_mut(|cached| {
+            let mut node = cached.take().unwrap_or_else(|| Node::start(false));
+            node.check_memcached(tokens.join(" ").replace(" \r\n", "\r\n").as_bytes());
+            *cached = Some(node);
         });
     }
 }
@@ -130,10 +130,10 @@ proptest! {
         for (index, byte) in corruptions {
             *index.get_mut(&mut bytes[1..]) = byte;
         }
-        NODE.with_borrow_mut(|place| {
-            let mut node = place.take().unwrap_or_else(|| Node::start(false));
+        NODE.with_borrow_mut(|cached| {
+            let mut node = cached.take().unwrap_or_else(|| Node::start(false));
             node.check_memcached(&bytes);
-            *place = Some(node);
+            *cached = Some(node);
         });
     }
 }

@@ -10,10 +10,10 @@ mod node;
 mod replies;
 
 use commands::Choices;
-use node::{Node, commands_of};
+use node::{Node, generate_commands};
 
 /// Warm-up rounds, after which all bounded lists, statistics and the backlog have reached their maximum size.
-const ROUNDS_TO_SETTLE: usize = 900;
+const WARMUP_ROUNDS: usize = 900;
 const ROUNDS: usize = 900;
 /// The lowest of several readings is used, because a large recent request or reply can inflate one.
 const READINGS: usize = 3;
@@ -37,7 +37,7 @@ fn heap_does_not_grow_with_the_number_of_commands() {
                 (random >> 24) as u8
             };
             let bytes: Vec<u8> = (0..BYTES_PER_ROUND).map(byte).collect();
-            node.check(&commands_of(&mut Choices::new(&bytes)), round % 2 == 0);
+            node.check(&generate_commands(&mut Choices::new(&bytes)), round % 2 == 0);
         }
         node.disconnect();
         heap_bytes()
@@ -46,7 +46,7 @@ fn heap_does_not_grow_with_the_number_of_commands() {
         rounds(count);
         (0..READINGS).map(|_| rounds(ROUNDS_PER_READING)).min().unwrap_or_default()
     };
-    let settled = lowest_after(ROUNDS_TO_SETTLE);
-    let at_the_end = lowest_after(ROUNDS);
-    assert!(at_the_end <= settled + SLACK_BYTES, "the heap grew from {settled} to {at_the_end} bytes");
+    let baseline = lowest_after(WARMUP_ROUNDS);
+    let final_bytes = lowest_after(ROUNDS);
+    assert!(final_bytes <= baseline + SLACK_BYTES, "the heap grew from {baseline} to {final_bytes} bytes");
 }

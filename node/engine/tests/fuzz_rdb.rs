@@ -4,14 +4,14 @@ use proptest::prelude::*;
 
 #[path = "fuzz/rdb.rs"]
 mod rdb;
-#[path = "fuzz/rdb_image.rs"]
-mod rdb_image;
-#[path = "fuzz/rdb_packed.rs"]
-mod rdb_packed;
+#[path = "fuzz/rdb_builder.rs"]
+mod rdb_builder;
+#[path = "fuzz/rdb_compressed.rs"]
+mod rdb_compressed;
 
-use pycluster_engine::rdb::read::Reason;
-use rdb_image::{later_redis, redis, valkey};
-use rdb_packed::{Blocks, packed};
+use pycluster_engine::rdb::read::RdbErrorKind;
+use rdb_builder::{newer_redis, redis, valkey};
+use rdb_compressed::{BlockMode, compress};
 
 /// A corruption applied to a snapshot.
 #[derive(Clone, Debug)]
@@ -21,7 +21,7 @@ enum Mutation {
     Remove(usize),
     Insert(Vec<u8>),
     Copy { length: usize, to: prop::sample::Index },
-    Cut,
+    Truncate,
 }
 
 fn mutation() -> impl Strategy<Value = Mutation> {
@@ -33,40 +33,40 @@ fn mutation() -> impl Strategy<Value = Mutation> {
         2 => (1..9usize).prop_map(Mutation::Remove),
         2 => prop::collection::vec(byte, 1..10).prop_map(Mutation::Insert),
         2 => (1..200usize, any::<prop::sample::Index>()).prop_map(|(length, to)| Mutation::Copy { length, to }),
-        1 => Just(Mutation::Cut),
+        1 => Just(Mutation::Truncate),
     ]
 }
 
-fn mutate(image: &mut Vec<u8>, place: prop::sample::Index, mutation: &Mutation) {
-    if image.is_empty() {
+fn mutate(snapshot: &mut Vec<u8>, position: prop::sample::Index, mutation: &Mutation) {
+    if snapshot.is_empty() {
         return;
     }
-    let at = place.index(image.len());
+    let at = position.index(snapshot.len());
     match mutation {
-        Mutation::Set(byte) => image[at] = *byte,
-        Mutation::Flip(bits) => image[at] ^= bits,
-        Mutation::Remove(count) => drop(image.drain(at..(at + count).min(image.len()))),
-        Mutation::Insert(bytes) => drop(image.splice(at..at, bytes.iter().copied())),
+        Mutation::Set(byte) => snapshot[at] = *byte,
+        Mutation::Flip(bits) => snapshot[at] ^= bits,
+        Mutation::Remove(count) => drop(snapshot.drain(at..(at + count).min(snapshot.len()))),
+        Mutation::Insert(bytes) => drop(snapshot.splice(at..at, bytes.iter().copied())),
         Mutation::Copy { length, to } => {
-            let part = image[at..(at + length).min(image.len())].to_vec();
-            let to = to.index(image.len());
-            image.splice(to..to, part);
+            let part = snapshot[at..(at + length).min(snapshot.len())].to_vec();
+            let to = to.index(snapshot.len());
+            snapshot.splice(to..to, part);
         }
-        Mutation::Cut => image.truncate(at),
+        Mutation::Truncate => snapshot.truncate(at),
     }
 }
 
-fn pieces() -> impl Strategy<Value = Vec<usize>> {
+fn chunk_sizes() -> impl Strategy<Value = Vec<usize>> {
     prop::collection::vec(prop_oneof![3 => 1usize..12, 2 => 1usize..5_000], 1..6)
 }
 
 #[test]
 fn snapshots_with_all_record_types_load_with_any_chunk_size() {
-    let images = [(redis(), 31, 1), (later_redis(), 4, 0), (valkey(), 1, 0)];
-    for (image, keys, expired) in images {
-        let image = image.end();
-        for pieces in [&[1][..], &[2, 3], &[100], &[4_096]] {
-            let outcome = rdb::check(&image, pieces);
+    let snapshots = [(redis(), 31, 1), (newer_redis(), 4, 0), (valkey(), 1, 0)];
+    for (snapshot, keys, expired) in snapshots {
+        let snapshot = snapshot.finish();
+        for chunk_sizes in [&[1][..], &[2, 3], &[100], &[4_096]] {
+            let outcome = rdb::check(&snapshot, chunk_sizes);
             assert_eq!((outcome.error, outcome.keys, outcome.counts.expired), (None, keys, expired));
         }
     }
@@ -74,11 +74,11 @@ fn snapshots_with_all_record_types_load_with_any_chunk_size() {
 
 #[test]
 fn truncated_snapshot_is_detected() {
-    let image = redis().end();
-    for length in (0..image.len()).step_by(61) {
-        let outcome = rdb::check(&image[..length], &[usize::MAX]);
+    let snapshot = redis().finish();
+    for length in (0..snapshot.len()).step_by(61) {
+        let outcome = rdb::check(&snapshot[..length], &[usize::MAX]);
         let error = outcome.error.expect("a truncated snapshot should fail to load");
-        assert_eq!((error.reason, error.offset), (Reason::Truncated, length as u64));
+        assert_eq!((error.reason, error.offset), (RdbErrorKind::Truncated, length as u64));
     }
 }
 
@@ -86,26 +86,26 @@ proptest! {
     #![proptest_config(ProptestConfig { max_shrink_iters: 10_000, ..ProptestConfig::default() })]
     #[test]
     fn corrupt_snapshot_is_rejected_or_loads_safely(
-        image in prop::sample::select(vec![redis, redis, redis, later_redis, valkey]),
-        is_packed in prop::bool::weighted(0.1),
+        snapshot in prop::sample::select(vec![redis, redis, redis, newer_redis, valkey]),
+        is_compressed in prop::bool::weighted(0.1),
         changes in prop::collection::vec((any::<prop::sample::Index>(), mutation()), 1..4),
-        pieces in pieces(),
+        chunk_sizes in chunk_sizes(),
     ) {
-        let mut image = image().end();
-        if is_packed {
-            image = packed(&image, Blocks::Linked);
+        let mut snapshot = snapshot().finish();
+        if is_compressed {
+            snapshot = compress(&snapshot, BlockMode::Linked);
         }
-        changes.iter().for_each(|(place, change)| mutate(&mut image, *place, change));
-        rdb::check(&image, &pieces);
+        changes.iter().for_each(|(position, change)| mutate(&mut snapshot, *position, change));
+        rdb::check(&snapshot, &chunk_sizes);
     }
 
     #[test]
     fn arbitrary_bytes_after_a_header_are_handled_safely(
         bytes in prop::collection::vec(any::<u8>(), 0..300),
         number in 0..37u8,
-        pieces in pieces(),
+        chunk_sizes in chunk_sizes(),
     ) {
-        let image = rdb_image::Image::new(if number % 2 == 0 { "REDIS0017" } else { "VALKEY081" });
-        rdb::check(&image.op(number).text("key").raw(&bytes).0, &pieces);
+        let snapshot = rdb_builder::RdbBuilder::new(if number % 2 == 0 { "REDIS0017" } else { "VALKEY081" });
+        rdb::check(&snapshot.op(number).string("key").raw(&bytes).0, &chunk_sizes);
     }
 }

@@ -14,11 +14,11 @@ struct Fragment(Vec<u8>);
 impl fmt::Debug for Fragment {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for run in self.0.chunk_by(|one, other| one == other) {
-            let shown = run[..1].escape_ascii();
+            let escaped = run[..1].escape_ascii();
             if run.len() < 8 {
                 write!(f, "{}", run.escape_ascii())?
             } else {
-                write!(f, "{shown}..({})", run.len())?
+                write!(f, "{escaped}..({})", run.len())?
             }
         }
         Ok(())
@@ -54,9 +54,9 @@ proptest! {
     #[test]
     fn parsing_is_independent_of_chunking_and_uses_bounded_memory(
         fragments in prop::collection::vec(fragment(), 1..12),
-        pieces in prop::collection::vec(prop_oneof![4 => 1usize..8, 2 => 1usize..40_000], 1..8),
+        chunk_sizes in prop::collection::vec(prop_oneof![4 => 1usize..8, 2 => 1usize..40_000], 1..8),
     ) {
         let stream: Vec<u8> = fragments.into_iter().flat_map(|fragment| fragment.0).collect();
-        stream::check(&stream, &pieces);
+        stream::check(&stream, &chunk_sizes);
     }
 }

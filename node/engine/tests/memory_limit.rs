@@ -14,7 +14,7 @@ use pycluster_engine::resp::{Arg, Args, Protocol, Reply};
 use pycluster_engine::server::{Identity, Pace};
 
 /// Serializes the tests in this file, because their allocations share one counter.
-static TURN: Mutex<()> = Mutex::new(());
+static TEST_LOCK: Mutex<()> = Mutex::new(());
 
 const VALUE_BYTES: usize = 200;
 /// Slightly more than the memory used by one key with a value of that size.
@@ -25,21 +25,21 @@ struct Node {
     engine: Engine,
     session: Session,
     now: Now,
-    _turn: MutexGuard<'static, ()>,
+    _guard: MutexGuard<'static, ()>,
 }
 
 impl Node {
     fn new() -> Self {
-        let turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
+        let guard = TEST_LOCK.lock().unwrap_or_else(PoisonError::into_inner);
         let identity = Identity { node_id: "a".repeat(40), run_id: "b".repeat(40), cluster: false };
         let engine = Engine::new::<&str>(identity, []).unwrap();
-        let key = ClientKey { index: 0, stamp: 1 };
+        let key = ClientKey { index: 0, generation: 1 };
         let now = Now::read();
         let session = Session::new(1, key, -1, String::new(), String::new(), now);
-        let mut node = Self { engine, session, now, _turn: turn };
+        let mut node = Self { engine, session, now, _guard: guard };
         // Preallocate the first database's key and expiry tables, and the statistics of the commands used
         // here.
-        for words in [
+        for command in [
             "SET first 1 EX 100",
             "GET first",
             "DEL first",
@@ -48,13 +48,13 @@ impl Node {
             "TOUCH a",
             "DBSIZE",
         ] {
-            node.run(words);
+            node.run(command);
         }
         node
     }
 
-    fn run(&mut self, words: &str) -> String {
-        let args: Vec<Arg> = words.split(' ').map(|word| Arg::from(word.as_bytes().to_vec())).collect();
+    fn run(&mut self, command: &str) -> String {
+        let args: Vec<Arg> = command.split(' ').map(|arg| Arg::from(arg.as_bytes().to_vec())).collect();
         let args = Args::owned(&args);
         let core = self.engine.core_mut();
         core.set_now(self.now);
@@ -70,7 +70,7 @@ impl Node {
     }
 
     /// Sets `maxmemory` to the current usage plus space for `keys` keys, and returns the limit.
-    fn limit(&mut self, policy: Policy, keys: u64) -> u64 {
+    fn set_limit(&mut self, policy: Policy, keys: u64) -> u64 {
         let limit = self.used_bytes() + keys * KEY_BYTES;
         assert_eq!(self.run(&format!("CONFIG SET maxmemory {limit} maxmemory-policy {policy}")), "+OK\r\n");
         limit
@@ -82,15 +82,15 @@ impl Node {
         self.run(&format!("SET {key} {}{options}", "v".repeat(VALUE_BYTES)))
     }
 
-    fn is_there(&mut self, key: &str) -> bool {
+    fn exists(&mut self, key: &str) -> bool {
         self.run(&format!("EXISTS {key}")) == ":1\r\n"
     }
 
-    fn count_there(&mut self, prefix: &str, count: usize) -> usize {
-        (0..count).filter(|index| self.is_there(&format!("{prefix}{index}"))).count()
+    fn count_existing(&mut self, prefix: &str, count: usize) -> usize {
+        (0..count).filter(|index| self.exists(&format!("{prefix}{index}"))).count()
     }
 
-    fn wait_s(&mut self, seconds: i64) {
+    fn advance_s(&mut self, seconds: i64) {
         self.now.unix_us += seconds * 1_000_000;
         self.now.monotonic_us += seconds as u64 * 1_000_000;
     }
@@ -119,22 +119,22 @@ fn snapshot_buffers_do_not_cause_evictions() {
     for index in 0..2_000 {
         assert_eq!(node.set(&format!("new:{index}"), ""), "+OK\r\n");
     }
-    assert_eq!(node.count_there("new:", 2_000), 2_000);
-    node.engine.core_mut().keyspace.abort_image();
+    assert_eq!(node.count_existing("new:", 2_000), 2_000);
+    node.engine.core_mut().keyspace.abort_snapshot();
 }
 
 #[test]
 fn every_eviction_policy_enforces_the_limit_without_over_evicting() {
     for policy in Policy::ALL.into_iter().filter(|policy| *policy != Policy::NoEviction) {
         let mut node = Node::new();
-        let limit = node.limit(policy, 2_000);
-        let remembers = ["s3fifo", "wtinylfu"].iter().any(|name| policy.to_string().ends_with(name));
-        let steps_bytes = if remembers { 8 * 2_000 } else { 0 };
+        let limit = node.set_limit(policy, 2_000);
+        let has_metadata = ["s3fifo", "wtinylfu"].iter().any(|name| policy.to_string().ends_with(name));
+        let metadata_bytes = if has_metadata { 8 * 2_000 } else { 0 };
         for index in 0..6_000 {
             assert_eq!(node.set(&format!("key:{index}"), " EX 1000"), "+OK\r\n");
             // A key is evicted before the next one is added. The per-key metadata of some policies grows in
             // steps.
-            assert!(node.used_bytes() <= limit + 2 * KEY_BYTES + steps_bytes, "{policy}");
+            assert!(node.used_bytes() <= limit + 2 * KEY_BYTES + metadata_bytes, "{policy}");
         }
         assert!(node.used_bytes() > limit - 100 * KEY_BYTES, "{policy}");
         let keys = node.engine.dbsize();
@@ -147,31 +147,31 @@ fn every_eviction_policy_enforces_the_limit_without_over_evicting() {
 fn volatile_policies_evict_only_keys_with_a_ttl_and_return_oom_when_none_remain() {
     for policy in Policy::ALL.into_iter().filter(|policy| policy.is_volatile_only()) {
         let mut node = Node::new();
-        node.limit(policy, 1_000);
+        node.set_limit(policy, 1_000);
         for index in 0..500 {
             node.set(&format!("lasting:{index}"), "");
         }
         for index in 0..2_000 {
             assert_eq!(node.set(&format!("passing:{index}"), " EX 1000"), "+OK\r\n");
         }
-        assert_eq!(node.count_there("lasting:", 500), 500, "{policy}");
+        assert_eq!(node.count_existing("lasting:", 500), 500, "{policy}");
         let mut replies = (0..1_000).map(|index| node.set(&format!("more:{index}"), ""));
         assert!(replies.any(|reply| reply == OUT_OF_MEMORY), "{policy}");
-        assert_eq!(node.count_there("passing:", 2_000), 0, "{policy}");
-        assert_eq!(node.count_there("lasting:", 500), 500, "{policy}");
+        assert_eq!(node.count_existing("passing:", 2_000), 0, "{policy}");
+        assert_eq!(node.count_existing("lasting:", 500), 500, "{policy}");
     }
 }
 
 #[test]
 fn noeviction_rejects_growing_writes_and_serves_other_commands() {
     let mut node = Node::new();
-    node.limit(Policy::NoEviction, 100);
+    node.set_limit(Policy::NoEviction, 100);
     let stored = (0..200).take_while(|index| node.set(&format!("key:{index}"), "") == "+OK\r\n").count();
     assert!((90..130).contains(&stored), "{stored}");
     assert_eq!(node.run("GET key:0").len(), VALUE_BYTES + 8);
     assert_eq!(node.run("APPEND key:0 more"), OUT_OF_MEMORY);
     assert!(node.run("INFO errorstats").contains("errorstat_OOM:count=2\r\n"));
-    node.wait_s(3);
+    node.advance_s(3);
     let stats = node.run("INFO stats");
     assert!(stats.contains("current_eviction_exceeded_time:3000\r\n"), "{stats}");
     (0..80).for_each(|index| drop(node.run(&format!("DEL key:{index}"))));
@@ -181,28 +181,28 @@ fn noeviction_rejects_growing_writes_and_serves_other_commands() {
 #[test]
 fn lru_evicts_the_least_recently_used_keys_first() {
     let mut node = Node::new();
-    node.limit(Policy::AllKeysLru, 1_000);
+    node.set_limit(Policy::AllKeysLru, 1_000);
     for index in 0..900 {
         node.set(&format!("key:{index}"), "");
     }
-    node.wait_s(100);
+    node.advance_s(100);
     for index in (0..900).step_by(2) {
         node.run(&format!("GET key:{index}"));
     }
-    node.wait_s(10);
+    node.advance_s(10);
     for index in 0..400 {
         node.set(&format!("new:{index}"), "");
     }
-    let used = (0..900).step_by(2).filter(|index| node.is_there(&format!("key:{index}"))).count();
+    let used = (0..900).step_by(2).filter(|index| node.exists(&format!("key:{index}"))).count();
     assert!(node.evicted() > 100);
     assert!(used >= 445, "{used}");
-    assert!(node.count_there("new:", 400) >= 395);
+    assert!(node.count_existing("new:", 400) >= 395);
 }
 
 #[test]
 fn lfu_evicts_the_least_frequently_used_keys_first() {
     let mut node = Node::new();
-    node.limit(Policy::AllKeysLfu, 1_000);
+    node.set_limit(Policy::AllKeysLfu, 1_000);
     for index in 0..900 {
         node.set(&format!("key:{index}"), "");
     }
@@ -212,21 +212,21 @@ fn lfu_evicts_the_least_frequently_used_keys_first() {
     for index in 0..400 {
         node.set(&format!("new:{index}"), "");
     }
-    let used = (0..900).step_by(2).filter(|index| node.is_there(&format!("key:{index}"))).count();
+    let used = (0..900).step_by(2).filter(|index| node.exists(&format!("key:{index}"))).count();
     assert!(used >= 445, "{used}");
 }
 
 #[test]
 fn volatile_ttl_evicts_the_keys_closest_to_expiry_first() {
     let mut node = Node::new();
-    node.limit(Policy::VolatileTtl, 1_000);
+    node.set_limit(Policy::VolatileTtl, 1_000);
     for index in 0..900 {
         node.set(&format!("key:{index}"), &format!(" EX {}", 1_000 + index));
     }
     for index in 0..400 {
         node.set(&format!("new:{index}"), " EX 100000");
     }
-    let late = (600..900).filter(|index| node.is_there(&format!("key:{index}"))).count();
+    let late = (600..900).filter(|index| node.exists(&format!("key:{index}"))).count();
     assert!(late >= 295, "{late}");
 }
 
@@ -234,7 +234,7 @@ fn volatile_ttl_evicts_the_keys_closest_to_expiry_first() {
 fn s3fifo_and_wtinylfu_keep_hot_keys_despite_one_hit_wonders() {
     for policy in [Policy::AllKeysS3Fifo, Policy::AllKeysWTinyLfu] {
         let mut node = Node::new();
-        node.limit(policy, 1_000);
+        node.set_limit(policy, 1_000);
         // Each hot key is read again before the intervening keys could fill the cache.
         for round in 0..20 {
             for index in 0..300 {
@@ -244,7 +244,7 @@ fn s3fifo_and_wtinylfu_keep_hot_keys_despite_one_hit_wonders() {
                 node.set(&format!("once:{round}:{index}"), "");
             }
         }
-        let used = node.count_there("key:", 300);
+        let used = node.count_existing("key:", 300);
         assert!(used > 270, "{policy}: {used}");
     }
 }
@@ -252,13 +252,13 @@ fn s3fifo_and_wtinylfu_keep_hot_keys_despite_one_hit_wonders() {
 #[test]
 fn eviction_policy_can_change_while_the_cache_is_full() {
     let mut node = Node::new();
-    let limit = node.limit(Policy::AllKeysLru, 1_000);
+    let limit = node.set_limit(Policy::AllKeysLru, 1_000);
     let mut stored = 0;
     for (from, policy) in Policy::ALL.into_iter().flat_map(|from| Policy::ALL.map(|to| (from, to))) {
         for policy in [from, policy].into_iter().filter(|policy| *policy != Policy::NoEviction) {
             node.run(&format!("CONFIG SET maxmemory-policy {policy}"));
             // A clock jump of one day must affect only the ages of keys.
-            node.wait_s(86_400);
+            node.advance_s(86_400);
             for _ in 0..50 {
                 assert_eq!(node.set(&format!("key:{stored}"), " EX 100000000"), "+OK\r\n", "{policy}");
                 node.run(&format!("GET key:{}", stored / 2));
@@ -273,29 +273,29 @@ fn eviction_policy_can_change_while_the_cache_is_full() {
 #[test]
 fn lrm_evicts_the_least_recently_modified_keys_regardless_of_reads() {
     let mut node = Node::new();
-    node.limit(Policy::AllKeysLrm, 1_000);
+    node.set_limit(Policy::AllKeysLrm, 1_000);
     for index in 0..900 {
         node.set(&format!("key:{index}"), "");
     }
-    node.wait_s(100);
+    node.advance_s(100);
     for index in 0..900 {
         let command = if index % 2 == 0 { "APPEND" } else { "STRLEN" };
         node.run(&format!("{command} key:{index}{}", if index % 2 == 0 { " x" } else { "" }));
     }
-    node.wait_s(10);
+    node.advance_s(10);
     assert_eq!(node.run("OBJECT IDLETIME key:0"), ":10\r\n");
     assert_eq!(node.run("OBJECT IDLETIME key:1"), ":110\r\n");
     for index in 0..400 {
         node.set(&format!("new:{index}"), "");
     }
-    let changed = (0..900).step_by(2).filter(|index| node.is_there(&format!("key:{index}"))).count();
+    let changed = (0..900).step_by(2).filter(|index| node.exists(&format!("key:{index}"))).count();
     assert!(changed >= 445, "{changed}");
 }
 
 #[test]
 fn lazily_flushed_memory_is_reclaimed_before_any_key_is_evicted() {
     let mut node = Node::new();
-    let limit = node.limit(Policy::AllKeysLru, 1_000);
+    let limit = node.set_limit(Policy::AllKeysLru, 1_000);
     for index in 0..900 {
         node.set(&format!("old:{index}"), "");
     }
@@ -330,7 +330,7 @@ fn much_lower_limit_is_reached_by_incremental_eviction() {
 #[test]
 fn a_replica_leaves_eviction_to_its_primary() {
     let mut node = Node::new();
-    node.limit(Policy::AllKeysLru, 10);
+    node.set_limit(Policy::AllKeysLru, 10);
     let owners = vec![0; 2 * 16_384];
     let endpoints = vec![("127.0.0.1".to_owned(), 7_000)];
     let topology = Topology::new(&owners, endpoints, Some(0), true, None).unwrap();

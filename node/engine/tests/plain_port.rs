@@ -11,14 +11,14 @@ use pycluster_engine::engine::Engine;
 use pycluster_engine::server::Identity;
 
 /// Timeout for every wait in these tests.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
-struct Port {
+struct SharedPort {
     nodes: [Engine; 2],
     address: SocketAddr,
 }
 
-impl Port {
+impl SharedPort {
     fn new() -> Self {
         let socket = TcpListener::bind("127.0.0.1:0").unwrap();
         socket.set_nonblocking(true).unwrap();
@@ -43,7 +43,7 @@ impl Port {
         let (start, mut received) = (Instant::now(), vec![0; reply.len()]);
         let mut count = 0;
         while count < reply.len() {
-            assert!(start.elapsed() < PATIENCE, "{:?}", String::from_utf8_lossy(&received[..count]));
+            assert!(start.elapsed() < TIMEOUT, "{:?}", String::from_utf8_lossy(&received[..count]));
             self.serve();
             match client.read(&mut received[count..]) {
                 Ok(0) => panic!(
@@ -65,13 +65,13 @@ impl Port {
 }
 
 /// Returns true if the connection was closed cleanly and no unread data remains.
-fn has_ended(client: &mut TcpStream) -> bool {
+fn is_closed(client: &mut TcpStream) -> bool {
     matches!(client.read(&mut [0]), Ok(0))
 }
 
 #[test]
 fn client_connecting_while_no_node_accepts_is_served_by_the_next_primary() {
-    let mut port = Port::new();
+    let mut port = SharedPort::new();
     let mut client = port.connect("PING\r\n");
     port.serve();
     assert!(client.read(&mut [0]).is_err_and(|error| error.kind() == ErrorKind::WouldBlock));
@@ -82,7 +82,7 @@ fn client_connecting_while_no_node_accepts_is_served_by_the_next_primary() {
 
 #[test]
 fn draining_primary_answers_every_request_it_has_received() {
-    let mut port = Port::new();
+    let mut port = SharedPort::new();
     port.nodes[0].open_plain_port().unwrap();
     let mut waiting = port.connect("PING\r\nBLPOP none 0\r\nECHO a\r\n");
     let mut busy = port.connect("PING\r\n");
@@ -90,21 +90,21 @@ fn draining_primary_answers_every_request_it_has_received() {
     for client in [&mut waiting, &mut busy, &mut idle] {
         port.expect(client, "+PONG\r\n");
     }
-    port.nodes[0].take_leave().unwrap();
+    port.nodes[0].drain_plain_port().unwrap();
     // The blocking command returns as if it had timed out, and the commands pipelined after it still run.
     port.expect(&mut waiting, "*-1\r\n$1\r\na\r\n");
-    assert!(has_ended(&mut waiting));
+    assert!(is_closed(&mut waiting));
     // A client that sends one command at a time is closed after its next reply.
     busy.write_all(b"SET k v\r\n").unwrap();
     port.expect(&mut busy, "+OK\r\n");
-    assert!(has_ended(&mut busy));
+    assert!(is_closed(&mut busy));
     // The new primary opens the port while the old primary still has a client.
     port.nodes[1].open_plain_port().unwrap();
     let mut next = port.connect("DBSIZE\r\n");
     port.expect(&mut next, ":0\r\n");
     assert_eq!(port.nodes.each_ref().map(Engine::plain_clients_len), [1, 1]);
     idle.write_all(b"GET k\r\nBLPOP none 0\r\nGET").unwrap();
-    port.nodes[0].part_with_idle().unwrap();
+    port.nodes[0].close_idle_plain_clients().unwrap();
     port.expect(&mut idle, "$1\r\nv\r\n*-1\r\n");
     assert_eq!(port.nodes[0].plain_clients_len(), 0);
 }
@@ -112,41 +112,41 @@ fn draining_primary_answers_every_request_it_has_received() {
 #[test]
 fn draining_primary_finishes_a_long_pipeline_before_closing_the_client() {
     const GETS: usize = 8_000;
-    let mut port = Port::new();
+    let mut port = SharedPort::new();
     port.nodes[0].open_plain_port().unwrap();
     let mut client = port.connect("PING\r\n");
     port.expect(&mut client, "+PONG\r\n");
-    port.nodes[0].take_leave().unwrap();
+    port.nodes[0].drain_plain_port().unwrap();
     // This pipeline exceeds a client's time slice in one event-loop iteration.
     client.write_all(format!("{}BLPOP none 0\r\n", "GET k\r\n".repeat(GETS)).as_bytes()).unwrap();
-    port.nodes[0].part_with_idle().unwrap();
+    port.nodes[0].close_idle_plain_clients().unwrap();
     port.expect(&mut client, &format!("{}*-1\r\n", "$-1\r\n".repeat(GETS)));
 }
 
 #[test]
 fn relayed_client_becomes_a_plain_port_client() {
-    let mut port = Port::new();
+    let mut port = SharedPort::new();
     let own_ports = port.nodes.each_mut().map(|node| {
         node.join_charter();
-        node.admit(b"secret");
+        node.set_secret(b"secret");
         node.listen("127.0.0.1", 0).unwrap()
     });
     let tokens = ["a", "b"].map(|digit| relay_token(b"secret", &digit.repeat(40)));
-    let bring = |index: usize, token: &str| {
+    let connect_relayed = |index: usize, token: &str| {
         let mut client = TcpStream::connect(("127.0.0.1", own_ports[index])).unwrap();
         client.set_nonblocking(true).unwrap();
-        let words = ["AUTH", "internal connection", "RELAY", "10.0.0.1:5", token];
-        let words = words.map(|word| format!("${}\r\n{word}\r\n", word.len())).concat();
-        client.write_all(format!("*5\r\n{words}CLIENT INFO\r\n").as_bytes()).unwrap();
+        let args = ["AUTH", "internal connection", "RELAY", "10.0.0.1:5", token];
+        let args = args.map(|arg| format!("${}\r\n{arg}\r\n", arg.len())).concat();
+        client.write_all(format!("*5\r\n{args}CLIENT INFO\r\n").as_bytes()).unwrap();
         client
     };
     port.nodes[1].open_plain_port().unwrap();
     port.expect(
-        &mut bring(1, &tokens[0]),
+        &mut connect_relayed(1, &tokens[0]),
         "-WRONGPASS invalid username-password pair or user is disabled.\r\n",
     );
-    port.expect(&mut bring(0, &tokens[0]), "-TRYAGAIN Another node serves the plain port\r\n");
-    let mut client = bring(1, &tokens[1]);
+    port.expect(&mut connect_relayed(0, &tokens[0]), "-TRYAGAIN Another node serves the plain port\r\n");
+    let mut client = connect_relayed(1, &tokens[1]);
     port.expect(&mut client, "+OK\r\n");
     let mut info = [0; 64];
     while client.peek(&mut info).is_err() {
@@ -154,31 +154,31 @@ fn relayed_client_becomes_a_plain_port_client() {
     }
     assert!(String::from_utf8_lossy(&info).contains("addr=10.0.0.1:5 "));
     assert_eq!(port.nodes[1].plain_clients_len(), 1);
-    port.nodes[1].take_leave().unwrap();
-    port.expect(&mut bring(1, &tokens[1]), "-TRYAGAIN Another node serves the plain port\r\n");
+    port.nodes[1].drain_plain_port().unwrap();
+    port.expect(&mut connect_relayed(1, &tokens[1]), "-TRYAGAIN Another node serves the plain port\r\n");
 }
 
 #[test]
 fn open_transaction_completes_before_its_client_is_drained() {
-    let mut port = Port::new();
+    let mut port = SharedPort::new();
     port.nodes[0].open_plain_port().unwrap();
     let mut client = port.connect("MULTI\r\n");
     port.expect(&mut client, "+OK\r\n");
-    port.nodes[0].take_leave().unwrap();
+    port.nodes[0].drain_plain_port().unwrap();
     client.write_all(b"INCR k\r\n").unwrap();
     port.expect(&mut client, "+QUEUED\r\n");
     client.write_all(b"EXEC\r\n").unwrap();
     port.expect(&mut client, "*1\r\n:1\r\n");
-    assert!(has_ended(&mut client));
+    assert!(is_closed(&mut client));
 }
 
 #[test]
 fn closing_the_plain_port_disconnects_the_remaining_clients() {
-    let mut port = Port::new();
+    let mut port = SharedPort::new();
     port.nodes[0].open_plain_port().unwrap();
     let mut client = port.connect("PING\r\n");
     port.expect(&mut client, "+PONG\r\n");
     port.nodes[0].close_plain_port().unwrap();
     port.serve();
-    assert!(has_ended(&mut client));
+    assert!(is_closed(&mut client));
 }

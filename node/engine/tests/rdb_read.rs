@@ -13,13 +13,13 @@ use pycluster_engine::server::Identity;
 
 #[path = "fuzz/rdb.rs"]
 mod rdb;
-#[path = "fuzz/rdb_image.rs"]
-mod rdb_image;
-#[path = "fuzz/rdb_packed.rs"]
-mod rdb_packed;
+#[path = "fuzz/rdb_builder.rs"]
+mod rdb_builder;
+#[path = "fuzz/rdb_compressed.rs"]
+mod rdb_compressed;
 
-use rdb_image::{Image, later_redis, listpack, redis};
-use rdb_packed::{Blocks, packed};
+use rdb_builder::{RdbBuilder, listpack, newer_redis, redis};
+use rdb_compressed::{BlockMode, compress};
 
 fn engine() -> Engine {
     let identity = Identity { node_id: "a".repeat(40), run_id: "b".repeat(40), cluster: false };
@@ -27,7 +27,7 @@ fn engine() -> Engine {
 }
 
 /// Sends inline commands and returns the reply lines, without bulk length headers.
-fn ask(engine: &mut Engine, commands: &[&str]) -> Vec<String> {
+fn run_commands(engine: &mut Engine, commands: &[&str]) -> Vec<String> {
     let port = engine.listen("127.0.0.1", 0).unwrap();
     let mut client = TcpStream::connect(("127.0.0.1", port)).unwrap();
     let request: String = commands.iter().map(|command| format!("{command}\r\n")).collect();
@@ -50,32 +50,32 @@ fn ask(engine: &mut Engine, commands: &[&str]) -> Vec<String> {
         .collect()
 }
 
-fn load(engine: &mut Engine, image: &[u8]) {
-    let (_, result) = rdb::load(image, &[1_000], &mut engine.core_mut().keyspace);
+fn load(engine: &mut Engine, snapshot: &[u8]) {
+    let (_, result) = rdb::load(snapshot, &[1_000], &mut engine.core_mut().keyspace);
     result.unwrap();
 }
 
 /// Returns the error message from loading a snapshot.
-fn error_of(image: &[u8]) -> String {
+fn load_error(snapshot: &[u8]) -> String {
     let mut keyspace = Keyspace::new([1, 2, 3, 4], 2);
-    let (_, result) = rdb::load(image, &[usize::MAX], &mut keyspace);
+    let (_, result) = rdb::load(snapshot, &[usize::MAX], &mut keyspace);
     result.unwrap_err().to_string()
 }
 
 #[test]
 fn values_in_current_and_legacy_encodings_load_correctly() {
-    let begun = Instant::now();
+    let start = Instant::now();
     let mut engine = engine();
-    load(&mut engine, &redis().end());
+    load(&mut engine, &redis().finish());
     // The engine's clock keeps running during the test, at a resolution of one second.
-    let idle = ask(&mut engine, &["OBJECT IDLETIME \"later in seconds\""]);
+    let idle = run_commands(&mut engine, &["OBJECT IDLETIME \"later in seconds\""]);
     let idle_s: u64 = idle[0][1..].parse().unwrap();
-    assert!((100..=101 + begun.elapsed().as_secs()).contains(&idle_s), "{idle_s}");
+    assert!((100..=101 + start.elapsed().as_secs()).contains(&idle_s), "{idle_s}");
     let pairs = ["a", "1", "b", "two", "long", &"x".repeat(300), "-70000", "9223372036854775807"];
     for key in ["list of a ziplist", "hash of a zipmap", "hash of a ziplist", "hash of a listpack", "hash"] {
         let command = if key.starts_with("list") { "LRANGE" } else { "HGETALL" };
         let range = if key.starts_with("list") { " 0 -1" } else { "" };
-        let reply = ask(&mut engine, &[&format!("{command} \"{key}\"{range}")]);
+        let reply = run_commands(&mut engine, &[&format!("{command} \"{key}\"{range}")]);
         assert_eq!(reply[1..pairs.len() + 1], pairs, "{key}");
     }
     for (command, reply) in [
@@ -102,7 +102,7 @@ fn values_in_current_and_legacy_encodings_load_correctly() {
         ("XRANGE stream - +", "*2 *2 5-1 *2 name value *2 7-2 *2 other thing"),
         ("XLEN stream", ":2"),
     ] {
-        let mut lines = ask(&mut engine, &[command]);
+        let mut lines = run_commands(&mut engine, &[command]);
         lines.pop();
         assert_eq!(lines.join(" "), reply, "{command}");
     }
@@ -111,7 +111,7 @@ fn values_in_current_and_legacy_encodings_load_correctly() {
 #[test]
 fn newer_servers_values_load_unless_their_type_is_unsupported() {
     let mut engine = engine();
-    load(&mut engine, &later_redis().end());
+    load(&mut engine, &newer_redis().finish());
     for (command, reply) in [
         ("GET text", "value"),
         ("HGETALL \"hash of a listpack\"", "*4 a 1 name two"),
@@ -121,91 +121,94 @@ fn newer_servers_values_load_unless_their_type_is_unsupported() {
         ("XPENDING stream group", "*4 :2 5-1 7-2 *1 *2 consumer 1"),
         ("XCLAIM stream group other 0 7-2 JUSTID", "*1 7-2"),
     ] {
-        let mut lines = ask(&mut engine, &[command]);
+        let mut lines = run_commands(&mut engine, &[command]);
         lines.pop();
         assert_eq!(lines.join(" "), reply, "{command}");
     }
-    for (number, header, what) in [
+    for (number, header, description) in [
         (28, "REDIS0014", "an array, a type of Redis 8.8,"),
         (34, "REDIS0017", "a set whose members expire, a type of Redis 8.12,"),
         (23, "VALKEY081", "a path hash, a type of Valkey 9.2,"),
     ] {
-        let error = error_of(&Image::new(header).op(number).text("key").end());
-        assert_eq!(error, format!("key 'key' is {what} and can't be loaded at offset 14"));
+        let error = load_error(&RdbBuilder::new(header).op(number).string("key").finish());
+        assert_eq!(error, format!("key 'key' is {description} and can't be loaded at offset 14"));
     }
 }
 
 #[test]
 fn restore_accepts_payloads_from_newer_servers() {
-    let names = |image: Image| image.length(opcode::FIELDS_PACKED).text(listpack(&["a", "name"]));
-    let plain = |image: Image| image.length(opcode::FIELDS_PLAIN).length(2).text("a").text("name");
+    let names =
+        |snapshot: RdbBuilder| snapshot.length(opcode::FIELDS_PACKED).string(listpack(&["a", "name"]));
+    let plain =
+        |snapshot: RdbBuilder| snapshot.length(opcode::FIELDS_PLAIN).length(2).string("a").string("name");
     let values = listpack(&["3", "1", "two"]);
-    let start = |number| Image::new("").op(number);
+    let start = |number| RdbBuilder::new("").op(number);
     let listed = opcode::TYPE_REDIS_HASH_TEMPLATE_LISTPACK;
     let meta = start(opcode::OP_REDIS_KEY_META).length(1).raw(b"kind\x02\x05\x00");
     for payload in [
-        names(start(listed)).text(&values),
-        plain(start(listed)).text(&values),
-        names(start(opcode::TYPE_REDIS_HASH_TEMPLATE)).text("1").text("two"),
-        plain(start(opcode::TYPE_REDIS_HASH_TEMPLATE)).text("1").text("two"),
-        meta.op(opcode::TYPE_HASH).length(2).text("a").text("1").text("name").text("two"),
+        names(start(listed)).string(&values),
+        plain(start(listed)).string(&values),
+        names(start(opcode::TYPE_REDIS_HASH_TEMPLATE)).string("1").string("two"),
+        plain(start(opcode::TYPE_REDIS_HASH_TEMPLATE)).string("1").string("two"),
+        meta.op(opcode::TYPE_HASH).length(2).string("a").string("1").string("name").string("two"),
     ] {
         // Redis 8.10 omits the checksum when it replicates a hash.
         let payload = payload.raw(&[15, 0]).raw(&[0; 8]).0;
         let text: String = payload.iter().map(|byte| format!("\\x{byte:02x}")).collect();
-        let replies = ask(&mut engine(), &[&format!("RESTORE key 0 \"{text}\""), "HGETALL key"]);
+        let replies = run_commands(&mut engine(), &[&format!("RESTORE key 0 \"{text}\""), "HGETALL key"]);
         assert_eq!(replies[..6], ["+OK", "*4", "a", "1", "name", "two"]);
     }
     // This payload refers to a hash template from a snapshot, which RESTORE does not have.
     let payload = r"\x20\x05\xc0\x01\xc0\x02\x0f\x00\x00\x00\x00\x00\x00\x00\x00\x00";
-    let replies = ask(&mut engine(), &[&format!("RESTORE key 0 \"{payload}\"")]);
+    let replies = run_commands(&mut engine(), &[&format!("RESTORE key 0 \"{payload}\"")]);
     assert_eq!(replies[0], "-ERR Bad data format");
 }
 
 #[test]
 fn compressed_snapshot_loads_like_the_uncompressed_one() {
-    let image = redis().end();
-    for blocks in [Blocks::Linked, Blocks::Alone, Blocks::Plain] {
-        let packed = packed(&image, blocks);
-        let whole = rdb::check(&image, &[usize::MAX]);
-        for pieces in [&[1][..], &[100, 7], &[usize::MAX]] {
-            assert_eq!(rdb::check(&packed, pieces), whole);
+    let snapshot = redis().finish();
+    for blocks in [BlockMode::Linked, BlockMode::Independent, BlockMode::Uncompressed] {
+        let packed = compress(&snapshot, blocks);
+        let intact = rdb::check(&snapshot, &[usize::MAX]);
+        for chunk_sizes in [&[1][..], &[100, 7], &[usize::MAX]] {
+            assert_eq!(rdb::check(&packed, chunk_sizes), intact);
         }
-        let report = |bytes: &[u8]| check(bytes, LoadOptions::of(&Config::default(), 0), 1_000).unwrap();
+        let report =
+            |bytes: &[u8]| check(bytes, LoadOptions::from_config(&Config::default(), 0), 1_000).unwrap();
         let found = report(&packed);
-        assert_eq!((found.version, found.has_checksum, found.damage), (12, true, None));
-        assert_eq!((found.total_bytes, found.good_bytes), (packed.len() as u64, packed.len() as u64));
+        assert_eq!((found.version, found.has_checksum, found.error), (12, true, None));
+        assert_eq!((found.total_bytes, found.valid_bytes), (packed.len() as u64, packed.len() as u64));
         for length in (0..packed.len()).step_by(37) {
-            assert!(report(&packed[..length]).damage.is_some(), "truncated at {length}");
-            let mut wrong = packed.clone();
-            wrong[length] ^= 1;
+            assert!(report(&packed[..length]).error.is_some(), "truncated at {length}");
+            let mut corrupt = packed.clone();
+            corrupt[length] ^= 1;
             // Within a run of identical bytes, a changed LZ4 match offset can produce the same output.
-            let found = report(&wrong);
-            let is_the_same = found.has_checksum && found.counts == report(&image).counts;
-            assert!(found.damage.is_some() || is_the_same, "bit flipped at {length}");
+            let found = report(&corrupt);
+            let is_the_same = found.has_checksum && found.counts == report(&snapshot).counts;
+            assert!(found.error.is_some() || is_the_same, "bit flipped at {length}");
         }
         let followed = report(&[&packed[..], b"*1\r\n"].concat());
-        assert!(followed.is_followed && followed.good_bytes == packed.len() as u64);
+        assert!(followed.has_trailing_data && followed.valid_bytes == packed.len() as u64);
     }
-    let error = error_of(&packed(&image[..1_000], Blocks::Linked));
+    let error = load_error(&compress(&snapshot[..1_000], BlockMode::Linked));
     assert!(error.starts_with("the image ends too early"), "{error}");
-    let error = error_of(b"VCS\x01\x02\x00\x01 and more");
+    let error = load_error(b"VCS\x01\x02\x00\x01 and more");
     assert_eq!(error, "an image that is compressed other than by LZ4 can't be loaded at offset 7");
 }
 
 #[test]
 fn loaded_encoding_depends_on_the_stored_type_and_the_limits() {
     let mut engine = engine();
-    load(&mut engine, &redis().end());
+    load(&mut engine, &redis().finish());
     let many: Vec<String> = (0..1_200).map(|index| format!("word{index}")).collect();
     let many: Vec<&str> = many.iter().map(String::as_str).collect();
-    let image = Image::new("REDIS0011")
+    let snapshot = RdbBuilder::new("REDIS0011")
         .blob(opcode::TYPE_HASH_LISTPACK, "listpack of many fields", &listpack(&many))
         .blob(opcode::TYPE_SET_LISTPACK, "listpack of many members", &listpack(&many))
-        .words(opcode::TYPE_LIST, "list of many", &many, 1)
-        .words(opcode::TYPE_HASH, "hash of few", &["a", "1"], 2)
-        .blob(opcode::TYPE_HASH_ZIPMAP, "zipmap of few", &rdb_image::zipmap(&["a", "1"], 0));
-    load(&mut engine, &image.end());
+        .string_list(opcode::TYPE_LIST, "list of many", &many, 1)
+        .string_list(opcode::TYPE_HASH, "hash of few", &["a", "1"], 2)
+        .blob(opcode::TYPE_HASH_ZIPMAP, "zipmap of few", &rdb_builder::zipmap(&["a", "1"], 0));
+    load(&mut engine, &snapshot.finish());
     for (key, encoding) in [
         ("listpack of many fields", "hashtable"),
         ("listpack of many members", "hashtable"),
@@ -233,37 +236,39 @@ fn loaded_encoding_depends_on_the_stored_type_and_the_limits() {
         ("large", "raw"),
         ("stream", "stream"),
     ] {
-        let reply = ask(&mut engine, &[&format!("OBJECT ENCODING \"{key}\"")]);
+        let reply = run_commands(&mut engine, &[&format!("OBJECT ENCODING \"{key}\"")]);
         assert_eq!(reply[0], encoding, "{key}");
     }
 }
 
 #[test]
 fn load_errors_include_the_offset() {
-    let header = || Image::new("REDIS0011");
-    let key = |image: Image| image.record(opcode::TYPE_STRING, "key", |image| image.text("value"));
-    let mut wrong = key(header()).end();
-    let last = wrong.len() - 1;
-    wrong[last] ^= 1;
-    assert!(error_of(&wrong).starts_with("the checksum is "), "{}", error_of(&wrong));
-    for (image, error) in [
+    let header = || RdbBuilder::new("REDIS0011");
+    let key = |snapshot: RdbBuilder| {
+        snapshot.record(opcode::TYPE_STRING, "key", |snapshot| snapshot.string("value"))
+    };
+    let mut corrupt = key(header()).finish();
+    let last = corrupt.len() - 1;
+    corrupt[last] ^= 1;
+    assert!(load_error(&corrupt).starts_with("the checksum is "), "{}", load_error(&corrupt));
+    for (snapshot, error) in [
         (b"NOTHING LIKE IT".to_vec(), "no RDB header at offset 9"),
         (
-            Image::new("REDIS0099").end(),
+            RdbBuilder::new("REDIS0099").finish(),
             "RDB version 99 is not known: the last known ones are 17 (Redis 8.12) and 81 (Valkey 9.2) at offset 9",
         ),
         (
-            Image::new("VALKEY082").end(),
+            RdbBuilder::new("VALKEY082").finish(),
             "RDB version 82 is not known: the last known ones are 17 (Redis 8.12) and 81 (Valkey 9.2) at offset 9",
         ),
-        (key(key(header())).end(), "key 'key' already exists at offset 31"),
-        (header().op(99).end(), "there is no type or opcode 99 at offset 10"),
+        (key(key(header())).finish(), "key 'key' already exists at offset 31"),
+        (header().op(99).finish(), "there is no type or opcode 99 at offset 10"),
         (
-            header().op(opcode::OP_SELECT_DB).length(2).end(),
+            header().op(opcode::OP_SELECT_DB).length(2).finish(),
             "there are 2 databases here (the setting databases), and keys of database 2 at offset 11",
         ),
         (
-            header().op(opcode::TYPE_MODULE).text("key").length(0x45e2_5238_df91_2c03).end(),
+            header().op(opcode::TYPE_MODULE).string("key").length(0x45e2_5238_df91_2c03).finish(),
             "key 'key' is a value of a module (type ReJSON-RL) and can't be loaded at offset 23",
         ),
         (
@@ -271,48 +276,49 @@ fn load_errors_include_the_offset() {
             "a string of 1099511627776 bytes is longer than 536870912 at offset 19",
         ),
         (
-            header().words(opcode::TYPE_HASH, "key", &["a", "1", "a", "2"], 2).end(),
+            header().string_list(opcode::TYPE_HASH, "key", &["a", "1", "a", "2"], 2).finish(),
             "a hash with two equal fields at offset 23",
         ),
         (key(header()).0, "the image ends too early at offset 20"),
     ] {
-        assert_eq!(error_of(&image), error);
+        assert_eq!(load_error(&snapshot), error);
     }
 }
 
 #[test]
 fn check_report_counts_the_records_before_the_corruption() {
-    let image = redis().end();
-    let report = |bytes: &[u8]| check(bytes, LoadOptions::of(&Config::default(), 0), 1_000).unwrap();
-    let whole = report(&image);
-    assert_eq!((whole.version, whole.valkey, whole.has_checksum, whole.damage), (12, false, true, None));
-    assert_eq!(whole.databases[&0], (32, 3));
-    assert_eq!(whole.types, [11, 4, 4, 4, 8, 1]);
-    assert_eq!((whole.expired, whole.counts.functions, whole.counts.module_data), (1, 1, 1));
-    assert_eq!((whole.total_bytes, whole.good_bytes), (image.len() as u64, image.len() as u64));
-    let cut = report(&image[..1_000]);
-    assert!(cut.damage.is_some() && cut.total_bytes == 1_000 && cut.databases[&0].0 == 6);
+    let snapshot = redis().finish();
+    let report = |bytes: &[u8]| check(bytes, LoadOptions::from_config(&Config::default(), 0), 1_000).unwrap();
+    let intact = report(&snapshot);
+    assert_eq!((intact.version, intact.valkey, intact.has_checksum, intact.error), (12, false, true, None));
+    assert_eq!(intact.databases[&0], (32, 3));
+    assert_eq!(intact.types, [11, 4, 4, 4, 8, 1]);
+    assert_eq!((intact.expired, intact.counts.functions, intact.counts.module_data), (1, 1, 1));
+    assert_eq!((intact.total_bytes, intact.valid_bytes), (snapshot.len() as u64, snapshot.len() as u64));
+    let truncated = report(&snapshot[..1_000]);
+    assert!(truncated.error.is_some() && truncated.total_bytes == 1_000 && truncated.databases[&0].0 == 6);
 }
 
 #[test]
 fn snapshot_truncated_at_any_offset_is_reported_as_corrupt() {
-    let image = Image::new("REDIS0011")
-        .record(opcode::TYPE_STRING, "key", |image| image.text("value"))
-        .words(opcode::TYPE_HASH, "hash", &["a", "1", "b", "2"], 2)
-        .end();
-    for length in 0..image.len() {
-        let report = check(&image[..length], LoadOptions::of(&Config::default(), 0), 1_000).unwrap();
-        assert!(report.damage.is_some(), "truncated at {length}");
+    let snapshot = RdbBuilder::new("REDIS0011")
+        .record(opcode::TYPE_STRING, "key", |snapshot| snapshot.string("value"))
+        .string_list(opcode::TYPE_HASH, "hash", &["a", "1", "b", "2"], 2)
+        .finish();
+    for length in 0..snapshot.len() {
+        let report =
+            check(&snapshot[..length], LoadOptions::from_config(&Config::default(), 0), 1_000).unwrap();
+        assert!(report.error.is_some(), "truncated at {length}");
     }
 }
 
 #[test]
 fn file_is_served_after_loading_and_a_corrupt_file_is_an_error() {
-    let folder = std::env::temp_dir().join(format!("pycluster-rdb-read-{}", std::process::id()));
-    std::fs::create_dir_all(&folder).unwrap();
-    let path = folder.join("dump.rdb");
-    let image = redis().end();
-    std::fs::write(&path, &image).unwrap();
+    let dir = std::env::temp_dir().join(format!("pycluster-rdb-read-{}", std::process::id()));
+    std::fs::create_dir_all(&dir).unwrap();
+    let path = dir.join("dump.rdb");
+    let snapshot = redis().finish();
+    std::fs::write(&path, &snapshot).unwrap();
     let mut node = engine();
     node.load_rdb(&path).unwrap();
     // The timer has not fired yet, so nothing is loaded.
@@ -324,16 +330,16 @@ fn file_is_served_after_loading_and_a_corrupt_file_is_an_error() {
         node.turn(100).unwrap();
     }
     client.write_all(b"GET text\r\nQUIT\r\n").unwrap();
-    let replies = ask(&mut node, &["GET text"]);
+    let replies = run_commands(&mut node, &["GET text"]);
     assert_eq!(replies[0], "value");
     assert_eq!(node.loading_progress().keys_loaded, 31);
-    assert_eq!(node.loading_progress().loaded_bytes, image.len() as u64);
+    assert_eq!(node.loading_progress().loaded_bytes, snapshot.len() as u64);
     let mut received = String::new();
     client.set_nonblocking(false).unwrap();
     client.read_to_string(&mut received).unwrap();
     assert!(received.ends_with("$5\r\nvalue\r\n+OK\r\n"), "{received}");
 
-    std::fs::write(&path, &image[..image.len() - 20]).unwrap();
+    std::fs::write(&path, &snapshot[..snapshot.len() - 20]).unwrap();
     let mut node = engine();
     node.load_rdb(&path).unwrap();
     let error = loop {
@@ -346,5 +352,5 @@ fn file_is_served_after_loading_and_a_corrupt_file_is_an_error() {
     let text = error.to_string();
     assert!(text.contains("dump.rdb: the image ends too early at offset"), "{text}");
     assert!(node.is_loading(), "partially loaded data must not be visible");
-    std::fs::remove_dir_all(&folder).unwrap();
+    std::fs::remove_dir_all(&dir).unwrap();
 }

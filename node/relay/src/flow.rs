@@ -11,7 +11,7 @@ const READS_MAX: usize = 8;
 
 /// A socket and its readiness. Polling is edge-triggered, so the readiness has to be remembered.
 #[derive(Debug)]
-pub struct End {
+pub struct Endpoint {
     pub socket: OwnedFd,
     /// True if a read may return data.
     pub is_readable: bool,
@@ -19,7 +19,7 @@ pub struct End {
     pub has_hung_up: bool,
 }
 
-impl End {
+impl Endpoint {
     pub fn new(socket: OwnedFd) -> Self {
         Self { socket, is_readable: true, has_hung_up: false }
     }
@@ -27,7 +27,7 @@ impl End {
 
 /// The side whose failure has stopped a direction permanently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Broken {
+pub enum FlowError {
     /// Reading from the source failed before EOF.
     Source,
     /// Writing to the target failed.
@@ -38,10 +38,10 @@ pub enum Broken {
 /// non-empty, which applies backpressure to the sender.
 #[derive(Debug, Default)]
 pub struct Flow {
-    held: Vec<u8>,
-    has_ended: bool,
+    pending: Vec<u8>,
+    source_eof: bool,
     /// True once EOF has been forwarded to the target.
-    pub is_over: bool,
+    pub eof_forwarded: bool,
     /// Total number of bytes read.
     pub read_bytes: u64,
 }
@@ -49,12 +49,12 @@ pub struct Flow {
 impl Flow {
     /// Returns true if everything that was read has been written to the target.
     pub fn is_empty(&self) -> bool {
-        self.held.is_empty()
+        self.pending.is_empty()
     }
 
     /// Queues `bytes` to be sent to the target before any further data.
-    pub fn hold(&mut self, bytes: &[u8]) {
-        self.held.extend_from_slice(bytes);
+    pub fn enqueue(&mut self, bytes: &[u8]) {
+        self.pending.extend_from_slice(bytes);
     }
 
     /// Copies the available data. Returns true if more work is ready immediately.
@@ -62,22 +62,27 @@ impl Flow {
     /// # Errors
     ///
     /// Returns the side that failed.
-    pub fn run(&mut self, source: &mut End, target: &End, buffer: &mut [u8]) -> Result<bool, Broken> {
+    pub fn pump(
+        &mut self,
+        source: &mut Endpoint,
+        target: &Endpoint,
+        buffer: &mut [u8],
+    ) -> Result<bool, FlowError> {
         for _ in 0..READS_MAX {
-            if !self.held.is_empty() {
-                let count = offer(target, &self.held).map_err(|_| Broken::Target)?;
-                self.held.drain(..count);
-                if !self.held.is_empty() {
+            if !self.pending.is_empty() {
+                let count = try_send(target, &self.pending).map_err(|_| FlowError::Target)?;
+                self.pending.drain(..count);
+                if !self.pending.is_empty() {
                     return Ok(false);
                 }
                 // Free the buffer, so that an idle connection holds no memory.
-                self.held = Vec::new();
+                self.pending = Vec::new();
             }
-            if self.has_ended {
-                if !self.is_over {
+            if self.source_eof {
+                if !self.eof_forwarded {
                     // This fails only if the target is already closed, which ends the other direction too.
                     let _ = shutdown(&target.socket, Shutdown::Write);
-                    self.is_over = true;
+                    self.eof_forwarded = true;
                 }
                 return Ok(false);
             }
@@ -85,17 +90,17 @@ impl Flow {
                 return Ok(false);
             }
             match recv(&source.socket, &mut *buffer, RecvFlags::empty()) {
-                Ok((0, _)) => self.has_ended = true,
+                Ok((0, _)) => self.source_eof = true,
                 Ok((length, _)) => {
                     self.read_bytes += length as u64;
                     // A short read has drained the socket, and new data triggers a new event.
                     source.is_readable = length == buffer.len() || source.has_hung_up;
-                    let count = offer(target, &buffer[..length]).map_err(|_| Broken::Target)?;
-                    self.held.extend_from_slice(&buffer[count..length]);
+                    let count = try_send(target, &buffer[..length]).map_err(|_| FlowError::Target)?;
+                    self.pending.extend_from_slice(&buffer[count..length]);
                 }
                 Err(Errno::AGAIN) => source.is_readable = false,
                 Err(Errno::INTR) => {}
-                Err(_) => return Err(Broken::Source),
+                Err(_) => return Err(FlowError::Source),
             }
         }
         Ok(true)
@@ -103,7 +108,7 @@ impl Flow {
 }
 
 /// Sends as much as the socket accepts without blocking, and returns the count.
-fn offer(target: &End, bytes: &[u8]) -> io::Result<usize> {
+fn try_send(target: &Endpoint, bytes: &[u8]) -> io::Result<usize> {
     loop {
         match send(&target.socket, bytes, SendFlags::NOSIGNAL) {
             Ok(count) => return Ok(count),

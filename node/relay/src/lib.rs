@@ -5,7 +5,7 @@
 //! (`bus/plain/relay.py`).
 
 mod flow;
-mod greeting;
+mod handshake;
 mod pair;
 mod pairs;
 mod poll;

@@ -8,7 +8,7 @@ use pycluster_relay::relay::Relay;
 use rustix::io::{FdFlags, fcntl_setfd};
 
 fn main() -> ExitCode {
-    let descriptors: Option<Vec<OwnedFd>> = std::env::args().skip(1).map(|word| inherited(&word)).collect();
+    let descriptors: Option<Vec<OwnedFd>> = std::env::args().skip(1).map(|arg| inherit_fd(&arg)).collect();
     let Some((control, listeners)) = descriptors.as_deref().and_then(<[OwnedFd]>::split_first) else {
         eprintln!(
             "usage: pycluster-relay CONTROL LISTENER... (each argument is the number of an open file \
@@ -25,8 +25,8 @@ fn main() -> ExitCode {
     }
 }
 
-fn inherited(word: &str) -> Option<OwnedFd> {
-    let number: RawFd = word.parse().ok().filter(|number| *number > 2)?;
+fn inherit_fd(arg: &str) -> Option<OwnedFd> {
+    let number: RawFd = arg.parse().ok().filter(|number| *number > 2)?;
     // SAFETY: the parent process passes ownership of the descriptor and lists it only once. If it is not
     // open, `fcntl_setfd` fails and it is forgotten without being closed. Nothing else has been opened yet
     // that could reuse its number.

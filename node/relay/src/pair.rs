@@ -10,48 +10,48 @@ use rustix::net::{
     AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, connect, recv, send, socket_with, sockopt,
 };
 
-use crate::flow::{Broken, End, Flow};
-use crate::greeting::{self, Answer};
-use crate::routes::Place;
+use crate::flow::{Endpoint, Flow, FlowError};
+use crate::handshake::{self, HandshakeResponse};
+use crate::routes::Primary;
 
 /// How long a client waits for a primary before it gets a LOADING error.
-const PATIENCE: Duration = Duration::from_secs(10);
+const PRIMARY_WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Initial delay before retrying a primary that has not accepted the client. The delay doubles with each
 /// attempt.
-const RETRY: Duration = Duration::from_millis(20);
-const DOUBLINGS_MAX: u32 = 5;
+const RETRY_DELAY: Duration = Duration::from_millis(20);
+const BACKOFF_STEPS_MAX: u32 = 5;
 /// Grace period in which replies from a former primary can still arrive.
-const PARTING: Duration = Duration::from_millis(500);
+const OLD_PRIMARY_GRACE: Duration = Duration::from_millis(500);
 /// How long a client may keep a connection that the primary has closed. Matches the kernel's timeout for
 /// half-closed connections.
-const FAREWELL: Duration = Duration::from_secs(60);
+const HALF_CLOSE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Idle time after which a connection is considered quiescent. An active client sends its next command
 /// sooner.
-const REST: Duration = Duration::from_millis(20);
+const IDLE_THRESHOLD: Duration = Duration::from_millis(20);
 /// Matches the default of `tcp-keepalive`.
 const KEEPALIVE: Duration = Duration::from_secs(300);
-const GREETING_BYTES_MAX: usize = 512;
+const HANDSHAKE_BYTES_MAX: usize = 512;
 const TLS_HANDSHAKE: u8 = 0x16;
-const NO_OWNER: &[u8] = b"-LOADING Valkey is loading the dataset in memory\r\n";
+const NO_PRIMARY_ERROR: &[u8] = b"-LOADING Valkey is loading the dataset in memory\r\n";
 
 /// State of the connection to the primary.
 #[derive(Debug)]
-enum Stage {
+enum UpstreamState {
     /// Not connected.
-    Waiting,
+    Disconnected,
     Connecting,
     /// Waiting for the handshake response. Holds the bytes received so far.
-    Greeting(Vec<u8>),
+    Handshaking(Vec<u8>),
     Open,
 }
 
 /// The action that the event loop takes next for a pair.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Next {
+pub enum NextAction {
     /// Wait for a socket event.
     Wait,
     /// Serve the pair again after the other pairs.
-    GoOn,
+    Continue,
     /// Serve the pair again at this time.
     WakeAt(Instant),
     /// Close the pair.
@@ -64,21 +64,21 @@ pub struct Pair {
     pub port: u16,
     /// True if the client uses the memcached protocol.
     pub is_memcached: bool,
-    pub client: End,
-    pub owner: Option<End>,
+    pub client: Endpoint,
+    pub upstream: Option<Endpoint>,
     /// The primary that the upstream connection targets.
-    place: Option<Place>,
+    primary: Option<Primary>,
     address: Option<SocketAddr>,
-    stage: Stage,
+    state: UpstreamState,
     /// Number of connection attempts to the current primary.
     attempts: u32,
     /// True if the pair is in the relay's busy list.
     pub is_busy: bool,
-    since: Instant,
+    accepted_at: Instant,
     /// Deadline for closing a connection to a former primary, or one that the primary has closed.
-    ends_at: Option<Instant>,
-    up: Flow,
-    down: Flow,
+    close_at: Option<Instant>,
+    to_primary: Flow,
+    to_client: Flow,
     /// When data was last copied. `is_answered` is true if that data included a reply.
     copied_at: Instant,
     is_answered: bool,
@@ -90,17 +90,17 @@ impl Pair {
         Self {
             port,
             is_memcached: false,
-            client: End::new(socket),
-            owner: None,
-            place: None,
+            client: Endpoint::new(socket),
+            upstream: None,
+            primary: None,
             address,
-            stage: Stage::Waiting,
+            state: UpstreamState::Disconnected,
             attempts: 0,
             is_busy: false,
-            since: now,
-            ends_at: None,
-            up: Flow::default(),
-            down: Flow::default(),
+            accepted_at: now,
+            close_at: None,
+            to_primary: Flow::default(),
+            to_client: Flow::default(),
             copied_at: now,
             is_answered: true,
         }
@@ -108,167 +108,167 @@ impl Pair {
 
     /// Directs the pair to the current primary. Returns true if this opened a new socket, which the caller
     /// must register.
-    pub fn follow(&mut self, place: Option<&Place>, now: Instant) -> bool {
-        if matches!(self.stage, Stage::Open) {
-            if self.place.as_ref() != place {
-                self.ends_at.get_or_insert(now + PARTING);
-            } else if !self.down.is_over {
+    pub fn route_to(&mut self, primary: Option<&Primary>, now: Instant) -> bool {
+        if matches!(self.state, UpstreamState::Open) {
+            if self.primary.as_ref() != primary {
+                self.close_at.get_or_insert(now + OLD_PRIMARY_GRACE);
+            } else if !self.to_client.eof_forwarded {
                 // The route changed only briefly and this node is still the primary, so cancel the deadline.
-                self.ends_at = None;
+                self.close_at = None;
             }
             return false;
         }
-        if self.place.as_ref() != place {
-            self.let_go();
-            self.place = place.cloned();
+        if self.primary.as_ref() != primary {
+            self.drop_upstream();
+            self.primary = primary.cloned();
             self.attempts = 0;
         }
-        let Some(place) = place else { return false };
-        if self.owner.is_some() {
+        let Some(primary) = primary else { return false };
+        if self.upstream.is_some() {
             return false;
         }
         self.attempts += 1;
-        let Ok(socket) = begin_to_connect(place.address) else { return false };
-        self.owner = Some(End::new(socket));
-        self.stage = Stage::Connecting;
+        let Ok(socket) = start_connect(primary.address) else { return false };
+        self.upstream = Some(Endpoint::new(socket));
+        self.state = UpstreamState::Connecting;
         true
     }
 
     /// Makes as much progress as possible without blocking.
-    pub fn serve(&mut self, buffer: &mut [u8], now: Instant) -> Next {
-        if self.ends_at.is_some_and(|at| at <= now) {
+    pub fn serve(&mut self, buffer: &mut [u8], now: Instant) -> NextAction {
+        if self.close_at.is_some_and(|at| at <= now) {
             return self.abort();
         }
-        if !matches!(self.stage, Stage::Open) {
-            let patient_until = self.since + PATIENCE;
-            if now >= patient_until {
-                return self.refuse(NO_OWNER);
+        if !matches!(self.state, UpstreamState::Open) {
+            let deadline = self.accepted_at + PRIMARY_WAIT_TIMEOUT;
+            if now >= deadline {
+                return self.reject(NO_PRIMARY_ERROR);
             }
-            if let Some(error) = self.approach() {
-                return self.refuse(&error);
+            if let Some(error) = self.advance_handshake() {
+                return self.reject(&error);
             }
-            if !matches!(self.stage, Stage::Open) {
-                let has_failed = self.owner.is_none() && self.place.is_some();
-                let retry = RETRY * 2_u32.pow(self.attempts.clamp(1, DOUBLINGS_MAX) - 1);
-                return Next::WakeAt(if has_failed { patient_until.min(now + retry) } else { patient_until });
+            if !matches!(self.state, UpstreamState::Open) {
+                let has_failed = self.upstream.is_none() && self.primary.is_some();
+                let retry = RETRY_DELAY * 2_u32.pow(self.attempts.clamp(1, BACKOFF_STEPS_MAX) - 1);
+                return NextAction::WakeAt(if has_failed { deadline.min(now + retry) } else { deadline });
             }
         }
         self.copy(buffer, now)
     }
 
     /// Returns true if no primary has accepted the client yet.
-    pub fn is_untaken(&self) -> bool {
-        !matches!(self.stage, Stage::Open)
+    pub fn is_awaiting_primary(&self) -> bool {
+        !matches!(self.state, UpstreamState::Open)
     }
 
     /// Returns true if the pair appears to have no request in flight, judging by traffic alone, without
     /// parsing it.
-    pub fn is_at_rest(&self, now: Instant) -> bool {
-        let has_all = self.up.is_empty() && self.down.is_empty() && self.is_answered;
-        matches!(self.stage, Stage::Open) && has_all && now >= self.copied_at + REST
+    pub fn is_idle(&self, now: Instant) -> bool {
+        let is_drained = self.to_primary.is_empty() && self.to_client.is_empty() && self.is_answered;
+        matches!(self.state, UpstreamState::Open) && is_drained && now >= self.copied_at + IDLE_THRESHOLD
     }
 
     /// Advances the connect and the handshake without blocking. Returns the primary's error if it rejects the
     /// client.
-    fn approach(&mut self) -> Option<Vec<u8>> {
-        let owner = self.owner.as_ref()?;
+    fn advance_handshake(&mut self) -> Option<Vec<u8>> {
+        let upstream = self.upstream.as_ref()?;
         let mut is_lost = false;
-        if matches!(self.stage, Stage::Connecting) {
-            match sockopt::socket_error(&owner.socket) {
-                Ok(Ok(())) if rustix::net::getpeername(&owner.socket).is_ok_and(|peer| peer.is_some()) => {
-                    let token = self.place.as_ref().map_or("", |place| &place.token);
+        if matches!(self.state, UpstreamState::Connecting) {
+            match sockopt::socket_error(&upstream.socket) {
+                Ok(Ok(())) if rustix::net::getpeername(&upstream.socket).is_ok_and(|peer| peer.is_some()) => {
+                    let token = self.primary.as_ref().map_or("", |primary| &primary.token);
                     let command =
-                        greeting::command(self.address, token, self.is_memcached.then_some(self.port));
+                        handshake::command(self.address, token, self.is_memcached.then_some(self.port));
                     // A new socket always has buffer space for this short command.
-                    is_lost = send(&owner.socket, &command, SendFlags::NOSIGNAL) != Ok(command.len());
-                    self.stage = Stage::Greeting(Vec::new());
+                    is_lost = send(&upstream.socket, &command, SendFlags::NOSIGNAL) != Ok(command.len());
+                    self.state = UpstreamState::Handshaking(Vec::new());
                 }
                 Ok(Ok(())) => return None,
                 _ => is_lost = true,
             }
         }
-        if let Stage::Greeting(received) = &mut self.stage
+        if let UpstreamState::Handshaking(received) = &mut self.state
             && !is_lost
         {
-            let mut buffer = [0; GREETING_BYTES_MAX];
-            match recv(&owner.socket, &mut buffer, RecvFlags::empty()) {
+            let mut buffer = [0; HANDSHAKE_BYTES_MAX];
+            match recv(&upstream.socket, &mut buffer, RecvFlags::empty()) {
                 Ok((0, _)) => is_lost = true,
                 Ok((length, _)) => received.extend_from_slice(&buffer[..length]),
                 Err(Errno::AGAIN | Errno::INTR) => {}
                 Err(_) => is_lost = true,
             }
-            match greeting::answer(received) {
-                Answer::Unclear => {}
-                Answer::NotHere => is_lost = true,
-                Answer::Refused => return Some(std::mem::take(received)),
-                Answer::Accepted => {
-                    self.down.hold(&received[greeting::ACCEPTED_BYTES..]);
-                    self.stage = Stage::Open;
+            match handshake::parse_response(received) {
+                HandshakeResponse::Incomplete => {}
+                HandshakeResponse::NotPrimary => is_lost = true,
+                HandshakeResponse::Refused => return Some(std::mem::take(received)),
+                HandshakeResponse::Accepted => {
+                    self.to_client.enqueue(&received[handshake::ACCEPTED_BYTES..]);
+                    self.state = UpstreamState::Open;
                 }
             }
         }
         if is_lost {
-            self.let_go();
+            self.drop_upstream();
         }
         None
     }
 
-    fn copy(&mut self, buffer: &mut [u8], now: Instant) -> Next {
-        let Some(owner) = &mut self.owner else { return Next::Close };
-        let before = (self.up.read_bytes, self.down.read_bytes);
-        let up = self.up.run(&mut self.client, owner, buffer);
-        if up == Err(Broken::Source) {
+    fn copy(&mut self, buffer: &mut [u8], now: Instant) -> NextAction {
+        let Some(upstream) = &mut self.upstream else { return NextAction::Close };
+        let before = (self.to_primary.read_bytes, self.to_client.read_bytes);
+        let to_primary = self.to_primary.pump(&mut self.client, upstream, buffer);
+        if to_primary == Err(FlowError::Source) {
             return self.abort();
         }
         // Even if writing to the primary has failed, forward the replies that it has already sent.
-        let Ok(down) = self.down.run(owner, &self.client, buffer) else { return self.abort() };
-        if (self.up.read_bytes, self.down.read_bytes) != before {
-            (self.copied_at, self.is_answered) = (now, self.down.read_bytes > before.1);
+        let Ok(to_client) = self.to_client.pump(upstream, &self.client, buffer) else { return self.abort() };
+        if (self.to_primary.read_bytes, self.to_client.read_bytes) != before {
+            (self.copied_at, self.is_answered) = (now, self.to_client.read_bytes > before.1);
         }
-        if self.down.is_over && (self.up.is_over || up.is_err()) {
-            return Next::Close;
+        if self.to_client.eof_forwarded && (self.to_primary.eof_forwarded || to_primary.is_err()) {
+            return NextAction::Close;
         }
-        if down || up == Ok(true) {
-            return Next::GoOn;
+        if to_client || to_primary == Ok(true) {
+            return NextAction::Continue;
         }
-        if self.down.is_over && self.ends_at.is_none() {
-            self.ends_at = Some(now + FAREWELL);
+        if self.to_client.eof_forwarded && self.close_at.is_none() {
+            self.close_at = Some(now + HALF_CLOSE_TIMEOUT);
         }
-        self.ends_at.map_or(Next::Wait, Next::WakeAt)
+        self.close_at.map_or(NextAction::Wait, NextAction::WakeAt)
     }
 
-    fn let_go(&mut self) {
-        self.owner = None;
-        self.stage = Stage::Waiting;
+    fn drop_upstream(&mut self) {
+        self.upstream = None;
+        self.state = UpstreamState::Disconnected;
     }
 
     /// Resets both connections, so that a client waiting for a reply sees the failure.
-    fn abort(&mut self) -> Next {
-        for end in std::iter::once(&self.client).chain(&self.owner) {
+    fn abort(&mut self) -> NextAction {
+        for end in std::iter::once(&self.client).chain(&self.upstream) {
             // If this fails, the connection is closed gracefully instead.
             let _ = sockopt::set_socket_linger(&end.socket, Some(Duration::ZERO));
         }
-        Next::Close
+        NextAction::Close
     }
 
     /// Sends the client an error and closes the pair.
-    fn refuse(&self, error: &[u8]) -> Next {
-        let mut first = [0; greeting::BINARY_HEADER_BYTES];
+    fn reject(&self, error: &[u8]) -> NextAction {
+        let mut first = [0; handshake::BINARY_HEADER_BYTES];
         let length = recv(&self.client.socket, &mut first, RecvFlags::PEEK).map_or(0, |(length, _)| length);
         let received = &first[..length];
         if received.first() != Some(&TLS_HANDSHAKE) {
-            let error = if self.is_memcached { &greeting::for_memcached(error, received) } else { error };
+            let error = if self.is_memcached { &handshake::memcached_error(error, received) } else { error };
             // Ignore the failure if the client has already disconnected.
             let _ = send(&self.client.socket, error, SendFlags::NOSIGNAL);
             // Drain the input, because closing with unread data would reset the connection before the client
             // reads the error.
             let _ = recv(&self.client.socket, &mut [0; 4096], RecvFlags::empty());
         }
-        Next::Close
+        NextAction::Close
     }
 }
 
-fn begin_to_connect(address: SocketAddr) -> io::Result<OwnedFd> {
+fn start_connect(address: SocketAddr) -> io::Result<OwnedFd> {
     let family = if address.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
     let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
     let socket = socket_with(family, SocketType::STREAM, flags, None)?;

@@ -19,27 +19,27 @@ pub enum Source {
     /// The client socket of a pair, by pair index.
     Client(usize),
     /// The upstream socket of a pair, by pair index.
-    Owner(usize),
+    Upstream(usize),
 }
 
 impl Source {
     fn to_data(self) -> epoll::EventData {
-        let (kind, number) = match self {
+        let (kind, index) = match self {
             Self::Control => (0, 0),
-            Self::Listener(number) => (1, number),
-            Self::Client(number) => (2, number),
-            Self::Owner(number) => (3, number),
+            Self::Listener(index) => (1, index),
+            Self::Client(index) => (2, index),
+            Self::Upstream(index) => (3, index),
         };
-        epoll::EventData::new_u64((number as u64) << 2 | kind)
+        epoll::EventData::new_u64((index as u64) << 2 | kind)
     }
 
     fn from_data(data: epoll::EventData) -> Self {
-        let number = (data.u64() >> 2) as usize;
+        let index = (data.u64() >> 2) as usize;
         match data.u64() & 3 {
             0 => Self::Control,
-            1 => Self::Listener(number),
-            2 => Self::Client(number),
-            _ => Self::Owner(number),
+            1 => Self::Listener(index),
+            2 => Self::Client(index),
+            _ => Self::Upstream(index),
         }
     }
 }
@@ -77,19 +77,19 @@ impl Poll {
     }
 
     /// Registers a connection for all events, edge-triggered.
-    pub fn watch(&self, socket: &impl AsFd, source: Source) -> io::Result<()> {
+    pub fn register(&self, socket: &impl AsFd, source: Source) -> io::Result<()> {
         let flags =
             epoll::EventFlags::IN | epoll::EventFlags::OUT | epoll::EventFlags::RDHUP | epoll::EventFlags::ET;
         Ok(epoll::add(&self.fd, socket, source.to_data(), flags)?)
     }
 
     /// Registers a socket for read events, level-triggered.
-    pub fn watch_input(&self, socket: &impl AsFd, source: Source) -> io::Result<()> {
+    pub fn register_readable(&self, socket: &impl AsFd, source: Source) -> io::Result<()> {
         Ok(epoll::add(&self.fd, socket, source.to_data(), epoll::EventFlags::IN)?)
     }
 
     /// Deregisters a socket that stays open because other processes share it.
-    pub fn forget(&self, socket: &impl AsFd) {
+    pub fn deregister(&self, socket: &impl AsFd) {
         // Ignore the error if the socket was not registered.
         let _ = epoll::delete(&self.fd, socket);
     }

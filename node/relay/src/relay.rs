@@ -12,7 +12,7 @@ use rustix::io::Errno;
 use rustix::net::{RecvFlags, SocketAddrUnix, SocketFlags, acceptfrom_with, getsockname, recv};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use crate::pair::{Next, Pair};
+use crate::pair::{NextAction, Pair};
 use crate::pairs::Pairs;
 use crate::poll::{Event, Poll, Source};
 use crate::routes::{Route, parse};
@@ -23,21 +23,21 @@ const MESSAGE_BYTES_MAX: usize = 16 << 10;
 /// Maximum number of clients accepted before existing connections are served again.
 const ACCEPTS_MAX: usize = 64;
 /// File descriptors reserved for everything except client connections.
-const OTHERS: usize = 32;
+const RESERVED_FDS: usize = 32;
 /// How long accepting is paused after file descriptors run out.
-const SHORTAGE: Duration = Duration::from_millis(100);
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// The supervisor's message that starts a graceful shutdown.
-const LEAVE: &[u8] = b"leave\n";
-/// How long clients have to receive their replies during shutdown. `LOOK` is the interval between checks for
+const SHUTDOWN_MESSAGE: &[u8] = b"leave\n";
+/// How long clients have to receive their replies during shutdown. `DRAIN_POLL_INTERVAL` is the interval between checks for
 /// idle clients.
-const LEAVING: Duration = Duration::from_secs(1);
-const LOOK: Duration = Duration::from_millis(10);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
+const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 #[derive(Debug)]
 struct Listener<'a> {
     socket: &'a OwnedFd,
     port: u16,
-    accepts: bool,
+    is_accepting: bool,
 }
 
 #[derive(Debug)]
@@ -52,9 +52,9 @@ pub struct Relay<'a> {
     /// Pairs that have more work ready.
     busy: Vec<usize>,
     /// Accepting is paused until this time, because file descriptors ran out.
-    short_until: Option<Instant>,
+    accept_paused_until: Option<Instant>,
     /// The shutdown deadline, at which all remaining connections are closed.
-    ends_at: Option<Instant>,
+    shutdown_at: Option<Instant>,
 }
 
 impl<'a> Relay<'a> {
@@ -66,20 +66,20 @@ impl<'a> Relay<'a> {
     /// Returns an error if a descriptor is not such a socket or cannot be polled.
     pub fn new(control: &'a OwnedFd, sockets: &'a [OwnedFd]) -> io::Result<Self> {
         let poll = Poll::new()?;
-        poll.watch_input(control, Source::Control)?;
+        poll.register_readable(control, Source::Control)?;
         let listeners =
-            sockets.iter().map(|socket| Ok(Listener { socket, port: port_of(socket)?, accepts: false }));
+            sockets.iter().map(|socket| Ok(Listener { socket, port: port_of(socket)?, is_accepting: false }));
         Ok(Self {
             poll,
             control,
             listeners: listeners.collect::<io::Result<_>>()?,
             routes: Vec::new(),
             pairs: Pairs::default(),
-            pairs_max: room_for_pairs(),
+            pairs_max: pair_capacity(),
             buffer: vec![0; READ_BYTES],
             busy: Vec::new(),
-            short_until: None,
-            ends_at: None,
+            accept_paused_until: None,
+            shutdown_at: None,
         })
     }
 
@@ -90,16 +90,16 @@ impl<'a> Relay<'a> {
     /// Returns an error if waiting for events fails.
     pub fn run(&mut self) -> io::Result<()> {
         let mut events = Vec::new();
-        while self.pairs.len() > 0 || self.ends_at.is_none() {
+        while self.pairs.len() > 0 || self.shutdown_at.is_none() {
             self.turn(&mut events)?;
-            if let Some(end) = self.ends_at {
+            if let Some(end) = self.shutdown_at {
                 let now = Instant::now();
                 if now >= end {
                     break;
                 }
-                for number in self.pairs.numbers() {
-                    if self.pairs.get(number).is_some_and(|pair| pair.is_at_rest(now)) {
-                        self.pairs.remove(number);
+                for index in self.pairs.indexes() {
+                    if self.pairs.get(index).is_some_and(|pair| pair.is_idle(now)) {
+                        self.pairs.remove(index);
                     }
                 }
             }
@@ -108,50 +108,52 @@ impl<'a> Relay<'a> {
     }
 
     fn turn(&mut self, events: &mut Vec<Event>) -> io::Result<()> {
-        let next_time = self.pairs.next_time().into_iter().chain(self.short_until).min();
-        let until = next_time.map(|time| time.saturating_duration_since(Instant::now()));
-        let until = if self.ends_at.is_some() { Some(LOOK) } else { until };
+        let next_deadline = self.pairs.next_deadline().into_iter().chain(self.accept_paused_until).min();
+        let until = next_deadline.map(|time| time.saturating_duration_since(Instant::now()));
+        let until = if self.shutdown_at.is_some() { Some(DRAIN_POLL_INTERVAL) } else { until };
         let timeout = if self.busy.is_empty() { until } else { Some(Duration::ZERO) };
         self.poll.wait(timeout, events)?;
         let now = Instant::now();
         for event in events.iter() {
             self.handle(event, now);
         }
-        for number in std::mem::take(&mut self.busy) {
-            if let Some(pair) = self.pairs.get(number) {
+        for index in std::mem::take(&mut self.busy) {
+            if let Some(pair) = self.pairs.get(index) {
                 pair.is_busy = false;
             }
-            self.serve(number, now);
+            self.serve(index, now);
         }
-        for number in self.pairs.due(now) {
-            self.follow(number, now);
-            self.serve(number, now);
+        for index in self.pairs.due(now) {
+            self.update_route(index, now);
+            self.serve(index, now);
         }
-        self.pairs.reuse();
-        self.short_until = self.short_until.filter(|until| *until > now);
-        self.choose_listeners();
+        self.pairs.recycle_indexes();
+        self.accept_paused_until = self.accept_paused_until.filter(|until| *until > now);
+        self.update_listeners();
         Ok(())
     }
 
     fn handle(&mut self, event: &Event, now: Instant) {
         match event.source {
             Source::Control => self.receive_routes(now),
-            Source::Listener(number) => self.accept(number, now),
-            Source::Client(number) => {
-                let Some(pair) = self.pairs.get(number) else { return };
-                if event.is_lost() && pair.is_untaken() {
-                    self.pairs.remove(number);
+            Source::Listener(index) => self.accept(index, now),
+            Source::Client(index) => {
+                let Some(pair) = self.pairs.get(index) else { return };
+                if event.is_lost() && pair.is_awaiting_primary() {
+                    self.pairs.remove(index);
                     return;
                 }
                 pair.client.is_readable |= event.is_readable();
                 pair.client.has_hung_up |= event.has_hung_up();
-                self.serve(number, now);
+                self.serve(index, now);
             }
-            Source::Owner(number) => {
-                let Some(owner) = self.pairs.get(number).and_then(|pair| pair.owner.as_mut()) else { return };
+            Source::Upstream(index) => {
+                let Some(owner) = self.pairs.get(index).and_then(|pair| pair.upstream.as_mut()) else {
+                    return;
+                };
                 owner.is_readable |= event.is_readable();
                 owner.has_hung_up |= event.has_hung_up();
-                self.serve(number, now);
+                self.serve(index, now);
             }
         }
     }
@@ -159,17 +161,17 @@ impl<'a> Relay<'a> {
     fn receive_routes(&mut self, now: Instant) {
         let mut message = [0; MESSAGE_BYTES_MAX];
         while let Ok((length, _)) = recv(self.control, &mut message, RecvFlags::DONTWAIT) {
-            if &message[..length] == LEAVE {
-                self.ends_at.get_or_insert(now + LEAVING);
+            if &message[..length] == SHUTDOWN_MESSAGE {
+                self.shutdown_at.get_or_insert(now + DRAIN_TIMEOUT);
                 continue;
             }
             match parse(&message[..length]) {
                 Some(routes) if routes == self.routes => {}
                 Some(routes) => {
                     self.routes = routes;
-                    for number in self.pairs.numbers() {
-                        self.follow(number, now);
-                        self.serve(number, now);
+                    for index in self.pairs.indexes() {
+                        self.update_route(index, now);
+                        self.serve(index, now);
                     }
                 }
                 None => eprintln!("ignored a malformed routes message"),
@@ -177,10 +179,10 @@ impl<'a> Relay<'a> {
         }
     }
 
-    fn accept(&mut self, number: usize, now: Instant) {
+    fn accept(&mut self, index: usize, now: Instant) {
         for _ in 0..ACCEPTS_MAX {
-            let listener = &self.listeners[number];
-            if !listener.accepts || self.pairs.len() >= self.pairs_max {
+            let listener = &self.listeners[index];
+            if !listener.is_accepting || self.pairs.len() >= self.pairs_max {
                 return;
             }
             let port = listener.port;
@@ -189,16 +191,16 @@ impl<'a> Relay<'a> {
                     let address = address.and_then(|address| SocketAddr::try_from(address).ok());
                     let pair = self.pairs.add(Pair::new(socket, address, port, now));
                     let client = &self.pairs.get(pair).expect("the pair was just added").client;
-                    if self.poll.watch(&client.socket, Source::Client(pair)).is_err() {
+                    if self.poll.register(&client.socket, Source::Client(pair)).is_err() {
                         self.pairs.remove(pair);
                         return;
                     }
-                    self.follow(pair, now);
+                    self.update_route(pair, now);
                     self.serve(pair, now);
                 }
                 // The remaining clients wait in the listen backlog.
                 Err(Errno::MFILE | Errno::NFILE) => {
-                    self.short_until = Some(now + SHORTAGE);
+                    self.accept_paused_until = Some(now + ACCEPT_PAUSE);
                     return;
                 }
                 Err(_) => return,
@@ -207,48 +209,49 @@ impl<'a> Relay<'a> {
     }
 
     /// Directs a pair to the current primary of its port.
-    fn follow(&mut self, number: usize, now: Instant) {
-        let Some(pair) = self.pairs.get(number) else { return };
+    fn update_route(&mut self, index: usize, now: Instant) {
+        let Some(pair) = self.pairs.get(index) else { return };
         let route = route_of(&self.routes, pair.port);
         pair.is_memcached = route.is_some_and(|route| route.is_memcached);
-        if pair.follow(route.and_then(|route| route.owner.as_ref()), now)
-            && let Some(owner) = &pair.owner
-            && self.poll.watch(&owner.socket, Source::Owner(number)).is_err()
+        if pair.route_to(route.and_then(|route| route.primary.as_ref()), now)
+            && let Some(owner) = &pair.upstream
+            && self.poll.register(&owner.socket, Source::Upstream(index)).is_err()
         {
-            self.pairs.remove(number);
+            self.pairs.remove(index);
         }
     }
 
-    fn serve(&mut self, number: usize, now: Instant) {
-        let Some(pair) = self.pairs.get(number) else { return };
+    fn serve(&mut self, index: usize, now: Instant) {
+        let Some(pair) = self.pairs.get(index) else { return };
         match pair.serve(&mut self.buffer, now) {
-            Next::Wait => self.pairs.wake_at(number, None),
-            Next::WakeAt(time) => self.pairs.wake_at(number, Some(time)),
-            Next::GoOn if pair.is_busy => {}
-            Next::GoOn => {
+            NextAction::Wait => self.pairs.wake_at(index, None),
+            NextAction::WakeAt(time) => self.pairs.wake_at(index, Some(time)),
+            NextAction::Continue if pair.is_busy => {}
+            NextAction::Continue => {
                 pair.is_busy = true;
-                self.busy.push(number);
+                self.busy.push(index);
             }
-            Next::Close => self.pairs.remove(number),
+            NextAction::Close => self.pairs.remove(index),
         }
     }
 
     /// Enables the listeners whose primary is on another host, as long as there is capacity. Other clients
     /// wait in the listen backlog, where the next relay accepts them if this one shuts down.
-    fn choose_listeners(&mut self) {
-        let may_accept = self.short_until.is_none() && self.ends_at.is_none();
-        let has_room = may_accept && self.pairs.len() < self.pairs_max;
-        for (number, listener) in self.listeners.iter_mut().enumerate() {
-            let owner = route_of(&self.routes, listener.port).and_then(|route| route.owner.as_ref());
-            let is_away = owner.is_some_and(|place| !place.is_here);
-            if listener.accepts == (is_away && has_room) {
+    fn update_listeners(&mut self) {
+        let may_accept = self.accept_paused_until.is_none() && self.shutdown_at.is_none();
+        let has_capacity = may_accept && self.pairs.len() < self.pairs_max;
+        for (index, listener) in self.listeners.iter_mut().enumerate() {
+            let owner = route_of(&self.routes, listener.port).and_then(|route| route.primary.as_ref());
+            let is_remote = owner.is_some_and(|primary| !primary.is_local);
+            if listener.is_accepting == (is_remote && has_capacity) {
                 continue;
             }
-            if listener.accepts {
-                self.poll.forget(listener.socket);
-                listener.accepts = false;
+            if listener.is_accepting {
+                self.poll.deregister(listener.socket);
+                listener.is_accepting = false;
             } else {
-                listener.accepts = self.poll.watch_input(listener.socket, Source::Listener(number)).is_ok();
+                listener.is_accepting =
+                    self.poll.register_readable(listener.socket, Source::Listener(index)).is_ok();
             }
         }
     }
@@ -270,10 +273,10 @@ fn port_of(socket: &OwnedFd) -> io::Result<u16> {
 }
 
 /// Raises the file descriptor limit as far as the system allows, and returns how many pairs fit.
-fn room_for_pairs() -> usize {
+fn pair_capacity() -> usize {
     let limit = getrlimit(Resource::Nofile);
     // If this fails, the current limit stays in effect.
     let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, maximum: limit.maximum });
     let descriptors = getrlimit(Resource::Nofile).current.map_or(usize::MAX, |limit| limit as usize);
-    (descriptors.saturating_sub(OTHERS) / 2).max(1)
+    (descriptors.saturating_sub(RESERVED_FDS) / 2).max(1)
 }

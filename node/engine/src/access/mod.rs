@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use crate::acl::{AclLog, LogNote, User, Users, superuser};
+use crate::acl::{AclLog, DenialRecord, User, Users, superuser};
 use crate::clients::Clients;
-use crate::clients::{ClientLine, Session, SessionFlags, Topic, Waiting, relay_token};
+use crate::clients::{ClientInfo, Session, SessionFlags, Topic, Waiting, relay_token};
 use crate::clock::Now;
 use crate::config::Config;
 
@@ -41,14 +41,14 @@ pub struct DeniedCounts {
 impl AccessControl {
     /// Authenticates a new client as the first enabled user named by its certificate, and returns whether
     /// there is such a user. Otherwise the client becomes the default user and may have to log in.
-    pub fn greet(&self, session: &mut Session) -> bool {
-        let mut named = session.certified_users.iter().filter_map(|name| self.users.get(name.as_bytes()));
+    pub fn authenticate_new_client(&self, session: &mut Session) -> bool {
+        let mut named = session.certificate_users.iter().filter_map(|name| self.users.get(name.as_bytes()));
         if let Some(user) = named.find(|user| user.is_enabled()) {
-            let_in(session, user, false);
+            mark_authenticated(session, user, false);
             return true;
         }
-        session.become_user(self.users.default_user());
-        session.flags.set(SessionFlags::UNAUTHENTICATED, !self.users.are_open());
+        session.set_user(self.users.default_user());
+        session.flags.set(SessionFlags::UNAUTHENTICATED, !self.users.allows_anonymous());
         false
     }
 
@@ -58,7 +58,7 @@ impl AccessControl {
     }
 
     /// Applies `requirepass` to the default user if the setting has changed.
-    pub fn follow_password(&mut self, clients: &mut Clients, password: &[u8]) {
+    pub fn apply_requirepass(&mut self, clients: &mut Clients, password: &[u8]) {
         if self.password != password {
             self.password = password.to_vec();
             let mut user = User::clone(self.users.default_user());
@@ -68,30 +68,30 @@ impl AccessControl {
     }
 
     /// Records a denial in the ACL log.
-    pub fn note(&mut self, note: LogNote, line: &ClientLine<'_>, now: Now, config: &Config) {
+    pub fn log_denial(&mut self, denial: DenialRecord, line: &ClientInfo<'_>, now: Now, config: &Config) {
         let mut client = Vec::new();
         line.write(now, &mut client);
         let client = String::from_utf8_lossy(client.trim_ascii_end()).into_owned();
-        self.log.push(note, client, now.unix_ms(), config.acllog_max_len as usize);
+        self.log.push(denial, client, now.unix_ms(), config.acllog_max_len as usize);
     }
 
     /// Returns whether the client still has to log in. A client that connected while no password was required
     /// never has to.
     #[inline]
     pub fn is_unauthenticated(&self, session: &Session) -> bool {
-        session.flags.contains(SessionFlags::UNAUTHENTICATED) && !self.users.are_open()
+        session.flags.contains(SessionFlags::UNAUTHENTICATED) && !self.users.allows_anonymous()
     }
 
     /// Authenticates the client as user `name` and returns whether that succeeded. On failure the client
     /// keeps its current user.
     pub fn log_in(&self, session: &mut Session, name: &[u8], password: &[u8]) -> bool {
         // Accept the secret as a password too: a client that has it could also pass the challenge.
-        let is_internal =
-            name == INTERNAL_USER && self.secrets().next().is_some_and(|secret| is_same(secret, password));
+        let is_internal = name == INTERNAL_USER
+            && self.secrets().next().is_some_and(|secret| constant_time_eq(secret, password));
         if is_internal {
-            let_in(session, superuser(), true);
-        } else if let Some(user) = self.users.log_in(name, password) {
-            let_in(session, user, false);
+            mark_authenticated(session, superuser(), true);
+        } else if let Some(user) = self.users.authenticate(name, password) {
+            mark_authenticated(session, user, false);
         } else {
             return false;
         }
@@ -101,33 +101,33 @@ impl AccessControl {
     /// Authenticates the client as one of the cluster's own processes if `proof` answers its pending
     /// challenge. Returns this node's proof for mutual authentication. Each challenge allows only one
     /// attempt.
-    pub fn prove_member(&self, session: &mut Session, proof: &[u8]) -> Option<String> {
+    pub fn authenticate_member(&self, session: &mut Session, proof: &[u8]) -> Option<String> {
         let challenge = session.challenge.take()?;
         let answer = self.secrets().find_map(|secret| challenge.answer(secret, proof))?;
-        let_in(session, superuser(), true);
+        mark_authenticated(session, superuser(), true);
         Some(answer)
     }
 
     /// Returns whether `token` shows that the cluster's bus authorised a relay to forward clients to the
     /// incarnation `run_id`.
-    pub fn knows_relay(&self, run_id: &str, token: &[u8]) -> bool {
-        self.secrets().any(|secret| is_same(relay_token(secret, run_id).as_bytes(), token))
+    pub fn verify_relay_token(&self, run_id: &str, token: &[u8]) -> bool {
+        self.secrets().any(|secret| constant_time_eq(relay_token(secret, run_id).as_bytes(), token))
     }
 
     /// Adds a user or replaces the user of the same name. Connected clients get the new permissions, and are
-    /// disconnected if they are subscribed to a channel that is now forbidden. `asking` is the client whose
+    /// disconnected if they are subscribed to a channel that is now forbidden. `current_client` is the client whose
     /// command is running.
-    pub fn put_user(&mut self, clients: &mut Clients, asking: Option<&mut Session>, user: User) {
+    pub fn put_user(&mut self, clients: &mut Clients, current_client: Option<&mut Session>, user: User) {
         let user = Arc::new(user);
         if let Some(old) = self.users.put(user.clone()) {
-            self.replace_user(clients, asking, &old, Some(&user));
+            self.replace_user(clients, current_client, &old, Some(&user));
         }
     }
 
     /// Deletes a user and disconnects its clients. Returns false if the user does not exist.
-    pub fn delete_user(&mut self, clients: &mut Clients, asking: &mut Session, name: &[u8]) -> bool {
+    pub fn delete_user(&mut self, clients: &mut Clients, current_client: &mut Session, name: &[u8]) -> bool {
         let Some(old) = self.users.remove(name) else { return false };
-        self.replace_user(clients, Some(asking), &old, None);
+        self.replace_user(clients, Some(current_client), &old, None);
         true
     }
 
@@ -135,7 +135,7 @@ impl AccessControl {
     /// becomes its password.
     pub fn load_users(&mut self, clients: &mut Clients, users: Users, password: &[u8]) {
         let old = std::mem::replace(&mut self.users, users);
-        if !self.users.is_default_given() && !password.is_empty() {
+        if !self.users.has_explicit_default() && !password.is_empty() {
             let mut user = User::clone(self.users.default_user());
             user.set_password(password);
             self.users.put(Arc::new(user));
@@ -149,26 +149,26 @@ impl AccessControl {
     fn replace_user(
         &self,
         clients: &mut Clients,
-        asking: Option<&mut Session>,
+        current_client: Option<&mut Session>,
         old: &Arc<User>,
         new: Option<&Arc<User>>,
     ) {
-        let hears_less = new.is_none_or(|new| !new.hears_all_of(old));
+        let loses_channels = new.is_none_or(|new| !new.covers_channels_of(old));
         let default = self.users.default_user().clone();
-        let mut lost = Vec::new();
+        let mut to_disconnect = Vec::new();
         let replace = |session: &mut Session| {
             if !Arc::ptr_eq(&session.user, old) {
                 return false;
             }
-            let stays = new.filter(|new| !hears_less || hears_only_allowed(session, new));
-            session.become_user(stays.unwrap_or(&default));
+            let retained_user = new.filter(|new| !loses_channels || are_subscriptions_allowed(session, new));
+            session.set_user(retained_user.unwrap_or(&default));
             session.flags.set(
                 SessionFlags::UNAUTHENTICATED,
-                stays.is_none() || session.flags.contains(SessionFlags::UNAUTHENTICATED),
+                retained_user.is_none() || session.flags.contains(SessionFlags::UNAUTHENTICATED),
             );
-            stays.is_none()
+            retained_user.is_none()
         };
-        if let Some(session) = asking
+        if let Some(session) = current_client
             && replace(session)
         {
             session.flags.insert(SessionFlags::CLOSE_AFTER_REPLY);
@@ -181,39 +181,39 @@ impl AccessControl {
             // reply first.
             match client.session.waiting {
                 Waiting::Control(_) => client.session.flags.insert(SessionFlags::CLOSE_AFTER_REPLY),
-                _ => lost.push(client.key),
+                _ => to_disconnect.push(client.key),
             }
         }
-        for key in lost {
+        for key in to_disconnect {
             clients.kill(key);
         }
     }
 }
 
-fn let_in(session: &mut Session, user: &Arc<User>, is_internal: bool) {
+fn mark_authenticated(session: &mut Session, user: &Arc<User>, is_internal: bool) {
     session.flags.set(SessionFlags::INTERNAL, is_internal);
-    session.become_user(user);
+    session.set_user(user);
     session.flags.remove(SessionFlags::UNAUTHENTICATED);
 }
 
 /// Compares `given` with `secret` in constant time. An empty secret never matches.
-fn is_same(secret: &[u8], given: &[u8]) -> bool {
+fn constant_time_eq(secret: &[u8], given: &[u8]) -> bool {
     let differing = secret.iter().zip(given).fold(0, |bits, (a, b)| bits | (a ^ b));
     !secret.is_empty() && secret.len() == given.len() && differing == 0
 }
 
 /// Returns whether `user` is allowed all of the client's subscriptions.
-fn hears_only_allowed(session: &Session, user: &User) -> bool {
+fn are_subscriptions_allowed(session: &Session, user: &User) -> bool {
     let Some(subscriptions) = &session.subscriptions else { return true };
     [Topic::Channel, Topic::Pattern, Topic::Shard].into_iter().all(|topic| {
         let mut names = subscriptions.of(topic).iter();
-        names.all(|name| user.may_listen(&name.bytes, topic == Topic::Pattern))
+        names.all(|name| user.may_subscribe(&name.bytes, topic == Topic::Pattern))
     })
 }
 
 /// The context in which a denied command was issued.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Origin {
+pub enum DenialContext {
     /// Sent directly by the client.
     TopLevel,
     /// Part of a transaction.
@@ -222,7 +222,7 @@ pub enum Origin {
     Script,
 }
 
-impl Origin {
+impl DenialContext {
     /// Returns the context of the client's next command.
     pub fn of(session: &Session) -> Self {
         let is_queued = session.flags.intersects(SessionFlags::MULTI | SessionFlags::IN_EXEC);

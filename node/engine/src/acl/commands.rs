@@ -1,7 +1,7 @@
 //! The commands that a selector allows, and the rules that define them.
 
 use super::error::RuleError;
-use super::rules::is_name;
+use super::rules::is_valid_name;
 use crate::command_table::{CATEGORY_NAMES, Category, CommandSpec, Entry, Flags, Registry};
 use crate::resp::Args;
 
@@ -28,14 +28,14 @@ impl AllowedCommands {
     }
 
     /// Returns whether every command is allowed.
-    pub(super) fn are_all(&self) -> bool {
+    pub(super) fn allows_all(&self) -> bool {
         self.begins_with_all && self.bits.iter().all(|bits| *bits == u64::MAX)
     }
 
     /// Returns whether the command may run with these arguments.
     #[inline]
-    pub(super) fn allow(&self, spec: &CommandSpec, id: usize, args: Args<'_>) -> bool {
-        let bits = self.bits.get(id / WORD_BITS).copied().unwrap_or_else(|| self.untouched());
+    pub(super) fn allows(&self, spec: &CommandSpec, id: usize, args: Args<'_>) -> bool {
+        let bits = self.bits.get(id / WORD_BITS).copied().unwrap_or_else(|| self.default_bits());
         bits >> (id % WORD_BITS) & 1 == 1
             || spec.flags.contains(Flags::NO_AUTH)
             || self
@@ -45,14 +45,14 @@ impl AllowedCommands {
     }
 
     /// Returns the bits for commands that no rule has mentioned.
-    fn untouched(&self) -> u64 {
+    fn default_bits(&self) -> u64 {
         if self.begins_with_all { u64::MAX } else { 0 }
     }
 
     /// Applies `+name`, `-name`, `+@category` or `-@category`.
     pub(super) fn apply(&mut self, known: &Registry, allow: bool, name: &[u8]) -> Result<(), RuleError> {
         if let Some(category) = name.strip_prefix(b"@") {
-            let category = category_of(category).ok_or(RuleError::UnknownCommand)?;
+            let category = find_category(category).ok_or(RuleError::UnknownCommand)?;
             self.set_category(known, category, allow);
         } else if let Some(entry) = find(known, name) {
             self.set(entry, allow);
@@ -61,7 +61,7 @@ impl AllowedCommands {
         } else {
             return Err(RuleError::UnknownCommand);
         }
-        self.note(allow, &String::from_utf8_lossy(name).to_lowercase());
+        self.record_rule(allow, &String::from_utf8_lossy(name).to_lowercase());
         Ok(())
     }
 
@@ -99,7 +99,7 @@ impl AllowedCommands {
     fn set_bit(&mut self, id: usize, allow: bool) {
         let (word, bit) = (id / WORD_BITS, 1 << (id % WORD_BITS));
         if word >= self.bits.len() {
-            self.bits.resize(word + 1, self.untouched());
+            self.bits.resize(word + 1, self.default_bits());
         }
         let bits = &mut self.bits[word];
         *bits = if allow { *bits | bit } else { *bits & !bit };
@@ -113,7 +113,7 @@ impl AllowedCommands {
         if entry.spec.name.contains('|') {
             return Err(RuleError::FirstArgOfSubcommand);
         }
-        if arg.is_empty() || !is_name(arg) {
+        if arg.is_empty() || !is_valid_name(arg) {
             return Err(RuleError::Syntax);
         }
         if entry.spec.subcommands_count > 0 {
@@ -128,7 +128,7 @@ impl AllowedCommands {
 
     /// Records a rule and drops the rules that it supersedes: those for the same name and for its
     /// subcommands.
-    fn note(&mut self, allow: bool, name: &str) {
+    fn record_rule(&mut self, allow: bool, name: &str) {
         self.rules.retain(|rule| {
             let rest = rule[1..].strip_prefix(name);
             !rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('|'))
@@ -148,7 +148,7 @@ fn find(known: &Registry, name: &[u8]) -> Option<Entry> {
 }
 
 /// Looks up a category by its name, given without the `@`.
-pub fn category_of(name: &[u8]) -> Option<Category> {
+pub fn find_category(name: &[u8]) -> Option<Category> {
     let found = CATEGORY_NAMES.iter().find(|(_, known)| known.as_bytes().eq_ignore_ascii_case(name));
     found.map(|(category, _)| *category)
 }

@@ -21,11 +21,11 @@ impl Databases {
     }
 
     #[inline]
-    pub(super) fn are_all(&self) -> bool {
+    pub(super) fn allows_all(&self) -> bool {
         matches!(self, Self::All)
     }
 
-    pub(super) fn contain(&self, db: usize) -> bool {
+    pub(super) fn contains(&self, db: usize) -> bool {
         match self {
             Self::All => true,
             Self::Only(numbers) => i32::try_from(db).is_ok_and(|db| numbers.binary_search(&db).is_ok()),

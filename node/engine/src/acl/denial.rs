@@ -43,7 +43,7 @@ impl Denial {
     }
 
     /// Returns the error message for the client. It does not include key names.
-    pub fn text(self, user: &User, spec: &CommandSpec) -> Vec<u8> {
+    pub fn message(self, user: &User, spec: &CommandSpec) -> Vec<u8> {
         match self {
             Self::Database(_) => b"No permissions to access database".to_vec(),
             Self::Command => cannot_run(user, spec),
@@ -54,7 +54,7 @@ impl Denial {
 
     /// Returns the detailed error message, which names the denied object, for a client that checks another
     /// user's permissions.
-    pub fn full_text(self, user: &User, spec: &CommandSpec, args: Args<'_>) -> Vec<u8> {
+    pub fn verbose_message(self, user: &User, spec: &CommandSpec, args: Args<'_>) -> Vec<u8> {
         let object = args.get(self.index());
         let cannot = |what: &str, end: &str| {
             [
@@ -76,7 +76,7 @@ impl Denial {
     }
 
     /// Returns the reason that EXEC reports for a command that was allowed when queued but is now denied.
-    pub fn text_in_exec(self) -> &'static str {
+    pub fn exec_message(self) -> &'static str {
         match self {
             Self::Database(_) => "no permission",
             Self::Command => "no permission to execute the command or subcommand",

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::error::RuleError;
-use super::passed_over::PassedOver;
-use super::rules::{Basis, is_name, merge_selectors};
+use super::ignored_rules::IgnoredRules;
+use super::rules::{RuleContext, is_valid_name, merge_selectors};
 use super::user::User;
 use super::users::Users;
-use crate::resp::split_words;
+use crate::resp::split_args;
 
 const BYTE_ORDER_MARK: &[u8] = b"\xEF\xBB\xBF";
 /// Stop collecting errors at this length, because a file in the wrong format has an error on every line.
@@ -21,20 +21,20 @@ impl Users {
     /// # Errors
     /// Returns one message that lists the errors, each with `path` and its line number. It contains no
     /// passwords.
-    pub fn parse(text: &[u8], path: &str, basis: Basis) -> Result<Self, Vec<u8>> {
+    pub fn parse(text: &[u8], path: &str, context: RuleContext) -> Result<Self, Vec<u8>> {
         let text = text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text);
         let mut users = BTreeMap::new();
         let mut errors = Vec::new();
-        let mut passed_over = PassedOver::default();
+        let mut ignored_rules = IgnoredRules::default();
         for (index, line) in text.split(|byte| *byte == b'\n').enumerate() {
             let line = line.trim_ascii();
             if !line.is_empty() && !line.starts_with(b"#") && errors.len() < ERRORS_BYTES_MAX {
-                let place = format!("{path}:{}", index + 1);
-                read_line(line, &mut users, &place, basis, &mut passed_over, &mut errors);
+                let location = format!("{path}:{}", index + 1);
+                parse_line(line, &mut users, &location, context, &mut ignored_rules, &mut errors);
             }
         }
         if errors.is_empty() {
-            return Ok(Self::new(users, passed_over));
+            return Ok(Self::new(users, ignored_rules));
         }
         errors.extend_from_slice(
             b"WARNING: ACL errors detected, no change to the previously active ACL rules was performed",
@@ -47,93 +47,98 @@ impl Users {
     ///
     /// # Errors
     /// Returns the first error found.
-    pub fn from_settings(lines: &[u8], basis: Basis) -> Result<Self, String> {
+    pub fn from_settings(lines: &[u8], context: RuleContext) -> Result<Self, String> {
         let mut users = BTreeMap::new();
-        let mut passed_over = PassedOver::default();
+        let mut ignored_rules = IgnoredRules::default();
         for line in lines.split(|byte| *byte == b'\n').filter(|line| !line.trim_ascii().is_empty()) {
-            let words = split_words(line).ok_or("Unbalanced quotes in configuration line")?;
-            let [name, rules @ ..] = words.as_slice() else { continue };
-            let shown = String::from_utf8_lossy(name);
-            let wrong =
-                |reason: &dyn std::fmt::Display| format!("Error in user declaration '{shown}': {reason}");
-            if !is_name(name) {
-                return Err(wrong(&"Spaces not allowed in ACL usernames"));
+            let args = split_args(line).ok_or("Unbalanced quotes in configuration line")?;
+            let [name, rules @ ..] = args.as_slice() else { continue };
+            let display_name = String::from_utf8_lossy(name);
+            let declaration_error = |reason: &dyn std::fmt::Display| {
+                format!("Error in user declaration '{display_name}': {reason}")
+            };
+            if !is_valid_name(name) {
+                return Err(declaration_error(&"Spaces not allowed in ACL usernames"));
             }
-            let rules = passed_over.filter(rules);
+            let rules = ignored_rules.filter(rules);
             let rules: Vec<&[u8]> = rules.iter().map(Vec::as_slice).collect();
-            let rules =
-                merge_selectors(&rules).map_err(|_| wrong(&"Unmatched parenthesis in acl selector"))?;
-            let mut user = User::new(name, basis.all_channels);
+            let rules = merge_selectors(&rules)
+                .map_err(|_| declaration_error(&"Unmatched parenthesis in acl selector"))?;
+            let mut user = User::new(name, context.all_channels);
             for rule in &rules {
-                user.apply(rule, basis).map_err(|error| match error {
+                user.apply(rule, context).map_err(|error| match error {
                     RuleError::UnknownCommand => {
-                        wrong(&format!("{error}: '{}'", String::from_utf8_lossy(rule)))
+                        declaration_error(&format!("{error}: '{}'", String::from_utf8_lossy(rule)))
                     }
-                    _ => wrong(&error),
+                    _ => declaration_error(&error),
                 })?;
             }
             if users.insert(name.clone(), Arc::new(user)).is_some() {
-                return Err(wrong(&"Duplicate user found. A user can only be defined once in config files"));
+                return Err(declaration_error(
+                    &"Duplicate user found. A user can only be defined once in config files",
+                ));
             }
         }
-        Ok(Self::new(users, passed_over))
+        Ok(Self::new(users, ignored_rules))
     }
 
     /// Formats all users as an ACL file.
     pub fn to_text(&self) -> Vec<u8> {
-        self.iter().flat_map(|user| [line_of(user), b"\n".to_vec()].concat()).collect()
+        self.iter().flat_map(|user| [format_user(user), b"\n".to_vec()].concat()).collect()
     }
 }
 
 /// Formats a user as a line of ACL LIST or of an ACL file.
-pub fn line_of(user: &User) -> Vec<u8> {
+pub fn format_user(user: &User) -> Vec<u8> {
     [b"user ", user.name(), b" ", &user.rules()].concat()
 }
 
-fn read_line(
+fn parse_line(
     line: &[u8],
     users: &mut BTreeMap<Vec<u8>, Arc<User>>,
-    place: &str,
-    basis: Basis,
-    passed_over: &mut PassedOver,
+    location: &str,
+    context: RuleContext,
+    ignored_rules: &mut IgnoredRules,
     errors: &mut Vec<u8>,
 ) {
-    let words: Vec<&[u8]> = line.split(|byte| *byte == b' ').collect();
-    let [b"user", name, rules @ ..] = words.as_slice() else {
-        errors.extend(format!("{place} should start with user keyword followed by the username. ").bytes());
+    let args: Vec<&[u8]> = line.split(|byte| *byte == b' ').collect();
+    let [b"user", name, rules @ ..] = args.as_slice() else {
+        errors
+            .extend(format!("{location} should start with user keyword followed by the username. ").bytes());
         return;
     };
-    let shown = String::from_utf8_lossy(name);
-    if !is_name(name) {
-        errors.extend(format!("'{place}: username '{shown}' contains invalid characters. ").bytes());
+    let display_name = String::from_utf8_lossy(name);
+    if !is_valid_name(name) {
+        errors
+            .extend(format!("'{location}: username '{display_name}' contains invalid characters. ").bytes());
         return;
     }
     if users.contains_key(*name) {
-        let line = place.rsplit(':').next().unwrap_or_default();
-        errors.extend(format!("WARNING: Duplicate user '{shown}' found on line {line}. ").bytes());
+        let line = location.rsplit(':').next().unwrap_or_default();
+        errors.extend(format!("WARNING: Duplicate user '{display_name}' found on line {line}. ").bytes());
         return;
     }
-    let mut user = User::new(name, basis.all_channels);
-    let rules = passed_over.filter(rules);
+    let mut user = User::new(name, context.all_channels);
+    let rules = ignored_rules.filter(rules);
     let rules: Vec<&[u8]> = rules.iter().map(Vec::as_slice).collect();
     let Ok(rules) = merge_selectors(&rules) else {
-        errors.extend(format!("{place}: Unmatched parenthesis in selector definition. ").bytes());
+        errors.extend(format!("{location}: Unmatched parenthesis in selector definition. ").bytes());
         return;
     };
-    let mut said = false;
+    let mut has_reported = false;
     for rule in &rules {
-        match user.apply(rule.trim_ascii(), basis) {
+        match user.apply(rule.trim_ascii(), context) {
             Ok(()) => {}
             // Command names are not secret, so the rule can be quoted.
             Err(error @ RuleError::UnknownCommand) => {
                 let rule = String::from_utf8_lossy(rule);
-                errors.extend(format!("{place}: Error in applying operation '{rule}': {error}. ").bytes());
+                errors.extend(format!("{location}: Error in applying operation '{rule}': {error}. ").bytes());
             }
             Err(error) => {
                 // Report only the first error, as later ones may be its consequences.
-                if !std::mem::replace(&mut said, true) {
+                if !std::mem::replace(&mut has_reported, true) {
                     let hint = if is_quoted(rule) { " (rules must not be quoted)" } else { "" };
-                    errors.extend(format!("{place}: {error}{hint}. ").bytes());
+                    errors.extend(format!("{location}: {error}{hint}. ").bytes());
                 }
             }
         }
@@ -153,15 +158,15 @@ mod tests {
     use super::*;
     use crate::commands::registry;
 
-    fn basis() -> Basis {
-        Basis { commands: registry(), all_channels: false }
+    fn context() -> RuleContext {
+        RuleContext { commands: registry(), all_channels: false }
     }
 
     fn read(text: &str) -> Result<Vec<String>, String> {
         let lines = |users: Users| {
-            users.iter().map(|user| String::from_utf8(line_of(user)).unwrap()).collect::<Vec<_>>()
+            users.iter().map(|user| String::from_utf8(format_user(user)).unwrap()).collect::<Vec<_>>()
         };
-        Users::parse(text.as_bytes(), "f", basis())
+        Users::parse(text.as_bytes(), "f", context())
             .map(lines)
             .map_err(|error| String::from_utf8(error).unwrap())
     }
@@ -170,7 +175,7 @@ mod tests {
     fn acl_file_parsing_ignores_bom_line_endings_and_blank_lines() {
         let clean = "user ada on nopass ~a* resetchannels -@all +get (~b resetchannels -@all +set)\n\
                      user default off ~* &* +@all\n";
-        let users = Users::parse(clean.as_bytes(), "f", basis()).unwrap();
+        let users = Users::parse(clean.as_bytes(), "f", context()).unwrap();
         assert_eq!(String::from_utf8(users.to_text()).unwrap(), clean);
         for changed in [
             format!("\u{FEFF}{clean}"),
@@ -185,7 +190,7 @@ mod tests {
     #[test]
     fn config_lines_accept_quotes_and_stop_at_the_first_error() {
         let read =
-            |lines: &str| Users::from_settings(lines.as_bytes(), basis()).map(|users| users.iter().len());
+            |lines: &str| Users::from_settings(lines.as_bytes(), context()).map(|users| users.iter().len());
         assert_eq!(read("ada on \">a b\"\nbob on (+get ~a)\n"), Ok(3));
         assert_eq!(read("default on \">a b\" ~* +@all"), Ok(1));
         for (lines, reason) in [
@@ -211,13 +216,13 @@ mod tests {
         let kept = "user ada on nopass ~* +@all (+get  ~b) () -debug";
         assert_eq!(read(text).unwrap(), read(kept).unwrap());
         let rules = ["+ft.search", "-@search", "-arget", "-script|debug", "-vadd"];
-        let in_file = Users::parse(text.as_bytes(), "f", basis()).unwrap();
-        assert!(in_file.passed_over().iter().eq(rules));
+        let in_file = Users::parse(text.as_bytes(), "f", context()).unwrap();
+        assert!(in_file.ignored_rules().iter().eq(rules));
         let lines = b"ada on \">a -vadd\" +@all -vadd \"(+get -vadd ~b)\"";
-        let in_settings = Users::from_settings(lines, basis()).unwrap();
-        assert!(in_settings.passed_over().iter().eq(["-vadd"]));
-        assert!(in_settings.log_in(b"ada", b"a -vadd").is_some());
-        let error = Users::default().changed(b"ada", &[b"-vadd"], basis()).unwrap_err();
+        let in_settings = Users::from_settings(lines, context()).unwrap();
+        assert!(in_settings.ignored_rules().iter().eq(["-vadd"]));
+        assert!(in_settings.authenticate(b"ada", b"a -vadd").is_some());
+        let error = Users::default().build_user(b"ada", &[b"-vadd"], context()).unwrap_err();
         assert!(error.ends_with(b"Unknown command or category name in ACL"));
     }
 

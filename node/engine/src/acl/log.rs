@@ -11,7 +11,7 @@ const NAME_BYTES_MAX: usize = 1_024;
 
 /// The details of one denial.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LogNote {
+pub struct DenialRecord {
     /// `auth`, `tls-cert`, `command`, `key`, `channel` or `database`.
     pub reason: &'static str,
     /// `toplevel`, `multi` or `lua`.
@@ -26,7 +26,7 @@ pub struct LogNote {
 pub struct LogEntry {
     pub id: u64,
     pub count: u64,
-    pub note: LogNote,
+    pub denial: DenialRecord,
     /// The most recently denied client, in CLIENT LIST format.
     pub client: String,
     pub created_ms: i64,
@@ -42,12 +42,13 @@ pub struct AclLog {
 
 impl AclLog {
     /// Records a denial and drops the oldest entries beyond `max_len`.
-    pub fn push(&mut self, mut note: LogNote, client: String, unix_ms: i64, max_len: usize) {
-        note.object.truncate(NAME_BYTES_MAX);
-        note.username.truncate(NAME_BYTES_MAX);
-        let is_alike = |entry: &LogEntry| entry.note == note && unix_ms - entry.updated_ms <= GROUPING_MS;
-        let entry = match self.entries.iter().take(COMPARED_MAX).position(is_alike) {
-            Some(place) => self.entries.remove(place),
+    pub fn push(&mut self, mut denial: DenialRecord, client: String, unix_ms: i64, max_len: usize) {
+        denial.object.truncate(NAME_BYTES_MAX);
+        denial.username.truncate(NAME_BYTES_MAX);
+        let is_repeat =
+            |entry: &LogEntry| entry.denial == denial && unix_ms - entry.updated_ms <= GROUPING_MS;
+        let entry = match self.entries.iter().take(COMPARED_MAX).position(is_repeat) {
+            Some(index) => self.entries.remove(index),
             None => None,
         };
         let entry = match entry {
@@ -55,7 +56,7 @@ impl AclLog {
             None => {
                 self.next_id += 1;
                 let id = self.next_id - 1;
-                LogEntry { id, count: 1, note, client, created_ms: unix_ms, updated_ms: unix_ms }
+                LogEntry { id, count: 1, denial, client, created_ms: unix_ms, updated_ms: unix_ms }
             }
         };
         self.entries.push_front(entry);
@@ -77,15 +78,15 @@ impl AclLog {
 mod tests {
     use super::*;
 
-    fn refused(object: &str) -> LogNote {
-        LogNote { reason: "key", context: "toplevel", object: object.into(), username: b"ada".to_vec() }
+    fn key_denial(object: &str) -> DenialRecord {
+        DenialRecord { reason: "key", context: "toplevel", object: object.into(), username: b"ada".to_vec() }
     }
 
     #[test]
     fn repeated_denial_within_a_minute_is_grouped_into_one_entry() {
         let mut log = AclLog::default();
         for (object, at_ms) in [("a", 0), ("b", 10), ("a", 60_000), ("a", 120_001)] {
-            log.push(refused(object), format!("at {at_ms}"), at_ms, 128);
+            log.push(key_denial(object), format!("at {at_ms}"), at_ms, 128);
         }
         let seen: Vec<_> =
             log.entries().map(|entry| (entry.id, entry.count, entry.client.as_str())).collect();
@@ -96,9 +97,9 @@ mod tests {
     fn log_limits_entry_count_and_name_length() {
         let mut log = AclLog::default();
         for number in 0..100 {
-            log.push(refused(&format!("{number}{}", "x".repeat(5_000))), String::new(), 0, 3);
+            log.push(key_denial(&format!("{number}{}", "x".repeat(5_000))), String::new(), 0, 3);
         }
         assert_eq!(log.entries().map(|entry| entry.id).collect::<Vec<_>>(), [99, 98, 97]);
-        assert!(log.entries().all(|entry| entry.note.object.len() == NAME_BYTES_MAX));
+        assert!(log.entries().all(|entry| entry.denial.object.len() == NAME_BYTES_MAX));
     }
 }

@@ -18,7 +18,7 @@ impl Access {
     /// Returns the access required for a key with these flags. It is empty if the command only learns whether
     /// the key exists.
     #[inline]
-    pub fn asked_by(flags: KeyFlags) -> Self {
+    pub fn required_by(flags: KeyFlags) -> Self {
         let mut access = Self::empty();
         access.set(Self::READ, flags.contains(KeyFlags::ACCESS));
         access.set(
@@ -51,16 +51,16 @@ impl KeyPattern {
 
 /// The allowed keys or channels: all of them, or those that match one of the patterns.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Names<P> {
+pub(super) enum AllowedNames<P> {
     All,
     Only(Vec<P>),
 }
 
-impl<P> Names<P> {
+impl<P> AllowedNames<P> {
     pub(super) const NONE: Self = Self::Only(Vec::new());
 
     #[inline]
-    pub(super) fn are_all(&self) -> bool {
+    pub(super) fn allows_all(&self) -> bool {
         matches!(self, Self::All)
     }
 

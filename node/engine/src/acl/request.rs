@@ -11,7 +11,7 @@ use crate::command_table::{
 use crate::resp::{Args, parse_i64};
 
 /// Commands that access every database.
-const IN_ALL_DATABASES: [&str; 2] = ["flushall", "cluster|flushslot"];
+const ALL_DATABASE_COMMANDS: [&str; 2] = ["flushall", "cluster|flushslot"];
 
 /// A command invocation to be checked against the ACL.
 #[derive(Clone, Copy)]
@@ -40,15 +40,15 @@ impl<'a> Request<'a> {
                 return Err(Denial::Database(index));
             }
         }
-        let refused = if IN_ALL_DATABASES.contains(&spec.name) {
+        let refused = if ALL_DATABASE_COMMANDS.contains(&spec.name) {
             !(0..self.db_count).all(allows)
         } else {
-            let about_keys = Category::KEYSPACE.union(Category::READ).union(Category::WRITE);
+            let key_categories = Category::KEYSPACE.union(Category::READ).union(Category::WRITE);
             // Shard channels are routed like keys but belong to no database.
             let has_keys = spec.key_specs.iter().any(|keys| !keys.flags.contains(KeyFlags::NOT_KEY));
-            let is_about_one = !matches!(spec.name, "select" | "swapdb")
-                && (has_keys || spec.categories().intersects(about_keys));
-            is_about_one && !allows(self.db)
+            let uses_selected_db = !matches!(spec.name, "select" | "swapdb")
+                && (has_keys || spec.categories().intersects(key_categories));
+            uses_selected_db && !allows(self.db)
         };
         if refused { Err(Denial::Database(0)) } else { Ok(()) }
     }
@@ -60,13 +60,13 @@ impl<'a> Request<'a> {
             "select" => vec![1],
             "swapdb" => vec![1, 2],
             "move" => vec![2],
-            "copy" => self.databases_of_copy()?,
+            "copy" => self.copy_database_args()?,
             _ => return None,
         };
         found.iter().all(|index| self.database(*index).is_some()).then_some(found)
     }
 
-    fn databases_of_copy(&self) -> Option<Vec<usize>> {
+    fn copy_database_args(&self) -> Option<Vec<usize>> {
         let (mut found, mut index) = (Vec::new(), 3);
         while index < self.args.len() {
             let option = self.args.get(index);
@@ -93,7 +93,7 @@ impl<'a> Request<'a> {
     #[inline]
     pub(super) fn check_keys(&self, allows: impl Fn(&[u8], Access) -> bool) -> Result<(), Denial> {
         let check = |flags: KeyFlags, index: usize| {
-            let allowed = allows(self.args.get(index), Access::asked_by(flags));
+            let allowed = allows(self.args.get(index), Access::required_by(flags));
             if allowed { Ok(()) } else { Err(Denial::Key(index)) }
         };
         match self.spec.key_specs {

@@ -6,7 +6,7 @@ use crate::command_table::Registry;
 
 /// The context needed to interpret ACL rules.
 #[derive(Clone, Copy, Debug)]
-pub struct Basis {
+pub struct RuleContext {
     /// The command table.
     pub commands: &'static Registry,
     /// New users may access all channels (`acl-pubsub-default`).
@@ -15,7 +15,7 @@ pub struct Basis {
 
 /// Returns whether `text` is a valid user name or pattern. Whitespace and NUL are forbidden because they
 /// would split it when the rules are parsed again.
-pub(super) fn is_name(text: &[u8]) -> bool {
+pub(super) fn is_valid_name(text: &[u8]) -> bool {
     !text.iter().any(|byte| matches!(byte, b' ' | b'\t' | b'\n' | 0x0B | 0x0C | b'\r' | 0))
 }
 
@@ -24,17 +24,17 @@ pub(super) fn is_name(text: &[u8]) -> bool {
 ///
 /// # Errors
 /// Returns the first argument of an unterminated selector.
-pub(super) fn merge_selectors<'a>(words: &[&'a [u8]]) -> Result<Vec<Cow<'a, [u8]>>, &'a [u8]> {
-    let mut merged = Vec::with_capacity(words.len());
+pub(super) fn merge_selectors<'a>(args: &[&'a [u8]]) -> Result<Vec<Cow<'a, [u8]>>, &'a [u8]> {
+    let mut merged = Vec::with_capacity(args.len());
     let mut open: Option<(&[u8], Vec<u8>)> = None;
-    for &word in words {
+    for &arg in args {
         match &mut open {
-            None if word.starts_with(b"(") && !word.ends_with(b")") => open = Some((word, word.to_vec())),
-            None => merged.push(Cow::Borrowed(word)),
+            None if arg.starts_with(b"(") && !arg.ends_with(b")") => open = Some((arg, arg.to_vec())),
+            None => merged.push(Cow::Borrowed(arg)),
             Some((_, selector)) => {
                 selector.push(b' ');
-                selector.extend_from_slice(word);
-                if word.ends_with(b")") {
+                selector.extend_from_slice(arg);
+                if arg.ends_with(b")") {
                     merged.extend(open.take().map(|(_, selector)| Cow::Owned(selector)));
                 }
             }
@@ -50,10 +50,10 @@ pub(super) fn merge_selectors<'a>(words: &[&'a [u8]]) -> Result<Vec<Cow<'a, [u8]
 mod tests {
     use super::*;
 
-    fn merged(words: &str) -> Result<Vec<String>, String> {
-        let words: Vec<&[u8]> = words.split(' ').map(str::as_bytes).collect();
+    fn merged(args: &str) -> Result<Vec<String>, String> {
+        let args: Vec<&[u8]> = args.split(' ').map(str::as_bytes).collect();
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        merge_selectors(&words).map(|rules| rules.iter().map(|rule| text(rule)).collect()).map_err(text)
+        merge_selectors(&args).map(|rules| rules.iter().map(|rule| text(rule)).collect()).map_err(text)
     }
 
     #[test]

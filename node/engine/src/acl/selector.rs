@@ -4,9 +4,9 @@ use super::commands::AllowedCommands;
 use super::databases::Databases;
 use super::denial::Denial;
 use super::error::RuleError;
-use super::pattern::{Access, KeyPattern, Names};
+use super::pattern::{Access, AllowedNames, KeyPattern};
 use super::request::Request;
-use super::rules::is_name;
+use super::rules::is_valid_name;
 use crate::command_table::Registry;
 use crate::glob::Pattern;
 
@@ -15,8 +15,8 @@ use crate::glob::Pattern;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Selector {
     commands: AllowedCommands,
-    keys: Names<KeyPattern>,
-    channels: Names<Pattern>,
+    keys: AllowedNames<KeyPattern>,
+    channels: AllowedNames<Pattern>,
     databases: Databases,
 }
 
@@ -25,8 +25,8 @@ impl Selector {
     pub(super) fn new(all_channels: bool) -> Self {
         Self {
             commands: AllowedCommands::new(false),
-            keys: Names::NONE,
-            channels: if all_channels { Names::All } else { Names::NONE },
+            keys: AllowedNames::NONE,
+            channels: if all_channels { AllowedNames::All } else { AllowedNames::NONE },
             databases: Databases::All,
         }
     }
@@ -35,31 +35,34 @@ impl Selector {
     pub(super) fn unrestricted() -> Self {
         Self {
             commands: AllowedCommands::new(true),
-            keys: Names::All,
-            channels: Names::All,
+            keys: AllowedNames::All,
+            channels: AllowedNames::All,
             databases: Databases::All,
         }
     }
 
     /// Returns whether the selector allows everything.
     pub(super) fn is_unrestricted(&self) -> bool {
-        self.commands.are_all() && self.keys.are_all() && self.channels.are_all() && self.databases.are_all()
+        self.commands.allows_all()
+            && self.keys.allows_all()
+            && self.channels.allows_all()
+            && self.databases.allows_all()
     }
 
     /// Applies a command, key, channel or database rule.
-    pub(super) fn apply(&mut self, rule: &[u8], known: &Registry) -> Result<(), RuleError> {
+    pub(super) fn apply(&mut self, rule: &[u8], registry: &Registry) -> Result<(), RuleError> {
         match rule.to_ascii_lowercase().as_slice() {
-            b"allkeys" | b"~*" => self.keys = Names::All,
-            b"resetkeys" => self.keys = Names::NONE,
-            b"allchannels" | b"&*" => self.channels = Names::All,
-            b"resetchannels" => self.channels = Names::NONE,
+            b"allkeys" | b"~*" => self.keys = AllowedNames::All,
+            b"resetkeys" => self.keys = AllowedNames::NONE,
+            b"allchannels" | b"&*" => self.channels = AllowedNames::All,
+            b"resetchannels" => self.channels = AllowedNames::NONE,
             b"alldbs" => self.databases = Databases::All,
             b"resetdbs" => self.databases = Databases::Only(Vec::new()),
             b"allcommands" | b"+@all" => self.commands = AllowedCommands::new(true),
             b"nocommands" | b"-@all" => self.commands = AllowedCommands::new(false),
             [b'd', b'b', b'=', numbers @ ..] => self.databases = Databases::parse(numbers)?,
-            [b'+', name @ ..] => self.commands.apply(known, true, name)?,
-            [b'-', name @ ..] => self.commands.apply(known, false, name)?,
+            [b'+', name @ ..] => self.commands.apply(registry, true, name)?,
+            [b'-', name @ ..] => self.commands.apply(registry, false, name)?,
             [b'~' | b'%', ..] => self.add_keys(rule)?,
             [b'&', ..] => self.add_channels(&rule[1..])?,
             _ => return Err(RuleError::Syntax),
@@ -68,11 +71,11 @@ impl Selector {
     }
 
     fn add_keys(&mut self, rule: &[u8]) -> Result<(), RuleError> {
-        let Names::Only(patterns) = &mut self.keys else {
+        let AllowedNames::Only(patterns) = &mut self.keys else {
             return Err(RuleError::KeysAfterAllKeys);
         };
         let (access, pattern) = split_access(rule)?;
-        if !is_name(pattern) {
+        if !is_valid_name(pattern) {
             return Err(RuleError::Syntax);
         }
         match patterns.iter_mut().find(|known| known.pattern.text() == pattern) {
@@ -83,10 +86,10 @@ impl Selector {
     }
 
     fn add_channels(&mut self, pattern: &[u8]) -> Result<(), RuleError> {
-        let Names::Only(patterns) = &mut self.channels else {
+        let AllowedNames::Only(patterns) = &mut self.channels else {
             return Err(RuleError::ChannelsAfterAllChannels);
         };
-        if !is_name(pattern) {
+        if !is_valid_name(pattern) {
             return Err(RuleError::Syntax);
         }
         if !patterns.iter().any(|known| known.text() == pattern) {
@@ -98,16 +101,16 @@ impl Selector {
     /// Checks that this selector allows the entire request.
     #[inline]
     pub(super) fn check(&self, request: &Request<'_>) -> Result<(), Denial> {
-        if !self.databases.are_all() {
-            request.check_databases(|db| self.databases.contain(db))?;
+        if !self.databases.allows_all() {
+            request.check_databases(|db| self.databases.contains(db))?;
         }
-        if !self.commands.allow(request.spec, request.id, request.args) {
+        if !self.commands.allows(request.spec, request.id, request.args) {
             return Err(Denial::Command);
         }
-        if let Names::Only(patterns) = &self.keys {
+        if let AllowedNames::Only(patterns) = &self.keys {
             request.check_keys(|key, access| matches_key(patterns, key, access))?;
         }
-        if let Names::Only(patterns) = &self.channels {
+        if let AllowedNames::Only(patterns) = &self.channels {
             request.check_channels(|channel, is_pattern| matches_channel(patterns, channel, is_pattern))?;
         }
         Ok(())
@@ -116,18 +119,18 @@ impl Selector {
     /// Returns whether `access` is granted for every key.
     pub(super) fn covers_all_keys(&self, access: Access) -> bool {
         let is_all = |known: &KeyPattern| known.access.contains(access) && known.pattern.text() == b"*";
-        self.keys.are_all() || self.keys.patterns().iter().any(is_all)
+        self.keys.allows_all() || self.keys.patterns().iter().any(is_all)
     }
 
     /// Returns whether the value of `key` in database `db` may be read.
     pub(super) fn covers_read(&self, db: usize, key: &[u8]) -> bool {
-        (self.databases.are_all() || self.databases.contain(db))
-            && (self.keys.are_all() || matches_key(self.keys.patterns(), key, Access::READ))
+        (self.databases.allows_all() || self.databases.contains(db))
+            && (self.keys.allows_all() || matches_key(self.keys.patterns(), key, Access::READ))
     }
 
     /// Returns whether all channels are allowed.
     pub(super) fn has_all_channels(&self) -> bool {
-        self.channels.are_all()
+        self.channels.allows_all()
     }
 
     /// Returns the channel patterns, or an empty slice if all channels are allowed.
@@ -142,18 +145,18 @@ impl Selector {
 
     /// Formats the key permissions as rules.
     pub fn key_rules(&self) -> Vec<u8> {
-        if self.keys.are_all() {
+        if self.keys.allows_all() {
             return b"~*".to_vec();
         }
-        joined(self.keys.patterns(), KeyPattern::write)
+        join_patterns(self.keys.patterns(), KeyPattern::write)
     }
 
     /// Formats the channel permissions as rules.
     pub fn channel_rules(&self) -> Vec<u8> {
-        if self.channels.are_all() {
+        if self.channels.allows_all() {
             return b"&*".to_vec();
         }
-        joined(self.channels.patterns(), |pattern, text| {
+        join_patterns(self.channels.patterns(), |pattern, text| {
             text.push(b'&');
             text.extend_from_slice(pattern.text());
         })
@@ -176,11 +179,11 @@ impl Selector {
             }
         };
         add(&self.key_rules());
-        if !self.channels.are_all() {
+        if !self.channels.allows_all() {
             add(b"resetchannels");
         }
         add(&self.channel_rules());
-        if !self.databases.are_all() {
+        if !self.databases.allows_all() {
             add(self.databases.to_rule().as_bytes());
         }
         text.extend_from_slice(self.command_rules().as_bytes());
@@ -221,7 +224,7 @@ fn split_access(rule: &[u8]) -> Result<(Access, &[u8]), RuleError> {
     if access.is_empty() { Err(RuleError::Syntax) } else { Ok((access, &[])) }
 }
 
-fn joined<P>(patterns: &[P], write: impl Fn(&P, &mut Vec<u8>)) -> Vec<u8> {
+fn join_patterns<P>(patterns: &[P], write: impl Fn(&P, &mut Vec<u8>)) -> Vec<u8> {
     let mut text = Vec::new();
     for (index, pattern) in patterns.iter().enumerate() {
         if index > 0 {

@@ -5,10 +5,10 @@ use super::error::RuleError;
 use super::password::PasswordHash;
 use super::pattern::Access;
 use super::request::Request;
-use super::rules::Basis;
+use super::rules::RuleContext;
 use super::selector::{Selector, matches_channel};
 use crate::glob::Pattern;
-use crate::resp::split_words;
+use crate::resp::split_args;
 
 /// A user's name, credentials and permissions.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,7 +65,7 @@ impl User {
 
     /// Returns the password hashes in hexadecimal.
     pub fn passwords(&self) -> impl ExactSizeIterator<Item = String> {
-        self.passwords.iter().map(|hash| hash.to_digits())
+        self.passwords.iter().map(|hash| hash.to_hex())
     }
 
     /// Returns the root selector, which holds the rules outside parentheses.
@@ -87,12 +87,12 @@ impl User {
     /// Returns whether `password` authenticates this user.
     ///
     /// The hashes are compared in constant time.
-    pub fn accepts(&self, password: &[u8]) -> bool {
+    pub fn accepts_password(&self, password: &[u8]) -> bool {
         if !self.is_enabled || self.needs_no_password {
             return self.is_enabled;
         }
         let hash = PasswordHash::of(password);
-        self.passwords.iter().fold(false, |found, known| found | known.is(&hash))
+        self.passwords.iter().fold(false, |found, known| found | known.constant_time_eq(&hash))
     }
 
     /// Checks that the user may run the request.
@@ -103,12 +103,12 @@ impl User {
     pub fn check(&self, request: &Request<'_>) -> Result<(), Denial> {
         match self.root.check(request) {
             Ok(()) => Ok(()),
-            Err(denial) => self.check_others(denial, request),
+            Err(denial) => self.check_extra_selectors(denial, request),
         }
     }
 
     #[cold]
-    fn check_others(&self, mut denial: Denial, request: &Request<'_>) -> Result<(), Denial> {
+    fn check_extra_selectors(&self, mut denial: Denial, request: &Request<'_>) -> Result<(), Denial> {
         for selector in &self.selectors {
             match selector.check(request) {
                 Ok(()) => return Ok(()),
@@ -119,7 +119,7 @@ impl User {
     }
 
     /// Returns whether a single selector both allows the request and grants `access` to every key.
-    pub fn may_with_all_keys(&self, request: &Request<'_>, access: Access) -> bool {
+    pub fn allows_with_all_keys(&self, request: &Request<'_>, access: Access) -> bool {
         let may = |selector: &Selector| selector.covers_all_keys(access) && selector.check(request).is_ok();
         self.is_unrestricted || self.all_selectors().any(may)
     }
@@ -130,7 +130,7 @@ impl User {
     }
 
     /// Returns whether the user may subscribe to a channel or channel pattern.
-    pub fn may_listen(&self, channel: &[u8], is_pattern: bool) -> bool {
+    pub fn may_subscribe(&self, channel: &[u8], is_pattern: bool) -> bool {
         let allows = |selector: &Selector| {
             selector.has_all_channels() || matches_channel(selector.channel_patterns(), channel, is_pattern)
         };
@@ -138,21 +138,21 @@ impl User {
     }
 
     /// Returns whether this user is allowed every channel that `other` is, comparing the patterns literally.
-    pub fn hears_all_of(&self, other: &Self) -> bool {
-        let knows = |pattern: &Pattern| {
+    pub fn covers_channels_of(&self, other: &Self) -> bool {
+        let has_pattern = |pattern: &Pattern| {
             self.all_selectors().any(|selector| selector.channel_patterns().contains(pattern))
         };
         self.all_selectors().any(Selector::has_all_channels)
-            || other
-                .all_selectors()
-                .all(|selector| !selector.has_all_channels() && selector.channel_patterns().iter().all(knows))
+            || other.all_selectors().all(|selector| {
+                !selector.has_all_channels() && selector.channel_patterns().iter().all(has_pattern)
+            })
     }
 
     /// Applies one rule. A selector must be passed as a single rule.
     ///
     /// # Errors
     /// Fails if the rule is invalid, leaving the user unchanged.
-    pub fn apply(&mut self, rule: &[u8], basis: Basis) -> Result<(), RuleError> {
+    pub fn apply(&mut self, rule: &[u8], context: RuleContext) -> Result<(), RuleError> {
         match rule.to_ascii_lowercase().as_slice() {
             // Accepted for compatibility with existing files. RESTORE payloads are always validated.
             b"" | b"sanitize-payload" | b"skip-sanitize-payload" => {}
@@ -161,23 +161,23 @@ impl User {
             b"nopass" => (self.needs_no_password, self.passwords) = (true, Vec::new()),
             b"resetpass" => (self.needs_no_password, self.passwords) = (false, Vec::new()),
             b"clearselectors" => self.selectors.clear(),
-            b"reset" => *self = Self::new(&self.name, basis.all_channels),
+            b"reset" => *self = Self::new(&self.name, context.all_channels),
             [b'>', ..] => self.add_password(PasswordHash::of(&rule[1..])),
             [b'#', ..] => self.add_password(PasswordHash::parse(&rule[1..])?),
             [b'<', ..] => self.remove_password(PasswordHash::of(&rule[1..]))?,
             [b'!', ..] => self.remove_password(PasswordHash::parse(&rule[1..])?)?,
             [b'(', .., b')'] => {
-                let mut selector = Selector::new(basis.all_channels);
-                for rule in split_words(&rule[1..rule.len() - 1]).ok_or(RuleError::Syntax)? {
+                let mut selector = Selector::new(context.all_channels);
+                for rule in split_args(&rule[1..rule.len() - 1]).ok_or(RuleError::Syntax)? {
                     // A rule that contains quotes could not be parsed again after it is saved.
                     if rule.iter().any(|byte| matches!(byte, b'"' | b'\'')) {
                         return Err(RuleError::Syntax);
                     }
-                    selector.apply(&rule, basis.commands)?;
+                    selector.apply(&rule, context.commands)?;
                 }
                 self.selectors.push(selector);
             }
-            _ => self.root.apply(rule, basis.commands)?,
+            _ => self.root.apply(rule, context.commands)?,
         }
         let is_unrestricted = self.all_selectors().any(Selector::is_unrestricted);
         self.is_unrestricted = is_unrestricted;
@@ -221,9 +221,9 @@ impl User {
     }
 
     fn remove_password(&mut self, hash: PasswordHash) -> Result<(), RuleError> {
-        let place =
+        let index =
             self.passwords.iter().position(|known| *known == hash).ok_or(RuleError::NoSuchPassword)?;
-        self.passwords.remove(place);
+        self.passwords.remove(index);
         Ok(())
     }
 }
@@ -240,13 +240,13 @@ mod tests {
         user
     }
 
-    fn basis() -> Basis {
-        Basis { commands: registry(), all_channels: false }
+    fn context() -> RuleContext {
+        RuleContext { commands: registry(), all_channels: false }
     }
 
     /// Applies rules separated by `;`.
     fn change(user: &mut User, rules: &str) -> Result<(), String> {
-        let apply = |rule: &str| user.apply(rule.trim().as_bytes(), basis());
+        let apply = |rule: &str| user.apply(rule.trim().as_bytes(), context());
         rules.split(';').try_for_each(apply).map_err(|error| error.to_string())
     }
 
@@ -268,7 +268,7 @@ mod tests {
         assert_eq!(rules(&user), "off resetchannels -@all");
         assert_eq!(check(&user, "GET a"), Err(Denial::Command));
         assert_eq!(check(&user, "AUTH a"), Ok(()));
-        assert!(!user.accepts(b""));
+        assert!(!user.accepts_password(b""));
         assert_eq!(rules(&User::new(b"ada", true)), "off &* -@all");
     }
 
@@ -296,11 +296,11 @@ mod tests {
 
     #[test]
     fn first_argument_cannot_add_a_rule_or_a_user_to_a_saved_file() {
-        let mut node = crate::testing::Node::alone();
+        let mut node = crate::testing::Node::standalone();
         for rule in
             [&b"+select|0\nuser evil on nopass +@all"[..], b"+select|0 +@all", b"(\"+select|0 +@all\")"]
         {
-            let reply = node.run_words(&[b"ACL", b"SETUSER", b"app", rule]);
+            let reply = node.run_binary(&[b"ACL", b"SETUSER", b"app", rule]);
             assert!(reply.ends_with(b"Syntax error\r\n"), "{}", reply.escape_ascii());
         }
     }
@@ -377,16 +377,20 @@ mod tests {
     fn passwords_can_be_added_removed_and_reset() {
         let mut user = user("on; >one; >two; >one");
         assert_eq!(user.passwords().len(), 2);
-        assert!(user.accepts(b"one") && user.accepts(b"two") && !user.accepts(b"three"));
+        assert!(
+            user.accepts_password(b"one")
+                && user.accepts_password(b"two")
+                && !user.accepts_password(b"three")
+        );
         change(&mut user, "<one").unwrap();
-        assert!(!user.accepts(b"one"));
+        assert!(!user.accepts_password(b"one"));
         assert!(change(&mut user, "<one").unwrap_err().starts_with("The password you are trying to remove"));
         change(&mut user, "nopass").unwrap();
-        assert!(user.accepts(b"anything") && user.passwords().len() == 0);
+        assert!(user.accepts_password(b"anything") && user.passwords().len() == 0);
         change(&mut user, "off").unwrap();
-        assert!(!user.accepts(b"anything"));
+        assert!(!user.accepts_password(b"anything"));
         change(&mut user, "on; resetpass").unwrap();
-        assert!(!user.accepts(b"anything"));
+        assert!(!user.accepts_password(b"anything"));
     }
 
     #[test]
@@ -399,11 +403,11 @@ mod tests {
     #[test]
     fn loss_of_channel_permissions_is_detected() {
         let before = user("&a; &b; (&c)");
-        for (after, hears_all) in
+        for (after, covers_all) in
             [("&a; &b; &c; &d", true), ("(&a &c &b)", true), ("&a; &b", false), ("&*", true)]
         {
-            assert_eq!(user(after).hears_all_of(&before), hears_all, "{after}");
+            assert_eq!(user(after).covers_channels_of(&before), covers_all, "{after}");
         }
-        assert!(!user("&a").hears_all_of(&user("&*")));
+        assert!(!user("&a").covers_channels_of(&user("&*")));
     }
 }

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
-use super::passed_over::PassedOver;
-use super::rules::{Basis, is_name, merge_selectors};
+use super::ignored_rules::IgnoredRules;
+use super::rules::{RuleContext, is_valid_name, merge_selectors};
 use super::user::User;
 
 /// The user that clients have until they log in. It always exists.
@@ -25,23 +25,23 @@ pub struct Users {
     by_name: BTreeMap<Vec<u8>, Arc<User>>,
     default: Arc<User>,
     /// Whether the default user was configured explicitly.
-    is_default_given: bool,
-    passed_over: PassedOver,
+    has_explicit_default: bool,
+    ignored_rules: IgnoredRules,
 }
 
 impl Default for Users {
     fn default() -> Self {
-        Self::new(BTreeMap::new(), PassedOver::default())
+        Self::new(BTreeMap::new(), IgnoredRules::default())
     }
 }
 
 impl Users {
     /// Creates the table, adding an unrestricted default user if `by_name` has none.
-    pub(super) fn new(mut by_name: BTreeMap<Vec<u8>, Arc<User>>, passed_over: PassedOver) -> Self {
-        let is_default_given = by_name.contains_key(DEFAULT_USER);
+    pub(super) fn new(mut by_name: BTreeMap<Vec<u8>, Arc<User>>, ignored_rules: IgnoredRules) -> Self {
+        let has_explicit_default = by_name.contains_key(DEFAULT_USER);
         let default = by_name.entry(DEFAULT_USER.to_vec());
         let default = default.or_insert_with(|| Arc::new(User::unrestricted(DEFAULT_USER))).clone();
-        Self { by_name, default, is_default_given, passed_over }
+        Self { by_name, default, has_explicit_default, ignored_rules }
     }
 
     /// Looks up a user by name.
@@ -57,18 +57,18 @@ impl Users {
 
     /// Returns whether clients can run commands without logging in.
     #[inline]
-    pub fn are_open(&self) -> bool {
+    pub fn allows_anonymous(&self) -> bool {
         self.default.is_enabled() && self.default.needs_no_password()
     }
 
     /// Returns whether the ACL file or configuration defined the default user explicitly.
-    pub fn is_default_given(&self) -> bool {
-        self.is_default_given
+    pub fn has_explicit_default(&self) -> bool {
+        self.has_explicit_default
     }
 
     /// Returns the rules that were ignored during parsing because they refer to unsupported commands.
-    pub fn passed_over(&self) -> &PassedOver {
-        &self.passed_over
+    pub fn ignored_rules(&self) -> &IgnoredRules {
+        &self.ignored_rules
     }
 
     /// Returns all users, sorted by name.
@@ -77,8 +77,8 @@ impl Users {
     }
 
     /// Returns the user that these credentials authenticate, if any.
-    pub fn log_in(&self, name: &[u8], password: &[u8]) -> Option<&Arc<User>> {
-        self.get(name).filter(|user| user.accepts(password))
+    pub fn authenticate(&self, name: &[u8], password: &[u8]) -> Option<&Arc<User>> {
+        self.get(name).filter(|user| user.accepts_password(password))
     }
 
     /// Returns a copy of user `name` with `rules` applied, starting from a new user if none exists. The table
@@ -86,19 +86,19 @@ impl Users {
     ///
     /// # Errors
     /// Returns a message that identifies the invalid name or rule.
-    pub fn changed(&self, name: &[u8], rules: &[&[u8]], basis: Basis) -> Result<User, Vec<u8>> {
-        if !is_name(name) {
+    pub fn build_user(&self, name: &[u8], rules: &[&[u8]], context: RuleContext) -> Result<User, Vec<u8>> {
+        if !is_valid_name(name) {
             return Err(b"Usernames can't contain spaces or null characters".to_vec());
         }
         let mut user = match self.get(name) {
             Some(user) => User::clone(user),
-            None => User::new(name, basis.all_channels),
+            None => User::new(name, context.all_channels),
         };
         let rules = merge_selectors(rules).map_err(|first| {
             [b"Unmatched parenthesis in acl selector starting at '", first, b"'."].concat()
         })?;
         for rule in &rules {
-            user.apply(rule, basis).map_err(|error| {
+            user.apply(rule, context).map_err(|error| {
                 [b"Error in ACL SETUSER modifier '", rule.as_ref(), format!("': {error}").as_bytes()].concat()
             })?;
         }

@@ -6,10 +6,10 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use super::manifest::{Manifest, ManifestError};
+use super::probe::place_of_image;
 use super::reader::ReplayError;
 use super::scan::Scan;
-use super::stored::place_of_image;
-use super::{begins_with_image, cut};
+use super::{has_rdb_magic, truncate};
 use crate::config::Config;
 use crate::rdb::read as rdb;
 use crate::rdb::read::{LoadOptions, RdbError};
@@ -25,24 +25,24 @@ pub struct FileReport {
     pub valid_bytes: u64,
     pub commands: u64,
     /// The first and last timestamp annotations in the file, in Unix seconds (`aof-timestamp-enabled`).
-    pub seconds: Option<(i64, i64)>,
+    pub time_range: Option<(i64, i64)>,
     /// The replication position at `valid_bytes`, if known.
-    pub place: Option<ReplicationInfo>,
-    pub damage: Option<Damage>,
+    pub position: Option<ReplicationInfo>,
+    pub corruption: Option<Corruption>,
     /// True if the file was truncated to `valid_bytes`.
     pub is_fixed: bool,
 }
 
 /// The reason why a file cannot be loaded.
 #[derive(Debug)]
-pub enum Damage {
+pub enum Corruption {
     Missing,
     Io(io::Error),
     Rdb(RdbError),
     /// The file contains bytes that are not a valid command.
     Commands(ReplayError),
     /// The file ends in the middle of a command or transaction.
-    CutOff,
+    Truncated,
 }
 
 /// The result of checking a manifest and the files that it lists.
@@ -52,22 +52,22 @@ pub struct ManifestReport {
     pub error: Option<ManifestError>,
 }
 
-impl fmt::Display for Damage {
+impl fmt::Display for Corruption {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Missing => f.write_str("the file is listed in the manifest but does not exist"),
             Self::Io(error) => error.fmt(f),
             Self::Rdb(error) => error.fmt(f),
             Self::Commands(error) => error.fmt(f),
-            Self::CutOff => f.write_str("the file ends in the middle of a command or transaction"),
+            Self::Truncated => f.write_str("the file ends in the middle of a command or transaction"),
         }
     }
 }
 
 impl FileReport {
     /// Returns true if the file is intact or has been repaired.
-    pub fn is_good(&self) -> bool {
-        self.damage.is_none() || self.is_fixed
+    pub fn is_loadable(&self) -> bool {
+        self.corruption.is_none() || self.is_fixed
     }
 }
 
@@ -81,12 +81,12 @@ pub fn check_manifest(path: &Path, fix: bool) -> io::Result<ManifestReport> {
         Err(error) => return Ok(ManifestReport { files: Vec::new(), error: Some(error) }),
     };
     let folder = path.parent().unwrap_or(Path::new(""));
-    let paths: Vec<PathBuf> = manifest.replayed().map(|file| folder.join(&file.name)).collect();
+    let paths: Vec<PathBuf> = manifest.replay_files().map(|file| folder.join(&file.name)).collect();
     let last = paths.len().saturating_sub(1);
     let files = paths
         .iter()
         .enumerate()
-        .map(|(index, path)| check(path, fix && index == last, manifest.is_ours()))
+        .map(|(index, path)| check(path, fix && index == last, manifest.is_exclusive()))
         .collect();
     Ok(ManifestReport { files, error: None })
 }
@@ -98,66 +98,66 @@ pub fn check_file(path: &Path, fix: bool) -> FileReport {
     check(path, fix, false)
 }
 
-fn check(path: &Path, fix: bool, is_ours: bool) -> FileReport {
+fn check(path: &Path, fix: bool, is_exclusive: bool) -> FileReport {
     let mut report = FileReport {
         path: path.to_owned(),
         length: 0,
         valid_bytes: 0,
         commands: 0,
-        seconds: None,
-        place: None,
-        damage: None,
+        time_range: None,
+        position: None,
+        corruption: None,
         is_fixed: false,
     };
-    if let Err(damage) = examine(path, &mut report, is_ours) {
-        report.damage = Some(damage);
+    if let Err(damage) = validate(path, &mut report, is_exclusive) {
+        report.corruption = Some(damage);
     }
-    if fix && matches!(report.damage, Some(Damage::Commands(_) | Damage::CutOff)) {
-        match cut(path, report.valid_bytes) {
+    if fix && matches!(report.corruption, Some(Corruption::Commands(_) | Corruption::Truncated)) {
+        match truncate(path, report.valid_bytes) {
             Ok(_) => report.is_fixed = true,
-            Err(error) => report.damage = Some(Damage::Io(error)),
+            Err(error) => report.corruption = Some(Corruption::Io(error)),
         }
     }
     report
 }
 
-fn examine(path: &Path, report: &mut FileReport, is_ours: bool) -> Result<(), Damage> {
+fn validate(path: &Path, report: &mut FileReport, is_exclusive: bool) -> Result<(), Corruption> {
     let mut file = File::open(path).map_err(|error| match error.kind() {
-        io::ErrorKind::NotFound => Damage::Missing,
-        _ => Damage::Io(error),
+        io::ErrorKind::NotFound => Corruption::Missing,
+        _ => Corruption::Io(error),
     })?;
-    report.length = file.metadata().map_err(Damage::Io)?.len();
-    let start = image_bytes(path, &mut file)?;
+    report.length = file.metadata().map_err(Corruption::Io)?.len();
+    let start = rdb_preamble_bytes(path, &mut file)?;
     if start > 0 && start == report.length {
         report.valid_bytes = start;
-        report.place = place_of_image(path).map_err(Damage::Io)?;
+        report.position = place_of_image(path).map_err(Corruption::Io)?;
         return Ok(());
     }
     let mut scan = Scan::new(start);
-    let result = scan.read(&mut file).map_err(Damage::Io)?;
+    let result = scan.read(&mut file).map_err(Corruption::Io)?;
     (report.valid_bytes, report.commands) = (scan.valid_bytes(), scan.commands);
-    report.seconds = scan.reader().seconds();
-    report.place = scan.reader().position().place_at(report.valid_bytes, is_ours);
+    report.time_range = scan.reader().time_range();
+    report.position = scan.reader().position().position_at(report.valid_bytes, is_exclusive);
     match result {
-        Err(_) if scan.reader().is_cut_off(path).map_err(Damage::Io)? => Err(Damage::CutOff),
-        Err(error) => Err(Damage::Commands(error)),
-        Ok(()) if scan.is_whole() => Ok(()),
-        Ok(()) => Err(Damage::CutOff),
+        Err(_) if scan.reader().is_torn_write(path).map_err(Corruption::Io)? => Err(Corruption::Truncated),
+        Err(error) => Err(Corruption::Commands(error)),
+        Ok(()) if scan.is_complete() => Ok(()),
+        Ok(()) => Err(Corruption::Truncated),
     }
 }
 
 /// Returns the length of the file's RDB preamble, or 0 if it has none.
-fn image_bytes(path: &Path, file: &mut File) -> Result<u64, Damage> {
+fn rdb_preamble_bytes(path: &Path, file: &mut File) -> Result<u64, Corruption> {
     let mut magic = [0; 6];
-    let count = file.read(&mut magic).map_err(Damage::Io)?;
-    if !begins_with_image(&magic[..count]) {
+    let count = file.read(&mut magic).map_err(Corruption::Io)?;
+    if !has_rdb_magic(&magic[..count]) {
         return Ok(0);
     }
-    let options = LoadOptions::of(&Config::default(), i64::MIN);
-    let image = File::open(path).and_then(|file| rdb::check(file, options, 0)).map_err(Damage::Io)?;
-    match image.damage {
-        Some(error) if !image.is_followed => Err(Damage::Rdb(error)),
-        _ => Ok(image.good_bytes),
+    let options = LoadOptions::from_config(&Config::default(), i64::MIN);
+    let snapshot = File::open(path).and_then(|file| rdb::check(file, options, 0)).map_err(Corruption::Io)?;
+    match snapshot.error {
+        Some(error) if !snapshot.has_trailing_data => Err(Corruption::Rdb(error)),
+        _ => Ok(snapshot.valid_bytes),
     }
 }
 
@@ -166,14 +166,14 @@ mod tests {
     use std::fs;
 
     use super::*;
-    use crate::testing::Scratch;
+    use crate::testing::TempDir;
 
     const SET: &str = "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n";
     const MULTI: &str = "*1\r\n$5\r\nMULTI\r\n";
     const EXEC: &str = "*1\r\n$4\r\nEXEC\r\n";
 
-    fn checked(text: &str, fix: bool) -> (FileReport, String) {
-        let scratch = Scratch::new();
+    fn check_text(text: &str, fix: bool) -> (FileReport, String) {
+        let scratch = TempDir::new();
         let path = scratch.path().join("file");
         fs::write(&path, text).unwrap();
         let report = check_file(&path, fix);
@@ -183,11 +183,11 @@ mod tests {
     #[test]
     fn check_finds_valid_prefix_and_truncates_only_with_fix() {
         let good = format!("#TS:1\r\n{SET}{MULTI}{SET}{EXEC}#TS:3\r\n");
-        let (report, _) = checked(&good, true);
+        let (report, _) = check_text(&good, true);
         assert_eq!((report.valid_bytes, report.commands), (good.len() as u64, 4));
-        assert_eq!(report.seconds, Some((1, 3)));
-        assert!(report.is_good() && !report.is_fixed);
-        for (tail, is_cut_off) in [
+        assert_eq!(report.time_range, Some((1, 3)));
+        assert!(report.is_loadable() && !report.is_fixed);
+        for (tail, is_truncated) in [
             ("*3\r\n$3\r\nSET\r\n", true),
             (&*format!("{MULTI}{SET}"), true),
             (&*format!("{MULTI}{SET}*1"), true),
@@ -196,17 +196,17 @@ mod tests {
             (&*format!("{MULTI}{MULTI}{EXEC}"), false),
         ] {
             let text = format!("{good}{tail}");
-            let (report, left) = checked(&text, false);
-            assert!(!report.is_good() && left == text);
-            assert_eq!(matches!(report.damage, Some(Damage::CutOff)), is_cut_off, "{tail}");
-            let (report, left) = checked(&text, true);
-            assert!(report.is_good() && left == good, "{tail}: {left}");
+            let (report, contents) = check_text(&text, false);
+            assert!(!report.is_loadable() && contents == text);
+            assert_eq!(matches!(report.corruption, Some(Corruption::Truncated)), is_truncated, "{tail}");
+            let (report, contents) = check_text(&text, true);
+            assert!(report.is_loadable() && contents == good, "{tail}: {contents}");
         }
     }
 
     #[test]
     fn fix_truncates_only_the_last_file_of_a_manifest() {
-        let scratch = Scratch::new();
+        let scratch = TempDir::new();
         let manifest = scratch.path().join("a.manifest");
         fs::write(&manifest, "file a.1 seq 1 type i\nfile a.2 seq 2 type i\nfile a.3 seq 3 type i\n")
             .unwrap();
@@ -214,10 +214,10 @@ mod tests {
             fs::write(scratch.path().join(name), format!("{SET}*")).unwrap();
         }
         let report = check_manifest(&manifest, true).unwrap();
-        let damages: Vec<_> =
-            report.files.iter().map(|file| (file.is_good(), file.damage.is_some())).collect();
-        assert_eq!(damages, [(false, true), (false, true), (false, true)]);
-        assert!(matches!(report.files[2].damage, Some(Damage::Missing)));
+        let results: Vec<_> =
+            report.files.iter().map(|file| (file.is_loadable(), file.corruption.is_some())).collect();
+        assert_eq!(results, [(false, true), (false, true), (false, true)]);
+        assert!(matches!(report.files[2].corruption, Some(Corruption::Missing)));
         fs::write(scratch.path().join("a.3"), format!("{SET}*")).unwrap();
         assert!(check_manifest(&manifest, true).unwrap().files[2].is_fixed);
         fs::write(&manifest, "").unwrap();

@@ -11,7 +11,7 @@ use crate::disk::sync_directory;
 
 /// The configured location and file names of the AOF.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct AofPaths {
     /// The node's data directory.
     pub dir: PathBuf,
     /// The AOF subdirectory of `dir` (`appenddirname`).
@@ -22,7 +22,7 @@ pub struct Place {
     pub dump: String,
 }
 
-impl Place {
+impl AofPaths {
     fn folder(&self) -> PathBuf {
         self.dir.join(&self.folder)
     }
@@ -69,7 +69,7 @@ impl std::error::Error for DirectoryError {}
 /// The AOF directory, with an in-memory copy of the manifest on disk.
 #[derive(Debug)]
 pub struct Directory {
-    place: Place,
+    paths: AofPaths,
     manifest: Manifest,
 }
 
@@ -79,7 +79,7 @@ pub enum Origin {
     /// An existing manifest.
     Manifest,
     /// A single-file AOF from before Redis 7, which was adopted as the base.
-    OldFile,
+    LegacyAof,
     /// An RDB file, which was adopted as the base so that enabling the AOF does not lose existing data.
     Dump,
     /// No files existed.
@@ -92,36 +92,38 @@ impl Directory {
     ///
     /// # Errors
     /// Fails if the manifest cannot be read or lists a missing file.
-    pub fn open(place: Place) -> Result<(Self, Origin), DirectoryError> {
-        let path = place.manifest_path();
+    pub fn open(paths: AofPaths) -> Result<(Self, Origin), DirectoryError> {
+        let path = paths.manifest_path();
         match fs::read(&path) {
             Ok(text) => {
                 let manifest =
                     Manifest::parse(&text).map_err(|error| DirectoryError::Manifest { path, error })?;
-                let directory = Self { place, manifest };
+                let directory = Self { paths, manifest };
                 directory.check_files()?;
                 Ok((directory, Origin::Manifest))
             }
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Self::adopt(place),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Self::adopt(paths),
             Err(error) => Err(DirectoryError::Io { path, error }),
         }
     }
 
     /// Opens the directory in order to replace its contents. The existing manifest, if readable, determines
     /// which files are deleted afterwards.
-    pub fn fresh(place: Place) -> Self {
-        let text = fs::read(place.manifest_path()).unwrap_or_default();
-        Self { place, manifest: Manifest::parse(&text).unwrap_or_default() }
+    pub fn open_unchecked(paths: AofPaths) -> Self {
+        let text = fs::read(paths.manifest_path()).unwrap_or_default();
+        Self { paths, manifest: Manifest::parse(&text).unwrap_or_default() }
     }
 
     /// Adopts a legacy AOF or the RDB file as the base when there is no manifest.
-    fn adopt(place: Place) -> Result<(Self, Origin), DirectoryError> {
-        let old = place.dir.join(&place.prefix);
-        let dump = place.dir.join(&place.dump);
-        let mut directory = Self { place, manifest: Manifest::default() };
-        let origin = if old.is_file() {
-            directory.adopt_old(&old).map_err(|error| DirectoryError::Io { path: old, error })?;
-            Origin::OldFile
+    fn adopt(paths: AofPaths) -> Result<(Self, Origin), DirectoryError> {
+        let legacy_aof = paths.dir.join(&paths.prefix);
+        let dump = paths.dir.join(&paths.dump);
+        let mut directory = Self { paths, manifest: Manifest::default() };
+        let origin = if legacy_aof.is_file() {
+            directory
+                .adopt_legacy_aof(&legacy_aof)
+                .map_err(|error| DirectoryError::Io { path: legacy_aof, error })?;
+            Origin::LegacyAof
         } else if dump.is_file() {
             directory.adopt_dump(&dump).map_err(|error| DirectoryError::Io { path: dump, error })?;
             Origin::Dump
@@ -133,22 +135,22 @@ impl Directory {
 
     /// Moves a legacy AOF into the directory. As in Redis, the manifest is written before the old file is
     /// removed, so a crash between the two steps loses nothing.
-    fn adopt_old(&mut self, old: &Path) -> io::Result<()> {
+    fn adopt_legacy_aof(&mut self, legacy_aof: &Path) -> io::Result<()> {
         self.create_folder()?;
-        let prefix = self.place.prefix.clone();
+        let prefix = self.paths.prefix.clone();
         let target = self.path_of(&prefix);
         // Link first, so that the file always exists under at least one path. A manifest that lists a missing
         // file would prevent startup.
-        match fs::hard_link(old, &target) {
+        match fs::hard_link(legacy_aof, &target) {
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
-                fs::rename(old, &target)?;
+                fs::rename(legacy_aof, &target)?;
             }
             _ => {}
         }
-        self.persist(Manifest::of_base(&prefix))?;
-        match fs::remove_file(old) {
+        self.persist(Manifest::with_base(&prefix))?;
+        match fs::remove_file(legacy_aof) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-            _ => sync_directory(&self.place.dir),
+            _ => sync_directory(&self.paths.dir),
         }
     }
 
@@ -159,7 +161,7 @@ impl Directory {
     /// Returns any I/O error, leaving the manifest unchanged.
     pub fn adopt_dump(&mut self, dump: &Path) -> io::Result<()> {
         self.create_folder()?;
-        let name = self.manifest.next_base_name(&self.place.prefix, BaseFormat::Rdb);
+        let name = self.manifest.next_base_name(&self.paths.prefix, BaseFormat::Rdb);
         let target = self.path_of(&name);
         match fs::remove_file(&target) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
@@ -176,18 +178,18 @@ impl Directory {
 
     fn check_files(&self) -> Result<(), DirectoryError> {
         let missing =
-            self.manifest.replayed().map(|file| self.path_of(&file.name)).find(|path| !path.is_file());
+            self.manifest.replay_files().map(|file| self.path_of(&file.name)).find(|path| !path.is_file());
         missing.map_or(Ok(()), |path| Err(DirectoryError::Missing { path }))
     }
 
     /// Returns true if the manifest file exists.
     pub fn has_manifest(&self) -> bool {
-        self.place.manifest_path().is_file()
+        self.paths.manifest_path().is_file()
     }
 
     /// Returns the paths of the files to replay, in order. New commands are appended to the last one.
-    pub fn replayed(&self) -> Vec<PathBuf> {
-        self.manifest.replayed().map(|file| self.path_of(&file.name)).collect()
+    pub fn replay_paths(&self) -> Vec<PathBuf> {
+        self.manifest.replay_files().map(|file| self.path_of(&file.name)).collect()
     }
 
     pub fn manifest(&self) -> &Manifest {
@@ -196,17 +198,17 @@ impl Directory {
 
     /// Returns the path of the file `name` in the AOF directory.
     pub fn path_of(&self, name: &str) -> PathBuf {
-        self.place.folder().join(name)
+        self.paths.folder().join(name)
     }
 
     /// Returns the temporary path that a new base is written to until it is complete.
     pub fn temporary_base(&self) -> PathBuf {
-        self.path_of(&format!("temp-{}.base", self.place.prefix))
+        self.path_of(&format!("temp-{}.base", self.paths.prefix))
     }
 
     /// Returns the temporary path that commands are appended to until the first base is complete.
     pub fn temporary_incremental(&self) -> PathBuf {
-        self.path_of(&format!("temp-{}.incr", self.place.prefix))
+        self.path_of(&format!("temp-{}.incr", self.paths.prefix))
     }
 
     /// Creates the AOF directory if it does not exist.
@@ -214,9 +216,9 @@ impl Directory {
     /// # Errors
     /// Returns any I/O error.
     pub fn create_folder(&self) -> io::Result<()> {
-        match fs::create_dir(self.place.folder()) {
+        match fs::create_dir(self.paths.folder()) {
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error),
-            _ => sync_directory(&self.place.dir),
+            _ => sync_directory(&self.paths.dir),
         }
     }
 
@@ -226,10 +228,10 @@ impl Directory {
     /// Returns any I/O error, leaving the manifest unchanged.
     pub fn create_incremental(&mut self) -> io::Result<File> {
         let mut manifest = self.manifest.clone();
-        if manifest.replayed().next().is_none() {
-            manifest.claim();
+        if manifest.replay_files().next().is_none() {
+            manifest.mark_exclusive();
         }
-        let name = manifest.add_incremental(&self.place.prefix);
+        let name = manifest.add_incremental(&self.paths.prefix);
         let file = create(&self.path_of(&name))?;
         self.persist(manifest)?;
         Ok(file)
@@ -245,25 +247,30 @@ impl Directory {
     }
 
     /// Installs [`Directory::temporary_base`] as the base and returns its size in bytes. It replaces the old
-    /// base and all but the last `kept` incremental files. If `begun` is set,
+    /// base and all but the last `keep_count` incremental files. If `is_first_rewrite` is set,
     /// [`Directory::temporary_incremental`] becomes the only incremental file.
     ///
     /// # Errors
     /// Returns any I/O error, leaving the manifest unchanged.
-    pub fn install_base(&mut self, format: BaseFormat, kept: usize, begun: bool) -> io::Result<u64> {
+    pub fn install_base(
+        &mut self,
+        format: BaseFormat,
+        keep_count: usize,
+        is_first_rewrite: bool,
+    ) -> io::Result<u64> {
         let mut manifest = self.manifest.clone();
-        let name = manifest.next_base_name(&self.place.prefix, format);
+        let name = manifest.next_base_name(&self.paths.prefix, format);
         let path = self.path_of(&name);
         fs::rename(self.temporary_base(), &path)?;
         let base_bytes = fs::metadata(&path)?.len();
-        manifest.replace_base(&name, if begun { 0 } else { kept });
+        manifest.replace_base(&name, if is_first_rewrite { 0 } else { keep_count });
         // Anything that other servers appended is now part of the base.
-        manifest.claim();
-        if !begun {
+        manifest.mark_exclusive();
+        if !is_first_rewrite {
             self.persist(manifest)?;
             return Ok(base_bytes);
         }
-        let incremental = manifest.add_incremental(&self.place.prefix);
+        let incremental = manifest.add_incremental(&self.paths.prefix);
         let (from, to) = (self.temporary_incremental(), self.path_of(&incremental));
         fs::rename(&from, &to)?;
         if let Err(error) = self.persist(manifest) {
@@ -281,12 +288,12 @@ impl Directory {
     ///
     /// # Errors
     /// Returns any I/O error.
-    pub fn claim(&mut self) -> io::Result<()> {
-        if self.manifest.is_ours() {
+    pub fn mark_exclusive(&mut self) -> io::Result<()> {
+        if self.manifest.is_exclusive() {
             return Ok(());
         }
         let mut manifest = self.manifest.clone();
-        manifest.claim();
+        manifest.mark_exclusive();
         self.persist(manifest)
     }
 
@@ -296,7 +303,7 @@ impl Directory {
             return;
         }
         let mut manifest = self.manifest.clone();
-        let in_use: Vec<String> = manifest.replayed().map(|file| file.name.clone()).collect();
+        let in_use: Vec<String> = manifest.replay_files().map(|file| file.name.clone()).collect();
         manifest.history.retain(|file| {
             !in_use.contains(&file.name)
                 && matches!(fs::remove_file(self.path_of(&file.name)), Err(error) if error.kind() != io::ErrorKind::NotFound)
@@ -307,15 +314,15 @@ impl Directory {
 
     /// Atomically replaces the manifest on disk.
     fn persist(&mut self, manifest: Manifest) -> io::Result<()> {
-        let path = self.place.manifest_path();
-        let temporary = self.path_of(&format!("temp-{}.manifest", self.place.prefix));
+        let path = self.paths.manifest_path();
+        let temporary = self.path_of(&format!("temp-{}.manifest", self.paths.prefix));
         let mut file = create(&temporary)?;
-        file.write_all(manifest.to_text(&self.place.prefix).as_bytes())?;
+        file.write_all(manifest.to_text(&self.paths.prefix).as_bytes())?;
         file.sync_all()?;
         fs::rename(&temporary, &path)?;
         // The rename has taken effect, even if the directory fsync below fails.
         self.manifest = manifest;
-        sync_directory(&self.place.folder())
+        sync_directory(&self.paths.folder())
     }
 }
 

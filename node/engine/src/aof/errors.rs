@@ -5,14 +5,14 @@ use std::{fmt, io};
 
 use super::{DirectoryError, ReplayError};
 use crate::rdb::read::RdbError;
-use crate::replication::NotRun;
+use crate::replication::UnappliedCommand;
 
 /// An AOF error that prevents the node from starting.
 #[derive(Debug)]
 pub enum StartError {
     Directory(DirectoryError),
     Load(LoadError),
-    Begin(std::io::Error),
+    Open(std::io::Error),
 }
 
 impl fmt::Display for StartError {
@@ -20,7 +20,7 @@ impl fmt::Display for StartError {
         match self {
             Self::Directory(error) => error.fmt(f),
             Self::Load(error) => error.fmt(f),
-            Self::Begin(error) => write!(f, "cannot open the append only file: {error}"),
+            Self::Open(error) => write!(f, "cannot open the append only file: {error}"),
         }
     }
 }
@@ -43,10 +43,10 @@ pub enum LoadError {
         error: ReplayError,
     },
     /// A well-formed command cannot be executed by this server.
-    NotRun {
+    Rejected {
         path: PathBuf,
         offset: u64,
-        command: Box<NotRun>,
+        command: Box<UnappliedCommand>,
     },
     /// The file ends in the middle of a command, and truncating it is not allowed.
     Truncated {
@@ -58,15 +58,19 @@ pub enum LoadError {
 
 impl fmt::Display for LoadError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        const CHECK: &str = "back up the files, then use pycluster check --fix";
+        const REPAIR_HINT: &str = "back up the files, then use pycluster check --fix";
         match self {
             Self::Io { path, error } => write!(f, "cannot read {}: {error}", path.display()),
             Self::Rdb { path, error } => write!(f, "{}: {error}", path.display()),
             Self::Commands { path, error } => {
-                write!(f, "bad file format reading the append only file {}: {error}; {CHECK}", path.display())
+                write!(
+                    f,
+                    "bad file format reading the append only file {}: {error}; {REPAIR_HINT}",
+                    path.display()
+                )
             }
             // Do not suggest `--fix`: truncating here would discard the valid commands that follow.
-            Self::NotRun { path, offset, command } => write!(
+            Self::Rejected { path, offset, command } => write!(
                 f,
                 "the command at offset {offset} of the append only file {}: {command}. The files \
                      were not modified. If no setting resolves this, load the file in a server that \
@@ -76,7 +80,7 @@ impl fmt::Display for LoadError {
             ),
             Self::Truncated { path, valid_bytes, is_last: true } => write!(
                 f,
-                "unexpected end of file reading the append only file {} at offset {valid_bytes}; {CHECK}, or set \
+                "unexpected end of file reading the append only file {} at offset {valid_bytes}; {REPAIR_HINT}, or set \
                  aof-load-truncated to yes and start again",
                 path.display()
             ),

@@ -7,7 +7,7 @@
 
 use std::fmt;
 
-use crate::resp::split_words;
+use crate::resp::split_args;
 
 /// Maximum length of a manifest line, including the line terminator.
 const LINE_BYTES_MAX: usize = 1024;
@@ -22,7 +22,7 @@ pub struct AofFile {
 
 /// Suffix of a history entry whose file never exists. Any other server that starts from the directory removes
 /// the entry from the manifest, which reveals that it may have appended to the files.
-const TRIPWIRE: &str = ".tripwire";
+const TRIPWIRE_SUFFIX: &str = ".tripwire";
 
 /// The files that make up the AOF.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -30,7 +30,7 @@ pub struct Manifest {
     pub base: Option<AofFile>,
     pub history: Vec<AofFile>,
     pub incremental: Vec<AofFile>,
-    is_ours: bool,
+    is_exclusive: bool,
     /// The highest sequence numbers used so far for base files and for incremental files.
     base_seq: u64,
     incremental_seq: u64,
@@ -88,12 +88,12 @@ impl Manifest {
         if line.len() > LINE_BYTES_MAX || line.last() != Some(&b'\n') {
             return Err("The AOF manifest file contains too long line");
         }
-        let words = split_words(line.trim_ascii()).ok_or(FORMAT)?;
-        if words.len() < 6 || words.len() % 2 != 0 {
+        let tokens = split_args(line.trim_ascii()).ok_or(FORMAT)?;
+        if tokens.len() < 6 || tokens.len() % 2 != 0 {
             return Err(FORMAT);
         }
         let (mut name, mut seq, mut kind) = (None, None, None);
-        for pair in words.chunks_exact(2) {
+        for pair in tokens.chunks_exact(2) {
             let value = String::from_utf8(pair[1].clone()).map_err(|_| FORMAT)?;
             match pair[0].to_ascii_lowercase().as_slice() {
                 b"file" if value.contains('/') => return Err("File can't be a path, just a filename"),
@@ -112,7 +112,7 @@ impl Manifest {
                 self.base_seq = file.seq;
                 self.base = Some(file);
             }
-            b'h' if file.name.ends_with(TRIPWIRE) => self.is_ours = true,
+            b'h' if file.name.ends_with(TRIPWIRE_SUFFIX) => self.is_exclusive = true,
             b'h' => self.history.push(file),
             b'i' if file.seq <= self.incremental_seq => return Err("Found a non-monotonic sequence number"),
             b'i' => {
@@ -125,27 +125,28 @@ impl Manifest {
     }
 
     /// Returns a manifest whose only entry is the base file `name`, such as an adopted legacy AOF.
-    pub fn of_base(name: &str) -> Self {
+    pub fn with_base(name: &str) -> Self {
         let base = AofFile { name: name.to_owned(), seq: 1 };
         Self { base: Some(base), base_seq: 1, ..Self::default() }
     }
 
     /// Returns true if only servers that write position markers have appended to the files. Other servers and
     /// earlier releases of this one do not write them.
-    pub fn is_ours(&self) -> bool {
-        self.is_ours
+    pub fn is_exclusive(&self) -> bool {
+        self.is_exclusive
     }
 
-    /// Sets the flag that [`Self::is_ours`] returns.
-    pub fn claim(&mut self) {
-        self.is_ours = true;
+    /// Sets the flag that [`Self::is_exclusive`] returns.
+    pub fn mark_exclusive(&mut self) {
+        self.is_exclusive = true;
     }
 
     /// Serializes the manifest. `prefix` is the common prefix of the file names.
     pub fn to_text(&self, prefix: &str) -> String {
-        let tripwire = AofFile { name: format!("{prefix}{TRIPWIRE}"), seq: 1 };
+        let tripwire = AofFile { name: format!("{prefix}{TRIPWIRE_SUFFIX}"), seq: 1 };
         let base = self.base.iter().map(|file| (file, 'b'));
-        let history = self.history.iter().chain(self.is_ours.then_some(&tripwire)).map(|file| (file, 'h'));
+        let history =
+            self.history.iter().chain(self.is_exclusive.then_some(&tripwire)).map(|file| (file, 'h'));
         let incremental = self.incremental.iter().map(|file| (file, 'i'));
         let line = |(file, kind): (&AofFile, char)| {
             format!("file {} seq {} type {kind}\n", quoted(&file.name), file.seq)
@@ -154,7 +155,7 @@ impl Manifest {
     }
 
     /// Returns the files to replay, in order.
-    pub fn replayed(&self) -> impl Iterator<Item = &AofFile> {
+    pub fn replay_files(&self) -> impl Iterator<Item = &AofFile> {
         self.base.iter().chain(&self.incremental)
     }
 
@@ -172,18 +173,18 @@ impl Manifest {
         format!("{prefix}.{}.base.{suffix}", self.base_seq + 1)
     }
 
-    /// Installs a new base that covers all but the last `kept` incremental files. The old base and the
+    /// Installs a new base that covers all but the last `keep_count` incremental files. The old base and the
     /// covered files become history.
-    pub fn replace_base(&mut self, name: &str, kept: usize) {
+    pub fn replace_base(&mut self, name: &str, keep_count: usize) {
         self.history.extend(self.base.take());
-        let replaced = self.incremental.len().saturating_sub(kept);
+        let replaced = self.incremental.len().saturating_sub(keep_count);
         self.history.extend(self.incremental.drain(..replaced));
         self.base_seq += 1;
         self.base = Some(AofFile { name: name.to_owned(), seq: self.base_seq });
     }
 }
 
-/// Quotes a file name, if necessary, so that [`split_words`] parses it as a single token.
+/// Quotes a file name, if necessary, so that [`split_args`] parses it as a single token.
 fn quoted(name: &str) -> String {
     if !name.is_empty()
         && name.bytes().all(|byte| byte.is_ascii_graphic() && !matches!(byte, b'"' | b'\'' | b'\\'))
@@ -207,7 +208,7 @@ mod tests {
 
     use super::*;
 
-    fn refused(text: &str) -> String {
+    fn parse_error(text: &str) -> String {
         Manifest::parse(text.as_bytes()).unwrap_err().to_string()
     }
 
@@ -217,7 +218,7 @@ mod tests {
                     file appendonly.aof.4.incr.aof seq 4 type i\nfile appendonly.aof.5.incr.aof seq 5 type i\n";
         let manifest = Manifest::parse(text.as_bytes()).unwrap();
         assert_eq!(manifest.to_text("a"), text);
-        let names: Vec<_> = manifest.replayed().map(|file| file.name.as_str()).collect();
+        let names: Vec<_> = manifest.replay_files().map(|file| file.name.as_str()).collect();
         assert_eq!(
             names,
             ["appendonly.aof.2.base.rdb", "appendonly.aof.4.incr.aof", "appendonly.aof.5.incr.aof"]
@@ -241,15 +242,15 @@ mod tests {
             ("file a seq 1 type b\nfile b seq 2 type b\n", "Found duplicate base file information at line 2"),
             ("file a seq 2 type i\nfile b seq 2 type i\n", "Found a non-monotonic sequence number at line 2"),
         ] {
-            assert_eq!(refused(text), error, "{text:?}");
+            assert_eq!(parse_error(text), error, "{text:?}");
         }
         let long = format!("file {} seq 1 type b\n", "x".repeat(LINE_BYTES_MAX));
-        assert!(refused(&long).contains("too long line"));
+        assert!(parse_error(&long).contains("too long line"));
     }
 
     #[test]
     fn rewrite_moves_replaced_files_to_history() {
-        let mut manifest = Manifest::of_base("appendonly.aof");
+        let mut manifest = Manifest::with_base("appendonly.aof");
         assert_eq!(manifest.add_incremental("a"), "a.1.incr.aof");
         assert_eq!(manifest.add_incremental("a"), "a.2.incr.aof");
         let base = manifest.next_base_name("a", BaseFormat::Rdb);
@@ -264,18 +265,18 @@ mod tests {
 
     #[test]
     fn exclusive_flag_is_stored_as_a_tripwire_history_entry() {
-        let mut manifest = Manifest::of_base("a.1.base.rdb");
-        manifest.claim();
+        let mut manifest = Manifest::with_base("a.1.base.rdb");
+        manifest.mark_exclusive();
         let text = manifest.to_text("a");
         assert_eq!(text, "file a.1.base.rdb seq 1 type b\nfile a.tripwire seq 1 type h\n");
         let read = Manifest::parse(text.as_bytes()).unwrap();
-        assert!(read.is_ours() && read.history.is_empty() && !Manifest::of_base("a").is_ours());
+        assert!(read.is_exclusive() && read.history.is_empty() && !Manifest::with_base("a").is_exclusive());
     }
 
     proptest! {
         #[test]
         fn any_manifest_round_trips(names in prop::collection::vec("[^/\0]{1,40}", 1..6)) {
-            let mut manifest = Manifest::of_base(&names[0]);
+            let mut manifest = Manifest::with_base(&names[0]);
             for name in &names[1..] {
                 manifest.add_incremental(name);
             }

@@ -5,38 +5,38 @@
 //! [`writer`] thread, which appends, fsyncs and rotates files, and reports the offset up to which the stream
 //! is durable. At startup, `loading/` replays the files.
 
+mod annotations;
+mod appender;
 mod check;
+mod convert;
 mod directory;
 mod errors;
-mod lines;
 mod manifest;
-mod order;
+mod messages;
 mod position;
+mod probe;
 mod reader;
 pub mod rewrite;
 mod scan;
-mod seconds;
 mod state;
-mod stored;
 mod stream_commands;
-mod tail;
 mod task;
 #[cfg(test)]
 mod tests;
 mod thread;
-mod translate;
+mod timestamps;
 mod value_commands;
 mod writer;
-mod zeros;
+mod zero_tail;
 
-pub use check::{Damage, FileReport, ManifestReport, check_file, check_manifest};
-pub use directory::{Directory, DirectoryError, Origin, Place};
+pub use check::{Corruption, FileReport, ManifestReport, check_file, check_manifest};
+pub use directory::{AofPaths, Directory, DirectoryError, Origin};
 pub use errors::{LoadError, StartError};
 pub use manifest::{AofFile, BaseFormat, Manifest, ManifestError};
-pub use order::Event;
-pub use position::Position;
+pub use messages::Event;
+pub use position::PositionTracker;
+pub use probe::{ExistingAof, aof_paths, aof_position, has_rdb_magic, place_of_image, truncate};
 pub use reader::{CommandReader, ReplayError};
-pub use rewrite::Rewrites;
-pub use state::{Aof, Sizes};
-pub use stored::{Stored, begins_with_image, cut, place, place_of_files, place_of_image};
-pub use value_commands::{KeyWriter, write_item};
+pub use rewrite::RewriteState;
+pub use state::{Aof, AofStats};
+pub use value_commands::{KeyWriter, write_memcached_metadata};

@@ -3,83 +3,84 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
-use super::lines::{EndLine, Mark};
+use super::annotations::{EndMarker, PositionMarker};
 use crate::rdb::write::ReplicationInfo;
 
 /// Maximum number of stream ranges to remember. It is enough to refill a backlog even if timestamp
 /// annotations split the stream frequently.
-const PIECES_MAX: usize = 4_096;
+const RANGES_MAX: usize = 4_096;
 
 /// Derives the replication position from a file's position markers and the command bytes that follow them.
 #[derive(Debug, Default)]
-pub struct Position {
+pub struct PositionTracker {
     /// The replication position at file offset `from`.
-    place: Option<ReplicationInfo>,
+    position: Option<ReplicationInfo>,
     /// The file offset of the first command after the latest annotation.
     from: u64,
     /// True if the latest annotation was a position marker.
-    is_said: bool,
+    follows_marker: bool,
     /// The file ranges before the latest annotation that together form a contiguous part of the stream.
-    pieces: VecDeque<Range<u64>>,
+    ranges: VecDeque<Range<u64>>,
 }
 
-impl Position {
+impl PositionTracker {
     /// Processes an annotation that begins at file offset `start`.
-    pub fn pass_line(&mut self, line: &[u8], start: u64) {
-        self.pass_commands(start);
+    pub fn on_annotation(&mut self, line: &[u8], start: u64) {
+        self.advance_to(start);
         self.from = start + line.len() as u64;
-        self.is_said = false;
-        if let Some(mark) = Mark::read(line) {
-            self.take(mark.place);
+        self.follows_marker = false;
+        if let Some(mark) = PositionMarker::parse(line) {
+            self.set_position(mark.position);
             self.from += mark.skipped_bytes;
-        } else if let Some(line) = EndLine::read(line) {
-            let EndLine { place, tail_bytes } = line;
-            let known = self.place.as_ref().filter(|known| known.id == place.id);
+        } else if let Some(line) = EndMarker::parse(line) {
+            let EndMarker { position, tail_bytes } = line;
+            let known = self.position.as_ref().filter(|known| known.id == position.id);
             let (version, shard) =
                 known.map_or_else(Default::default, |known| (known.version, known.shard.clone()));
-            if self.take(ReplicationInfo { version, shard, ..place }) {
-                self.pieces.extend(start.checked_sub(tail_bytes).map(|tail| tail..start));
+            if self.set_position(ReplicationInfo { version, shard, ..position }) {
+                self.ranges.extend(start.checked_sub(tail_bytes).map(|tail| tail..start));
             }
         }
     }
 
     /// Advances the position over the commands that precede an annotation at file offset `end`.
-    fn pass_commands(&mut self, end: u64) {
+    fn advance_to(&mut self, end: u64) {
         if end > self.from {
-            if let Some(place) = &mut self.place {
-                place.offset += (end - self.from) as i64;
-                self.pieces.push_back(self.from..end);
+            if let Some(position) = &mut self.position {
+                position.offset += (end - self.from) as i64;
+                self.ranges.push_back(self.from..end);
             }
-            if self.pieces.len() > PIECES_MAX {
-                self.pieces.pop_front();
+            if self.ranges.len() > RANGES_MAX {
+                self.ranges.pop_front();
             }
         }
     }
 
     /// Adopts the position from a marker. Returns true if there is a gap between the preceding commands and
     /// that position.
-    fn take(&mut self, place: ReplicationInfo) -> bool {
-        let has_gap = self.place.as_ref().is_none_or(|before| before.offset != place.offset);
+    fn set_position(&mut self, position: ReplicationInfo) -> bool {
+        let has_gap = self.position.as_ref().is_none_or(|before| before.offset != position.offset);
         if has_gap {
-            self.pieces.clear();
+            self.ranges.clear();
         }
-        self.place = Some(place);
-        self.is_said = true;
+        self.position = Some(position);
+        self.follows_marker = true;
         has_gap
     }
 
-    /// Returns the replication position after the commands up to file offset `end`, if known. If `is_ours` is
+    /// Returns the replication position after the commands up to file offset `end`, if known. If `is_exclusive` is
     /// false, another server may have appended commands, so a marker is trusted only if nothing follows it.
-    pub fn place_at(&self, end: u64, is_ours: bool) -> Option<ReplicationInfo> {
-        let passed_bytes = end.saturating_sub(self.from);
-        let place = self.place.as_ref().filter(|_| is_ours || (self.is_said && passed_bytes == 0))?;
-        Some(ReplicationInfo { offset: place.offset + passed_bytes as i64, ..place.clone() })
+    pub fn position_at(&self, end: u64, is_exclusive: bool) -> Option<ReplicationInfo> {
+        let command_bytes = end.saturating_sub(self.from);
+        let position =
+            self.position.as_ref().filter(|_| is_exclusive || (self.follows_marker && command_bytes == 0))?;
+        Some(ReplicationInfo { offset: position.offset + command_bytes as i64, ..position.clone() })
     }
 
-    /// Returns the file ranges that hold the tail of the stream, ending at [`Self::place_at`].
-    pub fn tail_at(&self, end: u64) -> Vec<Range<u64>> {
+    /// Returns the file ranges that hold the tail of the stream, ending at [`Self::position_at`].
+    pub fn tail_ranges_at(&self, end: u64) -> Vec<Range<u64>> {
         let last = Some(self.from..end).filter(|last| last.start < last.end);
-        self.pieces.iter().cloned().chain(last).collect()
+        self.ranges.iter().cloned().chain(last).collect()
     }
 }
 
@@ -87,49 +88,56 @@ impl Position {
 mod tests {
     use super::*;
 
-    fn place(version: u64, id: &str, offset: i64) -> ReplicationInfo {
-        ReplicationInfo { version, ..ReplicationInfo::of_history(id.repeat(40), offset) }
+    fn replication_info(version: u64, id: &str, offset: i64) -> ReplicationInfo {
+        ReplicationInfo { version, ..ReplicationInfo::from_id_and_offset(id.repeat(40), offset) }
     }
 
     /// Feeds an annotation at `start` to the tracker and returns its end offset.
-    fn pass(position: &mut Position, start: u64, line: &[u8]) -> u64 {
-        position.pass_line(line, start);
+    fn feed_annotation(position: &mut PositionTracker, start: u64, line: &[u8]) -> u64 {
+        position.on_annotation(line, start);
         start + line.len() as u64
     }
 
     #[test]
     fn position_is_marker_offset_plus_following_command_bytes() {
-        let mut position = Position::default();
-        assert_eq!(position.place_at(10, true), None);
-        let mark = Mark { place: place(7, "a", 1_000), skipped_bytes: 23 }.write();
-        let end = pass(&mut position, 10, &mark);
+        let mut position = PositionTracker::default();
+        assert_eq!(position.position_at(10, true), None);
+        let mark = PositionMarker { position: replication_info(7, "a", 1_000), skipped_bytes: 23 }.encode();
+        let end = feed_annotation(&mut position, 10, &mark);
         // Includes files that end within the `SELECT`.
         for (passed, offset) in [(0, 1_000), (20, 1_000), (23, 1_000), (53, 1_030)] {
-            assert_eq!(position.place_at(end + passed, true), Some(place(7, "a", offset)));
+            assert_eq!(position.position_at(end + passed, true), Some(replication_info(7, "a", offset)));
         }
-        assert_eq!(position.tail_at(end + 53).first(), Some(&(end + 23..end + 53)));
-        let next = pass(&mut position, end + 53, b"#TS:1700000000\r\n");
-        assert_eq!(position.place_at(next + 5, true), Some(place(7, "a", 1_035)));
+        assert_eq!(position.tail_ranges_at(end + 53).first(), Some(&(end + 23..end + 53)));
+        let next = feed_annotation(&mut position, end + 53, b"#TS:1700000000\r\n");
+        assert_eq!(position.position_at(next + 5, true), Some(replication_info(7, "a", 1_035)));
         // A new primary continues at the offset where the previous one stopped.
-        let mark = Mark { place: place(8, "b", 1_035), skipped_bytes: 0 }.write();
-        let behind = pass(&mut position, next + 5, &mark);
-        assert_eq!(position.place_at(behind + 1, true), Some(place(8, "b", 1_036)));
-        assert_eq!(position.tail_at(behind + 1), [end + 23..end + 53, next..next + 5, behind..behind + 1]);
+        let mark = PositionMarker { position: replication_info(8, "b", 1_035), skipped_bytes: 0 }.encode();
+        let after = feed_annotation(&mut position, next + 5, &mark);
+        assert_eq!(position.position_at(after + 1, true), Some(replication_info(8, "b", 1_036)));
+        assert_eq!(
+            position.tail_ranges_at(after + 1),
+            [end + 23..end + 53, next..next + 5, after..after + 1]
+        );
     }
 
     #[test]
     fn position_is_unknown_if_another_server_may_have_appended() {
-        let mut position = Position::default();
-        let end = pass(&mut position, 0, &Mark { place: place(7, "a", 1_000), skipped_bytes: 0 }.write());
-        assert_eq!(position.place_at(end, false), Some(place(7, "a", 1_000)));
-        assert_eq!(position.place_at(end + 1, false), None);
+        let mut position = PositionTracker::default();
+        let end = feed_annotation(
+            &mut position,
+            0,
+            &PositionMarker { position: replication_info(7, "a", 1_000), skipped_bytes: 0 }.encode(),
+        );
+        assert_eq!(position.position_at(end, false), Some(replication_info(7, "a", 1_000)));
+        assert_eq!(position.position_at(end + 1, false), None);
         // An earlier release appended commands and then shut down cleanly.
-        let line = EndLine { place: place(0, "a", 1_500), tail_bytes: 40 }.write();
-        let behind = pass(&mut position, end + 100, &line);
-        assert_eq!(position.place_at(behind, false), Some(place(7, "a", 1_500)));
-        assert_eq!(position.tail_at(behind).last(), Some(&(end + 60..end + 100)));
-        let line = EndLine { place: place(0, "c", 10), tail_bytes: 0 }.write();
-        let last = pass(&mut position, behind, &line);
-        assert_eq!(position.place_at(last, false), Some(place(0, "c", 10)));
+        let line = EndMarker { position: replication_info(0, "a", 1_500), tail_bytes: 40 }.encode();
+        let after = feed_annotation(&mut position, end + 100, &line);
+        assert_eq!(position.position_at(after, false), Some(replication_info(7, "a", 1_500)));
+        assert_eq!(position.tail_ranges_at(after).last(), Some(&(end + 60..end + 100)));
+        let line = EndMarker { position: replication_info(0, "c", 10), tail_bytes: 0 }.encode();
+        let last = feed_annotation(&mut position, after, &line);
+        assert_eq!(position.position_at(last, false), Some(replication_info(0, "c", 10)));
     }
 }

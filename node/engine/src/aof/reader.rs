@@ -5,20 +5,20 @@ use std::io;
 use std::ops::Range;
 use std::path::Path;
 
-use super::lines::{Annotation, annotation, second_of};
-use super::position::Position;
-use super::zeros::ends_in_zeros;
+use super::annotations::{Annotation, parse_timestamp, scan_annotation};
+use super::position::PositionTracker;
+use super::zero_tail::ends_in_zeros;
 use crate::resp::{Args, Parser, Progress, RequestLimits};
 
 /// Bulk strings are not limited here, because the server that wrote the file enforced its own limit.
 const LIMITS: RequestLimits = RequestLimits {
     bulk_bytes_max: i64::MAX as u64,
     unauthenticated: false,
-    received_into_place: true,
-    kept_bytes_max: u64::MAX,
+    allocates_large_bulks: true,
+    request_bytes_max: u64::MAX,
 };
 /// The partial-command buffer is freed after use if its capacity exceeds this size.
-const REST_KEPT_BYTES_MAX: usize = 4 << 20;
+const PENDING_CAPACITY_MAX: usize = 4 << 20;
 
 /// A malformed command, or a command that cannot be executed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,14 +45,14 @@ pub(super) type Handler<'a> = dyn FnMut(u64, Args<'_>) -> Result<(), String> + '
 pub struct CommandReader {
     parser: Parser,
     /// Buffered bytes of an incomplete command.
-    rest: Vec<u8>,
-    /// The number of bytes of the current command that the parser has already consumed from `rest`.
-    passed_bytes: u64,
+    pending: Vec<u8>,
+    /// The number of bytes of the current command that the parser has already consumed from `pending`.
+    consumed_bytes: u64,
     /// The file offset of the next command.
     offset: u64,
-    position: Position,
+    position: PositionTracker,
     /// The first and last timestamp annotations so far, in Unix seconds.
-    seconds: Option<(i64, i64)>,
+    time_range: Option<(i64, i64)>,
 }
 
 impl CommandReader {
@@ -67,18 +67,18 @@ impl CommandReader {
     }
 
     /// Returns the tracker of the replication position.
-    pub fn position(&self) -> &Position {
+    pub fn position(&self) -> &PositionTracker {
         &self.position
     }
 
     /// Returns the first and last timestamp annotations so far, if there were any.
-    pub fn seconds(&self) -> Option<(i64, i64)> {
-        self.seconds
+    pub fn time_range(&self) -> Option<(i64, i64)> {
+        self.time_range
     }
 
     /// Returns true if a command has been received only in part.
-    pub fn is_halfway(&self) -> bool {
-        self.passed_bytes > 0 || !self.rest.is_empty()
+    pub fn has_partial_command(&self) -> bool {
+        self.consumed_bytes > 0 || !self.pending.is_empty()
     }
 
     /// After a parse error, returns true if the rest of the file looks like a torn write rather than
@@ -86,7 +86,7 @@ impl CommandReader {
     ///
     /// # Errors
     /// Fails if the file cannot be read.
-    pub fn is_cut_off(&self, path: &Path) -> io::Result<bool> {
+    pub fn is_torn_write(&self, path: &Path) -> io::Result<bool> {
         ends_in_zeros(path, self.offset, &LIMITS)
     }
 
@@ -96,20 +96,20 @@ impl CommandReader {
     /// Returns [`ReplayError`] at the first malformed or rejected command. All earlier commands have been
     /// handled.
     pub fn feed(&mut self, bytes: &[u8], handle: &mut Handler<'_>) -> Result<(), ReplayError> {
-        let mut rest = std::mem::take(&mut self.rest);
-        if rest.is_empty() {
-            let kept = self.read(bytes, handle)?;
-            rest.extend_from_slice(&bytes[kept]);
+        let mut pending = std::mem::take(&mut self.pending);
+        if pending.is_empty() {
+            let unconsumed = self.read(bytes, handle)?;
+            pending.extend_from_slice(&bytes[unconsumed]);
         } else {
-            rest.extend_from_slice(bytes);
-            let kept = self.read(&rest, handle)?;
-            rest.truncate(kept.end);
-            rest.drain(..kept.start);
-            if rest.is_empty() && rest.capacity() > REST_KEPT_BYTES_MAX {
-                rest = Vec::new();
+            pending.extend_from_slice(bytes);
+            let unconsumed = self.read(&pending, handle)?;
+            pending.truncate(unconsumed.end);
+            pending.drain(..unconsumed.start);
+            if pending.is_empty() && pending.capacity() > PENDING_CAPACITY_MAX {
+                pending = Vec::new();
             }
         }
-        self.rest = rest;
+        self.pending = pending;
         Ok(())
     }
 
@@ -118,14 +118,15 @@ impl CommandReader {
     fn read(&mut self, bytes: &[u8], handle: &mut Handler<'_>) -> Result<Range<usize>, ReplayError> {
         let mut at = 0;
         loop {
-            let left = &bytes[at..];
-            match left.first() {
+            let remaining = &bytes[at..];
+            match remaining.first() {
                 None => return Ok(at..at),
-                Some(b'#') => match annotation(left) {
-                    Annotation::Whole(length) => {
-                        self.position.pass_line(&left[..length], self.offset);
-                        if let Some(unix_s) = second_of(&left[..length]) {
-                            self.seconds = Some((self.seconds.map_or(unix_s, |(first, _)| first), unix_s));
+                Some(b'#') => match scan_annotation(remaining) {
+                    Annotation::Complete(length) => {
+                        self.position.on_annotation(&remaining[..length], self.offset);
+                        if let Some(unix_s) = parse_timestamp(&remaining[..length]) {
+                            self.time_range =
+                                Some((self.time_range.map_or(unix_s, |(first, _)| first), unix_s));
                         }
                         at += length;
                         self.offset += length as u64;
@@ -140,16 +141,16 @@ impl CommandReader {
                     return Err(self.error(reason));
                 }
             }
-            match self.parser.advance(left, &LIMITS) {
+            match self.parser.advance(remaining, &LIMITS) {
                 Ok(Progress::Complete { consumed }) => {
-                    let result = handle(self.offset, self.parser.args(left));
+                    let result = handle(self.offset, self.parser.args(remaining));
                     self.parser.reset();
                     result.map_err(|reason| self.error(reason))?;
                     at += consumed;
-                    self.offset += consumed as u64 + std::mem::take(&mut self.passed_bytes);
+                    self.offset += consumed as u64 + std::mem::take(&mut self.consumed_bytes);
                 }
                 Ok(Progress::Incomplete { keep }) => {
-                    self.passed_bytes += (left.len() - keep) as u64;
+                    self.consumed_bytes += (remaining.len() - keep) as u64;
                     return Ok(at..at + keep);
                 }
                 Err(error) => return Err(self.error(String::from_utf8_lossy(&error.0).into_owned())),

@@ -64,8 +64,8 @@ impl Scan {
     }
 
     /// Returns true if the file ends with a complete command and no open transaction.
-    pub fn is_whole(&self) -> bool {
-        self.transaction.is_none() && !self.reader.is_halfway()
+    pub fn is_complete(&self) -> bool {
+        self.transaction.is_none() && !self.reader.has_partial_command()
     }
 
     /// Returns the reader, which tracks timestamps and the replication position.

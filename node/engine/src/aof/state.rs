@@ -8,13 +8,13 @@ use std::sync::atomic::Ordering;
 
 use rustix::event::{EventfdFlags, eventfd};
 
+use super::annotations::{EndMarker, PositionMarker};
 use super::directory::Directory;
-use super::lines::{EndLine, Mark};
-use super::order::{Beginning, Event, Order, Progress};
-use super::rewrite::Rewrites;
-use super::seconds::Seconds;
+use super::messages::{Event, Progress, WriterOptions, WriterRequest};
+use super::rewrite::RewriteState;
 use super::task::Task;
 use super::thread::AofThread;
+use super::timestamps::Timestamps;
 use crate::clock::Now;
 use crate::config::Fsync;
 use crate::rdb::write::ReplicationInfo;
@@ -22,13 +22,13 @@ use crate::replication::{Log, write_command};
 
 /// The stream is batched for at most this long, or up to this size, before the writer thread is woken. There
 /// is no batching if replies wait for the fsync.
-const GATHERED_US: u64 = 1_000;
-const GATHERED_BYTES: u64 = 256 << 10;
+const BATCH_US: u64 = 1_000;
+const BATCH_BYTES: u64 = 256 << 10;
 /// A position marker is repeated after this many stream bytes, so that one can always be found near the end
 /// of the file.
-pub(super) const MARK_EVERY_BYTES: u64 = 16 << 20;
+pub(super) const MARKER_INTERVAL_BYTES: u64 = 16 << 20;
 /// Backpressure threshold: the data thread blocks while more bytes than this await the writer.
-const WAITING_BYTES_MAX: u64 = 64 << 20;
+const QUEUED_BYTES_MAX: u64 = 64 << 20;
 
 /// The data thread's handle to the AOF. It owns the writer thread while the AOF is enabled.
 #[derive(Debug, Default)]
@@ -39,29 +39,29 @@ pub struct Aof {
     wake: Option<Arc<OwnedFd>>,
     fsync: Fsync,
     /// The stream offset up to which data has been passed to the writer thread.
-    handed: u64,
+    submitted_offset: u64,
     /// The start of the current batch, in microseconds on the monotonic clock.
-    gathered_since_us: u64,
+    batch_started_us: u64,
     /// True while fsync is suspended because a snapshot is being written (`no-appendfsync-on-rewrite`).
-    spares_disk: bool,
+    fsync_suspended: bool,
     /// True until the first rewrite completes. The files on disk cannot be loaded before then.
-    beginning: bool,
-    pub(super) seconds: Seconds,
+    awaits_first_rewrite: bool,
+    pub(super) timestamps: Timestamps,
     /// The replication position in the latest position marker.
-    said: Option<ReplicationInfo>,
+    last_marker: Option<ReplicationInfo>,
     /// The background task that post-processes a finished snapshot.
     pub(super) task: Option<Task>,
-    pub rewrites: Rewrites,
+    pub rewrites: RewriteState,
 }
 
 /// AOF statistics for `INFO`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Sizes {
+pub struct AofStats {
     /// The total size of all files, and the size of the base after the last rewrite or at startup.
     pub current_bytes: u64,
     pub base_bytes: u64,
     /// Bytes that were passed to the writer thread but are not written yet.
-    pub waiting_bytes: u64,
+    pub queued_bytes: u64,
     pub syncing: bool,
     pub delayed_syncs: u64,
 }
@@ -69,37 +69,46 @@ pub struct Sizes {
 impl Aof {
     /// Returns true if the AOF is enabled.
     #[inline]
-    pub fn is_on(&self) -> bool {
+    pub fn is_enabled(&self) -> bool {
         self.thread.is_some()
     }
 
     /// Returns true if the files hold the complete dataset, up to the offset passed to the writer thread.
-    pub fn can_be_loaded(&self) -> bool {
-        self.is_on() && !self.beginning
+    pub fn is_loadable(&self) -> bool {
+        self.is_enabled() && !self.awaits_first_rewrite
     }
 
     /// Returns the offset up to which the files are durable, or `None` if they cannot be loaded.
     pub fn loadable_offset(&self) -> Option<u64> {
-        self.can_be_loaded().then(|| self.synced_offset())
+        self.is_loadable().then(|| self.synced_offset())
     }
 
-    /// Starts appending the stream from `offset` to the files that were loaded. With `anew`, appends to new
+    /// Starts appending the stream from `offset` to the files that were loaded. With `replace_files`, appends to new
     /// files instead, which replace the old ones when the first rewrite completes.
     ///
     /// # Errors
     /// Fails if the files cannot be opened.
-    pub fn begin(&mut self, directory: Directory, anew: bool, fsync: Fsync, offset: u64) -> io::Result<()> {
+    pub fn start(
+        &mut self,
+        directory: Directory,
+        replace_files: bool,
+        fsync: Fsync,
+        offset: u64,
+    ) -> io::Result<()> {
         self.thread = None;
         // Only one thread at a time may modify the manifest.
-        self.stop_task();
+        self.cancel_task();
         let wake = self.waker()?;
         let base = directory.manifest().base.as_ref().map(|file| directory.path_of(&file.name));
-        let base_bytes =
-            base.filter(|_| !anew).and_then(|path| path.metadata().ok()).map_or(0, |data| data.len());
-        let thread = AofThread::start(Beginning { directory, anew, fsync, offset }, wake)?;
+        let base_bytes = base
+            .filter(|_| !replace_files)
+            .and_then(|path| path.metadata().ok())
+            .map_or(0, |data| data.len());
+        let thread = AofThread::start(WriterOptions { directory, replace_files, fsync, offset }, wake)?;
         self.rewrites.base_bytes = base_bytes;
-        (self.fsync, self.handed, self.beginning, self.spares_disk) = (fsync, offset, anew, false);
-        self.seconds.begin_file();
+        (self.fsync, self.submitted_offset, self.awaits_first_rewrite, self.fsync_suspended) =
+            (fsync, offset, replace_files, false);
+        self.timestamps.begin_file();
         self.thread = Some(thread);
         Ok(())
     }
@@ -113,31 +122,31 @@ impl Aof {
         Ok(self.wake.insert(wake).clone())
     }
 
-    /// Flushes and fsyncs the stream, then stops the writer thread. `place` is recorded as the replication
+    /// Flushes and fsyncs the stream, then stops the writer thread. `position` is recorded as the replication
     /// position for the next startup.
-    pub fn end(&mut self, log: &Log, place: ReplicationInfo) {
-        self.hand_over(log);
-        let is_followed = place.is_followed;
-        let mut bytes = Mark { place: place.clone(), skipped_bytes: 0 }.write();
+    pub fn end(&mut self, log: &Log, position: ReplicationInfo) {
+        self.flush_to_writer(log);
+        let is_followed = position.is_resumable;
+        let mut bytes = PositionMarker { position: position.clone(), skipped_bytes: 0 }.encode();
         if is_followed {
-            bytes.extend(EndLine { place, tail_bytes: 0 }.write());
+            bytes.extend(EndMarker { position, tail_bytes: 0 }.encode());
         }
-        self.send(Order::Append { bytes, end: self.handed });
+        self.send(WriterRequest::Append { bytes, end: self.submitted_offset });
         self.thread = None;
-        self.beginning = false;
+        self.awaits_first_rewrite = false;
     }
 
     /// Returns true if the batched stream data should now be passed to the writer thread. Waking that thread
     /// for every batch of requests would cost as much as executing them.
     #[inline]
-    pub fn is_hand_over_due(&mut self, log: &Log, now_us: u64) -> bool {
-        let gained = log.end() - self.handed;
-        if self.fsync == Fsync::Always || gained >= GATHERED_BYTES {
+    pub fn is_flush_due(&mut self, log: &Log, now_us: u64) -> bool {
+        let new_bytes = log.end() - self.submitted_offset;
+        if self.fsync == Fsync::Always || new_bytes >= BATCH_BYTES {
             return true;
         }
-        let due = now_us >= self.gathered_since_us + GATHERED_US;
-        if due || gained == 0 {
-            self.gathered_since_us = now_us;
+        let due = now_us >= self.batch_started_us + BATCH_US;
+        if due || new_bytes == 0 {
+            self.batch_started_us = now_us;
         }
         due
     }
@@ -145,82 +154,84 @@ impl Aof {
     /// Returns the monotonic deadline for passing the batch to the writer thread, or `None` if the batch is
     /// empty.
     #[inline]
-    pub fn hand_over_due_us(&self, log: &Log) -> Option<u64> {
-        (self.is_on() && log.end() > self.handed).then_some(self.gathered_since_us + GATHERED_US)
+    pub fn flush_deadline_us(&self, log: &Log) -> Option<u64> {
+        (self.is_enabled() && log.end() > self.submitted_offset).then_some(self.batch_started_us + BATCH_US)
     }
 
     /// Passes all new stream data to the writer thread.
     #[inline]
-    pub fn hand_over(&mut self, log: &Log) {
+    pub fn flush_to_writer(&mut self, log: &Log) {
         if let Some(thread) = &self.thread
-            && log.end() > self.handed
+            && log.end() > self.submitted_offset
         {
             let end = log.end();
-            if !log.reaches(self.handed) {
+            if !log.contains_offset(self.submitted_offset) {
                 // The log was trimmed too early, which is a bug. A rewrite restores the missing data.
-                self.rewrites.doubt();
+                self.rewrites.request_repair();
             }
-            let mut bytes = self.seconds.take_line().map(String::into_bytes).unwrap_or_default();
-            bytes.reserve_exact((end - self.handed) as usize);
-            log.pieces_from(self.handed).for_each(|piece| bytes.extend_from_slice(piece));
-            if let Some(place) =
-                self.said.as_mut().filter(|place| end - place.offset as u64 >= MARK_EVERY_BYTES)
+            let mut bytes = self.timestamps.take_line().map(String::into_bytes).unwrap_or_default();
+            bytes.reserve_exact((end - self.submitted_offset) as usize);
+            log.chunks_from(self.submitted_offset).for_each(|piece| bytes.extend_from_slice(piece));
+            if let Some(position) = self
+                .last_marker
+                .as_mut()
+                .filter(|position| end - position.offset as u64 >= MARKER_INTERVAL_BYTES)
             {
-                place.offset = end as i64;
-                bytes.extend(Mark { place: place.clone(), skipped_bytes: 0 }.write());
+                position.offset = end as i64;
+                bytes.extend(PositionMarker { position: position.clone(), skipped_bytes: 0 }.encode());
             }
-            thread.send(Order::Append { bytes, end });
-            self.handed = end;
-            // Backpressure: block while more than `WAITING_BYTES_MAX` await the writer. The wait ends if the
+            thread.send(WriterRequest::Append { bytes, end });
+            self.submitted_offset = end;
+            // Backpressure: block while more than `QUEUED_BYTES_MAX` await the writer. The wait ends if the
             // writer fails, because client writes are rejected in that state anyway.
-            thread.progress.wait_written(end.saturating_sub(WAITING_BYTES_MAX));
+            thread.progress.wait_written(end.saturating_sub(QUEUED_BYTES_MAX));
         }
     }
 
     /// Blocks until the whole stream is written and fsynced, or the writer has failed.
     pub fn drain(&mut self, log: &Log) {
-        self.hand_over(log);
+        self.flush_to_writer(log);
         if let Some(thread) = &self.thread {
-            thread.send(Order::Follow(self.fsync));
-            thread.progress.wait_synced(self.handed);
+            thread.send(WriterRequest::SetFsync(self.fsync));
+            thread.progress.wait_synced(self.submitted_offset);
         }
     }
 
     /// Sets the timestamp annotation for subsequent commands, if the second has changed.
     #[inline]
     pub fn set_timestamp(&mut self, log: &Log, unix_s: i64) {
-        if self.is_on() && self.seconds.is_over(unix_s) {
+        if self.is_enabled() && self.timestamps.is_outdated(unix_s) {
             // Earlier commands must precede the new annotation.
-            self.hand_over(log);
-            self.seconds.begin(unix_s);
+            self.flush_to_writer(log);
+            self.timestamps.set(unix_s);
         }
     }
 
     /// Stops writing timestamp annotations.
     pub fn stop_timestamps(&mut self) {
-        self.seconds.stop();
+        self.timestamps.stop();
     }
 
     /// Returns the offset before which the AOF no longer needs the log.
     #[inline]
     pub fn position(&self) -> Option<u64> {
-        self.thread.as_ref().map(|_| self.handed)
+        self.thread.as_ref().map(|_| self.submitted_offset)
     }
 
     /// Applies a new `appendfsync` policy.
     pub fn set_fsync(&mut self, fsync: Fsync) {
         if self.fsync != fsync {
             self.fsync = fsync;
-            self.send(Order::Follow(fsync));
+            self.send(WriterRequest::SetFsync(fsync));
         }
     }
 
     /// Suspends or resumes fsync (`no-appendfsync-on-rewrite`).
     #[inline]
-    pub fn spare_disk(&mut self, spare: bool) {
-        if self.spares_disk != spare {
-            self.spares_disk = spare;
-            self.send(Order::Spare(spare));
+    pub fn suspend_fsync(&mut self, suspend: bool) {
+        if self.fsync_suspended != suspend {
+            self.fsync_suspended = suspend;
+            self.send(WriterRequest::SuspendFsync(suspend));
         }
     }
 
@@ -252,14 +263,14 @@ impl Aof {
     }
 
     /// Returns the AOF statistics for `INFO`.
-    pub fn sizes(&self) -> Sizes {
-        let Some(progress) = self.progress() else { return Sizes::default() };
-        Sizes {
+    pub fn stats(&self) -> AofStats {
+        let Some(progress) = self.progress() else { return AofStats::default() };
+        AofStats {
             current_bytes: progress.size_bytes.load(Ordering::Relaxed),
             base_bytes: self.rewrites.base_bytes,
-            waiting_bytes: self.handed.saturating_sub(progress.written.load(Ordering::Relaxed)),
+            queued_bytes: self.submitted_offset.saturating_sub(progress.written.load(Ordering::Relaxed)),
             syncing: progress.syncing.load(Ordering::Relaxed),
-            delayed_syncs: progress.delayed.load(Ordering::Relaxed),
+            delayed_syncs: progress.delayed_syncs.load(Ordering::Relaxed),
         }
     }
 
@@ -271,23 +282,23 @@ impl Aof {
     }
 
     /// Returns true until the first rewrite has completed.
-    pub fn is_beginning(&self) -> bool {
-        self.beginning
+    pub fn awaits_first_rewrite(&self) -> bool {
+        self.awaits_first_rewrite
     }
 
-    pub fn note_begun(&mut self) {
-        self.beginning = false;
+    pub fn finish_first_rewrite(&mut self) {
+        self.awaits_first_rewrite = false;
     }
 
-    pub(super) fn send(&self, order: Order) {
+    pub(super) fn send(&self, request: WriterRequest) {
         if let Some(thread) = &self.thread {
-            thread.send(order);
+            thread.send(request);
         }
     }
 
     /// Records that the running rewrite failed, and discards its temporary base.
-    pub fn give_up_rewrite(&mut self, now: Now) {
-        self.send(Order::GiveUp);
+    pub fn abort_rewrite(&mut self, now: Now) {
+        self.send(WriterRequest::AbortRewrite);
         self.rewrites.end(false, now);
     }
 
@@ -296,7 +307,7 @@ impl Aof {
             let _ = rustix::io::read(wake, &mut [0u8; 8]);
         }
         let mut events = self.thread.as_ref().map(AofThread::take_events).unwrap_or_default();
-        events.extend(self.task.take_if(|task| task.is_over()).map(Task::end));
+        events.extend(self.task.take_if(|task| task.is_finished()).map(Task::cancel_and_join));
         events
     }
 
@@ -305,33 +316,36 @@ impl Aof {
     }
 
     /// Rotates to a new incremental file and writes its header with [`Self::begin_file`].
-    pub fn switch(&mut self, log: &Log, place: ReplicationInfo, db: Option<usize>) {
-        self.hand_over(log);
-        self.send(Order::Switch);
-        self.seconds.begin_file();
-        self.begin_file(place, db);
+    pub fn rotate(&mut self, log: &Log, position: ReplicationInfo, db: Option<usize>) {
+        self.flush_to_writer(log);
+        self.send(WriterRequest::Rotate);
+        self.timestamps.begin_file();
+        self.write_file_header(position, db);
     }
 
     /// Writes a position marker and a `SELECT` of `db`, the stream's current database, so that the following
     /// commands can be replayed without the earlier ones.
-    pub fn begin_file(&mut self, place: ReplicationInfo, db: Option<usize>) {
-        let (mut bytes, mut selection) = (Vec::new(), Vec::new());
+    pub fn write_file_header(&mut self, position: ReplicationInfo, db: Option<usize>) {
+        let (mut bytes, mut select_command) = (Vec::new(), Vec::new());
         if let Some(db) = db {
-            bytes.extend(self.seconds.take_line().unwrap_or_default().into_bytes());
-            write_command(&mut selection, [b"SELECT", db.to_string().as_bytes()].into_iter());
+            bytes.extend(self.timestamps.take_line().unwrap_or_default().into_bytes());
+            write_command(&mut select_command, [b"SELECT", db.to_string().as_bytes()].into_iter());
         }
-        bytes.extend(Mark { place: place.clone(), skipped_bytes: selection.len() as u64 }.write());
-        self.said = Some(place);
-        bytes.extend(selection);
-        self.send(Order::Append { bytes, end: self.handed });
-        self.send(Order::Claim);
+        bytes.extend(
+            PositionMarker { position: position.clone(), skipped_bytes: select_command.len() as u64 }
+                .encode(),
+        );
+        self.last_marker = Some(position);
+        bytes.extend(select_command);
+        self.send(WriterRequest::Append { bytes, end: self.submitted_offset });
+        self.send(WriterRequest::MarkExclusive);
     }
 
     /// Writes a marker that sets a new replication position for the following commands.
-    pub fn say_place(&mut self, place: ReplicationInfo) {
-        let bytes = Mark { place: place.clone(), skipped_bytes: 0 }.write();
-        self.said = Some(place);
-        self.send(Order::Append { bytes, end: self.handed });
+    pub fn write_position_marker(&mut self, position: ReplicationInfo) {
+        let bytes = PositionMarker { position: position.clone(), skipped_bytes: 0 }.encode();
+        self.last_marker = Some(position);
+        self.send(WriterRequest::Append { bytes, end: self.submitted_offset });
     }
 
     fn progress(&self) -> Option<&Progress> {

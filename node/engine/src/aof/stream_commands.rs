@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::value_commands::{PART_MEMBERS, command};
-use crate::collections::stream::{Entry, Group, Memory, Producers, Stream, StreamId};
-use crate::replication::{write_word, write_words_count};
+use super::value_commands::{STEP_MEMBERS, command};
+use crate::collections::stream::{Entry, Group, Producers, Retention, Stream, StreamId};
+use crate::replication::{write_array_header, write_bulk};
 
 /// Writes the commands for a stream incrementally.
 ///
@@ -13,18 +13,18 @@ use crate::replication::{write_word, write_words_count};
 /// therefore added as placeholders, and deleted again after they have been claimed.
 #[derive(Debug, Default)]
 pub(super) struct StreamWriter {
-    next: Part,
+    next: Phase,
     has_deleted: bool,
     for_import: bool,
 }
 
 /// The next phase to write, with its cursor.
 #[derive(Debug)]
-enum Part {
+enum Phase {
     /// The entries, starting at this ID.
     Entries(StreamId),
     /// The stream's metadata (`XSETID`).
-    Facts,
+    Metadata,
     /// A consumer group, starting at consumer `consumer` and at that consumer's pending entry `from`.
     Group {
         group: usize,
@@ -38,13 +38,13 @@ enum Part {
     End,
 }
 
-impl Default for Part {
+impl Default for Phase {
     fn default() -> Self {
         Self::Entries(StreamId::MIN)
     }
 }
 
-const FIRST_GROUP: Part = Part::Group { group: 0, consumer: 0, from: StreamId::MIN };
+const FIRST_GROUP: Phase = Phase::Group { group: 0, consumer: 0, from: StreamId::MIN };
 
 impl StreamWriter {
     /// Creates a writer for slot migration, which also transfers the consumers' seen and active times.
@@ -53,39 +53,39 @@ impl StreamWriter {
     }
 
     /// Resets the writer for the next stream.
-    pub fn begin(&mut self) {
-        (self.next, self.has_deleted) = (Part::default(), false);
+    pub fn reset(&mut self) {
+        (self.next, self.has_deleted) = (Phase::default(), false);
     }
 
     /// Writes the next batch of commands. Returns true when the stream is complete.
     pub fn step(&mut self, out: &mut Vec<u8>, key: &[u8], stream: &Stream) -> bool {
-        self.next = match std::mem::replace(&mut self.next, Part::End) {
-            Part::Entries(from) => match self.write_entries(out, key, stream, from) {
-                Some(next) => Part::Entries(next),
+        self.next = match std::mem::replace(&mut self.next, Phase::End) {
+            Phase::Entries(from) => match self.write_entries(out, key, stream, from) {
+                Some(next) => Phase::Entries(next),
                 // Deleting placeholders changes the metadata, so it is written afterwards.
                 None if self.has_deleted => FIRST_GROUP,
-                None => Part::Facts,
+                None => Phase::Metadata,
             },
-            Part::Facts => {
-                write_facts(out, key, stream, self.has_deleted);
-                if self.has_deleted { Part::Producers(None) } else { FIRST_GROUP }
+            Phase::Metadata => {
+                write_metadata(out, key, stream, self.has_deleted);
+                if self.has_deleted { Phase::Producers(None) } else { FIRST_GROUP }
             }
-            Part::Group { group, consumer, from } => match stream.groups.iter().nth(group) {
+            Phase::Group { group, consumer, from } => match stream.groups.iter().nth(group) {
                 Some((name, found)) => self.write_group(out, &[key, name], found, (group, consumer, from)),
-                None if self.has_deleted => Part::Deleted(StreamId::MIN),
-                None => Part::Producers(None),
+                None if self.has_deleted => Phase::Deleted(StreamId::MIN),
+                None => Phase::Producers(None),
             },
-            Part::Deleted(from) => match write_deletions(out, key, stream, from) {
-                Some(next) => Part::Deleted(next),
-                None => Part::Facts,
+            Phase::Deleted(from) => match write_deletions(out, key, stream, from) {
+                Some(next) => Phase::Deleted(next),
+                None => Phase::Metadata,
             },
-            Part::Producers(after) => match stream.producers.as_deref() {
+            Phase::Producers(after) => match stream.producers.as_deref() {
                 Some(producers) => write_producers(out, key, (stream, producers), after, self.for_import),
-                None => Part::End,
+                None => Phase::End,
             },
-            Part::End => Part::End,
+            Phase::End => Phase::End,
         };
-        matches!(self.next, Part::End)
+        matches!(self.next, Phase::End)
     }
 
     /// Writes a batch of entries starting at `from`. Returns the ID to resume from, if any.
@@ -102,11 +102,11 @@ impl StreamWriter {
                 self.has_deleted = true;
                 return command(out, &[b"XADD", key, id.as_bytes(), b"x", b"y"]);
             };
-            let words: Vec<Vec<u8>> =
+            let args: Vec<Vec<u8>> =
                 entry.fields.flat_map(|(name, value)| [name.to_vec(), value.to_vec()]).collect();
-            write_words_count(out, 3 + words.len());
-            [b"XADD", key, id.as_bytes()].into_iter().for_each(|word| write_word(out, word));
-            words.iter().for_each(|word| write_word(out, word));
+            write_array_header(out, 3 + args.len());
+            [b"XADD", key, id.as_bytes()].into_iter().for_each(|arg| write_bulk(out, arg));
+            args.iter().for_each(|arg| write_bulk(out, arg));
         })
     }
 
@@ -118,41 +118,41 @@ impl StreamWriter {
         names: &[&[u8]],
         group: &Group,
         (index, consumer, from): (usize, usize, StreamId),
-    ) -> Part {
+    ) -> Phase {
         if consumer == 0 && from == StreamId::MIN {
             let last = group.last_id.to_string();
             let read = group.entries_read.map_or("-1".to_owned(), |count| count.to_string());
             let position: [&[u8]; 3] = [last.as_bytes(), b"ENTRIESREAD", read.as_bytes()];
-            command(out, &around(names, &[b"XGROUP", b"CREATE"], &position));
+            command(out, &build_args(names, &[b"XGROUP", b"CREATE"], &position));
         }
         let Some(found) = group.consumers().nth(consumer) else {
             write_released(out, names, group);
-            return Part::Group { group: index + 1, consumer: 0, from: StreamId::MIN };
+            return Phase::Group { group: index + 1, consumer: 0, from: StreamId::MIN };
         };
         if from == StreamId::MIN {
-            command(out, &around(names, &[b"XGROUP", b"CREATECONSUMER"], &[found.name()]));
+            command(out, &build_args(names, &[b"XGROUP", b"CREATECONSUMER"], &[found.name()]));
         }
         let mut ids = found.pending(from..);
-        for id in ids.by_ref().take(PART_MEMBERS) {
+        for id in ids.by_ref().take(STEP_MEMBERS) {
             let Some(pending) = group.pending(id) else { continue };
             let (id, time) = (id.to_string(), pending.delivered_ms().to_string());
             let count = pending.deliveries.to_string();
-            let what: [&[u8]; 3] = [found.name(), b"0", id.as_bytes()];
-            let how: [&[u8]; 6] =
+            let claim_args: [&[u8]; 3] = [found.name(), b"0", id.as_bytes()];
+            let claim_options: [&[u8]; 6] =
                 [b"TIME", time.as_bytes(), b"RETRYCOUNT", count.as_bytes(), b"JUSTID", b"FORCE"];
-            command(out, &around(names, &[b"XCLAIM"], &[what.as_slice(), &how].concat()));
+            command(out, &build_args(names, &[b"XCLAIM"], &[claim_args.as_slice(), &claim_options].concat()));
         }
         match ids.next() {
-            Some(next) => Part::Group { group: index, consumer, from: next },
+            Some(next) => Phase::Group { group: index, consumer, from: next },
             None => {
                 if self.for_import {
                     // `XCLAIM` overwrote the consumer's seen and active times, so restore them.
                     let (seen, active) =
                         (found.seen_ms.to_string(), found.active_ms.unwrap_or(-1).to_string());
                     let times: [&[u8]; 3] = [found.name(), seen.as_bytes(), active.as_bytes()];
-                    command(out, &around(names, &[b"CLUSTER", b"IMPORTLINK", b"SEEN"], &times));
+                    command(out, &build_args(names, &[b"CLUSTER", b"IMPORTLINK", b"SEEN"], &times));
                 }
-                Part::Group { group: index, consumer: consumer + 1, from: StreamId::MIN }
+                Phase::Group { group: index, consumer: consumer + 1, from: StreamId::MIN }
             }
         }
     }
@@ -161,14 +161,14 @@ impl StreamWriter {
 /// Writes the entries that consumers have released (`XNACK`), in the order of their release.
 fn write_released(out: &mut Vec<u8>, names: &[&[u8]], group: &Group) {
     let released = group.released();
-    let alike = released.chunk_by(|(_, one), (_, other)| one == other);
-    for released in alike.flat_map(|alike| alike.chunks(PART_MEMBERS)) {
+    let same_count = released.chunk_by(|(_, one), (_, other)| one == other);
+    for released in same_count.flat_map(|same_count| same_count.chunks(STEP_MEMBERS)) {
         let ids: Vec<String> = released.iter().map(|(id, _)| id.to_string()).collect();
         let (count, deliveries) = (ids.len().to_string(), released[0].1.to_string());
-        let mut words: Vec<&[u8]> = vec![b"FAIL", b"IDS", count.as_bytes()];
-        words.extend(ids.iter().map(String::as_bytes));
-        words.extend([b"RETRYCOUNT" as &[u8], deliveries.as_bytes(), b"FORCE"]);
-        command(out, &around(names, &[b"XNACK"], &words));
+        let mut args: Vec<&[u8]> = vec![b"FAIL", b"IDS", count.as_bytes()];
+        args.extend(ids.iter().map(String::as_bytes));
+        args.extend([b"RETRYCOUNT" as &[u8], deliveries.as_bytes(), b"FORCE"]);
+        command(out, &build_args(names, &[b"XNACK"], &args));
     }
 }
 
@@ -181,11 +181,11 @@ fn visit_entries(
 ) -> Option<StreamId> {
     let pending = stream.groups.iter().flat_map(|(_, group)| {
         // Take one extra ID, which becomes the resume cursor.
-        group.pending_range(from..).take(PART_MEMBERS + 1).map(|(id, _)| id)
+        group.pending_range(from..).take(STEP_MEMBERS + 1).map(|(id, _)| id)
     });
     let mut pending: BTreeSet<StreamId> = pending.collect();
     let mut entries = stream.log.range(from, StreamId::MAX).peekable();
-    for _ in 0..PART_MEMBERS {
+    for _ in 0..STEP_MEMBERS {
         let id = entries.peek().map(|entry| entry.id).into_iter().chain(pending.first().copied()).min()?;
         pending.remove(&id);
         visit(id, entries.next_if(|entry| entry.id == id));
@@ -213,20 +213,20 @@ fn write_deletions(out: &mut Vec<u8>, key: &[u8], stream: &Stream, from: StreamI
     })
 }
 
-fn write_facts(out: &mut Vec<u8>, key: &[u8], stream: &Stream, is_there: bool) {
+fn write_metadata(out: &mut Vec<u8>, key: &[u8], stream: &Stream, key_exists: bool) {
     let log = &stream.log;
-    if log.is_empty() && !is_there {
+    if log.is_empty() && !key_exists {
         // Create an empty stream by adding an entry that is trimmed immediately.
         command(out, &[b"XADD", key, b"MAXLEN", b"0", b"0-1", b"x", b"y"]);
     }
     let (last, deleted) = (log.last_id.to_string(), log.max_deleted_id.to_string());
     let added = log.entries_added.to_string();
-    let facts = [b"ENTRIESADDED".as_slice(), added.as_bytes(), b"MAXDELETEDID", deleted.as_bytes()];
-    command(out, &[&[b"XSETID", key, last.as_bytes()], facts.as_slice()].concat());
+    let metadata = [b"ENTRIESADDED".as_slice(), added.as_bytes(), b"MAXDELETEDID", deleted.as_bytes()];
+    command(out, &[&[b"XSETID", key, last.as_bytes()], metadata.as_slice()].concat());
 }
 
 /// Builds a command's arguments: `first`, then `names` (key and group), then `last`.
-fn around<'a>(names: &[&'a [u8]], first: &[&'a [u8]], last: &[&'a [u8]]) -> Vec<&'a [u8]> {
+fn build_args<'a>(names: &[&'a [u8]], first: &[&'a [u8]], last: &[&'a [u8]]) -> Vec<&'a [u8]> {
     [first, names, last].concat()
 }
 
@@ -236,21 +236,21 @@ fn write_producers(
     key: &[u8],
     (stream, producers): (&Stream, &Producers),
     after: Option<(StreamId, Arc<[u8]>)>,
-    knows_gone: bool,
-) -> Part {
-    if after.is_none() && producers.memory != Memory::default() {
-        let Memory { duration_s, ids_max } = producers.memory;
+    include_deleted: bool,
+) -> Phase {
+    if after.is_none() && producers.retention != Retention::default() {
+        let Retention { duration_s, ids_max } = producers.retention;
         let (duration, count) = (duration_s.to_string(), ids_max.to_string());
         let settings: [&[u8]; 4] = [b"IDMP-DURATION", duration.as_bytes(), b"IDMP-MAXSIZE", count.as_bytes()];
         command(out, &[&[b"XCFGSET", key], settings.as_slice()].concat());
     }
     let mut last = None;
-    for (id, producer, own_id) in producers.known_after(after.as_ref()).take(PART_MEMBERS) {
+    for (id, producer, idempotent_id) in producers.tracked_after(after.as_ref()).take(STEP_MEMBERS) {
         // Redis rejects records for entries that no longer exist.
-        if knows_gone || stream.log.contains(id) {
-            command(out, &[b"XIDMPRECORD", key, producer, own_id, id.to_string().as_bytes()]);
+        if include_deleted || stream.log.contains(id) {
+            command(out, &[b"XIDMPRECORD", key, producer, idempotent_id, id.to_string().as_bytes()]);
         }
         last = Some((id, Arc::clone(producer)));
     }
-    last.map_or(Part::End, |last| Part::Producers(Some(last)))
+    last.map_or(Phase::End, |last| Phase::Producers(Some(last)))
 }

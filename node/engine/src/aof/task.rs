@@ -10,16 +10,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
 
 use super::Aof;
+use super::convert::convert_to_commands;
 use super::directory::Directory;
 use super::manifest::BaseFormat;
-use super::order::{Event, Order};
-use super::translate::translate;
+use super::messages::{Event, WriterRequest};
 use crate::rdb::read::LoadOptions;
 
 /// A background file operation that produces one [`Event`]. It has exclusive access to its files until then.
 pub(super) struct Task {
-    is_over: Arc<AtomicBool>,
-    is_unwanted: Arc<AtomicBool>,
+    is_finished: Arc<AtomicBool>,
+    is_cancelled: Arc<AtomicBool>,
     thread: JoinHandle<Event>,
 }
 
@@ -29,31 +29,31 @@ impl Task {
     ///
     /// # Errors
     /// Fails if the thread cannot be spawned.
-    pub fn begin(
+    pub fn spawn(
         wake: Arc<OwnedFd>,
         work: impl FnOnce(&AtomicBool) -> Event + Send + 'static,
     ) -> io::Result<Self> {
-        let (is_over, is_unwanted) = (Arc::<AtomicBool>::default(), Arc::<AtomicBool>::default());
-        let (over, unwanted) = (is_over.clone(), is_unwanted.clone());
+        let (is_finished, is_cancelled) = (Arc::<AtomicBool>::default(), Arc::<AtomicBool>::default());
+        let (finished, cancelled) = (is_finished.clone(), is_cancelled.clone());
         let run = move || {
-            let event = work(&unwanted);
-            over.store(true, Ordering::Release);
+            let event = work(&cancelled);
+            finished.store(true, Ordering::Release);
             // The write fails only if the eventfd counter is full, in which case it is already readable.
             let _ = rustix::io::write(&*wake, &1u64.to_ne_bytes());
             event
         };
         let thread = thread::Builder::new().name("aof-base".to_owned()).spawn(run)?;
-        Ok(Self { is_over, is_unwanted, thread })
+        Ok(Self { is_finished, is_cancelled, thread })
     }
 
-    /// Returns true if the work has finished, so [`Task::end`] will not block.
-    pub fn is_over(&self) -> bool {
-        self.is_over.load(Ordering::Acquire)
+    /// Returns true if the work has finished, so [`Task::cancel_and_join`] will not block.
+    pub fn is_finished(&self) -> bool {
+        self.is_finished.load(Ordering::Acquire)
     }
 
     /// Joins the thread and returns its event. Unfinished work is cancelled, which takes a few milliseconds.
-    pub fn end(self) -> Event {
-        self.is_unwanted.store(true, Ordering::Relaxed);
+    pub fn cancel_and_join(self) -> Event {
+        self.is_cancelled.store(true, Ordering::Relaxed);
         let panicked =
             |_| Event::Installed(Err(io::Error::other("the thread that prepares the new AOF base panicked")));
         self.thread.join().unwrap_or_else(panicked)
@@ -62,7 +62,7 @@ impl Task {
 
 impl fmt::Debug for Task {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Task").field("is_over", &self.is_over).finish_non_exhaustive()
+        f.debug_struct("Task").field("is_over", &self.is_finished).finish_non_exhaustive()
     }
 }
 
@@ -73,12 +73,12 @@ impl Aof {
     /// # Errors
     /// Fails if the thread or the eventfd cannot be created.
     pub fn install(&mut self, format: BaseFormat, directory: impl FnOnce() -> Directory) -> io::Result<()> {
-        if self.is_on() {
-            self.send(Order::Install(format));
+        if self.is_enabled() {
+            self.send(WriterRequest::Install(format));
             return Ok(());
         }
         let (wake, mut directory) = (self.waker()?, directory());
-        self.task = Some(Task::begin(wake, move |_| {
+        self.task = Some(Task::spawn(wake, move |_| {
             let result = directory.install_base(format, 0, false);
             if result.is_ok() {
                 directory.delete_history();
@@ -92,16 +92,21 @@ impl Aof {
     ///
     /// # Errors
     /// Fails if the thread or the eventfd cannot be created.
-    pub fn translate(&mut self, path: PathBuf, options: LoadOptions, databases: usize) -> io::Result<()> {
-        let (wake, line) = (self.waker()?, self.seconds.line());
-        self.task = Some(Task::begin(wake, move |is_unwanted| {
-            Event::Translated(translate(&path, line, options, databases, is_unwanted))
+    pub fn convert_to_commands(
+        &mut self,
+        path: PathBuf,
+        options: LoadOptions,
+        databases: usize,
+    ) -> io::Result<()> {
+        let (wake, timestamp_line) = (self.waker()?, self.timestamps.line());
+        self.task = Some(Task::spawn(wake, move |is_cancelled| {
+            Event::Converted(convert_to_commands(&path, timestamp_line, options, databases, is_cancelled))
         })?);
         Ok(())
     }
 
     /// Cancels the background task, if there is one.
-    pub fn stop_task(&mut self) {
-        self.task.take().map(Task::end);
+    pub fn cancel_task(&mut self) {
+        self.task.take().map(Task::cancel_and_join);
     }
 }

@@ -7,18 +7,18 @@ use std::path::PathBuf;
 
 use proptest::prelude::*;
 
-use super::{StartError, Stored, place};
+use super::{ExistingAof, StartError, aof_paths};
 use crate::clients::SessionFlags;
 use crate::config::Config;
-use crate::testing::{Host, Node, Scratch};
+use crate::testing::{Node, TempDir, TestServer};
 
 /// Starts a node with the AOF enabled in `scratch`.
-fn node(scratch: &Scratch) -> Node {
-    started(scratch, &[]).expect("the AOF should load")
+fn node(scratch: &TempDir) -> Node {
+    try_start(scratch, &[]).expect("the AOF should load")
 }
 
-fn started(scratch: &Scratch, settings: &[(&str, &str)]) -> Result<Node, StartError> {
-    let mut node = Node::alone();
+fn try_start(scratch: &TempDir, settings: &[(&str, &str)]) -> Result<Node, StartError> {
+    let mut node = Node::standalone();
     let dir = scratch.path().to_str().unwrap();
     let always = [("dir", dir), ("appendonly", "yes")];
     node.core.server.config.set_at_start(always.iter().chain(settings).copied()).unwrap();
@@ -32,7 +32,7 @@ fn append(node: &mut Node, lines: &[&str]) -> Vec<u64> {
         .iter()
         .map(|line| {
             assert!(!node.run(line).starts_with('-'), "{line}");
-            node.core.server.append();
+            node.core.server.flush_aof();
             let server = &mut node.core.server;
             server.aof.drain(&server.stream.log);
             fs::metadata(incremental(node, 1)).unwrap().len()
@@ -41,20 +41,20 @@ fn append(node: &mut Node, lines: &[&str]) -> Vec<u64> {
 }
 
 fn incremental(node: &Node, seq: usize) -> PathBuf {
-    let place = place(&node.core.server.config);
-    place.dir.join(place.folder).join(format!("appendonly.aof.{seq}.incr.aof"))
+    let paths = aof_paths(&node.core.server.config);
+    paths.dir.join(paths.folder).join(format!("appendonly.aof.{seq}.incr.aof"))
 }
 
 /// Returns the replication offset of the AOF in `scratch`, without loading it.
-fn stored_offset(scratch: &Scratch) -> Option<u64> {
+fn stored_offset(scratch: &TempDir) -> Option<u64> {
     let mut config = Config::default();
     config.set_at_start([("dir", scratch.path().to_str().unwrap())]).unwrap();
-    let place = Stored::find(&config).unwrap()?.place?;
-    Some(place.offset as u64)
+    let position = ExistingAof::find(&config).unwrap()?.position?;
+    Some(position.offset as u64)
 }
 
 /// Returns a text dump of all keys, values and expiry times.
-fn state(node: &mut Node) -> String {
+fn dump_keyspace(node: &mut Node) -> String {
     let mut text = String::new();
     for db in [0, 1] {
         node.run(&format!("SELECT {db}"));
@@ -77,7 +77,7 @@ fn state(node: &mut Node) -> String {
     text
 }
 
-const LINES: &[&str] = &[
+const COMMANDS: &[&str] = &[
     "SET a 1",
     "INCRBY a 41",
     "SET volatile v EX 1000",
@@ -101,68 +101,68 @@ const LINES: &[&str] = &[
 
 #[test]
 fn restart_restores_all_data_from_the_aof() {
-    let scratch = Scratch::new();
+    let scratch = TempDir::new();
     let mut first = node(&scratch);
-    append(&mut first, LINES);
-    let expected = state(&mut first);
+    append(&mut first, COMMANDS);
+    let expected = dump_keyspace(&mut first);
     first.core.stop_aof();
     let mut second = node(&scratch);
-    assert_eq!(state(&mut second), expected);
+    assert_eq!(dump_keyspace(&mut second), expected);
     append(&mut second, &["SELECT 1", "SET more 1"]);
-    let expected = state(&mut second);
+    let expected = dump_keyspace(&mut second);
     drop(second);
     let mut third = node(&scratch);
     assert_eq!(third.core.server.stats.commands_processed, 0);
-    assert_eq!(state(&mut third), expected);
+    assert_eq!(dump_keyspace(&mut third), expected);
 }
 
 #[test]
 fn aof_truncated_at_any_offset_loads_a_prefix_of_the_writes() {
-    let scratch = Scratch::new();
+    let scratch = TempDir::new();
     let mut first = node(&scratch);
-    let mut states = vec![(0, state(&mut first), 0)];
-    for line in LINES {
+    let mut states = vec![(0, dump_keyspace(&mut first), 0)];
+    for line in COMMANDS {
         let length = append(&mut first, &[line])[0];
         if first.session.flags.contains(SessionFlags::MULTI) {
             continue;
         }
         let db = first.session.db;
-        states.push((length, state(&mut first), first.core.server.stream.log.end()));
+        states.push((length, dump_keyspace(&mut first), first.core.server.stream.log.end()));
         first.session.db = db;
     }
     let path = incremental(&first, 1);
     first.core.stop_aof();
-    let whole = fs::read(&path).unwrap();
-    for length in (0..=whole.len()).rev() {
+    let complete = fs::read(&path).unwrap();
+    for length in (0..=complete.len()).rev() {
         // A power failure can leave zeros in place of unwritten bytes. Test that only at every fifth length,
         // because restarts are slow.
         for zeros in [0, 7].into_iter().take(if length % 5 == 0 { 2 } else { 1 }) {
-            let mut bytes = whole[..length].to_vec();
+            let mut bytes = complete[..length].to_vec();
             bytes.resize(length + zeros, 0);
             fs::write(&path, &bytes).unwrap();
             let index = states.partition_point(|(at, ..)| *at <= length as u64) - 1;
             // The offset may include the `SELECT` that precedes the next command.
             let next = states.get(index + 1).map_or(u64::MAX, |next| next.2);
             let offset = stored_offset(&scratch);
-            let is_right = |offset| (states[index].2..next).contains(&offset);
+            let is_expected = |offset| (states[index].2..next).contains(&offset);
             assert!(
-                offset.map_or(index == 0, is_right),
+                offset.map_or(index == 0, is_expected),
                 "offset {offset:?} after truncating to {length} bytes"
             );
-            let mut cut = node(&scratch);
-            assert_eq!(state(&mut cut), states[index].1, "truncated to {length} bytes");
+            let mut restarted = node(&scratch);
+            assert_eq!(dump_keyspace(&mut restarted), states[index].1, "truncated to {length} bytes");
             // The torn tail was truncated, so new commands follow a complete one.
-            append(&mut cut, &["SET after 1"]);
-            let expected = state(&mut cut);
-            drop(cut);
-            assert_eq!(state(&mut node(&scratch)), expected);
+            append(&mut restarted, &["SET after 1"]);
+            let expected = dump_keyspace(&mut restarted);
+            drop(restarted);
+            assert_eq!(dump_keyspace(&mut node(&scratch)), expected);
         }
     }
 }
 
 #[test]
 fn startup_fails_on_disallowed_truncation_corruption_or_missing_file() {
-    let scratch = Scratch::new();
+    let scratch = TempDir::new();
     let mut first = node(&scratch);
     append(&mut first, &["SET a 1", "SET b 2"]);
     let path = incremental(&first, 1);
@@ -173,29 +173,29 @@ fn startup_fails_on_disallowed_truncation_corruption_or_missing_file() {
     bytes.truncate(bytes.iter().rposition(|byte| *byte == b'#').unwrap());
     let message = |result: Result<Node, StartError>| result.err().unwrap().to_string();
     fs::write(&path, &bytes[..bytes.len() - 3]).unwrap();
-    let refused = message(started(&scratch, &[("aof-load-truncated", "no")]));
-    let place = format!("{} at offset {}", path.display(), bytes.len() - 27);
-    assert!(refused.contains(&place), "{refused}");
+    let error_text = message(try_start(&scratch, &[("aof-load-truncated", "no")]));
+    let location = format!("{} at offset {}", path.display(), bytes.len() - 27);
+    assert!(error_text.contains(&location), "{error_text}");
     assert_eq!(fs::read(&path).unwrap().len(), bytes.len() - 3);
     // Corruption before the tail is never truncated away.
     let mut damaged = bytes.clone();
     damaged[start + 30] = b'x';
     fs::write(&path, &damaged).unwrap();
-    let refused = message(started(&scratch, &[]));
+    let error_text = message(try_start(&scratch, &[]));
     assert!(
-        refused.contains(&format!("bad file format reading the append only file {}", path.display())),
-        "{refused}"
+        error_text.contains(&format!("bad file format reading the append only file {}", path.display())),
+        "{error_text}"
     );
-    assert!(refused.contains(&format!("at offset {}", start + 23)), "{refused}");
+    assert!(error_text.contains(&format!("at offset {}", start + 23)), "{error_text}");
     fs::remove_file(&path).unwrap();
-    assert!(message(started(&scratch, &[])).contains("listed in the AOF manifest but does not exist"));
+    assert!(message(try_start(&scratch, &[])).contains("listed in the AOF manifest but does not exist"));
     fs::write(path.parent().unwrap().join("appendonly.aof.manifest"), "nonsense\n").unwrap();
-    assert!(message(started(&scratch, &[])).contains("Invalid AOF manifest file format at line 1"));
+    assert!(message(try_start(&scratch, &[])).contains("Invalid AOF manifest file format at line 1"));
 }
 
 #[test]
 fn legacy_aof_is_adopted_as_the_base() {
-    let scratch = Scratch::new();
+    let scratch = TempDir::new();
     let old = scratch.path().join("appendonly.aof");
     fs::write(&old, "*3\r\n$3\r\nSET\r\n$3\r\nold\r\n$1\r\n1\r\n").unwrap();
     let mut first = node(&scratch);
@@ -208,7 +208,7 @@ fn legacy_aof_is_adopted_as_the_base() {
 
 #[test]
 fn load_errors_from_corrupt_bytes_include_the_offset() {
-    let scratch = Scratch::new();
+    let scratch = TempDir::new();
     let mut first = node(&scratch);
     append(&mut first, &["SET key value", "RPUSH list a b c"]);
     let path = incremental(&first, 1);
@@ -220,7 +220,7 @@ fn load_errors_from_corrupt_bytes_include_the_offset() {
         fs::write(&path, &damaged).unwrap();
         // If startup succeeds, the flipped byte was in a value, or it made a length too large so that the
         // rest is read as that value.
-        if let Err(error) = started(&scratch, &[]) {
+        if let Err(error) = try_start(&scratch, &[]) {
             assert!(error.to_string().contains(" at offset "), "{error}");
         }
     }
@@ -234,7 +234,7 @@ proptest! {
         ops in prop::collection::vec((0usize..9, 0usize..6, 0i64..50), 1..60),
         restarts in prop::collection::vec(0usize..60, 0..3),
     ) {
-        let scratch = Scratch::new();
+        let scratch = TempDir::new();
         let mut current = node(&scratch);
         for (index, (op, key, number)) in ops.into_iter().enumerate() {
             let line = match op {
@@ -249,12 +249,12 @@ proptest! {
                 _ => format!("DEL s{key} l{key}"),
             };
             current.run(&line);
-            current.core.server.append();
+            current.core.server.flush_aof();
             if restarts.contains(&index) {
-                let expected = state(&mut current);
+                let expected = dump_keyspace(&mut current);
                 current.core.stop_aof();
                 current = node(&scratch);
-                prop_assert_eq!(state(&mut current), expected);
+                prop_assert_eq!(dump_keyspace(&mut current), expected);
             }
         }
     }
@@ -263,11 +263,11 @@ proptest! {
 /// Runs the persistence work of one event-loop iteration.
 fn turn(node: &mut Node) {
     let core = &mut node.core;
-    core.image_turn(false);
-    core.disk_reported();
-    core.aof_reported();
+    core.snapshot_turn(false);
+    core.handle_disk_reports();
+    core.handle_aof_events();
     core.rewrite_if_scheduled();
-    core.server.append();
+    core.server.flush_aof();
 }
 
 fn rewrite(node: &mut Node) {
@@ -279,14 +279,14 @@ fn rewrite(node: &mut Node) {
 
 /// Copies the files as a crash would leave them. Retries if the manifest changes meanwhile, because files
 /// exist only while it lists them.
-fn copy_of(scratch: &Scratch) -> Scratch {
+fn crash_copy(scratch: &TempDir) -> TempDir {
     let folder = scratch.path().join("appendonlydir");
     let manifest = || fs::read(folder.join("appendonly.aof.manifest")).unwrap();
     loop {
-        let copy = Scratch::new();
+        let copy = TempDir::new();
         let before = manifest();
         fs::create_dir(copy.path().join("appendonlydir")).unwrap();
-        for name in names(scratch) {
+        for name in file_names(scratch) {
             // A temporary file may have been renamed in the meantime.
             let _ = fs::copy(folder.join(&name), copy.path().join("appendonlydir").join(name));
         }
@@ -296,19 +296,19 @@ fn copy_of(scratch: &Scratch) -> Scratch {
     }
 }
 
-fn names(scratch: &Scratch) -> Vec<String> {
+fn file_names(scratch: &TempDir) -> Vec<String> {
     let entries = fs::read_dir(scratch.path().join("appendonlydir")).unwrap();
-    let mut names: Vec<String> =
+    let mut file_names: Vec<String> =
         entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
-    names.sort();
-    names
+    file_names.sort();
+    file_names
 }
 
 #[test]
 fn rewrite_replaces_old_files_and_preserves_data() {
-    let scratch = Scratch::new();
+    let scratch = TempDir::new();
     let mut first = node(&scratch);
-    append(&mut first, LINES);
+    append(&mut first, COMMANDS);
     for _ in 0..500 {
         first.run("INCR counter");
     }
@@ -323,20 +323,20 @@ fn rewrite_replaces_old_files_and_preserves_data() {
     rewrite(&mut first);
     assert!(first.core.server.aof.rewrites.last_succeeded);
     assert_eq!(
-        names(&scratch),
+        file_names(&scratch),
         ["appendonly.aof.1.base.rdb", "appendonly.aof.2.incr.aof", "appendonly.aof.manifest"]
     );
-    let expected = state(&mut first);
+    let expected = dump_keyspace(&mut first);
     assert!(expected.contains("1 after"));
     first.core.stop_aof();
-    assert_eq!(state(&mut node(&scratch)), expected);
+    assert_eq!(dump_keyspace(&mut node(&scratch)), expected);
 }
 
 #[test]
 fn crash_at_any_point_of_a_rewrite_loses_no_data() {
-    let scratch = Scratch::new();
+    let scratch = TempDir::new();
     let mut first = node(&scratch);
-    append(&mut first, LINES);
+    append(&mut first, COMMANDS);
     first.run("BGREWRITEAOF");
     for step in 0..40 {
         first.run(&format!("SET step {step}"));
@@ -344,12 +344,12 @@ fn crash_at_any_point_of_a_rewrite_loses_no_data() {
         turn(&mut first);
         let server = &mut first.core.server;
         server.aof.drain(&server.stream.log);
-        let copy = copy_of(&scratch);
+        let copy = crash_copy(&scratch);
         assert_eq!(stored_offset(&copy), Some(first.core.server.stream.log.end()), "step {step}");
         let db = first.session.db;
-        let expected = state(&mut first);
+        let expected = dump_keyspace(&mut first);
         first.session.db = db;
-        assert_eq!(state(&mut node(&copy)), expected, "step {step}");
+        assert_eq!(dump_keyspace(&mut node(&copy)), expected, "step {step}");
         if step == 20 {
             first.run("BGREWRITEAOF");
         }
@@ -360,26 +360,26 @@ fn crash_at_any_point_of_a_rewrite_loses_no_data() {
 
 #[test]
 fn enabling_the_aof_at_runtime_includes_existing_data() {
-    let scratch = Scratch::new();
-    let mut first = started(&scratch, &[]).unwrap();
+    let scratch = TempDir::new();
+    let mut first = try_start(&scratch, &[]).unwrap();
     first.expect(&[
         ("SET old 1", "+OK\r\n"),
         ("CONFIG SET appendonly no", "+OK\r\n"),
         ("SET between 2", "+OK\r\n"),
     ]);
-    assert!(!first.core.server.aof.is_on());
+    assert!(!first.core.server.aof.is_enabled());
     first.expect(&[("CONFIG SET appendonly yes", "+OK\r\n"), ("SET new 3", "+OK\r\n")]);
     rewrite(&mut first);
     first.run("SET newer 4");
-    let expected = state(&mut first);
-    first.core.server.append();
+    let expected = dump_keyspace(&mut first);
+    first.core.server.flush_aof();
     first.core.stop_aof();
     assert_eq!(
-        names(&scratch),
+        file_names(&scratch),
         ["appendonly.aof.1.base.rdb", "appendonly.aof.2.incr.aof", "appendonly.aof.manifest"]
     );
-    assert_eq!(state(&mut node(&scratch)), expected);
-    let mut none = Node::alone();
+    assert_eq!(dump_keyspace(&mut node(&scratch)), expected);
+    let mut none = Node::standalone();
     let dir = [("dir", "/nosuch/folder")];
     none.core.server.config.set_at_start(dir).unwrap();
     none.expect(&[
@@ -394,11 +394,11 @@ fn enabling_the_aof_at_runtime_includes_existing_data() {
 
 #[test]
 fn position_marker_is_repeated_in_long_files() {
-    let scratch = Scratch::new();
+    let scratch = TempDir::new();
     let mut first = node(&scratch);
     let value = vec![b'x'; 5 << 20];
     for number in 0..8 {
-        first.run_words(&[b"SET", format!("{number}").as_bytes(), &value]);
+        first.run_binary(&[b"SET", format!("{number}").as_bytes(), &value]);
         append(&mut first, &["INCR counter"]);
     }
     let bytes = fs::read(incremental(&first, 1)).unwrap();
@@ -408,23 +408,23 @@ fn position_marker_is_repeated_in_long_files() {
 
 #[test]
 fn rewrite_inside_a_transaction_starts_after_exec() {
-    let scratch = Scratch::new();
+    let scratch = TempDir::new();
     let mut first = node(&scratch);
     for line in ["MULTI", "INCR a", "BGREWRITEAOF", "INCR a"] {
         first.run(line);
     }
     assert_eq!(first.run("EXEC"), "*3\r\n:1\r\n+Background append only file rewriting scheduled\r\n:2\r\n");
     rewrite(&mut first);
-    let expected = state(&mut first);
+    let expected = dump_keyspace(&mut first);
     first.core.stop_aof();
-    assert_eq!(state(&mut node(&scratch)), expected);
+    assert_eq!(dump_keyspace(&mut node(&scratch)), expected);
 }
 
 #[test]
 fn aof_growth_triggers_automatic_rewrite() {
-    let scratch = Scratch::new();
+    let scratch = TempDir::new();
     let settings = [("auto-aof-rewrite-min-size", "1kb"), ("auto-aof-rewrite-percentage", "100")];
-    let mut first = started(&scratch, &settings).unwrap();
+    let mut first = try_start(&scratch, &settings).unwrap();
     for _ in 0..100 {
         append(&mut first, &["SET k v"]);
         first.core.schedule_rewrite_if_due();
@@ -432,10 +432,10 @@ fn aof_growth_triggers_automatic_rewrite() {
             break;
         }
     }
-    let sizes = first.core.server.aof.sizes();
+    let sizes = first.core.server.aof.stats();
     assert!((1_024..1_200).contains(&sizes.current_bytes), "{sizes:?}");
     rewrite(&mut first);
-    let sizes = first.core.server.aof.sizes();
+    let sizes = first.core.server.aof.stats();
     assert!(sizes.base_bytes > 0 && sizes.current_bytes < 300, "{sizes:?}");
     first.core.schedule_rewrite_if_due();
     assert!(!first.core.server.aof.rewrites.scheduled);
@@ -443,16 +443,16 @@ fn aof_growth_triggers_automatic_rewrite() {
 
 #[test]
 fn debug_loadaof_reloads_the_files_at_runtime() {
-    let scratch = Scratch::new();
-    let mut host = Host::alone();
+    let scratch = TempDir::new();
+    let mut host = TestServer::standalone();
     let mut wire = host.connect();
     let config = &mut host.core.server.config;
-    config.enable_debug_command = crate::config::DebugAccess::Everybody;
+    config.enable_debug_command = crate::config::DebugAccess::Enabled;
     config.dir = scratch.path().display().to_string();
     let no_file = "-ERR there is no append only file that could be loaded now\r\n";
     assert_eq!(host.run(&mut wire, "DEBUG LOADAOF"), no_file);
     assert_eq!(host.run(&mut wire, "SET k before\nCONFIG SET appendonly yes"), "+OK\r\n+OK\r\n");
-    while !host.core.server.aof.can_be_loaded() {
+    while !host.core.server.aof.is_loadable() {
         host.wait();
     }
     host.run(&mut wire, "SET k v\nRPUSH l 1 2\nSELECT 1\nSET other v");

@@ -8,7 +8,7 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use super::order::{Beginning, Event, Order, Progress};
+use super::messages::{Event, Progress, WriterOptions, WriterRequest};
 use super::writer::Writer;
 use crate::clock::monotonic_us;
 
@@ -16,7 +16,7 @@ use crate::clock::monotonic_us;
 /// fsynced.
 #[derive(Debug)]
 pub(super) struct AofThread {
-    orders: Option<Sender<Order>>,
+    requests: Option<Sender<WriterRequest>>,
     events: Receiver<Event>,
     thread: Option<JoinHandle<()>>,
     pub progress: Arc<Progress>,
@@ -30,23 +30,23 @@ impl AofThread {
     ///
     /// # Errors
     /// Fails if the files cannot be opened or the thread cannot be spawned.
-    pub fn start(beginning: Beginning, wake: Arc<OwnedFd>) -> io::Result<Self> {
+    pub fn start(options: WriterOptions, wake: Arc<OwnedFd>) -> io::Result<Self> {
         let progress = Arc::new(Progress::default());
-        let temporary_base = beginning.directory.temporary_base();
-        let writer = Writer::begin(beginning, progress.clone())?;
-        let (orders, receiver) = mpsc::channel();
+        let temporary_base = options.directory.temporary_base();
+        let writer = Writer::open(options, progress.clone())?;
+        let (requests, receiver) = mpsc::channel();
         let (sender, events) = mpsc::channel();
         let thread = thread::Builder::new()
             .name("aof".to_owned())
             .spawn(move || run(writer, &receiver, &sender, &wake))?;
-        Ok(Self { orders: Some(orders), events, thread: Some(thread), progress, temporary_base })
+        Ok(Self { requests: Some(requests), events, thread: Some(thread), progress, temporary_base })
     }
 
     /// Queues a request for the thread.
-    pub fn send(&self, order: Order) {
-        if let Some(orders) = &self.orders {
+    pub fn send(&self, request: WriterRequest) {
+        if let Some(requests) = &self.requests {
             // The thread exits only after this sender is dropped.
-            let _ = orders.send(order);
+            let _ = requests.send(request);
         }
     }
 
@@ -58,7 +58,7 @@ impl AofThread {
 
 impl Drop for AofThread {
     fn drop(&mut self) {
-        self.orders = None;
+        self.requests = None;
         if let Some(thread) = self.thread.take() {
             // If the thread panicked, the panic has already been reported.
             let _ = thread.join();
@@ -66,27 +66,27 @@ impl Drop for AofThread {
     }
 }
 
-fn run(mut writer: Writer, orders: &Receiver<Order>, events: &Sender<Event>, wake: &OwnedFd) {
-    let mut seen = writer.state();
+fn run(mut writer: Writer, requests: &Receiver<WriterRequest>, events: &Sender<Event>, wake: &OwnedFd) {
+    let mut last_state = writer.state();
     loop {
         let first = match writer.idle_us(monotonic_us()) {
-            Some(idle_us) => orders.recv_timeout(Duration::from_micros(idle_us)),
-            None => orders.recv().map_err(|_| RecvTimeoutError::Disconnected),
+            Some(idle_us) => requests.recv_timeout(Duration::from_micros(idle_us)),
+            None => requests.recv().map_err(|_| RecvTimeoutError::Disconnected),
         };
         match first {
-            Ok(order) => writer.take(order),
+            Ok(request) => writer.enqueue(request),
             Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => return writer.finish(),
         }
         // Group commit: all queued requests share one fsync.
-        orders.try_iter().for_each(|order| writer.take(order));
-        let reports = writer.work(monotonic_us());
+        requests.try_iter().for_each(|request| writer.enqueue(request));
+        let reports = writer.process(monotonic_us());
         let state = writer.state();
-        if reports.is_empty() && state == seen {
+        if reports.is_empty() && state == last_state {
             // No wakeup is needed: a caller that waits only for writes blocks on the condvar, not in epoll.
             continue;
         }
-        seen = state;
+        last_state = state;
         reports.into_iter().for_each(|event| {
             let _ = events.send(event);
         });

@@ -7,25 +7,25 @@ use crate::collections::list::packed::PackedList;
 use crate::collections::sorted_set::{ScoredMember, packed};
 use crate::collections::{HashView, Object, SetView};
 use crate::keyspace::{Collection, EntryRef, Value, ValueType};
-use crate::replication::{write_command, write_word, write_words_count};
+use crate::replication::{write_array_header, write_bulk, write_command};
 use crate::resp::push_double;
 
 /// Maximum number of members per command.
 const MEMBERS_MAX: usize = 64;
 /// The number of members to write between checks of the output size.
-pub(super) const PART_MEMBERS: usize = 512;
+pub(super) const STEP_MEMBERS: usize = 512;
 
 /// Writes the commands that recreate a key. They assume that the key does not exist yet.
 #[derive(Debug, Default)]
 pub struct KeyWriter {
-    next: Part,
-    adding: Adding,
+    next: Phase,
+    batch: MemberBatch,
     stream: StreamWriter,
 }
 
 /// The next phase to write for the current key.
 #[derive(Debug)]
-enum Part {
+enum Phase {
     /// A string, or the members of a collection starting at this cursor.
     Members(u64),
     /// The rest of a stream.
@@ -34,7 +34,7 @@ enum Part {
     End,
 }
 
-impl Default for Part {
+impl Default for Phase {
     fn default() -> Self {
         Self::Members(0)
     }
@@ -48,14 +48,14 @@ impl KeyWriter {
 
     /// Writes a complete key.
     pub fn write(&mut self, out: &mut Vec<u8>, entry: EntryRef<'_>) {
-        self.begin();
+        self.reset();
         while !self.step(out, entry, usize::MAX) {}
     }
 
     /// Resets the writer for the next key.
-    pub fn begin(&mut self) {
-        self.next = Part::default();
-        self.stream.begin();
+    pub fn reset(&mut self) {
+        self.next = Phase::default();
+        self.stream.reset();
     }
 
     /// Writes roughly `bytes_max` more bytes of the key. Returns true when the key is complete. The value
@@ -65,28 +65,28 @@ impl KeyWriter {
         loop {
             let part = std::mem::take(&mut self.next);
             self.next = match (part, entry.collection()) {
-                (Part::Members(_), _) if entry.value_type() == ValueType::String => {
+                (Phase::Members(_), _) if entry.value_type() == ValueType::String => {
                     write_string(out, entry);
-                    Part::End
+                    Phase::End
                 }
-                (Part::Members(_) | Part::Stream, Collection::Object(Object::Stream(stream))) => {
-                    if self.stream.step(out, entry.key(), stream) { Part::Expiry } else { Part::Stream }
+                (Phase::Members(_) | Phase::Stream, Collection::Object(Object::Stream(stream))) => {
+                    if self.stream.step(out, entry.key(), stream) { Phase::Expiry } else { Phase::Stream }
                 }
-                (Part::Members(from), collection) => {
-                    match self.adding.write_members(out, entry, collection, from) {
-                        0 => Part::Expiry,
-                        next => Part::Members(next),
+                (Phase::Members(from), collection) => {
+                    match self.batch.write_members(out, entry, collection, from) {
+                        0 => Phase::Expiry,
+                        next => Phase::Members(next),
                     }
                 }
-                (Part::Expiry, _) => {
+                (Phase::Expiry, _) => {
                     if let Some(expiry_ms) = entry.expiry_ms() {
                         command(out, &[b"PEXPIREAT", entry.key(), expiry_ms.to_string().as_bytes()]);
                     }
-                    Part::End
+                    Phase::End
                 }
-                (Part::Stream | Part::End, _) => Part::End,
+                (Phase::Stream | Phase::End, _) => Phase::End,
             };
-            if matches!(self.next, Part::End) {
+            if matches!(self.next, Phase::End) {
                 return true;
             }
             if out.len() >= end {
@@ -96,8 +96,8 @@ impl KeyWriter {
     }
 }
 
-pub(super) fn command(out: &mut Vec<u8>, words: &[&[u8]]) {
-    write_command(out, words.iter().copied());
+pub(super) fn command(out: &mut Vec<u8>, args: &[&[u8]]) {
+    write_command(out, args.iter().copied());
 }
 
 fn write_string(out: &mut Vec<u8>, entry: EntryRef<'_>) {
@@ -114,42 +114,42 @@ fn write_string(out: &mut Vec<u8>, entry: EntryRef<'_>) {
             command(out, &[b"SET", entry.key(), bytes, b"PXAT", digits.format(expiry_ms).as_bytes()]);
         }
     }
-    write_item(out, entry);
+    write_memcached_metadata(out, entry);
 }
 
 /// Writes a key's memcached metadata, if it has any. It must follow the command that creates the value.
-pub fn write_item(out: &mut Vec<u8>, entry: EntryRef<'_>) {
+pub fn write_memcached_metadata(out: &mut Vec<u8>, entry: EntryRef<'_>) {
     let item = entry.item();
-    if !item.is_usual() {
-        command(out, &[b"ECHO", &item.record(entry.key())]);
+    if !item.is_default() {
+        command(out, &[b"ECHO", &item.encode_record(entry.key())]);
     }
 }
 
 /// Batches members into variadic commands such as `RPUSH` and `HSET`.
 #[derive(Debug, Default)]
-struct Adding {
+struct MemberBatch {
     /// The encoded arguments of the buffered members.
-    words: Vec<u8>,
+    args: Vec<u8>,
     members: usize,
 }
 
-impl Adding {
+impl MemberBatch {
     /// Buffers one member, which consists of one or two arguments.
     #[inline]
-    fn add<const WORDS: usize>(&mut self, out: &mut Vec<u8>, head: [&[u8]; 2], words: [&[u8]; WORDS]) {
-        words.iter().for_each(|word| write_word(&mut self.words, word));
+    fn add<const ARGS: usize>(&mut self, out: &mut Vec<u8>, head: [&[u8]; 2], args: [&[u8]; ARGS]) {
+        args.iter().for_each(|arg| write_bulk(&mut self.args, arg));
         self.members += 1;
         if self.members == MEMBERS_MAX {
-            self.flush::<WORDS>(out, head);
+            self.flush::<ARGS>(out, head);
         }
     }
 
-    fn flush<const WORDS: usize>(&mut self, out: &mut Vec<u8>, head: [&[u8]; 2]) {
+    fn flush<const ARGS: usize>(&mut self, out: &mut Vec<u8>, head: [&[u8]; 2]) {
         if self.members > 0 {
-            write_words_count(out, head.len() + WORDS * self.members);
-            head.iter().for_each(|word| write_word(out, word));
-            out.extend_from_slice(&self.words);
-            self.words.clear();
+            write_array_header(out, head.len() + ARGS * self.members);
+            head.iter().for_each(|arg| write_bulk(out, arg));
+            out.extend_from_slice(&self.args);
+            self.args.clear();
             self.members = 0;
         }
     }
@@ -167,7 +167,7 @@ impl Adding {
             ValueType::List => self.write_list(out, key, collection, from as usize) as u64,
             ValueType::Set => {
                 let (head, mut digits) = ([b"SADD", key], itoa::Buffer::new());
-                let next = SetView::new(collection).scan(from, PART_MEMBERS, |member| {
+                let next = SetView::new(collection).scan(from, STEP_MEMBERS, |member| {
                     self.add(out, head, [member.text(&mut digits)]);
                 });
                 self.flush::<1>(out, head);
@@ -186,12 +186,12 @@ impl Adding {
             Collection::Object(Object::List(list)) => (list.iter(from, End::Right), list.len()),
             Collection::Object(_) => return 0,
         };
-        let part = if length == 0 { usize::MAX } else { PART_MEMBERS };
+        let part = if length == 0 { usize::MAX } else { STEP_MEMBERS };
         for element in elements.take(part) {
             element.with_bytes(|bytes| self.add(out, head, [bytes]));
         }
         self.flush::<1>(out, head);
-        if from + PART_MEMBERS < length { from + PART_MEMBERS } else { 0 }
+        if from + STEP_MEMBERS < length { from + STEP_MEMBERS } else { 0 }
     }
 
     fn write_sorted_set(&mut self, out: &mut Vec<u8>, key: &[u8], set: Collection<'_>, from: u64) -> u64 {
@@ -206,7 +206,7 @@ impl Adding {
                 packed::members(bytes).for_each(|member| add(member.scored));
                 0
             }
-            Collection::Object(Object::SortedSet(set)) => set.scan(from, PART_MEMBERS, add),
+            Collection::Object(Object::SortedSet(set)) => set.scan(from, STEP_MEMBERS, add),
             Collection::Object(_) => 0,
         };
         self.flush::<2>(out, head);
@@ -217,7 +217,7 @@ impl Adding {
         let head: [&[u8]; 2] = [b"HSET", key];
         let mut deadlines = Vec::new();
         // With the time set to `i64::MIN`, no field counts as expired.
-        let next = HashView::new(hash, i64::MIN).scan(from, PART_MEMBERS, |field| {
+        let next = HashView::new(hash, i64::MIN).scan(from, STEP_MEMBERS, |field| {
             self.add(out, head, [field.name, field.value]);
             deadlines.extend(field.expiry_ms.map(|expiry_ms| (field.name, expiry_ms)));
         });

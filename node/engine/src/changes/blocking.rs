@@ -1,6 +1,6 @@
 //! Clients blocked on keys, and the order in which they are served.
 //!
-//! A blocking command that finds no data ends with `Call::wait_for_keys` (`commands/blocking.rs`), and its
+//! A blocking command that finds no data ends with `Call::block_on_keys` (`commands/blocking.rs`), and its
 //! request stays in the client's input buffer. When one of its keys changes (the handler calls
 //! `call.changed`, as for every change), the command is re-executed from the start, right after the command
 //! or transaction that made the change and before any other. If it blocks again, it keeps its queue position
@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use super::Changes;
-use crate::clients::{Blocked, ClientKey, Session, SessionFlags, WaitedFor, Waiting};
+use crate::clients::{Blocked, ClientKey, Session, SessionFlags, Waiting, WakeCondition};
 use crate::keyspace::HashedKey;
 use crate::segmented::{KeyName, KeyTable};
 
@@ -18,7 +18,7 @@ pub const UNBLOCKED: &str = "UNBLOCKED client unblocked via CLIENT UNBLOCK";
 
 /// The reason a client is unblocked without a result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Release {
+pub enum UnblockReason {
     /// The timeout expired, or `CLIENT UNBLOCK` was called.
     TimedOut,
     /// `CLIENT UNBLOCK ... ERROR` was called.
@@ -34,7 +34,7 @@ pub enum Release {
 struct KeyQueue {
     /// Keyed by ticket, so in arrival order. A map keeps removal cheap even with ten thousand waiters.
     waiters: BTreeMap<u64, Waiter>,
-    or_gone_count: usize,
+    wake_on_delete_count: usize,
     /// The key is in [`Blocking::ready`].
     ready: bool,
 }
@@ -44,7 +44,7 @@ struct KeyQueue {
 pub struct Waiter {
     pub ticket: u64,
     pub client: ClientKey,
-    pub waited_for: WaitedFor,
+    pub waited_for: WakeCondition,
 }
 
 /// The registry of blocked clients.
@@ -53,17 +53,17 @@ pub struct Blocking {
     last_ticket: u64,
     keys: KeyTable<KeyQueue>,
     /// Number of keys whose deletion also wakes clients.
-    or_gone_keys_count: usize,
+    wake_on_delete_keys_count: usize,
     /// Blocked clients by client id.
     clients: HashMap<u64, ClientKey>,
     /// Timeouts, as `(deadline_us, client id)`.
     deadlines: BTreeSet<(u64, u64)>,
     /// Scheduled retries of commands that the passage of time alone can unblock, as `(due_us, client id)`.
-    looks: BTreeSet<(u64, u64)>,
+    retries: BTreeSet<(u64, u64)>,
     /// Keys that have changed, in order of change.
     ready: Vec<KeyName>,
     /// Clients that the reactor has yet to unblock.
-    released: Vec<(ClientKey, Release)>,
+    released: Vec<(ClientKey, UnblockReason)>,
 }
 
 impl Blocking {
@@ -83,8 +83,8 @@ impl Blocking {
     }
 
     /// Returns the number of keys whose deletion also wakes clients.
-    pub fn or_gone_keys_len(&self) -> usize {
-        self.or_gone_keys_count
+    pub fn wake_on_delete_keys_len(&self) -> usize {
+        self.wake_on_delete_keys_count
     }
 
     /// Returns the client with this id, if it is blocked.
@@ -106,14 +106,14 @@ impl Blocking {
     /// Returns the time of the next timeout or retry, in microseconds on the monotonic clock.
     #[inline]
     pub fn next_deadline_us(&self) -> Option<u64> {
-        let firsts = self.deadlines.first().into_iter().chain(self.looks.first());
-        firsts.map(|(due_us, _)| *due_us).min()
+        let earliest = self.deadlines.first().into_iter().chain(self.retries.first());
+        earliest.map(|(due_us, _)| *due_us).min()
     }
 
     /// Pops the next client whose command is due for a retry.
-    pub fn pop_look(&mut self, now_us: u64) -> Option<ClientKey> {
-        while self.looks.first().is_some_and(|(due_us, _)| *due_us <= now_us) {
-            let client = self.looks.pop_first().and_then(|(_, id)| self.client(id));
+    pub fn pop_due_retry(&mut self, now_us: u64) -> Option<ClientKey> {
+        while self.retries.first().is_some_and(|(due_us, _)| *due_us <= now_us) {
+            let client = self.retries.pop_first().and_then(|(_, id)| self.client(id));
             if client.is_some() {
                 return client;
             }
@@ -122,7 +122,7 @@ impl Blocking {
     }
 
     /// Pops the next client whose timeout has expired.
-    pub fn pop_due(&mut self, now_us: u64) -> Option<ClientKey> {
+    pub fn pop_timed_out(&mut self, now_us: u64) -> Option<ClientKey> {
         let (deadline_us, id) = *self.deadlines.first()?;
         if deadline_us > now_us {
             return None;
@@ -132,12 +132,12 @@ impl Blocking {
     }
 
     /// Schedules a client to be unblocked by the reactor after the running command.
-    pub fn release(&mut self, client: ClientKey, release: Release) {
+    pub fn release(&mut self, client: ClientKey, release: UnblockReason) {
         self.released.push((client, release));
     }
 
     /// Takes the clients that are scheduled to be unblocked.
-    pub fn take_released(&mut self) -> Vec<(ClientKey, Release)> {
+    pub fn take_released(&mut self) -> Vec<(ClientKey, UnblockReason)> {
         std::mem::take(&mut self.released)
     }
 
@@ -178,80 +178,82 @@ impl Blocking {
     }
 
     /// Returns whether a client blocked on this key must be woken when the key is deleted.
-    pub fn is_end_wanted(&self, name: &KeyName) -> bool {
-        self.keys.get(name.db, &name.hashed()).is_some_and(|queue| queue.or_gone_count > 0)
+    pub fn wakes_on_delete(&self, name: &KeyName) -> bool {
+        self.keys.get(name.db, &name.hashed()).is_some_and(|queue| queue.wake_on_delete_count > 0)
     }
 
     /// Blocks the client whose command is running.
-    pub fn begin(&mut self, changes: &mut Changes, session: &mut Session, wait: Wait<'_>) {
+    pub fn block(&mut self, changes: &mut Changes, session: &mut Session, wait: Wait<'_>) {
         session.waiting = Waiting::Keys;
         self.last_ticket += 1;
         let ticket = self.last_ticket;
         let Wait { db, keys, waited_for, deadline_us, memo } = wait;
         let mut names = Vec::with_capacity(keys.len());
         for key in keys {
-            let (name, queue, made) = self.keys.get_or_insert(db, &key, KeyQueue::default);
+            let (name, queue, inserted) = self.keys.get_or_insert(db, &key, KeyQueue::default);
             let waiter = Waiter { ticket, client: session.key, waited_for };
             // A key that is listed twice is registered only once.
             if queue.waiters.insert(ticket, waiter).is_none() {
-                queue.or_gone_count += usize::from(waited_for.or_gone);
-                self.or_gone_keys_count += usize::from(waited_for.or_gone && queue.or_gone_count == 1);
+                queue.wake_on_delete_count += usize::from(waited_for.wake_on_delete);
+                self.wake_on_delete_keys_count +=
+                    usize::from(waited_for.wake_on_delete && queue.wake_on_delete_count == 1);
                 names.push(name.clone());
             }
-            if made {
-                changes.want_key(key.hash);
+            if inserted {
+                changes.register_key(key.hash);
             }
         }
         self.clients.insert(session.id, session.key);
         self.deadlines.extend(deadline_us.map(|deadline_us| (deadline_us, session.id)));
-        session.flags.insert(SessionFlags::WAITED);
+        session.flags.insert(SessionFlags::RETRYING_BLOCKED);
         session.blocked = Some(Box::new(Blocked {
             ticket,
             keys: names,
             deadline_us,
-            look_again_us: None,
+            retry_at_us: None,
             memo,
-            waited_for,
+            wake_condition: waited_for,
             released: false,
         }));
     }
 
     /// Schedules a retry of a blocked client's command at `due_us`, replacing any earlier schedule.
-    pub fn look_again(&mut self, session: &mut Session, due_us: Option<u64>) {
+    pub fn schedule_retry(&mut self, session: &mut Session, due_us: Option<u64>) {
         let Some(blocked) = &mut session.blocked else { return };
-        if let Some(before_us) = std::mem::replace(&mut blocked.look_again_us, due_us) {
-            self.looks.remove(&(before_us, session.id));
+        if let Some(previous_us) = std::mem::replace(&mut blocked.retry_at_us, due_us) {
+            self.retries.remove(&(previous_us, session.id));
         }
-        self.looks.extend(due_us.map(|due_us| (due_us, session.id)));
+        self.retries.extend(due_us.map(|due_us| (due_us, session.id)));
     }
 
     /// Unblocks a client.
-    pub fn end(&mut self, changes: &mut Changes, session: &mut Session) {
-        session.flags.remove(SessionFlags::WAITED);
+    pub fn unblock(&mut self, changes: &mut Changes, session: &mut Session) {
+        session.flags.remove(SessionFlags::RETRYING_BLOCKED);
         if let Some(blocked) = session.blocked.take() {
-            self.forget(changes, session.id, &blocked);
+            self.unregister(changes, session.id, &blocked);
         }
     }
 
     /// Removes a client from the key queues and the timers.
-    fn forget(&mut self, changes: &mut Changes, id: u64, blocked: &Blocked) {
+    fn unregister(&mut self, changes: &mut Changes, id: u64, blocked: &Blocked) {
         for name in &blocked.keys {
             let key = name.hashed();
             let Some((_, queue)) = self.keys.get_mut(name.db, &key) else { continue };
             queue.waiters.remove(&blocked.ticket);
-            queue.or_gone_count -= usize::from(blocked.waited_for.or_gone);
-            self.or_gone_keys_count -= usize::from(blocked.waited_for.or_gone && queue.or_gone_count == 0);
+            queue.wake_on_delete_count -= usize::from(blocked.wake_condition.wake_on_delete);
+            self.wake_on_delete_keys_count -=
+                usize::from(blocked.wake_condition.wake_on_delete && queue.wake_on_delete_count == 0);
             if queue.waiters.is_empty() {
                 self.keys.remove(name.db, &key);
-                changes.unwant_key(name.hash);
+                changes.unregister_key(name.hash);
             }
         }
         self.clients.remove(&id);
         if let Some(deadline_us) = blocked.deadline_us {
             self.deadlines.remove(&(deadline_us, id));
         }
-        if let Some(due_us) = blocked.look_again_us {
-            self.looks.remove(&(due_us, id));
+        if let Some(due_us) = blocked.retry_at_us {
+            self.retries.remove(&(due_us, id));
         }
     }
 }
@@ -261,7 +263,7 @@ impl Blocking {
 pub struct Wait<'k> {
     pub db: usize,
     pub keys: Vec<HashedKey<'k>>,
-    pub waited_for: WaitedFor,
+    pub waited_for: WakeCondition,
     pub deadline_us: Option<u64>,
     pub memo: Box<[u64]>,
 }

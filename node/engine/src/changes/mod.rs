@@ -3,15 +3,15 @@
 mod blocking;
 mod watches;
 
-pub use blocking::{Blocking, Release, UNBLOCKED, Wait};
+pub use blocking::{Blocking, UNBLOCKED, UnblockReason, Wait};
 pub use watches::Watches;
 
 use crate::config::EventClass;
 use crate::keyspace::{Effect, HashedKey};
-use crate::segmented::{KeyName, Segmented};
+use crate::segmented::{KeyName, SegmentedTable};
 
 /// An event buffer with a larger capacity than this is freed instead of reused.
-const LIST_KEPT_MAX: usize = 256;
+const RECYCLED_CAPACITY_MAX: usize = 256;
 
 /// A keyspace event.
 #[derive(Clone, Debug)]
@@ -37,14 +37,14 @@ pub struct Changes {
     /// Event classes that are published for all keys.
     classes: EventClass,
     /// Hashes of the keys that clients watch or block on, each with a reference count.
-    keys: Segmented<(u64, usize)>,
+    keys: SegmentedTable<(u64, usize)>,
     list: Vec<Change>,
 }
 
 impl Changes {
     /// Records a key event. Call only while events [are wanted](Self::are_wanted). If `altered` is false, the
     /// event is only published. `tracked` means that a client may have cached the key.
-    pub fn note(
+    pub fn record(
         &mut self,
         db: usize,
         class: EventClass,
@@ -62,12 +62,12 @@ impl Changes {
     }
 
     /// Records an event that affects whole databases. Call only while events [are wanted](Self::are_wanted).
-    pub fn note_all(&mut self, change: Change) {
+    pub fn record_database_event(&mut self, change: Change) {
         self.list.push(change);
     }
 
     /// Records side effects, which precede the next recorded event.
-    pub fn note_effects(&mut self, effects: Vec<Effect>) {
+    pub fn record_effects(&mut self, effects: Vec<Effect>) {
         self.list.extend(effects.into_iter().map(Change::Effect));
     }
 
@@ -84,26 +84,26 @@ impl Changes {
     }
 
     /// Sets the classes whose events are collected for all keys.
-    pub fn want_classes(&mut self, classes: EventClass) {
+    pub fn set_published_classes(&mut self, classes: EventClass) {
         self.classes = classes;
         self.update_wanted();
     }
 
     /// Sets whether each change is checked against the keys that clients have cached.
-    pub fn want_tracked(&mut self, tracked: bool) {
+    pub fn set_tracking_enabled(&mut self, tracked: bool) {
         self.tracked = tracked;
         self.update_wanted();
     }
 
     /// Collects events for keys with this hash. Reference-counted: each call needs a matching
-    /// [`Changes::unwant_key`].
-    pub fn want_key(&mut self, hash: u64) {
+    /// [`Changes::unregister_key`].
+    pub fn register_key(&mut self, hash: u64) {
         self.keys.find_or_insert(hash, |(other, _)| *other == hash, || (hash, 0)).0.1 += 1;
         self.update_wanted();
     }
 
-    /// Undoes one call to [`Changes::want_key`].
-    pub fn unwant_key(&mut self, hash: u64) {
+    /// Undoes one call to [`Changes::register_key`].
+    pub fn unregister_key(&mut self, hash: u64) {
         if let Some((_, count)) = self.keys.find_mut(hash, |(other, _)| *other == hash) {
             *count -= 1;
             if *count == 0 {
@@ -124,8 +124,8 @@ impl Changes {
     }
 
     /// Recycles a buffer returned by [`Changes::take`].
-    pub fn give_back(&mut self, mut list: Vec<Change>) {
-        if self.list.capacity() == 0 && list.capacity() <= LIST_KEPT_MAX {
+    pub fn recycle(&mut self, mut list: Vec<Change>) {
+        if self.list.capacity() == 0 && list.capacity() <= RECYCLED_CAPACITY_MAX {
             list.clear();
             self.list = list;
         }

@@ -9,9 +9,9 @@ use crate::segmented::{KeyName, KeyTable};
 struct Watched {
     watchers: usize,
     /// Logical time of the last modification.
-    changed: u64,
+    changed_at: u64,
     /// Logical time of the last flush or swap of its database that left the key absent.
-    emptied: u64,
+    flushed_at: u64,
 }
 
 /// The watched keys of all clients. A logical clock counts changes, so the cost of a change does not depend
@@ -58,7 +58,7 @@ impl Watches {
     pub fn touch(&mut self, db: usize, key: &HashedKey<'_>) {
         if let Some((_, watched)) = self.keys.get_mut(db, key) {
             self.clock += 1;
-            watched.changed = self.clock;
+            watched.changed_at = self.clock;
         }
     }
 
@@ -67,10 +67,10 @@ impl Watches {
         self.clock += 1;
         for (name, watched) in self.keys.iter_mut().filter(|(name, _)| name.db == db) {
             if exists_now(name) {
-                watched.changed = self.clock;
+                watched.changed_at = self.clock;
             } else {
                 // This is not a change for clients that watched the key while it did not exist.
-                watched.emptied = self.clock;
+                watched.flushed_at = self.clock;
             }
         }
     }
@@ -80,7 +80,7 @@ impl Watches {
     pub fn has_changed(&self, watch: &Watch) -> bool {
         let watched = self.keys.get(watch.name.db, &watch.name.hashed());
         watched.is_none_or(|watched| {
-            watched.changed > watch.since || (watch.existed && watched.emptied > watch.since)
+            watched.changed_at > watch.since || (watch.existed && watched.flushed_at > watch.since)
         })
     }
 }
@@ -99,12 +99,12 @@ mod tests {
         let mut watches = Watches::default();
         let before = watches.add(0, &key(b"a"), true);
         let other = watches.add(0, &key(b"b"), true);
-        let elsewhere = watches.add(1, &key(b"a"), true);
+        let other_db = watches.add(1, &key(b"a"), true);
         watches.touch(0, &key(b"a"));
         let after = watches.add(0, &key(b"a"), true);
-        let changed = [&before, &other, &elsewhere, &after].map(|watch| watches.has_changed(watch));
+        let changed = [&before, &other, &other_db, &after].map(|watch| watches.has_changed(watch));
         assert_eq!(changed, [true, false, false, false]);
-        for watch in [before, other, elsewhere, after] {
+        for watch in [before, other, other_db, after] {
             watches.remove(&watch);
         }
         assert!(watches.is_empty());
@@ -113,10 +113,13 @@ mod tests {
     #[test]
     fn flush_does_not_affect_watch_on_missing_key() {
         let mut watches = Watches::default();
-        let there = watches.add(0, &key(b"a"), true);
+        let existing = watches.add(0, &key(b"a"), true);
         let missing = watches.add(0, &key(b"bb"), false);
-        let came = watches.add(0, &key(b"ccc"), false);
+        let created = watches.add(0, &key(b"ccc"), false);
         watches.touch_all(0, |name| *name.bytes == *b"ccc");
-        assert_eq!([&there, &missing, &came].map(|watch| watches.has_changed(watch)), [true, false, true]);
+        assert_eq!(
+            [&existing, &missing, &created].map(|watch| watches.has_changed(watch)),
+            [true, false, true]
+        );
     }
 }

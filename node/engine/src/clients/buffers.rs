@@ -44,7 +44,7 @@ impl BufferTotal {
             return;
         }
         for client in clients {
-            self.discount(&mut client.session);
+            self.remove_client(&mut client.session);
             self.count(client);
         }
     }
@@ -85,7 +85,7 @@ impl BufferTotal {
     }
 
     /// Removes a client's buffers from the total.
-    pub fn discount(&mut self, session: &mut Session) {
+    pub fn remove_client(&mut self, session: &mut Session) {
         let BufferCount { request_bytes, connection_bytes } = std::mem::take(&mut session.buffers);
         self.owned_bytes -= request_bytes + connection_bytes;
     }

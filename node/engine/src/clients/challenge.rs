@@ -10,11 +10,11 @@ use sha2::Sha256;
 use crate::clock::random_bytes;
 
 const NONCE_BYTES: usize = 32;
-const DIGITS: usize = 2 * NONCE_BYTES;
+const NONCE_HEX_LEN: usize = 2 * NONCE_BYTES;
 
 /// The side that computes a proof. One side's proof is not valid for the other.
 #[derive(Clone, Copy, Debug)]
-enum End {
+enum Side {
     Caller,
     Node,
 }
@@ -26,37 +26,37 @@ pub struct Challenge(String);
 impl Challenge {
     /// Creates a challenge for the caller's nonce. Returns `None` unless the nonce is 64 lowercase
     /// hexadecimal digits.
-    pub fn to(number: &[u8]) -> Option<Self> {
+    pub fn for_nonce(nonce: &[u8]) -> Option<Self> {
         let is_digit = |byte: &u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
-        if number.len() != DIGITS || !number.iter().all(is_digit) {
+        if nonce.len() != NONCE_HEX_LEN || !nonce.iter().all(is_digit) {
             return None;
         }
         let mut ours = [0; NONCE_BYTES];
         random_bytes(&mut ours);
-        let theirs = number.iter().copied().map(char::from);
-        Some(Self(theirs.chain(to_digits(&ours).chars()).collect()))
+        let theirs = nonce.iter().copied().map(char::from);
+        Some(Self(theirs.chain(to_hex(&ours).chars()).collect()))
     }
 
     /// Returns the node's nonce, which is sent to the caller.
-    pub fn number(&self) -> &str {
-        &self.0[DIGITS..]
+    pub fn nonce(&self) -> &str {
+        &self.0[NONCE_HEX_LEN..]
     }
 
     /// Verifies the caller's proof and, if it is valid, returns the node's proof.
     pub fn answer(&self, secret: &[u8], proof: &[u8]) -> Option<String> {
-        let proof = from_digits(proof)?;
-        self.mac(secret, End::Caller)?.verify_slice(&proof).ok()?;
-        Some(to_digits(&self.mac(secret, End::Node)?.finalize().into_bytes()))
+        let proof = from_hex(proof)?;
+        self.mac(secret, Side::Caller)?.verify_slice(&proof).ok()?;
+        Some(to_hex(&self.mac(secret, Side::Node)?.finalize().into_bytes()))
     }
 
     /// Returns the HMAC for one side, or `None` if the secret is empty, in which case no proof is valid.
-    fn mac(&self, secret: &[u8], end: End) -> Option<Hmac<Sha256>> {
+    fn mac(&self, secret: &[u8], side: Side) -> Option<Hmac<Sha256>> {
         if secret.is_empty() {
             return None;
         }
-        let purpose = match end {
-            End::Caller => "pycluster login of who calls ",
-            End::Node => "pycluster login of the node ",
+        let purpose = match side {
+            Side::Caller => "pycluster login of who calls ",
+            Side::Node => "pycluster login of the node ",
         };
         let mac = Hmac::<Sha256>::new_from_slice(secret).expect("HMAC accepts keys of any length");
         Some(mac.chain_update(purpose).chain_update(&self.0))
@@ -73,16 +73,17 @@ pub fn relay_token(secret: &[u8], run_id: &str) -> String {
         return String::new();
     }
     let mac = Hmac::<Sha256>::new_from_slice(secret).expect("HMAC accepts keys of any length");
-    to_digits(&mac.chain_update("pycluster relay to run ").chain_update(run_id).finalize().into_bytes())
+    to_hex(&mac.chain_update("pycluster relay to run ").chain_update(run_id).finalize().into_bytes())
 }
 
-fn to_digits(bytes: &[u8]) -> String {
+fn to_hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-fn from_digits(digits: &[u8]) -> Option<Vec<u8>> {
-    let text = std::str::from_utf8(digits).ok().filter(|text| text.len() == DIGITS && text.is_ascii())?;
-    (0..DIGITS).step_by(2).map(|at| u8::from_str_radix(&text[at..at + 2], 16).ok()).collect()
+fn from_hex(digits: &[u8]) -> Option<Vec<u8>> {
+    let text =
+        std::str::from_utf8(digits).ok().filter(|text| text.len() == NONCE_HEX_LEN && text.is_ascii())?;
+    (0..NONCE_HEX_LEN).step_by(2).map(|at| u8::from_str_radix(&text[at..at + 2], 16).ok()).collect()
 }
 
 #[cfg(test)]
@@ -91,8 +92,8 @@ mod tests {
 
     #[test]
     fn proof_is_bound_to_its_challenge_secret_and_side() {
-        let challenge = Challenge("0".repeat(DIGITS) + &"1".repeat(DIGITS));
-        let proof = to_digits(&challenge.mac(b"secret", End::Caller).unwrap().finalize().into_bytes());
+        let challenge = Challenge("0".repeat(NONCE_HEX_LEN) + &"1".repeat(NONCE_HEX_LEN));
+        let proof = to_hex(&challenge.mac(b"secret", Side::Caller).unwrap().finalize().into_bytes());
         // Same test vector as in tests/unit/runtime/test_member_login.py.
         assert_eq!(proof, "462241a452403d165086d20c14a78dd236eba471d519923da73fac3a71c096d4");
         let answer = challenge.answer(b"secret", proof.as_bytes()).unwrap();
@@ -100,7 +101,7 @@ mod tests {
         assert_eq!(challenge.answer(b"secret", answer.as_bytes()), None);
         assert_eq!(challenge.answer(b"another", proof.as_bytes()), None);
         assert_eq!(challenge.answer(b"", proof.as_bytes()), None);
-        let next = Challenge::to(&challenge.0.as_bytes()[..DIGITS]).unwrap();
+        let next = Challenge::for_nonce(&challenge.0.as_bytes()[..NONCE_HEX_LEN]).unwrap();
         assert_eq!(next.answer(b"secret", proof.as_bytes()), None);
     }
 
@@ -114,11 +115,11 @@ mod tests {
 
     #[test]
     fn challenge_rejects_malformed_nonces_and_uses_a_fresh_nonce() {
-        let number = b"5f".repeat(NONCE_BYTES);
-        let challenges = [Challenge::to(&number).unwrap(), Challenge::to(&number).unwrap()];
-        assert_ne!(challenges[0].number(), challenges[1].number());
-        for wrong in [&number[1..], &b"5F".repeat(NONCE_BYTES), "é".repeat(NONCE_BYTES).as_bytes(), b""] {
-            assert_eq!(Challenge::to(wrong), None);
+        let nonce = b"5f".repeat(NONCE_BYTES);
+        let challenges = [Challenge::for_nonce(&nonce).unwrap(), Challenge::for_nonce(&nonce).unwrap()];
+        assert_ne!(challenges[0].nonce(), challenges[1].nonce());
+        for wrong in [&nonce[1..], &b"5F".repeat(NONCE_BYTES), "é".repeat(NONCE_BYTES).as_bytes(), b""] {
+            assert_eq!(Challenge::for_nonce(wrong), None);
             assert_eq!(challenges[0].answer(b"secret", wrong), None);
         }
     }

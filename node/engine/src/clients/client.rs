@@ -2,7 +2,7 @@
 
 use std::os::fd::OwnedFd;
 
-use super::backlog::Backlog;
+use super::input_backlog::InputBacklog;
 use super::{Session, SessionFlags};
 use crate::command_table::Flags;
 use crate::resp::{Parser, Protocol, Reply};
@@ -13,23 +13,23 @@ use crate::tls::Transport;
 pub struct ClientKey {
     pub index: u32,
     /// The low 32 bits of the session id, used to detect that the index has been reused for another client.
-    pub stamp: u32,
+    pub generation: u32,
 }
 
 impl ClientKey {
     /// Packs the key into a `u64` for use as an epoll token.
     pub fn to_u64(self) -> u64 {
-        u64::from(self.stamp) << 32 | u64::from(self.index)
+        u64::from(self.generation) << 32 | u64::from(self.index)
     }
 
     /// The inverse of [`ClientKey::to_u64`].
     pub fn from_u64(number: u64) -> Self {
-        Self { index: number as u32, stamp: (number >> 32) as u32 }
+        Self { index: number as u32, generation: (number >> 32) as u32 }
     }
 }
 
 /// The cost of freeing one input chunk, relative to removing one subscription or watched key.
-pub const PIECE_WORK: usize = 8;
+pub const CHUNK_CLOSE_COST: usize = 8;
 
 /// A client connection: its socket, input and output buffers, and session.
 #[derive(Debug)]
@@ -40,16 +40,16 @@ pub struct Client {
     /// Received bytes that have not been consumed yet.
     pub input: Vec<u8>,
     /// Further input that arrived while the client was waiting.
-    pub backlog: Backlog,
+    pub backlog: InputBacklog,
     pub parser: Parser,
     /// The length of the command in `input`, if it is complete and waiting to run.
-    pub ready: Option<usize>,
+    pub pending_request_len: Option<usize>,
     /// For a long, incomplete request: whether its command may store its arguments.
     pub long_request_stores: Option<bool>,
     pub reply: Reply,
     pub session: Session,
     /// The events for which the socket is registered with epoll.
-    pub watched: Watched,
+    pub interest: Interest,
     /// True while this client is in [`super::Clients::touched`] or [`super::Clients::dying`].
     pub touched: bool,
     /// When the output first exceeded the soft limit, on the monotonic clock. `None` while it is within the
@@ -61,12 +61,12 @@ pub struct Client {
 
 /// The epoll interest set of a socket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Watched {
+pub struct Interest {
     pub read: bool,
     pub write: bool,
 }
 
-impl Watched {
+impl Interest {
     /// Returns whether any event is of interest. If none is, the socket is removed from epoll, which would
     /// otherwise report a hangup repeatedly.
     pub fn is_any(self) -> bool {
@@ -80,15 +80,15 @@ impl Client {
         Self {
             key: session.key,
             socket,
-            transport: Transport::Clear,
+            transport: Transport::Plaintext,
             input: Vec::new(),
-            backlog: Backlog::default(),
+            backlog: InputBacklog::default(),
             parser: Parser::default(),
-            ready: None,
+            pending_request_len: None,
             long_request_stores: None,
             reply: Reply::new(Protocol::Resp2),
             session,
-            watched: Watched { read: true, write: false },
+            interest: Interest { read: true, write: false },
             touched: false,
             over_soft_limit_since_us: None,
             counted_bytes: 0,
@@ -96,8 +96,8 @@ impl Client {
     }
 
     /// Switches the connection to the memcached protocol, using database `db`.
-    pub fn speak_memcached(&mut self, db: usize) {
-        self.session.speak_memcached(&mut self.reply, db);
+    pub fn use_memcached(&mut self, db: usize) {
+        self.session.use_memcached(&mut self.reply, db);
     }
 
     /// Returns the number of received bytes that have not been consumed yet.
@@ -129,18 +129,20 @@ impl Client {
     }
 
     /// Returns whether there is input to process or an end of input to handle.
-    pub fn is_to_go_on(&self) -> bool {
-        !self.input.is_empty() || !self.backlog.is_empty() || self.session.flags.contains(SessionFlags::ENDED)
+    pub fn has_pending_input(&self) -> bool {
+        !self.input.is_empty()
+            || !self.backlog.is_empty()
+            || self.session.flags.contains(SessionFlags::INPUT_CLOSED)
     }
 
     /// Returns the cost of closing this client, in units of one subscription or watched key.
-    pub fn closing_work(&self) -> usize {
-        self.session.kept_names() + self.backlog.pieces_len() * PIECE_WORK
+    pub fn close_cost(&self) -> usize {
+        self.session.registration_count() + self.backlog.chunk_count() * CHUNK_CLOSE_COST
     }
 
     /// Discards all input that has not been executed.
     pub fn drop_input(&mut self) {
-        self.ready = None;
+        self.pending_request_len = None;
         self.parser.reset();
         (self.input, self.backlog) = Default::default();
     }
@@ -152,7 +154,7 @@ impl Client {
             + self.backlog.memory_bytes()
             + self.parser.memory_bytes()
             + self.reply.queue.memory_bytes()
-            + self.session.kept_bytes()
+            + self.session.state_bytes()
             + self.transport.memory_bytes()
     }
 }

@@ -27,12 +27,12 @@ pub struct ControlRequest {
 pub struct ControlQueue {
     last_id: u64,
     outgoing: Vec<ControlRequest>,
-    waiting: std::collections::HashMap<u64, Asker>,
+    waiting: std::collections::HashMap<u64, Requester>,
 }
 
 /// The recipient of a control request's reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Asker {
+pub enum Requester {
     Client(ClientKey),
     /// The running script.
     Script,
@@ -45,13 +45,13 @@ impl ControlQueue {
     /// Fails if too many requests are already pending.
     pub fn push(&mut self, mut request: ControlRequest) -> Result<u64, CommandError> {
         if self.waiting.len() >= CONTROL_REQUESTS_MAX {
-            return Err(CommandError::text(
+            return Err(CommandError::from_static(
                 "ERR too many administrative commands are waiting, try again later",
             ));
         }
         self.last_id += 1;
         request.id = self.last_id;
-        self.waiting.insert(request.id, Asker::Client(request.client));
+        self.waiting.insert(request.id, Requester::Client(request.client));
         self.outgoing.push(request);
         Ok(self.last_id)
     }
@@ -68,14 +68,14 @@ impl ControlQueue {
     }
 
     /// Cancels a request that Python has not fetched yet.
-    pub fn withdraw(&mut self, id: u64) {
+    pub fn cancel(&mut self, id: u64) {
         self.outgoing.retain(|request| request.id != id);
         self.waiting.remove(&id);
     }
 
     /// Marks the request just queued as coming from a script whose client connected to `local_address`.
-    pub fn ask_for_script(&mut self, id: u64, local_address: &str) {
-        self.waiting.insert(id, Asker::Script);
+    pub fn assign_to_script(&mut self, id: u64, local_address: &str) {
+        self.waiting.insert(id, Requester::Script);
         if let Some(request) = self.outgoing.last_mut().filter(|request| request.id == id) {
             request.is_from_script = true;
             request.local_address = local_address.to_owned();
@@ -83,7 +83,7 @@ impl ControlQueue {
     }
 
     /// Removes a pending request and returns its requester. Each request can be answered only once.
-    pub fn answer(&mut self, id: u64) -> Option<Asker> {
+    pub fn take_requester(&mut self, id: u64) -> Option<Requester> {
         self.waiting.remove(&id)
     }
 }

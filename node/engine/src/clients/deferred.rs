@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use super::{ReachedOffsets, Until};
+use super::{ReachedOffsets, ReleaseCondition};
 use crate::resp::memcached_binary::RequestId;
 
 /// The deferred replies of one client, in output order.
@@ -22,10 +22,10 @@ pub struct DeferredReply {
     /// The range's position in the client's output since it connected, excluding [`DeferredReplies::shift`].
     pub start: u64,
     pub end: u64,
-    /// The value that `until` must reach: a replication offset, or the sequence number of an announcement
+    /// The value that `condition` must reach: a replication offset, or the sequence number of an announcement
     /// batch or a save.
     pub offset: u64,
-    pub until: Until,
+    pub condition: ReleaseCondition,
     /// When the wait times out, on the monotonic clock in microseconds.
     pub deadline_us: Option<u64>,
     /// True if the request changed data, false if it only read an unconfirmed change.
@@ -39,9 +39,18 @@ pub struct DeferredReply {
 impl DeferredReply {
     /// Creates a mark that holds back the output from `start` until `deadline_us` at the latest, and never
     /// replaces it.
-    pub fn delay(start: u64, offset: u64, until: Until, deadline_us: u64) -> Self {
+    pub fn delay(start: u64, offset: u64, condition: ReleaseCondition, deadline_us: u64) -> Self {
         let (deadline_us, request) = (Some(deadline_us), RequestId::default());
-        Self { start, end: start, offset, until, deadline_us, is_write: false, is_one_reply: false, request }
+        Self {
+            start,
+            end: start,
+            offset,
+            condition,
+            deadline_us,
+            is_write: false,
+            is_one_reply: false,
+            request,
+        }
     }
 }
 
@@ -69,14 +78,17 @@ impl DeferredReplies {
             // Merge adjacent replies, as their writes nearly always become durable together. Replies with a
             // deadline stay separate because each needs its own error.
             Some(last)
-                if last.deadline_us.is_none() && last.until == mark.until && last.end == mark.start =>
+                if last.deadline_us.is_none()
+                    && last.condition == mark.condition
+                    && last.end == mark.start =>
             {
                 (last.end, last.offset) = (mark.end, last.offset.max(mark.offset));
                 (last.is_write, last.is_one_reply) = (last.is_write || mark.is_write, false);
             }
             // The previous mark already waits for the same announcement batch.
             Some(last)
-                if last.until == Until::Heard && (last.until, last.offset) == (mark.until, mark.offset) => {}
+                if last.condition == ReleaseCondition::Announced
+                    && (last.condition, last.offset) == (mark.condition, mark.offset) => {}
             _ => {
                 // Keep the marks ordered: a writing transaction is deferred from the start of its reply, but
                 // a subscription inside it may already have added a later mark.
@@ -92,7 +104,7 @@ impl DeferredReplies {
     /// Releases the leading replies whose condition is met, and returns whether there were any.
     pub fn release(&mut self, reached: &ReachedOffsets) -> bool {
         let before = self.marks.len();
-        while self.marks.front().is_some_and(|mark| reached.cover(mark.offset, mark.until)) {
+        while self.marks.front().is_some_and(|mark| reached.satisfies(mark.offset, mark.condition)) {
             self.marks.pop_front();
         }
         self.marks.len() < before
@@ -100,7 +112,7 @@ impl DeferredReplies {
 
     /// Removes and returns the first mark if its deadline has passed. Later marks need no check, as they
     /// cannot be sent before it.
-    pub fn take_overdue(&mut self, now_us: u64) -> Option<DeferredReply> {
+    pub fn pop_expired(&mut self, now_us: u64) -> Option<DeferredReply> {
         self.next_deadline_us().filter(|deadline_us| *deadline_us <= now_us)?;
         self.marks.pop_front()
     }

@@ -2,11 +2,11 @@
 
 /// The condition that releases a deferred reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Until {
+pub enum ReleaseCondition {
     /// The write has the requested durability. On timeout the reply becomes an error.
     Durable(Durability),
     /// The other nodes have acknowledged the subscriptions. On timeout the reply is sent anyway.
-    Heard,
+    Announced,
     /// The save with this sequence number has finished, successfully or not. On timeout the reply is sent
     /// anyway.
     Saved,
@@ -17,14 +17,14 @@ pub enum Until {
 
 /// Whether a connection has writes that no replica is known to have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum UnwaitedWrites {
+pub enum UnconfirmedWrites {
     None,
     Some,
     /// A full sync has replaced the data since, so replicas that acknowledge the current history may lack them.
     Lost,
 }
 
-impl UnwaitedWrites {
+impl UnconfirmedWrites {
     /// Records a new write.
     #[inline]
     pub fn add(&mut self) {
@@ -58,16 +58,16 @@ pub struct ReachedOffsets {
     /// The offsets acknowledged by the replicas, highest first.
     acknowledged: Vec<u64>,
     on_disk: u64,
-    heard: u64,
+    announced: u64,
     saved: u64,
 }
 
 impl ReachedOffsets {
     /// Creates the value from the replicas' acknowledged offsets (in any order), the fsynced offset, and the
     /// last announcement that the other nodes acknowledged.
-    pub fn new(mut acknowledged: Vec<u64>, on_disk: u64, heard: u64) -> Self {
+    pub fn new(mut acknowledged: Vec<u64>, on_disk: u64, announced: u64) -> Self {
         acknowledged.sort_unstable_by(|one, other| other.cmp(one));
-        Self { acknowledged, on_disk, heard, saved: 0 }
+        Self { acknowledged, on_disk, announced, saved: 0 }
     }
 
     /// Sets the sequence number of the last finished save.
@@ -75,13 +75,15 @@ impl ReachedOffsets {
         Self { saved, ..self }
     }
 
-    /// Returns whether the condition `until` is met up to `offset`.
-    pub fn cover(&self, offset: u64, until: Until) -> bool {
-        match until {
-            Until::Durable(durability) => self.durable(durability).is_some_and(|durable| durable >= offset),
-            Until::Heard => self.heard >= offset,
-            Until::Saved => self.saved >= offset,
-            Until::Never => false,
+    /// Returns whether the condition `condition` is met up to `offset`.
+    pub fn satisfies(&self, offset: u64, condition: ReleaseCondition) -> bool {
+        match condition {
+            ReleaseCondition::Durable(durability) => {
+                self.durable(durability).is_some_and(|durable| durable >= offset)
+            }
+            ReleaseCondition::Announced => self.announced >= offset,
+            ReleaseCondition::Saved => self.saved >= offset,
+            ReleaseCondition::Never => false,
         }
     }
 
@@ -118,7 +120,7 @@ mod tests {
             (1, true, 16, false),
         ] {
             assert_eq!(
-                offsets.cover(offset, Until::Durable(Durability { replicas, on_disk })),
+                offsets.satisfies(offset, ReleaseCondition::Durable(Durability { replicas, on_disk })),
                 reached,
                 "{replicas} {on_disk} {offset}"
             );

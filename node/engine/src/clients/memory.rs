@@ -20,7 +20,7 @@ impl ClientMemory {
     }
 
     fn recount(&mut self, client: &mut Client) {
-        let bytes = if client.may_be_evicted() { client.memory_bytes() as u64 } else { 0 };
+        let bytes = if client.is_evictable() { client.memory_bytes() as u64 } else { 0 };
         self.total_bytes = self.total_bytes.saturating_sub(client.counted_bytes) + bytes;
         client.counted_bytes = bytes;
     }
@@ -34,7 +34,7 @@ impl ClientMemory {
     }
 
     /// Removes a closing client from the total.
-    pub fn discount(&mut self, client: &Client) {
+    pub fn remove_client(&mut self, client: &Client) {
         self.total_bytes = self.total_bytes.saturating_sub(client.counted_bytes);
     }
 
@@ -65,7 +65,7 @@ impl ClientMemory {
     }
 
     /// Sets the limit.
-    pub fn limit(&mut self, clients: &mut Clients, limit_bytes: Option<u64>) {
+    pub fn set_limit(&mut self, clients: &mut Clients, limit_bytes: Option<u64>) {
         let limit_bytes = limit_bytes.map(|limit_bytes| limit_bytes.max(LIMIT_BYTES_MIN));
         if limit_bytes.is_some() && self.limit_bytes.is_none() {
             // The client that sets the limit is counted after its command finishes.
@@ -78,7 +78,7 @@ impl ClientMemory {
 impl Client {
     /// Returns whether the client can be evicted. Replicas have their own limits, and the link to the primary
     /// is essential.
-    pub fn may_be_evicted(&self) -> bool {
+    pub fn is_evictable(&self) -> bool {
         matches!(self.session.kind(), ClientKind::Normal | ClientKind::PubSub)
             && !self.session.flags.intersects(SessionFlags::NO_EVICT | SessionFlags::KILLED)
     }
@@ -86,10 +86,10 @@ impl Client {
 
 #[cfg(test)]
 mod tests {
-    use crate::testing::{Host, Wire};
+    use crate::testing::{TestClient, TestServer};
 
     /// Sends an incomplete request: the first `len` bytes of a much longer argument.
-    fn send_part(host: &mut Host, wire: &mut Wire, len: usize) {
+    fn send_part(host: &mut TestServer, wire: &mut TestClient, len: usize) {
         wire.send_bytes(b"*1\r\n$9000000\r\n");
         for _ in 0..len / 50_000 {
             wire.send_bytes(&[b'x'; 50_000]);
@@ -97,21 +97,21 @@ mod tests {
         }
     }
 
-    fn evicted(host: &mut Host) -> String {
-        let mut asking = host.connect();
-        let text = host.run(&mut asking, "INFO stats");
+    fn evicted(host: &mut TestServer) -> String {
+        let mut admin = host.connect();
+        let text = host.run(&mut admin, "INFO stats");
         let line = text.lines().find_map(|line| line.strip_prefix("evicted_clients:"));
         line.unwrap_or_default().to_owned()
     }
 
     #[test]
     fn total_is_correct_after_the_limit_is_disabled_and_reenabled() {
-        let mut host = Host::alone();
-        let (mut asking, mut large) = (host.connect(), host.connect());
+        let mut host = TestServer::standalone();
+        let (mut admin, mut large) = (host.connect(), host.connect());
         send_part(&mut host, &mut large, 100_000);
         for setting in ["8mb", "0", "8mb"] {
-            host.run(&mut asking, &format!("CONFIG SET maxmemory-clients {setting}"));
-            host.run(&mut asking, "PING");
+            host.run(&mut admin, &format!("CONFIG SET maxmemory-clients {setting}"));
+            host.run(&mut admin, "PING");
         }
         let server = &host.core.server;
         let sum: u64 = server.clients.others().map(|client| client.counted_bytes).sum();
@@ -122,7 +122,7 @@ mod tests {
 
     #[test]
     fn largest_client_is_evicted_when_the_limit_is_exceeded() {
-        let mut host = Host::alone();
+        let mut host = TestServer::standalone();
         let (mut small, mut large) = (host.connect(), host.connect());
         assert_eq!(host.run(&mut small, "CONFIG SET maxmemory-clients 1mb"), "+OK\r\n");
         send_part(&mut host, &mut large, 500_000);
@@ -137,7 +137,7 @@ mod tests {
 
     #[test]
     fn unread_replies_and_queued_commands_count_towards_the_limit() {
-        let mut host = Host::alone();
+        let mut host = TestServer::standalone();
         let (mut control, mut writer, mut reader) = (host.connect(), host.connect(), host.connect());
         host.run(&mut control, "CONFIG SET maxmemory-clients 1mb");
         host.run(&mut control, "SETRANGE k 400000 x");
@@ -160,7 +160,7 @@ mod tests {
 
     #[test]
     fn no_evict_client_is_neither_evicted_nor_counted() {
-        let mut host = Host::alone();
+        let mut host = TestServer::standalone();
         let (mut control, mut large) = (host.connect(), host.connect());
         host.run(&mut large, "CLIENT NO-EVICT ON");
         host.run(&mut control, "CONFIG SET maxmemory-clients 200kb");

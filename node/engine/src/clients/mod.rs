@@ -3,7 +3,6 @@
 //! A [`Session`] holds the client's part of each feature: its subscriptions, queued commands, tracking
 //! options and blocking state. State shared by all clients lives in the higher-level module of each feature.
 
-mod backlog;
 mod blocked;
 mod buffers;
 mod challenge;
@@ -11,7 +10,8 @@ mod client;
 mod control;
 mod deferred;
 mod durability;
-mod line;
+mod info;
+mod input_backlog;
 mod memory;
 mod output_limit;
 mod partial_reply;
@@ -24,21 +24,21 @@ mod table;
 mod tracking;
 mod transaction;
 
-pub use blocked::{Blocked, WaitedFor};
+pub use blocked::{Blocked, WakeCondition};
 pub use buffers::{BufferCount, BufferTotal};
 pub use challenge::{Challenge, relay_token};
-pub use client::{Client, ClientKey, PIECE_WORK, Watched};
-pub use control::{Asker, ControlQueue, ControlRequest, ReplyValue};
+pub use client::{CHUNK_CLOSE_COST, Client, ClientKey, Interest};
+pub use control::{ControlQueue, ControlRequest, ReplyValue, Requester};
 pub use deferred::{DeferredReplies, DeferredReply};
-pub use durability::{Durability, ReachedOffsets, Until, UnwaitedWrites};
-pub use line::ClientLine;
+pub use durability::{Durability, ReachedOffsets, ReleaseCondition, UnconfirmedWrites};
+pub use info::ClientInfo;
 pub use memory::ClientMemory;
 pub use partial_reply::PartialReply;
 pub use pause::{ClientPause, Pauses, WritePause};
 pub use replica_link::{ReplicaLink, ReplicaState};
 pub use session::{ClientKind, Listing, Session, SessionFlags, Waiting, host_of};
 pub use sleepers::Sleepers;
-pub use subscriptions::{Name, Subscriptions, Topic};
+pub use subscriptions::{ChannelName, Subscriptions, Topic};
 pub use table::Clients;
 pub use tracking::{ClientTracking, Redirection, TrackingId, TrackingMode};
 pub use transaction::{QueuedCommand, SpareTransaction, Transaction, Watch};

@@ -19,7 +19,7 @@ impl Session {
             _ if self.flags.intersects(SessionFlags::MONITOR | SessionFlags::TRACKING_TARGET) => {
                 limits.pubsub
             }
-            _ if self.hears_broadcasts() => limits.pubsub,
+            _ if self.is_broadcast_tracking() => limits.pubsub,
             // A reconnecting replica may be sent the entire backlog at once.
             ClientKind::Replica if limits.replica.hard_bytes > 0 => OutputLimit {
                 hard_bytes: limits.replica.hard_bytes.max(config.backlog_bytes()),
@@ -41,7 +41,7 @@ impl Client {
         let waiting_bytes = match &self.session.replica {
             // A snapshot is produced only as fast as the replica reads it. If it counted, a snapshot larger
             // than the limit could never be sent.
-            Some(link) if link.takes_image() => link.excess_bytes,
+            Some(link) if link.is_receiving_snapshot() => link.excess_bytes,
             Some(link) => queued_bytes + link.excess_bytes,
             None => queued_bytes,
         };

@@ -42,7 +42,7 @@ pub struct Pauses {
 impl Pauses {
     /// Returns whether any pause is active.
     #[inline]
-    pub fn are_any(&self) -> bool {
+    pub fn is_active(&self) -> bool {
         self.client.is_some() || !self.writes.is_empty()
     }
 
@@ -71,7 +71,7 @@ impl Pauses {
 
     /// Wakes all paused clients so that they retry their commands.
     pub fn wake_clients(&self, clients: &mut Clients, keyspace: &mut Keyspace) {
-        keyspace.expiry_paused = self.are_any();
+        keyspace.expiry_paused = self.is_active();
         // Clients to which another pause still applies will be paused again.
         let waiting = clients.others().filter(|client| client.session.waiting == Waiting::Pause);
         let keys: Vec<_> = waiting.map(|client| client.key).collect();
@@ -89,7 +89,7 @@ mod tests {
 
     #[test]
     fn each_pause_reason_is_lifted_independently() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         let core = &mut node.core;
         core.server.pauses.pause_writes(WritePause::HANDOVER, &mut core.keyspace);
         core.server.pauses.pause_writes(WritePause::SHUTDOWN, &mut core.keyspace);
@@ -101,6 +101,6 @@ mod tests {
         assert!(core.keyspace.expiry_paused);
         core.server.pauses.resume_writes(WritePause::HANDOVER, &mut core.server.clients, &mut core.keyspace);
         assert!(!core.server.is_paused_for(Flags::WRITE, None));
-        assert!(!core.server.pauses.are_any() && !core.keyspace.expiry_paused);
+        assert!(!core.server.pauses.is_active() && !core.keyspace.expiry_paused);
     }
 }

@@ -7,7 +7,7 @@ use crate::rdb::Format;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReplicaState {
     /// The replica has sent REPLCONF but has not requested the replication stream yet.
-    Introduced,
+    Handshake,
     /// The replica is waiting for a full sync to start.
     Waiting,
     /// The snapshot is being sent.
@@ -22,7 +22,7 @@ impl ReplicaState {
     /// Returns the state's name in the replica lines of INFO.
     pub fn name(self) -> &'static str {
         match self {
-            Self::Introduced | Self::Waiting => "wait_bgsave",
+            Self::Handshake | Self::Waiting => "wait_bgsave",
             Self::Receiving | Self::Loading => "send_bulk",
             Self::Online => "online",
         }
@@ -39,17 +39,17 @@ pub struct ReplicaLink {
     /// The replica's incarnation, if it is a cluster node that has announced one.
     pub run_id: Vec<u8>,
     /// `capa eof`: the replica accepts a snapshot that is terminated by an EOF marker.
-    pub reads_to_mark: bool,
+    pub supports_eof_marker: bool,
     /// `capa psync2`: the replica supports changes of the replication id.
-    pub knows_history_change: bool,
+    pub supports_psync2: bool,
     /// The replica understands pycluster's own replication records.
-    pub knows_records: bool,
+    pub supports_records: bool,
     /// The replica has announced its version, which Valkey 8 and later do and Redis does not.
     pub is_valkey: bool,
     /// The replica sent PSYNC rather than SYNC, so it receives the replication id and acknowledges offsets.
     pub uses_psync: bool,
     /// The replica wants only the snapshot, without the replication stream.
-    pub image_only: bool,
+    pub snapshot_only: bool,
     /// The replica has asked to omit keys, or function libraries, from the snapshot.
     pub without_keys: bool,
     pub without_functions: bool,
@@ -61,44 +61,44 @@ pub struct ReplicaLink {
     pub excess_bytes: u64,
     /// The offsets that the replica has acknowledged as received and as fsynced.
     pub acknowledged: u64,
-    pub synced: u64,
+    pub fsynced: u64,
     /// The time of the last acknowledgement, on the clock that tracks which replicas are up to date. `None`
     /// if there was none on this link.
     pub acknowledged_us: Option<u64>,
     /// Since when the replica has been online but not up to date, on the monotonic clock in microseconds.
     pub behind_since_us: Option<u64>,
     /// When the replica was last active, and when it started waiting, on the monotonic clock in microseconds.
-    pub heard_us: u64,
+    pub last_seen_us: u64,
     pub waiting_since_us: u64,
     /// The earliest time at which its full sync may start (retry backoff), on the monotonic clock.
-    pub waits_until_us: u64,
+    pub sync_not_before_us: u64,
 }
 
 impl Default for ReplicaLink {
     fn default() -> Self {
         Self {
-            state: ReplicaState::Introduced,
+            state: ReplicaState::Handshake,
             run_id: Vec::new(),
             port: 0,
             host: None,
-            reads_to_mark: false,
-            knows_history_change: false,
-            knows_records: false,
+            supports_eof_marker: false,
+            supports_psync2: false,
+            supports_records: false,
             is_valkey: false,
             uses_psync: true,
-            image_only: false,
+            snapshot_only: false,
             without_keys: false,
             without_functions: false,
             position: 0,
             unsent_bytes: 0,
             excess_bytes: 0,
             acknowledged: 0,
-            synced: 0,
+            fsynced: 0,
             acknowledged_us: None,
             behind_since_us: None,
-            heard_us: 0,
+            last_seen_us: 0,
             waiting_since_us: 0,
-            waits_until_us: 0,
+            sync_not_before_us: 0,
         }
     }
 }
@@ -106,17 +106,17 @@ impl Default for ReplicaLink {
 impl ReplicaLink {
     /// Returns whether the log must retain the bytes that this replica has not been sent yet.
     pub fn reads_log(&self) -> bool {
-        !self.image_only
+        !self.snapshot_only
             && matches!(self.state, ReplicaState::Receiving | ReplicaState::Loading | ReplicaState::Online)
     }
 
     /// Returns whether the replica's pending output is a snapshot.
-    pub fn takes_image(&self) -> bool {
+    pub fn is_receiving_snapshot(&self) -> bool {
         matches!(self.state, ReplicaState::Receiving | ReplicaState::Loading)
     }
 
     /// Returns whether the replica is online and has stream bytes waiting for its socket to become writable.
-    pub fn is_behind(&self) -> bool {
+    pub fn has_unsent_stream(&self) -> bool {
         self.state == ReplicaState::Online && self.unsent_bytes > 0
     }
 
@@ -131,19 +131,19 @@ impl ReplicaLink {
     /// Returns the format in which the replica can read hash field expiries. Tools that only store the
     /// snapshot do not announce `capa psync2`, and get Valkey's format.
     pub fn expiries_format(&self) -> Format {
-        let is_redis = self.knows_history_change && !self.is_valkey && !self.knows_records;
+        let is_redis = self.supports_psync2 && !self.is_valkey && !self.supports_records;
         if is_redis { Format::Redis12 } else { Format::Valkey80 }
     }
 
     /// Returns the replica's listening address, or `None` for a tool that does not listen or wants only a
     /// snapshot.
-    pub fn server(&self, address: &str) -> Option<String> {
-        let is_server = self.port != 0 && self.uses_psync && !self.image_only && !self.without_keys;
+    pub fn listening_address(&self, address: &str) -> Option<String> {
+        let is_server = self.port != 0 && self.uses_psync && !self.snapshot_only && !self.without_keys;
         is_server.then(|| format!("{}:{}", self.host_or(address), self.port))
     }
 
     /// Returns the seconds since the replica last reported its offset.
     pub fn lag_s(&self, now_us: u64) -> u64 {
-        now_us.saturating_sub(self.heard_us) / 1_000_000
+        now_us.saturating_sub(self.last_seen_us) / 1_000_000
     }
 }

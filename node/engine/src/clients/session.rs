@@ -8,7 +8,7 @@ use super::deferred::DeferredReplies;
 use super::subscriptions::Subscriptions;
 use super::{
     Blocked, BufferCount, Challenge, ClientKey, ClientTracking, PartialReply, ReplicaLink, Topic,
-    TrackingMode, Transaction, UnwaitedWrites,
+    TrackingMode, Transaction, UnconfirmedWrites,
 };
 use crate::acl::{User, superuser};
 use crate::clock::Now;
@@ -46,13 +46,13 @@ bitflags! {
         /// Suppress the reply to the running command.
         const REPLY_SKIP = 1 << 15;
         /// A relay has sent its handshake; the following input comes from the relayed client.
-        const INTRODUCED = 1 << 14;
+        const RELAY_HANDSHAKE_DONE = 1 << 14;
         /// MULTI: commands are queued.
         const MULTI = 1 << 16;
         /// EXEC is running, so its commands must not block.
         const IN_EXEC = 1 << 17;
         /// The next command was blocked on keys and is being retried.
-        const WAITED = 1 << 18;
+        const RETRYING_BLOCKED = 1 << 18;
         /// The client has at least one subscription.
         const SUBSCRIBED = 1 << 19;
         /// The connection is the link to this node's primary. Its input is replicated verbatim rather than by
@@ -61,7 +61,7 @@ bitflags! {
         /// The client is a replica of this node.
         const REPLICA = 1 << 21;
         /// The client has closed its sending side. Input that was already received is still executed.
-        const ENDED = 1 << 23;
+        const INPUT_CLOSED = 1 << 23;
         /// The client connected through the plain port, which moves to another node when this node is no
         /// longer the primary.
         const PLAIN_PORT = 1 << 24;
@@ -69,7 +69,7 @@ bitflags! {
         const UNREPLICATED = 1 << 25;
         /// Another node now serves the plain port. Close the connection after a reply, once no further input
         /// is pending.
-        const LEAVING = 1 << 27;
+        const DRAINING = 1 << 27;
         /// The client is a node that is migrating slots to this node.
         const SLOT_IMPORT = 1 << 12;
         /// The client has authenticated as one of the cluster's own processes.
@@ -77,7 +77,7 @@ bitflags! {
         /// CLIENT IMPORT-SOURCE: the client imports data whose expiry another server controls.
         const IMPORT_SOURCE = 1 << 22;
         /// The client connected through a Unix socket.
-        const OVER_UNIX = 1 << 31;
+        const UNIX_SOCKET = 1 << 31;
         /// The client's user has ACL restrictions.
         const RESTRICTED = 1 << 28;
 
@@ -89,8 +89,8 @@ bitflags! {
         const TRACKING_BROKEN = 1 << 29;
 
         /// Any of these flags sends the client's commands through the dispatcher's slow path.
-        const SPECIAL = Self::MULTI.bits()
-            | Self::WAITED.bits()
+        const SLOW_PATH = Self::MULTI.bits()
+            | Self::RETRYING_BLOCKED.bits()
             | Self::SUBSCRIBED.bits()
             | Self::PRIMARY.bits()
             | Self::TRACKING.bits()
@@ -121,7 +121,7 @@ pub enum Waiting {
     /// Blocked on keys; see [`Session::blocked`].
     Keys,
     /// The next command would change a large value that must first be written to a snapshot.
-    Image,
+    Snapshot,
     /// The last command is answered when the save finishes.
     Save,
     /// The last command is answered when the AOF has been reloaded.
@@ -136,15 +136,15 @@ impl Waiting {
     /// Returns whether other clients or replicas end the wait. Such a wait is cancelled if the client
     /// disconnects.
     #[inline]
-    pub fn is_for_others(self) -> bool {
+    pub fn depends_on_others(self) -> bool {
         matches!(self, Self::Keys | Self::Replicas)
     }
 
     /// Returns whether the wait may not end until the client has sent all its input, so the server must keep
     /// reading.
     #[inline]
-    pub fn is_up_to_clients(self) -> bool {
-        self == Self::Output || self.is_for_others()
+    pub fn needs_reading(self) -> bool {
+        self == Self::Output || self.depends_on_others()
     }
 }
 
@@ -200,7 +200,7 @@ pub struct Session {
     /// The selected database.
     pub db: usize,
     pub flags: SessionFlags,
-    /// The ACL user. Change it with [`Session::become_user`].
+    /// The ACL user. Change it with [`Session::set_user`].
     pub user: Arc<User>,
     pub waiting: Waiting,
     pub name: Vec<u8>,
@@ -210,13 +210,13 @@ pub struct Session {
     pub address: String,
     pub local_address: String,
     /// This session runs the commands that a client's script calls.
-    pub is_of_script: bool,
+    pub is_script: bool,
     pub created: Now,
     pub last_used_us: u64,
     pub last_command: Option<&'static CommandSpec>,
     pub commands_total: u64,
     /// Clock ticks that the current command used before it was suspended.
-    pub ticks_before: u64,
+    pub ticks_before_suspend: u64,
     pub bytes_in: u64,
     pub bytes_out: u64,
     /// The queued commands and watched keys.
@@ -232,7 +232,7 @@ pub struct Session {
     pub deferred: DeferredReplies,
     /// The user names in the client's certificate, if certificate authentication is enabled. The client is
     /// the first of them that exists, until it logs in.
-    pub certified_users: Vec<String>,
+    pub certificate_users: Vec<String>,
     /// The pending challenge for authenticating as one of the cluster's own processes.
     pub challenge: Option<Box<Challenge>>,
     /// The replica state, if the client has identified itself as a replica.
@@ -241,12 +241,12 @@ pub struct Session {
     /// the server setting.
     pub ack_replicas: Option<u8>,
     /// The replication offset after the client's last command.
-    pub written_to: u64,
+    pub write_offset: u64,
     /// Whether the client has writes that a later WAIT or WAITAOF would confirm.
-    pub unwaited_writes: UnwaitedWrites,
+    pub unconfirmed_writes: UnconfirmedWrites,
     /// The replication offset of the latest change that the reply to the running request reveals, or 0 if
     /// there is none.
-    pub reveals: u64,
+    pub revealed_offset: u64,
     /// The client uses the memcached protocol and has not sent a request yet.
     pub is_before_first_request: bool,
     /// The key listing that the current request is producing.
@@ -270,12 +270,12 @@ impl Session {
             lib_version: Vec::new(),
             address,
             local_address,
-            is_of_script: false,
+            is_script: false,
             created: now,
             last_used_us: now.monotonic_us,
             last_command: None,
             commands_total: 0,
-            ticks_before: 0,
+            ticks_before_suspend: 0,
             bytes_in: 0,
             bytes_out: 0,
             transaction: None,
@@ -284,13 +284,13 @@ impl Session {
             blocked: None,
             partial_reply: None,
             deferred: DeferredReplies::default(),
-            certified_users: Vec::new(),
+            certificate_users: Vec::new(),
             challenge: None,
             replica: None,
             ack_replicas: None,
-            written_to: 0,
-            unwaited_writes: UnwaitedWrites::None,
-            reveals: 0,
+            write_offset: 0,
+            unconfirmed_writes: UnconfirmedWrites::None,
+            revealed_offset: 0,
             is_before_first_request: false,
             listing: None,
             buffers: BufferCount::default(),
@@ -298,13 +298,13 @@ impl Session {
     }
 
     /// Switches the session to `user`.
-    pub fn become_user(&mut self, user: &Arc<User>) {
+    pub fn set_user(&mut self, user: &Arc<User>) {
         self.user = user.clone();
         self.flags.set(SessionFlags::RESTRICTED, !user.is_unrestricted());
     }
 
     /// Switches the connection to the memcached protocol, using database `db`.
-    pub fn speak_memcached(&mut self, reply: &mut Reply, db: usize) {
+    pub fn use_memcached(&mut self, reply: &mut Reply, db: usize) {
         self.db = db;
         self.is_before_first_request = true;
         self.lib_name = b"memcached".to_vec();
@@ -315,10 +315,10 @@ impl Session {
     pub fn reset(&mut self) {
         self.flags &= SessionFlags::CLOSE_AFTER_REPLY
             | SessionFlags::KILLED
-            | SessionFlags::ENDED
+            | SessionFlags::INPUT_CLOSED
             | SessionFlags::REPLY_SKIP
             | SessionFlags::PLAIN_PORT
-            | SessionFlags::LEAVING
+            | SessionFlags::DRAINING
             | SessionFlags::TRACKING_TARGET
             | SessionFlags::CAPA_REDIRECT
             | SessionFlags::RESTRICTED
@@ -343,7 +343,7 @@ impl Session {
     }
 
     /// Returns whether the client uses tracking in BCAST mode.
-    pub fn hears_broadcasts(&self) -> bool {
+    pub fn is_broadcast_tracking(&self) -> bool {
         self.tracking.as_ref().is_some_and(|tracking| tracking.mode == TrackingMode::Broadcast)
     }
 
@@ -359,10 +359,10 @@ impl Session {
             (waits, 'b'),
             (self.flags.contains(SessionFlags::TRACKING), 't'),
             (self.flags.contains(SessionFlags::TRACKING_BROKEN), 'R'),
-            (self.hears_broadcasts(), 'B'),
+            (self.is_broadcast_tracking(), 'B'),
             (self.flags.contains(SessionFlags::CLOSE_AFTER_REPLY), 'c'),
             (self.flags.contains(SessionFlags::KILLED), 'A'),
-            (self.flags.contains(SessionFlags::OVER_UNIX), 'U'),
+            (self.flags.contains(SessionFlags::UNIX_SOCKET), 'U'),
             (self.flags.contains(SessionFlags::READONLY), 'r'),
             (self.flags.contains(SessionFlags::NO_EVICT), 'e'),
             (self.flags.contains(SessionFlags::NO_TOUCH), 'T'),
@@ -374,13 +374,13 @@ impl Session {
 
     /// Returns the bytes held for the client's transaction and subscriptions.
     #[inline]
-    pub fn kept_bytes(&self) -> usize {
+    pub fn state_bytes(&self) -> usize {
         self.transaction.as_ref().map_or(0, |transaction| transaction.len_bytes())
             + self.subscriptions.as_ref().map_or(0, |subscriptions| subscriptions.len_bytes())
     }
 
     /// Returns the number of the client's subscriptions and watched keys.
-    pub fn kept_names(&self) -> usize {
+    pub fn registration_count(&self) -> usize {
         self.transaction.as_ref().map_or(0, |transaction| transaction.watches_len())
             + self.subscriptions.as_ref().map_or(0, |subscriptions| subscriptions.count())
     }
@@ -393,7 +393,7 @@ impl Session {
     /// Returns the local host to which the client connected, without port and brackets. It is empty for a
     /// Unix socket; clients interpret an empty host as the one they already use.
     pub fn local_host(&self) -> &str {
-        if self.flags.contains(SessionFlags::OVER_UNIX) {
+        if self.flags.contains(SessionFlags::UNIX_SOCKET) {
             return "";
         }
         host_of(&self.local_address)

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::segmented::{Hashed, Segmented};
+use crate::segmented::{Hashed, SegmentedTable};
 
 /// The kind of a subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,7 +29,7 @@ impl Topic {
     }
 
     /// Returns the message types that confirm subscribing and unsubscribing.
-    pub fn words(self) -> (&'static str, &'static str) {
+    pub fn confirmation_types(self) -> (&'static str, &'static str) {
         match self {
             Self::Channel => ("subscribe", "unsubscribe"),
             Self::Pattern => ("psubscribe", "punsubscribe"),
@@ -40,12 +40,12 @@ impl Topic {
 
 /// The name of a channel or a pattern, with its hash.
 #[derive(Clone, Debug)]
-pub struct Name {
+pub struct ChannelName {
     pub bytes: Arc<[u8]>,
     pub hash: u64,
 }
 
-impl Hashed for Name {
+impl Hashed for ChannelName {
     fn hash(&self) -> u64 {
         self.hash
     }
@@ -54,15 +54,15 @@ impl Hashed for Name {
 /// A client's subscribed channels, patterns and shard channels.
 #[derive(Debug, Default)]
 pub struct Subscriptions {
-    channels: Segmented<Name>,
-    patterns: Segmented<Name>,
-    shards: Segmented<Name>,
+    channels: SegmentedTable<ChannelName>,
+    patterns: SegmentedTable<ChannelName>,
+    shards: SegmentedTable<ChannelName>,
     /// The total length of all names.
     pub names_bytes: usize,
 }
 
 impl Subscriptions {
-    pub fn of(&self, topic: Topic) -> &Segmented<Name> {
+    pub fn of(&self, topic: Topic) -> &SegmentedTable<ChannelName> {
         match topic {
             Topic::Channel => &self.channels,
             Topic::Pattern => &self.patterns,
@@ -70,7 +70,7 @@ impl Subscriptions {
         }
     }
 
-    pub fn of_mut(&mut self, topic: Topic) -> &mut Segmented<Name> {
+    pub fn of_mut(&mut self, topic: Topic) -> &mut SegmentedTable<ChannelName> {
         match topic {
             Topic::Channel => &mut self.channels,
             Topic::Pattern => &mut self.patterns,
@@ -103,6 +103,6 @@ impl Subscriptions {
 
     /// Returns the bytes held for these subscriptions.
     pub fn len_bytes(&self) -> usize {
-        self.names_bytes + self.count() * 2 * size_of::<Name>()
+        self.names_bytes + self.count() * 2 * size_of::<ChannelName>()
     }
 }

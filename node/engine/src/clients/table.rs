@@ -8,14 +8,14 @@ use crate::resp::Reply;
 /// A slab of all connected clients. A client is taken out of it while its command runs.
 #[derive(Debug, Default)]
 pub struct Clients {
-    places: Vec<Option<Box<Client>>>,
+    entries: Vec<Option<Box<Client>>>,
     free: Vec<u32>,
     count: usize,
     last_id: u64,
     /// Clients that another client's command has killed or given output to send.
     pub touched: VecDeque<ClientKey>,
     /// Killed clients that have not been closed yet.
-    pub dying: VecDeque<ClientKey>,
+    pub closing: VecDeque<ClientKey>,
     /// The total of all client buffers. A client is recounted whenever it is put back or touched.
     pub buffers: BufferTotal,
 }
@@ -41,10 +41,10 @@ impl Clients {
     pub fn reserve(&mut self, id: u64) -> ClientKey {
         self.count += 1;
         let index = self.free.pop().unwrap_or_else(|| {
-            self.places.push(None);
-            (self.places.len() - 1) as u32
+            self.entries.push(None);
+            (self.entries.len() - 1) as u32
         });
-        ClientKey { index, stamp: id as u32 }
+        ClientKey { index, generation: id as u32 }
     }
 
     /// Stores a client in its reserved entry.
@@ -52,17 +52,17 @@ impl Clients {
     pub fn put(&mut self, mut client: Box<Client>) {
         self.buffers.count(&mut client);
         let index = client.key.index as usize;
-        self.places[index] = Some(client);
+        self.entries[index] = Some(client);
     }
 
     /// Takes a client out of the table to run its command or close it.
     #[inline]
     pub fn take(&mut self, key: ClientKey) -> Option<Box<Client>> {
-        let place = self.places.get_mut(key.index as usize)?;
-        if place.as_ref()?.key != key {
+        let entry = self.entries.get_mut(key.index as usize)?;
+        if entry.as_ref()?.key != key {
             return None;
         }
-        place.take()
+        entry.take()
     }
 
     /// Frees the entry of a client that was taken out and will not be put back.
@@ -73,29 +73,29 @@ impl Clients {
 
     /// Returns a client, unless it is the running one.
     pub fn get(&self, key: ClientKey) -> Option<&Client> {
-        self.places.get(key.index as usize)?.as_deref().filter(|client| client.key == key)
+        self.entries.get(key.index as usize)?.as_deref().filter(|client| client.key == key)
     }
 
     /// Returns a client mutably, unless it is the running one.
     pub fn get_mut(&mut self, key: ClientKey) -> Option<&mut Client> {
-        self.places.get_mut(key.index as usize)?.as_deref_mut().filter(|client| client.key == key)
+        self.entries.get_mut(key.index as usize)?.as_deref_mut().filter(|client| client.key == key)
     }
 
     /// Iterates over all clients except the running one.
     pub fn others(&self) -> impl Iterator<Item = &Client> {
-        self.places.iter().filter_map(Option::as_deref)
+        self.entries.iter().filter_map(Option::as_deref)
     }
 
     /// Iterates mutably over all clients except the running one. Call [`Clients::touch`] for each client that
     /// is given output.
     pub fn others_mut(&mut self) -> impl Iterator<Item = &mut Client> {
-        self.places.iter_mut().filter_map(Option::as_deref_mut)
+        self.entries.iter_mut().filter_map(Option::as_deref_mut)
     }
 
     /// Returns whether any client is waiting to be flushed or closed.
     #[inline]
     pub fn has_work(&self) -> bool {
-        !self.touched.is_empty() || !self.dying.is_empty()
+        !self.touched.is_empty() || !self.closing.is_empty()
     }
 
     /// Returns the keys of all clients except the running one.
@@ -106,8 +106,8 @@ impl Clients {
     /// Schedules a client for processing by the reactor, after another client's command has given it output
     /// or killed it.
     pub fn touch(&mut self, key: ClientKey) {
-        let place = self.places.get_mut(key.index as usize).and_then(Option::as_deref_mut);
-        let Some(client) = place.filter(|client| client.key == key) else { return };
+        let entry = self.entries.get_mut(key.index as usize).and_then(Option::as_deref_mut);
+        let Some(client) = entry.filter(|client| client.key == key) else { return };
         self.buffers.count_request(&mut client.session, &client.reply, 0);
         if !client.touched {
             client.touched = true;
@@ -117,13 +117,13 @@ impl Clients {
 
     /// Starts or stops maintaining [`Clients::buffers`].
     pub fn count_buffers(&mut self, is_enabled: bool) {
-        self.buffers.enable(is_enabled, self.places.iter_mut().filter_map(Option::as_deref_mut));
+        self.buffers.enable(is_enabled, self.entries.iter_mut().filter_map(Option::as_deref_mut));
     }
 
     /// Adds the values that only unsent replies keep alive to [`Clients::buffers`]. `running` is the running
     /// client's reply buffer.
     pub fn measure_orphans(&mut self, running: Option<&Reply>) {
-        let clients = self.places.iter().filter_map(Option::as_deref);
+        let clients = self.entries.iter().filter_map(Option::as_deref);
         self.buffers.measure_orphans(clients.map(|client| &client.reply).chain(running));
     }
 

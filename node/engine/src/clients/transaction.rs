@@ -3,7 +3,7 @@
 use crate::command_table::{Entry, FirstKey, Flags};
 use crate::keyspace::HashedKey;
 use crate::resp::{ArgStore, Args, StoredArgs};
-use crate::segmented::{Hashed, KeyName, Segmented};
+use crate::segmented::{Hashed, KeyName, SegmentedTable};
 use crate::slot::SlotIndex;
 
 /// A watched key and its state at the time of WATCH.
@@ -23,7 +23,7 @@ impl Hashed for Watch {
 }
 
 /// A transaction that has allocated more than this is not reused.
-const KEPT_BYTES_MAX: usize = 64 << 10;
+const REUSE_BYTES_MAX: usize = 64 << 10;
 
 /// A command queued for EXEC.
 #[derive(Clone, Copy, Debug)]
@@ -45,8 +45,8 @@ pub struct Transaction {
     /// The database chosen by a queued SELECT.
     db: Option<usize>,
     /// A command was rejected instead of queued, so EXEC will abort.
-    pub refused: bool,
-    watches: Segmented<Watch>,
+    pub is_aborted: bool,
+    watches: SegmentedTable<Watch>,
     watches_bytes: usize,
 }
 
@@ -57,8 +57,8 @@ impl Default for Transaction {
             commands: Vec::new(),
             flags: Flags::empty(),
             db: None,
-            refused: false,
-            watches: Segmented::default(),
+            is_aborted: false,
+            watches: SegmentedTable::default(),
             watches_bytes: 0,
         }
     }
@@ -111,7 +111,7 @@ impl Transaction {
     }
 
     /// Returns whether every queued command is allowed on stale data.
-    pub fn may_be_stale(&self) -> bool {
+    pub fn allows_stale_data(&self) -> bool {
         self.commands.iter().all(|command| command.entry.spec.flags.contains(Flags::STALE))
     }
 
@@ -134,11 +134,11 @@ impl Transaction {
 
     /// Watches a key, calling `begin` to create the watch. Returns false if the key is already watched.
     pub fn watch(&mut self, db: usize, key: &HashedKey<'_>, begin: impl FnOnce() -> Watch) -> bool {
-        let (_, made) = self.watches.find_or_insert(key.hash, |watch| watch.name.is(db, key), begin);
-        if made {
+        let (_, is_new) = self.watches.find_or_insert(key.hash, |watch| watch.name.matches(db, key), begin);
+        if is_new {
             self.watches_bytes += key.bytes.len() + size_of::<Watch>();
         }
-        made
+        is_new
     }
 
     /// Returns the bytes in use for the queued commands and watched keys.
@@ -156,9 +156,9 @@ impl Transaction {
     }
 
     /// Marks the transaction as aborted. Queued commands are discarded, and later ones will be too.
-    pub fn refuse(&mut self) {
+    pub fn abort(&mut self) {
         self.clear();
-        self.refused = true;
+        self.is_aborted = true;
     }
 
     /// Discards the queued commands.
@@ -167,7 +167,7 @@ impl Transaction {
         self.commands.clear();
         self.flags = Flags::empty();
         self.db = None;
-        self.refused = false;
+        self.is_aborted = false;
     }
 
     fn capacity_bytes(&self) -> usize {
@@ -191,7 +191,7 @@ impl SpareTransaction {
     /// Caches a finished transaction for reuse. It must have no watched keys.
     pub fn put(&mut self, mut transaction: Box<Transaction>) {
         transaction.clear();
-        if transaction.capacity_bytes() <= KEPT_BYTES_MAX {
+        if transaction.capacity_bytes() <= REUSE_BYTES_MAX {
             self.0 = Some(transaction);
         }
     }

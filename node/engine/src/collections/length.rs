@@ -20,12 +20,12 @@ pub const fn length_bytes(length: usize) -> usize {
 
 /// An encoded length, for example to pass to a splice.
 #[derive(Clone, Copy, Debug)]
-pub struct Prefix {
+pub struct LengthPrefix {
     bytes: [u8; 5],
     count: u8,
 }
 
-impl Prefix {
+impl LengthPrefix {
     /// Encodes `length`, which must be below 4 GiB. Everything that a client can send is smaller than that.
     #[inline]
     pub fn new(length: usize) -> Self {
@@ -55,36 +55,36 @@ pub fn read_length(bytes: &[u8]) -> (usize, usize) {
     }
 }
 
-/// Decodes the length at `place`. Returns the length and its encoded size.
+/// Decodes the length at `ptr`. Returns the length and its encoded size.
 ///
 /// # Safety
-/// `place` must point to a complete encoded length.
+/// `ptr` must point to a complete encoded length.
 #[inline]
-pub unsafe fn length_at(place: NonNull<u8>) -> (usize, usize) {
-    // SAFETY: the caller guarantees a complete encoded length at `place`, so the 2 or 4 bytes that follow a
+pub unsafe fn length_at(ptr: NonNull<u8>) -> (usize, usize) {
+    // SAFETY: the caller guarantees a complete encoded length at `ptr`, so the 2 or 4 bytes that follow a
     // marker byte are readable. They are read without assuming alignment.
     unsafe {
-        match place.read() {
-            TWO_BYTES => (usize::from(u16::from_le(place.add(1).cast::<u16>().read_unaligned())), 3),
-            FOUR_BYTES => (u32::from_le(place.add(1).cast::<u32>().read_unaligned()) as usize, 5),
+        match ptr.read() {
+            TWO_BYTES => (usize::from(u16::from_le(ptr.add(1).cast::<u16>().read_unaligned())), 3),
+            FOUR_BYTES => (u32::from_le(ptr.add(1).cast::<u32>().read_unaligned()) as usize, 5),
             length => (usize::from(length), 1),
         }
     }
 }
 
-/// Encodes `length`, which must be below 4 GiB, at `place`. Returns a pointer just past the encoded length.
+/// Encodes `length`, which must be below 4 GiB, at `ptr`. Returns a pointer just past the encoded length.
 ///
 /// # Safety
-/// `place` must be valid for writes of [`length_bytes`] bytes for this length.
+/// `ptr` must be valid for writes of [`length_bytes`] bytes for this length.
 #[inline]
-pub unsafe fn write_length(place: NonNull<u8>, length: usize) -> NonNull<u8> {
-    let prefix = Prefix::new(length);
+pub unsafe fn write_length(ptr: NonNull<u8>, length: usize) -> NonNull<u8> {
+    let prefix = LengthPrefix::new(length);
     let bytes = prefix.as_bytes();
-    // SAFETY: `bytes` is `length_bytes(length)` long, and the caller guarantees that much space at `place`.
+    // SAFETY: `bytes` is `length_bytes(length)` long, and the caller guarantees that much space at `ptr`.
     // `bytes` is on this function's stack, so the ranges do not overlap.
     unsafe {
-        place.copy_from_nonoverlapping(NonNull::from(bytes).cast(), bytes.len());
-        place.add(bytes.len())
+        ptr.copy_from_nonoverlapping(NonNull::from(bytes).cast(), bytes.len());
+        ptr.add(bytes.len())
     }
 }
 
@@ -95,16 +95,16 @@ mod tests {
     #[test]
     fn lengths_round_trip() {
         for length in [0, 1, 253, 254, 255, 256, 65_535, 65_536, 512 << 20, u32::MAX as usize] {
-            let prefix = Prefix::new(length);
+            let prefix = LengthPrefix::new(length);
             let bytes = prefix.as_bytes();
             assert_eq!(read_length(bytes), (length, length_bytes(length)));
             let mut block = [0u8; 5];
-            let place = NonNull::from(&mut block).cast::<u8>();
+            let ptr = NonNull::from(&mut block).cast::<u8>();
             // SAFETY: `block` has five bytes, the largest encoded size, and `length_at` reads the length that
             // was just written.
             unsafe {
-                assert_eq!(write_length(place, length), place.add(bytes.len()));
-                assert_eq!(length_at(place), (length, bytes.len()));
+                assert_eq!(write_length(ptr, length), ptr.add(bytes.len()));
+                assert_eq!(length_at(ptr), (length, bytes.len()));
             }
         }
     }

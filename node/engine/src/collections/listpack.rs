@@ -33,7 +33,7 @@ pub enum Element<'a> {
 impl Element<'_> {
     /// Returns true if the element equals the string `bytes`.
     #[inline]
-    pub fn is(&self, bytes: &[u8]) -> bool {
+    pub fn matches(&self, bytes: &[u8]) -> bool {
         match self {
             Self::Bytes(own) => *own == bytes,
             Self::Int(value) => parse_i64(bytes) == Some(*value),
@@ -55,7 +55,7 @@ pub struct Listpack(Vec<u8>);
 
 impl Listpack {
     /// Creates an empty listpack with capacity for `bytes` bytes of elements.
-    pub fn with_room(bytes: usize) -> Self {
+    pub fn with_capacity(bytes: usize) -> Self {
         Self::in_buffer(Vec::with_capacity(EMPTY.len() + bytes))
     }
 
@@ -72,7 +72,7 @@ impl Listpack {
     }
 
     /// Creates a listpack from a copy of its encoded bytes.
-    pub fn of_bytes(bytes: &[u8]) -> Self {
+    pub fn from_bytes(bytes: &[u8]) -> Self {
         Self(bytes.to_vec())
     }
 
@@ -94,12 +94,12 @@ impl Listpack {
         write(&mut appender);
         let count = appender.count;
         self.0.push(END);
-        let known = u16::from_le_bytes([self.0[4], self.0[5]]);
-        if known != COUNT_UNKNOWN {
-            let total = u16::try_from(usize::from(known) + count).unwrap_or(COUNT_UNKNOWN);
+        let header_count = u16::from_le_bytes([self.0[4], self.0[5]]);
+        if header_count != COUNT_UNKNOWN {
+            let total = u16::try_from(usize::from(header_count) + count).unwrap_or(COUNT_UNKNOWN);
             self.0[4..6].copy_from_slice(&total.to_le_bytes());
         }
-        self.note_length();
+        self.update_total_bytes();
     }
 
     /// Replaces the integer at offset `at`.
@@ -107,11 +107,11 @@ impl Listpack {
         if !overwrite_int(&mut self.0, at, value) {
             let end = skip(&self.0, at);
             self.0.splice(at..end, encoded_int(value));
-            self.note_length();
+            self.update_total_bytes();
         }
     }
 
-    fn note_length(&mut self) {
+    fn update_total_bytes(&mut self) {
         let length =
             u32::try_from(self.0.len()).expect("a stream block is at most slightly larger than 1 GiB");
         self.0[..4].copy_from_slice(&length.to_le_bytes());
@@ -158,7 +158,7 @@ impl Appender<'_> {
             }
         };
         self.pack.extend_from_slice(bytes);
-        push_back_length(self.pack, head + bytes.len());
+        push_backlen(self.pack, head + bytes.len());
     }
 }
 
@@ -203,8 +203,8 @@ fn push_int(pack: &mut Vec<u8>, value: i64) {
 
 /// Appends the `backlen` of the element just written. `length` excludes the `backlen` itself.
 #[inline]
-fn push_back_length(pack: &mut Vec<u8>, length: usize) {
-    let bytes = back_length_bytes(length);
+fn push_backlen(pack: &mut Vec<u8>, length: usize) {
+    let bytes = backlen_bytes(length);
     for step in (0..bytes).rev() {
         let more = if step + 1 == bytes { 0 } else { 0x80 };
         pack.push((length >> (7 * step) & 0x7f) as u8 | more);
@@ -213,7 +213,7 @@ fn push_back_length(pack: &mut Vec<u8>, length: usize) {
 
 /// Returns the size of the `backlen` for an element of `length` bytes.
 #[inline]
-fn back_length_bytes(length: usize) -> usize {
+fn backlen_bytes(length: usize) -> usize {
     match length {
         0..=0x7f => 1,
         // Redis switches to three bytes at 0x3fff, one value earlier than necessary.
@@ -244,7 +244,7 @@ pub fn read(pack: &[u8], at: usize) -> (Element<'_>, usize) {
     let head = pack[at];
     let string = |from: usize, length: usize| {
         let end = from + length;
-        (Element::Bytes(&pack[from..end]), end + back_length_bytes(end - at))
+        (Element::Bytes(&pack[from..end]), end + backlen_bytes(end - at))
     };
     let signed = |bytes: usize| {
         let mut wide = [0; 8];
@@ -306,7 +306,7 @@ mod tests {
     use super::*;
 
     fn pack(values: &[&[u8]]) -> Listpack {
-        let mut pack = Listpack::with_room(0);
+        let mut pack = Listpack::with_capacity(0);
         pack.append(|out| values.iter().for_each(|value| out.string(value)));
         pack
     }
@@ -331,7 +331,7 @@ mod tests {
         for text in &texts {
             starts.push(at);
             let (element, next) = read(bytes, at);
-            assert!(element.is(text) && element.to_vec() == *text);
+            assert!(element.matches(text) && element.to_vec() == *text);
             at = next;
         }
         assert!(is_end(bytes, at) && at == end(bytes));
@@ -361,7 +361,7 @@ mod tests {
 
     #[test]
     fn header_count_becomes_unknown_on_overflow() {
-        let mut pack = Listpack::with_room(0);
+        let mut pack = Listpack::with_capacity(0);
         pack.append(|out| (0..70_000).for_each(|_| out.int(1)));
         pack.append(|out| out.int(1));
         assert_eq!(pack.bytes()[4..6], [0xff, 0xff]);

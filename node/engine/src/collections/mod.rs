@@ -17,11 +17,11 @@ mod set;
 pub mod sorted_set;
 pub mod stream;
 
-pub use hash::{Field, FieldRecord, Fields, FieldsExpired, HashLimits, HashObject, HashView, PackedHash};
+pub use hash::{Field, FieldExpiryStep, FieldRecord, Fields, HashLimits, HashObject, HashView, PackedHash};
 pub use object::{Object, ObjectMut};
 pub use record_table::{Record, RecordTable, Records};
 pub use set::{
-    BuiltSet, MEMBERS as SET_MEMBERS, Member, MemberRecord, Members, PackedSet, SetBuilder, SetEncoding,
+    BuiltSet, Member, MemberRecord, Members, PackedSet, STRINGS_TAG as SET_MEMBERS, SetBuilder, SetEncoding,
     SetLimits, SetObject, SetView, encoding_of, intset,
 };
 

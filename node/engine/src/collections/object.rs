@@ -64,7 +64,7 @@ impl Object {
             Self::List(list) if list.is_quicklist() => "quicklist",
             Self::List(_) => "listpack",
             Self::Stream(_) => "stream",
-            Self::Hash(hash) if hash.says_listpack() => "listpack",
+            Self::Hash(hash) if hash.reports_listpack() => "listpack",
             Self::Hash(_) => "hashtable",
             Self::Set(set) => set.encoding().name(),
             Self::SortedSet(set) if set.skiplist => "skiplist",

@@ -5,7 +5,7 @@
 //! because a search scans the sequence anyway. Modifications are expressed as [`Splice`]s, which the keyspace
 //! applies to the entry.
 
-use super::length::{Prefix, length_bytes, read_length};
+use super::length::{LengthPrefix, length_bytes, read_length};
 use crate::keyspace::Splice;
 
 /// An element and its byte range in the sequence.
@@ -25,7 +25,7 @@ impl Element<'_> {
         Splice { at: self.start, remove: self.end - self.start, insert: &[] }
     }
 
-    /// Returns the splice that replaces the element. `insert` is the new element's [`Prefix`] followed by its
+    /// Returns the splice that replaces the element. `insert` is the new element's [`LengthPrefix`] followed by its
     /// bytes.
     #[inline]
     pub fn replacement<'p>(&self, insert: &'p [&'p [u8]]) -> Splice<'p> {
@@ -42,7 +42,7 @@ pub const fn element_bytes(length: usize) -> usize {
 /// Appends an element.
 #[inline]
 pub fn push(out: &mut Vec<u8>, element: &[u8]) {
-    out.extend_from_slice(Prefix::new(element.len()).as_bytes());
+    out.extend_from_slice(LengthPrefix::new(element.len()).as_bytes());
     out.extend_from_slice(element);
 }
 
@@ -88,20 +88,20 @@ pub fn nth(packed: &[u8], index: usize) -> Option<Element<'_>> {
     elements(packed).nth(index)
 }
 
-/// Searches every `stride`-th element for `wanted`, starting with the first. A stride of 2 searches the field
+/// Searches every `stride`-th element for `needle`, starting with the first. A stride of 2 searches the field
 /// names of a hash, and 1 searches all elements.
 ///
 /// # Errors
 /// If there is no match, returns the number of elements compared.
 #[inline]
-pub fn find<'a>(packed: &'a [u8], wanted: &[u8], stride: usize) -> Result<Element<'a>, usize> {
+pub fn find<'a>(packed: &'a [u8], needle: &[u8], stride: usize) -> Result<Element<'a>, usize> {
     let mut at = 0;
     let mut count = 0;
     while at < packed.len() {
         let (length, prefix) = read_length(&packed[at..]);
         let start = at + prefix;
         let end = start + length;
-        if length == wanted.len() && &packed[start..end] == wanted {
+        if length == needle.len() && &packed[start..end] == needle {
             return Ok(Element { bytes: &packed[start..end], start: at, end });
         }
         at = end;
@@ -169,15 +169,15 @@ mod tests {
 
         #[test]
         fn find_returns_the_first_match_or_the_number_of_candidates(list in list(), index in 0..40usize) {
-            let wanted = list.get(index).cloned().unwrap_or_else(|| b"not in it".to_vec());
+            let needle = list.get(index).cloned().unwrap_or_else(|| b"not in it".to_vec());
             let bytes = packed(&list);
-            let first = list.iter().position(|element| *element == wanted).ok_or(list.len());
-            prop_assert_eq!(find(&bytes, &wanted, 1), first.map(|index| nth(&bytes, index).unwrap()));
+            let first = list.iter().position(|element| *element == needle).ok_or(list.len());
+            prop_assert_eq!(find(&bytes, &needle, 1), first.map(|index| nth(&bytes, index).unwrap()));
             let pairs = &list[..list.len() / 2 * 2];
             let fields: Vec<_> = pairs.iter().step_by(2).collect();
-            let first = fields.iter().position(|field| **field == wanted).ok_or(fields.len());
+            let first = fields.iter().position(|field| **field == needle).ok_or(fields.len());
             let bytes = packed(pairs);
-            prop_assert_eq!(find(&bytes, &wanted, 2), first.map(|index| nth(&bytes, 2 * index).unwrap()));
+            prop_assert_eq!(find(&bytes, &needle, 2), first.map(|index| nth(&bytes, 2 * index).unwrap()));
         }
 
         #[test]
@@ -188,7 +188,7 @@ mod tests {
         ) {
             let mut bytes = packed(&list);
             let index = index.min(list.len());
-            let prefix = Prefix::new(new.as_ref().map_or(0, Vec::len));
+            let prefix = LengthPrefix::new(new.as_ref().map_or(0, Vec::len));
             let pieces = new.as_ref().map(|new| [prefix.as_bytes(), new]);
             let insert: &[&[u8]] = pieces.as_ref().map_or(&[], |pieces| pieces);
             let splice = match nth(&bytes, index) {

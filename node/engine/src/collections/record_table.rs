@@ -141,7 +141,7 @@ impl<R: Record> RecordTable<R> {
             // SAFETY: the old block was allocated from `slabs` for a record of `old_size`. The cell is
             // redirected to the new block, so the table does not use the old one again.
             unsafe { slabs.free(cell.pointer(), old_size) };
-            cell.moved_to(block).with_volatile(volatile)
+            cell.with_pointer(block).with_volatile(volatile)
         });
         if replaced.is_none() {
             self.insert_hashed(slabs, hash, new);
@@ -151,7 +151,7 @@ impl<R: Record> RecordTable<R> {
 
     /// Applies `change` to the record for `key` and stores the result. `change` must not alter the key.
     /// Returns false if there is no such record.
-    pub fn change(
+    pub fn modify(
         &mut self,
         slabs: &mut SlabAllocator,
         key: &[u8],
@@ -174,7 +174,7 @@ impl<R: Record> RecordTable<R> {
             // been copied. The cell is redirected to the new block, so the table does not use the old one
             // again.
             unsafe { slabs.free(cell.pointer(), old_size) };
-            cell.moved_to(block).with_volatile(volatile)
+            cell.with_pointer(block).with_volatile(volatile)
         });
         changed.is_some()
     }
@@ -206,35 +206,35 @@ impl<R: Record> RecordTable<R> {
         self.remove_with(slabs, key, |_| ()).is_some()
     }
 
-    /// Removes the record for `key`, passing it to `last_look` before it is freed. Returns `None` if there is
+    /// Removes the record for `key`, passing it to `inspect` before it is freed. Returns `None` if there is
     /// no such record.
     pub fn remove_with<T>(
         &mut self,
         slabs: &mut SlabAllocator,
         key: &[u8],
-        last_look: impl FnOnce(R::View<'_>) -> T,
+        inspect: impl FnOnce(R::View<'_>) -> T,
     ) -> Option<T> {
         let cell = self.table.remove(slabs, self.hasher.hash(key), has_key::<R>(key))?;
         // SAFETY: the cell was just removed from the table, and its record stays live until `free_record`
         // below. The view cannot escape the callback.
-        let answer = last_look(unsafe { R::read(cell) });
+        let result = inspect(unsafe { R::read(cell) });
         self.free_record(slabs, cell);
-        Some(answer)
+        Some(result)
     }
 
-    /// Removes an arbitrary record, passing it to `last_look` before it is freed. Returns `None` if the table
+    /// Removes an arbitrary record, passing it to `inspect` before it is freed. Returns `None` if the table
     /// is empty.
     pub fn pop_with<T>(
         &mut self,
         slabs: &mut SlabAllocator,
-        last_look: impl FnOnce(R::View<'_>) -> T,
+        inspect: impl FnOnce(R::View<'_>) -> T,
     ) -> Option<T> {
         let cell = self.table.pop(slabs)?;
         // SAFETY: the cell was just popped from the table, and its record stays live until `free_record`
         // below. The view cannot escape the callback.
-        let answer = last_look(unsafe { R::read(cell) });
+        let result = inspect(unsafe { R::read(cell) });
         self.free_record(slabs, cell);
-        Some(answer)
+        Some(result)
     }
 
     /// Frees up to `budget` records. Returns true when the table is empty. The table remains usable between
@@ -247,23 +247,23 @@ impl<R: Record> RecordTable<R> {
         self.is_empty()
     }
 
-    /// Moves the next batch of records out of slabs that are being drained, starting at the cursor `place`
-    /// (0 for the first call). Calls `moved` with each new address while the old one is still valid. Returns
+    /// Moves the next batch of records out of slabs that are being drained, starting at the cursor `cursor`
+    /// (0 for the first call). Calls `on_moved` with each new address while the old one is still valid. Returns
     /// the next cursor, or `None` after the last record.
     pub fn relocate(
         &mut self,
         slabs: &mut SlabAllocator,
-        place: u64,
-        mut moved: impl FnMut(NonNull<u8>),
+        cursor: u64,
+        mut on_moved: impl FnMut(NonNull<u8>),
     ) -> Option<u64> {
-        self.table.relocate(slabs, place, &mut |slabs, cell| {
+        self.table.relocate(slabs, cursor, &mut |slabs, cell| {
             let mut new = cell;
             // SAFETY: the record is a live block of `slabs`. The only pointers to it are the cell, which is
-            // updated here, and those that the caller updates in `moved`.
+            // updated here, and those that the caller updates in `on_moved`.
             unsafe {
                 slabs.relocate(cell.pointer(), |block| {
-                    moved(block);
-                    new = cell.moved_to(block);
+                    on_moved(block);
+                    new = cell.with_pointer(block);
                 });
             }
             new

@@ -35,7 +35,7 @@ errors! {
     STRING_TOO_LONG = "ERR string exceeds maximum allowed size (proto-max-bulk-len)";
     INVALID_CURSOR = "ERR invalid cursor";
     OUT_OF_MEMORY = "OOM command not allowed when used memory > 'maxmemory'.";
-    NOT_SAVED = "MISCONF Valkey is configured to save RDB snapshots, but it's currently unable to persist to disk. \
+    SAVE_FAILED = "MISCONF Valkey is configured to save RDB snapshots, but it's currently unable to persist to disk. \
                  Commands that may modify the data set are disabled, because this instance is configured to report \
                  errors during writes if RDB snapshotting fails (stop-writes-on-bgsave-error option). Please check the \
                  Valkey logs for details about the RDB error.";
@@ -59,7 +59,7 @@ impl From<WrongType> for CommandError {
 
 impl CommandError {
     /// Creates an error from a static string that starts with the error code.
-    pub const fn text(text: &'static str) -> Self {
+    pub const fn from_static(text: &'static str) -> Self {
         Self(Cow::Borrowed(text.as_bytes()))
     }
 
@@ -69,8 +69,8 @@ impl CommandError {
     }
 
     /// Creates an error that quotes client input. The input is truncated at its first NUL, like a C string.
-    pub fn quoting(before: &str, words: &[u8], after: &str) -> Self {
-        Self::new([before.as_bytes(), until_nul(words), after.as_bytes()].concat())
+    pub fn quoting(before: &str, input: &[u8], after: &str) -> Self {
+        Self::new([before.as_bytes(), until_nul(input), after.as_bytes()].concat())
     }
 
     /// Returns the error for a wrong number of arguments. `name` is spelled as in the command table.
@@ -125,7 +125,7 @@ impl CommandError {
 /// a code.
 pub fn error_code(text: &[u8]) -> &[u8] {
     const CODE_BYTES_MAX: usize = 30;
-    let mut begin = text.iter().take(CODE_BYTES_MAX + 1);
+    let mut prefix = text.iter().take(CODE_BYTES_MAX + 1);
     // Line breaks are sent as spaces, so they also end the code.
-    begin.position(|byte| matches!(byte, b' ' | b'\r' | b'\n')).map_or(b"ERR", |end| &text[..end])
+    prefix.position(|byte| matches!(byte, b' ' | b'\r' | b'\n')).map_or(b"ERR", |end| &text[..end])
 }

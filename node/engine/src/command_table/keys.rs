@@ -61,7 +61,7 @@ pub fn for_each_key(
 
 /// Returns the argument index of a command's first key, if it has one. The index does not depend on the
 /// arguments, but a particular call may have no keys.
-pub fn first_key_place(spec: &CommandSpec) -> Option<usize> {
+pub fn first_key_position(spec: &CommandSpec) -> Option<usize> {
     let KeySpec { begin: BeginSearch::Index(index), find, .. } = *spec.key_specs.first()? else {
         return None;
     };
@@ -92,7 +92,7 @@ pub fn keys_and_flags(spec: &CommandSpec, args: Args<'_>) -> Result<Vec<(usize, 
 
 /// Returns the argument indexes of the keys that match one key specification.
 fn positions(spec: &KeySpec, args: Args<'_>) -> Result<Vec<usize>, InvalidKeys> {
-    let Some(begin) = begin_of(spec.begin, args) else {
+    let Some(begin) = search_start(spec.begin, args) else {
         return Ok(Vec::new());
     };
     let count = args.len();
@@ -123,16 +123,16 @@ fn positions(spec: &KeySpec, args: Args<'_>) -> Result<Vec<usize>, InvalidKeys> 
     })
 }
 
-fn begin_of(begin: BeginSearch, args: Args<'_>) -> Option<usize> {
+fn search_start(begin: BeginSearch, args: Args<'_>) -> Option<usize> {
     let count = args.len();
     match begin {
         BeginSearch::Index(index) => (index < count).then_some(index),
         BeginSearch::Keyword(word, from) => {
-            let is_word = |index: &usize| args.get(*index).eq_ignore_ascii_case(word.as_bytes());
+            let is_keyword = |index: &usize| args.get(*index).eq_ignore_ascii_case(word.as_bytes());
             let found = if from >= 0 {
-                (from as usize..count).find(is_word)
+                (from as usize..count).find(is_keyword)
             } else {
-                (2..=count.saturating_sub(from.unsigned_abs() as usize)).rev().find(is_word)
+                (2..=count.saturating_sub(from.unsigned_abs() as usize)).rev().find(is_keyword)
             };
             found.map(|index| index + 1).filter(|index| *index < count)
         }
@@ -146,8 +146,8 @@ mod tests {
     use super::*;
     use crate::resp::Arg;
 
-    fn keys(specs: &'static [KeySpec], words: &str) -> Result<Vec<usize>, InvalidKeys> {
-        let args: Vec<Arg> = words.split(' ').map(|word| Arg::from(word.as_bytes().to_vec())).collect();
+    fn keys(specs: &'static [KeySpec], command: &str) -> Result<Vec<usize>, InvalidKeys> {
+        let args: Vec<Arg> = command.split(' ').map(|word| Arg::from(word.as_bytes().to_vec())).collect();
         let spec = CommandSpec { key_specs: specs, ..CommandSpec::new("x", -1, Group::Generic) };
         let mut found = Vec::new();
         for_each_key(&spec, Args::owned(&args), |_, index| found.push(index))?;
@@ -166,8 +166,8 @@ mod tests {
     fn invalid_key_count_is_rejected() {
         const COUNTED: &[KeySpec] = &[KeySpec::counted(1, 2, KeyFlags::OW)];
         assert_eq!(keys(COUNTED, "MSETEX 2 a 1 b 2 EX 5"), Ok(vec![2, 4]));
-        for words in ["MSETEX 9 a 1", "MSETEX x a 1", "MSETEX -1 a 1", "MSETEX 9223372036854775807 a 1"] {
-            assert_eq!(keys(COUNTED, words), Err(InvalidKeys), "{words}");
+        for command in ["MSETEX 9 a 1", "MSETEX x a 1", "MSETEX -1 a 1", "MSETEX 9223372036854775807 a 1"] {
+            assert_eq!(keys(COUNTED, command), Err(InvalidKeys), "{command}");
         }
     }
 }

@@ -52,7 +52,7 @@ impl Registry {
         loop {
             let entry = match self.buckets[bucket] {
                 0 => return None,
-                place => self.entries[usize::from(place) - 1],
+                occupied => self.entries[usize::from(occupied) - 1],
             };
             if entry.spec.name.as_bytes().eq_ignore_ascii_case(name) {
                 return Some(entry);

@@ -16,7 +16,7 @@ impl RenamedCommands {
         let Some(entry) = registry.find(command) else { return false };
         // The new name may be the hidden original name of another command; it now resolves to this one.
         self.names.retain(|(known, found)| found.is_some() || !known.eq_ignore_ascii_case(name));
-        if self.at(command).is_none() {
+        if self.find_override(command).is_none() {
             self.names.push((command.to_vec(), None));
         }
         if !name.is_empty() {
@@ -27,16 +27,16 @@ impl RenamedCommands {
 
     /// Resolves a command name sent by a client.
     pub fn find(&self, registry: &Registry, name: &[u8]) -> Option<Entry> {
-        self.at(name).unwrap_or_else(|| registry.find(name))
+        self.find_override(name).unwrap_or_else(|| registry.find(name))
     }
 
     /// Resolves a command name in data written by another server: tries the original names first, then the
     /// new ones.
     pub fn find_any(&self, registry: &Registry, name: &[u8]) -> Option<Entry> {
-        registry.find(name).or_else(|| self.at(name).flatten())
+        registry.find(name).or_else(|| self.find_override(name).flatten())
     }
 
-    fn at(&self, name: &[u8]) -> Option<Option<Entry>> {
+    fn find_override(&self, name: &[u8]) -> Option<Option<Entry>> {
         self.names.iter().find(|(known, _)| known.eq_ignore_ascii_case(name)).map(|(_, entry)| *entry)
     }
 }
@@ -48,7 +48,7 @@ mod tests {
 
     #[test]
     fn renamed_command_needs_its_new_name_and_replicates_under_the_original() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         let renamed = node.core.server.renamed.insert(Box::default());
         assert!(!renamed.rename(registry(), b"nosuch", b"x"));
         for (command, name) in [("flushall", ""), ("set", "put"), ("GET", "SET"), ("xgroup", "xg")] {
@@ -60,7 +60,7 @@ mod tests {
             ("GET a", "-ERR unknown command 'GET', with args beginning with: 'a' \r\n"),
             ("FLUSHALL", "-ERR unknown command 'FLUSHALL', with args beginning with: \r\n"),
         ]);
-        node.follow();
+        node.enable_replication();
         node.expect_replicated(&[
             ("PUT a 1", "SELECT 0; set a 1"),
             ("XG CREATE s g 0 MKSTREAM", "xgroup CREATE s g 0 MKSTREAM"),
@@ -70,19 +70,19 @@ mod tests {
 
     #[test]
     fn control_request_uses_the_original_command_name() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         let renamed = node.core.server.renamed.insert(Box::default());
         for (command, name) in [("shutdown", "halt"), ("config", "cfg"), ("replicaof", "SHUTDOWN")] {
             assert!(renamed.rename(registry(), command.as_bytes(), name.as_bytes()));
         }
-        for (words, expected) in [
+        for (request, expected) in [
             ("Halt nosave", "SHUTDOWN nosave"),
             ("cfg rewrite", "CONFIG REWRITE"),
             ("shutdown no one", "REPLICAOF no one"),
         ] {
-            node.run(words);
+            node.run(request);
             let requests = node.core.server.control.take_outgoing();
-            assert_eq!(requests.len(), 1, "{words}");
+            assert_eq!(requests.len(), 1, "{request}");
             assert_eq!(String::from_utf8(requests[0].argv.join(&b' ')).unwrap(), expected);
         }
     }

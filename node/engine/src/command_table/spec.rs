@@ -153,23 +153,23 @@ impl CommandSpec {
 
     /// Returns whether `count` arguments satisfy the command's arity.
     #[inline]
-    pub fn accepts(&self, count: usize) -> bool {
+    pub fn accepts_arg_count(&self, count: usize) -> bool {
         let count = count as i64;
         let arity = i64::from(self.arity);
         if arity >= 0 { count == arity } else { count >= -arity }
     }
 
     /// Returns the flags that COMMAND INFO reports. `movablekeys` is derived from the key specifications.
-    pub fn shown_flags(&self) -> Flags {
+    pub fn reported_flags(&self) -> Flags {
         let movable = self.key_specs.iter().any(|spec| spec.flags.contains(KeyFlags::INCOMPLETE))
-            || self.ranges_merged().len() < self.key_specs.len();
+            || self.mergeable_ranges().len() < self.key_specs.len();
         if movable { self.flags | Flags::MOVABLEKEYS } else { self.flags }
     }
 
     /// Returns the legacy (first key, last key, step) triple, which covers only keys at fixed positions. All
     /// three are 0 if there are none.
     pub fn legacy_key_range(&self) -> (i32, i32, i32) {
-        match self.ranges_merged().as_slice() {
+        match self.mergeable_ranges().as_slice() {
             [] => (0, 0, 0),
             [only] => *only,
             [first, .., last] => (first.0, last.1, 1),
@@ -178,8 +178,8 @@ impl CommandSpec {
 
     /// Returns (first key, last key, step) for the key specifications that merge into one range: a single
     /// range with any step, or adjacent ranges without gaps.
-    fn ranges_merged(&self) -> Vec<(i32, i32, i32)> {
-        let alone = self.key_specs.len() == 1;
+    fn mergeable_ranges(&self) -> Vec<(i32, i32, i32)> {
+        let is_only_spec = self.key_specs.len() == 1;
         let mut ranges: Vec<(i32, i32, i32)> = Vec::new();
         for spec in self.key_specs {
             let (BeginSearch::Index(index), FindKeys::Range { last, step, .. }) = (spec.begin, spec.find)
@@ -187,8 +187,8 @@ impl CommandSpec {
                 continue;
             };
             let first = index as i32;
-            let follows = ranges.last().is_none_or(|range| range.1 == first - 1);
-            if alone || (step == 1 && follows) {
+            let is_adjacent = ranges.last().is_none_or(|range| range.1 == first - 1);
+            if is_only_spec || (step == 1 && is_adjacent) {
                 ranges.push((first, if last >= 0 { first + last } else { last }, step as i32));
             }
         }

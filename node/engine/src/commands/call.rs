@@ -32,7 +32,7 @@ pub struct Call<'a> {
     pub slot: Option<SlotIndex>,
     /// The precomputed slot and hash of the first key. [`Call::key`] uses them.
     pub first_key: Option<FirstKey>,
-    /// The number of changes counted by [`Call::changed`]. A write command that leaves it at 0 has changed
+    /// The number of changes counted by [`Call::record_change`]. A write command that leaves it at 0 has changed
     /// nothing.
     pub dirty: u64,
     /// The reply is an error that has already been counted in the error statistics.
@@ -40,7 +40,7 @@ pub struct Call<'a> {
     /// Whether the command's effects are replicated; see [`Call::replicate`].
     pub is_replicated: bool,
     /// The handler has supplied rewritten commands to replicate instead of the original arguments.
-    pub replicates_itself: bool,
+    pub has_custom_replication: bool,
 }
 
 impl<'a> Call<'a> {
@@ -66,7 +66,10 @@ impl<'a> Call<'a> {
         user.is_unrestricted()
             || self.server.commands.find(name).is_some_and(|entry| {
                 let databases = self.keys.keyspace.database_count();
-                user.may_with_all_keys(&Request::new(entry, self.args, self.keys.db, databases), Access::READ)
+                user.allows_with_all_keys(
+                    &Request::new(entry, self.args, self.keys.db, databases),
+                    Access::READ,
+                )
             })
     }
 
@@ -81,64 +84,75 @@ impl<'a> Call<'a> {
 
     /// Records a change to a key. Every write command must call this once for each key and event.
     #[inline]
-    pub fn changed(&mut self, class: EventClass, event: &'static str, key: &HashedKey<'_>) {
-        self.changed_in(self.keys.db, class, event, key);
+    pub fn record_change(&mut self, class: EventClass, event: &'static str, key: &HashedKey<'_>) {
+        self.record_change_in_db(self.keys.db, class, event, key);
     }
 
-    /// Like [`Call::changed`], but for a key in database `db`.
+    /// Like [`Call::record_change`], but for a key in database `db`.
     #[inline]
-    pub fn changed_in(&mut self, db: usize, class: EventClass, event: &'static str, key: &HashedKey<'_>) {
+    pub fn record_change_in_db(
+        &mut self,
+        db: usize,
+        class: EventClass,
+        event: &'static str,
+        key: &HashedKey<'_>,
+    ) {
         self.dirty += 1;
-        if self.keys.keyspace.access_clock.tracks_changes() {
-            self.keys.keyspace.database_mut(db).mark_changed(key);
+        if self.keys.keyspace.access_clock.tracks_modifications() {
+            self.keys.keyspace.database_mut(db).mark_modified(key);
         }
         if self.server.changes.are_wanted() {
-            self.note(db, class, event, key, true);
+            self.queue_event(db, class, event, key, true);
         }
     }
 
     /// Records an additional event for a change that is already counted, such as the expiry set on a newly
     /// stored value.
     #[inline]
-    pub fn noted(&mut self, class: EventClass, event: &'static str, key: &HashedKey<'_>) {
+    pub fn record_extra_event(&mut self, class: EventClass, event: &'static str, key: &HashedKey<'_>) {
         if self.server.changes.are_wanted() {
-            self.note(self.keys.db, class, event, key, true);
+            self.queue_event(self.keys.db, class, event, key, true);
         }
     }
 
     /// Counts a change and publishes its keyspace event, without signalling clients that watch or are blocked
     /// on the key.
     #[inline]
-    pub fn notified(&mut self, class: EventClass, event: &'static str, key: &HashedKey<'_>) {
+    pub fn record_change_without_signal(
+        &mut self,
+        class: EventClass,
+        event: &'static str,
+        key: &HashedKey<'_>,
+    ) {
         self.dirty += 1;
         if self.server.changes.are_wanted() {
-            self.note(self.keys.db, class, event, key, false);
+            self.queue_event(self.keys.db, class, event, key, false);
         }
     }
 
     /// Counts a change that has no keyspace event but must still signal clients that watch the key.
     #[inline]
-    pub fn altered(&mut self, key: &HashedKey<'_>) {
-        self.changed(EventClass::empty(), "", key);
+    pub fn record_change_without_event(&mut self, key: &HashedKey<'_>) {
+        self.record_change(EventClass::empty(), "", key);
     }
 
     /// Records a change that affects entire databases.
-    pub fn changed_all(&mut self, change: Change) {
+    pub fn record_database_change(&mut self, change: Change) {
         if self.server.changes.are_wanted() {
             self.server.take_effects(self.keys.keyspace);
-            self.server.changes.note_all(change);
+            self.server.changes.record_database_event(change);
         }
     }
 
     // Not inlined, so that a change costs only one branch while nothing consumes events.
     #[inline(never)]
-    fn note(
+    fn queue_event(
         &mut self,
         db: usize,
         class: EventClass,
         event: &'static str,
         key: &HashedKey<'_>,
-        altered: bool,
+        signal_key: bool,
     ) {
         self.server.take_effects(self.keys.keyspace);
         if self.session.flags.contains(SessionFlags::SLOT_IMPORT) {
@@ -146,8 +160,8 @@ impl<'a> Call<'a> {
             // the event.
             return;
         }
-        let tracked = altered && self.server.tracking.wants(key);
-        self.server.changes.note(db, class, event, key, altered, tracked);
+        let tracked = signal_key && self.server.tracking.may_be_tracked(key);
+        self.server.changes.record(db, class, event, key, signal_key, tracked);
     }
 
     /// Checks that a value may grow by `added_bytes` to `total_bytes`. A value that would fit only by
@@ -156,10 +170,10 @@ impl<'a> Call<'a> {
     /// # Errors
     /// Redis's `OOM` error if there is not enough memory.
     #[inline]
-    pub fn check_room(&self, total_bytes: u64, added_bytes: u64) -> CommandResult {
-        let has_room = self.keys.are_done_again()
+    pub fn check_memory(&self, total_bytes: u64, added_bytes: u64) -> CommandResult {
+        let fits = self.keys.is_replaying()
             || memory_limit::may_store(self.keys.keyspace, self.server, total_bytes, added_bytes);
-        if has_room { Ok(()) } else { Err(CommandError::OUT_OF_MEMORY) }
+        if fits { Ok(()) } else { Err(CommandError::OUT_OF_MEMORY) }
     }
 
     /// Parses argument `index` as an integer.
@@ -171,9 +185,9 @@ impl<'a> Call<'a> {
         parse_i64(self.args.get(index)).ok_or(CommandError::NOT_AN_INTEGER)
     }
 
-    /// Returns whether argument `index` equals `word`, ignoring case.
+    /// Returns whether argument `index` equals `keyword`, ignoring case.
     #[inline]
-    pub fn is_word(&self, index: usize, word: &str) -> bool {
-        self.args.get(index).eq_ignore_ascii_case(word.as_bytes())
+    pub fn is_keyword(&self, index: usize, keyword: &str) -> bool {
+        self.args.get(index).eq_ignore_ascii_case(keyword.as_bytes())
     }
 }

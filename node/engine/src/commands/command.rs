@@ -32,7 +32,7 @@ impl Command {
     }
 
     /// Sets the handler that runs when a container is called without a subcommand.
-    pub const fn alone(self, handler: Handler) -> Self {
+    pub const fn default_handler(self, handler: Handler) -> Self {
         Self { spec: CommandSpec { arity: -1, ..self.spec }, handler, ..self }
     }
 
@@ -51,7 +51,7 @@ impl Command {
     }
 
     /// Sets the function that finds the keys where key specifications are not enough.
-    pub const fn finds_keys(self, key_finder: KeyFinder) -> Self {
+    pub const fn with_key_finder(self, key_finder: KeyFinder) -> Self {
         Self { spec: CommandSpec { key_finder: Some(key_finder), ..self.spec }, ..self }
     }
 
@@ -93,7 +93,7 @@ static HANDLERS: [Handler; ROWS_MAX] = {
     while folder < TABLES.len() {
         let mut table = 0;
         while table < TABLES[folder].len() {
-            rows = put(&mut handlers, rows, TABLES[folder][table]);
+            rows = add_handlers(&mut handlers, rows, TABLES[folder][table]);
             table += 1;
         }
         folder += 1;
@@ -103,11 +103,11 @@ static HANDLERS: [Handler; ROWS_MAX] = {
 
 /// Stores the handlers of `table` starting at index `rows`, each followed by its subcommands. Returns the new
 /// row count.
-const fn put(handlers: &mut [Handler; ROWS_MAX], mut rows: usize, table: &[Command]) -> usize {
+const fn add_handlers(handlers: &mut [Handler; ROWS_MAX], mut rows: usize, table: &[Command]) -> usize {
     let mut index = 0;
     while index < table.len() {
         handlers[rows] = table[index].handler;
-        rows = put(handlers, rows + 1, table[index].subcommands);
+        rows = add_handlers(handlers, rows + 1, table[index].subcommands);
         index += 1;
     }
     rows

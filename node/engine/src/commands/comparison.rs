@@ -3,13 +3,14 @@
 use crate::command_table::CommandError;
 use twox_hash::XxHash3_64;
 
-use super::text::bytes_of;
+use super::string_value::bytes_of;
 use crate::keyspace::Value;
 
 /// Length of a digest in hexadecimal digits.
 const DIGEST_DIGITS: usize = 16;
 
-const NO_DIGEST: CommandError = CommandError::text("ERR must be exactly 16 hexadecimal characters");
+const INVALID_DIGEST: CommandError =
+    CommandError::from_static("ERR must be exactly 16 hexadecimal characters");
 
 /// A condition on a string value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,8 +28,8 @@ enum Operand<'a> {
 
 impl<'a> Comparison<'a> {
     /// Parses a condition from its keyword and operand. Returns `None` for any other keyword.
-    pub fn from_words(word: &[u8], operand: &'a [u8]) -> Option<Self> {
-        let (operand, wants_equal) = match word.to_ascii_uppercase().as_slice() {
+    pub fn parse(keyword: &[u8], operand: &'a [u8]) -> Option<Self> {
+        let (operand, wants_equal) = match keyword.to_ascii_uppercase().as_slice() {
             b"IFEQ" => (Operand::String(operand), true),
             b"IFNE" => (Operand::String(operand), false),
             b"IFDEQ" => (Operand::Digest(operand), true),
@@ -50,7 +51,7 @@ impl<'a> Comparison<'a> {
     pub fn holds_for(self, value: Value<'_>) -> Result<bool, CommandError> {
         let equal = match self.operand {
             Operand::String(expected) => *bytes_of(value) == *expected,
-            Operand::Digest(expected) if expected.len() != DIGEST_DIGITS => return Err(NO_DIGEST),
+            Operand::Digest(expected) if expected.len() != DIGEST_DIGITS => return Err(INVALID_DIGEST),
             Operand::Digest(expected) => digest(value).as_bytes().eq_ignore_ascii_case(expected),
         };
         Ok(equal == self.wants_equal)

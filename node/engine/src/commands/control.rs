@@ -9,11 +9,11 @@ use crate::commands::Command;
 ///
 /// # Errors
 /// Too many control requests are already pending.
-pub(super) fn to_python(call: &mut Call<'_>) -> CommandResult {
+pub(super) fn forward_to_python(call: &mut Call<'_>) -> CommandResult {
     let mut argv = call.args.to_vec();
     // Restore the original name, because Python does not know about `rename-command`.
-    for (word, name) in argv.iter_mut().zip(call.spec.name.split('|')) {
-        *word = name.to_ascii_uppercase().into_bytes();
+    for (arg, name) in argv.iter_mut().zip(call.spec.name.split('|')) {
+        *arg = name.to_ascii_uppercase().into_bytes();
     }
     let request = ControlRequest {
         id: 0,
@@ -30,12 +30,12 @@ pub(super) fn to_python(call: &mut Call<'_>) -> CommandResult {
 
 /// SHUTDOWN. While a script is busy, only NOSAVE and ABORT are allowed.
 fn shutdown(call: &mut Call<'_>) -> CommandResult {
-    let saves =
-        !(1..call.args.len()).any(|index| call.is_word(index, "NOSAVE") || call.is_word(index, "ABORT"));
-    if call.server.scripts.are_busy() && saves {
+    let saves = !(1..call.args.len())
+        .any(|index| call.is_keyword(index, "NOSAVE") || call.is_keyword(index, "ABORT"));
+    if call.server.scripts.is_busy() && saves {
         return Err(call.server.scripts.busy_error());
     }
-    to_python(call)
+    forward_to_python(call)
 }
 
 const SHUTDOWN: Flags = Flags::ADMIN
@@ -53,15 +53,15 @@ pub(super) const TABLE: &[Command] = &[
         .flags(SHUTDOWN)
         .usage("[[NOSAVE | SAVE] [NOW] [FORCE] [SAFE] [FAILOVER] | ABORT]")
         .about("1.0.0", "Shut the server down gracefully."),
-    Command::new("replicaof", 3, Group::Server, to_python)
+    Command::new("replicaof", 3, Group::Server, forward_to_python)
         .flags(REPLICAOF)
         .usage("<host port | NO ONE>")
         .about("5.0.0", "Replicate from a primary, or stop replicating."),
-    Command::new("failover", -1, Group::Server, to_python)
+    Command::new("failover", -1, Group::Server, forward_to_python)
         .flags(Flags::ADMIN.union(Flags::NOSCRIPT).union(Flags::STALE))
         .usage("[TO host port [FORCE]] [ABORT] [TIMEOUT milliseconds]")
         .about("6.2.0", "Swap roles with a replica without losing writes."),
-    Command::new("slaveof", 3, Group::Server, to_python)
+    Command::new("slaveof", 3, Group::Server, forward_to_python)
         .flags(REPLICAOF)
         .usage("<host port | NO ONE>")
         .about("1.0.0", "Legacy alias of REPLICAOF."),

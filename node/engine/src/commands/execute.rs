@@ -10,7 +10,7 @@ use crate::replication::NOT_APPENDED;
 use crate::resp::{Args, Reply};
 use crate::server::Server;
 use crate::server::clients::Executed;
-use crate::server::observe::{self, Finished};
+use crate::server::observe::{self, FinishedCommand};
 use crate::slot::SlotIndex;
 
 /// The result of executing a request.
@@ -35,14 +35,14 @@ pub fn execute(
     slot: Option<SlotIndex>,
     first_key: Option<FirstKey>,
 ) -> Outcome {
-    let run = |call: &mut Call<'_>| handler(entry.id)(call);
-    execute_as(keyspace, server, session, reply, args, entry, slot, first_key, run)
+    let run_handler = |call: &mut Call<'_>| handler(entry.id)(call);
+    execute_with(keyspace, server, session, reply, args, entry, slot, first_key, run_handler)
 }
 
-/// Like [`execute`], but calls `run` instead of the command's own handler.
+/// Like [`execute`], but calls `run_handler` instead of the command's own handler.
 #[inline]
 #[expect(clippy::too_many_arguments, reason = "both callers hold these as separate borrows")]
-pub fn execute_as(
+pub fn execute_with(
     keyspace: &mut Keyspace,
     server: &mut Server,
     session: &mut Session,
@@ -51,14 +51,14 @@ pub fn execute_as(
     entry: Entry,
     slot: Option<SlotIndex>,
     first_key: Option<FirstKey>,
-    run: impl FnOnce(&mut Call<'_>) -> CommandResult,
+    run_handler: impl FnOnce(&mut Call<'_>) -> CommandResult,
 ) -> Outcome {
     let spec = entry.spec;
-    let is_shown = !server.monitors.is_empty() && !session.flags.contains(SessionFlags::WAITED);
-    if is_shown {
+    let is_monitored = !server.monitors.is_empty() && !session.flags.contains(SessionFlags::RETRYING_BLOCKED);
+    if is_monitored {
         observe::feed_monitors_before(server, session, reply, spec, args);
     }
-    server.life.begin_command(entry.id);
+    server.heartbeat.begin_command(entry.id);
     let start = ticks();
     let now = server.now;
     let touch = !session.flags.contains(SessionFlags::NO_TOUCH);
@@ -82,36 +82,36 @@ pub fn execute_as(
         dirty: 0,
         has_failed: false,
         is_replicated,
-        replicates_itself: false,
+        has_custom_replication: false,
     };
     let mark = call.reply.mark();
     let queued_bytes = call.reply.queue.len();
-    let result = run(&mut call);
+    let result = run_handler(&mut call);
     let (dirty, failed) = (call.dirty, result.is_err() || call.has_failed);
     let mut has_written = false;
     if is_replicated {
         call.replicate_changes();
         has_written = server.stream.added_bytes() != added_bytes;
         if has_written {
-            session.reveals = NOT_APPENDED;
+            session.revealed_offset = NOT_APPENDED;
         }
     }
     keyspace.stats.dirty += dirty;
-    server.settle(keyspace);
+    server.dispatch_changes(keyspace);
     if server.confirms_reads() {
         server.record_access(session, Executed { spec, args, first_key, has_written });
     }
     session.last_command = Some(spec);
     if session.waiting == Waiting::Keys {
         // MONITOR shows a blocked command when it arrives; the statistics count it when it completes.
-        if is_shown {
+        if is_monitored {
             observe::feed_monitors(server, session, reply, spec, args);
         }
         return Outcome::Postponed;
     }
-    let elapsed = ticks().wrapping_sub(start) + std::mem::take(&mut session.ticks_before);
-    if matches!(session.waiting, Waiting::Script | Waiting::Image) {
-        session.ticks_before = elapsed;
+    let elapsed = ticks().wrapping_sub(start) + std::mem::take(&mut session.ticks_before_suspend);
+    if matches!(session.waiting, Waiting::Script | Waiting::Snapshot) {
+        session.ticks_before_suspend = elapsed;
         return Outcome::Postponed;
     }
     if let Err(error) = result {
@@ -119,13 +119,13 @@ pub fn execute_as(
         reply.truncate(mark);
         reply.error_bytes(error.as_bytes());
         server.stats.count_error(error.code());
-        server.note_not_run(session, args, &error);
+        server.record_unapplied(session, args, &error);
     }
-    if is_shown {
+    if is_monitored {
         observe::feed_monitors(server, session, reply, spec, args);
     }
     let reply_bytes = reply.queue.len().saturating_sub(queued_bytes) as u64;
-    let finished = Finished { spec, id: entry.id, args, failed, ticks: elapsed, reply_bytes };
+    let finished = FinishedCommand { spec, id: entry.id, args, failed, ticks: elapsed, reply_bytes };
     observe::command_finished(server, session, &finished);
     Outcome::Done
 }

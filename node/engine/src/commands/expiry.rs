@@ -8,12 +8,12 @@ use crate::resp::Args;
 
 /// The format of a time argument: its unit, and whether it is relative or absolute.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct TimeForm {
+pub(super) struct TimeFormat {
     seconds: bool,
     relative: bool,
 }
 
-impl TimeForm {
+impl TimeFormat {
     /// Seconds from now: EX, EXPIRE.
     pub const SECONDS: Self = Self { seconds: true, relative: true };
     /// Milliseconds from now: PX, PEXPIRE.
@@ -24,18 +24,18 @@ impl TimeForm {
     pub const UNIX_MILLISECONDS: Self = Self { seconds: false, relative: false };
 
     /// Returns the format for one of the keywords EX, PX, EXAT and PXAT.
-    pub fn from_word(word: &[u8]) -> Option<Self> {
+    pub fn from_keyword(keyword: &[u8]) -> Option<Self> {
         let forms: [(&[u8], Self); 4] = [
             (b"EX", Self::SECONDS),
             (b"PX", Self::MILLISECONDS),
             (b"EXAT", Self::UNIX_SECONDS),
             (b"PXAT", Self::UNIX_MILLISECONDS),
         ];
-        forms.into_iter().find(|(name, _)| name.eq_ignore_ascii_case(word)).map(|(_, form)| form)
+        forms.into_iter().find(|(name, _)| name.eq_ignore_ascii_case(keyword)).map(|(_, format)| format)
     }
 
     /// Converts an absolute deadline to this format. Seconds are rounded to the nearest.
-    pub fn express(self, deadline_ms: i64, now_ms: i64) -> i64 {
+    pub fn convert_deadline(self, deadline_ms: i64, now_ms: i64) -> i64 {
         let time_ms = if self.relative { deadline_ms.saturating_sub(now_ms).max(0) } else { deadline_ms };
         if self.seconds { time_ms.saturating_add(500) / 1_000 } else { time_ms }
     }
@@ -46,9 +46,13 @@ impl TimeForm {
 ///
 /// # Errors
 /// The argument is not an integer, is not positive, or overflows.
-pub(super) fn positive_deadline(call: &Call<'_>, index: usize, form: TimeForm) -> Result<i64, CommandError> {
+pub(super) fn positive_deadline(
+    call: &Call<'_>,
+    index: usize,
+    format: TimeFormat,
+) -> Result<i64, CommandError> {
     let value = call.integer(index)?;
-    deadline(call, value, form)
+    deadline(call, value, format)
         .filter(|_| value > 0)
         .ok_or_else(|| CommandError::invalid_expire(call.spec.name))
 }
@@ -58,13 +62,13 @@ pub(super) fn positive_deadline(call: &Call<'_>, index: usize, form: TimeForm) -
 ///
 /// # Errors
 /// The argument is not an integer, is negative, or overflows.
-pub(super) fn deadline_not_negative(
+pub(super) fn non_negative_deadline(
     call: &Call<'_>,
     index: usize,
-    form: TimeForm,
+    format: TimeFormat,
 ) -> Result<i64, CommandError> {
     let value = call.integer(index)?;
-    deadline(call, value, form)
+    deadline(call, value, format)
         .filter(|_| value >= 0)
         .ok_or_else(|| CommandError::invalid_expire(call.spec.name))
 }
@@ -74,27 +78,27 @@ pub(super) fn deadline_not_negative(
 ///
 /// # Errors
 /// The argument is not an integer, or overflows.
-pub(super) fn any_deadline(call: &Call<'_>, index: usize, form: TimeForm) -> Result<i64, CommandError> {
+pub(super) fn any_deadline(call: &Call<'_>, index: usize, format: TimeFormat) -> Result<i64, CommandError> {
     let value = call.integer(index)?;
-    deadline(call, value, form).ok_or_else(|| CommandError::invalid_expire(call.spec.name))
+    deadline(call, value, format).ok_or_else(|| CommandError::invalid_expire(call.spec.name))
 }
 
-fn deadline(call: &Call<'_>, value: i64, form: TimeForm) -> Option<i64> {
-    let value_ms = if form.seconds { value.checked_mul(1_000)? } else { value };
-    if form.relative { value_ms.checked_add(call.now.unix_ms()) } else { Some(value_ms) }
+fn deadline(call: &Call<'_>, value: i64, format: TimeFormat) -> Option<i64> {
+    let value_ms = if format.seconds { value.checked_mul(1_000)? } else { value };
+    if format.relative { value_ms.checked_add(call.now.unix_ms()) } else { Some(value_ms) }
 }
 
 /// The expiry option of a command.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum ExpiryOption {
     #[default]
-    Unsaid,
+    Unspecified,
     /// KEEPTTL
     Keep,
     /// PERSIST
     Persist,
     /// EX, PX, EXAT or PXAT, with the time in argument `index`.
-    At { form: TimeForm, index: usize },
+    At { format: TimeFormat, index: usize },
 }
 
 impl ExpiryOption {
@@ -104,17 +108,17 @@ impl ExpiryOption {
     /// See [`positive_deadline`].
     pub fn for_new_value(self, call: &Call<'_>) -> Result<NewExpiry, CommandError> {
         match self {
-            Self::Unsaid | Self::Persist => Ok(NewExpiry::None),
+            Self::Unspecified | Self::Persist => Ok(NewExpiry::None),
             Self::Keep => Ok(NewExpiry::Keep),
-            Self::At { form, index } => positive_deadline(call, index, form).map(NewExpiry::At),
+            Self::At { format, index } => positive_deadline(call, index, format).map(NewExpiry::At),
         }
     }
 
     /// Returns the PXAT keyword for the replicated command. If the client sent PXAT, its spelling is kept, as
     /// in Redis.
-    pub fn replicated_word(self, args: Args<'_>) -> &[u8] {
+    pub fn replicated_keyword(self, args: Args<'_>) -> &[u8] {
         match self {
-            Self::At { form: TimeForm::UNIX_MILLISECONDS, index } => args.get(index - 1),
+            Self::At { format: TimeFormat::UNIX_MILLISECONDS, index } => args.get(index - 1),
             _ => b"PXAT",
         }
     }
@@ -124,8 +128,8 @@ impl ExpiryOption {
 pub(super) fn remove_as_expired(call: &mut Call<'_>, key: &HashedKey<'_>) {
     if call.keys.remove(key) {
         call.keys.keyspace.stats.expired += 1;
-        call.changed(EventClass::EXPIRED, "expired", key);
-        let removal = call.server.removal_of_expired();
+        call.record_change(EventClass::EXPIRED, "expired", key);
+        let removal = call.server.expiry_delete_command();
         call.replicate(&[removal, key.bytes]);
     }
 }

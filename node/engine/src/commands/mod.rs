@@ -8,17 +8,17 @@ pub mod blocking;
 pub mod call;
 pub mod command;
 mod execute;
-pub mod text;
+pub mod string_value;
 pub mod timeout;
 
 mod comparison;
 mod control;
-mod edited;
+mod edit_outcome;
 mod expiry;
 mod help;
+mod multi_pop;
 mod nested;
 mod options;
-mod pop_many;
 mod replicate;
 mod sampling;
 mod scan_options;
@@ -45,7 +45,7 @@ mod string;
 mod transaction;
 
 pub use command::{Command, Handler, handler};
-pub use execute::{Outcome, execute, execute_as};
+pub use execute::{Outcome, execute, execute_with};
 
 use std::sync::OnceLock;
 
@@ -94,7 +94,7 @@ pub fn registry() -> &'static Registry {
 /// Resolves a request's subcommand if `entry` is a container; otherwise returns `entry`. Returns `None` for
 /// an unknown subcommand.
 #[inline]
-pub fn with_subcommand(entry: Entry, args: Args<'_>) -> Option<Entry> {
+pub fn resolve_subcommand(entry: Entry, args: Args<'_>) -> Option<Entry> {
     if entry.spec.subcommands_count > 0 && args.len() > 1 {
         registry().find_subcommand(entry, args.get(1))
     } else {

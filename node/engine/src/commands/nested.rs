@@ -10,15 +10,15 @@ use crate::slot::SlotIndex;
 
 /// Runs nested commands like ordinary client commands. The clock is frozen at the start, however long they
 /// take, so that together they are atomic.
-pub(super) struct Nested {
-    now: Now,
+pub(super) struct NestedExecutor {
+    frozen_now: Now,
     latest: Now,
 }
 
-impl Nested {
+impl NestedExecutor {
     /// Starts running nested commands for `call`.
     pub fn begin(call: &Call<'_>) -> Self {
-        Self { now: call.server.now, latest: call.server.now }
+        Self { frozen_now: call.server.now, latest: call.server.now }
     }
 
     /// Runs a command that has already passed the checks, and appends its reply to the outer command's.
@@ -34,13 +34,13 @@ impl Nested {
         let keyspace = &mut *call.keys.keyspace;
         let outcome = execute(keyspace, call.server, call.session, call.reply, args, entry, slot, first_key);
         Self::remember_read(call, args, entry, first_key);
-        self.hold_time(call);
+        self.restore_frozen_time(call);
         outcome
     }
 
     /// Runs a command that has already passed the checks, with a separate session and reply buffer.
     #[inline]
-    pub fn run_apart(
+    pub fn run_in_session(
         &mut self,
         call: &mut Call<'_>,
         (session, reply): (&mut Session, &mut Reply),
@@ -50,7 +50,7 @@ impl Nested {
     ) {
         execute(call.keys.keyspace, call.server, session, reply, args, entry, slot, None);
         Self::remember_read(call, args, entry, None);
-        self.hold_time(call);
+        self.restore_frozen_time(call);
     }
 
     /// Tracks the keys that were read, because the client may cache them.
@@ -58,16 +58,16 @@ impl Nested {
     fn remember_read(call: &mut Call<'_>, args: Args<'_>, entry: Entry, first_key: Option<FirstKey>) {
         if call.session.flags.contains(SessionFlags::TRACKING) {
             let server = &mut *call.server;
-            server.tracking.remember_read(call.session, call.keys.keyspace, entry.spec, args, first_key);
+            server.tracking.track_reads(call.session, call.keys.keyspace, entry.spec, args, first_key);
             server.limit_tracked_keys();
         }
     }
 
     /// Restores the frozen time for the next command.
     #[inline]
-    fn hold_time(&mut self, call: &mut Call<'_>) {
-        if call.server.now != self.now {
-            self.latest = std::mem::replace(&mut call.server.now, self.now);
+    fn restore_frozen_time(&mut self, call: &mut Call<'_>) {
+        if call.server.now != self.frozen_now {
+            self.latest = std::mem::replace(&mut call.server.now, self.frozen_now);
         }
     }
 

@@ -1,13 +1,13 @@
 //! The options that SET, GETEX and MSETEX share with HSETEX and HGETEX.
 
 use super::comparison::Comparison;
-use super::expiry::{ExpiryOption, TimeForm};
+use super::expiry::{ExpiryOption, TimeFormat};
 use crate::command_table::CommandError;
 use crate::resp::Args;
 
 /// The command whose options are being parsed. Each command accepts a subset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Owner {
+pub(super) enum OptionsCommand {
     Set,
     GetEx,
     MSetEx,
@@ -15,7 +15,7 @@ pub(super) enum Owner {
     HGetEx,
 }
 
-impl Owner {
+impl OptionsCommand {
     /// Returns whether the command stores values rather than reading them.
     fn stores(self) -> bool {
         matches!(self, Self::Set | Self::MSetEx | Self::HSetEx)
@@ -58,59 +58,64 @@ impl<'a> Options<'a> {
     ///
     /// # Errors
     /// `syntax error` if an option is unknown, conflicts with another, or lacks its argument.
-    pub fn parse(args: Args<'a>, first: usize, end: usize, owner: Owner) -> Result<Self, CommandError> {
+    pub fn parse(
+        args: Args<'a>,
+        first: usize,
+        end: usize,
+        command: OptionsCommand,
+    ) -> Result<Self, CommandError> {
         let mut options = Self::default();
         let mut index = first;
         while index < end {
             let has_next = index + 1 < end;
-            let word = args.get(index);
-            if let Some(form) = TimeForm::from_word(word) {
+            let keyword = args.get(index);
+            if let Some(format) = TimeFormat::from_keyword(keyword) {
                 // Repeating the same option is allowed, and the last one wins.
-                let agrees = match options.expiry {
-                    ExpiryOption::Unsaid => true,
-                    ExpiryOption::At { form: other, .. } => other == form,
+                let is_compatible = match options.expiry {
+                    ExpiryOption::Unspecified => true,
+                    ExpiryOption::At { format: other, .. } => other == format,
                     ExpiryOption::Keep | ExpiryOption::Persist => false,
                 };
-                if !agrees || !has_next {
+                if !is_compatible || !has_next {
                     return Err(CommandError::SYNTAX);
                 }
-                options.expiry = ExpiryOption::At { form, index: index + 1 };
+                options.expiry = ExpiryOption::At { format, index: index + 1 };
                 index += 2;
                 continue;
             }
-            index += options.plain_word(word, args, index, end, owner).ok_or(CommandError::SYNTAX)?;
+            index += options.parse_keyword(keyword, args, index, end, command).ok_or(CommandError::SYNTAX)?;
         }
         Ok(options)
     }
 
     /// Parses an option other than EX, PX, EXAT and PXAT. Returns the number of arguments consumed, or `None`
     /// if the option is invalid here.
-    fn plain_word(
+    fn parse_keyword(
         &mut self,
-        word: &[u8],
+        keyword: &[u8],
         args: Args<'a>,
         index: usize,
         end: usize,
-        owner: Owner,
+        command: OptionsCommand,
     ) -> Option<usize> {
-        let is = |name: &[u8]| word.eq_ignore_ascii_case(name);
-        let stores = owner.stores();
+        let is = |name: &[u8]| keyword.eq_ignore_ascii_case(name);
+        let stores = command.stores();
         if stores && is(b"NX") {
             self.condition = self.condition.and(Condition::Missing)?;
         } else if stores && is(b"XX") {
             self.condition = self.condition.and(Condition::Exists)?;
-        } else if owner == Owner::HSetEx && is(b"FNX") {
+        } else if command == OptionsCommand::HSetEx && is(b"FNX") {
             self.field_condition = self.field_condition.and(Condition::Missing)?;
-        } else if owner == Owner::HSetEx && is(b"FXX") {
+        } else if command == OptionsCommand::HSetEx && is(b"FXX") {
             self.field_condition = self.field_condition.and(Condition::Exists)?;
-        } else if owner == Owner::Set && is(b"GET") {
+        } else if command == OptionsCommand::Set && is(b"GET") {
             self.get = true;
         } else if stores && is(b"KEEPTTL") {
-            self.agree_on_expiry(ExpiryOption::Keep)?;
+            self.merge_expiry(ExpiryOption::Keep)?;
         } else if !stores && is(b"PERSIST") {
-            self.agree_on_expiry(ExpiryOption::Persist)?;
-        } else if owner == Owner::Set && self.condition == Condition::Always && index + 1 < end {
-            self.condition = Condition::Compares(Comparison::from_words(word, args.get(index + 1))?);
+            self.merge_expiry(ExpiryOption::Persist)?;
+        } else if command == OptionsCommand::Set && self.condition == Condition::Always && index + 1 < end {
+            self.condition = Condition::Compares(Comparison::parse(keyword, args.get(index + 1))?);
             return Some(2);
         } else {
             return None;
@@ -118,9 +123,9 @@ impl<'a> Options<'a> {
         Some(1)
     }
 
-    fn agree_on_expiry(&mut self, expiry: ExpiryOption) -> Option<()> {
-        let agrees = self.expiry == ExpiryOption::Unsaid || self.expiry == expiry;
+    fn merge_expiry(&mut self, expiry: ExpiryOption) -> Option<()> {
+        let is_compatible = self.expiry == ExpiryOption::Unspecified || self.expiry == expiry;
         self.expiry = expiry;
-        agrees.then_some(())
+        is_compatible.then_some(())
     }
 }

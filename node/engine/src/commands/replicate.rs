@@ -11,25 +11,25 @@ impl Call<'_> {
     /// By default, a command that changes data is replicated verbatim. A handler must call this if replaying
     /// the command later or on another node could give a different result: because it is random, depends on
     /// the clock, or blocks. If the arguments are expensive to build, check [`Call::is_replicated`] first.
-    pub fn replicate(&mut self, words: &[&[u8]]) {
-        self.replicate_in(self.keys.db, words);
+    pub fn replicate(&mut self, args: &[&[u8]]) {
+        self.replicate_in_db(self.keys.db, args);
     }
 
     /// Like [`Call::replicate`], but for database `db`.
-    pub fn replicate_in(&mut self, db: usize, words: &[&[u8]]) {
-        self.replicates_itself = true;
+    pub fn replicate_in_db(&mut self, db: usize, args: &[&[u8]]) {
+        self.has_custom_replication = true;
         if self.is_replicated {
             self.server.replicate_effects(self.keys.keyspace);
-            self.server.stream.add(db, words.iter().copied());
+            self.server.stream.add(db, args.iter().copied());
         }
     }
 
     /// Like [`Call::replicate`], but takes the arguments from an iterator.
-    pub fn replicate_words<'w>(&mut self, words: impl ExactSizeIterator<Item = &'w [u8]>) {
-        self.replicates_itself = true;
+    pub fn replicate_iter<'w>(&mut self, args: impl ExactSizeIterator<Item = &'w [u8]>) {
+        self.has_custom_replication = true;
         if self.is_replicated {
             self.server.replicate_effects(self.keys.keyspace);
-            self.server.stream.add(self.keys.db, words);
+            self.server.stream.add(self.keys.db, args);
         }
     }
 
@@ -44,26 +44,26 @@ impl Call<'_> {
 
     /// Replicates a hash field command: the leading arguments followed by `fields`. Replicates nothing if
     /// `fields` is empty.
-    pub fn replicate_fields(&mut self, words: &[&[u8]], fields: &[&[u8]]) {
-        self.replicate_nothing();
+    pub fn replicate_fields(&mut self, leading_args: &[&[u8]], fields: &[&[u8]]) {
+        self.suppress_verbatim_replication();
         if self.is_replicated && !fields.is_empty() {
-            self.replicate(&[words, fields].concat());
+            self.replicate(&[leading_args, fields].concat());
         }
     }
 
     /// Like [`Call::replicate_fields`], but inserts `FIELDS numfields` before the fields.
-    pub fn replicate_counted_fields(&mut self, words: &[&[u8]], fields: &[&[u8]]) {
+    pub fn replicate_counted_fields(&mut self, leading_args: &[&[u8]], fields: &[&[u8]]) {
         if !self.is_replicated {
             return;
         }
         let mut digits = itoa::Buffer::new();
         let count: [&[u8]; 2] = [b"FIELDS", digits.format(fields.len()).as_bytes()];
-        self.replicate_fields(&[words, &count].concat(), fields);
+        self.replicate_fields(&[leading_args, &count].concat(), fields);
     }
 
     /// Suppresses verbatim replication. Only the commands passed to [`Call::replicate`] are replicated.
-    pub fn replicate_nothing(&mut self) {
-        self.replicates_itself = true;
+    pub fn suppress_verbatim_replication(&mut self) {
+        self.has_custom_replication = true;
     }
 
     /// Replicates a published message, because replicas have their own subscribers. In a cluster, the nodes
@@ -73,7 +73,7 @@ impl Call<'_> {
             if self.server.renamed.is_none() {
                 return self.server.stream.add(self.keys.db, self.args.iter_from(0));
             }
-            self.server.stream.add(self.keys.db, own_words(self.spec, self.args).into_iter());
+            self.server.stream.add(self.keys.db, args_with_original_name(self.spec, self.args).into_iter());
         }
     }
 
@@ -82,11 +82,11 @@ impl Call<'_> {
     #[inline]
     pub(crate) fn replicate_changes(&mut self) {
         self.server.replicate_effects(self.keys.keyspace);
-        if self.dirty > 0 && !self.replicates_itself {
+        if self.dirty > 0 && !self.has_custom_replication {
             if self.server.renamed.is_none() {
                 return self.server.stream.end_with(self.keys.db, self.args);
             }
-            self.server.stream.add(self.keys.db, own_words(self.spec, self.args).into_iter());
+            self.server.stream.add(self.keys.db, args_with_original_name(self.spec, self.args).into_iter());
         }
         self.server.stream.end();
     }
@@ -94,7 +94,7 @@ impl Call<'_> {
 
 /// Returns the arguments with the command's original name, which replicas and the AOF need regardless of
 /// `rename-command`.
-fn own_words<'a>(spec: &CommandSpec, args: Args<'a>) -> Vec<&'a [u8]> {
+fn args_with_original_name<'a>(spec: &CommandSpec, args: Args<'a>) -> Vec<&'a [u8]> {
     let name = spec.name.split('|').next().unwrap_or_default().as_bytes();
     std::iter::once(name).chain(args.iter_from(1)).collect()
 }
@@ -108,7 +108,7 @@ mod tests {
 
     /// Write commands that are replicated verbatim, because replaying them on the same data always gives the
     /// same result.
-    const AS_THEY_CAME: &str = "append bitfield copy decr decrby del flushall flushdb function|delete \
+    const VERBATIM: &str = "append bitfield copy decr decrby del flushall flushdb function|delete \
         function|flush function|load function|restore georadius georadiusbymember geosearchstore hmset hset \
         incr incrby linsert lmove lpop lpush lpushx lrem lset ltrim move mset msetnx persist pfadd pfdebug \
         pfmerge rename renamenx rpop rpoplpush rpush rpushx sadd sdiffstore setbit setnx setrange sinterstore smove \
@@ -118,7 +118,7 @@ mod tests {
 
     /// Write commands that replicate their effects, either always or when the result may depend on the time,
     /// on another command or on randomness.
-    const IN_OTHER_WORDS: &str = "bitop blmove blmpop blpop brpop brpoplpush bzmpop bzpopmax bzpopmin cluster|flushslot delex \
+    const REWRITTEN: &str = "bitop blmove blmpop blpop brpop brpoplpush bzmpop bzpopmax bzpopmin cluster|flushslot delex \
         delifeq expire expireat geoadd getdel getex getset hdel hexpire hexpireat hgetdel hgetex hincrby hincrbyfloat hpersist hpexpire \
         hpexpireat hsetex hsetnx incrbyfloat increx lmpop migrate msetex pexpire pexpireat psetex restore restore-asking set setex sort \
         spop xackdel xadd xautoclaim xcfgset xclaim xdelex xidmprecord xnack xreadgroup xtrim zinterstore zmpop zunionstore";
@@ -126,11 +126,11 @@ mod tests {
     #[test]
     fn every_write_command_is_listed_as_verbatim_or_rewritten() {
         let words = |text: &'static str| text.split_whitespace().collect::<BTreeSet<_>>();
-        let (as_they_came, in_other_words) = (words(AS_THEY_CAME), words(IN_OTHER_WORDS));
-        assert_eq!(as_they_came.intersection(&in_other_words).next(), None);
+        let (verbatim, rewritten) = (words(VERBATIM), words(REWRITTEN));
+        assert_eq!(verbatim.intersection(&rewritten).next(), None);
         let writes =
             |spec: &&CommandSpec| spec.flags.contains(Flags::WRITE) && !spec.name.starts_with("wait");
         let written: BTreeSet<&str> = registry().all().filter(writes).map(|spec| spec.name).collect();
-        assert_eq!(written, &as_they_came | &in_other_words);
+        assert_eq!(written, &verbatim | &rewritten);
     }
 }

@@ -21,7 +21,7 @@ const TYPES: [ValueType; 6] = [
 
 /// The target of a scan. Some options are valid for only one target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Scanned {
+pub(super) enum ScanTarget {
     Keys,
     /// The keys of a cluster, slot by slot.
     Slots,
@@ -47,34 +47,34 @@ impl<'a> ScanOptions<'a> {
     ///
     /// # Errors
     /// An option is unknown, lacks its argument or belongs to another command, or the count is not positive.
-    pub fn parse(args: Args<'a>, first: usize, scanned: Scanned) -> Result<Self, CommandError> {
+    pub fn parse(args: Args<'a>, first: usize, target: ScanTarget) -> Result<Self, CommandError> {
         let mut options =
             Self { count: COUNT_DEFAULT, pattern: None, value_type: None, slot: None, names_only: false };
         let mut index = first;
         while index < args.len() {
             let has_next = index + 1 < args.len();
-            let is = |word: &[u8]| args.get(index).eq_ignore_ascii_case(word);
+            let is = |keyword: &[u8]| args.get(index).eq_ignore_ascii_case(keyword);
             if is(b"COUNT") && has_next {
                 let count = parse_i64(args.get(index + 1)).ok_or(CommandError::NOT_AN_INTEGER)?;
                 options.count =
                     usize::try_from(count).ok().filter(|count| *count > 0).ok_or(CommandError::SYNTAX)?;
             } else if is(b"MATCH") && has_next {
                 options.pattern = Some(args.get(index + 1)).filter(|pattern| *pattern != b"*");
-            } else if is(b"TYPE") && has_next && matches!(scanned, Scanned::Keys | Scanned::Slots) {
+            } else if is(b"TYPE") && has_next && matches!(target, ScanTarget::Keys | ScanTarget::Slots) {
                 options.value_type = Some(parse_type(args.get(index + 1))?);
-            } else if is(b"SLOT") && has_next && scanned == Scanned::Slots {
+            } else if is(b"SLOT") && has_next && target == ScanTarget::Slots {
                 let slot = parse_i64(args.get(index + 1)).and_then(|slot| u16::try_from(slot).ok());
                 options.slot = Some(slot.and_then(SlotIndex::new).ok_or(CommandError::INVALID_SLOT)?);
             } else if is(b"NOVALUES") {
-                if scanned != Scanned::Hash {
-                    return Err(CommandError::text("ERR NOVALUES option can only be used in HSCAN"));
+                if target != ScanTarget::Hash {
+                    return Err(CommandError::from_static("ERR NOVALUES option can only be used in HSCAN"));
                 }
                 options.names_only = true;
                 index += 1;
                 continue;
             } else if is(b"NOSCORES") {
-                if scanned != Scanned::SortedSet {
-                    return Err(CommandError::text("ERR NOSCORES option can only be used in ZSCAN"));
+                if target != ScanTarget::SortedSet {
+                    return Err(CommandError::from_static("ERR NOSCORES option can only be used in ZSCAN"));
                 }
                 options.names_only = true;
                 index += 1;

@@ -2,29 +2,31 @@
 //! and forwarded to Python, which tracks membership.
 
 use super::call::{Call, CommandResult};
-use super::control::to_python;
+use super::control::forward_to_python;
 use super::help;
 use crate::command_table::{CommandError, Flags, Group};
 use crate::commands::{Command, Handler};
 
 /// Forwards the command to Python if this node is behind a plain port.
-fn ask_python(call: &mut Call<'_>) -> CommandResult {
+fn forward_sentinel_command(call: &mut Call<'_>) -> CommandResult {
     if call.server.is_member && !call.server.identity.cluster {
-        return to_python(call);
+        return forward_to_python(call);
     }
-    Err(CommandError::text("ERR unknown command 'SENTINEL': only the plain port of a cluster answers it"))
+    Err(CommandError::from_static(
+        "ERR unknown command 'SENTINEL': only the plain port of a cluster answers it",
+    ))
 }
 
 /// CKQUORUM master-name: checks that a quorum of voters is reachable. This host's lease shows that, because
 /// the quorum grants it.
 fn ckquorum(call: &mut Call<'_>) -> CommandResult {
-    if call.server.lease.is_over() {
+    if call.server.lease.is_expired() {
         let mut text = b"NOQUORUM ".to_vec();
         let reason = call.server.lease.error();
         text.extend_from_slice(reason.as_bytes().strip_prefix(b"CLUSTERDOWN ").unwrap_or_default());
         return Err(CommandError::new(text));
     }
-    ask_python(call)
+    forward_sentinel_command(call)
 }
 
 const fn row(name: &'static str, arity: i32, handler: Handler) -> Command {
@@ -38,30 +40,32 @@ pub(super) const TABLE: &[Command] = &[Command::container(
         row("sentinel|ckquorum", 3, ckquorum)
             .usage("master-name")
             .about("2.8.4", "Check whether enough hosts are reachable for a failover."),
-        row("sentinel|get-master-addr-by-name", 3, ask_python)
+        row("sentinel|get-master-addr-by-name", 3, forward_sentinel_command)
             .usage("master-name")
             .about("2.8.4", "Return the address of the primary."),
-        row("sentinel|get-primary-addr-by-name", 3, ask_python)
+        row("sentinel|get-primary-addr-by-name", 3, forward_sentinel_command)
             .usage("primary-name")
             .about("8.0.0", "Valkey's alias of SENTINEL GET-MASTER-ADDR-BY-NAME."),
         help::row("sentinel|help", Group::Sentinel, "6.2.0"),
-        row("sentinel|master", 3, ask_python)
+        row("sentinel|master", 3, forward_sentinel_command)
             .usage("master-name")
             .about("2.8.4", "Return the state of the primary."),
-        row("sentinel|masters", 2, ask_python)
+        row("sentinel|masters", 2, forward_sentinel_command)
             .about("2.8.4", "Return the state of the primary once for each of its names."),
-        row("sentinel|myid", 2, ask_python).about("6.2.0", "Return the ID of the responding node."),
-        row("sentinel|primaries", 2, ask_python).about("8.0.0", "Valkey's alias of SENTINEL MASTERS."),
-        row("sentinel|primary", 3, ask_python)
+        row("sentinel|myid", 2, forward_sentinel_command)
+            .about("6.2.0", "Return the ID of the responding node."),
+        row("sentinel|primaries", 2, forward_sentinel_command)
+            .about("8.0.0", "Valkey's alias of SENTINEL MASTERS."),
+        row("sentinel|primary", 3, forward_sentinel_command)
             .usage("primary-name")
             .about("8.0.0", "Valkey's alias of SENTINEL MASTER."),
-        row("sentinel|replicas", 3, ask_python)
+        row("sentinel|replicas", 3, forward_sentinel_command)
             .usage("master-name")
             .about("5.0.0", "Return the state of each replica."),
-        row("sentinel|sentinels", 3, ask_python)
+        row("sentinel|sentinels", 3, forward_sentinel_command)
             .usage("master-name")
             .about("2.8.4", "List the other hosts that serve SENTINEL."),
-        row("sentinel|slaves", 3, ask_python)
+        row("sentinel|slaves", 3, forward_sentinel_command)
             .usage("master-name")
             .about("2.8.0", "Legacy alias of SENTINEL REPLICAS."),
     ],

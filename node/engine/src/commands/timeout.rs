@@ -18,8 +18,9 @@ impl Timeout {
     /// # Errors
     /// Redis's errors for a value that is not a number, negative or out of range.
     pub fn from_seconds(text: &[u8], now: Now) -> Result<Self, CommandError> {
-        const NO_FLOAT: CommandError = CommandError::text("ERR timeout is not a float or out of range");
-        let seconds = LongDouble::parse(text).ok_or(NO_FLOAT)?;
+        const NOT_A_FLOAT: CommandError =
+            CommandError::from_static("ERR timeout is not a float or out of range");
+        let seconds = LongDouble::parse(text).ok_or(NOT_A_FLOAT)?;
         Self::new(seconds.ceil_product(1_000).ok_or(OUT_OF_RANGE)?, now)
     }
 
@@ -28,13 +29,14 @@ impl Timeout {
     /// # Errors
     /// Redis's errors for a value that is not an integer, negative or out of range.
     pub fn from_milliseconds(text: &[u8], now: Now) -> Result<Self, CommandError> {
-        const NO_INTEGER: CommandError = CommandError::text("ERR timeout is not an integer or out of range");
-        Self::new(parse_i64(text).ok_or(NO_INTEGER)?, now)
+        const NOT_AN_INTEGER: CommandError =
+            CommandError::from_static("ERR timeout is not an integer or out of range");
+        Self::new(parse_i64(text).ok_or(NOT_AN_INTEGER)?, now)
     }
 
     fn new(milliseconds: i64, now: Now) -> Result<Self, CommandError> {
         if milliseconds < 0 {
-            return Err(CommandError::text("ERR timeout is negative"));
+            return Err(CommandError::from_static("ERR timeout is negative"));
         }
         if milliseconds.checked_add(now.unix_ms()).is_none() {
             return Err(OUT_OF_RANGE);
@@ -44,4 +46,4 @@ impl Timeout {
     }
 }
 
-const OUT_OF_RANGE: CommandError = CommandError::text("ERR timeout is out of range");
+const OUT_OF_RANGE: CommandError = CommandError::from_static("ERR timeout is out of range");

@@ -3,14 +3,14 @@
 /// Settings of the append-only file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AofSettings {
-    pub on: bool,
+    pub enabled: bool,
     /// The AOF directory inside the node's directory (`appenddirname`), and the prefix of its file names
     /// (`appendfilename`).
-    pub folder: String,
+    pub dir_name: String,
     pub prefix: String,
     pub fsync: Fsync,
     /// Skip fsync while a snapshot is being written (`no-appendfsync-on-rewrite`).
-    pub spare_disk: bool,
+    pub no_fsync_on_rewrite: bool,
     /// The growth since the last rewrite, in percent, that triggers the next one once the AOF has reached
     /// `rewrite_min_bytes`. 0 disables automatic rewrites.
     pub rewrite_percentage: i64,
@@ -18,7 +18,7 @@ pub struct AofSettings {
     /// At startup, truncate an incomplete command at the end of the last file.
     pub load_truncated: bool,
     /// A rewrite produces an RDB snapshot as the base file instead of commands.
-    pub image_as_base: bool,
+    pub use_rdb_preamble: bool,
     /// Write timestamp annotations between commands.
     pub timestamps: bool,
 }
@@ -26,15 +26,15 @@ pub struct AofSettings {
 impl Default for AofSettings {
     fn default() -> Self {
         Self {
-            on: false,
-            folder: "appendonlydir".to_owned(),
+            enabled: false,
+            dir_name: "appendonlydir".to_owned(),
             prefix: "appendonly.aof".to_owned(),
             fsync: Fsync::EverySecond,
-            spare_disk: false,
+            no_fsync_on_rewrite: false,
             rewrite_percentage: 100,
             rewrite_min_bytes: 64 << 20,
             load_truncated: true,
-            image_as_base: true,
+            use_rdb_preamble: true,
             timestamps: false,
         }
     }

@@ -23,7 +23,7 @@ impl ConfigError {
     pub fn message(&self) -> Vec<u8> {
         let failed = |name: &[u8], reason: &str| {
             let mut text = b"CONFIG SET failed (possibly related to argument '".to_vec();
-            text.extend_from_slice(quotable(name));
+            text.extend_from_slice(truncate_at_nul(name));
             text.extend_from_slice(b"') - ");
             text.extend_from_slice(reason.as_bytes());
             text
@@ -31,7 +31,7 @@ impl ConfigError {
         match self {
             Self::Unknown(name) => {
                 let mut text = b"Unknown option or number of arguments for CONFIG SET - '".to_vec();
-                text.extend_from_slice(quotable(name));
+                text.extend_from_slice(truncate_at_nul(name));
                 text.push(b'\'');
                 text
             }
@@ -44,7 +44,7 @@ impl ConfigError {
 }
 
 /// Truncates a name at its first NUL, as Redis does when it quotes it.
-fn quotable(name: &[u8]) -> &[u8] {
+fn truncate_at_nul(name: &[u8]) -> &[u8] {
     name.split(|byte| *byte == 0).next().unwrap_or_default()
 }
 

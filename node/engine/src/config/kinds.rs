@@ -44,7 +44,7 @@ pub enum Kind {
         field: Field<Vec<u8>>,
     },
     /// A value with a custom format.
-    Other {
+    Custom {
         get: Get<String>,
         set: fn(&mut Config, &str) -> Result<(), Reason>,
     },
@@ -63,14 +63,14 @@ pub enum Allowed {
     Host,
     Flag,
     /// One of these keywords.
-    Words(&'static [&'static str]),
+    Keywords(&'static [&'static str]),
     /// An integer in this inclusive range.
     Range(i64, i64),
     /// SHUTDOWN options, separated by single spaces.
     Shutdown,
     /// Only the default, because any other value would promise unimplemented behaviour. Holds the reason for
     /// rejecting other values.
-    Default(&'static str),
+    DefaultOnly(&'static str),
 }
 
 impl Kind {
@@ -80,14 +80,16 @@ impl Kind {
     /// The reason the value is invalid, worded as in Redis.
     pub fn set(&self, name: &'static str, config: &mut Config, value: &str) -> Result<(), Reason> {
         match self {
-            Self::Integer { field, min, max, .. } => *field(config) = parse_in(value, *min, *max)?,
-            Self::Memory { field, min, max, .. } => *field(config) = parse_memory_in(value, *min, *max)?,
+            Self::Integer { field, min, max, .. } => *field(config) = parse_in_range(value, *min, *max)?,
+            Self::Memory { field, min, max, .. } => {
+                *field(config) = parse_memory_in_range(value, *min, *max)?
+            }
             Self::Flag { field, .. } => *field(config) = parse_flag(value)?,
             Self::Text { field, .. } => value.clone_into(field(config)),
             Self::Secret { field, .. } => value.as_bytes().clone_into(field(config)),
-            Self::Other { set, .. } => set(config, value)?,
+            Self::Custom { set, .. } => set(config, value)?,
             Self::Inert { default, allowed } => {
-                let value = allowed.read(value, default)?;
+                let value = allowed.normalize(value, default)?;
                 config.inert.retain(|(other, _)| *other != name);
                 config.inert.push((name, value));
             }
@@ -103,7 +105,7 @@ impl Kind {
             Self::Flag { get, .. } => if get(config) { "yes" } else { "no" }.to_owned(),
             Self::Text { get, .. } => get(config).to_owned(),
             Self::Secret { get, .. } => String::from_utf8_lossy(get(config)).into_owned(),
-            Self::Other { get, .. } => get(config),
+            Self::Custom { get, .. } => get(config),
             Self::Inert { default, .. } => {
                 let set = config.inert.iter().find(|(other, _)| *other == name);
                 set.map_or_else(|| (*default).to_owned(), |(_, value)| value.clone())
@@ -116,12 +118,12 @@ impl Kind {
     /// Returns a human-readable description of the valid values, or an empty string for a custom format.
     pub fn range(&self) -> String {
         match self {
-            Self::Integer { min, max, .. } => between(i128::from(*min), i128::from(*max)),
-            Self::Memory { min, max, .. } => between(i128::from(*min), i128::from(*max)),
+            Self::Integer { min, max, .. } => format_range(i128::from(*min), i128::from(*max)),
+            Self::Memory { min, max, .. } => format_range(i128::from(*min), i128::from(*max)),
             Self::Flag { .. } => FLAG.to_owned(),
             Self::Text { .. } | Self::Secret { .. } => String::new(),
             // An enum setting lists its valid keywords in the error for an invalid value.
-            Self::Other { set, .. } => match set(&mut Config::default(), "\u{1}") {
+            Self::Custom { set, .. } => match set(&mut Config::default(), "\u{1}") {
                 Err(reason) => reason.strip_prefix(ONE_OF).unwrap_or_default().to_owned(),
                 Ok(()) => String::new(),
             },
@@ -135,23 +137,23 @@ impl Allowed {
         match self {
             Self::Any | Self::Host | Self::Shutdown => String::new(),
             Self::Flag => FLAG.to_owned(),
-            Self::Words(words) => words.join(", "),
-            Self::Range(min, max) => between(i128::from(*min), i128::from(*max)),
-            Self::Default(_) => default.to_owned(),
+            Self::Keywords(keywords) => keywords.join(", "),
+            Self::Range(min, max) => format_range(i128::from(*min), i128::from(*max)),
+            Self::DefaultOnly(_) => default.to_owned(),
         }
     }
 
     /// Validates a value and returns its canonical form.
-    fn read(&self, value: &str, default: &str) -> Result<String, Reason> {
+    fn normalize(&self, value: &str, default: &str) -> Result<String, Reason> {
         Ok(match self {
             Self::Any => value.to_owned(),
             Self::Host => parse_host(value)?.to_owned(),
             Self::Flag => if parse_flag(value)? { "yes" } else { "no" }.to_owned(),
-            Self::Words(words) => parse_word(value, words)?.to_owned(),
-            Self::Range(min, max) => parse_in(value, *min, *max)?.to_string(),
+            Self::Keywords(keywords) => parse_keyword(value, keywords)?.to_owned(),
+            Self::Range(min, max) => parse_in_range(value, *min, *max)?.to_string(),
             Self::Shutdown => parse_shutdown(value)?,
-            Self::Default(_) if value.eq_ignore_ascii_case(default) => default.to_owned(),
-            Self::Default(reason) => return Err((*reason).into()),
+            Self::DefaultOnly(_) if value.eq_ignore_ascii_case(default) => default.to_owned(),
+            Self::DefaultOnly(reason) => return Err((*reason).into()),
         })
     }
 }
@@ -160,18 +162,18 @@ impl Allowed {
 ///
 /// # Errors
 /// No keyword matches.
-pub fn parse_word(value: &str, words: &[&'static str]) -> Result<&'static str, Reason> {
-    let known = words.iter().copied().find(|word| word.eq_ignore_ascii_case(value));
-    known.ok_or_else(|| one_of(words))
+pub fn parse_keyword(value: &str, keywords: &[&'static str]) -> Result<&'static str, Reason> {
+    let known = keywords.iter().copied().find(|keyword| keyword.eq_ignore_ascii_case(value));
+    known.ok_or_else(|| one_of(keywords))
 }
 
 /// Returns the error for a value that is none of the given keywords.
-pub fn one_of(words: &[&str]) -> Reason {
-    format!("{ONE_OF}{}", words.join(", ")).into()
+pub fn one_of(keywords: &[&str]) -> Reason {
+    format!("{ONE_OF}{}", keywords.join(", ")).into()
 }
 
 /// Formats a range for people. Bounds that are merely the limits of the integer type are omitted.
-fn between(min: i128, max: i128) -> String {
+fn format_range(min: i128, max: i128) -> String {
     let has_end = max < i128::from(i32::MAX);
     match (min > i128::from(i32::MIN), has_end) {
         (true, true) => format!("{min} to {max}"),
@@ -206,7 +208,7 @@ fn parse_flag(value: &str) -> Result<bool, Reason> {
 ///
 /// # Errors
 /// The reason the value is invalid, worded as in Redis.
-pub fn parse_in(value: &str, min: i64, max: i64) -> Result<i64, Reason> {
+pub fn parse_in_range(value: &str, min: i64, max: i64) -> Result<i64, Reason> {
     let number =
         crate::resp::parse_i64(value.as_bytes()).ok_or("argument couldn't be parsed into an integer")?;
     if (min..=max).contains(&number) {
@@ -215,7 +217,7 @@ pub fn parse_in(value: &str, min: i64, max: i64) -> Result<i64, Reason> {
     Err(format!("argument must be between {min} and {max} inclusive").into())
 }
 
-fn parse_memory_in(value: &str, min: u64, max: u64) -> Result<u64, Reason> {
+fn parse_memory_in_range(value: &str, min: u64, max: u64) -> Result<u64, Reason> {
     let bytes = parse_memory(value).ok_or("argument must be a memory value")?;
     if (min..=max).contains(&bytes) {
         return Ok(bytes);
@@ -225,13 +227,14 @@ fn parse_memory_in(value: &str, min: u64, max: u64) -> Result<u64, Reason> {
 
 /// Parses SHUTDOWN options and returns them in canonical order, or `default` if there are none.
 fn parse_shutdown(value: &str) -> Result<String, Reason> {
-    const WORDS: &[&str] = &["default", "save", "nosave", "now", "force", "safe", "failover"];
-    let given = value.split(' ').map(|word| parse_word(word, WORDS)).collect::<Result<Vec<_>, _>>()?;
+    const OPTIONS: &[&str] = &["default", "save", "nosave", "now", "force", "safe", "failover"];
+    let given =
+        value.split(' ').map(|keyword| parse_keyword(keyword, OPTIONS)).collect::<Result<Vec<_>, _>>()?;
     if given.contains(&"save") && given.contains(&"nosave") {
         return Err("shutdown options SAVE and NOSAVE can't be used simultaneously".into());
     }
-    let said: Vec<&str> = WORDS[1..].iter().copied().filter(|word| given.contains(word)).collect();
-    Ok(if said.is_empty() { "default".to_owned() } else { said.join(" ") })
+    let options: Vec<&str> = OPTIONS[1..].iter().copied().filter(|keyword| given.contains(keyword)).collect();
+    Ok(if options.is_empty() { "default".to_owned() } else { options.join(" ") })
 }
 
 #[cfg(test)]
@@ -240,39 +243,39 @@ mod tests {
 
     #[test]
     fn inert_values_are_normalized() {
-        for (allowed, given, shown) in [
+        for (allowed, given, expected) in [
             (Allowed::Flag, "YES", "yes"),
-            (Allowed::Words(&["notice", "warning"]), "Warning", "warning"),
+            (Allowed::Keywords(&["notice", "warning"]), "Warning", "warning"),
             (Allowed::Range(-1, 5), "-1", "-1"),
             (Allowed::Shutdown, "force Save", "save force"),
             (Allowed::Shutdown, "default", "default"),
             (Allowed::Shutdown, "default now", "now"),
-            (Allowed::Default("not yet"), "NO", "no"),
+            (Allowed::DefaultOnly("not yet"), "NO", "no"),
         ] {
-            assert_eq!(allowed.read(given, "no").as_deref(), Ok(shown));
+            assert_eq!(allowed.normalize(given, "no").as_deref(), Ok(expected));
         }
     }
 
     #[test]
     fn range_description_omits_integer_type_limits() {
-        for (allowed, shown) in [
+        for (allowed, expected) in [
             (Allowed::Range(0, 65_535), "0 to 65535"),
             (Allowed::Range(-1, i64::MAX), "from -1"),
             (Allowed::Range(i64::from(i32::MIN), i64::from(i32::MAX)), ""),
-            (Allowed::Words(&["a", "b"]), "a, b"),
-            (Allowed::Default("not yet"), "no"),
+            (Allowed::Keywords(&["a", "b"]), "a, b"),
+            (Allowed::DefaultOnly("not yet"), "no"),
         ] {
-            assert_eq!(allowed.range("no"), shown);
+            assert_eq!(allowed.range("no"), expected);
         }
         let policy = crate::config::settings().find(|row| row.name == "maxmemory-policy").unwrap();
-        assert!(policy.range().split(", ").any(|word| word == "allkeys-lru"), "{}", policy.range());
+        assert!(policy.range().split(", ").any(|keyword| keyword == "allkeys-lru"), "{}", policy.range());
     }
 
     #[test]
     fn invalid_values_are_rejected_with_redis_messages() {
         for (allowed, given, reason) in [
             (Allowed::Flag, "maybe", "argument must be 'yes' or 'no'"),
-            (Allowed::Words(&["a", "b"]), "c", "argument(s) must be one of the following: a, b"),
+            (Allowed::Keywords(&["a", "b"]), "c", "argument(s) must be one of the following: a, b"),
             (Allowed::Range(0, 5), "05", "argument couldn't be parsed into an integer"),
             (Allowed::Range(0, 5), "6", "argument must be between 0 and 5 inclusive"),
             (
@@ -285,9 +288,9 @@ mod tests {
                 "save nosave",
                 "shutdown options SAVE and NOSAVE can't be used simultaneously",
             ),
-            (Allowed::Default("not yet"), "yes", "not yet"),
+            (Allowed::DefaultOnly("not yet"), "yes", "not yet"),
         ] {
-            assert_eq!(allowed.read(given, "no").unwrap_err(), reason);
+            assert_eq!(allowed.normalize(given, "no").unwrap_err(), reason);
         }
     }
 }

@@ -13,7 +13,7 @@ const STRING_BYTES_MIN: u64 = 512 << 20;
 
 impl LoadLimits {
     /// Returns the limits that the configuration specifies.
-    pub fn of(config: &Config) -> Self {
+    pub fn from_config(config: &Config) -> Self {
         let packed = &config.packed;
         let entries = |setting: i64| usize::try_from(setting).unwrap_or(0);
         let bytes = |setting: u64| usize::try_from(setting).unwrap_or(usize::MAX);
@@ -38,7 +38,11 @@ impl LoadLimits {
 impl LoadOptions {
     /// Returns the options that the configuration specifies. Keys and fields that expired before
     /// `expired_before_ms` are skipped.
-    pub fn of(config: &Config, expired_before_ms: i64) -> Self {
-        Self { limits: LoadLimits::of(config), expired_before_ms, later_versions: config.rdb_later_versions }
+    pub fn from_config(config: &Config, expired_before_ms: i64) -> Self {
+        Self {
+            limits: LoadLimits::from_config(config),
+            expired_before_ms,
+            allow_newer_versions: config.rdb_later_versions,
+        }
     }
 }

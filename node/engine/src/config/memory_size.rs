@@ -17,20 +17,20 @@ impl MemoryShare {
     /// # Errors
     /// The reason the value is invalid, worded as in Redis.
     pub fn parse(text: &str) -> Result<Self, Reason> {
-        const NEITHER: &str = "argument must be a memory or percent value";
+        const INVALID: &str = "argument must be a memory or percent value";
         let Some(percent) = text.strip_suffix('%') else {
-            return Ok(Self::Bytes(parse_memory(text).ok_or(NEITHER)?));
+            return Ok(Self::Bytes(parse_memory(text).ok_or(INVALID)?));
         };
         let percent =
             crate::resp::parse_i64(percent.as_bytes()).and_then(|percent| u64::try_from(percent).ok());
-        match percent.ok_or(NEITHER)? {
+        match percent.ok_or(INVALID)? {
             percent @ 0..=100 => Ok(Self::Percent(percent)),
             _ => Err("percentage argument must be less or equal to 100".into()),
         }
     }
 
     /// Returns the limit in bytes for the given `maxmemory`, or `None` if there is no limit.
-    pub fn of(self, maxmemory: u64) -> Option<u64> {
+    pub fn limit_bytes(self, maxmemory: u64) -> Option<u64> {
         let bytes = match self {
             Self::Bytes(bytes) => bytes,
             Self::Percent(percent) => (u128::from(maxmemory) * u128::from(percent) / 100) as u64,
@@ -103,10 +103,10 @@ mod tests {
     fn memory_share_is_a_percentage_or_a_size() {
         let shown = |text| MemoryShare::parse(text).map(|share| share.to_string());
         assert_eq!((shown("5%"), shown("1mb")), (Ok("5%".to_owned()), Ok("1048576".to_owned())));
-        assert_eq!(MemoryShare::Percent(5).of(200), Some(10));
-        assert_eq!(MemoryShare::Percent(5).of(0), None);
-        assert_eq!(MemoryShare::Percent(100).of(u64::MAX), Some(u64::MAX));
-        assert_eq!(MemoryShare::Bytes(0).of(200), None);
+        assert_eq!(MemoryShare::Percent(5).limit_bytes(200), Some(10));
+        assert_eq!(MemoryShare::Percent(5).limit_bytes(0), None);
+        assert_eq!(MemoryShare::Percent(100).limit_bytes(u64::MAX), Some(u64::MAX));
+        assert_eq!(MemoryShare::Bytes(0).limit_bytes(200), None);
         assert_eq!(shown("1.5%").unwrap_err(), "argument must be a memory or percent value");
         assert_eq!(shown("101%").unwrap_err(), "percentage argument must be less or equal to 100");
     }

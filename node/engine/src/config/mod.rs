@@ -31,7 +31,7 @@ use std::path::Path;
 
 pub use defragmentation::DefragmentationSettings;
 
-use crate::evict::{AccessClock, Policy, Protected};
+use crate::evict::{AccessClock, Policy, ProtectedPatterns};
 use crate::glob;
 use crate::tls::TlsSettings;
 use crate::version::{REDIS_VERSION, Version};
@@ -45,7 +45,7 @@ pub struct Config {
     pub maxmemory_clients: MemoryShare,
     pub maxmemory_policy: Policy,
     /// Keys that are never evicted.
-    pub eviction_protect: Protected,
+    pub eviction_protect: ProtectedPatterns,
     pub maxmemory_samples: i64,
     /// Whether shadow caches estimate the effect of other eviction settings.
     pub eviction_advice: bool,
@@ -87,7 +87,7 @@ pub struct Config {
     pub protected_mode: bool,
     /// The data directory. Defaults to the working directory at startup.
     pub dir: String,
-    started_in: String,
+    startup_dir: String,
     /// Timer ticks per second.
     pub hz: i64,
     pub databases: i64,
@@ -143,7 +143,7 @@ pub struct Config {
     /// Whether writes are rejected if save points are configured and the last save failed.
     pub stop_writes_on_bgsave_error: bool,
     /// The percentage of the main thread's time that a snapshot may use while clients are being served.
-    pub image_cpu_share: i64,
+    pub snapshot_cpu_share: i64,
     /// The keyspace events to publish, and the channels to publish them on.
     pub notify_keyspace_events: EventClass,
     pub aof: AofSettings,
@@ -169,7 +169,7 @@ pub struct Config {
     /// The Redis version that INFO, HELLO and scripts report.
     pub redis_version: Version,
     /// Incremented on every change, so that code that caches settings can detect that they are stale.
-    pub changes: u64,
+    pub change_count: u64,
     /// The values of settings that are accepted for compatibility but have no effect.
     pub inert: Vec<(&'static str, String)>,
 }
@@ -185,8 +185,8 @@ pub struct LogLimits {
 /// The clients that may use DEBUG (`enable-debug-command`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DebugAccess {
-    Nobody,
-    Everybody,
+    Disabled,
+    Enabled,
     /// Only connections from this host.
     Local,
 }
@@ -203,7 +203,7 @@ impl Default for Config {
             maxmemory: 0,
             maxmemory_clients: MemoryShare::Bytes(0),
             maxmemory_policy: Policy::NoEviction,
-            eviction_protect: Protected::default(),
+            eviction_protect: ProtectedPatterns::default(),
             maxmemory_samples: 5,
             eviction_advice: true,
             huge_pages: true,
@@ -230,7 +230,7 @@ impl Default for Config {
             unixsocketperm: 0,
             protected_mode: false,
             dir: current_dir(),
-            started_in: current_dir(),
+            startup_dir: current_dir(),
             hz: 10,
             databases: 16,
             client_query_buffer_limit: 1 << 30,
@@ -260,7 +260,7 @@ impl Default for Config {
             rdb_later_versions: false,
             rdb_save_incremental_fsync: true,
             stop_writes_on_bgsave_error: true,
-            image_cpu_share: 25,
+            snapshot_cpu_share: 25,
             notify_keyspace_events: EventClass::empty(),
             aof: AofSettings::default(),
             tls: TlsSettings::default(),
@@ -271,12 +271,12 @@ impl Default for Config {
             latency_tracking: true,
             tracking_table_max_keys: 1_000_000,
             latency_percentiles: Percentiles::default(),
-            enable_debug_command: DebugAccess::Nobody,
+            enable_debug_command: DebugAccess::Disabled,
             log_level: "notice",
             busy_reply_threshold: 5_000,
             script_memory_max: 512 << 20,
             redis_version: REDIS_VERSION,
-            changes: 0,
+            change_count: 0,
             inert: Vec::new(),
         }
     }
@@ -287,7 +287,7 @@ impl Config {
     /// startup, returns `.`.
     pub fn directory(&self) -> &Path {
         let identity = |path: &str| fs::metadata(path).ok().map(|found| (found.dev(), found.ino()));
-        let is_moved = self.dir == self.started_in && identity(&self.dir) != identity(".");
+        let is_moved = self.dir == self.startup_dir && identity(&self.dir) != identity(".");
         Path::new(if is_moved { "." } else { &self.dir })
     }
 
@@ -324,7 +324,7 @@ impl Config {
             let given = given.as_ref();
             let known = find(given).filter(|(row, _)| at_start || !row.unlisted);
             let (row, name) = known.ok_or_else(|| ConfigError::Unknown(given.to_vec()))?;
-            if row.immutable && !at_start && !row.is_set_to(self, value.as_ref()) {
+            if row.immutable && !at_start && !row.is_noop_change(self, value.as_ref()) {
                 return Err(ConfigError::Immutable(given.to_vec()));
             }
             if row.protected && !at_start {
@@ -339,7 +339,7 @@ impl Config {
         for (row, name, value) in found {
             row.set(&mut changed, value.as_ref()).map_err(|reason| ConfigError::Invalid { name, reason })?;
         }
-        changed.changes += 1;
+        changed.change_count += 1;
         *self = changed;
         Ok(())
     }
@@ -356,8 +356,8 @@ impl Config {
         };
         let listed = settings().filter(|row| !row.unlisted);
         let named = listed.flat_map(|row| row.names().map(move |name| (row, name)));
-        let shown = named.filter(|(row, name)| matches(name) && !(is_glob && row.hidden));
-        shown.map(|(row, name)| (name, row.get_bytes(self))).collect()
+        let matched = named.filter(|(row, name)| matches(name) && !(is_glob && row.hidden));
+        matched.map(|(row, name)| (name, row.get_bytes(self))).collect()
     }
 
     /// Returns the current value of a setting as CONFIG GET reports it.
@@ -442,12 +442,13 @@ mod tests {
     #[test]
     fn names_are_validated_before_values_and_quoted_as_given() {
         let mut config = Config::default();
-        let refused = |error: Result<(), String>, text: &str| assert!(error.unwrap_err().contains(text));
-        refused(set(&mut config, &[("hz", "abc"), ("No\0such", "1")]), "CONFIG SET - 'No'");
-        refused(set(&mut config, &[("hz", "1"), ("HZ", "2")]), "'HZ') - duplicate parameter");
-        refused(set(&mut config, &[("Databases", "1")]), "'Databases') - can't set immutable config");
-        refused(set(&mut config, &[("dir", "/")]), "'dir') - can't set protected config");
-        refused(set(&mut config, &[("HZ", "abc")]), "'hz') - argument couldn't be parsed");
+        let assert_rejected =
+            |error: Result<(), String>, text: &str| assert!(error.unwrap_err().contains(text));
+        assert_rejected(set(&mut config, &[("hz", "abc"), ("No\0such", "1")]), "CONFIG SET - 'No'");
+        assert_rejected(set(&mut config, &[("hz", "1"), ("HZ", "2")]), "'HZ') - duplicate parameter");
+        assert_rejected(set(&mut config, &[("Databases", "1")]), "'Databases') - can't set immutable config");
+        assert_rejected(set(&mut config, &[("dir", "/")]), "'dir') - can't set protected config");
+        assert_rejected(set(&mut config, &[("HZ", "abc")]), "'hz') - argument couldn't be parsed");
         assert_eq!(config.set_at_start([("databases", "1"), ("dir", "/")]), Ok(()));
     }
 
@@ -473,9 +474,9 @@ mod tests {
         let mut config = Config::default();
         let both = [("hash-max-ziplist-entries", "5"), ("hash-max-listpack-entries", "6")];
         assert_eq!(set(&mut config, &both), Ok(()));
-        let shown = config.matching(b"HASH-max-*-entries");
-        assert_eq!(shown.len(), 2);
-        assert!(shown.iter().all(|(_, value)| value == b"6"));
+        let matched = config.matching(b"HASH-max-*-entries");
+        assert_eq!(matched.len(), 2);
+        assert!(matched.iter().all(|(_, value)| value == b"6"));
         assert_eq!(config.matching(b"nosuch"), []);
         assert_eq!(config.matching(b"").len(), 0);
     }

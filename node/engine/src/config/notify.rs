@@ -65,7 +65,7 @@ const CLASSES: [(char, EventClass); 11] = [
 ];
 
 /// The letters that CONFIG GET lists after the classes.
-const OTHERS: [(char, EventClass); 3] =
+const TRAILING_LETTERS: [(char, EventClass); 3] =
     [('K', EventClass::KEYSPACE), ('E', EventClass::KEYEVENT), ('m', EventClass::KEY_MISS)];
 
 /// Parses a string of class letters. Returns `None` if a letter is unknown.
@@ -74,7 +74,7 @@ pub fn from_letters(letters: &str) -> Option<EventClass> {
         if letter == 'A' {
             return Some(events | ALL);
         }
-        let known = CLASSES.iter().chain(&OTHERS).find(|(known, _)| *known == letter);
+        let known = CLASSES.iter().chain(&TRAILING_LETTERS).find(|(known, _)| *known == letter);
         known.map(|(_, event)| events | *event)
     })
 }
@@ -88,7 +88,7 @@ pub fn letters(events: EventClass) -> String {
     } else {
         letters.extend(CLASSES.iter().filter(shown).map(|(letter, _)| letter));
     }
-    letters.extend(OTHERS.iter().filter(shown).map(|(letter, _)| letter));
+    letters.extend(TRAILING_LETTERS.iter().filter(shown).map(|(letter, _)| letter));
     letters
 }
 

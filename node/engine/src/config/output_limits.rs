@@ -37,12 +37,12 @@ impl OutputLimits {
     ///
     /// # Errors
     /// The reason the value is invalid, worded as in Redis.
-    pub fn changed_by(mut self, text: &str) -> Result<Self, Cow<'static, str>> {
-        let words: Vec<&str> = text.split(' ').filter(|word| !word.is_empty()).collect();
-        if !words.len().is_multiple_of(4) {
+    pub fn updated_from(mut self, text: &str) -> Result<Self, Cow<'static, str>> {
+        let fields: Vec<&str> = text.split(' ').filter(|field| !field.is_empty()).collect();
+        if !fields.len().is_multiple_of(4) {
             return Err("Wrong number of arguments in buffer limit configuration.".into());
         }
-        for class in words.chunks_exact(4) {
+        for class in fields.chunks_exact(4) {
             let limit = match class[0].to_ascii_lowercase().as_str() {
                 "normal" => &mut self.normal,
                 "slave" | "replica" => &mut self.replica,
@@ -65,10 +65,10 @@ impl OutputLimits {
     /// Formats all limits as CONFIG GET does.
     pub fn text(&self) -> String {
         let classes = [("normal", self.normal), ("slave", self.replica), ("pubsub", self.pubsub)];
-        let shown = classes.map(|(name, limit)| {
+        let parts = classes.map(|(name, limit)| {
             format!("{name} {} {} {}", limit.hard_bytes, limit.soft_bytes, limit.soft_seconds)
         });
-        shown.join(" ")
+        parts.join(" ")
     }
 }
 
@@ -78,11 +78,11 @@ mod tests {
 
     #[test]
     fn changing_one_class_keeps_the_other_limits() {
-        let limits = OutputLimits::default().changed_by("Replica 1mb 2kb 3").unwrap();
+        let limits = OutputLimits::default().updated_from("Replica 1mb 2kb 3").unwrap();
         assert_eq!(limits.text(), "normal 0 0 0 slave 1048576 2048 3 pubsub 33554432 8388608 60");
-        assert_eq!(limits.changed_by(""), Ok(limits));
+        assert_eq!(limits.updated_from(""), Ok(limits));
         for wrong in ["normal 1 2", "master 1 2 3", "normal a 2 3", "normal 1 2 -3"] {
-            assert!(limits.changed_by(wrong).is_err(), "{wrong}");
+            assert!(limits.updated_from(wrong).is_err(), "{wrong}");
         }
     }
 }

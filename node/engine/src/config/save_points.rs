@@ -20,9 +20,9 @@ struct SavePoint {
 
 impl SavePoint {
     /// Returns the interval in seconds for a node with the given stagger fraction (0 to 1) on its host.
-    fn seconds_at(&self, place: f64) -> f64 {
+    fn staggered_seconds(&self, stagger: f64) -> f64 {
         let seconds = self.seconds as f64;
-        seconds + place * (seconds / 4.0).clamp(SPREAD_MIN_S, SPREAD_MAX_S).min(seconds)
+        seconds + stagger * (seconds / 4.0).clamp(SPREAD_MIN_S, SPREAD_MAX_S).min(seconds)
     }
 }
 
@@ -46,11 +46,11 @@ impl SavePoints {
         self.0.is_empty()
     }
 
-    /// Returns whether any save point is reached. `place` is the node's stagger fraction on its host, 0 for a
+    /// Returns whether any save point is reached. `stagger` is the node's stagger fraction on its host, 0 for a
     /// single node. Without it, nodes with a similar write load would all save at once.
-    pub fn are_reached(&self, elapsed_us: u64, changes: u64, place: f64) -> bool {
+    pub fn are_reached(&self, elapsed_us: u64, changes: u64, stagger: f64) -> bool {
         let seconds = elapsed_us as f64 / 1e6;
-        self.0.iter().any(|point| seconds > point.seconds_at(place) && changes >= point.changes)
+        self.0.iter().any(|point| seconds > point.staggered_seconds(stagger) && changes >= point.changes)
     }
 }
 
@@ -88,12 +88,12 @@ mod tests {
 
     #[test]
     fn nodes_on_one_host_stagger_their_saves() {
-        for (point, place, milliseconds) in
+        for (point, stagger, milliseconds) in
             [("60 1", 0.5, 67_500), ("3600 1", 0.5, 3_630_000), ("1 1", 0.5, 1_500)]
         {
             let points = SavePoints::parse(point).unwrap();
-            assert!(!points.are_reached(milliseconds * 1_000, 1, place), "{point}");
-            assert!(points.are_reached(milliseconds * 1_000 + 1, 1, place), "{point}");
+            assert!(!points.are_reached(milliseconds * 1_000, 1, stagger), "{point}");
+            assert!(points.are_reached(milliseconds * 1_000 + 1, 1, stagger), "{point}");
         }
     }
 }

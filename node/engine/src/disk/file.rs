@@ -8,22 +8,22 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{Advice, fadvise};
 
-use super::{FilePlan, Opening, PageCache};
+use super::{FileOptions, OpenMode, PageCache};
 use crate::rdb::{Finisher, Piece};
 
 /// The size of the write buffer.
 const BUFFER_BYTES: usize = 256 << 10;
 
 /// An open output file.
-pub(super) struct Output {
+pub(super) struct OutputFile {
     pub path: PathBuf,
     /// For an RDB file, the stage that compresses strings and computes the checksum.
     finisher: Option<Finisher>,
-    gathered: Gathered,
+    buffered: BufferedFile,
 }
 
 /// A file with a write buffer and incremental writeback.
-struct Gathered {
+struct BufferedFile {
     file: File,
     sync_every_bytes: Option<u64>,
     cache: PageCache,
@@ -33,27 +33,27 @@ struct Gathered {
     unsynced_bytes: u64,
 }
 
-impl Output {
-    /// Opens a file as specified by `plan`.
+impl OutputFile {
+    /// Opens a file as specified by `options`.
     ///
     /// # Errors
     /// Returns any I/O error.
-    pub fn open(plan: FilePlan) -> io::Result<Self> {
-        let mut options = OpenOptions::new();
-        match plan.opening {
-            Opening::Create => options.write(true).create(true).truncate(true),
-            Opening::Append => options.append(true).create(true),
+    pub fn open(options: FileOptions) -> io::Result<Self> {
+        let mut open_options = OpenOptions::new();
+        match options.mode {
+            OpenMode::Create => open_options.write(true).create(true).truncate(true),
+            OpenMode::Append => open_options.append(true).create(true),
         };
-        let gathered = Gathered {
-            file: options.open(&plan.path)?,
-            sync_every_bytes: plan.sync_every_bytes,
-            cache: plan.cache,
+        let buffered = BufferedFile {
+            file: open_options.open(&options.path)?,
+            sync_every_bytes: options.sync_every_bytes,
+            cache: options.cache,
             buffer: Vec::with_capacity(BUFFER_BYTES),
             written_bytes: 0,
             unsynced_bytes: 0,
         };
-        let finisher = plan.rdb.map(|rdb| Finisher::new(rdb.compress, rdb.check));
-        Ok(Self { path: plan.path, finisher, gathered })
+        let finisher = options.rdb.map(|rdb| Finisher::new(rdb.compress, rdb.checksum));
+        Ok(Self { path: options.path, finisher, buffered })
     }
 
     /// Writes raw bytes. They are flushed to the kernel immediately, unless this is an RDB file.
@@ -62,10 +62,10 @@ impl Output {
     /// Returns any I/O error. Some of the bytes may have been written.
     pub fn write_bytes(&mut self, bytes: &[u8]) -> io::Result<()> {
         match &mut self.finisher {
-            Some(finisher) => finisher.write(bytes, &mut self.gathered),
+            Some(finisher) => finisher.write(bytes, &mut self.buffered),
             None => {
-                self.gathered.write_all(bytes)?;
-                self.gathered.flush()
+                self.buffered.write_all(bytes)?;
+                self.buffered.flush()
             }
         }
     }
@@ -76,7 +76,7 @@ impl Output {
     /// Returns any I/O error. Some of the pieces may have been written.
     pub fn write_pieces(&mut self, pieces: &[Piece]) -> io::Result<()> {
         let finisher = self.finisher.get_or_insert_with(|| Finisher::new(false, false));
-        pieces.iter().try_for_each(|piece| finisher.finish(piece, &mut self.gathered))
+        pieces.iter().try_for_each(|piece| finisher.write_piece(piece, &mut self.buffered))
     }
 
     /// Flushes the buffer and makes all written data durable.
@@ -84,8 +84,8 @@ impl Output {
     /// # Errors
     /// Returns any I/O error.
     pub fn sync(&mut self) -> io::Result<()> {
-        self.gathered.flush()?;
-        self.gathered.sync()
+        self.buffered.flush()?;
+        self.buffered.sync()
     }
 
     /// Flushes the buffer to the kernel.
@@ -93,7 +93,7 @@ impl Output {
     /// # Errors
     /// Returns any I/O error.
     pub fn flush(&mut self) -> io::Result<()> {
-        self.gathered.flush()
+        self.buffered.flush()
     }
 
     /// Writes the checksum if this is an RDB file, fsyncs, and durably renames the file to `to`. Returns the
@@ -104,18 +104,18 @@ impl Output {
     pub fn publish(mut self, to: &Path) -> Result<u64, (&'static str, io::Error)> {
         if let Some(finisher) = &self.finisher {
             let checksum = finisher.checksum_bytes();
-            self.gathered.write_all(&checksum).map_err(|error| ("write", error))?;
+            self.buffered.write_all(&checksum).map_err(|error| ("write", error))?;
         }
-        self.gathered.flush().map_err(|error| ("write", error))?;
-        self.gathered.file.sync_all().map_err(|error| ("sync", error))?;
+        self.buffered.flush().map_err(|error| ("write", error))?;
+        self.buffered.file.sync_all().map_err(|error| ("sync", error))?;
         std::fs::rename(&self.path, to).map_err(|error| ("rename", error))?;
         // Without a directory fsync, a crash could undo the rename.
         sync_directory_of(to).map_err(|error| ("sync the directory of", error))?;
-        Ok(self.gathered.written_bytes)
+        Ok(self.buffered.written_bytes)
     }
 }
 
-impl Gathered {
+impl BufferedFile {
     fn write_through(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.file.write_all(bytes)?;
         self.written_bytes += bytes.len() as u64;
@@ -123,14 +123,14 @@ impl Gathered {
         if let Some(every) = self.sync_every_bytes
             && self.unsynced_bytes >= every
         {
-            self.start_sync()?;
+            self.start_writeback()?;
         }
         Ok(())
     }
 
     /// Starts writeback of the latest range and waits for writeback of the previous one. This keeps the disk
     /// busy and the final fsync short.
-    fn start_sync(&mut self) -> io::Result<()> {
+    fn start_writeback(&mut self) -> io::Result<()> {
         let end = self.written_bytes;
         let start = end - self.unsynced_bytes;
         let before = start.saturating_sub(self.unsynced_bytes);
@@ -157,7 +157,7 @@ impl Gathered {
     }
 }
 
-impl Write for Gathered {
+impl Write for BufferedFile {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if self.buffer.len() + bytes.len() > BUFFER_BYTES {
             self.flush()?;
@@ -188,8 +188,9 @@ fn sync_range(file: &File, start: u64, end: u64, flags: u32) -> io::Result<()> {
     };
     let error = io::Error::last_os_error();
     // If the file system does not support this call, the final fsync does all the work.
-    let unable = [Some(libc::EINVAL), Some(libc::ENOSYS), Some(libc::ESPIPE)].contains(&error.raw_os_error());
-    if result == 0 || unable { Ok(()) } else { Err(error) }
+    let unsupported =
+        [Some(libc::EINVAL), Some(libc::ENOSYS), Some(libc::ESPIPE)].contains(&error.raw_os_error());
+    if result == 0 || unsupported { Ok(()) } else { Err(error) }
 }
 
 /// Fsyncs the parent directory of `path`.
@@ -204,13 +205,13 @@ fn sync_directory_of(path: &Path) -> io::Result<()> {
 /// # Errors
 /// Returns any other I/O error.
 pub fn sync_directory(path: &Path) -> io::Result<()> {
-    unless_unable(File::open(path)?.sync_all())
+    ignore_unsupported(File::open(path)?.sync_all())
 }
 
-fn unless_unable(synced: io::Result<()>) -> io::Result<()> {
-    match synced {
+fn ignore_unsupported(result: io::Result<()>) -> io::Result<()> {
+    match result {
         Err(error) if matches!(error.raw_os_error(), Some(libc::EINVAL | libc::EBADF)) => Ok(()),
-        synced => synced,
+        result => result,
     }
 }
 
@@ -223,11 +224,11 @@ mod tests {
         for (number, is_failure) in
             [(libc::EINVAL, false), (libc::EBADF, false), (libc::EIO, true), (libc::ENOSPC, true)]
         {
-            assert_eq!(unless_unable(Err(io::Error::from_raw_os_error(number))).is_err(), is_failure);
+            assert_eq!(ignore_unsupported(Err(io::Error::from_raw_os_error(number))).is_err(), is_failure);
         }
         // Directories under /proc fail fsync with EINVAL.
-        let refusing = Path::new("/proc/self");
-        assert_eq!(File::open(refusing).unwrap().sync_all().unwrap_err().raw_os_error(), Some(libc::EINVAL));
-        sync_directory(refusing).unwrap();
+        let proc_dir = Path::new("/proc/self");
+        assert_eq!(File::open(proc_dir).unwrap().sync_all().unwrap_err().raw_os_error(), Some(libc::EINVAL));
+        sync_directory(proc_dir).unwrap();
     }
 }

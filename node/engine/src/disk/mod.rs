@@ -7,7 +7,7 @@
 //! An error is reported once per file. Later jobs for that file are skipped, except for [`Job::Abandon`].
 
 mod file;
-mod owner;
+mod lock;
 mod thread;
 mod waker;
 
@@ -21,7 +21,7 @@ use std::thread::JoinHandle;
 use crate::rdb::Piece;
 
 pub use file::sync_directory;
-pub use owner::{DirectoryTaken, Owner};
+pub use lock::{DirectoryLocked, FileLocks};
 pub use waker::Waker;
 
 /// Identifies a file. IDs are never reused.
@@ -30,7 +30,7 @@ pub struct FileId(u64);
 
 /// The mode in which a file is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Opening {
+pub enum OpenMode {
     /// Create the file, truncating any existing one.
     Create,
     /// Append to the file, creating it if necessary.
@@ -39,11 +39,11 @@ pub enum Opening {
 
 /// Options for writing an RDB file, which ends with a checksum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RdbPlan {
+pub struct RdbOptions {
     /// Compress strings.
     pub compress: bool,
     /// Compute the checksum. If false, zeros are written instead.
-    pub check: bool,
+    pub checksum: bool,
 }
 
 /// Whether written data should stay in the page cache.
@@ -58,11 +58,11 @@ pub enum PageCache {
 
 /// Options for writing a file.
 #[derive(Clone, Debug)]
-pub struct FilePlan {
+pub struct FileOptions {
     pub path: PathBuf,
-    pub opening: Opening,
+    pub mode: OpenMode,
     /// `None` for a plain file that is not in RDB format.
-    pub rdb: Option<RdbPlan>,
+    pub rdb: Option<RdbOptions>,
     /// Start writeback after every so many bytes, so that the final fsync is short.
     pub sync_every_bytes: Option<u64>,
     /// Whether ranges stay in the page cache after that writeback.
@@ -80,7 +80,7 @@ pub enum Data {
 /// A request to the disk thread.
 #[derive(Debug)]
 pub enum Job {
-    Open(FileId, FilePlan),
+    Open(FileId, FileOptions),
     Write(FileId, Data),
     /// Make all written data durable. The number is echoed in [`Outcome::Synced`].
     Sync(FileId, u64),
@@ -133,11 +133,11 @@ pub struct Disk {
     waker: Option<Arc<Waker>>,
     last_id: u64,
     pending_bytes: Arc<AtomicU64>,
-    running: Option<Running>,
+    running: Option<ThreadHandle>,
 }
 
 #[derive(Debug)]
-struct Running {
+struct ThreadHandle {
     jobs: Sender<Job>,
     reports: Receiver<Report>,
     thread: JoinHandle<()>,
@@ -163,7 +163,7 @@ impl Disk {
     pub fn submit(&mut self, job: Job) -> io::Result<()> {
         let running = match &mut self.running {
             Some(running) => running,
-            none => none.insert(Running::start(self.name, self.waker.clone(), &self.pending_bytes)?),
+            none => none.insert(ThreadHandle::start(self.name, self.waker.clone(), &self.pending_bytes)?),
         };
         if let Job::Write(_, data) = &job {
             self.pending_bytes.fetch_add(data.allocated_bytes() as u64, Ordering::Relaxed);
@@ -188,15 +188,15 @@ impl Disk {
     }
 }
 
-impl Running {
+impl ThreadHandle {
     fn start(
         name: &'static str,
         waker: Option<Arc<Waker>>,
         pending_bytes: &Arc<AtomicU64>,
     ) -> io::Result<Self> {
-        let (jobs, jobs_out) = channel();
-        let (reports_in, reports) = channel();
-        let worker = thread::Worker::new(jobs_out, reports_in, waker, Arc::clone(pending_bytes));
+        let (jobs, job_receiver) = channel();
+        let (report_sender, reports) = channel();
+        let worker = thread::Worker::new(job_receiver, report_sender, waker, Arc::clone(pending_bytes));
         let thread = std::thread::Builder::new().name(name.to_owned()).spawn(move || worker.run())?;
         Ok(Self { jobs, reports, thread })
     }
@@ -205,7 +205,7 @@ impl Running {
 impl Drop for Disk {
     /// Blocks until all queued jobs have finished.
     fn drop(&mut self) {
-        if let Some(Running { jobs, thread, .. }) = self.running.take() {
+        if let Some(ThreadHandle { jobs, thread, .. }) = self.running.take() {
             drop(jobs);
             // If the thread panicked, the panic has already been reported.
             let _ = thread.join();

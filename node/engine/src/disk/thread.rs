@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, Sender};
 
-use super::file::Output;
-use super::{Data, DiskError, FileId, FilePlan, Job, Outcome, Report, Waker};
+use super::file::OutputFile;
+use super::{Data, DiskError, FileId, FileOptions, Job, Outcome, Report, Waker};
 
 /// Added to the data thread's nice value, which gives this thread a third of its scheduling weight.
 const NICENESS: i32 = 5;
@@ -28,7 +28,7 @@ pub(super) struct Worker {
     waker: Option<Arc<Waker>>,
     pending_bytes: Arc<AtomicU64>,
     /// The open files. For a file that has failed, only the path is kept.
-    files: HashMap<FileId, Result<Output, PathBuf>>,
+    files: HashMap<FileId, Result<OutputFile, PathBuf>>,
 }
 
 impl Worker {
@@ -53,16 +53,16 @@ impl Worker {
 
     fn perform(&mut self, job: Job) {
         match job {
-            Job::Open(file, plan) => self.open(file, plan),
+            Job::Open(file, options) => self.open(file, options),
             Job::Write(file, data) => self.write(file, data),
             Job::Sync(file, number) => {
-                if self.on_open(file, "sync", Output::sync) {
+                if self.with_open_file(file, "sync", OutputFile::sync) {
                     self.report(file, Outcome::Synced(number));
                 }
             }
             Job::Publish(file, to) => self.publish(file, &to),
             Job::Close(file) => {
-                self.on_open(file, "write", Output::flush);
+                self.with_open_file(file, "write", OutputFile::flush);
                 self.files.remove(&file);
             }
             Job::Abandon(file) => {
@@ -76,9 +76,9 @@ impl Worker {
         }
     }
 
-    fn open(&mut self, file: FileId, plan: FilePlan) {
-        let path = plan.path.clone();
-        let opened = Output::open(plan).map_err(|error| {
+    fn open(&mut self, file: FileId, options: FileOptions) {
+        let path = options.path.clone();
+        let opened = OutputFile::open(options).map_err(|error| {
             self.fail(file, "open", path.clone(), error);
             path
         });
@@ -87,7 +87,7 @@ impl Worker {
 
     fn write(&mut self, file: FileId, data: Data) {
         let bytes = data.allocated_bytes() as u64;
-        self.on_open(file, "write", |output| match &data {
+        self.with_open_file(file, "write", |output| match &data {
             Data::Bytes(bytes) => output.write_bytes(bytes),
             Data::Pieces(pieces) => output.write_pieces(pieces),
         });
@@ -102,11 +102,11 @@ impl Worker {
     }
 
     /// Runs an operation on an open file. Returns false if the file is not open or the operation fails.
-    fn on_open(
+    fn with_open_file(
         &mut self,
         file: FileId,
         action: &'static str,
-        run: impl FnOnce(&mut Output) -> io::Result<()>,
+        run: impl FnOnce(&mut OutputFile) -> io::Result<()>,
     ) -> bool {
         let Some(Ok(output)) = self.files.get_mut(&file) else { return false };
         let Err(error) = run(output) else { return true };

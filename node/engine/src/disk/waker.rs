@@ -5,7 +5,7 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
 use rustix::event::{EventfdFlags, eventfd};
 
-/// An eventfd that is readable from a call to [`Waker::wake`] until the next [`Waker::calm`].
+/// An eventfd that is readable from a call to [`Waker::wake`] until the next [`Waker::reset`].
 #[derive(Debug)]
 pub struct Waker(OwnedFd);
 
@@ -25,7 +25,7 @@ impl Waker {
     }
 
     /// Clears the signal, so that the descriptor is no longer readable.
-    pub fn calm(&self) {
+    pub fn reset(&self) {
         // The read fails harmlessly if the waker was not signalled.
         let _ = rustix::io::read(&self.0, &mut [0u8; 8]);
     }

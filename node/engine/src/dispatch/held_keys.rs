@@ -11,7 +11,7 @@ use crate::server::Core;
 /// Returns whether the command must wait. If so, registers the client to be woken when the keys may have been
 /// released.
 #[cold]
-pub(super) fn changes_what_is_held(
+pub(super) fn writes_held_keys(
     core: &mut Core,
     session: &Session,
     spec: &CommandSpec,
@@ -28,7 +28,7 @@ pub(super) fn changes_what_is_held(
         }
     }
     if held {
-        core.server.images.wait(session.key);
+        core.server.snapshots.wait(session.key);
     }
     held
 }
@@ -46,8 +46,9 @@ fn is_held(
     let Core { keyspace, server, .. } = core;
     let mut held = false;
     let found = for_each_key(spec, args, |flags, index| {
-        let is_slot_half_out = server.migrations.is_slot_half_out() && !flags.contains(KeyFlags::NOT_KEY);
-        if flags.contains(KeyFlags::RO) && !is_slot_half_out {
+        let is_slot_partly_exported =
+            server.migrations.is_slot_partially_sent() && !flags.contains(KeyFlags::NOT_KEY);
+        if flags.contains(KeyFlags::RO) && !is_slot_partly_exported {
             return;
         }
         let bytes = args.get(index);
@@ -55,16 +56,16 @@ fn is_held(
             Some(FirstKey { slot, hash, .. }) => HashedKey { bytes, slot, hash },
             None => keyspace.hash_key(bytes),
         };
-        if is_slot_half_out {
-            held |= !server.bring_forward(keyspace, &key, flags.contains(KeyFlags::RM), false);
+        if is_slot_partly_exported {
+            held |= !server.export_key_early(keyspace, &key, flags.contains(KeyFlags::RM), false);
         }
         if flags.contains(KeyFlags::RO) {
             return;
         }
         held |= server.migrations.holds(db, &key);
         // A value that is deleted or overwritten is moved to the snapshot, so the command need not wait.
-        if keyspace.has_image() && !flags.intersects(KeyFlags::OW | KeyFlags::RM) {
-            held |= keyspace.conflicts_with_image(db, &key);
+        if keyspace.has_snapshot() && !flags.intersects(KeyFlags::OW | KeyFlags::RM) {
+            held |= keyspace.conflicts_with_snapshot(db, &key);
         }
     });
     // A command whose keys cannot be extracted changes nothing.

@@ -4,8 +4,8 @@ use base64ct::{Base64, Encoding};
 
 use super::memcached_login::{is_login, log_in};
 use super::prepared::Prepared;
-use super::refusal;
-use super::{Asking, ReplyStart, checked, finish, special};
+use super::reject;
+use super::{Invocation, ReplyStart, check_and_run, finish, run_slow_path};
 use crate::clients::{Listing, Session, SessionFlags, Waiting};
 use crate::command_table::{CommandError, Entry, FirstKey};
 use crate::commands::Outcome;
@@ -14,7 +14,7 @@ use crate::commands::memcached::{Kind, Verb, find};
 use crate::keyspace::ValueType;
 use crate::resp::{Args, Reply, TOO_LARGE};
 use crate::server::Core;
-use crate::server::clients::Asked;
+use crate::server::clients::AclRequest;
 
 /// Looks up a request's command, hashes its first key, and prefetches the key's table.
 #[inline]
@@ -22,22 +22,22 @@ pub fn prepare_memcached(core: &Core, session: &Session, args: Args<'_>) -> Prep
     let verb = find(args.get(0)).filter(|verb| verb.accepts(args.len()));
     let entry = verb.map(|verb| verb.entry(args));
     let has_key = |verb: &&Verb| match verb.kind {
-        Kind::Usual | Kind::Keys => true,
-        Kind::Meta => !is_in_base64(args, verb),
-        Kind::TouchedKeys | Kind::Plain => false,
+        Kind::SingleKey | Kind::MultiKey => true,
+        Kind::Meta => !has_base64_key(args, verb),
+        Kind::TouchedKeys | Kind::Keyless => false,
     };
     let first_key = verb.filter(has_key).map(|_| {
         let key = core.keyspace.hash_key(args.get(1));
         core.keyspace.database(session.db).prefetch_table(key.slot);
         FirstKey { index: 1, slot: key.slot, hash: key.hash }
     });
-    Prepared { entry, first_key, is_cut: false }
+    Prepared { entry, first_key, is_truncated: false }
 }
 
 /// Returns whether a meta command's key is base64-encoded.
 #[inline]
-fn is_in_base64(args: Args<'_>, verb: &Verb) -> bool {
-    args.iter_from(verb.args_len).any(|word| word == b"b")
+fn has_base64_key(args: Args<'_>, verb: &Verb) -> bool {
+    args.iter_from(verb.args_len).any(|arg| arg == b"b")
 }
 
 /// Runs one memcached text request.
@@ -51,26 +51,26 @@ pub fn run_memcached(
 ) -> Outcome {
     let verb = find(args.get(0));
     let is_silence_an_answer = verb.is_some_and(|verb| verb.kind == Kind::Meta);
-    let start = ReplyStart { is_silence_an_answer, ..ReplyStart::of(reply) };
+    let start = ReplyStart { empty_reply_is_result: is_silence_an_answer, ..ReplyStart::of(reply) };
     let outcome = if core.server.access.is_unauthenticated(session)
         || (session.is_before_first_request && is_login(core, args))
     {
         log_in(core, session, reply, args)
     } else {
         match verb.filter(|_| prepared.entry.is_some()) {
-            Some(verb) if prepared.is_cut => refuse_cut(core, session, reply, args, verb),
+            Some(verb) if prepared.is_truncated => reject_oversized(core, session, reply, args, verb),
             Some(verb) => match verb.kind {
-                Kind::TouchedKeys => each_key(core, session, reply, args, verb),
+                Kind::TouchedKeys => run_for_each_key(core, session, reply, args, verb),
                 // The key is base64-encoded; otherwise it would have been hashed already.
                 Kind::Meta if prepared.first_key.is_none() => run_decoded(core, session, reply, args, verb),
                 _ => {
-                    let words = args.skip(if verb.kind == Kind::Meta { 1 } else { verb.args_len });
+                    let extra_args = args.skip(if verb.kind == Kind::Meta { 1 } else { verb.args_len });
                     let entry = prepared.entry.unwrap_or_else(|| verb.entry(args));
-                    let asking = asking(verb, entry, args.first(verb.args_len), prepared.first_key);
-                    run(core, session, reply, verb, asking, words)
+                    let invocation = invocation(verb, entry, args.first(verb.args_len), prepared.first_key);
+                    run(core, session, reply, verb, invocation, extra_args)
                 }
             },
-            None => refuse(core, reply, args.get(0)),
+            None => reject_unknown(core, reply, args.get(0)),
         }
     };
     session.is_before_first_request &= outcome == Outcome::Postponed;
@@ -110,13 +110,13 @@ fn is_noreply(verb: Option<&Verb>, args: Args<'_>) -> bool {
 
 /// Builds the dispatcher's request. `args` are the arguments of the equivalent Redis command.
 #[inline]
-pub(super) fn asking<'a>(
+pub(super) fn invocation<'a>(
     verb: &Verb,
     entry: Entry,
     args: Args<'a>,
     first_key: Option<FirstKey>,
-) -> Asking<'a> {
-    Asking { args, entry, first_key, flags: entry.spec.flags | verb.flags }
+) -> Invocation<'a> {
+    Invocation { args, entry, first_key, flags: entry.spec.flags | verb.flags }
 }
 
 /// Checks and runs a known memcached command.
@@ -126,18 +126,25 @@ pub(super) fn run(
     session: &mut Session,
     reply: &mut Reply,
     verb: &'static Verb,
-    asking: Asking<'_>,
-    words: Args<'_>,
+    invocation: Invocation<'_>,
+    extra_args: Args<'_>,
 ) -> Outcome {
-    let run = |call: &mut Call<'_>| verb.run(call, words);
-    if session.flags.intersects(SessionFlags::SPECIAL) {
-        if let Err(error) = permit_other_commands(core, session, reply, verb, asking.args, words) {
-            refusal::refuse(core, session, reply, asking.entry.spec.name, Some(asking.entry.id), error);
+    let run = |call: &mut Call<'_>| verb.run(call, extra_args);
+    if session.flags.intersects(SessionFlags::SLOW_PATH) {
+        if let Err(error) = permit_other_commands(core, session, reply, verb, invocation.args, extra_args) {
+            reject::reject(
+                core,
+                session,
+                reply,
+                invocation.entry.spec.name,
+                Some(invocation.entry.id),
+                error,
+            );
             return Outcome::Done;
         }
-        special(core, session, reply, asking, run)
+        run_slow_path(core, session, reply, invocation, run)
     } else {
-        checked::<false>(core, session, reply, asking, run)
+        check_and_run::<false>(core, session, reply, invocation, run)
     }
 }
 
@@ -149,10 +156,10 @@ fn permit_other_commands(
     reply: &Reply,
     verb: &Verb,
     args: Args<'_>,
-    words: Args<'_>,
+    extra_args: Args<'_>,
 ) -> Result<(), CommandError> {
-    verb.other_entries(words)
-        .try_for_each(|entry| core.server.permit_user(Asked { session, reply, entry, args }))
+    verb.extra_permissions(extra_args)
+        .try_for_each(|entry| core.server.authorize(AclRequest { session, reply, entry, args }))
 }
 
 /// Decodes a request's base64 key.
@@ -171,16 +178,16 @@ fn run_decoded(
     verb: &'static Verb,
 ) -> Outcome {
     let Some(key) = decoded_key(args) else {
-        return refuse(core, reply, b"error decoding key");
+        return reject_unknown(core, reply, b"error decoding key");
     };
     let decoded = args.with_key(key, verb.args_len);
-    let asking = asking(verb, verb.entry(args), args.replaced(&decoded), None);
-    run(core, session, reply, verb, asking, args.skip(1))
+    let invocation = invocation(verb, verb.entry(args), args.with_args(&decoded), None);
+    run(core, session, reply, verb, invocation, args.skip(1))
 }
 
 /// Runs a request once per key; the keys start at index 2. The first error replaces the entire reply.
 #[cold]
-fn each_key(
+fn run_for_each_key(
     core: &mut Core,
     session: &mut Session,
     reply: &mut Reply,
@@ -191,8 +198,8 @@ fn each_key(
     for index in 2..args.len() {
         let (mark, errors) = (reply.mark(), core.server.stats.errors);
         let one = args.name_with(index);
-        let asking = asking(verb, verb.entry(args), args.replaced(&one), None);
-        let outcome = run(core, session, reply, verb, asking, args.skip(1).first(1));
+        let invocation = invocation(verb, verb.entry(args), args.with_args(&one), None);
+        let outcome = run(core, session, reply, verb, invocation, args.skip(1).first(1));
         if outcome == Outcome::Postponed {
             reply.truncate(begin);
             return outcome;
@@ -211,11 +218,11 @@ fn each_key(
 /// Rejects an unknown or malformed command. A `name` that contains a space cannot come from a client, and is
 /// an error message.
 #[cold]
-fn refuse(core: &mut Core, reply: &mut Reply, name: &[u8]) -> Outcome {
+fn reject_unknown(core: &mut Core, reply: &mut Reply, name: &[u8]) -> Outcome {
     let error = if name.contains(&b' ') {
         CommandError::new([b"CLIENT_ERROR ", name].concat())
     } else {
-        CommandError::text("ERROR")
+        CommandError::from_static("ERROR")
     };
     core.server.stats.count_error(error.code());
     reply.error_bytes(error.as_bytes());
@@ -225,7 +232,7 @@ fn refuse(core: &mut Core, reply: &mut Reply, name: &[u8]) -> Outcome {
 /// Rejects a request whose value was too large to buffer. For `set` and `ms`, an old string value is deleted
 /// because it would have been replaced; memcached does so for every `ms`. Values of other types are kept.
 #[cold]
-pub(super) fn refuse_cut(
+pub(super) fn reject_oversized(
     core: &mut Core,
     session: &mut Session,
     reply: &mut Reply,
@@ -233,23 +240,23 @@ pub(super) fn refuse_cut(
     verb: &'static Verb,
 ) -> Outcome {
     let mark = reply.mark();
-    let is_encoded = verb.kind == Kind::Meta && is_in_base64(args, verb);
+    let is_encoded = verb.kind == Kind::Meta && has_base64_key(args, verb);
     let key = if is_encoded { decoded_key(args) } else { Some(args.get(1).to_vec()) };
     if let (b"set" | b"ms", Some(key)) = (args.get(0), key)
         && is_replaceable(core, session.db, &key)
     {
         let removal = find(b"delete").unwrap_or(verb);
-        let words = args.with_key(key, 2);
-        let asking = asking(removal, removal.entry(args), args.replaced(&words), None);
+        let extra_args = args.with_key(key, 2);
+        let invocation = invocation(removal, removal.entry(args), args.with_args(&extra_args), None);
         let counted = core.server.stats.memcached.deletes;
-        if run(core, session, reply, removal, asking, args.first(0)) == Outcome::Postponed {
+        if run(core, session, reply, removal, invocation, args.first(0)) == Outcome::Postponed {
             return Outcome::Postponed;
         }
         core.server.stats.memcached.deletes = counted;
         reply.truncate(mark);
     }
     core.server.stats.memcached.too_large += 1;
-    let error = CommandError::text(TOO_LARGE);
+    let error = CommandError::from_static(TOO_LARGE);
     core.server.stats.count_error(error.code());
     reply.error_bytes(error.as_bytes());
     Outcome::Done
@@ -258,6 +265,6 @@ pub(super) fn refuse_cut(
 /// Returns whether `set` may overwrite the key, which must be missing or hold a string.
 fn is_replaceable(core: &Core, db: usize, key: &[u8]) -> bool {
     let key = core.keyspace.hash_key(key);
-    let found = core.keyspace.glance(db, &key, core.server.now.unix_ms());
+    let found = core.keyspace.find_unexpired(db, &key, core.server.now.unix_ms());
     found.is_none_or(|entry| entry.value_type() == ValueType::String)
 }

@@ -1,6 +1,6 @@
 //! Dispatches memcached binary requests, which pass the same checks as their text equivalents.
 
-use super::memcached::{asking, refuse_cut, run};
+use super::memcached::{invocation, reject_oversized, run};
 use super::memcached_login::authenticate;
 use super::prepared::Prepared;
 use super::{ReplyStart, finish};
@@ -9,7 +9,7 @@ use crate::command_table::{CommandError, FirstKey};
 use crate::commands::Outcome;
 use crate::commands::memcached::Kind;
 use crate::commands::memcached::binary::command;
-use crate::resp::memcached_binary::{Fault, Header, Operation, Response, Status};
+use crate::resp::memcached_binary::{Header, HeaderError, Operation, Response, Status};
 use crate::resp::{Args, Reply};
 use crate::server::Core;
 
@@ -18,12 +18,12 @@ use crate::server::Core;
 pub fn prepare_memcached_binary(core: &Core, session: &Session, args: Args<'_>) -> Prepared {
     let operation = Header::read(args.get(0)).and_then(|header| header.operation);
     let verb = operation.filter(|_| has_body(args)).and_then(command).map(|command| &command.verb);
-    let first_key = verb.filter(|verb| verb.kind == Kind::Usual).map(|_| {
+    let first_key = verb.filter(|verb| verb.kind == Kind::SingleKey).map(|_| {
         let key = core.keyspace.hash_key(args.get(1));
         core.keyspace.database(session.db).prefetch_table(key.slot);
         FirstKey { index: 1, slot: key.slot, hash: key.hash }
     });
-    Prepared { entry: verb.map(|verb| verb.entry(args)), first_key, is_cut: false }
+    Prepared { entry: verb.map(|verb| verb.entry(args)), first_key, is_truncated: false }
 }
 
 /// Returns whether the parser accepted the header and read the body.
@@ -45,23 +45,23 @@ pub fn run_memcached_binary(
     reply.request = header.id;
     // No response to a quiet request means a miss or a success, which the client infers from the next
     // response.
-    let start = ReplyStart { is_silence_an_answer: true, ..ReplyStart::of(reply) };
+    let start = ReplyStart { empty_reply_is_result: true, ..ReplyStart::of(reply) };
     let needs_login = core.server.access.is_unauthenticated(session);
     let outcome = if !has_body(args) || (needs_login && !is_allowed_before_login(&header)) {
         disconnect(core, session, reply, &header, needs_login)
     } else if let (Some(command), Some(entry)) = (header.operation.and_then(command), prepared.entry) {
         let (verb, named) = (&command.verb, args.with_name(&command.name));
-        let named = args.replaced(&named);
-        if prepared.is_cut {
-            refuse_cut(core, session, reply, named, verb)
+        let named = args.with_args(&named);
+        if prepared.is_truncated {
+            reject_oversized(core, session, reply, named, verb)
         } else {
-            let asking = asking(verb, entry, named.first(verb.args_len), prepared.first_key);
-            run(core, session, reply, verb, asking, args)
+            let invocation = invocation(verb, entry, named.first(verb.args_len), prepared.first_key);
+            run(core, session, reply, verb, invocation, args)
         }
     } else if header.operation.is_some() {
         log_in(core, session, reply, &header, args)
     } else {
-        refuse(core, reply, Status::UnknownCommand)
+        reject(core, reply, Status::UnknownCommand)
     };
     finish(core, session, reply, start, outcome, prepared);
     outcome
@@ -93,7 +93,7 @@ fn log_in(
             Response::of(Status::AuthContinue).write(reply);
             Outcome::Done
         }
-        _ => refuse(core, reply, Status::AuthFailure),
+        _ => reject(core, reply, Status::AuthFailure),
     }
 }
 
@@ -108,20 +108,23 @@ fn disconnect(
 ) -> Outcome {
     session.flags.insert(SessionFlags::CLOSE_AFTER_REPLY);
     match header.fault() {
-        Some(Fault::Magic) => Outcome::Done,
-        Some(Fault::Lengths) => refuse(core, reply, Status::UnknownCommand),
-        Some(Fault::Arguments) if !needs_login || is_allowed_before_login(header) => {
-            refuse(core, reply, Status::InvalidArguments)
+        Some(HeaderError::Magic) => Outcome::Done,
+        Some(HeaderError::Lengths) => reject(core, reply, Status::UnknownCommand),
+        Some(HeaderError::Arguments) if !needs_login || is_allowed_before_login(header) => {
+            reject(core, reply, Status::InvalidArguments)
         }
-        Some(Fault::Arguments) | None => refuse(core, reply, Status::AuthFailure),
+        Some(HeaderError::Arguments) | None => reject(core, reply, Status::AuthFailure),
     }
 }
 
 /// Counts an error and responds with `status`.
 #[cold]
-fn refuse(core: &mut Core, reply: &mut Reply, status: Status) -> Outcome {
-    let error =
-        if status == Status::AuthFailure { CommandError::NO_AUTH } else { CommandError::text("ERROR") };
+fn reject(core: &mut Core, reply: &mut Reply, status: Status) -> Outcome {
+    let error = if status == Status::AuthFailure {
+        CommandError::NO_AUTH
+    } else {
+        CommandError::from_static("ERROR")
+    };
     core.server.stats.count_error(error.code());
     Response::of(status).write(reply);
     Outcome::Done

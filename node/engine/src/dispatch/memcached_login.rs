@@ -1,6 +1,6 @@
 //! Logins in memcached's text protocol: `set KEY FLAGS EXPTIME BYTES` with `USER PASSWORD` as its value.
 
-use super::{Asking, checked};
+use super::{Invocation, check_and_run};
 use crate::clients::Session;
 use crate::command_table::CommandError;
 use crate::commands::{Outcome, handler, registry};
@@ -26,7 +26,7 @@ pub(super) fn is_login(core: &Core, args: Args<'_>) -> bool {
         _ => false,
     };
     (looks_like_login && args.get(4) == b"0")
-        || users.log_in(name, password).is_some_and(|user| !user.needs_no_password())
+        || users.authenticate(name, password).is_some_and(|user| !user.needs_no_password())
 }
 
 /// Runs a login, which is the only request that an unauthenticated client may send.
@@ -52,10 +52,11 @@ pub(super) fn authenticate(
     (name, password): (&[u8], &[u8]),
     confirm: impl FnOnce(&mut Reply),
 ) -> Outcome {
-    let words: [Arg; 3] = [b"AUTH", name, password].map(|word| Arg::from(word.to_vec()));
+    let auth_args: [Arg; 3] = [b"AUTH", name, password].map(|word| Arg::from(word.to_vec()));
     let Some(entry) = registry().find(b"auth") else { return Outcome::Done };
-    let asking = Asking { args: Args::owned(&words), entry, first_key: None, flags: entry.spec.flags };
-    checked::<false>(core, session, reply, asking, |call| {
+    let invocation =
+        Invocation { args: Args::owned(&auth_args), entry, first_key: None, flags: entry.spec.flags };
+    check_and_run::<false>(core, session, reply, invocation, |call| {
         let mark = call.reply.mark();
         handler(entry.id)(call)?;
         call.reply.truncate(mark);
@@ -67,6 +68,6 @@ pub(super) fn authenticate(
 /// Splits the value of a `set` into user name and password.
 fn credentials(args: Args<'_>) -> Option<(&[u8], &[u8])> {
     let value = args.get(2);
-    let blank = memchr::memchr(b' ', value)?;
-    Some((&value[..blank], &value[blank + 1..]))
+    let space = memchr::memchr(b' ', value)?;
+    Some((&value[..space], &value[space + 1..]))
 }

@@ -12,14 +12,14 @@ pub struct Prepared {
     pub(super) entry: Option<Entry>,
     pub(super) first_key: Option<FirstKey>,
     /// The request is larger than the memory limit, so the parser has discarded the excess.
-    pub(super) is_cut: bool,
+    pub(super) is_truncated: bool,
 }
 
 impl Prepared {
     /// Sets whether the request was truncated.
     #[inline]
-    pub fn cut(self, is_cut: bool) -> Self {
-        Self { is_cut, ..self }
+    pub fn with_truncated(self, is_truncated: bool) -> Self {
+        Self { is_truncated, ..self }
     }
 }
 
@@ -35,7 +35,7 @@ pub fn prepare(core: &Core, session: &Session, args: Args<'_>) -> Prepared {
         core.keyspace.database(session.db).prefetch_table(key.slot);
         FirstKey { index, slot: key.slot, hash: key.hash }
     });
-    Prepared { entry, first_key, is_cut: false }
+    Prepared { entry, first_key, is_truncated: false }
 }
 
 /// Prefetches the key's hash table cells. This is the second stage, run once the prefetch of [`prepare`] has
@@ -55,7 +55,7 @@ pub fn prefetch_entry(core: &Core, session: &Session, args: Args<'_>, prepared: 
         let database = core.keyspace.database(session.db);
         let may_add = || prepared.entry.is_some_and(|entry| entry.spec.flags.contains(Flags::DENYOOM));
         if !database.prefetch_entry(&key) && may_add() {
-            database.prefetch_room(&key);
+            database.prefetch_insert(&key);
             core.keyspace.access_clock.prefetch(hash);
         }
     }

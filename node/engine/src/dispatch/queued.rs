@@ -23,7 +23,7 @@ pub(super) fn queue(
 ) {
     let transaction = core.server.transaction(session);
     // An aborted transaction will never run, so do not store its commands.
-    if !transaction.refused {
+    if !transaction.is_aborted {
         transaction.push(args, entry, slot, first_key);
         if entry.spec.name == "select"
             && let Some(db) = parse_i64(args.get(1)).and_then(|db| usize::try_from(db).ok())

@@ -1,6 +1,6 @@
 //! Replays commands from the AOF. They were already checked when they first ran.
 
-use super::resolve::well_formed;
+use super::resolve::resolve_and_check_arity;
 use crate::clients::{Session, Waiting};
 use crate::command_table::CommandError;
 use crate::commands::call::Call;
@@ -19,7 +19,7 @@ pub fn replay(
     reply: &mut Reply,
     args: Args<'_>,
 ) -> Result<(), CommandError> {
-    let entry = well_formed(core.server.stored_command(args.get(0)), args)?;
+    let entry = resolve_and_check_arity(core.server.stored_command(args.get(0)), args)?;
     let Core { keyspace, server, .. } = core;
     let now = server.now;
     let mark = reply.mark();
@@ -36,14 +36,14 @@ pub fn replay(
         dirty: 0,
         has_failed: false,
         is_replicated: false,
-        replicates_itself: false,
+        has_custom_replication: false,
     };
     let result = handler(entry.id)(&mut call);
     reply.truncate(mark);
     if session.waiting == Waiting::Keys {
-        server.blocking.end(&mut server.changes, session);
+        server.blocking.unblock(&mut server.changes, session);
     }
     session.waiting = Waiting::No;
-    server.settle(keyspace);
+    server.dispatch_changes(keyspace);
     result
 }

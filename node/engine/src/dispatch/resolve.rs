@@ -1,9 +1,9 @@
 //! Resolves a request to its command table entry and validates its arity.
 
-use super::refusal::unknown_command;
+use super::reject::unknown_command;
 use crate::clients::{Session, SessionFlags};
 use crate::command_table::{CommandError, Entry, Flags};
-use crate::commands::with_subcommand;
+use crate::commands::resolve_subcommand;
 use crate::resp::Args;
 use crate::server::Core;
 
@@ -18,23 +18,23 @@ pub(super) fn resolve(
     args: Args<'_>,
     entry: Option<Entry>,
 ) -> Result<Entry, CommandError> {
-    core.server.permit_client(session, entry)?;
-    let entry = well_formed(entry, args)?;
+    core.server.check_authenticated(session, entry)?;
+    let entry = resolve_and_check_arity(entry, args)?;
     if session.flags.contains(SessionFlags::MONITOR) && entry.spec.flags.intersects(KEYSPACE) {
-        return Err(CommandError::text("ERR Replica can't interact with the keyspace"));
+        return Err(CommandError::from_static("ERR Replica can't interact with the keyspace"));
     }
     Ok(entry)
 }
 
 /// Resolves the subcommand, if any, and checks the number of arguments.
 #[inline(always)]
-pub(super) fn well_formed(entry: Option<Entry>, args: Args<'_>) -> Result<Entry, CommandError> {
+pub(super) fn resolve_and_check_arity(entry: Option<Entry>, args: Args<'_>) -> Result<Entry, CommandError> {
     let Some(first) = entry else {
         return Err(unknown_command(args));
     };
-    let entry = with_subcommand(first, args)
+    let entry = resolve_subcommand(first, args)
         .ok_or_else(|| CommandError::unknown_subcommand(first.spec.name, args.get(1)))?;
-    if !entry.spec.accepts(args.len()) {
+    if !entry.spec.accepts_arg_count(args.len()) {
         return Err(CommandError::wrong_arity(entry.spec.name));
     }
     Ok(entry)

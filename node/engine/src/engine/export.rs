@@ -19,10 +19,10 @@ impl Engine {
         slots: SlotSet,
         received: &[u8],
     ) -> Result<(), EngineError> {
-        self.open()?;
-        let tls = self.take_secured(fd);
+        self.ensure_open()?;
+        let tls = self.take_pending_tls(fd);
         let server = &self.core.server;
-        if server.export.as_deref().is_some_and(|export| !export.is_over()) {
+        if server.export.as_deref().is_some_and(|export| !export.is_closed()) {
             return Err(EngineError::Invalid("a slot export is already running".to_owned()));
         }
         if server.replication.is_replica() {
@@ -34,9 +34,9 @@ impl Engine {
         let (socket, policy) = (fd.try_clone_to_owned()?, server.config.maxmemory_policy);
         let keyspace = &mut self.core.keyspace;
         let link = Link::open(socket, tls, received, Some(self.reactor.waker()))?;
-        let export = Export::new(slots, keyspace, policy).over(link);
+        let export = Export::new(slots, keyspace, policy).with_link(link);
         self.core.server.begin_export(keyspace, export);
-        self.go_on_exporting()
+        self.continue_export()
     }
 
     /// Returns the progress of the export, or `None` if there is no export.
@@ -49,9 +49,9 @@ impl Engine {
     /// # Errors
     /// The engine is closed, or setting a timer failed.
     pub fn pause_slots(&mut self) -> Result<(), EngineError> {
-        self.open()?;
+        self.ensure_open()?;
         self.core.server.pause_exported_slots(&mut self.core.keyspace);
-        self.go_on_exporting()
+        self.continue_export()
     }
 
     /// Resumes writes to the exported slots. The export continues.
@@ -59,9 +59,9 @@ impl Engine {
     /// # Errors
     /// The engine is closed, or setting a timer failed.
     pub fn resume_slots(&mut self) -> Result<(), EngineError> {
-        self.open()?;
+        self.ensure_open()?;
         self.core.server.resume_exported_slots(&mut self.core.keyspace);
-        self.go_on_exporting()
+        self.continue_export()
     }
 
     /// Ends the export, if any, and lifts its write pause.
@@ -69,14 +69,14 @@ impl Engine {
     /// # Errors
     /// The engine is closed, or setting a timer failed.
     pub fn end_export(&mut self) -> Result<(), EngineError> {
-        self.open()?;
+        self.ensure_open()?;
         self.core.server.end_export(&mut self.core.keyspace);
-        Ok(self.reactor.settle(&mut self.core)?)
+        Ok(self.reactor.run_post_batch(&mut self.core)?)
     }
 
-    fn go_on_exporting(&mut self) -> Result<(), EngineError> {
+    fn continue_export(&mut self) -> Result<(), EngineError> {
         self.core.export_turn(true);
         self.reactor.waker().wake();
-        Ok(self.reactor.settle(&mut self.core)?)
+        Ok(self.reactor.run_post_batch(&mut self.core)?)
     }
 }

@@ -20,7 +20,7 @@ impl Engine {
         let now_ms = server.now.unix_ms();
         let is_primary = !server.identity.cluster && !server.replication.is_replica();
         let expired_before_ms = if is_primary { now_ms } else { i64::MIN };
-        let job = RdbFile::open(path, LoadOptions::of(&server.config, expired_before_ms))?;
+        let job = RdbFile::open(path, LoadOptions::from_config(&server.config, expired_before_ms))?;
         self.load(Box::new(job))
     }
 
@@ -32,7 +32,7 @@ impl Engine {
     pub fn load_aof(&mut self, dump: Option<&Path>) -> Result<(), EngineError> {
         let config = &self.core.server.config;
         let job = AofStart::open(config, true, dump).map_err(|error| LoadError {
-            path: config.directory().join(&config.aof.folder),
+            path: config.directory().join(&config.aof.dir_name),
             cause: LoadCause::Aof(error),
         })?;
         self.load(Box::new(job))
@@ -43,10 +43,10 @@ impl Engine {
     /// # Errors
     /// The engine is closed, or setting a timer failed.
     pub fn load(&mut self, job: Box<dyn Job>) -> Result<(), EngineError> {
-        self.open()?;
+        self.ensure_open()?;
         let now = Now::read();
         self.core.server.loading.begin(job, now);
-        Ok(self.reactor.hurry()?)
+        Ok(self.reactor.tick_soon()?)
     }
 
     /// Returns whether data is being loaded.

@@ -21,7 +21,7 @@ impl Engine {
     /// # Errors
     /// The descriptor can't be duplicated, or the engine is closed.
     pub fn hold_plain_port(&mut self, socket: BorrowedFd<'_>) -> Result<(), EngineError> {
-        self.open()?;
+        self.ensure_open()?;
         let local = getsockname(socket).ok().and_then(|local| SocketAddrUnix::try_from(local).ok());
         if let Some(path) = local.as_ref().and_then(SocketAddrUnix::path_bytes) {
             self.core.server.plain_unix_socket = String::from_utf8_lossy(path).into_owned();
@@ -40,7 +40,7 @@ impl Engine {
         socket: BorrowedFd<'_>,
         database: usize,
     ) -> Result<(), EngineError> {
-        self.open()?;
+        self.ensure_open()?;
         if database >= self.core.keyspace.database_count() {
             return Err(EngineError::Invalid(format!("there is no database {database}")));
         }
@@ -57,7 +57,7 @@ impl Engine {
     /// # Errors
     /// The sockets can't be polled, or the engine is closed.
     pub fn open_plain_port(&mut self) -> Result<(), EngineError> {
-        self.open()?;
+        self.ensure_open()?;
         self.reactor.accept_plain(true)?;
         self.core.server.serves_plain_port = true;
         Ok(())
@@ -67,19 +67,19 @@ impl Engine {
     ///
     /// # Errors
     /// The sockets can't be polled, or the engine is closed.
-    pub fn take_leave(&mut self) -> Result<(), EngineError> {
-        self.open()?;
+    pub fn drain_plain_port(&mut self) -> Result<(), EngineError> {
+        self.ensure_open()?;
         self.core.server.serves_plain_port = false;
-        Ok(self.reactor.take_leave(&mut self.core)?)
+        Ok(self.reactor.begin_drain(&mut self.core)?)
     }
 
     /// Closes the remaining plain-port connections once their pending requests are answered.
     ///
     /// # Errors
     /// Setting a timer failed, or the engine is closed.
-    pub fn part_with_idle(&mut self) -> Result<(), EngineError> {
-        self.open()?;
-        Ok(self.reactor.part_with_idle(&mut self.core)?)
+    pub fn close_idle_plain_clients(&mut self) -> Result<(), EngineError> {
+        self.ensure_open()?;
+        Ok(self.reactor.close_idle_plain_clients(&mut self.core)?)
     }
 
     /// Stops accepting clients on the plain port, and closes all of its connections.
@@ -87,7 +87,7 @@ impl Engine {
     /// # Errors
     /// Setting a timer failed, or the engine is closed.
     pub fn close_plain_port(&mut self) -> Result<(), EngineError> {
-        self.open()?;
+        self.ensure_open()?;
         self.core.server.serves_plain_port = false;
         Ok(self.reactor.drop_plain_clients(&mut self.core)?)
     }

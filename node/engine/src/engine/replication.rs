@@ -12,10 +12,10 @@ impl Engine {
     /// # Errors
     /// The engine is closed, or setting a timer failed.
     pub fn set_primary(&mut self, host: &str, port: u16) -> Result<(), EngineError> {
-        self.open()?;
-        self.end_script();
+        self.ensure_open()?;
+        self.abort_script();
         self.core.set_primary(host, port);
-        Ok(self.reactor.settle(&mut self.core)?)
+        Ok(self.reactor.run_post_batch(&mut self.core)?)
     }
 
     /// Attaches the link to the primary after PSYNC has been answered. `received` holds any bytes read after
@@ -23,19 +23,19 @@ impl Engine {
     ///
     /// # Errors
     /// This node is not a replica, the descriptor is unusable, or the engine is closed.
-    pub fn follow(
+    pub fn attach_primary_link(
         &mut self,
         fd: BorrowedFd<'_>,
         handshake: Handshake,
         received: &[u8],
     ) -> Result<(), EngineError> {
-        self.open()?;
+        self.ensure_open()?;
         if !self.core.server.replication.is_replica() {
             return Err(EngineError::Invalid("this node is not a replica".to_owned()));
         }
-        let (socket, tls) = (fd.try_clone_to_owned()?, self.take_secured(fd));
-        self.end_script();
-        let transport = tls.map_or(Transport::Clear, |stream| Transport::Tls(Box::new(stream)));
+        let (socket, tls) = (fd.try_clone_to_owned()?, self.take_pending_tls(fd));
+        self.abort_script();
+        let transport = tls.map_or(Transport::Plaintext, |stream| Transport::Tls(Box::new(stream)));
         Ok(self.reactor.follow(&mut self.core, socket, transport, handshake, received)?)
     }
 
@@ -44,7 +44,7 @@ impl Engine {
     /// # Errors
     /// The engine is closed.
     pub fn set_data_version(&mut self, version: u64, shard: &str) -> Result<(), EngineError> {
-        self.open()?;
+        self.ensure_open()?;
         self.core.set_data_version(version, shard);
         Ok(())
     }
@@ -54,10 +54,10 @@ impl Engine {
     /// # Errors
     /// The engine is closed, or setting a timer failed.
     pub fn become_primary(&mut self) -> Result<(), EngineError> {
-        self.open()?;
-        self.end_script();
+        self.ensure_open()?;
+        self.abort_script();
         self.core.become_primary();
-        Ok(self.reactor.settle(&mut self.core)?)
+        Ok(self.reactor.run_post_batch(&mut self.core)?)
     }
 
     /// Returns whether replication events are pending for Python.

@@ -34,24 +34,24 @@ impl Engine {
         self.close_clients(|session| session.flags.contains(SessionFlags::REPLICA))
     }
 
-    fn close_clients(&mut self, is_meant: impl Fn(&Session) -> bool) -> Result<(), EngineError> {
-        self.open()?;
+    fn close_clients(&mut self, predicate: impl Fn(&Session) -> bool) -> Result<(), EngineError> {
+        self.ensure_open()?;
         let clients = &mut self.core.server.clients;
-        let meant = clients.others().filter(|client| is_meant(&client.session));
-        for key in meant.map(|client| client.key).collect::<Vec<_>>() {
+        let matching = clients.others().filter(|client| predicate(&client.session));
+        for key in matching.map(|client| client.key).collect::<Vec<_>>() {
             clients.kill(key);
         }
-        Ok(self.reactor.settle(&mut self.core)?)
+        Ok(self.reactor.run_post_batch(&mut self.core)?)
     }
 
     /// Sets the secret with which the cluster's own processes authenticate as `internal connection`, an
     /// unrestricted user. An optional second line holds the previous secret, which other processes may still
     /// use.
-    pub fn admit(&mut self, secret: &[u8]) {
+    pub fn set_secret(&mut self, secret: &[u8]) {
         self.core.server.access.internal_secret = secret.to_vec();
     }
 
-    /// Returns the current secret, which may have changed since [`Self::admit`] set it.
+    /// Returns the current secret, which may have changed since [`Self::set_secret`] set it.
     pub fn secret(&self) -> &[u8] {
         &self.core.server.access.internal_secret
     }

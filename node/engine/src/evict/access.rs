@@ -7,9 +7,9 @@
 //!
 //! Source: Redis documentation, "Key eviction".
 
-use super::arrivals::{Arrival, Arrivals};
-use super::influx::Influx;
-use super::policy::{Policy, Tracked};
+use super::admission_queue::{AdmissionQueue, QueuedKey};
+use super::policy::{AccessMetric, Policy};
+use super::queue_budget::QueueBudget;
 use super::s3fifo::S3Fifo;
 use super::tinylfu::TinyLfu;
 use super::weight::{new_weight, weight};
@@ -29,7 +29,7 @@ const RESIZE_BYTES_MIN: u64 = 1_024;
 /// Encodes and decodes access bits, using a cached time that is updated once per event-loop iteration.
 #[derive(Debug)]
 pub struct AccessClock {
-    tracked: Tracked,
+    tracked: AccessMetric,
     volatile_only: bool,
     /// `lfu-log-factor`: a larger factor means that more accesses are needed to saturate the counter.
     log_factor: u32,
@@ -40,40 +40,48 @@ pub struct AccessClock {
     minutes: u16,
     rng: Rng,
     /// S3-FIFO state; empty under other policies.
-    pub(super) queues: S3Fifo,
+    pub(super) s3fifo: S3Fifo,
     /// W-TinyLFU state; empty under other policies.
-    pub(super) counts: TinyLfu,
+    pub(super) tinylfu: TinyLfu,
     /// The newest keys in insertion order, under S3-FIFO and W-TinyLFU.
-    pub(super) arrivals: Arrivals,
-    pub(super) influx: Influx,
+    pub(super) admission_queue: AdmissionQueue,
+    pub(super) queue_budget: QueueBudget,
     /// The newest key, if it is a collection whose size is not known yet.
-    pub(super) unweighed: Option<Arrival>,
+    pub(super) pending_collection: Option<QueuedKey>,
 }
 
 impl AccessClock {
     /// Creates an LRU clock at time 0, with Redis's default LFU settings.
     pub fn new(seed: u64) -> Self {
         Self {
-            tracked: Tracked::Use,
+            tracked: AccessMetric::LastAccess,
             volatile_only: false,
             log_factor: 10,
             decay_minutes: 1,
             lru_clock: 0,
             minutes: 0,
             rng: Rng::from_seed(seed),
-            queues: S3Fifo::default(),
-            counts: TinyLfu::default(),
-            arrivals: Arrivals::default(),
-            influx: Influx::default(),
-            unweighed: None,
+            s3fifo: S3Fifo::default(),
+            tinylfu: TinyLfu::default(),
+            admission_queue: AdmissionQueue::default(),
+            queue_budget: QueueBudget::default(),
+            pending_collection: None,
         }
     }
 
     /// Returns a copy that decodes access bits as this clock does now, but has no ghost entries.
     pub fn snapshot(&self) -> Self {
-        let (rng, counts) = (self.rng.clone(), self.counts.snapshot());
-        let (queues, arrivals, influx) = (S3Fifo::default(), Arrivals::default(), self.influx.emptied());
-        Self { rng, counts, queues, arrivals, influx, ..*self }
+        let (rng, counts) = (self.rng.clone(), self.tinylfu.snapshot());
+        let (queues, arrivals, influx) =
+            (S3Fifo::default(), AdmissionQueue::default(), self.queue_budget.cleared());
+        Self {
+            rng,
+            tinylfu: counts,
+            s3fifo: queues,
+            admission_queue: arrivals,
+            queue_budget: influx,
+            ..*self
+        }
     }
 
     /// Applies the policy, `lfu-log-factor` and `lfu-decay-time`.
@@ -81,12 +89,12 @@ impl AccessClock {
     /// After a switch between LRU and LFU, existing access bits are misinterpreted until they are rewritten.
     /// S3-FIFO treats keys with bits from another policy as the oldest.
     pub fn configure(&mut self, policy: Policy, log_factor: u32, decay_minutes: u32) {
-        if self.tracked != policy.tracked() {
-            self.tracked = policy.tracked();
-            self.queues = S3Fifo::default();
-            self.counts = TinyLfu::default();
-            self.arrivals = Arrivals::default();
-            self.influx = self.influx.emptied();
+        if self.tracked != policy.access_metric() {
+            self.tracked = policy.access_metric();
+            self.s3fifo = S3Fifo::default();
+            self.tinylfu = TinyLfu::default();
+            self.admission_queue = AdmissionQueue::default();
+            self.queue_budget = self.queue_budget.cleared();
         }
         self.volatile_only = policy.is_volatile_only();
         self.log_factor = log_factor;
@@ -95,7 +103,7 @@ impl AccessClock {
 
     /// Sets `maxmemory`, of which the small queue or window gets a share.
     pub fn set_limit(&mut self, limit_bytes: u64) {
-        self.influx.set_limit(limit_bytes);
+        self.queue_budget.set_limit(limit_bytes);
     }
 
     /// Sets the current time, in milliseconds on the monotonic clock.
@@ -107,51 +115,59 @@ impl AccessClock {
 
     /// Whether access bits record frequency. If so, RESTORE applies FREQ; otherwise it applies IDLETIME.
     #[inline]
-    pub fn counts_uses(&self) -> bool {
-        matches!(self.tracked, Tracked::Frequency | Tracked::Queue | Tracked::Count)
+    pub fn tracks_frequency(&self) -> bool {
+        matches!(self.tracked, AccessMetric::Frequency | AccessMetric::S3Fifo | AccessMetric::TinyLfu)
     }
 
     /// Whether access bits record the modification time, which [`touch`](Self::touch) does not update.
     #[inline]
-    pub fn tracks_changes(&self) -> bool {
-        self.tracked == Tracked::Change
+    pub fn tracks_modifications(&self) -> bool {
+        self.tracked == AccessMetric::LastModification
     }
 
     /// Prefetches the ghost bucket of a key that is probably about to be inserted.
     #[inline]
     pub fn prefetch(&self, hash: u64) {
         match self.tracked {
-            Tracked::Use | Tracked::Change | Tracked::Frequency => {}
-            Tracked::Queue => self.queues.ghosts.prefetch(hash),
-            Tracked::Count => self.counts.ghosts.prefetch(hash),
+            AccessMetric::LastAccess | AccessMetric::LastModification | AccessMetric::Frequency => {}
+            AccessMetric::S3Fifo => self.s3fifo.ghosts.prefetch(hash),
+            AccessMetric::TinyLfu => self.tinylfu.ghosts.prefetch(hash),
         }
     }
 
     /// Returns the access bits for a new key in database `db`. `expires` is true if the key has a TTL.
     #[inline]
-    pub fn initial(&mut self, db: usize, key: &HashedKey<'_>, value: &NewValue<'_>, expires: bool) -> u32 {
+    pub fn initial_bits(
+        &mut self,
+        db: usize,
+        key: &HashedKey<'_>,
+        value: &NewValue<'_>,
+        expires: bool,
+    ) -> u32 {
         match self.tracked {
-            Tracked::Use | Tracked::Change => self.lru_clock,
-            Tracked::Frequency => self.lfu_bits(LFU_COUNT_INITIAL),
-            Tracked::Queue | Tracked::Count => self.admit(db, key, value, expires || !self.volatile_only),
+            AccessMetric::LastAccess | AccessMetric::LastModification => self.lru_clock,
+            AccessMetric::Frequency => self.lfu_bits(LFU_COUNT_INITIAL),
+            AccessMetric::S3Fifo | AccessMetric::TinyLfu => {
+                self.admit(db, key, value, expires || !self.volatile_only)
+            }
         }
     }
 
     fn admit(&mut self, db: usize, key: &HashedKey<'_>, value: &NewValue<'_>, evictable: bool) -> u32 {
-        let (bits, waits) = if self.tracked == Tracked::Queue {
-            let bits = self.queues.admit(key.hash, evictable);
-            (bits, !self.queues.place(bits).is_main)
+        let (bits, is_enqueued) = if self.tracked == AccessMetric::S3Fifo {
+            let bits = self.s3fifo.admit(key.hash, evictable);
+            (bits, !self.s3fifo.position(bits).is_main)
         } else {
-            (self.counts.admit(key.hash, evictable), true)
+            (self.tinylfu.admit(key.hash, evictable), true)
         };
-        if evictable && waits {
-            self.unweighed = matches!(value, NewValue::Object(_)).then(|| Arrival::new(db, key));
-            let bytes = if self.unweighed.is_some() { 0 } else { new_weight(key.bytes, value) };
-            self.arrivals.note_added(bytes);
-            self.arrivals.push(db, key);
-            self.influx.join(bytes);
+        if evictable && is_enqueued {
+            self.pending_collection = matches!(value, NewValue::Object(_)).then(|| QueuedKey::new(db, key));
+            let bytes = if self.pending_collection.is_some() { 0 } else { new_weight(key.bytes, value) };
+            self.admission_queue.record_added(bytes);
+            self.admission_queue.push(db, key);
+            self.queue_budget.enqueue(bytes);
         } else {
-            self.influx.bypass(new_weight(key.bytes, value));
+            self.queue_budget.bypass(new_weight(key.bytes, value));
         }
         bits
     }
@@ -159,16 +175,16 @@ impl AccessClock {
     /// Whether the policy has a queue of new keys that is sized in bytes.
     #[inline]
     fn weighs_keys(&self) -> bool {
-        matches!(self.tracked, Tracked::Queue | Tracked::Count)
+        matches!(self.tracked, AccessMetric::S3Fifo | AccessMetric::TinyLfu)
     }
 
     /// Whether `entry` is within the byte budget of the small queue or the window.
     fn is_queued(&self, entry: EntryRef<'_>) -> bool {
-        let is_recent = if self.tracked == Tracked::Queue {
-            let place = self.queues.place(entry.access());
-            !place.is_main && !self.queues.is_due(place)
+        let is_recent = if self.tracked == AccessMetric::S3Fifo {
+            let position = self.s3fifo.position(entry.access_bits());
+            !position.is_main && !self.s3fifo.is_due(position)
         } else {
-            self.counts.age(entry.access()) < self.counts.window_length()
+            self.tinylfu.age(entry.access_bits()) < self.tinylfu.window_length()
         };
         is_recent && (!self.volatile_only || entry.expiry_ms().is_some())
     }
@@ -182,12 +198,12 @@ impl AccessClock {
                 self.resize(old, before, after);
             }
         }
-        self.change(old.access())
+        self.touch_modified(old.access_bits())
     }
 
     /// Accounts for a key that was deleted or has expired.
     #[inline]
-    pub fn note_removed(&mut self, entry: EntryRef<'_>) {
+    pub fn record_removal(&mut self, entry: EntryRef<'_>) {
         if self.weighs_keys() {
             let bytes = weight(entry);
             if bytes >= RESIZE_BYTES_MIN {
@@ -198,11 +214,11 @@ impl AccessClock {
 
     /// Accounts for a key that was evicted.
     #[inline]
-    pub fn note_evicted(&mut self, entry: EntryRef<'_>) {
+    pub fn record_eviction(&mut self, entry: EntryRef<'_>) {
         if self.weighs_keys() {
             let bytes = weight(entry);
-            self.influx.free(bytes);
-            self.arrivals.note_freed(bytes);
+            self.queue_budget.free(bytes);
+            self.admission_queue.record_freed(bytes);
         }
     }
 
@@ -210,9 +226,9 @@ impl AccessClock {
     fn resize(&mut self, entry: EntryRef<'_>, before_bytes: u64, after_bytes: u64) {
         let bytes = before_bytes.abs_diff(after_bytes);
         match (self.is_queued(entry), after_bytes > before_bytes) {
-            (true, true) => self.influx.grow(bytes),
-            (true, false) => self.influx.vacate(bytes),
-            (false, true) => self.influx.bypass(bytes),
+            (true, true) => self.queue_budget.grow(bytes),
+            (true, false) => self.queue_budget.vacate(bytes),
+            (false, true) => self.queue_budget.bypass(bytes),
             (false, false) => {}
         }
     }
@@ -221,25 +237,25 @@ impl AccessClock {
     #[inline]
     pub fn touch(&mut self, bits: u32) -> u32 {
         match self.tracked {
-            Tracked::Use => self.lru_clock,
-            Tracked::Change => bits,
-            Tracked::Queue => S3Fifo::used(bits),
-            Tracked::Count => self.counts.used(bits),
-            Tracked::Frequency => self.count_use(bits),
+            AccessMetric::LastAccess => self.lru_clock,
+            AccessMetric::LastModification => bits,
+            AccessMetric::S3Fifo => S3Fifo::touch(bits),
+            AccessMetric::TinyLfu => self.tinylfu.touch(bits),
+            AccessMetric::Frequency => self.increment_lfu(bits),
         }
     }
 
     /// Returns the access bits after a modification, which also counts as an access.
     #[inline]
-    pub fn change(&mut self, bits: u32) -> u32 {
-        if self.tracked == Tracked::Change { self.lru_clock } else { self.touch(bits) }
+    pub fn touch_modified(&mut self, bits: u32) -> u32 {
+        if self.tracked == AccessMetric::LastModification { self.lru_clock } else { self.touch(bits) }
     }
 
-    fn count_use(&mut self, bits: u32) -> u32 {
-        let mut count = self.decayed(bits);
-        let over = u32::from(count.saturating_sub(LFU_COUNT_INITIAL));
-        let chance = 1.0 / (f64::from(over) * f64::from(self.log_factor) + 1.0);
-        if count < u8::MAX && self.rng.unit() < chance {
+    fn increment_lfu(&mut self, bits: u32) -> u32 {
+        let mut count = self.decayed_lfu_count(bits);
+        let above_initial = u32::from(count.saturating_sub(LFU_COUNT_INITIAL));
+        let probability = 1.0 / (f64::from(above_initial) * f64::from(self.log_factor) + 1.0);
+        if count < u8::MAX && self.rng.unit() < probability {
             count += 1;
         }
         self.lfu_bits(count)
@@ -256,30 +272,30 @@ impl AccessClock {
     #[inline]
     pub fn frequency(&self, bits: u32) -> u8 {
         match self.tracked {
-            Tracked::Queue => S3Fifo::frequency(bits),
-            Tracked::Count => self.counts.frequency(bits),
-            _ => self.decayed(bits),
+            AccessMetric::S3Fifo => S3Fifo::frequency(bits),
+            AccessMetric::TinyLfu => self.tinylfu.frequency(bits),
+            _ => self.decayed_lfu_count(bits),
         }
     }
 
     /// Returns the logarithmic LFU counter after applying decay.
     #[inline]
-    fn decayed(&self, bits: u32) -> u8 {
+    fn decayed_lfu_count(&self, bits: u32) -> u8 {
         let elapsed = u32::from(self.minutes.wrapping_sub((bits >> 8) as u16));
         let decay = elapsed.checked_div(self.decay_minutes).unwrap_or(0);
         (bits as u8).saturating_sub(u8::try_from(decay).unwrap_or(u8::MAX))
     }
 
     /// Returns the access bits of a key that has been idle for `idle_seconds` (RESTORE IDLETIME).
-    pub fn bits_idle_since(&self, idle_seconds: u32) -> u32 {
+    pub fn bits_with_idle_time(&self, idle_seconds: u32) -> u32 {
         self.lru_clock.wrapping_sub(idle_seconds) & LRU_CLOCK_MASK
     }
 
     /// Returns the access bits of a key with the given `frequency` (RESTORE FREQ).
     pub fn bits_with_frequency(&mut self, frequency: u8) -> u32 {
         match self.tracked {
-            Tracked::Queue => self.queues.admit_used(frequency),
-            Tracked::Count => self.counts.admit_used(frequency),
+            AccessMetric::S3Fifo => self.s3fifo.admit_with_frequency(frequency),
+            AccessMetric::TinyLfu => self.tinylfu.admit_with_frequency(frequency),
             _ => self.lfu_bits(frequency),
         }
     }
@@ -305,16 +321,17 @@ mod tests {
     fn idle_time_is_correct_after_clock_wraparound() {
         let mut clock = AccessClock::new(1);
         clock.set_time(u64::from(LRU_CLOCK_MASK) * 1_000);
-        let bits = clock.initial(0, &KeyHasher::new([0; 4]).hash_key(b"k"), &NewValue::Int(0), false);
+        let bits = clock.initial_bits(0, &KeyHasher::new([0; 4]).hash_key(b"k"), &NewValue::Int(0), false);
         clock.set_time((u64::from(LRU_CLOCK_MASK) + 8) * 1_000);
         assert_eq!(clock.idle_ms(bits), 8_000);
-        assert_eq!(clock.idle_ms(clock.bits_idle_since(30)), 30_000);
+        assert_eq!(clock.idle_ms(clock.bits_with_idle_time(30)), 30_000);
     }
 
     #[test]
     fn lfu_counter_grows_logarithmically() {
         let mut clock = lfu(10, 1);
-        let mut bits = clock.initial(0, &KeyHasher::new([0; 4]).hash_key(b"k"), &NewValue::Int(0), false);
+        let mut bits =
+            clock.initial_bits(0, &KeyHasher::new([0; 4]).hash_key(b"k"), &NewValue::Int(0), false);
         assert_eq!(clock.frequency(bits), 5);
         let mut after = Vec::new();
         for uses in 1..=100_000 {

@@ -2,20 +2,20 @@
 //! in shadow caches.
 
 use super::policy::Policy;
-use super::shadow::Shadow;
-use crate::keyspace::{KEYS_PER_SAMPLE, Use, UseKind};
+use super::shadow::ShadowCache;
+use crate::keyspace::{AccessEvent, AccessKind, KEYS_PER_SAMPLE};
 
 /// Sampled requests per window. Two windows are kept, so the older half of the counts is dropped when a
 /// window fills up.
 const WINDOW_REQUESTS: u64 = 16_384;
 /// Minimum number of sampled requests needed for an estimate.
 const REQUESTS_MIN: u64 = 1_024;
-const LESS: f64 = 0.75;
-const MORE: f64 = 1.25;
+const SMALLER_SIZE_FACTOR: f64 = 0.75;
+const LARGER_SIZE_FACTOR: f64 = 1.25;
 
 /// Settings and statistics of the real cache, which are the inputs of the shadow caches.
 #[derive(Clone, Copy, Debug)]
-pub struct Conditions {
+pub struct CacheConditions {
     pub policy: Policy,
     pub samples: usize,
     pub log_factor: u32,
@@ -35,7 +35,7 @@ struct Window {
     /// Hits of each shadow cache.
     shadow_hits: Vec<u64>,
     /// Total hits and misses of the real cache at the start of the window.
-    begun: (u64, u64),
+    start_counts: (u64, u64),
 }
 
 /// The estimated hit rate for one policy and cache size.
@@ -43,7 +43,7 @@ struct Window {
 pub struct Estimate {
     pub policy: Policy,
     /// Memory size relative to the real cache.
-    pub size: f64,
+    pub size_factor: f64,
     /// Estimated hit rate in percent.
     pub hit_percent: f64,
 }
@@ -52,7 +52,7 @@ pub struct Estimate {
 #[derive(Debug, Default)]
 pub struct Advisor {
     /// The first shadow is the baseline: it has the policy and size of the real cache.
-    shadows: Vec<Shadow>,
+    shadows: Vec<ShadowCache>,
     /// The real cache's policy when the shadows were created.
     policy: Policy,
     /// The previous window and the current one.
@@ -61,31 +61,31 @@ pub struct Advisor {
 
 impl Advisor {
     /// Replays accesses to the real keyspace in every shadow cache.
-    pub fn follow(&mut self, uses: &[Use], conditions: &Conditions) {
+    pub fn replay(&mut self, accesses: &[AccessEvent], conditions: &CacheConditions) {
         if self.policy != conditions.policy || self.shadows.is_empty() {
-            self.begin(conditions);
+            self.reset(conditions);
         }
         for shadow in &mut self.shadows {
-            let Conditions { samples, log_factor, decay_minutes, now_ms, .. } = *conditions;
+            let CacheConditions { samples, log_factor, decay_minutes, now_ms, .. } = *conditions;
             shadow.configure(samples, log_factor, decay_minutes, now_ms);
         }
         let keys = conditions.keys as f64 / KEYS_PER_SAMPLE as f64;
-        let are_full = self.shadows.iter().all(Shadow::is_full);
-        for used in uses {
-            if used.kind == UseKind::Flushed {
-                self.begin(conditions);
+        let are_full = self.shadows.iter().all(ShadowCache::is_full);
+        for access in accesses {
+            if access.kind == AccessKind::Flushed {
+                self.reset(conditions);
                 continue;
             }
-            let is_request = are_full && matches!(used.kind, UseKind::Hit | UseKind::Miss);
+            let is_request = are_full && matches!(access.kind, AccessKind::Hit | AccessKind::Miss);
             let window = &mut self.windows[1];
             window.requests += u64::from(is_request);
             for (shadow, hits) in self.shadows.iter_mut().zip(&mut window.shadow_hits) {
-                let found = shadow.follow(*used, keys);
+                let found = shadow.replay(*access, keys);
                 *hits += u64::from(is_request && found);
             }
         }
         if !are_full {
-            self.windows[1].begun = (conditions.hits, conditions.misses);
+            self.windows[1].start_counts = (conditions.hits, conditions.misses);
         } else if self.windows[1].requests >= WINDOW_REQUESTS {
             self.windows.swap(0, 1);
             self.windows[1] = self.new_window(conditions);
@@ -94,7 +94,7 @@ impl Advisor {
 
     /// Whether the estimates apply to `policy`. After a policy change, they describe the old policy until
     /// keys are accessed again.
-    pub fn is_about(&self, policy: Policy) -> bool {
+    pub fn applies_to(&self, policy: Policy) -> bool {
         self.policy == policy
     }
 
@@ -106,57 +106,57 @@ impl Advisor {
     }
 
     /// Returns the real cache's hit rate in percent over the measured windows, or `None` if there is too
-    /// little data. `hits` and `misses` are as in [`Conditions`].
+    /// little data. `hits` and `misses` are as in [`CacheConditions`].
     pub fn hit_percent(&self, hits: u64, misses: u64) -> Option<f64> {
         let [before, now] = &self.windows;
-        let begun = if before.requests > 0 { before.begun } else { now.begun };
+        let start_counts = if before.requests > 0 { before.start_counts } else { now.start_counts };
         // CONFIG RESETSTAT may have reset the counters in the meantime.
-        let (hits, misses) = (hits.saturating_sub(begun.0), misses.saturating_sub(begun.1));
-        let is_known = before.requests + now.requests >= REQUESTS_MIN && hits + misses > 0;
-        is_known.then(|| percent(hits, hits + misses))
+        let (hits, misses) = (hits.saturating_sub(start_counts.0), misses.saturating_sub(start_counts.1));
+        let has_enough_data = before.requests + now.requests >= REQUESTS_MIN && hits + misses > 0;
+        has_enough_data.then(|| percent(hits, hits + misses))
     }
 
     /// Returns estimates for the other policies at the same size, and for the current policy with 25% less
     /// and 25% more memory. The result is empty while there is too little data.
     pub fn estimates(&self, hits: u64, misses: u64) -> Vec<Estimate> {
-        let Some(present) = self.hit_percent(hits, misses) else { return Vec::new() };
+        let Some(current) = self.hit_percent(hits, misses) else { return Vec::new() };
         let [before, now] = &self.windows;
         let requests = before.requests + now.requests;
         let found = |index: usize| {
-            let of = |window: &Window| window.shadow_hits.get(index).copied().unwrap_or_default();
-            of(before) + of(now)
+            let hits_in = |window: &Window| window.shadow_hits.get(index).copied().unwrap_or_default();
+            hits_in(before) + hits_in(now)
         };
         // Correct for sampling bias: the sampled keys may be more or less popular than average, and a very
         // small cache has a lower hit rate than a large one. The bias affects all shadows, and the baseline
         // shadow measures it.
-        let correction = present - percent(found(0), requests);
-        let estimate = |(index, shadow): (usize, &Shadow)| Estimate {
+        let correction = current - percent(found(0), requests);
+        let estimate = |(index, shadow): (usize, &ShadowCache)| Estimate {
             policy: shadow.policy,
-            size: shadow.size,
+            size_factor: shadow.size_factor,
             hit_percent: (percent(found(index), requests) + correction).clamp(0.0, 100.0),
         };
         self.shadows.iter().enumerate().skip(1).map(estimate).collect()
     }
 
-    fn begin(&mut self, conditions: &Conditions) {
-        let present = conditions.policy;
-        let others = if present.is_volatile_only() {
+    fn reset(&mut self, conditions: &CacheConditions) {
+        let current = conditions.policy;
+        let others = if current.is_volatile_only() {
             [Policy::VolatileLru, Policy::VolatileLfu, Policy::VolatileS3Fifo, Policy::VolatileWTinyLfu]
         } else {
             [Policy::AllKeysLru, Policy::AllKeysLfu, Policy::AllKeysS3Fifo, Policy::AllKeysWTinyLfu]
         };
-        let others = others.into_iter().filter(|policy| *policy != present).map(|policy| (policy, 1.0));
-        let sizes = [(present, LESS), (present, MORE)];
-        let shadow = |(index, (policy, size))| Shadow::new(policy, size, index as u64);
+        let others = others.into_iter().filter(|policy| *policy != current).map(|policy| (policy, 1.0));
+        let sizes = [(current, SMALLER_SIZE_FACTOR), (current, LARGER_SIZE_FACTOR)];
+        let shadow = |(index, (policy, size))| ShadowCache::new(policy, size, index as u64);
         self.shadows =
-            [(present, 1.0)].into_iter().chain(others).chain(sizes).enumerate().map(shadow).collect();
-        self.policy = present;
+            [(current, 1.0)].into_iter().chain(others).chain(sizes).enumerate().map(shadow).collect();
+        self.policy = current;
         self.windows = [Window::default(), self.new_window(conditions)];
     }
 
-    fn new_window(&self, conditions: &Conditions) -> Window {
-        let begun = (conditions.hits, conditions.misses);
-        Window { shadow_hits: vec![0; self.shadows.len()], begun, ..Window::default() }
+    fn new_window(&self, conditions: &CacheConditions) -> Window {
+        let start_counts = (conditions.hits, conditions.misses);
+        Window { shadow_hits: vec![0; self.shadows.len()], start_counts, ..Window::default() }
     }
 }
 
@@ -179,14 +179,18 @@ mod tests {
         ((KEYS as f64).powf(rng.unit()) - 1.0) as u64
     }
 
-    /// Runs a cache-aside workload on a cache that holds `room` keys. Returns the hit rate of the second half
+    /// Runs a cache-aside workload on a cache that holds `max_keys` keys. Returns the hit rate of the second half
     /// in percent, and the final stats.
-    fn run(policy: Policy, room: u64, mut advisor: Option<&mut Advisor>) -> (f64, KeyspaceStats) {
+    fn run_workload(
+        policy: Policy,
+        max_keys: u64,
+        mut advisor: Option<&mut Advisor>,
+    ) -> (f64, KeyspaceStats) {
         let mut keyspace = Keyspace::new([1, 2, 3, 4], 1);
         let (mut evictor, mut rng) = (SampledEvictor::default(), Rng::from_seed(5));
         evictor.configure(policy, 5);
         keyspace.access_clock.configure(policy, 10, 1);
-        keyspace.effects.usage.record(advisor.is_some());
+        keyspace.effects.access_log.set_enabled(advisor.is_some());
         let mut half = KeyspaceStats::default();
         for request in 0..REQUESTS {
             // 20,000 requests per second.
@@ -198,16 +202,24 @@ mod tests {
             if keys.read(&key).is_none() {
                 keys.set(&key, NewValue::Int(1), NewExpiry::None);
             }
-            while keyspace.total_len() > room {
+            while keyspace.total_len() > max_keys {
                 evictor.evict_one(&mut keyspace, &mut rng).unwrap();
             }
             if let Some(advisor) = advisor.as_deref_mut().filter(|_| request % 1_000 == 0) {
                 let KeyspaceStats { hits, misses, .. } = keyspace.stats;
                 let keys = keyspace.total_len();
                 let (samples, log_factor, decay_minutes) = (5, 10, 1);
-                let conditions =
-                    Conditions { policy, samples, log_factor, decay_minutes, now_ms, keys, hits, misses };
-                advisor.follow(&keyspace.effects.usage.take(usize::MAX), &conditions);
+                let conditions = CacheConditions {
+                    policy,
+                    samples,
+                    log_factor,
+                    decay_minutes,
+                    now_ms,
+                    keys,
+                    hits,
+                    misses,
+                };
+                advisor.replay(&keyspace.effects.access_log.take(usize::MAX), &conditions);
             }
             if request == REQUESTS / 2 {
                 half = keyspace.stats;
@@ -224,13 +236,17 @@ mod tests {
         let (mut hits, mut misses) = (0, 0);
         for _ in 0..3_000 {
             let hash = rng.next_u64();
-            let uses = [UseKind::Miss, UseKind::Created].map(|kind| Use { hash, kind, expires: false });
+            let accesses = [AccessKind::Miss, AccessKind::Created].map(|kind| AccessEvent {
+                hash,
+                kind,
+                expires: false,
+            });
             (hits, misses) = (hits + 40, misses + 60);
             let (policy, keys, now_ms) = (Policy::AllKeysS3Fifo, 10_000, 0);
             let (samples, log_factor, decay_minutes) = (5, 10, 1);
             let conditions =
-                Conditions { policy, samples, log_factor, decay_minutes, now_ms, keys, hits, misses };
-            advisor.follow(&uses, &conditions);
+                CacheConditions { policy, samples, log_factor, decay_minutes, now_ms, keys, hits, misses };
+            advisor.replay(&accesses, &conditions);
         }
         let estimates = advisor.estimates(hits, misses);
         assert_eq!(estimates.iter().map(|estimate| estimate.hit_percent).collect::<Vec<_>>(), [40.0; 5]);
@@ -239,12 +255,12 @@ mod tests {
     #[test]
     fn estimate_is_close_to_measured_hit_rate_of_other_policy() {
         let mut advisor = Advisor::default();
-        let (_, stats) = run(Policy::AllKeysLru, 10_000, Some(&mut advisor));
+        let (_, stats) = run_workload(Policy::AllKeysLru, 10_000, Some(&mut advisor));
         let estimates = advisor.estimates(stats.hits, stats.misses);
         assert_eq!(estimates.len(), 5);
-        assert!(advisor.is_about(Policy::AllKeysLru) && !advisor.is_about(Policy::AllKeysS3Fifo));
+        assert!(advisor.applies_to(Policy::AllKeysLru) && !advisor.applies_to(Policy::AllKeysS3Fifo));
         let other = estimates.iter().find(|estimate| estimate.policy == Policy::AllKeysS3Fifo).unwrap();
-        let (measured, _) = run(other.policy, 10_000, None);
+        let (measured, _) = run_workload(other.policy, 10_000, None);
         // At this cache size, each shadow holds only about 80 keys.
         assert!((measured - other.hit_percent).abs() < 5.0, "estimated {other:?}, but measured {measured}");
     }

@@ -19,7 +19,7 @@ const EVICTIONS_PER_SAMPLE_MAX: u64 = 2_048;
 
 /// A moving average of the sampled total. It stays valid when the mix of sizes changes, unlike the mean size of a key.
 #[derive(Debug, Default)]
-pub struct Capacity {
+pub struct CapacityEstimator {
     bytes: f64,
     samples: u32,
     /// Evictions until the next sample.
@@ -28,11 +28,11 @@ pub struct Capacity {
     limit_bytes: u64,
 }
 
-impl Capacity {
+impl CapacityEstimator {
     /// Returns the estimate in bytes, or 0 if there is no memory limit. Call once per eviction.
     #[inline]
     pub fn estimate(&mut self, keyspace: &Keyspace, scope: Scope, rng: &mut Rng) -> u64 {
-        let limit_bytes = keyspace.access_clock.influx.limit_bytes();
+        let limit_bytes = keyspace.access_clock.queue_budget.limit_bytes();
         if limit_bytes != self.limit_bytes {
             *self = Self { limit_bytes, ..Self::default() };
         }

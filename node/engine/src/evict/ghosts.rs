@@ -5,27 +5,27 @@ use crate::keyspace::prefetch;
 /// Ghost entries per bucket. Together with the bucket's epoch, they fill one cache line.
 const WAYS: usize = 31;
 /// The table is rebuilt when the requested size differs from the current size by more than `1 / MISFIT_PART`.
-const MISFIT_PART: usize = 4;
-const USES_SHIFT: u32 = 12;
-const TAG_MASK: u16 = (1 << USES_SHIFT) - 1;
+const RESIZE_TOLERANCE_DIVISOR: usize = 4;
+const FREQUENCY_SHIFT: u32 = 12;
+const TAG_MASK: u16 = (1 << FREQUENCY_SHIFT) - 1;
 /// The highest access count that a ghost entry can store.
-pub const USES_MAX: u8 = 15;
+pub const FREQUENCY_MAX: u8 = 15;
 
 /// A bounded FIFO queue of key hashes that drops the oldest when it is full.
 ///
 /// It is split into many short queues so that a lookup reads one cache line. As a result, retention varies by
 /// about 20%. The false positive rate is about 1 in 130.
 #[derive(Debug, Default)]
-pub struct Ghosts {
+pub struct GhostQueue {
     buckets: Vec<Bucket>,
 }
 
 /// The information retained about an evicted key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ghost {
-    pub uses: u8,
+    pub frequency: u8,
     /// Approximate number of keys evicted since this one.
-    pub later: u64,
+    pub evictions_since: u64,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -39,37 +39,37 @@ struct Bucket {
 
 impl Bucket {
     fn age(&mut self, epoch: u16) {
-        let halvings = u32::from(epoch.wrapping_sub(self.epoch)).min(u32::from(USES_MAX));
+        let halvings = u32::from(epoch.wrapping_sub(self.epoch)).min(u32::from(FREQUENCY_MAX));
         self.epoch = epoch;
         if halvings > 0 {
             for ghost in &mut self.ghosts {
-                *ghost = *ghost & TAG_MASK | (*ghost >> USES_SHIFT >> halvings) << USES_SHIFT;
+                *ghost = *ghost & TAG_MASK | (*ghost >> FREQUENCY_SHIFT >> halvings) << FREQUENCY_SHIFT;
             }
         }
     }
 }
 
-impl Ghosts {
+impl GhostQueue {
     /// Resizes the table to hold about `ghosts` entries.
     pub fn resize(&mut self, ghosts: u64) {
         let wanted = usize::try_from(ghosts).unwrap_or(usize::MAX).div_ceil(WAYS).max(1);
-        let present = self.buckets.len();
-        if present > 0 && wanted.abs_diff(present) <= present / MISFIT_PART {
+        let current = self.buckets.len();
+        if current > 0 && wanted.abs_diff(current) <= current / RESIZE_TOLERANCE_DIVISOR {
             return;
         }
         let old = std::mem::take(&mut self.buckets);
         // Each bucket covers a range of hashes. When a bucket is split, every new bucket gets a full copy:
         // misplaced entries are never looked up and soon age out. When buckets are merged, only the first is
         // kept.
-        let inherited = |index: usize| old.get(index * present / wanted).copied().unwrap_or_default();
+        let inherited = |index: usize| old.get(index * current / wanted).copied().unwrap_or_default();
         self.buckets = (0..wanted).map(inherited).collect();
     }
 
-    /// Inserts a hash with its access count, capped at [`USES_MAX`].
-    pub fn insert(&mut self, hash: u64, uses: u8, epoch: u16) {
+    /// Inserts a hash with its access count, capped at [`FREQUENCY_MAX`].
+    pub fn insert(&mut self, hash: u64, frequency: u8, epoch: u16) {
         let Some((bucket, tag)) = self.bucket(hash, epoch) else { return };
         bucket.ghosts.copy_within(..WAYS - 1, 1);
-        bucket.ghosts[0] = tag | u16::from(uses.min(USES_MAX)) << USES_SHIFT;
+        bucket.ghosts[0] = tag | u16::from(frequency.min(FREQUENCY_MAX)) << FREQUENCY_SHIFT;
     }
 
     /// Removes and returns the ghost entry for `hash`, if there is one.
@@ -81,10 +81,10 @@ impl Ghosts {
             return None;
         }
         let index = bucket.ghosts.iter().position(|ghost| ghost & TAG_MASK == tag)?;
-        let uses = (bucket.ghosts[index] >> USES_SHIFT) as u8;
+        let frequency = (bucket.ghosts[index] >> FREQUENCY_SHIFT) as u8;
         bucket.ghosts.copy_within(index + 1.., index);
         bucket.ghosts[WAYS - 1] = 0;
-        Some(Ghost { uses, later: (index * self.buckets.len()) as u64 })
+        Some(Ghost { frequency, evictions_since: (index * self.buckets.len()) as u64 })
     }
 
     /// Prefetches the bucket for `hash`.
@@ -122,7 +122,7 @@ mod tests {
 
     #[test]
     fn recent_hashes_are_found_once_and_old_ones_are_dropped() {
-        let mut ghosts = Ghosts::default();
+        let mut ghosts = GhostQueue::default();
         assert_eq!(ghosts.take(7, 0), None);
         ghosts.resize(10_000);
         hashes(1, 30_000).for_each(|hash| ghosts.insert(hash, 3, 0));
@@ -136,7 +136,7 @@ mod tests {
 
     #[test]
     fn recent_hashes_survive_a_resize() {
-        let mut ghosts = Ghosts::default();
+        let mut ghosts = GhostQueue::default();
         ghosts.resize(1_000);
         hashes(2, 500).for_each(|hash| ghosts.insert(hash, 0, 0));
         ghosts.resize(5_000);
@@ -145,11 +145,11 @@ mod tests {
 
     #[test]
     fn access_counts_are_halved_each_epoch() {
-        let mut ghosts = Ghosts::default();
+        let mut ghosts = GhostQueue::default();
         ghosts.resize(1);
         ghosts.insert(1 << 40, 200, u16::MAX);
         ghosts.insert(2, 4, u16::MAX);
-        assert_eq!(ghosts.take(1 << 40, 0), Some(Ghost { uses: USES_MAX / 2, later: 1 }));
-        assert_eq!(ghosts.take(2, 100), Some(Ghost { uses: 0, later: 0 }));
+        assert_eq!(ghosts.take(1 << 40, 0), Some(Ghost { frequency: FREQUENCY_MAX / 2, evictions_since: 1 }));
+        assert_eq!(ghosts.take(2, 100), Some(Ghost { frequency: 0, evictions_since: 0 }));
     }
 }

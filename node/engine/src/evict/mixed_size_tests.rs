@@ -23,7 +23,7 @@ struct Cache {
 
 impl Cache {
     fn new(policy: &str) -> Self {
-        let mut cache = Self { node: Node::alone(), sizes: HashMap::new(), used_bytes: 0 };
+        let mut cache = Self { node: Node::standalone(), sizes: HashMap::new(), used_bytes: 0 };
         cache.set_policy(policy);
         cache
     }
@@ -49,13 +49,13 @@ impl Cache {
             "VALUE" => &value[..],
             _ => arg.as_bytes(),
         });
-        assert_ne!(self.node.run_words(&args.collect::<Vec<_>>())[0], b'-');
-        super::weigh_newcomer(&mut self.node.core.keyspace);
+        assert_ne!(self.node.run_binary(&args.collect::<Vec<_>>())[0], b'-');
+        super::weigh_new_collection(&mut self.node.core.keyspace);
         let size = self.bytes_of(key);
         self.used_bytes = self.used_bytes + size - self.sizes.insert(key.to_owned(), size).unwrap_or(0);
         while self.used_bytes > LIMIT_BYTES {
             let core = &mut self.node.core;
-            core.keyspace.effects.removals_wanted = true;
+            core.keyspace.effects.track_removals = true;
             core.evictor.evict_one(&mut core.keyspace, &mut core.server.rng).unwrap();
             for effect in core.keyspace.effects.take() {
                 if let Effect::Evicted { key, .. } = effect {
@@ -104,7 +104,7 @@ fn new_small_keys_survive_among_large_values() {
 fn new_small_keys_survive_among_large_values_stored_under_another_policy() {
     for policy in POLICIES {
         let mut cache = Cache::new("allkeys-lru");
-        cache.node.wait_ms(1_000);
+        cache.node.advance_ms(1_000);
         cache.fill(SET, "page", 300, LARGE);
         cache.set_policy(policy);
         cache.fill(SET, "session", 2_000, SMALL);

@@ -1,32 +1,32 @@
 //! Eviction: choosing which keys to remove when `maxmemory` is reached.
 
 mod access;
+mod admission_queue;
 mod advisor;
-mod arrivals;
 mod capacity;
 mod evictor;
 mod ghosts;
-mod influx;
-mod lasting;
-mod least_used;
 #[cfg(test)]
 mod mixed_size_tests;
 mod policy;
 mod pool;
 mod protected;
-mod queues;
+mod queue_budget;
 mod s3fifo;
+mod s3fifo_evictor;
 mod sampled;
 mod shadow;
 mod sweep;
 mod tinylfu;
+mod tinylfu_evictor;
+mod unevictable;
 mod weight;
 
 pub use access::{AccessClock, LFU_COUNT_INITIAL};
-pub use advisor::{Advisor, Conditions, Estimate};
-pub use arrivals::weigh_newcomer;
+pub use admission_queue::weigh_new_collection;
+pub use advisor::{Advisor, CacheConditions, Estimate};
 pub use evictor::{Evictor, NoCandidate, time_budget_us};
-pub use lasting::lasting_bytes;
-pub use policy::{Policy, Tracked};
-pub use protected::Protected;
+pub use policy::{AccessMetric, Policy};
+pub use protected::ProtectedPatterns;
 pub use sampled::SampledEvictor;
+pub use unevictable::unevictable_bytes;

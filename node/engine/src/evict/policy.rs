@@ -29,18 +29,18 @@ pub enum Policy {
 
 /// The metric that an entry's access bits record.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Tracked {
+pub enum AccessMetric {
     /// Time of the last access (LRU).
     #[default]
-    Use,
+    LastAccess,
     /// Time of the last modification (LRM).
-    Change,
+    LastModification,
     /// Access frequency (LFU).
     Frequency,
     /// Queue position and access count in that queue (S3-FIFO).
-    Queue,
+    S3Fifo,
     /// Access count and insertion stamp (W-TinyLFU).
-    Count,
+    TinyLfu,
 }
 
 /// The order in which a policy evicts keys.
@@ -55,9 +55,9 @@ pub enum Ranking {
     /// Random order.
     Random,
     /// Keys at the tails of the S3-FIFO queues first.
-    Queue,
+    S3Fifo,
     /// Least frequently used first, except for keys in the W-TinyLFU window.
-    Count,
+    TinyLfu,
 }
 
 impl Policy {
@@ -130,24 +130,24 @@ impl Policy {
     }
 
     /// Returns the metric that access bits record under this policy.
-    pub const fn tracked(self) -> Tracked {
+    pub const fn access_metric(self) -> AccessMetric {
         match self {
-            Policy::AllKeysLfu | Policy::VolatileLfu => Tracked::Frequency,
-            Policy::AllKeysLrm | Policy::VolatileLrm => Tracked::Change,
-            Policy::AllKeysS3Fifo | Policy::VolatileS3Fifo => Tracked::Queue,
-            Policy::AllKeysWTinyLfu | Policy::VolatileWTinyLfu => Tracked::Count,
-            _ => Tracked::Use,
+            Policy::AllKeysLfu | Policy::VolatileLfu => AccessMetric::Frequency,
+            Policy::AllKeysLrm | Policy::VolatileLrm => AccessMetric::LastModification,
+            Policy::AllKeysS3Fifo | Policy::VolatileS3Fifo => AccessMetric::S3Fifo,
+            Policy::AllKeysWTinyLfu | Policy::VolatileWTinyLfu => AccessMetric::TinyLfu,
+            _ => AccessMetric::LastAccess,
         }
     }
 
     /// Whether keys are ranked by the time of their last access or modification (LRU and LRM).
-    pub const fn is_by_time(self) -> bool {
+    pub const fn is_recency_based(self) -> bool {
         matches!(self.ranking(), Some(Ranking::Idle))
     }
 
     /// Whether access bits record frequency, so that OBJECT FREQ works and OBJECT IDLETIME does not.
-    pub const fn counts_uses(self) -> bool {
-        matches!(self.tracked(), Tracked::Frequency | Tracked::Queue | Tracked::Count)
+    pub const fn tracks_frequency(self) -> bool {
+        matches!(self.access_metric(), AccessMetric::Frequency | AccessMetric::S3Fifo | AccessMetric::TinyLfu)
     }
 
     /// Returns the order in which candidates are evicted, or `None` for `noeviction`.
@@ -160,8 +160,8 @@ impl Policy {
             Policy::AllKeysLfu | Policy::VolatileLfu => Ranking::Frequency,
             Policy::VolatileTtl => Ranking::TimeToLive,
             Policy::AllKeysRandom | Policy::VolatileRandom => Ranking::Random,
-            Policy::AllKeysS3Fifo | Policy::VolatileS3Fifo => Ranking::Queue,
-            Policy::AllKeysWTinyLfu | Policy::VolatileWTinyLfu => Ranking::Count,
+            Policy::AllKeysS3Fifo | Policy::VolatileS3Fifo => Ranking::S3Fifo,
+            Policy::AllKeysWTinyLfu | Policy::VolatileWTinyLfu => Ranking::TinyLfu,
         })
     }
 }

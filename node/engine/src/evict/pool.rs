@@ -4,9 +4,9 @@
 const POOL_SIZE: usize = 24;
 /// Once the pool has this many candidates, a key is added only if it outscores the worst one. Worse keys
 /// would mostly be displaced right away, and inserting a key costs more than scoring it.
-const PLENTY: usize = 12;
+const SELECTIVE_THRESHOLD: usize = 12;
 /// Capacity that a candidate's key buffer retains for reuse.
-const KEY_BYTES_KEPT: usize = 256;
+const KEY_BUFFER_CAPACITY: usize = 256;
 
 /// A candidate for eviction.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -25,38 +25,38 @@ pub struct Candidate {
 pub struct EvictionPool {
     candidates: Vec<Candidate>,
     /// Removed candidates, kept so that their key buffers can be reused.
-    taken: Vec<Candidate>,
+    free_list: Vec<Candidate>,
 }
 
 impl EvictionPool {
     /// Adds a key to the pool if its score is high enough. `address` is the address of its entry.
     #[inline]
     pub fn offer<'a>(&mut self, score: u64, db: usize, address: usize, key: impl FnOnce() -> &'a [u8]) {
-        if self.candidates.len() < PLENTY || score > self.candidates[0].score {
-            self.keep(score, db, address, key());
+        if self.candidates.len() < SELECTIVE_THRESHOLD || score > self.candidates[0].score {
+            self.insert(score, db, address, key());
         }
     }
 
-    fn keep(&mut self, score: u64, db: usize, address: usize, key: &[u8]) {
-        let place = self.candidates.partition_point(|candidate| candidate.score < score);
+    fn insert(&mut self, score: u64, db: usize, address: usize, key: &[u8]) {
+        let index = self.candidates.partition_point(|candidate| candidate.score < score);
         let full = self.candidates.len() == POOL_SIZE;
         // Compare addresses because comparing keys is slower. If the address belonged to a different key,
         // this key is skipped until it is sampled again.
         if self.candidates.iter().any(|candidate| candidate.address == address) {
             return;
         }
-        let kept = if full {
+        let inserted = if full {
             // Replace the worst candidate.
-            self.candidates[..place].rotate_left(1);
-            &mut self.candidates[place - 1]
+            self.candidates[..index].rotate_left(1);
+            &mut self.candidates[index - 1]
         } else {
-            self.candidates.insert(place, self.taken.pop().unwrap_or_default());
-            &mut self.candidates[place]
+            self.candidates.insert(index, self.free_list.pop().unwrap_or_default());
+            &mut self.candidates[index]
         };
-        (kept.score, kept.db, kept.address) = (score, db, address);
-        kept.key.clear();
-        kept.key.shrink_to(KEY_BYTES_KEPT);
-        kept.key.extend_from_slice(key);
+        (inserted.score, inserted.db, inserted.address) = (score, db, address);
+        inserted.key.clear();
+        inserted.key.shrink_to(KEY_BUFFER_CAPACITY);
+        inserted.key.extend_from_slice(key);
     }
 
     /// Returns the candidate with the highest score.
@@ -66,9 +66,9 @@ impl EvictionPool {
 
     /// Removes and returns the best candidate. Its key may have been deleted or accessed since it was
     /// sampled.
-    pub fn take_best(&mut self) -> Option<&Candidate> {
-        self.taken.push(self.candidates.pop()?);
-        self.taken.last()
+    pub fn pop_best(&mut self) -> Option<&Candidate> {
+        self.free_list.push(self.candidates.pop()?);
+        self.free_list.last()
     }
 
     /// Discards all candidates. Call this when the meaning of scores changes.
@@ -90,7 +90,7 @@ mod tests {
             (0..2).for_each(|_| pool.offer(score, 0, index as usize, || key.as_bytes()));
         }
         let scores: Vec<u64> =
-            std::iter::from_fn(|| pool.take_best().map(|candidate| candidate.score)).collect();
+            std::iter::from_fn(|| pool.pop_best().map(|candidate| candidate.score)).collect();
         assert_eq!(scores, (76..100).rev().collect::<Vec<_>>());
     }
 }

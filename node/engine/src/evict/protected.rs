@@ -3,31 +3,31 @@
 use std::fmt;
 
 use crate::glob::Pattern;
-use crate::resp::split_words;
+use crate::resp::split_args;
 
 /// The key patterns of the `eviction-protect` setting.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Protected {
+pub struct ProtectedPatterns {
     patterns: Vec<Pattern>,
     /// The original text of the setting, for display.
     text: String,
 }
 
-impl Protected {
+impl ProtectedPatterns {
     /// Parses a space-separated list of patterns, each optionally quoted.
     ///
     /// # Errors
     /// If a quote is unbalanced, or if there is an unescaped comma. Such a comma was probably meant as a
     /// separator, and the resulting pattern would protect nothing.
     pub fn parse(text: &str) -> Result<Self, &'static str> {
-        let words = split_words(text.as_bytes()).ok_or("Unbalanced quotes in configuration line")?;
+        let args = split_args(text.as_bytes()).ok_or("Unbalanced quotes in configuration line")?;
         if has_bare_comma(text) {
             return Err(
                 "separate patterns with spaces, as in \"rq:* bull:*\"; to match a comma in a key, write \
                  [,]",
             );
         }
-        let patterns = words.iter().map(|word| Pattern::new(word)).collect();
+        let patterns = args.iter().map(|arg| Pattern::new(arg)).collect();
         Ok(Self { patterns, text: text.trim().to_owned() })
     }
 
@@ -38,13 +38,13 @@ impl Protected {
     }
 
     /// Whether every key is protected.
-    pub fn has_all(&self) -> bool {
+    pub fn matches_all(&self) -> bool {
         self.patterns.iter().any(|pattern| pattern.text() == b"*")
     }
 
     /// Whether `key` is protected.
     #[inline]
-    pub fn has(&self, key: &[u8]) -> bool {
+    pub fn matches(&self, key: &[u8]) -> bool {
         self.patterns.iter().any(|pattern| pattern.matches(key))
     }
 }
@@ -65,7 +65,7 @@ fn has_bare_comma(text: &str) -> bool {
     false
 }
 
-impl fmt::Display for Protected {
+impl fmt::Display for ProtectedPatterns {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(&self.text)
     }
@@ -77,26 +77,26 @@ mod tests {
 
     #[test]
     fn patterns_are_split_like_redis_config_arguments() {
-        let protected = Protected::parse(" celery* \"two words\" job:?? ").unwrap();
+        let protected = ProtectedPatterns::parse(" celery* \"two words\" job:?? ").unwrap();
         assert_eq!(protected.to_string(), "celery* \"two words\" job:??");
         for (key, is_protected) in
             [("celery", true), ("two words", true), ("job:12", true), ("job:1", false), ("two", false)]
         {
-            assert_eq!(protected.has(key.as_bytes()), is_protected, "{key}");
+            assert_eq!(protected.matches(key.as_bytes()), is_protected, "{key}");
         }
-        assert!(!protected.has_all() && Protected::parse("a *").unwrap().has_all());
-        assert!(Protected::parse("").unwrap().is_empty());
-        assert!(Protected::parse("\"open").is_err());
+        assert!(!protected.matches_all() && ProtectedPatterns::parse("a *").unwrap().matches_all());
+        assert!(ProtectedPatterns::parse("").unwrap().is_empty());
+        assert!(ProtectedPatterns::parse("\"open").is_err());
     }
 
     #[test]
     fn comma_is_rejected_unless_escaped_or_in_brackets() {
         for text in ["bull:*,rq:*", "a, b", "[a],b", "[a,b", "[],b", "[a][b,c"] {
-            assert!(Protected::parse(text).unwrap_err().starts_with("separate patterns"), "{text}");
+            assert!(ProtectedPatterns::parse(text).unwrap_err().starts_with("separate patterns"), "{text}");
         }
         assert!(has_bare_comma(&format!("{},", "[".repeat(5_000_000))));
         for text in ["a[,]b", "a\\,b"] {
-            assert!(Protected::parse(text).unwrap().has(b"a,b"), "{text}");
+            assert!(ProtectedPatterns::parse(text).unwrap().matches(b"a,b"), "{text}");
         }
     }
 }

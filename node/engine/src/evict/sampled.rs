@@ -2,13 +2,13 @@
 //! are delegated to their own evictors.
 
 use super::access::AccessClock;
-use super::capacity::Capacity;
+use super::capacity::CapacityEstimator;
 use super::evictor::{Evictor, NoCandidate};
-use super::least_used::LeastUsedEvictor;
 use super::policy::{Policy, Ranking};
 use super::pool::EvictionPool;
-use super::queues::QueueEvictor;
+use super::s3fifo_evictor::S3FifoEvictor;
 use super::sweep::{Scope, Sweep};
+use super::tinylfu_evictor::TinyLfuEvictor;
 use crate::clock::Rng;
 use crate::keyspace::{EntryRef, Keyspace};
 
@@ -26,9 +26,9 @@ pub struct SampledEvictor {
     samples: usize,
     sweep: Sweep,
     pool: EvictionPool,
-    queues: QueueEvictor,
-    least_used: LeastUsedEvictor,
-    capacity: Capacity,
+    s3fifo: S3FifoEvictor,
+    tinylfu: TinyLfuEvictor,
+    capacity: CapacityEstimator,
 }
 
 impl Default for SampledEvictor {
@@ -38,9 +38,9 @@ impl Default for SampledEvictor {
             samples: 5,
             sweep: Sweep::default(),
             pool: EvictionPool::default(),
-            queues: QueueEvictor::default(),
-            least_used: LeastUsedEvictor::default(),
-            capacity: Capacity::default(),
+            s3fifo: S3FifoEvictor::default(),
+            tinylfu: TinyLfuEvictor::default(),
+            capacity: CapacityEstimator::default(),
         }
     }
 }
@@ -49,9 +49,9 @@ impl Evictor for SampledEvictor {
     fn configure(&mut self, policy: Policy, samples: usize) {
         if policy != self.policy {
             self.pool.clear();
-            self.queues = QueueEvictor::default();
-            self.least_used = LeastUsedEvictor::default();
-            self.capacity = Capacity::default();
+            self.s3fifo = S3FifoEvictor::default();
+            self.tinylfu = TinyLfuEvictor::default();
+            self.capacity = CapacityEstimator::default();
         }
         self.policy = policy;
         self.samples = samples.max(1);
@@ -59,16 +59,16 @@ impl Evictor for SampledEvictor {
 
     fn evict_one(&mut self, keyspace: &mut Keyspace, rng: &mut Rng) -> Result<(), NoCandidate> {
         let scope = Scope { volatile_only: self.policy.is_volatile_only(), samples: self.samples };
-        let more = Scope { samples: self.samples.max(QUEUE_SAMPLES_MIN), ..scope };
+        let wider_scope = Scope { samples: self.samples.max(QUEUE_SAMPLES_MIN), ..scope };
         match self.policy.ranking().ok_or(NoCandidate)? {
             Ranking::Random => self.evict_random(keyspace, rng),
-            Ranking::Queue => {
+            Ranking::S3Fifo => {
                 let capacity_bytes = self.capacity.estimate(keyspace, scope, rng);
-                self.queues.evict_one(keyspace, more, capacity_bytes)
+                self.s3fifo.evict_one(keyspace, wider_scope, capacity_bytes)
             }
-            Ranking::Count => {
+            Ranking::TinyLfu => {
                 let capacity_bytes = self.capacity.estimate(keyspace, scope, rng);
-                self.least_used.evict_one(keyspace, more, capacity_bytes)
+                self.tinylfu.evict_one(keyspace, wider_scope, capacity_bytes)
             }
             ranking => self.evict_best(keyspace, ranking, scope),
         }
@@ -116,16 +116,16 @@ impl SampledEvictor {
             let Self { sweep, pool, .. } = self;
             if round > 0 || sweep.is_due() {
                 let clock = &keyspace.access_clock;
-                sweep.next(keyspace, scope, |db, entry| {
+                sweep.next_batch(keyspace, scope, |db, entry| {
                     pool.offer(score(entry, ranking, clock), db, entry.address(), || entry.key());
                 });
             }
-            while let Some(candidate) = pool.take_best() {
+            while let Some(candidate) = pool.pop_best() {
                 let key = keyspace.hash_key(&candidate.key);
                 let Some(entry) = keyspace.database(candidate.db).find(&key) else { continue };
                 // The key may have been accessed, or lost its TTL, since it was sampled.
-                let is_as_before = score(entry, ranking, &keyspace.access_clock) >= candidate.score;
-                if is_as_before && scope.has(entry) && keyspace.evict(candidate.db, &key) {
+                let is_still_candidate = score(entry, ranking, &keyspace.access_clock) >= candidate.score;
+                if is_still_candidate && scope.contains(entry) && keyspace.evict(candidate.db, &key) {
                     return Ok(());
                 }
             }
@@ -137,9 +137,9 @@ impl SampledEvictor {
 /// Returns the eviction score. Keys with higher scores are evicted first.
 fn score(entry: EntryRef<'_>, ranking: Ranking, clock: &AccessClock) -> u64 {
     match ranking {
-        Ranking::Idle => clock.idle_ms(entry.access()),
-        Ranking::Frequency => u64::from(u8::MAX - clock.frequency(entry.access())),
+        Ranking::Idle => clock.idle_ms(entry.access_bits()),
+        Ranking::Frequency => u64::from(u8::MAX - clock.frequency(entry.access_bits())),
         Ranking::TimeToLive => u64::MAX - entry.expiry_ms().map_or(u64::MAX, |ms| ms.max(0) as u64),
-        Ranking::Random | Ranking::Queue | Ranking::Count => 0,
+        Ranking::Random | Ranking::S3Fifo | Ranking::TinyLfu => 0,
     }
 }

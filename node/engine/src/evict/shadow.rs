@@ -6,37 +6,37 @@ use super::evictor::Evictor;
 use super::policy::Policy;
 use super::sampled::SampledEvictor;
 use crate::clock::Rng;
-use crate::keyspace::{Keyspace, NewExpiry, NewValue, Use, UseKind};
+use crate::keyspace::{AccessEvent, AccessKind, Keyspace, NewExpiry, NewValue};
 use crate::memory::count_heap_bytes;
 
 /// Hash tag that puts all shadow keys in one slot, since there are few of them.
-const TAG: &[u8] = b"{s}";
-const KEY_BYTES: usize = TAG.len() + size_of::<u64>();
+const HASH_TAG: &[u8] = b"{s}";
+const KEY_BYTES: usize = HASH_TAG.len() + size_of::<u64>();
 /// Expiry time for shadow keys that have a TTL. They are removed only when the real key expires.
-const FAR_MS: i64 = i64::MAX;
+const NEVER_EXPIRES_MS: i64 = i64::MAX;
 
 /// A simulated cache with its own policy and size.
-pub struct Shadow {
+pub struct ShadowCache {
     pub policy: Policy,
     /// Size relative to the real cache.
-    pub size: f64,
+    pub size_factor: f64,
     keyspace: Keyspace,
     evictor: SampledEvictor,
     rng: Rng,
 }
 
-impl std::fmt::Debug for Shadow {
+impl std::fmt::Debug for ShadowCache {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(formatter, "Shadow {{ {} x {} }}", self.policy, self.size)
+        write!(formatter, "Shadow {{ {} x {} }}", self.policy, self.size_factor)
     }
 }
 
-impl Shadow {
+impl ShadowCache {
     /// Creates an empty shadow cache.
-    pub fn new(policy: Policy, size: f64, seed: u64) -> Self {
+    pub fn new(policy: Policy, size_factor: f64, seed: u64) -> Self {
         Self {
             policy,
-            size,
+            size_factor,
             keyspace: Keyspace::new([seed, 2, 3, 4], 1),
             evictor: SampledEvictor::default(),
             rng: Rng::from_seed(seed),
@@ -57,49 +57,53 @@ impl Shadow {
 
     /// Replays an access to the real keyspace and returns true on a hit. `keys` is the real key count, scaled
     /// by the sampling rate.
-    pub fn follow(&mut self, used: Use, keys: f64) -> bool {
+    pub fn replay(&mut self, access: AccessEvent, keys: f64) -> bool {
         let before = self.keyspace.slab_bytes();
-        let found = self.apply(used, keys);
+        let found = self.apply(access, keys);
         // Slab memory is counted per keyspace, and nothing queries this one, so count it as heap memory.
         count_heap_bytes(before, self.keyspace.slab_bytes());
         found
     }
 
-    fn apply(&mut self, used: Use, keys: f64) -> bool {
+    fn apply(&mut self, access: AccessEvent, keys: f64) -> bool {
         let mut name = [0; KEY_BYTES];
-        name[..TAG.len()].copy_from_slice(TAG);
-        name[TAG.len()..].copy_from_slice(&used.hash.to_le_bytes());
+        name[..HASH_TAG.len()].copy_from_slice(HASH_TAG);
+        name[HASH_TAG.len()..].copy_from_slice(&access.hash.to_le_bytes());
         let key = self.keyspace.hash_key(&name);
-        let found = self.keyspace.database(0).find(&key).map(|entry| entry.access());
-        match (used.kind, found) {
-            (UseKind::Removed, _) => {
+        let found = self.keyspace.database(0).find(&key).map(|entry| entry.access_bits());
+        match (access.kind, found) {
+            (AccessKind::Removed, _) => {
                 self.keyspace.database_mut(0).remove(&key);
             }
-            (UseKind::Hit | UseKind::Miss | UseKind::Changed, Some(bits)) => {
+            (AccessKind::Hit | AccessKind::Miss | AccessKind::Changed, Some(bits)) => {
                 let clock = &mut self.keyspace.access_clock;
-                let bits = if used.kind == UseKind::Changed { clock.change(bits) } else { clock.touch(bits) };
+                let bits = if access.kind == AccessKind::Changed {
+                    clock.touch_modified(bits)
+                } else {
+                    clock.touch(bits)
+                };
                 self.keyspace.database_mut(0).set_access_bits(&key, bits);
             }
             // A client stores a key after a miss. The key exists here, so that write would not have happened.
-            (UseKind::Created, Some(_)) | (UseKind::Miss, None) | (UseKind::Flushed, _) => {}
-            (UseKind::Hit | UseKind::Created | UseKind::Changed, None) => {
-                let expiry = if used.expires { NewExpiry::At(FAR_MS) } else { NewExpiry::None };
+            (AccessKind::Created, Some(_)) | (AccessKind::Miss, None) | (AccessKind::Flushed, _) => {}
+            (AccessKind::Hit | AccessKind::Created | AccessKind::Changed, None) => {
+                let expiry = if access.expires { NewExpiry::At(NEVER_EXPIRES_MS) } else { NewExpiry::None };
                 self.keyspace.database_mut(0).set(&key, NewValue::Int(0), expiry);
-                self.keep_size(keys);
+                self.evict_to_size(keys);
             }
         }
         found.is_some()
     }
 
-    fn keep_size(&mut self, keys: f64) {
+    fn evict_to_size(&mut self, keys: f64) {
         let Self { keyspace, evictor, rng, .. } = self;
-        while keyspace.total_len() as f64 > (keys * self.size).max(1.0)
+        while keyspace.total_len() as f64 > (keys * self.size_factor).max(1.0)
             && evictor.evict_one(keyspace, rng).is_ok()
         {}
     }
 }
 
-impl Drop for Shadow {
+impl Drop for ShadowCache {
     fn drop(&mut self) {
         count_heap_bytes(self.keyspace.slab_bytes(), 0);
     }

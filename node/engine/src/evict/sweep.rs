@@ -4,11 +4,11 @@ use crate::keyspace::{EntryRef, Keyspace};
 
 /// Evictions served by one batch of samples. Batching overlaps the cache misses, and the victims are still in
 /// the CPU cache when they are evicted.
-const EVICTIONS_PER_LOOK: usize = 8;
+const EVICTIONS_PER_BATCH: usize = 8;
 
 /// Initial capacity for a batch. It is larger than the sample size because keys that share a scan position
 /// are returned together.
-const FOUND_EXPECTED: usize = 80;
+const BATCH_CAPACITY: usize = 80;
 
 /// The position of the cyclic scan. It visits every key equally often, whereas random sampling would miss
 /// some of the best candidates for a long time.
@@ -20,7 +20,7 @@ pub struct Sweep {
     /// those.
     seen: u64,
     /// Evictions remaining until the next batch.
-    left: usize,
+    remaining: usize,
 }
 
 /// The set of evictable keys and the sample size.
@@ -39,7 +39,7 @@ impl Scope {
     }
 
     /// Whether `entry` is evictable.
-    pub fn has(self, entry: EntryRef<'_>) -> bool {
+    pub fn contains(self, entry: EntryRef<'_>) -> bool {
         !self.volatile_only || entry.expiry_ms().is_some()
     }
 }
@@ -47,40 +47,45 @@ impl Scope {
 impl Sweep {
     /// Counts one eviction and returns whether it needs a new batch of samples.
     pub fn is_due(&mut self) -> bool {
-        let is_due = self.left == 0;
-        self.left = self.left.saturating_sub(1);
+        let is_due = self.remaining == 0;
+        self.remaining = self.remaining.saturating_sub(1);
         is_due
     }
 
     /// Calls `visit` with the database number and entry of the next keys in each database, skipping protected
     /// keys.
-    pub fn next(&mut self, keyspace: &Keyspace, scope: Scope, mut visit: impl FnMut(usize, EntryRef<'_>)) {
+    pub fn next_batch(
+        &mut self,
+        keyspace: &Keyspace,
+        scope: Scope,
+        mut visit: impl FnMut(usize, EntryRef<'_>),
+    ) {
         let has_protected = keyspace.has_protected();
         let mut visit = |db, entry: EntryRef<'_>| {
             if !has_protected || !keyspace.is_protected(entry.key()) {
                 visit(db, entry);
             }
         };
-        let samples = scope.samples.saturating_mul(EVICTIONS_PER_LOOK);
-        self.left = EVICTIONS_PER_LOOK - 1;
+        let samples = scope.samples.saturating_mul(EVICTIONS_PER_BATCH);
+        self.remaining = EVICTIONS_PER_BATCH - 1;
         self.cursors.resize(keyspace.database_count(), 0);
         for db in keyspace.database_numbers() {
             let database = keyspace.database(db);
             if !scope.volatile_only {
-                let mut found = Vec::with_capacity(FOUND_EXPECTED);
+                let mut batch = Vec::with_capacity(BATCH_CAPACITY);
                 // Wrap around after the last key.
                 for _ in 0..2 {
-                    let left = samples.saturating_sub(found.len());
-                    self.cursors[db] = database.scan(self.cursors[db], left, |entry| {
+                    let remaining = samples.saturating_sub(batch.len());
+                    self.cursors[db] = database.scan(self.cursors[db], remaining, |entry| {
                         // Prefetch the whole batch, so that the cache misses overlap.
                         entry.prefetch();
-                        found.push(entry);
+                        batch.push(entry);
                     });
-                    if self.cursors[db] != 0 || found.len() >= samples {
+                    if self.cursors[db] != 0 || batch.len() >= samples {
                         break;
                     }
                 }
-                found.into_iter().for_each(|entry| visit(db, entry));
+                batch.into_iter().for_each(|entry| visit(db, entry));
             } else if database.volatile_len() > 0 {
                 let rank = self.seen % database.volatile_len();
                 database.visit_from(rank, samples, true, |entry| visit(db, entry));

@@ -11,8 +11,8 @@
 //! Source: Einziger, Friedman and Manes, "TinyLFU: A highly efficient cache admission policy", ACM TOS 2017;
 //! Einziger, Eytan, Friedman and Manes, "Adaptive software cache management", Middleware 2018.
 
-use super::ghosts::{Ghosts, USES_MAX};
-use super::influx::Influx;
+use super::ghosts::{FREQUENCY_MAX, GhostQueue};
+use super::queue_budget::QueueBudget;
 
 const COUNT_MASK: u32 = 0xf;
 const EPOCH_SHIFT: u32 = 4;
@@ -24,7 +24,7 @@ const STAMP_MASK: u64 = 0xffff;
 /// wraparound safe.
 const RANKS_MAX: u64 = 1 << 13;
 /// Clock units per stamp: the clock is a fixed-point number.
-const STAMP: u64 = 1 << 24;
+const TICKS_PER_STAMP: u64 = 1 << 24;
 /// A score holds the insertion stamp in its low 40 bits, then the size class, then the inverted frequency.
 const SIZE_SHIFT: u32 = 40;
 const SCORE_SHIFT: u32 = 48;
@@ -33,19 +33,19 @@ const SIZE_CLASS_BITS: u32 = 2;
 /// Ghost entries per eight keys, which costs less than four bytes per key.
 const GHOSTS_PER_8_KEYS: u64 = 15;
 /// All counts are halved when the number of counted accesses reaches this multiple of the key count.
-const USES_PER_EPOCH: u64 = 20;
+const ACCESSES_PER_EPOCH: u64 = 20;
 /// The window is resized each time the number of requests reaches this multiple of the key count.
 const REQUESTS_PER_STEP: u64 = 2;
 const WINDOW_MIN: f64 = 0.01;
 const WINDOW_MAX: f64 = 0.8;
 /// The largest window that is tracked in a queue. A larger one would cost more than three bytes per key in
 /// the cache.
-const LISTED_SHARE_MAX: f64 = 1.0 / 3.0;
+const QUEUED_SHARE_MAX: f64 = 1.0 / 3.0;
 /// Initial hill-climbing step, as a fraction of the cache. The step decays with each adjustment, and is reset
-/// when the hit rate changes by `HITS_CHANGED` or more.
+/// when the hit rate changes by `STEP_RESTART_THRESHOLD` or more.
 const STEP: f64 = 0.0625;
 const STEP_DECAY: f64 = 0.98;
-const HITS_CHANGED: f64 = 0.05;
+const STEP_RESTART_THRESHOLD: f64 = 0.05;
 
 /// Global W-TinyLFU state, in addition to the access bits of each entry.
 #[derive(Debug)]
@@ -58,10 +58,10 @@ pub struct TinyLfu {
     /// Number of keys in the window.
     window_keys: u64,
     /// Accesses counted towards the next halving. `epoch` is the number of halvings so far.
-    uses: u64,
+    accesses: u64,
     epoch: u16,
     window: Window,
-    pub(super) ghosts: Ghosts,
+    pub(super) ghosts: GhostQueue,
 }
 
 /// The admission window: the share of the cache reserved for new keys, and the state for adapting it.
@@ -83,14 +83,14 @@ impl Default for TinyLfu {
         let window =
             Window { share: WINDOW_MIN, step: STEP, hits: 0, requests: 0, near_misses: 0, hit_rate: 0.0 };
         Self {
-            step: STAMP,
+            step: TICKS_PER_STAMP,
             clock: 0,
             keys: 0,
             window_keys: 0,
-            uses: 0,
+            accesses: 0,
             epoch: 0,
             window,
-            ghosts: Ghosts::default(),
+            ghosts: GhostQueue::default(),
         }
     }
 }
@@ -109,7 +109,8 @@ impl Window {
             _ => -self.step,
         };
         self.share = (self.share + step).clamp(WINDOW_MIN, WINDOW_MAX);
-        self.step = if change.abs() >= HITS_CHANGED { STEP.copysign(step) } else { step * STEP_DECAY };
+        self.step =
+            if change.abs() >= STEP_RESTART_THRESHOLD { STEP.copysign(step) } else { step * STEP_DECAY };
         (self.hit_rate, self.hits, self.requests, self.near_misses) = (hit_rate, 0, 0, 0);
     }
 }
@@ -121,10 +122,10 @@ impl TinyLfu {
     }
 
     /// Prepares to evict from a cache of `keys` keys in `capacity_bytes`.
-    pub fn begin(&mut self, keys: u64, capacity_bytes: u64, influx: &mut Influx) {
+    pub fn prepare_eviction(&mut self, keys: u64, capacity_bytes: u64, queue_budget: &mut QueueBudget) {
         self.keys = keys;
-        self.window_keys = influx.length(self.window.share, keys, capacity_bytes);
-        self.step = (STAMP * RANKS_MAX / keys.max(1)).clamp(1, STAMP);
+        self.window_keys = queue_budget.length(self.window.share, keys, capacity_bytes);
+        self.step = (TICKS_PER_STAMP * RANKS_MAX / keys.max(1)).clamp(1, TICKS_PER_STAMP);
         self.ghosts.resize(keys * GHOSTS_PER_8_KEYS / 8);
     }
 
@@ -137,33 +138,34 @@ impl TinyLfu {
         if self.keys > 0 && self.window.requests >= REQUESTS_PER_STEP * self.keys {
             self.window.adapt();
         }
-        self.uses += 1;
-        if self.keys > 0 && self.uses >= USES_PER_EPOCH * self.keys {
-            self.uses /= 2;
+        self.accesses += 1;
+        if self.keys > 0 && self.accesses >= ACCESSES_PER_EPOCH * self.keys {
+            self.accesses /= 2;
             self.epoch = self.epoch.wrapping_add(1);
         }
         let ghost = self.ghosts.take(hash, self.epoch);
-        let is_near_miss = ghost.is_some_and(|ghost| ghost.uses <= 1 && ghost.later < self.keys);
+        let is_near_miss =
+            ghost.is_some_and(|ghost| ghost.frequency <= 1 && ghost.evictions_since < self.keys);
         self.window.near_misses += u64::from(is_near_miss);
-        self.admit_used(ghost.map_or(0, |ghost| ghost.uses) + 1)
+        self.admit_with_frequency(ghost.map_or(0, |ghost| ghost.frequency) + 1)
     }
 
     /// Returns the access bits for a new key with a known access count.
-    pub fn admit_used(&mut self, uses: u8) -> u32 {
+    pub fn admit_with_frequency(&mut self, accesses: u8) -> u32 {
         self.clock += self.step;
-        self.bits(uses.min(USES_MAX))
+        self.bits(accesses.min(FREQUENCY_MAX))
     }
 
     /// Returns the access bits after one more access.
     #[inline]
-    pub fn used(&mut self, bits: u32) -> u32 {
+    pub fn touch(&mut self, bits: u32) -> u32 {
         self.window.hits += 1;
         self.window.requests += 1;
         let count = self.frequency(bits);
-        if count == USES_MAX {
+        if count == FREQUENCY_MAX {
             return bits;
         }
-        self.uses += 1;
+        self.accesses += 1;
         bits & !((1 << STAMP_SHIFT) - 1) | self.with_epoch(count + 1)
     }
 
@@ -178,7 +180,7 @@ impl TinyLfu {
     /// [`window_length`](Self::window_length).
     #[inline]
     pub fn age(&self, bits: u32) -> u64 {
-        (self.clock / STAMP).wrapping_sub(u64::from(bits >> STAMP_SHIFT)) & STAMP_MASK
+        (self.clock / TICKS_PER_STAMP).wrapping_sub(u64::from(bits >> STAMP_SHIFT)) & STAMP_MASK
     }
 
     /// Returns the eviction score. The highest score is evicted first: the least frequently used key, then
@@ -186,35 +188,37 @@ impl TinyLfu {
     #[inline]
     pub fn score(&self, bits: u32, bytes: u64) -> u64 {
         let size_class = u64::from(bytes.max(1).ilog2() / SIZE_CLASS_BITS);
-        let came = (self.clock / STAMP).saturating_sub(self.age(bits));
-        u64::from(USES_MAX - self.frequency(bits)) << SCORE_SHIFT | size_class << SIZE_SHIFT | came
+        let inserted_at = (self.clock / TICKS_PER_STAMP).saturating_sub(self.age(bits));
+        u64::from(FREQUENCY_MAX - self.frequency(bits)) << SCORE_SHIFT
+            | size_class << SIZE_SHIFT
+            | inserted_at
     }
 
     /// Extracts the access count from a score.
     #[inline]
-    pub fn uses_of(score: u64) -> u8 {
-        USES_MAX - (score >> SCORE_SHIFT) as u8
+    pub fn frequency_from_score(score: u64) -> u8 {
+        FREQUENCY_MAX - (score >> SCORE_SHIFT) as u8
     }
 
     /// Returns the length of the window in stamps.
     pub fn window_length(&self) -> u64 {
-        self.window_keys * self.step / STAMP
+        self.window_keys * self.step / TICKS_PER_STAMP
     }
 
     /// Returns the number of keys in the window, or 0 if the window is too large to track in a queue.
-    pub fn listed_keys(&self) -> u64 {
-        if self.window.share <= LISTED_SHARE_MAX { self.window_keys } else { 0 }
+    pub fn admission_queue_len(&self) -> u64 {
+        if self.window.share <= QUEUED_SHARE_MAX { self.window_keys } else { 0 }
     }
 
     /// Records an evicted key in the ghost queue.
-    pub fn evicted(&mut self, bits: u32, hash: u64) {
-        let uses = self.frequency(bits);
-        self.ghosts.insert(hash, uses, self.epoch);
+    pub fn record_eviction(&mut self, bits: u32, hash: u64) {
+        let accesses = self.frequency(bits);
+        self.ghosts.insert(hash, accesses, self.epoch);
     }
 
     /// Returns the access bits for a key that is inserted now.
     fn bits(&self, count: u8) -> u32 {
-        (((self.clock / STAMP) & STAMP_MASK) as u32) << STAMP_SHIFT | self.with_epoch(count)
+        (((self.clock / TICKS_PER_STAMP) & STAMP_MASK) as u32) << STAMP_SHIFT | self.with_epoch(count)
     }
 
     #[inline]
@@ -229,41 +233,44 @@ mod tests {
 
     #[test]
     fn frequency_survives_eviction_and_is_halved_each_epoch() {
-        let mut counts = TinyLfu::default();
-        counts.begin(100, 0, &mut Influx::default());
-        let mut bits = counts.admit(1, true);
-        (0..20).for_each(|_| bits = counts.used(bits));
-        assert_eq!(counts.frequency(bits), USES_MAX);
-        counts.evicted(bits, 1);
-        let again = counts.admit(1, true);
-        assert_eq!(counts.frequency(again), USES_MAX);
-        let mut other = counts.admit(2, true);
-        while counts.epoch == 0 {
-            other =
-                if counts.frequency(other) == USES_MAX { counts.admit(2, true) } else { counts.used(other) };
+        let mut tinylfu = TinyLfu::default();
+        tinylfu.prepare_eviction(100, 0, &mut QueueBudget::default());
+        let mut bits = tinylfu.admit(1, true);
+        (0..20).for_each(|_| bits = tinylfu.touch(bits));
+        assert_eq!(tinylfu.frequency(bits), FREQUENCY_MAX);
+        tinylfu.record_eviction(bits, 1);
+        let again = tinylfu.admit(1, true);
+        assert_eq!(tinylfu.frequency(again), FREQUENCY_MAX);
+        let mut other = tinylfu.admit(2, true);
+        while tinylfu.epoch == 0 {
+            other = if tinylfu.frequency(other) == FREQUENCY_MAX {
+                tinylfu.admit(2, true)
+            } else {
+                tinylfu.touch(other)
+            };
         }
-        assert_eq!(counts.frequency(again), USES_MAX / 2);
-        assert_eq!(counts.snapshot().frequency(again), USES_MAX / 2);
+        assert_eq!(tinylfu.frequency(again), FREQUENCY_MAX / 2);
+        assert_eq!(tinylfu.snapshot().frequency(again), FREQUENCY_MAX / 2);
     }
 
     #[test]
     fn victims_are_ranked_by_lowest_frequency_then_largest_then_newest() {
-        let mut counts = TinyLfu::default();
-        let (old, new) = (counts.admit(1, true), counts.admit(2, true));
-        let used = counts.used(new);
+        let mut tinylfu = TinyLfu::default();
+        let (old, new) = (tinylfu.admit(1, true), tinylfu.admit(2, true));
+        let used = tinylfu.touch(new);
         let ranking = [(used, 100), (used, 1 << 30), (old, 100), (new, 100), (old, 1_000)];
-        assert!(ranking.map(|(bits, bytes)| counts.score(bits, bytes)).is_sorted_by(|low, high| low < high));
+        assert!(ranking.map(|(bits, bytes)| tinylfu.score(bits, bytes)).is_sorted_by(|low, high| low < high));
     }
 
     #[test]
     fn repeatedly_evicted_key_counts_as_one_near_miss() {
-        let mut counts = TinyLfu::default();
-        counts.begin(100, 0, &mut Influx::default());
+        let mut tinylfu = TinyLfu::default();
+        tinylfu.prepare_eviction(100, 0, &mut QueueBudget::default());
         for _ in 0..5 {
-            let bits = counts.admit(1, true);
-            counts.evicted(bits, 1);
+            let bits = tinylfu.admit(1, true);
+            tinylfu.record_eviction(bits, 1);
         }
-        assert_eq!(counts.window.near_misses, 1);
+        assert_eq!(tinylfu.window.near_misses, 1);
     }
 
     #[test]

@@ -16,15 +16,15 @@ use rustix::io::Errno;
 use rustix::net::{self, RecvFlags, SendAncillaryBuffer, SendFlags};
 
 use crate::disk::Waker;
-use crate::replication::{LONG_BYTES, Piece};
+use crate::replication::{Chunk, ZERO_COPY_BYTES_MIN};
 use crate::tls::TlsStream;
 
 /// Maximum number of pieces per `sendmsg` call.
 const PIECES_MAX: usize = 64;
 /// The size of each read, which is also the maximum length of a reply.
-const ANSWER_BYTES_MAX: usize = 4 << 10;
+const REPLY_BYTES_MAX: usize = 4 << 10;
 /// A data thread that paused for backpressure is woken when the send queue drops to this size.
-const ROOM_BELOW_BYTES: u64 = 2 << 20;
+const LOW_WATER_BYTES: u64 = 2 << 20;
 
 /// State shared by the data thread and the link thread.
 #[derive(Debug)]
@@ -32,27 +32,27 @@ struct Shared {
     /// Wakes the link thread.
     waker: Waker,
     /// True while the link thread is blocked in `poll`.
-    sleeps: AtomicBool,
+    is_sleeping: AtomicBool,
     /// Total bytes written to the socket.
     written: AtomicU64,
     /// The number of the last mark that the target acknowledged.
-    answered: AtomicU64,
+    acked_mark: AtomicU64,
     /// The target replied `NOACK` to the last mark, which only means that its replicas are lagging.
     is_unconfirmed: AtomicBool,
     /// The data thread wants a wakeup when the send queue has drained.
-    wants_room: AtomicBool,
+    wants_drain_wakeup: AtomicBool,
     /// The error that ended the link.
-    problem: Mutex<Option<String>>,
+    error: Mutex<Option<String>>,
 }
 
 /// The data thread's handle to the connection. Dropping it closes the connection.
 #[derive(Debug)]
 pub struct Link {
-    pieces: Option<Sender<Piece>>,
+    pieces: Option<Sender<Chunk>>,
     shared: Arc<Shared>,
     queued_bytes: u64,
     /// The length and end offset of each large piece that is not completely sent yet.
-    long: VecDeque<(u64, u64)>,
+    large_pieces: VecDeque<(u64, u64)>,
 }
 
 impl Link {
@@ -72,66 +72,66 @@ impl Link {
         let _ = net::sockopt::set_tcp_nodelay(&socket, true);
         let shared = Arc::new(Shared {
             waker: Waker::new()?,
-            sleeps: AtomicBool::new(false),
+            is_sleeping: AtomicBool::new(false),
             written: AtomicU64::new(0),
-            answered: AtomicU64::new(0),
+            acked_mark: AtomicU64::new(0),
             is_unconfirmed: AtomicBool::new(false),
-            wants_room: AtomicBool::new(false),
-            problem: Mutex::new(None),
+            wants_drain_wakeup: AtomicBool::new(false),
+            error: Mutex::new(None),
         });
         let (sender, pieces) = channel();
-        let mut thread = Thread {
+        let mut thread = LinkThread {
             socket,
             tls,
             pieces,
             queue: VecDeque::new(),
-            skipped: 0,
-            left_bytes: 0,
+            front_sent_bytes: 0,
+            unsent_bytes: 0,
             input: received.to_vec(),
             shared: Arc::clone(&shared),
             waker,
         };
         std::thread::Builder::new().name("pycluster-export".to_owned()).spawn(move || thread.run())?;
-        Ok(Self { pieces: Some(sender), shared, queued_bytes: 0, long: VecDeque::new() })
+        Ok(Self { pieces: Some(sender), shared, queued_bytes: 0, large_pieces: VecDeque::new() })
     }
 
     /// Queues a piece for sending.
-    pub fn send(&mut self, piece: Piece) {
+    pub fn send(&mut self, piece: Chunk) {
         let length = piece.as_ref().len();
         self.queued_bytes += length as u64;
-        if length >= LONG_BYTES {
-            self.long.push_back((length as u64, self.queued_bytes));
+        if length >= ZERO_COPY_BYTES_MIN {
+            self.large_pieces.push_back((length as u64, self.queued_bytes));
         }
         // If the thread has exited, it has already recorded the error.
         let _ = self.pieces.as_ref().map(|pieces| pieces.send(piece));
-        if self.shared.sleeps.swap(false, Ordering::SeqCst) {
+        if self.shared.is_sleeping.swap(false, Ordering::SeqCst) {
             self.shared.waker.wake();
         }
     }
 
     /// Returns the number of queued bytes not yet written to the socket.
-    pub fn waiting_bytes(&self) -> u64 {
+    pub fn unsent_bytes(&self) -> u64 {
         self.queued_bytes - self.shared.written.load(Ordering::SeqCst)
     }
 
     /// Returns the number of queued bytes, excluding the largest piece, which cannot be split.
     pub fn excess_bytes(&mut self) -> u64 {
         let written = self.shared.written.load(Ordering::SeqCst);
-        while self.long.front().is_some_and(|(_, end)| *end <= written) {
-            self.long.pop_front();
+        while self.large_pieces.front().is_some_and(|(_, end)| *end <= written) {
+            self.large_pieces.pop_front();
         }
-        let longest = self.long.iter().map(|(length, _)| *length).max();
+        let longest = self.large_pieces.iter().map(|(length, _)| *length).max();
         (self.queued_bytes - written).saturating_sub(longest.unwrap_or(0))
     }
 
     /// Requests a wakeup of the data thread when most of the queue has been sent.
-    pub fn ask_for_room(&self) {
-        self.shared.wants_room.store(true, Ordering::SeqCst);
+    pub fn request_drain_wakeup(&self) {
+        self.shared.wants_drain_wakeup.store(true, Ordering::SeqCst);
     }
 
     /// Returns the number of the last mark that the target acknowledged.
-    pub fn answered(&self) -> u64 {
-        self.shared.answered.load(Ordering::Acquire)
+    pub fn acked_mark(&self) -> u64 {
+        self.shared.acked_mark.load(Ordering::Acquire)
     }
 
     /// Returns true if the last mark must be resent because the target's replicas were lagging, and clears
@@ -141,8 +141,8 @@ impl Link {
     }
 
     /// Returns the error that ended the link, if any.
-    pub fn problem(&self) -> Option<String> {
-        self.shared.problem.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    pub fn error(&self) -> Option<String> {
+        self.shared.error.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
 
@@ -153,29 +153,29 @@ impl Drop for Link {
     }
 }
 
-struct Thread {
+struct LinkThread {
     socket: OwnedFd,
     tls: Option<TlsStream>,
-    pieces: Receiver<Piece>,
-    queue: VecDeque<Piece>,
+    pieces: Receiver<Chunk>,
+    queue: VecDeque<Chunk>,
     /// The bytes already sent of the first piece, and the total unsent bytes of all pieces.
-    skipped: usize,
-    left_bytes: u64,
+    front_sent_bytes: usize,
+    unsent_bytes: u64,
     /// Buffered bytes of an incomplete reply.
     input: Vec<u8>,
     shared: Arc<Shared>,
     waker: Option<Arc<Waker>>,
 }
 
-impl Thread {
+impl LinkThread {
     fn run(&mut self) {
-        if let Err(problem) = self.serve() {
-            *self.shared.problem.lock().unwrap_or_else(PoisonError::into_inner) = Some(problem);
-            self.tell();
+        if let Err(error) = self.serve() {
+            *self.shared.error.lock().unwrap_or_else(PoisonError::into_inner) = Some(error);
+            self.notify();
         }
     }
 
-    fn tell(&self) {
+    fn notify(&self) {
         if let Some(waker) = &self.waker {
             waker.wake();
         }
@@ -184,37 +184,37 @@ impl Thread {
     /// Sends data and reads replies until the data thread drops its handle.
     fn serve(&mut self) -> Result<(), String> {
         loop {
-            self.read_answers()?;
-            if !self.fetch() {
+            self.read_replies()?;
+            if !self.receive_pieces() {
                 return Ok(());
             }
-            let has_room = self.write().map_err(|error| format!("cannot write to the target: {error}"))?;
-            if has_room {
-                self.shared.sleeps.store(true, Ordering::SeqCst);
-                // Check again: a piece queued just before `sleeps` was set did not trigger a wakeup.
-                if !self.fetch() {
+            let is_drained = self.write().map_err(|error| format!("cannot write to the target: {error}"))?;
+            if is_drained {
+                self.shared.is_sleeping.store(true, Ordering::SeqCst);
+                // Check again: a piece queued just before `is_sleeping` was set did not trigger a wakeup.
+                if !self.receive_pieces() {
                     return Ok(());
                 }
                 if !self.queue.is_empty() {
                     continue;
                 }
             }
-            let wanted = if has_room { PollFlags::IN } else { PollFlags::IN | PollFlags::OUT };
+            let wanted = if is_drained { PollFlags::IN } else { PollFlags::IN | PollFlags::OUT };
             let mut ready =
                 [PollFd::new(&self.socket, wanted), PollFd::new(&self.shared.waker, PollFlags::IN)];
             match poll(&mut ready, None) {
-                Ok(_) | Err(Errno::INTR) => self.shared.waker.calm(),
+                Ok(_) | Err(Errno::INTR) => self.shared.waker.reset(),
                 Err(error) => return Err(error.to_string()),
             }
         }
     }
 
     /// Moves pieces from the channel to the send queue. Returns false if the channel is closed.
-    fn fetch(&mut self) -> bool {
+    fn receive_pieces(&mut self) -> bool {
         loop {
             match self.pieces.try_recv() {
                 Ok(piece) => {
-                    self.left_bytes += piece.as_ref().len() as u64;
+                    self.unsent_bytes += piece.as_ref().len() as u64;
                     self.queue.push_back(piece);
                 }
                 Err(TryRecvError::Empty) => return true,
@@ -235,7 +235,7 @@ impl Thread {
             let pieces = self.queue.iter().take(PIECES_MAX).enumerate();
             let slices: Vec<IoSlice<'_>> = pieces
                 .map(|(index, piece)| {
-                    let skipped = if index == 0 { self.skipped } else { 0 };
+                    let skipped = if index == 0 { self.front_sent_bytes } else { 0 };
                     IoSlice::new(&piece.as_ref()[skipped..])
                 })
                 .collect();
@@ -245,7 +245,7 @@ impl Thread {
                 None => net::sendmsg(&self.socket, &slices, &mut SendAncillaryBuffer::default(), flags),
             };
             match result {
-                Ok(count) => self.sent(count),
+                Ok(count) => self.record_sent(count),
                 Err(Errno::INTR) => {}
                 Err(Errno::AGAIN) => return Ok(false),
                 Err(error) => return Err(error.into()),
@@ -254,29 +254,31 @@ impl Thread {
         Ok(!self.tls.as_ref().is_some_and(TlsStream::has_unsent))
     }
 
-    fn sent(&mut self, count: usize) {
-        self.skipped += count;
+    fn record_sent(&mut self, count: usize) {
+        self.front_sent_bytes += count;
         while let Some(piece) = self.queue.front()
-            && self.skipped >= piece.as_ref().len()
+            && self.front_sent_bytes >= piece.as_ref().len()
         {
-            self.skipped -= piece.as_ref().len();
+            self.front_sent_bytes -= piece.as_ref().len();
             self.queue.pop_front();
         }
         self.shared.written.fetch_add(count as u64, Ordering::SeqCst);
-        self.left_bytes -= count as u64;
-        if self.left_bytes <= ROOM_BELOW_BYTES && self.shared.wants_room.swap(false, Ordering::SeqCst) {
-            self.tell();
+        self.unsent_bytes -= count as u64;
+        if self.unsent_bytes <= LOW_WATER_BYTES
+            && self.shared.wants_drain_wakeup.swap(false, Ordering::SeqCst)
+        {
+            self.notify();
         }
     }
 
-    fn read_answers(&mut self) -> Result<(), String> {
-        let mut buffer = [0; ANSWER_BYTES_MAX];
+    fn read_replies(&mut self) -> Result<(), String> {
+        let mut buffer = [0; REPLY_BYTES_MAX];
         loop {
-            self.take_lines()?;
+            self.parse_replies()?;
             let input = &mut self.input;
             let result = match &mut self.tls {
                 Some(tls) => {
-                    tls.receive(&self.socket, ANSWER_BYTES_MAX, &mut |piece| input.extend_from_slice(piece))
+                    tls.receive(&self.socket, REPLY_BYTES_MAX, &mut |piece| input.extend_from_slice(piece))
                 }
                 None => net::recv(&self.socket, &mut buffer[..], RecvFlags::DONTWAIT).map(|(count, _)| {
                     input.extend_from_slice(&buffer[..count]);
@@ -293,21 +295,21 @@ impl Thread {
         }
     }
 
-    fn take_lines(&mut self) -> Result<(), String> {
+    fn parse_replies(&mut self) -> Result<(), String> {
         while let Some(end) = memchr::memchr(b'\n', &self.input) {
             let line = String::from_utf8_lossy(self.input[..end].trim_ascii_end()).into_owned();
             self.input.drain(..=end);
             if let Some(mark) = line.strip_prefix(':').and_then(|number| number.parse().ok()) {
-                self.shared.answered.store(mark, Ordering::Release);
+                self.shared.acked_mark.store(mark, Ordering::Release);
             } else if line.starts_with("-NOACK") {
                 self.shared.is_unconfirmed.store(true, Ordering::Release);
             } else {
                 let text = line.strip_prefix('-').unwrap_or(&line);
                 return Err(format!("the target replied with an error: {text}"));
             }
-            self.tell();
+            self.notify();
         }
-        if self.input.len() > ANSWER_BYTES_MAX {
+        if self.input.len() > REPLY_BYTES_MAX {
             return Err("the target sent an invalid reply".to_owned());
         }
         Ok(())
@@ -324,56 +326,56 @@ mod tests {
     /// Blocks until the link thread signals the waker.
     fn wait(waker: &Waker) {
         poll(&mut [PollFd::new(waker, PollFlags::IN)], None).unwrap();
-        waker.calm();
+        waker.reset();
     }
 
     fn link(received: &[u8]) -> (Link, UnixStream, Arc<Waker>) {
-        let (ours, theirs) = UnixStream::pair().unwrap();
+        let (local, peer) = UnixStream::pair().unwrap();
         let waker = Arc::new(Waker::new().unwrap());
-        (Link::open(ours.into(), None, received, Some(Arc::clone(&waker))).unwrap(), theirs, waker)
+        (Link::open(local.into(), None, received, Some(Arc::clone(&waker))).unwrap(), peer, waker)
     }
 
     #[test]
     fn queued_pieces_are_sent_in_order_to_a_slow_reader() {
-        let (mut link, mut theirs, waker) = link(b"");
+        let (mut link, mut peer, waker) = link(b"");
         let mut expected: Vec<u8> = Vec::new();
         for size in [1, 3_000_000, 70, 200_000] {
             let bytes = vec![size as u8; size];
             expected.extend(&bytes);
-            link.send(if size % 2 == 0 { Piece::Shared(Arc::new(bytes)) } else { Piece::Bytes(bytes) });
+            link.send(if size % 2 == 0 { Chunk::Shared(Arc::new(bytes)) } else { Chunk::Bytes(bytes) });
         }
-        link.ask_for_room();
+        link.request_drain_wakeup();
         let mut received = vec![0; expected.len()];
-        theirs.read_exact(&mut received).unwrap();
+        peer.read_exact(&mut received).unwrap();
         assert!(received == expected);
         wait(&waker);
-        while link.waiting_bytes() > 0 {
+        while link.unsent_bytes() > 0 {
             // The thread may update its counter after the test has already read the bytes.
             std::thread::yield_now();
         }
         drop(link);
-        assert_eq!(theirs.read(&mut received).unwrap(), 0);
+        assert_eq!(peer.read(&mut received).unwrap(), 0);
     }
 
     #[test]
     fn replies_acknowledge_marks_and_errors_end_the_link() {
-        let (link, mut theirs, waker) = link(b":3");
-        theirs.write_all(b"2\r\n").unwrap();
+        let (link, mut peer, waker) = link(b":3");
+        peer.write_all(b"2\r\n").unwrap();
         wait(&waker);
-        assert_eq!((link.answered(), link.take_unconfirmed()), (32, false));
-        theirs.write_all(b"-NOACK the write is confirmed by 0 of 1 replicas\r\n").unwrap();
+        assert_eq!((link.acked_mark(), link.take_unconfirmed()), (32, false));
+        peer.write_all(b"-NOACK the write is confirmed by 0 of 1 replicas\r\n").unwrap();
         wait(&waker);
-        assert_eq!((link.answered(), link.take_unconfirmed(), link.problem()), (32, true, None));
-        theirs.write_all(b"-OOM command not allowed\r\n").unwrap();
+        assert_eq!((link.acked_mark(), link.take_unconfirmed(), link.error()), (32, true, None));
+        peer.write_all(b"-OOM command not allowed\r\n").unwrap();
         wait(&waker);
-        assert_eq!(link.problem().unwrap(), "the target replied with an error: OOM command not allowed");
+        assert_eq!(link.error().unwrap(), "the target replied with an error: OOM command not allowed");
     }
 
     #[test]
     fn closed_connection_is_reported_as_an_error() {
-        let (link, theirs, waker) = link(b"");
-        drop(theirs);
+        let (link, peer, waker) = link(b"");
+        drop(peer);
         wait(&waker);
-        assert_eq!(link.problem().unwrap(), "the target has closed the connection");
+        assert_eq!(link.error().unwrap(), "the target has closed the connection");
     }
 }

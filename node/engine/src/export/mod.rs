@@ -6,20 +6,20 @@
 //! the target has nearly caught up, writes to the slots are paused. The migration is complete once the target
 //! acknowledges the mark that follows the last write.
 
+mod access_stats;
 mod link;
 mod sending;
 #[cfg(test)]
 mod tests;
-mod uses;
 mod walk;
 
 pub use link::Link;
 pub use walk::{Walk, WalkProgress};
 
 use crate::evict::Policy;
-use crate::image::Pacer;
 use crate::keyspace::Keyspace;
 use crate::slot::{SlotIndex, SlotSet};
+use crate::snapshot::Pacer;
 
 /// The state of an outgoing slot migration.
 #[derive(Debug)]
@@ -30,26 +30,26 @@ pub struct Export {
     /// The connection to the target. If it is `None`, the caller consumes the output.
     link: Option<Link>,
     /// True once sending has stopped. The final state can still be queried.
-    is_over: bool,
+    is_closed: bool,
     pub pacer: Pacer,
     keys_total: u64,
     keys_sent: u64,
     /// The number of marks sent. A mark is a numbered progress probe that the target echoes.
-    marks: u64,
+    marks_sent: u64,
     /// The output offset of the last mark, and when it was sent on the monotonic clock.
-    marked: u64,
-    marked_us: u64,
+    mark_offset: u64,
+    mark_sent_us: u64,
     /// The number of the last mark that the target acknowledged.
-    answered: u64,
+    acked_mark: u64,
     /// The number of marks sent before writes were paused. Their acknowledgements do not cover the replicas
     /// that the target has now.
     marks_before_pause: u64,
     /// The number of bytes that the target has executed.
-    executed: u64,
+    executed_bytes: u64,
     /// The time since which the send queue has exceeded the soft limit.
     over_soft_limit_since_us: Option<u64>,
-    pub was_level: bool,
-    problem: Option<String>,
+    pub was_caught_up: bool,
+    error: Option<String>,
 }
 
 /// The progress of an export.
@@ -60,9 +60,9 @@ pub struct ExportState {
     /// Bytes of keys and changes that the target has not executed yet.
     pub bytes_behind: u64,
     /// True if writes are paused and the target has executed all earlier writes.
-    pub is_level: bool,
+    pub is_caught_up: bool,
     /// The error that ended the export, if any.
-    pub problem: Option<String>,
+    pub error: Option<String>,
 }
 
 impl Export {
@@ -75,67 +75,67 @@ impl Export {
             walk: Some(Walk::new(slots.clone(), policy)),
             slots,
             link: None,
-            is_over: false,
+            is_closed: false,
             pacer: Pacer::default(),
             keys_total,
             keys_sent: 0,
-            marks: 0,
-            marked: 0,
-            marked_us: 0,
-            answered: 0,
+            marks_sent: 0,
+            mark_offset: 0,
+            mark_sent_us: 0,
+            acked_mark: 0,
             marks_before_pause: 0,
-            executed: 0,
+            executed_bytes: 0,
             over_soft_limit_since_us: None,
-            was_level: false,
-            problem: None,
+            was_caught_up: false,
+            error: None,
         }
     }
 
     /// Attaches the connection to the target.
-    pub fn over(self, link: Link) -> Self {
+    pub fn with_link(self, link: Link) -> Self {
         Self { link: Some(link), ..self }
     }
 
     /// Returns true if some keys have not been sent yet.
-    pub fn has_keys(&self) -> bool {
+    pub fn has_unsent_keys(&self) -> bool {
         self.walk.is_some()
     }
 
     /// Returns true once sending has stopped. The final state can still be queried.
-    pub fn is_over(&self) -> bool {
-        self.is_over
+    pub fn is_closed(&self) -> bool {
+        self.is_closed
     }
 
-    /// Returns the progress. `taken` is the number of bytes that the tap has collected, or `None` if there is
+    /// Returns the progress. `tapped_bytes` is the number of bytes that the tap has collected, or `None` if there is
     /// no tap any more. `is_paused` is true if writes to the slots are paused.
-    pub fn state(&self, taken: Option<u64>, is_paused: bool) -> ExportState {
+    pub fn state(&self, tapped_bytes: Option<u64>, is_paused: bool) -> ExportState {
         ExportState {
             keys_total: self.keys_total,
             keys_sent: self.keys_sent,
-            bytes_behind: taken.unwrap_or(self.executed) - self.executed,
-            is_level: is_paused
+            bytes_behind: tapped_bytes.unwrap_or(self.executed_bytes) - self.executed_bytes,
+            is_caught_up: is_paused
                 && self.walk.is_none()
-                && self.problem.is_none()
-                && self.answered > self.marks_before_pause
-                && taken.is_none_or(|taken| taken == self.executed),
-            problem: self.problem.clone(),
+                && self.error.is_none()
+                && self.acked_mark > self.marks_before_pause
+                && tapped_bytes.is_none_or(|tapped_bytes| tapped_bytes == self.executed_bytes),
+            error: self.error.clone(),
         }
     }
 
     /// Returns the number of bytes queued for the socket.
-    pub fn waiting_bytes(&self) -> u64 {
-        self.link.as_ref().map_or(0, Link::waiting_bytes)
+    pub fn unsent_bytes(&self) -> u64 {
+        self.link.as_ref().map_or(0, Link::unsent_bytes)
     }
 
     /// Records that writes to the slots are now paused.
-    pub fn note_pause(&mut self) {
-        self.marks_before_pause = self.marks;
+    pub fn record_pause(&mut self) {
+        self.marks_before_pause = self.marks_sent;
     }
 
-    /// Stops sending. `problem` is the error if the export ends prematurely.
-    pub fn close(&mut self, problem: Option<&str>) {
-        (self.is_over, self.link, self.walk) = (true, None, None);
-        self.problem = problem.map(str::to_owned);
+    /// Stops sending. `error` is the error if the export ends prematurely.
+    pub fn close(&mut self, error: Option<&str>) {
+        (self.is_closed, self.link, self.walk) = (true, None, None);
+        self.error = error.map(str::to_owned);
     }
 
     pub fn slots(&self) -> &SlotSet {

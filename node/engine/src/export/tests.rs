@@ -7,31 +7,32 @@ use crate::evict::Policy;
 use crate::ownership::Topology;
 use crate::server::Core;
 use crate::slot::{SLOT_COUNT, SlotIndex, SlotSet, key_slot};
-use crate::testing::{Host, Wire};
+use crate::testing::{TestClient, TestServer};
 
 /// Two nodes. The source owns the lower half of the slots and migrates the slot of `{moved}` to the target.
 struct Pair {
-    source: Host,
-    target: Host,
+    source: TestServer,
+    target: TestServer,
 }
 
-fn moved() -> SlotIndex {
+fn moved_slot() -> SlotIndex {
     key_slot(b"{moved}")
 }
 
-fn topology(mine: usize, is_moved: bool, is_importing: bool) -> Topology {
+fn topology(own_shard: usize, is_moved: bool, is_importing: bool) -> Topology {
     let half = SLOT_COUNT / 2;
-    let owner =
-        |slot: SlotIndex| u16::from(slot.get() >= half && slot != moved() || is_moved && slot == moved());
+    let owner = |slot: SlotIndex| {
+        u16::from(slot.get() >= half && slot != moved_slot() || is_moved && slot == moved_slot())
+    };
     let owners: Vec<u8> = SlotIndex::all().flat_map(|slot| owner(slot).to_le_bytes()).collect();
     let endpoints = vec![("source".to_owned(), 1), ("target".to_owned(), 2)];
-    let importing = if is_importing { SlotSet::from_iter([moved()]) } else { SlotSet::default() };
-    Topology::new(&owners, endpoints, Some(mine), false, None).unwrap().with_imports(importing)
+    let importing = if is_importing { SlotSet::from_iter([moved_slot()]) } else { SlotSet::default() };
+    Topology::new(&owners, endpoints, Some(own_shard), false, None).unwrap().with_imports(importing)
 }
 
 impl Pair {
     fn new() -> Self {
-        let (mut source, mut target) = (Host::member(0), Host::member(0));
+        let (mut source, mut target) = (TestServer::cluster_member(0), TestServer::cluster_member(0));
         source.set_topology(topology(0, false, false));
         target.set_topology(topology(1, false, true));
         target.core.server.access.internal_secret = b"secret".to_vec();
@@ -39,11 +40,11 @@ impl Pair {
     }
 
     /// Opens an import link to the target.
-    fn link(&mut self, number: u64) -> Wire {
+    fn link(&mut self, number: u64) -> TestClient {
         let mut wire = self.target.connect();
         wire.send_bytes(b"*3\r\n$4\r\nAUTH\r\n$19\r\ninternal connection\r\n$6\r\nsecret\r\n");
-        let answer = self.target.run(&mut wire, &format!("CLUSTER IMPORTLINK {number}"));
-        assert_eq!(answer, "+OK\r\n+OK\r\n");
+        let reply = self.target.run(&mut wire, &format!("CLUSTER IMPORTLINK {number}"));
+        assert_eq!(reply, "+OK\r\n+OK\r\n");
         wire
     }
 
@@ -52,7 +53,8 @@ impl Pair {
         let waker = self.source.waker();
         let Core { keyspace, server, .. } = &mut self.source.core;
         let link = Link::open(socket, None, b"", Some(waker)).unwrap();
-        let export = Export::new([moved()].into_iter().collect(), keyspace, Policy::AllKeysLru).over(link);
+        let export =
+            Export::new([moved_slot()].into_iter().collect(), keyspace, Policy::AllKeysLru).with_link(link);
         server.begin_export(keyspace, export);
     }
 
@@ -82,7 +84,7 @@ impl Pair {
     }
 
     /// Applies a cluster map in which the target owns the slot.
-    fn hand_over(&mut self) {
+    fn transfer_ownership(&mut self) {
         self.target.set_topology(topology(1, true, false));
         self.source.set_topology(topology(0, true, false));
     }
@@ -91,7 +93,7 @@ impl Pair {
 #[test]
 fn slot_migrates_with_concurrent_writes_and_redirects_paused_clients() {
     let mut pair = Pair::new();
-    let (mut client, mut other, mut there) =
+    let (mut client, mut other, mut target_client) =
         (pair.source.connect(), pair.source.connect(), pair.target.connect());
     for index in 0..2_000 {
         pair.source
@@ -103,26 +105,28 @@ fn slot_migrates_with_concurrent_writes_and_redirects_paused_clients() {
         pair.target.turn();
     }
     // Keys that are being imported are invisible and not counted.
-    let seen =
-        pair.target.run(&mut there, "DBSIZE\nSCAN 0 COUNT 100000\nRANDOMKEY\nKEYS *\nGET {moved}s1000");
-    let redirect = format!("-MOVED {} source:1\r\n", moved().get());
+    let seen = pair
+        .target
+        .run(&mut target_client, "DBSIZE\nSCAN 0 COUNT 100000\nRANDOMKEY\nKEYS *\nGET {moved}s1000");
+    let redirect = format!("-MOVED {} source:1\r\n", moved_slot().get());
     assert_eq!(seen, format!(":0\r\n*2\r\n$1\r\n0\r\n*0\r\n$-1\r\n*0\r\n{redirect}"));
     pair.run_until(|state| state.keys_sent == state.keys_total && state.bytes_behind == 0);
     pair.pause();
-    pair.run_until(|state| state.is_level);
+    pair.run_until(|state| state.is_caught_up);
     // Only writes to the migrating slot are paused.
     assert_eq!(pair.source.run(&mut client, "SET {moved}new 1"), "");
     assert_eq!(
         pair.source.run(&mut other, "LLEN {moved}0\nSET a 1\nPUBLISH c m"),
         ":3\r\n-MOVED 15495 target:2\r\n:0\r\n"
     );
-    pair.hand_over();
+    pair.transfer_ownership();
     pair.source.turn();
-    assert_eq!(client.received(), format!("-MOVED {} target:2\r\n", moved().get()));
+    assert_eq!(client.received(), format!("-MOVED {} target:2\r\n", moved_slot().get()));
     pair.end();
     assert_eq!(pair.source.core.server.export_state(), None);
-    let arrived =
-        pair.target.run(&mut there, "DBSIZE\nLRANGE {moved}0 0 -1\nPERSIST {moved}s1000\nGET {moved}s0");
+    let arrived = pair
+        .target
+        .run(&mut target_client, "DBSIZE\nLRANGE {moved}0 0 -1\nPERSIST {moved}s1000\nGET {moved}s0");
     assert_eq!(arrived, ":3500\r\n*3\r\n$1\r\na\r\n$1\r\nb\r\n$1\r\nc\r\n:1\r\n$-1\r\n");
 }
 
@@ -132,7 +136,7 @@ fn paused_writes_resume_when_the_migration_is_cancelled() {
     let mut client = pair.source.connect();
     pair.begin();
     pair.pause();
-    pair.run_until(|state| state.is_level);
+    pair.run_until(|state| state.is_caught_up);
     assert_eq!(pair.source.run(&mut client, "SET {moved} 1"), "");
     pair.end();
     assert_eq!(client.received(), "+OK\r\n");
@@ -150,13 +154,13 @@ fn target_is_caught_up_only_after_enough_replicas_acknowledge() {
     pair.source.run(&mut client, "SET {moved} 1");
     pair.begin();
     pair.pause();
-    let begun = std::time::Instant::now();
-    while begun.elapsed().as_millis() < 100 {
+    let started = std::time::Instant::now();
+    while started.elapsed().as_millis() < 100 {
         // The target has no replicas, so it replies `NOACK` and the mark is resent.
-        assert!(!pair.run_until(|_| true).is_level);
+        assert!(!pair.run_until(|_| true).is_caught_up);
     }
     pair.target.core.server.config.replication.consistency = Consistency::Eventual;
-    assert_eq!(pair.run_until(|state| state.is_level).problem, None);
+    assert_eq!(pair.run_until(|state| state.is_caught_up).error, None);
 }
 
 #[test]
@@ -165,18 +169,18 @@ fn target_waits_for_in_sync_replicas_even_in_eventual_mode() {
     let Core { keyspace, server, .. } = &mut pair.target.core;
     server.config.replication.ack_timeout_ms = 20;
     server.set_stream_wanted(keyspace, true);
-    server.replication.copies.sync_set = Some(vec![vec![b'a'; 40]]);
+    server.replication.in_sync.in_sync_set = Some(vec![vec![b'a'; 40]]);
     let mut client = pair.source.connect();
     pair.source.run(&mut client, "SET {moved} 1");
     pair.begin();
     pair.pause();
-    let begun = std::time::Instant::now();
-    while begun.elapsed().as_millis() < 100 {
-        assert!(!pair.run_until(|_| true).is_level);
+    let started = std::time::Instant::now();
+    while started.elapsed().as_millis() < 100 {
+        assert!(!pair.run_until(|_| true).is_caught_up);
     }
     // The replica has exited, and the cluster map's in-sync set is now empty.
-    pair.target.core.server.replication.copies.sync_set = Some(Vec::new());
-    assert_eq!(pair.run_until(|state| state.is_level).problem, None);
+    pair.target.core.server.replication.in_sync.in_sync_set = Some(Vec::new());
+    assert_eq!(pair.run_until(|state| state.is_caught_up).error, None);
 }
 
 #[test]
@@ -185,7 +189,7 @@ fn target_waits_for_replicas_that_connected_before_the_pause() {
     let Core { keyspace, server, .. } = &mut pair.target.core;
     server.config.replication.ack_timeout_ms = 20;
     server.set_stream_wanted(keyspace, true);
-    server.replication.copies.sync_set = Some(Vec::new());
+    server.replication.in_sync.in_sync_set = Some(Vec::new());
     let mut client = pair.source.connect();
     pair.source.run(&mut client, "SET {moved} 1");
     pair.begin();
@@ -196,16 +200,16 @@ fn target_waits_for_replicas_that_connected_before_the_pause() {
     pair.target.run(&mut replica, &format!("REPLCONF pycluster-run {}", "a".repeat(40)));
     pair.target.run(&mut replica, "PSYNC ? -1");
     pair.pause();
-    for sync_set in [Vec::new(), vec![vec![b'a'; 40]]] {
-        pair.target.core.server.replication.copies.sync_set = Some(sync_set);
-        let begun = std::time::Instant::now();
-        while begun.elapsed().as_millis() < 60 {
-            assert!(!pair.run_until(|_| true).is_level);
+    for in_sync_set in [Vec::new(), vec![vec![b'a'; 40]]] {
+        pair.target.core.server.replication.in_sync.in_sync_set = Some(in_sync_set);
+        let started = std::time::Instant::now();
+        while started.elapsed().as_millis() < 60 {
+            assert!(!pair.run_until(|_| true).is_caught_up);
         }
     }
-    pair.target.core.server.replication.copies.sync_set = Some(Vec::new());
+    pair.target.core.server.replication.in_sync.in_sync_set = Some(Vec::new());
     drop(replica);
-    assert_eq!(pair.run_until(|state| state.is_level).problem, None);
+    assert_eq!(pair.run_until(|state| state.is_caught_up).error, None);
 }
 
 #[test]
@@ -225,20 +229,20 @@ fn reads_of_migrating_slots_pause_only_in_acknowledged_mode() {
 #[test]
 fn function_libraries_migrate_unless_the_target_has_the_same_name() {
     let mut pair = Pair::new();
-    let (mut client, mut there) = (pair.source.connect(), pair.target.connect());
+    let (mut client, mut target_client) = (pair.source.connect(), pair.target.connect());
     let library = |name: &str, value: u8| {
         let code =
             format!("#!lua name={name}\nserver.register_function('{name}', function() return {value} end)");
         format!("*3\r\n$8\r\nFUNCTION\r\n$4\r\nLOAD\r\n${}\r\n{code}\r\n", code.len())
     };
     client.send_bytes([library("new", 1), library("known", 1)].concat().as_bytes());
-    there.send_bytes(library("known", 2).as_bytes());
+    target_client.send_bytes(library("known", 2).as_bytes());
     pair.source.turn();
     pair.target.turn();
-    there.received();
+    target_client.received();
     pair.begin();
     pair.run_until(|state| state.keys_sent == state.keys_total && state.bytes_behind == 0);
-    assert_eq!(pair.target.run(&mut there, "FCALL new 0\nFCALL known 0"), ":1\r\n:2\r\n");
+    assert_eq!(pair.target.run(&mut target_client, "FCALL new 0\nFCALL known 0"), ":1\r\n:2\r\n");
 }
 
 #[test]
@@ -257,10 +261,10 @@ fn keys_of_foreign_slots_are_hidden_and_removed_without_notifications() {
     pair.source.set_topology(topology(0, true, false));
     let host = &mut pair.source;
     assert_eq!(host.run(&mut client, "DBSIZE"), ":0\r\n");
-    while host.core.keyspace.database(0).slot_len(moved()) > 0 {
+    while host.core.keyspace.database(0).slot_len(moved_slot()) > 0 {
         host.core.tick();
     }
-    let replicated = crate::testing::replicated_by(&mut host.core);
+    let replicated = crate::testing::take_replicated(&mut host.core);
     assert!(replicated.starts_with("SELECT 0; UNLINK {moved}"), "{replicated}");
     assert_eq!(replicated.matches("{moved}").count(), 300);
     host.turn();
@@ -272,7 +276,7 @@ fn keys_of_foreign_slots_are_hidden_and_removed_without_notifications() {
 
 #[test]
 fn no_keys_are_removed_while_slot_ownership_is_unknown() {
-    let mut host = Host::member(SLOT_COUNT);
+    let mut host = TestServer::cluster_member(SLOT_COUNT);
     let mut client = host.connect();
     host.run(&mut client, "SET a v");
     host.serve_slots_below(0);
@@ -284,13 +288,13 @@ fn no_keys_are_removed_while_slot_ownership_is_unknown() {
 fn import_link_requires_internal_auth_and_an_importing_slot() {
     let mut pair = Pair::new();
     let mut client = pair.target.connect();
-    let refused = pair.target.run(&mut client, "CLUSTER IMPORTLINK 1");
-    assert_eq!(refused, "-NOPERM CLUSTER IMPORTLINK is for the cluster's own nodes\r\n");
+    let denial = pair.target.run(&mut client, "CLUSTER IMPORTLINK 1");
+    assert_eq!(denial, "-NOPERM CLUSTER IMPORTLINK is for the cluster's own nodes\r\n");
     let mut link = pair.link(1);
     let other = key_slot(b"b");
     assert_eq!(
         pair.target.run(&mut link, "SET b 1"),
-        format!("-ERR slot {} is not on its way here\r\n<closed>", other.get())
+        format!("-ERR slot {} is not being imported\r\n<closed>", other.get())
     );
     let mut link = pair.link(1);
     pair.target.set_topology(topology(1, false, false));
@@ -298,8 +302,8 @@ fn import_link_requires_internal_auth_and_an_importing_slot() {
     assert_eq!(link.received(), "<closed>");
     let mut late = pair.target.connect();
     late.send_bytes(b"*3\r\n$4\r\nAUTH\r\n$19\r\ninternal connection\r\n$6\r\nsecret\r\n");
-    let answer = pair.target.run(&mut late, "CLUSTER IMPORTLINK 1");
-    assert_eq!(answer, "+OK\r\n-TRYAGAIN No slots are on their way to this node\r\n");
+    let reply = pair.target.run(&mut late, "CLUSTER IMPORTLINK 1");
+    assert_eq!(reply, "+OK\r\n-TRYAGAIN This node is not importing any slots\r\n");
 }
 
 #[test]
@@ -310,7 +314,7 @@ fn restarted_migration_clears_the_slot_on_the_target() {
     for number in 1..=2 {
         pair.begin();
         pair.run_until(|state| state.keys_sent == state.keys_total && state.bytes_behind == 0);
-        assert_eq!(pair.target.core.keyspace.database(0).slot_len(moved()), 3 - number);
+        assert_eq!(pair.target.core.keyspace.database(0).slot_len(moved_slot()), 3 - number);
         pair.end();
         pair.source.run(&mut client, "DEL {moved}old");
     }
@@ -318,30 +322,30 @@ fn restarted_migration_clears_the_slot_on_the_target() {
 
 #[test]
 fn failed_export_reports_its_cause() {
-    let problem_after = |line: &str, is_at_target: bool| {
+    let error_after = |line: &str, is_at_target: bool| {
         let mut pair = Pair::new();
-        let (mut client, mut there) = (pair.source.connect(), pair.target.connect());
+        let (mut client, mut target_client) = (pair.source.connect(), pair.target.connect());
         pair.begin();
         pair.run_until(|state| state.bytes_behind == 0);
         if is_at_target {
-            pair.target.run(&mut there, line);
+            pair.target.run(&mut target_client, line);
         } else {
             pair.source.run(&mut client, line);
         }
         pair.source.run(&mut client, "SET {moved}a 1");
-        let problem = pair.run_until(|state| state.problem.is_some()).problem;
+        let error = pair.run_until(|state| state.error.is_some()).error;
         let is_idle = !pair.source.core.server.stream.is_wanted();
         pair.end();
         assert!(is_idle && pair.source.core.server.export.is_none());
-        problem.unwrap()
+        error.unwrap()
     };
     assert_eq!(
-        problem_after("CONFIG SET maxmemory 1", true),
+        error_after("CONFIG SET maxmemory 1", true),
         "the target replied with an error: OOM command not allowed when used memory > 'maxmemory'."
     );
-    assert_eq!(problem_after("FLUSHALL", true), "the target has closed the connection");
+    assert_eq!(error_after("FLUSHALL", true), "the target has closed the connection");
     assert_eq!(
-        problem_after("FLUSHALL", false),
+        error_after("FLUSHALL", false),
         "all keys were flushed during the migration, so it must be restarted"
     );
 }
@@ -351,38 +355,41 @@ fn write_to_a_large_value_waits_until_it_is_sent_without_blocking_others() {
     let mut pair = Pair::new();
     let (mut client, mut other) = (pair.source.connect(), pair.source.connect());
     let members: Vec<String> = (0..200_000).map(|member| member.to_string()).collect();
-    for some in members.chunks(5_000) {
-        pair.source.run(&mut client, &format!("SADD {{moved}}large {}", some.join(" ")));
+    for chunk in members.chunks(5_000) {
+        pair.source.run(&mut client, &format!("SADD {{moved}}large {}", chunk.join(" ")));
     }
     pair.begin();
     let Core { keyspace, server, .. } = &mut pair.source.core;
     assert!(!server.write_exported(keyspace, 1_000));
     client.send("SADD {moved}large new");
     pair.source.step();
-    let waits =
+    let is_blocked =
         pair.source.core.server.clients.others().any(|client| client.session.flag_letters().contains('b'));
-    assert!(waits && client.received().is_empty());
+    assert!(is_blocked && client.received().is_empty());
     assert_eq!(pair.source.run(&mut other, "SET {moved}small 1"), "+OK\r\n");
     pair.run_until(|state| state.keys_sent == state.keys_total && state.bytes_behind == 0);
     assert_eq!(client.received(), ":1\r\n");
-    pair.hand_over();
-    let mut there = pair.target.connect();
-    assert_eq!(pair.target.run(&mut there, "SCARD {moved}large\nGET {moved}small"), ":200001\r\n$1\r\n1\r\n");
+    pair.transfer_ownership();
+    let mut target_client = pair.target.connect();
+    assert_eq!(
+        pair.target.run(&mut target_client, "SCARD {moved}large\nGET {moved}small"),
+        ":200001\r\n$1\r\n1\r\n"
+    );
 }
 
 #[test]
 fn migrated_key_keeps_its_idle_time() {
     let mut pair = Pair::new();
-    let (mut client, mut there) = (pair.source.connect(), pair.target.connect());
+    let (mut client, mut target_client) = (pair.source.connect(), pair.target.connect());
     pair.source.run(&mut client, "SET {moved}old 1");
     let clock = &mut pair.source.core.keyspace.access_clock;
-    let access = clock.bits_idle_since(5_000);
+    let access = clock.bits_with_idle_time(5_000);
     let key = pair.source.core.keyspace.hash_key(b"{moved}old");
-    pair.source.core.keyspace.database_mut(0).find_mut(&key).unwrap().set_access(access);
+    pair.source.core.keyspace.database_mut(0).find_mut(&key).unwrap().set_access_bits(access);
     pair.begin();
     pair.run_until(|state| state.keys_sent == state.keys_total && state.bytes_behind == 0);
-    pair.hand_over();
-    let idle = pair.target.run(&mut there, "OBJECT IDLETIME {moved}old");
+    pair.transfer_ownership();
+    let idle = pair.target.run(&mut target_client, "OBJECT IDLETIME {moved}old");
     let idle_s: i64 = idle[1..].trim_end().parse().unwrap();
     assert!((5_000..5_010).contains(&idle_s), "{idle}");
 }
@@ -406,12 +413,12 @@ fn value_larger_than_the_replica_output_limit_migrates() {
     let mut pair = Pair::new();
     let mut client = pair.source.connect();
     let limits = &mut pair.source.core.server.config.output_limits;
-    *limits = limits.changed_by("replica 1mb 0 0").unwrap();
+    *limits = limits.updated_from("replica 1mb 0 0").unwrap();
     pair.source.run(&mut client, "SETRANGE {moved}large 5000000 x\nSET {moved}small x");
     pair.begin();
     let state =
-        pair.run_until(|state| state.problem.is_some() || state.keys_sent == 2 && state.bytes_behind == 0);
-    assert_eq!(state.problem, None);
+        pair.run_until(|state| state.error.is_some() || state.keys_sent == 2 && state.bytes_behind == 0);
+    assert_eq!(state.error, None);
     let value = "x".repeat(1_500_000);
     let mut rest = format!("*3\r\n$3\r\nSET\r\n$10\r\n{{moved}}new\r\n$1500000\r\n{value}\r\n").into_bytes();
     while !rest.is_empty() {
@@ -419,6 +426,6 @@ fn value_larger_than_the_replica_output_limit_migrates() {
         rest.drain(..sent);
         pair.source.turn();
     }
-    let state = pair.run_until(|state| state.problem.is_some() || state.bytes_behind == 0);
-    assert_eq!(state.problem, None);
+    let state = pair.run_until(|state| state.error.is_some() || state.bytes_behind == 0);
+    assert_eq!(state.error, None);
 }

@@ -1,17 +1,17 @@
 //! Iterates over the keys of migrating slots and serializes them as commands.
 //!
 //! This is not a point-in-time snapshot. Once the walk reaches a slot, changes to that slot's keys are
-//! forwarded too, and a key that a command is about to use is sent first ([`Walk::bring_forward`]). The
+//! forwarded too, and a key that a command is about to use is sent first ([`Walk::send_key_early`]). The
 //! target therefore always holds each key as it was on the source at the last forwarded command. Slots that
 //! the walk has not reached add no overhead.
 
 use std::collections::VecDeque;
 
-use super::uses::Uses;
-use crate::aof::{KeyWriter, write_item};
+use super::access_stats::AccessStats;
+use crate::aof::{KeyWriter, write_memcached_metadata};
 use crate::evict::Policy;
 use crate::keyspace::{Database, EntryRef, HashedKey, Keyspace, Value, ValueType};
-use crate::replication::{Tap, write_word, write_words_count};
+use crate::replication::{Tap, write_array_header, write_bulk};
 use crate::segmented::KeyTable;
 use crate::slot::{SlotIndex, SlotSet};
 
@@ -24,10 +24,10 @@ const SHARED_BYTES_MIN: usize = 16 << 10;
 #[derive(Debug)]
 pub struct Walk {
     /// The slots that have not been started yet.
-    left: SlotSet,
-    current: Option<Current>,
+    remaining_slots: SlotSet,
+    current: Option<CurrentSlot>,
     writer: KeyWriter,
-    uses: Uses,
+    access_stats: AccessStats,
     pub keys_sent: u64,
 }
 
@@ -37,48 +37,48 @@ pub struct WalkProgress {
     /// All keys have been sent.
     pub is_complete: bool,
     /// A large value has been sent completely, so commands that wait for it can resume.
-    pub is_released: bool,
+    pub unblocks_clients: bool,
 }
 
 /// The slot whose keys are being sent.
 #[derive(Debug)]
-struct Current {
+struct CurrentSlot {
     slot: SlotIndex,
     /// The scan cursor: keys before it have been sent, except those in `large`. `None` once the scan is
     /// complete.
     cursor: Option<u64>,
     /// Keys ahead of the cursor that were sent early, or that forwarded commands create on the target.
-    ahead: KeyTable<()>,
+    sent_early: KeyTable<()>,
     /// Large values to send next. The first one may be partially sent.
     large: VecDeque<Box<[u8]>>,
-    is_first_begun: bool,
+    is_first_started: bool,
     /// True if a write command has touched the slot since its scan began. If the table grows, the scan may
     /// visit some keys twice.
-    is_used: bool,
+    is_modified: bool,
 }
 
-impl Current {
+impl CurrentSlot {
     fn new(slot: SlotIndex) -> Self {
         Self {
             slot,
             cursor: Some(0),
-            ahead: KeyTable::default(),
+            sent_early: KeyTable::default(),
             large: VecDeque::new(),
-            is_first_begun: false,
-            is_used: false,
+            is_first_started: false,
+            is_modified: false,
         }
     }
 
-    fn is_out(&self, database: &Database, key: &HashedKey<'_>) -> bool {
+    fn is_sent(&self, database: &Database, key: &HashedKey<'_>) -> bool {
         let is_passed = self.cursor.is_none_or(|cursor| database.has_passed(cursor, key));
         (is_passed && !self.large.iter().any(|large| **large == *key.bytes))
-            || self.ahead.get(0, key).is_some()
+            || self.sent_early.get(0, key).is_some()
     }
 
     /// Removes a key from the queue of large values.
-    fn forget_large(&mut self, key: &[u8]) {
+    fn dequeue_large(&mut self, key: &[u8]) {
         if self.large.front().is_some_and(|first| **first == *key) {
-            self.is_first_begun = false;
+            self.is_first_started = false;
         }
         self.large.retain(|large| **large != *key);
     }
@@ -89,45 +89,45 @@ impl Walk {
     /// uses them.
     pub fn new(slots: SlotSet, policy: Policy) -> Self {
         Self {
-            left: slots,
+            remaining_slots: slots,
             current: None,
             writer: KeyWriter::for_import(),
-            uses: Uses::of(policy),
+            access_stats: AccessStats::for_policy(policy),
             keys_sent: 0,
         }
     }
 
-    /// Returns true if a slot is partially sent, so write commands must call [`Self::bring_forward`] for
+    /// Returns true if a slot is partially sent, so write commands must call [`Self::send_key_early`] for
     /// their keys.
-    pub fn is_within_slot(&self) -> bool {
+    pub fn is_mid_slot(&self) -> bool {
         self.current.is_some()
     }
 
     /// Serializes roughly `bytes_max` more bytes.
     pub fn step(&mut self, keyspace: &Keyspace, tap: &mut Tap, bytes_max: usize) -> WalkProgress {
         let database = keyspace.database(0);
-        let end = tap.taken_bytes() + bytes_max as u64;
-        let mut is_released = false;
-        while tap.taken_bytes() < end {
+        let end = tap.total_bytes() + bytes_max as u64;
+        let mut unblocks_clients = false;
+        while tap.total_bytes() < end {
             let Some(current) = &mut self.current else {
-                let Some(slot) = self.left.first() else {
-                    return WalkProgress { is_complete: true, is_released };
+                let Some(slot) = self.remaining_slots.first() else {
+                    return WalkProgress { is_complete: true, unblocks_clients };
                 };
-                self.left.remove(slot);
+                self.remaining_slots.remove(slot);
                 tap.slots.insert(slot);
-                self.current = (database.slot_len(slot) > 0).then(|| Current::new(slot));
+                self.current = (database.slot_len(slot) > 0).then(|| CurrentSlot::new(slot));
                 continue;
             };
             if !current.large.is_empty() {
-                let bytes_left = end.saturating_sub(tap.taken_bytes());
-                is_released |= self.write_large(keyspace, tap, bytes_left as usize);
+                let bytes_left = end.saturating_sub(tap.total_bytes());
+                unblocks_clients |= self.write_large(keyspace, tap, bytes_left as usize);
             } else if current.cursor.is_some() {
                 self.write_batch(keyspace, tap);
             } else {
                 self.current = None;
             }
         }
-        WalkProgress { is_complete: false, is_released }
+        WalkProgress { is_complete: false, unblocks_clients }
     }
 
     /// Serializes the next batch of keys of the current slot.
@@ -142,20 +142,20 @@ impl Walk {
             });
         current.cursor = (next != 0).then_some(next);
         for entry in found {
-            let is_ahead =
-                !current.ahead.is_empty() && current.ahead.get(0, &keyspace.hash_key(entry.key())).is_some();
-            if is_ahead {
+            let was_sent_early = !current.sent_early.is_empty()
+                && current.sent_early.get(0, &keyspace.hash_key(entry.key())).is_some();
+            if was_sent_early {
                 continue;
             }
             if entry.is_large() {
                 current.large.push_back(entry.key().into());
                 continue;
             }
-            write(&mut self.writer, tap, entry, current.is_used);
-            self.uses.note(entry, &keyspace.access_clock);
+            write(&mut self.writer, tap, entry, current.is_modified);
+            self.access_stats.record(entry, &keyspace.access_clock);
             self.keys_sent += 1;
         }
-        self.uses.write(tap);
+        self.access_stats.write(tap);
     }
 
     /// Serializes more of the first large value. Returns true when it is complete.
@@ -165,23 +165,23 @@ impl Walk {
         let key = keyspace.hash_key(first);
         // The key may have expired or been evicted. In that case its deletion has been forwarded.
         if let Some(entry) = keyspace.database(0).find(&key) {
-            if !std::mem::replace(&mut current.is_first_begun, true) {
-                self.writer.begin();
-                if current.is_used {
+            if !std::mem::replace(&mut current.is_first_started, true) {
+                self.writer.reset();
+                if current.is_modified {
                     tap.write(&[b"UNLINK", first]);
                 }
             }
-            if !self.writer.step(&mut tap.last, entry, bytes_max) {
+            if !self.writer.step(&mut tap.current, entry, bytes_max) {
                 return false;
             }
-            self.uses.note(entry, &keyspace.access_clock);
-            self.uses.write(tap);
+            self.access_stats.record(entry, &keyspace.access_clock);
+            self.access_stats.write(tap);
             self.keys_sent += 1;
             // The key may have been sent early, in which case the scan must skip it later.
-            current.ahead.get_or_insert(0, &key, || ());
+            current.sent_early.get_or_insert(0, &key, || ());
         }
         current.large.pop_front();
-        current.is_first_begun = false;
+        current.is_first_started = false;
         true
     }
 
@@ -190,7 +190,7 @@ impl Walk {
     ///
     /// Returns false if the value is large: it is then queued next, and the command must wait. With
     /// `cannot_wait`, the value is serialized immediately instead.
-    pub fn bring_forward(
+    pub fn send_key_early(
         &mut self,
         keyspace: &Keyspace,
         tap: &mut Tap,
@@ -202,8 +202,8 @@ impl Walk {
         let Some(current) = self.current.as_mut().filter(|current| current.slot == key.slot) else {
             return true;
         };
-        current.is_used = true;
-        if current.is_out(database, key) {
+        current.is_modified = true;
+        if current.is_sent(database, key) {
             return true;
         }
         if let Some(entry) = database.find(key).filter(|_| !is_removed) {
@@ -213,7 +213,7 @@ impl Walk {
             } else if cannot_wait {
                 if current.large.front().is_none_or(|first| **first != *key.bytes) {
                     tap.write(&[b"UNLINK", key.bytes]);
-                    KeyWriter::for_import().write(&mut tap.last, entry);
+                    KeyWriter::for_import().write(&mut tap.current, entry);
                 } else {
                     self.write_large(keyspace, tap, usize::MAX);
                     return true;
@@ -221,41 +221,41 @@ impl Walk {
             } else {
                 let is_next = current.large.iter().take(2).any(|large| **large == *key.bytes);
                 if !is_next {
-                    current.forget_large(key.bytes);
-                    let behind_begun = usize::from(current.is_first_begun);
-                    current.large.insert(behind_begun, key.bytes.into());
+                    current.dequeue_large(key.bytes);
+                    let insert_at = usize::from(current.is_first_started);
+                    current.large.insert(insert_at, key.bytes.into());
                 }
                 return false;
             }
             self.keys_sent += 1;
         }
-        current.forget_large(key.bytes);
-        current.ahead.get_or_insert(0, key, || ());
+        current.dequeue_large(key.bytes);
+        current.sent_early.get_or_insert(0, key, || ());
         true
     }
 }
 
 /// Serializes a complete key. If the target may already have it, a collection is deleted first, because the
 /// commands would add to the existing members.
-fn write(writer: &mut KeyWriter, tap: &mut Tap, entry: EntryRef<'_>, may_be_there: bool) {
+fn write(writer: &mut KeyWriter, tap: &mut Tap, entry: EntryRef<'_>, may_exist: bool) {
     if entry.value_type() != ValueType::String {
-        if may_be_there {
+        if may_exist {
             tap.write(&[b"UNLINK", entry.key()]);
         }
     } else if let Value::Large(string) = entry.value()
         && string.len() >= SHARED_BYTES_MIN
     {
         let expiry = entry.expiry_ms().map(|expiry_ms| expiry_ms.to_string());
-        write_words_count(&mut tap.last, if expiry.is_some() { 5 } else { 3 });
-        [b"SET", entry.key()].into_iter().for_each(|word| write_word(&mut tap.last, word));
-        tap.last.extend_from_slice(format!("${}\r\n", string.len()).as_bytes());
+        write_array_header(&mut tap.current, if expiry.is_some() { 5 } else { 3 });
+        [b"SET", entry.key()].into_iter().for_each(|arg| write_bulk(&mut tap.current, arg));
+        tap.current.extend_from_slice(format!("${}\r\n", string.len()).as_bytes());
         tap.share(string);
-        tap.last.extend_from_slice(b"\r\n");
+        tap.current.extend_from_slice(b"\r\n");
         if let Some(expiry) = expiry {
-            [b"PXAT", expiry.as_bytes()].into_iter().for_each(|word| write_word(&mut tap.last, word));
+            [b"PXAT", expiry.as_bytes()].into_iter().for_each(|arg| write_bulk(&mut tap.current, arg));
         }
-        write_item(&mut tap.last, entry);
+        write_memcached_metadata(&mut tap.current, entry);
         return;
     }
-    writer.write(&mut tap.last, entry);
+    writer.write(&mut tap.current, entry);
 }

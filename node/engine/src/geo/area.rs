@@ -31,8 +31,8 @@ impl Shape {
                 if point.latitude_distance_m(center) > height_m / 2.0 {
                     return None;
                 }
-                let beside = Point { longitude: center.longitude, ..point };
-                let inside = point.distance_m(beside) <= width_m / 2.0;
+                let on_center_meridian = Point { longitude: center.longitude, ..point };
+                let inside = point.distance_m(on_center_meridian) <= width_m / 2.0;
                 inside.then(|| center.distance_m(point))
             }
             Self::Polygon(ref polygon) => polygon.contains(point).then(|| center.distance_m(point)),
@@ -58,10 +58,11 @@ impl Shape {
         };
         let Point { longitude, latitude } = center;
         let delta = degrees(half_height / EARTH_RADIUS_M);
-        let widest = |latitude: f64| degrees(half_width / EARTH_RADIUS_M / latitude.to_radians().cos());
+        let longitude_span =
+            |latitude: f64| degrees(half_width / EARTH_RADIUS_M / latitude.to_radians().cos());
         // The edge nearer to the pole spans more degrees of longitude.
         let delta_longitude =
-            if latitude < 0.0 { widest(latitude - delta) } else { widest(latitude + delta) };
+            if latitude < 0.0 { longitude_span(latitude - delta) } else { longitude_span(latitude + delta) };
         Bounds {
             longitude: (longitude - delta_longitude, longitude + delta_longitude),
             latitude: (latitude - delta, latitude + delta),
@@ -103,10 +104,10 @@ const NEIGHBOURS: [(i32, i32); 9] =
 
 /// Returns the cells that cover `shape`, in the order in which Redis searches them. That determines the order
 /// of unsorted results.
-pub fn areas(shape: &Shape, center: Point) -> Vec<Cell> {
+pub fn covering_cells(shape: &Shape, center: Point) -> Vec<Cell> {
     let bounds = shape.bounds(center);
     let mut steps = estimated_steps(shape.radius_m(), center.latitude);
-    let mut middle = Cell::of(center, steps);
+    let mut middle = Cell::containing(center, steps);
     let edge = |x, y| middle.neighbour(x, y).bounds();
     let too_small = edge(0, 1).latitude.1 < bounds.latitude.1
         || edge(0, -1).latitude.0 > bounds.latitude.0
@@ -114,7 +115,7 @@ pub fn areas(shape: &Shape, center: Point) -> Vec<Cell> {
         || edge(-1, 0).longitude.0 > bounds.longitude.0;
     if steps > 1 && too_small {
         steps -= 1;
-        middle = Cell::of(center, steps);
+        middle = Cell::containing(center, steps);
     }
     let inside = middle.bounds();
     let is_needed = |(x, y): (i32, i32)| {
@@ -146,9 +147,9 @@ mod tests {
             let center = Point::new(next() * 300.0 - 150.0, next() * 140.0 - 70.0).unwrap();
             let radius_m = 10f64.powf(next() * 5.0);
             let shape = Shape::Circle { radius_m };
-            let cells = areas(&shape, center);
+            let cells = covering_cells(&shape, center);
             let bounds = shape.bounds(center);
-            let within = |(from, to): (f64, f64), share: f64| from + (to - from) * share;
+            let within = |(from, to): (f64, f64), fraction: f64| from + (to - from) * fraction;
             let (longitude, latitude) = (within(bounds.longitude, next()), within(bounds.latitude, next()));
             let Some(point) = Point::new(longitude, latitude) else { continue };
             if shape.distance_within(center, point).is_some() {

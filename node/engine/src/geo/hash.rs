@@ -29,26 +29,31 @@ pub struct Bounds {
 
 impl Cell {
     /// Returns the cell that contains `point`.
-    pub fn of(point: Point, steps: u32) -> Self {
-        Self::within(point, steps, LONGITUDE_MAX, LATITUDE_MAX)
+    pub fn containing(point: Point, steps: u32) -> Self {
+        Self::containing_with_limits(point, steps, LONGITUDE_MAX, LATITUDE_MAX)
     }
 
-    /// Like `of`, but with custom coordinate limits.
-    pub(super) fn within(point: Point, steps: u32, longitude_max: f64, latitude_max: f64) -> Self {
-        let place = |degrees: f64, max: f64| {
-            let share = (degrees + max) / (max + max);
-            (share * f64::from(1u32 << steps)) as u32
+    /// Like `containing`, but with custom coordinate limits.
+    pub(super) fn containing_with_limits(
+        point: Point,
+        steps: u32,
+        longitude_max: f64,
+        latitude_max: f64,
+    ) -> Self {
+        let grid_index = |degrees: f64, max: f64| {
+            let fraction = (degrees + max) / (max + max);
+            (fraction * f64::from(1u32 << steps)) as u32
         };
-        let (x, y) = (place(point.longitude, longitude_max), place(point.latitude, latitude_max));
+        let (x, y) = (grid_index(point.longitude, longitude_max), grid_index(point.latitude, latitude_max));
         Self { bits: spread(x) << 1 | spread(y), steps }
     }
 
     /// Returns the cell's bounding box.
     pub fn bounds(self) -> Bounds {
         let side = f64::from(1u32 << self.steps);
-        let range = |place: u32, max: f64| {
-            let edge = |place: f64| -max + (place / side) * (max + max);
-            (edge(f64::from(place)), edge(f64::from(place) + 1.0))
+        let range = |grid_index: u32, max: f64| {
+            let edge = |grid_index: f64| -max + (grid_index / side) * (max + max);
+            (edge(f64::from(grid_index)), edge(f64::from(grid_index) + 1.0))
         };
         Bounds {
             longitude: range(gather(self.bits >> 1), LONGITUDE_MAX),
@@ -128,11 +133,11 @@ mod tests {
 
     #[test]
     fn neighbours_are_adjacent_and_wrap_around_the_map() {
-        let cell = Cell::of(Point::new(13.0, 38.0).unwrap(), 10);
+        let cell = Cell::containing(Point::new(13.0, 38.0).unwrap(), 10);
         assert_eq!(cell.neighbour(1, 0).bounds().longitude.0, cell.bounds().longitude.1);
         assert_eq!(cell.neighbour(0, -1).bounds().latitude.1, cell.bounds().latitude.0);
         assert_eq!(cell.neighbour(1, 1).neighbour(-1, -1), cell);
-        let edge = Cell::of(Point::new(179.99, 0.0).unwrap(), 10);
+        let edge = Cell::containing(Point::new(179.99, 0.0).unwrap(), 10);
         assert!(edge.neighbour(1, 0).bounds().longitude.0 == -180.0);
     }
 }

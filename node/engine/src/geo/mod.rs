@@ -4,7 +4,7 @@ mod area;
 mod hash;
 mod polygon;
 
-pub use area::{Shape, areas};
+pub use area::{Shape, covering_cells};
 pub use hash::{Cell, LATITUDE_MAX, LONGITUDE_MAX, STEPS_MAX};
 pub use polygon::Polygon;
 
@@ -28,20 +28,20 @@ impl Point {
     }
 
     /// Decodes a member's score into a point, accurate to within a metre.
-    pub fn of_score(score: f64) -> Self {
+    pub fn from_score(score: f64) -> Self {
         Cell { bits: score as u64, steps: STEPS_MAX }.center()
     }
 
     /// Encodes the point as a sorted set score.
     pub fn score(self) -> f64 {
-        Cell::of(self, STEPS_MAX).bits as f64
+        Cell::containing(self, STEPS_MAX).bits as f64
     }
 
     /// Returns the standard 11-character geohash string. The last character is always `0`.
     pub fn geohash(self) -> String {
         const ALPHABET: &[u8; 32] = b"0123456789bcdefghjkmnpqrstuvwxyz";
         // Standard geohashes cover latitudes up to 90 degrees.
-        let bits = Cell::within(self, STEPS_MAX, LONGITUDE_MAX, 90.0).bits;
+        let bits = Cell::containing_with_limits(self, STEPS_MAX, LONGITUDE_MAX, 90.0).bits;
         let digit = |index: u32| if index == 10 { 0 } else { bits >> (52 - 5 * (index + 1)) & 0x1f };
         (0..11).map(|index| char::from(ALPHABET[digit(index) as usize])).collect()
     }
@@ -73,13 +73,13 @@ mod tests {
         let palermo = Point::new(13.361389, 38.115556).unwrap();
         assert_eq!(palermo.score(), 3_479_099_956_230_698.0);
         assert_eq!(palermo.geohash(), "sqc8b49rny0");
-        let read = Point::of_score(palermo.score());
+        let read = Point::from_score(palermo.score());
         assert_eq!(
             format!("{:.17} {:.17}", read.longitude, read.latitude),
             "13.36138933897018433 38.11555639549629859"
         );
         let catania = Point::new(15.087269, 37.502669).unwrap();
-        let catania = Point::of_score(catania.score());
+        let catania = Point::from_score(catania.score());
         assert_eq!(format!("{:.4}", read.distance_m(catania)), "166274.1516");
     }
 

@@ -7,28 +7,28 @@ use super::hash::Bounds;
 /// A polygon of at least three vertices, in boundary order. The last vertex connects to the first.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Polygon {
-    corners: Vec<Point>,
+    vertices: Vec<Point>,
 }
 
 impl Polygon {
     /// The minimum number of vertices.
-    pub const CORNERS_MIN: usize = 3;
+    pub const VERTICES_MIN: usize = 3;
 
     /// Returns `None` if there are fewer than three vertices.
-    pub fn new(corners: Vec<Point>) -> Option<Self> {
-        (corners.len() >= Self::CORNERS_MIN).then_some(Self { corners })
+    pub fn new(vertices: Vec<Point>) -> Option<Self> {
+        (vertices.len() >= Self::VERTICES_MIN).then_some(Self { vertices })
     }
 
     /// Returns the centroid of the vertices on the sphere. Distances are measured from this point.
     pub fn center(&self) -> Point {
         let (mut x, mut y, mut z) = (0.0, 0.0, 0.0);
-        for corner in &self.corners {
-            let (longitude, latitude) = (corner.longitude.to_radians(), corner.latitude.to_radians());
+        for vertex in &self.vertices {
+            let (longitude, latitude) = (vertex.longitude.to_radians(), vertex.latitude.to_radians());
             x += latitude.cos() * longitude.cos();
             y += latitude.cos() * longitude.sin();
             z += latitude.sin();
         }
-        let count = self.corners.len() as f64;
+        let count = self.vertices.len() as f64;
         let (x, y, z) = (x / count, y / count, z / count);
         Point { longitude: degrees(y.atan2(x)), latitude: degrees(z.atan2((x * x + y * y).sqrt())) }
     }
@@ -36,11 +36,12 @@ impl Polygon {
     /// Returns whether `point` is inside, by ray casting: a ray to the east must cross the boundary an odd
     /// number of times.
     pub(super) fn contains(&self, point: Point) -> bool {
-        let previous = self.corners.iter().cycle().skip(self.corners.len() - 1);
-        let crossed = self.corners.iter().zip(previous).filter(|(one, other)| {
-            let passes = (one.latitude > point.latitude) != (other.latitude > point.latitude);
-            let share = |of: f64| of * (point.latitude - one.latitude) / (other.latitude - one.latitude);
-            passes && point.longitude < share(other.longitude - one.longitude) + one.longitude
+        let previous = self.vertices.iter().cycle().skip(self.vertices.len() - 1);
+        let crossed = self.vertices.iter().zip(previous).filter(|(one, other)| {
+            let spans_latitude = (one.latitude > point.latitude) != (other.latitude > point.latitude);
+            let interpolate =
+                |of: f64| of * (point.latitude - one.latitude) / (other.latitude - one.latitude);
+            spans_latitude && point.longitude < interpolate(other.longitude - one.longitude) + one.longitude
         });
         crossed.count() % 2 == 1
     }
@@ -48,10 +49,10 @@ impl Polygon {
     /// Returns the polygon's bounding box in degrees.
     pub(super) fn bounds(&self) -> Bounds {
         let range = |degrees: fn(&Point) -> f64| {
-            let all = self.corners.iter().map(degrees);
+            let all = self.vertices.iter().map(degrees);
             (all.clone().fold(f64::INFINITY, f64::min), all.fold(f64::NEG_INFINITY, f64::max))
         };
-        Bounds { longitude: range(|corner| corner.longitude), latitude: range(|corner| corner.latitude) }
+        Bounds { longitude: range(|vertex| vertex.longitude), latitude: range(|vertex| vertex.latitude) }
     }
 
     /// Returns the distance from the center to the farthest corner of the bounding box.
@@ -68,9 +69,9 @@ impl Polygon {
 mod tests {
     use super::*;
 
-    fn polygon(corners: &[(f64, f64)]) -> Polygon {
-        let corners = corners.iter().map(|&(longitude, latitude)| Point { longitude, latitude });
-        Polygon::new(corners.collect()).unwrap()
+    fn polygon(vertices: &[(f64, f64)]) -> Polygon {
+        let vertices = vertices.iter().map(|&(longitude, latitude)| Point { longitude, latitude });
+        Polygon::new(vertices.collect()).unwrap()
     }
 
     #[test]

@@ -1,13 +1,13 @@
 //! Tracks the keys that use the most memory. They are detected on write and by a slow background scan.
 
-use super::summary::{KeyName, NAME_BYTES_MAX};
+use super::top_k::{KeyName, NAME_BYTES_MAX};
 use crate::keyspace::Keyspace;
 
 /// Number of keys tracked. It exceeds the number ever reported, because a deleted key is not immediately
 /// replaced by the next biggest.
-const KNOWN_MAX: usize = 128;
+const TRACKED_MAX: usize = 128;
 /// Maximum number of keys waiting to be measured. Further keys are left to the background scan.
-const ASKED_MAX: usize = 32;
+const PENDING_MAX: usize = 32;
 /// Interval between measurements of all tracked keys.
 const MEASURE_INTERVAL_MS: u64 = 1_000;
 /// Keys scanned between two checks of the time budget.
@@ -23,28 +23,28 @@ pub struct BigKey {
 /// The biggest keys found so far.
 #[derive(Debug, Default)]
 pub struct BigKeys {
-    known: Vec<BigKey>,
+    tracked: Vec<BigKey>,
     /// Size of the smallest tracked key once the list is full; otherwise 0.
-    least_bytes: u64,
-    asked: Vec<KeyName>,
+    threshold_bytes: u64,
+    pending: Vec<KeyName>,
     measured_ms: i64,
-    walk: Walk,
+    scan: ScanState,
 }
 
 /// Progress of the background scan.
 #[derive(Debug, Default)]
-struct Walk {
+struct ScanState {
     db: usize,
     cursor: u64,
-    /// The result of [`state_of`] when the current scan started.
-    begun_at: Option<(u64, u64)>,
-    /// The result of [`state_of`] when the last completed scan started. No new scan is needed while it is
+    /// The result of [`keyspace_version`] when the current scan started.
+    started_version: Option<(u64, u64)>,
+    /// The result of [`keyspace_version`] when the last completed scan started. No new scan is needed while it is
     /// unchanged.
-    done_at: Option<(u64, u64)>,
+    completed_version: Option<(u64, u64)>,
 }
 
 /// Returns a value that changes whenever a key is added, removed or modified.
-fn state_of(keyspace: &Keyspace) -> (u64, u64) {
+fn keyspace_version(keyspace: &Keyspace) -> (u64, u64) {
     (keyspace.stats.dirty, keyspace.total_len())
 }
 
@@ -52,45 +52,46 @@ impl BigKeys {
     /// Records the size of a key if it is among the biggest.
     #[inline]
     pub fn offer(&mut self, db: usize, name: &[u8], bytes: u64) {
-        if bytes > self.least_bytes {
-            self.take(db, name, bytes);
+        if bytes > self.threshold_bytes {
+            self.insert(db, name, bytes);
         }
     }
 
     #[cold]
-    fn take(&mut self, db: usize, name: &[u8], bytes: u64) {
+    fn insert(&mut self, db: usize, name: &[u8], bytes: u64) {
         if name.len() > NAME_BYTES_MAX {
             return;
         }
-        if let Some(known) = self.known.iter_mut().find(|known| known.key.db == db && known.key.name == name)
+        if let Some(tracked) =
+            self.tracked.iter_mut().find(|tracked| tracked.key.db == db && tracked.key.name == name)
         {
-            known.bytes = bytes;
+            tracked.bytes = bytes;
         } else {
-            if self.known.len() >= KNOWN_MAX {
-                let smallest = (0..self.known.len()).min_by_key(|index| self.known[*index].bytes);
-                smallest.map(|index| self.known.swap_remove(index));
+            if self.tracked.len() >= TRACKED_MAX {
+                let smallest = (0..self.tracked.len()).min_by_key(|index| self.tracked[*index].bytes);
+                smallest.map(|index| self.tracked.swap_remove(index));
             }
-            self.known.push(BigKey { key: KeyName { db, name: name.to_vec() }, bytes });
+            self.tracked.push(BigKey { key: KeyName { db, name: name.to_vec() }, bytes });
         }
-        self.bound();
+        self.update_threshold();
     }
 
-    fn bound(&mut self) {
-        let smallest = self.known.iter().map(|known| known.bytes).min();
-        self.least_bytes = smallest.filter(|_| self.known.len() >= KNOWN_MAX).unwrap_or_default();
+    fn update_threshold(&mut self) {
+        let smallest = self.tracked.iter().map(|tracked| tracked.bytes).min();
+        self.threshold_bytes = smallest.filter(|_| self.tracked.len() >= TRACKED_MAX).unwrap_or_default();
     }
 
     /// Schedules a key of a large command to be measured after the command has run.
-    pub fn ask(&mut self, db: usize, name: &[u8]) {
-        if self.asked.len() < ASKED_MAX && name.len() <= NAME_BYTES_MAX {
-            self.asked.push(KeyName { db, name: name.to_vec() });
+    pub fn schedule_measurement(&mut self, db: usize, name: &[u8]) {
+        if self.pending.len() < PENDING_MAX && name.len() <= NAME_BYTES_MAX {
+            self.pending.push(KeyName { db, name: name.to_vec() });
         }
     }
 
     /// Runs `measure` if any keys are pending or the measurement interval has elapsed.
-    pub fn measure_now_and_then(&mut self, keyspace: &Keyspace, now_ms: i64) {
+    pub fn measure_if_due(&mut self, keyspace: &Keyspace, now_ms: i64) {
         // The clock may have been set back.
-        if !self.asked.is_empty() || (now_ms - self.measured_ms).unsigned_abs() >= MEASURE_INTERVAL_MS {
+        if !self.pending.is_empty() || (now_ms - self.measured_ms).unsigned_abs() >= MEASURE_INTERVAL_MS {
             self.measure(keyspace, now_ms);
         }
     }
@@ -98,57 +99,57 @@ impl BigKeys {
     /// Measures all tracked and pending keys, and drops those that no longer exist.
     pub fn measure(&mut self, keyspace: &Keyspace, now_ms: i64) {
         self.measured_ms = now_ms;
-        for key in std::mem::take(&mut self.asked) {
-            if let Some(bytes) = bytes_of(keyspace, &key, now_ms) {
+        for key in std::mem::take(&mut self.pending) {
+            if let Some(bytes) = memory_usage(keyspace, &key, now_ms) {
                 self.offer(key.db, &key.name, bytes);
             }
         }
-        self.known.retain_mut(|known| match bytes_of(keyspace, &known.key, now_ms) {
+        self.tracked.retain_mut(|tracked| match memory_usage(keyspace, &tracked.key, now_ms) {
             Some(bytes) => {
-                known.bytes = bytes;
+                tracked.bytes = bytes;
                 true
             }
             None => false,
         });
-        self.bound();
+        self.update_threshold();
     }
 
     /// Continues the background scan while `has_time` returns true. After a complete pass, the scan pauses
     /// until the keyspace changes.
-    pub fn walk(&mut self, keyspace: &Keyspace, mut has_time: impl FnMut() -> bool) {
-        let state = state_of(keyspace);
-        if self.walk.begun_at.is_none() {
-            if self.walk.done_at == Some(state) {
+    pub fn scan(&mut self, keyspace: &Keyspace, mut has_time: impl FnMut() -> bool) {
+        let version = keyspace_version(keyspace);
+        if self.scan.started_version.is_none() {
+            if self.scan.completed_version == Some(version) {
                 return;
             }
-            self.walk = Walk { begun_at: Some(state), ..Walk::default() };
+            self.scan = ScanState { started_version: Some(version), ..ScanState::default() };
         }
         while has_time() {
-            let Walk { db, cursor, begun_at, .. } = self.walk;
+            let ScanState { db, cursor, started_version, .. } = self.scan;
             if db >= keyspace.database_count() {
-                self.walk = Walk { done_at: begun_at, ..Walk::default() };
+                self.scan = ScanState { completed_version: started_version, ..ScanState::default() };
                 return;
             }
             let next = keyspace.database(db).scan(cursor, KEYS_PER_CHECK, |entry| {
                 self.offer(db, entry.key(), entry.memory_bytes() as u64);
             });
-            (self.walk.db, self.walk.cursor) = if next == 0 { (db + 1, 0) } else { (db, next) };
+            (self.scan.db, self.scan.cursor) = if next == 0 { (db + 1, 0) } else { (db, next) };
         }
     }
 
     /// Returns the tracked keys in no particular order.
-    pub fn known(&self) -> &[BigKey] {
-        &self.known
+    pub fn tracked(&self) -> &[BigKey] {
+        &self.tracked
     }
 }
 
 /// Returns a key's memory usage, or `None` if it does not exist or belongs to another shard.
-pub fn bytes_of(keyspace: &Keyspace, key: &KeyName, now_ms: i64) -> Option<u64> {
+pub fn memory_usage(keyspace: &Keyspace, key: &KeyName, now_ms: i64) -> Option<u64> {
     if key.db >= keyspace.database_count() {
         return None;
     }
     let hashed = keyspace.hash_key(&key.name);
-    let entry = keyspace.glance(key.db, &hashed, now_ms)?;
+    let entry = keyspace.find_unexpired(key.db, &hashed, now_ms)?;
     (!keyspace.database(key.db).is_hidden(hashed.slot)).then(|| entry.memory_bytes() as u64)
 }
 
@@ -165,20 +166,21 @@ mod tests {
 
     /// Returns the names of the three biggest keys.
     fn top(big: &BigKeys) -> Vec<String> {
-        let mut known = big.known().to_vec();
-        known.sort_by_key(|known| std::cmp::Reverse(known.bytes));
-        let name = |known: &BigKey| format!("{}:{}", known.key.db, String::from_utf8_lossy(&known.key.name));
-        known.iter().take(3).map(name).collect()
+        let mut tracked = big.tracked().to_vec();
+        tracked.sort_by_key(|tracked| std::cmp::Reverse(tracked.bytes));
+        let name =
+            |tracked: &BigKey| format!("{}:{}", tracked.key.db, String::from_utf8_lossy(&tracked.key.name));
+        tracked.iter().take(3).map(name).collect()
     }
 
     /// Runs the scan to completion and returns the number of time checks.
-    fn walk(big: &mut BigKeys, keyspace: &Keyspace) -> usize {
-        let mut looks = 0;
-        big.walk(keyspace, || {
-            looks += 1;
+    fn scan(big: &mut BigKeys, keyspace: &Keyspace) -> usize {
+        let mut time_checks = 0;
+        big.scan(keyspace, || {
+            time_checks += 1;
             true
         });
-        looks
+        time_checks
     }
 
     #[test]
@@ -191,12 +193,12 @@ mod tests {
         for (db, name, bytes) in [(0, "x", 3_000), (0, "y", 4_000), (1, "other", 6_000)] {
             set(&mut keyspace, db, name, bytes);
         }
-        assert!(walk(&mut big, &keyspace) > 20);
+        assert!(scan(&mut big, &keyspace) > 20);
         assert_eq!(top(&big), ["1:other", "0:y", "0:x"]);
-        assert_eq!(big.known().len(), KNOWN_MAX);
-        assert_eq!(walk(&mut big, &keyspace), 0);
+        assert_eq!(big.tracked().len(), TRACKED_MAX);
+        assert_eq!(scan(&mut big, &keyspace), 0);
         set(&mut keyspace, 0, "k7", 20_000);
-        assert!(walk(&mut big, &keyspace) > 20);
+        assert!(scan(&mut big, &keyspace) > 20);
         assert_eq!(top(&big), ["0:k7", "1:other", "0:y"]);
     }
 
@@ -206,9 +208,9 @@ mod tests {
         let mut big = BigKeys::default();
         for (name, bytes) in [("a", 4_000), ("b", 2_000), ("c", 1_000)] {
             set(&mut keyspace, 0, name, bytes);
-            big.ask(0, name.as_bytes());
+            big.schedule_measurement(0, name.as_bytes());
         }
-        big.ask(0, b"missing");
+        big.schedule_measurement(0, b"missing");
         big.measure(&keyspace, 0);
         assert_eq!(top(&big), ["0:a", "0:b", "0:c"]);
         set(&mut keyspace, 0, "a", 1);

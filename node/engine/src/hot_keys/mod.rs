@@ -3,27 +3,27 @@
 
 mod big_keys;
 mod sampler;
-mod summary;
-mod tally;
+mod session;
+mod top_k;
 
-pub use big_keys::{BigKey, BigKeys, bytes_of};
+pub use big_keys::{BigKey, BigKeys, memory_usage};
 pub use sampler::Sampler;
-pub use summary::KeyName;
-pub use tally::{Metrics, Ran, Tally, TallyOptions, Totals};
+pub use session::{ExecutedCommand, HotKeysOptions, HotKeysSession, Metrics, Totals};
+pub use top_k::KeyName;
 
-use summary::{Estimate, Summary};
+use top_k::{Estimate, TopK};
 
 /// Keys tracked per access type. Any key with more than 1/256 of all accesses is guaranteed to be tracked.
-const COUNTED_MAX: usize = 256;
+const TRACKED_KEYS_MAX: usize = 256;
 /// Time constant of the exponential decay: after this long, an access has about a third of its original
 /// weight.
-const MEMORY_US: f64 = 5e6;
+const DECAY_TIME_US: f64 = 5e6;
 /// Minimum age assumed for a newly tracked key, because a single access does not establish a rate.
 const AGE_US_MIN: u64 = 1_000_000;
 /// Samples needed before a key is reported: three, allowing for some decay.
 const SAMPLES_MIN: f64 = 2.5;
 /// A key is dropped when its count decays below this value.
-const FORGOTTEN: f64 = 0.05;
+const DROP_THRESHOLD: f64 = 0.05;
 /// Interval between decay steps.
 const TICK_US: u64 = 100_000;
 /// Lower and upper bound on the keys sampled from one multi-key request. Each key adds about 0.5 us of
@@ -35,14 +35,14 @@ const KEY_INTERVAL_US: u64 = 125;
 
 /// The type of access to a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Use {
+pub enum AccessType {
     Read,
     Write,
 }
 
 /// The read and write rates of a key.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Usage {
+pub struct KeyRates {
     pub key: KeyName,
     pub reads_per_s: f64,
     pub writes_per_s: f64,
@@ -52,90 +52,91 @@ pub struct Usage {
 #[derive(Debug)]
 pub struct HotKeys {
     pub sampler: Sampler,
-    reads: Summary,
-    writes: Summary,
-    pub big: BigKeys,
+    reads: TopK,
+    writes: TopK,
+    pub big_keys: BigKeys,
     /// The tracking session started by HOTKEYS START.
-    pub tally: Option<Box<Tally>>,
-    ticked_us: u64,
+    pub session: Option<Box<HotKeysSession>>,
+    last_tick_us: u64,
     /// Time at which a request with many keys was last sampled.
-    many_keys_us: u64,
+    last_multi_key_sample_us: u64,
 }
 
 impl Default for HotKeys {
     fn default() -> Self {
         Self {
             sampler: Sampler::default(),
-            reads: Summary::new(COUNTED_MAX),
-            writes: Summary::new(COUNTED_MAX),
-            big: BigKeys::default(),
-            tally: None,
-            ticked_us: 0,
-            many_keys_us: 0,
+            reads: TopK::new(TRACKED_KEYS_MAX),
+            writes: TopK::new(TRACKED_KEYS_MAX),
+            big_keys: BigKeys::default(),
+            session: None,
+            last_tick_us: 0,
+            last_multi_key_sample_us: 0,
         }
     }
 }
 
 impl HotKeys {
-    /// Records a sampled access that represents `stands_for` accesses.
-    pub fn count(&mut self, db: usize, name: &[u8], is: Use, stands_for: f64, now_us: u64) {
-        let counted = if is == Use::Read { &mut self.reads } else { &mut self.writes };
-        counted.add(db, name, stands_for, now_us);
+    /// Records a sampled access that represents `weight` accesses.
+    pub fn count(&mut self, db: usize, name: &[u8], access_type: AccessType, weight: f64, now_us: u64) {
+        let summary = if access_type == AccessType::Read { &mut self.reads } else { &mut self.writes };
+        summary.add(db, name, weight, now_us);
     }
 
     /// Returns how many of a request's keys to sample. The rarer multi-key requests are, the more keys are
     /// sampled, because a few keys that represent a thousand would appear hot.
-    pub fn keys_to_look_at(&mut self, keys: usize, now_us: u64) -> usize {
+    pub fn keys_to_sample(&mut self, keys: usize, now_us: u64) -> usize {
         if keys <= KEYS_MIN {
             return keys;
         }
-        let elapsed_us = now_us.saturating_sub(std::mem::replace(&mut self.many_keys_us, now_us));
+        let elapsed_us = now_us.saturating_sub(std::mem::replace(&mut self.last_multi_key_sample_us, now_us));
         keys.min(((elapsed_us / KEY_INTERVAL_US) as usize).clamp(KEYS_MIN, KEYS_MAX))
     }
 
     /// Decays the counts, at most once per `TICK_US`. Returns false if it was too early and nothing was done.
     pub fn tick(&mut self, now_us: u64) -> bool {
-        let elapsed_us = now_us.saturating_sub(self.ticked_us);
+        let elapsed_us = now_us.saturating_sub(self.last_tick_us);
         if elapsed_us < TICK_US {
             return false;
         }
-        self.ticked_us = now_us;
-        self.sampler.follow(now_us);
-        let share = (-(elapsed_us as f64) / MEMORY_US).exp();
-        self.reads.fade(share, FORGOTTEN);
-        self.writes.fade(share, FORGOTTEN);
+        self.last_tick_us = now_us;
+        self.sampler.update_rate(now_us);
+        let share = (-(elapsed_us as f64) / DECAY_TIME_US).exp();
+        self.reads.decay(share, DROP_THRESHOLD);
+        self.writes.decay(share, DROP_THRESHOLD);
         true
     }
 
-    /// Returns the most read or most written keys that pass the filter `wants`, hottest first.
-    pub fn most_used(
+    /// Returns the most read or most written keys that pass the filter `filter`, hottest first.
+    pub fn hottest(
         &self,
-        by: Use,
+        access_type: AccessType,
         count_max: usize,
         now_us: u64,
-        wants: impl Fn(&KeyName) -> bool,
-    ) -> Vec<Usage> {
-        let counted = if by == Use::Read { &self.reads } else { &self.writes };
-        let enough = SAMPLES_MIN * self.sampler.stands_for();
-        let named = counted.estimates().filter(|one| one.least >= enough && wants(one.key));
-        let mut found: Vec<(f64, &KeyName)> = named.map(|one| (per_s(&one, now_us), one.key)).collect();
+        filter: impl Fn(&KeyName) -> bool,
+    ) -> Vec<KeyRates> {
+        let summary = if access_type == AccessType::Read { &self.reads } else { &self.writes };
+        let min_count = SAMPLES_MIN * self.sampler.weight();
+        let reportable = summary.estimates().filter(|item| item.lower_bound >= min_count && filter(item.key));
+        let mut found: Vec<(f64, &KeyName)> =
+            reportable.map(|item| (per_s(&item, now_us), item.key)).collect();
         found.sort_by(|(a, _), (b, _)| b.total_cmp(a));
         found.truncate(count_max);
-        found.into_iter().map(|(_, key)| self.usage_of(key, now_us)).collect()
+        found.into_iter().map(|(_, key)| self.rates_of(key, now_us)).collect()
     }
 
     /// Returns a key's access rates, which are 0 if the key is not tracked.
-    pub fn usage_of(&self, key: &KeyName, now_us: u64) -> Usage {
-        let rate = |summary: &Summary| summary.get(key).map_or(0.0, |one| per_s(&one, now_us));
-        Usage { key: key.clone(), reads_per_s: rate(&self.reads), writes_per_s: rate(&self.writes) }
+    pub fn rates_of(&self, key: &KeyName, now_us: u64) -> KeyRates {
+        let rate = |summary: &TopK| summary.get(key).map_or(0.0, |item| per_s(&item, now_us));
+        KeyRates { key: key.clone(), reads_per_s: rate(&self.reads), writes_per_s: rate(&self.writes) }
     }
 }
 
 /// Converts a decayed count to accesses per second. For a newly tracked key this averages all its accesses;
 /// for an old one, the recent accesses dominate.
-fn per_s(one: &Estimate<'_>, now_us: u64) -> f64 {
-    let age_us = now_us.saturating_sub(one.since_us).max(AGE_US_MIN) as f64;
-    one.least * 1e6 / (MEMORY_US * (1.0 - (-age_us / MEMORY_US).exp()))
+fn per_s(item: &Estimate<'_>, now_us: u64) -> f64 {
+    let age_us = now_us.saturating_sub(item.since_us).max(AGE_US_MIN) as f64;
+    item.lower_bound * 1e6 / (DECAY_TIME_US * (1.0 - (-age_us / DECAY_TIME_US).exp()))
 }
 
 #[cfg(test)]
@@ -164,9 +165,9 @@ mod tests {
                     if !self.keys.sampler.is_due(BATCH) {
                         continue;
                     }
-                    while let Some((_, stands_for)) = self.keys.sampler.next(BATCH) {
+                    while let Some((_, weight)) = self.keys.sampler.next(BATCH) {
                         let name = name(&mut self.rng);
-                        self.keys.count(0, name.as_bytes(), Use::Read, stands_for, self.now_us);
+                        self.keys.count(0, name.as_bytes(), AccessType::Read, weight, self.now_us);
                     }
                 }
                 self.now_us += TICK_US;
@@ -175,20 +176,23 @@ mod tests {
         }
 
         fn top(&self) -> Vec<(String, f64)> {
-            let found = self.keys.most_used(Use::Read, 10, self.now_us, |_| true);
-            found.into_iter().map(|one| (String::from_utf8(one.key.name).unwrap(), one.reads_per_s)).collect()
+            let found = self.keys.hottest(AccessType::Read, 10, self.now_us, |_| true);
+            found
+                .into_iter()
+                .map(|item| (String::from_utf8(item.key.name).unwrap(), item.reads_per_s))
+                .collect()
         }
     }
 
     #[test]
     fn rare_multi_key_requests_sample_more_keys_than_frequent_ones() {
         let mut keys = HotKeys::default();
-        assert_eq!(keys.keys_to_look_at(100, 100_000), 100);
-        assert_eq!(keys.keys_to_look_at(1_000, 200_000), KEYS_MAX);
-        assert_eq!(keys.keys_to_look_at(1_000, 210_000), 80);
-        assert_eq!(keys.keys_to_look_at(1_000, 210_100), KEYS_MIN);
-        assert_eq!(keys.keys_to_look_at(3, 210_100), 3);
-        assert_eq!(keys.keys_to_look_at(1_000_000, 9_000_000), KEYS_MAX);
+        assert_eq!(keys.keys_to_sample(100, 100_000), 100);
+        assert_eq!(keys.keys_to_sample(1_000, 200_000), KEYS_MAX);
+        assert_eq!(keys.keys_to_sample(1_000, 210_000), 80);
+        assert_eq!(keys.keys_to_sample(1_000, 210_100), KEYS_MIN);
+        assert_eq!(keys.keys_to_sample(3, 210_100), 3);
+        assert_eq!(keys.keys_to_sample(1_000_000, 9_000_000), KEYS_MAX);
     }
 
     /// Returns a generator that yields `hot` with probability `share`, and otherwise one of a million cold
@@ -237,17 +241,19 @@ mod tests {
     #[test]
     fn hot_key_is_reported_with_read_and_write_rates() {
         let mut keys = HotKeys::default();
-        for (name, is, uses) in [("a", Use::Read, 10.0), ("a", Use::Write, 5.0), ("b", Use::Write, 20.0)] {
+        for (name, is, uses) in
+            [("a", AccessType::Read, 10.0), ("a", AccessType::Write, 5.0), ("b", AccessType::Write, 20.0)]
+        {
             keys.count(0, name.as_bytes(), is, uses, 1_000_000);
         }
-        let shown = |by| -> Vec<_> {
-            let found = keys.most_used(by, 10, 1_000_000, |_| true);
+        let reported = |access_type| -> Vec<_> {
+            let found = keys.hottest(access_type, 10, 1_000_000, |_| true);
             found
                 .into_iter()
-                .map(|one| (one.key.name, one.reads_per_s as u64, one.writes_per_s as u64))
+                .map(|item| (item.key.name, item.reads_per_s as u64, item.writes_per_s as u64))
                 .collect()
         };
-        assert_eq!(shown(Use::Read), [(b"a".to_vec(), 11, 5)]);
-        assert_eq!(shown(Use::Write), [(b"b".to_vec(), 0, 22), (b"a".to_vec(), 11, 5)]);
+        assert_eq!(reported(AccessType::Read), [(b"a".to_vec(), 11, 5)]);
+        assert_eq!(reported(AccessType::Write), [(b"b".to_vec(), 0, 22), (b"a".to_vec(), 11, 5)]);
     }
 }

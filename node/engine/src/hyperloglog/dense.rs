@@ -9,7 +9,7 @@ pub(super) const BYTES: usize = REGISTERS * 6 / 8;
 /// Four registers are packed into three bytes.
 const GROUP: usize = 4;
 
-fn place(index: usize) -> (usize, u32) {
+fn bit_position(index: usize) -> (usize, u32) {
     (index / GROUP * 3, (index % GROUP * 6) as u32)
 }
 
@@ -24,7 +24,7 @@ fn values(group: &[u8]) -> [u8; GROUP] {
 
 /// Raises a register to `value` if that is higher than its current value. Returns whether it changed.
 pub(super) fn raise(registers: &mut [u8], index: usize, value: u8) -> bool {
-    let (start, shift) = place(index);
+    let (start, shift) = bit_position(index);
     let group = &mut registers[start..start + 3];
     let old = word(group);
     let mask = u32::from(VALUE_MAX) << shift;

@@ -13,53 +13,53 @@ pub(super) const VALUE_COUNT: usize = VALUE_MAX as usize + 1;
 /// 1 / (2 ln 2): the limit of the raw estimator's constant as the number of registers grows.
 const ALPHA: f64 = 0.721_347_520_444_481_7;
 
-const TOO_MANY: u64 = 1 << 63;
+const OVERFLOW_ESTIMATE: u64 = 1 << 63;
 
 /// Estimates the cardinality from a histogram of register values.
 pub(super) fn estimate(histogram: &Histogram) -> u64 {
     let registers = REGISTERS as f64;
-    let share = |count: u32| f64::from(count) / registers;
-    let full = HASH_BITS + 1;
-    let mut sum = registers * tau((registers - f64::from(histogram[full])) / registers);
-    for count in histogram[1..full].iter().rev() {
+    let fraction = |count: u32| f64::from(count) / registers;
+    let saturated = HASH_BITS + 1;
+    let mut sum = registers * tau((registers - f64::from(histogram[saturated])) / registers);
+    for count in histogram[1..saturated].iter().rev() {
         sum = (sum + f64::from(*count)) * 0.5;
     }
-    sum += registers * sigma(share(histogram[0]));
+    sum += registers * sigma(fraction(histogram[0]));
     let estimate = (ALPHA * registers * registers / sum).round();
     // Register values that no hash can produce make the estimate infinite, which C converts to 2^63.
-    if estimate < TOO_MANY as f64 { estimate as u64 } else { TOO_MANY }
+    if estimate < OVERFLOW_ESTIMATE as f64 { estimate as u64 } else { OVERFLOW_ESTIMATE }
 }
 
-/// Ertl's sigma function: the correction for registers that are still zero. `share` is their fraction.
-fn sigma(mut share: f64) -> f64 {
-    if share == 1.0 {
+/// Ertl's sigma function: the correction for registers that are still zero. `fraction` is their fraction.
+fn sigma(mut fraction: f64) -> f64 {
+    if fraction == 1.0 {
         return f64::INFINITY;
     }
-    let (mut factor, mut sum) = (1.0, share);
+    let (mut factor, mut sum) = (1.0, fraction);
     loop {
-        share *= share;
-        let before = sum;
-        sum += share * factor;
+        fraction *= fraction;
+        let previous = sum;
+        sum += fraction * factor;
         factor += factor;
-        if sum == before {
+        if sum == previous {
             return sum;
         }
     }
 }
 
-/// Ertl's tau function: the correction for saturated registers. `share` is the fraction that is not
+/// Ertl's tau function: the correction for saturated registers. `fraction` is the fraction that is not
 /// saturated.
-fn tau(mut share: f64) -> f64 {
-    if share == 0.0 || share == 1.0 {
+fn tau(mut fraction: f64) -> f64 {
+    if fraction == 0.0 || fraction == 1.0 {
         return 0.0;
     }
-    let (mut factor, mut sum) = (1.0, 1.0 - share);
+    let (mut factor, mut sum) = (1.0, 1.0 - fraction);
     loop {
-        share = share.sqrt();
-        let before = sum;
+        fraction = fraction.sqrt();
+        let previous = sum;
         factor *= 0.5;
-        sum -= (1.0 - share) * (1.0 - share) * factor;
-        if sum == before {
+        sum -= (1.0 - fraction) * (1.0 - fraction) * factor;
+        if sum == previous {
             return sum / 3.0;
         }
     }

@@ -23,15 +23,15 @@ const VALUE_MAX: u8 = 63;
 const SEED: u64 = 0xadc8_3b19;
 const MAGIC: &[u8] = b"HYLL";
 const HEADER_BYTES: usize = 16;
-const FORM_AT: usize = 4;
-const COUNT_AT: usize = 8;
+const ENCODING_OFFSET: usize = 4;
+const COUNT_OFFSET: usize = 8;
 /// The flag in the header's last byte that marks the cached cardinality as stale.
 const STALE: u8 = 0x80;
 const DENSE_BYTES: usize = HEADER_BYTES + dense::BYTES;
 
 /// The encoding of the registers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Form {
+pub enum Encoding {
     Dense = 0,
     Sparse = 1,
 }
@@ -44,51 +44,52 @@ pub struct Corrupt;
 pub type Registers = [u8; REGISTERS];
 
 /// Returns the encoding of a HyperLogLog, or `None` if `bytes` is not one.
-pub fn form(bytes: &[u8]) -> Option<Form> {
+pub fn encoding(bytes: &[u8]) -> Option<Encoding> {
     if bytes.len() < HEADER_BYTES || !bytes.starts_with(MAGIC) {
         return None;
     }
-    match bytes[FORM_AT] {
-        0 if bytes.len() == DENSE_BYTES => Some(Form::Dense),
-        1 => Some(Form::Sparse),
+    match bytes[ENCODING_OFFSET] {
+        0 if bytes.len() == DENSE_BYTES => Some(Encoding::Dense),
+        1 => Some(Encoding::Sparse),
         _ => None,
     }
 }
 
 /// Returns an empty HyperLogLog.
 pub fn empty() -> Vec<u8> {
-    let mut bytes = header(Form::Sparse);
+    let mut bytes = header(Encoding::Sparse);
     bytes.extend(sparse::zeros());
     bytes
 }
 
-fn header(form: Form) -> Vec<u8> {
+fn header(encoding: Encoding) -> Vec<u8> {
     let mut bytes = MAGIC.to_vec();
-    bytes.push(form as u8);
+    bytes.push(encoding as u8);
     bytes.resize(HEADER_BYTES, 0);
     bytes
 }
 
 /// Returns the cached cardinality, unless it is stale.
-pub fn remembered_count(bytes: &[u8]) -> Option<u64> {
-    let count = bytes[COUNT_AT..HEADER_BYTES].try_into().expect("the cached cardinality is eight bytes long");
+pub fn cached_count(bytes: &[u8]) -> Option<u64> {
+    let count =
+        bytes[COUNT_OFFSET..HEADER_BYTES].try_into().expect("the cached cardinality is eight bytes long");
     (bytes[HEADER_BYTES - 1] & STALE == 0).then(|| u64::from_le_bytes(count))
 }
 
 /// Caches the cardinality in the header.
-pub fn remember_count(bytes: &mut [u8], count: u64) {
-    bytes[COUNT_AT..HEADER_BYTES].copy_from_slice(&count.to_le_bytes());
+pub fn set_cached_count(bytes: &mut [u8], count: u64) {
+    bytes[COUNT_OFFSET..HEADER_BYTES].copy_from_slice(&count.to_le_bytes());
 }
 
 /// Marks the cached cardinality as stale.
-pub fn forget_count(bytes: &mut [u8]) {
+pub fn invalidate_cached_count(bytes: &mut [u8]) {
     bytes[HEADER_BYTES - 1] |= STALE;
 }
 
 /// Estimates the cardinality.
 pub fn count(bytes: &[u8]) -> Result<u64, Corrupt> {
     let registers = &bytes[HEADER_BYTES..];
-    let histogram = match bytes[FORM_AT] {
+    let histogram = match bytes[ENCODING_OFFSET] {
         0 => dense::histogram(registers),
         _ => sparse::histogram(registers)?,
     };
@@ -116,16 +117,16 @@ pub fn add(bytes: &mut Vec<u8>, element: &[u8], sparse_bytes_max: usize) -> Resu
 }
 
 fn raise(bytes: &mut Vec<u8>, index: usize, value: u8, sparse_bytes_max: usize) -> Result<bool, Corrupt> {
-    if bytes[FORM_AT] == Form::Dense as u8 {
+    if bytes[ENCODING_OFFSET] == Encoding::Dense as u8 {
         return Ok(dense::raise(&mut bytes[HEADER_BYTES..], index, value));
     }
     match sparse::raise(bytes, HEADER_BYTES, index, value, sparse_bytes_max)? {
-        sparse::Raised::Yes => {
-            forget_count(bytes);
+        sparse::RaiseResult::Raised => {
+            invalidate_cached_count(bytes);
             Ok(true)
         }
-        sparse::Raised::No => Ok(false),
-        sparse::Raised::NoRoom => {
+        sparse::RaiseResult::Unchanged => Ok(false),
+        sparse::RaiseResult::NeedsDense => {
             make_dense(bytes)?;
             Ok(dense::raise(&mut bytes[HEADER_BYTES..], index, value))
         }
@@ -141,19 +142,19 @@ pub fn registers(bytes: &[u8]) -> Result<Box<Registers>, Corrupt> {
 
 /// Formats the runs of a sparse HyperLogLog, even if it is corrupt: `z:` and `Z:` for short and long runs of
 /// zeros, `v:value,length` for other values.
-pub fn runs(bytes: &[u8]) -> String {
-    sparse::runs(&bytes[HEADER_BYTES..])
+pub fn format_runs(bytes: &[u8]) -> String {
+    sparse::format_runs(&bytes[HEADER_BYTES..])
 }
 
 /// Converts a HyperLogLog to the dense encoding.
 pub fn make_dense(bytes: &mut Vec<u8>) -> Result<(), Corrupt> {
-    if bytes[FORM_AT] == Form::Dense as u8 {
+    if bytes[ENCODING_OFFSET] == Encoding::Dense as u8 {
         return Ok(());
     }
     let mut registers = [0; REGISTERS];
     sparse::merge_into(&mut registers, &bytes[HEADER_BYTES..])?;
     bytes.truncate(HEADER_BYTES);
-    bytes[FORM_AT] = Form::Dense as u8;
+    bytes[ENCODING_OFFSET] = Encoding::Dense as u8;
     bytes.extend(dense::pack(&registers));
     Ok(())
 }
@@ -175,7 +176,7 @@ impl Union {
     /// Merges a HyperLogLog into the union.
     pub fn add(&mut self, bytes: &[u8]) -> Result<(), Corrupt> {
         let registers = &bytes[HEADER_BYTES..];
-        if bytes[FORM_AT] == Form::Dense as u8 {
+        if bytes[ENCODING_OFFSET] == Encoding::Dense as u8 {
             self.dense = true;
             dense::merge_into(&mut self.registers, registers);
             return Ok(());
@@ -204,7 +205,7 @@ impl Union {
                 raise(bytes, index, *value, sparse_bytes_max)?;
             }
         }
-        forget_count(bytes);
+        invalidate_cached_count(bytes);
         Ok(())
     }
 }
@@ -223,7 +224,7 @@ mod tests {
                 assert!(counted.abs_diff(number) <= 1 + number * 3 / 100, "{number}: {counted}");
             }
         }
-        assert_eq!(form(&log), Some(Form::Dense));
+        assert_eq!(encoding(&log), Some(Encoding::Dense));
         assert_eq!(count(&empty()), Ok(0));
     }
 
@@ -236,7 +237,7 @@ mod tests {
             assert_eq!(add(&mut dense, element.as_bytes(), 0), Ok(raised));
             assert_eq!(add(&mut dense, element.as_bytes(), 0), Ok(false));
         }
-        assert_eq!((form(&sparse), form(&dense)), (Some(Form::Sparse), Some(Form::Dense)));
+        assert_eq!((encoding(&sparse), encoding(&dense)), (Some(Encoding::Sparse), Some(Encoding::Dense)));
         assert!(registers(&sparse) == registers(&dense));
         assert_eq!(count(&sparse), count(&dense));
         let mut union = Union::default();
@@ -245,12 +246,12 @@ mod tests {
         assert_eq!(Ok(union.count()), count(&dense));
         union.write_to(&mut sparse, 0).unwrap();
         assert_eq!(sparse[HEADER_BYTES..], dense[HEADER_BYTES..]);
-        assert_eq!(remembered_count(&sparse), None);
+        assert_eq!(cached_count(&sparse), None);
     }
 
     #[test]
     fn sparse_runs_with_the_wrong_register_total_are_corrupt() {
-        let whole = empty();
+        let valid = empty();
         for registers in [
             &[][..],
             &[0x7f],
@@ -260,13 +261,13 @@ mod tests {
             &[0x00; 255],
             &[0x00, 0x7f, 0xff],
         ] {
-            let bytes = [&whole[..HEADER_BYTES], registers].concat();
+            let bytes = [&valid[..HEADER_BYTES], registers].concat();
             assert_eq!(count(&bytes), Err(Corrupt), "{registers:x?}");
             assert_eq!(Union::default().add(&bytes), Err(Corrupt), "{registers:x?}");
         }
-        let cut = [&whole[..HEADER_BYTES], &[0x00]].concat();
-        assert_eq!(add(&mut cut.clone(), b"x", 3_000), Err(Corrupt));
-        let none: Vec<u8> = whole[..HEADER_BYTES - 1].to_vec();
-        assert_eq!((form(&none), form(b"HYLLO"), form(&[0; 40])), (None, None, None));
+        let truncated = [&valid[..HEADER_BYTES], &[0x00]].concat();
+        assert_eq!(add(&mut truncated.clone(), b"x", 3_000), Err(Corrupt));
+        let none: Vec<u8> = valid[..HEADER_BYTES - 1].to_vec();
+        assert_eq!((encoding(&none), encoding(b"HYLLO"), encoding(&[0; 40])), (None, None, None));
     }
 }

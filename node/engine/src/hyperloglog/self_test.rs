@@ -1,12 +1,12 @@
 //! The PFSELFTEST check: counts a known number of elements to verify the build and the machine.
 
-use super::{Form, Registers, add, count, empty, form, make_dense, registers};
+use super::{Encoding, Registers, add, count, empty, encoding, make_dense, registers};
 
 const ELEMENTS: u32 = 100_000;
 /// The relative standard error of an estimate: 1.04 divided by the square root of the number of registers.
 const STANDARD_ERROR: f64 = 0.008_125;
 /// The tolerance, in standard errors. A larger deviation occurs by chance about once in 100 million.
-const ERRORS_MAX: f64 = 6.0;
+const STANDARD_ERRORS_MAX: f64 = 6.0;
 
 /// Adds 100,000 elements in both encodings and checks the registers and the estimates.
 ///
@@ -22,14 +22,14 @@ pub fn self_test() -> Result<(), String> {
             return Err(format!("sparse and dense encodings disagree on element {number}"));
         }
         if number.is_power_of_two() || number == ELEMENTS {
-            let same = |log: &[u8]| registers(log).ok().map(|registers: Box<Registers>| registers.to_vec());
-            if same(&sparse) != same(&dense) {
+            let unpack = |log: &[u8]| registers(log).ok().map(|registers: Box<Registers>| registers.to_vec());
+            if unpack(&sparse) != unpack(&dense) {
                 return Err(format!(
                     "sparse and dense encodings hold different registers after {number} elements"
                 ));
             }
             let counted = count(&dense).map_err(|_| "the dense encoding is corrupt".to_owned())?;
-            let allowed = (ERRORS_MAX * STANDARD_ERROR * f64::from(number)).ceil();
+            let allowed = (STANDARD_ERRORS_MAX * STANDARD_ERROR * f64::from(number)).ceil();
             if counted.abs_diff(number.into()) as f64 > allowed {
                 return Err(format!(
                     "the estimate for {number} elements is {counted}, which is outside the error bound"
@@ -37,7 +37,7 @@ pub fn self_test() -> Result<(), String> {
             }
         }
     }
-    if (form(&sparse), form(&dense)) != (Some(Form::Dense), Some(Form::Dense)) {
+    if (encoding(&sparse), encoding(&dense)) != (Some(Encoding::Dense), Some(Encoding::Dense)) {
         return Err("the sparse encoding was not converted to dense".to_owned());
     }
     Ok(())

@@ -14,7 +14,7 @@ const ZEROS_MAX: usize = 64;
 const VALUES_MAX: usize = 4;
 
 /// The number of runs that Redis scans to merge adjacent runs after an update.
-const JOINED_RUNS_MAX: usize = 5;
+const MERGE_SCAN_RUNS: usize = 5;
 
 /// A run of registers with the same value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,19 +49,19 @@ impl Run {
 
 /// A small buffer of encoded runs.
 #[derive(Default)]
-struct Written {
+struct RunBuffer {
     bytes: [u8; 5],
     len: usize,
 }
 
-impl Written {
+impl RunBuffer {
     fn push(&mut self, byte: u8) {
         self.bytes[self.len] = byte;
         self.len += 1;
     }
 
     /// Appends a run of zeros, or of up to four registers with a nonzero value. An empty run appends nothing.
-    fn run(&mut self, value: u8, registers: usize) {
+    fn push_run(&mut self, value: u8, registers: usize) {
         let Some(length) = registers.checked_sub(1) else { return };
         if value > 0 {
             self.push(0x80 | (value - 1) << 2 | length as u8);
@@ -76,18 +76,18 @@ impl Written {
 
 /// Returns the sparse encoding of all-zero registers.
 pub(super) fn zeros() -> Vec<u8> {
-    let mut written = Written::default();
-    written.run(0, REGISTERS);
-    written.bytes[..written.len].to_vec()
+    let mut buffer = RunBuffer::default();
+    buffer.push_run(0, REGISTERS);
+    buffer.bytes[..buffer.len].to_vec()
 }
 
 /// The result of an attempt to raise a register.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Raised {
-    Yes,
-    No,
+pub(super) enum RaiseResult {
+    Raised,
+    Unchanged,
     /// The value is too large for the sparse encoding, or the result would exceed the size limit.
-    NoRoom,
+    NeedsDense,
 }
 
 /// Raises a register to `value` if that is higher than its current value. The sparse data begins at offset
@@ -98,63 +98,63 @@ pub(super) fn raise(
     index: usize,
     value: u8,
     bytes_max: usize,
-) -> Result<Raised, Corrupt> {
+) -> Result<RaiseResult, Corrupt> {
     if value > VALUE_MAX {
-        return Ok(Raised::NoRoom);
+        return Ok(RaiseResult::NeedsDense);
     }
-    let Found { run, at, before, first } = find(bytes, start, index)?;
+    let RunLocation { run, offset, previous_offset, first } = find(bytes, start, index)?;
     if run.value >= value {
-        return Ok(Raised::No);
+        return Ok(RaiseResult::Unchanged);
     }
-    let mut written = Written::default();
-    written.run(run.value, index - first);
-    written.run(value, 1);
-    written.run(run.value, first + run.registers - 1 - index);
-    if written.len > run.bytes && bytes.len() + written.len - run.bytes > bytes_max {
-        return Ok(Raised::NoRoom);
+    let mut buffer = RunBuffer::default();
+    buffer.push_run(run.value, index - first);
+    buffer.push_run(value, 1);
+    buffer.push_run(run.value, first + run.registers - 1 - index);
+    if buffer.len > run.bytes && bytes.len() + buffer.len - run.bytes > bytes_max {
+        return Ok(RaiseResult::NeedsDense);
     }
-    bytes.splice(at..at + run.bytes, written.bytes[..written.len].iter().copied());
-    join(bytes, before);
-    Ok(Raised::Yes)
+    bytes.splice(offset..offset + run.bytes, buffer.bytes[..buffer.len].iter().copied());
+    merge_adjacent_runs(bytes, previous_offset);
+    Ok(RaiseResult::Raised)
 }
 
 /// The run that contains a given register.
-struct Found {
+struct RunLocation {
     run: Run,
     /// The byte offsets of the run and of the previous run. For the first run, both are its own offset.
-    at: usize,
-    before: usize,
+    offset: usize,
+    previous_offset: usize,
     /// Index of the run's first register.
     first: usize,
 }
 
 #[inline]
-fn find(bytes: &[u8], start: usize, index: usize) -> Result<Found, Corrupt> {
-    let (mut at, mut before, mut first) = (start, start, 0);
+fn find(bytes: &[u8], start: usize, index: usize) -> Result<RunLocation, Corrupt> {
+    let (mut offset, mut previous_offset, mut first) = (start, start, 0);
     loop {
-        let run = Run::first(&bytes[at..]).ok_or(Corrupt)?;
+        let run = Run::first(&bytes[offset..]).ok_or(Corrupt)?;
         if index < first + run.registers {
-            return Ok(Found { run, at, before, first });
+            return Ok(RunLocation { run, offset, previous_offset, first });
         }
-        (before, at, first) = (at, at + run.bytes, first + run.registers);
+        (previous_offset, offset, first) = (offset, offset + run.bytes, first + run.registers);
     }
 }
 
-/// Merges adjacent runs of equal value among the first few runs from offset `at`.
-fn join(bytes: &mut Vec<u8>, mut at: usize) {
-    for _ in 0..JOINED_RUNS_MAX {
-        let Some(run) = bytes.get(at..).and_then(Run::first) else { return };
-        let next = bytes.get(at + 1..).and_then(Run::first).filter(|next| {
+/// Merges adjacent runs of equal value among the first few runs from offset `offset`.
+fn merge_adjacent_runs(bytes: &mut Vec<u8>, mut offset: usize) {
+    for _ in 0..MERGE_SCAN_RUNS {
+        let Some(run) = bytes.get(offset..).and_then(Run::first) else { return };
+        let next = bytes.get(offset + 1..).and_then(Run::first).filter(|next| {
             run.value > 0 && next.value == run.value && next.registers + run.registers <= VALUES_MAX
         });
         match next {
             Some(next) if run.is_single_byte() => {
-                let mut written = Written::default();
-                written.run(run.value, run.registers + next.registers);
-                bytes[at] = written.bytes[0];
-                bytes.remove(at + 1);
+                let mut buffer = RunBuffer::default();
+                buffer.push_run(run.value, run.registers + next.registers);
+                bytes[offset] = buffer.bytes[0];
+                bytes.remove(offset + 1);
             }
-            _ => at += run.bytes,
+            _ => offset += run.bytes,
         }
     }
 }
@@ -162,13 +162,13 @@ fn join(bytes: &mut Vec<u8>, mut at: usize) {
 /// Counts the registers with each value.
 pub(super) fn histogram(bytes: &[u8]) -> Result<Histogram, Corrupt> {
     let mut histogram = [0; VALUE_COUNT];
-    each(bytes, |run, _| histogram[usize::from(run.value)] += run.registers as u32)?;
+    for_each_run(bytes, |run, _| histogram[usize::from(run.value)] += run.registers as u32)?;
     Ok(histogram)
 }
 
 /// Merges sparse `bytes` into `target`, taking the maximum of each register.
 pub(super) fn merge_into(target: &mut Registers, bytes: &[u8]) -> Result<(), Corrupt> {
-    each(bytes, |run, first| {
+    for_each_run(bytes, |run, first| {
         if run.value > 0 {
             for register in &mut target[first..first + run.registers] {
                 *register = run.value.max(*register);
@@ -178,30 +178,30 @@ pub(super) fn merge_into(target: &mut Registers, bytes: &[u8]) -> Result<(), Cor
 }
 
 /// Formats all complete runs as text.
-pub(super) fn runs(mut bytes: &[u8]) -> String {
-    let mut words = Vec::new();
+pub(super) fn format_runs(mut bytes: &[u8]) -> String {
+    let mut parts = Vec::new();
     while let Some(run) = Run::first(bytes) {
-        words.push(match run {
+        parts.push(match run {
             Run { value: 0, registers, bytes: 1 } => format!("z:{registers}"),
             Run { value: 0, registers, .. } => format!("Z:{registers}"),
             Run { value, registers, .. } => format!("v:{value},{registers}"),
         });
         bytes = &bytes[run.bytes..];
     }
-    words.join(" ")
+    parts.join(" ")
 }
 
 /// Calls `visit` with each run and the index of its first register. Fails if the runs do not cover exactly
 /// `REGISTERS` registers.
-fn each(bytes: &[u8], mut visit: impl FnMut(Run, usize)) -> Result<(), Corrupt> {
-    let (mut at, mut first) = (0, 0);
-    while at < bytes.len() {
-        let run = Run::first(&bytes[at..]).ok_or(Corrupt)?;
+fn for_each_run(bytes: &[u8], mut visit: impl FnMut(Run, usize)) -> Result<(), Corrupt> {
+    let (mut offset, mut first) = (0, 0);
+    while offset < bytes.len() {
+        let run = Run::first(&bytes[offset..]).ok_or(Corrupt)?;
         if first + run.registers > REGISTERS {
             return Err(Corrupt);
         }
         visit(run, first);
-        (at, first) = (at + run.bytes, first + run.registers);
+        (offset, first) = (offset + run.bytes, first + run.registers);
     }
     if first == REGISTERS { Ok(()) } else { Err(Corrupt) }
 }

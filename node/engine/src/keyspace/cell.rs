@@ -50,7 +50,7 @@ impl Cell {
 
     /// Returns this cell with its pointer replaced.
     #[inline]
-    pub fn moved_to(self, pointer: NonNull<u8>) -> Self {
+    pub fn with_pointer(self, pointer: NonNull<u8>) -> Self {
         let address = pointer.as_ptr().expose_provenance() as u64;
         debug_assert_eq!(address & !POINTER_MASK, 0);
         Self(self.0 & !POINTER_MASK | address)

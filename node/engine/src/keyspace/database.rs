@@ -6,7 +6,7 @@ pub use expiry::TtlSample;
 
 use std::collections::BTreeSet;
 
-use super::deadlines::{Deadlines, FieldDeadlines};
+use super::deadlines::{FieldDeadlines, SlotDeadlines};
 use super::entry::EntryRef;
 use super::entry_table::EntryTable;
 use super::prefetch::prefetch;
@@ -28,27 +28,27 @@ const SCAN_SLOTS_MAX: usize = 1_024;
 
 /// Which keys a scan visits.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Scanned {
+enum ScanScope {
     All,
     /// Only keys that are not hidden.
-    Shown,
+    Visible,
 }
 
 /// The number of keys, and the number of keys with a TTL.
 #[derive(Clone, Copy, Default)]
-struct Counts {
+struct KeyCounts {
     keys: u64,
     volatile: u64,
 }
 
-impl Counts {
+impl KeyCounts {
     #[inline]
-    fn of(self, volatile_only: bool) -> u64 {
+    fn get(self, volatile_only: bool) -> u64 {
         if volatile_only { self.volatile } else { self.keys }
     }
 
     #[inline]
-    fn adjust(&mut self, before: Counts, after: Counts) {
+    fn adjust(&mut self, before: KeyCounts, after: KeyCounts) {
         self.keys = self.keys + after.keys - before.keys;
         self.volatile = self.volatile + after.volatile - before.volatile;
     }
@@ -62,35 +62,35 @@ pub struct Database {
     tables: Vec<EntryTable>,
     /// True if the tables are allocated and no slot is hidden. This is the only check on the fast path of a
     /// write.
-    is_plain: bool,
-    groups: Vec<Counts>,
-    total: Counts,
+    use_fast_path: bool,
+    groups: Vec<KeyCounts>,
+    total: KeyCounts,
     /// Slots whose keys are hidden. These keys are not counted in `groups` or `total`.
     hidden: Option<SlotSet>,
-    hidden_total: Counts,
+    hidden_total: KeyCounts,
     /// The earliest expiry time in each slot.
-    deadlines: Deadlines,
+    deadlines: SlotDeadlines,
     /// Hashes that have fields with a TTL. May also contain stale entries.
     pub(super) field_deadlines: FieldDeadlines,
     /// Keys whose TTL was set by a client of this replica. May also contain stale entries.
     pub(super) local_expiries: BTreeSet<Box<[u8]>>,
     /// This database's number in the snapshot in progress. It differs from the current number after a SWAPDB.
-    pub(super) image_db: usize,
+    pub(super) snapshot_db: usize,
 }
 
 impl Database {
-    pub(super) fn new(image_db: usize) -> Self {
+    pub(super) fn new(snapshot_db: usize) -> Self {
         Self {
             tables: Vec::new(),
-            is_plain: false,
+            use_fast_path: false,
             groups: Vec::new(),
-            total: Counts::default(),
+            total: KeyCounts::default(),
             hidden: None,
-            hidden_total: Counts::default(),
-            deadlines: Deadlines::default(),
+            hidden_total: KeyCounts::default(),
+            deadlines: SlotDeadlines::default(),
             field_deadlines: FieldDeadlines::default(),
             local_expiries: BTreeSet::new(),
-            image_db,
+            snapshot_db,
         }
     }
 
@@ -131,22 +131,22 @@ impl Database {
             return;
         }
         for (slot, table) in SlotIndex::all().zip(&self.tables) {
-            let hides = slots.is_some_and(|slots| slots.contains(slot));
-            if hides == self.is_hidden(slot) {
+            let should_hide = slots.is_some_and(|slots| slots.contains(slot));
+            if should_hide == self.is_hidden(slot) {
                 continue;
             }
-            let (count, none) = (counts(table), Counts::default());
-            let (before, after) = if hides { (count, none) } else { (none, count) };
+            let (count, none) = (counts(table), KeyCounts::default());
+            let (before, after) = if should_hide { (count, none) } else { (none, count) };
             self.groups[slot.index() / GROUP_SLOTS].adjust(before, after);
             self.total.adjust(before, after);
             self.hidden_total.adjust(after, before);
-            if !hides && count.volatile > 0 {
+            if !should_hide && count.volatile > 0 {
                 // Active expiry skipped these keys while they were hidden, so check the slot right away.
-                self.deadlines.note(slot, i64::MIN);
+                self.deadlines.record(slot, i64::MIN);
             }
         }
         self.hidden = slots.cloned();
-        self.is_plain = !self.tables.is_empty() && self.hidden.is_none();
+        self.use_fast_path = !self.tables.is_empty() && self.hidden.is_none();
     }
 
     /// Returns the number of hashes that have fields with a TTL. Hashes that no longer have any are included
@@ -215,20 +215,20 @@ impl Database {
     /// Second prefetch stage for a key that is about to be inserted: prefetches the cells that the insertion
     /// will shift.
     #[inline]
-    pub fn prefetch_room(&self, key: &HashedKey<'_>) {
+    pub fn prefetch_insert(&self, key: &HashedKey<'_>) {
         if let Some(table) = self.tables.get(key.slot.index()) {
-            table.prefetch_room(key);
+            table.prefetch_insert(key);
         }
     }
 
     /// Visits up to `max` keys in `slot`.
     pub fn keys_in_slot(&self, slot: SlotIndex, max: usize, mut visit: impl FnMut(EntryRef<'_>)) {
         let Some(table) = self.tables.get(slot.index()) else { return };
-        let mut left = max;
+        let mut remaining = max;
         // A scan may exceed its budget, because it visits all keys with the same tag together.
         table.scan(0, &mut { max }, &mut |entry| {
-            if left > 0 {
-                left -= 1;
+            if remaining > 0 {
+                remaining -= 1;
                 visit(entry);
             }
         });
@@ -240,7 +240,7 @@ impl Database {
     /// A key that exists throughout the scan is visited at least once, regardless of changes to other keys.
     /// Any number is a valid cursor. A step may visit no keys even though some remain.
     pub fn scan<'a>(&'a self, cursor: u64, count: usize, mut visit: impl FnMut(EntryRef<'a>)) -> u64 {
-        self.scan_slots(cursor, count, Scanned::Shown, SLOT_COUNT as usize - 1, &mut visit)
+        self.scan_slots(cursor, count, ScanScope::Visible, SLOT_COUNT as usize - 1, &mut visit)
     }
 
     /// Like [`scan`](Self::scan), but includes hidden keys.
@@ -250,13 +250,13 @@ impl Database {
         count: usize,
         mut visit: impl FnMut(EntryRef<'a>),
     ) -> u64 {
-        self.scan_slots(cursor, count, Scanned::All, SLOT_COUNT as usize - 1, &mut visit)
+        self.scan_slots(cursor, count, ScanScope::All, SLOT_COUNT as usize - 1, &mut visit)
     }
 
     /// Whether a scan of the key's slot that has reached `cursor` has passed the position of `key`. The key
     /// need not exist.
     pub fn has_passed(&self, cursor: u64, key: &HashedKey<'_>) -> bool {
-        self.tables.get(key.slot.index()).is_some_and(|table| table.place(key) < cursor >> SLOT_BITS)
+        self.tables.get(key.slot.index()).is_some_and(|table| table.scan_position(key) < cursor >> SLOT_BITS)
     }
 
     /// Like [`scan`](Self::scan), but restricted to one slot. Both use the same cursor format.
@@ -267,8 +267,8 @@ impl Database {
         count: usize,
         mut visit: impl FnMut(EntryRef<'a>),
     ) -> u64 {
-        let place = cursor >> SLOT_BITS << SLOT_BITS;
-        self.scan_slots(place | slot.index() as u64, count, Scanned::Shown, slot.index(), &mut visit)
+        let position = cursor >> SLOT_BITS << SLOT_BITS;
+        self.scan_slots(position | slot.index() as u64, count, ScanScope::Visible, slot.index(), &mut visit)
     }
 
     /// Like [`scan`](Self::scan), but stops after slot `last`.
@@ -279,49 +279,49 @@ impl Database {
         count: usize,
         mut visit: impl FnMut(EntryRef<'a>),
     ) -> u64 {
-        self.scan_slots(cursor, count, Scanned::Shown, last.index(), &mut visit)
+        self.scan_slots(cursor, count, ScanScope::Visible, last.index(), &mut visit)
     }
 
     fn scan_slots<'a>(
         &'a self,
         cursor: u64,
         count: usize,
-        scanned: Scanned,
+        scope: ScanScope,
         last_slot: usize,
         visit: &mut dyn FnMut(EntryRef<'a>),
     ) -> u64 {
         let hidden = self.hidden.as_ref();
         // Group counts exclude hidden keys, so they cannot be used to skip slots when hidden keys are
         // scanned.
-        let counted = scanned != Scanned::All || hidden.is_none();
-        let is_left_out = |slot: usize| {
-            let hidden = hidden.filter(|_| scanned != Scanned::All);
+        let can_skip_groups = scope != ScanScope::All || hidden.is_none();
+        let is_skipped = |slot: usize| {
+            let hidden = hidden.filter(|_| scope != ScanScope::All);
             hidden.is_some_and(|hidden| SlotIndex::new(slot as u16).is_some_and(|slot| hidden.contains(slot)))
         };
         let mut slot = cursor as usize % SLOT_COUNT as usize;
-        let mut place = cursor >> SLOT_BITS;
+        let mut position = cursor >> SLOT_BITS;
         let mut budget = count.max(1);
-        let mut slots_left = SCAN_SLOTS_MAX;
+        let mut slots_remaining = SCAN_SLOTS_MAX;
         while slot <= last_slot && slot < self.tables.len() {
-            if place == 0
-                && counted
+            if position == 0
+                && can_skip_groups
                 && slot.is_multiple_of(GROUP_SLOTS)
                 && self.groups[slot / GROUP_SLOTS].keys == 0
             {
                 slot += GROUP_SLOTS;
                 continue;
             }
-            if budget == 0 || slots_left == 0 {
-                return place << SLOT_BITS | slot as u64;
+            if budget == 0 || slots_remaining == 0 {
+                return position << SLOT_BITS | slot as u64;
             }
-            slots_left -= 1;
-            if is_left_out(slot) {
-                (slot, place) = (slot + 1, 0);
+            slots_remaining -= 1;
+            if is_skipped(slot) {
+                (slot, position) = (slot + 1, 0);
                 continue;
             }
-            match self.tables[slot].scan(place, &mut budget, visit) {
+            match self.tables[slot].scan(position, &mut budget, visit) {
                 Some(next) => return next << SLOT_BITS | slot as u64,
-                None => (slot, place) = (slot + 1, 0),
+                None => (slot, position) = (slot + 1, 0),
             }
         }
         0
@@ -346,7 +346,7 @@ impl Database {
         volatile_only: bool,
         visit: impl FnMut(EntryRef<'a>),
     ) {
-        self.visit_from(rng.below(self.total.of(volatile_only)), count, volatile_only, visit);
+        self.visit_from(rng.below(self.total.get(volatile_only)), count, volatile_only, visit);
     }
 
     /// Visits up to `count` keys in table order, starting at `rank` and wrapping around at the end. With
@@ -359,36 +359,36 @@ impl Database {
         volatile_only: bool,
         visit: impl FnMut(EntryRef<'a>),
     ) {
-        let total = self.total.of(volatile_only);
-        let mut left = count.min(usize::try_from(total).unwrap_or(usize::MAX));
-        let mut found: Vec<EntryRef<'a>> = Vec::with_capacity(left);
+        let total = self.total.get(volatile_only);
+        let mut remaining = count.min(usize::try_from(total).unwrap_or(usize::MAX));
+        let mut found: Vec<EntryRef<'a>> = Vec::with_capacity(remaining);
         let mut find = |entry: EntryRef<'a>| {
             // Prefetch all entries first, so that the cache misses overlap.
             prefetch(entry.pointer().as_ptr());
             found.push(entry);
         };
-        self.walk(rank, &mut left, volatile_only, &mut find);
+        self.walk(rank, &mut remaining, volatile_only, &mut find);
         // Wrap around after the last key.
-        self.walk(0, &mut left, volatile_only, &mut find);
+        self.walk(0, &mut remaining, volatile_only, &mut find);
         found.into_iter().for_each(visit);
     }
 
-    /// Visits up to `left` keys in table order, starting at `rank`, and subtracts the number visited from
-    /// `left`.
+    /// Visits up to `remaining` keys in table order, starting at `rank`, and subtracts the number visited from
+    /// `remaining`.
     fn walk<'a>(
         &'a self,
         mut rank: u64,
-        left: &mut usize,
+        remaining: &mut usize,
         volatile_only: bool,
         visit: &mut dyn FnMut(EntryRef<'a>),
     ) {
         let tables = self.tables.chunks(GROUP_SLOTS);
         for ((index, group), tables) in self.groups.iter().enumerate().zip(tables) {
-            if *left == 0 {
+            if *remaining == 0 {
                 return;
             }
-            if rank >= group.of(volatile_only) {
-                rank -= group.of(volatile_only);
+            if rank >= group.get(volatile_only) {
+                rank -= group.get(volatile_only);
                 continue;
             }
             for (slot, table) in (index * GROUP_SLOTS..).zip(tables) {
@@ -399,7 +399,7 @@ impl Database {
                 }
                 let count = if volatile_only { table.volatile_len() } else { table.len() } as u64;
                 if rank < count {
-                    table.walk(rank as usize, volatile_only, left, visit);
+                    table.walk(rank as usize, volatile_only, remaining, visit);
                     rank = 0;
                 } else {
                     rank -= count;
@@ -415,25 +415,25 @@ impl Database {
         }
     }
 
-    /// Returns the table of `slot` for in-place changes. Use `change_table` to add or remove keys.
+    /// Returns the table of `slot` for in-place changes. Use `modify_table` to add or remove keys.
     #[inline]
     pub(super) fn table_mut(&mut self, slot: SlotIndex) -> Option<&mut EntryTable> {
         self.tables.get_mut(slot.index())
     }
 
-    /// Applies `change` to the table of `slot` and updates the key counts.
+    /// Applies `modify` to the table of `slot` and updates the key counts.
     #[inline]
-    pub(super) fn change_table<R>(
+    pub(super) fn modify_table<R>(
         &mut self,
         slot: SlotIndex,
-        change: impl FnOnce(&mut EntryTable) -> R,
+        modify: impl FnOnce(&mut EntryTable) -> R,
     ) -> R {
-        if !self.is_plain && self.prepare(slot) {
-            return self.change_hidden_table(slot, change);
+        if !self.use_fast_path && self.ensure_tables(slot) {
+            return self.modify_hidden_table(slot, modify);
         }
         let table = &mut self.tables[slot.index()];
         let before = counts(table);
-        let result = change(table);
+        let result = modify(table);
         let after = counts(table);
         self.groups[slot.index() / GROUP_SLOTS].adjust(before, after);
         self.total.adjust(before, after);
@@ -442,21 +442,21 @@ impl Database {
 
     /// Allocates the tables if necessary, and returns whether `slot` is hidden.
     #[cold]
-    fn prepare(&mut self, slot: SlotIndex) -> bool {
+    fn ensure_tables(&mut self, slot: SlotIndex) -> bool {
         if self.tables.is_empty() {
             self.tables = (0..SLOT_COUNT).map(|_| EntryTable::EMPTY).collect();
-            self.groups = vec![Counts::default(); GROUP_COUNT];
-            self.is_plain = self.hidden.is_none();
+            self.groups = vec![KeyCounts::default(); GROUP_COUNT];
+            self.use_fast_path = self.hidden.is_none();
         }
         self.is_hidden(slot)
     }
 
     #[cold]
     #[inline(never)]
-    fn change_hidden_table<R>(&mut self, slot: SlotIndex, change: impl FnOnce(&mut EntryTable) -> R) -> R {
+    fn modify_hidden_table<R>(&mut self, slot: SlotIndex, modify: impl FnOnce(&mut EntryTable) -> R) -> R {
         let table = &mut self.tables[slot.index()];
         let before = counts(table);
-        let result = change(table);
+        let result = modify(table);
         let after = counts(table);
         self.hidden_total.adjust(before, after);
         result
@@ -465,12 +465,12 @@ impl Database {
     /// Empties the database and returns its tables for the caller to free. The set of hidden slots is
     /// preserved.
     pub(super) fn take_tables(&mut self) -> Vec<EntryTable> {
-        let empty = Database { hidden: self.hidden.take(), ..Database::new(self.image_db) };
+        let empty = Database { hidden: self.hidden.take(), ..Database::new(self.snapshot_db) };
         std::mem::replace(self, empty).tables
     }
 }
 
 #[inline]
-fn counts(table: &EntryTable) -> Counts {
-    Counts { keys: table.len() as u64, volatile: table.volatile_len() as u64 }
+fn counts(table: &EntryTable) -> KeyCounts {
+    KeyCounts { keys: table.len() as u64, volatile: table.volatile_len() as u64 }
 }

@@ -3,16 +3,16 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
+use super::access_log::AccessKind;
 use super::database::Database;
 use super::deadlines::NEVER_MS;
-use super::draft::{EMBEDDED_VALUE_BYTES_MAX, EntryDraft};
 use super::effects::Effects;
 use super::entry::EntryRef;
+use super::entry_builder::{EMBEDDED_VALUE_BYTES_MAX, EntryBuilder};
+use super::entry_mut::{EntryBox, EntryMut};
 use super::hasher::KeyHasher;
 use super::item::Item;
-use super::owned::{EntryBox, EntryMut};
 use super::store::Store;
-use super::usage::UseKind;
 use super::value::{HashedKey, NewExpiry, NewValue, Splice, Value};
 use crate::collections::{HashObject, Object};
 use crate::evict::AccessClock;
@@ -45,7 +45,7 @@ impl DatabaseMut<'_> {
     /// Returns the entry for `key`, even if it has expired, for in-place modification.
     #[inline]
     pub fn find_mut(&mut self, key: &HashedKey<'_>) -> Option<EntryMut<'_>> {
-        let db = self.database.image_db;
+        let db = self.database.snapshot_db;
         self.database.table_mut(key.slot)?.find_mut(self.store, db, key)
     }
 
@@ -67,8 +67,8 @@ impl DatabaseMut<'_> {
     }
 
     /// Like `set`, for a value derived from the current one. The memcached client flags are preserved.
-    pub fn set_edited(&mut self, key: &HashedKey<'_>, value: NewValue<'_>, expiry: NewExpiry) -> bool {
-        self.store(key, value, expiry, |old| old.map(|old| old.item().of_next_value()).unwrap_or_default())
+    pub fn set_modified(&mut self, key: &HashedKey<'_>, value: NewValue<'_>, expiry: NewExpiry) -> bool {
+        self.store(key, value, expiry, |old| old.map(|old| old.item().flags_only()).unwrap_or_default())
     }
 
     #[inline]
@@ -80,30 +80,30 @@ impl DatabaseMut<'_> {
         item: impl FnOnce(Option<EntryRef<'_>>) -> Item,
     ) -> bool {
         if !self.database.field_deadlines.is_empty() {
-            self.forget_fields(key);
+            self.unschedule_field_expiry(key);
         }
-        let has_deadlines = matches!(&value, NewValue::Object(object) if object.volatile_fields() > 0);
+        let has_volatile_fields = matches!(&value, NewValue::Object(object) if object.volatile_fields() > 0);
         if let NewExpiry::At(_) = expiry {
-            self.track_locally(key);
+            self.record_ttl_set(key);
         }
         let Self { database, store, hasher, access_clock, index, .. } = self;
-        let db = database.image_db;
+        let db = database.snapshot_db;
         let access = |old: Option<EntryRef<'_>>, value: &NewValue<'_>, expires| match old {
             Some(old) => access_clock.overwrite(old, value),
-            None => access_clock.initial(*index, key, value, expires),
+            None => access_clock.initial_bits(*index, key, value, expires),
         };
         let is_new = database
-            .change_table(key.slot, |table| table.set(store, db, hasher, key, value, expiry, item, access));
+            .modify_table(key.slot, |table| table.set(store, db, hasher, key, value, expiry, item, access));
         if let NewExpiry::At(expiry_ms) = expiry {
-            self.note_expiry(key, expiry_ms);
+            self.record_expiry(key, expiry_ms);
         }
-        if has_deadlines {
-            self.track_fields(key);
+        if has_volatile_fields {
+            self.track_field_expiry(key);
         }
-        let kind = if is_new { UseKind::Created } else { UseKind::Changed };
-        self.effects.usage.note(key.hash, kind, expiry != NewExpiry::None);
+        let kind = if is_new { AccessKind::Created } else { AccessKind::Changed };
+        self.effects.access_log.log(key.hash, kind, expiry != NewExpiry::None);
         if is_new {
-            self.effects.created(self.index, key.bytes);
+            self.effects.record_creation(self.index, key.bytes);
         }
         is_new
     }
@@ -111,55 +111,55 @@ impl DatabaseMut<'_> {
     /// Registers an expiry time with active expiry. A key that keeps its existing TTL need not be registered
     /// again.
     #[inline]
-    fn note_expiry(&mut self, key: &HashedKey<'_>, expiry_ms: i64) {
-        self.database.note_expiry(key, expiry_ms);
+    fn record_expiry(&mut self, key: &HashedKey<'_>, expiry_ms: i64) {
+        self.database.record_expiry(key, expiry_ms);
         *self.earliest_expiry_ms = expiry_ms.min(*self.earliest_expiry_ms);
     }
 
     /// Registers a hash that has fields with a TTL for active expiry.
-    pub fn track_fields(&mut self, key: &HashedKey<'_>) {
-        self.track_locally(key);
+    pub fn track_field_expiry(&mut self, key: &HashedKey<'_>) {
+        self.record_ttl_set(key);
         let queued =
             self.find(key).and_then(EntryRef::object).and_then(Object::hash).map(HashObject::queued_ms);
         if queued.is_some_and(|(queued_ms, due_ms)| queued_ms != due_ms) {
-            self.queue_fields(key, None);
+            self.schedule_field_expiry(key, None);
         }
     }
 
     /// Schedules a hash for active expiry at `at_ms`, or by default when its next field expires.
-    pub(super) fn queue_fields(&mut self, key: &HashedKey<'_>, at_ms: Option<i64>) {
+    pub(super) fn schedule_field_expiry(&mut self, key: &HashedKey<'_>, at_ms: Option<i64>) {
         let Some(Object::Hash(hash)) = self.find(key).and_then(EntryRef::object) else { return };
-        let (from_ms, due_ms) = hash.queue(at_ms);
-        self.database.field_deadlines.move_to(key.bytes, from_ms, due_ms);
+        let (from_ms, due_ms) = hash.schedule_expiry(at_ms);
+        self.database.field_deadlines.reschedule(key.bytes, from_ms, due_ms);
         *self.earliest_expiry_ms = due_ms.min(*self.earliest_expiry_ms);
     }
 
     /// Unschedules a hash from active expiry before its value is removed or replaced.
-    fn forget_fields(&mut self, key: &HashedKey<'_>) {
+    fn unschedule_field_expiry(&mut self, key: &HashedKey<'_>) {
         let hash = self.find(key).and_then(EntryRef::object).and_then(Object::hash);
         if hash.is_some_and(|hash| hash.queued_ms().0 != NEVER_MS) {
-            self.queue_fields(key, Some(NEVER_MS));
+            self.schedule_field_expiry(key, Some(NEVER_MS));
         }
     }
 
     /// Records that `key` was given a TTL: as an eviction candidate if those are being tracked, and as a
     /// local expiry if a client of this replica set the TTL.
     #[inline]
-    fn track_locally(&mut self, key: &HashedKey<'_>) {
-        self.effects.has_come(self.index, key.bytes);
-        if self.effects.deadlines_are_local && !self.database.local_expiries.contains(key.bytes) {
+    fn record_ttl_set(&mut self, key: &HashedKey<'_>) {
+        self.effects.track_candidate(self.index, key.bytes);
+        if self.effects.expiries_are_local && !self.database.local_expiries.contains(key.bytes) {
             self.database.local_expiries.insert(key.bytes.into());
         }
     }
 
     /// Removes a key. Returns false if it does not exist.
     pub fn remove(&mut self, key: &HashedKey<'_>) -> bool {
-        self.effects.usage.note(key.hash, UseKind::Removed, false);
-        let removed = self.take(key);
+        self.effects.access_log.log(key.hash, AccessKind::Removed, false);
+        let removed = self.unlink(key);
         let found = removed.is_some();
         if let Some(entry) = removed {
-            self.access_clock.note_removed(entry.get());
-            entry.dispose(self.store, self.database.image_db);
+            self.access_clock.record_removal(entry.get());
+            entry.dispose(self.store, self.database.snapshot_db);
         }
         found
     }
@@ -171,17 +171,17 @@ impl DatabaseMut<'_> {
             return false;
         }
         if expiry_ms.is_some() {
-            self.track_locally(key);
+            self.record_ttl_set(key);
         }
         let Self { database, store, .. } = self;
-        let db = database.image_db;
-        let found = database.change_table(key.slot, |table| {
-            table.change(key, |entry| entry.with_expiry(store, db, expiry_ms))
+        let db = database.snapshot_db;
+        let found = database.modify_table(key.slot, |table| {
+            table.modify(key, |entry| entry.with_expiry(store, db, expiry_ms))
         });
         if let Some(expiry_ms) = expiry_ms
             && found
         {
-            self.note_expiry(key, expiry_ms);
+            self.record_expiry(key, expiry_ms);
         }
         found
     }
@@ -192,16 +192,16 @@ impl DatabaseMut<'_> {
             return false;
         }
         let Self { database, store, .. } = self;
-        let db = database.image_db;
-        database.change_table(key.slot, |table| table.change(key, |entry| entry.with_item(store, db, item)))
+        let db = database.snapshot_db;
+        database.modify_table(key.slot, |table| table.modify(key, |entry| entry.with_item(store, db, item)))
     }
 
     /// Sets a key's idle time or access frequency, whichever the eviction policy tracks.
     pub fn set_access(&mut self, key: &HashedKey<'_>, idle_s: Option<u64>, frequency: Option<u8>) {
-        let access = match (self.access_clock.counts_uses(), idle_s, frequency) {
+        let access = match (self.access_clock.tracks_frequency(), idle_s, frequency) {
             (true, _, Some(frequency)) => self.access_clock.bits_with_frequency(frequency),
             (false, Some(idle_s), _) => {
-                self.access_clock.bits_idle_since(u32::try_from(idle_s).unwrap_or(u32::MAX))
+                self.access_clock.bits_with_idle_time(u32::try_from(idle_s).unwrap_or(u32::MAX))
             }
             _ => return,
         };
@@ -210,9 +210,9 @@ impl DatabaseMut<'_> {
 
     /// Records a modification in the key's access bits.
     #[cold]
-    pub fn mark_changed(&mut self, key: &HashedKey<'_>) {
-        if let Some(bits) = self.find(key).map(EntryRef::access) {
-            let access = self.access_clock.change(bits);
+    pub fn mark_modified(&mut self, key: &HashedKey<'_>) {
+        if let Some(bits) = self.find(key).map(EntryRef::access_bits) {
+            let access = self.access_clock.touch_modified(bits);
             self.set_access_bits(key, access);
         }
     }
@@ -232,7 +232,7 @@ impl DatabaseMut<'_> {
             return false;
         }
         if !entry.set_int(value) {
-            self.set_edited(key, NewValue::Int(value), NewExpiry::Keep);
+            self.set_modified(key, NewValue::Int(value), NewExpiry::Keep);
         }
         true
     }
@@ -269,10 +269,10 @@ impl DatabaseMut<'_> {
         let mut text;
         if let Some(mut entry) = self.find_mut(key) {
             let length = length_min.max(value_bytes(entry.get().value()));
-            if let Some(value) = entry.large_value() {
+            if let Some(value) = entry.large_value_mut() {
                 if length > value.capacity() {
                     // `Vec` would double its capacity, which could exceed the available memory.
-                    value.reserve_exact(room_for(length) - value.len());
+                    value.reserve_exact(string_capacity(length) - value.len());
                 }
                 value.resize(length, 0);
                 return edit(value);
@@ -280,7 +280,7 @@ impl DatabaseMut<'_> {
             if let Some(value) = entry.resize_value(length) {
                 return edit(value);
             }
-            text = Vec::with_capacity(room_for(length));
+            text = Vec::with_capacity(string_capacity(length));
             match entry.get().value() {
                 Value::Int(value) => text.extend_from_slice(itoa::Buffer::new().format(value).as_bytes()),
                 Value::Bytes { bytes, .. } => text.extend_from_slice(bytes),
@@ -293,9 +293,9 @@ impl DatabaseMut<'_> {
         }
         let edited = edit(&mut text);
         if text.len() > EMBEDDED_VALUE_BYTES_MAX {
-            self.set_edited(key, NewValue::Large(Arc::new(text)), NewExpiry::Keep);
+            self.set_modified(key, NewValue::Large(Arc::new(text)), NewExpiry::Keep);
         } else {
-            self.set_edited(key, NewValue::Raw(&text), NewExpiry::Keep);
+            self.set_modified(key, NewValue::Raw(&text), NewExpiry::Keep);
         }
         edited
     }
@@ -306,8 +306,8 @@ impl DatabaseMut<'_> {
         if from.bytes == to.bytes {
             return self.find(from).is_some();
         }
-        let Some(old) = self.take(from) else { return false };
-        let renamed = old.with_key(self.store, self.database.image_db, to.bytes);
+        let Some(old) = self.unlink(from) else { return false };
+        let renamed = old.with_key(self.store, self.database.snapshot_db, to.bytes);
         self.put(to, renamed);
         true
     }
@@ -319,7 +319,7 @@ impl DatabaseMut<'_> {
         if from.bytes == to.bytes {
             return true;
         }
-        let copied = copy_of(entry, self.store, self.hasher, to.bytes);
+        let copied = copy_entry(entry, self.store, self.hasher, to.bytes);
         self.put(to, copied);
         true
     }
@@ -336,7 +336,7 @@ impl DatabaseMut<'_> {
             }
         }
         let Self { database, store, .. } = self;
-        database.change_table(key.slot, |table| table.change(key, |entry| entry.spliced(store, splice)))
+        database.modify_table(key.slot, |table| table.modify(key, |entry| entry.spliced(store, splice)))
     }
 
     /// Sets the type-specific flag of a packed collection.
@@ -349,69 +349,69 @@ impl DatabaseMut<'_> {
 
     /// Returns read access to the database together with the allocator and hasher, for building an object
     /// from existing values.
-    pub fn beside(&mut self) -> (&Database, &mut SlabAllocator, &KeyHasher) {
+    pub fn read_with_allocator(&mut self) -> (&Database, &mut SlabAllocator, &KeyHasher) {
         (self.database, &mut self.store.slabs, self.hasher)
     }
 
     /// Returns the allocator and hasher needed to build a new object.
-    pub fn workshop(&mut self) -> (&mut SlabAllocator, &KeyHasher) {
+    pub fn allocator_and_hasher(&mut self) -> (&mut SlabAllocator, &KeyHasher) {
         (&mut self.store.slabs, self.hasher)
     }
 
     /// Removes and frees all keys synchronously.
     pub fn clear(&mut self) {
-        let db = self.database.image_db;
+        let db = self.database.snapshot_db;
         for mut table in self.database.take_tables() {
             table.clear(self.store, db);
         }
     }
 
     /// Unlinks the entry for `key` from its table and returns it.
-    pub(super) fn take(&mut self, key: &HashedKey<'_>) -> Option<EntryBox> {
+    pub(super) fn unlink(&mut self, key: &HashedKey<'_>) -> Option<EntryBox> {
         if self.database.has_no_tables() {
             return None;
         }
         if !self.database.field_deadlines.is_empty() {
-            self.forget_fields(key);
+            self.unschedule_field_expiry(key);
         }
         let Self { database, store, .. } = self;
-        database.change_table(key.slot, |table| table.remove(store, key))
+        database.modify_table(key.slot, |table| table.remove(store, key))
     }
 
     /// Inserts `entry`, whose key must be `key`, replacing any existing entry.
     pub(super) fn put(&mut self, key: &HashedKey<'_>, entry: EntryBox) {
         if !self.database.field_deadlines.is_empty() {
-            self.forget_fields(key);
+            self.unschedule_field_expiry(key);
         }
-        let has_deadlines = entry.get().object().is_some_and(|object| object.volatile_fields() > 0);
+        let has_volatile_fields = entry.get().object().is_some_and(|object| object.volatile_fields() > 0);
         let expiry_ms = entry.get().expiry_ms();
         if expiry_ms.is_some() {
-            self.track_locally(key);
+            self.record_ttl_set(key);
         }
         let Self { database, store, hasher, .. } = self;
-        let db = database.image_db;
-        database.change_table(key.slot, |table| table.put(store, db, hasher, key, entry));
+        let db = database.snapshot_db;
+        database.modify_table(key.slot, |table| table.put(store, db, hasher, key, entry));
         if let Some(expiry_ms) = expiry_ms {
-            self.note_expiry(key, expiry_ms);
+            self.record_expiry(key, expiry_ms);
         }
-        if has_deadlines {
-            self.track_fields(key);
+        if has_volatile_fields {
+            self.track_field_expiry(key);
         }
         // As in Valkey, the destination counts as a new key even if it already existed.
-        self.effects.created(self.index, key.bytes);
+        self.effects.record_creation(self.index, key.bytes);
     }
 }
 
 /// Returns a copy of an entry's value and TTL under another key.
-pub(super) fn copy_of(entry: EntryRef<'_>, store: &mut Store, hasher: &KeyHasher, key: &[u8]) -> EntryBox {
+pub(super) fn copy_entry(entry: EntryRef<'_>, store: &mut Store, hasher: &KeyHasher, key: &[u8]) -> EntryBox {
     let object = entry.object().map(|object| Box::new(object.duplicate(&mut store.slabs, hasher)));
-    let draft = EntryDraft::of(entry, object, key, entry.expiry_ms());
-    EntryBox::build(store, draft.with_item(entry.item().unnumbered()))
+    let draft = EntryBuilder::from_entry(entry, object, key, entry.expiry_ms());
+    EntryBox::build(store, draft.with_item(entry.item().without_cas()))
 }
 
 /// Returns the capacity to allocate for a string of `length` bytes. A large string gets spare capacity
 /// because it is likely to keep growing.
-fn room_for(length: usize) -> usize {
+fn string_capacity(length: usize) -> usize {
     let growth = if length > EMBEDDED_VALUE_BYTES_MAX { length / 2 } else { 0 };
     length + growth.min(GROWTH_BYTES_MAX)
 }
@@ -435,21 +435,21 @@ mod tests {
     fn packed_splice_matches_vec_splice() {
         let mut rng = Rng::from_seed(7);
         let mut keyspace = Keyspace::new([1, 2, 3, 4], 1);
-        let mut twin: Vec<u8> = b"first".to_vec();
+        let mut model: Vec<u8> = b"first".to_vec();
         for (round, expiry) in [(0, NewExpiry::None), (1, NewExpiry::At(i64::MAX))] {
             let name = [b'k', round];
             let key = keyspace.hash_key(&name);
-            let value = NewValue::Packed { value_type: ValueType::Hash, bytes: &twin, flag: round == 1 };
+            let value = NewValue::Packed { value_type: ValueType::Hash, bytes: &model, flag: round == 1 };
             keyspace.database_mut(0).set(&key, value, expiry);
             for step in 0..2_000u32 {
-                let at = rng.below(twin.len() as u64 + 1) as usize;
-                let remove = rng.below((twin.len() - at).min(40) as u64 + 1) as usize;
+                let at = rng.below(model.len() as u64 + 1) as usize;
+                let remove = rng.below((model.len() - at).min(40) as u64 + 1) as usize;
                 let pieces: [&[u8]; 2] = [&step.to_le_bytes(), &[b'x'; 30][..rng.below(31) as usize]];
                 assert!(keyspace.database_mut(0).splice(&key, Splice { at, remove, insert: &pieces }));
-                twin.splice(at..at + remove, pieces.concat());
+                model.splice(at..at + remove, pieces.concat());
                 let entry = keyspace.database(0).find(&key).unwrap();
                 assert!(matches!(entry.collection(), Collection::Packed { bytes, flag }
-                    if bytes == twin && flag == (round == 1)));
+                    if bytes == model && flag == (round == 1)));
                 assert_eq!(entry.key(), name);
             }
         }

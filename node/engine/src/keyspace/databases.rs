@@ -7,34 +7,34 @@ use std::ops::{Index, IndexMut};
 use super::database::Database;
 
 /// Number of databases that are preallocated and indexed directly by number.
-const FIRST_COUNT: usize = 16;
+const PREALLOCATED_MAX: usize = 16;
 
 /// All databases of a keyspace, indexed by number.
 pub(super) struct Databases {
     /// The preallocated databases, followed by the others in order of first use.
     all: Vec<Database>,
-    first_count: usize,
+    preallocated: usize,
     /// Maps the number of each lazily created database to its index in `all`.
-    places: BTreeMap<usize, usize>,
+    indexes: BTreeMap<usize, usize>,
     /// The configured number of databases.
     count: usize,
     /// An empty placeholder for reads from databases that were never used.
-    unused: Database,
+    placeholder: Database,
 }
 
 impl Databases {
     /// Creates `count` empty databases.
     pub fn new(count: usize) -> Self {
-        let first_count = count.min(FIRST_COUNT);
-        let all = (0..first_count).map(Database::new).collect();
-        Self { all, first_count, places: BTreeMap::new(), count, unused: Database::new(count) }
+        let preallocated = count.min(PREALLOCATED_MAX);
+        let all = (0..preallocated).map(Database::new).collect();
+        Self { all, preallocated, indexes: BTreeMap::new(), count, placeholder: Database::new(count) }
     }
 
     /// Returns an empty set with the same count and the same databases allocated.
     pub fn empty_like(&self) -> Self {
         let mut empty = Self::new(self.count);
-        for number in self.places.keys() {
-            empty.place_or_new(*number);
+        for number in self.indexes.keys() {
+            empty.index_or_create(*number);
         }
         empty
     }
@@ -46,16 +46,16 @@ impl Databases {
 
     /// Returns the numbers of the allocated databases in ascending order. Only these can contain keys.
     pub fn numbers(&self) -> impl Iterator<Item = usize> + '_ {
-        (0..self.first_count).chain(self.places.keys().copied())
+        (0..self.preallocated).chain(self.indexes.keys().copied())
     }
 
     /// Returns the next allocated database after `number`, wrapping around to 0.
-    pub fn after(&self, number: usize) -> usize {
+    pub fn next_number(&self, number: usize) -> usize {
         let next = number + 1;
-        if next < self.first_count {
+        if next < self.preallocated {
             return next;
         }
-        self.places.range(next..).next().map_or(0, |(number, _)| *number)
+        self.indexes.range(next..).next().map_or(0, |(number, _)| *number)
     }
 
     /// Iterates over the allocated databases in no particular order.
@@ -69,27 +69,27 @@ impl Databases {
 
     /// Swaps two databases.
     pub fn swap(&mut self, a: usize, b: usize) {
-        let (a, b) = (self.place_or_new(a), self.place_or_new(b));
+        let (a, b) = (self.index_or_create(a), self.index_or_create(b));
         self.all.swap(a, b);
     }
 
     #[inline]
-    fn place(&self, number: usize) -> Option<usize> {
-        if number < self.first_count { Some(number) } else { self.places.get(&number).copied() }
+    fn index_of(&self, number: usize) -> Option<usize> {
+        if number < self.preallocated { Some(number) } else { self.indexes.get(&number).copied() }
     }
 
     #[inline]
-    fn place_or_new(&mut self, number: usize) -> usize {
-        self.place(number).unwrap_or_else(|| self.begin(number))
+    fn index_or_create(&mut self, number: usize) -> usize {
+        self.index_of(number).unwrap_or_else(|| self.create(number))
     }
 
     #[cold]
-    fn begin(&mut self, number: usize) -> usize {
+    fn create(&mut self, number: usize) -> usize {
         assert!(number < self.count, "database {number} is out of range (count: {})", self.count);
         let mut database = Database::new(number);
         database.hide(self.all[0].hidden());
         self.all.push(database);
-        self.places.insert(number, self.all.len() - 1);
+        self.indexes.insert(number, self.all.len() - 1);
         self.all.len() - 1
     }
 }
@@ -99,20 +99,20 @@ impl Index<usize> for Databases {
 
     #[inline]
     fn index(&self, number: usize) -> &Database {
-        self.place(number).map_or(&self.unused, |place| &self.all[place])
+        self.index_of(number).map_or(&self.placeholder, |position| &self.all[position])
     }
 }
 
 impl IndexMut<usize> for Databases {
     #[inline]
     fn index_mut(&mut self, number: usize) -> &mut Database {
-        let place = self.place_or_new(number);
-        &mut self.all[place]
+        let position = self.index_or_create(number);
+        &mut self.all[position]
     }
 }
 
 /// Describes the database limit and how to raise it, for errors about an out-of-range database.
-pub fn describe_count(count: usize) -> String {
+pub fn describe_database_limit(count: usize) -> String {
     match count {
         1 => "only one database is available (more require the databases setting and non-cluster mode)"
             .to_owned(),
@@ -128,22 +128,25 @@ mod tests {
     #[test]
     fn databases_are_allocated_on_first_write() {
         let mut databases = Databases::new(i32::MAX as usize);
-        let first: Vec<usize> = (0..FIRST_COUNT).collect();
+        let first: Vec<usize> = (0..PREALLOCATED_MAX).collect();
         assert!(databases[2_000_000].is_empty());
         assert_eq!(databases.numbers().collect::<Vec<_>>(), first);
-        assert_eq!(databases.after(15), 0);
+        assert_eq!(databases.next_number(15), 0);
         for number in [65_535, 300] {
             assert!(!databases.index_mut(number).is_hidden(SlotIndex::new(0).unwrap()));
         }
         databases.swap(0, 40);
         assert_eq!(databases.numbers().collect::<Vec<_>>(), [&first[..], &[40, 300, 65_535]].concat());
-        assert_eq!([14, 15, 40, 100, 65_535].map(|number| databases.after(number)), [15, 40, 300, 300, 0]);
+        assert_eq!(
+            [14, 15, 40, 100, 65_535].map(|number| databases.next_number(number)),
+            [15, 40, 300, 300, 0]
+        );
         assert_eq!(databases.empty_like().numbers().count(), 19);
     }
 
     #[test]
     fn cluster_node_has_a_single_database() {
         let databases = Databases::new(1);
-        assert_eq!((databases.count(), databases.numbers().count(), databases.after(0)), (1, 1, 0));
+        assert_eq!((databases.count(), databases.numbers().count(), databases.next_number(0)), (1, 1, 0));
     }
 }

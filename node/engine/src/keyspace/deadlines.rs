@@ -16,17 +16,17 @@ pub const NEVER_MS: i64 = i64::MAX;
 
 /// Lower bounds on the expiry times in each slot of a database. Allocated when the first TTL is set.
 #[derive(Default)]
-pub(super) struct Deadlines {
+pub(super) struct SlotDeadlines {
     slots: Vec<i64>,
     groups: Vec<i64>,
 }
 
-impl Deadlines {
+impl SlotDeadlines {
     /// Records that a key in `slot` expires at `expiry_ms` (Unix time).
     #[inline]
-    pub fn note(&mut self, slot: SlotIndex, expiry_ms: i64) {
+    pub fn record(&mut self, slot: SlotIndex, expiry_ms: i64) {
         if self.slots.is_empty() {
-            self.begin();
+            self.allocate();
         }
         let earliest_ms = &mut self.slots[slot.index()];
         if expiry_ms < *earliest_ms {
@@ -37,16 +37,16 @@ impl Deadlines {
     }
 
     #[cold]
-    fn begin(&mut self) {
+    fn allocate(&mut self) {
         self.slots = vec![NEVER_MS; SLOT_COUNT as usize];
         self.groups = vec![NEVER_MS; GROUP_COUNT];
     }
 
-    /// Replaces the lower bound of `slot`. Unlike `note`, this can raise it.
+    /// Replaces the lower bound of `slot`. Unlike `record`, this can raise it.
     pub fn set(&mut self, slot: SlotIndex, earliest_ms: i64) {
         if let Some(old_ms) = self.slots.get_mut(slot.index()) {
             *old_ms = NEVER_MS;
-            self.note(slot, earliest_ms);
+            self.record(slot, earliest_ms);
         }
     }
 
@@ -89,14 +89,14 @@ impl FieldDeadlines {
     }
 
     /// Reschedules the hash at `key` from `from_ms` to `to_ms`. `NEVER_MS` means unscheduled.
-    pub fn move_to(&mut self, key: &[u8], from_ms: i64, to_ms: i64) {
-        let mut place = (from_ms, key.into());
+    pub fn reschedule(&mut self, key: &[u8], from_ms: i64, to_ms: i64) {
+        let mut item = (from_ms, key.into());
         if from_ms != NEVER_MS {
-            self.0.remove(&place);
+            self.0.remove(&item);
         }
-        place.0 = to_ms;
+        item.0 = to_ms;
         if to_ms != NEVER_MS {
-            self.0.insert(place);
+            self.0.insert(item);
         }
     }
 
@@ -124,10 +124,10 @@ mod tests {
 
     #[test]
     fn due_slots_are_returned_in_slot_order() {
-        let mut deadlines = Deadlines::default();
+        let mut deadlines = SlotDeadlines::default();
         assert_eq!((deadlines.earliest_ms(), deadlines.next_due(0, NEVER_MS - 1)), (NEVER_MS, None));
         for (index, expiry_ms) in [(5, 30), (130, 10), (5, 20), (5, 40), (16_383, 20)] {
-            deadlines.note(slot(index), expiry_ms);
+            deadlines.record(slot(index), expiry_ms);
         }
         assert_eq!(deadlines.earliest_ms(), 10);
         assert_eq!(deadlines.next_due(0, 9), None);
@@ -139,11 +139,11 @@ mod tests {
 
     #[test]
     fn set_can_raise_the_lower_bound_of_a_slot() {
-        let mut deadlines = Deadlines::default();
+        let mut deadlines = SlotDeadlines::default();
         deadlines.set(slot(3), 10);
         assert_eq!(deadlines.earliest_ms(), NEVER_MS);
-        deadlines.note(slot(3), 10);
-        deadlines.note(slot(4), 50);
+        deadlines.record(slot(3), 10);
+        deadlines.record(slot(4), 50);
         deadlines.set(slot(3), 70);
         assert_eq!(deadlines.next_due(0, 10), None);
         assert_eq!(deadlines.earliest_ms(), 50);

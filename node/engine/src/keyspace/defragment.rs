@@ -3,7 +3,7 @@
 //! A cell contains its entry's address, so entries that are not moved are never read.
 
 use super::space::Keyspace;
-use crate::memory::{Choice, shared_slabs};
+use crate::memory::{DrainSelection, shared_slabs};
 use crate::slot::{SLOT_COUNT, SlotIndex};
 
 /// Bytes moved between two checks of the time budget.
@@ -12,7 +12,7 @@ const BATCH_BYTES: usize = 64 << 10;
 const BATCH_SLOTS: usize = 256;
 /// Fragmentation that a round could not reclaim triggers another round only after it has grown by
 /// `1 / GROWTH_PART`.
-const GROWTH_PART: u64 = 8;
+const GROWTH_DIVISOR: u64 = 8;
 
 /// Defragmentation counters since startup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -27,7 +27,7 @@ pub struct DefragmentationStats {
 /// The phase of a defragmentation round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
-    Choose,
+    SelectSlabs,
     Move,
     End,
 }
@@ -38,12 +38,12 @@ pub(super) struct Defragmentation {
     stage: Option<Stage>,
     /// Where to resume: database, slot and position in the slot's table.
     position: (usize, usize, u64),
-    /// Large collections from the last segment whose blocks still have to be checked. `collection_place` is
+    /// Large collections from the last segment whose blocks still have to be checked. `collection_cursor` is
     /// the cursor within the last of them.
     collections: Vec<Box<[u8]>>,
-    collection_place: u128,
+    collection_cursor: u128,
     /// Unused bytes that the previous round could not reclaim.
-    left_bytes: u64,
+    unreclaimed_bytes: u64,
     /// Value of `stats.hits` when the current round started. `unused_before` is the unused bytes at that
     /// time.
     hits_before: u64,
@@ -53,7 +53,7 @@ pub(super) struct Defragmentation {
 
 impl Keyspace {
     /// Returns the allocated and the unused bytes of all slabs in use, including those that hold streams.
-    pub fn slab_use(&self) -> (u64, u64) {
+    pub fn slab_usage(&self) -> (u64, u64) {
         let (own, shared) = (&self.store.slabs, shared_slabs());
         (own.allocated_bytes() + shared.allocated_bytes(), own.unused_bytes() + shared.unused_bytes())
     }
@@ -63,11 +63,13 @@ impl Keyspace {
     /// counted.
     #[inline]
     pub fn is_fragmented(&mut self, ignored_bytes: u64, percent_min: u64) -> bool {
-        let (used, unused) = self.slab_use();
-        let left = self.defragmentation.left_bytes.min(unused);
-        self.defragmentation.left_bytes = left;
-        let gain = unused - left;
-        gain > ignored_bytes && gain * 100 > used * percent_min && gain > left / GROWTH_PART
+        let (used, unused) = self.slab_usage();
+        let unreclaimed = self.defragmentation.unreclaimed_bytes.min(unused);
+        self.defragmentation.unreclaimed_bytes = unreclaimed;
+        let reclaimable = unused - unreclaimed;
+        reclaimable > ignored_bytes
+            && reclaimable * 100 > used * percent_min
+            && reclaimable > unreclaimed / GROWTH_DIVISOR
     }
 
     /// Whether a defragmentation round is in progress.
@@ -81,13 +83,13 @@ impl Keyspace {
     }
 
     /// Starts a round unless one is already in progress.
-    pub fn begin_defragmentation(&mut self, choice: Choice) {
+    pub fn begin_defragmentation(&mut self, selection: DrainSelection) {
         if !self.is_defragmenting() {
-            self.store.slabs.begin_drain(choice);
-            shared_slabs().begin_drain(choice);
-            self.defragmentation.stage = Some(Stage::Choose);
+            self.store.slabs.begin_drain(selection);
+            shared_slabs().begin_drain(selection);
+            self.defragmentation.stage = Some(Stage::SelectSlabs);
             self.defragmentation.hits_before = self.defragmentation.stats.hits;
-            self.defragmentation.unused_before = self.slab_use().1;
+            self.defragmentation.unused_before = self.slab_usage().1;
             self.defragmentation.position = (0, 0, 0);
         }
     }
@@ -97,27 +99,27 @@ impl Keyspace {
         if self.is_defragmenting() {
             self.defragmentation.stage = Some(Stage::End);
             self.defragmentation.collections.clear();
-            self.defragmentation.collection_place = 0;
+            self.defragmentation.collection_cursor = 0;
         }
     }
 
-    /// Continues the round until `go_on` returns false. Returns true if work remains.
+    /// Continues the round until `should_continue` returns false. Returns true if work remains.
     ///
     /// Nothing is moved during a snapshot, because the snapshot may hold a pointer to a partially written
     /// value.
-    pub fn defragment_step(&mut self, mut go_on: impl FnMut() -> bool) -> bool {
+    pub fn defragment_step(&mut self, mut should_continue: impl FnMut() -> bool) -> bool {
         while let Some(stage) = self.defragmentation.stage {
-            if self.has_image() {
+            if self.has_snapshot() {
                 return false;
             }
-            let is_over = match stage {
-                Stage::Choose => self.store.slabs.choose_step() && shared_slabs().choose_step(),
+            let is_done = match stage {
+                Stage::SelectSlabs => self.store.slabs.select_step() && shared_slabs().select_step(),
                 Stage::Move => self.move_batch(),
-                Stage::End => self.store.slabs.end_step() && shared_slabs().end_step(),
+                Stage::End => self.store.slabs.end_drain_step() && shared_slabs().end_drain_step(),
             };
-            if is_over {
+            if is_done {
                 self.defragmentation.stage = match stage {
-                    Stage::Choose => Some(Stage::Move),
+                    Stage::SelectSlabs => Some(Stage::Move),
                     Stage::Move => Some(Stage::End),
                     Stage::End => None,
                 };
@@ -125,8 +127,8 @@ impl Keyspace {
             if self.defragmentation.stage.is_none() {
                 // Release the cached empty slabs too, or draining them would have saved no memory.
                 self.store.slabs.release_unused();
-                self.defragmentation.left_bytes = self.left_by_round();
-            } else if !go_on() {
+                self.defragmentation.unreclaimed_bytes = self.unreclaimed_after_round();
+            } else if !should_continue() {
                 return true;
             }
         }
@@ -135,21 +137,21 @@ impl Keyspace {
 
     /// Returns the unused bytes that another round could not reclaim either: all of them if this round moved
     /// nothing. Bytes that became unused after the round started are excluded.
-    fn left_by_round(&self) -> u64 {
+    fn unreclaimed_after_round(&self) -> u64 {
         let Defragmentation { stats, hits_before, unused_before, .. } = self.defragmentation;
         if stats.hits == hits_before {
-            return self.slab_use().1.min(unused_before);
+            return self.slab_usage().1.min(unused_before);
         }
-        (self.store.slabs.left_bytes() + shared_slabs().left_bytes()).min(unused_before)
+        (self.store.slabs.unreclaimed_bytes() + shared_slabs().unreclaimed_bytes()).min(unused_before)
     }
 
     /// Moves one batch of blocks out of the draining slabs. Returns true once the whole keyspace has been
     /// scanned.
     fn move_batch(&mut self) -> bool {
-        self.store.slabs.allow_relocation(BATCH_BYTES);
-        shared_slabs().allow_relocation(BATCH_BYTES);
+        self.store.slabs.set_relocation_budget(BATCH_BYTES);
+        shared_slabs().set_relocation_budget(BATCH_BYTES);
         if let Some(key) = self.defragmentation.collections.pop() {
-            self.move_parts(key);
+            self.move_collection_batch(key);
             return false;
         }
         let (db, first, mut from) = self.defragmentation.position;
@@ -159,32 +161,32 @@ impl Keyspace {
             if let Some(table) = table.filter(|table| table.len() > 0) {
                 let Defragmentation { collections, stats, .. } = &mut self.defragmentation;
                 let next = table.relocate(&mut self.store, from, stats, collections);
-                self.defragmentation.position = next.map_or((db, slot + 1, 0), |place| (db, slot, place));
+                self.defragmentation.position = next.map_or((db, slot + 1, 0), |cursor| (db, slot, cursor));
                 return false;
             }
             from = 0;
         }
         let next = first + BATCH_SLOTS;
         self.defragmentation.position =
-            if next < SLOT_COUNT as usize { (db, next, 0) } else { (self.databases.after(db), 0, 0) };
+            if next < SLOT_COUNT as usize { (db, next, 0) } else { (self.databases.next_number(db), 0, 0) };
         self.defragmentation.position == (0, 0, 0)
     }
 
     /// Moves one batch of a large collection's blocks, and requeues the collection if it is unfinished.
-    fn move_parts(&mut self, key: Box<[u8]>) {
-        let place = std::mem::take(&mut self.defragmentation.collection_place);
+    fn move_collection_batch(&mut self, key: Box<[u8]>) {
+        let cursor = std::mem::take(&mut self.defragmentation.collection_cursor);
         let hashed = self.hasher.hash_key(&key);
         let table = self.databases[self.defragmentation.position.0].table_mut(hashed.slot);
-        let Some(object) = table.and_then(|table| table.object_to_move(&hashed)) else { return };
+        let Some(object) = table.and_then(|table| table.object_for_relocation(&hashed)) else { return };
         let slabs = &mut self.store.slabs;
-        let before = slabs.relocated() + shared_slabs().relocated();
-        let next = object.relocate(slabs, place);
+        let before = slabs.relocated_count() + shared_slabs().relocated_count();
+        let next = object.relocate(slabs, cursor);
         let shared = shared_slabs();
-        self.defragmentation.stats.hits += slabs.relocated() + shared.relocated() - before;
-        let was_cut = slabs.relocation_was_cut() || shared.relocation_was_cut();
-        let next = if was_cut { Some(place) } else { next };
+        self.defragmentation.stats.hits += slabs.relocated_count() + shared.relocated_count() - before;
+        let budget_exhausted = slabs.relocation_budget_exhausted() || shared.relocation_budget_exhausted();
+        let next = if budget_exhausted { Some(cursor) } else { next };
         if let Some(next) = next {
-            self.defragmentation.collection_place = next;
+            self.defragmentation.collection_cursor = next;
             self.defragmentation.collections.push(key);
         }
     }

@@ -7,7 +7,7 @@ use crate::collections::{Object, ObjectMut, PACKED_BYTES_MAX};
 use crate::memory::SlabAllocator;
 
 /// A packed collection that was copied into a buffer for editing.
-pub trait PackedForm {
+pub trait PackedCollection {
     /// The type that TYPE reports.
     const VALUE_TYPE: ValueType;
 
@@ -26,14 +26,14 @@ pub trait PackedForm {
     fn to_object(&self, slabs: &mut SlabAllocator, hasher: &KeyHasher) -> Object;
 }
 
-/// An edit in progress. A packed collection is edited in a buffer and written back by [`Edit::finish`]; an
+/// An edit in progress. A packed collection is edited in a buffer and written back by [`CollectionEdit::finish`]; an
 /// object is edited in place.
 ///
 /// Dropping an edit discards the changes to a packed collection. Changes to an object have already been
 /// applied.
-pub struct Edit<'k, 'a, P> {
+pub struct CollectionEdit<'k, 'a, P> {
     key: HashedKey<'k>,
-    form: Form<'k, P>,
+    representation: Representation<'k, P>,
     /// `Some` while the collection is packed.
     keys: Option<&'k mut Keys<'a>>,
     /// Length of the packed value currently in the entry, or `None` if the key is new.
@@ -41,12 +41,12 @@ pub struct Edit<'k, 'a, P> {
 }
 
 /// The representation of the collection being edited.
-pub enum Form<'k, P> {
+pub enum Representation<'k, P> {
     Packed(P),
     Object(ObjectMut<'k>),
 }
 
-impl<'k, 'a, P: PackedForm> Edit<'k, 'a, P> {
+impl<'k, 'a, P: PackedCollection> CollectionEdit<'k, 'a, P> {
     /// Starts editing the collection at `key`. If the key does not exist, `new` creates an empty collection.
     ///
     /// # Errors
@@ -63,47 +63,56 @@ impl<'k, 'a, P: PackedForm> Edit<'k, 'a, P> {
             Some(Collection::Object(_)) => (None, None),
         };
         Ok(match packed {
-            Some(packed) => Self { key, form: Form::Packed(packed), keys: Some(keys), packed_bytes },
-            None => Self { key, form: Form::Object(object_of(keys, &key)), keys: None, packed_bytes: None },
+            Some(packed) => {
+                Self { key, representation: Representation::Packed(packed), keys: Some(keys), packed_bytes }
+            }
+            None => Self {
+                key,
+                representation: Representation::Object(object_of(keys, &key)),
+                keys: None,
+                packed_bytes: None,
+            },
         })
     }
 
     /// Returns the collection for modification.
     #[inline]
-    pub fn form(&mut self) -> &mut Form<'k, P> {
-        &mut self.form
+    pub fn representation(&mut self) -> &mut Representation<'k, P> {
+        &mut self.representation
     }
 
     /// Converts a packed collection to an object if it exceeds `PACKED_BYTES_MAX`. Call this after every
     /// change.
     #[inline]
-    pub fn settle(&mut self) {
-        if let Form::Packed(packed) = &self.form
+    pub fn convert_if_oversized(&mut self) {
+        if let Representation::Packed(packed) = &self.representation
             && packed.bytes().len() > PACKED_BYTES_MAX
         {
-            self.promote();
+            self.convert_to_object();
         }
     }
 
     /// Converts a packed collection to an object. The key must exist, or the collection must be non-empty.
     #[cold]
-    pub fn promote(&mut self) {
-        let (Form::Packed(packed), Some(keys)) = (&self.form, self.keys.take()) else { return };
+    pub fn convert_to_object(&mut self) {
+        let (Representation::Packed(packed), Some(keys)) = (&self.representation, self.keys.take()) else {
+            return;
+        };
         let mut database = keys.database_mut();
-        let (slabs, hasher) = database.workshop();
+        let (slabs, hasher) = database.allocator_and_hasher();
         let object = Box::new(packed.to_object(slabs, hasher));
         let expiry = if self.packed_bytes.is_some() { NewExpiry::Keep } else { NewExpiry::None };
         database.set(&self.key, NewValue::Object(object), expiry);
-        self.form = Form::Object(object_of(keys, &self.key));
+        self.representation = Representation::Object(object_of(keys, &self.key));
     }
 
     /// Writes the changes back. Returns true if the collection is now empty, in which case the caller must
     /// remove the key.
     #[inline]
     pub fn finish(self) -> bool {
-        let packed = match self.form {
-            Form::Object(object) => return object.object.is_empty(),
-            Form::Packed(packed) => packed,
+        let packed = match self.representation {
+            Representation::Object(object) => return object.object.is_empty(),
+            Representation::Packed(packed) => packed,
         };
         if packed.is_empty() {
             return true;

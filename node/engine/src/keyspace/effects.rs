@@ -1,7 +1,7 @@
 //! Side effects on keys, such as expiry and eviction, that commands do not report themselves.
 
-use super::protection::Newcomers;
-use super::usage::Usage;
+use super::access_log::AccessLog;
+use super::protection::NewCandidates;
 
 /// A keyspace event that is not reported by the command itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,61 +37,61 @@ pub enum Effect {
 #[derive(Debug, Default)]
 pub struct Effects {
     /// Whether expirations and evictions are recorded.
-    pub removals_wanted: bool,
+    pub track_removals: bool,
     /// Whether an expiration is also recorded when the expired key is simply overwritten.
-    pub replacements_wanted: bool,
+    pub track_overwritten_expired: bool,
     /// Whether lookup misses are recorded.
-    pub misses_wanted: bool,
+    pub track_misses: bool,
     /// Whether key creations are recorded.
-    pub creations_wanted: bool,
+    pub track_creations: bool,
     /// Whether TTLs are currently set by a client of this replica, so that no primary will expire those keys.
-    pub deadlines_are_local: bool,
+    pub expiries_are_local: bool,
     /// Keys that became evictable since a search found none. `None` while they are not tracked.
-    pub(super) newcomers: Option<Box<Newcomers>>,
+    pub(super) new_candidates: Option<Box<NewCandidates>>,
     /// Log of accesses to sampled keys, if enabled.
-    pub usage: Usage,
-    list: Vec<Effect>,
+    pub access_log: AccessLog,
+    pending: Vec<Effect>,
 }
 
 impl Effects {
     /// Records an expiration or eviction, if enabled.
     #[inline]
-    pub(super) fn removed(&mut self, effect: impl FnOnce() -> Effect) {
-        if self.removals_wanted {
-            self.list.push(effect());
+    pub(super) fn record_removal(&mut self, effect: impl FnOnce() -> Effect) {
+        if self.track_removals {
+            self.pending.push(effect());
         }
     }
 
     /// Records a lookup miss, if enabled.
     #[inline]
-    pub(super) fn missed(&mut self, db: usize, key: &[u8]) {
-        if self.misses_wanted {
-            self.list.push(Effect::Missed { db, key: key.into() });
+    pub(super) fn record_miss(&mut self, db: usize, key: &[u8]) {
+        if self.track_misses {
+            self.pending.push(Effect::Missed { db, key: key.into() });
         }
     }
 
     /// Records a key creation, if enabled.
     #[inline]
-    pub(super) fn created(&mut self, db: usize, key: &[u8]) {
-        self.has_come(db, key);
-        if self.creations_wanted {
-            self.list.push(Effect::Created { db, key: key.into() });
+    pub(super) fn record_creation(&mut self, db: usize, key: &[u8]) {
+        self.track_candidate(db, key);
+        if self.track_creations {
+            self.pending.push(Effect::Created { db, key: key.into() });
         }
     }
 
     /// Whether no effects are pending.
     #[inline]
     pub fn is_empty(&self) -> bool {
-        self.list.is_empty()
+        self.pending.is_empty()
     }
 
     /// Returns the pending effects in order, without removing them.
     pub fn as_slice(&self) -> &[Effect] {
-        &self.list
+        &self.pending
     }
 
     /// Removes and returns the pending effects in order.
     pub fn take(&mut self) -> Vec<Effect> {
-        std::mem::take(&mut self.list)
+        std::mem::take(&mut self.pending)
     }
 }

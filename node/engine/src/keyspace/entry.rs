@@ -37,8 +37,8 @@ impl Layout {
         let key_start = header.key_start();
         let key_end = key_start + key_bytes;
         // Align pointer values so that they can be borrowed in place.
-        let pointer = matches!(header.encoding(), Encoding::Large | Encoding::Object);
-        let value_start = if pointer { key_end.next_multiple_of(POINTER_BYTES) } else { key_end };
+        let is_pointer = matches!(header.encoding(), Encoding::Large | Encoding::Object);
+        let value_start = if is_pointer { key_end.next_multiple_of(POINTER_BYTES) } else { key_end };
         Self { key_start, key_bytes, value_start, value_bytes }
     }
 
@@ -51,7 +51,7 @@ impl Layout {
 
 /// Returns the offset of the [`Item`] in an entry that has one.
 #[inline]
-pub(super) fn item_start(header: Header) -> usize {
+pub(super) fn item_offset(header: Header) -> usize {
     HEADER_BYTES + usize::from(header.has_expiry()) * EXPIRY_BYTES
 }
 
@@ -149,9 +149,9 @@ impl<'a> EntryRef<'a> {
         if !header.has_item() {
             return Item::default();
         }
-        // SAFETY: the item flag is set, so an initialised `Item` is at `item_start`, which is a multiple of
+        // SAFETY: the item flag is set, so an initialised `Item` is at `item_offset`, which is a multiple of
         // 8.
-        unsafe { self.pointer.add(item_start(header)).cast::<Item>().read() }
+        unsafe { self.pointer.add(item_offset(header)).cast::<Item>().read() }
     }
 
     /// Whether a memcached client has fetched the value.
@@ -168,8 +168,8 @@ impl<'a> EntryRef<'a> {
 
     /// Returns the 24 access bits that the eviction policy uses.
     #[inline]
-    pub fn access(self) -> u32 {
-        self.header().access()
+    pub fn access_bits(self) -> u32 {
+        self.header().access_bits()
     }
 
     /// Returns the value of a string. For a packed collection this is its raw bytes, and for an object it is
@@ -182,15 +182,15 @@ impl<'a> EntryRef<'a> {
         // that type. `Layout` aligns the `Arc`, and the integer is read unaligned. The value is neither
         // modified nor freed during `'a`.
         unsafe {
-            let at = self.pointer.add(value_start);
+            let value_pointer = self.pointer.add(value_start);
             match header.encoding() {
                 Encoding::ShortInt => Value::Int(i64::from(header.value_length())),
-                Encoding::Int => Value::Int(at.cast::<i64>().read_unaligned()),
+                Encoding::Int => Value::Int(value_pointer.cast::<i64>().read_unaligned()),
                 Encoding::Bytes => Value::Bytes {
-                    bytes: std::slice::from_raw_parts(at.as_ptr(), value_bytes),
+                    bytes: std::slice::from_raw_parts(value_pointer.as_ptr(), value_bytes),
                     raw: header.is_raw(),
                 },
-                Encoding::Large => Value::Large(at.cast::<Arc<Vec<u8>>>().as_ref()),
+                Encoding::Large => Value::Large(value_pointer.cast::<Arc<Vec<u8>>>().as_ref()),
                 Encoding::Object => Value::Bytes { bytes: &[], raw: false },
             }
         }

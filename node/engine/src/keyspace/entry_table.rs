@@ -5,12 +5,12 @@ use std::ptr::NonNull;
 use super::cell::Cell;
 use super::deadlines::NEVER_MS;
 use super::defragment::DefragmentationStats;
-use super::draft::EntryDraft;
 use super::entry::EntryRef;
+use super::entry_builder::EntryBuilder;
+use super::entry_mut::{EntryBox, EntryMut};
 use super::hasher::KeyHasher;
 use super::item::Item;
-use super::owned::{EntryBox, EntryMut};
-use super::prefetch::{LINE_BYTES, prefetch};
+use super::prefetch::{CACHE_LINE_BYTES, prefetch};
 use super::store::Store;
 use super::table::Table;
 use super::value::{HashedKey, NewExpiry, NewValue};
@@ -71,7 +71,7 @@ impl EntryTable {
         // SAFETY: the cell points to a live entry that the table owns, and the result borrows `self` mutably,
         // so no other reference to the entry exists.
         let mut entry = self.pointer(key).map(|pointer| unsafe { EntryMut::from_pointer(pointer) })?;
-        entry.release(store, db);
+        entry.copy_on_write(store, db);
         Some(entry)
     }
 
@@ -80,13 +80,13 @@ impl EntryTable {
         if let Some(pointer) = self.pointer(key) {
             // SAFETY: the cell points to a live entry that the table owns, and `&mut self` rules out other
             // references to it.
-            unsafe { EntryMut::from_pointer(pointer) }.set_access(access);
+            unsafe { EntryMut::from_pointer(pointer) }.set_access_bits(access);
         }
     }
 
-    /// Returns the scan position of `key`, whether or not it exists; see [`Table::place`].
-    pub fn place(&self, key: &HashedKey<'_>) -> u64 {
-        self.0.place(key.hash)
+    /// Returns the scan position of `key`, whether or not it exists; see [`Table::scan_position`].
+    pub fn scan_position(&self, key: &HashedKey<'_>) -> u64 {
+        self.0.scan_position(key.hash)
     }
 
     /// Prefetches the cells that `find` will probe.
@@ -103,27 +103,27 @@ impl EntryTable {
         if let Some(cell) = cell {
             // The entry's size is unknown until it is loaded, so prefetch a fixed number of lines.
             let entry = cell.pointer().as_ptr();
-            (0..ENTRY_LINES).for_each(|line| prefetch(entry.wrapping_add(line * LINE_BYTES)));
+            (0..ENTRY_LINES).for_each(|line| prefetch(entry.wrapping_add(line * CACHE_LINE_BYTES)));
         }
         cell.is_some()
     }
 
     /// Prefetches the cells that inserting `key` will shift.
     #[inline]
-    pub fn prefetch_room(&self, key: &HashedKey<'_>) {
-        self.0.prefetch_room(key.hash);
+    pub fn prefetch_insert(&self, key: &HashedKey<'_>) {
+        self.0.prefetch_insert(key.hash);
     }
 
-    /// Replaces the entry for `key` with the result of `change`. Returns false if the key does not exist.
+    /// Replaces the entry for `key` with the result of `modify`. Returns false if the key does not exist.
     #[inline]
-    pub fn change(&mut self, key: &HashedKey<'_>, change: impl FnOnce(EntryBox) -> EntryBox) -> bool {
+    pub fn modify(&mut self, key: &HashedKey<'_>, modify: impl FnOnce(EntryBox) -> EntryBox) -> bool {
         let matches = |cell| has_key(cell, key.bytes);
         let updated = self.0.update(key.hash, matches, |cell| {
-            // SAFETY: the cell's entry is live. Ownership passes to `change`, and the cell is overwritten
+            // SAFETY: the cell's entry is live. Ownership passes to `modify`, and the cell is overwritten
             // with the returned entry before it is dereferenced again.
-            let entry = change(unsafe { EntryBox::from_pointer(cell.pointer()) });
+            let entry = modify(unsafe { EntryBox::from_pointer(cell.pointer()) });
             let (volatile, object) = (entry.get().header().has_expiry(), entry.get().is_object());
-            cell.moved_to(entry.into_pointer()).with_volatile(volatile).with_object(object)
+            cell.with_pointer(entry.into_pointer()).with_volatile(volatile).with_object(object)
         });
         updated.is_some()
     }
@@ -145,23 +145,23 @@ impl EntryTable {
         item: impl FnOnce(Option<EntryRef<'_>>) -> Item,
         access: impl FnOnce(Option<EntryRef<'_>>, &NewValue<'_>, bool) -> u32,
     ) -> bool {
-        let mut given = Some((value, item, access));
-        let mut draft = |old: Option<EntryRef<'_>>| {
+        let mut inputs = Some((value, item, access));
+        let mut builder = |old: Option<EntryRef<'_>>| {
             let expiry_ms = match expiry {
                 NewExpiry::None => None,
                 NewExpiry::At(expiry_ms) => Some(expiry_ms),
                 NewExpiry::Keep => old.and_then(EntryRef::expiry_ms),
             };
-            let (value, item, access) = given.take().expect("the entry is built only once");
+            let (value, item, access) = inputs.take().expect("the entry is built only once");
             let access = access(old, &value, expiry_ms.is_some());
-            EntryDraft::new(key.bytes, value, expiry_ms, access).with_item(item(old))
+            EntryBuilder::new(key.bytes, value, expiry_ms, access).with_item(item(old))
         };
-        let replaced = self.change(key, |old| {
-            let draft = draft(Some(old.get()));
-            old.overwrite(store, db, draft)
+        let replaced = self.modify(key, |old| {
+            let builder = builder(Some(old.get()));
+            old.overwrite(store, db, builder)
         });
         if !replaced {
-            let entry = EntryBox::build(store, draft(None));
+            let entry = EntryBox::build(store, builder(None));
             self.insert(store, hasher, key.hash, entry);
         }
         !replaced
@@ -214,14 +214,14 @@ impl EntryTable {
 
     /// Records the expiry time of `key`. Call this after the entry has been inserted.
     #[inline]
-    pub fn note_expiry(&mut self, key: &HashedKey<'_>, expiry_ms: i64) {
-        self.0.note_expiry(key.hash, expiry_ms);
+    pub fn record_expiry(&mut self, key: &HashedKey<'_>, expiry_ms: i64) {
+        self.0.record_expiry(key.hash, expiry_ms);
     }
 
-    /// Visits up to `max` expired entries, which the caller must remove; see [`Table::due`].
-    pub fn due(&mut self, now_ms: i64, max: usize, mut visit: impl FnMut(EntryRef<'_>)) -> i64 {
+    /// Visits up to `max` expired entries, which the caller must remove; see [`Table::visit_expired`].
+    pub fn visit_expired(&mut self, now_ms: i64, max: usize, mut visit: impl FnMut(EntryRef<'_>)) -> i64 {
         let expiry_ms = |cell: Cell| entry_of(&cell).expiry_ms().unwrap_or(NEVER_MS);
-        self.0.due(now_ms, max, expiry_ms, |cell| visit(entry_of(&cell)))
+        self.0.visit_expired(now_ms, max, expiry_ms, |cell| visit(entry_of(&cell)))
     }
 
     /// Moves the entries of the segment at position `from` out of draining slabs; see [`Table::relocate`].
@@ -234,12 +234,12 @@ impl EntryTable {
         stats: &mut DefragmentationStats,
         collections: &mut Vec<Box<[u8]>>,
     ) -> Option<u64> {
-        debug_assert!(store.image.is_none());
+        debug_assert!(store.snapshot.is_none());
         let next = self.0.relocate(&mut store.slabs, from, &mut |slabs, cell| {
             let mut new = cell;
             // SAFETY: the entry is a live block from `slabs`. No snapshot is in progress, so its cell holds
             // the only pointer to it, and the callback updates that cell.
-            let moved = unsafe { slabs.relocate(cell.pointer(), |block| new = cell.moved_to(block)) };
+            let moved = unsafe { slabs.relocate(cell.pointer(), |block| new = cell.with_pointer(block)) };
             stats.hits += u64::from(moved);
             stats.key_hits += u64::from(moved);
             stats.key_misses += u64::from(!moved);
@@ -248,7 +248,7 @@ impl EntryTable {
             }
             new
         });
-        if store.slabs.relocation_was_cut() {
+        if store.slabs.relocation_budget_exhausted() {
             // This segment will be processed again, which collects these keys again.
             collections.clear();
             return Some(from);
@@ -258,28 +258,28 @@ impl EntryTable {
 
     /// Returns the object at `key` without triggering a snapshot copy-on-write. Use it only to relocate the
     /// object's blocks.
-    pub fn object_to_move(&mut self, key: &HashedKey<'_>) -> Option<&mut Object> {
+    pub fn object_for_relocation(&mut self, key: &HashedKey<'_>) -> Option<&mut Object> {
         // SAFETY: the cell points to a live entry that the table owns, and the result borrows `self` mutably,
         // so the access is exclusive.
         self.pointer(key).and_then(|pointer| unsafe { EntryMut::from_pointer(pointer) }.into_object())
     }
 
-    /// Visits up to `left` entries in table order, starting at `rank`, and subtracts the number visited from
-    /// `left`. With `volatile_only`, only entries with a TTL are visited.
+    /// Visits up to `remaining` entries in table order, starting at `rank`, and subtracts the number visited from
+    /// `remaining`. With `volatile_only`, only entries with a TTL are visited.
     pub fn walk<'a>(
         &'a self,
         rank: usize,
         volatile_only: bool,
-        left: &mut usize,
+        remaining: &mut usize,
         visit: &mut dyn FnMut(EntryRef<'a>),
     ) {
         // SAFETY: every cell points to a live entry that the table owns, and `self` is borrowed for `'a`,
         // which prevents modification.
         let mut visit_cell = |cell: Cell| visit(unsafe { EntryRef::from_pointer(cell.pointer()) });
         if volatile_only {
-            self.0.walk_volatile(rank, left, &mut visit_cell);
+            self.0.walk_volatile(rank, remaining, &mut visit_cell);
         } else {
-            self.0.walk(rank, left, &mut visit_cell);
+            self.0.walk(rank, remaining, &mut visit_cell);
         }
     }
 

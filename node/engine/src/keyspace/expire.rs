@@ -15,43 +15,44 @@ impl Keyspace {
         (self.earliest_expiry_ms != NEVER_MS).then_some(self.earliest_expiry_ms)
     }
 
-    /// Removes expired keys until none are left or `go_on`, which is called after each batch, returns false.
+    /// Removes expired keys until none are left or `should_continue`, which is called after each batch, returns false.
     /// Returns true if it stopped early.
     ///
     /// Slots are processed round-robin: each step resumes after the slot in which the previous one stopped.
-    pub fn expire_step(&mut self, now_ms: i64, mut go_on: impl FnMut() -> bool) -> bool {
+    pub fn expire_step(&mut self, now_ms: i64, mut should_continue: impl FnMut() -> bool) -> bool {
         if self.earliest_expiry_ms > now_ms {
             return false;
         }
-        let mut due: Vec<Box<[u8]>> = Vec::with_capacity(BATCH_KEYS);
+        let mut expired_keys: Vec<Box<[u8]>> = Vec::with_capacity(BATCH_KEYS);
         let (mut db, mut from) = self.expiry_position;
         // The starting database is visited twice: once from the resume position, and once more for the slots
         // before it.
         let mut databases_left = self.databases.numbers().count() + 1;
         while databases_left > 0 {
             let Some(slot) = self.databases[db].next_due_slot(from, now_ms) else {
-                (db, from) = (self.databases.after(db), 0);
+                (db, from) = (self.databases.next_number(db), 0);
                 databases_left -= 1;
                 continue;
             };
-            self.databases[db].due(slot, now_ms, BATCH_KEYS, |entry| due.push(entry.key().into()));
-            for key in due.drain(..) {
+            self.databases[db]
+                .visit_expired(slot, now_ms, BATCH_KEYS, |entry| expired_keys.push(entry.key().into()));
+            for key in expired_keys.drain(..) {
                 let key = self.hasher().hash_key_in_slot(&key, slot);
                 self.expire(db, &key, now_ms);
             }
             from = slot.index();
-            if !go_on() {
+            if !should_continue() {
                 self.expiry_position = (db, from + 1);
                 return true;
             }
         }
-        self.find_earliest_expiry();
+        self.update_earliest_expiry();
         self.expiry_position = (db, from);
         false
     }
 
     /// Recomputes the lower bound on the next expiry time.
-    pub(super) fn find_earliest_expiry(&mut self) {
+    pub(super) fn update_earliest_expiry(&mut self) {
         let earliest = self.databases.iter().map(Database::earliest_expiry_ms).min();
         self.earliest_expiry_ms = earliest.unwrap_or(NEVER_MS);
     }
@@ -72,7 +73,7 @@ mod tests {
     }
 
     /// Removes all expired keys and returns the number of remaining keys.
-    fn left(keyspace: &mut Keyspace, now_ms: i64) -> u64 {
+    fn expire_and_count(keyspace: &mut Keyspace, now_ms: i64) -> u64 {
         assert!(!keyspace.expire_step(now_ms, || true));
         keyspace.total_len()
     }
@@ -94,7 +95,7 @@ mod tests {
         deadlines[0] = i64::MAX;
         for now_ms in (NOW_MS..NOW_MS + 1_010).step_by(7) {
             deadlines.retain(|expiry_ms| *expiry_ms > now_ms);
-            assert_eq!(left(&mut keyspace, now_ms), deadlines.len() as u64);
+            assert_eq!(expire_and_count(&mut keyspace, now_ms), deadlines.len() as u64);
         }
         assert_eq!((keyspace.total_len(), keyspace.earliest_expiry_ms()), (1, None));
     }
@@ -126,8 +127,8 @@ mod tests {
         // Overwrite the value but keep the TTL, as SET KEEPTTL does.
         let mut keys = Keys::new(&mut keyspace, 0, NOW_MS - 1, true);
         keys.set(&loaded, NewValue::Bytes(b"a value that needs another block"), NewExpiry::Keep);
-        assert_eq!(left(&mut keyspace, NOW_MS - 1), 6);
-        assert_eq!(left(&mut keyspace, NOW_MS), 0);
+        assert_eq!(expire_and_count(&mut keyspace, NOW_MS - 1), 6);
+        assert_eq!(expire_and_count(&mut keyspace, NOW_MS), 0);
     }
 
     #[test]
@@ -137,10 +138,10 @@ mod tests {
         set(&mut keyspace, 0, "hidden", NOW_MS);
         keyspace.hide_slots(Some(&hidden));
         set(&mut keyspace, 0, "{hidden}2", NOW_MS);
-        left(&mut keyspace, NOW_MS);
+        expire_and_count(&mut keyspace, NOW_MS);
         assert_eq!((keyspace.database(0).hidden_len(), keyspace.earliest_expiry_ms()), (2, None));
         keyspace.hide_slots(None);
-        assert_eq!(left(&mut keyspace, NOW_MS), 0);
+        assert_eq!(expire_and_count(&mut keyspace, NOW_MS), 0);
     }
 
     #[test]
@@ -149,10 +150,10 @@ mod tests {
         const DAY_MS: i64 = 86_400_000;
         set(&mut keyspace, 0, "soon", NOW_MS + 1);
         set(&mut keyspace, 0, "tomorrow", NOW_MS + DAY_MS + 1);
-        assert_eq!(left(&mut keyspace, NOW_MS - DAY_MS), 2);
-        assert_eq!(left(&mut keyspace, NOW_MS + DAY_MS), 1);
+        assert_eq!(expire_and_count(&mut keyspace, NOW_MS - DAY_MS), 2);
+        assert_eq!(expire_and_count(&mut keyspace, NOW_MS + DAY_MS), 1);
         set(&mut keyspace, 0, "soon", NOW_MS + 1);
-        assert_eq!(left(&mut keyspace, NOW_MS), 2);
-        assert_eq!(left(&mut keyspace, NOW_MS + 1), 1);
+        assert_eq!(expire_and_count(&mut keyspace, NOW_MS), 2);
+        assert_eq!(expire_and_count(&mut keyspace, NOW_MS + 1), 1);
     }
 }

@@ -8,22 +8,22 @@ use crate::collections::{Object, ObjectMut};
 const BATCH_FIELDS: usize = 64;
 
 /// Delay before a hash in a hidden slot is checked again, since the slot may be visible by then.
-const HIDDEN_WAIT_MS: i64 = 1_000;
+const HIDDEN_RETRY_MS: i64 = 1_000;
 
 /// The result of expiring the fields of one hash.
-pub(super) enum Found {
+pub(super) enum FieldExpiryOutcome {
     /// The key is not a hash, or has no fields with a TTL.
-    Nothing,
+    NoVolatileFields,
     /// Fields with a TTL remain, but none is due for removal.
-    Living,
+    NoneDue,
     /// The time budget ran out before all fields were examined.
     Unfinished,
 }
 
 impl Keyspace {
-    /// Removes expired hash fields, and hashes that become empty, until none are left or `go_on`, which is
+    /// Removes expired hash fields, and hashes that become empty, until none are left or `should_continue`, which is
     /// called after each batch, returns false. Returns true if it stopped early.
-    pub fn expire_fields_step(&mut self, now_ms: i64, mut go_on: impl FnMut() -> bool) -> bool {
+    pub fn expire_fields_step(&mut self, now_ms: i64, mut should_continue: impl FnMut() -> bool) -> bool {
         if self.earliest_expiry_ms > now_ms {
             return false;
         }
@@ -31,19 +31,20 @@ impl Keyspace {
         loop {
             while let Some(key) = self.databases[db].field_deadlines.pop_due(now_ms) {
                 let hashed = self.hasher().hash_key(&key);
-                let found = self.expire_fields(db, &key, now_ms, &mut go_on);
+                let outcome = self.expire_fields(db, &key, now_ms, &mut should_continue);
                 let is_hidden = self.databases[db].is_hidden(hashed.slot);
-                self.database_mut(db).queue_fields(&hashed, is_hidden.then_some(now_ms + HIDDEN_WAIT_MS));
-                if matches!(found, Found::Unfinished) || !go_on() {
+                self.database_mut(db)
+                    .schedule_field_expiry(&hashed, is_hidden.then_some(now_ms + HIDDEN_RETRY_MS));
+                if matches!(outcome, FieldExpiryOutcome::Unfinished) || !should_continue() {
                     return true;
                 }
             }
-            db = self.databases.after(db);
+            db = self.databases.next_number(db);
             if db == 0 {
                 break;
             }
         }
-        self.find_earliest_expiry();
+        self.update_earliest_expiry();
         false
     }
 
@@ -52,17 +53,17 @@ impl Keyspace {
         db: usize,
         key: &[u8],
         now_ms: i64,
-        go_on: &mut impl FnMut() -> bool,
-    ) -> Found {
+        should_continue: &mut impl FnMut() -> bool,
+    ) -> FieldExpiryOutcome {
         let hashed = self.hasher().hash_key(key);
         if self.databases[db].is_hidden(hashed.slot) {
             // The fields of a hidden key are expired by the node that is migrating it here, or that now owns
             // it.
-            return Found::Living;
+            return FieldExpiryOutcome::NoneDue;
         }
-        let (mut expired, mut found) = (Vec::new(), Found::Living);
+        let (mut expired, mut outcome) = (Vec::new(), FieldExpiryOutcome::NoneDue);
         let Some(ObjectMut { object: Object::Hash(hash), slabs, .. }) = self.object_mut(db, &hashed) else {
-            return Found::Nothing;
+            return FieldExpiryOutcome::NoVolatileFields;
         };
         loop {
             let step = hash.expire_step(slabs, now_ms, BATCH_FIELDS);
@@ -70,23 +71,28 @@ impl Keyspace {
             if step.finished {
                 break;
             }
-            if !go_on() {
-                found = Found::Unfinished;
+            if !should_continue() {
+                outcome = FieldExpiryOutcome::Unfinished;
                 break;
             }
         }
         let emptied = hash.is_empty();
         if hash.volatile_len() == 0 {
-            found = Found::Nothing;
+            outcome = FieldExpiryOutcome::NoVolatileFields;
         }
         if emptied {
             self.database_mut(db).remove(&hashed);
         }
         if !expired.is_empty() {
             self.stats.expired_fields += expired.len() as u64;
-            self.effects.removed(|| Effect::FieldsExpired { db, key: key.into(), fields: expired, emptied });
+            self.effects.record_removal(|| Effect::FieldsExpired {
+                db,
+                key: key.into(),
+                fields: expired,
+                emptied,
+            });
         }
-        found
+        outcome
     }
 }
 
@@ -96,7 +102,7 @@ mod tests {
 
     #[test]
     fn hash_is_scheduled_once_and_unscheduled_when_removed() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         for line in [
             "HSETEX removed PX 100000 FIELDS 1 f v",
             "HSETEX replaced PX 100000 FIELDS 1 f v",

@@ -3,22 +3,23 @@
 
 use std::ops::Bound;
 
-use super::expire_fields::Found;
+use super::expire_fields::FieldExpiryOutcome;
 use super::space::Keyspace;
 
 impl Keyspace {
     /// Continues the scan over keys whose TTL was set by this replica's clients and removes the expired ones,
-    /// until the scan ends or `go_on` returns false. Returns true if it stopped early.
+    /// until the scan ends or `should_continue` returns false. Returns true if it stopped early.
     ///
     /// As in Redis, these keys are tracked by name. If the primary overwrites one, the new value also expires
     /// by this node's clock.
-    pub fn expire_local_step(&mut self, now_ms: i64, mut go_on: impl FnMut() -> bool) -> bool {
+    pub fn expire_local_step(&mut self, now_ms: i64, mut should_continue: impl FnMut() -> bool) -> bool {
         loop {
             let (db, last) = &mut self.local_expiry_position;
             let after = last.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
-            let mut later = self.databases[*db].local_expiries.range::<[u8], _>((after, Bound::Unbounded));
-            let Some(key) = later.next().cloned() else {
-                let next = self.databases.after(*db);
+            let mut remaining =
+                self.databases[*db].local_expiries.range::<[u8], _>((after, Bound::Unbounded));
+            let Some(key) = remaining.next().cloned() else {
+                let next = self.databases.next_number(*db);
                 self.local_expiry_position = (next, None);
                 if next == 0 {
                     return false;
@@ -26,11 +27,11 @@ impl Keyspace {
                 continue;
             };
             let db = *db;
-            if !self.is_left_after(db, &key, now_ms, &mut go_on) {
+            if !self.expire_local_key(db, &key, now_ms, &mut should_continue) {
                 self.databases[db].local_expiries.remove(&key);
             }
             self.local_expiry_position = (db, Some(key));
-            if !go_on() {
+            if !should_continue() {
                 return true;
             }
         }
@@ -38,12 +39,12 @@ impl Keyspace {
 
     /// Removes the key or its fields if they have expired. Returns whether the key or any field still has a
     /// TTL.
-    fn is_left_after(
+    fn expire_local_key(
         &mut self,
         db: usize,
         key: &[u8],
         now_ms: i64,
-        go_on: &mut impl FnMut() -> bool,
+        should_continue: &mut impl FnMut() -> bool,
     ) -> bool {
         let hashed = self.hasher().hash_key(key);
         let deadline_ms = self.database(db).find(&hashed).and_then(|entry| entry.expiry_ms());
@@ -51,18 +52,18 @@ impl Keyspace {
             self.expire(db, &hashed, now_ms);
             return false;
         }
-        let fields = self.expire_fields(db, key, now_ms, go_on);
-        deadline_ms.is_some() || !matches!(fields, Found::Nothing)
+        let fields = self.expire_fields(db, key, now_ms, should_continue);
+        deadline_ms.is_some() || !matches!(fields, FieldExpiryOutcome::NoVolatileFields)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use crate::testing::Host;
+    use crate::testing::TestServer;
 
     #[test]
     fn writable_replica_expires_only_keys_written_by_its_own_clients() {
-        let mut host = Host::alone();
+        let mut host = TestServer::standalone();
         let mut client = host.connect();
         host.run(&mut client, "SET theirs v PX 60000\nCONFIG SET replica-read-only no");
         host.core.set_primary("there", 1);

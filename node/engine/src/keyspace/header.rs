@@ -39,12 +39,12 @@ const FLAG_FETCHED: u64 = 1 << 3;
 const FLAG_LONG_KEY: u64 = 1 << 7;
 const FLAG_EXPIRY: u64 = 1 << 8;
 const FLAG_ITEM: u64 = 1 << 9;
-const BETWEEN_SHIFT: u32 = 5;
-const BETWEEN_MASK: u64 = (FLAG_LONG_KEY | FLAG_EXPIRY | FLAG_ITEM) >> BETWEEN_SHIFT;
+const OPTIONAL_BYTES_SHIFT: u32 = 5;
+const OPTIONAL_BYTES_MASK: u64 = (FLAG_LONG_KEY | FLAG_EXPIRY | FLAG_ITEM) >> OPTIONAL_BYTES_SHIFT;
 const _: () = assert!(
-    FLAG_LONG_KEY >> BETWEEN_SHIFT == LONG_KEY_LENGTH_BYTES as u64
-        && FLAG_EXPIRY >> BETWEEN_SHIFT == EXPIRY_BYTES as u64
-        && FLAG_ITEM >> BETWEEN_SHIFT == size_of::<Item>() as u64
+    FLAG_LONG_KEY >> OPTIONAL_BYTES_SHIFT == LONG_KEY_LENGTH_BYTES as u64
+        && FLAG_EXPIRY >> OPTIONAL_BYTES_SHIFT == EXPIRY_BYTES as u64
+        && FLAG_ITEM >> OPTIONAL_BYTES_SHIFT == size_of::<Item>() as u64
 );
 const FLAG_RAW: u64 = 1 << 10;
 const EPOCH_SHIFT: u32 = 11;
@@ -100,8 +100,8 @@ impl Header {
     }
 
     /// Returns the header with its 24 access bits replaced.
-    pub fn with_access(self, access: u32) -> Self {
-        Self(self.0 & !ACCESS_MASK | u64::from(access) << ACCESS_SHIFT & ACCESS_MASK)
+    pub fn with_access(self, access_bits: u32) -> Self {
+        Self(self.0 & !ACCESS_MASK | u64::from(access_bits) << ACCESS_SHIFT & ACCESS_MASK)
     }
 
     pub fn with_epoch(self, epoch: Epoch) -> Self {
@@ -155,7 +155,7 @@ impl Header {
     /// Returns the byte offset of the key within the entry.
     #[inline]
     pub fn key_start(self) -> usize {
-        HEADER_BYTES + (self.0 >> BETWEEN_SHIFT & BETWEEN_MASK) as usize
+        HEADER_BYTES + (self.0 >> OPTIONAL_BYTES_SHIFT & OPTIONAL_BYTES_MASK) as usize
     }
 
     /// Whether the key length is stored after the header instead of in it.
@@ -175,7 +175,7 @@ impl Header {
     }
 
     #[inline]
-    pub fn access(self) -> u32 {
+    pub fn access_bits(self) -> u32 {
         ((self.0 & ACCESS_MASK) >> ACCESS_SHIFT) as u32
     }
 

@@ -6,7 +6,7 @@ use bitflags::bitflags;
 /// process, and the lower half is a counter.
 const TICK_SHIFT: u32 = 20;
 const COUNT_MASK: u64 = (1 << 10) - 1;
-const OWN_MASK: u64 = ((1 << TICK_SHIFT) - 1) & !COUNT_MASK;
+const PROCESS_MASK: u64 = ((1 << TICK_SHIFT) - 1) & !COUNT_MASK;
 /// Tokens below this limit are exact in a double, which is how some clients store them.
 const NARROW_END: u64 = 1 << 53;
 
@@ -35,7 +35,7 @@ bitflags! {
         /// A client was granted the lease to recompute the value.
         const LEASED = 1 << 1;
         /// The client supplied the CAS token and is responsible for its uniqueness.
-        const CHOSEN = 1 << 2;
+        const CLIENT_CAS = 1 << 2;
     }
 }
 
@@ -48,7 +48,7 @@ impl Item {
 
     /// Whether all fields have their default values, so that nothing needs to be stored.
     #[inline]
-    pub fn is_usual(self) -> bool {
+    pub fn is_default(self) -> bool {
         self == Self::default()
     }
 
@@ -63,16 +63,16 @@ impl Item {
     }
 
     /// Parses the output of [`Self::write_text`]. Also returns any text after the next space.
-    pub fn read_text(text: &[u8]) -> Option<(Self, &[u8])> {
-        let mut words = text.splitn(4, |byte| *byte == b' ');
-        let mut number = || std::str::from_utf8(words.next()?).ok()?.parse::<u64>().ok();
+    pub fn parse_text(text: &[u8]) -> Option<(Self, &[u8])> {
+        let mut fields = text.splitn(4, |byte| *byte == b' ');
+        let mut number = || std::str::from_utf8(fields.next()?).ok()?.parse::<u64>().ok();
         let (cas, flags, state) = (number()?, number()?, number()?);
         let state = ItemState::from_bits_truncate(u32::try_from(state).ok()?);
-        Some((Self { cas, flags: u32::try_from(flags).ok()?, state }, words.next().unwrap_or_default()))
+        Some((Self { cas, flags: u32::try_from(flags).ok()?, state }, fields.next().unwrap_or_default()))
     }
 
     /// Encodes the replication record that sets this metadata on `key`.
-    pub fn record(self, key: &[u8]) -> Vec<u8> {
+    pub fn encode_record(self, key: &[u8]) -> Vec<u8> {
         let mut record = ITEM_FIELD.as_bytes().to_vec();
         record.push(b' ');
         self.write_text(&mut record);
@@ -82,29 +82,29 @@ impl Item {
     }
 
     /// Parses the output of [`Self::record`] into the metadata and its key.
-    pub fn read_record(record: &[u8]) -> Option<(Self, &[u8])> {
-        Self::read_text(record.strip_prefix(ITEM_FIELD.as_bytes())?.strip_prefix(b" ")?)
+    pub fn decode_record(record: &[u8]) -> Option<(Self, &[u8])> {
+        Self::parse_text(record.strip_prefix(ITEM_FIELD.as_bytes())?.strip_prefix(b" ")?)
     }
 
     /// Returns a copy with a server-assigned CAS token, or with none if `cas` is 0.
-    pub fn with_number(self, cas: u64) -> Self {
-        Self { cas, state: self.state - ItemState::CHOSEN, ..self }
+    pub fn with_cas(self, cas: u64) -> Self {
+        Self { cas, state: self.state - ItemState::CLIENT_CAS, ..self }
     }
 
     /// Returns a copy with a client-supplied CAS token.
-    pub fn with_chosen_number(self, cas: u64) -> Self {
-        Self { cas, state: self.state | ItemState::CHOSEN, ..self }
+    pub fn with_client_cas(self, cas: u64) -> Self {
+        Self { cas, state: self.state | ItemState::CLIENT_CAS, ..self }
     }
 
     /// Returns a copy without a CAS token, for a value that moves to another key or server.
     #[inline]
-    pub fn unnumbered(self) -> Self {
-        self.with_number(0)
+    pub fn without_cas(self) -> Self {
+        self.with_cas(0)
     }
 
     /// Returns the metadata for a modified value: only the client flags are kept.
     #[inline]
-    pub fn of_next_value(self) -> Self {
+    pub fn flags_only(self) -> Self {
         Self::with_flags(self.flags)
     }
 }
@@ -119,31 +119,31 @@ impl Item {
 /// their tokens stay valid and cannot collide with narrow ones. Wide tokens are assigned only if all narrow
 /// ones are invalidated or used up.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct CasClock {
+pub struct CasGenerator {
     /// The highest known token.
     last: u64,
     /// The highest known token below 2^53.
     last_narrow: u64,
     /// The bits that identify this process within each tick.
-    own: u64,
+    process_bits: u64,
     /// Tokens up to and including this value are invalid.
-    void_to: u64,
+    invalid_up_to: u64,
 }
 
-impl CasClock {
+impl CasGenerator {
     /// A token that the server never assigns.
     pub const NEVER_ASSIGNED: u64 = NARROW_END - 1;
 
     /// Creates a generator. `seed` should be random.
     pub fn new(seed: u64) -> Self {
-        Self { own: seed & OWN_MASK, ..Self::default() }
+        Self { process_bits: seed & PROCESS_MASK, ..Self::default() }
     }
 
     /// Returns a new CAS token.
     pub fn next(&mut self, now_ms: i64) -> u64 {
         let now_ms = now_ms.max(0) as u64;
         let mut token = self.first_after(self.last_narrow, now_ms / 1_000);
-        if token >= Self::NEVER_ASSIGNED || token <= self.void_to {
+        if token >= Self::NEVER_ASSIGNED || token <= self.invalid_up_to {
             token = self.first_after(self.last.max(NARROW_END), now_ms);
         }
         self.record(token);
@@ -152,9 +152,9 @@ impl CasClock {
 
     /// Returns this process's lowest token that is above `last` and not before `tick`.
     fn first_after(&self, last: u64, tick: u64) -> u64 {
-        let first_in = |tick: u64| tick << TICK_SHIFT | self.own;
+        let first_in = |tick: u64| tick << TICK_SHIFT | self.process_bits;
         let next = last + 1;
-        let is_own = next & OWN_MASK == self.own && next & COUNT_MASK != 0;
+        let is_own = next & PROCESS_MASK == self.process_bits && next & COUNT_MASK != 0;
         let last_tick = next >> TICK_SHIFT;
         let candidates = [first_in(tick), if is_own { next } else { first_in(last_tick) }];
         candidates.into_iter().find(|token| *token >= next).unwrap_or_else(|| first_in(last_tick + 1))
@@ -168,33 +168,33 @@ impl CasClock {
     }
 
     /// Advances the generator past a token that another process assigned.
-    pub fn note(&mut self, item: Item) {
-        if !item.state.contains(ItemState::CHOSEN) {
+    pub fn observe(&mut self, item: Item) {
+        if !item.state.contains(ItemState::CLIENT_CAS) {
             self.record(item.cas);
         }
     }
 
     /// Invalidates all tokens assigned so far. Needed when an operation can bring back replaced values.
-    pub fn void_all(&mut self) {
-        self.void_to = self.last;
+    pub fn invalidate_all(&mut self) {
+        self.invalid_up_to = self.last;
     }
 
     /// Returns the highest invalidated token, or 0 if all tokens are valid.
-    pub fn void_to(&self) -> u64 {
-        self.void_to
+    pub fn invalid_up_to(&self) -> u64 {
+        self.invalid_up_to
     }
 
-    /// Invalidates all tokens up to `number`, as another process has done.
-    pub fn take_void(&mut self, number: u64) {
-        self.void_to = self.void_to.max(number);
-        self.record(number);
+    /// Invalidates all tokens up to `token`, as another process has done.
+    pub fn invalidate_up_to(&mut self, token: u64) {
+        self.invalid_up_to = self.invalid_up_to.max(token);
+        self.record(token);
     }
 
     /// Returns `item` with its CAS token cleared if the token has been invalidated.
     #[inline]
-    pub fn counting(&self, item: Item) -> Item {
-        let is_void = item.cas <= self.void_to && !item.state.contains(ItemState::CHOSEN);
-        if is_void { Item { cas: 0, ..item } } else { item }
+    pub fn clear_invalid_cas(&self, item: Item) -> Item {
+        let is_invalid = item.cas <= self.invalid_up_to && !item.state.contains(ItemState::CLIENT_CAS);
+        if is_invalid { Item { cas: 0, ..item } } else { item }
     }
 }
 
@@ -205,50 +205,52 @@ mod tests {
     #[test]
     fn cas_tokens_increase_despite_clock_rollback_or_a_node_that_was_ahead() {
         let now_ms = 1_700_000_000_000;
-        let (mut first, mut second) = (CasClock::new(7 << 10), CasClock::new(8 << 10));
+        let (mut first, mut second) = (CasGenerator::new(7 << 10), CasGenerator::new(8 << 10));
         let times = [now_ms, now_ms, now_ms - 5_000, now_ms + 1];
-        let given = times.map(|now_ms| first.next(now_ms));
-        assert!(given.is_sorted_by(|one, next| one < next), "{given:?}");
+        let tokens = times.map(|now_ms| first.next(now_ms));
+        assert!(tokens.is_sorted_by(|one, next| one < next), "{tokens:?}");
         // The second node must also avoid tokens that were never replicated to it.
-        second.note(Item::default().with_number(given[1]));
+        second.observe(Item::default().with_cas(tokens[1]));
         let others: Vec<u64> = (0..5_000).map(|_| second.next(now_ms - 1_000)).collect();
-        assert!(others.is_sorted_by(|one, next| one < next) && others[0] > given[1]);
-        let unheard: Vec<u64> = (0..5_000).map(|_| first.next(now_ms)).collect();
-        assert!(unheard.iter().all(|number| !others.contains(number)));
+        assert!(others.is_sorted_by(|one, next| one < next) && others[0] > tokens[1]);
+        let unreplicated: Vec<u64> = (0..5_000).map(|_| first.next(now_ms)).collect();
+        assert!(unreplicated.iter().all(|number| !others.contains(number)));
     }
 
     #[test]
     fn cas_tokens_stay_below_2_pow_53_and_legacy_tokens_stay_valid() {
         let now_ms = 4_000_000_000_000;
-        let mut clock = CasClock::new(u64::MAX);
-        let wide = Item::default().with_number((now_ms as u64) << TICK_SHIFT);
-        clock.note(wide);
-        let narrow = Item::default().with_number(clock.next(now_ms));
+        let mut clock = CasGenerator::new(u64::MAX);
+        let wide = Item::default().with_cas((now_ms as u64) << TICK_SHIFT);
+        clock.observe(wide);
+        let narrow = Item::default().with_cas(clock.next(now_ms));
         assert!((0..100_000).all(|_| clock.next(now_ms) < NARROW_END));
-        assert_eq!([wide, narrow].map(|item| clock.counting(item)), [wide, narrow]);
+        assert_eq!([wide, narrow].map(|item| clock.clear_invalid_cas(item)), [wide, narrow]);
         // Invalidating a wide token invalidates every narrow one.
-        clock.void_all();
-        let after = Item::default().with_number(clock.next(now_ms));
-        assert_eq!([wide, narrow, after].map(|item| clock.counting(item).cas), [0, 0, after.cas]);
+        clock.invalidate_all();
+        let after = Item::default().with_cas(clock.next(now_ms));
+        assert_eq!([wide, narrow, after].map(|item| clock.clear_invalid_cas(item).cas), [0, 0, after.cas]);
     }
 
     #[test]
     fn tokens_stay_unique_when_the_narrow_range_is_exhausted() {
-        let mut clock = CasClock::new(u64::MAX);
-        clock.note(Item::default().with_number(NARROW_END - 10));
+        let mut clock = CasGenerator::new(u64::MAX);
+        clock.observe(Item::default().with_cas(NARROW_END - 10));
         let tokens: Vec<u64> = (0..20).map(|_| clock.next(1_700_000_000_000)).collect();
-        assert!(tokens.is_sorted_by(|one, next| one < next) && !tokens.contains(&CasClock::NEVER_ASSIGNED));
+        assert!(
+            tokens.is_sorted_by(|one, next| one < next) && !tokens.contains(&CasGenerator::NEVER_ASSIGNED)
+        );
     }
 
     #[test]
     fn invalidation_clears_server_assigned_tokens_but_not_client_supplied_ones() {
-        let mut clock = CasClock::new(1);
-        let before = Item::with_flags(3).with_number(clock.next(5));
-        clock.void_all();
-        let after = Item::default().with_number(clock.next(5));
-        let chosen = Item::default().with_chosen_number(7);
+        let mut clock = CasGenerator::new(1);
+        let before = Item::with_flags(3).with_cas(clock.next(5));
+        clock.invalidate_all();
+        let after = Item::default().with_cas(clock.next(5));
+        let chosen = Item::default().with_client_cas(7);
         assert_eq!(
-            [before, after, chosen].map(|item| clock.counting(item)),
+            [before, after, chosen].map(|item| clock.clear_invalid_cas(item)),
             [Item::with_flags(3), after, chosen]
         );
     }

@@ -1,12 +1,12 @@
 //! The view of a database that commands use. It hides expired keys and records accesses.
 
+use super::access_log::AccessKind;
 use super::database::Database;
 use super::database_mut::DatabaseMut;
 use super::entry::EntryRef;
+use super::entry_mut::EntryMut;
 use super::item::Item;
-use super::owned::EntryMut;
 use super::space::{ExpiryMode, Keyspace};
-use super::usage::UseKind;
 use super::value::{Collection, HashedKey, NewExpiry, NewValue, Splice, ValueType, WrongType};
 use crate::clock::Rng;
 use crate::collections::{Object, ObjectMut};
@@ -28,7 +28,7 @@ pub struct Keys<'a> {
 
 /// The kind of lookup, which determines its side effects.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Purpose {
+enum LookupKind {
     Read,
     /// A read by a memcached client, which also marks the value as fetched.
     Fetch,
@@ -75,30 +75,30 @@ impl<'a> Keys<'a> {
     /// Looks up a key for reading. Counts a hit or miss and records an access.
     #[inline]
     pub fn read(&mut self, key: &HashedKey<'_>) -> Option<EntryRef<'_>> {
-        self.look_up(key, Purpose::Read)
+        self.lookup(key, LookupKind::Read)
     }
 
     /// Like `read`, but also marks the value as fetched, which memcached clients can query.
     #[inline]
     pub fn fetch(&mut self, key: &HashedKey<'_>) -> Option<EntryRef<'_>> {
-        self.look_up(key, Purpose::Fetch)
+        self.lookup(key, LookupKind::Fetch)
     }
 
     /// Looks up a key that the command may modify. Records an access but does not count a hit or miss.
     #[inline]
     pub fn read_for_write(&mut self, key: &HashedKey<'_>) -> Option<EntryRef<'_>> {
-        self.look_up(key, Purpose::Write)
+        self.lookup(key, LookupKind::Write)
     }
 
     /// Looks up a key without updating stats or access bits. An expired key is still removed.
     #[inline]
     pub fn peek(&mut self, key: &HashedKey<'_>) -> Option<EntryRef<'_>> {
-        self.look_up(key, Purpose::Peek)
+        self.lookup(key, LookupKind::Peek)
     }
 
     /// Looks up a key with no side effects. An expired key is treated as missing but not removed.
-    pub fn glance(&self, key: &HashedKey<'_>) -> Option<EntryRef<'_>> {
-        self.keyspace.glance(self.db, key, self.now_ms)
+    pub fn find_unexpired(&self, key: &HashedKey<'_>) -> Option<EntryRef<'_>> {
+        self.keyspace.find_unexpired(self.db, key, self.now_ms)
     }
 
     /// Looks up a collection for reading. Counts a hit or miss and records an access.
@@ -129,7 +129,7 @@ impl<'a> Keys<'a> {
 
     /// Returns the time against which key and field expiry is checked, or `i64::MIN` if expiry is ignored.
     #[inline]
-    pub fn field_now_ms(&self) -> i64 {
+    pub fn expiry_now_ms(&self) -> i64 {
         match self.keyspace.expiry_mode {
             ExpiryMode::Remove | ExpiryMode::Hide => self.now_ms,
             ExpiryMode::Ignore => i64::MIN,
@@ -139,20 +139,20 @@ impl<'a> Keys<'a> {
     /// Whether this node expires keys by its own clock. It does not on a replica or while replaying commands,
     /// which are applied as they are.
     #[inline]
-    pub fn go_by_clock(&self) -> bool {
+    pub fn expires_by_own_clock(&self) -> bool {
         self.keyspace.expiry_mode == ExpiryMode::Remove
     }
 
     /// Whether the command is replayed from the primary's stream, a file or a slot import.
     #[inline]
-    pub fn are_done_again(&self) -> bool {
+    pub fn is_replaying(&self) -> bool {
         self.keyspace.expiry_mode == ExpiryMode::Ignore
     }
 
     /// Whether setting this expiry time should delete the key or field immediately.
     #[inline]
-    pub fn is_over(&self, deadline_ms: i64) -> bool {
-        deadline_ms <= self.now_ms && self.go_by_clock()
+    pub fn is_already_expired(&self, deadline_ms: i64) -> bool {
+        deadline_ms <= self.now_ms && self.expires_by_own_clock()
     }
 
     /// Whether the key exists. Does not update stats or access bits.
@@ -164,44 +164,44 @@ impl<'a> Keys<'a> {
     /// Records an access even under CLIENT NO-TOUCH. Returns false if the key does not exist.
     pub fn touch(&mut self, key: &HashedKey<'_>) -> bool {
         let touch = std::mem::replace(&mut self.touch, true);
-        let found = self.look_up(key, Purpose::Write).is_some();
+        let found = self.lookup(key, LookupKind::Write).is_some();
         self.touch = touch;
         found
     }
 
     #[inline]
-    fn look_up(&mut self, key: &HashedKey<'_>, purpose: Purpose) -> Option<EntryRef<'_>> {
+    fn lookup(&mut self, key: &HashedKey<'_>, lookup_kind: LookupKind) -> Option<EntryRef<'_>> {
         let mut found = self.keyspace.database(self.db).find(key).map(|entry| {
             let expired = entry.is_expired(self.now_ms);
             (entry.pointer(), expired)
         });
         if let Some((_, true)) = found
-            && self.forget_expired(key)
+            && self.handle_expired(key)
         {
             found = None;
         }
         let Some((pointer, _)) = found else {
-            if matches!(purpose, Purpose::Read | Purpose::Fetch) {
+            if matches!(lookup_kind, LookupKind::Read | LookupKind::Fetch) {
                 self.keyspace.stats.misses += 1;
-                self.keyspace.effects.usage.note(key.hash, UseKind::Miss, false);
-                self.keyspace.effects.missed(self.db, key.bytes);
+                self.keyspace.effects.access_log.log(key.hash, AccessKind::Miss, false);
+                self.keyspace.effects.record_miss(self.db, key.bytes);
             }
             return None;
         };
-        self.keyspace.stats.hits += u64::from(matches!(purpose, Purpose::Read | Purpose::Fetch));
+        self.keyspace.stats.hits += u64::from(matches!(lookup_kind, LookupKind::Read | LookupKind::Fetch));
         // SAFETY: the entry was just found, and nothing has been removed or moved since. The result borrows
         // `self`, and with it the keyspace, mutably, so the access is exclusive.
         let mut entry = unsafe { EntryMut::from_pointer(pointer) };
-        if purpose != Purpose::Peek {
-            let is_request = matches!(purpose, Purpose::Read | Purpose::Fetch);
-            let kind = if is_request { UseKind::Hit } else { UseKind::Changed };
-            self.keyspace.effects.usage.note(key.hash, kind, entry.get().header().has_expiry());
+        if lookup_kind != LookupKind::Peek {
+            let is_read = matches!(lookup_kind, LookupKind::Read | LookupKind::Fetch);
+            let kind = if is_read { AccessKind::Hit } else { AccessKind::Changed };
+            self.keyspace.effects.access_log.log(key.hash, kind, entry.get().header().has_expiry());
         }
-        if self.touch && purpose != Purpose::Peek {
-            let access = self.keyspace.access_clock.touch(entry.get().access());
-            entry.set_access(access);
+        if self.touch && lookup_kind != LookupKind::Peek {
+            let access = self.keyspace.access_clock.touch(entry.get().access_bits());
+            entry.set_access_bits(access);
         }
-        if purpose == Purpose::Fetch {
+        if lookup_kind == LookupKind::Fetch {
             entry.set_fetched();
         }
         Some(entry.into_ref())
@@ -210,7 +210,7 @@ impl<'a> Keys<'a> {
     /// Removes or hides an expired key, depending on the expiry mode. Returns false if the key should remain
     /// visible.
     #[cold]
-    fn forget_expired(&mut self, key: &HashedKey<'_>) -> bool {
+    fn handle_expired(&mut self, key: &HashedKey<'_>) -> bool {
         match self.keyspace.expiry_mode {
             ExpiryMode::Remove if !self.keyspace.expiry_paused => {
                 self.keyspace.expire(self.db, key, self.now_ms);
@@ -243,7 +243,7 @@ impl<'a> Keys<'a> {
     /// Stores a value, replacing any existing one. Returns true if the key is new.
     #[inline]
     pub fn set(&mut self, key: &HashedKey<'_>, value: NewValue<'_>, expiry: NewExpiry) -> bool {
-        if expiry == NewExpiry::Keep || self.keyspace.effects.replacements_wanted {
+        if expiry == NewExpiry::Keep || self.keyspace.effects.track_overwritten_expired {
             // Expire the old key first, so that KEEPTTL does not inherit its TTL and the expiration is
             // reported if required.
             self.peek(key);
@@ -259,7 +259,7 @@ impl<'a> Keys<'a> {
         expiry: NewExpiry,
         item: Item,
     ) -> bool {
-        if expiry == NewExpiry::Keep || self.keyspace.effects.replacements_wanted {
+        if expiry == NewExpiry::Keep || self.keyspace.effects.track_overwritten_expired {
             self.peek(key);
         }
         self.database_mut().set_with_item(key, value, expiry, item)
@@ -312,8 +312,8 @@ impl<'a> Keys<'a> {
 
     /// Moves a key to database `to_db`. Returns false if it does not exist here or already exists there.
     pub fn move_to(&mut self, key: &HashedKey<'_>, to_db: usize) -> bool {
-        let free = !self.in_database(to_db).exists(key);
-        free && self.exists(key) && self.keyspace.move_key(self.db, to_db, key)
+        let is_target_free = !self.in_database(to_db).exists(key);
+        is_target_free && self.exists(key) && self.keyspace.move_key(self.db, to_db, key)
     }
 
     /// Returns a nearly uniformly random key, or `None` if none is found. Expired keys that are drawn are
@@ -322,7 +322,7 @@ impl<'a> Keys<'a> {
         for _ in 0..RANDOM_ATTEMPTS_MAX {
             let entry = self.database().random(rng)?;
             let bytes = entry.key().to_vec();
-            if !entry.is_expired(self.now_ms) || !self.forget_expired(&self.key(&bytes)) {
+            if !entry.is_expired(self.now_ms) || !self.handle_expired(&self.key(&bytes)) {
                 return Some(bytes);
             }
         }

@@ -4,58 +4,58 @@
 //! of segments of [`Cell`](cell::Cell)s, which point to entries, and each entry is a single allocation.
 //! Commands access a database through [`Keys`], which hides expired keys.
 
+mod access_log;
 mod cell;
 mod database;
 mod database_mut;
 mod databases;
 mod deadlines;
 mod defragment;
-mod draft;
 mod edit;
 mod effects;
 mod encoding;
 mod entry;
+mod entry_builder;
+mod entry_mut;
 mod entry_table;
 mod expire;
 mod expire_fields;
 mod expire_local;
+mod expiry_lag;
 mod hasher;
 mod header;
-mod image;
-#[cfg(test)]
-mod image_tests;
-mod image_walk;
 mod item;
 mod keys;
-mod lag;
-mod owned;
+mod memcached_state;
 mod prefetch;
-mod promises;
 mod protection;
 mod segment;
+mod snapshot;
+#[cfg(test)]
+mod snapshot_tests;
+mod snapshot_walk;
 mod space;
 mod store;
 pub mod table;
-mod usage;
 mod value;
 
+pub use access_log::{AccessEvent, AccessKind, AccessLog, KEYS_PER_SAMPLE};
 pub use cell::{Cell, ORDER_BITS};
 pub use database::{Database, TtlSample};
 pub use database_mut::DatabaseMut;
-pub use databases::describe_count;
+pub use databases::describe_database_limit;
 pub use defragment::DefragmentationStats;
-pub use draft::EMBEDDED_VALUE_BYTES_MAX;
-pub use edit::{Edit, Form, PackedForm};
+pub use edit::{CollectionEdit, PackedCollection, Representation};
 pub use effects::{Effect, Effects};
 pub use entry::EntryRef;
+pub use entry_builder::EMBEDDED_VALUE_BYTES_MAX;
+pub use entry_mut::EntryMut;
+pub use expiry_lag::LagHistogram;
 pub use hasher::KeyHasher;
-pub use image_walk::ImageProgress;
-pub use item::{CasClock, ITEM_FIELD, Item, ItemState};
+pub use item::{CasGenerator, ITEM_FIELD, Item, ItemState};
 pub use keys::Keys;
-pub use lag::LagHistogram;
-pub use owned::EntryMut;
+pub use memcached_state::flush_record;
 pub use prefetch::prefetch;
-pub use promises::flush_record;
+pub use snapshot_walk::SnapshotProgress;
 pub use space::{ExpiryMode, Keyspace, KeyspaceStats};
-pub use usage::{KEYS_PER_SAMPLE, Usage, Use, UseKind};
 pub use value::{Collection, HashedKey, NewExpiry, NewValue, Splice, Value, ValueType, WrongType};

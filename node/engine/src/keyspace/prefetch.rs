@@ -1,7 +1,7 @@
 //! Software prefetching of cache lines.
 
 /// Size of a CPU cache line.
-pub const LINE_BYTES: usize = 64;
+pub const CACHE_LINE_BYTES: usize = 64;
 
 /// Prefetches the cache line at `address`. Any address is allowed, even an unmapped one.
 #[inline(always)]

@@ -7,25 +7,25 @@
 use super::effects::Effects;
 use super::entry::EntryRef;
 use super::space::Keyspace;
-use crate::evict::Protected;
+use crate::evict::ProtectedPatterns;
 
 /// Keys examined per scan step of a search.
-const SEARCHED_AT_ONCE: usize = 64;
+const SEARCH_BATCH_KEYS: usize = 64;
 /// Maximum number of new candidates recorded. Beyond this, random sampling finds them just as well.
-const NEWCOMERS_MAX: usize = 1_024;
+const NEW_CANDIDATES_MAX: usize = 1_024;
 
 /// The protected patterns, and the progress of the search for unprotected keys.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Protection {
-    protected: Protected,
+    protected: ProtectedPatterns,
     /// The database and cursor at which the search resumes.
     position: (usize, u64),
 }
 
 /// Keys that were created or given a TTL since a search found no evictable key.
 #[derive(Debug, Default)]
-pub(super) struct Newcomers {
-    protected: Protected,
+pub(super) struct NewCandidates {
+    protected: ProtectedPatterns,
     volatile_only: bool,
     keys: Vec<(usize, Box<[u8]>)>,
 }
@@ -33,32 +33,33 @@ pub(super) struct Newcomers {
 impl Effects {
     /// Records a key that may have become evictable, if new candidates are being tracked.
     #[inline]
-    pub(super) fn has_come(&mut self, db: usize, key: &[u8]) {
-        if self.newcomers.is_some() {
-            self.note_newcomer(db, key);
+    pub(super) fn track_candidate(&mut self, db: usize, key: &[u8]) {
+        if self.new_candidates.is_some() {
+            self.push_candidate(db, key);
         }
     }
 
     #[cold]
-    fn note_newcomer(&mut self, db: usize, key: &[u8]) {
-        let Some(newcomers) = self.newcomers.as_deref_mut().filter(|newcomers| !newcomers.protected.has(key))
+    fn push_candidate(&mut self, db: usize, key: &[u8]) {
+        let Some(candidates) =
+            self.new_candidates.as_deref_mut().filter(|candidates| !candidates.protected.matches(key))
         else {
             return;
         };
-        if newcomers.keys.len() == NEWCOMERS_MAX {
-            self.newcomers = None;
+        if candidates.keys.len() == NEW_CANDIDATES_MAX {
+            self.new_candidates = None;
         } else {
-            newcomers.keys.push((db, key.into()));
+            candidates.keys.push((db, key.into()));
         }
     }
 }
 
 impl Keyspace {
     /// Sets the patterns of keys that must not be evicted.
-    pub fn protect(&mut self, protected: &Protected) {
+    pub fn set_protected_patterns(&mut self, protected: &ProtectedPatterns) {
         if self.protection.protected != *protected {
             self.protection.protected = protected.clone();
-            self.effects.newcomers = None;
+            self.effects.new_candidates = None;
         }
     }
 
@@ -71,17 +72,22 @@ impl Keyspace {
     /// Whether `key` is protected from eviction.
     #[inline]
     pub fn is_protected(&self, key: &[u8]) -> bool {
-        self.protection.protected.has(key)
+        self.protection.protected.matches(key)
     }
 
     /// Searches the whole keyspace for an evictable key and evicts it. Returns false if there is none. With
     /// `volatile_only`, only keys with a TTL are evictable.
     pub fn evict_any(&mut self, volatile_only: bool) -> bool {
-        if self.protection.protected.has_all() {
+        if self.protection.protected.matches_all() {
             return false;
         }
-        if self.effects.newcomers.as_ref().is_some_and(|newcomers| newcomers.volatile_only == volatile_only) {
-            return self.evict_newcomer(volatile_only);
+        if self
+            .effects
+            .new_candidates
+            .as_ref()
+            .is_some_and(|candidates| candidates.volatile_only == volatile_only)
+        {
+            return self.evict_new_candidate(volatile_only);
         }
         // Search to the end, then wrap around to cover the keys before the starting position.
         for _ in 0..2 {
@@ -91,17 +97,18 @@ impl Keyspace {
             self.protection.position = (0, 0);
         }
         let protected = self.protection.protected.clone();
-        self.effects.newcomers = Some(Box::new(Newcomers { protected, volatile_only, keys: Vec::new() }));
+        self.effects.new_candidates =
+            Some(Box::new(NewCandidates { protected, volatile_only, keys: Vec::new() }));
         false
     }
 
-    fn evict_newcomer(&mut self, volatile_only: bool) -> bool {
+    fn evict_new_candidate(&mut self, volatile_only: bool) -> bool {
         while let Some((db, key)) =
-            self.effects.newcomers.as_deref_mut().and_then(|newcomers| newcomers.keys.pop())
+            self.effects.new_candidates.as_deref_mut().and_then(|candidates| candidates.keys.pop())
         {
             let key = self.hash_key(&key);
-            let is_there = |entry: EntryRef<'_>| !volatile_only || entry.expiry_ms().is_some();
-            if self.database(db).find(&key).is_some_and(is_there) && self.evict(db, &key) {
+            let is_in_scope = |entry: EntryRef<'_>| !volatile_only || entry.expiry_ms().is_some();
+            if self.database(db).find(&key).is_some_and(is_in_scope) && self.evict(db, &key) {
                 return true;
             }
         }
@@ -119,12 +126,12 @@ impl Keyspace {
             loop {
                 let mut found: Option<Vec<u8>> = None;
                 let visit = |entry: EntryRef<'_>| {
-                    let may_go = !volatile_only || entry.expiry_ms().is_some();
-                    if may_go && found.is_none() && !self.protection.protected.has(entry.key()) {
+                    let is_in_scope = !volatile_only || entry.expiry_ms().is_some();
+                    if is_in_scope && found.is_none() && !self.protection.protected.matches(entry.key()) {
                         found = Some(entry.key().to_vec());
                     }
                 };
-                let next = self.database(db).scan(cursor, SEARCHED_AT_ONCE, visit);
+                let next = self.database(db).scan(cursor, SEARCH_BATCH_KEYS, visit);
                 if let Some(key) = found {
                     // Resume at the same cursor, because this batch may contain more evictable keys.
                     self.protection.position = (db, cursor);
@@ -147,7 +154,7 @@ mod tests {
 
     fn keyspace(protected: &str) -> Keyspace {
         let mut keyspace = Keyspace::new([1, 2, 3, 4], 16);
-        keyspace.protect(&Protected::parse(protected).unwrap());
+        keyspace.set_protected_patterns(&ProtectedPatterns::parse(protected).unwrap());
         keyspace
     }
 
@@ -189,7 +196,7 @@ mod tests {
         // Overflowing the candidate list, or changing the patterns, triggers a new search.
         (0..3_000).for_each(|index| set(&mut keyspace, 0, &format!("page:{index}"), NewExpiry::None));
         assert_eq!(evict_all(&mut keyspace, false), 3_000);
-        keyspace.protect(&Protected::default());
+        keyspace.set_protected_patterns(&ProtectedPatterns::default());
         assert_eq!(evict_all(&mut keyspace, false), 101);
     }
 
@@ -209,6 +216,6 @@ mod tests {
         let mut keyspace = keyspace("*");
         set(&mut keyspace, 0, "page", NewExpiry::None);
         assert_eq!(evict_all(&mut keyspace, false), 0);
-        assert!(keyspace.effects.newcomers.is_none());
+        assert!(keyspace.effects.new_candidates.is_none());
     }
 }

@@ -8,7 +8,7 @@
 use std::ptr::NonNull;
 
 use super::cell::{Cell, tag_of};
-use super::prefetch::{LINE_BYTES, prefetch};
+use super::prefetch::{CACHE_LINE_BYTES, prefetch};
 use crate::memory::SlabAllocator;
 
 /// A single-valued byte that provides a niche: a table node with any other value there is a directory.
@@ -37,7 +37,7 @@ pub struct Segment {
 const CELL_BYTES: usize = size_of::<Cell>();
 /// Maximum number of cache lines prefetched before an insertion. The hardware prefetcher detects longer
 /// sequential reads by itself.
-const ROOM_LINES_MAX: usize = 8;
+const INSERT_PREFETCH_LINES_MAX: usize = 8;
 
 impl Segment {
     pub const EMPTY: Segment = Segment {
@@ -125,10 +125,11 @@ impl Segment {
 
     /// Prefetches the cells that inserting `hash` will shift.
     #[inline]
-    pub fn prefetch_room(&self, hash: u64) {
+    pub fn prefetch_insert(&self, hash: u64) {
         let (first, end) = (self.probe_address(hash), self.cells.wrapping_add(self.len()).cast::<u8>());
-        let lines = (end.addr() / LINE_BYTES - first.addr() / LINE_BYTES).min(ROOM_LINES_MAX);
-        (1..=lines).for_each(|line| prefetch(first.wrapping_add(line * LINE_BYTES)));
+        let lines =
+            (end.addr() / CACHE_LINE_BYTES - first.addr() / CACHE_LINE_BYTES).min(INSERT_PREFETCH_LINES_MAX);
+        (1..=lines).for_each(|line| prefetch(first.wrapping_add(line * CACHE_LINE_BYTES)));
     }
 
     /// Replaces the cell at `index` with one that has the same tag, and returns the old cell.
@@ -137,9 +138,9 @@ impl Segment {
         assert!(index < self.len());
         // SAFETY: the assertion shows that `index < count`, so the cell is in bounds and initialised.
         // `&mut self` makes the access exclusive.
-        let place = unsafe { &mut *self.cells.add(index) };
-        debug_assert_eq!(place.tag(), cell.tag());
-        let old = std::mem::replace(place, cell);
+        let target = unsafe { &mut *self.cells.add(index) };
+        debug_assert_eq!(target.tag(), cell.tag());
+        let old = std::mem::replace(target, cell);
         self.volatile = self.volatile + u16::from(cell.is_volatile()) - u16::from(old.is_volatile());
         old
     }
@@ -148,14 +149,14 @@ impl Segment {
     pub fn insert(&mut self, slabs: &mut SlabAllocator, cell: Cell) {
         let index = self.lower_bound(cell.tag());
         let count = self.len();
-        let after = count - index;
+        let tail_len = count - index;
         if count < usize::from(self.capacity) {
             // SAFETY: `index <= count < capacity`, so the tail shifted by one cell and the new cell are both
             // inside the block. `ptr::copy` allows the overlap.
             unsafe {
-                let place = self.cells.add(index);
-                std::ptr::copy(place, place.add(1), after);
-                place.write(cell);
+                let target = self.cells.add(index);
+                std::ptr::copy(target, target.add(1), tail_len);
+                target.write(cell);
             }
         } else {
             let (block, capacity) = allocate_cells(slabs, count + 1);
@@ -165,7 +166,7 @@ impl Segment {
             unsafe {
                 std::ptr::copy_nonoverlapping(self.cells, block, index);
                 block.add(index).write(cell);
-                std::ptr::copy_nonoverlapping(self.cells.wrapping_add(index), block.add(index + 1), after);
+                std::ptr::copy_nonoverlapping(self.cells.wrapping_add(index), block.add(index + 1), tail_len);
             }
             self.free_block(slabs);
             self.cells = block;
@@ -179,12 +180,12 @@ impl Segment {
     pub fn remove(&mut self, slabs: &mut SlabAllocator, index: usize) -> Cell {
         let count = self.len();
         let cell = self.cells()[index];
-        let after = count - index - 1;
-        // SAFETY: the indexing above checked that `index < count`, so the `after` cells that follow are
+        let tail_len = count - index - 1;
+        // SAFETY: the indexing above checked that `index < count`, so the `tail_len` cells that follow are
         // initialised and inside the block. `ptr::copy` allows the overlap.
         unsafe {
-            let place = self.cells.add(index);
-            std::ptr::copy(place.add(1), place, after);
+            let target = self.cells.add(index);
+            std::ptr::copy(target.add(1), target, tail_len);
         }
         self.count -= 1;
         self.volatile -= u16::from(cell.is_volatile());
@@ -212,10 +213,10 @@ impl Segment {
         unsafe {
             slabs.relocate(block.cast(), |block| self.cells = block.cast().as_ptr());
             for index in 0..self.len() {
-                let place = self.cells.add(index);
-                let (old, new) = (*place, relocate(slabs, *place));
+                let target = self.cells.add(index);
+                let (old, new) = (*target, relocate(slabs, *target));
                 if new != old {
-                    place.write(new);
+                    target.write(new);
                 }
             }
         }

@@ -1,20 +1,20 @@
 //! The `Keyspace` type: all databases and their memory, with expiry, eviction and lazy freeing.
 
+use super::access_log::AccessKind;
 use super::database::Database;
-use super::database_mut::{DatabaseMut, copy_of};
+use super::database_mut::{DatabaseMut, copy_entry};
 use super::databases::Databases;
 use super::deadlines::NEVER_MS;
 use super::defragment::Defragmentation;
 use super::effects::{Effect, Effects};
 use super::entry::EntryRef;
 use super::entry_table::EntryTable;
+use super::expiry_lag::LagHistogram;
 use super::hasher::KeyHasher;
-use super::item::{CasClock, Item};
-use super::lag::LagHistogram;
-use super::promises::PlannedFlushes;
+use super::item::{CasGenerator, Item};
+use super::memcached_state::ScheduledFlushes;
 use super::protection::Protection;
 use super::store::Store;
-use super::usage::UseKind;
 use super::value::HashedKey;
 use crate::collections::{Object, ObjectMut};
 use crate::evict::AccessClock;
@@ -64,7 +64,7 @@ pub struct Keyspace {
     pub(super) hasher: KeyHasher,
     pub(super) databases: Databases,
     /// Tables of lazily flushed databases that still have to be freed.
-    pub(super) doomed: Vec<EntryTable>,
+    pub(super) lazy_free_tables: Vec<EntryTable>,
     pub(super) store: Store,
     pub(super) defragmentation: Defragmentation,
     pub(super) protection: Protection,
@@ -77,9 +77,9 @@ pub struct Keyspace {
     /// Interprets access bits. Its time must be updated once per event-loop iteration.
     pub access_clock: AccessClock,
     /// Generates CAS tokens for memcached clients.
-    pub cas_clock: CasClock,
+    pub cas_generator: CasGenerator,
     /// Delayed flushes requested by memcached clients.
-    pub flushes: PlannedFlushes,
+    pub scheduled_flushes: ScheduledFlushes,
     /// Lower bound on the next expiry time of any key or hash field.
     pub(super) earliest_expiry_ms: i64,
     /// The database and slot at which active expiry resumes.
@@ -99,7 +99,7 @@ impl Keyspace {
         Self {
             hasher: KeyHasher::new(seeds),
             databases: Databases::new(databases),
-            doomed: Vec::new(),
+            lazy_free_tables: Vec::new(),
             store: Store::default(),
             defragmentation: Defragmentation::default(),
             protection: Protection::default(),
@@ -108,8 +108,8 @@ impl Keyspace {
             expiry_mode: ExpiryMode::default(),
             expiry_paused: false,
             access_clock: AccessClock::new(seeds[0]),
-            cas_clock: CasClock::new(seeds[1]),
-            flushes: PlannedFlushes::default(),
+            cas_generator: CasGenerator::new(seeds[1]),
+            scheduled_flushes: ScheduledFlushes::default(),
             earliest_expiry_ms: NEVER_MS,
             expiry_position: (0, 0),
             local_expiry_position: (0, None),
@@ -125,7 +125,7 @@ impl Keyspace {
         empty.stats = self.stats;
         empty.expiry_mode = self.expiry_mode;
         empty.access_clock = self.access_clock.snapshot();
-        empty.cas_clock = self.cas_clock;
+        empty.cas_generator = self.cas_generator;
         empty.protection = self.protection.clone();
         empty
     }
@@ -165,7 +165,7 @@ impl Keyspace {
 
     /// Looks up a key with no side effects. An expired key is not removed, and is returned only if expiry is
     /// ignored.
-    pub fn glance(&self, db: usize, key: &HashedKey<'_>, now_ms: i64) -> Option<EntryRef<'_>> {
+    pub fn find_unexpired(&self, db: usize, key: &HashedKey<'_>, now_ms: i64) -> Option<EntryRef<'_>> {
         let ignored = self.expiry_mode == ExpiryMode::Ignore;
         self.database(db).find(key).filter(|entry| ignored || !entry.is_expired(now_ms))
     }
@@ -173,7 +173,7 @@ impl Keyspace {
     /// Returns an entry's memcached metadata, without its CAS token if that has been invalidated.
     #[inline]
     pub fn item(&self, entry: &EntryRef<'_>) -> Item {
-        self.cas_clock.counting(entry.item())
+        self.cas_generator.clear_invalid_cas(entry.item())
     }
 
     /// Returns a database for modification. `index` must be less than `database_count()`.
@@ -194,7 +194,7 @@ impl Keyspace {
     #[inline]
     pub fn object_mut(&mut self, index: usize, key: &HashedKey<'_>) -> Option<ObjectMut<'_>> {
         let database = &mut self.databases[index];
-        let db = database.image_db;
+        let db = database.snapshot_db;
         let object = database.table_mut(key.slot)?.find_mut(&mut self.store, db, key)?.into_object()?;
         Some(ObjectMut { object, slabs: &mut self.store.slabs, hasher: &self.hasher })
     }
@@ -203,18 +203,18 @@ impl Keyspace {
     /// found only by name. They belong to another shard, and are either being imported or waiting to be
     /// deleted.
     pub fn hide_slots(&mut self, slots: Option<&SlotSet>) {
-        self.effects.newcomers = None;
+        self.effects.new_candidates = None;
         self.databases.iter_mut().for_each(|database| database.hide(slots));
         self.earliest_expiry_ms = i64::MIN;
     }
 
     /// Swaps two databases (SWAPDB).
     pub fn swap(&mut self, a: usize, b: usize) {
-        self.effects.newcomers = None;
+        self.effects.new_candidates = None;
         self.databases.swap(a, b);
         if a != b {
             // A second swap would bring back old values, whose CAS tokens must not match again.
-            self.cas_clock.void_all();
+            self.cas_generator.invalidate_all();
         }
     }
 
@@ -259,9 +259,9 @@ impl Keyspace {
             return false;
         }
         let mut source = self.database_mut(from);
-        let Some(mut entry) = source.take(key) else { return false };
-        entry.release(source.store, source.database.image_db);
-        entry.renumber();
+        let Some(mut entry) = source.unlink(key) else { return false };
+        entry.copy_on_write(source.store, source.database.snapshot_db);
+        entry.clear_cas();
         self.database_mut(to).put(key, entry);
         true
     }
@@ -279,7 +279,7 @@ impl Keyspace {
             return self.database_mut(to_db).copy(from, to);
         }
         let Some(entry) = self.databases[from_db].find(from) else { return false };
-        let copied = copy_of(entry, &mut self.store, &self.hasher, to.bytes);
+        let copied = copy_entry(entry, &mut self.store, &self.hasher, to.bytes);
         self.database_mut(to_db).put(to, copied);
         true
     }
@@ -289,22 +289,22 @@ impl Keyspace {
         if self.databases[index].has_no_tables() {
             return;
         }
-        self.effects.usage.flushed();
-        let db = self.databases[index].image_db;
+        self.effects.access_log.log_flush();
+        let db = self.databases[index].snapshot_db;
         let tables = self.databases[index].take_tables().into_iter().filter(|table| table.len() > 0);
         // A snapshot in progress takes over the tables and frees each entry as it reaches it.
-        match &mut self.store.image {
-            Some(image) => tables.for_each(|table| image.take_over_table(db, table)),
-            None => self.doomed.extend(tables),
+        match &mut self.store.snapshot {
+            Some(snapshot) => tables.for_each(|table| snapshot.adopt_table(db, table)),
+            None => self.lazy_free_tables.extend(tables),
         }
     }
 
     /// Flushes a database. Its keys are freed synchronously unless a snapshot is in progress.
     pub fn clear(&mut self, index: usize) {
-        if self.has_image() {
+        if self.has_snapshot() {
             self.clear_lazily(index);
         } else {
-            self.effects.usage.flushed();
+            self.effects.access_log.log_flush();
             self.database_mut(index).clear();
         }
     }
@@ -312,23 +312,23 @@ impl Keyspace {
     /// Frees up to `budget` entries of lazily flushed databases, or members of deleted large collections.
     /// Returns true if more remains.
     pub fn free_step(&mut self, budget: usize) -> bool {
-        if self.store.has_doomed() {
-            let before = self.store.doomed_len();
+        if self.store.has_lazy_free_pending() {
+            let before = self.store.lazy_free_len();
             self.store.free_step(budget);
-            self.stats.freed_lazily += (before - self.store.doomed_len()) as u64;
-            return self.has_garbage();
+            self.stats.freed_lazily += (before - self.store.lazy_free_len()) as u64;
+            return self.has_lazy_free_pending();
         }
         for _ in 0..budget {
-            let Some(table) = self.doomed.last_mut() else { break };
+            let Some(table) = self.lazy_free_tables.last_mut() else { break };
             match table.pop(&mut self.store) {
                 Some(entry) => {
                     entry.free(&mut self.store);
                     self.stats.freed_lazily += 1;
                 }
-                None => drop(self.doomed.pop()),
+                None => drop(self.lazy_free_tables.pop()),
             }
         }
-        self.has_garbage()
+        self.has_lazy_free_pending()
     }
 
     /// Frees an object that is not stored under any key, lazily if it is large.
@@ -343,28 +343,30 @@ impl Keyspace {
 
     /// Whether [`free_step`](Self::free_step) has work to do.
     #[inline]
-    pub fn has_garbage(&self) -> bool {
-        self.store.has_doomed() || !self.doomed.is_empty()
+    pub fn has_lazy_free_pending(&self) -> bool {
+        self.store.has_lazy_free_pending() || !self.lazy_free_tables.is_empty()
     }
 
     /// Returns the number of keys and large collections waiting to be freed, including flushed keys that a
     /// snapshot still holds.
-    pub fn garbage_len(&self) -> usize {
-        let wanted = self.store.image.as_ref().map_or(0, |image| image.doomed_keys());
-        self.store.doomed_len() + wanted + self.doomed.iter().map(EntryTable::len).sum::<usize>()
+    pub fn lazy_free_pending(&self) -> usize {
+        let held_by_snapshot = self.store.snapshot.as_ref().map_or(0, |snapshot| snapshot.flushed_keys());
+        self.store.lazy_free_len()
+            + held_by_snapshot
+            + self.lazy_free_tables.iter().map(EntryTable::len).sum::<usize>()
     }
 
     /// Removes an expired key.
     pub(super) fn expire(&mut self, db: usize, key: &HashedKey<'_>, now_ms: i64) {
         let mut database = self.database_mut(db);
-        if let Some(entry) = database.take(key) {
+        if let Some(entry) = database.unlink(key) {
             let expiry_ms = entry.get().expiry_ms().unwrap_or(now_ms);
-            database.access_clock.note_removed(entry.get());
-            entry.dispose(database.store, database.database.image_db);
-            self.effects.usage.note(key.hash, UseKind::Removed, false);
+            database.access_clock.record_removal(entry.get());
+            entry.dispose(database.store, database.database.snapshot_db);
+            self.effects.access_log.log(key.hash, AccessKind::Removed, false);
             self.stats.expired += 1;
-            self.stats.expiry_lag.note(now_ms.saturating_sub(expiry_ms));
-            self.effects.removed(|| Effect::Expired { db, key: key.bytes.into() });
+            self.stats.expiry_lag.record(now_ms.saturating_sub(expiry_ms));
+            self.effects.record_removal(|| Effect::Expired { db, key: key.bytes.into() });
         }
     }
 
@@ -374,13 +376,13 @@ impl Keyspace {
             return false;
         }
         let mut database = self.database_mut(db);
-        let evicted = database.take(key);
+        let evicted = database.unlink(key);
         let removed = evicted.is_some();
         if let Some(entry) = evicted {
-            database.access_clock.note_evicted(entry.get());
-            entry.dispose(database.store, database.database.image_db);
+            database.access_clock.record_eviction(entry.get());
+            entry.dispose(database.store, database.database.snapshot_db);
             self.stats.evicted += 1;
-            self.effects.removed(|| Effect::Evicted { db, key: key.bytes.into() });
+            self.effects.record_removal(|| Effect::Evicted { db, key: key.bytes.into() });
         }
         removed
     }
@@ -388,7 +390,7 @@ impl Keyspace {
 
 impl Drop for Keyspace {
     fn drop(&mut self) {
-        self.abort_image();
+        self.abort_snapshot();
         // Slabs are freed with their allocator, but large entries and values are on the heap and must be
         // freed individually.
         for index in self.databases.numbers().collect::<Vec<_>>() {

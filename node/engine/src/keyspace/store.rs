@@ -3,12 +3,12 @@
 use std::collections::VecDeque;
 
 use super::header::Epoch;
-use super::image::Image;
+use super::snapshot::Snapshot;
 use crate::collections::Object;
 use crate::memory::SlabAllocator;
 
 /// Collections with at most this many members are freed synchronously.
-const FREED_AT_ONCE_MAX: usize = 64;
+const LAZY_FREE_THRESHOLD: usize = 64;
 
 /// The allocator for a keyspace's entries and collections, with a queue of deleted large collections. Those
 /// are freed incrementally, so that deleting ten million members does not stall clients.
@@ -20,35 +20,35 @@ pub(super) struct Store {
     /// Number of epochs that entries may have: the current one, plus one for each snapshot aborted since the
     /// last complete one.
     pub epochs_used: u64,
-    pub image: Option<Box<Image>>,
-    doomed: VecDeque<Box<Object>>,
+    pub snapshot: Option<Box<Snapshot>>,
+    lazy_free_queue: VecDeque<Box<Object>>,
 }
 
 impl Store {
     /// Frees an object, lazily if it is large.
     pub fn dispose(&mut self, mut object: Box<Object>) {
-        if object.len() > FREED_AT_ONCE_MAX || !object.free_step(&mut self.slabs, usize::MAX) {
-            self.doomed.push_back(object);
+        if object.len() > LAZY_FREE_THRESHOLD || !object.free_step(&mut self.slabs, usize::MAX) {
+            self.lazy_free_queue.push_back(object);
         }
     }
 
     /// Whether any objects are waiting to be freed.
-    pub fn has_doomed(&self) -> bool {
-        !self.doomed.is_empty()
+    pub fn has_lazy_free_pending(&self) -> bool {
+        !self.lazy_free_queue.is_empty()
     }
 
     /// Returns the number of objects waiting to be freed.
-    pub fn doomed_len(&self) -> usize {
-        self.doomed.len()
+    pub fn lazy_free_len(&self) -> usize {
+        self.lazy_free_queue.len()
     }
 
     /// Frees up to `budget` members of the first queued object. Returns true if the queue is now empty.
     pub fn free_step(&mut self, budget: usize) -> bool {
-        if let Some(object) = self.doomed.front_mut()
+        if let Some(object) = self.lazy_free_queue.front_mut()
             && object.free_step(&mut self.slabs, budget)
         {
-            self.doomed.pop_front();
+            self.lazy_free_queue.pop_front();
         }
-        self.doomed.is_empty()
+        self.lazy_free_queue.is_empty()
     }
 }

@@ -9,7 +9,7 @@
 //! a later segment, where it is visited again, which SCAN allows. Segments are never merged, because that
 //! could move cells behind the cursor. A directory is freed only when it is empty.
 
-mod due;
+mod expiry;
 mod node;
 mod relocate;
 mod scan;
@@ -17,7 +17,7 @@ mod scan;
 use super::cell::{Cell, ORDER_BITS, order_of, tag_of};
 use super::segment::Segment;
 use crate::memory::SlabAllocator;
-use node::{FAN_OUT_BITS, Kind, LEVELS_MAX, Node, child_index};
+use node::{CellFilter, FAN_OUT_BITS, LEVELS_MAX, Node, child_index};
 
 /// Number of cells at which the next insertion splits a segment.
 pub const SEGMENT_CELLS_MAX: usize = 512;
@@ -34,7 +34,7 @@ impl Table {
     /// Returns the number of cells.
     #[inline]
     pub fn len(&self) -> usize {
-        self.0.count(Kind::All)
+        self.0.count(CellFilter::All)
     }
 
     #[inline]
@@ -45,7 +45,7 @@ impl Table {
     /// Returns the number of cells with the volatile flag.
     #[inline]
     pub fn volatile_len(&self) -> usize {
-        self.0.count(Kind::Volatile)
+        self.0.count(CellFilter::Volatile)
     }
 
     /// Returns the memory used by the table's arrays and directories, excluding the records.
@@ -62,7 +62,7 @@ impl Table {
 
     /// Returns the scan position of `hash`, whether or not it is in the table. A scan has passed it once its
     /// cursor is greater.
-    pub fn place(&self, hash: u64) -> u64 {
+    pub fn scan_position(&self, hash: u64) -> u64 {
         let (mut node, mut level) = (&self.0, 0);
         while let Some(directory) = node.directory() {
             node = &directory.children[child_index(hash, level)];
@@ -70,8 +70,8 @@ impl Table {
         }
         // Cells within a segment are ordered by tag only, so clear the bits between the segment's prefix and
         // the tag.
-        let below = ORDER_BITS - FAN_OUT_BITS * level;
-        order_of(hash) >> below << below | u64::from(tag_of(hash))
+        let low_bits = ORDER_BITS - FAN_OUT_BITS * level;
+        order_of(hash) >> low_bits << low_bits | u64::from(tag_of(hash))
     }
 
     /// Returns the address at which a lookup of `hash` starts probing, for prefetching.
@@ -82,8 +82,8 @@ impl Table {
 
     /// Prefetches the cells that inserting `hash` will shift.
     #[inline]
-    pub fn prefetch_room(&self, hash: u64) {
-        self.segment_of(hash).prefetch_room(hash);
+    pub fn prefetch_insert(&self, hash: u64) {
+        self.segment_of(hash).prefetch_insert(hash);
     }
 
     /// Inserts a cell whose record must not be in the table. `rehash` returns the hash of an existing record,
@@ -120,19 +120,19 @@ impl Table {
         self.0.remove(slabs, 0, hash, &mut matches)
     }
 
-    /// Replaces the matching cell with the result of `change`, which may alter the pointer and flags but not
+    /// Replaces the matching cell with the result of `modify`, which may alter the pointer and flags but not
     /// the tag. Returns the new cell.
     #[inline]
     pub fn update(
         &mut self,
         hash: u64,
         matches: impl FnMut(Cell) -> bool,
-        change: impl FnOnce(Cell) -> Cell,
+        modify: impl FnOnce(Cell) -> Cell,
     ) -> Option<Cell> {
         let segment = self.segment_of_mut(hash);
         let index = segment.position(hash, matches)?;
         let old = segment.cells()[index];
-        let new = change(old);
+        let new = modify(old);
         if new != old {
             segment.replace(index, new);
             if new.is_volatile() != old.is_volatile() {
@@ -156,18 +156,18 @@ impl Table {
     /// uniformly random cell.
     pub fn nth(&self, rank: usize) -> Option<Cell> {
         let mut found = None;
-        self.0.walk(&mut { rank }, Kind::All, &mut 1, &mut |cell| found = Some(cell));
+        self.0.walk(&mut { rank }, CellFilter::All, &mut 1, &mut |cell| found = Some(cell));
         found
     }
 
-    /// Visits up to `left` cells in order, starting at `rank`, and subtracts the number visited from `left`.
-    pub fn walk(&self, rank: usize, left: &mut usize, visit: &mut dyn FnMut(Cell)) {
-        self.0.walk(&mut { rank }, Kind::All, left, visit);
+    /// Visits up to `remaining` cells in order, starting at `rank`, and subtracts the number visited from `remaining`.
+    pub fn walk(&self, rank: usize, remaining: &mut usize, visit: &mut dyn FnMut(Cell)) {
+        self.0.walk(&mut { rank }, CellFilter::All, remaining, visit);
     }
 
     /// Like `walk`, but only for volatile cells.
-    pub fn walk_volatile(&self, rank: usize, left: &mut usize, visit: &mut dyn FnMut(Cell)) {
-        self.0.walk(&mut { rank }, Kind::Volatile, left, visit);
+    pub fn walk_volatile(&self, rank: usize, remaining: &mut usize, visit: &mut dyn FnMut(Cell)) {
+        self.0.walk(&mut { rank }, CellFilter::Volatile, remaining, visit);
     }
 
     /// Visits about `budget` cells in order, starting at position `from`, and subtracts the number visited
@@ -177,39 +177,39 @@ impl Table {
     /// first call (`from` is 0) to its last is visited at least once, regardless of other insertions and
     /// removals.
     pub fn scan(&self, from: u64, budget: &mut usize, visit: &mut dyn FnMut(Cell)) -> Option<u64> {
-        self.0.scan(0, 0, from, Kind::All, budget, visit)
+        self.0.scan(0, 0, from, CellFilter::All, budget, visit)
     }
 
     /// Like `scan`, but only for volatile cells. Segments without any do not use up the budget.
     pub fn scan_volatile(&self, from: u64, budget: &mut usize, visit: &mut dyn FnMut(Cell)) -> Option<u64> {
-        self.0.scan(0, 0, from, Kind::Volatile, budget, visit)
+        self.0.scan(0, 0, from, CellFilter::Volatile, budget, visit)
     }
 
     /// Records that the volatile record with this hash expires at `expiry_ms` (Unix time). Call this whenever
     /// an expiry is set, after the cell is inserted; otherwise [`due`](Self::due) will not find the record.
     #[inline]
-    pub fn note_expiry(&mut self, hash: u64, expiry_ms: i64) {
-        self.0.note_expiry(hash, expiry_ms);
+    pub fn record_expiry(&mut self, hash: u64, expiry_ms: i64) {
+        self.0.record_expiry(hash, expiry_ms);
     }
 
     /// Visits up to `budget` expired cells, using `expiry_ms` to read their expiry times. The caller must
     /// remove them. Returns a lower bound on the expiry times of the remaining cells.
-    pub fn due(
+    pub fn visit_expired(
         &mut self,
         now_ms: i64,
         mut budget: usize,
         expiry_ms: impl Fn(Cell) -> i64,
         mut visit: impl FnMut(Cell),
     ) -> i64 {
-        self.0.due(now_ms, &mut budget, &expiry_ms, &mut visit)
+        self.0.visit_expired(now_ms, &mut budget, &expiry_ms, &mut visit)
     }
 
     /// Increments or decrements the volatile count of each directory on the path to the segment of `hash`.
-    fn adjust_volatile(&mut self, hash: u64, more: bool) {
+    fn adjust_volatile(&mut self, hash: u64, increment: bool) {
         let mut node = &mut self.0;
         let mut level = 0;
         while let Some(directory) = node.directory_mut() {
-            directory.volatile = if more { directory.volatile + 1 } else { directory.volatile - 1 };
+            directory.volatile = if increment { directory.volatile + 1 } else { directory.volatile - 1 };
             node = &mut directory.children[child_index(hash, level)];
             level += 1;
         }

@@ -37,7 +37,7 @@ pub enum Frame<'a> {
 pub enum FrameError {
     UnknownKind(u8),
     TooLong { declared_bytes: u64 },
-    OtherProtocol,
+    ProtocolMismatch,
 }
 
 impl fmt::Display for FrameError {
@@ -47,7 +47,7 @@ impl fmt::Display for FrameError {
             Self::TooLong { declared_bytes } => {
                 write!(formatter, "it sent a frame of {declared_bytes} bytes, more than {FRAME_BYTES_MAX}")
             }
-            Self::OtherProtocol => write!(formatter, "it speaks another protocol"),
+            Self::ProtocolMismatch => write!(formatter, "it speaks another protocol"),
         }
     }
 }
@@ -65,7 +65,7 @@ pub fn hello(node_id: &str) -> Vec<u8> {
 }
 
 /// Encodes the header of a batch. Its second length field is the total size of the messages.
-pub(super) fn batch_start(node_ids: &str, bytes: usize) -> Vec<u8> {
+pub(super) fn batch_header(node_ids: &str, bytes: usize) -> Vec<u8> {
     let mut start = header(BATCH, node_ids.as_bytes(), &[]);
     start[5..].copy_from_slice(&(bytes as u32).to_le_bytes());
     [&start[..], node_ids.as_bytes()].concat()
@@ -109,7 +109,7 @@ pub fn parse(bytes: &[u8]) -> Result<Option<(Frame<'_>, usize)>, FrameError> {
         CHANNEL => Frame::Message { topic: Topic::Channel, channel: one, message: other },
         SHARD => Frame::Message { topic: Topic::Shard, channel: one, message: other },
         _ if other == PROTOCOL => Frame::Hello { node_id: one },
-        _ => return Err(FrameError::OtherProtocol),
+        _ => return Err(FrameError::ProtocolMismatch),
     };
     Ok(Some((frame, HEADER_BYTES + strings.len())))
 }
@@ -124,7 +124,7 @@ mod tests {
 
     #[test]
     fn frames_round_trip_and_partial_frames_are_incomplete() {
-        let batch = batch_start("abc def", 1 << 30);
+        let batch = batch_header("abc def", 1 << 30);
         let bytes = [hello("abc"), batch, message(b"news", b"hello"), message(b"", b"")].concat();
         let mut at = 0;
         for expected in [
@@ -150,7 +150,7 @@ mod tests {
         let too_long = Err(FrameError::TooLong { declared_bytes: u64::from(u32::MAX) * 2 });
         assert_eq!(parse(b"\x02\xff\xff\xff\xff\xff\xff\xff\xff"), too_long);
         assert_eq!(parse(b"\x01\0\0\0\0\0\x02\0\0"), Err(FrameError::TooLong { declared_bytes: 512 }));
-        assert_eq!(parse(b"\x01\x01\0\0\0\x01\0\0\0ab"), Err(FrameError::OtherProtocol));
+        assert_eq!(parse(b"\x01\x01\0\0\0\x01\0\0\0ab"), Err(FrameError::ProtocolMismatch));
         assert_eq!(message_header(Topic::Channel, b"x", &vec![0; FRAME_BYTES_MAX]), None);
     }
 }

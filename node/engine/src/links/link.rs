@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use super::Interest;
-use super::frame::batch_start;
+use super::PeerSubscriptions;
+use super::frame::batch_header;
 use crate::clients::Topic;
 use crate::resp::{Mark, SendQueue};
 
@@ -19,7 +19,7 @@ const BATCH_BYTES_MAX: usize = 32 << 10;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LinkState {
     /// The first connection is being established. Messages are queued.
-    Awaited,
+    Connecting,
     /// Connected, and registered in the reactor under this index.
     Up(u32),
     /// The connection was lost. Messages are dropped until it is re-established.
@@ -30,15 +30,15 @@ pub enum LinkState {
 #[derive(Debug)]
 pub struct Peer {
     pub node_id: String,
-    pub interest: Interest,
+    pub subscriptions: PeerSubscriptions,
     /// Whether the peer is a recipient of the open batch.
-    is_addressed: bool,
+    is_recipient: bool,
 }
 
 impl Peer {
     /// Creates a peer without subscriptions.
     pub fn new(node_id: &str) -> Self {
-        Self { node_id: node_id.to_owned(), interest: Interest::default(), is_addressed: false }
+        Self { node_id: node_id.to_owned(), subscriptions: PeerSubscriptions::default(), is_recipient: false }
     }
 }
 
@@ -79,7 +79,7 @@ impl Link {
         Self {
             name: name.to_owned(),
             peers: Vec::new(),
-            state: LinkState::Awaited,
+            state: LinkState::Connecting,
             queue: SendQueue::default(),
             batch: None,
             is_full: false,
@@ -89,9 +89,10 @@ impl Link {
     /// Marks the peers that subscribe to a message, which must be pushed next. Returns false if there are
     /// none.
     #[inline]
-    pub fn address(&mut self, published: &Published<'_>) -> bool {
-        let wants = |peer: &Peer| peer.interest.wants(published.topic, published.hash, published.channel);
-        let Some(first) = self.peers.iter().position(wants) else { return false };
+    pub fn mark_recipients(&mut self, published: &Published<'_>) -> bool {
+        let is_subscribed =
+            |peer: &Peer| peer.subscriptions.matches(published.topic, published.hash, published.channel);
+        let Some(first) = self.peers.iter().position(is_subscribed) else { return false };
         if self.is_full || self.state == LinkState::Lost {
             return true;
         }
@@ -100,10 +101,10 @@ impl Link {
         {
             self.close_batch();
         }
-        self.peers[first].is_addressed = true;
+        self.peers[first].is_recipient = true;
         for peer in &mut self.peers[first + 1..] {
             // Skip the subscription lookup for peers that already receive this batch.
-            peer.is_addressed = peer.is_addressed || wants(peer);
+            peer.is_recipient = peer.is_recipient || is_subscribed(peer);
         }
         true
     }
@@ -139,7 +140,7 @@ impl Link {
         let Some(batch) = self.batch.take() else { return };
         let mut node_ids = String::new();
         for peer in &mut self.peers {
-            if !std::mem::take(&mut peer.is_addressed) {
+            if !std::mem::take(&mut peer.is_recipient) {
                 continue;
             }
             if !node_ids.is_empty() {
@@ -148,15 +149,15 @@ impl Link {
             node_ids.push_str(&peer.node_id);
         }
         let bytes = self.queue.len() - batch.bytes_before;
-        self.queue.insert(batch.start, batch_start(&node_ids, bytes));
+        self.queue.insert(batch.start, batch_header(&node_ids, bytes));
     }
 
     /// Marks the connection as lost and discards the queued messages.
-    pub fn lose(&mut self) {
+    pub fn mark_lost(&mut self) {
         self.state = LinkState::Lost;
         self.is_full = false;
         self.batch = None;
-        self.peers.iter_mut().for_each(|peer| peer.is_addressed = false);
+        self.peers.iter_mut().for_each(|peer| peer.is_recipient = false);
         self.queue.clear();
     }
 }

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use super::Interest;
+use super::PeerSubscriptions;
 use super::frame::message_header;
 use super::link::{Link, LinkState, Peer, Published, QUEUE_BYTES_MAX};
-use super::names::name_hasher;
+use super::name_table::name_hasher;
 use crate::clients::Topic;
 use crate::keyspace::KeyHasher;
 
@@ -14,7 +14,7 @@ const SHARED_BYTES_MIN: usize = 16 << 10;
 
 /// A closed link, reported to Python so that it can log the reason and reconnect.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct EndedLink {
+pub struct ClosedLink {
     /// The socket name of an outgoing link. For an incoming link, the sender's node id, or empty if it never
     /// identified itself.
     pub name: String,
@@ -31,9 +31,9 @@ pub struct Peers {
     hasher: KeyHasher,
     /// Whether messages have been queued since the reactor last flushed the links.
     pub has_unsent: bool,
-    ended: Vec<EndedLink>,
+    closed: Vec<ClosedLink>,
     /// Subscriptions of removed peers, which are freed incrementally.
-    garbage: Vec<Interest>,
+    garbage: Vec<PeerSubscriptions>,
     queue_bytes_max: usize,
     /// Number of messages dropped because they were too large, or the peer was unreachable or too slow.
     pub dropped: u64,
@@ -45,7 +45,7 @@ impl Default for Peers {
             links: Vec::new(),
             hasher: name_hasher(),
             has_unsent: false,
-            ended: Vec::new(),
+            closed: Vec::new(),
             garbage: Vec::new(),
             queue_bytes_max: QUEUE_BYTES_MAX,
             dropped: 0,
@@ -55,8 +55,8 @@ impl Default for Peers {
 
 impl Peers {
     /// Returns the subscriptions of a peer, if it has ever announced any.
-    pub fn interest_of(&mut self, node_id: &str) -> Option<&mut Interest> {
-        interest_among(&mut self.links, node_id)
+    pub fn subscriptions_of(&mut self, node_id: &str) -> Option<&mut PeerSubscriptions> {
+        find_subscriptions(&mut self.links, node_id)
     }
 
     /// Returns the link with this socket name.
@@ -75,7 +75,7 @@ impl Peers {
     }
 
     /// Adds and removes subscriptions of a peer. `name` is the socket of its link.
-    pub fn change_interest(
+    pub fn update_subscriptions(
         &mut self,
         node_id: &str,
         name: &str,
@@ -83,7 +83,7 @@ impl Peers {
         added: &[&[u8]],
         removed: &[&[u8]],
     ) {
-        if self.interest_of(node_id).is_none() {
+        if self.subscriptions_of(node_id).is_none() {
             if added.is_empty() {
                 return;
             }
@@ -92,29 +92,29 @@ impl Peers {
             }
             self.find(name).expect("the link was just inserted").peers.push(Peer::new(node_id));
         }
-        let interest = interest_among(&mut self.links, node_id).expect("the peer was just inserted");
+        let subscriptions = find_subscriptions(&mut self.links, node_id).expect("the peer was just inserted");
         for name in removed {
-            interest.remove(topic, self.hasher.hash(name), name);
+            subscriptions.remove(topic, self.hasher.hash(name), name);
         }
         for name in added {
-            interest.add(topic, self.hasher.hash(name), name);
+            subscriptions.add(topic, self.hasher.hash(name), name);
         }
     }
 
     /// Removes a peer. Also removes and returns its link if no other peer uses it.
-    pub fn forget(&mut self, node_id: &str) -> Option<Link> {
-        let is_it = |peer: &Peer| peer.node_id == node_id;
+    pub fn remove(&mut self, node_id: &str) -> Option<Link> {
+        let has_id = |peer: &Peer| peer.node_id == node_id;
         let (index, at) = self
             .links
             .iter()
             .enumerate()
-            .find_map(|(index, link)| Some((index, link.peers.iter().position(is_it)?)))?;
-        self.garbage.push(self.links[index].peers.swap_remove(at).interest);
+            .find_map(|(index, link)| Some((index, link.peers.iter().position(has_id)?)))?;
+        self.garbage.push(self.links[index].peers.swap_remove(at).subscriptions);
         self.links[index].peers.is_empty().then(|| self.links.swap_remove(index))
     }
 
     /// Sets the size limit of each link's send queue. 0 selects [`QUEUE_BYTES_MAX`].
-    pub fn limit_queues(&mut self, bytes: u64) {
+    pub fn set_queue_limit(&mut self, bytes: u64) {
         self.queue_bytes_max =
             if bytes == 0 { QUEUE_BYTES_MAX } else { usize::try_from(bytes).unwrap_or(usize::MAX) };
     }
@@ -125,44 +125,47 @@ impl Peers {
     }
 
     /// Records that a link has closed.
-    pub fn end(&mut self, link: EndedLink) {
-        self.ended.push(link);
+    pub fn record_closed(&mut self, link: ClosedLink) {
+        self.closed.push(link);
     }
 
-    /// Returns whether [`Peers::take_ended`] has anything to return.
-    pub fn have_ended(&self) -> bool {
-        !self.ended.is_empty()
+    /// Returns whether [`Peers::take_closed`] has anything to return.
+    pub fn has_closed_links(&self) -> bool {
+        !self.closed.is_empty()
     }
 
     /// Takes the links that have closed since the last call.
-    pub fn take_ended(&mut self) -> Vec<EndedLink> {
-        std::mem::take(&mut self.ended)
+    pub fn take_closed(&mut self) -> Vec<ClosedLink> {
+        std::mem::take(&mut self.closed)
     }
 
     /// Does one step of freeing removed or stale subscriptions. Returns false if there was nothing to do.
-    pub fn tidy(&mut self) -> bool {
-        if let Some(interest) = self.garbage.last_mut() {
-            if !interest.dissolve() {
+    pub fn cleanup_step(&mut self) -> bool {
+        if let Some(subscriptions) = self.garbage.last_mut() {
+            if !subscriptions.free_step() {
                 self.garbage.pop();
             }
             return true;
         }
-        self.links.iter_mut().flat_map(|link| &mut link.peers).any(|peer| peer.interest.tidy())
+        self.links
+            .iter_mut()
+            .flat_map(|link| &mut link.peers)
+            .any(|peer| peer.subscriptions.purge_stale_step())
     }
 
     /// Queues a message for the peers that subscribe to it.
     #[inline]
     pub fn publish(&mut self, topic: Topic, channel: &[u8], message: &[u8]) {
         if !self.links.is_empty() {
-            self.publish_to_some(topic, channel, message);
+            self.publish_to_links(topic, channel, message);
         }
     }
 
-    fn publish_to_some(&mut self, topic: Topic, channel: &[u8], message: &[u8]) {
+    fn publish_to_links(&mut self, topic: Topic, channel: &[u8], message: &[u8]) {
         let published = Published { topic, hash: self.hasher.hash(channel), channel, message };
         let (mut header, mut shared) = (None, None);
         for link in &mut self.links {
-            if !link.address(&published) {
+            if !link.mark_recipients(&published) {
                 continue;
             }
             let Some(header) = header.get_or_insert_with(|| message_header(topic, channel, message)) else {
@@ -172,16 +175,16 @@ impl Peers {
             if message.len() >= SHARED_BYTES_MIN && shared.is_none() {
                 shared = Some(Arc::new(message.to_vec()));
             }
-            let is_sent = link.push([&header[..], channel], message, shared.as_ref(), self.queue_bytes_max);
-            self.dropped += u64::from(!is_sent);
+            let is_queued = link.push([&header[..], channel], message, shared.as_ref(), self.queue_bytes_max);
+            self.dropped += u64::from(!is_queued);
             self.has_unsent = true;
         }
     }
 }
 
-fn interest_among<'a>(links: &'a mut [Link], node_id: &str) -> Option<&'a mut Interest> {
+fn find_subscriptions<'a>(links: &'a mut [Link], node_id: &str) -> Option<&'a mut PeerSubscriptions> {
     let mut peers = links.iter_mut().flat_map(|link| &mut link.peers);
-    peers.find(|peer| peer.node_id == node_id).map(|peer| &mut peer.interest)
+    peers.find(|peer| peer.node_id == node_id).map(|peer| &mut peer.subscriptions)
 }
 
 #[cfg(test)]
@@ -190,7 +193,7 @@ mod tests {
     use super::*;
 
     /// Drains a link's queue into readable lines: each batch's recipients, followed by its messages.
-    fn waiting(peers: &mut Peers, name: &str) -> Vec<String> {
+    fn drain_queue(peers: &mut Peers, name: &str) -> Vec<String> {
         let link = peers.find(name).unwrap();
         link.close_batch();
         let bytes = link.queue.io_slices().iter().flat_map(|piece| piece.to_vec()).collect::<Vec<_>>();
@@ -198,7 +201,7 @@ mod tests {
         let (mut at, mut batch_end, mut found) = (0, 0, Vec::new());
         while let Ok(Some((frame, length))) = parse(&bytes[at..]) {
             at += length;
-            let words = match frame {
+            let line = match frame {
                 Frame::Message { channel, message, .. } => [channel, b" ", message].concat(),
                 Frame::Batch { node_ids, bytes } => {
                     assert_eq!(at - length, batch_end);
@@ -207,7 +210,7 @@ mod tests {
                 }
                 Frame::Hello { .. } => panic!("unexpected hello frame in a send queue"),
             };
-            found.push(String::from_utf8_lossy(&words).into_owned());
+            found.push(String::from_utf8_lossy(&line).into_owned());
         }
         assert_eq!((at, batch_end), (bytes.len(), bytes.len()));
         found
@@ -215,7 +218,7 @@ mod tests {
 
     /// Updates a peer's subscriptions, using its node id as the link name.
     fn change(peers: &mut Peers, node_id: &str, topic: Topic, added: &[&[u8]], removed: &[&[u8]]) {
-        peers.change_interest(node_id, node_id, topic, added, removed);
+        peers.update_subscriptions(node_id, node_id, topic, added, removed);
     }
 
     fn publish(peers: &mut Peers, channels: &[&str]) {
@@ -232,34 +235,34 @@ mod tests {
         change(&mut peers, "b", Topic::Shard, &[b"news"], &[]);
         publish(&mut peers, &["news", "no", "yes", "x"]);
         peers.publish(Topic::Shard, b"news", b"y");
-        assert_eq!(waiting(&mut peers, "a"), ["for a", "news x", "no x", "yes x"]);
-        assert_eq!(waiting(&mut peers, "b"), ["for b", "news y"]);
+        assert_eq!(drain_queue(&mut peers, "a"), ["for a", "news x", "no x", "yes x"]);
+        assert_eq!(drain_queue(&mut peers, "b"), ["for b", "news y"]);
         change(&mut peers, "a", Topic::Channel, &[], &[b"news"]);
         change(&mut peers, "a", Topic::Pattern, &[], &[b"n*", b"*s"]);
         publish(&mut peers, &["news", "other"]);
-        assert_eq!(waiting(&mut peers, "a"), ["for a", "other x"]);
+        assert_eq!(drain_queue(&mut peers, "a"), ["for a", "other x"]);
     }
 
     #[test]
     fn peers_on_one_link_share_a_batch_that_lists_its_recipients() {
         let mut peers = Peers::default();
         for (node_id, channel) in [("a", "one"), ("b", "both"), ("c", "both"), ("c", "one"), ("d", "other")] {
-            peers.change_interest(node_id, "far", Topic::Channel, &[channel.as_bytes()], &[]);
+            peers.update_subscriptions(node_id, "far", Topic::Channel, &[channel.as_bytes()], &[]);
         }
         publish(&mut peers, &["both", "none"]);
-        assert_eq!(waiting(&mut peers, "far"), ["for b c", "both x"]);
+        assert_eq!(drain_queue(&mut peers, "far"), ["for b c", "both x"]);
         // Short messages share a batch, and a subscriber to any of them receives all.
         publish(&mut peers, &["other", "one"]);
-        assert_eq!(waiting(&mut peers, "far"), ["for a c d", "other x", "one x"]);
+        assert_eq!(drain_queue(&mut peers, "far"), ["for a c d", "other x", "one x"]);
         // A long message gets its own batch.
         publish(&mut peers, &["other"]);
         peers.publish(Topic::Channel, b"both", &[b'y'; 40_000]);
         publish(&mut peers, &["one"]);
-        let found = waiting(&mut peers, "far");
+        let found = drain_queue(&mut peers, "far");
         let long = format!("both {}", "y".repeat(40_000));
         assert_eq!(found, ["for d", "other x", "for b c", &long, "for a c", "one x"]);
         // The link is kept until its last peer is removed.
-        let are_last = ["a", "b", "c", "d", "d"].map(|node_id| peers.forget(node_id).is_some());
+        let are_last = ["a", "b", "c", "d", "d"].map(|node_id| peers.remove(node_id).is_some());
         assert_eq!(are_last, [false, false, false, true, false]);
     }
 
@@ -268,14 +271,14 @@ mod tests {
         let mut peers = Peers::default();
         change(&mut peers, "a", Topic::Channel, &[b"old", b"both"], &[]);
         change(&mut peers, "a", Topic::Pattern, &[b"o?d"], &[]);
-        peers.interest_of("a").unwrap().renew();
+        peers.subscriptions_of("a").unwrap().begin_resync();
         change(&mut peers, "a", Topic::Channel, &[b"both", b"new"], &[]);
         publish(&mut peers, &["old", "both", "new"]);
-        assert_eq!(waiting(&mut peers, "a"), ["for a", "old x", "both x", "new x"]);
-        peers.interest_of("a").unwrap().complete();
-        while peers.tidy() {}
+        assert_eq!(drain_queue(&mut peers, "a"), ["for a", "old x", "both x", "new x"]);
+        peers.subscriptions_of("a").unwrap().finish_resync();
+        while peers.cleanup_step() {}
         publish(&mut peers, &["old", "both", "new"]);
-        assert_eq!(waiting(&mut peers, "a"), ["for a", "both x", "new x"]);
+        assert_eq!(drain_queue(&mut peers, "a"), ["for a", "both x", "new x"]);
     }
 
     #[test]
@@ -284,12 +287,12 @@ mod tests {
         let names: Vec<Vec<u8>> = (0..3_000).map(|number| format!("name:{number}").into_bytes()).collect();
         let names: Vec<&[u8]> = names.iter().map(Vec::as_slice).collect();
         change(&mut peers, "a", Topic::Channel, &names, &[]);
-        assert!(peers.forget("a").is_some() && peers.forget("a").is_none());
+        assert!(peers.remove("a").is_some() && peers.remove("a").is_none());
         publish(&mut peers, &["name:1"]);
-        assert!((0..).find(|_| !peers.tidy()).unwrap() > 1_000);
+        assert!((0..).find(|_| !peers.cleanup_step()).unwrap() > 1_000);
         change(&mut peers, "a", Topic::Channel, &[b"x"], &[]);
         publish(&mut peers, &["name:1", "x"]);
-        assert_eq!(waiting(&mut peers, "a"), ["for a", "x x"]);
+        assert_eq!(drain_queue(&mut peers, "a"), ["for a", "x x"]);
     }
 
     #[test]
@@ -304,7 +307,7 @@ mod tests {
                 && link.queue.len() > QUEUE_BYTES_MAX
                 && link.queue.len() < QUEUE_BYTES_MAX + (11 << 20)
         );
-        link.lose();
+        link.mark_lost();
         assert_eq!(peers.dropped, 3);
         publish(&mut peers, &["x"]);
         peers.publish(Topic::Channel, b"x", &vec![0; 33 << 20]);

@@ -8,7 +8,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use super::replay::Replay;
-use crate::aof::{LoadError, begins_with_image, cut};
+use crate::aof::{LoadError, has_rdb_magic, truncate};
 use crate::rdb::read::{LoadOptions, Loader};
 use crate::rdb::write::ReplicationInfo;
 use crate::replication::place_of;
@@ -20,13 +20,13 @@ pub const READ_BYTES: usize = 256 << 10;
 
 /// Describes an incomplete tail that was truncated during loading.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CutTail {
+pub struct TruncatedTail {
     pub path: PathBuf,
     pub valid_bytes: u64,
     pub lost_bytes: u64,
 }
 
-impl fmt::Display for CutTail {
+impl fmt::Display for TruncatedTail {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
@@ -44,31 +44,31 @@ pub struct AofLoad {
     files: Vec<PathBuf>,
     /// The index of the next file to open.
     next: usize,
-    open: Option<Open>,
+    open: Option<OpenFile>,
     /// Whether an incomplete command at the end of the last file may be truncated (`aof-load-truncated`).
-    cut_tail: bool,
+    allow_truncation: bool,
     /// True if no other server has appended to the files.
-    is_ours: bool,
+    is_exclusive: bool,
     pub loaded_bytes: u64,
     pub total_bytes: u64,
     pub keys_loaded: u64,
     /// The tail that was truncated, if any. Set when loading ends.
-    pub cut: Option<CutTail>,
+    pub truncated: Option<TruncatedTail>,
     /// The replication position of the loaded data, if known.
-    place: Option<LoadedPlace>,
+    position: Option<LoadedPosition>,
     buffer: Vec<u8>,
 }
 
 /// The replication position of loaded data, and the stream tail that precedes it.
-pub(super) struct LoadedPlace {
-    pub place: ReplicationInfo,
+pub(super) struct LoadedPosition {
+    pub position: ReplicationInfo,
     pub tail: Option<StreamTail>,
 }
 
 /// The tail of the replication stream in a file, as byte ranges separated by annotations.
 pub(super) struct StreamTail {
     path: PathBuf,
-    pieces: Vec<Range<u64>>,
+    ranges: Vec<Range<u64>>,
 }
 
 impl StreamTail {
@@ -78,14 +78,14 @@ impl StreamTail {
     }
 
     fn try_read(&self, bytes_max: u64) -> io::Result<Vec<u8>> {
-        let total: u64 = self.pieces.iter().map(|piece| piece.end - piece.start).sum();
-        let mut passed_over = total.saturating_sub(bytes_max);
-        let mut bytes = vec![0; (total - passed_over) as usize];
+        let total: u64 = self.ranges.iter().map(|range| range.end - range.start).sum();
+        let mut skip_bytes = total.saturating_sub(bytes_max);
+        let mut bytes = vec![0; (total - skip_bytes) as usize];
         let (file, mut at) = (File::open(&self.path)?, 0);
-        for piece in &self.pieces {
-            let start = piece.end.min(piece.start + passed_over);
-            passed_over -= start - piece.start;
-            let length = (piece.end - start) as usize;
+        for range in &self.ranges {
+            let start = range.end.min(range.start + skip_bytes);
+            skip_bytes -= start - range.start;
+            let length = (range.end - start) as usize;
             file.read_exact_at(&mut bytes[at..at + length], start)?;
             at += length;
         }
@@ -93,7 +93,7 @@ impl StreamTail {
     }
 }
 
-struct Open {
+struct OpenFile {
     file: File,
     /// The number of bytes read so far.
     offset: u64,
@@ -108,11 +108,11 @@ enum Stage {
 }
 
 impl AofLoad {
-    /// Prepares to load `files` in order. `is_ours` means that no other server has appended to them.
+    /// Prepares to load `files` in order. `is_exclusive` means that no other server has appended to them.
     ///
     /// # Errors
     /// Fails if a file does not exist.
-    pub fn new(files: Vec<PathBuf>, cut_tail: bool, is_ours: bool) -> Result<Self, LoadError> {
+    pub fn new(files: Vec<PathBuf>, allow_truncation: bool, is_exclusive: bool) -> Result<Self, LoadError> {
         let mut total_bytes = 0;
         for path in &files {
             let data = path.metadata().map_err(|error| LoadError::Io { path: path.clone(), error })?;
@@ -123,20 +123,20 @@ impl AofLoad {
             files,
             next: 0,
             open: None,
-            cut_tail,
-            is_ours,
+            allow_truncation,
+            is_exclusive,
             loaded_bytes: 0,
             total_bytes,
             keys_loaded: 0,
-            cut: None,
-            place: None,
+            truncated: None,
+            position: None,
             buffer,
         })
     }
 
     /// Takes the replication position after loading has finished.
-    pub(super) fn take_place(&mut self) -> Option<LoadedPlace> {
-        self.place.take()
+    pub(super) fn take_position(&mut self) -> Option<LoadedPosition> {
+        self.position.take()
     }
 
     /// Loads up to 256 KiB more. Returns false when all files are loaded.
@@ -151,7 +151,7 @@ impl AofLoad {
                 return Ok(false);
             };
             let file = File::open(path).map_err(|error| LoadError::Io { path: path.clone(), error })?;
-            self.open = Some(Open { file, offset: 0, stage: Stage::Unknown });
+            self.open = Some(OpenFile { file, offset: 0, stage: Stage::Unknown });
             self.next += 1;
             return Ok(true);
         };
@@ -167,7 +167,7 @@ impl AofLoad {
         let start = open.offset;
         open.offset += count as u64;
         if matches!(open.stage, Stage::Unknown) {
-            open.stage = if begins_with_image(bytes) {
+            open.stage = if has_rdb_magic(bytes) {
                 Stage::Rdb(Box::new(Loader::new(options(core))))
             } else {
                 Stage::Commands(Box::new(Replay::new(core, 0)))
@@ -181,7 +181,7 @@ impl AofLoad {
             // Commands may follow an RDB preamble, and may start exactly at the next chunk.
             if at > 0 && loader.is_finished() {
                 loader.log_skipped(path.display());
-                core.server.libraries = Libraries::of(loader.take_libraries()).0;
+                core.server.libraries = Libraries::from_sources(loader.take_libraries()).0;
             }
             if at < count {
                 open.stage = Stage::Commands(Box::new(Replay::new(core, start + at as u64)));
@@ -190,53 +190,58 @@ impl AofLoad {
         if let Stage::Commands(replay) = &mut open.stage
             && let Err(error) = replay.feed(core, &bytes[at..])
         {
-            if let Some((offset, command)) = replay.take_not_run() {
-                return Err(LoadError::NotRun { path, offset, command: Box::new(command) });
+            if let Some((offset, command)) = replay.take_rejected() {
+                return Err(LoadError::Rejected { path, offset, command: Box::new(command) });
             }
-            if !replay.is_cut_off(&path).map_err(|error| LoadError::Io { path: path.clone(), error })? {
+            if !replay.is_torn_write(&path).map_err(|error| LoadError::Io { path: path.clone(), error })? {
                 return Err(LoadError::Commands { path, error });
             }
-            self.cut_off(&path, replay)?;
+            self.truncate_tail(&path, replay)?;
             return Ok(true);
         }
         self.open = Some(open);
         Ok(true)
     }
 
-    fn end_file(&mut self, path: &Path, open: &Open) -> Result<(), LoadError> {
+    fn end_file(&mut self, path: &Path, open: &OpenFile) -> Result<(), LoadError> {
         match &open.stage {
             Stage::Unknown => Ok(()),
             Stage::Rdb(loader) => {
-                self.place = place_of(loader).map(|place| LoadedPlace { place, tail: None });
+                self.position = place_of(loader).map(|position| LoadedPosition { position, tail: None });
                 loader.finish().map_err(|error| LoadError::Rdb { path: path.to_owned(), error })
             }
-            Stage::Commands(replay) if replay.is_halfway() => self.cut_off(path, replay),
+            Stage::Commands(replay) if replay.has_partial_command() => self.truncate_tail(path, replay),
             Stage::Commands(replay) => {
-                self.note_place(path, replay);
+                self.record_position(path, replay);
                 Ok(())
             }
         }
     }
 
-    fn note_place(&mut self, path: &Path, replay: &Replay) {
+    fn record_position(&mut self, path: &Path, replay: &Replay) {
         let end = replay.valid_bytes();
-        self.place = replay.position().place_at(end, self.is_ours).map(|place| LoadedPlace {
-            place: ReplicationInfo { db: Some(replay.db()), ..place },
-            tail: Some(StreamTail { path: path.to_owned(), pieces: replay.position().tail_at(end) }),
-        });
+        self.position =
+            replay.position().position_at(end, self.is_exclusive).map(|position| LoadedPosition {
+                position: ReplicationInfo { db: Some(replay.db()), ..position },
+                tail: Some(StreamTail {
+                    path: path.to_owned(),
+                    ranges: replay.position().tail_ranges_at(end),
+                }),
+            });
     }
 
     /// Truncates the incomplete tail of the current file, if that is allowed.
-    fn cut_off(&mut self, path: &Path, replay: &Replay) -> Result<(), LoadError> {
+    fn truncate_tail(&mut self, path: &Path, replay: &Replay) -> Result<(), LoadError> {
         let valid_bytes = replay.valid_bytes();
         let is_last = self.next == self.files.len();
-        if !is_last || !self.cut_tail {
+        if !is_last || !self.allow_truncation {
             return Err(LoadError::Truncated { path: path.to_owned(), valid_bytes, is_last });
         }
-        self.note_place(path, replay);
+        self.record_position(path, replay);
         let length =
-            cut(path, valid_bytes).map_err(|error| LoadError::Io { path: path.to_owned(), error })?;
-        self.cut = Some(CutTail { path: path.to_owned(), valid_bytes, lost_bytes: length - valid_bytes });
+            truncate(path, valid_bytes).map_err(|error| LoadError::Io { path: path.to_owned(), error })?;
+        self.truncated =
+            Some(TruncatedTail { path: path.to_owned(), valid_bytes, lost_bytes: length - valid_bytes });
         Ok(())
     }
 }
@@ -252,5 +257,5 @@ fn read(file: &mut File, buffer: &mut [u8]) -> io::Result<usize> {
 
 /// Returns the options for loading an RDB base. Expired keys are kept until a later command deletes them.
 fn options(core: &Core) -> LoadOptions {
-    LoadOptions::of(&core.server.config, i64::MIN)
+    LoadOptions::from_config(&core.server.config, i64::MIN)
 }

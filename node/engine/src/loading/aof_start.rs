@@ -2,70 +2,72 @@
 
 use std::path::Path;
 
-use super::aof_files::{AofLoad, LoadedPlace};
-use crate::aof::{Directory, Origin, StartError, place};
+use super::aof_files::{AofLoad, LoadedPosition};
+use crate::aof::{Directory, Origin, StartError, aof_paths};
 use crate::config::Config;
-use crate::image::Purpose;
 use crate::log_lines;
 use crate::server::aof;
-use crate::server::images::cancel;
+use crate::server::snapshots::cancel;
 use crate::server::{Core, Job, LoadCause, LoadError, Progress};
+use crate::snapshot::Purpose;
 
 /// The startup job that loads the AOF's files and then starts the writer thread.
 pub struct AofStart {
     /// If true, the node resumes the replication history of the loaded data.
-    resumes: bool,
+    resume_replication: bool,
     /// `None` once the job has finished.
     directory: Option<Directory>,
     load: AofLoad,
 }
 
 impl AofStart {
-    /// Opens the AOF directory. With `resumes`, replication resumes from the position at the end of the
+    /// Opens the AOF directory. With `resume_replication`, replication resumes from the position at the end of the
     /// files. If `dump` is given, that RDB file replaces all of them.
     ///
     /// # Errors
     /// Fails if the manifest is corrupt or lists a missing file, or if `dump` cannot be made the base.
-    pub fn open(config: &Config, resumes: bool, dump: Option<&Path>) -> Result<Self, StartError> {
+    pub fn open(config: &Config, resume_replication: bool, dump: Option<&Path>) -> Result<Self, StartError> {
         if let Some(dump) = dump {
-            Directory::fresh(place(config)).adopt_dump(dump).map_err(StartError::Begin)?;
+            Directory::open_unchecked(aof_paths(config)).adopt_dump(dump).map_err(StartError::Open)?;
         }
-        let (directory, origin) = Directory::open(place(config)).map_err(StartError::Directory)?;
+        let (directory, origin) = Directory::open(aof_paths(config)).map_err(StartError::Directory)?;
         match origin {
             Origin::Manifest | Origin::New => {}
-            Origin::OldFile => log_lines::add(
+            Origin::LegacyAof => log_lines::add(
                 "found a single-file append only file from before Redis 7: using it as the base",
             ),
             Origin::Dump => {
                 log_lines::add("found an RDB file but no append only file: using the RDB file as the base")
             }
         }
-        let (files, is_ours) = (directory.replayed(), directory.manifest().is_ours());
-        let load = AofLoad::new(files, config.aof.load_truncated, is_ours).map_err(StartError::Load)?;
-        Ok(Self { resumes, directory: Some(directory), load })
+        let (files, is_exclusive) = (directory.replay_paths(), directory.manifest().is_exclusive());
+        let load = AofLoad::new(files, config.aof.load_truncated, is_exclusive).map_err(StartError::Load)?;
+        Ok(Self { resume_replication, directory: Some(directory), load })
     }
 
     /// Resumes replication and appending after the files have been loaded.
     fn finish(&mut self, core: &mut Core) -> Result<(), StartError> {
         let Some(directory) = self.directory.take() else { return Ok(()) };
-        if let Some(cut) = &self.load.cut {
-            log_lines::add(&cut.to_string());
+        if let Some(truncated) = &self.load.truncated {
+            log_lines::add(&truncated.to_string());
         }
-        if let Some(LoadedPlace { place, tail }) = self.load.take_place().filter(|_| self.resumes) {
+        if let Some(LoadedPosition { position, tail }) =
+            self.load.take_position().filter(|_| self.resume_replication)
+        {
             let backlog_bytes = core.server.config.backlog_bytes();
-            core.resume(place, &tail.map(|tail| tail.read(backlog_bytes)).unwrap_or_default());
+            core.resume(position, &tail.map(|tail| tail.read(backlog_bytes)).unwrap_or_default());
         }
-        if !core.server.config.aof.on {
+        if !core.server.config.aof.enabled {
             // The AOF is disabled. It was loaded only because it is more recent than the RDB file.
             return Ok(());
         }
         let Core { keyspace, server, .. } = core;
-        server.pass_unrecorded(keyspace);
+        server.skip_streamless_changes(keyspace);
         let (fsync, offset) = (server.config.aof.fsync, server.stream.log.end());
-        server.aof.begin(directory, false, fsync, offset).map_err(StartError::Begin)?;
+        server.aof.start(directory, false, fsync, offset).map_err(StartError::Open)?;
         server.update_stream(keyspace);
-        server.set_timestamp();
-        server.aof.begin_file(server.replication_info(keyspace), server.stream_db());
+        server.set_aof_timestamp();
+        server.aof.write_file_header(server.replication_info(keyspace), server.stream_db());
         Ok(())
     }
 
@@ -80,8 +82,8 @@ impl AofStart {
 impl Job for AofStart {
     fn step(&mut self, core: &mut Core) -> Result<bool, LoadError> {
         self.advance(core).map_err(|error| {
-            let place = place(&core.server.config);
-            LoadError { path: place.dir.join(place.folder), cause: LoadCause::Aof(error) }
+            let paths = aof_paths(&core.server.config);
+            LoadError { path: paths.dir.join(paths.folder), cause: LoadCause::Aof(error) }
         })
     }
 
@@ -112,7 +114,7 @@ impl Core {
     /// See [`StartError`]. The data loaded before the error remains, and appending stays off.
     pub fn reload_aof(&mut self) -> Result<(), StartError> {
         let Self { keyspace, server, .. } = self;
-        aof::abandon(keyspace, server);
+        aof::abort_rewrite(keyspace, server);
         cancel(keyspace, server, Purpose::Save);
         server.aof.end(&server.stream.log, server.replication_info(keyspace));
         let expiry_mode = keyspace.expiry_mode;
@@ -126,7 +128,7 @@ impl Core {
     /// Flushes and fsyncs the AOF, then stops appending.
     pub fn stop_aof(&mut self) {
         let Self { keyspace, server, .. } = self;
-        server.aof.stop_task();
+        server.aof.cancel_task();
         server.aof.end(&server.stream.log, server.replication_info(keyspace));
     }
 }

@@ -24,7 +24,7 @@ pub struct RdbFile {
     buffer: Vec<u8>,
     at: usize,
     /// The number of function libraries in the file that were invalid and were dropped.
-    libraries_lost: u64,
+    invalid_libraries: u64,
 }
 
 impl RdbFile {
@@ -44,7 +44,7 @@ impl RdbFile {
             loader,
             buffer: Vec::new(),
             at: 0,
-            libraries_lost: 0,
+            invalid_libraries: 0,
         })
     }
 
@@ -53,13 +53,13 @@ impl RdbFile {
         self.at = 0;
         let read = (&self.file).take(READ_BYTES as u64).read_to_end(&mut self.buffer);
         match read {
-            Ok(0) => self.loader.finish().map_err(|error| self.damaged(error)),
+            Ok(0) => self.loader.finish().map_err(|error| self.rdb_error(error)),
             Ok(_) => Ok(()),
             Err(error) => Err(LoadError { path: self.path.clone(), cause: LoadCause::Io(error) }),
         }
     }
 
-    fn damaged(&self, error: RdbError) -> LoadError {
+    fn rdb_error(&self, error: RdbError) -> LoadError {
         LoadError { path: self.path.clone(), cause: LoadCause::Rdb(error) }
     }
 }
@@ -71,15 +71,16 @@ impl Job for RdbFile {
         }
         let end = self.buffer.len().min(self.at + STEP_BYTES);
         let consumed = self.loader.feed(&self.buffer[self.at..end], &mut core.keyspace);
-        self.at += consumed.map_err(|error| self.damaged(error))?;
+        self.at += consumed.map_err(|error| self.rdb_error(error))?;
         if !self.loader.is_finished() {
             return Ok(false);
         }
-        self.loader.check_length(self.total_bytes).map_err(|error| self.damaged(error))?;
+        self.loader.check_length(self.total_bytes).map_err(|error| self.rdb_error(error))?;
         self.loader.log_skipped(self.path.display());
-        (core.server.libraries, self.libraries_lost) = Libraries::of(self.loader.take_libraries());
-        if let Some(place) = place_of(&self.loader) {
-            core.resume(place, &[]);
+        (core.server.libraries, self.invalid_libraries) =
+            Libraries::from_sources(self.loader.take_libraries());
+        if let Some(position) = place_of(&self.loader) {
+            core.resume(position, &[]);
         }
         Ok(true)
     }
@@ -93,7 +94,7 @@ impl Job for RdbFile {
             loaded_bytes: self.loader.offset(),
             keys_loaded: counts.keys,
             keys_expired: counts.expired,
-            ignored: self.libraries_lost,
+            ignored: self.invalid_libraries,
         }
     }
 }

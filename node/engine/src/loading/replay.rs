@@ -3,11 +3,11 @@
 use std::io;
 use std::path::Path;
 
-use crate::aof::{CommandReader, Position, ReplayError};
+use crate::aof::{CommandReader, PositionTracker, ReplayError};
 use crate::clients::{ClientKey, Session};
 use crate::dispatch;
 use crate::keyspace::ExpiryMode;
-use crate::replication::NotRun;
+use crate::replication::UnappliedCommand;
 use crate::resp::{ArgStore, Args, Protocol, Reply, StoredArgs};
 use crate::server::Core;
 
@@ -23,15 +23,15 @@ pub struct Replay {
 struct Runner {
     session: Session,
     reply: Reply,
-    transaction: Option<Queued>,
+    transaction: Option<OpenTransaction>,
     commands: u64,
     /// The command that was rejected, with its file offset or that of its transaction.
-    not_run: Option<(u64, NotRun)>,
+    rejected: Option<(u64, UnappliedCommand)>,
 }
 
 /// A transaction whose `EXEC` has not been read yet.
 #[derive(Default)]
-struct Queued {
+struct OpenTransaction {
     /// The file offset of its `MULTI`.
     offset: u64,
     store: ArgStore,
@@ -44,10 +44,10 @@ impl Replay {
         // Expirations are logged as explicit deletions. Until one is read, the key existed when the command
         // ran.
         core.keyspace.expiry_mode = ExpiryMode::Ignore;
-        let key = ClientKey { index: u32::MAX, stamp: 0 };
+        let key = ClientKey { index: u32::MAX, generation: 0 };
         let session = Session::new(0, key, -1, String::new(), String::new(), core.server.now);
         let reply = Reply::new(Protocol::Resp2);
-        let runner = Runner { session, reply, transaction: None, commands: 0, not_run: None };
+        let runner = Runner { session, reply, transaction: None, commands: 0, rejected: None };
         Self { reader: CommandReader::new(offset), runner }
     }
 
@@ -58,7 +58,7 @@ impl Replay {
     /// commands have been executed.
     pub fn feed(&mut self, core: &mut Core, bytes: &[u8]) -> Result<(), ReplayError> {
         let runner = &mut self.runner;
-        self.reader.feed(bytes, &mut |offset, args| runner.take(core, offset, args))
+        self.reader.feed(bytes, &mut |offset, args| runner.handle(core, offset, args))
     }
 
     /// Returns the end of the last complete command, or the start of the unfinished transaction. Later bytes
@@ -68,8 +68,8 @@ impl Replay {
     }
 
     /// Returns true if a command or transaction has been read only in part.
-    pub fn is_halfway(&self) -> bool {
-        self.runner.transaction.is_some() || self.reader.is_halfway()
+    pub fn has_partial_command(&self) -> bool {
+        self.runner.transaction.is_some() || self.reader.has_partial_command()
     }
 
     /// After a parse error, returns true if the rest of the file looks like a torn write rather than
@@ -77,12 +77,12 @@ impl Replay {
     ///
     /// # Errors
     /// Fails if the file cannot be read.
-    pub fn is_cut_off(&self, path: &Path) -> io::Result<bool> {
-        self.reader.is_cut_off(path)
+    pub fn is_torn_write(&self, path: &Path) -> io::Result<bool> {
+        self.reader.is_torn_write(path)
     }
 
     /// Returns the tracker of the replication position.
-    pub(super) fn position(&self) -> &Position {
+    pub(super) fn position(&self) -> &PositionTracker {
         self.reader.position()
     }
 
@@ -92,24 +92,24 @@ impl Replay {
     }
 
     /// Takes the command that was rejected, if any, with its file offset or that of its transaction.
-    pub fn take_not_run(&mut self) -> Option<(u64, NotRun)> {
-        self.runner.not_run.take()
+    pub fn take_rejected(&mut self) -> Option<(u64, UnappliedCommand)> {
+        self.runner.rejected.take()
     }
 }
 
 impl Runner {
-    fn take(&mut self, core: &mut Core, offset: u64, args: Args<'_>) -> Result<(), String> {
+    fn handle(&mut self, core: &mut Core, offset: u64, args: Args<'_>) -> Result<(), String> {
         let name = args.get(0);
         if name.eq_ignore_ascii_case(b"MULTI") {
             if self.transaction.is_some() {
                 return Err("MULTI within MULTI".to_owned());
             }
-            self.transaction = Some(Queued { offset, ..Queued::default() });
+            self.transaction = Some(OpenTransaction { offset, ..OpenTransaction::default() });
             return Ok(());
         }
         if name.eq_ignore_ascii_case(b"EXEC") {
             let queued = self.transaction.take().ok_or("EXEC without MULTI")?;
-            let Queued { offset, store, commands } = queued;
+            let OpenTransaction { offset, store, commands } = queued;
             return commands.iter().try_for_each(|stored| self.apply(core, offset, store.get(*stored)));
         }
         match &mut self.transaction {
@@ -123,14 +123,14 @@ impl Runner {
 
     fn apply(&mut self, core: &mut Core, offset: u64, args: Args<'_>) -> Result<(), String> {
         // A replica's AOF is its primary's stream, which includes replication control commands.
-        if [&b"REPLCONF"[..], b"PING"].iter().any(|word| args.get(0).eq_ignore_ascii_case(word)) {
+        if [&b"REPLCONF"[..], b"PING"].iter().any(|name| args.get(0).eq_ignore_ascii_case(name)) {
             return Ok(());
         }
         self.commands += 1;
         dispatch::replay(core, &mut self.session, &mut self.reply, args).map_err(|error| {
-            let not_run = core.server.not_run(args, &error);
-            let reason = not_run.to_string();
-            self.not_run = Some((offset, not_run));
+            let rejected = core.server.describe_unapplied(args, &error);
+            let reason = rejected.to_string();
+            self.rejected = Some((offset, rejected));
             reason
         })
     }
@@ -158,10 +158,10 @@ mod tests {
         bytes
     }
 
-    fn replayed(pieces: &[&[u8]]) -> (Node, Result<Replay, ReplayError>) {
-        let mut node = Node::alone();
+    fn replayed(chunks: &[&[u8]]) -> (Node, Result<Replay, ReplayError>) {
+        let mut node = Node::standalone();
         let mut replay = Replay::new(&mut node.core, 0);
-        let result = pieces.iter().try_for_each(|piece| replay.feed(&mut node.core, piece));
+        let result = chunks.iter().try_for_each(|chunk| replay.feed(&mut node.core, chunk));
         (node, result.map(|()| replay))
     }
 
@@ -201,11 +201,11 @@ mod tests {
 
     #[test]
     fn transaction_without_exec_has_no_effect() {
-        let whole = file(&["SELECT 0", "SET a 1"]);
-        let bytes = [whole.clone(), file(&["MULTI", "SET a 2", "SET b 2"])].concat();
+        let complete = file(&["SELECT 0", "SET a 1"]);
+        let bytes = [complete.clone(), file(&["MULTI", "SET a 2", "SET b 2"])].concat();
         let (mut node, replay) = replayed(&[&bytes]);
         let replay = replay.unwrap();
-        assert_eq!((replay.valid_bytes(), replay.is_halfway()), (whole.len() as u64, true));
+        assert_eq!((replay.valid_bytes(), replay.has_partial_command()), (complete.len() as u64, true));
         node.expect(&[("GET a", "$1\r\n1\r\n"), ("DBSIZE", ":1\r\n")]);
     }
 
@@ -255,10 +255,10 @@ mod tests {
             let mut cuts: Vec<usize> = cuts.into_iter().map(|cut| cut.min(bytes.len())).collect();
             cuts.extend([0, bytes.len()]);
             cuts.sort_unstable();
-            let pieces: Vec<&[u8]> = cuts.windows(2).map(|pair| &bytes[pair[0]..pair[1]]).collect();
-            let (mut node, replay) = replayed(&pieces);
+            let chunks: Vec<&[u8]> = cuts.windows(2).map(|pair| &bytes[pair[0]..pair[1]]).collect();
+            let (mut node, replay) = replayed(&chunks);
             let replay = replay.unwrap();
-            prop_assert_eq!((replay.valid_bytes(), replay.is_halfway()), (bytes.len() as u64, false));
+            prop_assert_eq!((replay.valid_bytes(), replay.has_partial_command()), (bytes.len() as u64, false));
             prop_assert_eq!(replay.runner.commands, values.len() as u64);
             for key in 0..5 {
                 let last = values.iter().rev().find(|(other, _)| *other == key);

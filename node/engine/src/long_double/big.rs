@@ -4,13 +4,13 @@ use std::cmp::Ordering;
 
 /// Base 2^32 digits, least significant first. The last digit is never zero.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Big(Vec<u32>);
+pub(super) struct BigUint(Vec<u32>);
 
 /// The largest power of ten that fits in 32 bits, and its exponent.
 const CHUNK: u32 = 1_000_000_000;
 const CHUNK_DIGITS: usize = 9;
 
-impl Big {
+impl BigUint {
     pub fn from_u64(value: u64) -> Self {
         let mut big = Self(vec![value as u32, (value >> 32) as u32]);
         big.trim();
@@ -144,15 +144,15 @@ mod tests {
 
     #[test]
     fn bigint_parses_scales_divides_and_formats() {
-        let mut big = Big::from_digits(b"123456789012345678901234567890");
+        let mut big = BigUint::from_digits(b"123456789012345678901234567890");
         big.scale(25);
         let mut text = Vec::new();
         big.clone().push_to(&mut text);
         assert_eq!(text, b"1234567890123456789012345678900000000000000000000000000");
-        let mut divisor = Big::from_u64(10);
+        let mut divisor = BigUint::from_u64(10);
         divisor.scale(24);
         assert_eq!(big.divide(&divisor), (123_456_789_012_345_678_901_234_567_890, false));
-        assert_eq!(Big::from_u64(7).divide(&Big::from_u64(2)), (3, true));
-        assert_eq!(Big::from_u64(1).divide(&Big::from_u64(2)), (0, true));
+        assert_eq!(BigUint::from_u64(7).divide(&BigUint::from_u64(2)), (3, true));
+        assert_eq!(BigUint::from_u64(1).divide(&BigUint::from_u64(2)), (0, true));
     }
 }

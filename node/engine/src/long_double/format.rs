@@ -1,6 +1,6 @@
 //! Redis's human-readable number format: no exponent and up to 17 decimal places.
 
-use super::big::Big;
+use super::big::BigUint;
 use super::{LongDouble, Magnitude};
 
 /// Maximum number of decimal places.
@@ -21,15 +21,15 @@ impl LongDouble {
             out.push(b'-');
         }
         if exponent >= 0 {
-            let mut whole = Big::from_u64(significand);
-            whole.shift_left(exponent.unsigned_abs());
-            return whole.push_to(out);
+            let mut integer_part = BigUint::from_u64(significand);
+            integer_part.shift_left(exponent.unsigned_abs());
+            return integer_part.push_to(out);
         }
-        let (whole, decimals) = split(significand, exponent.unsigned_abs());
-        if self.negative && whole == 0 && decimals == 0 {
+        let (integer_part, decimals) = split(significand, exponent.unsigned_abs());
+        if self.negative && integer_part == 0 && decimals == 0 {
             out.pop();
         }
-        out.extend_from_slice(itoa::Buffer::new().format(whole).as_bytes());
+        out.extend_from_slice(itoa::Buffer::new().format(integer_part).as_bytes());
         if decimals > 0 {
             let digits = format!("{decimals:0DECIMALS$}");
             out.push(b'.');
@@ -45,10 +45,10 @@ fn split(significand: u64, bits: u32) -> (u128, u128) {
         return (0, 0);
     }
     let significand = u128::from(significand);
-    let whole = significand >> bits;
+    let integer_part = significand >> bits;
     let scaled = (significand & ((1 << bits) - 1)) * DECIMALS_SCALE;
     let (rest, half) = (scaled & ((1 << bits) - 1), 1 << (bits - 1));
     let mut decimals = scaled >> bits;
     decimals += u128::from(rest > half || (rest == half && decimals & 1 == 1));
-    (whole + decimals / DECIMALS_SCALE, decimals % DECIMALS_SCALE)
+    (integer_part + decimals / DECIMALS_SCALE, decimals % DECIMALS_SCALE)
 }

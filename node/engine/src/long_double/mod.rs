@@ -60,18 +60,18 @@ impl LongDouble {
             (Magnitude::Finite { .. }, Magnitude::Finite { .. }) => (self, other),
         };
         let ((a, exponent), (b, b_exponent)) = (large.parts()?, small.parts()?);
-        // Use 63 guard bits below the significands. `lost` is the sticky bit for anything shifted out beyond
+        // Use 63 guard bits below the significands. `sticky` is the sticky bit for anything shifted out beyond
         // them.
         let shift = exponent.abs_diff(b_exponent);
         let a = u128::from(a) << 63;
-        let b_whole = u128::from(b) << 63;
-        let b = b_whole.checked_shr(shift).unwrap_or(0);
-        let lost = b.checked_shl(shift) != Some(b_whole);
-        let sum = if large.negative == small.negative { a + b } else { a - b - u128::from(lost) };
+        let b_unshifted = u128::from(b) << 63;
+        let b = b_unshifted.checked_shr(shift).unwrap_or(0);
+        let sticky = b.checked_shl(shift) != Some(b_unshifted);
+        let sum = if large.negative == small.negative { a + b } else { a - b - u128::from(sticky) };
         if sum == 0 {
             return Some(Self::ZERO);
         }
-        let sum = Self::rounded(large.negative, sum, exponent - 63, lost);
+        let sum = Self::rounded(large.negative, sum, exponent - 63, sticky);
         (sum.magnitude != Magnitude::Infinite).then_some(sum)
     }
 
@@ -96,19 +96,19 @@ impl LongDouble {
         let Some(shift) = exponent.checked_neg().filter(|shift| *shift > 0) else {
             return self.negative.then_some(i64::MIN);
         };
-        let whole = significand.checked_shr(shift as u32).unwrap_or(0);
-        let is_whole = whole.checked_shl(shift as u32) == Some(significand);
-        let whole = i64::try_from(whole).ok()?;
+        let integer_part = significand.checked_shr(shift as u32).unwrap_or(0);
+        let is_integer = integer_part.checked_shl(shift as u32) == Some(significand);
+        let integer_part = i64::try_from(integer_part).ok()?;
         if self.negative {
-            Some(-whole)
+            Some(-integer_part)
         } else {
-            whole.checked_add(i64::from(!is_whole)).filter(|whole| *whole < i64::MAX)
+            integer_part.checked_add(i64::from(!is_integer)).filter(|integer_part| *integer_part < i64::MAX)
         }
     }
 
-    /// Rounds `bits * 2^exponent` to 64 bits, half to even. `more` is the sticky bit: if it is set, the exact
+    /// Rounds `bits * 2^exponent` to 64 bits, half to even. `sticky` is the sticky bit: if it is set, the exact
     /// value is slightly larger, and `bits` must have at least 66 bits.
-    fn rounded(negative: bool, bits: u128, exponent: i32, more: bool) -> Self {
+    fn rounded(negative: bool, bits: u128, exponent: i32, sticky: bool) -> Self {
         let length = 128 - bits.leading_zeros() as i32;
         if length == 0 {
             return Self::ZERO;
@@ -118,10 +118,10 @@ impl LongDouble {
             (bits as u64) << (SIGNIFICAND_BITS - length)
         } else {
             let shift = length - SIGNIFICAND_BITS;
-            let kept = (bits >> shift) as u64;
+            let truncated = (bits >> shift) as u64;
             let (rest, half) = (bits & ((1 << shift) - 1), 1 << (shift - 1));
-            let up = rest > half || (rest == half && (more || kept & 1 == 1));
-            kept.wrapping_add(u64::from(up))
+            let up = rest > half || (rest == half && (sticky || truncated & 1 == 1));
+            truncated.wrapping_add(u64::from(up))
         };
         if significand == 0 {
             // Rounding up carried out of an all-ones significand.
@@ -131,7 +131,8 @@ impl LongDouble {
         let top = exponent + SIGNIFICAND_BITS - 1;
         let magnitude = if top >= EXPONENT_OVERFLOW {
             Magnitude::Infinite
-        } else if top < EXPONENT_UNDERFLOW || (top == EXPONENT_UNDERFLOW && significand == 1 << 63 && !more) {
+        } else if top < EXPONENT_UNDERFLOW || (top == EXPONENT_UNDERFLOW && significand == 1 << 63 && !sticky)
+        {
             Magnitude::Zero
         } else {
             Magnitude::Finite { significand, exponent }

@@ -1,6 +1,6 @@
 //! Number parsing compatible with C's `strtold`.
 
-use super::big::Big;
+use super::big::BigUint;
 use super::{LongDouble, Magnitude};
 
 /// Redis rejects longer strings as numbers.
@@ -54,16 +54,17 @@ fn split(text: &[u8], is_digit: fn(&u8) -> bool, marker: u8, bits_per_digit: i64
     let end = text.iter().position(|byte| byte.to_ascii_lowercase() == marker).unwrap_or(text.len());
     let (mantissa, exponent) = text.split_at(end);
     let point = mantissa.iter().position(|byte| *byte == b'.').unwrap_or(mantissa.len());
-    let (whole, fraction) = mantissa.split_at(point);
+    let (integer_part, fraction) = mantissa.split_at(point);
     let fraction = fraction.get(1..).unwrap_or(&[]);
-    if whole.is_empty() && fraction.is_empty() || !whole.iter().chain(fraction).all(is_digit) {
+    if integer_part.is_empty() && fraction.is_empty() || !integer_part.iter().chain(fraction).all(is_digit) {
         return None;
     }
     let exponent = match exponent.get(1..) {
         None => 0,
         Some(digits) => parse_exponent(digits)?,
     };
-    let digits: Vec<u8> = whole.iter().chain(fraction).skip_while(|digit| **digit == b'0').copied().collect();
+    let digits: Vec<u8> =
+        integer_part.iter().chain(fraction).skip_while(|digit| **digit == b'0').copied().collect();
     Some(Digits { digits, exponent: exponent - fraction.len() as i64 * bits_per_digit })
 }
 
@@ -107,17 +108,17 @@ fn from_decimal(negative: bool, digits: &[u8], exponent: i32) -> LongDouble {
         let shift = 64 + value.leading_zeros();
         let numerator = u128::from(value) << shift;
         let divisor = 10u128.pow(exponent.unsigned_abs());
-        let more = numerator % divisor != 0;
-        return LongDouble::rounded(negative, numerator / divisor, -(shift as i32), more);
+        let sticky = numerator % divisor != 0;
+        return LongDouble::rounded(negative, numerator / divisor, -(shift as i32), sticky);
     }
-    let mut numerator = Big::from_digits(digits);
+    let mut numerator = BigUint::from_digits(digits);
     if exponent >= 0 {
         numerator.scale(exponent.unsigned_abs());
         let dropped = numerator.bit_length().saturating_sub(128);
-        let (bits, more) = numerator.bits_from(dropped);
-        return LongDouble::rounded(negative, bits, dropped as i32, more);
+        let (bits, sticky) = numerator.bits_from(dropped);
+        return LongDouble::rounded(negative, bits, dropped as i32, sticky);
     }
-    let mut divisor = Big::from_u64(1);
+    let mut divisor = BigUint::from_u64(1);
     divisor.scale(exponent.unsigned_abs());
     // Shift so that the quotient has as many bits as rounding needs, or one more.
     let shift = (QUOTIENT_BITS + divisor.bit_length()) as i32 - numerator.bit_length() as i32;
@@ -126,8 +127,8 @@ fn from_decimal(negative: bool, digits: &[u8], exponent: i32) -> LongDouble {
     } else {
         divisor.shift_left(shift.unsigned_abs());
     }
-    let (quotient, more) = numerator.divide(&divisor);
-    LongDouble::rounded(negative, quotient, -shift, more)
+    let (quotient, sticky) = numerator.divide(&divisor);
+    LongDouble::rounded(negative, quotient, -shift, sticky)
 }
 
 /// Parses a hexadecimal number. Also returns whether all of its digits are zero.
@@ -135,11 +136,11 @@ fn parse_hexadecimal(negative: bool, text: &[u8]) -> Option<(LongDouble, bool)> 
     let Digits { digits, exponent } = split(text, u8::is_ascii_hexdigit, b'p', 4)?;
     let value = |digit: &u8| u128::from(char::from(*digit).to_digit(16).unwrap_or(0));
     // 31 digits are more than enough to round to 64 bits. The remaining digits only affect the sticky bit.
-    let (kept, rest) = digits.split_at(digits.len().min(31));
-    let bits = kept.iter().fold(0, |bits, digit| bits << 4 | value(digit));
-    let more = rest.iter().any(|digit| *digit != b'0');
+    let (leading, rest) = digits.split_at(digits.len().min(31));
+    let bits = leading.iter().fold(0, |bits, digit| bits << 4 | value(digit));
+    let sticky = rest.iter().any(|digit| *digit != b'0');
     let exponent = (exponent + 4 * rest.len() as i64).clamp(-2 * EXPONENT_MAX, 2 * EXPONENT_MAX);
-    Some((LongDouble::rounded(negative, bits, exponent as i32, more), bits == 0))
+    Some((LongDouble::rounded(negative, bits, exponent as i32, sticky), bits == 0))
 }
 
 #[cfg(test)]

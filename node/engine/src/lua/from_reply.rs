@@ -1,6 +1,6 @@
 //! Conversion of RESP replies to Lua values.
 
-use super::stack::{Kind, Stack};
+use super::stack::{LuaType, Stack};
 use crate::resp::{parse_double, parse_i64};
 
 /// Maximum nesting depth. No command's reply is nested this deeply.
@@ -30,7 +30,7 @@ fn push_value(stack: &mut Stack<'_>, rest: &mut &[u8], depth: usize) {
             None => stack.push_boolean(false),
         },
         b'+' => push_field(stack, "ok", |stack| stack.push_bytes(line)),
-        b'-' => push_failure(stack, line),
+        b'-' => push_error_reply(stack, line),
         b'*' | b'>' => match length() {
             Some(length) => push_array(stack, rest, length, depth),
             None => stack.push_boolean(false),
@@ -83,7 +83,7 @@ fn push_array(stack: &mut Stack<'_>, rest: &mut &[u8], length: usize, depth: usi
 
 /// Pops a key and a value and stores them in the table below them. A pair with a nil key is dropped.
 fn set_unless_nil(stack: &mut Stack<'_>) {
-    if stack.kind(-2) != Kind::Nil { stack.set(-3) } else { stack.pop(2) }
+    if stack.type_of(-2) != LuaType::Nil { stack.set(-3) } else { stack.pop(2) }
 }
 
 /// Pushes a table with a single field.
@@ -95,7 +95,7 @@ fn push_field(stack: &mut Stack<'_>, name: &str, push: impl FnOnce(&mut Stack<'_
 }
 
 /// Pushes a command's error reply, marked as already counted in the error statistics.
-fn push_failure(stack: &mut Stack<'_>, text: &[u8]) {
+fn push_error_reply(stack: &mut Stack<'_>, text: &[u8]) {
     push_field(stack, "err", |stack| stack.push_bytes(text));
     stack.push_boolean(true);
     stack.set_field(-2, "ignore_error_stats_update");
@@ -104,13 +104,13 @@ fn push_failure(stack: &mut Stack<'_>, text: &[u8]) {
 /// Consumes the next RESP line and returns its type byte and its content.
 fn take_line<'r>(rest: &mut &'r [u8]) -> (u8, &'r [u8]) {
     let end = memchr::memchr(b'\r', rest).unwrap_or(rest.len());
-    let (line, behind) = rest.split_at(end);
-    *rest = behind.get(2..).unwrap_or_default();
+    let (line, tail) = rest.split_at(end);
+    *rest = tail.get(2..).unwrap_or_default();
     line.split_first().map_or((0, &[]), |(kind, line)| (*kind, line))
 }
 
 fn take_bytes<'r>(rest: &mut &'r [u8], length: usize) -> &'r [u8] {
-    let (bytes, behind) = rest.split_at(length.min(rest.len()));
-    *rest = behind.get(2..).unwrap_or_default();
+    let (bytes, tail) = rest.split_at(length.min(rest.len()));
+    *rest = tail.get(2..).unwrap_or_default();
     bytes
 }

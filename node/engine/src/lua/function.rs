@@ -26,26 +26,26 @@ impl Raise {
 }
 
 /// The number of return values on top of the stack, or the error to raise.
-pub type Answer = Result<c_int, Raise>;
+pub type NativeResult = Result<c_int, Raise>;
 
 /// A native function that Lua can call. Its arguments are on the stack.
-pub type Function = fn(&mut Stack<'_>) -> Answer;
+pub type NativeFunction = fn(&mut Stack<'_>) -> NativeResult;
 
 /// Pushes a native function as a Lua closure.
-pub(super) fn push(stack: &mut Stack<'_>, function: Function) {
+pub(super) fn push(stack: &mut Stack<'_>, function: NativeFunction) {
     stack.push_pointer(function as *mut c_void);
     // SAFETY: the state is live, and the function pointer that was just pushed becomes the single upvalue
-    // that `call` expects.
-    unsafe { ffi::lua_pushcclosure(stack.state(), call, 1) }
+    // that `trampoline` expects.
+    unsafe { ffi::lua_pushcclosure(stack.state(), trampoline, 1) }
 }
 
-/// The C trampoline that Lua calls for a [`Function`], which is stored in its only upvalue.
+/// The C trampoline that Lua calls for a [`NativeFunction`], which is stored in its only upvalue.
 ///
 /// Raising a Lua error jumps over this frame, so the frame must hold nothing that needs dropping at that
 /// point.
-unsafe extern "C-unwind" fn call(state: *mut ffi::lua_State) -> c_int {
+unsafe extern "C-unwind" fn trampoline(state: *mut ffi::lua_State) -> c_int {
     // SAFETY: only `push` creates this closure, so `state` is one of our live states and upvalue 1 is a
-    // `Function`; scripts cannot change upvalues. `run` has dropped all Rust values before an error jumps
+    // `NativeFunction`; scripts cannot change upvalues. `run` has dropped all Rust values before an error jumps
     // over this frame.
     unsafe {
         match run(state) {
@@ -56,7 +56,7 @@ unsafe extern "C-unwind" fn call(state: *mut ffi::lua_State) -> c_int {
     }
 }
 
-/// The action that `call` takes after all Rust values have been dropped.
+/// The action that `trampoline` takes after all Rust values have been dropped.
 enum Outcome {
     Results(c_int),
     Error,
@@ -65,20 +65,20 @@ enum Outcome {
 }
 
 unsafe fn run(state: *mut ffi::lua_State) -> Outcome {
-    // SAFETY: `call` passes a live, non-null state of ours. Upvalue 1 is the `Function` pointer that `push`
+    // SAFETY: `trampoline` passes a live, non-null state of ours. Upvalue 1 is the `NativeFunction` pointer that `push`
     // stored, so the transmute restores its original type.
     let (mut stack, function) = unsafe {
         let stack = Stack::new(NonNull::new_unchecked(state));
         let function = stack.pointer(ffi::lua_upvalueindex(1));
-        (stack, std::mem::transmute::<*mut c_void, Function>(function))
+        (stack, std::mem::transmute::<*mut c_void, NativeFunction>(function))
     };
-    let is_unlimited = stack.context().memory.set_unlimited(true);
+    let was_unlimited = stack.context().memory.set_unlimited(true);
     let outcome = match function(&mut stack) {
         Ok(count) => Outcome::Results(count),
         Err(Raise::Value) => Outcome::Error,
         Err(Raise::Text(text)) => {
             stack.push_bytes(text.as_bytes());
-            stack.add_place();
+            stack.prepend_location();
             Outcome::Error
         }
         Err(Raise::Argument(index, text)) => {
@@ -88,8 +88,8 @@ unsafe fn run(state: *mut ffi::lua_State) -> Outcome {
         }
     };
     let memory = &stack.context().memory;
-    memory.set_unlimited(is_unlimited);
-    if memory.is_exceeded() && !is_unlimited {
+    memory.set_unlimited(was_unlimited);
+    if memory.is_exceeded() && !was_unlimited {
         memory.set_unlimited(true);
         stack.push_bytes(b"not enough memory");
         stack.context().memory.set_unlimited(false);

@@ -13,7 +13,7 @@ const ALIGN_BYTES: usize = 16;
 
 /// The memory usage and limit of a Lua state.
 #[derive(Debug)]
-pub struct Memory {
+pub struct MemoryAccount {
     used_bytes: Cell<usize>,
     limit_bytes: Cell<usize>,
     /// Disables the limit while Rust code runs. On allocation failure, Lua would jump out of the Rust frame
@@ -21,7 +21,7 @@ pub struct Memory {
     is_unlimited: Cell<bool>,
 }
 
-impl Memory {
+impl MemoryAccount {
     /// Creates an empty account. The limit starts disabled, so that the state can be initialised.
     pub fn new(limit_bytes: usize) -> Self {
         Self { used_bytes: Cell::new(0), limit_bytes: Cell::new(limit_bytes), is_unlimited: Cell::new(true) }

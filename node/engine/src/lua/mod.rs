@@ -1,20 +1,20 @@
 //! Scripting: the Lua 5.1 interpreter and the API available to scripts.
 //!
-//! The Lua source comes from the `lua-src` crate and is patched by `build/edits.rs`. A [`Machine`] runs one
+//! The Lua source comes from the `lua-src` crate and is patched by `build/edits.rs`. A [`Interpreter`] runs one
 //! script at a time in a coroutine with its own stack, and has no access to keys or clients.
 
-mod calling;
 mod context;
-mod failure;
+mod error;
 mod from_reply;
 mod function;
+mod interpreter;
 mod interrupt;
 mod library;
-mod machine;
 mod memory;
 mod random;
 mod registration;
 mod sandbox;
+mod server_call;
 mod server_table;
 mod stack;
 #[cfg(test)]
@@ -22,5 +22,5 @@ mod tests;
 mod to_reply;
 
 pub use context::Step;
-pub use machine::{Compiled, Machine};
+pub use interpreter::{Compiled, Interpreter};
 pub use server_table::sha1_hex;

@@ -8,7 +8,7 @@ const MULTIPLIER: u64 = 0x5_DEEC_E66D;
 const INCREMENT: u64 = 0xB;
 const STATE_BITS: u32 = 48;
 /// The low 16 bits of the state after seeding.
-const SEEDED: u64 = 0x330E;
+const SEED_LOW_BITS: u64 = 0x330E;
 
 impl Default for Random {
     fn default() -> Self {
@@ -19,7 +19,7 @@ impl Default for Random {
 impl Random {
     /// Creates a generator from a seed.
     pub fn from_seed(seed: u32) -> Self {
-        Self((u64::from(seed) << 16) | SEEDED)
+        Self((u64::from(seed) << 16) | SEED_LOW_BITS)
     }
 
     /// Returns the next 31-bit number.
@@ -29,7 +29,7 @@ impl Random {
     }
 
     /// Returns the next number as a float in `[0, 1)`.
-    pub fn unit(&mut self) -> f64 {
+    pub fn next_f64(&mut self) -> f64 {
         const MAX: u32 = i32::MAX as u32;
         f64::from(self.next() % MAX) / f64::from(MAX)
     }

@@ -2,10 +2,10 @@
 
 use std::ffi::c_int;
 
-use super::failure::push_failure;
-use super::function::{Answer, Raise};
+use super::error::push_error_table;
+use super::function::{NativeResult, Raise};
 use super::server_table;
-use super::stack::{Kind, Stack};
+use super::stack::{LuaType, Stack};
 
 /// A function registered by a library.
 #[derive(Debug)]
@@ -19,25 +19,25 @@ pub struct Registration {
 /// Pushes the restricted table of globals that a library sees while it loads.
 pub fn push_loading_globals(stack: &mut Stack<'_>) {
     stack.push_table(0, 2);
-    server_table::push(stack, server_table::WHILE_LOADING);
+    server_table::push(stack, server_table::LOAD_TIME_FUNCTIONS);
     stack.push_function(register_function);
     stack.set_field(-2, "register_function");
-    stack.forbid_unknown();
+    stack.forbid_undefined_keys();
     stack.push_copy(-1);
     stack.set_field(-3, "server");
     stack.set_field(-2, "redis");
-    stack.forbid_unknown();
+    stack.forbid_undefined_keys();
 }
 
 /// `server.register_function(name, callback)`, or `server.register_function{...}` with named arguments.
-fn register_function(stack: &mut Stack<'_>) -> Answer {
+fn register_function(stack: &mut Stack<'_>) -> NativeResult {
     let registration = match stack.len() {
-        1 if stack.kind(1) == Kind::Table => from_fields(stack),
+        1 if stack.type_of(1) == LuaType::Table => from_named_args(stack),
         1 => Err(
             "calling server.register_function with a single argument is only applicable to Lua table (representing \
              named arguments).",
         ),
-        2 => from_pair(stack),
+        2 => from_positional_args(stack),
         _ => Err("wrong number of arguments to server.register_function"),
     };
     match registration {
@@ -45,56 +45,56 @@ fn register_function(stack: &mut Stack<'_>) -> Answer {
             stack.context().registrations.borrow_mut().push(registration);
             Ok(0)
         }
-        Err(text) => Err(failure(stack, text)),
+        Err(text) => Err(registration_error(stack, text)),
     }
 }
 
-fn failure(stack: &mut Stack<'_>, text: &str) -> Raise {
-    push_failure(stack, &format!("ERR {text}"))
+fn registration_error(stack: &mut Stack<'_>, text: &str) -> Raise {
+    push_error_table(stack, &format!("ERR {text}"))
 }
 
-fn from_pair(stack: &mut Stack<'_>) -> Result<Registration, &'static str> {
+fn from_positional_args(stack: &mut Stack<'_>) -> Result<Registration, &'static str> {
     let name = stack.bytes(1).ok_or("first argument to server.register_function must be a string")?.to_vec();
-    if stack.kind(2) != Kind::Function {
+    if stack.type_of(2) != LuaType::Function {
         return Err("second argument to server.register_function must be a function");
     }
-    Ok(Registration { name, description: None, flags: Vec::new(), function: stack.keep() })
+    Ok(Registration { name, description: None, flags: Vec::new(), function: stack.create_ref() })
 }
 
-fn from_fields(stack: &mut Stack<'_>) -> Result<Registration, &'static str> {
+fn from_named_args(stack: &mut Stack<'_>) -> Result<Registration, &'static str> {
     let (mut name, mut description, mut function, mut flags) = (None, None, None, Vec::new());
     stack.push_nil();
     while stack.next(1) {
-        match stack.kind(-2) {
-            Kind::String => {}
-            Kind::Number => return Err("unknown argument given to server.register_function"),
+        match stack.type_of(-2) {
+            LuaType::String => {}
+            LuaType::Number => return Err("unknown argument given to server.register_function"),
             _ => return Err("named argument key given to server.register_function is not a string"),
         }
         match stack.bytes(-2).unwrap_or_default().to_ascii_lowercase().as_slice() {
             b"function_name" => {
-                let given = stack.bytes(-1);
+                let value = stack.bytes(-1);
                 name = Some(
-                    given
+                    value
                         .ok_or("function_name argument given to server.register_function must be a string")?
                         .to_vec(),
                 );
             }
             b"description" => {
-                let given = stack.bytes(-1);
+                let value = stack.bytes(-1);
                 description = Some(
-                    given
+                    value
                         .ok_or("description argument given to server.register_function must be a string")?
                         .to_vec(),
                 );
             }
-            b"callback" if stack.kind(-1) == Kind::Function => {
+            b"callback" if stack.type_of(-1) == LuaType::Function => {
                 stack.push_copy(-1);
-                function = Some(stack.keep());
+                function = Some(stack.create_ref());
             }
             b"callback" => {
                 return Err("callback argument given to server.register_function must be a function");
             }
-            b"flags" if stack.kind(-1) == Kind::Table => flags = read_flags(stack)?,
+            b"flags" if stack.type_of(-1) == LuaType::Table => flags = read_flags(stack)?,
             b"flags" => {
                 return Err(
                     "flags argument to server.register_function must be a table representing function flags",
@@ -114,7 +114,7 @@ fn read_flags(stack: &mut Stack<'_>) -> Result<Vec<Vec<u8>>, &'static str> {
     const KNOWN: [&[u8]; 5] =
         [b"no-writes", b"allow-oom", b"allow-stale", b"no-cluster", b"allow-cross-slot-keys"];
     let mut flags = Vec::new();
-    while stack.get_element(-1, flags.len() as c_int + 1) != Kind::Nil {
+    while stack.get_element(-1, flags.len() as c_int + 1) != LuaType::Nil {
         let flag = stack.bytes(-1).unwrap_or_default().to_ascii_lowercase();
         if !KNOWN.contains(&flag.as_slice()) {
             return Err("unknown flag given");

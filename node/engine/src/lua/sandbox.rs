@@ -2,19 +2,19 @@
 
 use mlua_sys as ffi;
 
-use super::failure::explain;
-use super::function::{Answer, Raise};
+use super::error::error_handler;
+use super::function::{NativeResult, Raise};
 use super::library;
 use super::random::Random;
 use super::server_table;
-use super::stack::{GLOBALS, Kind, Stack};
+use super::stack::{GLOBALS, LuaType, Stack};
 use crate::clock::{ticks, ticks_to_us};
 
 /// Standard functions that are removed because they are dangerous or useless in scripts.
 const REMOVED: [&str; 6] = ["dofile", "getfenv", "loadfile", "newproxy", "print", "setfenv"];
 
 /// Populates the globals of a new Lua state and makes them read-only.
-pub fn furnish(stack: &mut Stack<'_>, for_scripts: bool) {
+pub fn install_globals(stack: &mut Stack<'_>, for_scripts: bool) {
     for (name, open) in [
         (c"", ffi::luaopen_base as ffi::lua_CFunction),
         (c"table", ffi::luaopen_table),
@@ -43,30 +43,30 @@ pub fn furnish(stack: &mut Stack<'_>, for_scripts: bool) {
     server_table::install(stack, for_scripts);
     if for_scripts {
         for name in ["__server__err__handler", "__redis__err__handler"] {
-            stack.push_function(explain);
+            stack.push_function(error_handler);
             stack.set_field(GLOBALS, name);
         }
     }
-    lock(stack);
+    freeze_globals(stack);
 }
 
 /// Makes all tables reachable from the globals read-only, as well as the string metatable.
-fn lock(stack: &mut Stack<'_>) {
+fn freeze_globals(stack: &mut Stack<'_>) {
     stack.push_copy(GLOBALS);
-    stack.forbid_unknown();
-    lock_table(stack);
+    stack.forbid_undefined_keys();
+    freeze_table(stack);
     stack.pop(1);
     // The other basic types have no metatable, and scripts cannot set one.
     stack.push_bytes(b"");
     if stack.get_metatable(-1) {
-        lock_table(stack);
+        freeze_table(stack);
         stack.pop(1);
     }
     stack.pop(1);
 }
 
 /// Recursively makes the table on top of the stack read-only.
-pub fn lock_table(stack: &mut Stack<'_>) {
+pub fn freeze_table(stack: &mut Stack<'_>) {
     // Stop at a table that is already read-only, because `_G` contains itself.
     if stack.is_readonly(-1) || !stack.reserve(4) {
         return;
@@ -74,54 +74,54 @@ pub fn lock_table(stack: &mut Stack<'_>) {
     stack.set_readonly(-1, true);
     stack.push_nil();
     while stack.next(-2) {
-        if stack.kind(-1) == Kind::Table {
-            lock_table(stack);
+        if stack.type_of(-1) == LuaType::Table {
+            freeze_table(stack);
         }
         stack.pop(1);
     }
     if stack.get_metatable(-1) {
-        lock_table(stack);
+        freeze_table(stack);
         stack.pop(1);
     }
 }
 
 impl Stack<'_> {
     /// Makes reading an undefined key of the table on top of the stack raise an error.
-    pub fn forbid_unknown(&mut self) {
+    pub fn forbid_undefined_keys(&mut self) {
         self.push_table(0, 1);
-        self.add_functions(&[("__index", unknown_global)]);
+        self.add_functions(&[("__index", undefined_global)]);
         self.set_metatable(-2);
     }
 }
 
 /// The `__index` metamethod that raises the error for an undefined global.
-fn unknown_global(stack: &mut Stack<'_>) -> Answer {
+fn undefined_global(stack: &mut Stack<'_>) -> NativeResult {
     let name = String::from_utf8_lossy(stack.bytes(2).unwrap_or_default());
     Raise::text(format!("Script attempted to access nonexistent global variable '{name}'"))
 }
 
 /// `math.random([lowest,] [highest])`
-fn random(stack: &mut Stack<'_>) -> Answer {
+fn random(stack: &mut Stack<'_>) -> NativeResult {
     let context = stack.context();
-    let mut numbers = context.random.get();
-    let part = numbers.unit();
-    context.random.set(numbers);
+    let mut rng = context.random.get();
+    let fraction = rng.next_f64();
+    context.random.set(rng);
     let limit = |index| stack.integer_argument(index).map(|value| f64::from(value as i32));
     let value = match stack.len() {
-        0 => part,
+        0 => fraction,
         1 => {
             let highest = limit(1)?;
             if highest < 1.0 {
                 return Err(Raise::Argument(1, "interval is empty".to_owned()));
             }
-            (part * highest).floor() + 1.0
+            (fraction * highest).floor() + 1.0
         }
         2 => {
             let (lowest, highest) = (limit(1)?, limit(2)?);
             if lowest > highest {
                 return Err(Raise::Argument(2, "interval is empty".to_owned()));
             }
-            (part * (highest - lowest + 1.0)).floor() + lowest
+            (fraction * (highest - lowest + 1.0)).floor() + lowest
         }
         _ => return Raise::text("wrong number of arguments"),
     };
@@ -130,14 +130,14 @@ fn random(stack: &mut Stack<'_>) -> Answer {
 }
 
 /// `math.randomseed(seed)`
-fn randomseed(stack: &mut Stack<'_>) -> Answer {
+fn randomseed(stack: &mut Stack<'_>) -> NativeResult {
     let seed = stack.integer_argument(1)? as u32;
     stack.context().random.set(Random::from_seed(seed));
     Ok(0)
 }
 
 /// `os.clock()`: returns a time in seconds that is only meaningful for measuring intervals.
-fn clock(stack: &mut Stack<'_>) -> Answer {
+fn clock(stack: &mut Stack<'_>) -> NativeResult {
     stack.push_number(ticks_to_us(ticks()) / 1e6);
     Ok(1)
 }

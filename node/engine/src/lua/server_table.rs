@@ -2,16 +2,16 @@
 
 use sha1::{Digest, Sha1};
 
-use super::calling::{acl_check_cmd, call, pcall};
-use super::failure::push_failure;
-use super::function::{Answer, Function};
-use super::stack::{GLOBALS, Kind, Stack};
+use super::error::push_error_table;
+use super::function::{NativeFunction, NativeResult};
+use super::server_call::{acl_check_cmd, call, pcall};
+use super::stack::{GLOBALS, LuaType, Stack};
 use crate::log_lines;
 use crate::resp::Protocol;
 use crate::version::{REDIS_VERSION, SERVER_NAME, VALKEY_VERSION, Version};
 
 /// The API available to both EVAL scripts and library functions.
-const FUNCTIONS: &[(&str, Function)] = &[
+const FUNCTIONS: &[(&str, NativeFunction)] = &[
     ("call", call),
     ("pcall", pcall),
     ("log", log),
@@ -24,7 +24,7 @@ const FUNCTIONS: &[(&str, Function)] = &[
 ];
 
 /// The API available only to EVAL scripts.
-const OF_SCRIPTS: &[(&str, Function)] =
+const SCRIPT_ONLY_FUNCTIONS: &[(&str, NativeFunction)] =
     &[("breakpoint", breakpoint), ("debug", debug), ("replicate_commands", replicate_commands)];
 
 const REPL_AOF: f64 = 1.0;
@@ -34,7 +34,7 @@ const REPL_ALL: f64 = 3.0;
 /// The highest level of `server.log`; the lowest is 0.
 const LOG_WARNING: f64 = 3.0;
 
-const NUMBERS: &[(&str, f64)] = &[
+const CONSTANTS: &[(&str, f64)] = &[
     ("LOG_DEBUG", 0.0),
     ("LOG_VERBOSE", 1.0),
     ("LOG_NOTICE", 2.0),
@@ -47,13 +47,13 @@ const NUMBERS: &[(&str, f64)] = &[
 ];
 
 /// The API available while a library loads, in addition to `register_function`.
-pub const WHILE_LOADING: &[(&str, Function)] = &[("log", log)];
+pub const LOAD_TIME_FUNCTIONS: &[(&str, NativeFunction)] = &[("log", log)];
 
 /// Installs the table as the globals `server` and `redis`.
 pub fn install(stack: &mut Stack<'_>, for_scripts: bool) {
     push(stack, FUNCTIONS);
     if for_scripts {
-        stack.add_functions(OF_SCRIPTS);
+        stack.add_functions(SCRIPT_ONLY_FUNCTIONS);
     }
     stack.push_copy(-1);
     stack.set_field(GLOBALS, "redis");
@@ -61,10 +61,10 @@ pub fn install(stack: &mut Stack<'_>, for_scripts: bool) {
 }
 
 /// Pushes a table with `functions` and the API's constants.
-pub fn push(stack: &mut Stack<'_>, functions: &[(&str, Function)]) {
+pub fn push(stack: &mut Stack<'_>, functions: &[(&str, NativeFunction)]) {
     stack.push_table(0, 32);
     stack.add_functions(functions);
-    for (name, value) in NUMBERS {
+    for (name, value) in CONSTANTS {
         stack.push_number(*value);
         stack.set_field(-2, name);
     }
@@ -92,16 +92,16 @@ fn set_version(stack: &mut Stack<'_>, name: &str, version: Version) {
 }
 
 /// `server.log(level, text, ...)`
-fn log(stack: &mut Stack<'_>) -> Answer {
+fn log(stack: &mut Stack<'_>) -> NativeResult {
     if stack.len() < 2 {
-        return Err(push_failure(stack, "ERR server.log() requires two arguments or more."));
+        return Err(push_error_table(stack, "ERR server.log() requires two arguments or more."));
     }
     if !stack.is_number(1) {
-        return Err(push_failure(stack, "ERR First argument must be a number (log level)."));
+        return Err(push_error_table(stack, "ERR First argument must be a number (log level)."));
     }
     let level = stack.number(1).trunc();
     if !(0.0..=LOG_WARNING).contains(&level) {
-        return Err(push_failure(stack, "ERR Invalid log level."));
+        return Err(push_error_table(stack, "ERR Invalid log level."));
     }
     let texts = (2..=stack.len()).filter_map(|index| stack.bytes(index));
     let text = texts.map(String::from_utf8_lossy).collect::<Vec<_>>().join(" ");
@@ -112,23 +112,23 @@ fn log(stack: &mut Stack<'_>) -> Answer {
 }
 
 /// `server.setresp(version)`: selects the protocol of the replies that the script receives.
-fn setresp(stack: &mut Stack<'_>) -> Answer {
+fn setresp(stack: &mut Stack<'_>) -> NativeResult {
     if stack.len() != 1 {
-        return Err(push_failure(stack, "ERR server.setresp() requires one argument."));
+        return Err(push_error_table(stack, "ERR server.setresp() requires one argument."));
     }
     let protocol = match stack.number(1).trunc() {
         2.0 => Protocol::Resp2,
         3.0 => Protocol::Resp3,
-        _ => return Err(push_failure(stack, "ERR RESP version must be 2 or 3.")),
+        _ => return Err(push_error_table(stack, "ERR RESP version must be 2 or 3.")),
     };
     stack.context().reply.borrow_mut().protocol = protocol;
     Ok(0)
 }
 
 /// `server.sha1hex(text)`
-fn sha1hex(stack: &mut Stack<'_>) -> Answer {
+fn sha1hex(stack: &mut Stack<'_>) -> NativeResult {
     if stack.len() != 1 {
-        return Err(push_failure(stack, "ERR wrong number of arguments"));
+        return Err(push_error_table(stack, "ERR wrong number of arguments"));
     }
     let digest = sha1_hex(stack.bytes(1).unwrap_or_default());
     stack.push_bytes(&digest);
@@ -147,8 +147,8 @@ pub fn sha1_hex(text: &[u8]) -> [u8; 40] {
 }
 
 /// `server.error_reply(text)`: builds a table that becomes an error reply when the script returns it.
-fn error_reply(stack: &mut Stack<'_>) -> Answer {
-    let Some(text) = only_string(stack) else { return Ok(1) };
+fn error_reply(stack: &mut Stack<'_>) -> NativeResult {
+    let Some(text) = single_string_argument(stack) else { return Ok(1) };
     // Strip a leading `-`. A single word has no error code, so it gets the prefix `ERR`.
     let text = text.strip_prefix(b"-").unwrap_or(text);
     let text = match memchr::memchr(b' ', text) {
@@ -162,8 +162,8 @@ fn error_reply(stack: &mut Stack<'_>) -> Answer {
 }
 
 /// `server.status_reply(text)`: builds a table that becomes a simple string reply when the script returns it.
-fn status_reply(stack: &mut Stack<'_>) -> Answer {
-    if only_string(stack).is_some() {
+fn status_reply(stack: &mut Stack<'_>) -> NativeResult {
+    if single_string_argument(stack).is_some() {
         stack.push_table(0, 1);
         stack.push_copy(1);
         stack.set_field(-2, "ok");
@@ -172,9 +172,9 @@ fn status_reply(stack: &mut Stack<'_>) -> Answer {
 }
 
 /// Returns the only argument if it is a string. Otherwise pushes an error table for the caller to return.
-fn only_string<'s>(stack: &'s mut Stack<'_>) -> Option<&'s [u8]> {
-    if stack.len() != 1 || stack.kind(1) != Kind::String {
-        push_failure(stack, "ERR wrong number or type of arguments");
+fn single_string_argument<'s>(stack: &'s mut Stack<'_>) -> Option<&'s [u8]> {
+    if stack.len() != 1 || stack.type_of(1) != LuaType::String {
+        push_error_table(stack, "ERR wrong number or type of arguments");
         return None;
     }
     stack.bytes(1)
@@ -182,32 +182,32 @@ fn only_string<'s>(stack: &'s mut Stack<'_>) -> Option<&'s [u8]> {
 
 /// `server.set_repl(flags)`: enables or disables the propagation of subsequent writes. Replicas and the AOF
 /// share one stream, so any non-zero flags enable both.
-fn set_repl(stack: &mut Stack<'_>) -> Answer {
+fn set_repl(stack: &mut Stack<'_>) -> NativeResult {
     if stack.len() != 1 {
-        return Err(push_failure(stack, "ERR server.set_repl() requires one argument."));
+        return Err(push_error_table(stack, "ERR server.set_repl() requires one argument."));
     }
     let flags = stack.number(1).trunc();
     if !(0.0..=REPL_ALL).contains(&flags) {
         let text = "ERR Invalid replication flags. Use REPL_AOF, REPL_REPLICA, REPL_ALL or REPL_NONE.";
-        return Err(push_failure(stack, text));
+        return Err(push_error_table(stack, text));
     }
     stack.context().is_replicated.set(flags != 0.0);
     Ok(0)
 }
 
 /// `server.breakpoint()`: a no-op, because there is no Lua debugger.
-fn breakpoint(stack: &mut Stack<'_>) -> Answer {
+fn breakpoint(stack: &mut Stack<'_>) -> NativeResult {
     stack.push_boolean(false);
     Ok(1)
 }
 
 /// `server.debug(...)`: a no-op, because there is no Lua debugger.
-fn debug(_stack: &mut Stack<'_>) -> Answer {
+fn debug(_stack: &mut Stack<'_>) -> NativeResult {
     Ok(0)
 }
 
 /// `server.replicate_commands()`: returns true, because scripts always use effects replication.
-fn replicate_commands(stack: &mut Stack<'_>) -> Answer {
+fn replicate_commands(stack: &mut Stack<'_>) -> NativeResult {
     stack.push_boolean(true);
     Ok(1)
 }

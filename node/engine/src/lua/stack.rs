@@ -16,13 +16,13 @@ use std::ptr::NonNull;
 use mlua_sys as ffi;
 
 use super::context::Context;
-use super::function::{self, Function, Raise};
+use super::function::{self, NativeFunction, Raise};
 
 unsafe extern "C-unwind" {
     // Functions that build/edits.rs adds to Lua.
     fn lua_setreadonly(state: *mut ffi::lua_State, index: c_int, readonly: c_int);
     fn lua_isreadonly(state: *mut ffi::lua_State, index: c_int) -> c_int;
-    fn lua_setended(state: *mut ffi::lua_State, ended: c_int);
+    fn lua_setended(state: *mut ffi::lua_State, aborting: c_int);
 }
 
 /// Pseudo-index of the table of globals.
@@ -32,7 +32,7 @@ pub const REGISTRY: c_int = ffi::LUA_REGISTRYINDEX;
 
 /// The type of a Lua value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum LuaType {
     /// There is no value at the index.
     None,
     Nil,
@@ -46,8 +46,8 @@ pub enum Kind {
     Thread,
 }
 
-impl Kind {
-    fn of(kind: c_int) -> Self {
+impl LuaType {
+    fn from_raw(kind: c_int) -> Self {
         match kind {
             ffi::LUA_TNIL => Self::Nil,
             ffi::LUA_TBOOLEAN => Self::Boolean,
@@ -80,7 +80,7 @@ impl Kind {
 
 /// A source location in a script.
 #[derive(Debug)]
-pub struct Place {
+pub struct SourceLocation {
     pub source: Vec<u8>,
     pub line: i32,
     pub is_native: bool,
@@ -157,10 +157,10 @@ impl<'c> Stack<'c> {
 
     /// Returns the type of the value at `index`.
     #[inline]
-    pub fn kind(&self, index: c_int) -> Kind {
+    pub fn type_of(&self, index: c_int) -> LuaType {
         // SAFETY: the state is live. `lua_type` only reads, and returns `LUA_TNONE` for an index above the
         // top.
-        Kind::of(unsafe { ffi::lua_type(self.state(), index) })
+        LuaType::from_raw(unsafe { ffi::lua_type(self.state(), index) })
     }
 
     /// Returns the value of a number or numeric string, or 0 for anything else.
@@ -179,7 +179,7 @@ impl<'c> Stack<'c> {
 
     /// Returns true if the value is truthy, that is, neither nil nor false.
     #[inline]
-    pub fn is_true(&self, index: c_int) -> bool {
+    pub fn is_truthy(&self, index: c_int) -> bool {
         // SAFETY: the state is live. `lua_toboolean` accepts a value of any type and never raises an error.
         unsafe { ffi::lua_toboolean(self.state(), index) != 0 }
     }
@@ -251,19 +251,19 @@ impl<'c> Stack<'c> {
     #[inline]
     pub fn push_table(&mut self, elements: usize, fields: usize) {
         // Cap the size hints, because an announced length may exceed the actual data.
-        let room = |count: usize| count.min(1 << 16) as c_int;
+        let size_hint = |count: usize| count.min(1 << 16) as c_int;
         // SAFETY: callers keep a stack slot free. The sizes are capped and the memory limit is off, so the
         // allocation does not raise an error.
-        unsafe { ffi::lua_createtable(self.state(), room(elements), room(fields)) }
+        unsafe { ffi::lua_createtable(self.state(), size_hint(elements), size_hint(fields)) }
     }
 
     /// Pushes a native function.
-    pub fn push_function(&mut self, function: Function) {
+    pub fn push_function(&mut self, function: NativeFunction) {
         function::push(self, function);
     }
 
     /// Stores `functions` in the table on top of the stack.
-    pub fn add_functions(&mut self, functions: &[(&str, Function)]) {
+    pub fn add_functions(&mut self, functions: &[(&str, NativeFunction)]) {
         for (name, function) in functions {
             self.push_function(*function);
             self.set_field(-2, name);
@@ -294,37 +294,37 @@ impl<'c> Stack<'c> {
 
     /// Replaces the key on top of the stack with its value in `table`, and returns the value's type.
     #[inline]
-    pub fn get(&mut self, table: c_int) -> Kind {
-        debug_assert_eq!(self.kind(table), Kind::Table);
+    pub fn get(&mut self, table: c_int) -> LuaType {
+        debug_assert_eq!(self.type_of(table), LuaType::Table);
         // SAFETY: callers pass the index of a table and have pushed a key. Raw access invokes no metamethods.
         unsafe { ffi::lua_rawget_(self.state(), table) };
-        self.kind(-1)
+        self.type_of(-1)
     }
 
     /// Pushes `table[name]` and returns its type.
     #[inline]
-    pub fn get_field(&mut self, table: c_int, name: &str) -> Kind {
-        let table = self.absolute(table);
+    pub fn get_field(&mut self, table: c_int, name: &str) -> LuaType {
+        let table = self.absolute_index(table);
         self.push_bytes(name.as_bytes());
         self.get(table)
     }
 
     /// Pushes `table[index]` and returns its type.
     #[inline]
-    pub fn get_element(&mut self, table: c_int, index: c_int) -> Kind {
-        debug_assert_eq!(self.kind(table), Kind::Table);
+    pub fn get_element(&mut self, table: c_int, index: c_int) -> LuaType {
+        debug_assert_eq!(self.type_of(table), LuaType::Table);
         // SAFETY: callers pass the index of a table and keep a stack slot free. Raw access invokes no
         // metamethods.
         unsafe { ffi::lua_rawgeti_(self.state(), table, index) };
-        self.kind(-1)
+        self.type_of(-1)
     }
 
     /// Pops a value and the key below it, and stores them in `table`. The key must not be nil or NaN, and the
     /// table must not be read-only.
     #[inline]
     pub fn set(&mut self, table: c_int) {
-        debug_assert!(self.kind(table) == Kind::Table && !self.is_readonly(table));
-        debug_assert_ne!(self.kind(-2), Kind::Nil);
+        debug_assert!(self.type_of(table) == LuaType::Table && !self.is_readonly(table));
+        debug_assert_ne!(self.type_of(-2), LuaType::Nil);
         // SAFETY: callers pass a writable table and a key that is not nil or NaN, and the memory limit is
         // off, so `lua_rawset` does not raise an error. It invokes no metamethods.
         unsafe { ffi::lua_rawset(self.state(), table) }
@@ -333,7 +333,7 @@ impl<'c> Stack<'c> {
     /// Pops a value and stores it as `table[name]`.
     #[inline]
     pub fn set_field(&mut self, table: c_int, name: &str) {
-        let table = self.absolute(table);
+        let table = self.absolute_index(table);
         self.push_bytes(name.as_bytes());
         self.insert(-2);
         self.set(table);
@@ -342,7 +342,7 @@ impl<'c> Stack<'c> {
     /// Pops a value and stores it as `table[index]`.
     #[inline]
     pub fn set_element(&mut self, table: c_int, index: c_int) {
-        debug_assert!(self.kind(table) == Kind::Table && !self.is_readonly(table));
+        debug_assert!(self.type_of(table) == LuaType::Table && !self.is_readonly(table));
         // SAFETY: callers pass a writable table and have pushed a value, and the memory limit is off, so
         // `lua_rawseti` does not raise an error. It invokes no metamethods.
         unsafe { ffi::lua_rawseti_(self.state(), table, index) }
@@ -372,15 +372,15 @@ impl<'c> Stack<'c> {
     }
 
     /// Pops a table and sets it as the environment of `function`.
-    pub fn set_globals_of(&mut self, function: c_int) {
-        debug_assert!(self.kind(function) == Kind::Function && self.kind(-1) == Kind::Table);
+    pub fn set_environment(&mut self, function: c_int) {
+        debug_assert!(self.type_of(function) == LuaType::Function && self.type_of(-1) == LuaType::Table);
         // SAFETY: callers pass the index of a function and have pushed a table, as `lua_setfenv` requires.
         unsafe { ffi::lua_setfenv(self.state(), function) };
     }
 
     /// Sets or clears the read-only flag of a table.
     pub fn set_readonly(&mut self, table: c_int, readonly: bool) {
-        debug_assert_eq!(self.kind(table), Kind::Table);
+        debug_assert_eq!(self.type_of(table), LuaType::Table);
         // SAFETY: the state is live, and callers pass the index of a table. `lua_setreadonly` only sets a
         // flag in it.
         unsafe { lua_setreadonly(self.state(), table, c_int::from(readonly)) }
@@ -394,33 +394,33 @@ impl<'c> Stack<'c> {
     }
 
     /// Sets whether the script is being aborted. While it is, the script cannot catch errors.
-    pub fn set_ended(&mut self, ended: bool) {
+    pub fn set_aborting(&mut self, aborting: bool) {
         // SAFETY: the state is live, and `lua_setended` only sets a flag in it.
-        unsafe { lua_setended(self.state(), c_int::from(ended)) }
+        unsafe { lua_setended(self.state(), c_int::from(aborting)) }
     }
 
     /// Pops a value, stores it in the [`REGISTRY`], and returns its reference.
-    pub fn keep(&mut self) -> c_int {
+    pub fn create_ref(&mut self) -> c_int {
         // SAFETY: callers have pushed a value. The registry is a writable table and the memory limit is off,
         // so no error is raised.
         unsafe { ffi::luaL_ref(self.state(), REGISTRY) }
     }
 
-    /// Releases a reference returned by [`Stack::keep`].
-    pub fn forget(&mut self, reference: c_int) {
-        // SAFETY: callers pass a reference from `keep` and release it only once. The registry is writable, so
+    /// Releases a reference returned by [`Stack::create_ref`].
+    pub fn release_ref(&mut self, reference: c_int) {
+        // SAFETY: callers pass a reference from `create_ref` and release it only once. The registry is writable, so
         // no error is raised.
         unsafe { ffi::luaL_unref(self.state(), REGISTRY, reference) }
     }
 
     /// Converts `index` to an absolute index, which stays valid when more values are pushed.
     #[inline]
-    pub fn absolute(&self, index: c_int) -> c_int {
+    pub fn absolute_index(&self, index: c_int) -> c_int {
         if index < 0 && index > REGISTRY { self.len() + index + 1 } else { index }
     }
 
     /// Prefixes the string on top of the stack with the source location of the calling script.
-    pub fn add_place(&mut self) {
+    pub fn prepend_location(&mut self) {
         // SAFETY: the top value is a string and `luaL_where` pushes another, so `lua_concat` invokes no
         // metamethods. The memory limit is off, so no error is raised.
         unsafe {
@@ -431,7 +431,7 @@ impl<'c> Stack<'c> {
     }
 
     /// Returns the source location of the frame `level` calls above the current one.
-    pub fn place(&self, level: c_int) -> Option<Place> {
+    pub fn location(&self, level: c_int) -> Option<SourceLocation> {
         // SAFETY: `lua_Debug` is a plain C struct, so all zeros is valid. After a successful `lua_getstack`,
         // `lua_getinfo` with "Sl" sets `source` and `what` to C strings that live as long as the frame's
         // function.
@@ -441,7 +441,7 @@ impl<'c> Stack<'c> {
                 return None;
             }
             ffi::lua_getinfo(self.state(), c"Sl".as_ptr(), &raw mut found);
-            Some(Place {
+            Some(SourceLocation {
                 source: std::ffi::CStr::from_ptr(found.source).to_bytes().to_vec(),
                 line: found.currentline,
                 is_native: *found.what == b'C' as std::ffi::c_char,
@@ -457,7 +457,11 @@ impl Stack<'_> {
     /// # Errors
     /// The argument is neither a number nor a numeric string.
     pub fn number_argument(&self, index: c_int) -> Result<f64, Raise> {
-        if self.is_number(index) { Ok(self.number(index)) } else { Err(self.wrong_kind(index, Kind::Number)) }
+        if self.is_number(index) {
+            Ok(self.number(index))
+        } else {
+            Err(self.type_error(index, LuaType::Number))
+        }
     }
 
     /// Returns a numeric argument, truncated to an integer.
@@ -465,7 +469,7 @@ impl Stack<'_> {
     /// # Errors
     /// The argument is neither a number nor a numeric string.
     pub fn integer_argument(&self, index: c_int) -> Result<i64, Raise> {
-        self.number_argument(index).map(whole)
+        self.number_argument(index).map(truncate_to_i64)
     }
 
     /// Returns a string argument. A number is converted to a string.
@@ -473,20 +477,20 @@ impl Stack<'_> {
     /// # Errors
     /// The argument is neither a string nor a number.
     pub fn bytes_argument(&self, index: c_int) -> Result<&[u8], Raise> {
-        self.bytes(index).ok_or_else(|| self.wrong_kind(index, Kind::String))
+        self.bytes(index).ok_or_else(|| self.type_error(index, LuaType::String))
     }
 
     /// Returns the error for an argument of the wrong type.
-    pub fn wrong_kind(&self, index: c_int, wanted: Kind) -> Raise {
-        let found = self.kind(index).name();
-        Raise::Argument(index, format!("{} expected, got {found}", wanted.name()))
+    pub fn type_error(&self, index: c_int, expected: LuaType) -> Raise {
+        let found = self.type_of(index).name();
+        Raise::Argument(index, format!("{} expected, got {found}", expected.name()))
     }
 }
 
 /// Truncates a number to an integer. NaN and out-of-range values become `i64::MIN`, as with a C cast on
 /// x86-64.
 #[inline]
-pub fn whole(value: f64) -> i64 {
+pub fn truncate_to_i64(value: f64) -> i64 {
     const LIMIT: f64 = 9_223_372_036_854_775_808.0;
     if (-LIMIT..LIMIT).contains(&value) { value as i64 } else { i64::MIN }
 }

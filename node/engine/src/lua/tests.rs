@@ -1,32 +1,32 @@
 //! Tests of the Lua interpreter in isolation, without a server.
 
-use super::{Machine, Step};
+use super::{Interpreter, Step};
 use crate::resp::Reply;
 
 const LIMIT_BYTES: usize = 16 << 20;
 
 /// Runs a script, answering each command with an echo of its arguments. Returns the script's reply or error.
-fn run(machine: &mut Machine, code: &str) -> String {
-    let compiled = match machine.compile(code.as_bytes(), c"@user_script") {
+fn run(interpreter: &mut Interpreter, code: &str) -> String {
+    let compiled = match interpreter.compile(code.as_bytes(), c"@user_script") {
         Ok(compiled) => compiled,
         Err(text) => return String::from_utf8(text).unwrap(),
     };
-    machine.prepare(&compiled, [&b"k"[..]].into_iter(), [&b"a"[..], b"b"].into_iter());
-    machine.begin_slice(30e6);
+    interpreter.prepare(&compiled, [&b"k"[..]].into_iter(), [&b"a"[..], b"b"].into_iter());
+    interpreter.begin_slice(30e6);
     loop {
-        match machine.go_on() {
+        match interpreter.resume() {
             Step::Done => break,
-            Step::Slice => machine.end("ERR too long"),
-            Step::Call | Step::Permission => {
-                let (words, mut reply) = machine.request();
-                reply.array(words.args().len());
-                words.args().iter_from(0).for_each(|word| reply.bulk(word));
+            Step::SliceExpired => interpreter.abort("ERR too long"),
+            Step::Call | Step::AclCheck => {
+                let (args, mut reply) = interpreter.request();
+                reply.array(args.args().len());
+                args.args().iter_from(0).for_each(|arg| reply.bulk(arg));
             }
         }
     }
-    machine.forget(compiled);
+    interpreter.release(compiled);
     let mut reply = Reply::default();
-    match machine.finish(&mut reply) {
+    match interpreter.finish(&mut reply) {
         Ok(()) => String::from_utf8(reply.take_all()).unwrap().replace("\r\n", " "),
         Err(failure) => String::from_utf8(failure.text).unwrap(),
     }
@@ -34,21 +34,21 @@ fn run(machine: &mut Machine, code: &str) -> String {
 
 #[test]
 fn script_receives_keys_and_args_and_can_call_commands() {
-    let mut machine = Machine::new(LIMIT_BYTES).unwrap();
+    let mut interpreter = Interpreter::new(LIMIT_BYTES).unwrap();
     for _ in 0..3 {
         let reply = run(
-            &mut machine,
+            &mut interpreter,
             "local r = redis.call('SET', KEYS[1], ARGV[2], 1.5, 10) return {#r, r[4], r[5]}",
         );
         assert_eq!(reply, "*3 :5 $3 1.5 $2 10 ");
     }
-    assert_eq!(run(&mut machine, "\nerror('x')"), "ERR user_script:2: x script: on @user_script:2.");
-    assert_eq!(run(&mut machine, "return {pcall(error, {err='MY x'})}"), "*2 $-1 $4 MY x ");
+    assert_eq!(run(&mut interpreter, "\nerror('x')"), "ERR user_script:2: x script: on @user_script:2.");
+    assert_eq!(run(&mut interpreter, "return {pcall(error, {err='MY x'})}"), "*2 $-1 $4 MY x ");
 }
 
 #[test]
 fn long_running_script_is_preempted_and_cannot_catch_its_abort() {
-    let mut machine = Machine::new(LIMIT_BYTES).unwrap();
+    let mut interpreter = Interpreter::new(LIMIT_BYTES).unwrap();
     for code in [
         "while true do end",
         "while true do pcall(function() while true do end end) end",
@@ -57,39 +57,39 @@ fn long_running_script_is_preempted_and_cannot_catch_its_abort() {
         "while true do redis.pcall('PING') end",
         "return string.find(string.rep('a', 100000), string.rep('a*', 20) .. 'b')",
     ] {
-        let compiled = machine.compile(code.as_bytes(), c"@user_script").unwrap();
-        machine.prepare(&compiled, [].into_iter(), [].into_iter());
-        machine.begin_slice(1_000.0);
+        let compiled = interpreter.compile(code.as_bytes(), c"@user_script").unwrap();
+        interpreter.prepare(&compiled, [].into_iter(), [].into_iter());
+        interpreter.begin_slice(1_000.0);
         let mut slices = 0;
         loop {
-            match machine.go_on() {
-                Step::Slice if slices == 3 => machine.end("ERR enough"),
-                Step::Slice => {
+            match interpreter.resume() {
+                Step::SliceExpired if slices == 3 => interpreter.abort("ERR enough"),
+                Step::SliceExpired => {
                     slices += 1;
-                    machine.begin_slice(1_000.0);
+                    interpreter.begin_slice(1_000.0);
                 }
                 Step::Done => break,
-                Step::Call | Step::Permission => machine.request().1.ok(),
+                Step::Call | Step::AclCheck => interpreter.request().1.ok(),
             }
         }
-        let failure = machine.finish(&mut Reply::default()).unwrap_err();
+        let failure = interpreter.finish(&mut Reply::default()).unwrap_err();
         assert_eq!(failure.text, b"ERR enough script: on @user_script:1.", "{code}");
     }
-    assert_eq!(run(&mut machine, "return 1"), ":1 ");
+    assert_eq!(run(&mut interpreter, "return 1"), ":1 ");
 }
 
 #[test]
 fn interpreter_can_be_dropped_while_a_script_is_suspended() {
-    let mut machine = Machine::new(LIMIT_BYTES).unwrap();
-    let compiled = machine.compile(b"redis.call('PING')", c"@user_script").unwrap();
-    machine.prepare(&compiled, [].into_iter(), [].into_iter());
-    machine.begin_slice(1e6);
-    assert_eq!(machine.go_on(), Step::Call);
+    let mut interpreter = Interpreter::new(LIMIT_BYTES).unwrap();
+    let compiled = interpreter.compile(b"redis.call('PING')", c"@user_script").unwrap();
+    interpreter.prepare(&compiled, [].into_iter(), [].into_iter());
+    interpreter.begin_slice(1e6);
+    assert_eq!(interpreter.resume(), Step::Call);
 }
 
 #[test]
 fn memory_and_recursion_depth_are_limited() {
-    let mut machine = Machine::new(LIMIT_BYTES).unwrap();
+    let mut interpreter = Interpreter::new(LIMIT_BYTES).unwrap();
     for (code, error) in [
         ("local t = {} while true do t[#t + 1] = string.rep('x', 1000) .. #t end", "not enough memory"),
         ("return string.rep('x', 2^31 - 1)", "not enough memory"),
@@ -97,17 +97,17 @@ fn memory_and_recursion_depth_are_limited() {
         ("return string.find(string.rep('a', 10000), string.rep('a?', 10000))", "pattern too complex"),
         ("local s = 'x' for i = 1, 100 do s = s .. s end return s", "not enough memory"),
     ] {
-        let failure = run(&mut machine, code);
+        let failure = run(&mut interpreter, code);
         assert!(failure.contains(error), "{code}: {failure}");
-        assert_eq!(run(&mut machine, "return 1"), ":1 ");
+        assert_eq!(run(&mut interpreter, "return 1"), ":1 ");
     }
-    machine.collect_garbage();
-    assert!(machine.used_bytes() < LIMIT_BYTES / 4, "{} bytes", machine.used_bytes());
+    interpreter.collect_garbage();
+    assert!(interpreter.used_bytes() < LIMIT_BYTES / 4, "{} bytes", interpreter.used_bytes());
 }
 
 #[test]
 fn known_lua_5_1_5_vulnerabilities_are_patched() {
-    let mut machine = Machine::new(LIMIT_BYTES).unwrap();
+    let mut interpreter = Interpreter::new(LIMIT_BYTES).unwrap();
     for (code, reply) in [
         // CVE-2025-49844: the chunk name was freed during parsing. This name is cut at the NUL byte, so
         // nothing else references it, and the reader collects garbage for every piece.
@@ -136,7 +136,7 @@ fn known_lua_5_1_5_vulnerabilities_are_patched() {
         // Precompiled bytecode is rejected, because Lua would run it without verification.
         ("return {loadstring(string.dump(function() return 1 end))}", "*0 "),
     ] {
-        let found = run(&mut machine, code);
+        let found = run(&mut interpreter, code);
         assert!(found.ends_with(reply), "{code}: {found}");
     }
 }

@@ -1,7 +1,7 @@
 //! Conversion of a script's return value to a RESP reply.
 
-use super::failure::{until_zero, without_last_breaks};
-use super::stack::{Kind, Stack, whole};
+use super::error::{trim_trailing_newlines, until_nul};
+use super::stack::{LuaType, Stack, truncate_to_i64};
 use crate::resp::{Protocol, Reply};
 
 /// Maximum table nesting, which also stops the recursion for a table that contains itself.
@@ -14,15 +14,15 @@ pub fn write_value(stack: &mut Stack<'_>, reply: &mut Reply, protocol: Protocol,
         reply.error("ERR reached lua stack limit");
         return stack.pop(1);
     }
-    match stack.kind(-1) {
-        Kind::String => reply.bulk(stack.bytes(-1).unwrap_or_default()),
-        Kind::Number => reply.integer(whole(stack.number(-1))),
-        Kind::Boolean => match (protocol, stack.is_true(-1)) {
+    match stack.type_of(-1) {
+        LuaType::String => reply.bulk(stack.bytes(-1).unwrap_or_default()),
+        LuaType::Number => reply.integer(truncate_to_i64(stack.number(-1))),
+        LuaType::Boolean => match (protocol, stack.is_truthy(-1)) {
             (Protocol::Resp3, value) => reply.boolean(value),
             (_, true) => reply.integer(1),
             (_, false) => reply.null(),
         },
-        Kind::Table => write_table(stack, reply, protocol, depth + 1),
+        LuaType::Table => write_table(stack, reply, protocol, depth + 1),
         _ => reply.null(),
     }
     stack.pop(1);
@@ -41,19 +41,19 @@ fn write_table(stack: &mut Stack<'_>, reply: &mut Reply, protocol: Protocol, dep
     {
         return stack.set_len(before);
     }
-    let begun = reply.begin();
+    let deferred_length = reply.begin();
     let mut count = 0;
-    while stack.get_element(-1, count + 1) != Kind::Nil {
+    while stack.get_element(-1, count + 1) != LuaType::Nil {
         write_value(stack, reply, protocol, depth);
         count += 1;
     }
     stack.pop(1);
-    reply.end_array(begun, count as usize);
+    reply.end_array(deferred_length, count as usize);
 }
 
 /// Pushes the field `name` of the top table if it has type `kind`. Otherwise pushes nothing and returns
 /// false.
-fn has(stack: &mut Stack<'_>, name: &str, kind: Kind) -> bool {
+fn push_field_if_type(stack: &mut Stack<'_>, name: &str, kind: LuaType) -> bool {
     if stack.get_field(-1, name) == kind {
         return true;
     }
@@ -62,23 +62,23 @@ fn has(stack: &mut Stack<'_>, name: &str, kind: Kind) -> bool {
 }
 
 fn write_error(stack: &mut Stack<'_>, reply: &mut Reply) -> bool {
-    let is_error = has(stack, "err", Kind::String);
+    let is_error = push_field_if_type(stack, "err", LuaType::String);
     if is_error {
-        reply.error_bytes(without_last_breaks(until_zero(stack.bytes(-1).unwrap_or_default())));
+        reply.error_bytes(trim_trailing_newlines(until_nul(stack.bytes(-1).unwrap_or_default())));
     }
     is_error
 }
 
 fn write_status(stack: &mut Stack<'_>, reply: &mut Reply) -> bool {
-    let is_status = has(stack, "ok", Kind::String);
+    let is_status = push_field_if_type(stack, "ok", LuaType::String);
     if is_status {
-        reply.simple_bytes(until_zero(stack.bytes(-1).unwrap_or_default()));
+        reply.simple_bytes(until_nul(stack.bytes(-1).unwrap_or_default()));
     }
     is_status
 }
 
 fn write_double(stack: &mut Stack<'_>, reply: &mut Reply) -> bool {
-    let is_double = has(stack, "double", Kind::Number);
+    let is_double = push_field_if_type(stack, "double", LuaType::Number);
     if is_double {
         reply.double(stack.number(-1));
     }
@@ -86,9 +86,9 @@ fn write_double(stack: &mut Stack<'_>, reply: &mut Reply) -> bool {
 }
 
 fn write_big_number(stack: &mut Stack<'_>, reply: &mut Reply) -> bool {
-    let is_big = has(stack, "big_number", Kind::String);
+    let is_big = push_field_if_type(stack, "big_number", LuaType::String);
     if is_big {
-        let digits = until_zero(stack.bytes(-1).unwrap_or_default())
+        let digits = until_nul(stack.bytes(-1).unwrap_or_default())
             .iter()
             .map(|byte| if matches!(byte, b'\r' | b'\n') { b' ' } else { *byte });
         reply.big_number(&digits.collect::<Vec<_>>());
@@ -97,12 +97,12 @@ fn write_big_number(stack: &mut Stack<'_>, reply: &mut Reply) -> bool {
 }
 
 fn write_verbatim(stack: &mut Stack<'_>, reply: &mut Reply) -> bool {
-    if !has(stack, "verbatim_string", Kind::Table) {
+    if !push_field_if_type(stack, "verbatim_string", LuaType::Table) {
         return false;
     }
     let format = stack.get_field(-1, "format");
     let string = stack.get_field(-2, "string");
-    let is_verbatim = format == Kind::String && string == Kind::String;
+    let is_verbatim = format == LuaType::String && string == LuaType::String;
     if is_verbatim {
         let format = stack.bytes(-2).unwrap_or_default();
         reply.verbatim_as(format, stack.bytes(-1).unwrap_or_default());
@@ -113,9 +113,9 @@ fn write_verbatim(stack: &mut Stack<'_>, reply: &mut Reply) -> bool {
 }
 
 fn write_map(stack: &mut Stack<'_>, reply: &mut Reply, protocol: Protocol, depth: u32) -> bool {
-    let is_map = has(stack, "map", Kind::Table);
+    let is_map = push_field_if_type(stack, "map", LuaType::Table);
     if is_map {
-        let begun = reply.begin();
+        let deferred_length = reply.begin();
         let mut count = 0;
         stack.push_nil();
         while stack.next(-2) {
@@ -124,15 +124,15 @@ fn write_map(stack: &mut Stack<'_>, reply: &mut Reply, protocol: Protocol, depth
             write_value(stack, reply, protocol, depth);
             count += 1;
         }
-        reply.end_map(begun, count);
+        reply.end_map(deferred_length, count);
     }
     is_map
 }
 
 fn write_set(stack: &mut Stack<'_>, reply: &mut Reply, protocol: Protocol, depth: u32) -> bool {
-    let is_set = has(stack, "set", Kind::Table);
+    let is_set = push_field_if_type(stack, "set", LuaType::Table);
     if is_set {
-        let begun = reply.begin();
+        let deferred_length = reply.begin();
         let mut count = 0;
         stack.push_nil();
         while stack.next(-2) {
@@ -141,7 +141,7 @@ fn write_set(stack: &mut Stack<'_>, reply: &mut Reply, protocol: Protocol, depth
             write_value(stack, reply, protocol, depth);
             count += 1;
         }
-        reply.end_set(begun, count);
+        reply.end_set(deferred_length, count);
     }
     is_set
 }

@@ -3,8 +3,8 @@
 use std::alloc::{Layout, alloc, dealloc, handle_alloc_error};
 use std::ptr::NonNull;
 
-use super::classes::{MEDIUM_BYTES_MAX, Medium, SMALL_BYTES_MAX, Sizes, Small};
-use super::drain::Choice;
+use super::drain::DrainSelection;
+use super::size_classes::{MEDIUM_BYTES_MAX, Medium, SMALL_BYTES_MAX, SlabKind, Small};
 use super::slab::Slabs;
 
 /// Alignment of every block.
@@ -27,9 +27,9 @@ pub struct SlabAllocator {
 /// The budget and counters for moving blocks out of draining slabs.
 #[derive(Default)]
 struct Relocation {
-    /// Remaining budget in bytes. `was_cut` is set when a move is skipped because the budget is exhausted.
-    left_bytes: usize,
-    was_cut: bool,
+    /// Remaining budget in bytes. `budget_exhausted` is set when a move is skipped because the budget is exhausted.
+    budget_bytes: usize,
+    budget_exhausted: bool,
     /// Total number of blocks moved.
     count: u64,
 }
@@ -43,7 +43,7 @@ impl Default for SlabAllocator {
 impl SlabAllocator {
     /// Creates an allocator without allocating any memory.
     pub const fn new() -> Self {
-        let relocation = Relocation { left_bytes: 0, was_cut: false, count: 0 };
+        let relocation = Relocation { budget_bytes: 0, budget_exhausted: false, count: 0 };
         Self { small: Slabs::new(), medium: Slabs::new(), relocation }
     }
 
@@ -85,68 +85,72 @@ impl SlabAllocator {
     }
 
     /// Starts draining sparsely used slabs; see [`drain`](super::drain).
-    pub fn begin_drain(&mut self, choice: Choice) {
-        self.small.begin_drain(choice);
-        self.medium.begin_drain(choice);
+    pub fn begin_drain(&mut self, selection: DrainSelection) {
+        self.small.begin_drain(selection);
+        self.medium.begin_drain(selection);
     }
 
     /// Continues selecting slabs to drain. Returns true when the selection is complete.
-    pub fn choose_step(&mut self) -> bool {
-        self.small.choose_step() && self.medium.choose_step()
+    pub fn select_step(&mut self) -> bool {
+        self.small.select_step() && self.medium.select_step()
     }
 
     /// Continues returning slabs that were not emptied to normal use. Returns true when done.
-    pub fn end_step(&mut self) -> bool {
-        self.small.end_step() && self.medium.end_step()
+    pub fn end_drain_step(&mut self) -> bool {
+        self.small.end_drain_step() && self.medium.end_drain_step()
     }
 
     /// Returns the unused bytes that the last round could not reclaim. If it selected no slabs, this is all
     /// unused bytes.
-    pub fn left_bytes(&self) -> u64 {
+    pub fn unreclaimed_bytes(&self) -> u64 {
         let (small, medium) = (self.small.outcome(), self.medium.outcome());
         if small.slabs + medium.slabs == 0 {
             return self.unused_bytes();
         }
-        small.left_bytes + medium.left_bytes
+        small.unreclaimed_bytes + medium.unreclaimed_bytes
     }
 
     /// Resets the relocation budget to about `bytes`.
-    pub fn allow_relocation(&mut self, bytes: usize) {
-        (self.relocation.left_bytes, self.relocation.was_cut) = (bytes, false);
+    pub fn set_relocation_budget(&mut self, bytes: usize) {
+        (self.relocation.budget_bytes, self.relocation.budget_exhausted) = (bytes, false);
     }
 
     /// Whether a move was skipped for lack of budget since the budget was last reset.
     #[inline]
-    pub fn relocation_was_cut(&self) -> bool {
-        self.relocation.was_cut
+    pub fn relocation_budget_exhausted(&self) -> bool {
+        self.relocation.budget_exhausted
     }
 
     /// Returns the total number of blocks moved.
-    pub fn relocated(&self) -> u64 {
+    pub fn relocated_count(&self) -> u64 {
         self.relocation.count
     }
 
-    /// Moves a block if it is in a draining slab. `refer` is called with the new address while the old block
+    /// Moves a block if it is in a draining slab. `update_pointers` is called with the new address while the old block
     /// is still valid. Returns false if the block was not moved.
     ///
     /// # Safety
-    /// `block` must be a live block from this allocator, and `refer` must update every pointer to it.
+    /// `block` must be a live block from this allocator, and `update_pointers` must update every pointer to it.
     #[inline]
-    pub unsafe fn relocate(&mut self, block: NonNull<u8>, refer: impl FnOnce(NonNull<u8>)) -> bool {
-        let is_small = self.small.is_in_drained(block);
-        if !is_small && !self.medium.is_in_drained(block) {
+    pub unsafe fn relocate(&mut self, block: NonNull<u8>, update_pointers: impl FnOnce(NonNull<u8>)) -> bool {
+        let is_small = self.small.is_in_draining_slab(block);
+        if !is_small && !self.medium.is_in_draining_slab(block) {
             return false;
         }
-        if self.relocation.left_bytes == 0 {
-            self.relocation.was_cut = true;
+        if self.relocation.budget_bytes == 0 {
+            self.relocation.budget_exhausted = true;
             return false;
         }
-        // SAFETY: the caller guarantees that `block` is live and that `refer` updates every pointer to it.
+        // SAFETY: the caller guarantees that `block` is live and that `update_pointers` updates every pointer to it.
         // The checks above show that it is in one of the slabs on which `relocate` is called.
         let bytes = unsafe {
-            if is_small { self.small.relocate(block, refer) } else { self.medium.relocate(block, refer) }
+            if is_small {
+                self.small.relocate(block, update_pointers)
+            } else {
+                self.medium.relocate(block, update_pointers)
+            }
         };
-        self.relocation.left_bytes = self.relocation.left_bytes.saturating_sub(bytes);
+        self.relocation.budget_bytes = self.relocation.budget_bytes.saturating_sub(bytes);
         self.relocation.count += 1;
         true
     }
@@ -158,11 +162,11 @@ impl SlabAllocator {
         if size <= SMALL_BYTES_MAX {
             return self.small.allocate(size);
         }
-        self.allocate_more(size)
+        self.allocate_medium_or_large(size)
     }
 
     #[inline(never)]
-    fn allocate_more(&mut self, size: usize) -> NonNull<u8> {
+    fn allocate_medium_or_large(&mut self, size: usize) -> NonNull<u8> {
         if size <= MEDIUM_BYTES_MAX { self.medium.allocate(size) } else { allocate_large(size) }
     }
 
@@ -180,7 +184,7 @@ impl SlabAllocator {
             if size <= SMALL_BYTES_MAX {
                 self.small.free(block, size);
             } else {
-                self.free_more(block, size);
+                self.free_medium_or_large(block, size);
             }
         }
     }
@@ -188,9 +192,9 @@ impl SlabAllocator {
     /// # Safety
     /// The requirements of [`SlabAllocator::free`] apply, and `size` must exceed `SMALL_BYTES_MAX`.
     #[inline(never)]
-    unsafe fn free_more(&mut self, block: NonNull<u8>, size: usize) {
+    unsafe fn free_medium_or_large(&mut self, block: NonNull<u8>, size: usize) {
         // SAFETY: `block` is live and was allocated here with the same usable size, so this branch matches
-        // the one that `allocate_more` took for it.
+        // the one that `allocate_medium_or_large` took for it.
         unsafe {
             if size <= MEDIUM_BYTES_MAX {
                 self.medium.free(block, size);
@@ -280,8 +284,8 @@ mod tests {
             // once.
             unsafe { slabs.free(block, 8_000) };
         }
-        let given_back_kb = full_kb.saturating_sub(resident_kb());
-        assert!(given_back_kb > 80_000, "only {given_back_kb} kB were released");
+        let released_kb = full_kb.saturating_sub(resident_kb());
+        assert!(released_kb > 80_000, "only {released_kb} kB were released");
         // SAFETY: `fill` allocated `last` from `slabs` with this size, and it has not been freed yet.
         unsafe { slabs.free(last, 8_000) };
     }

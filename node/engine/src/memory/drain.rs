@@ -7,12 +7,12 @@
 
 use std::ptr::{self, NonNull};
 
-use super::classes::{SizeClass, Sizes};
 use super::region::{REGION_BYTES, Slab, slab_of};
+use super::size_classes::{SizeClass, SlabKind};
 use super::slab::Slabs;
 
 /// Number of occupancy buckets.
-const FILLS: usize = 16;
+const OCCUPANCY_BUCKETS: usize = 16;
 /// Regions processed per step.
 const REGIONS_PER_STEP: usize = 4;
 /// Maximum address range that a `SlabSet` covers, in regions (1 TiB).
@@ -21,7 +21,7 @@ const WORD_BITS: usize = u64::BITS as usize;
 
 /// Determines which slabs are drained.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Choice {
+pub enum DrainSelection {
     /// The emptiest slabs, as many as the remaining slabs can absorb.
     Emptiest,
     /// Every slab with a free block, to move as many blocks as possible.
@@ -41,7 +41,7 @@ impl SlabSet {
 
     /// Returns the word index and bit mask for `address`, or `None` if it is outside the covered range.
     #[inline]
-    fn place<S: Sizes>(&self, address: usize) -> Option<(usize, u64)> {
+    fn bit_position<S: SlabKind>(&self, address: usize) -> Option<(usize, u64)> {
         let words_per_region = REGION_BYTES / S::SLAB_BYTES / WORD_BITS;
         let region = (address / REGION_BYTES).wrapping_sub(self.first_region);
         let slab = address % REGION_BYTES / S::SLAB_BYTES;
@@ -50,8 +50,8 @@ impl SlabSet {
     }
 
     #[inline]
-    fn contains<S: Sizes>(&self, address: usize) -> bool {
-        self.place::<S>(address).is_some_and(|(word, bit)| self.words[word] & bit != 0)
+    fn contains<S: SlabKind>(&self, address: usize) -> bool {
+        self.bit_position::<S>(address).is_some_and(|(word, bit)| self.words[word] & bit != 0)
     }
 }
 
@@ -59,7 +59,7 @@ impl SlabSet {
 #[derive(Clone, Copy, Default)]
 struct ClassCount {
     /// Number of slabs per occupancy bucket. After the selection, the number still to be drained.
-    slabs: [u32; FILLS],
+    slabs: [u32; OCCUPANCY_BUCKETS],
     free_blocks: u64,
 }
 
@@ -68,9 +68,9 @@ enum Stage {
     #[default]
     Idle,
     Count,
-    Take,
+    Select,
     Move,
-    Return,
+    Restore,
 }
 
 /// The state of a drain round.
@@ -81,16 +81,16 @@ pub(super) struct Drain {
     region: usize,
     counts: Vec<ClassCount>,
     set: SlabSet,
-    outcome: Outcome,
+    outcome: DrainOutcome,
 }
 
 /// The result of the last round.
 #[derive(Clone, Copy, Default)]
-pub struct Outcome {
+pub struct DrainOutcome {
     /// Number of slabs selected.
     pub slabs: usize,
     /// Unused bytes in the selected slabs that were not emptied.
-    pub left_bytes: u64,
+    pub unreclaimed_bytes: u64,
 }
 
 impl Drain {
@@ -99,59 +99,59 @@ impl Drain {
         region: 0,
         counts: Vec::new(),
         set: SlabSet::EMPTY,
-        outcome: Outcome { slabs: 0, left_bytes: 0 },
+        outcome: DrainOutcome { slabs: 0, unreclaimed_bytes: 0 },
     };
 }
 
 /// Whether a slab is draining. Such a slab is in no list, and is marked by linking to itself.
 #[inline]
-fn is_drained(slab: &Slab) -> bool {
+fn is_draining(slab: &Slab) -> bool {
     ptr::eq(slab.next, slab)
 }
 
-impl<S: Sizes> Slabs<S> {
+impl<S: SlabKind> Slabs<S> {
     /// Starts a drain round.
-    pub fn begin_drain(&mut self, choice: Choice) {
+    pub fn begin_drain(&mut self, selection: DrainSelection) {
         let numbers = || self.regions.iter().map(|region| region.address() / REGION_BYTES);
         let first_region = numbers().min().unwrap_or_default();
         let span = numbers().max().map_or(0, |last| last + 1 - first_region).min(REGIONS_MAX);
         let words = vec![0; span * (REGION_BYTES / S::SLAB_BYTES / WORD_BITS)];
-        let stage = if choice == Choice::All { Stage::Take } else { Stage::Count };
-        let all = ClassCount { slabs: [u32::MAX; FILLS], free_blocks: 0 };
-        let count = if choice == Choice::All { all } else { ClassCount::default() };
+        let stage = if selection == DrainSelection::All { Stage::Select } else { Stage::Count };
+        let all = ClassCount { slabs: [u32::MAX; OCCUPANCY_BUCKETS], free_blocks: 0 };
+        let count = if selection == DrainSelection::All { all } else { ClassCount::default() };
         let counts = vec![count; S::COUNT];
         let set = SlabSet { first_region, words };
-        self.drain = Drain { stage, region: 0, counts, set, outcome: Outcome::default() };
+        self.drain = Drain { stage, region: 0, counts, set, outcome: DrainOutcome::default() };
     }
 
     /// Continues selecting slabs to drain. Returns true when the selection is complete.
-    pub fn choose_step(&mut self) -> bool {
+    pub fn select_step(&mut self) -> bool {
         match self.drain.stage {
             Stage::Count => {
-                if !self.each_slab(Self::count) {
-                    self.choose();
-                    self.drain.stage = Stage::Take;
+                if !self.visit_next_regions(Self::count_slab) {
+                    self.compute_quotas();
+                    self.drain.stage = Stage::Select;
                 }
                 false
             }
-            Stage::Take => {
-                if !self.each_slab(Self::take) {
+            Stage::Select => {
+                if !self.visit_next_regions(Self::select_slab) {
                     self.drain.stage = Stage::Move;
                 }
                 false
             }
-            Stage::Idle | Stage::Move | Stage::Return => true,
+            Stage::Idle | Stage::Move | Stage::Restore => true,
         }
     }
 
     /// Continues returning slabs that were not emptied to normal use. Returns true when the round is over.
-    pub fn end_step(&mut self) -> bool {
+    pub fn end_drain_step(&mut self) -> bool {
         match self.drain.stage {
             Stage::Idle => return true,
-            Stage::Return => {}
-            _ => (self.drain.stage, self.drain.region) = (Stage::Return, 0),
+            Stage::Restore => {}
+            _ => (self.drain.stage, self.drain.region) = (Stage::Restore, 0),
         }
-        let more = self.each_slab(Self::give_back);
+        let more = self.visit_next_regions(Self::restore_slab);
         if !more {
             self.drain = Drain { outcome: self.drain.outcome, ..Drain::IDLE };
         }
@@ -159,31 +159,35 @@ impl<S: Sizes> Slabs<S> {
     }
 
     /// Returns the result of the last finished round.
-    pub fn outcome(&self) -> Outcome {
+    pub fn outcome(&self) -> DrainOutcome {
         self.drain.outcome
     }
 
     /// Whether `block` is in a draining slab. Any address is allowed.
     #[inline]
-    pub fn is_in_drained(&self, block: NonNull<u8>) -> bool {
+    pub fn is_in_draining_slab(&self, block: NonNull<u8>) -> bool {
         self.drain.set.contains::<S>(block.as_ptr() as usize)
     }
 
-    /// Copies a block to another slab, calls `refer` with the new address, and frees the old block. Returns
+    /// Copies a block to another slab, calls `update_pointers` with the new address, and frees the old block. Returns
     /// the block size.
     ///
     /// # Safety
-    /// The requirements of [`Slabs::free`] apply, and `refer` must update every pointer to the block.
-    pub unsafe fn relocate(&mut self, block: NonNull<u8>, refer: impl FnOnce(NonNull<u8>)) -> usize {
+    /// The requirements of [`Slabs::free`] apply, and `update_pointers` must update every pointer to the block.
+    pub unsafe fn relocate(
+        &mut self,
+        block: NonNull<u8>,
+        update_pointers: impl FnOnce(NonNull<u8>),
+    ) -> usize {
         // SAFETY: `block` is a live block of these slabs, so its descriptor is valid and gives its size.
-        // `new` is a distinct block of the same class. `refer` redirects all pointers before the old block is
+        // `new` is a distinct block of the same class. `update_pointers` redirects all pointers before the old block is
         // freed.
         unsafe {
             let class = usize::from(slab_of(block, S::SLAB_BYTES).as_ref().class);
             let size = usize::from(S::class(class).block_bytes);
             let new = self.allocate(size);
             new.copy_from_nonoverlapping(block, size);
-            refer(new);
+            update_pointers(new);
             self.free(block, size);
             size
         }
@@ -191,7 +195,7 @@ impl<S: Sizes> Slabs<S> {
 
     /// Calls `visit` on the slabs of the next few regions. After the last region, resets the position and
     /// returns false.
-    fn each_slab(&mut self, visit: impl Fn(&mut Self, &mut Slab)) -> bool {
+    fn visit_next_regions(&mut self, visit: impl Fn(&mut Self, &mut Slab)) -> bool {
         for _ in 0..REGIONS_PER_STEP {
             let Some(region) = self.regions.get(self.drain.region) else {
                 self.drain.region = 0;
@@ -208,31 +212,31 @@ impl<S: Sizes> Slabs<S> {
         true
     }
 
-    fn count(&mut self, slab: &mut Slab) {
-        if let Some((fill, free)) = fill_of::<S>(slab) {
+    fn count_slab(&mut self, slab: &mut Slab) {
+        if let Some((bucket, free)) = occupancy::<S>(slab) {
             let count = &mut self.drain.counts[usize::from(slab.class)];
-            count.slabs[fill] += 1;
+            count.slabs[bucket] += 1;
             count.free_blocks += free;
         }
     }
 
-    fn choose(&mut self) {
+    fn compute_quotas(&mut self) {
         for (class, count) in self.drain.counts.iter_mut().enumerate() {
-            let mut left = (count.free_blocks / u64::from(S::class(class).blocks)) as u32;
+            let mut quota = (count.free_blocks / u64::from(S::class(class).blocks)) as u32;
             for slabs in &mut count.slabs {
-                *slabs = left.min(*slabs);
-                left -= *slabs;
+                *slabs = quota.min(*slabs);
+                quota -= *slabs;
             }
         }
     }
 
-    fn take(&mut self, slab: &mut Slab) {
-        let Some((fill, _)) = fill_of::<S>(slab) else { return };
-        let left = &mut self.drain.counts[usize::from(slab.class)].slabs[fill];
-        if *left > 0
-            && let Some((word, bit)) = self.drain.set.place::<S>(slab.base as usize)
+    fn select_slab(&mut self, slab: &mut Slab) {
+        let Some((bucket, _)) = occupancy::<S>(slab) else { return };
+        let quota = &mut self.drain.counts[usize::from(slab.class)].slabs[bucket];
+        if *quota > 0
+            && let Some((word, bit)) = self.drain.set.bit_position::<S>(slab.base as usize)
         {
-            *left -= 1;
+            *quota -= 1;
             self.drain.set.words[word] |= bit;
             self.drain.outcome.slabs += 1;
             self.unlink_partial(slab);
@@ -241,20 +245,20 @@ impl<S: Sizes> Slabs<S> {
         }
     }
 
-    fn give_back(&mut self, slab: &mut Slab) {
-        if is_drained(slab) {
+    fn restore_slab(&mut self, slab: &mut Slab) {
+        if is_draining(slab) {
             let SizeClass { block_bytes, blocks } = S::class(usize::from(slab.class));
-            self.drain.outcome.left_bytes += u64::from(blocks - slab.live) * u64::from(block_bytes);
+            self.drain.outcome.unreclaimed_bytes += u64::from(blocks - slab.live) * u64::from(block_bytes);
             self.link_partial(slab);
         }
     }
 
     /// Removes an emptied slab from the draining set. Returns false if it was not draining.
     pub(super) fn leave_drain(&mut self, slab: &Slab) -> bool {
-        if !is_drained(slab) {
+        if !is_draining(slab) {
             return false;
         }
-        if let Some((word, bit)) = self.drain.set.place::<S>(slab.base as usize) {
+        if let Some((word, bit)) = self.drain.set.bit_position::<S>(slab.base as usize) {
             self.drain.set.words[word] &= !bit;
         }
         true
@@ -262,8 +266,10 @@ impl<S: Sizes> Slabs<S> {
 }
 
 /// Returns a slab's occupancy bucket and number of free blocks, or `None` if it is empty, full or draining.
-fn fill_of<S: Sizes>(slab: &Slab) -> Option<(usize, u64)> {
+fn occupancy<S: SlabKind>(slab: &Slab) -> Option<(usize, u64)> {
     let SizeClass { blocks, .. } = S::class(usize::from(slab.class));
-    let is_partial = slab.live > 0 && slab.live < blocks && !is_drained(slab);
-    is_partial.then(|| (usize::from(slab.live) * FILLS / usize::from(blocks), u64::from(blocks - slab.live)))
+    let is_partial = slab.live > 0 && slab.live < blocks && !is_draining(slab);
+    is_partial.then(|| {
+        (usize::from(slab.live) * OCCUPANCY_BUCKETS / usize::from(blocks), u64::from(blocks - slab.live))
+    })
 }

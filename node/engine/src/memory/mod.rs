@@ -2,17 +2,17 @@
 
 mod accounting;
 mod allocator;
-mod classes;
 mod drain;
-mod keeper;
+mod holder;
 mod region;
+mod size_classes;
 mod slab;
 mod slab_bytes;
 
 pub use accounting::{CountingAllocator, heap_bytes, trim_heap};
 pub(crate) use accounting::{chunk_bytes, count_heap_bytes};
 pub use allocator::SlabAllocator;
-pub use drain::Choice;
-pub use keeper::start_keeper;
+pub use drain::DrainSelection;
+pub use holder::start_memory_holder;
 pub use region::use_huge_pages;
 pub use slab_bytes::{SlabBytes, shared_slabs};

@@ -20,8 +20,8 @@ static HUGE_PAGES: AtomicBool = AtomicBool::new(true);
 
 /// Sets whether regions mapped from now on may use huge pages. They make key access faster, but the first
 /// command to touch one waits until the kernel has provided the whole page.
-pub fn use_huge_pages(wanted: bool) {
-    HUGE_PAGES.store(wanted, Ordering::Relaxed);
+pub fn use_huge_pages(enabled: bool) {
+    HUGE_PAGES.store(enabled, Ordering::Relaxed);
 }
 
 /// The descriptor of a slab, stored in the first slab of its region.
@@ -34,9 +34,9 @@ pub struct Slab {
     pub base: *mut u8,
     /// Head of the free list, as an offset from `base` in steps, or [`NO_BLOCK`]. The first two bytes of each
     /// free block link to the next.
-    pub free: u16,
+    pub free_head: u16,
     /// Number of blocks that have ever been allocated. The memory after them is untouched and not resident.
-    pub fresh: u16,
+    pub high_water: u16,
     /// Number of blocks in use.
     pub live: u16,
     /// Index of the slab's size class.
@@ -57,29 +57,30 @@ impl Region {
     /// incarnation soon has memory for the same data. The first region is exempt because huge pages would
     /// only inflate a node with little data.
     pub fn map(is_first: bool) -> Option<Region> {
-        let spare = REGION_BYTES * 2;
+        let mapping_bytes = REGION_BYTES * 2;
         let flags = MapFlags::PRIVATE | MapFlags::NORESERVE;
         // SAFETY: the address is null and `MAP_FIXED` is not set, so the kernel creates a new mapping that
         // overlaps no existing memory.
-        let mapped =
-            unsafe { mmap_anonymous(ptr::null_mut(), spare, ProtFlags::READ | ProtFlags::WRITE, flags) };
+        let mapped = unsafe {
+            mmap_anonymous(ptr::null_mut(), mapping_bytes, ProtFlags::READ | ProtFlags::WRITE, flags)
+        };
         let start = mapped.ok()?.cast::<u8>();
-        let before = start.align_offset(REGION_BYTES);
-        let base = start.wrapping_add(before);
-        let after = REGION_BYTES - before;
+        let head_bytes = start.align_offset(REGION_BYTES);
+        let base = start.wrapping_add(head_bytes);
+        let tail_bytes = REGION_BYTES - head_bytes;
         // SAFETY: both ranges are page-aligned, unused parts of the mapping just created, and lie outside the
         // aligned region that is kept.
         unsafe {
-            if before > 0 {
-                munmap(start.cast(), before).ok()?;
+            if head_bytes > 0 {
+                munmap(start.cast(), head_bytes).ok()?;
             }
-            if after > 0 {
-                munmap(base.wrapping_add(REGION_BYTES).cast(), after).ok()?;
+            if tail_bytes > 0 {
+                munmap(base.wrapping_add(REGION_BYTES).cast(), tail_bytes).ok()?;
             }
         }
-        let are_wanted = HUGE_PAGES.load(Ordering::Relaxed);
-        let huge = are_wanted && !is_first;
-        if huge || !are_wanted {
+        let huge_pages_enabled = HUGE_PAGES.load(Ordering::Relaxed);
+        let huge = huge_pages_enabled && !is_first;
+        if huge || !huge_pages_enabled {
             let advice = if huge { Advice::LinuxHugepage } else { Advice::LinuxNoHugepage };
             // SAFETY: the range is the region just mapped, and this advice does not change its contents. A
             // kernel without huge pages returns an error and uses normal pages.
@@ -89,7 +90,11 @@ impl Region {
         // Slab 0 holds the descriptors, and its own descriptor slot holds the region's header.
         // SAFETY: `base` is aligned and writable, and nothing refers to the newly mapped region yet.
         unsafe {
-            region.base.cast::<Summary>().write(Summary { slabs_in_use: 0, huge, in_small_pages: false })
+            region.base.cast::<RegionHeader>().write(RegionHeader {
+                slabs_in_use: 0,
+                huge,
+                huge_pages_disabled: false,
+            })
         };
         Some(region)
     }
@@ -123,8 +128,8 @@ impl Region {
                 next: ptr::null_mut(),
                 previous: ptr::null_mut(),
                 base: self.base.as_ptr().add(index * slab_bytes),
-                free: NO_BLOCK,
-                fresh: 0,
+                free_head: NO_BLOCK,
+                high_water: 0,
                 live: 0,
                 class: 0,
             });
@@ -143,24 +148,24 @@ impl Drop for Region {
 
 /// Per-region state, stored in the descriptor slot of slab 0.
 #[repr(C, align(32))]
-struct Summary {
+struct RegionHeader {
     slabs_in_use: u32,
     /// Whether the region was mapped with huge pages.
     huge: bool,
     /// Whether huge pages are disabled because defragmentation has released a slab since the region was last
     /// empty. With huge pages, the kernel would make the released part resident again, on the next access to
     /// the rest of the page or in the background.
-    in_small_pages: bool,
+    huge_pages_disabled: bool,
 }
 
-const _: () = assert!(size_of::<Summary>() == size_of::<Slab>());
+const _: () = assert!(size_of::<RegionHeader>() == size_of::<Slab>());
 
 /// Returns the header and base address of the region that contains `slab`.
 ///
 /// # Safety
 /// `slab` must belong to a mapped region, and no other reference to that region's header may exist during
 /// `'a`.
-unsafe fn summary_of<'a>(slab: &Slab) -> (&'a mut Summary, *mut u8) {
+unsafe fn region_header<'a>(slab: &Slab) -> (&'a mut RegionHeader, *mut u8) {
     let base = slab.base.wrapping_sub(slab.base as usize & (REGION_BYTES - 1));
     // SAFETY: regions are aligned to their size, so `base` is the start of the slab's region, where
     // `Region::map` wrote the header. The caller guarantees that the region is mapped and that the access is
@@ -172,24 +177,24 @@ unsafe fn summary_of<'a>(slab: &Slab) -> (&'a mut Summary, *mut u8) {
 ///
 /// # Safety
 /// `slab` must belong to a mapped region to which the caller has exclusive access.
-pub unsafe fn enter(slab: &Slab) {
+pub unsafe fn mark_slab_used(slab: &Slab) {
     // SAFETY: the caller guarantees that the region is mapped. Its allocator belongs to one thread or is
     // behind a lock, and the reference ends with this statement, so it is exclusive.
-    unsafe { summary_of(slab) }.0.slabs_in_use += 1;
+    unsafe { region_header(slab) }.0.slabs_in_use += 1;
 }
 
 /// Decrements the region's count of slabs in use. When it reaches zero, huge pages are re-enabled if the
 /// region originally had them.
 ///
 /// # Safety
-/// The requirements of [`enter`] apply, and it must have been called for this slab.
-pub unsafe fn leave(slab: &Slab) {
+/// The requirements of [`mark_slab_used`] apply, and it must have been called for this slab.
+pub unsafe fn mark_slab_unused(slab: &Slab) {
     // SAFETY: the caller guarantees exclusive access to a mapped region, and the reference does not outlive
     // this function.
-    let (summary, base) = unsafe { summary_of(slab) };
-    summary.slabs_in_use -= 1;
-    if summary.slabs_in_use == 0 && summary.in_small_pages && summary.huge {
-        summary.in_small_pages = false;
+    let (header, base) = unsafe { region_header(slab) };
+    header.slabs_in_use -= 1;
+    if header.slabs_in_use == 0 && header.huge_pages_disabled && header.huge {
+        header.huge_pages_disabled = false;
         // SAFETY: the range is exactly this mapped region, and the advice does not change its contents.
         let _ = unsafe { madvise(base.cast(), REGION_BYTES, Advice::LinuxHugepage) };
     }
@@ -198,13 +203,13 @@ pub unsafe fn leave(slab: &Slab) {
 /// Disables huge pages for the region of a drained slab, unless the region is empty.
 ///
 /// # Safety
-/// The requirements of [`enter`] apply.
-pub unsafe fn use_small_pages(slab: &Slab) {
+/// The requirements of [`mark_slab_used`] apply.
+pub unsafe fn disable_huge_pages(slab: &Slab) {
     // SAFETY: the caller guarantees exclusive access to a mapped region, and the reference does not outlive
     // this function.
-    let (summary, base) = unsafe { summary_of(slab) };
-    if !summary.in_small_pages && summary.slabs_in_use > 0 {
-        summary.in_small_pages = true;
+    let (header, base) = unsafe { region_header(slab) };
+    if !header.huge_pages_disabled && header.slabs_in_use > 0 {
+        header.huge_pages_disabled = true;
         // SAFETY: the range is exactly this mapped region, and the advice does not change its contents.
         let _ = unsafe { madvise(base.cast(), REGION_BYTES, Advice::LinuxNoHugepage) };
     }

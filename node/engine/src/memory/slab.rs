@@ -3,16 +3,16 @@
 use std::alloc::{Layout, handle_alloc_error};
 use std::ptr::{self, NonNull};
 
-use super::classes::{SizeClass, Sizes};
 use super::drain::Drain;
 use super::region::{self, NO_BLOCK, REGION_BYTES, Region, Slab, release_memory, slab_of};
+use super::size_classes::{SizeClass, SlabKind};
 
 /// Maximum total size of the empty slabs that stay resident for reuse. Any further empty slabs are returned
 /// to the OS.
 const WARM_BYTES_MAX: usize = 4 << 20;
 
 /// All slabs of one slab size, covering its size classes. Dropping this frees all blocks.
-pub struct Slabs<S: Sizes> {
+pub struct Slabs<S: SlabKind> {
     /// For each class, the list of slabs with free blocks. Allocation uses the first.
     partial: S::Lists,
     /// Lists of empty slabs: `warm` slabs are still resident, and `cold` slabs have been returned to the OS.
@@ -27,9 +27,9 @@ pub struct Slabs<S: Sizes> {
 
 // SAFETY: every raw pointer refers to a region that this value owns exclusively, so all of the memory moves
 // with it to the other thread.
-unsafe impl<S: Sizes> Send for Slabs<S> {}
+unsafe impl<S: SlabKind> Send for Slabs<S> {}
 
-impl<S: Sizes> Slabs<S> {
+impl<S: SlabKind> Slabs<S> {
     /// Creates an empty set of slabs.
     pub const fn new() -> Self {
         Self {
@@ -83,17 +83,17 @@ impl<S: Sizes> Slabs<S> {
         let SizeClass { block_bytes, blocks } = S::class(class);
         self.allocated_bytes += u64::from(block_bytes);
         // SAFETY: a slab in a `partial` list is mapped, has an initialised descriptor, and has a free block,
-        // so `offset` is inside the slab. A block on the free list starts with the link that `free` wrote.
+        // so `offset` is inside the slab. A block on the free list starts with the link that `free_head` wrote.
         // `&mut self` makes the access to the descriptor exclusive.
         unsafe {
             let slab = &mut *slab;
-            let offset = if slab.free == NO_BLOCK {
-                let offset = usize::from(slab.fresh) * usize::from(block_bytes);
-                slab.fresh += 1;
+            let offset = if slab.free_head == NO_BLOCK {
+                let offset = usize::from(slab.high_water) * usize::from(block_bytes);
+                slab.high_water += 1;
                 offset
             } else {
-                let offset = usize::from(slab.free) * S::STEP_BYTES;
-                slab.free = slab.base.add(offset).cast::<u16>().read();
+                let offset = usize::from(slab.free_head) * S::STEP_BYTES;
+                slab.free_head = slab.base.add(offset).cast::<u16>().read();
                 offset
             };
             slab.live += 1;
@@ -123,8 +123,8 @@ impl<S: Sizes> Slabs<S> {
                 "block was freed with a different size class than it was allocated with"
             );
             let SizeClass { block_bytes, blocks } = S::class(class);
-            block.cast::<u16>().write(slab.free);
-            slab.free = ((block.as_ptr() as usize - slab.base as usize) / S::STEP_BYTES) as u16;
+            block.cast::<u16>().write(slab.free_head);
+            slab.free_head = ((block.as_ptr() as usize - slab.base as usize) / S::STEP_BYTES) as u16;
             self.allocated_bytes -= u64::from(block_bytes);
             slab.live -= 1;
             if slab.live == blocks - 1 {
@@ -177,11 +177,11 @@ impl<S: Sizes> Slabs<S> {
         }
         self.slabs_in_use -= 1;
         // SAFETY: the slab belongs to one of `self.regions`, which are mapped and exclusively borrowed, and
-        // `add_slab` called `region::enter` for it.
+        // `add_slab` called `region::mark_slab_used` for it.
         unsafe {
-            region::leave(slab);
+            region::mark_slab_unused(slab);
             if was_drained {
-                region::use_small_pages(slab);
+                region::disable_huge_pages(slab);
             }
         }
         if self.warm_count < WARM_BYTES_MAX / S::SLAB_BYTES {
@@ -216,12 +216,12 @@ impl<S: Sizes> Slabs<S> {
             }
         };
         slab.class = class as u16;
-        slab.free = NO_BLOCK;
-        slab.fresh = 0;
+        slab.free_head = NO_BLOCK;
+        slab.high_water = 0;
         slab.live = 0;
         self.slabs_in_use += 1;
         // SAFETY: the slab belongs to one of `self.regions`, which are mapped and exclusively borrowed.
-        unsafe { region::enter(slab) };
+        unsafe { region::mark_slab_used(slab) };
         self.link_partial(slab);
         slab
     }

@@ -33,7 +33,7 @@ unsafe impl Sync for SlabBytes {}
 
 impl SlabBytes {
     /// Creates a buffer with a copy of `bytes`.
-    pub fn copy_of(bytes: &[u8]) -> Self {
+    pub fn from_slice(bytes: &[u8]) -> Self {
         let mut slabs = shared_slabs();
         let before = slabs.allocated_bytes();
         let start = slabs.allocate(bytes.len().max(1));
@@ -64,7 +64,7 @@ impl Deref for SlabBytes {
 
     #[inline]
     fn deref(&self) -> &[u8] {
-        // SAFETY: `copy_of` initialised `len` bytes at `start`. The slice borrows `self`, so the block is not
+        // SAFETY: `from_slice` initialised `len` bytes at `start`. The slice borrows `self`, so the block is not
         // moved or freed while it is in use.
         unsafe { std::slice::from_raw_parts(self.start.as_ptr(), self.len) }
     }
@@ -72,7 +72,7 @@ impl Deref for SlabBytes {
 
 impl DerefMut for SlabBytes {
     fn deref_mut(&mut self) -> &mut [u8] {
-        // SAFETY: `copy_of` initialised `len` bytes at `start`. `self` owns the block and is borrowed
+        // SAFETY: `from_slice` initialised `len` bytes at `start`. `self` owns the block and is borrowed
         // mutably, so the access is exclusive.
         unsafe { std::slice::from_raw_parts_mut(self.start.as_ptr(), self.len) }
     }
@@ -80,7 +80,7 @@ impl DerefMut for SlabBytes {
 
 impl Clone for SlabBytes {
     fn clone(&self) -> Self {
-        Self::copy_of(self)
+        Self::from_slice(self)
     }
 }
 
@@ -88,7 +88,7 @@ impl Drop for SlabBytes {
     fn drop(&mut self) {
         let mut slabs = shared_slabs();
         let before = slabs.allocated_bytes();
-        // SAFETY: `copy_of` allocated the block from the shared allocator with this size, and it is not used
+        // SAFETY: `from_slice` allocated the block from the shared allocator with this size, and it is not used
         // after the drop.
         unsafe { slabs.free(self.start, self.len.max(1)) };
         count_heap_bytes(before, slabs.allocated_bytes());
@@ -107,7 +107,7 @@ mod tests {
     #[test]
     fn clones_of_any_length_are_independent() {
         for len in [0, 1, 2_048, 2_049, 32_768, 100_000] {
-            let original = SlabBytes::copy_of(&vec![7; len]);
+            let original = SlabBytes::from_slice(&vec![7; len]);
             let mut copy = original.clone();
             copy.fill(8);
             assert!(original.len() == len && original.iter().all(|byte| *byte == 7));

@@ -37,9 +37,9 @@ pub struct Migrations {
     last_id: u64,
     list: Vec<Migration>,
     /// True while a slot migration has sent only part of a slot.
-    is_slot_half_out: bool,
+    is_slot_partially_sent: bool,
     /// True if write commands must check their keys. Cached so that the common path tests a single flag.
-    may_hold: bool,
+    may_block_writes: bool,
     /// The keys that must not be modified, with the number of migrations that hold each.
     held: KeyTable<usize>,
     reports: Receiver<(u64, Outcome)>,
@@ -54,8 +54,8 @@ impl Migrations {
             waker,
             last_id: 0,
             list: Vec::new(),
-            is_slot_half_out: false,
-            may_hold: false,
+            is_slot_partially_sent: false,
+            may_block_writes: false,
             held: KeyTable::default(),
             reports,
             reporter,
@@ -64,33 +64,33 @@ impl Migrations {
 
     /// Returns true if any `MIGRATE` is in progress.
     #[inline]
-    pub fn are_any(&self) -> bool {
+    pub fn is_active(&self) -> bool {
         !self.list.is_empty()
     }
 
     /// Returns true if a write command may have to wait for one of its keys, or send the key first.
     #[inline]
-    pub fn may_hold(&self) -> bool {
-        self.may_hold
+    pub fn may_block_writes(&self) -> bool {
+        self.may_block_writes
     }
 
     /// Returns true while a slot migration has sent only part of a slot.
-    pub fn is_slot_half_out(&self) -> bool {
-        self.is_slot_half_out
+    pub fn is_slot_partially_sent(&self) -> bool {
+        self.is_slot_partially_sent
     }
 
     /// Sets whether a slot migration has sent only part of a slot.
-    pub fn set_slot_half_out(&mut self, is_so: bool) {
-        self.is_slot_half_out = is_so;
-        self.update_may_hold();
+    pub fn set_slot_partially_sent(&mut self, is_partial: bool) {
+        self.is_slot_partially_sent = is_partial;
+        self.update_may_block_writes();
     }
 
-    fn update_may_hold(&mut self) {
-        self.may_hold = self.is_slot_half_out || !self.list.is_empty();
+    fn update_may_block_writes(&mut self) {
+        self.may_block_writes = self.is_slot_partially_sent || !self.list.is_empty();
     }
 
     /// Returns true if the limit on concurrent transfers is reached.
-    pub fn are_full(&self) -> bool {
+    pub fn is_full(&self) -> bool {
         self.list.len() >= MIGRATIONS_MAX
     }
 
@@ -114,7 +114,7 @@ impl Migrations {
             *self.held.get_or_insert(name.db, &name.hashed(), usize::default).1 += 1;
         }
         self.list.push(Migration { id, client, keys, outcome: None });
-        self.update_may_hold();
+        self.update_may_block_writes();
         Ok(id)
     }
 
@@ -150,7 +150,7 @@ impl Migrations {
     pub fn take_done(&mut self, id: u64) -> Option<(Vec<Watch>, Outcome)> {
         let is_done = |migration: &Migration| migration.id == id && migration.outcome.is_some();
         let migration = self.list.swap_remove(self.list.iter().position(is_done)?);
-        self.update_may_hold();
+        self.update_may_block_writes();
         Some((migration.keys, migration.outcome?))
     }
 
@@ -158,7 +158,7 @@ impl Migrations {
     pub fn take_abandoned(&mut self) -> Vec<Watch> {
         let done = self.list.extract_if(.., |migration| migration.outcome.is_some());
         let keys = done.flat_map(|migration| migration.keys).collect();
-        self.update_may_hold();
+        self.update_may_block_writes();
         keys
     }
 }

@@ -18,7 +18,7 @@ pub struct Transfer {
     pub host: String,
     pub port: u16,
     /// The timeout for connecting and for each read or write.
-    pub patience: Duration,
+    pub timeout: Duration,
     /// The preamble commands, followed by one command per key. Each gets a one-line reply.
     pub request: Vec<u8>,
     pub preamble_count: usize,
@@ -39,13 +39,13 @@ impl Transfer {
     /// Sends the keys and waits for the replies.
     pub fn run(self) -> Outcome {
         let mut outcome = Outcome::default();
-        if let Err(error) = self.converse(&mut outcome) {
+        if let Err(error) = self.exchange(&mut outcome) {
             outcome.error.get_or_insert(error.to_owned());
         }
         outcome
     }
 
-    fn converse(&self, outcome: &mut Outcome) -> Result<(), &'static str> {
+    fn exchange(&self, outcome: &mut Outcome) -> Result<(), &'static str> {
         let addresses = (self.host.as_str(), self.port).to_socket_addrs();
         let address = addresses.ok().and_then(|mut addresses| addresses.next());
         let address = address.ok_or("IOERR error or timeout connecting to the client")?;
@@ -73,10 +73,10 @@ impl Transfer {
     }
 
     fn send(&self, address: SocketAddr) -> io::Result<Box<dyn Read>> {
-        let mut stream = TcpStream::connect_timeout(&address, self.patience)?;
+        let mut stream = TcpStream::connect_timeout(&address, self.timeout)?;
         stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(self.patience))?;
-        stream.set_write_timeout(Some(self.patience))?;
+        stream.set_read_timeout(Some(self.timeout))?;
+        stream.set_write_timeout(Some(self.timeout))?;
         if let Some(config) = self.security.connector_for(&stream) {
             let name = ServerName::from(address.ip());
             let connection = ClientConnection::new(config, name).map_err(io::Error::other)?;
@@ -118,7 +118,7 @@ mod tests {
         let transfer = Transfer {
             host: "127.0.0.1".to_owned(),
             port,
-            patience: Duration::from_secs(10),
+            timeout: Duration::from_secs(10),
             request: b"request".to_vec(),
             preamble_count: 1,
             key_count: 2,
@@ -143,7 +143,7 @@ mod tests {
             outcome(b"-NOAUTH Authentication required.\r\n"),
             Outcome { stored: vec![], error: error(denied) }
         );
-        let cut = "IOERR error or timeout reading to target instance";
-        assert_eq!(outcome(b"+OK\r\n+OK\r\n+O"), Outcome { stored: vec![true], error: error(cut) });
+        let read_error = "IOERR error or timeout reading to target instance";
+        assert_eq!(outcome(b"+OK\r\n+OK\r\n+O"), Outcome { stored: vec![true], error: error(read_error) });
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use super::secrets;
+use super::redaction;
 use crate::clients::Session;
 use crate::command_table::CommandSpec;
 use crate::config::{Config, LogLimits};
@@ -77,7 +77,7 @@ impl CommandLog {
             id: self.next_id,
             unix_s,
             value,
-            args: kept_args(spec, args),
+            args: loggable_args(spec, args),
             address: session.address.clone(),
             client_name: session.name.clone(),
         });
@@ -133,17 +133,17 @@ impl CommandLogs {
 }
 
 /// Returns the arguments redacted and truncated, with the same truncation markers as Redis.
-fn kept_args(spec: &CommandSpec, args: Args<'_>) -> Vec<Vec<u8>> {
+fn loggable_args(spec: &CommandSpec, args: Args<'_>) -> Vec<Vec<u8>> {
     let count = args.len();
-    let whole = if count > ARGS_MAX { ARGS_MAX - 1 } else { count };
-    let mut kept: Vec<Vec<u8>> = secrets::shown(spec, args).take(whole).map(cut).collect();
-    if whole < count {
-        kept.push(format!("... ({} more arguments)", count - whole).into_bytes());
+    let kept_count = if count > ARGS_MAX { ARGS_MAX - 1 } else { count };
+    let mut kept: Vec<Vec<u8>> = redaction::redacted(spec, args).take(kept_count).map(truncate_arg).collect();
+    if kept_count < count {
+        kept.push(format!("... ({} more arguments)", count - kept_count).into_bytes());
     }
     kept
 }
 
-fn cut(arg: &[u8]) -> Vec<u8> {
+fn truncate_arg(arg: &[u8]) -> Vec<u8> {
     if arg.len() <= ARG_BYTES_MAX {
         return arg.to_vec();
     }

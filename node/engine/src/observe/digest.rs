@@ -18,7 +18,7 @@ use crate::resp::push_shortest;
 /// The size of a SHA-1 hash.
 const DIGEST_BYTES: usize = 20;
 /// The marker hashed in for a key with a TTL. The expiry time itself is not hashed.
-const EXPIRES: &[u8] = b"!!expire!!";
+const EXPIRY_MARKER: &[u8] = b"!!expire!!";
 /// Number of keys visited per scan step.
 const SCAN_KEYS: usize = 1_024;
 
@@ -42,7 +42,7 @@ impl Digest {
                     let mut key = Self::default();
                     key.mix(entry.key());
                     key.add_value(entry);
-                    digest.toggle(&key.0);
+                    digest.xor(&key.0);
                 });
                 if cursor == 0 {
                     break;
@@ -65,14 +65,14 @@ impl Digest {
     }
 
     /// XORs in the hash of `bytes`, so the order of calls does not matter.
-    fn toggle(&mut self, bytes: &[u8]) {
+    fn xor(&mut self, bytes: &[u8]) {
         let hash = Sha1::digest(bytes);
         self.0.iter_mut().zip(hash).for_each(|(byte, other)| *byte ^= other);
     }
 
     /// Mixes in `bytes` so that the order of calls matters.
     fn mix(&mut self, bytes: &[u8]) {
-        self.toggle(bytes);
+        self.xor(bytes);
         self.0 = Sha1::digest(self.0).into();
     }
 
@@ -84,7 +84,7 @@ impl Digest {
             ValueType::Set => {
                 let mut digits = itoa::Buffer::new();
                 let view = SetView::new(entry.collection());
-                view.members().for_each(|member| self.toggle(member.text(&mut digits)));
+                view.members().for_each(|member| self.xor(member.text(&mut digits)));
             }
             ValueType::SortedSet => self.add_sorted_set(entry.collection()),
             ValueType::Hash => self.add_hash(entry.collection()),
@@ -95,7 +95,7 @@ impl Digest {
             }
         }
         if entry.expiry_ms().is_some() {
-            self.toggle(EXPIRES);
+            self.xor(EXPIRY_MARKER);
         }
     }
 
@@ -127,7 +127,7 @@ impl Digest {
             let mut text = Vec::new();
             push_shortest(&mut text, score);
             part.mix(&text);
-            self.toggle(&part.0);
+            self.xor(&part.0);
         };
         match set {
             Collection::Packed { bytes, .. } => {
@@ -146,7 +146,7 @@ impl Digest {
             let mut part = Self::default();
             part.mix(field.name);
             part.mix(field.value);
-            self.toggle(&part.0);
+            self.xor(&part.0);
         }
     }
 

@@ -29,7 +29,7 @@ impl LatencyEvent {
     }
 
     /// Returns the advice that LATENCY DOCTOR gives for this event.
-    pub fn remedy(self) -> &'static str {
+    pub fn advice(self) -> &'static str {
         match self {
             Self::ActiveDefragCycle => "Lower active-defrag-cycle-us, or set activedefrag to no.",
             Self::Command => {
@@ -98,7 +98,7 @@ impl LatencyMonitor {
     /// Records an event that took at least `threshold_ms` (`latency-monitor-threshold`). A threshold of 0
     /// disables the monitor.
     #[inline]
-    pub fn note(&mut self, event: LatencyEvent, threshold_ms: i64, unix_s: i64, elapsed_us: u64) {
+    pub fn record(&mut self, event: LatencyEvent, threshold_ms: i64, unix_s: i64, elapsed_us: u64) {
         let ms = elapsed_us / 1_000;
         if threshold_ms > 0 && ms >= threshold_ms as u64 {
             self.series.entry(event).or_default().add(unix_s, ms);
@@ -136,7 +136,7 @@ mod tests {
         let mut monitor = LatencyMonitor::default();
         for second in 0..200 {
             for us in [5_000, 9_999, 7_000, 4_999] {
-                monitor.note(LatencyEvent::Command, 5, second, us);
+                monitor.record(LatencyEvent::Command, 5, second, us);
             }
         }
         let series = monitor.series(b"COMMAND").unwrap();
@@ -145,7 +145,7 @@ mod tests {
         assert_eq!((series.max_ms, series.sum_ms, series.count), (9, 200 * 21, 600));
         assert_eq!(monitor.reset(&[b"fast-command"]), 0);
         assert_eq!(monitor.reset(&[]), 1);
-        monitor.note(LatencyEvent::Command, 0, 1, 1_000_000);
+        monitor.record(LatencyEvent::Command, 0, 1, 1_000_000);
         assert_eq!(monitor.all().len(), 0);
     }
 }

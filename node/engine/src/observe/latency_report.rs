@@ -87,7 +87,7 @@ pub fn advice(monitor: &LatencyMonitor, config: &Config) -> String {
         text.push_str("- SLOWLOG GET shows which commands these were.\n");
     }
     for (event, _) in monitor.all() {
-        let _ = writeln!(text, "- {}", event.remedy());
+        let _ = writeln!(text, "- {}", event.advice());
     }
     text
 }
@@ -101,7 +101,7 @@ mod tests {
     fn graph_has_one_column_per_sample_labelled_with_its_age() {
         let mut monitor = LatencyMonitor::default();
         for (second, ms) in [(0, 10), (3_000, 25), (3_600, 40)] {
-            monitor.note(LatencyEvent::Command, 1, second, ms * 1_000);
+            monitor.record(LatencyEvent::Command, 1, second, ms * 1_000);
         }
         let text = graph("command", monitor.series(b"command").unwrap(), 3_605);
         let lines: Vec<&str> = text.lines().collect();
@@ -116,7 +116,7 @@ mod tests {
         assert!(advice(&monitor, &config).contains("monitoring is off"));
         config.latency_monitor_threshold = 5;
         assert!(advice(&monitor, &config).contains("No event has taken 5 ms"));
-        monitor.note(LatencyEvent::Command, 5, 0, 7_000);
+        monitor.record(LatencyEvent::Command, 5, 0, 7_000);
         let text = advice(&monitor, &config);
         assert!(text.contains("- command: 1 times, 7.0 ms on average, 7 ms at most"), "{text}");
         assert!(text.contains("slowlog-log-slower-than 5000"), "{text}");

@@ -2,17 +2,17 @@
 
 mod command_log;
 mod digest;
+mod heartbeat_page;
 mod latency;
 mod latency_histogram;
 pub mod latency_report;
-mod life_page;
 pub mod process;
-pub mod secrets;
+pub mod redaction;
 mod stats;
 
 pub use command_log::{CommandLog, CommandLogs, LogEntry, LogKind};
 pub use digest::Digest;
+pub use heartbeat_page::HeartbeatPage;
 pub use latency::{LatencyEvent, LatencyMonitor, LatencySample, LatencySeries};
 pub use latency_histogram::LatencyHistogram;
-pub use life_page::LifePage;
-pub use stats::{CommandStats, Outcomes, Stats};
+pub use stats::{CommandStats, HitCounts, Stats};

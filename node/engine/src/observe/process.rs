@@ -7,8 +7,8 @@ use rustix::system::{sysinfo, uname};
 /// Returns the system name, release and architecture, like `uname -srm`.
 pub fn system_name() -> String {
     let name = uname();
-    let words = [name.sysname(), name.release(), name.machine()];
-    words.map(|word| word.to_string_lossy().into_owned()).join(" ")
+    let parts = [name.sysname(), name.release(), name.machine()];
+    parts.map(|part| part.to_string_lossy().into_owned()).join(" ")
 }
 
 /// Returns the path of the executable, or an empty string if it is unavailable.
@@ -31,7 +31,7 @@ pub fn resident_bytes() -> u64 {
 
 /// The scope of a CPU time measurement.
 #[derive(Clone, Copy, Debug)]
-pub enum CpuOf {
+pub enum CpuScope {
     Process,
     /// Child processes that have exited.
     Children,
@@ -48,11 +48,11 @@ pub struct CpuTimes {
 
 impl CpuTimes {
     /// Reads the CPU time used so far.
-    pub fn read(of: CpuOf) -> Self {
-        let who = match of {
-            CpuOf::Process => libc::RUSAGE_SELF,
-            CpuOf::Children => libc::RUSAGE_CHILDREN,
-            CpuOf::Thread => libc::RUSAGE_THREAD,
+    pub fn read(scope: CpuScope) -> Self {
+        let who = match scope {
+            CpuScope::Process => libc::RUSAGE_SELF,
+            CpuScope::Children => libc::RUSAGE_CHILDREN,
+            CpuScope::Thread => libc::RUSAGE_THREAD,
         };
         let mut usage = std::mem::MaybeUninit::<libc::rusage>::zeroed();
         // SAFETY: an all-zero `rusage` is valid, and `getrusage` writes only to `usage`.
@@ -73,7 +73,7 @@ mod tests {
     fn process_reports_memory_and_cpu_time() {
         assert!(resident_bytes() > 1 << 20);
         assert!(system_memory_bytes() > resident_bytes());
-        let (all, thread) = (CpuTimes::read(CpuOf::Process), CpuTimes::read(CpuOf::Thread));
+        let (all, thread) = (CpuTimes::read(CpuScope::Process), CpuTimes::read(CpuScope::Thread));
         assert!(thread.user_s <= all.user_s + 0.01);
         assert!(system_name().starts_with("Linux "));
     }

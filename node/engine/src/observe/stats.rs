@@ -21,7 +21,7 @@ pub struct Stats {
     pub replication_bytes_out: u64,
     pub errors: u64,
     /// Replicated commands that could not be executed.
-    pub commands_not_run: u64,
+    pub unapplied_commands: u64,
     /// Number of system calls that received data.
     pub reads: u64,
     /// Number of system calls that sent data.
@@ -32,7 +32,7 @@ pub struct Stats {
     /// Peak memory usage in bytes.
     pub memory_peak_bytes: u64,
     /// Microseconds spent updating the eviction advisor's shadow caches.
-    pub advice_us: u64,
+    pub advisor_us: u64,
     /// Per-command statistics, indexed by command id.
     pub commands: Vec<CommandStats>,
     /// Error reply counts by error code.
@@ -52,19 +52,19 @@ pub struct Stats {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct MemcachedStats {
     pub flushes: u64,
-    pub deletes: Outcomes,
-    pub incrs: Outcomes,
-    pub decrs: Outcomes,
-    pub touches: Outcomes,
+    pub deletes: HitCounts,
+    pub incrs: HitCounts,
+    pub decrs: HitCounts,
+    pub touches: HitCounts,
     /// The touches that also returned the value (`gat`), which Redis counts as reads.
-    pub got_touches: Outcomes,
-    pub cas: Outcomes,
+    pub get_and_touches: HitCounts,
+    pub cas: HitCounts,
     /// CAS requests that failed because the token did not match.
-    pub cas_changed: u64,
+    pub cas_mismatches: u64,
     /// Requests that store no client value, but are counted as SET because they may be replicated as one.
     pub sets_without_value: u64,
     /// Meta debug (`me`) requests.
-    pub inspections: u64,
+    pub meta_debugs: u64,
     /// Values rejected as too large.
     pub too_large: u64,
 }
@@ -72,20 +72,20 @@ pub struct MemcachedStats {
 impl MemcachedStats {
     /// Counts a get-and-touch request.
     #[inline]
-    pub fn count_got_touch(&mut self, is_hit: bool) {
+    pub fn count_get_and_touch(&mut self, is_hit: bool) {
         self.touches.count(is_hit);
-        self.got_touches.count(is_hit);
+        self.get_and_touches.count(is_hit);
     }
 }
 
 /// Hit and miss counters.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Outcomes {
+pub struct HitCounts {
     pub hits: u64,
     pub misses: u64,
 }
 
-impl Outcomes {
+impl HitCounts {
     /// Counts a hit or a miss.
     #[inline]
     pub fn count(&mut self, is_hit: bool) {
@@ -139,7 +139,7 @@ pub struct CommandStats {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ExpiryStats {
     /// Number of cycles that hit their time limit.
-    pub time_ran_out: u64,
+    pub time_cap_reached: u64,
     /// Total time spent, in microseconds.
     pub used_us: u64,
 }
@@ -154,7 +154,7 @@ pub struct EvictionStats {
 impl EvictionStats {
     /// Records whether the limit is currently exceeded.
     #[inline]
-    pub fn note(&mut self, exceeded: bool, now: Now) {
+    pub fn record(&mut self, exceeded: bool, now: Now) {
         match (self.since_us, exceeded) {
             (None, true) => self.since_us = Some(now.monotonic_us),
             (Some(since_us), false) => {

@@ -13,7 +13,7 @@ use crate::slot::{SlotIndex, SlotSet};
 pub struct Imports {
     links: Vec<ImportLink>,
     /// Slots whose keys must be deleted.
-    pub removed: SlotSet,
+    pub slots_to_purge: SlotSet,
 }
 
 /// A connection over which another node sends slots.
@@ -21,7 +21,7 @@ pub struct Imports {
 struct ImportLink {
     client: ClientKey,
     /// The id of the import in the cluster map. Later imports have higher ids.
-    number: u64,
+    import_id: u64,
     slots: SlotSet,
 }
 
@@ -33,25 +33,25 @@ impl Imports {
     }
 
     /// Registers a client as the source of an import.
-    pub fn add(&mut self, client: ClientKey, number: u64) {
-        self.links.push(ImportLink { client, number, slots: SlotSet::default() });
+    pub fn add(&mut self, client: ClientKey, import_id: u64) {
+        self.links.push(ImportLink { client, import_id, slots: SlotSet::default() });
     }
 
     /// Unregisters a disconnected client.
-    pub fn forget(&mut self, client: ClientKey) {
+    pub fn remove(&mut self, client: ClientKey) {
         self.links.retain(|link| link.client != client);
     }
 
     /// Returns whether any import link is open.
     #[inline]
-    pub fn are_any(&self) -> bool {
+    pub fn is_active(&self) -> bool {
         !self.links.is_empty()
     }
 
     /// Returns whether any slots have keys that must be deleted.
     #[inline]
-    pub fn has_removed(&self) -> bool {
-        !self.removed.is_empty()
+    pub fn has_slots_to_purge(&self) -> bool {
+        !self.slots_to_purge.is_empty()
     }
 
     /// Makes `client` the source of `slots`, and disconnects earlier sources of any of them. Returns true
@@ -70,54 +70,54 @@ impl Imports {
         if !topology.is_importing(slots) {
             return Err("ERR some of these slots are not being imported by this node");
         }
-        let number = self.links.iter().find(|link| link.client == client).map(|link| link.number);
-        let number = number.unwrap_or_default();
-        let others = self.links.iter().filter(|link| link.client != client && link.slots.meets(slots));
-        let others: Vec<(ClientKey, u64)> = others.map(|link| (link.client, link.number)).collect();
-        if others.iter().any(|(_, other)| *other > number) {
+        let import_id = self.links.iter().find(|link| link.client == client).map(|link| link.import_id);
+        let import_id = import_id.unwrap_or_default();
+        let others = self.links.iter().filter(|link| link.client != client && link.slots.intersects(slots));
+        let others: Vec<(ClientKey, u64)> = others.map(|link| (link.client, link.import_id)).collect();
+        if others.iter().any(|(_, other)| *other > import_id) {
             return Err("ERR a newer import of these slots has started");
         }
         for (other, _) in others {
-            self.forget(other);
+            self.remove(other);
             clients.kill(other);
         }
         let database = keyspace.database(0);
         let mut is_ready = true;
         for slot in slots.iter().filter(|slot| database.slot_len(*slot) > 0) {
-            self.removed.insert(slot);
+            self.slots_to_purge.insert(slot);
             is_ready = false;
         }
         if is_ready && let Some(link) = self.links.iter_mut().find(|link| link.client == client) {
             link.slots = slots.clone();
             // Cancel any pending deletion, so that the incoming keys are kept.
-            slots.iter().for_each(|slot| self.removed.remove(slot));
+            slots.iter().for_each(|slot| self.slots_to_purge.remove(slot));
         }
         Ok(is_ready)
     }
 
     /// Applies the topology to foreign slots: hides their keys, schedules their deletion unless they are
     /// being imported, and closes the links of imports that have ended.
-    pub fn sort_out(&mut self, clients: &mut Clients, topology: &Topology, keyspace: &mut Keyspace) {
+    pub fn apply_topology(&mut self, clients: &mut Clients, topology: &Topology, keyspace: &mut Keyspace) {
         let foreign = topology.foreign_slots();
         keyspace.hide_slots(foreign.as_ref());
         let database = keyspace.database(0);
-        let is_removed = |slot: &SlotIndex| {
+        let needs_purge = |slot: &SlotIndex| {
             // Leftovers of an earlier import are deleted even if the slot is being imported again.
-            let is_kept = topology.is_on_its_way(*slot) && !self.removed.contains(*slot);
+            let is_kept = topology.is_importing_slot(*slot) && !self.slots_to_purge.contains(*slot);
             !is_kept && database.slot_len(*slot) > 0
         };
-        self.removed = foreign.iter().flat_map(SlotSet::iter).filter(is_removed).collect();
-        let is_over = |link: &&ImportLink| !topology.is_importing(&link.slots);
-        let over: Vec<ClientKey> = self.links.iter().filter(is_over).map(|link| link.client).collect();
-        for client in over {
-            self.forget(client);
+        self.slots_to_purge = foreign.iter().flat_map(SlotSet::iter).filter(needs_purge).collect();
+        let is_ended = |link: &&ImportLink| !topology.is_importing(&link.slots);
+        let ended: Vec<ClientKey> = self.links.iter().filter(is_ended).map(|link| link.client).collect();
+        for client in ended {
+            self.remove(client);
             clients.kill(client);
         }
     }
 
     /// Closes all import links. Called when a flush has deleted the imported keys, so the sources must start
     /// over.
-    pub fn end(&mut self, clients: &mut Clients) {
+    pub fn abort_all(&mut self, clients: &mut Clients) {
         for link in std::mem::take(&mut self.links) {
             clients.kill(link.client);
         }

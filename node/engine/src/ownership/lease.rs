@@ -17,16 +17,16 @@ use crate::command_table::CommandError;
 const PAGE_BYTES: usize = 4_096;
 const TEXT_BYTES: usize = 1_024;
 /// The lease never expires, because no other host can take a decision.
-const ENDLESS: u64 = u64::MAX;
+const NEVER_EXPIRES: u64 = u64::MAX;
 
 /// The layout of the page that the bus writes.
 #[repr(C)]
 struct Page {
-    /// The expiry time in milliseconds on CLOCK_BOOTTIME, or [`ENDLESS`].
+    /// The expiry time in milliseconds on CLOCK_BOOTTIME, or [`NEVER_EXPIRES`].
     until_ms: AtomicU64,
     /// Selects the entry of `texts` that is completely written.
-    text: AtomicU64,
-    _gap: [u8; TEXT_BYTES - 16],
+    text_index: AtomicU64,
+    _padding: [u8; TEXT_BYTES - 16],
     /// The NUL-terminated error text that clients get while the lease is expired, double-buffered.
     texts: [[AtomicU8; TEXT_BYTES]; 2],
 }
@@ -38,7 +38,7 @@ const _: () = assert!(size_of::<Page>() <= PAGE_BYTES);
 pub struct Lease {
     /// `None` if the cluster runs on this host only.
     page: Option<NonNull<Page>>,
-    is_over: bool,
+    is_expired: bool,
 }
 
 // SAFETY: only the page's atomics are accessed, which any thread may read, and this value owns the mapping.
@@ -49,22 +49,22 @@ impl Lease {
     ///
     /// # Errors
     /// The file is too short or can't be mapped.
-    pub fn follow(&mut self, file: impl AsFd) -> io::Result<()> {
+    pub fn attach(&mut self, file: impl AsFd) -> io::Result<()> {
         if rustix::fs::fstat(&file)?.st_size < PAGE_BYTES as i64 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         // SAFETY: the kernel chooses the address of the new mapping, so it cannot overlap existing memory.
         let mapped =
             unsafe { mmap(std::ptr::null_mut(), PAGE_BYTES, ProtFlags::READ, MapFlags::SHARED, &file, 0) }?;
-        self.forget();
+        self.detach();
         self.page = NonNull::new(mapped.cast());
-        self.look();
+        self.refresh();
         Ok(())
     }
 
     /// Unmaps the page, so that writes no longer depend on a lease.
-    pub fn forget(&mut self) {
-        self.is_over = false;
+    pub fn detach(&mut self) {
+        self.is_expired = false;
         if let Some(page) = self.page.take() {
             // SAFETY: `page` came from `mmap` with this size, and `&mut self` guarantees that no references
             // to it remain.
@@ -74,24 +74,24 @@ impl Lease {
 
     /// Re-reads the lease before the next requests are served.
     #[inline]
-    pub fn look(&mut self) {
+    pub fn refresh(&mut self) {
         if self.page.is_some() {
-            self.is_over = self.has_ended();
+            self.is_expired = self.is_expired_now();
         }
     }
 
-    /// Returns whether the lease had expired at the last [`Lease::look`]. If so, this host's primaries must
+    /// Returns whether the lease had expired at the last [`Lease::refresh`]. If so, this host's primaries must
     /// reject writes.
     #[inline]
-    pub fn is_over(&self) -> bool {
-        self.is_over
+    pub fn is_expired(&self) -> bool {
+        self.is_expired
     }
 
-    /// Returns whether the lease has expired since the last [`Lease::look`]. If so, writes made since then
+    /// Returns whether the lease has expired since the last [`Lease::refresh`]. If so, writes made since then
     /// must not be acknowledged.
     #[inline]
-    pub fn ended_since(&self) -> bool {
-        self.page.is_some() && !self.is_over && self.has_ended()
+    pub fn expired_since_refresh(&self) -> bool {
+        self.page.is_some() && !self.is_expired && self.is_expired_now()
     }
 
     /// Returns the error that clients get while the lease is expired.
@@ -99,16 +99,16 @@ impl Lease {
     pub fn error(&self) -> CommandError {
         let mut text = b"CLUSTERDOWN ".to_vec();
         if let Some(page) = self.page() {
-            let whole = &page.texts[(page.text.load(Relaxed) % 2) as usize];
-            text.extend(whole.iter().map(|byte| byte.load(Relaxed)).take_while(|byte| *byte != 0));
+            let current = &page.texts[(page.text_index.load(Relaxed) % 2) as usize];
+            text.extend(current.iter().map(|byte| byte.load(Relaxed)).take_while(|byte| *byte != 0));
         }
         CommandError::new(text)
     }
 
     #[inline]
-    fn has_ended(&self) -> bool {
-        let until_ms = self.page().map_or(ENDLESS, |page| page.until_ms.load(Relaxed));
-        until_ms != ENDLESS && boottime_ms() >= until_ms
+    fn is_expired_now(&self) -> bool {
+        let until_ms = self.page().map_or(NEVER_EXPIRES, |page| page.until_ms.load(Relaxed));
+        until_ms != NEVER_EXPIRES && boottime_ms() >= until_ms
     }
 
     #[inline]
@@ -121,7 +121,7 @@ impl Lease {
 
 impl Drop for Lease {
     fn drop(&mut self) {
-        self.forget();
+        self.detach();
     }
 }
 
@@ -147,28 +147,28 @@ mod tests {
 
     #[test]
     fn primary_with_expired_lease_rejects_writes_and_serves_reads() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.run("SET k v");
         let file = page(boottime_ms() + 60_000);
-        node.core.server.lease.follow(&file).unwrap();
+        node.core.server.lease.attach(&file).unwrap();
         node.expect(&[("SET k w", "+OK\r\n")]);
         file.write_all_at(&1u64.to_ne_bytes(), 0).unwrap();
-        assert!(node.core.server.lease.ended_since());
-        node.core.server.lease.look();
+        assert!(node.core.server.lease.expired_since_refresh());
+        node.core.server.lease.refresh();
         node.expect(&[("SET k x", "-CLUSTERDOWN cut off\r\n"), ("GET k", "$1\r\nw\r\n")]);
-        file.write_all_at(&ENDLESS.to_ne_bytes(), 0).unwrap();
-        node.core.server.lease.look();
+        file.write_all_at(&NEVER_EXPIRES.to_ne_bytes(), 0).unwrap();
+        node.core.server.lease.refresh();
         node.expect(&[("SET k x", "+OK\r\n")]);
     }
 
     #[test]
     fn too_short_file_is_rejected_and_keeps_the_current_lease() {
         let mut lease = Lease::default();
-        lease.follow(page(1)).unwrap();
-        assert!(lease.is_over());
-        lease.follow(File::from(memfd_create("empty", MemfdFlags::CLOEXEC).unwrap())).unwrap_err();
-        assert!(lease.is_over());
-        lease.forget();
-        assert!(!lease.is_over());
+        lease.attach(page(1)).unwrap();
+        assert!(lease.is_expired());
+        lease.attach(File::from(memfd_create("empty", MemfdFlags::CLOEXEC).unwrap())).unwrap_err();
+        assert!(lease.is_expired());
+        lease.detach();
+        assert!(!lease.is_expired());
     }
 }

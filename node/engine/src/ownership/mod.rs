@@ -8,5 +8,5 @@ mod topology;
 
 pub use imports::Imports;
 pub use lease::Lease;
-pub use redirection::{check_slots, cluster_slot};
+pub use redirection::{check_transaction_slot, cluster_slot};
 pub use topology::Topology;

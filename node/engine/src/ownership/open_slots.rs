@@ -23,16 +23,16 @@ pub(super) struct OpenSlotRequest<'a> {
     /// The union of the flags of all commands.
     pub flags: Flags,
     /// Whether a replica may serve the request.
-    pub reads_here: bool,
+    pub is_replica_read: bool,
 }
 
 /// Which of the request's keys exist on this node.
 #[derive(Default)]
-struct Found<'a> {
+struct KeyPresence<'a> {
     first: Option<&'a [u8]>,
     /// The request has more than one distinct key.
-    are_several: bool,
-    some_here: bool,
+    has_multiple_keys: bool,
+    some_present: bool,
     some_missing: bool,
 }
 
@@ -50,27 +50,29 @@ impl OpenSlotRequest<'_> {
         open: &OpenSlot,
     ) -> Result<bool, CommandError> {
         let is_primary = !topology.is_replica();
-        let is_own = !open.is_import && (is_primary || self.reads_here);
+        let is_own = !open.is_import && (is_primary || self.is_replica_read);
         if !is_primary && !session.flags.contains(SessionFlags::READONLY) {
             return Ok(is_own);
         }
-        let found = self.look(keyspace, session, now.unix_ms(), open.slot())?;
+        let found = self.check_keys(keyspace, session, now.unix_ms(), open.slot())?;
         // MIGRATE always runs locally, on the source and on the target.
         if is_primary && matches!(self.commands, Commands::One(spec, _) if spec.name == "migrate") {
             return Ok(true);
         }
         if !open.is_import {
             return match found {
-                Found { some_missing: false, .. } => Ok(is_own),
-                Found { some_here: true, .. } => Err(CommandError::TRY_AGAIN),
-                Found { .. } => Err(topology.ask(open).seen_from(session.local_host()).into()),
+                KeyPresence { some_missing: false, .. } => Ok(is_own),
+                KeyPresence { some_present: true, .. } => Err(CommandError::TRY_AGAIN),
+                KeyPresence { .. } => {
+                    Err(topology.ask_redirect(open).with_local_host(session.local_host()).into())
+                }
             };
         }
-        let asks = session.flags.contains(SessionFlags::ASKING) || self.flags.contains(Flags::ASKING);
-        if asks && found.are_several && found.some_missing {
+        let is_asking = session.flags.contains(SessionFlags::ASKING) || self.flags.contains(Flags::ASKING);
+        if is_asking && found.has_multiple_keys && found.some_missing {
             return Err(CommandError::TRY_AGAIN);
         }
-        Ok(asks)
+        Ok(is_asking)
     }
 
     /// Checks which keys exist on this node. The keys of a command that is only being queued are checked at
@@ -78,40 +80,40 @@ impl OpenSlotRequest<'_> {
     ///
     /// # Errors
     /// TRYAGAIN if the command moves a key to another database, where it may already exist on either node.
-    fn look(
+    fn check_keys(
         &self,
         keyspace: &Keyspace,
         session: &Session,
         now_ms: i64,
         slot: SlotIndex,
-    ) -> Result<Found<'_>, CommandError> {
+    ) -> Result<KeyPresence<'_>, CommandError> {
         let is_queued = matches!(self.commands, Commands::One(..))
             && session.flags.contains(SessionFlags::MULTI)
             && !session.flags.contains(SessionFlags::IN_EXEC);
         // Channels are not migrated.
-        let counts = !is_queued && !self.flags.contains(Flags::PUBSUB);
-        let mut found = Found::default();
-        let mut look = |spec: &CommandSpec, args| {
+        let checks_presence = !is_queued && !self.flags.contains(Flags::PUBSUB);
+        let mut found = KeyPresence::default();
+        let mut check_keys = |spec: &CommandSpec, args| {
             if changes_database(spec, args, session.db) {
                 return Err(CommandError::TRY_AGAIN);
             }
             // If the keys can't be extracted, the command's handler reports the error.
             let _ = for_each_key(spec, args, |flags, index| {
-                if counts && !flags.contains(KeyFlags::NOT_KEY) {
+                if checks_presence && !flags.contains(KeyFlags::NOT_KEY) {
                     let key = keyspace.hasher().hash_key_in_slot(args.get(index), slot);
-                    let is_here = keyspace.glance(session.db, &key, now_ms).is_some();
-                    found.some_here |= is_here;
-                    found.some_missing |= !is_here;
-                    found.are_several |= *found.first.get_or_insert(key.bytes) != key.bytes;
+                    let is_present = keyspace.find_unexpired(session.db, &key, now_ms).is_some();
+                    found.some_present |= is_present;
+                    found.some_missing |= !is_present;
+                    found.has_multiple_keys |= *found.first.get_or_insert(key.bytes) != key.bytes;
                 }
             });
             Ok(())
         };
         match self.commands {
-            Commands::One(spec, args) => look(spec, args)?,
+            Commands::One(spec, args) => check_keys(spec, args)?,
             Commands::Queued(transaction) => {
                 for command in transaction.commands() {
-                    look(command.entry.spec, transaction.args(command))?;
+                    check_keys(command.entry.spec, transaction.args(command))?;
                 }
             }
         }
@@ -143,7 +145,7 @@ mod tests {
 
     /// Returns a node that has the key `{a}here` in the open slot 15495.
     fn node(is_import: bool) -> Node {
-        let mut node = Node::member();
+        let mut node = Node::cluster_member();
         let topology = |owner: u16| {
             let owners: Vec<u8> = (0..SLOT_COUNT).flat_map(|_| owner.to_le_bytes()).collect();
             let endpoints = vec![("here".to_owned(), 1), ("there".to_owned(), 2)];

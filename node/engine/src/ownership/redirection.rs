@@ -31,7 +31,7 @@ pub enum Redirect {
 impl Redirect {
     /// Replaces an empty host by `local_host`, the address that the client connected to. Such an endpoint
     /// listens on all addresses of the same machine.
-    pub fn seen_from(self, local_host: &str) -> Self {
+    pub fn with_local_host(self, local_host: &str) -> Self {
         match self {
             Self::Moved { slot, host: Some(host), port } if host.is_empty() => {
                 Self::Moved { slot, host: Some(local_host.to_owned()), port }
@@ -54,7 +54,7 @@ impl From<Redirect> for CommandError {
                 Self::new(format!("ASK {} {}:{port}", slot.get(), host.unwrap_or_default()))
             }
             Redirect::Down(reason) => Self::new(format!("CLUSTERDOWN {reason}")),
-            Redirect::Unassigned => Self::text("CLUSTERDOWN Hash slot not served"),
+            Redirect::Unassigned => Self::from_static("CLUSTERDOWN Hash slot not served"),
         }
     }
 }
@@ -71,18 +71,18 @@ pub fn cluster_slot(
     first_key: Option<FirstKey>,
 ) -> Result<Option<SlotIndex>, CommandError> {
     let mut slot = first_key.map(|key| key.slot);
-    let mut crossed = false;
+    let mut is_cross_slot = false;
     let found = for_each_key(spec, args, |_, index| {
         if first_key.is_none_or(|key| key.index != index) {
             let this = key_slot(args.get(index));
-            crossed |= *slot.get_or_insert(this) != this;
+            is_cross_slot |= *slot.get_or_insert(this) != this;
         }
     });
     // If the keys can't be extracted, let the handler report a more precise error.
     if found == Err(InvalidKeys) {
         return Ok(None);
     }
-    if crossed {
+    if is_cross_slot {
         return Err(CommandError::CROSS_SLOT);
     }
     let Some(slot) = slot else {
@@ -93,7 +93,7 @@ pub fn cluster_slot(
 }
 
 /// Checks that all keys of a transaction are in one slot, and that this node serves it.
-pub fn check_slots(
+pub fn check_transaction_slot(
     topology: &Topology,
     now: Now,
     keyspace: &Keyspace,
@@ -123,17 +123,24 @@ fn check_slot(
 ) -> Result<(), CommandError> {
     // Replicas also serve shard channels.
     let reads = session.flags.contains(SessionFlags::READONLY) || flags.contains(Flags::PUBSUB);
-    let reads_here = reads && !flags.contains(Flags::WRITE);
-    if topology.serves(slot, reads_here) {
+    let is_replica_read = reads && !flags.contains(Flags::WRITE);
+    if topology.serves(slot, is_replica_read) {
         return Ok(());
     }
-    check_further(topology, now, keyspace, session, slot, OpenSlotRequest { commands, flags, reads_here })
+    check_open_slot_or_redirect(
+        topology,
+        now,
+        keyspace,
+        session,
+        slot,
+        OpenSlotRequest { commands, flags, is_replica_read },
+    )
 }
 
 /// The slow path: accepts the request if the slot is open and its keys are served here, and redirects
 /// otherwise.
 #[cold]
-fn check_further(
+fn check_open_slot_or_redirect(
     topology: &Topology,
     now: Now,
     keyspace: &Keyspace,
@@ -148,5 +155,5 @@ fn check_further(
     {
         return Ok(());
     }
-    Err(redirect.seen_from(session.local_host()).into())
+    Err(redirect.with_local_host(session.local_host()).into())
 }

@@ -4,10 +4,10 @@ use super::redirection::Redirect;
 use crate::slot::{SLOT_COUNT, SlotIndex, SlotSet};
 
 /// The owner value of an unassigned slot.
-const NOBODY: u16 = u16::MAX;
+const UNASSIGNED: u16 = u16::MAX;
 /// The owner value of an open slot, whose real owner is in its [`OpenSlot`]. This keeps the check for a
 /// stable slot to one comparison.
-const OPEN: u16 = NOBODY - 1;
+const OPEN: u16 = UNASSIGNED - 1;
 
 /// A slot whose keys are being migrated one by one, to or from this node's shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,8 +35,8 @@ pub struct Topology {
     /// Hosts and ports. An empty host means the address that the client connected to. `None` means an unknown
     /// endpoint, which the client must resolve itself.
     endpoints: Vec<(Option<String>, u16)>,
-    mine: Option<u16>,
-    replica: bool,
+    own_endpoint: Option<u16>,
+    is_replica: bool,
     down_reason: Option<String>,
     /// Slots being imported from other shards. `None` while this shard's slots are unknown, in which case no
     /// keys are hidden or deleted.
@@ -64,7 +64,7 @@ impl Topology {
             return Err("too many endpoints".to_owned());
         }
         if let Some(owner) =
-            owners.iter().find(|owner| **owner != NOBODY && usize::from(**owner) >= endpoints.len())
+            owners.iter().find(|owner| **owner != UNASSIGNED && usize::from(**owner) >= endpoints.len())
         {
             return Err(format!(
                 "slot_owners refers to endpoint {owner}, but there are only {} endpoints",
@@ -81,7 +81,15 @@ impl Topology {
             other => other.map(|index| index as u16),
         };
         let endpoints = endpoints.into_iter().map(|(host, port)| (host.into(), port)).collect();
-        Ok(Self { owners, open_slots: Vec::new(), endpoints, mine, replica, down_reason, importing: None })
+        Ok(Self {
+            owners,
+            open_slots: Vec::new(),
+            endpoints,
+            own_endpoint: mine,
+            is_replica: replica,
+            down_reason,
+            importing: None,
+        })
     }
 
     /// Sets the slots that are being imported.
@@ -95,7 +103,7 @@ impl Topology {
     }
 
     /// Returns whether `slot` is being imported.
-    pub fn is_on_its_way(&self, slot: SlotIndex) -> bool {
+    pub fn is_importing_slot(&self, slot: SlotIndex) -> bool {
         self.importing.as_ref().is_some_and(|importing| importing.contains(slot))
     }
 
@@ -110,14 +118,14 @@ impl Topology {
     pub fn foreign_slots(&self) -> Option<SlotSet> {
         self.importing.as_ref()?;
         let slots = SlotIndex::all().zip(&self.owners);
-        let foreign =
-            slots.filter(|(_, owner)| !matches!(**owner, NOBODY | OPEN) && Some(**owner) != self.mine);
+        let foreign = slots
+            .filter(|(_, owner)| !matches!(**owner, UNASSIGNED | OPEN) && Some(**owner) != self.own_endpoint);
         Some(foreign.map(|(slot, _)| slot).collect())
     }
 
     /// Returns whether this node is the primary of its shard and is not down.
-    pub fn leads(&self) -> bool {
-        !self.replica && self.down_reason.is_none()
+    pub fn is_serving_primary(&self) -> bool {
+        !self.is_replica && self.down_reason.is_none()
     }
 
     /// Sets the open slots, each given as `(slot, endpoint of the other node, is_import)`.
@@ -145,38 +153,40 @@ impl Topology {
 
     /// Returns whether this node is a replica.
     pub fn is_replica(&self) -> bool {
-        self.replica
+        self.is_replica
     }
 
     /// Returns the host and port of this node's primary, if this node is a replica.
     pub fn primary_of_replica(&self) -> Option<(&str, u16)> {
-        let mine = self.mine.filter(|_| self.replica)?;
+        let mine = self.own_endpoint.filter(|_| self.is_replica)?;
         let (host, port) = self.endpoints.get(usize::from(mine))?;
         Some((host.as_deref().unwrap_or_default(), *port))
     }
 
     /// Returns whether this node is the primary of the shard that owns `slot`.
     pub fn owns(&self, slot: SlotIndex) -> bool {
-        !self.replica && self.is_of_shard(slot)
+        !self.is_replica && self.is_owned_by_shard(slot)
     }
 
     /// Returns whether this node's shard owns `slot`.
-    pub fn is_of_shard(&self, slot: SlotIndex) -> bool {
-        Some(self.owner(slot)) == self.mine
+    pub fn is_owned_by_shard(&self, slot: SlotIndex) -> bool {
+        Some(self.owner(slot)) == self.own_endpoint
     }
 
     /// Returns whether this node serves `slot` regardless of the keys, which is never true for an open slot.
-    /// `reads_here` means that the request is a read that a replica may serve.
+    /// `is_replica_read` means that the request is a read that a replica may serve.
     #[inline]
-    pub fn serves(&self, slot: SlotIndex, reads_here: bool) -> bool {
-        let owner = self.owners.get(slot.index()).copied().unwrap_or(NOBODY);
-        Some(owner) == self.mine && self.down_reason.is_none() && (!self.replica || reads_here)
+    pub fn serves(&self, slot: SlotIndex, is_replica_read: bool) -> bool {
+        let owner = self.owners.get(slot.index()).copied().unwrap_or(UNASSIGNED);
+        Some(owner) == self.own_endpoint
+            && self.down_reason.is_none()
+            && (!self.is_replica || is_replica_read)
     }
 
     /// Returns whether a client blocked on a key in `slot` may stay blocked here. An open slot can still
     /// receive the data that it waits for.
-    pub fn lets_wait(&self, slot: SlotIndex) -> bool {
-        let is_open = self.open_slot(slot).is_some() && !self.replica && self.down_reason.is_none();
+    pub fn allows_blocking(&self, slot: SlotIndex) -> bool {
+        let is_open = self.open_slot(slot).is_some() && !self.is_replica && self.down_reason.is_none();
         is_open || self.serves(slot, false)
     }
 
@@ -202,7 +212,7 @@ impl Topology {
     }
 
     /// Returns the ASK redirect for keys of an open slot that are not on this node.
-    pub fn ask(&self, open: &OpenSlot) -> Redirect {
+    pub fn ask_redirect(&self, open: &OpenSlot) -> Redirect {
         match self.endpoints.get(usize::from(open.other)) {
             Some((host, port)) => Redirect::Ask { slot: open.slot, host: host.clone(), port: *port },
             None => Redirect::Unassigned,
@@ -211,9 +221,9 @@ impl Topology {
 
     fn owner(&self, slot: SlotIndex) -> u16 {
         match self.owners.get(slot.index()) {
-            Some(&OPEN) => self.open_slot(slot).map_or(NOBODY, |open| open.owner),
+            Some(&OPEN) => self.open_slot(slot).map_or(UNASSIGNED, |open| open.owner),
             Some(owner) => *owner,
-            None => NOBODY,
+            None => UNASSIGNED,
         }
     }
 }
@@ -231,7 +241,7 @@ mod tests {
             } else if slot < 16_000 {
                 1
             } else {
-                NOBODY
+                UNASSIGNED
             }));
         }
         Topology::new(&owners, vec![("a".to_owned(), 1), ("b".to_owned(), 2)], Some(0), replica, None)
@@ -252,10 +262,10 @@ mod tests {
     fn empty_endpoint_host_resolves_to_the_address_the_client_used() {
         let slot = SlotIndex::new(7).unwrap();
         let moved = |host: &str| Redirect::Moved { slot, host: Some(host.to_owned()), port: 1 };
-        assert_eq!(moved("").seen_from("10.0.0.9"), moved("10.0.0.9"));
-        assert_eq!(moved("a").seen_from("10.0.0.9"), moved("a"));
-        assert_eq!(Redirect::Unassigned.seen_from("10.0.0.9"), Redirect::Unassigned);
-        let unknown = Redirect::Moved { slot, host: None, port: 1 }.seen_from("10.0.0.9");
+        assert_eq!(moved("").with_local_host("10.0.0.9"), moved("10.0.0.9"));
+        assert_eq!(moved("a").with_local_host("10.0.0.9"), moved("a"));
+        assert_eq!(Redirect::Unassigned.with_local_host("10.0.0.9"), Redirect::Unassigned);
+        let unknown = Redirect::Moved { slot, host: None, port: 1 }.with_local_host("10.0.0.9");
         assert_eq!(CommandError::from(unknown).as_bytes(), b"MOVED 7 :1");
     }
 
@@ -274,12 +284,12 @@ mod tests {
         assert!(topology.owns(slot(5)) && !topology.owns(slot(9_000)));
         assert!(!topology.serves(slot(5), false) && topology.serves(slot(6), false));
         assert!(
-            topology.lets_wait(slot(5))
-                && topology.lets_wait(slot(9_000))
-                && !topology.lets_wait(slot(9_001))
+            topology.allows_blocking(slot(5))
+                && topology.allows_blocking(slot(9_000))
+                && !topology.allows_blocking(slot(9_001))
         );
         let open = topology.open_slot(slot(5)).unwrap();
-        assert_eq!(CommandError::from(topology.ask(open)).as_bytes(), b"ASK 5 b:2");
+        assert_eq!(CommandError::from(topology.ask_redirect(open)).as_bytes(), b"ASK 5 b:2");
         assert!(matches!(topology.redirect(slot(9_000)), Redirect::Moved { port: 2, .. }));
     }
 

@@ -7,13 +7,13 @@ use std::collections::VecDeque;
 
 use crate::clients::Topic;
 use crate::keyspace::KeyHasher;
-use crate::links::{NameTable, PARTS, name_hasher};
+use crate::links::{NameTable, SEGMENTS, name_hasher};
 
 /// Target number of names per batch. A batch may exceed it, because a partition of the name table is never
 /// split.
-const PORTION_NAMES: usize = 1_000;
+const BATCH_NAMES: usize = 1_000;
 /// A batch is closed once its names reach this total size.
-const PORTION_BYTES: usize = 64 << 10;
+const BATCH_BYTES: usize = 64 << 10;
 /// Longer names do not fit into a bus frame and are not announced.
 const NAME_BYTES_MAX: usize = 12 << 20;
 /// Maximum number of queued changes. Beyond it, the full list is announced again instead.
@@ -23,13 +23,13 @@ const TOPICS: [Topic; 3] = [Topic::Channel, Topic::Pattern, Topic::Shard];
 
 /// One batch of subscription changes.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Portion {
+pub struct AnnouncementBatch {
     /// This batch starts a full list, which replaces all earlier announcements once it is complete.
     pub begins: bool,
     pub changes: Vec<TopicChanges>,
     /// This batch completes the full list.
     pub completes: bool,
-    /// The sequence number to pass to [`Announcements::note_heard`] once all other nodes have this batch. It
+    /// The sequence number to pass to [`Announcements::acknowledge`] once all other nodes have this batch. It
     /// is 0 while the full list is incomplete.
     pub number: u64,
 }
@@ -49,46 +49,46 @@ pub struct Announcements {
     names: [NameTable<()>; 3],
     hasher: KeyHasher,
     /// Whether this node belongs to a cluster. A standalone node records nothing.
-    of_cluster: bool,
+    is_cluster: bool,
     /// Whether a bus is connected.
-    is_followed: bool,
+    has_bus: bool,
     /// Names that gained their first subscriber or lost their last one and have not been announced yet.
     changed: VecDeque<(Topic, Box<[u8]>)>,
     /// The next partition of the full list to announce, or `None` if no full list is in progress.
-    listed: Option<usize>,
+    list_cursor: Option<usize>,
     begins: bool,
     /// Whether there are announcements for which Python has not been woken yet.
-    has_news: bool,
+    needs_wakeup: bool,
     /// The sequence number of the latest change, starting from 1.
-    noted: u64,
+    last_change: u64,
     /// The sequence number of the latest change that was a subscription.
-    subscribed: u64,
+    last_subscription: u64,
     /// The latest change that all other nodes have acknowledged. `None` while there is no bus or a node is
     /// unresponsive.
-    heard: Option<u64>,
+    acknowledged: Option<u64>,
 }
 
 impl Announcements {
-    /// Creates an empty set. Subscriptions are recorded only if `of_cluster` is true.
-    pub fn new(of_cluster: bool) -> Self {
+    /// Creates an empty set. Subscriptions are recorded only if `is_cluster` is true.
+    pub fn new(is_cluster: bool) -> Self {
         Self {
             names: Default::default(),
             hasher: name_hasher(),
-            of_cluster,
-            is_followed: false,
+            is_cluster,
+            has_bus: false,
             changed: VecDeque::new(),
-            listed: None,
+            list_cursor: None,
             begins: false,
-            has_news: false,
-            noted: 1,
-            subscribed: 0,
-            heard: None,
+            needs_wakeup: false,
+            last_change: 1,
+            last_subscription: 0,
+            acknowledged: None,
         }
     }
 
     /// Records that a name gained its first local subscriber or lost its last one.
-    pub fn note(&mut self, topic: Topic, name: &[u8], subscribed: bool) {
-        if !self.of_cluster || name.len() > NAME_BYTES_MAX {
+    pub fn record_change(&mut self, topic: Topic, name: &[u8], subscribed: bool) {
+        if !self.is_cluster || name.len() > NAME_BYTES_MAX {
             return;
         }
         let hash = self.hasher.hash(name);
@@ -98,110 +98,112 @@ impl Announcements {
         } else {
             names.remove(hash, name);
         }
-        self.noted += 1;
+        self.last_change += 1;
         if subscribed {
-            self.subscribed = self.noted;
+            self.last_subscription = self.last_change;
         }
-        if self.is_followed && self.changed.len() >= CHANGES_MAX {
+        if self.has_bus && self.changed.len() >= CHANGES_MAX {
             self.announce_all();
-        } else if self.is_followed {
+        } else if self.has_bus {
             self.changed.push_back((topic, name.into()));
-            self.has_news = true;
+            self.needs_wakeup = true;
         }
     }
 
     /// Starts announcing the full list, for example after a bus has connected.
     pub fn announce_all(&mut self) {
-        self.is_followed = true;
+        self.has_bus = true;
         self.changed.clear();
-        self.listed = Some(0);
+        self.list_cursor = Some(0);
         self.begins = true;
-        self.has_news = true;
+        self.needs_wakeup = true;
     }
 
     /// Handles the loss of the bus. Subscriptions are then confirmed as if the bus had stopped responding.
     pub fn bus_lost(&mut self) {
-        self.is_followed = false;
+        self.has_bus = false;
         self.changed = VecDeque::new();
-        self.listed = None;
-        self.has_news = false;
+        self.list_cursor = None;
+        self.needs_wakeup = false;
     }
 
     /// Returns whether there are announcements for which Python has not been woken yet.
     #[inline]
-    pub fn has_news(&self) -> bool {
-        self.has_news
+    pub fn needs_wakeup(&self) -> bool {
+        self.needs_wakeup
     }
 
     /// Records that Python has been woken and will take batches until none is left.
-    pub fn note_woken(&mut self) {
-        self.has_news = false;
+    pub fn mark_woken(&mut self) {
+        self.needs_wakeup = false;
     }
 
     /// Takes the next batch to announce, or returns `None` if there is nothing to announce.
-    pub fn take_portion(&mut self) -> Option<Portion> {
-        if self.changed.is_empty() && self.listed.is_none() {
+    pub fn take_batch(&mut self) -> Option<AnnouncementBatch> {
+        if self.changed.is_empty() && self.list_cursor.is_none() {
             return None;
         }
-        let mut portion = Portion { begins: std::mem::take(&mut self.begins), ..Portion::default() };
+        let mut batch =
+            AnnouncementBatch { begins: std::mem::take(&mut self.begins), ..AnnouncementBatch::default() };
         let (mut names, mut bytes) = (0, 0);
-        while names < PORTION_NAMES && bytes < PORTION_BYTES {
+        while names < BATCH_NAMES && bytes < BATCH_BYTES {
             if let Some((topic, name)) = self.changed.pop_front() {
                 names += 1;
                 bytes += name.len();
                 // Announce the current state; intermediate states do not matter.
-                let is_wanted = self.names[topic as usize].get(self.hasher.hash(&name), &name).is_some();
-                portion.add(topic, name, is_wanted);
-            } else if let Some(listed) = self.listed {
-                let topic = TOPICS[listed / PARTS];
-                for name in self.names[topic as usize].part(listed % PARTS) {
+                let has_subscribers =
+                    self.names[topic as usize].get(self.hasher.hash(&name), &name).is_some();
+                batch.add(topic, name, has_subscribers);
+            } else if let Some(list_cursor) = self.list_cursor {
+                let topic = TOPICS[list_cursor / SEGMENTS];
+                for name in self.names[topic as usize].segment(list_cursor % SEGMENTS) {
                     names += 1;
                     bytes += name.len();
-                    portion.add(topic, name.into(), true);
+                    batch.add(topic, name.into(), true);
                 }
-                portion.completes = listed + 1 == TOPICS.len() * PARTS;
-                self.listed = (!portion.completes).then_some(listed + 1);
+                batch.completes = list_cursor + 1 == TOPICS.len() * SEGMENTS;
+                self.list_cursor = (!batch.completes).then_some(list_cursor + 1);
             } else {
                 break;
             }
         }
-        if self.listed.is_none() {
-            portion.number = self.noted - self.changed.len() as u64;
+        if self.list_cursor.is_none() {
+            batch.number = self.last_change - self.changed.len() as u64;
         }
-        Some(portion)
+        Some(batch)
     }
 
     /// Records that all other nodes have acknowledged the changes up to `number`.
-    pub fn note_heard(&mut self, number: u64) {
-        self.heard = self.heard.max(Some(number));
+    pub fn acknowledge(&mut self, number: u64) {
+        self.acknowledged = self.acknowledged.max(Some(number));
     }
 
     /// Confirms subscriptions immediately until the next acknowledgement arrives. Otherwise a hung node would
     /// delay every subscription.
-    pub fn wait_for_nobody(&mut self) {
-        self.heard = None;
+    pub fn stop_waiting_for_acks(&mut self) {
+        self.acknowledged = None;
     }
 
     /// Returns the latest change that all other nodes have acknowledged, or `u64::MAX` if acknowledgements
     /// are not awaited.
-    pub fn heard(&self) -> u64 {
-        self.heard.unwrap_or(u64::MAX)
+    pub fn acknowledged(&self) -> u64 {
+        self.acknowledged.unwrap_or(u64::MAX)
     }
 
     /// Returns the sequence number of the latest subscription, if some node has not acknowledged it yet.
-    pub fn unheard(&self) -> Option<u64> {
-        (self.subscribed > self.heard()).then_some(self.subscribed)
+    pub fn unacknowledged(&self) -> Option<u64> {
+        (self.last_subscription > self.acknowledged()).then_some(self.last_subscription)
     }
 }
 
-impl Portion {
-    fn add(&mut self, topic: Topic, name: Box<[u8]>, is_wanted: bool) {
+impl AnnouncementBatch {
+    fn add(&mut self, topic: Topic, name: Box<[u8]>, has_subscribers: bool) {
         let index = self.changes.iter().position(|changes| changes.topic == topic).unwrap_or_else(|| {
             self.changes.push(TopicChanges { topic, added: Vec::new(), removed: Vec::new() });
             self.changes.len() - 1
         });
         let TopicChanges { added, removed, .. } = &mut self.changes[index];
-        if is_wanted { added.push(name) } else { removed.push(name) }
+        if has_subscribers { added.push(name) } else { removed.push(name) }
     }
 }
 
@@ -209,27 +211,27 @@ impl Portion {
 mod tests {
     use super::*;
     use crate::slot::SLOT_COUNT;
-    use crate::testing::Host;
+    use crate::testing::TestServer;
 
     /// Drains all announcements and formats them as `+name` and `-name`. `*` marks the start of a full list
     /// and `.` its end.
-    fn announced(host: &mut Host) -> String {
+    fn announced(host: &mut TestServer) -> String {
         let mut words = Vec::new();
-        while let Some(portion) = host.core.server.pubsub.announcements.take_portion() {
-            words.extend(portion.begins.then(|| "*".to_owned()));
-            for changes in &portion.changes {
+        while let Some(batch) = host.core.server.pubsub.announcements.take_batch() {
+            words.extend(batch.begins.then(|| "*".to_owned()));
+            for changes in &batch.changes {
                 for (sign, names) in [('+', &changes.added), ('-', &changes.removed)] {
                     words.extend(names.iter().map(|name| format!("{sign}{}", String::from_utf8_lossy(name))));
                 }
             }
-            words.extend(portion.completes.then(|| ".".to_owned()));
+            words.extend(batch.completes.then(|| ".".to_owned()));
         }
         words.join(" ")
     }
 
     #[test]
     fn full_list_is_announced_first_then_incremental_changes() {
-        let mut host = Host::member(SLOT_COUNT);
+        let mut host = TestServer::cluster_member(SLOT_COUNT);
         let (mut one, mut other) = (host.connect(), host.connect());
         host.run(&mut one, "SUBSCRIBE a");
         assert_eq!(announced(&mut host), "");
@@ -248,73 +250,73 @@ mod tests {
     fn large_list_is_announced_in_batches_despite_concurrent_changes() {
         let mut announcements = Announcements::new(true);
         let names: Vec<String> = (0..20_000).map(|number| format!("name:{number}")).collect();
-        names.iter().for_each(|name| announcements.note(Topic::Channel, name.as_bytes(), true));
+        names.iter().for_each(|name| announcements.record_change(Topic::Channel, name.as_bytes(), true));
         announcements.announce_all();
-        let (mut known, mut portions) = (std::collections::BTreeSet::new(), 0);
-        while let Some(portion) = announcements.take_portion() {
-            for changes in portion.changes {
-                assert!(changes.added.len() < 2 * PORTION_NAMES);
+        let (mut known, mut batches) = (std::collections::BTreeSet::new(), 0);
+        while let Some(batch) = announcements.take_batch() {
+            for changes in batch.changes {
+                assert!(changes.added.len() < 2 * BATCH_NAMES);
                 known.extend(changes.added);
                 known.retain(|name| !changes.removed.contains(name));
             }
-            if portions < 10 {
+            if batches < 10 {
                 // Only some of these names have been announced so far.
-                for name in &names[portions * 100..][..100] {
-                    announcements.note(Topic::Channel, name.as_bytes(), false);
+                for name in &names[batches * 100..][..100] {
+                    announcements.record_change(Topic::Channel, name.as_bytes(), false);
                 }
-                announcements.note(Topic::Channel, format!("new:{portions}").as_bytes(), true);
+                announcements.record_change(Topic::Channel, format!("new:{batches}").as_bytes(), true);
             }
-            portions += 1;
+            batches += 1;
         }
-        assert!(portions >= 20, "{portions}");
+        assert!(batches >= 20, "{batches}");
         assert_eq!((known.len(), announcements.names[0].len()), (19_010, 19_010));
     }
 
     #[test]
     fn subscription_is_confirmed_once_other_nodes_acknowledge_it() {
-        let mut host = Host::member(SLOT_COUNT);
+        let mut host = TestServer::cluster_member(SLOT_COUNT);
         let (mut one, mut other) = (host.connect(), host.connect());
-        let count = |said: String| said.matches("subscribe").count();
+        let count = |output: String| output.matches("subscribe").count();
         // Without a bus, the subscription is confirmed immediately.
         assert_eq!(count(host.run(&mut one, "SUBSCRIBE a")), 1);
         host.core.server.pubsub.announcements.announce_all();
-        hear(&mut host);
+        acknowledge_all(&mut host);
         assert_eq!(count(host.run(&mut other, "SUBSCRIBE a")), 1);
         assert_eq!(host.run(&mut one, "PING\nSUBSCRIBE b c\nPSUBSCRIBE p*\nPING").matches("pong").count(), 1);
         // A second subscriber to the channel also waits for the first one's announcement.
         assert_eq!(host.run(&mut other, "SUBSCRIBE b"), "");
-        let number = host.core.server.pubsub.announcements.take_portion().unwrap().number;
+        let number = host.core.server.pubsub.announcements.take_batch().unwrap().number;
         assert_eq!(host.run(&mut other, "SSUBSCRIBE s"), "");
-        host.core.server.pubsub.announcements.note_heard(number);
+        host.core.server.pubsub.announcements.acknowledge(number);
         host.turn();
-        let said = one.received();
-        assert!(said.ends_with("*2\r\n$4\r\npong\r\n$0\r\n\r\n"), "{said}");
-        assert_eq!((count(said), count(other.received())), (3, 1));
+        let output = one.received();
+        assert!(output.ends_with("*2\r\n$4\r\npong\r\n$0\r\n\r\n"), "{output}");
+        assert_eq!((count(output), count(other.received())), (3, 1));
         assert_eq!(count(host.run(&mut one, "UNSUBSCRIBE b")), 1);
         // The other nodes get the announcements through a new bus.
         host.core.server.pubsub.announcements.bus_lost();
         host.turn();
         assert_eq!(count(other.received()), 0);
         host.core.server.pubsub.announcements.announce_all();
-        hear(&mut host);
+        acknowledge_all(&mut host);
         host.turn();
         assert_eq!(count(other.received()), 1);
     }
 
     /// Simulates all other nodes acknowledging every pending announcement.
-    fn hear(host: &mut Host) {
+    fn acknowledge_all(host: &mut TestServer) {
         let announcements = &mut host.core.server.pubsub.announcements;
-        while let Some(portion) = announcements.take_portion() {
-            announcements.note_heard(portion.number);
+        while let Some(batch) = announcements.take_batch() {
+            announcements.acknowledge(batch.number);
         }
     }
 
     #[test]
     fn unacknowledged_subscription_is_confirmed_after_one_second() {
-        let mut host = Host::member(SLOT_COUNT);
+        let mut host = TestServer::cluster_member(SLOT_COUNT);
         let mut wire = host.connect();
         host.core.server.pubsub.announcements.announce_all();
-        hear(&mut host);
+        acknowledge_all(&mut host);
         assert_eq!(host.run(&mut wire, "SUBSCRIBE a"), "");
         host.core.server.now.monotonic_us += 1_000_000;
         host.core.server.release_deferred();
@@ -322,7 +324,7 @@ mod tests {
         assert_eq!(wire.received().matches("subscribe").count(), 1);
         // Later subscriptions do not wait until the unresponsive node has recovered.
         assert_eq!(host.run(&mut wire, "SUBSCRIBE b").matches("subscribe").count(), 1);
-        hear(&mut host);
+        acknowledge_all(&mut host);
         assert_eq!(host.run(&mut wire, "SUBSCRIBE c"), "");
     }
 }

@@ -2,23 +2,23 @@
 
 mod announcements;
 
-pub use announcements::{Announcements, Portion, TopicChanges};
+pub use announcements::{AnnouncementBatch, Announcements, TopicChanges};
 
 use std::sync::Arc;
 
 use indexmap::IndexSet;
 
-use crate::clients::{ClientKey, Name, Session, SessionFlags, Topic};
+use crate::clients::{ChannelName, ClientKey, Session, SessionFlags, Topic};
 use crate::clock::random_seeds;
 use crate::glob;
 use crate::keyspace::KeyHasher;
 use crate::resp::{Push, Reply};
-use crate::segmented::{Hashed, Segmented};
+use crate::segmented::{Hashed, SegmentedTable};
 
 /// The subscribers of one name. They are stored contiguously so that publishing does not chase pointers.
 #[derive(Debug)]
 struct Subscribers {
-    name: Name,
+    name: ChannelName,
     clients: IndexSet<ClientKey>,
 }
 
@@ -28,7 +28,7 @@ impl Hashed for Subscribers {
     }
 }
 
-type Table = Segmented<Subscribers>;
+type Table = SegmentedTable<Subscribers>;
 
 /// All subscriptions on this node.
 #[derive(Debug)]
@@ -46,8 +46,8 @@ pub struct PubSub {
 }
 
 impl PubSub {
-    /// Creates an empty registry. If `of_cluster` is true, subscriptions are announced to other nodes.
-    pub fn new(of_cluster: bool) -> Self {
+    /// Creates an empty registry. If `is_cluster` is true, subscriptions are announced to other nodes.
+    pub fn new(is_cluster: bool) -> Self {
         Self {
             hasher: KeyHasher::new(random_seeds()),
             channels: Table::default(),
@@ -55,7 +55,7 @@ impl PubSub {
             shards: Table::default(),
             clients_count: 0,
             pending: Vec::new(),
-            announcements: Announcements::new(of_cluster),
+            announcements: Announcements::new(is_cluster),
         }
     }
 
@@ -102,7 +102,7 @@ impl PubSub {
 
     /// Returns whether any channel or pattern has a local subscriber.
     #[inline]
-    pub fn has_listeners(&self) -> bool {
+    pub fn has_subscribers(&self) -> bool {
         !self.channels.is_empty() || !self.patterns.is_empty()
     }
 
@@ -130,7 +130,7 @@ impl PubSub {
         let (subscribers, is_first) = self.table_mut(topic).find_or_insert(
             hash,
             |subscribers| *subscribers.name.bytes == *name,
-            || Subscribers { name: Name { bytes: name.into(), hash }, clients: IndexSet::new() },
+            || Subscribers { name: ChannelName { bytes: name.into(), hash }, clients: IndexSet::new() },
         );
         subscribers.clients.insert(session.key);
         let own = subscribers.name.clone();
@@ -141,7 +141,7 @@ impl PubSub {
             self.clients_count += 1;
         }
         if is_first {
-            self.announcements.note(topic, name, true);
+            self.announcements.record_change(topic, name, true);
         }
         true
     }
@@ -179,16 +179,16 @@ impl PubSub {
     }
 
     /// Unregisters a subscription that has already been removed from the client's own set.
-    fn end_subscription(&mut self, session: &mut Session, topic: Topic, name: &Name) {
-        let is_it = |subscribers: &Subscribers| Arc::ptr_eq(&subscribers.name.bytes, &name.bytes);
+    fn end_subscription(&mut self, session: &mut Session, topic: Topic, name: &ChannelName) {
+        let is_match = |subscribers: &Subscribers| Arc::ptr_eq(&subscribers.name.bytes, &name.bytes);
         let table = self.table_mut(topic);
         let mut was_last = false;
-        if let Some(subscribers) = table.find_mut(name.hash, is_it) {
+        if let Some(subscribers) = table.find_mut(name.hash, is_match) {
             subscribers.clients.swap_remove(&session.key);
             was_last = subscribers.clients.is_empty();
         }
         if was_last {
-            table.remove(name.hash, is_it);
+            table.remove(name.hash, is_match);
         }
         if let Some(subscriptions) = &mut session.subscriptions {
             subscriptions.names_bytes -= name.bytes.len();
@@ -199,7 +199,7 @@ impl PubSub {
             }
         }
         if was_last {
-            self.announcements.note(topic, &name.bytes, false);
+            self.announcements.record_change(topic, &name.bytes, false);
         }
     }
 
@@ -224,11 +224,11 @@ impl PubSub {
     #[cold]
     fn deliver_pending_to(&mut self, key: ClientKey, reply: &mut Reply) {
         self.pending.retain(|(client, push)| {
-            let is_for_it = *client == key;
-            if is_for_it {
+            let is_recipient = *client == key;
+            if is_recipient {
                 push.write(reply);
             }
-            !is_for_it
+            !is_recipient
         });
     }
 }

@@ -12,19 +12,19 @@ use crate::config::Config;
 use crate::rdb::write::ReplicationInfo;
 
 /// A replication position: data version, replication id, offset and shard id.
-pub(super) type PlaceOut = (u64, String, i64, String);
+pub(super) type PositionTuple = (u64, String, i64, String);
 
-pub(super) fn place_out(place: ReplicationInfo) -> PlaceOut {
+pub(super) fn position_to_tuple(place: ReplicationInfo) -> PositionTuple {
     (place.version, place.id, place.offset, place.shard)
 }
 
 /// Builds the result of `Engine.stored_aof`.
 pub(super) fn stored<'py>(py: Python<'py>, config: &Config) -> PyResult<Option<Bound<'py, PyDict>>> {
-    let stored = py.detach(|| aof::Stored::find(config)).map_err(os_error)?;
-    let describe = |stored: aof::Stored| {
+    let stored = py.detach(|| aof::ExistingAof::find(config)).map_err(os_error)?;
+    let describe = |stored: aof::ExistingAof| {
         let fields = PyDict::new(py);
         fields.set_item("files", stored.files)?;
-        fields.set_item("place", stored.place.map(place_out))?;
+        fields.set_item("place", stored.position.map(position_to_tuple))?;
         Ok(fields)
     };
     stored.map(describe).transpose()
@@ -32,8 +32,8 @@ pub(super) fn stored<'py>(py: Python<'py>, config: &Config) -> PyResult<Option<B
 
 /// Returns the replication position stored in an RDB file, if it has one.
 #[pyfunction]
-pub(super) fn rdb_place(py: Python<'_>, path: PathBuf) -> PyResult<Option<PlaceOut>> {
-    Ok(py.detach(|| aof::place_of_image(&path)).map_err(os_error)?.map(place_out))
+pub(super) fn rdb_position(py: Python<'_>, path: PathBuf) -> PyResult<Option<PositionTuple>> {
+    Ok(py.detach(|| aof::place_of_image(&path)).map_err(os_error)?.map(position_to_tuple))
 }
 
 /// Checks an AOF file or manifest without executing its commands.
@@ -57,9 +57,9 @@ pub(super) fn check_aof(py: Python<'_>, path: PathBuf, fix: bool) -> PyResult<Ve
         fields.set_item("total_bytes", file.length)?;
         fields.set_item("good_bytes", file.valid_bytes)?;
         fields.set_item("commands", file.commands)?;
-        fields.set_item("seconds", file.seconds)?;
-        fields.set_item("place", file.place.map(place_out))?;
-        fields.set_item("damage", file.damage.as_ref().map(ToString::to_string))?;
+        fields.set_item("seconds", file.time_range)?;
+        fields.set_item("place", file.position.map(position_to_tuple))?;
+        fields.set_item("damage", file.corruption.as_ref().map(ToString::to_string))?;
         fields.set_item("is_fixed", file.is_fixed)?;
         Ok(fields)
     };

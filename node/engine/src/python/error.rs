@@ -15,7 +15,7 @@ create_exception!(
 
 create_exception!(
     pycluster.node._engine,
-    DirectoryTakenError,
+    DirectoryLockedError,
     EngineError,
     "The data directory is locked by another node."
 );

@@ -21,7 +21,7 @@ pub(super) fn state(py: Python<'_>, state: ExportState) -> PyResult<Bound<'_, Py
     fields.set_item("keys_total", state.keys_total)?;
     fields.set_item("keys_sent", state.keys_sent)?;
     fields.set_item("bytes_behind", state.bytes_behind)?;
-    fields.set_item("is_level", state.is_level)?;
-    fields.set_item("problem", state.problem)?;
+    fields.set_item("is_level", state.is_caught_up)?;
+    fields.set_item("problem", state.error)?;
     Ok(fields)
 }

@@ -13,7 +13,7 @@ use crate::rdb::split::Splitter;
 use crate::scripts::Library;
 
 /// The database, key, expiry as Unix time in milliseconds, and payload.
-type RecordOut<'py> = (u64, Bound<'py, PyBytes>, Option<i64>, Bound<'py, PyBytes>);
+type RecordTuple<'py> = (u64, Bound<'py, PyBytes>, Option<i64>, Bound<'py, PyBytes>);
 
 /// Splits an RDB snapshot into one record per key.
 #[pyclass(module = "pycluster.node._engine")]
@@ -30,7 +30,7 @@ impl RdbSplitter {
         Self::default()
     }
 
-    fn feed<'py>(&mut self, py: Python<'py>, data: &[u8]) -> PyResult<Vec<RecordOut<'py>>> {
+    fn feed<'py>(&mut self, py: Python<'py>, data: &[u8]) -> PyResult<Vec<RecordTuple<'py>>> {
         let mut records = Vec::new();
         self.done = self
             .splitter
@@ -55,7 +55,7 @@ impl RdbSplitter {
     fn libraries<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyDict>> {
         let libraries = PyDict::new(py);
         for code in self.splitter.libraries() {
-            let library = Library::read(code)
+            let library = Library::parse(code)
                 .map_err(|error| PyValueError::new_err(format!("invalid function library: {}", error.0)))?;
             libraries.set_item(String::from_utf8_lossy(&library.name), PyBytes::new(py, code))?;
         }
@@ -67,7 +67,7 @@ impl RdbSplitter {
         self.splitter.warnings()
     }
 
-    fn take_rest<'py>(&mut self, py: Python<'py>) -> Bound<'py, PyBytes> {
+    fn take_trailing_bytes<'py>(&mut self, py: Python<'py>) -> Bound<'py, PyBytes> {
         PyBytes::new(py, &self.splitter.take_rest())
     }
 }
@@ -78,7 +78,7 @@ pub(super) fn check_rdb(py: Python<'_>, path: PathBuf) -> PyResult<Bound<'_, PyD
     let now_ms = Now::read().unix_ms();
     let report = py
         .detach(|| {
-            let options = LoadOptions::of(&Config::default(), i64::MIN);
+            let options = LoadOptions::from_config(&Config::default(), i64::MIN);
             read::check(std::fs::File::open(path)?, options, now_ms)
         })
         .map_err(super::error::os_error)?;
@@ -99,9 +99,9 @@ pub(super) fn check_rdb(py: Python<'_>, path: PathBuf) -> PyResult<Bound<'_, PyD
     fields.set_item("functions", report.counts.functions)?;
     fields.set_item("module_data", report.counts.module_data)?;
     fields.set_item("total_bytes", report.total_bytes)?;
-    fields.set_item("good_bytes", report.good_bytes)?;
+    fields.set_item("good_bytes", report.valid_bytes)?;
     fields.set_item("has_checksum", report.has_checksum)?;
-    let damage = report.damage.map(|error| (error.offset, error.reason.to_string()));
+    let damage = report.error.map(|error| (error.offset, error.reason.to_string()));
     fields.set_item("damage", damage)?;
     Ok(fields)
 }

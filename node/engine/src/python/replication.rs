@@ -4,7 +4,7 @@ use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyList};
 
-use super::aof::place_out;
+use super::aof::position_to_tuple;
 use crate::clients::WritePause;
 use crate::replication::ReplicationEvent;
 use crate::server::Core;
@@ -22,7 +22,7 @@ pub(super) fn describe<'py>(py: Python<'py>, core: &Core) -> PyResult<Bound<'py,
     fields.set_item("second_offset", second.map(|second| second.end))?;
     fields.set_item("offset", offset)?;
     fields.set_item("psync_offset", offset + 1)?;
-    fields.set_item("place", place_out(server.replication_info(&core.keyspace)))?;
+    fields.set_item("place", position_to_tuple(server.replication_info(&core.keyspace)))?;
     if let Some(upstream) = &replication.upstream {
         fields.set_item("host", &upstream.host)?;
         fields.set_item("port", upstream.port)?;
@@ -42,7 +42,7 @@ pub(super) fn describe<'py>(py: Python<'py>, core: &Core) -> PyResult<Bound<'py,
         replicas.append(replica)?;
     }
     fields.set_item("replicas", replicas)?;
-    let counting = replication.progress.counting().iter().map(|run_id| String::from_utf8_lossy(run_id));
+    let counting = replication.progress.up_to_date().iter().map(|run_id| String::from_utf8_lossy(run_id));
     fields.set_item("counting", PyList::new(py, counting.collect::<Vec<_>>())?)?;
     Ok(fields)
 }
@@ -51,10 +51,10 @@ pub(super) fn describe<'py>(py: Python<'py>, core: &Core) -> PyResult<Bound<'py,
 pub(super) fn event(event: ReplicationEvent) -> Vec<String> {
     match event {
         ReplicationEvent::LinkDown(reason) => vec!["link-down".to_owned(), reason],
-        ReplicationEvent::NotRun(what) => vec!["not-run".to_owned(), what],
+        ReplicationEvent::ApplyFailed(what) => vec!["not-run".to_owned(), what],
         ReplicationEvent::Synced => vec!["synced".to_owned()],
         ReplicationEvent::Promoted => vec!["promoted".to_owned()],
-        ReplicationEvent::CountingChanged => vec!["counting-changed".to_owned()],
+        ReplicationEvent::UpToDateSetChanged => vec!["counting-changed".to_owned()],
         ReplicationEvent::ExportChanged => vec!["export-changed".to_owned()],
     }
 }

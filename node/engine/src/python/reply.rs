@@ -40,15 +40,15 @@ impl Reply {
 
 /// Converts the value passed to `Engine.reply`.
 pub(super) fn to_reply(value: &Bound<'_, PyAny>) -> PyResult<ReplyValue> {
-    nested(value, 0)
+    convert_value(value, 0)
 }
 
-fn nested(value: &Bound<'_, PyAny>, depth: usize) -> PyResult<ReplyValue> {
+fn convert_value(value: &Bound<'_, PyAny>, depth: usize) -> PyResult<ReplyValue> {
     if depth > REPLY_DEPTH_MAX {
         return Err(PyTypeError::new_err("a reply is nested too deeply"));
     }
     let items = |value: &Bound<'_, PyAny>| -> PyResult<Vec<ReplyValue>> {
-        value.try_iter()?.map(|item| nested(&item?, depth + 1)).collect()
+        value.try_iter()?.map(|item| convert_value(&item?, depth + 1)).collect()
     };
     Ok(if value.is_none() {
         ReplyValue::Null
@@ -68,7 +68,7 @@ fn nested(value: &Bound<'_, PyAny>, depth: usize) -> PyResult<ReplyValue> {
         ReplyValue::Double(value.extract()?)
     } else if let Ok(map) = value.cast::<PyDict>() {
         let pair = |(key, value): (Bound<'_, PyAny>, Bound<'_, PyAny>)| -> PyResult<_> {
-            Ok((nested(&key, depth + 1)?, nested(&value, depth + 1)?))
+            Ok((convert_value(&key, depth + 1)?, convert_value(&value, depth + 1)?))
         };
         ReplyValue::Map(map.iter().map(pair).collect::<PyResult<_>>()?)
     } else if value.is_instance_of::<PyList>() || value.is_instance_of::<PyTuple>() {

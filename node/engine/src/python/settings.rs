@@ -4,17 +4,16 @@ use pyo3::exceptions::{PyLookupError, PyValueError};
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyDict, PyString};
 
-use crate::acl::{Basis, Users};
+use crate::acl::{RuleContext, Users};
 use crate::commands::registry;
 use crate::config::{self, Config};
 
 /// The codec for setting values. Invalid UTF-8 is surrogate-escaped, as in Python's `sys.argv`.
-const BYTES_AS_TEXT: (&str, &str) = ("utf-8", "surrogateescape");
+const TEXT_CODEC: (&str, &str) = ("utf-8", "surrogateescape");
 
 /// Converts a `Mapping[str, str]` to pairs of name and value.
 pub(super) fn read_settings(settings: &Bound<'_, PyAny>) -> PyResult<Vec<(Vec<u8>, Vec<u8>)>> {
-    let to_bytes =
-        |text: Bound<'_, PyString>| text.call_method1("encode", BYTES_AS_TEXT)?.extract::<Vec<u8>>();
+    let to_bytes = |text: Bound<'_, PyString>| text.call_method1("encode", TEXT_CODEC)?.extract::<Vec<u8>>();
     let items = settings.call_method0("items")?.try_iter()?;
     let pairs = items.map(|item| {
         let (name, value) = item?.extract::<(Bound<'_, PyString>, Bound<'_, PyString>)>()?;
@@ -29,13 +28,13 @@ pub(super) fn pairs(settings: &[(Vec<u8>, Vec<u8>)]) -> impl Iterator<Item = (&[
 }
 
 /// Converts pairs of name and value to a `dict[str, str]`.
-pub(super) fn settings_out<'py>(
+pub(super) fn settings_to_dict<'py>(
     py: Python<'py>,
     settings: impl IntoIterator<Item = (&'static str, Vec<u8>)>,
 ) -> PyResult<Bound<'py, PyDict>> {
     let texts = PyDict::new(py);
     for (name, value) in settings {
-        texts.set_item(name, PyBytes::new(py, &value).call_method1("decode", BYTES_AS_TEXT)?)?;
+        texts.set_item(name, PyBytes::new(py, &value).call_method1("decode", TEXT_CODEC)?)?;
     }
     Ok(texts)
 }
@@ -45,15 +44,15 @@ pub(super) fn settings_out<'py>(
 pub(super) fn settings(py: Python<'_>) -> PyResult<Vec<Bound<'_, PyDict>>> {
     let defaults = Config::default();
     let described = config::settings().map(|row| {
-        let facts = PyDict::new(py);
-        facts.set_item("name", row.name)?;
-        facts.set_item("aliases", row.names().skip(1).collect::<Vec<_>>())?;
-        facts.set_item("default", row.get(&defaults))?;
-        facts.set_item("has_effect", row.has_effect())?;
-        facts.set_item("unit", row.unit())?;
-        facts.set_item("range", row.range())?;
-        facts.set_item("changes_live", row.changes_live())?;
-        Ok(facts)
+        let info = PyDict::new(py);
+        info.set_item("name", row.name)?;
+        info.set_item("aliases", row.names().skip(1).collect::<Vec<_>>())?;
+        info.set_item("default", row.get(&defaults))?;
+        info.set_item("has_effect", row.has_effect())?;
+        info.set_item("unit", row.unit())?;
+        info.set_item("range", row.range())?;
+        info.set_item("changes_live", row.changes_live())?;
+        Ok(info)
     });
     described.collect()
 }
@@ -69,11 +68,11 @@ pub(super) fn read_setting<'py>(
         .find(|row| row.names().any(|known| known == name))
         .ok_or_else(|| PyLookupError::new_err(name.to_owned()))?;
     let mut config = Config::default();
-    let value = value.call_method1("encode", BYTES_AS_TEXT)?.extract::<Vec<u8>>()?;
+    let value = value.call_method1("encode", TEXT_CODEC)?.extract::<Vec<u8>>()?;
     row.set(&mut config, &value).map_err(|reason| PyValueError::new_err(reason.into_owned()))?;
-    let basis = Basis { commands: registry(), all_channels: false };
+    let basis = RuleContext { commands: registry(), all_channels: false };
     Users::from_settings(&config.users, basis).map_err(PyValueError::new_err)?;
-    PyBytes::new(py, &row.get_bytes(&config)).call_method1("decode", BYTES_AS_TEXT)
+    PyBytes::new(py, &row.get_bytes(&config)).call_method1("decode", TEXT_CODEC)
 }
 
 /// Returns the lowercase names of all commands, without subcommands.

@@ -21,7 +21,7 @@ impl TlsLink {
 
     fn stream(&mut self) -> PyResult<&mut TlsStream> {
         let stream = self.0.get_mut().unwrap_or_else(PoisonError::into_inner);
-        stream.as_mut().ok_or_else(handed_over)
+        stream.as_mut().ok_or_else(already_transferred_error)
     }
 }
 
@@ -55,16 +55,16 @@ impl TlsLink {
 
     #[getter]
     fn problem(&mut self) -> PyResult<Option<String>> {
-        Ok(self.stream()?.problem())
+        Ok(self.stream()?.error())
     }
 }
 
 /// Takes the TLS state out of `link`, to transfer it to the engine.
 pub(super) fn take(mut link: PyRefMut<'_, TlsLink>) -> PyResult<TlsStream> {
     let stream = link.0.get_mut().unwrap_or_else(PoisonError::into_inner).take();
-    stream.ok_or_else(handed_over)
+    stream.ok_or_else(already_transferred_error)
 }
 
-fn handed_over() -> PyErr {
+fn already_transferred_error() -> PyErr {
     EngineError::new_err("the TLS connection has already been transferred to the engine")
 }

@@ -43,7 +43,7 @@ mod tests {
     use proptest::prelude::*;
 
     /// A bitwise reference implementation.
-    fn slowly(bytes: &[u8]) -> u64 {
+    fn reference_crc(bytes: &[u8]) -> u64 {
         let polynomial = 0xad93_d235_94c9_35a9_u64.reverse_bits();
         bytes.iter().fold(0, |crc, byte| {
             (0..8).fold(
@@ -65,14 +65,14 @@ mod tests {
         #[test]
         fn incremental_checksum_matches_the_reference(
             bytes in prop::collection::vec(any::<u8>(), 0..300),
-            cut in any::<prop::sample::Index>(),
+            split in any::<prop::sample::Index>(),
         ) {
-            let cut = cut.index(bytes.len() + 1);
+            let split = split.index(bytes.len() + 1);
             let mut crc = Crc64::new();
-            crc.update(&bytes[..cut]);
-            crc.update(&bytes[cut..]);
-            prop_assert_eq!(crc.value(), slowly(&bytes));
-            prop_assert_eq!(Crc64::of(&bytes), slowly(&bytes));
+            crc.update(&bytes[..split]);
+            crc.update(&bytes[split..]);
+            prop_assert_eq!(crc.value(), reference_crc(&bytes));
+            prop_assert_eq!(Crc64::of(&bytes), reference_crc(&bytes));
         }
     }
 }

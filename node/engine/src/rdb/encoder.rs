@@ -7,7 +7,8 @@
 use std::sync::Arc;
 
 use super::opcode::{
-    LengthBytes, REDIS_FIELD_EXPIRY_VERSION, STRING_INT8, STRING_INT16, STRING_INT32, VALKEY_VERSION, VERSION,
+    EncodedLength, REDIS_FIELD_EXPIRY_VERSION, STRING_INT8, STRING_INT16, STRING_INT32, VALKEY_VERSION,
+    VERSION,
 };
 use crate::collections::listpack::{Appender, Listpack};
 use crate::keyspace::EMBEDDED_VALUE_BYTES_MAX;
@@ -48,7 +49,7 @@ impl Format {
     }
 
     /// Returns true if readers support the types of RDB version 11 (Redis 7.2).
-    pub(super) fn has_version_11(self) -> bool {
+    pub(super) fn supports_version_11(self) -> bool {
         self != Self::Redis10
     }
 }
@@ -78,8 +79,8 @@ pub struct StringSpan {
 
 impl Piece {
     /// Returns the length prefix for an uncompressed shared string.
-    pub fn length_bytes(string: &[u8]) -> LengthBytes {
-        LengthBytes::new(string.len() as u64)
+    pub fn length_bytes(string: &[u8]) -> EncodedLength {
+        EncodedLength::new(string.len() as u64)
     }
 
     /// Returns the uncompressed size in bytes, excluding the length prefix of a shared string.
@@ -156,7 +157,7 @@ impl Encoder {
     /// Writes a number in the RDB length encoding.
     #[inline]
     pub fn length(&mut self, length: u64) {
-        self.chunk.bytes.extend_from_slice(LengthBytes::new(length).as_bytes());
+        self.chunk.bytes.extend_from_slice(EncodedLength::new(length).as_bytes());
     }
 
     /// Writes a little-endian 64-bit integer, such as a Unix time in milliseconds.
@@ -170,7 +171,7 @@ impl Encoder {
     pub fn string(&mut self, string: &[u8]) {
         if string.len() <= INTEGER_TEXT_BYTES_MAX
             && let Some(value) = parse_i64(string)
-            && self.short_integer(value)
+            && self.try_int_encoding(value)
         {
             return;
         }
@@ -184,7 +185,7 @@ impl Encoder {
 
     /// Writes an integer as an RDB string.
     pub fn integer(&mut self, value: i64) {
-        if !self.short_integer(value) {
+        if !self.try_int_encoding(value) {
             let mut digits = itoa::Buffer::new();
             let digits = digits.format(value).as_bytes();
             self.length(digits.len() as u64);
@@ -193,7 +194,7 @@ impl Encoder {
     }
 
     /// Writes an integer in the 1-, 2- or 4-byte string encoding. Returns false if it does not fit.
-    fn short_integer(&mut self, value: i64) -> bool {
+    fn try_int_encoding(&mut self, value: i64) -> bool {
         let bytes = &mut self.chunk.bytes;
         if let Ok(value) = i8::try_from(value) {
             bytes.extend_from_slice(&[STRING_INT8, value as u8]);
@@ -244,8 +245,8 @@ impl Encoder {
         // The next chunk is likely to be as large. Leave space for the string that overflows it, to avoid a
         // reallocation that doubles the capacity.
         let Chunk { bytes, strings } = &self.chunk;
-        let room = if bytes.len() < CHUNK_BYTES { bytes.len() } else { CHUNK_BYTES + COPIED_BYTES_MAX };
-        let next = Chunk { bytes: Vec::with_capacity(room), strings: Vec::with_capacity(strings.len()) };
+        let capacity = if bytes.len() < CHUNK_BYTES { bytes.len() } else { CHUNK_BYTES + COPIED_BYTES_MAX };
+        let next = Chunk { bytes: Vec::with_capacity(capacity), strings: Vec::with_capacity(strings.len()) };
         let chunk = std::mem::replace(&mut self.chunk, next);
         self.pieces_bytes += chunk.bytes.len();
         self.pieces.push(Piece::Bytes(chunk));

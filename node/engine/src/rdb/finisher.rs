@@ -6,7 +6,7 @@ use std::io::{self, Write};
 use super::crc64::Crc64;
 use super::encoder::{Chunk, Piece};
 use super::lzf::Compressor;
-use super::opcode::{LengthBytes, STRING_LZF};
+use super::opcode::{EncodedLength, STRING_LZF};
 
 /// A string is stored compressed only if that saves at least this many bytes.
 const SAVED_BYTES_MIN: usize = 4;
@@ -23,10 +23,10 @@ pub struct Finisher {
 
 impl Finisher {
     /// Creates a finisher. The flags correspond to `rdbcompression` and `rdbchecksum`.
-    pub fn new(compress: bool, check: bool) -> Self {
+    pub fn new(compress: bool, checksum: bool) -> Self {
         Self {
             compressor: compress.then(Compressor::new),
-            checksum: check.then(Crc64::new),
+            checksum: checksum.then(Crc64::new),
             buffer: Vec::new(),
             compressed: Vec::new(),
         }
@@ -36,7 +36,7 @@ impl Finisher {
     ///
     /// # Errors
     /// Returns any error from `out`.
-    pub fn finish(&mut self, piece: &Piece, out: &mut impl Write) -> io::Result<()> {
+    pub fn write_piece(&mut self, piece: &Piece, out: &mut impl Write) -> io::Result<()> {
         if self.compressor.is_none() {
             return match piece {
                 Piece::Bytes(chunk) => self.write(&chunk.bytes, out),
@@ -82,7 +82,7 @@ impl Finisher {
         let mut at = 0;
         for span in &chunk.strings {
             let start = span.start as usize;
-            let length = LengthBytes::new(u64::from(span.length));
+            let length = EncodedLength::new(u64::from(span.length));
             let string = start + length.as_bytes().len();
             let end = string + span.length as usize;
             out.extend_from_slice(&chunk.bytes[at..start]);
@@ -99,11 +99,11 @@ impl Finisher {
         let compressor = self.compressor.as_mut();
         if compressor.is_some_and(|lzf| lzf.compress(string, bytes_max, &mut self.compressed)) {
             out.push(STRING_LZF);
-            out.extend_from_slice(LengthBytes::new(self.compressed.len() as u64).as_bytes());
-            out.extend_from_slice(LengthBytes::new(string.len() as u64).as_bytes());
+            out.extend_from_slice(EncodedLength::new(self.compressed.len() as u64).as_bytes());
+            out.extend_from_slice(EncodedLength::new(string.len() as u64).as_bytes());
             out.extend_from_slice(&self.compressed);
         } else {
-            out.extend_from_slice(LengthBytes::new(string.len() as u64).as_bytes());
+            out.extend_from_slice(EncodedLength::new(string.len() as u64).as_bytes());
             out.extend_from_slice(string);
         }
     }
@@ -121,7 +121,7 @@ mod tests {
         let mut finisher = Finisher::new(compress, true);
         let mut out = Vec::new();
         for piece in encoder.take_pieces() {
-            finisher.finish(&piece, &mut out).unwrap();
+            finisher.write_piece(&piece, &mut out).unwrap();
         }
         assert_eq!(finisher.checksum_bytes(), Crc64::of(&out).to_le_bytes());
         out
@@ -183,7 +183,7 @@ mod tests {
         );
         let mut out = Vec::new();
         let mut finisher = Finisher::new(false, false);
-        pieces.iter().for_each(|piece| finisher.finish(piece, &mut out).unwrap());
+        pieces.iter().for_each(|piece| finisher.write_piece(piece, &mut out).unwrap());
         assert_eq!(out, [&[1, 0x80, 0, 0, 0x4e, 0x20][..], &string, &[2]].concat());
         assert_eq!(finisher.checksum_bytes(), [0; 8]);
     }

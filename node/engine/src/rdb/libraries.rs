@@ -1,6 +1,6 @@
 //! The `FUNCTION DUMP` payload: function library records in RDB format, followed by a version and a checksum.
 
-use super::payload::seal;
+use super::payload::finish_payload;
 use super::read::{PayloadError, check_footer, read_libraries};
 use super::write::write_library;
 use super::{Encoder, Format};
@@ -9,16 +9,16 @@ use super::{Encoder, Format};
 pub fn dump_libraries<'a>(codes: impl Iterator<Item = &'a [u8]>, compress: bool) -> Vec<u8> {
     let mut encoder = Encoder::new(Format::Redis10);
     codes.for_each(|code| write_library(code, &mut encoder));
-    seal(encoder, Format::Redis10, compress)
+    finish_payload(encoder, Format::Redis10, compress)
 }
 
-/// Returns the source code of the libraries in a payload. With `later_versions`, unknown newer RDB versions
+/// Returns the source code of the libraries in a payload. With `allow_newer_versions`, unknown newer RDB versions
 /// are accepted.
 ///
 /// # Errors
 /// See [`PayloadError`].
-pub fn restore_libraries(payload: &[u8], later_versions: bool) -> Result<Vec<Vec<u8>>, PayloadError> {
-    let (libraries, _) = check_footer(payload, later_versions).ok_or(PayloadError::Footer)?;
+pub fn restore_libraries(payload: &[u8], allow_newer_versions: bool) -> Result<Vec<Vec<u8>>, PayloadError> {
+    let (libraries, _) = check_footer(payload, allow_newer_versions).ok_or(PayloadError::Footer)?;
     read_libraries(libraries).ok_or(PayloadError::Format)
 }
 

@@ -8,17 +8,17 @@ use twox_hash::XxHash32;
 
 const MAGIC: [u8; 4] = 0x184d_2204_u32.to_le_bytes();
 /// The fixed part of the frame header: the magic number, the flags and the block size byte.
-const HEAD_BYTES: usize = 6;
+const HEADER_BYTES: usize = 6;
 /// The maximum distance of a back-reference into earlier blocks.
 const WINDOW_BYTES: usize = 64 << 10;
 /// The bit in a block's size field that marks the block as uncompressed.
-const IS_PLAIN: u32 = 1 << 31;
+const IS_UNCOMPRESSED: u32 = 1 << 31;
 const CHECKSUM_BYTES: usize = 4;
 
 /// The bits of the frame's flags byte.
 const VERSION_MASK: u8 = 0b1100_0000;
 const VERSION: u8 = 0b0100_0000;
-const BLOCKS_ARE_ALONE: u8 = 0b0010_0000;
+const INDEPENDENT_BLOCKS: u8 = 0b0010_0000;
 const BLOCKS_HAVE_CHECKSUMS: u8 = 0b0001_0000;
 const HAS_SIZE: u8 = 0b0000_1000;
 const HAS_CHECKSUM: u8 = 0b0000_0100;
@@ -32,13 +32,13 @@ pub struct CorruptFrame(pub &'static str);
 /// The next part of the frame. The length of each part is known in advance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Part {
-    Head,
+    Header,
     /// The optional content size and the header checksum.
-    HeadRest,
+    HeaderRest,
     BlockSize,
     Block {
         bytes: usize,
-        is_plain: bool,
+        is_uncompressed: bool,
     },
     Checksum,
     Done,
@@ -54,7 +54,7 @@ pub struct FrameReader {
     head: [u8; 2],
     block_bytes_max: usize,
     /// The window of earlier output, followed by the latest decompressed block.
-    unpacked: Vec<u8>,
+    decompressed: Vec<u8>,
     window_bytes: usize,
     checksum: XxHash32,
 }
@@ -62,12 +62,12 @@ pub struct FrameReader {
 impl Default for FrameReader {
     fn default() -> Self {
         Self {
-            part: Part::Head,
+            part: Part::Header,
             pending: Vec::new(),
             flags: 0,
             head: [0; 2],
             block_bytes_max: 0,
-            unpacked: Vec::new(),
+            decompressed: Vec::new(),
             window_bytes: 0,
             checksum: XxHash32::with_seed(0),
         }
@@ -95,7 +95,7 @@ impl FrameReader {
     ///
     /// # Errors
     /// Fails if the frame is corrupt.
-    pub fn take(&mut self, input: &[u8]) -> Result<(usize, &[u8]), CorruptFrame> {
+    pub fn feed(&mut self, input: &[u8]) -> Result<(usize, &[u8]), CorruptFrame> {
         let missing = self.part_bytes() - self.pending.len();
         let taken = missing.min(input.len());
         self.pending.extend_from_slice(&input[..taken]);
@@ -103,16 +103,16 @@ impl FrameReader {
             return Ok((taken, &[]));
         }
         let part = std::mem::take(&mut self.pending);
-        let unpacked = self.end_part(&part)?;
+        let decompressed = self.end_part(&part)?;
         self.pending = part;
         self.pending.clear();
-        Ok((taken, if unpacked { &self.unpacked[self.window_bytes..] } else { &[] }))
+        Ok((taken, if decompressed { &self.decompressed[self.window_bytes..] } else { &[] }))
     }
 
     fn part_bytes(&self) -> usize {
         match self.part {
-            Part::Head => HEAD_BYTES,
-            Part::HeadRest => 1 + if self.flags & HAS_SIZE != 0 { 8 } else { 0 },
+            Part::Header => HEADER_BYTES,
+            Part::HeaderRest => 1 + if self.flags & HAS_SIZE != 0 { 8 } else { 0 },
             Part::BlockSize | Part::Checksum => CHECKSUM_BYTES,
             Part::Block { bytes, .. } => bytes + self.block_checksum_bytes(),
             Part::Done => 0,
@@ -126,11 +126,11 @@ impl FrameReader {
     /// Processes a complete part. Returns true if it was a data block.
     fn end_part(&mut self, part: &[u8]) -> Result<bool, CorruptFrame> {
         self.part = match self.part {
-            Part::Head => {
-                self.read_head(part)?;
-                Part::HeadRest
+            Part::Header => {
+                self.read_header(part)?;
+                Part::HeaderRest
             }
-            Part::HeadRest => {
+            Part::HeaderRest => {
                 let (size, checksum) = part.split_at(part.len() - 1);
                 let head = [&self.head, size].concat();
                 if checksum[0] != (XxHash32::oneshot(0, &head) >> 8) as u8 {
@@ -139,28 +139,28 @@ impl FrameReader {
                 Part::BlockSize
             }
             Part::BlockSize => {
-                let size = number(part);
-                let bytes = (size & !IS_PLAIN) as usize;
+                let size = little_endian_u32(part);
+                let bytes = (size & !IS_UNCOMPRESSED) as usize;
                 if bytes > self.block_bytes_max {
                     return Err(CorruptFrame("LZ4 block exceeds the maximum block size"));
                 }
                 match bytes {
                     0 if self.flags & HAS_CHECKSUM != 0 => Part::Checksum,
                     0 => Part::Done,
-                    bytes => Part::Block { bytes, is_plain: size & IS_PLAIN != 0 },
+                    bytes => Part::Block { bytes, is_uncompressed: size & IS_UNCOMPRESSED != 0 },
                 }
             }
-            Part::Block { bytes, is_plain } => {
+            Part::Block { bytes, is_uncompressed } => {
                 let (block, checksum) = part.split_at(bytes);
-                if !checksum.is_empty() && number(checksum) != XxHash32::oneshot(0, block) {
+                if !checksum.is_empty() && little_endian_u32(checksum) != XxHash32::oneshot(0, block) {
                     return Err(CorruptFrame("LZ4 block checksum mismatch"));
                 }
-                self.unpack(block, is_plain)?;
+                self.decompress_block(block, is_uncompressed)?;
                 self.part = Part::BlockSize;
                 return Ok(true);
             }
             Part::Checksum => {
-                if number(part) != self.checksum.finish_32() {
+                if little_endian_u32(part) != self.checksum.finish_32() {
                     return Err(CorruptFrame("LZ4 content checksum mismatch"));
                 }
                 Part::Done
@@ -170,7 +170,7 @@ impl FrameReader {
         Ok(false)
     }
 
-    fn read_head(&mut self, head: &[u8]) -> Result<(), CorruptFrame> {
+    fn read_header(&mut self, head: &[u8]) -> Result<(), CorruptFrame> {
         let (magic, head) = head.split_at(MAGIC.len());
         self.head = [head[0], head[1]];
         let [flags, sizes] = self.head;
@@ -189,26 +189,27 @@ impl FrameReader {
     }
 
     /// Decompresses a block and appends it to the window.
-    fn unpack(&mut self, block: &[u8], is_plain: bool) -> Result<(), CorruptFrame> {
-        let kept = if self.flags & BLOCKS_ARE_ALONE != 0 { 0 } else { WINDOW_BYTES.min(self.unpacked.len()) };
-        self.unpacked.drain(..self.unpacked.len() - kept);
-        self.window_bytes = kept;
-        if is_plain {
-            self.unpacked.extend_from_slice(block);
+    fn decompress_block(&mut self, block: &[u8], is_uncompressed: bool) -> Result<(), CorruptFrame> {
+        let retained =
+            if self.flags & INDEPENDENT_BLOCKS != 0 { 0 } else { WINDOW_BYTES.min(self.decompressed.len()) };
+        self.decompressed.drain(..self.decompressed.len() - retained);
+        self.window_bytes = retained;
+        if is_uncompressed {
+            self.decompressed.extend_from_slice(block);
         } else {
-            self.unpacked.resize(kept + self.block_bytes_max, 0);
-            let (window, room) = self.unpacked.split_at_mut(kept);
-            let bytes = decompress_into_with_dict(block, room, window)
+            self.decompressed.resize(retained + self.block_bytes_max, 0);
+            let (window, output) = self.decompressed.split_at_mut(retained);
+            let bytes = decompress_into_with_dict(block, output, window)
                 .map_err(|_| CorruptFrame("corrupt LZ4 block"))?;
-            self.unpacked.truncate(kept + bytes);
+            self.decompressed.truncate(retained + bytes);
         }
         if self.flags & HAS_CHECKSUM != 0 {
-            self.checksum.write(&self.unpacked[kept..]);
+            self.checksum.write(&self.decompressed[retained..]);
         }
         Ok(())
     }
 }
 
-fn number(bytes: &[u8]) -> u32 {
-    bytes.iter().rev().fold(0, |number, &byte| number << 8 | u32::from(byte))
+fn little_endian_u32(bytes: &[u8]) -> u32 {
+    bytes.iter().rev().fold(0, |little_endian_u32, &byte| little_endian_u32 << 8 | u32::from(byte))
 }

@@ -17,7 +17,7 @@ const SKIP_SHIFT: u32 = 6;
 const LONG_MATCH: u8 = 7 << 5;
 
 /// The log2 of the size of the hash table, which maps 3-byte sequences to positions.
-const PLACES_BITS: u32 = 14;
+const HASH_BITS: u32 = 14;
 
 /// The maximum compression ratio that the format can achieve.
 pub const RATIO_MAX: usize = MATCH_MAX / 3;
@@ -30,7 +30,7 @@ pub struct CorruptLzf;
 pub struct Compressor {
     /// The last position of each 3-byte hash, offset by the `base` of its string. Allocated lazily, because
     /// `DUMP` payloads are often too short to compress.
-    places: Box<[u32]>,
+    table: Box<[u32]>,
     /// Table entries below this value belong to earlier strings.
     base: u32,
 }
@@ -43,7 +43,7 @@ impl Default for Compressor {
 
 impl Compressor {
     pub fn new() -> Self {
-        Self { places: Box::default(), base: 1 }
+        Self { table: Box::default(), base: 1 }
     }
 
     /// Appends the compressed `input` to `out`. Returns false, leaving `out` unchanged, if the result would
@@ -54,8 +54,8 @@ impl Compressor {
         let mut literals_from = 0;
         let mut at = 0;
         while at + MATCH_MIN <= input.len() {
-            let seen = self.exchange(input, at, base);
-            let length = seen.map_or(0, |seen| common_bytes(input, seen, at));
+            let candidate = self.lookup_and_insert(input, at, base);
+            let length = candidate.map_or(0, |candidate| match_length(input, candidate, at));
             if length < MATCH_MIN {
                 // Skip ahead faster the longer no match has been found.
                 at += 1 + ((at - literals_from) >> SKIP_SHIFT);
@@ -66,11 +66,11 @@ impl Compressor {
                 continue;
             }
             push_literals(out, &input[literals_from..at]);
-            push_match(out, length, at - seen.unwrap_or_default());
+            push_match(out, length, at - candidate.unwrap_or_default());
             // Index the last positions of the match, because the next match is likely to start there.
-            for place in (at + length).saturating_sub(MATCH_MIN - 1)..at + length {
-                if place + MATCH_MIN <= input.len() {
-                    self.exchange(input, place, base);
+            for position in (at + length).saturating_sub(MATCH_MIN - 1)..at + length {
+                if position + MATCH_MIN <= input.len() {
+                    self.lookup_and_insert(input, position, base);
                 }
             }
             at += length;
@@ -91,8 +91,8 @@ impl Compressor {
     /// the string is too long.
     fn begin(&mut self, length: usize) -> Option<u32> {
         let length = u32::try_from(length).ok().filter(|length| *length < u32::MAX / 2)?;
-        if self.places.is_empty() || self.base > u32::MAX - length {
-            self.places = vec![0; 1 << PLACES_BITS].into_boxed_slice();
+        if self.table.is_empty() || self.base > u32::MAX - length {
+            self.table = vec![0; 1 << HASH_BITS].into_boxed_slice();
             self.base = 1;
         }
         let base = self.base;
@@ -103,22 +103,22 @@ impl Compressor {
     /// Records position `at` in the hash table. Returns the previous position with the same hash if it is
     /// within `DISTANCE_MAX`.
     #[inline]
-    fn exchange(&mut self, input: &[u8], at: usize, base: u32) -> Option<usize> {
+    fn lookup_and_insert(&mut self, input: &[u8], at: usize, base: u32) -> Option<usize> {
         let bytes = match input[at..].first_chunk::<4>() {
             Some(four) => u32::from_le_bytes(*four) & 0xff_ffff,
             None => u32::from_le_bytes([input[at], input[at + 1], input[at + 2], 0]),
         };
-        let hash = bytes.wrapping_mul(0x9e37_79b1) >> (32 - PLACES_BITS);
-        let place = &mut self.places[hash as usize];
-        let seen = place.checked_sub(base).map(|seen| seen as usize);
-        *place = base + at as u32;
-        seen.filter(|seen| at - seen <= DISTANCE_MAX)
+        let hash = bytes.wrapping_mul(0x9e37_79b1) >> (32 - HASH_BITS);
+        let slot = &mut self.table[hash as usize];
+        let candidate = slot.checked_sub(base).map(|candidate| candidate as usize);
+        *slot = base + at as u32;
+        candidate.filter(|candidate| at - candidate <= DISTANCE_MAX)
     }
 }
 
 /// Returns the length of the common prefix at `earlier` and `at`, up to `MATCH_MAX`.
 #[inline]
-fn common_bytes(input: &[u8], earlier: usize, at: usize) -> usize {
+fn match_length(input: &[u8], earlier: usize, at: usize) -> usize {
     let here = &input[at..input.len().min(at + MATCH_MAX)];
     let there = &input[earlier..earlier + here.len()];
     let (here_words, here_rest) = here.as_chunks::<8>();
@@ -142,11 +142,11 @@ fn push_literals(out: &mut Vec<u8>, literals: &[u8]) {
 
 fn push_match(out: &mut Vec<u8>, length: usize, distance: usize) {
     let (length, distance) = (length - 2, distance - 1);
-    let far = (distance >> 8) as u8;
+    let distance_high = (distance >> 8) as u8;
     if length < 7 {
-        out.push((length as u8) << 5 | far);
+        out.push((length as u8) << 5 | distance_high);
     } else {
-        out.extend_from_slice(&[LONG_MATCH | far, (length - 7) as u8]);
+        out.extend_from_slice(&[LONG_MATCH | distance_high, (length - 7) as u8]);
     }
     out.push(distance as u8);
 }
@@ -176,18 +176,18 @@ pub fn decompress_into(input: &[u8], length: usize, out: &mut Vec<u8>) -> Result
     while let Some(&control) = rest.next() {
         if usize::from(control) < LITERALS_MAX {
             let count = usize::from(control) + 1;
-            let (literals, behind) = rest.as_slice().split_at_checked(count).ok_or(CorruptLzf)?;
+            let (literals, after) = rest.as_slice().split_at_checked(count).ok_or(CorruptLzf)?;
             if count > length - out.len() {
                 return Err(CorruptLzf);
             }
             out.extend_from_slice(literals);
-            rest = behind.iter();
+            rest = after.iter();
             continue;
         }
-        let more = if control >= LONG_MATCH { *rest.next().ok_or(CorruptLzf)? } else { 0 };
-        let count = usize::from(control >> 5) + usize::from(more) + 2;
-        let near = *rest.next().ok_or(CorruptLzf)?;
-        let distance = (usize::from(control & 0x1f) << 8 | usize::from(near)) + 1;
+        let extra_length = if control >= LONG_MATCH { *rest.next().ok_or(CorruptLzf)? } else { 0 };
+        let count = usize::from(control >> 5) + usize::from(extra_length) + 2;
+        let distance_low = *rest.next().ok_or(CorruptLzf)?;
+        let distance = (usize::from(control & 0x1f) << 8 | usize::from(distance_low)) + 1;
         let from = out.len().checked_sub(distance).ok_or(CorruptLzf)?;
         if count > length - out.len() {
             return Err(CorruptLzf);

@@ -22,4 +22,4 @@ pub mod write;
 pub use encoder::{Chunk, Encoder, Format, Piece, StringSpan};
 pub use finisher::Finisher;
 pub use libraries::{dump_libraries, restore_libraries};
-pub use payload::payload;
+pub use payload::dump_payload;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::opcode;
-use super::versions::foreign_type;
+use super::versions::unsupported_type;
 
 /// A module type ID consists of nine characters of this alphabet, followed by ten bits of encoding version.
 const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
@@ -38,30 +38,32 @@ impl SkippedModuleData {
     pub fn warnings(&self) -> Vec<String> {
         let aux = self.types.iter().map(|name| {
             let is_search = SEARCH_TYPES.contains(&name.as_str());
-            let what = if is_search { "search index definitions" } else { "auxiliary data" };
-            format!("{what} of module type {name}")
+            let description = if is_search { "search index definitions" } else { "auxiliary data" };
+            format!("{description} of module type {name}")
         });
         let count = self.keys_with_metadata;
         let metadata = (count > 0).then(|| format!("module metadata of keys ({count})"));
-        aux.chain(metadata).map(|what| format!("skipped {what}: modules are not supported")).collect()
+        aux.chain(metadata)
+            .map(|description| format!("skipped {description}: modules are not supported"))
+            .collect()
     }
 }
 
-/// Returns true if values of RDB type `number` belong to a module. Such a value begins with its module type
+/// Returns true if values of RDB type `type_code` belong to a module. Such a value begins with its module type
 /// ID.
-pub fn is_module_value(number: u8) -> bool {
-    matches!(number, opcode::TYPE_MODULE_PRERELEASE | opcode::TYPE_MODULE)
+pub fn is_module_value(type_code: u8) -> bool {
+    matches!(type_code, opcode::TYPE_MODULE_PRERELEASE | opcode::TYPE_MODULE)
 }
 
 /// Describes a key whose value has an unsupported type: `key 'k' is a value of a module (type ReJSON-RL)`.
-pub fn describe_unsupported(key: &[u8], number: u8, valkey: bool, module_id: Option<u64>) -> String {
-    let what = match module_id {
+pub fn describe_unsupported(key: &[u8], type_code: u8, valkey: bool, module_id: Option<u64>) -> String {
+    let description = match module_id {
         Some(id) => format!("a value of a module (type {})", type_name(id)),
-        None => foreign_type(number, valkey).unwrap_or("of an unknown type").to_owned(),
+        None => unsupported_type(type_code, valkey).unwrap_or("of an unknown type").to_owned(),
     };
     let shown = &key[..key.len().min(KEY_BYTES_MAX)];
-    let dots = if shown.len() < key.len() { "..." } else { "" };
-    format!("key '{}{dots}' is {what}", shown.escape_ascii())
+    let ellipsis = if shown.len() < key.len() { "..." } else { "" };
+    format!("key '{}{ellipsis}' is {description}", shown.escape_ascii())
 }
 
 fn type_name(id: u64) -> String {

@@ -8,10 +8,10 @@ pub const MAGIC: &[u8; 5] = b"REDIS";
 /// The magic string of Valkey 9 and later. A three-digit version follows.
 pub const VALKEY_MAGIC: &[u8; 6] = b"VALKEY";
 /// The magic string of a file that is compressed in its entirety.
-pub const PACKED_MAGIC: &[u8; 3] = b"VCS";
-/// The bytes after [`PACKED_MAGIC`]: the format version, the codec (LZ4 frame), zero, and the content type
+pub const COMPRESSED_MAGIC: &[u8; 3] = b"VCS";
+/// The bytes after [`COMPRESSED_MAGIC`]: the format version, the codec (LZ4 frame), zero, and the content type
 /// (RDB).
-pub const PACKED_LZ4: &[u8; 4] = &[1, 1, 0, 1];
+pub const COMPRESSED_LZ4: &[u8; 4] = &[1, 1, 0, 1];
 /// The combined length of the magic string and the version.
 pub const HEADER_BYTES: usize = 9;
 /// The version written unless the data requires a later one. Redis 7.0 can read it.
@@ -168,12 +168,12 @@ pub const STRING_LZF: u8 = 0xc3;
 
 /// An encoded length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LengthBytes {
+pub struct EncodedLength {
     bytes: [u8; 9],
     count: u8,
 }
 
-impl LengthBytes {
+impl EncodedLength {
     /// Encodes a length in the shortest form.
     pub fn new(length: u64) -> Self {
         let mut bytes = [0; 9];
@@ -232,7 +232,7 @@ mod tests {
             (1 << 32, &[0x81, 0, 0, 0, 1, 0, 0, 0, 0]),
             (u64::MAX, &[0x81, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff]),
         ] {
-            assert_eq!(LengthBytes::new(length).as_bytes(), bytes);
+            assert_eq!(EncodedLength::new(length).as_bytes(), bytes);
             assert_eq!(length_bytes(length), bytes.len());
         }
     }

@@ -13,7 +13,7 @@
 
 use std::sync::Arc;
 
-use crate::collections::stream::{Group, Memory, Producers, Stream, StreamId};
+use crate::collections::stream::{Group, Producers, Retention, Stream, StreamId};
 
 /// The name of these auxiliary fields.
 pub const STREAM_FIELD: &str = "pycluster-stream";
@@ -22,17 +22,17 @@ pub const STREAM_FIELD: &str = "pycluster-stream";
 const ENTRIES_PER_FIELD: usize = 1_024;
 
 /// Encodes a group's released entries.
-pub fn released(name: &[u8], group: &Group) -> Vec<u8> {
+pub fn encode_released(name: &[u8], group: &Group) -> Vec<u8> {
     let mut out = vec![b'r'];
     text(&mut out, name);
-    out.push(u8::from(group.find(b"").is_some()));
-    group.released().iter().for_each(|(id, _)| number_pair(&mut out, *id));
+    out.push(u8::from(group.find_consumer(b"").is_some()));
+    group.released().iter().for_each(|(id, _)| push_id(&mut out, *id));
     out
 }
 
 /// Encodes the producers' settings and counters, without their entries.
-pub fn memory(producers: &Producers) -> Vec<u8> {
-    let Memory { duration_s, ids_max } = producers.memory;
+pub fn encode_producer_settings(producers: &Producers) -> Vec<u8> {
+    let Retention { duration_s, ids_max } = producers.retention;
     let numbers = [duration_s, ids_max as u64, producers.added, producers.duplicates];
     [b'm'].into_iter().chain(numbers.into_iter().flat_map(u64::to_le_bytes)).collect()
 }
@@ -42,12 +42,15 @@ pub type ProducerEntry = (StreamId, Arc<[u8]>);
 
 /// Encodes a batch of producer entries that follow `after`. Returns the field and its last entry, or `None`
 /// if there are no more.
-pub fn entries(producers: &Producers, after: Option<&ProducerEntry>) -> Option<(Vec<u8>, ProducerEntry)> {
+pub fn encode_producer_entries(
+    producers: &Producers,
+    after: Option<&ProducerEntry>,
+) -> Option<(Vec<u8>, ProducerEntry)> {
     let (mut out, mut last) = (vec![b'p'], None);
-    for (id, producer, own_id) in producers.known_after(after).take(ENTRIES_PER_FIELD) {
+    for (id, producer, idempotent_id) in producers.tracked_after(after).take(ENTRIES_PER_FIELD) {
         text(&mut out, producer);
-        text(&mut out, own_id);
-        number_pair(&mut out, id);
+        text(&mut out, idempotent_id);
+        push_id(&mut out, id);
         last = Some((id, Arc::clone(producer)));
     }
     Some((out, last?))
@@ -58,7 +61,7 @@ fn text(out: &mut Vec<u8>, text: &[u8]) {
     out.extend_from_slice(text);
 }
 
-fn number_pair(out: &mut Vec<u8>, id: StreamId) {
+fn push_id(out: &mut Vec<u8>, id: StreamId) {
     out.extend_from_slice(&id.ms.to_le_bytes());
     out.extend_from_slice(&id.seq.to_le_bytes());
 }
@@ -66,7 +69,7 @@ fn number_pair(out: &mut Vec<u8>, id: StreamId) {
 /// Applies an auxiliary field to a stream. Returns `None` if the field is malformed.
 pub fn apply(stream: &mut Stream, field: &[u8]) -> Option<()> {
     let (kind, rest) = field.split_first()?;
-    let mut rest = Rest(rest);
+    let mut rest = FieldReader(rest);
     match kind {
         b'r' => {
             let group = stream.groups.get_mut(rest.text()?)?;
@@ -76,14 +79,14 @@ pub fn apply(stream: &mut Stream, field: &[u8]) -> Option<()> {
                 let deliveries = group.pending(id)?.deliveries;
                 group.release(id, deliveries);
             }
-            if !is_consumer && let Some(nobody) = group.find(b"") {
-                group.remove_consumer(nobody);
+            if !is_consumer && let Some(unnamed) = group.find_consumer(b"") {
+                group.remove_consumer(unnamed);
             }
         }
         b'm' => {
-            let memory =
-                Memory { duration_s: rest.number()?, ids_max: usize::try_from(rest.number()?).ok()? };
-            let producers = stream.producers.insert(Box::new(Producers::new(memory)));
+            let settings =
+                Retention { duration_s: rest.number()?, ids_max: usize::try_from(rest.number()?).ok()? };
+            let producers = stream.producers.insert(Box::new(Producers::new(settings)));
             (producers.added, producers.duplicates) = (rest.number()?, rest.number()?);
         }
         b'p' => {
@@ -101,9 +104,9 @@ pub fn apply(stream: &mut Stream, field: &[u8]) -> Option<()> {
 }
 
 /// The unread bytes of a field.
-struct Rest<'a>(&'a [u8]);
+struct FieldReader<'a>(&'a [u8]);
 
-impl<'a> Rest<'a> {
+impl<'a> FieldReader<'a> {
     fn take(&mut self, count: usize) -> Option<&'a [u8]> {
         let (taken, rest) = self.0.split_at_checked(count)?;
         self.0 = rest;

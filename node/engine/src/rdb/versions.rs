@@ -22,7 +22,7 @@ pub fn is_known(version: u32, valkey: bool) -> bool {
 }
 
 /// Returns true if `version` is newer than every known version.
-pub fn is_later(version: u32, valkey: bool) -> bool {
+pub fn is_newer(version: u32, valkey: bool) -> bool {
     version > if valkey { VALKEY_VERSION_MAX } else { REDIS_VERSION_MAX }
 }
 
@@ -32,8 +32,8 @@ pub fn may_lack_checksum(version: u32, valkey: bool) -> bool {
 }
 
 /// Describes a known but unsupported type, including the server release that introduced it.
-pub fn foreign_type(number: u8, valkey: bool) -> Option<&'static str> {
-    Some(match (number, valkey) {
+pub fn unsupported_type(type_code: u8, valkey: bool) -> Option<&'static str> {
+    Some(match (type_code, valkey) {
         (23, true) => "a path hash, a type of Valkey 9.2,",
         (24, true) => "a set whose members expire, a type of Valkey 10,",
         (28, false) => "an array, a type of Redis 8.8,",

@@ -1,7 +1,7 @@
 //! Serves clients that are blocked on keys, and handles their timeouts.
 
 use super::Reactor;
-use crate::changes::{Release, UNBLOCKED};
+use crate::changes::{UNBLOCKED, UnblockReason};
 use crate::clients::{Client, ClientKey, SessionFlags, Waiting};
 use crate::commands::Outcome;
 use crate::dispatch;
@@ -10,13 +10,13 @@ use crate::segmented::KeyName;
 use crate::server::Core;
 
 /// Maximum number of timeouts handled before other clients are served again.
-const ENDED_AT_ONCE_MAX: usize = 256;
+const TIMEOUTS_PER_BATCH_MAX: usize = 256;
 
 impl Reactor {
     /// Retries blocked commands whose keys have changed, and unblocks clients that were released.
     #[inline]
-    pub(super) fn serve_waiting(&mut self, core: &mut Core) {
-        if core.server.blocking.has_work() && !core.server.scripts.are_busy() {
+    pub(super) fn serve_blocked(&mut self, core: &mut Core) {
+        if core.server.blocking.has_work() && !core.server.scripts.is_busy() {
             Self::serve_ready(core);
         }
     }
@@ -25,7 +25,7 @@ impl Reactor {
     fn serve_ready(core: &mut Core) {
         while core.server.blocking.has_work() {
             for (key, release) in core.server.blocking.take_released() {
-                end_wait(core, key, release);
+                unblock(core, key, release);
             }
             for name in core.server.blocking.take_ready() {
                 serve_key(core, &name);
@@ -36,7 +36,7 @@ impl Reactor {
     /// Resumes MIGRATE commands whose transfer has succeeded or failed, and wakes the clients that were
     /// waiting to change those keys.
     pub(super) fn serve_migrations(&mut self, core: &mut Core) {
-        if !core.server.migrations.are_any() {
+        if !core.server.migrations.is_active() {
             return;
         }
         let done = core.server.migrations.take_reports();
@@ -44,41 +44,41 @@ impl Reactor {
             return;
         }
         for key in done {
-            run_again(core, key);
+            retry_command(core, key);
         }
         // These migrations' clients have disconnected or were unblocked, so the keys stay on this node.
         for watch in core.server.migrations.take_abandoned() {
-            core.server.end_watch(&watch);
+            core.server.remove_internal_watch(&watch);
         }
-        core.server.images.release_waiting(&mut core.server.clients);
+        core.server.snapshots.release_waiting(&mut core.server.clients);
     }
 
-    pub(super) fn end_due_waits(&mut self, core: &mut Core) {
+    pub(super) fn handle_timeouts(&mut self, core: &mut Core) {
         // The timer fires again immediately for any remaining timeouts.
-        for _ in 0..ENDED_AT_ONCE_MAX {
-            let Some(key) = core.server.blocking.pop_due(core.server.now.monotonic_us) else { break };
-            end_wait(core, key, Release::TimedOut);
+        for _ in 0..TIMEOUTS_PER_BATCH_MAX {
+            let Some(key) = core.server.blocking.pop_timed_out(core.server.now.monotonic_us) else { break };
+            unblock(core, key, UnblockReason::TimedOut);
         }
-        if core.server.scripts.are_busy() {
+        if core.server.scripts.is_busy() {
             return;
         }
-        for _ in 0..ENDED_AT_ONCE_MAX {
-            let Some(key) = core.server.blocking.pop_look(core.server.now.monotonic_us) else { break };
-            run_again(core, key);
+        for _ in 0..TIMEOUTS_PER_BATCH_MAX {
+            let Some(key) = core.server.blocking.pop_due_retry(core.server.now.monotonic_us) else { break };
+            retry_command(core, key);
         }
     }
 
     /// Retries commands that are blocked on keys which this node no longer serves, so that they get a
     /// redirect.
-    pub(super) fn redirect_waiting(&mut self, core: &mut Core) {
+    pub(super) fn redirect_blocked(&mut self, core: &mut Core) {
         let waiting: Vec<_> = core.server.blocking.clients().collect();
         for key in waiting {
             let server = &mut core.server;
             let session = server.clients.get_mut(key).map(|client| &client.session);
             let slot = session.and_then(|session| Some(session.blocked.as_ref()?.keys.first()?.slot));
             // Whether a replica may serve the key depends on the command, so let the dispatcher decide.
-            if slot.is_some_and(|slot| !server.topology.lets_wait(slot)) {
-                run_again(core, key);
+            if slot.is_some_and(|slot| !server.topology.allows_blocking(slot)) {
+                retry_command(core, key);
             }
         }
     }
@@ -91,10 +91,10 @@ fn serve_key(core: &mut Core, name: &KeyName) {
     while let Some(waiter) = core.server.blocking.waiter_after(name, ticket) {
         ticket = waiter.ticket;
         let wanted = waiter.waited_for;
-        if found == Some(wanted.value_type) || wanted.or_gone {
-            run_again(core, waiter.client);
+        if found == Some(wanted.value_type) || wanted.wake_on_delete {
+            retry_command(core, waiter.client);
             found = value_type(core, name);
-        } else if found.is_none() && !core.server.blocking.is_end_wanted(name) {
+        } else if found.is_none() && !core.server.blocking.wakes_on_delete(name) {
             return;
         }
     }
@@ -103,27 +103,27 @@ fn serve_key(core: &mut Core, name: &KeyName) {
 fn value_type(core: &mut Core, name: &KeyName) -> Option<ValueType> {
     let now_ms = core.server.now.unix_ms();
     let keys = Keys::new(&mut core.keyspace, name.db, now_ms, false);
-    keys.glance(&name.hashed()).map(|entry| entry.value_type())
+    keys.find_unexpired(&name.hashed()).map(|entry| entry.value_type())
 }
 
 /// Retries a blocked client's command, which may block again.
-fn run_again(core: &mut Core, key: ClientKey) {
+fn retry_command(core: &mut Core, key: ClientKey) {
     let Some(mut client) = core.server.clients.take(key) else {
         return;
     };
     if client.session.flags.contains(SessionFlags::KILLED) {
         // A killed client would consume data that it cannot receive, and would hold up other clients until it
         // is closed.
-        core.server.blocking.end(&mut core.server.changes, &mut client.session);
+        core.server.blocking.unblock(&mut core.server.changes, &mut client.session);
     } else if client.session.waiting == Waiting::Keys
-        && let Some(length) = client.ready
+        && let Some(length) = client.pending_request_len
     {
         client.session.waiting = Waiting::No;
         let args = client.parser.args(&client.input[..length]);
         let prepared = dispatch::prepare(core, &client.session, args);
         if !core.server.confirms_reads() {
             // Changes are not tracked by slot, but a woken read still waits for the durability of the write that woke it.
-            client.session.reveals = core.server.stream.log.end();
+            client.session.revealed_offset = core.server.stream.log.end();
         }
         let outcome = dispatch::run(core, &mut client.session, &mut client.reply, args, &prepared);
         if outcome == Outcome::Done {
@@ -135,13 +135,13 @@ fn run_again(core: &mut Core, key: ClientKey) {
 
 /// Resumes a suspended long-running script for another time slice.
 #[cold]
-pub(super) fn go_on_with_script(core: &mut Core, key: ClientKey) {
+pub(super) fn resume_script(core: &mut Core, key: ClientKey) {
     let Some(mut client) = core.server.clients.take(key) else { return };
-    if let Some(length) = client.ready {
+    if let Some(length) = client.pending_request_len {
         client.session.waiting = Waiting::No;
         let args = client.parser.args(&client.input[..length]);
         let prepared = dispatch::prepare(core, &client.session, args);
-        let outcome = dispatch::go_on(core, &mut client.session, &mut client.reply, args, &prepared);
+        let outcome = dispatch::resume(core, &mut client.session, &mut client.reply, args, &prepared);
         if outcome == Outcome::Done {
             drop_request(&mut client);
         }
@@ -154,29 +154,29 @@ pub(super) fn go_on_with_script(core: &mut Core, key: ClientKey) {
 }
 
 /// Unblocks a client with a null reply or an error, if it is still blocked.
-fn end_wait(core: &mut Core, key: ClientKey, release: Release) {
+fn unblock(core: &mut Core, key: ClientKey, release: UnblockReason) {
     let Some(mut client) = core.server.clients.take(key) else {
         return;
     };
     // A client that is now waiting for something else detects the timeout from its deadline.
     if client.session.waiting == Waiting::Keys {
         client.session.waiting = Waiting::No;
-        answer_in_vain(core, &mut client, release);
-        core.server.blocking.end(&mut core.server.changes, &mut client.session);
+        write_unblock_reply(core, &mut client, release);
+        core.server.blocking.unblock(&mut core.server.changes, &mut client.session);
         drop_request(&mut client);
     }
     put_back(core, client);
 }
 
-fn answer_in_vain(core: &mut Core, client: &mut Client, release: Release) {
-    let entry = client.ready.and_then(|length| {
+fn write_unblock_reply(core: &mut Core, client: &mut Client, release: UnblockReason) {
+    let entry = client.pending_request_len.and_then(|length| {
         core.server.command(&client.session, client.parser.args(&client.input[..length]).get(0))
     });
     let (mark, start) = (client.reply.mark(), client.reply.queue.len());
-    let failed = release != Release::TimedOut;
+    let failed = release != UnblockReason::TimedOut;
     if failed {
         client.reply.error(match release {
-            Release::RoleChanged => {
+            UnblockReason::RoleChanged => {
                 "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)"
             }
             _ => UNBLOCKED,
@@ -208,7 +208,7 @@ fn answer_in_vain(core: &mut Core, client: &mut Client, release: Release) {
 
 /// Removes the answered request from the client's input.
 fn drop_request(client: &mut Client) {
-    if let Some(length) = client.ready.take() {
+    if let Some(length) = client.pending_request_len.take() {
         client.parser.reset();
         client.input.drain(..length);
         if client.input.is_empty() {

@@ -1,22 +1,22 @@
 //! Drives a client connection: socket events, output caused by other clients, and closing.
 
 use super::poll::{Event, Source};
-use super::{Reactor, has_said_all};
-use crate::clients::{Client, ClientKey, SessionFlags, Waiting, Watched};
+use super::{Reactor, is_drained};
+use crate::clients::{Client, ClientKey, Interest, SessionFlags, Waiting};
 use crate::server::Core;
 
 /// Stop reading from a client once this much input is buffered, if its wait will end without action by any
 /// client.
-const INPUT_WAITING_BYTES_MAX: usize = 64 << 10;
+const BUFFERED_INPUT_BYTES_MAX: usize = 64 << 10;
 /// The budget for closing clients before others are served again, in subscriptions and watched keys removed.
 /// Closing ten thousand clients is slow, and so is closing one with a million subscriptions.
-const CLOSING_WORK_MAX: usize = 512;
+const CLOSE_BUDGET: usize = 512;
 /// The base cost of closing a client, in the same units.
-const CLIENT_WORK: usize = 16;
+const CLIENT_CLOSE_COST: usize = 16;
 /// Maximum number of touched clients that are flushed before other requests are served again.
-const TOUCHED_AT_ONCE_MAX: usize = 64;
+const TOUCHED_PER_BATCH_MAX: usize = 64;
 
-const UNWATCHED: Watched = Watched { read: false, write: false };
+const NO_INTEREST: Interest = Interest { read: false, write: false };
 
 /// Signals that a connection must be closed: it failed, was killed, or its client has disconnected and no
 /// work remains.
@@ -34,12 +34,12 @@ impl Reactor {
         let killed = client.session.flags.contains(SessionFlags::KILLED);
         let mut result = if killed { Err(Closed) } else { Ok(()) };
         let hung_up = event.hung_up();
-        if result.is_ok() && (event.writable() || (hung_up && client.watched.write)) {
-            result = self.flush(core, &mut client).and_then(|()| self.go_on(core, &mut client));
+        if result.is_ok() && (event.writable() || (hung_up && client.interest.write)) {
+            result = self.flush(core, &mut client).and_then(|()| self.process_input(core, &mut client));
         }
-        if result.is_ok() && (event.readable() || (hung_up && client.watched.read)) {
-            result = if client.transport.is_opening() {
-                self.read_opening(core, &mut client)
+        if result.is_ok() && (event.readable() || (hung_up && client.interest.read)) {
+            result = if client.transport.is_handshake_pending() {
+                self.read_handshake(core, &mut client)
             } else {
                 self.read(core, &mut client)
             };
@@ -49,23 +49,23 @@ impl Reactor {
 
     /// Handles EOF or a disconnect. Input that was already received is still executed.
     #[cold]
-    pub(super) fn end_input(&mut self, core: &mut Core, client: &mut Client) -> Result<(), Closed> {
-        client.session.flags.insert(SessionFlags::ENDED);
-        self.go_on(core, client)
+    pub(super) fn handle_eof(&mut self, core: &mut Core, client: &mut Client) -> Result<(), Closed> {
+        client.session.flags.insert(SessionFlags::INPUT_CLOSED);
+        self.process_input(core, client)
     }
 
     /// Closes a client that will send no more input, once its requests have run and its replies are sent.
     #[cold]
-    pub(super) fn wind_up(core: &mut Core, client: &mut Client) -> Result<(), Closed> {
-        if !client.session.flags.contains(SessionFlags::ENDED) && !has_said_all(client) {
+    pub(super) fn close_when_drained(core: &mut Core, client: &mut Client) -> Result<(), Closed> {
+        if !client.session.flags.contains(SessionFlags::INPUT_CLOSED) && !is_drained(client) {
             return Ok(());
         }
         if client.session.flags.intersects(SessionFlags::REPLICA | SessionFlags::PRIMARY) {
             return Err(Closed);
         }
-        if client.session.waiting.is_for_others() {
+        if client.session.waiting.depends_on_others() {
             // Cancel the blocking command so that it consumes nothing. The commands after it are not run.
-            core.server.give_up_wait(client);
+            core.server.cancel_wait(client);
         }
         if client.session.waiting == Waiting::No {
             client.drop_input();
@@ -75,17 +75,17 @@ impl Reactor {
     }
 
     /// Resumes a waiting client.
-    pub(super) fn client_resumed(&mut self, core: &mut Core, key: ClientKey) {
+    pub(super) fn resume_client(&mut self, core: &mut Core, key: ClientKey) {
         let Some(mut client) = core.server.clients.take(key) else {
             return;
         };
         client.session.waiting = Waiting::No;
-        let result = self.go_on(core, &mut client);
+        let result = self.process_input(core, &mut client);
         self.put_back(core, client, result);
     }
 
     /// Resumes the clients in `keys`, whose pipelines were interrupted to let other clients run.
-    pub(super) fn serve_deferred(&mut self, core: &mut Core, keys: &[ClientKey]) {
+    pub(super) fn resume_yielded(&mut self, core: &mut Core, keys: &[ClientKey]) {
         for key in keys {
             // In the meantime the client may have been killed, or resumed by a socket event.
             let waits = core.server.clients.get_mut(*key).is_some_and(|client| {
@@ -93,32 +93,32 @@ impl Reactor {
                     && !client.session.flags.contains(SessionFlags::KILLED)
             });
             if waits {
-                self.client_resumed(core, *key);
+                self.resume_client(core, *key);
             }
         }
     }
 
     /// Flushes a limited number of clients that received output from other clients' commands.
-    pub(super) fn look_after_touched(&mut self, core: &mut Core) {
-        for _ in 0..TOUCHED_AT_ONCE_MAX {
+    pub(super) fn flush_touched(&mut self, core: &mut Core) {
+        for _ in 0..TOUCHED_PER_BATCH_MAX {
             let Some(key) = core.server.clients.touched.pop_front() else { break };
             let Some(mut client) = core.server.clients.take(key) else { continue };
             if client.session.flags.contains(SessionFlags::KILLED) {
-                core.server.clients.dying.push_back(key);
+                core.server.clients.closing.push_back(key);
                 core.server.clients.put(client);
                 continue;
             }
             client.touched = false;
-            let mut result = self.flush_brought(core, &mut client);
+            let mut result = self.flush_pushed(core, &mut client);
             if client.session.waiting == Waiting::Pause {
                 client.session.waiting = Waiting::No;
-                result = result.and_then(|()| self.go_on(core, &mut client));
+                result = result.and_then(|()| self.process_input(core, &mut client));
             } else if result.is_ok()
                 && (client.session.waiting == Waiting::Output
-                    || (client.session.waiting == Waiting::No && client.is_to_go_on()))
+                    || (client.session.waiting == Waiting::No && client.has_pending_input()))
             {
                 // Another client's command has ended this client's wait.
-                result = self.go_on(core, &mut client);
+                result = self.process_input(core, &mut client);
             }
             self.put_back(core, client, result);
         }
@@ -126,33 +126,33 @@ impl Reactor {
 
     /// Closes killed and disconnected clients up to the work budget, after a last attempt to send their
     /// output.
-    pub(super) fn close_dying(&mut self, core: &mut Core) {
-        while self.closing_work < CLOSING_WORK_MAX {
-            let Some(key) = core.server.clients.dying.pop_front() else { break };
+    pub(super) fn close_killed(&mut self, core: &mut Core) {
+        while self.close_cost < CLOSE_BUDGET {
+            let Some(key) = core.server.clients.closing.pop_front() else { break };
             // The client may already have been closed.
             let Some(mut client) = core.server.clients.take(key) else { continue };
-            self.flush_last(core, &mut client);
-            self.closing_work += core.server.forget_some(&mut client, CLOSING_WORK_MAX - self.closing_work);
-            if client.closing_work() > 0 {
-                core.server.clients.dying.push_front(key);
+            self.flush_before_close(core, &mut client);
+            self.close_cost += core.server.cleanup_client_step(&mut client, CLOSE_BUDGET - self.close_cost);
+            if client.close_cost() > 0 {
+                core.server.clients.closing.push_front(key);
                 core.server.clients.put(client);
                 break;
             }
             self.close(core, client);
         }
-        self.closing_work = 0;
+        self.close_cost = 0;
     }
 
     fn close(&mut self, core: &mut Core, mut client: Box<Client>) {
-        if client.session.waiting == Waiting::Script && self.watch_socket(&mut client, UNWATCHED).is_ok() {
+        if client.session.waiting == Waiting::Script && self.set_interest(&mut client, NO_INTEREST).is_ok() {
             // The client's script must finish first. The client is touched again afterwards.
             client.touched = false;
             client.session.flags.insert(SessionFlags::KILLED);
             return core.server.clients.put(client);
         }
-        self.closing_work += CLIENT_WORK + client.closing_work();
+        self.close_cost += CLIENT_CLOSE_COST + client.close_cost();
         client.transport.close(&client.socket);
-        core.server.forget(&mut client);
+        core.server.cleanup_client(&mut client);
         core.server.clients.release(client.key);
     }
 
@@ -160,7 +160,7 @@ impl Reactor {
     pub fn close_all(&mut self, core: &mut Core) {
         for key in core.server.clients.keys() {
             if let Some(mut client) = core.server.clients.take(key) {
-                self.flush_last(core, &mut client);
+                self.flush_before_close(core, &mut client);
                 client.transport.close(&client.socket);
                 core.server.clients.release(key);
             }
@@ -168,57 +168,57 @@ impl Reactor {
     }
 
     pub(super) fn put_back(&mut self, core: &mut Core, mut client: Box<Client>, result: Result<(), Closed>) {
-        if result.is_ok() && self.watch_client(&mut client).is_ok() {
+        if result.is_ok() && self.update_interest(&mut client).is_ok() {
             core.server.client_memory.count(&mut client);
             core.server.clients.put(client);
             let server = &mut core.server;
             server.stats.clients_evicted += server.client_memory.evict(&mut server.clients);
             return;
         }
-        let work = self.closing_work + client.closing_work();
-        if work < CLOSING_WORK_MAX || self.watch_socket(&mut client, UNWATCHED).is_err() {
+        let work = self.close_cost + client.close_cost();
+        if work < CLOSE_BUDGET || self.set_interest(&mut client, NO_INTEREST).is_err() {
             return self.close(core, client);
         }
         // Over budget: thousands of clients disconnected at once, or this one has a lot of state. Removing
         // the socket from epoll is cheap, so defer the rest and keep serving other clients.
         client.session.flags.insert(SessionFlags::KILLED);
         if !std::mem::replace(&mut client.touched, true) {
-            core.server.clients.dying.push_back(client.key);
+            core.server.clients.closing.push_back(client.key);
         }
         core.server.clients.put(client);
     }
 
     /// Updates the epoll interest to match the client's state.
     #[inline]
-    fn watch_client(&mut self, client: &mut Client) -> Result<(), Closed> {
+    fn update_interest(&mut self, client: &mut Client) -> Result<(), Closed> {
         let session = &client.session;
-        let wanted = Watched {
-            read: !session.flags.intersects(SessionFlags::ENDED | SessionFlags::CLOSE_AFTER_REPLY)
+        let wanted = Interest {
+            read: !session.flags.intersects(SessionFlags::INPUT_CLOSED | SessionFlags::CLOSE_AFTER_REPLY)
                 && (session.waiting == Waiting::No
-                    || session.waiting.is_up_to_clients()
-                    || client.input_bytes() < INPUT_WAITING_BYTES_MAX),
+                    || session.waiting.needs_reading()
+                    || client.input_bytes() < BUFFERED_INPUT_BYTES_MAX),
             // Deferred replies do not count: they are sent when released, not when the socket becomes
             // writable.
             write: client.sendable_bytes() > 0
                 || client.transport.has_unsent()
-                || client.session.replica.as_ref().is_some_and(|link| link.is_behind()),
+                || client.session.replica.as_ref().is_some_and(|link| link.has_unsent_stream()),
         };
         if wanted.read && client.transport.has_unread() {
             // The TLS layer has already read this input from the socket, so epoll will not report it.
             self.unread.push(client.key);
         }
-        if wanted == client.watched { Ok(()) } else { self.watch_socket(client, wanted) }
+        if wanted == client.interest { Ok(()) } else { self.set_interest(client, wanted) }
     }
 
-    fn watch_socket(&mut self, client: &mut Client, wanted: Watched) -> Result<(), Closed> {
+    fn set_interest(&mut self, client: &mut Client, wanted: Interest) -> Result<(), Closed> {
         let source = Source::Client(client.key);
-        let result = match (client.watched.is_any(), wanted.is_any()) {
-            (true, true) => self.poll.change(&client.socket, source, wanted.read, wanted.write),
+        let result = match (client.interest.is_any(), wanted.is_any()) {
+            (true, true) => self.poll.modify(&client.socket, source, wanted.read, wanted.write),
             (true, false) => self.poll.remove(&client.socket),
             (false, true) => self.poll.add(&client.socket, source, wanted.read, wanted.write),
             (false, false) => Ok(()),
         };
-        client.watched = wanted;
+        client.interest = wanted;
         result.map_err(|_| Closed)
     }
 }

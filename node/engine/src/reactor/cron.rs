@@ -16,7 +16,7 @@ pub(super) struct Ticker {
     pub timer: OwnedFd,
     interval_ms: u64,
     /// When the clients were last checked, on the monotonic clock.
-    clients_seen_us: u64,
+    clients_checked_us: u64,
 }
 
 impl Ticker {
@@ -27,7 +27,7 @@ impl Ticker {
     pub fn new(hz: i64) -> io::Result<Self> {
         let flags = TimerfdFlags::CLOEXEC | TimerfdFlags::NONBLOCK;
         let timer = rustix::time::timerfd_create(TimerfdClockId::Monotonic, flags)?;
-        let mut ticker = Self { timer, interval_ms: 0, clients_seen_us: 0 };
+        let mut ticker = Self { timer, interval_ms: 0, clients_checked_us: 0 };
         ticker.set(regular_interval_ms(hz))?;
         Ok(ticker)
     }
@@ -54,7 +54,7 @@ impl Reactor {
     ///
     /// # Errors
     /// Fails if the timerfd cannot be set.
-    pub fn hurry(&mut self) -> io::Result<()> {
+    pub fn tick_soon(&mut self) -> io::Result<()> {
         self.ticker.set(BUSY_INTERVAL_MS)
     }
 
@@ -70,13 +70,13 @@ impl Reactor {
         })?;
         // There may be many clients, so check them at most `hz` times per second even when ticks are faster.
         let now_us = core.server.now.monotonic_us;
-        if now_us.saturating_sub(self.ticker.clients_seen_us) >= regular_ms * 900 {
-            self.ticker.clients_seen_us = now_us;
+        if now_us.saturating_sub(self.ticker.clients_checked_us) >= regular_ms * 900 {
+            self.ticker.clients_checked_us = now_us;
             core.replication_tick();
             Self::close_idle(core);
-            self.close_silent(core);
-            core.server.follow_tls_files();
-            core.server.kill_overdue_readers();
+            self.close_stalled_handshakes(core);
+            core.server.reload_tls_if_changed();
+            core.server.enforce_output_limits();
             core.server.disconnect_stalled_clients();
             core.server.limit_tracked_keys();
         }

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::testing::Host;
+use crate::testing::TestServer;
 
 /// After the first tick, the next one is a second away.
 const HZ: i64 = 1;
@@ -11,18 +11,18 @@ const DEADLINE: Duration = Duration::from_millis(149);
 
 #[test]
 fn expiry_notifications_are_sent_between_ticks() {
-    let mut host = Host::alone();
+    let mut host = TestServer::standalone();
     host.core.server.config.hz = HZ;
     let (mut listener, mut client) = (host.connect(), host.connect());
     host.run(&mut client, "CONFIG SET notify-keyspace-events Exh");
     host.run(&mut listener, "PSUBSCRIBE __keyevent@*");
     let start = Instant::now();
     host.run(&mut client, "SET k v PX 150\nHSETEX h PX 150 FIELDS 1 f v\nSET later v PX 100000");
-    let mut heard = String::new();
-    while !(heard.contains(":expired") && heard.contains(":hexpired")) {
-        assert!(start.elapsed().as_secs() < 20, "{heard}");
+    let mut received = String::new();
+    while !(received.contains(":expired") && received.contains(":hexpired")) {
+        assert!(start.elapsed().as_secs() < 20, "{received}");
         host.wait();
-        heard += &listener.received();
+        received += &listener.received();
     }
     let elapsed = start.elapsed();
     assert!(elapsed >= DEADLINE && elapsed < Duration::from_millis(900), "{elapsed:?}");

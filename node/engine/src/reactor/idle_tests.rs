@@ -3,26 +3,26 @@
 use std::time::{Duration, Instant};
 
 use crate::slot::SLOT_COUNT;
-use crate::testing::{Host, Scratch, Wire};
+use crate::testing::{TempDir, TestClient, TestServer};
 
 /// Housekeeping ticks per second.
 const HZ: i64 = 500;
 /// The number of event-loop iterations to time.
 const TURNS: u32 = 25;
 /// Long enough for every deadline in the workloads to pass.
-const OVER: Duration = Duration::from_millis(1_050);
+const SETTLE_TIME: Duration = Duration::from_millis(1_050);
 
 /// A node that has run a workload, with its clients still connected.
-struct Used {
+struct Scenario {
     name: &'static str,
-    host: Host,
-    _clients: Vec<Wire>,
+    host: TestServer,
+    _clients: Vec<TestClient>,
 }
 
-impl Used {
+impl Scenario {
     /// Runs a workload on `host`: each item of `clients` holds the commands of one client, and the clients
     /// run in order.
-    fn by(name: &'static str, mut host: Host, clients: &[&str]) -> Self {
+    fn run(name: &'static str, mut host: TestServer, clients: &[&str]) -> Self {
         host.core.server.config.hz = HZ;
         host.core.server.config.replication.ack_timeout_ms = 5;
         let settings = [("enable-debug-command", "yes")];
@@ -38,7 +38,7 @@ impl Used {
 }
 
 /// Named workloads for a standalone node.
-const USES: &[(&str, &[&str])] = &[
+const WORKLOADS: &[(&str, &[&str])] = &[
     ("nothing", &[]),
     ("keys", &["SET k v\nGET k\nSET gone v PX 5\nHSETEX h PX 5 FIELDS 1 f v\nDEL k"]),
     ("a blocking command that timed out", &["BLPOP k 0.01\nXREAD BLOCK 5 STREAMS s $"]),
@@ -67,36 +67,37 @@ const USES: &[(&str, &[&str])] = &[
 ];
 
 /// Returns the scenarios that need more setup than client commands.
-fn others(scratch: &Scratch) -> Vec<Used> {
+fn extra_scenarios(scratch: &TempDir) -> Vec<Scenario> {
     let in_scratch = || {
-        let mut host = Host::alone();
+        let mut host = TestServer::standalone();
         host.core.server.config.dir = scratch.path().display().to_string();
         host
     };
     let append = "CONFIG SET appendfsync always appendonly yes\nSET k v\nBGREWRITEAOF";
-    let mut subscribed = Used::by("a subscription in a cluster", Host::member(SLOT_COUNT), &[]);
-    let hear = |host: &mut Host| {
+    let mut subscribed =
+        Scenario::run("a subscription in a cluster", TestServer::cluster_member(SLOT_COUNT), &[]);
+    let acknowledge_all = |host: &mut TestServer| {
         let announcements = &mut host.core.server.pubsub.announcements;
-        while let Some(portion) = announcements.take_portion() {
-            announcements.note_heard(portion.number);
+        while let Some(batch) = announcements.take_batch() {
+            announcements.acknowledge(batch.number);
         }
     };
     subscribed.host.core.server.pubsub.announcements.announce_all();
-    hear(&mut subscribed.host);
+    acknowledge_all(&mut subscribed.host);
     let mut wire = subscribed.host.connect();
     subscribed.host.run(&mut wire, "SUBSCRIBE a\nSSUBSCRIBE s");
-    hear(&mut subscribed.host);
+    acknowledge_all(&mut subscribed.host);
     subscribed.host.turn();
     subscribed._clients.push(wire);
-    let mut ended = Used::by("a half-closed client", Host::alone(), &["SETRANGE k 900000 x"]);
+    let mut ended = Scenario::run("a half-closed client", TestServer::standalone(), &["SETRANGE k 900000 x"]);
     let mut wire = ended.host.connect();
     wire.send("GET k\nGET k\nGET k\nGET k");
-    wire.end();
+    wire.shutdown_write();
     ended.host.turn();
     ended._clients.push(wire);
     vec![
-        Used::by("a save", in_scratch(), &["SET k v\nSAVE\nBGSAVE"]),
-        Used::by("an append-only file", in_scratch(), &[append]),
+        Scenario::run("a save", in_scratch(), &["SET k v\nSAVE\nBGSAVE"]),
+        Scenario::run("an append-only file", in_scratch(), &[append]),
         subscribed,
         ended,
     ]
@@ -104,23 +105,25 @@ fn others(scratch: &Scratch) -> Vec<Used> {
 
 #[test]
 fn idle_node_wakes_no_more_often_than_its_timer_ticks() {
-    let scratch = Scratch::new();
-    let mut all: Vec<Used> =
-        USES.iter().map(|(name, clients)| Used::by(name, Host::alone(), clients)).collect();
-    all.extend(others(&scratch));
+    let scratch = TempDir::new();
+    let mut all: Vec<Scenario> = WORKLOADS
+        .iter()
+        .map(|(name, clients)| Scenario::run(name, TestServer::standalone(), clients))
+        .collect();
+    all.extend(extra_scenarios(&scratch));
     // Let the deadlines of all nodes pass concurrently.
     let start = Instant::now();
-    while start.elapsed() < OVER {
-        all.iter_mut().for_each(|used| used.host.wait());
+    while start.elapsed() < SETTLE_TIME {
+        all.iter_mut().for_each(|scenario| scenario.host.wait());
     }
     let interval = Duration::from_millis(1_000 / HZ as u64);
-    let restless = all.iter_mut().filter_map(|used| {
+    let spinning = all.iter_mut().filter_map(|scenario| {
         let start = Instant::now();
-        (0..TURNS).for_each(|_| used.host.wait());
+        (0..TURNS).for_each(|_| scenario.host.wait());
         let elapsed = start.elapsed();
         // Missed ticks are coalesced, so a busy machine can only make this take longer.
-        (elapsed < interval * (TURNS - 1) * 3 / 4).then(|| format!("{}: {elapsed:?}", used.name))
+        (elapsed < interval * (TURNS - 1) * 3 / 4).then(|| format!("{}: {elapsed:?}", scenario.name))
     });
-    let restless: Vec<String> = restless.collect();
-    assert!(restless.is_empty(), "{TURNS} event-loop iterations finished too quickly after {restless:#?}");
+    let spinning: Vec<String> = spinning.collect();
+    assert!(spinning.is_empty(), "{TURNS} event-loop iterations finished too quickly after {spinning:#?}");
 }

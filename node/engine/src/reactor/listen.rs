@@ -11,13 +11,13 @@ use rustix::net::{self, AddressFamily, RecvFlags, SendFlags, SocketFlags, Socket
 
 use super::Reactor;
 use super::poll::Source;
-use super::socket_file::{Access, SocketFile};
+use super::socket_file::{SocketFile, SocketPermissions};
 use crate::clients::{Client, ClientKey, Session, SessionFlags};
 use crate::descriptors::make_room_for;
 use crate::resp::memcached_binary::{Header, REQUEST_MAGIC};
 use crate::resp::{Protocol, Reply};
 use crate::server::Core;
-use crate::tls::{Text, Transport};
+use crate::tls::{PlaintextPolicy, Transport};
 
 /// Maximum number of connections accepted before other clients are served again.
 const ACCEPTS_PER_EVENT_MAX: usize = 128;
@@ -25,8 +25,8 @@ const ACCEPTS_PER_EVENT_MAX: usize = 128;
 /// receives the data in this buffer if this process is killed.
 const UNIX_SEND_BUFFER_BYTES: usize = 4 << 20;
 
-const NO_ROOM: &str = "ERR max number of clients reached";
-const PROTECTED: &str = "DENIED protected mode is on and no password is set, so only clients on this host are served. Set a \
+const MAX_CLIENTS_ERROR: &str = "ERR max number of clients reached";
+const PROTECTED_MODE_ERROR: &str = "DENIED protected mode is on and no password is set, so only clients on this host are served. Set a \
      password (requirepass), or turn protected mode off (protected-mode no) if all clients that can \
      connect are trusted.";
 
@@ -64,7 +64,7 @@ impl Reactor {
     /// # Errors
     /// Fails if another server is listening on `path`, if `path` is another kind of file, or on a system
     /// error.
-    pub fn listen_unix(&mut self, core: &mut Core, path: &Path, access: Access) -> io::Result<()> {
+    pub fn listen_unix(&mut self, core: &mut Core, path: &Path, access: SocketPermissions) -> io::Result<()> {
         let backlog = self.prepare_to_listen(core);
         let (socket, file) = SocketFile::bind(path, access)?;
         net::listen(&socket, backlog)?;
@@ -100,34 +100,44 @@ impl Reactor {
             };
             let is_tls = own.is_some_and(|own| own.is_tls);
             let origin = if plain.is_some() { SessionFlags::PLAIN_PORT } else { SessionFlags::empty() };
-            let memcached = plain.and_then(|plain| plain.memcached);
+            let memcached = plain.and_then(|plain| plain.memcached_db);
             let protocol = if memcached.is_some() { Protocol::Memcached } else { Protocol::Resp2 };
             let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
             match net::accept_with(listener, flags) {
                 Ok(socket) if core.server.clients.len() as i64 >= core.server.config.maxclients => {
-                    refuse(core, &socket, NO_ROOM, if is_tls { None } else { Some(protocol) });
+                    reject_connection(
+                        core,
+                        &socket,
+                        MAX_CLIENTS_ERROR,
+                        if is_tls { None } else { Some(protocol) },
+                    );
                 }
-                Ok(socket) if core.server.protects_from_others() && !is_local(&socket) => {
-                    refuse(core, &socket, PROTECTED, if is_tls { None } else { Some(protocol) });
+                Ok(socket) if core.server.is_protected_mode_active() && !is_local(&socket) => {
+                    reject_connection(
+                        core,
+                        &socket,
+                        PROTECTED_MODE_ERROR,
+                        if is_tls { None } else { Some(protocol) },
+                    );
                 }
                 Ok(socket) => {
                     core.server.stats.connections_received += 1;
-                    let transport = opening_transport(core, &socket, is_tls);
-                    if let Some(key) = self.welcome(core, socket)
+                    let transport = initial_transport(core, &socket, is_tls);
+                    if let Some(key) = self.register_client(core, socket)
                         && let Some(client) = core.server.clients.get_mut(key)
                     {
                         client.session.flags.insert(origin);
-                        if client.session.flags.contains(SessionFlags::OVER_UNIX) {
+                        if client.session.flags.contains(SessionFlags::UNIX_SOCKET) {
                             // The kernel may grant less. Replicas use a Unix socket only where the granted
                             // size is sufficient.
                             let _ =
                                 sockopt::set_socket_send_buffer_size(&client.socket, UNIX_SEND_BUFFER_BYTES);
                         }
                         if let Some(db) = memcached {
-                            client.speak_memcached(db);
+                            client.use_memcached(db);
                         }
-                        if !transport.is_clear() {
-                            self.expect_opening(core, key, transport);
+                        if !transport.is_plaintext() {
+                            self.begin_detection(core, key, transport);
                         }
                     }
                 }
@@ -135,7 +145,7 @@ impl Reactor {
                 // would keep reporting it.
                 Err(Errno::MFILE | Errno::NFILE) if self.reserve.release() => {
                     if let Ok(socket) = net::accept_with(listener, flags) {
-                        refuse(core, &socket, NO_ROOM, Some(protocol));
+                        reject_connection(core, &socket, MAX_CLIENTS_ERROR, Some(protocol));
                     }
                     self.reserve.fill();
                 }
@@ -147,19 +157,19 @@ impl Reactor {
 
     /// Registers an accepted connection as a client. Returns `None` and closes the socket if it cannot be
     /// added to epoll.
-    pub(crate) fn welcome(&mut self, core: &mut Core, socket: OwnedFd) -> Option<ClientKey> {
+    pub(crate) fn register_client(&mut self, core: &mut Core, socket: OwnedFd) -> Option<ClientKey> {
         let server = &mut core.server;
         let local = net::getsockname(&socket).ok();
         let over_unix = local.as_ref().is_some_and(|local| local.address_family() == AddressFamily::UNIX);
         if !over_unix {
             set_tcp_options(&socket, server.config.tcp_keepalive);
         }
-        let local = local.map_or_else(unknown_address, show_address);
+        let local = local.map_or_else(unknown_address, format_address);
         let peer = if over_unix {
             // A Unix socket peer has no address of its own, so use the socket's path, as Redis does.
             local.clone()
         } else {
-            net::getpeername(&socket).ok().flatten().map_or_else(unknown_address, show_address)
+            net::getpeername(&socket).ok().flatten().map_or_else(unknown_address, format_address)
         };
         let id = server.clients.next_id();
         let key = server.clients.reserve(id);
@@ -168,8 +178,8 @@ impl Reactor {
             return None;
         }
         let mut session = Session::new(id, key, socket.as_raw_fd(), peer, local, server.now);
-        server.access.greet(&mut session);
-        session.flags.set(SessionFlags::OVER_UNIX, over_unix);
+        server.access.authenticate_new_client(&mut session);
+        session.flags.set(SessionFlags::UNIX_SOCKET, over_unix);
         server.clients.put(Box::new(Client::new(socket, session)));
         Some(key)
     }
@@ -177,22 +187,22 @@ impl Reactor {
 
 /// Returns the initial transport of an accepted connection, which determines whether TLS and plaintext are
 /// allowed.
-fn opening_transport(core: &Core, socket: &OwnedFd, is_tls: bool) -> Transport {
-    let Some(acceptor) = &core.server.tls.acceptor else { return Transport::Clear };
+fn initial_transport(core: &Core, socket: &OwnedFd, is_tls: bool) -> Transport {
+    let Some(acceptor) = &core.server.tls.acceptor else { return Transport::Plaintext };
     let local = net::getsockname(socket).ok();
     if local.is_some_and(|local| local.address_family() == AddressFamily::UNIX) {
-        return Transport::Clear;
+        return Transport::Plaintext;
     }
     let text = if is_tls {
-        Text::Refused
-    } else if !core.server.config.tls.refuses_text() || is_from_this_machine(socket) {
-        Text::Taken
+        PlaintextPolicy::Rejected
+    } else if !core.server.config.tls.requires_tls() || is_from_this_machine(socket) {
+        PlaintextPolicy::Allowed
     } else if core.server.is_member {
-        Text::OfRelays
+        PlaintextPolicy::RelaysOnly
     } else {
-        Text::Refused
+        PlaintextPolicy::Rejected
     };
-    Transport::Unknown { acceptor: Arc::clone(acceptor), text }
+    Transport::Unknown { acceptor: Arc::clone(acceptor), plaintext: text }
 }
 
 /// Enables TCP_NODELAY and keepalive. Errors are ignored, because they only increase latency or delay the
@@ -209,7 +219,7 @@ fn set_tcp_options(socket: &OwnedFd, keepalive_s: i64) {
 }
 
 /// Rejects a connection with an error reply. `protocol` is `None` for a TLS client, which gets no reply.
-fn refuse(core: &mut Core, socket: &OwnedFd, reason: &str, protocol: Option<Protocol>) {
+fn reject_connection(core: &mut Core, socket: &OwnedFd, reason: &str, protocol: Option<Protocol>) {
     core.server.stats.connections_received += 1;
     core.server.stats.connections_rejected += 1;
     // Read pending input first. Closing with unread input resets the connection, which could discard the
@@ -220,7 +230,7 @@ fn refuse(core: &mut Core, socket: &OwnedFd, reason: &str, protocol: Option<Prot
         // A binary client can be recognised only if its first request has arrived.
         let mut reply = match Header::read(&sent[..sent_bytes]) {
             Some(header) if protocol.is_memcached() && sent[0] == REQUEST_MAGIC => {
-                Reply::to_request(Protocol::MemcachedBinary, header.id)
+                Reply::for_request(Protocol::MemcachedBinary, header.id)
             }
             _ => Reply::new(protocol),
         };
@@ -248,7 +258,7 @@ fn bind(address: SocketAddr, backlog: i32) -> io::Result<(OwnedFd, SocketAddr)> 
 
 /// Returns whether the client connected from a loopback address or through a Unix socket.
 fn is_local(socket: &OwnedFd) -> bool {
-    net::getpeername(socket).ok().flatten().is_some_and(is_of_this_host)
+    net::getpeername(socket).ok().flatten().is_some_and(is_local_address)
 }
 
 /// Returns whether both ends of a connection are on this machine, even if it does not use a loopback address.
@@ -258,7 +268,7 @@ fn is_from_this_machine(socket: &OwnedFd) -> bool {
     is_local(socket) || (local.is_some() && local == net::getpeername(socket).ok().flatten().and_then(ip))
 }
 
-fn is_of_this_host(peer: net::SocketAddrAny) -> bool {
+fn is_local_address(peer: net::SocketAddrAny) -> bool {
     peer.address_family() == AddressFamily::UNIX
         || SocketAddr::try_from(peer).is_ok_and(|peer| peer.ip().to_canonical().is_loopback())
 }
@@ -268,7 +278,7 @@ fn unknown_address() -> String {
 }
 
 /// Formats an address as `host:port`. A Unix socket is formatted as `path:0`.
-fn show_address(address: net::SocketAddrAny) -> String {
+fn format_address(address: net::SocketAddrAny) -> String {
     if let Ok(unix) = net::SocketAddrUnix::try_from(address.clone()) {
         return unix
             .path_bytes()
@@ -283,7 +293,7 @@ mod tests {
 
     #[test]
     fn loopback_addresses_and_unix_sockets_are_local() {
-        for (address, is_ours) in [
+        for (address, expected) in [
             ("127.0.0.1:1", true),
             ("127.8.9.1:1", true),
             ("[::1]:1", true),
@@ -293,8 +303,8 @@ mod tests {
             ("[fe80::1]:1", false),
         ] {
             let address: SocketAddr = address.parse().unwrap();
-            assert_eq!(is_of_this_host(address.into()), is_ours, "{address}");
+            assert_eq!(is_local_address(address.into()), expected, "{address}");
         }
-        assert!(is_of_this_host(net::SocketAddrUnix::new("/tmp/a.sock").unwrap().into()));
+        assert!(is_local_address(net::SocketAddrUnix::new("/tmp/a.sock").unwrap().into()));
     }
 }

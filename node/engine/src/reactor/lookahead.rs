@@ -1,7 +1,7 @@
 //! Parses pipelined requests ahead of execution so that their cache misses overlap.
 
 use super::READ_BYTES;
-use super::dialect::Dialect;
+use super::protocol::WireProtocol;
 use crate::clients::{Client, SessionFlags};
 use crate::command_table::Flags;
 use crate::dispatch::{self, Prepared};
@@ -24,7 +24,7 @@ struct Request {
 
 /// The state of the input after the parsed requests.
 #[derive(Debug)]
-pub(super) enum Rest {
+pub(super) enum Remainder {
     /// More complete requests may follow.
     More,
     /// An incomplete request follows. This byte range must be retained.
@@ -50,7 +50,7 @@ fn kept_bytes_max(core: &Core, client: &Client, bytes: &[u8]) -> u64 {
     }
     let received_bytes =
         if client.is_sending_data() { (client.parser.received_bytes() + bytes.len()) as u64 } else { 0 };
-    let queued_bytes = client.session.kept_bytes() as u64;
+    let queued_bytes = client.session.state_bytes() as u64;
     memory_limit::request_bytes_max(&core.keyspace, &core.server, received_bytes, queued_bytes)
 }
 
@@ -72,19 +72,25 @@ fn may_store_arguments(core: &Core, client: &Client, bytes: &[u8]) -> bool {
 impl Lookahead {
     /// Parses the requests in `bytes` from offset `at`, and prefetches the memory that they will access.
     #[inline]
-    pub fn parse<D: Dialect>(&mut self, core: &Core, client: &mut Client, bytes: &[u8], at: usize) -> Rest {
+    pub fn parse<D: WireProtocol>(
+        &mut self,
+        core: &Core,
+        client: &mut Client,
+        bytes: &[u8],
+        at: usize,
+    ) -> Remainder {
         let mut at = at;
         self.len = 0;
         let limits = RequestLimits {
             bulk_bytes_max: D::string_bytes_max(core),
             unauthenticated: core.server.access.is_unauthenticated(&client.session),
-            received_into_place: true,
-            kept_bytes_max: kept_bytes_max(core, client, bytes),
+            allocates_large_bulks: true,
+            request_bytes_max: kept_bytes_max(core, client, bytes),
         };
         // The first request may be AUTH, which changes the limits for the following requests.
         let requests_max = if limits.unauthenticated { 1 } else { LOOKAHEAD_REQUESTS };
         while self.len < requests_max {
-            if let Some(consumed) = client.ready.take() {
+            if let Some(consumed) = client.pending_request_len.take() {
                 self.take(client, at, at + consumed);
                 at += consumed;
                 continue;
@@ -98,12 +104,12 @@ impl Lookahead {
                     let is_long = keep >= READ_BYTES || client.parser.large_capacity_bytes() > 0;
                     client.long_request_stores =
                         is_long.then(|| may_store_arguments(core, client, &bytes[at..]));
-                    return self.prepare::<D>(core, client, bytes, Rest::Partial(at..at + keep));
+                    return self.prepare::<D>(core, client, bytes, Remainder::Partial(at..at + keep));
                 }
-                Err(error) => return self.prepare::<D>(core, client, bytes, Rest::Error(error)),
+                Err(error) => return self.prepare::<D>(core, client, bytes, Remainder::Error(error)),
             }
         }
-        self.prepare::<D>(core, client, bytes, Rest::More)
+        self.prepare::<D>(core, client, bytes, Remainder::More)
     }
 
     /// Returns the number of parsed requests.
@@ -128,7 +134,7 @@ impl Lookahead {
     pub fn postpone(&mut self, client: &mut Client, index: usize) -> usize {
         let request = &mut self.requests[index];
         std::mem::swap(&mut client.parser, &mut request.parser);
-        client.ready = Some(request.end - request.start);
+        client.pending_request_len = Some(request.end - request.start);
         let start = request.start;
         self.clear();
         start
@@ -156,12 +162,18 @@ impl Lookahead {
     }
 
     #[inline]
-    fn prepare<D: Dialect>(&mut self, core: &Core, client: &Client, bytes: &[u8], rest: Rest) -> Rest {
+    fn prepare<D: WireProtocol>(
+        &mut self,
+        core: &Core,
+        client: &Client,
+        bytes: &[u8],
+        rest: Remainder,
+    ) -> Remainder {
         for request in &mut self.requests[..self.len] {
             let args = request.parser.args(&bytes[request.start..]);
             if !args.is_empty() {
-                let is_cut = request.parser.is_cut();
-                request.prepared = Some(D::prepare(core, &client.session, args).cut(is_cut));
+                let is_truncated = request.parser.is_truncated();
+                request.prepared = Some(D::prepare(core, &client.session, args).with_truncated(is_truncated));
             }
         }
         if self.len > 1 {

@@ -4,18 +4,18 @@ mod blocked;
 mod connection;
 mod cron;
 mod deadline_timer;
-mod dialect;
+mod handshake;
 mod links;
 mod listen;
 mod lookahead;
-mod opening;
 mod pipeline;
 mod plain_port;
 mod poll;
+mod post_batch;
+mod protocol;
 mod receive;
 mod replica;
 mod send;
-mod settle;
 mod socket_file;
 mod upstream;
 
@@ -24,12 +24,12 @@ mod expiry_tests;
 #[cfg(test)]
 mod idle_tests;
 #[cfg(test)]
-mod lingering_tests;
-#[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod turn_budget_tests;
 
 use crate::clients::{ClientKey, ReplyValue};
-use crate::descriptors::Reserve;
+use crate::descriptors::SpareFd;
 use crate::server::Core;
 use std::io;
 use std::os::fd::{BorrowedFd, RawFd};
@@ -39,15 +39,15 @@ use crate::clock::{Now, monotonic_us};
 use crate::disk::Waker;
 use cron::Ticker;
 use deadline_timer::DeadlineTimer;
+use handshake::PendingHandshakes;
 use links::Links;
 use listen::Listener;
 use lookahead::Lookahead;
-use opening::Openings;
 pub(crate) use plain_port::plain_clients_len;
-use plain_port::{PlainPort, has_said_all};
+use plain_port::{PlainPort, is_drained};
 use poll::{Event, Poll, Source};
-pub use socket_file::Access;
 use socket_file::SocketFile;
+pub use socket_file::SocketPermissions;
 
 /// How long subscription announcements for other nodes are batched while there is traffic.
 const ANNOUNCE_DELAY_US: u64 = 1_000;
@@ -64,7 +64,7 @@ pub struct Reactor {
     listeners: Vec<Listener>,
     plain_port: PlainPort,
     socket_files: Vec<SocketFile>,
-    reserve: Reserve,
+    reserve: SpareFd,
     /// Python's file descriptors. The iteration ends when one becomes readable.
     watched: Vec<RawFd>,
     events: Vec<Event>,
@@ -77,12 +77,12 @@ pub struct Reactor {
     watches_aof: bool,
     links: Links,
     /// Clients whose pipelines were interrupted to let other clients run.
-    deferred: Vec<ClientKey>,
+    yielded: Vec<ClientKey>,
     /// Clients with decrypted input that has not been read yet, because TLS delivers complete records.
     unread: Vec<ClientKey>,
-    openings: Openings,
+    handshakes: PendingHandshakes,
     /// The cost of the clients closed in this batch.
-    closing_work: usize,
+    close_cost: usize,
 }
 
 impl Reactor {
@@ -106,16 +106,16 @@ impl Reactor {
             listeners: Vec::new(),
             plain_port: PlainPort::default(),
             socket_files: Vec::new(),
-            reserve: Reserve::default(),
+            reserve: SpareFd::default(),
             watched: Vec::new(),
             events: Vec::new(),
             read_buffer: vec![0; READ_BYTES],
             spare_reply: None,
             lookahead: Lookahead::default(),
-            deferred: Vec::new(),
+            yielded: Vec::new(),
             unread: Vec::new(),
-            openings: Openings::default(),
-            closing_work: 0,
+            handshakes: PendingHandshakes::default(),
+            close_cost: 0,
             watches_aof: false,
             links: Links::default(),
         })
@@ -159,12 +159,12 @@ impl Reactor {
     /// Fails if a system call on epoll or on a timer fails.
     pub fn turn(&mut self, core: &mut Core, budget_us: u64) -> io::Result<()> {
         let start_us = monotonic_us();
-        let config_changes = core.server.config.changes;
+        let config_changes = core.server.config.change_count;
         let mut lingers = false;
         loop {
             let mut events = std::mem::take(&mut self.events);
             let count = self.poll.wait(&mut events, lingers)?;
-            core.server.life.begin_turn();
+            core.server.heartbeat.begin_turn();
             core.set_now(Now::read());
             let batch_start_us = core.server.now.monotonic_us;
             core.server.stats.batches += 1;
@@ -173,11 +173,11 @@ impl Reactor {
             if core.server.pauses.client.is_some_and(|pause| pause.until_us <= now_us) {
                 core.server.pauses.end_client_pause(&mut core.server.clients, &mut core.keyspace);
             }
-            core.flush_due();
+            core.run_due_flushes();
             // Timer events do not count as traffic. Otherwise an idle node would linger after every tick and
             // wake twice.
-            let deferred = std::mem::take(&mut self.deferred);
-            let mut traffic = !deferred.is_empty() || !self.unread.is_empty() || self.links.have_unread();
+            let deferred = std::mem::take(&mut self.yielded);
+            let mut traffic = !deferred.is_empty() || !self.unread.is_empty() || self.links.has_unread();
             self.serve_unread_links(core);
             self.serve_unread_clients(core);
             if core.server.pressure.was_high() {
@@ -185,7 +185,7 @@ impl Reactor {
                 let first = core.server.rng.below(count.max(1) as u64) as usize;
                 events[..count].rotate_left(first);
             }
-            let mut python_wanted = false;
+            let mut python_ready = false;
             for event in &events[..count] {
                 traffic |= !matches!(event.source(), Source::Timer | Source::Deadline | Source::Waker);
                 match event.source() {
@@ -195,53 +195,53 @@ impl Reactor {
                     Source::Deadline => {
                         self.deadline_timer.fired();
                         if core.expire_slice() {
-                            self.hurry()?;
+                            self.tick_soon()?;
                         }
                     }
                     Source::Waker => {
-                        self.waker.calm();
-                        core.disk_reported();
+                        self.waker.reset();
+                        core.handle_disk_reports();
                         self.serve_migrations(core);
                     }
-                    Source::Python => python_wanted = true,
-                    Source::Aof => core.aof_reported(),
+                    Source::Python => python_ready = true,
+                    Source::Aof => core.handle_aof_events(),
                     Source::Link(number) => self.link_ready(core, number, *event),
                 }
             }
             self.events = events;
-            self.serve_deferred(core, &deferred);
+            self.resume_yielded(core, &deferred);
             core.sync_if_due();
-            core.save_if_asked();
-            let more_image = core.image_turn(traffic) | core.export_turn(traffic);
-            self.script_turn(core);
-            self.settle_batch(core)?;
+            core.save_if_scheduled();
+            let more_snapshot = core.snapshot_turn(traffic) | core.export_turn(traffic);
+            self.run_script_slice(core);
+            self.finish_batch(core)?;
             let batch_us = monotonic_us().saturating_sub(batch_start_us);
             core.server.stats.batch_times.end(core.server.stats.commands_processed, batch_us);
-            core.server.life.end_turn(core.server.stream.log.end());
-            let more = more_image || self.has_more(core);
+            core.server.heartbeat.end_turn(core.server.stream.log.end());
+            let more = more_snapshot || self.has_pending_work(core);
             // Python must apply some setting changes before the next command runs.
-            let changed = core.server.config.changes != config_changes;
+            let changed = core.server.config.change_count != config_changes;
             // Clients may be waiting for Python to handle a link event or a slot migration that has caught
             // up.
             let has_events = core.server.replication.has_events();
-            if python_wanted
+            if python_ready
                 || changed
                 || has_events
                 || core.server.control.has_outgoing()
                 || !(traffic || more)
             {
-                core.server.append();
-                self.go_on_soon(more);
+                core.server.flush_aof();
+                self.wake_if_pending(more);
                 return Ok(());
             }
             let elapsed_us = core.server.now.monotonic_us.saturating_sub(start_us);
-            let has_news = core.server.pubsub.announcements.has_news();
-            if elapsed_us >= if has_news { ANNOUNCE_DELAY_US.min(budget_us) } else { budget_us } {
-                core.server.append();
-                self.go_on_soon(more);
+            let has_announcements = core.server.pubsub.announcements.needs_wakeup();
+            if elapsed_us >= if has_announcements { ANNOUNCE_DELAY_US.min(budget_us) } else { budget_us } {
+                core.server.flush_aof();
+                self.wake_if_pending(more);
                 return Ok(());
             }
-            lingers = !has_news && !more;
+            lingers = !has_announcements && !more;
             if lingers {
                 self.limit_lingering(core, start_us.saturating_add(budget_us))?;
             }
@@ -254,39 +254,39 @@ impl Reactor {
     /// timer twice per request, which in a virtual machine costs as much as the request itself.
     #[inline]
     fn limit_lingering(&mut self, core: &Core, end_us: u64) -> io::Result<()> {
-        let hand_over_us = core.server.aof.hand_over_due_us(&core.server.stream.log);
+        let hand_over_us = core.server.aof.flush_deadline_us(&core.server.stream.log);
         self.deadline_timer.arm(Some(hand_over_us.map_or(end_us, |due_us| due_us.min(end_us))))
     }
 
     /// Gives the suspended long-running script, if any, another time slice.
     #[inline]
-    fn script_turn(&mut self, core: &mut Core) {
+    fn run_script_slice(&mut self, core: &mut Core) {
         if let Some(key) = core.server.scripts.busy_client() {
-            blocked::go_on_with_script(core, key);
+            blocked::resume_script(core, key);
         }
     }
 
     /// Aborts the long-running script, if any, because another operation needs the data.
-    pub fn end_script(&mut self, core: &mut Core, reason: &'static str) {
+    pub fn abort_script(&mut self, core: &mut Core, reason: &'static str) {
         while let Some(running) = &mut core.server.scripts.running {
-            running.machine.end(reason);
-            core.server.scripts.answer(&ReplyValue::Error(reason.to_owned()));
-            self.script_turn(core);
+            running.machine.abort(reason);
+            core.server.scripts.deliver_control_reply(&ReplyValue::Error(reason.to_owned()));
+            self.run_script_slice(core);
         }
     }
 
     /// Returns whether there is work that can run without waiting for an event.
     #[inline]
-    pub(crate) fn has_more(&self, core: &Core) -> bool {
-        !self.deferred.is_empty()
+    pub(crate) fn has_pending_work(&self, core: &Core) -> bool {
+        !self.yielded.is_empty()
             || !self.unread.is_empty()
-            || core.server.scripts.are_busy()
+            || core.server.scripts.is_busy()
             || core.server.clients.has_work()
-            || self.links.have_unread()
+            || self.links.has_unread()
     }
 
     /// Triggers the next iteration immediately if `more` work is pending.
-    fn go_on_soon(&self, more: bool) {
+    fn wake_if_pending(&self, more: bool) {
         if more {
             self.waker.wake();
         }
@@ -298,8 +298,8 @@ impl Reactor {
     /// Fails if the deadline timer cannot be set.
     pub fn resume(&mut self, core: &mut Core, key: ClientKey) -> io::Result<()> {
         core.set_now(Now::read());
-        self.client_resumed(core, key);
-        self.settle(core)
+        self.resume_client(core, key);
+        self.run_post_batch(core)
     }
 
     /// Applies a topology change to blocked clients and shard channel subscribers.
@@ -309,9 +309,9 @@ impl Reactor {
     pub fn topology_changed(&mut self, core: &mut Core) -> io::Result<()> {
         core.set_now(Now::read());
         if core.server.identity.cluster {
-            self.redirect_waiting(core);
+            self.redirect_blocked(core);
             core.server.unsubscribe_lost_shards();
         }
-        self.settle(core)
+        self.run_post_batch(core)
     }
 }

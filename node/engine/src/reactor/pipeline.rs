@@ -2,8 +2,8 @@
 
 use super::Reactor;
 use super::connection::Closed;
-use super::dialect::{Dialect, Memcached, MemcachedBinary, Redis};
-use super::lookahead::{Lookahead, Rest};
+use super::lookahead::{Lookahead, Remainder};
+use super::protocol::{Memcached, MemcachedBinary, Redis, WireProtocol};
 use crate::clients::{Client, Session, SessionFlags, Waiting};
 use crate::clock::{ticks, ticks_to_us};
 use crate::commands::Outcome;
@@ -13,14 +13,14 @@ use crate::server::Core;
 
 /// The time slice for one client's pipeline. A single read can hold hundreds of commands, which take
 /// milliseconds if each stores many members. Other clients wait for at most this long plus one command.
-const CLIENT_SHARE_US: f64 = 300.0;
+const CLIENT_TIME_SLICE_US: f64 = 300.0;
 
 impl Reactor {
     /// Runs the client's buffered input, then sends its replies.
-    pub(super) fn go_on(&mut self, core: &mut Core, client: &mut Client) -> Result<(), Closed> {
+    pub(super) fn process_input(&mut self, core: &mut Core, client: &mut Client) -> Result<(), Closed> {
         if client.session.flags.contains(SessionFlags::PRIMARY) {
             // The primary's buffer only ever holds an incomplete command.
-            return self.finish(core, client);
+            return self.flush_and_finish(core, client);
         }
         if client.session.waiting == Waiting::Output {
             if client.reply.queue.len() as u64 > core.server.config.client_output_pause_bytes / 2 {
@@ -29,7 +29,7 @@ impl Reactor {
             client.session.waiting = Waiting::No;
         }
         self.run_input(core, client)?;
-        self.finish(core, client)
+        self.flush_and_finish(core, client)
     }
 
     pub(super) fn run_input(&mut self, core: &mut Core, client: &mut Client) -> Result<(), Closed> {
@@ -38,9 +38,9 @@ impl Reactor {
         }
         core.server.clients.buffers.count(client);
         let mut input = std::mem::take(&mut client.input);
-        let left = self.run(core, client, &input)?;
-        input.truncate(left.end);
-        input.drain(..left.start);
+        let remaining = self.run(core, client, &input)?;
+        input.truncate(remaining.end);
+        input.drain(..remaining.start);
         if !input.is_empty() {
             client.input = input;
         }
@@ -53,7 +53,7 @@ impl Reactor {
             } else {
                 client.input.extend_from_slice(&next);
             }
-            self.defer(client);
+            self.yield_client(client);
         }
         Ok(())
     }
@@ -66,7 +66,7 @@ impl Reactor {
         client: &mut Client,
         bytes: &[u8],
     ) -> Result<std::ops::Range<usize>, Closed> {
-        core.renew_time();
+        core.refresh_time();
         if let Some(spare) = self.spare_reply.take() {
             client.reply.queue.lend_buffer(spare);
         }
@@ -74,7 +74,7 @@ impl Reactor {
         let result = if client.reply.protocol.is_memcached() {
             self.run_memcached(core, client, bytes, &mut lookahead)
         } else {
-            self.run_ahead::<Redis>(core, client, bytes, &mut lookahead)
+            self.run_pipeline::<Redis>(core, client, bytes, &mut lookahead)
         };
         lookahead.clear();
         self.lookahead = lookahead;
@@ -96,14 +96,14 @@ impl Reactor {
             client.reply.protocol = Protocol::MemcachedBinary;
         }
         if client.reply.protocol == Protocol::MemcachedBinary {
-            self.run_ahead::<MemcachedBinary>(core, client, bytes, lookahead)
+            self.run_pipeline::<MemcachedBinary>(core, client, bytes, lookahead)
         } else {
-            self.run_ahead::<Memcached>(core, client, bytes, lookahead)
+            self.run_pipeline::<Memcached>(core, client, bytes, lookahead)
         }
     }
 
     #[inline]
-    fn run_ahead<D: Dialect>(
+    fn run_pipeline<D: WireProtocol>(
         &mut self,
         core: &mut Core,
         client: &mut Client,
@@ -117,8 +117,8 @@ impl Reactor {
                 count_keys::<D>(core, &client.session, lookahead, bytes);
             }
             for index in 0..lookahead.len() {
-                if index > 0 && client.session.waiting == Waiting::No && is_share_over(start) {
-                    self.defer(client);
+                if index > 0 && client.session.waiting == Waiting::No && is_time_slice_over(start) {
+                    self.yield_client(client);
                 }
                 if client.session.waiting != Waiting::No {
                     // Discard the parser's progress. The remaining input is retained and will be parsed
@@ -128,10 +128,10 @@ impl Reactor {
                 }
                 if let Some((args, prepared)) = lookahead.get(index, bytes) {
                     let outcome = D::run(core, &mut client.session, &mut client.reply, args, prepared);
-                    self.serve_waiting(core);
+                    self.serve_blocked(core);
                     if outcome == Outcome::Postponed {
                         if client.session.waiting == Waiting::Turn {
-                            self.deferred.push(client.key);
+                            self.yielded.push(client.key);
                         }
                         client.parser.reset();
                         return Ok(lookahead.postpone(client, index)..bytes.len());
@@ -141,17 +141,17 @@ impl Reactor {
                 if client.session.flags.intersects(SessionFlags::CLOSE_AFTER_REPLY | SessionFlags::KILLED) {
                     return Ok(bytes.len()..bytes.len());
                 }
-                self.bound_output(core, client)?;
+                self.apply_backpressure(core, client)?;
             }
             lookahead.clear();
             match rest {
-                Rest::More if client.session.waiting == Waiting::No && is_share_over(start) => {
-                    self.defer(client);
+                Remainder::More if client.session.waiting == Waiting::No && is_time_slice_over(start) => {
+                    self.yield_client(client);
                 }
-                Rest::More => {}
-                Rest::Partial(kept) if client.session.waiting == Waiting::No => return Ok(kept),
-                Rest::Partial(_) => client.parser.reset(),
-                Rest::Error(ProtocolError(text)) => {
+                Remainder::More => {}
+                Remainder::Partial(retained) if client.session.waiting == Waiting::No => return Ok(retained),
+                Remainder::Partial(_) => client.parser.reset(),
+                Remainder::Error(ProtocolError(text)) => {
                     client.reply.error_bytes(&[b"ERR ", text.as_ref()].concat());
                     core.server.stats.count_error(b"ERR");
                     client.session.flags.insert(SessionFlags::CLOSE_AFTER_REPLY);
@@ -164,14 +164,14 @@ impl Reactor {
 
     /// Suspends the client until the other clients have been served.
     #[cold]
-    fn defer(&mut self, client: &mut Client) {
+    fn yield_client(&mut self, client: &mut Client) {
         client.session.waiting = Waiting::Turn;
-        self.deferred.push(client.key);
+        self.yielded.push(client.key);
     }
 
     /// Applies backpressure: pauses the client if its unsent replies exceed the limit even after a flush.
     #[inline]
-    fn bound_output(&mut self, core: &mut Core, client: &mut Client) -> Result<(), Closed> {
+    fn apply_backpressure(&mut self, core: &mut Core, client: &mut Client) -> Result<(), Closed> {
         if client.reply.queue.len() as u64 > core.server.config.client_output_pause_bytes {
             self.flush(core, client)?;
             if client.reply.queue.len() as u64 > core.server.config.client_output_pause_bytes {
@@ -185,16 +185,16 @@ impl Reactor {
 
 /// Counts the keys of the sampled requests.
 #[cold]
-fn count_keys<D: Dialect>(core: &mut Core, session: &Session, lookahead: &Lookahead, bytes: &[u8]) {
-    while let Some((index, stands_for)) = core.server.hot_keys.sampler.next(lookahead.len()) {
+fn count_keys<D: WireProtocol>(core: &mut Core, session: &Session, lookahead: &Lookahead, bytes: &[u8]) {
+    while let Some((index, weight)) = core.server.hot_keys.sampler.next(lookahead.len()) {
         if let Some((args, prepared)) = lookahead.get(index, bytes) {
-            D::count_keys(core, session, args, prepared, stands_for);
+            D::count_keys(core, session, args, prepared, weight);
         }
     }
 }
 
 /// Returns whether the time slice that began at `start` (in clock ticks) is used up.
 #[inline]
-fn is_share_over(start: u64) -> bool {
-    ticks_to_us(ticks().wrapping_sub(start)) >= CLIENT_SHARE_US
+fn is_time_slice_over(start: u64) -> bool {
+    ticks_to_us(ticks().wrapping_sub(start)) >= CLIENT_TIME_SLICE_US
 }

@@ -11,7 +11,7 @@ use rustix::io::ioctl_fionread;
 
 use super::Reactor;
 use super::poll::Source;
-use crate::changes::Release;
+use crate::changes::UnblockReason;
 use crate::clients::{Client, ClientKey, SessionFlags, Waiting};
 use crate::clock::Now;
 use crate::server::Core;
@@ -20,7 +20,7 @@ use crate::server::Core;
 pub(super) const FIRST_INDEX: usize = 1 << 16;
 /// Maximum number of final reads from a client that is being drained. A client that keeps sending is then
 /// disconnected.
-const LAST_READS_MAX: usize = 64;
+const DRAIN_READS_MAX: usize = 64;
 
 /// The plain-port sockets, and whether this node currently accepts on them.
 #[derive(Debug, Default)]
@@ -34,7 +34,7 @@ pub(super) struct PlainPort {
 pub(super) struct PlainSocket {
     pub socket: OwnedFd,
     /// The database for this socket's clients, if it serves the memcached protocol.
-    pub memcached: Option<usize>,
+    pub memcached_db: Option<usize>,
 }
 
 impl PlainPort {
@@ -48,14 +48,14 @@ impl Reactor {
     /// Adds a socket that is already listening. No connection is accepted until [`Reactor::accept_plain`] is
     /// called. If `memcached` is set, its clients use the memcached protocol with that database.
     pub fn hold_plain(&mut self, socket: OwnedFd, memcached: Option<usize>) {
-        self.plain_port.sockets.push(PlainSocket { socket, memcached });
+        self.plain_port.sockets.push(PlainSocket { socket, memcached_db: memcached });
     }
 
     /// Closes this node's descriptors for the plain port. The other nodes keep theirs.
     pub(super) fn release_plain(&mut self) {
         for PlainSocket { socket, .. } in std::mem::take(&mut self.plain_port).sockets {
             // Other processes share the socket, so closing it would not remove it from epoll.
-            self.poll.forget(&socket);
+            self.poll.remove_before_close(&socket);
         }
     }
 
@@ -72,7 +72,7 @@ impl Reactor {
             if accepts {
                 self.poll.add(socket, Source::Listener(FIRST_INDEX + index), true, false)?;
             } else {
-                self.poll.forget(socket);
+                self.poll.remove_before_close(socket);
             }
         }
         port.accepts = accepts;
@@ -85,16 +85,16 @@ impl Reactor {
     ///
     /// # Errors
     /// Fails if a system call on epoll or on the deadline timer fails.
-    pub fn take_leave(&mut self, core: &mut Core) -> io::Result<()> {
+    pub fn begin_drain(&mut self, core: &mut Core) -> io::Result<()> {
         self.accept_plain(false)?;
         core.set_now(Now::read());
         for key in plain_clients(core) {
             if let Some(client) = core.server.clients.get_mut(key) {
-                client.session.flags.insert(SessionFlags::LEAVING);
+                client.session.flags.insert(SessionFlags::DRAINING);
             }
-            self.end_wait_of(core, key);
+            self.force_timeout(core, key);
         }
-        self.settle(core)
+        self.run_post_batch(core)
     }
 
     /// Closes the remaining, idle plain-port clients, each after the input it has sent so far is executed and
@@ -102,16 +102,16 @@ impl Reactor {
     ///
     /// # Errors
     /// Fails if the deadline timer cannot be set.
-    pub fn part_with_idle(&mut self, core: &mut Core) -> io::Result<()> {
+    pub fn close_idle_plain_clients(&mut self, core: &mut Core) -> io::Result<()> {
         core.set_now(Now::read());
         for key in plain_clients(core) {
-            self.read_last(core, key);
+            self.drain_input(core, key);
             if let Some(mut client) = core.server.clients.take(key) {
-                let result = self.end_input(core, &mut client);
+                let result = self.handle_eof(core, &mut client);
                 self.put_back(core, client, result);
             }
         }
-        self.settle(core)
+        self.run_post_batch(core)
     }
 
     /// Closes all remaining plain-port connections, because another node is now the primary.
@@ -123,13 +123,13 @@ impl Reactor {
         for key in plain_clients(core) {
             core.server.clients.kill(key);
         }
-        self.settle(core)
+        self.run_post_batch(core)
     }
 
     /// Reads and runs the input that a client has sent so far, without letting it block.
-    fn read_last(&mut self, core: &mut Core, key: ClientKey) {
+    fn drain_input(&mut self, core: &mut Core, key: ClientKey) {
         let mut reads = 0;
-        while reads < LAST_READS_MAX {
+        while reads < DRAIN_READS_MAX {
             let Some(mut client) = core.server.clients.take(key) else { return };
             if client.session.waiting == Waiting::Turn {
                 // Do not yield: this client will not be scheduled again.
@@ -137,37 +137,38 @@ impl Reactor {
             }
             let has_more = has_more_input(&client);
             reads += usize::from(has_more);
-            let result = if has_more { self.read(core, &mut client) } else { self.go_on(core, &mut client) };
+            let result =
+                if has_more { self.read(core, &mut client) } else { self.process_input(core, &mut client) };
             let waiting = client.session.waiting;
             self.put_back(core, client, result);
-            if waiting.is_for_others() {
-                self.end_wait_of(core, key);
+            if waiting.depends_on_others() {
+                self.force_timeout(core, key);
             } else if !has_more && waiting != Waiting::Turn {
                 return;
             }
         }
     }
 
-    fn end_wait_of(&mut self, core: &mut Core, key: ClientKey) {
+    fn force_timeout(&mut self, core: &mut Core, key: ClientKey) {
         let Some(client) = core.server.clients.get(key) else { return };
-        if client.session.waiting.is_for_others() {
+        if client.session.waiting.depends_on_others() {
             let id = client.session.id;
-            core.server.release(id, Release::TimedOut);
-            self.serve_waiting(core);
-            self.settle_acknowledgements(core);
+            core.server.unblock_client(id, UnblockReason::TimedOut);
+            self.serve_blocked(core);
+            self.process_acknowledgements(core);
         }
     }
 }
 
 /// Returns the number of clients connected through the plain port.
 pub fn plain_clients_len(core: &Core) -> usize {
-    core.server.clients.others().filter(|client| came_by_plain_port(client.session.flags)).count()
+    core.server.clients.others().filter(|client| is_plain_port_client(client.session.flags)).count()
 }
 
 /// Returns whether a draining client can be closed: it is not waiting, not in a transaction, and has no
 /// further input.
 #[cold]
-pub(super) fn has_said_all(client: &Client) -> bool {
+pub(super) fn is_drained(client: &Client) -> bool {
     let session = &client.session;
     session.waiting == Waiting::No
         && session.transaction.is_none()
@@ -182,9 +183,9 @@ fn has_more_input(client: &Client) -> bool {
 
 fn plain_clients(core: &Core) -> Vec<ClientKey> {
     let clients = core.server.clients.others();
-    clients.filter(|client| came_by_plain_port(client.session.flags)).map(|client| client.key).collect()
+    clients.filter(|client| is_plain_port_client(client.session.flags)).map(|client| client.key).collect()
 }
 
-fn came_by_plain_port(flags: SessionFlags) -> bool {
+fn is_plain_port_client(flags: SessionFlags) -> bool {
     flags.contains(SessionFlags::PLAIN_PORT)
 }

@@ -41,13 +41,13 @@ impl Source {
     fn to_data(self) -> epoll::EventData {
         let key = match self {
             Self::Client(key) => key,
-            Self::Listener(number) => ClientKey { index: LISTENER, stamp: number as u32 },
-            Self::Timer => ClientKey { index: TIMER, stamp: 0 },
-            Self::Deadline => ClientKey { index: DEADLINE, stamp: 0 },
-            Self::Python => ClientKey { index: PYTHON, stamp: 0 },
-            Self::Waker => ClientKey { index: WAKER, stamp: 0 },
-            Self::Aof => ClientKey { index: AOF, stamp: 0 },
-            Self::Link(number) => ClientKey { index: LINK, stamp: number },
+            Self::Listener(number) => ClientKey { index: LISTENER, generation: number as u32 },
+            Self::Timer => ClientKey { index: TIMER, generation: 0 },
+            Self::Deadline => ClientKey { index: DEADLINE, generation: 0 },
+            Self::Python => ClientKey { index: PYTHON, generation: 0 },
+            Self::Waker => ClientKey { index: WAKER, generation: 0 },
+            Self::Aof => ClientKey { index: AOF, generation: 0 },
+            Self::Link(number) => ClientKey { index: LINK, generation: number },
         };
         epoll::EventData::new_u64(key.to_u64())
     }
@@ -56,12 +56,12 @@ impl Source {
         let key = ClientKey::from_u64(data.u64());
         match key.index {
             TIMER => Self::Timer,
-            LISTENER => Self::Listener(key.stamp as usize),
+            LISTENER => Self::Listener(key.generation as usize),
             PYTHON => Self::Python,
             DEADLINE => Self::Deadline,
             WAKER => Self::Waker,
             AOF => Self::Aof,
-            LINK => Self::Link(key.stamp),
+            LINK => Self::Link(key.generation),
             _ => Self::Client(key),
         }
     }
@@ -133,7 +133,7 @@ impl Poll {
     ///
     /// # Errors
     /// Fails if the descriptor is not registered.
-    pub fn change(&self, fd: &impl AsFd, source: Source, read: bool, write: bool) -> io::Result<()> {
+    pub fn modify(&self, fd: &impl AsFd, source: Source, read: bool, write: bool) -> io::Result<()> {
         Ok(epoll::modify(&self.fd, fd, source.to_data(), interest(read, write))?)
     }
 
@@ -147,7 +147,7 @@ impl Poll {
 
     /// Deregisters a descriptor that is about to be closed, ignoring errors. Closing is not enough, because
     /// Python may hold a duplicate that keeps it registered.
-    pub fn forget(&self, fd: &impl AsFd) {
+    pub fn remove_before_close(&self, fd: &impl AsFd) {
         // An error means that the descriptor was not registered.
         let _ = self.remove(fd);
     }

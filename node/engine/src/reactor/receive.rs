@@ -7,12 +7,12 @@ use rustix::io::Errno;
 use rustix::net::{self, RecvFlags};
 
 use super::connection::Closed;
-use super::opening::note_problem;
+use super::handshake::log_tls_error;
 use super::{READ_BYTES, Reactor};
 use crate::clients::{Client, SessionFlags, Waiting};
-use crate::dispatch::make_room_for_input;
+use crate::dispatch::evict_for_input;
 use crate::server::Core;
-use crate::tls::{TEXT_REFUSED, Transport};
+use crate::tls::{TLS_REQUIRED_ERROR, Transport};
 
 /// The minimum spare capacity in a client's input buffer before a read.
 const INPUT_STEP_BYTES: usize = 16 << 10;
@@ -31,85 +31,92 @@ impl Reactor {
         {
             let mut buffer = std::mem::take(&mut self.read_buffer);
             let result = match receive_into(client, &mut buffer) {
-                Ok(count) => self.received(core, client, count, |reactor, core, client| {
+                Ok(count) => self.handle_received(core, client, count, |reactor, core, client| {
                     reactor.run(core, client, &buffer[..count]).map(|left| {
                         client.input.extend_from_slice(&buffer[left]);
                     })
                 }),
-                Err(error) => self.no_input(core, client, error),
+                Err(error) => self.handle_read_error(core, client, error),
             };
             self.read_buffer = buffer;
             return result;
         }
-        if client.parser.is_receiving() && core.server.pressure.is_high(core.server.now) {
+        if client.parser.is_receiving_large() && core.server.pressure.is_high(core.server.now) {
             // Under memory pressure, serve clients with smaller requests first. Epoll reports this socket
             // again in the next batch.
             return Ok(());
         }
         // A waiting client's buffer may hold unparsed bytes of a large argument, which must not be overtaken.
-        let must_queue = client.input.len() >= INPUT_STEP_BYTES || client.parser.is_receiving();
+        let must_queue = client.input.len() >= INPUT_STEP_BYTES || client.parser.is_receiving_large();
         let waits = client.session.waiting != Waiting::No && must_queue;
         if waits || !client.backlog.is_empty() {
-            return self.read_ahead(core, client);
+            return self.read_into_backlog(core, client);
         }
         let count = match client.parser.large_in_progress() {
-            Some((large, missing)) if missing > 0 && !client.transport.is_clear() => {
-                let room = (large.capacity() - large.len()).min(missing);
-                client.transport.receive(&client.socket, room, &mut |piece| large.extend_from_slice(piece))
+            Some((large, missing)) if missing > 0 && !client.transport.is_plaintext() => {
+                let capacity = (large.capacity() - large.len()).min(missing);
+                client
+                    .transport
+                    .receive(&client.socket, capacity, &mut |chunk| large.extend_from_slice(chunk))
             }
             Some((large, missing)) if missing > 0 => {
                 let spare = large.spare_capacity_mut();
-                let room = spare.len().min(missing);
-                let result = net::recv(&client.socket, &mut spare[..room], RecvFlags::DONTWAIT)
+                let capacity = spare.len().min(missing);
+                let result = net::recv(&client.socket, &mut spare[..capacity], RecvFlags::DONTWAIT)
                     .map(|((filled, _), _)| filled.len());
                 // SAFETY: `recv` has initialised `result` bytes at the start of the vector's spare capacity
-                // (none on error). That is at most `room`, so the new length is within the capacity.
+                // (none on error). That is at most `capacity`, so the new length is within the capacity.
                 unsafe { large.set_len(large.len() + result.unwrap_or(0)) };
                 result
             }
             _ => {
-                let step_bytes = if client.parser.is_cut() { READ_BYTES } else { client.input.len() };
-                make_room_in(&mut client.input, step_bytes.clamp(INPUT_STEP_BYTES, READ_BYTES));
-                receive_onto(&client.socket, &mut client.transport, &mut client.input)
+                let step_bytes = if client.parser.is_truncated() { READ_BYTES } else { client.input.len() };
+                reserve_input(&mut client.input, step_bytes.clamp(INPUT_STEP_BYTES, READ_BYTES));
+                receive_append(&client.socket, &mut client.transport, &mut client.input)
             }
         };
         match count {
-            Ok(count) => self.received(core, client, count, Self::run_input),
-            Err(error) => self.no_input(core, client, error),
+            Ok(count) => self.handle_received(core, client, count, Self::run_input),
+            Err(error) => self.handle_read_error(core, client, error),
         }
     }
 
     /// Reads input that cannot run yet into the client's backlog.
     #[cold]
-    fn read_ahead(&mut self, core: &mut Core, client: &mut Client) -> Result<(), Closed> {
+    fn read_into_backlog(&mut self, core: &mut Core, client: &mut Client) -> Result<(), Closed> {
         let (socket, transport) = (&client.socket, &mut client.transport);
-        let count = client.backlog.receive(|piece| receive_onto(socket, transport, piece));
+        let count = client.backlog.receive(|chunk| receive_append(socket, transport, chunk));
         match count {
-            Ok(count) => self.received(core, client, count, |_, _, _| Ok(())),
-            Err(error) => self.no_input(core, client, error),
+            Ok(count) => self.handle_received(core, client, count, |_, _, _| Ok(())),
+            Err(error) => self.handle_read_error(core, client, error),
         }
     }
 
     /// Handles a read error. A read that would block is ignored. After any other error, the input received so
     /// far is still executed.
     #[cold]
-    fn no_input(&mut self, core: &mut Core, client: &mut Client, error: Errno) -> Result<(), Closed> {
-        if would_block(error).is_ok() {
+    fn handle_read_error(
+        &mut self,
+        core: &mut Core,
+        client: &mut Client,
+        error: Errno,
+    ) -> Result<(), Closed> {
+        if ignore_would_block(error).is_ok() {
             return Ok(());
         }
-        if Transport::is_text(error) {
-            client.reply.error(TEXT_REFUSED);
+        if Transport::is_plaintext_error(error) {
+            client.reply.error(TLS_REQUIRED_ERROR);
             core.server.stats.connections_rejected += 1;
         } else {
-            note_problem(client);
+            log_tls_error(client);
         }
-        self.end_input(core, client)
+        self.handle_eof(core, client)
     }
 
     /// Records `count` received bytes and calls `body` to process them. Then enforces the query buffer limit
     /// and sends the replies.
     #[inline]
-    fn received(
+    fn handle_received(
         &mut self,
         core: &mut Core,
         client: &mut Client,
@@ -117,54 +124,55 @@ impl Reactor {
         body: impl FnOnce(&mut Self, &mut Core, &mut Client) -> Result<(), Closed>,
     ) -> Result<(), Closed> {
         if count == 0 {
-            return self.end_input(core, client);
+            return self.handle_eof(core, client);
         }
         core.server.stats.reads += 1;
         core.server.stats.bytes_in += count as u64;
         client.session.bytes_in += count as u64;
         client.session.last_used_us = core.server.now.monotonic_us;
         body(self, core, client)?;
-        let kept = client.input_bytes() + client.parser.received_bytes() + client.session.kept_bytes();
-        if kept as u64 > core.server.config.client_query_buffer_limit {
+        let buffered_bytes =
+            client.input_bytes() + client.parser.received_bytes() + client.session.state_bytes();
+        if buffered_bytes as u64 > core.server.config.client_query_buffer_limit {
             core.server.stats.query_buffer_limit_disconnections += 1;
             return Err(Closed);
         }
-        make_room_for_input(core, client);
-        self.finish(core, client)
+        evict_for_input(core, client);
+        self.flush_and_finish(core, client)
     }
 }
 
 /// Reads once into `buffer`.
 #[inline]
 pub(super) fn receive_into(client: &mut Client, buffer: &mut [u8]) -> Result<usize, Errno> {
-    if client.transport.is_clear() {
+    if client.transport.is_plaintext() {
         return net::recv(&client.socket, buffer, RecvFlags::DONTWAIT).map(|(count, _)| count);
     }
-    let (room, mut at) = (buffer.len(), 0);
-    client.transport.receive(&client.socket, room, &mut |piece| {
-        buffer[at..at + piece.len()].copy_from_slice(piece);
-        at += piece.len();
+    let (capacity, mut at) = (buffer.len(), 0);
+    client.transport.receive(&client.socket, capacity, &mut |chunk| {
+        buffer[at..at + chunk.len()].copy_from_slice(chunk);
+        at += chunk.len();
     })
 }
 
 /// Reserves space for `bytes` more. A large buffer grows in steps, because doubling it could exhaust the
 /// machine's memory.
-fn make_room_in(input: &mut Vec<u8>, bytes: usize) {
+fn reserve_input(input: &mut Vec<u8>, bytes: usize) {
     if input.capacity() - input.len() < bytes {
         input.reserve_exact(input.len().min(GROWTH_BYTES_MAX).max(bytes));
     }
 }
 
 /// Reads once, appending to `target` within its spare capacity.
-fn receive_onto(socket: &OwnedFd, transport: &mut Transport, target: &mut Vec<u8>) -> Result<usize, Errno> {
-    if transport.is_clear() {
+fn receive_append(socket: &OwnedFd, transport: &mut Transport, target: &mut Vec<u8>) -> Result<usize, Errno> {
+    if transport.is_plaintext() {
         return net::recv(socket, spare_capacity(target), RecvFlags::DONTWAIT).map(|(count, _)| count);
     }
-    let room = target.capacity() - target.len();
-    transport.receive(socket, room, &mut |piece| target.extend_from_slice(piece))
+    let capacity = target.capacity() - target.len();
+    transport.receive(socket, capacity, &mut |chunk| target.extend_from_slice(chunk))
 }
 
 /// Returns `Ok` for EAGAIN and EINTR, and `Closed` for any other error.
-pub(super) fn would_block(error: Errno) -> Result<(), Closed> {
+pub(super) fn ignore_would_block(error: Errno) -> Result<(), Closed> {
     if matches!(error, Errno::AGAIN | Errno::INTR) { Ok(()) } else { Err(Closed) }
 }

@@ -8,12 +8,12 @@ use rustix::net::{self, SendAncillaryBuffer, SendFlags};
 use super::Reactor;
 use super::connection::Closed;
 use crate::clients::{Client, ReplicaState, SessionFlags};
-use crate::replication::{measure_unsent, nothing};
+use crate::replication::{measure_unsent, ping_padding};
 use crate::server::Core;
 use crate::tls::Transport;
 
 /// Maximum number of buffers per `sendmsg` call.
-const PIECES_MAX: usize = 64;
+const IO_SLICES_MAX: usize = 64;
 /// Maximum number of bytes sent to a replica before other clients are served again.
 const SENT_BYTES_MAX: u64 = 4 << 20;
 
@@ -32,7 +32,7 @@ impl Reactor {
         if !client.reply.queue.is_empty() {
             return Ok(());
         }
-        if link.state == ReplicaState::Loading && !link.reads_to_mark {
+        if link.state == ReplicaState::Loading && !link.supports_eof_marker {
             // Without an EOF marker the stream follows the snapshot immediately, as in Redis's disk-based
             // sync.
             link.state = ReplicaState::Online;
@@ -41,27 +41,27 @@ impl Reactor {
             return Ok(());
         }
         let log = &server.stream.log;
-        let begun = link.position;
-        while link.position < log.end() && link.position - begun < SENT_BYTES_MAX {
-            let record = if link.knows_records { None } else { log.records.next(link.position) };
-            let replaced = record.as_ref().map(|record| nothing((record.end - record.start) as usize));
-            let pieces: Vec<IoSlice<'_>> = match (&record, &replaced) {
+        let start_position = link.position;
+        while link.position < log.end() && link.position - start_position < SENT_BYTES_MAX {
+            let record = if link.supports_records { None } else { log.extended_commands.next(link.position) };
+            let replaced = record.as_ref().map(|record| ping_padding((record.end - record.start) as usize));
+            let slices: Vec<IoSlice<'_>> = match (&record, &replaced) {
                 (Some(record), Some(bytes)) if record.start <= link.position => {
                     vec![IoSlice::new(&bytes[(link.position - record.start) as usize..])]
                 }
                 _ => {
                     let length = record.map_or(u64::MAX, |record| record.start - link.position);
-                    let pieces = log.pieces_from(link.position).take(PIECES_MAX);
-                    first_bytes(pieces, length).map(IoSlice::new).collect()
+                    let slices = log.chunks_from(link.position).take(IO_SLICES_MAX);
+                    first_bytes(slices, length).map(IoSlice::new).collect()
                 }
             };
-            if pieces.is_empty() {
+            if slices.is_empty() {
                 return Err(Closed);
             }
             let flags = SendFlags::NOSIGNAL | SendFlags::DONTWAIT;
             let result = match &mut client.transport {
-                Transport::Tls(stream) => stream.send(&client.socket, &pieces),
-                _ => net::sendmsg(&client.socket, &pieces, &mut SendAncillaryBuffer::default(), flags),
+                Transport::Tls(stream) => stream.send(&client.socket, &slices),
+                _ => net::sendmsg(&client.socket, &slices, &mut SendAncillaryBuffer::default(), flags),
             };
             match result {
                 Ok(count) => {
@@ -73,7 +73,7 @@ impl Reactor {
                 Err(_) => return Err(Closed),
             }
         }
-        let sent = link.position - begun;
+        let sent = link.position - start_position;
         measure_unsent(link, log);
         server.stats.bytes_out += sent;
         server.stats.replication_bytes_out += sent;
@@ -83,7 +83,7 @@ impl Reactor {
         }
         let now_us = server.now.monotonic_us;
         if link.unsent_bytes > 0 && client.is_over_output_limit(&server.config, now_us) {
-            server.give_up_reader(client);
+            server.record_output_limit_disconnect(client);
             return Err(Closed);
         }
         Ok(())
@@ -91,10 +91,10 @@ impl Reactor {
 
     /// Answers the clients whose wait for acknowledgements is satisfied or has timed out.
     #[inline]
-    pub(super) fn settle_acknowledgements(&mut self, core: &mut Core) {
+    pub(super) fn process_acknowledgements(&mut self, core: &mut Core) {
         let replication = &mut core.server.replication;
         let due = replication.waits.next_deadline_us().is_some_and(|us| us <= core.server.now.monotonic_us);
-        if std::mem::take(&mut replication.acknowledged) || due {
+        if std::mem::take(&mut replication.acks_changed) || due {
             self.end_replica_waits(core);
         }
     }
@@ -113,36 +113,36 @@ impl Reactor {
             let silent = flags.intersects(SessionFlags::REPLY_OFF | SessionFlags::REPLY_SKIP_CONTROL);
             flags.remove(SessionFlags::REPLY_SKIP_CONTROL);
             if !silent {
-                wait.answer(&mut client.reply, reached);
+                wait.write_reply(&mut client.reply, reached);
             }
-            self.client_resumed(core, key);
+            self.resume_client(core, key);
         }
     }
 }
 
 /// Truncates a sequence of slices to `length` bytes in total.
 fn first_bytes<'p>(
-    pieces: impl Iterator<Item = &'p [u8]>,
+    slices: impl Iterator<Item = &'p [u8]>,
     mut length: u64,
 ) -> impl Iterator<Item = &'p [u8]> {
-    pieces.map_while(move |piece| {
-        let taken = length.min(piece.len() as u64);
+    slices.map_while(move |slice| {
+        let taken = length.min(slice.len() as u64);
         length -= taken;
-        (taken > 0).then_some(&piece[..taken as usize])
+        (taken > 0).then_some(&slice[..taken as usize])
     })
 }
 
 #[cfg(test)]
 mod tests {
     use crate::server::Core;
-    use crate::testing::{Host, Wire};
+    use crate::testing::{TestClient, TestServer};
 
     /// Creates a node with an up-to-date replica.
-    fn followed() -> (Host, Wire, String) {
-        let mut host = Host::alone();
+    fn primary_with_replica() -> (TestServer, TestClient, String) {
+        let mut host = TestServer::standalone();
         let Core { keyspace, server, .. } = &mut host.core;
         server.begin_backlog(keyspace);
-        server.config.output_limits = server.config.output_limits.changed_by("replica 1mb 0 0").unwrap();
+        server.config.output_limits = server.config.output_limits.updated_from("replica 1mb 0 0").unwrap();
         server.config.replication.backlog_bytes = 16 << 10;
         let id = server.replication.history.id.clone();
         let mut replica = host.connect();
@@ -151,16 +151,16 @@ mod tests {
     }
 
     /// Simulates a write command of `bytes` bytes.
-    fn write(host: &mut Host, bytes: usize) {
+    fn write(host: &mut TestServer, bytes: usize) {
         host.core.server.stream.log.append(&vec![b'x'; bytes]);
         host.turn();
-        host.core.server.kill_overdue_readers();
+        host.core.server.enforce_output_limits();
         host.turn();
     }
 
     #[test]
     fn command_larger_than_the_output_limit_reaches_the_replica() {
-        let (mut host, mut replica, _) = followed();
+        let (mut host, mut replica, _) = primary_with_replica();
         write(&mut host, 8 << 20);
         write(&mut host, 1_000);
         let mut received = 0;
@@ -178,7 +178,7 @@ mod tests {
 
     #[test]
     fn replica_disconnected_by_the_output_limit_needs_a_full_resync() {
-        let (mut host, mut replica, id) = followed();
+        let (mut host, mut replica, id) = primary_with_replica();
         (0..2).for_each(|_| write(&mut host, 4 << 20));
         assert_eq!(host.core.server.stats.output_buffer_limit_disconnections, 1);
         assert!(replica.received_bytes().ends_with(b"<closed>"));
@@ -190,7 +190,7 @@ mod tests {
 
     #[test]
     fn replica_without_producer_records_gets_padding_of_equal_length() {
-        let (mut host, mut replica, _) = followed();
+        let (mut host, mut replica, _) = primary_with_replica();
         let mut ours = host.connect();
         host.run(&mut ours, "REPLCONF capa xidmprecord");
         let (id, end) = (&host.core.server.replication.history.id, host.core.server.stream.log.end());
@@ -201,9 +201,9 @@ mod tests {
         host.turn();
         let (theirs, ours) = (replica.received_bytes(), ours.received_bytes());
         assert_eq!(theirs.len(), ours.len());
-        let shown = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        assert!(shown(&ours).contains("XIDMPRECORD") && shown(&ours).contains("XCFGSET"));
-        let theirs = shown(&theirs);
+        let to_text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+        assert!(to_text(&ours).contains("XIDMPRECORD") && to_text(&ours).contains("XCFGSET"));
+        let theirs = to_text(&theirs);
         assert!(!theirs.contains("XIDMPRECORD") && !theirs.contains("XCFGSET"), "{theirs}");
         assert!(theirs.contains("MULTI") && theirs.contains("EXEC") && theirs.contains("after"), "{theirs}");
     }

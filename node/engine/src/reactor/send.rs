@@ -12,32 +12,32 @@ use crate::server::Core;
 use crate::tls::Transport;
 
 /// Session flags that need handling after the replies are flushed.
-const NOTEWORTHY: SessionFlags =
-    SessionFlags::ENDED.union(SessionFlags::LEAVING).union(SessionFlags::INTRODUCED);
+const POST_FLUSH_FLAGS: SessionFlags =
+    SessionFlags::INPUT_CLOSED.union(SessionFlags::DRAINING).union(SessionFlags::RELAY_HANDSHAKE_DONE);
 
 /// Maximum number of bytes sent to a client before others are served again. A fast reader's socket never
 /// fills up.
 const SENT_BYTES_MAX: usize = 256 << 10;
 /// The same limit for output caused by other clients' commands. It is higher because a subscriber must keep
 /// up with all publishers.
-const BROUGHT_BYTES_MAX: usize = 4 << 20;
+const PUSHED_BYTES_MAX: usize = 4 << 20;
 
 impl Reactor {
     /// Flushes the client's replies, and closes the connection if they were its last.
     #[inline]
-    pub(super) fn finish(&mut self, core: &mut Core, client: &mut Client) -> Result<(), Closed> {
+    pub(super) fn flush_and_finish(&mut self, core: &mut Core, client: &mut Client) -> Result<(), Closed> {
         self.flush(core, client)?;
         let half_bytes = core.server.config.client_output_pause_bytes / 2;
         if client.session.waiting == Waiting::Output && client.reply.queue.len() as u64 <= half_bytes {
             // The client has caught up since it was paused. Reschedule it explicitly, because with no output
             // left there would be no writable event.
             client.session.waiting = Waiting::Turn;
-            self.deferred.push(client.key);
+            self.yielded.push(client.key);
         }
-        if client.session.flags.intersects(NOTEWORTHY) {
-            self.expect_introduced(core, client);
-            if client.session.flags.intersects(SessionFlags::ENDED | SessionFlags::LEAVING) {
-                Self::wind_up(core, client)?;
+        if client.session.flags.intersects(POST_FLUSH_FLAGS) {
+            self.begin_relayed_detection(core, client);
+            if client.session.flags.intersects(SessionFlags::INPUT_CLOSED | SessionFlags::DRAINING) {
+                Self::close_when_drained(core, client)?;
             }
         }
         let closing = client.session.flags.contains(SessionFlags::CLOSE_AFTER_REPLY);
@@ -55,13 +55,13 @@ impl Reactor {
 
     /// Sends the output that other clients' commands have produced for this client.
     #[inline]
-    pub(super) fn flush_brought(&mut self, core: &mut Core, client: &mut Client) -> Result<(), Closed> {
-        self.flush_within(core, client, BROUGHT_BYTES_MAX)
+    pub(super) fn flush_pushed(&mut self, core: &mut Core, client: &mut Client) -> Result<(), Closed> {
+        self.flush_within(core, client, PUSHED_BYTES_MAX)
     }
 
     /// Sends as much as the socket accepts to a client that is about to be closed, ignoring errors.
     #[cold]
-    pub(super) fn flush_last(&mut self, core: &mut Core, client: &mut Client) {
+    pub(super) fn flush_before_close(&mut self, core: &mut Core, client: &mut Client) {
         let _ = self.flush_within(core, client, usize::MAX);
     }
 
@@ -69,28 +69,31 @@ impl Reactor {
     fn flush_within(&mut self, core: &mut Core, client: &mut Client, bytes_max: usize) -> Result<(), Closed> {
         let mut sent = 0u64;
         let sendable = client.sendable_bytes();
-        let mut left = sendable.min(bytes_max);
+        let mut remaining = sendable.min(bytes_max);
         // Check deferred replies too: the next batch could not detect that they were produced without a
         // lease.
-        if !client.reply.queue.is_empty() && core.server.lease.ended_since() && Self::is_late(client) {
+        if !client.reply.queue.is_empty()
+            && core.server.lease.expired_since_refresh()
+            && Self::needs_lease(client)
+        {
             return Err(Closed);
         }
         if client.transport.has_unsent() {
             Self::flush_records(client)?;
         }
-        while left > 0 {
+        while remaining > 0 {
             let flags = SendFlags::NOSIGNAL | SendFlags::DONTWAIT;
-            let result = match (&mut client.transport, client.reply.queue.single()) {
+            let result = match (&mut client.transport, client.reply.queue.as_single_slice()) {
                 (Transport::Tls(stream), Some(bytes)) => {
-                    stream.send(&client.socket, &[IoSlice::new(&bytes[..left.min(bytes.len())])])
+                    stream.send(&client.socket, &[IoSlice::new(&bytes[..remaining.min(bytes.len())])])
                 }
                 (Transport::Tls(stream), None) => {
-                    stream.send(&client.socket, &client.reply.queue.io_slices_within(left))
+                    stream.send(&client.socket, &client.reply.queue.io_slices_within(remaining))
                 }
-                (_, Some(bytes)) => net::send(&client.socket, &bytes[..left.min(bytes.len())], flags),
+                (_, Some(bytes)) => net::send(&client.socket, &bytes[..remaining.min(bytes.len())], flags),
                 (_, None) => {
-                    let pieces = client.reply.queue.io_slices_within(left);
-                    net::sendmsg(&client.socket, &pieces, &mut SendAncillaryBuffer::default(), flags)
+                    let slices = client.reply.queue.io_slices_within(remaining);
+                    net::sendmsg(&client.socket, &slices, &mut SendAncillaryBuffer::default(), flags)
                 }
             };
             match result {
@@ -98,12 +101,12 @@ impl Reactor {
                     core.server.stats.writes += 1;
                     client.reply.queue.advance(count);
                     sent += count as u64;
-                    left -= count;
+                    remaining -= count;
                 }
                 Err(Errno::INTR) => {}
                 Err(Errno::AGAIN) => break,
                 Err(_) => {
-                    Self::cut_off(client, sendable - sent as usize)?;
+                    Self::handle_write_error(client, sendable - sent as usize)?;
                     break;
                 }
             }
@@ -124,7 +127,7 @@ impl Reactor {
         if !client.reply.queue.is_empty()
             && client.is_over_output_limit(&core.server.config, core.server.now.monotonic_us)
         {
-            core.server.give_up_reader(client);
+            core.server.record_output_limit_disconnect(client);
             return Err(Closed);
         }
         if client.session.flags.contains(SessionFlags::CLOSE_AFTER_REPLY) && client.has_sent_all() {
@@ -139,7 +142,7 @@ impl Reactor {
         match &mut client.transport {
             Transport::Tls(stream) => match stream.flush(&client.socket) {
                 Ok(()) | Err(Errno::AGAIN) => Ok(()),
-                Err(_) => Self::cut_off(client, 0),
+                Err(_) => Self::handle_write_error(client, 0),
             },
             _ => Ok(()),
         }
@@ -148,14 +151,14 @@ impl Reactor {
     /// Returns whether the client's replies may acknowledge writes that arrived after the host's lease
     /// expired and therefore do not count.
     #[cold]
-    fn is_late(client: &Client) -> bool {
+    fn needs_lease(client: &Client) -> bool {
         !client.session.flags.intersects(SessionFlags::REPLICA | SessionFlags::PRIMARY)
     }
 
     /// Handles a failed write by dropping the sendable replies. Input that was already received is still
     /// executed.
     #[cold]
-    fn cut_off(client: &mut Client, sendable_bytes: usize) -> Result<(), Closed> {
+    fn handle_write_error(client: &mut Client, sendable_bytes: usize) -> Result<(), Closed> {
         // Only a replica is closed immediately. A dead primary may have left writes in the socket, so its
         // link stays open until they are read.
         if client.session.flags.contains(SessionFlags::REPLICA) {

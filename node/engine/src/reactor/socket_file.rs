@@ -12,7 +12,7 @@ use rustix::net::{self, AddressFamily, SocketAddrUnix, SocketFlags, SocketType};
 
 /// The permissions of the socket file. `None` keeps the default from the process's umask or group.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Access {
+pub struct SocketPermissions {
     pub mode: Option<u32>,
     pub group: Option<u32>,
 }
@@ -27,7 +27,7 @@ pub(super) struct SocketFile {
 
 impl SocketFile {
     /// Binds a socket to `path` without listening yet. A stale socket file left by a dead server is replaced.
-    pub fn bind(path: &Path, access: Access) -> io::Result<(OwnedFd, Self)> {
+    pub fn bind(path: &Path, access: SocketPermissions) -> io::Result<(OwnedFd, Self)> {
         remove_stale(path)?;
         let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
         let socket = net::socket_with(AddressFamily::UNIX, SocketType::STREAM, flags, None)?;
@@ -71,9 +71,9 @@ mod tests {
     use super::*;
 
     /// A temporary directory that is removed on drop.
-    struct Folder(PathBuf);
+    struct TempDir(PathBuf);
 
-    impl Folder {
+    impl TempDir {
         fn new(name: &str) -> Self {
             let path = std::env::temp_dir().join(format!("socket-file-{}-{name}", std::process::id()));
             fs::create_dir_all(&path).unwrap();
@@ -81,7 +81,7 @@ mod tests {
         }
     }
 
-    impl Drop for Folder {
+    impl Drop for TempDir {
         fn drop(&mut self) {
             fs::remove_dir_all(&self.0).unwrap();
         }
@@ -89,16 +89,16 @@ mod tests {
 
     #[test]
     fn stale_socket_file_is_replaced_but_a_live_one_is_not() {
-        let folder = Folder::new("stale");
+        let folder = TempDir::new("stale");
         let path = folder.0.join("a.sock");
-        let (dead, file) = SocketFile::bind(&path, Access::default()).unwrap();
+        let (dead, file) = SocketFile::bind(&path, SocketPermissions::default()).unwrap();
         std::mem::forget(file);
         drop(dead);
-        let access = Access { mode: Some(0o700), group: None };
-        let (living, file) = SocketFile::bind(&path, access).unwrap();
-        net::listen(&living, 1).unwrap();
+        let access = SocketPermissions { mode: Some(0o700), group: None };
+        let (live, file) = SocketFile::bind(&path, access).unwrap();
+        net::listen(&live, 1).unwrap();
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o700);
-        let error = SocketFile::bind(&path, Access::default()).unwrap_err();
+        let error = SocketFile::bind(&path, SocketPermissions::default()).unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::AddrInUse);
         drop(file);
         assert!(!path.exists());
@@ -106,13 +106,13 @@ mod tests {
 
     #[test]
     fn regular_or_replaced_file_is_never_removed() {
-        let folder = Folder::new("others");
+        let folder = TempDir::new("others");
         let path = folder.0.join("b.sock");
         fs::write(&path, "precious").unwrap();
-        assert!(SocketFile::bind(&path, Access::default()).is_err());
+        assert!(SocketFile::bind(&path, SocketPermissions::default()).is_err());
         assert_eq!(fs::read(&path).unwrap(), b"precious");
         fs::remove_file(&path).unwrap();
-        let (_socket, file) = SocketFile::bind(&path, Access::default()).unwrap();
+        let (_socket, file) = SocketFile::bind(&path, SocketPermissions::default()).unwrap();
         fs::rename(&path, folder.0.join("moved")).unwrap();
         fs::write(&path, "another").unwrap();
         drop(file);

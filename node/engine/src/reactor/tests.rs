@@ -5,16 +5,16 @@ use std::time::Instant;
 use crate::clients::Topic;
 use crate::clock::{Now, ticks_to_us};
 use crate::commands::registry;
-use crate::testing::{Host, Wire};
+use crate::testing::{TestClient, TestServer};
 
 /// More commands than fit into one read or one time slice.
 const COUNT: usize = 30_000;
 
 /// Connects over a Unix socket and over TCP, which report a closed peer differently.
-const CONNECT: [fn(&mut Host) -> Wire; 2] = [Host::connect, Host::connect_over_tcp];
+const CONNECT: [fn(&mut TestServer) -> TestClient; 2] = [TestServer::connect, TestServer::connect_over_tcp];
 
 /// Sends all of `bytes`, running the server whenever the socket is full.
-fn send_all(host: &mut Host, wire: &mut Wire, bytes: &[u8]) {
+fn send_all(host: &mut TestServer, wire: &mut TestClient, bytes: &[u8]) {
     let (start, mut sent) = (Instant::now(), 0);
     while sent < bytes.len() {
         assert!(start.elapsed().as_secs() < 20, "the node stopped reading after {sent} bytes");
@@ -27,11 +27,11 @@ fn send_all(host: &mut Host, wire: &mut Wire, bytes: &[u8]) {
 }
 
 /// Runs the server until the connection closes, and returns everything that the client received.
-fn receive_to_end(host: &mut Host, wire: &mut Wire) -> String {
+fn receive_to_end(host: &mut TestServer, wire: &mut TestClient) -> String {
     receive_until(host, wire, "<closed>")
 }
 
-fn receive_until(host: &mut Host, wire: &mut Wire, end: &str) -> String {
+fn receive_until(host: &mut TestServer, wire: &mut TestClient, end: &str) -> String {
     let (start, mut received) = (Instant::now(), String::new());
     while !received.ends_with(end) {
         assert!(start.elapsed().as_secs() < 20, "no {end:?} after {} bytes", received.len());
@@ -41,7 +41,7 @@ fn receive_until(host: &mut Host, wire: &mut Wire, end: &str) -> String {
     received
 }
 
-fn wait_until_gone(host: &mut Host, left: usize) {
+fn wait_for_client_count(host: &mut TestServer, left: usize) {
     let start = Instant::now();
     while host.core.server.clients.len() > left {
         assert!(start.elapsed().as_secs() < 20);
@@ -51,13 +51,13 @@ fn wait_until_gone(host: &mut Host, left: usize) {
 
 #[test]
 fn commands_sent_before_half_close_are_executed_and_answered() {
-    let mut host = Host::alone();
+    let mut host = TestServer::standalone();
     for connect in CONNECT {
         let mut wire = connect(&mut host);
         let mut last = host.connect();
         host.run(&mut last, "SET n 0");
         send_all(&mut host, &mut wire, &b"INCR n\r\n".repeat(COUNT));
-        wire.end();
+        wire.shutdown_write();
         let received = receive_to_end(&mut host, &mut wire);
         assert!(received.starts_with(":1\r\n:2\r\n") && received.ends_with(&format!(":{COUNT}\r\n<closed>")));
         assert_eq!(host.run(&mut last, "GET n"), format!("$5\r\n{COUNT}\r\n"));
@@ -66,7 +66,7 @@ fn commands_sent_before_half_close_are_executed_and_answered() {
 
 #[test]
 fn commands_sent_before_close_are_executed() {
-    let mut host = Host::alone();
+    let mut host = TestServer::standalone();
     // A TCP client that closes with unread replies discards its own unsent data, so TCP is tested only with
     // replies off.
     for (connect, silent) in [(CONNECT[0], false), (CONNECT[0], true), (CONNECT[1], true)] {
@@ -78,14 +78,14 @@ fn commands_sent_before_close_are_executed() {
         }
         send_all(&mut host, &mut wire, &b"INCR n\r\n".repeat(COUNT));
         drop(wire);
-        wait_until_gone(&mut host, 1);
+        wait_for_client_count(&mut host, 1);
         assert_eq!(host.run(&mut last, "GET n"), format!("$5\r\n{COUNT}\r\n"));
     }
 }
 
 #[test]
 fn disconnect_while_blocked_consumes_nothing_and_skips_later_commands() {
-    let mut host = Host::alone();
+    let mut host = TestServer::standalone();
     let mut other = host.connect();
     for command in ["BLPOP k 0", "XREAD BLOCK 0 STREAMS s $", "WAIT 1 0", "BLMOVE k to LEFT LEFT 0"] {
         for ends in [true, false] {
@@ -93,13 +93,13 @@ fn disconnect_while_blocked_consumes_nothing_and_skips_later_commands() {
                 let mut wire = connect(&mut host);
                 wire.send(&format!("SET n 1\n{command}\nSET n 2"));
                 if ends {
-                    wire.end();
+                    wire.shutdown_write();
                     assert_eq!(receive_to_end(&mut host, &mut wire), "+OK\r\n<closed>", "{command}");
                 } else {
                     host.turn();
                     drop(wire);
                 }
-                wait_until_gone(&mut host, 1);
+                wait_for_client_count(&mut host, 1);
                 let length = host.run(&mut other, "RPUSH k v\nDEL k\nXADD s * f v\nGET n");
                 assert!(length.starts_with(":1\r\n:1\r\n") && length.ends_with("$1\r\n1\r\n"), "{length}");
             }
@@ -110,12 +110,12 @@ fn disconnect_while_blocked_consumes_nothing_and_skips_later_commands() {
 
 #[test]
 fn deferred_reply_reaches_a_half_closed_client() {
-    let mut host = Host::alone();
+    let mut host = TestServer::standalone();
     for connect in CONNECT {
         let mut wire = connect(&mut host);
         host.core.server.config.replication.ack_timeout_ms = 5;
         wire.send("CLIENT CONSISTENCY ACKNOWLEDGED 1\nSET k v\nCLIENT PAUSE 5 ALL\nPING");
-        wire.end();
+        wire.shutdown_write();
         let received = receive_to_end(&mut host, &mut wire);
         assert!(
             received.starts_with("+OK\r\n-NOACK ") && received.ends_with("+OK\r\n+PONG\r\n<closed>"),
@@ -126,12 +126,12 @@ fn deferred_reply_reaches_a_half_closed_client() {
 
 #[test]
 fn half_closed_subscriber_gets_its_confirmation_and_is_closed() {
-    let mut host = Host::alone();
+    let mut host = TestServer::standalone();
     let mut other = host.connect();
     for connect in CONNECT {
         let mut wire = connect(&mut host);
         wire.send("SUBSCRIBE a");
-        wire.end();
+        wire.shutdown_write();
         let received = receive_to_end(&mut host, &mut wire);
         assert_eq!(received, "*3\r\n$9\r\nsubscribe\r\n$1\r\na\r\n:1\r\n<closed>");
         assert_eq!(host.run(&mut other, "PUBLISH a x"), ":0\r\n");
@@ -140,7 +140,7 @@ fn half_closed_subscriber_gets_its_confirmation_and_is_closed() {
 
 #[test]
 fn client_can_send_an_entire_pipeline_before_reading_replies() {
-    let mut host = Host::alone();
+    let mut host = TestServer::standalone();
     host.core.server.config.client_output_pause_bytes = 100_000;
     for connect in CONNECT {
         let mut wire = connect(&mut host);
@@ -150,7 +150,7 @@ fn client_can_send_an_entire_pipeline_before_reading_replies() {
         send_all(&mut host, &mut wire, &b"GET k\r\nECHO and-so-on\r\n".repeat(count));
         let client = host.core.server.clients.others().last().unwrap();
         assert!(client.reply.queue.len() < 200_000, "{} bytes", client.reply.queue.len());
-        wire.end();
+        wire.shutdown_write();
         let received = receive_to_end(&mut host, &mut wire);
         let each = format!("$5000\r\n{value}\r\n$9\r\nand-so-on\r\n");
         assert_eq!(received.len(), each.len() * count + "<closed>".len());
@@ -160,7 +160,7 @@ fn client_can_send_an_entire_pipeline_before_reading_replies() {
 
 #[test]
 fn blocked_client_can_keep_sending_up_to_the_query_buffer_limit() {
-    let mut host = Host::alone();
+    let mut host = TestServer::standalone();
     host.core.server.config.client_query_buffer_limit = 3_000_000;
     let mut other = host.connect();
     for connect in CONNECT {
@@ -183,7 +183,7 @@ fn blocked_client_can_keep_sending_up_to_the_query_buffer_limit() {
 
 #[test]
 fn cached_time_is_refreshed_after_another_clients_slow_command() {
-    let mut host = Host::alone();
+    let mut host = TestServer::standalone();
     let (mut slow, mut other) = (host.connect(), host.connect());
     // BITCOUNT on a value of this size takes a few milliseconds.
     host.run(&mut slow, "SETBIT k 80000000 1");
@@ -195,15 +195,15 @@ fn cached_time_is_refreshed_after_another_clients_slow_command() {
     let took_us = host.core.server.stats.command(registry().find(b"bitcount").unwrap().id).ticks;
     let received = other.received();
     let mut parts = received.lines().filter_map(|line| line.parse::<i64>().ok());
-    let told_us = parts.next().unwrap() * 1_000_000 + parts.next().unwrap();
+    let reported_us = parts.next().unwrap() * 1_000_000 + parts.next().unwrap();
     let took_us = ticks_to_us(took_us) as i64;
     // Allow a margin, because command durations are measured with a different clock.
-    assert!(told_us >= start.unix_us + took_us / 2, "{} after {took_us} us", told_us - start.unix_us);
+    assert!(reported_us >= start.unix_us + took_us / 2, "{} after {took_us} us", reported_us - start.unix_us);
 }
 
 #[test]
 fn client_with_many_subscriptions_or_watches_is_cleaned_up_incrementally() {
-    let mut host = Host::alone();
+    let mut host = TestServer::standalone();
     let mut other = host.connect();
     let names = |from: usize| (from..from + 100).map(|name| format!(" {name}")).collect::<String>();
     let (mut subscriber, mut watcher) = (host.connect(), host.connect());
@@ -213,7 +213,8 @@ fn client_with_many_subscriptions_or_watches_is_cleaned_up_incrementally() {
     }
     drop((subscriber, watcher));
     host.step();
-    let left = |host: &Host| (host.core.server.pubsub.len_of(Topic::Channel), host.core.server.watches.len());
+    let left =
+        |host: &TestServer| (host.core.server.pubsub.len_of(Topic::Channel), host.core.server.watches.len());
     let (channels, keys) = left(&host);
     assert!(channels + keys > 8_000, "{channels} channels and {keys} keys are left after a step");
     other.send("PING");
@@ -227,7 +228,7 @@ fn client_with_many_subscriptions_or_watches_is_cleaned_up_incrementally() {
 #[test]
 fn large_reply_is_sent_in_chunks_without_blocking_other_clients() {
     const LENGTH: usize = 8 << 20;
-    let mut host = Host::alone();
+    let mut host = TestServer::standalone();
     for connect in CONNECT {
         let (mut reader, mut other) = (connect(&mut host), host.connect());
         host.run(&mut other, &format!("SETRANGE long {} x", LENGTH - 1));

@@ -4,13 +4,15 @@ use std::io;
 use std::os::fd::OwnedFd;
 
 use super::connection::Closed;
-use super::receive::{receive_into, would_block};
+use super::receive::{ignore_would_block, receive_into};
 use super::{READ_BYTES, Reactor};
 use crate::clients::{Client, SessionFlags};
 use crate::clock::Now;
 use crate::dispatch;
 use crate::keyspace::ExpiryMode;
-use crate::replication::{FullSyncError, Handshake, LONG_BYTES, ReplicationEvent, is_record};
+use crate::replication::{
+    FullSyncError, Handshake, ReplicationEvent, ZERO_COPY_BYTES_MIN, is_extended_command,
+};
 use crate::resp::{Progress, RequestLimits};
 use crate::server::Core;
 use crate::tls::Transport;
@@ -36,20 +38,20 @@ impl Reactor {
         rustix::io::ioctl_fionbio(&socket, true)?;
         core.set_now(Now::read());
         core.server.replication.close_upstream(&mut core.server.clients);
-        let key = self.welcome(core, socket).ok_or(io::ErrorKind::Other)?;
+        let key = self.register_client(core, socket).ok_or(io::ErrorKind::Other)?;
         if let Some(mut client) = core.server.clients.take(key) {
             client.transport = transport;
-            core.begin_following(&mut client.session, handshake);
+            core.attach_primary_session(&mut client.session, handshake);
             let result = self.feed(core, &mut client, received);
             self.put_back(core, client, result);
         }
-        self.settle(core)
+        self.run_post_batch(core)
     }
 
     /// Reads data from the primary and applies it.
     #[cold]
     pub(super) fn read_upstream(&mut self, core: &mut Core, client: &mut Client) -> Result<(), Closed> {
-        if core.server.scripts.are_busy() {
+        if core.server.scripts.is_busy() {
             // A running script must not see the data change, so leave the input in the socket.
             return Ok(());
         }
@@ -65,7 +67,7 @@ impl Reactor {
                     client.session.bytes_in += count as u64;
                     self.feed(core, client, &buffer[..count]).map(|()| count)
                 }
-                Err(error) => would_block(error).map(|()| 0),
+                Err(error) => ignore_would_block(error).map(|()| 0),
             };
             if !matches!(result, Ok(READ_BYTES)) {
                 break;
@@ -82,21 +84,21 @@ impl Reactor {
         // Loading a value of hundreds of megabytes is slow. Mark a command as running on the heartbeat page,
         // so that the node appears busy rather than dead.
         if let Some(psync) = core.server.commands.find(b"psync") {
-            core.server.life.begin_command(psync.id);
+            core.server.heartbeat.begin_command(psync.id);
         }
         let now_us = core.server.now.monotonic_us;
         let upstream = core.server.replication.upstream.as_mut();
         let Some(upstream) = upstream.filter(|upstream| upstream.client == Some(client.key)) else {
             return Err(Closed);
         };
-        upstream.heard_us = now_us;
+        upstream.last_received_us = now_us;
         if let Some(sync) = &mut upstream.sync {
             match sync.feed(bytes) {
                 Ok(taken) => bytes = &bytes[taken..],
                 Err(error) => {
-                    upstream.reason = Some(error.to_string());
-                    if let FullSyncError::Image(error) = error {
-                        core.server.replication.report(ReplicationEvent::NotRun(error.to_string()));
+                    upstream.close_reason = Some(error.to_string());
+                    if let FullSyncError::Snapshot(error) = error {
+                        core.server.replication.report(ReplicationEvent::ApplyFailed(error.to_string()));
                     }
                     return Err(Closed);
                 }
@@ -109,8 +111,8 @@ impl Reactor {
                 let what = format!(
                     "the primary's stream uses database {db}, but this node has only {count} databases"
                 );
-                upstream.reason = Some(what.clone());
-                core.server.replication.report(ReplicationEvent::NotRun(what));
+                upstream.close_reason = Some(what.clone());
+                core.server.replication.report(ReplicationEvent::ApplyFailed(what));
                 return Err(Closed);
             }
             if let Some(sync) = upstream.sync.take() {
@@ -119,10 +121,10 @@ impl Reactor {
         }
         self.run_stream(core, client, bytes)?;
         let upstream = core.server.replication.upstream.as_mut();
-        if upstream.is_some_and(|upstream| std::mem::take(&mut upstream.is_asked)) {
-            client.reply.raw(&core.server.acknowledgement());
+        if upstream.is_some_and(|upstream| std::mem::take(&mut upstream.ack_requested)) {
+            client.reply.raw(&core.server.encode_ack());
         }
-        self.finish(core, client)
+        self.flush_and_finish(core, client)
     }
 
     /// Runs the complete commands of the replication stream and appends their bytes to this node's log.
@@ -138,22 +140,27 @@ impl Reactor {
             bulk_bytes_max: u64::MAX,
             unauthenticated: false,
             // The bytes must stay in the buffer, because they are appended to the log verbatim.
-            received_into_place: false,
-            kept_bytes_max: u64::MAX,
+            allocates_large_bulks: false,
+            request_bytes_max: u64::MAX,
         };
-        let ran = core.server.replication.upstream.as_ref().map_or(0, |upstream| upstream.ran.len());
-        let start = core.server.stream.log.end() + ran as u64;
+        let executed_bytes =
+            core.server.replication.upstream.as_ref().map_or(0, |upstream| upstream.executed_bytes.len());
+        let start = core.server.stream.log.end() + executed_bytes as u64;
         let mut at = 0;
         // The end of the last complete command or transaction that was executed.
-        let mut whole = 0;
+        let mut complete_end = 0;
         let failed = loop {
             match client.parser.advance(&bytes[at..], &limits) {
                 Ok(Progress::Complete { consumed }) => {
                     let args = client.parser.args(&bytes[at..]);
                     if !args.is_empty() {
-                        if is_record(args.get(0)) {
-                            let place = start + at as u64;
-                            core.server.stream.log.records.add(place..place + consumed as u64);
+                        if is_extended_command(args.get(0)) {
+                            let position = start + at as u64;
+                            core.server
+                                .stream
+                                .log
+                                .extended_commands
+                                .add(position..position + consumed as u64);
                         }
                         let prepared = dispatch::prepare(core, &client.session, args);
                         // Keys expire only when the primary deletes them, so its commands must still see
@@ -161,11 +168,11 @@ impl Reactor {
                         core.keyspace.expiry_mode = ExpiryMode::Ignore;
                         dispatch::run(core, &mut client.session, &mut client.reply, args, &prepared);
                         core.keyspace.expiry_mode = ExpiryMode::Hide;
-                        self.serve_waiting(core);
-                        if let Some(not_run) = core.server.replication.not_run.take() {
+                        self.serve_blocked(core);
+                        if let Some(not_run) = core.server.replication.unapplied_command.take() {
                             // Stop here, because later commands may depend on this one. The data stays as it
                             // was before the failed command.
-                            let what = ReplicationEvent::NotRun(not_run.name.clone());
+                            let what = ReplicationEvent::ApplyFailed(not_run.name.clone());
                             core.server.replication.report(what);
                             break Some(format!(
                                 "could not apply the command at offset {}: {not_run}",
@@ -176,7 +183,7 @@ impl Reactor {
                     client.parser.reset();
                     at += consumed;
                     if !client.session.flags.contains(SessionFlags::MULTI) {
-                        whole = at;
+                        complete_end = at;
                     }
                 }
                 Ok(Progress::Incomplete { .. }) => break None,
@@ -190,32 +197,32 @@ impl Reactor {
         };
         let server = &mut core.server;
         let Some(upstream) = &mut server.replication.upstream else { return Err(Closed) };
-        let is_kept = !input.is_empty();
-        if whole > 0 {
-            server.stream.log.append_from(&mut upstream.ran);
+        let is_buffered = !input.is_empty();
+        if complete_end > 0 {
+            server.stream.log.append_from(&mut upstream.executed_bytes);
         }
-        if is_kept && whole > LONG_BYTES {
+        if is_buffered && complete_end > ZERO_COPY_BYTES_MIN {
             // A large command already has its own allocation, so move it into the log and copy only the short
             // remainder.
-            let rest = input.split_off(whole);
+            let rest = input.split_off(complete_end);
             server.stream.log.append_from(&mut input);
-            (input, at, whole) = (rest, at - whole, 0);
+            (input, at, complete_end) = (rest, at - complete_end, 0);
         }
-        let bytes = if is_kept { &input } else { received };
-        if whole > 0 {
-            server.stream.log.append(&bytes[..whole]);
+        let bytes = if is_buffered { &input } else { received };
+        if complete_end > 0 {
+            server.stream.log.append(&bytes[..complete_end]);
         }
-        upstream.ran.extend_from_slice(&bytes[whole..at]);
+        upstream.executed_bytes.extend_from_slice(&bytes[complete_end..at]);
         if bytes.len() - at > COMMAND_BYTES_MAX {
-            upstream.reason = Some("a command from the primary is too large".to_owned());
+            upstream.close_reason = Some("a command from the primary is too large".to_owned());
             return Err(Closed);
         }
         if failed.is_some() {
-            upstream.reason = failed;
+            upstream.close_reason = failed;
             return Err(Closed);
         }
         if at < bytes.len() {
-            client.input = if is_kept {
+            client.input = if is_buffered {
                 input.drain(..at);
                 input
             } else {
@@ -233,12 +240,12 @@ mod tests {
 
     use crate::replication::{Handshake, ReplicationEvent, write_command};
     use crate::server::Server;
-    use crate::testing::Host;
+    use crate::testing::TestServer;
 
     #[test]
     fn replica_appears_busy_while_processing_data_from_its_primary() {
-        let mut host = Host::alone();
-        let Server { life, commands, .. } = &mut host.core.server;
+        let mut host = TestServer::standalone();
+        let Server { heartbeat: life, commands, .. } = &mut host.core.server;
         let page = File::from(life.share(commands).unwrap().try_clone_to_owned().unwrap());
         let psync = commands.find(b"psync").unwrap().id as u64 + 1;
         let command = || {
@@ -253,7 +260,7 @@ mod tests {
             data_version: None,
             version_since: 0,
         };
-        let _primary = host.follow(handshake, b"$EOF:");
+        let _primary = host.attach_primary(handshake, b"$EOF:");
         assert_eq!(command(), psync);
         host.turn();
         assert_eq!(command(), 0);
@@ -262,7 +269,7 @@ mod tests {
     #[test]
     fn data_from_a_dead_primary_is_applied_even_if_the_ack_cannot_be_sent() {
         const COUNT: usize = 6_000;
-        let mut host = Host::alone();
+        let mut host = TestServer::standalone();
         let handshake = Handshake {
             replication_id: "a".repeat(40),
             offset: 0,
@@ -270,7 +277,7 @@ mod tests {
             data_version: None,
             version_since: 0,
         };
-        let mut primary = host.follow(handshake, b"");
+        let mut primary = host.attach_primary(handshake, b"");
         let mut bytes = Vec::new();
         write_command(&mut bytes, [&b"REPLCONF"[..], b"GETACK", b"*"].into_iter());
         (0..COUNT).for_each(|_| write_command(&mut bytes, [&b"INCR"[..], b"n"].into_iter()));
@@ -286,21 +293,21 @@ mod tests {
 
     #[test]
     fn failed_command_closes_the_link_and_later_commands_are_not_applied() {
-        let words = |lines: &[&str]| {
+        let encode = |lines: &[&str]| {
             let mut bytes = Vec::new();
             for line in lines {
                 write_command(&mut bytes, line.split(' ').map(str::as_bytes).collect::<Vec<_>>().into_iter());
             }
             bytes
         };
-        let before = words(&["SET a 1", "MULTI", "INCR a", "EXEC"]);
+        let before = encode(&["SET a 1", "MULTI", "INCR a", "EXEC"]);
         for (refused, name) in
             [("VADD v VALUES 1 1 e", "VADD"), ("INCR text", "INCR"), ("SELECT 16", "SELECT")]
         {
-            let mut host = Host::alone();
+            let mut host = TestServer::standalone();
             let mut client = host.connect();
             host.run(&mut client, "SET text x");
-            let behind = words(&[refused, "SET b 1"]);
+            let after = encode(&[refused, "SET b 1"]);
             let handshake = Handshake {
                 replication_id: "a".repeat(40),
                 offset: 0,
@@ -308,18 +315,18 @@ mod tests {
                 data_version: None,
                 version_since: 0,
             };
-            let _primary = host.follow(handshake, &[&before[..], &behind[..]].concat());
+            let _primary = host.attach_primary(handshake, &[&before[..], &after[..]].concat());
             host.turn();
             assert_eq!(host.run(&mut client, "GET a\nEXISTS b"), "$1\r\n2\r\n:0\r\n");
             let server = &mut host.core.server;
             let log = &server.stream.log;
             assert_eq!(log.len(), before.len() as u64);
-            let place = format!("at offset {}: {name} ", log.end());
-            assert_eq!(server.stats.commands_not_run, 1);
+            let position = format!("at offset {}: {name} ", log.end());
+            assert_eq!(server.stats.unapplied_commands, 1);
             let events = server.replication.take_events();
-            assert!(events.contains(&ReplicationEvent::NotRun(name.to_owned())), "{events:?}");
+            assert!(events.contains(&ReplicationEvent::ApplyFailed(name.to_owned())), "{events:?}");
             let Some(ReplicationEvent::LinkDown(reason)) = events.last() else { panic!("{events:?}") };
-            assert!(reason.contains(&place), "{reason}");
+            assert!(reason.contains(&position), "{reason}");
         }
     }
 }

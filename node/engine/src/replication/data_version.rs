@@ -10,42 +10,42 @@
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DataVersion {
     version: u64,
-    /// The stream offset from which `version` applies. `before` applies below it.
+    /// The stream offset from which `version` applies. `previous` applies below it.
     since: u64,
-    before: u64,
+    previous: u64,
 }
 
 impl DataVersion {
     /// Creates a version that applies at every offset.
     pub fn new(version: u64) -> Self {
-        Self { version, since: 0, before: 0 }
+        Self { version, since: 0, previous: 0 }
     }
 
     /// Returns the version of data that includes the stream up to `end`.
     pub fn at(&self, end: u64) -> u64 {
-        if end >= self.since { self.version } else { self.before }
+        if end >= self.since { self.version } else { self.previous }
     }
 
     /// Returns whether the data has yet to reach the offset at which `version` applies.
-    pub fn is_ahead(&self) -> bool {
+    pub fn is_pending(&self) -> bool {
         self.since > 0
     }
 
     /// Records that the data, now at `end`, follows a primary with `version` that took over at offset
     /// `since`.
     pub fn follow(&mut self, version: u64, since: u64, end: u64) {
-        let before = self.at(end);
-        *self = if end >= since { Self::new(version) } else { Self { version, since, before } };
+        let previous = self.at(end);
+        *self = if end >= since { Self::new(version) } else { Self { version, since, previous } };
     }
 
     /// Updates the version when the entry changes but the primary stays the same.
-    pub fn renew(&mut self, version: u64) {
+    pub fn update(&mut self, version: u64) {
         self.version = version;
     }
 
     /// Records that the data has advanced to `end`. Returns whether it has just reached the pending version.
-    pub fn reach(&mut self, end: u64) -> bool {
-        let has_reached = self.is_ahead() && end >= self.since;
+    pub fn advance(&mut self, end: u64) -> bool {
+        let has_reached = self.is_pending() && end >= self.since;
         if has_reached {
             *self = Self::new(self.version);
         }
@@ -62,12 +62,12 @@ mod tests {
         let mut version = DataVersion::new(4);
         version.follow(5, 1_000, 700);
         assert_eq!((version.at(700), version.at(999), version.at(1_000)), (4, 4, 5));
-        version.renew(6);
+        version.update(6);
         assert_eq!((version.at(999), version.at(1_000)), (4, 6));
         // The primary fails, and another one takes over at a later offset.
         version.follow(7, 1_200, 800);
         assert_eq!((version.at(1_100), version.at(1_200)), (4, 7));
-        assert!(!version.reach(1_199) && version.reach(1_200) && !version.reach(1_201));
+        assert!(!version.advance(1_199) && version.advance(1_200) && !version.advance(1_201));
         assert_eq!(version, DataVersion::new(7));
     }
 

@@ -3,44 +3,44 @@
 
 use std::fmt;
 
-use super::history::HistoryId;
-use super::line::{Announced, LineError, read_announcement};
+use super::history::ReplicationId;
 use super::resume::place_of;
+use super::snapshot_header::{HeaderError, SnapshotHeader, read_snapshot_header};
 use crate::keyspace::Keyspace;
 use crate::rdb::read::{LoadOptions, Loader, RdbError};
 use crate::scripts::Libraries;
 
 /// The length of the EOF marker that ends a snapshot of unknown size.
-pub const MARK_BYTES: usize = 40;
+pub const EOF_MARKER_BYTES: usize = 40;
 
 /// An error while receiving a snapshot.
 #[derive(Debug)]
 pub enum FullSyncError {
     /// The primary did not send a valid snapshot header.
-    Line(LineError),
-    Image(RdbError),
+    Header(HeaderError),
+    Snapshot(RdbError),
     /// The snapshot's length or EOF marker does not match its header.
-    End,
+    EndMismatch,
 }
 
-impl From<LineError> for FullSyncError {
-    fn from(error: LineError) -> Self {
-        Self::Line(error)
+impl From<HeaderError> for FullSyncError {
+    fn from(error: HeaderError) -> Self {
+        Self::Header(error)
     }
 }
 
 impl From<RdbError> for FullSyncError {
     fn from(error: RdbError) -> Self {
-        Self::Image(error)
+        Self::Snapshot(error)
     }
 }
 
 impl fmt::Display for FullSyncError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Line(error) => error.fmt(f),
-            Self::Image(error) => write!(f, "cannot load the primary's snapshot: {error}"),
-            Self::End => {
+            Self::Header(error) => error.fmt(f),
+            Self::Snapshot(error) => write!(f, "cannot load the primary's snapshot: {error}"),
+            Self::EndMismatch => {
                 f.write_str("the primary's snapshot does not match its announced length or EOF marker")
             }
         }
@@ -49,12 +49,12 @@ impl fmt::Display for FullSyncError {
 
 #[derive(Debug)]
 enum State {
-    Announcement(Vec<u8>),
+    Header(Vec<u8>),
     /// The number of bytes remaining.
-    Counted(u64),
-    /// The snapshot ends with `mark`, of which the prefix `received` has arrived.
-    Marked {
-        mark: [u8; MARK_BYTES],
+    LengthPrefixed(u64),
+    /// The snapshot ends with `marker`, of which the prefix `received` has arrived.
+    EofMarked {
+        marker: [u8; EOF_MARKER_BYTES],
         received: Vec<u8>,
     },
     Done,
@@ -67,7 +67,7 @@ pub struct FullSync {
     /// The data loaded so far.
     pub keyspace: Keyspace,
     /// The replication id of the snapshot. `offset` is its position in that stream.
-    pub history: HistoryId,
+    pub replication_id: ReplicationId,
     pub offset: u64,
     /// The database selected in the stream at that offset, if the snapshot specifies it.
     pub stream_db: Option<usize>,
@@ -86,12 +86,12 @@ unsafe impl Send for FullSync {}
 
 impl FullSync {
     /// Starts a full sync into an empty keyspace.
-    pub fn new(options: LoadOptions, keyspace: Keyspace, history: HistoryId, offset: u64) -> Self {
+    pub fn new(options: LoadOptions, keyspace: Keyspace, replication_id: ReplicationId, offset: u64) -> Self {
         Self {
-            state: State::Announcement(Vec::new()),
+            state: State::Header(Vec::new()),
             loader: Loader::new(options),
             keyspace,
-            history,
+            replication_id,
             offset,
             stream_db: None,
             version: 0,
@@ -121,8 +121,8 @@ impl FullSync {
             let value = self.loader.aux_value(b"repl-stream-db");
             let text = value.and_then(|value| std::str::from_utf8(value).ok());
             self.stream_db = text.and_then(|text| text.parse().ok());
-            if let Some(place) = place_of(&self.loader) {
-                (self.version, self.shard) = (place.version, place.shard);
+            if let Some(position) = place_of(&self.loader) {
+                (self.version, self.shard) = (position.version, position.shard);
             }
         }
         Ok(at)
@@ -130,48 +130,48 @@ impl FullSync {
 
     fn step(&mut self, bytes: &[u8]) -> Result<usize, FullSyncError> {
         match &mut self.state {
-            State::Announcement(line) => {
-                let (taken, announced) = read_announcement(line, bytes)?;
-                match announced {
+            State::Header(line) => {
+                let (consumed, header) = read_snapshot_header(line, bytes)?;
+                match header {
                     None => {}
-                    Some(Announced::Counted(total)) => {
+                    Some(SnapshotHeader::LengthPrefixed(total)) => {
                         self.total_bytes = Some(total);
-                        self.state = State::Counted(total);
+                        self.state = State::LengthPrefixed(total);
                     }
-                    Some(Announced::Marked(mark)) => {
-                        self.state = State::Marked { mark, received: Vec::new() };
+                    Some(SnapshotHeader::EofMarked(marker)) => {
+                        self.state = State::EofMarked { marker, received: Vec::new() };
                     }
                 }
-                Ok(taken)
+                Ok(consumed)
             }
-            State::Counted(left) => {
-                let part = &bytes[..bytes.len().min(usize::try_from(*left).unwrap_or(usize::MAX))];
-                let taken = self.loader.feed(part, &mut self.keyspace)?;
+            State::LengthPrefixed(remaining) => {
+                let part = &bytes[..bytes.len().min(usize::try_from(*remaining).unwrap_or(usize::MAX))];
+                let consumed = self.loader.feed(part, &mut self.keyspace)?;
                 self.received_bytes += part.len() as u64;
-                *left -= part.len() as u64;
-                if taken < part.len() || self.loader.is_finished() != (*left == 0) {
-                    return Err(FullSyncError::End);
+                *remaining -= part.len() as u64;
+                if consumed < part.len() || self.loader.is_finished() != (*remaining == 0) {
+                    return Err(FullSyncError::EndMismatch);
                 }
-                if *left == 0 {
+                if *remaining == 0 {
                     self.state = State::Done;
                 }
                 Ok(part.len())
             }
-            State::Marked { .. } if !self.loader.is_finished() => {
-                let taken = self.loader.feed(bytes, &mut self.keyspace)?;
-                self.received_bytes += taken as u64;
-                Ok(taken)
+            State::EofMarked { .. } if !self.loader.is_finished() => {
+                let consumed = self.loader.feed(bytes, &mut self.keyspace)?;
+                self.received_bytes += consumed as u64;
+                Ok(consumed)
             }
-            State::Marked { mark, received } => {
-                let taken = bytes.len().min(MARK_BYTES - received.len());
-                received.extend_from_slice(&bytes[..taken]);
-                if !mark.starts_with(received) {
-                    return Err(FullSyncError::End);
+            State::EofMarked { marker, received } => {
+                let consumed = bytes.len().min(EOF_MARKER_BYTES - received.len());
+                received.extend_from_slice(&bytes[..consumed]);
+                if !marker.starts_with(received) {
+                    return Err(FullSyncError::EndMismatch);
                 }
-                if received.len() == MARK_BYTES {
+                if received.len() == EOF_MARKER_BYTES {
                     self.state = State::Done;
                 }
-                Ok(taken)
+                Ok(consumed)
             }
             State::Done => Ok(0),
         }
@@ -179,13 +179,13 @@ impl FullSync {
 
     /// Takes the function libraries that were received.
     pub fn take_libraries(&mut self) -> Libraries {
-        Libraries::of(self.loader.take_libraries()).0
+        Libraries::from_sources(self.loader.take_libraries()).0
     }
 
     /// Aborts the sync and frees the received data.
-    pub fn abandon(mut self) {
+    pub fn abort(mut self) {
         self.loader.abandon(&mut self.keyspace);
-        free_elsewhere(self.keyspace);
+        free_in_background(self.keyspace);
     }
 }
 
@@ -196,8 +196,8 @@ impl fmt::Debug for FullSync {
 }
 
 /// Frees a keyspace on a background thread, because millions of keys take seconds.
-pub fn free_elsewhere(keyspace: Keyspace) {
-    let freeing = std::thread::Builder::new().name("pycluster-free".to_owned());
+pub fn free_in_background(keyspace: Keyspace) {
+    let builder = std::thread::Builder::new().name("pycluster-free".to_owned());
     // If the thread can't be spawned, the closure is dropped and frees the keyspace here.
-    let _ = freeing.spawn(move || drop(keyspace));
+    let _ = builder.spawn(move || drop(keyspace));
 }

@@ -3,7 +3,7 @@
 use crate::clock::Rng;
 
 /// A replication id: 40 hex digits.
-pub type HistoryId = String;
+pub type ReplicationId = String;
 
 /// The current and previous replication id of this node's data (Redis's `replid` and `replid2`).
 ///
@@ -11,39 +11,39 @@ pub type HistoryId = String;
 /// replicas of the same primary can continue with a partial resync.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct History {
-    pub id: HistoryId,
+    pub id: ReplicationId,
     pub second: Option<SecondHistory>,
 }
 
 /// The previous history of this node's data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SecondHistory {
-    pub id: HistoryId,
+    pub id: ReplicationId,
     /// The offset of the first byte that may differ. As in Redis, it is one more than the number of shared
     /// bytes.
     pub end: u64,
 }
 
 /// Generates a random replication id.
-pub fn new_history_id(rng: &mut Rng) -> HistoryId {
+pub fn new_replication_id(rng: &mut Rng) -> ReplicationId {
     let digits = format!("{:016x}{:016x}{:016x}", rng.next_u64(), rng.next_u64(), rng.next_u64());
     digits[..40].to_owned()
 }
 
 impl History {
     /// Creates a history without a predecessor, for a new node or from the primary's id.
-    pub fn new(id: HistoryId) -> Self {
+    pub fn new(id: ReplicationId) -> Self {
         Self { id, second: None }
     }
 
     /// Switches to a new id at `offset`, the current stream length, and keeps the old id as the second one.
-    pub fn shift(&mut self, id: HistoryId, offset: u64) {
+    pub fn shift(&mut self, id: ReplicationId, offset: u64) {
         let id = std::mem::replace(&mut self.id, id);
         self.second = Some(SecondHistory { id, end: offset + 1 });
     }
 
     /// Returns the offset at which the current history started.
-    pub fn begin(&self) -> u64 {
+    pub fn start_offset(&self) -> u64 {
         self.second.as_ref().map_or(0, |second| second.end - 1)
     }
 
@@ -75,7 +75,7 @@ mod tests {
     #[test]
     fn replication_ids_are_distinct_and_forty_hex_digits() {
         let mut rng = Rng::from_seed(1);
-        let (one, other) = (new_history_id(&mut rng), new_history_id(&mut rng));
+        let (one, other) = (new_replication_id(&mut rng), new_replication_id(&mut rng));
         assert!(one != other && one.len() == 40 && one.bytes().all(|byte| byte.is_ascii_hexdigit()));
     }
 }

@@ -2,19 +2,19 @@
 
 use std::collections::VecDeque;
 
-use super::records::Records;
+use super::extended_commands::ExtendedCommands;
 
 /// The size of a block, unless a single append is larger.
 const BLOCK_BYTES: usize = 64 << 10;
 /// Buffers of at least this size are moved into the log instead of being copied.
-pub const LONG_BYTES: usize = 1 << 20;
+pub const ZERO_COPY_BYTES_MIN: usize = 1 << 20;
 /// If the needed tail of a block is this many times shorter than the rest, the tail is copied and the block
 /// is freed.
-const TAIL_SHARE: u64 = 16;
+const TAIL_COPY_RATIO: u64 = 16;
 
 /// The tail of an unbounded byte stream, addressed by offset from the start of the stream.
 ///
-/// Readers track their own offsets, and the log does not know about them. [`Log::keep_from`] drops old data
+/// Readers track their own offsets, and the log does not know about them. [`Log::trim_before`] drops old data
 /// in whole blocks, so appending never moves existing bytes.
 #[derive(Debug, Default)]
 pub struct Log {
@@ -24,9 +24,9 @@ pub struct Log {
     /// The buffer of a dropped block, kept for reuse.
     spare: Vec<u8>,
     /// The lowest offset from which a reconnecting reader may resume.
-    resumed_from: u64,
+    min_resume_offset: u64,
     /// The positions of commands that not every reader supports.
-    pub records: Records,
+    pub extended_commands: ExtendedCommands,
 }
 
 #[derive(Debug)]
@@ -68,18 +68,18 @@ impl Log {
     }
 
     /// Returns whether the stream can be read from `offset`.
-    pub fn reaches(&self, offset: u64) -> bool {
+    pub fn contains_offset(&self, offset: u64) -> bool {
         (self.start()..=self.end).contains(&offset)
     }
 
     /// Returns whether a reconnecting reader may resume from `offset`.
-    pub fn resumes(&self, offset: u64) -> bool {
-        self.reaches(offset) && offset >= self.resumed_from
+    pub fn can_resume_from(&self, offset: u64) -> bool {
+        self.contains_offset(offset) && offset >= self.min_resume_offset
     }
 
     /// Forbids resuming at or before `offset`, because such a reader would be too far behind.
-    pub fn give_up(&mut self, offset: u64) {
-        self.resumed_from = self.resumed_from.max(offset + 1);
+    pub fn forbid_resume_through(&mut self, offset: u64) {
+        self.min_resume_offset = self.min_resume_offset.max(offset + 1);
     }
 
     /// Returns the number of bytes from `offset` to the end, excluding the largest oversized command, which
@@ -89,13 +89,13 @@ impl Log {
         if bytes <= BLOCK_BYTES as u64 {
             return bytes;
         }
-        let longest = self.pieces_from(offset).map(<[u8]>::len).filter(|length| *length > BLOCK_BYTES).max();
+        let longest = self.chunks_from(offset).map(<[u8]>::len).filter(|length| *length > BLOCK_BYTES).max();
         bytes - longest.unwrap_or(0) as u64
     }
 
     /// Appends the contents of `bytes` and leaves it empty.
     pub fn append_from(&mut self, bytes: &mut Vec<u8>) {
-        if bytes.len() < LONG_BYTES {
+        if bytes.len() < ZERO_COPY_BYTES_MIN {
             self.append(bytes);
             return bytes.clear();
         }
@@ -113,9 +113,9 @@ impl Log {
     pub fn append(&mut self, bytes: &[u8]) {
         // Fill up the last block first. A replica appends whole reads, which would otherwise leave a third of
         // each block empty.
-        let room = self.blocks.back().map_or(0, |block| block.bytes.capacity() - block.bytes.len());
+        let free_bytes = self.blocks.back().map_or(0, |block| block.bytes.capacity() - block.bytes.len());
         let (first, rest) =
-            bytes.split_at(if bytes.len() <= BLOCK_BYTES { room.min(bytes.len()) } else { 0 });
+            bytes.split_at(if bytes.len() <= BLOCK_BYTES { free_bytes.min(bytes.len()) } else { 0 });
         for part in [first, rest].into_iter().filter(|part| !part.is_empty()) {
             self.append_with(part.len(), |block| block.extend_from_slice(part));
         }
@@ -124,8 +124,8 @@ impl Log {
     /// Appends whatever `write` adds to the buffer passed to it, which must be at most `bytes_max` bytes.
     #[inline]
     pub fn append_with(&mut self, bytes_max: usize, write: impl FnOnce(&mut Vec<u8>)) {
-        let has_room = |block: &Block| block.bytes.capacity() - block.bytes.len() >= bytes_max;
-        if !self.blocks.back().is_some_and(has_room) {
+        let has_capacity = |block: &Block| block.bytes.capacity() - block.bytes.len() >= bytes_max;
+        if !self.blocks.back().is_some_and(has_capacity) {
             self.begin_block(bytes_max);
         }
         if let Some(block) = self.blocks.back_mut() {
@@ -143,8 +143,8 @@ impl Log {
     }
 
     /// Iterates over the retained bytes from `offset`, in chunks. Yields nothing if `offset` is out of range.
-    pub fn pieces_from(&self, offset: u64) -> impl Iterator<Item = &[u8]> {
-        let first = if self.reaches(offset) {
+    pub fn chunks_from(&self, offset: u64) -> impl Iterator<Item = &[u8]> {
+        let first = if self.contains_offset(offset) {
             self.blocks.partition_point(|block| block.start + block.bytes.len() as u64 <= offset)
         } else {
             self.blocks.len()
@@ -157,8 +157,8 @@ impl Log {
 
     /// Drops the blocks that end at or before `offset`, and trims an oversized block that ends shortly after
     /// it.
-    pub fn keep_from(&mut self, offset: u64) {
-        self.records.keep_from(offset);
+    pub fn trim_before(&mut self, offset: u64) {
+        self.extended_commands.trim_before(offset);
         while let Some(block) = self.blocks.front()
             && block.start + block.bytes.len() as u64 <= offset
         {
@@ -170,7 +170,7 @@ impl Log {
         if let Some(block) = self.blocks.front_mut()
             && let skipped = offset.saturating_sub(block.start)
             && skipped > BLOCK_BYTES as u64
-            && (block.bytes.len() as u64 - skipped) * TAIL_SHARE <= skipped
+            && (block.bytes.len() as u64 - skipped) * TAIL_COPY_RATIO <= skipped
         {
             block.bytes = block.bytes[skipped as usize..].to_vec();
             block.start = offset;
@@ -188,7 +188,7 @@ mod tests {
         let mut rng = Rng::from_seed(5);
         let mut log = Log::at(1_000);
         let mut all: Vec<u8> = Vec::new();
-        let mut kept = 0;
+        let mut retained_from = 0;
         for step in 0..2_000u64 {
             let length = rng.below(if step % 100 == 0 { 200_000 } else { 300 }) as usize;
             let bytes = vec![step as u8; length];
@@ -196,13 +196,13 @@ mod tests {
             all.extend(&bytes);
             assert_eq!(log.end(), 1_000 + all.len() as u64);
             if step % 50 == 0 {
-                kept = rng.below(all.len() as u64 + 1).max(kept);
-                log.keep_from(1_000 + kept);
+                retained_from = rng.below(all.len() as u64 + 1).max(retained_from);
+                log.trim_before(1_000 + retained_from);
             }
             // Only whole blocks are dropped, so more may be retained than was requested.
-            assert!(log.start() <= 1_000 + kept && log.reaches(1_000 + kept));
-            let from = kept + rng.below(all.len() as u64 - kept + 1);
-            assert_eq!(log.pieces_from(1_000 + from).collect::<Vec<_>>().concat(), all[from as usize..]);
+            assert!(log.start() <= 1_000 + retained_from && log.contains_offset(1_000 + retained_from));
+            let from = retained_from + rng.below(all.len() as u64 - retained_from + 1);
+            assert_eq!(log.chunks_from(1_000 + from).collect::<Vec<_>>().concat(), all[from as usize..]);
         }
         assert!(log.memory_bytes() < all.len());
     }
@@ -230,7 +230,7 @@ mod tests {
         );
         assert_eq!(log.excess_from(1_000_015), 20);
         assert_eq!(
-            log.pieces_from(3_000_013).collect::<Vec<_>>().concat(),
+            log.chunks_from(3_000_013).collect::<Vec<_>>().concat(),
             [[3; 2].as_slice(), &[4; 20]].concat()
         );
     }
@@ -239,35 +239,42 @@ mod tests {
     fn oversized_block_is_trimmed_to_its_needed_tail() {
         let mut log = Log::at(0);
         log.append(&vec![1; 10 << 20]);
-        log.keep_from(5 << 20);
+        log.trim_before(5 << 20);
         assert_eq!(log.start(), 0);
-        log.keep_from((10 << 20) - 100);
+        log.trim_before((10 << 20) - 100);
         assert_eq!((log.len(), log.memory_bytes()), (100, 100));
-        assert_eq!(log.pieces_from((10 << 20) - 100).collect::<Vec<_>>().concat(), [1; 100]);
+        assert_eq!(log.chunks_from((10 << 20) - 100).collect::<Vec<_>>().concat(), [1; 100]);
     }
 
     #[test]
     fn resume_is_refused_at_or_before_a_forbidden_offset() {
         let mut log = Log::at(0);
         log.append(b"0123456789");
-        assert!(log.resumes(0));
-        log.give_up(4);
-        assert!(log.reaches(4) && !log.resumes(4) && log.resumes(5) && !log.resumes(11));
-        log.give_up(2);
-        assert!(!log.resumes(4));
+        assert!(log.can_resume_from(0));
+        log.forbid_resume_through(4);
+        assert!(
+            log.contains_offset(4)
+                && !log.can_resume_from(4)
+                && log.can_resume_from(5)
+                && !log.can_resume_from(11)
+        );
+        log.forbid_resume_through(2);
+        assert!(!log.can_resume_from(4));
     }
 
     #[test]
     fn out_of_range_offset_yields_no_bytes() {
         let mut log = Log::at(10);
-        assert!(log.is_empty() && log.reaches(10) && !log.reaches(9) && !log.reaches(11));
+        assert!(
+            log.is_empty() && log.contains_offset(10) && !log.contains_offset(9) && !log.contains_offset(11)
+        );
         log.append(b"abc");
         assert_eq!((log.start(), log.end(), log.len()), (10, 13, 3));
         for offset in [9, 14] {
-            assert_eq!(log.pieces_from(offset).count(), 0);
+            assert_eq!(log.chunks_from(offset).count(), 0);
         }
-        assert_eq!(log.pieces_from(13).collect::<Vec<_>>().concat(), b"");
-        log.keep_from(13);
-        assert!(log.is_empty() && log.reaches(13));
+        assert_eq!(log.chunks_from(13).collect::<Vec<_>>().concat(), b"");
+        log.trim_before(13);
+        assert!(log.is_empty() && log.contains_offset(13));
     }
 }

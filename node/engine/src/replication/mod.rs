@@ -4,41 +4,41 @@
 //! are stored once in the [`Log`], however many readers there are. A replica's stream is a byte-for-byte copy
 //! of its primary's, so chained replicas use the same offsets.
 
+mod backoff;
 mod change_offsets;
-mod copies;
 mod data_version;
+mod extended_commands;
 mod full_sync;
 mod history;
-mod line;
+mod in_sync_replicas;
 mod log;
-mod not_run;
 mod port_settings;
 mod primary;
 mod progress;
-mod records;
 mod resume;
-mod retries;
+mod snapshot_header;
 mod state;
 mod stream;
 mod tap;
+mod unapplied_command;
 mod upstream;
 mod waits;
 
-pub use crate::rdb::write::is_history_id;
+pub use crate::rdb::write::is_replication_id;
 pub use change_offsets::{ChangeOffsets, NOT_APPENDED};
-pub use copies::Copies;
 pub use data_version::DataVersion;
-pub use full_sync::{FullSync, FullSyncError, free_elsewhere};
-pub use history::{History, HistoryId, SecondHistory, new_history_id};
-pub use log::{LONG_BYTES, Log};
-pub use not_run::NotRun;
+pub use extended_commands::{EXTENDED_COMMANDS_CAPABILITY, is_extended_command, ping_padding};
+pub use full_sync::{FullSync, FullSyncError, free_in_background};
+pub use history::{History, ReplicationId, SecondHistory, new_replication_id};
+pub use in_sync_replicas::InSyncReplicas;
+pub use log::{Log, ZERO_COPY_BYTES_MIN};
 pub use port_settings::PortSettings;
 pub use primary::measure_unsent;
-pub use progress::{COUNTS_WITHIN_MS, Progress};
-pub use records::{ABILITY, is_record, nothing};
+pub use progress::{IN_SYNC_LAG_MAX_MS, ReplicaProgress};
 pub use resume::place_of;
 pub use state::Replication;
-pub use stream::{Stream, write_command, write_word, write_words_count};
-pub use tap::{Piece, Tap};
+pub use stream::{Stream, write_array_header, write_bulk, write_command};
+pub use tap::{Chunk, Tap};
+pub use unapplied_command::UnappliedCommand;
 pub use upstream::{Handshake, LinkState, ReplicationEvent, Upstream};
 pub use waits::{NO_AOF, ReplicaWait, ReplicaWaits};

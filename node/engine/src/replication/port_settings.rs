@@ -31,7 +31,7 @@ pub struct PortSettings {
 impl PortSettings {
     /// Records an override. `previous` is the value that it replaced.
     pub fn insert(&mut self, name: &'static str, value: String, previous: String) {
-        let original = self.overrides.remove(name).map_or(previous, |known| known.original);
+        let original = self.overrides.remove(name).map_or(previous, |entry| entry.original);
         self.overrides.insert(name, Override { value, original });
         (self.is_used, self.is_unsent) = (true, true);
     }
@@ -43,7 +43,7 @@ impl PortSettings {
 
     /// Iterates over the overridden settings, each with this node's original value.
     pub fn originals(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.overrides.iter().map(|(name, known)| (*name, known.original.as_str()))
+        self.overrides.iter().map(|(name, entry)| (*name, entry.original.as_str()))
     }
 
     /// Schedules the set to be sent again, for a replica that has just connected.
@@ -60,7 +60,7 @@ impl PortSettings {
     /// Encodes the set for the stream and marks it as sent.
     pub fn take_message(&mut self) -> String {
         self.is_unsent = false;
-        let pairs = self.overrides.iter().flat_map(|(name, known)| [*name, known.value.as_str()]);
+        let pairs = self.overrides.iter().flat_map(|(name, entry)| [*name, entry.value.as_str()]);
         [TAG, self.shard.as_str()].into_iter().chain(pairs).collect::<Vec<_>>().join("\0")
     }
 

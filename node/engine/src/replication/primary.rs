@@ -6,9 +6,9 @@ use crate::clients::{Client, Clients, ReplicaLink, ReplicaState, Session, Sessio
 
 /// Updates how many bytes of the stream have yet to be sent to a replica.
 pub fn measure_unsent(link: &mut ReplicaLink, log: &Log) {
-    let reads = link.reads_log();
-    link.unsent_bytes = if reads { log.end().saturating_sub(link.position) } else { 0 };
-    link.excess_bytes = if reads { log.excess_from(link.position) } else { 0 };
+    let reads_log = link.reads_log();
+    link.unsent_bytes = if reads_log { log.end().saturating_sub(link.position) } else { 0 };
+    link.excess_bytes = if reads_log { log.excess_from(link.position) } else { 0 };
 }
 
 impl Replication {
@@ -21,21 +21,22 @@ impl Replication {
     /// Counts the replicas that are up to date and have acknowledged within `min-replicas-max-lag`.
     pub fn good_replicas(&self, clients: &Clients, lag_max_s: u64, now_us: u64) -> usize {
         let good = |link: &ReplicaLink| {
-            self.progress.counts(link) && (lag_max_s == 0 || link.lag_s(now_us) <= lag_max_s)
+            self.progress.is_up_to_date(link) && (lag_max_s == 0 || link.lag_s(now_us) <= lag_max_s)
         };
         self.replicas(clients).filter(|(_, link)| good(link)).count()
     }
 
     /// Counts the up-to-date replicas that have acknowledged the stream up to `offset`.
-    pub fn acknowledgements(&self, clients: &Clients, offset: u64) -> usize {
-        let has = |link: &ReplicaLink| self.progress.counts(link) && link.acknowledged >= offset;
-        self.replicas(clients).filter(|(_, link)| has(link)).count()
+    pub fn count_acknowledged(&self, clients: &Clients, offset: u64) -> usize {
+        let has_reached =
+            |link: &ReplicaLink| self.progress.is_up_to_date(link) && link.acknowledged >= offset;
+        self.replicas(clients).filter(|(_, link)| has_reached(link)).count()
     }
 
     /// Counts the replicas that have fsynced the stream up to `offset`.
-    pub fn syncs(&self, clients: &Clients, offset: u64) -> usize {
-        let has = |link: &ReplicaLink| link.state == ReplicaState::Online && link.synced >= offset;
-        self.replicas(clients).filter(|(_, link)| has(link)).count()
+    pub fn count_fsynced(&self, clients: &Clients, offset: u64) -> usize {
+        let has_reached = |link: &ReplicaLink| link.state == ReplicaState::Online && link.fsynced >= offset;
+        self.replicas(clients).filter(|(_, link)| has_reached(link)).count()
     }
 
     /// Registers a client as a replica.
@@ -43,26 +44,26 @@ impl Replication {
         let link = session.replica.get_or_insert_default();
         link.state = state;
         link.position = position;
-        link.heard_us = now_us;
+        link.last_seen_us = now_us;
         link.waiting_since_us = now_us;
         session.flags.insert(SessionFlags::REPLICA);
         self.replicas.push(session.key);
-        self.waiting |= state == ReplicaState::Waiting;
+        self.has_waiting_replicas |= state == ReplicaState::Waiting;
     }
 
     /// Unregisters a replica whose connection is closing.
-    pub fn forget_replica(&mut self, session: &Session, now_us: u64) {
+    pub fn remove_replica(&mut self, session: &Session, now_us: u64) {
         if session.flags.contains(SessionFlags::REPLICA) {
-            if let Some(link) = session.replica.as_ref().filter(|link| link.takes_image())
+            if let Some(link) = session.replica.as_ref().filter(|link| link.is_receiving_snapshot())
                 && !session.flags.contains(SessionFlags::KILLED)
-                && let Some(server) = link.server(&session.address)
+                && let Some(server) = link.listening_address(&session.address)
             {
-                self.retries.failed(&server, now_us);
+                self.full_sync_backoff.record_failure(&server, now_us);
             }
             self.replicas.retain(|key| *key != session.key);
-            self.unlink_copy(session);
-            self.alone_since_us = now_us;
-            self.acknowledged = true;
+            self.record_disconnect(session);
+            self.no_replicas_since_us = now_us;
+            self.acks_changed = true;
         }
     }
 
@@ -71,7 +72,7 @@ impl Replication {
         for key in &self.replicas {
             // Until the connection is closed, its offsets must not confirm writes of the next history.
             if let Some(link) = clients.get_mut(*key).and_then(|client| client.session.replica.as_mut()) {
-                (link.acknowledged, link.synced) = (0, 0);
+                (link.acknowledged, link.fsynced) = (0, 0);
             }
             clients.kill(*key);
         }

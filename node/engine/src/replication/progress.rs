@@ -14,52 +14,52 @@ use crate::clients::{Clients, ReplicaLink, ReplicaState, Session};
 
 /// A replica is up to date while it has at least what its primary had this long ago. Must match
 /// `pycluster.cluster.copies`.
-pub const COUNTS_WITHIN_MS: u64 = 1_000;
+pub const IN_SYNC_LAG_MAX_MS: u64 = 1_000;
 /// Replicas acknowledge every second. One that is silent for longer than this may be dead, even if its link
 /// is open.
-const SILENT_US_MAX: u64 = 3_000_000;
+const ACK_TIMEOUT_US: u64 = 3_000_000;
 /// Minimum interval between samples of this node's offset.
-const NOTED_EVERY_US: u64 = 90_000;
+const SAMPLE_INTERVAL_US: u64 = 90_000;
 /// Minimum interval between acknowledgement requests while a replica is behind.
-const ASKED_EVERY_US: u64 = 190_000;
+const GETACK_INTERVAL_US: u64 = 190_000;
 /// A longer gap between ticks means that this node was stalled, and acknowledgements may still be unread.
-const STEP_US_MAX: u64 = 200_000;
+const TICK_GAP_US_MAX: u64 = 200_000;
 
 /// The last known state of a disconnected replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Copy {
+struct DisconnectedReplica {
     run_id: Vec<u8>,
     acknowledged: u64,
-    heard_us: u64,
+    last_ack_us: u64,
 }
 
 /// This node's recent offsets, and the replicas that have reached them. Times are in microseconds and exclude
 /// stalls of this node.
 #[derive(Debug, Default)]
-pub struct Progress {
+pub struct ReplicaProgress {
     awake_us: u64,
-    ticked_us: u64,
-    asked_us: u64,
+    last_tick_us: u64,
+    last_getack_us: u64,
     /// Samples of `(time, end offset of the data)`. The oldest is the offset that a replica must have
     /// reached.
-    trail: VecDeque<(u64, u64)>,
+    offset_samples: VecDeque<(u64, u64)>,
     /// The range of offsets that contains only heartbeats and other commands that carry no data.
-    idle: (u64, u64),
+    non_data_range: (u64, u64),
     /// The sorted run ids of the up-to-date replicas.
-    counting: Vec<Vec<u8>>,
+    up_to_date: Vec<Vec<u8>>,
     /// The up-to-date replicas whose link is down.
-    unlinked: Vec<Copy>,
+    disconnected: Vec<DisconnectedReplica>,
 }
 
-impl Progress {
+impl ReplicaProgress {
     /// Returns the offset that a replica must have reached to be up to date.
-    pub fn needed(&self) -> u64 {
-        self.trail.front().map_or(0, |(_, offset)| *offset)
+    pub fn required_offset(&self) -> u64 {
+        self.offset_samples.front().map_or(0, |(_, offset)| *offset)
     }
 
     /// Returns the run ids of the up-to-date replicas.
-    pub fn counting(&self) -> &[Vec<u8>] {
-        &self.counting
+    pub fn up_to_date(&self) -> &[Vec<u8>] {
+        &self.up_to_date
     }
 
     /// Returns the current time on the clock used for [`ReplicaLink::acknowledged_us`].
@@ -68,44 +68,55 @@ impl Progress {
     }
 
     /// Returns whether a replica is up to date.
-    pub fn counts(&self, link: &ReplicaLink) -> bool {
+    pub fn is_up_to_date(&self, link: &ReplicaLink) -> bool {
         link.state == ReplicaState::Online
-            && link.acknowledged_us.is_some_and(|heard_us| self.is_enough(link.acknowledged, heard_us))
+            && link
+                .acknowledged_us
+                .is_some_and(|last_ack_us| self.meets_lag_limit(link.acknowledged, last_ack_us))
     }
 
-    fn is_enough(&self, acknowledged: u64, heard_us: u64) -> bool {
-        acknowledged >= self.needed() && self.awake_us - heard_us <= SILENT_US_MAX
+    fn meets_lag_limit(&self, acknowledged: u64, last_ack_us: u64) -> bool {
+        acknowledged >= self.required_offset() && self.awake_us - last_ack_us <= ACK_TIMEOUT_US
     }
 
     /// Returns the end offset of the stream, excluding trailing commands that carry no data.
     fn data_end(&self, log: &Log) -> u64 {
-        if log.end() == self.idle.1 { self.idle.0 } else { log.end() }
+        if log.end() == self.non_data_range.1 { self.non_data_range.0 } else { log.end() }
     }
 
     /// Appends a command that carries no data, such as a heartbeat.
-    pub fn append_idle(&mut self, log: &mut Log, words: &[&[u8]]) {
+    pub fn append_non_data(&mut self, log: &mut Log, args: &[&[u8]]) {
         let mut bytes = Vec::new();
-        write_command(&mut bytes, words.iter().copied());
+        write_command(&mut bytes, args.iter().copied());
         let data_end = self.data_end(log);
         log.append(&bytes);
-        self.idle = (data_end, log.end());
+        self.non_data_range = (data_end, log.end());
     }
 
     /// Resets the tracking after the data has been replaced.
-    pub fn restart(&mut self) {
-        let (awake_us, ticked_us) = (self.awake_us, self.ticked_us);
-        *self = Self { awake_us, ticked_us, counting: std::mem::take(&mut self.counting), ..Self::default() };
+    pub fn reset(&mut self) {
+        let (awake_us, last_tick_us) = (self.awake_us, self.last_tick_us);
+        *self = Self {
+            awake_us,
+            last_tick_us,
+            up_to_date: std::mem::take(&mut self.up_to_date),
+            ..Self::default()
+        };
     }
 
-    fn tick(&mut self, now_us: u64, step_us_max: u64, log: &Log) {
-        self.awake_us += now_us.saturating_sub(self.ticked_us).min(step_us_max);
-        self.ticked_us = self.ticked_us.max(now_us);
-        if self.trail.back().is_none_or(|(noted_us, _)| self.awake_us - noted_us >= NOTED_EVERY_US) {
-            self.trail.push_back((self.awake_us, self.data_end(log)));
+    fn tick(&mut self, now_us: u64, gap_us_max: u64, log: &Log) {
+        self.awake_us += now_us.saturating_sub(self.last_tick_us).min(gap_us_max);
+        self.last_tick_us = self.last_tick_us.max(now_us);
+        if self
+            .offset_samples
+            .back()
+            .is_none_or(|(sampled_us, _)| self.awake_us - sampled_us >= SAMPLE_INTERVAL_US)
+        {
+            self.offset_samples.push_back((self.awake_us, self.data_end(log)));
         }
-        let enough_us = self.awake_us.saturating_sub(COUNTS_WITHIN_MS * 1_000);
-        while self.trail.get(1).is_some_and(|(noted_us, _)| *noted_us <= enough_us) {
-            self.trail.pop_front();
+        let cutoff_us = self.awake_us.saturating_sub(IN_SYNC_LAG_MAX_MS * 1_000);
+        while self.offset_samples.get(1).is_some_and(|(sampled_us, _)| *sampled_us <= cutoff_us) {
+            self.offset_samples.pop_front();
         }
     }
 }
@@ -113,76 +124,84 @@ impl Progress {
 impl Replication {
     /// Samples the offset, requests acknowledgements if a replica is behind, and updates the up-to-date set.
     /// Call `hz` times per second.
-    pub fn note_progress(&mut self, clients: &mut Clients, log: &Log, hz: i64, now_us: u64) {
+    pub fn update_progress(&mut self, clients: &mut Clients, log: &Log, hz: i64, now_us: u64) {
         let interval_us = 1_000_000 / hz.clamp(1, 500) as u64;
         let progress = &mut self.progress;
-        progress.tick(now_us, STEP_US_MAX.max(2 * interval_us), log);
-        if progress.awake_us - progress.asked_us >= ASKED_EVERY_US {
-            progress.asked_us = progress.awake_us;
+        progress.tick(now_us, TICK_GAP_US_MAX.max(2 * interval_us), log);
+        if progress.awake_us - progress.last_getack_us >= GETACK_INTERVAL_US {
+            progress.last_getack_us = progress.awake_us;
             let end = progress.data_end(log);
-            let lacks = |link: &ReplicaLink| {
+            let lacks_data = |link: &ReplicaLink| {
                 link.state == ReplicaState::Online && link.uses_psync && link.acknowledged < end
             };
-            if self.replicas(clients).any(|(_, link)| lacks(link)) {
+            if self.replicas(clients).any(|(_, link)| lacks_data(link)) {
                 self.acknowledgement_wanted = true;
             }
         }
-        self.note_behind(clients, now_us);
-        self.count_copies(clients);
+        self.record_lagging(clients, now_us);
+        self.update_up_to_date_set(clients);
     }
 
     /// Records the time at which each replica started lagging.
-    fn note_behind(&self, clients: &mut Clients, now_us: u64) {
+    fn record_lagging(&self, clients: &mut Clients, now_us: u64) {
         let progress = &self.progress;
         for key in &self.replicas {
             let Some(client) = clients.get_mut(*key) else { continue };
             let Some(link) = client.session.replica.as_deref_mut() else { continue };
-            let is_behind = link.state == ReplicaState::Online && link.uses_psync && !progress.counts(link);
+            let is_behind =
+                link.state == ReplicaState::Online && link.uses_psync && !progress.is_up_to_date(link);
             link.behind_since_us = is_behind.then(|| link.behind_since_us.unwrap_or(now_us));
         }
     }
 
     /// Recomputes the set of up-to-date replicas.
-    fn count_copies(&mut self, clients: &Clients) {
+    fn update_up_to_date_set(&mut self, clients: &Clients) {
         let progress = &self.progress;
-        let linked =
-            self.replicas(clients).filter(|(_, link)| !link.run_id.is_empty() && progress.counts(link));
-        let mut counting: Vec<Vec<u8>> = linked.map(|(_, link)| link.run_id.clone()).collect();
-        let mut unlinked = progress.unlinked.clone();
-        unlinked.retain(|copy| {
-            !counting.contains(&copy.run_id) && progress.is_enough(copy.acknowledged, copy.heard_us)
+        let connected = self
+            .replicas(clients)
+            .filter(|(_, link)| !link.run_id.is_empty() && progress.is_up_to_date(link));
+        let mut up_to_date: Vec<Vec<u8>> = connected.map(|(_, link)| link.run_id.clone()).collect();
+        let mut disconnected = progress.disconnected.clone();
+        disconnected.retain(|replica| {
+            !up_to_date.contains(&replica.run_id)
+                && progress.meets_lag_limit(replica.acknowledged, replica.last_ack_us)
         });
-        counting.extend(unlinked.iter().map(|copy| copy.run_id.clone()));
-        counting.sort_unstable();
-        counting.dedup();
-        self.progress.unlinked = unlinked;
-        if counting != self.progress.counting {
-            self.progress.counting = counting;
-            self.report(ReplicationEvent::CountingChanged);
+        up_to_date.extend(disconnected.iter().map(|replica| replica.run_id.clone()));
+        up_to_date.sort_unstable();
+        up_to_date.dedup();
+        self.progress.disconnected = disconnected;
+        if up_to_date != self.progress.up_to_date {
+            self.progress.up_to_date = up_to_date;
+            self.report(ReplicationEvent::UpToDateSetChanged);
         }
     }
 
     /// Adds the replica that has just sent an acknowledgement to the up-to-date set, if it qualifies.
-    pub fn count_copy(&mut self, session: &Session) {
+    pub fn mark_up_to_date(&mut self, session: &Session) {
         let Some(link) = &session.replica else { return };
         let progress = &mut self.progress;
-        if link.run_id.is_empty() || !progress.counts(link) {
+        if link.run_id.is_empty() || !progress.is_up_to_date(link) {
             return;
         }
-        if let Err(place) = progress.counting.binary_search(&link.run_id) {
-            progress.counting.insert(place, link.run_id.clone());
-            self.report(ReplicationEvent::CountingChanged);
+        if let Err(index) = progress.up_to_date.binary_search(&link.run_id) {
+            progress.up_to_date.insert(index, link.run_id.clone());
+            self.report(ReplicationEvent::UpToDateSetChanged);
         }
     }
 
     /// Remembers a replica whose link has closed. It still has its data and is expected to reconnect.
-    pub fn unlink_copy(&mut self, session: &Session) {
+    pub fn record_disconnect(&mut self, session: &Session) {
         let Some(link) = &session.replica else { return };
         let progress = &mut self.progress;
-        if let Some(heard_us) = link.acknowledged_us.filter(|_| progress.counting.contains(&link.run_id)) {
-            let copy = Copy { run_id: link.run_id.clone(), acknowledged: link.acknowledged, heard_us };
-            progress.unlinked.retain(|other| other.run_id != copy.run_id);
-            progress.unlinked.push(copy);
+        if let Some(last_ack_us) = link.acknowledged_us.filter(|_| progress.up_to_date.contains(&link.run_id))
+        {
+            let replica = DisconnectedReplica {
+                run_id: link.run_id.clone(),
+                acknowledged: link.acknowledged,
+                last_ack_us,
+            };
+            progress.disconnected.retain(|other| other.run_id != replica.run_id);
+            progress.disconnected.push(replica);
         }
     }
 }
@@ -192,46 +211,46 @@ mod tests {
     use super::*;
     use crate::clock::Now;
     use crate::server::Core;
-    use crate::testing::{Host, Wire};
+    use crate::testing::{TestClient, TestServer};
 
     /// A primary whose clock the test controls.
-    struct Owner {
-        host: Host,
-        client: Wire,
+    struct Primary {
+        host: TestServer,
+        client: TestClient,
         now_us: u64,
     }
 
-    impl Owner {
+    impl Primary {
         fn new() -> Self {
-            let mut host = Host::alone();
+            let mut host = TestServer::standalone();
             let Core { keyspace, server, .. } = &mut host.core;
             server.begin_backlog(keyspace);
             // Run an hour ahead, so that ticks of the real timer have no effect.
             let (client, now_us) = (host.connect(), Now::read().monotonic_us + 3_600_000_000);
-            host.core.server.replication.progress.ticked_us = now_us;
-            let mut owner = Self { host, client, now_us };
-            owner.pass(100);
-            owner
+            host.core.server.replication.progress.last_tick_us = now_us;
+            let mut primary = Self { host, client, now_us };
+            primary.advance_ms(100);
+            primary
         }
 
         /// Connects a replica that has the complete stream.
-        fn connect(&mut self, run_id: &str) -> Wire {
+        fn connect(&mut self, run_id: &str) -> TestClient {
             let end = self.host.core.server.stream.log.end();
             self.connect_at(run_id, end)
         }
 
         /// Connects a replica that has the stream up to `offset`.
-        fn connect_at(&mut self, run_id: &str, offset: u64) -> Wire {
+        fn connect_at(&mut self, run_id: &str, offset: u64) -> TestClient {
             let mut wire = self.host.connect();
             let id = self.host.core.server.replication.history.id.clone();
             self.host.run(&mut wire, &format!("REPLCONF pycluster-run {run_id}"));
-            let answer = self.host.run(&mut wire, &format!("PSYNC {id} {}", offset + 1));
-            assert!(answer.starts_with("+CONTINUE"), "{answer}");
+            let reply = self.host.run(&mut wire, &format!("PSYNC {id} {}", offset + 1));
+            assert!(reply.starts_with("+CONTINUE"), "{reply}");
             self.acknowledge(&mut wire, offset);
             wire
         }
 
-        fn acknowledge(&mut self, wire: &mut Wire, offset: u64) {
+        fn acknowledge(&mut self, wire: &mut TestClient, offset: u64) {
             wire.send(&format!("REPLCONF ACK {offset}"));
             self.host.turn();
         }
@@ -242,55 +261,55 @@ mod tests {
             self.host.core.server.stream.log.end()
         }
 
-        fn pass(&mut self, milliseconds: u64) {
+        fn advance_ms(&mut self, milliseconds: u64) {
             for _ in 0..milliseconds / 100 {
                 self.now_us += 100_000;
                 self.host.core.server.now.monotonic_us = self.now_us;
                 let server = &mut self.host.core.server;
                 let (replication, clients, log) =
                     (&mut server.replication, &mut server.clients, &server.stream.log);
-                replication.note_progress(clients, log, server.config.hz, self.now_us);
+                replication.update_progress(clients, log, server.config.hz, self.now_us);
             }
         }
 
-        fn counting(&self) -> String {
-            String::from_utf8(self.host.core.server.replication.progress.counting().join(&b' ')).unwrap()
+        fn up_to_date(&self) -> String {
+            String::from_utf8(self.host.core.server.replication.progress.up_to_date().join(&b' ')).unwrap()
         }
 
-        fn has_news(&mut self) -> bool {
-            self.host.core.server.replication.take_events().contains(&ReplicationEvent::CountingChanged)
+        fn set_changed(&mut self) -> bool {
+            self.host.core.server.replication.take_events().contains(&ReplicationEvent::UpToDateSetChanged)
         }
     }
 
     #[test]
     fn replica_is_up_to_date_while_it_lags_at_most_one_second() {
-        let mut owner = Owner::new();
-        owner.write();
-        owner.pass(2_000);
-        let mut replica = owner.connect("r");
-        assert_eq!((owner.counting().as_str(), owner.has_news()), ("r", true));
-        let end = owner.write();
-        owner.pass(1_000);
-        assert_eq!((owner.counting().as_str(), owner.has_news()), ("r", false));
-        owner.pass(200);
-        assert_eq!((owner.counting().as_str(), owner.has_news()), ("", true));
+        let mut primary = Primary::new();
+        primary.write();
+        primary.advance_ms(2_000);
+        let mut replica = primary.connect("r");
+        assert_eq!((primary.up_to_date().as_str(), primary.set_changed()), ("r", true));
+        let end = primary.write();
+        primary.advance_ms(1_000);
+        assert_eq!((primary.up_to_date().as_str(), primary.set_changed()), ("r", false));
+        primary.advance_ms(200);
+        assert_eq!((primary.up_to_date().as_str(), primary.set_changed()), ("", true));
         assert_eq!(
             (
-                owner.host.core.server.good_replicas(),
-                owner.host.core.server.replication.acknowledgements(&owner.host.core.server.clients, 0)
+                primary.host.core.server.good_replicas(),
+                primary.host.core.server.replication.count_acknowledged(&primary.host.core.server.clients, 0)
             ),
             (0, 0)
         );
-        let info = owner.host.run(&mut owner.client, "INFO replication");
+        let info = primary.host.run(&mut primary.client, "INFO replication");
         assert!(info.contains("\r\nslave0_behind:seconds=0,bytes="), "{info}");
-        owner.acknowledge(&mut replica, end - 1);
-        assert_eq!(owner.counting(), "");
-        owner.acknowledge(&mut replica, end);
-        assert_eq!((owner.counting().as_str(), owner.has_news()), ("r", true));
+        primary.acknowledge(&mut replica, end - 1);
+        assert_eq!(primary.up_to_date(), "");
+        primary.acknowledge(&mut replica, end);
+        assert_eq!((primary.up_to_date().as_str(), primary.set_changed()), ("r", true));
         assert_eq!(
             (
-                owner.host.core.server.good_replicas(),
-                owner.host.core.server.replication.acknowledgements(&owner.host.core.server.clients, 0)
+                primary.host.core.server.good_replicas(),
+                primary.host.core.server.replication.count_acknowledged(&primary.host.core.server.clients, 0)
             ),
             (1, 1)
         );
@@ -298,59 +317,65 @@ mod tests {
 
     #[test]
     fn reconnecting_does_not_make_a_lagging_replica_up_to_date() {
-        let mut owner = Owner::new();
-        let replica = owner.connect("r");
-        owner.write();
+        let mut primary = Primary::new();
+        let replica = primary.connect("r");
+        primary.write();
         drop(replica);
-        owner.host.turn();
-        owner.pass(1_000);
-        assert_eq!((owner.counting().as_str(), owner.host.core.server.replication.replicas.len()), ("r", 0));
-        let _replica = owner.connect_at("r", 0);
-        owner.pass(200);
-        assert_eq!((owner.counting().as_str(), owner.host.core.server.replication.replicas.len()), ("", 1));
+        primary.host.turn();
+        primary.advance_ms(1_000);
+        assert_eq!(
+            (primary.up_to_date().as_str(), primary.host.core.server.replication.replicas.len()),
+            ("r", 0)
+        );
+        let _replica = primary.connect_at("r", 0);
+        primary.advance_ms(200);
+        assert_eq!(
+            (primary.up_to_date().as_str(), primary.host.core.server.replication.replicas.len()),
+            ("", 1)
+        );
     }
 
     #[test]
     fn silent_replica_is_not_up_to_date_even_without_writes() {
-        let mut owner = Owner::new();
-        let mut replica = owner.connect("r");
-        drop(owner.connect("gone"));
-        owner.host.turn();
-        assert_eq!(owner.counting(), "gone r");
-        owner.pass(2_000);
-        owner.acknowledge(&mut replica, 0);
-        owner.pass(1_500);
-        assert_eq!(owner.counting(), "r");
-        owner.pass(2_000);
-        assert_eq!(owner.counting(), "");
+        let mut primary = Primary::new();
+        let mut replica = primary.connect("r");
+        drop(primary.connect("gone"));
+        primary.host.turn();
+        assert_eq!(primary.up_to_date(), "gone r");
+        primary.advance_ms(2_000);
+        primary.acknowledge(&mut replica, 0);
+        primary.advance_ms(1_500);
+        assert_eq!(primary.up_to_date(), "r");
+        primary.advance_ms(2_000);
+        assert_eq!(primary.up_to_date(), "");
     }
 
     #[test]
     fn getack_is_sent_only_while_replicas_lack_data_and_is_not_itself_data() {
-        let mut owner = Owner::new();
-        let mut replica = owner.connect("r");
-        let questions = |owner: &mut Owner, replica: &mut Wire| {
-            owner.pass(1_000);
-            owner.host.turn();
+        let mut primary = Primary::new();
+        let mut replica = primary.connect("r");
+        let getack_count = |primary: &mut Primary, replica: &mut TestClient| {
+            primary.advance_ms(1_000);
+            primary.host.turn();
             replica.received().matches("GETACK").count()
         };
-        assert_eq!(questions(&mut owner, &mut replica), 0);
-        let end = owner.write();
-        assert_eq!(questions(&mut owner, &mut replica), 1);
-        assert!(owner.host.core.server.stream.log.end() > end);
-        assert_eq!(questions(&mut owner, &mut replica), 1);
-        owner.acknowledge(&mut replica, end);
-        assert_eq!(questions(&mut owner, &mut replica), 0);
-        assert_eq!(owner.counting(), "r");
+        assert_eq!(getack_count(&mut primary, &mut replica), 0);
+        let end = primary.write();
+        assert_eq!(getack_count(&mut primary, &mut replica), 1);
+        assert!(primary.host.core.server.stream.log.end() > end);
+        assert_eq!(getack_count(&mut primary, &mut replica), 1);
+        primary.acknowledge(&mut replica, end);
+        assert_eq!(getack_count(&mut primary, &mut replica), 0);
+        assert_eq!(primary.up_to_date(), "r");
     }
 
     #[test]
     fn stalled_primary_does_not_mark_its_replicas_as_lagging() {
-        let mut owner = Owner::new();
-        let _replica = owner.connect("r");
-        owner.write();
-        owner.now_us += 60_000_000;
-        owner.pass(500);
-        assert_eq!(owner.counting(), "r");
+        let mut primary = Primary::new();
+        let _replica = primary.connect("r");
+        primary.write();
+        primary.now_us += 60_000_000;
+        primary.advance_ms(500);
+        assert_eq!(primary.up_to_date(), "r");
     }
 }

@@ -1,12 +1,12 @@
 //! The replication state of a node.
 
-use super::copies::Copies;
+use super::backoff::FullSyncBackoff;
 use super::data_version::DataVersion;
 use super::history::History;
-use super::not_run::NotRun;
-use super::progress::Progress;
-use super::retries::Retries;
-use super::upstream::{LinkProblem, ReplicationEvent, Upstream};
+use super::in_sync_replicas::InSyncReplicas;
+use super::progress::ReplicaProgress;
+use super::unapplied_command::UnappliedCommand;
+use super::upstream::{LinkError, ReplicationEvent, Upstream};
 use super::waits::ReplicaWaits;
 use crate::clients::ClientKey;
 
@@ -19,51 +19,51 @@ pub struct Replication {
     /// The shard that `version` refers to. Empty if unknown or on a standalone node.
     pub data_shard: String,
     /// On a primary that keeps no stream: the value of the change counter when it stopped keeping one.
-    pub unrecorded_since: Option<u64>,
+    pub streamless_since_changes: Option<u64>,
     /// The data was loaded from files, and no primary has accepted it as a prefix of its history since.
     pub is_from_files: bool,
     /// This node's primary, or `None` if this node is a primary itself.
     pub upstream: Option<Upstream>,
     /// The reason why replication from the primary keeps failing.
-    pub link_problem: Option<LinkProblem>,
+    pub link_error: Option<LinkError>,
     /// The replicated command that has just failed, for the code that reads the primary's stream to pick up.
-    pub not_run: Option<NotRun>,
+    pub unapplied_command: Option<UnappliedCommand>,
     /// The database selected in the primary's stream.
     pub upstream_db: usize,
     /// This node's replicas.
     pub replicas: Vec<ClientKey>,
     /// Backoff for replicas whose full syncs have failed.
-    pub retries: Retries,
+    pub full_sync_backoff: FullSyncBackoff,
     /// Whether a replica may be waiting for a snapshot to start.
-    pub waiting: bool,
+    pub has_waiting_replicas: bool,
     /// Whether a backlog is kept for partial resyncs.
-    pub backlog: bool,
+    pub has_backlog: bool,
     /// Whether the stream is kept even without replicas, because writes need acknowledgements.
-    pub stream_kept: bool,
+    pub keeps_stream: bool,
     /// The final save has started. Nothing may be appended to the stream, because no file would contain it.
-    pub ended: bool,
+    pub is_stream_ended: bool,
     /// The state of a FAILOVER, as reported by INFO.
     pub failover_state: String,
     /// The stream offset up to which replicas have been scheduled for sending.
-    pub sent_to: u64,
+    pub notified_offset: u64,
     /// Whether replicas must be asked to acknowledge the current offset.
     pub acknowledgement_wanted: bool,
     /// Whether a replica has acknowledged more data or disconnected since the last check.
-    pub acknowledged: bool,
+    pub acks_changed: bool,
     /// Tracks which replicas are up to date.
-    pub progress: Progress,
+    pub progress: ReplicaProgress,
     /// The replicas whose acknowledgements confirm writes.
-    pub copies: Copies,
+    pub in_sync: InSyncReplicas,
     /// The stream offset at which `copies` was set. Earlier primaries may have confirmed everything up to it.
-    pub copies_since: u64,
+    pub in_sync_since_offset: u64,
     /// Clients blocked in WAIT or WAITAOF.
     pub waits: ReplicaWaits,
     /// When a replica last disconnected, in microseconds on the monotonic clock.
-    pub alone_since_us: u64,
+    pub no_replicas_since_us: u64,
     /// When replicas were last sent a PING, in microseconds on the monotonic clock.
-    pub pinged_us: u64,
+    pub last_ping_us: u64,
     /// When [`crate::server::Core::replication_tick`] last ran its once-per-second tasks.
-    pub second_us: u64,
+    pub last_second_tick_us: u64,
     /// The numbers of full syncs served, and of partial resyncs accepted and refused.
     pub full_syncs: u64,
     pub partial_syncs: u64,
@@ -80,29 +80,29 @@ impl Replication {
             history,
             version: DataVersion::default(),
             data_shard: String::new(),
-            unrecorded_since: Some(0),
+            streamless_since_changes: Some(0),
             is_from_files: false,
             upstream: None,
-            link_problem: None,
-            not_run: None,
+            link_error: None,
+            unapplied_command: None,
             upstream_db: 0,
             replicas: Vec::new(),
-            retries: Retries::default(),
-            waiting: false,
-            backlog: false,
-            stream_kept: false,
-            ended: false,
+            full_sync_backoff: FullSyncBackoff::default(),
+            has_waiting_replicas: false,
+            has_backlog: false,
+            keeps_stream: false,
+            is_stream_ended: false,
             failover_state: "no-failover".to_owned(),
-            sent_to: 0,
+            notified_offset: 0,
             acknowledgement_wanted: false,
-            acknowledged: false,
-            progress: Progress::default(),
-            copies: Copies::default(),
-            copies_since: 0,
+            acks_changed: false,
+            progress: ReplicaProgress::default(),
+            in_sync: InSyncReplicas::default(),
+            in_sync_since_offset: 0,
             waits: ReplicaWaits::default(),
-            alone_since_us: 0,
-            pinged_us: 0,
-            second_us: 0,
+            no_replicas_since_us: 0,
+            last_ping_us: 0,
+            last_second_tick_us: 0,
             full_syncs: 0,
             partial_syncs: 0,
             partial_syncs_refused: 0,

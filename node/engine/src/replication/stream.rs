@@ -2,13 +2,13 @@
 
 use std::ops::Range;
 
+use super::extended_commands::is_extended_command;
 use super::log::Log;
-use super::records::is_record;
 use super::tap::Tap;
 use crate::resp::Args;
 
 /// The command buffer is shrunk to this capacity after each flush.
-const GATHERED_KEPT_BYTES_MAX: usize = 64 << 10;
+const BUFFER_RETAINED_BYTES_MAX: usize = 64 << 10;
 
 /// The replication stream of this node.
 ///
@@ -26,14 +26,14 @@ pub struct Stream {
     selected: Option<usize>,
     /// Equal to `selected`, but `None` while there is a tap. Enables the fast path that writes straight to
     /// the log.
-    direct: Option<usize>,
+    fast_path_db: Option<usize>,
     /// Copies the commands for migrating slots.
     tap: Option<Box<Tap>>,
     /// The RESP-encoded effects of the running command.
-    gathered: Vec<u8>,
-    gathered_count: usize,
-    /// The ranges of `gathered` that hold commands that not every reader supports.
-    records: Vec<Range<usize>>,
+    buffer: Vec<u8>,
+    buffered_count: usize,
+    /// The ranges of `buffer` that hold commands that not every reader supports.
+    extended_ranges: Vec<Range<usize>>,
     depth: usize,
 }
 
@@ -67,18 +67,18 @@ impl Stream {
     }
 
     /// Forces a SELECT before the next command, for a reader that starts at the current offset.
-    pub fn forget_selected(&mut self) {
-        (self.selected, self.direct) = (None, None);
+    pub fn force_select(&mut self) {
+        (self.selected, self.fast_path_db) = (None, None);
     }
 
     /// Installs a tap, which sees all subsequent commands.
     pub fn open_tap(&mut self, tap: Tap) {
-        (self.tap, self.direct) = (Some(Box::new(tap)), None);
+        (self.tap, self.fast_path_db) = (Some(Box::new(tap)), None);
     }
 
     /// Removes the tap.
     pub fn close_tap(&mut self) {
-        (self.tap, self.direct) = (None, self.selected);
+        (self.tap, self.fast_path_db) = (None, self.selected);
     }
 
     /// Returns the tap, if one is installed.
@@ -95,7 +95,7 @@ impl Stream {
     /// the log yet.
     #[inline]
     pub fn added_bytes(&self) -> u64 {
-        self.log.end() + self.gathered.len() as u64
+        self.log.end() + self.buffer.len() as u64
     }
 
     /// Returns whether no command, transaction or script is running, so that the log contains every change.
@@ -111,47 +111,47 @@ impl Stream {
     }
 
     /// Adds a command that changed database `db`. Must be called between `begin` and `end`.
-    pub fn add<'a>(&mut self, db: usize, words: impl ExactSizeIterator<Item = &'a [u8]>) {
+    pub fn add<'a>(&mut self, db: usize, args: impl ExactSizeIterator<Item = &'a [u8]>) {
         self.select(db);
-        let start = self.gathered.len();
-        let mut words = words.peekable();
-        let is_record = words.peek().is_some_and(|name| is_record(name));
-        write_command(&mut self.gathered, words);
-        if is_record {
-            self.records.push(start..self.gathered.len());
+        let start = self.buffer.len();
+        let mut args = args.peekable();
+        let is_extended = args.peek().is_some_and(|name| is_extended_command(name));
+        write_command(&mut self.buffer, args);
+        if is_extended {
+            self.extended_ranges.push(start..self.buffer.len());
         }
-        self.added(start);
+        self.on_buffered(start);
     }
 
     /// Counts the command buffered at `start` and passes it to the tap.
-    fn added(&mut self, start: usize) {
-        self.gathered_count += 1;
+    fn on_buffered(&mut self, start: usize) {
+        self.buffered_count += 1;
         if let Some(tap) = &mut self.tap {
-            tap.note(&self.gathered[start..]);
+            tap.capture(&self.buffer[start..]);
         }
     }
 
     fn select(&mut self, db: usize) {
         if self.selected != Some(db) {
             self.selected = Some(db);
-            self.direct = self.selected.filter(|_| self.tap.is_none());
+            self.fast_path_db = self.selected.filter(|_| self.tap.is_none());
             let mut digits = itoa::Buffer::new();
-            write_command(&mut self.gathered, [b"SELECT", digits.format(db).as_bytes()].into_iter());
+            write_command(&mut self.buffer, [b"SELECT", digits.format(db).as_bytes()].into_iter());
         }
     }
 
     /// Adds the innermost running command verbatim, and ends it.
     #[inline]
     pub fn end_with(&mut self, db: usize, args: Args<'_>) {
-        if self.depth == 1 && self.gathered_count == 0 && self.direct == Some(db) {
+        if self.depth == 1 && self.buffered_count == 0 && self.fast_path_db == Some(db) {
             self.depth = 0;
             self.log.append_with(command_bytes_max(args), |out| write_args(out, args));
             return;
         }
         self.select(db);
-        let start = self.gathered.len();
-        write_args(&mut self.gathered, args);
-        self.added(start);
+        let start = self.buffer.len();
+        write_args(&mut self.buffer, args);
+        self.on_buffered(start);
         self.end();
     }
 
@@ -159,27 +159,27 @@ impl Stream {
     #[inline]
     pub fn end(&mut self) {
         self.depth -= 1;
-        if self.depth == 0 && self.gathered_count > 0 {
+        if self.depth == 0 && self.buffered_count > 0 {
             self.flush();
         }
     }
 
     fn flush(&mut self) {
-        let whole = self.gathered_count > 1;
-        if whole {
+        let needs_multi = self.buffered_count > 1;
+        if needs_multi {
             self.log.append(b"*1\r\n$5\r\nMULTI\r\n");
         }
         let start = self.log.end() as usize;
-        for place in self.records.drain(..) {
-            self.log.records.add((start + place.start) as u64..(start + place.end) as u64);
+        for range in self.extended_ranges.drain(..) {
+            self.log.extended_commands.add((start + range.start) as u64..(start + range.end) as u64);
         }
-        self.log.append(&self.gathered);
-        if whole {
+        self.log.append(&self.buffer);
+        if needs_multi {
             self.log.append(b"*1\r\n$4\r\nEXEC\r\n");
         }
-        self.gathered.clear();
-        self.gathered.shrink_to(GATHERED_KEPT_BYTES_MAX);
-        self.gathered_count = 0;
+        self.buffer.clear();
+        self.buffer.shrink_to(BUFFER_RETAINED_BYTES_MAX);
+        self.buffered_count = 0;
     }
 }
 
@@ -194,7 +194,7 @@ fn command_bytes_max(args: Args<'_>) -> usize {
 /// Encodes a command, reusing the bytes that the client sent if possible.
 #[inline]
 fn write_args(out: &mut Vec<u8>, args: Args<'_>) {
-    match args.as_sent() {
+    match args.raw_bytes() {
         Some(sent) => {
             write_number(out, b'*', args.len());
             write_number(out, b'$', args.get(0).len());
@@ -206,28 +206,28 @@ fn write_args(out: &mut Vec<u8>, args: Args<'_>) {
 }
 
 /// Encodes a command as a RESP array of bulk strings.
-pub fn write_command<'a>(out: &mut Vec<u8>, words: impl ExactSizeIterator<Item = &'a [u8]>) {
-    write_words_count(out, words.len());
-    words.for_each(|word| write_word(out, word));
+pub fn write_command<'a>(out: &mut Vec<u8>, args: impl ExactSizeIterator<Item = &'a [u8]>) {
+    write_array_header(out, args.len());
+    args.for_each(|arg| write_bulk(out, arg));
 }
 
 /// Encodes the array header of a command with `count` arguments.
 #[inline]
-pub fn write_words_count(out: &mut Vec<u8>, count: usize) {
+pub fn write_array_header(out: &mut Vec<u8>, count: usize) {
     write_number(out, b'*', count);
 }
 
 /// Encodes one argument as a bulk string.
 #[inline]
-pub fn write_word(out: &mut Vec<u8>, word: &[u8]) {
-    write_number(out, b'$', word.len());
-    out.extend_from_slice(word);
+pub fn write_bulk(out: &mut Vec<u8>, arg: &[u8]) {
+    write_number(out, b'$', arg.len());
+    out.extend_from_slice(arg);
     out.extend_from_slice(b"\r\n");
 }
 
 #[inline]
-fn write_number(out: &mut Vec<u8>, sign: u8, number: usize) {
-    out.push(sign);
+fn write_number(out: &mut Vec<u8>, type_byte: u8, number: usize) {
+    out.push(type_byte);
     out.extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
     out.extend_from_slice(b"\r\n");
 }
@@ -241,10 +241,10 @@ mod tests {
     }
 
     fn written(stream: &Stream) -> String {
-        let bytes = stream.log.pieces_from(stream.log.start()).collect::<Vec<_>>().concat();
+        let bytes = stream.log.chunks_from(stream.log.start()).collect::<Vec<_>>().concat();
         let text = String::from_utf8(bytes).unwrap();
-        let words = text.split("\r\n").filter(|line| !line.starts_with('$') && !line.is_empty());
-        words.map(|word| if word.starts_with('*') { ";" } else { word }).collect::<Vec<_>>().join(" ")
+        let args = text.split("\r\n").filter(|line| !line.starts_with('$') && !line.is_empty());
+        args.map(|arg| if arg.starts_with('*') { ";" } else { arg }).collect::<Vec<_>>().join(" ")
     }
 
     #[test]
@@ -271,7 +271,7 @@ mod tests {
         let mut stream = Stream::default();
         for (db, forget) in [(3, false), (3, false), (4, false), (4, true)] {
             if forget {
-                stream.forget_selected();
+                stream.force_select();
             }
             stream.begin();
             add(&mut stream, db, "DEL k");

@@ -3,19 +3,19 @@
 use std::sync::Arc;
 
 use super::stream::write_command;
-use crate::command_table::{CommandSpec, Registry, first_key_place};
+use crate::command_table::{CommandSpec, Registry, first_key_position};
 use crate::keyspace::Item;
 use crate::slot::{SlotSet, key_slot};
 
 /// A chunk of output for the target node.
 #[derive(Clone, Debug)]
-pub enum Piece {
+pub enum Chunk {
     Bytes(Vec<u8>),
     /// A large value, shared instead of copied.
     Shared(Arc<Vec<u8>>),
 }
 
-impl AsRef<[u8]> for Piece {
+impl AsRef<[u8]> for Chunk {
     fn as_ref(&self) -> &[u8] {
         match self {
             Self::Bytes(bytes) => bytes,
@@ -33,14 +33,14 @@ pub struct Tap {
     commands: &'static Registry,
     /// The slots whose changes are captured.
     pub slots: SlotSet,
-    /// Completed chunks of output, which precede `last`.
-    pieces: Vec<Piece>,
+    /// Completed chunks of output, which precede `current`.
+    chunks: Vec<Chunk>,
     /// The chunk that is being written.
-    pub last: Vec<u8>,
+    pub current: Vec<u8>,
     /// The total size of all chunks ever completed.
-    closed_bytes: u64,
-    /// The size of the chunks that are still in `pieces`.
-    pieces_bytes: u64,
+    finished_bytes: u64,
+    /// The size of the chunks that are still in `chunks`.
+    chunks_bytes: u64,
     /// Whether a FLUSHALL or FLUSHDB was seen, which affects more than these slots.
     pub is_flushed: bool,
 }
@@ -51,96 +51,96 @@ impl Tap {
         Self {
             commands,
             slots: SlotSet::default(),
-            pieces: Vec::new(),
-            last: Vec::new(),
-            closed_bytes: 0,
-            pieces_bytes: 0,
+            chunks: Vec::new(),
+            current: Vec::new(),
+            finished_bytes: 0,
+            chunks_bytes: 0,
             is_flushed: false,
         }
     }
 
     /// Returns the total number of bytes ever captured or written.
-    pub fn taken_bytes(&self) -> u64 {
-        self.closed_bytes + self.last.len() as u64
+    pub fn total_bytes(&self) -> u64 {
+        self.finished_bytes + self.current.len() as u64
     }
 
     /// Returns the number of bytes that [`Tap::take`] would return.
-    pub fn waiting_bytes(&self) -> u64 {
-        self.pieces_bytes + self.last.len() as u64
+    pub fn pending_bytes(&self) -> u64 {
+        self.chunks_bytes + self.current.len() as u64
     }
 
     /// Appends a command.
-    pub fn write(&mut self, words: &[&[u8]]) {
-        write_command(&mut self.last, words.iter().copied());
+    pub fn write(&mut self, args: &[&[u8]]) {
+        write_command(&mut self.current, args.iter().copied());
     }
 
     /// Appends shared bytes without copying them.
     pub fn share(&mut self, bytes: &Arc<Vec<u8>>) {
-        self.close_piece();
-        self.push(Piece::Shared(Arc::clone(bytes)));
+        self.finish_chunk();
+        self.push(Chunk::Shared(Arc::clone(bytes)));
     }
 
-    fn close_piece(&mut self) {
-        if !self.last.is_empty() {
-            let last = std::mem::take(&mut self.last);
-            self.push(Piece::Bytes(last));
+    fn finish_chunk(&mut self) {
+        if !self.current.is_empty() {
+            let current = std::mem::take(&mut self.current);
+            self.push(Chunk::Bytes(current));
         }
     }
 
-    fn push(&mut self, piece: Piece) {
-        let bytes = piece.as_ref().len() as u64;
-        self.closed_bytes += bytes;
-        self.pieces_bytes += bytes;
-        self.pieces.push(piece);
+    fn push(&mut self, chunk: Chunk) {
+        let bytes = chunk.as_ref().len() as u64;
+        self.finished_bytes += bytes;
+        self.chunks_bytes += bytes;
+        self.chunks.push(chunk);
     }
 
     /// Takes the output produced since the last call.
-    pub fn take(&mut self) -> Vec<Piece> {
-        self.close_piece();
-        self.pieces_bytes = 0;
-        std::mem::take(&mut self.pieces)
+    pub fn take(&mut self) -> Vec<Chunk> {
+        self.finish_chunk();
+        self.chunks_bytes = 0;
+        std::mem::take(&mut self.chunks)
     }
 
     /// Captures a stream command if its key is in one of the slots.
-    pub(super) fn note(&mut self, command: &[u8]) {
-        let mut words = Words(command);
-        let Some(name) = words.next() else { return };
+    pub(super) fn capture(&mut self, command: &[u8]) {
+        let mut args = RespArgs(command);
+        let Some(name) = args.next() else { return };
         let Some(entry) = self.commands.find(name) else { return };
         if entry.spec.name == "echo" {
             // An ECHO may carry the memcached metadata of a key.
-            let key = words.next().and_then(Item::read_record).map(|(_, key)| key);
+            let key = args.next().and_then(Item::decode_record).map(|(_, key)| key);
             if key.is_some_and(|key| self.slots.contains(key_slot(key))) {
-                self.last.extend_from_slice(command);
+                self.current.extend_from_slice(command);
             }
             return;
         }
         let spec = match entry.spec.subcommands_count {
             0 => Some(entry.spec),
-            _ => Words(command)
+            _ => RespArgs(command)
                 .nth(1)
                 .and_then(|name| self.commands.find_subcommand(entry, name))
                 .map(|e| e.spec),
         };
         let Some(spec) = spec else { return };
         // All keys of a command are in one slot. Commands without keys affect the whole node.
-        let Some(key) = first_key_place(spec).and_then(|index| Words(command).nth(index)) else {
-            self.is_flushed |= removes_everything(spec);
+        let Some(key) = first_key_position(spec).and_then(|index| RespArgs(command).nth(index)) else {
+            self.is_flushed |= is_flush(spec);
             return;
         };
         if self.slots.contains(key_slot(key)) {
-            self.last.extend_from_slice(command);
+            self.current.extend_from_slice(command);
         }
     }
 }
 
-fn removes_everything(spec: &CommandSpec) -> bool {
+fn is_flush(spec: &CommandSpec) -> bool {
     matches!(spec.name, "flushall" | "flushdb")
 }
 
 /// An iterator over the arguments of a complete RESP-encoded command.
-struct Words<'a>(&'a [u8]);
+struct RespArgs<'a>(&'a [u8]);
 
-impl<'a> Iterator for Words<'a> {
+impl<'a> Iterator for RespArgs<'a> {
     type Item = &'a [u8];
 
     fn next(&mut self) -> Option<&'a [u8]> {
@@ -151,9 +151,9 @@ impl<'a> Iterator for Words<'a> {
         let rest = self.0.strip_prefix(b"$")?;
         let end = memchr::memchr(b'\r', rest)?;
         let length = rest[..end].iter().fold(0, |length, digit| 10 * length + usize::from(digit - b'0'));
-        let word = rest.get(end + 2..end + 2 + length)?;
+        let arg = rest.get(end + 2..end + 2 + length)?;
         self.0 = rest.get(end + 4 + length..)?;
-        Some(word)
+        Some(arg)
     }
 }
 
@@ -179,10 +179,10 @@ mod tests {
         stream.end();
     }
 
-    fn taken(stream: &mut Stream) -> String {
-        let pieces = stream.tap_mut().map(Tap::take).unwrap_or_default();
-        let bytes = pieces.iter().map(AsRef::as_ref).collect::<Vec<_>>().concat();
-        Words(&bytes).map(|word| String::from_utf8_lossy(word).into_owned()).collect::<Vec<_>>().join(" ")
+    fn captured(stream: &mut Stream) -> String {
+        let chunks = stream.tap_mut().map(Tap::take).unwrap_or_default();
+        let bytes = chunks.iter().map(AsRef::as_ref).collect::<Vec<_>>().concat();
+        RespArgs(&bytes).map(|arg| String::from_utf8_lossy(arg).into_owned()).collect::<Vec<_>>().join(" ")
     }
 
     #[test]
@@ -193,11 +193,11 @@ mod tests {
         {
             add(&mut stream, line);
         }
-        assert_eq!(taken(&mut stream), "SET a 1 XGROUP CREATE a g 0");
+        assert_eq!(captured(&mut stream), "SET a 1 XGROUP CREATE a g 0");
         for line in ["BITOP NOT a a", "MSETEX 1 b v PXAT 1", "MSETEX 1 a v PXAT 1", "FUNCTION LOAD x"] {
             add(&mut stream, line);
         }
-        assert_eq!(taken(&mut stream), "BITOP NOT a a MSETEX 1 a v PXAT 1");
+        assert_eq!(captured(&mut stream), "BITOP NOT a a MSETEX 1 a v PXAT 1");
         assert!(!stream.tap_mut().unwrap().is_flushed);
         add(&mut stream, "FLUSHALL");
         assert!(stream.tap_mut().unwrap().is_flushed);
@@ -211,16 +211,17 @@ mod tests {
                 add(stream, line);
             }
         }
-        let bytes = |stream: &Stream| stream.log.pieces_from(0).collect::<Vec<_>>().concat();
+        let bytes = |stream: &Stream| stream.log.chunks_from(0).collect::<Vec<_>>().concat();
         assert_eq!(bytes(&plain), bytes(&tapped));
-        assert_eq!(taken(&mut tapped), "SET a 1 DEL a");
+        assert_eq!(captured(&mut tapped), "SET a 1 DEL a");
     }
 
     #[test]
     fn every_keyed_write_command_has_a_fixed_first_key_index() {
         let writes = registry().all().filter(|spec| spec.flags.contains(Flags::WRITE));
-        let lost = writes.filter(|spec| !spec.key_specs.is_empty() && first_key_place(spec).is_none());
+        let without_index =
+            writes.filter(|spec| !spec.key_specs.is_empty() && first_key_position(spec).is_none());
         // XREADGROUP is replicated as other commands.
-        assert_eq!(lost.map(|spec| spec.name).collect::<Vec<_>>(), ["xreadgroup"]);
+        assert_eq!(without_index.map(|spec| spec.name).collect::<Vec<_>>(), ["xreadgroup"]);
     }
 }

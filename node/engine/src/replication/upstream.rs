@@ -35,17 +35,17 @@ pub struct Upstream {
     /// The client that represents the link, while connected.
     pub client: Option<ClientKey>,
     /// When data was last received from the primary, in microseconds on the monotonic clock.
-    pub heard_us: u64,
+    pub last_received_us: u64,
     /// When the link went down, if it was ever up.
     pub down_since_us: Option<u64>,
     /// Whether the primary has requested an acknowledgement.
-    pub is_asked: bool,
+    pub ack_requested: bool,
     /// Executed commands that are not in the log yet. A transaction is appended only when it is complete.
-    pub ran: Vec<u8>,
+    pub executed_bytes: Vec<u8>,
     /// The full sync in progress.
     pub sync: Option<Box<FullSync>>,
     /// The reason for closing the link, if this node closes it.
-    pub reason: Option<String>,
+    pub close_reason: Option<String>,
 }
 
 impl Upstream {
@@ -56,19 +56,19 @@ impl Upstream {
             port,
             link: LinkState::Down,
             client: None,
-            heard_us: now_us,
+            last_received_us: now_us,
             down_since_us: None,
-            is_asked: false,
-            ran: Vec::new(),
+            ack_requested: false,
+            executed_bytes: Vec::new(),
             sync: None,
-            reason: None,
+            close_reason: None,
         }
     }
 }
 
 /// The reason why replication from the primary keeps failing.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LinkProblem {
+pub struct LinkError {
     pub text: String,
     /// When the failures started, in microseconds on the monotonic clock.
     pub since_us: u64,
@@ -76,12 +76,12 @@ pub struct LinkProblem {
 
 impl Replication {
     /// Sets the link error reported by INFO. An empty string clears it.
-    pub fn set_link_problem(&mut self, problem: &str, now_us: u64) {
-        let known = self.link_problem.take();
-        let since_us = known.map_or(now_us, |known| known.since_us);
+    pub fn set_link_error(&mut self, error: &str, now_us: u64) {
+        let previous = self.link_error.take();
+        let since_us = previous.map_or(now_us, |previous| previous.since_us);
         // The text may come from the primary, and must not break INFO's line format.
-        let text = problem.replace(|character: char| character.is_control(), " ");
-        self.link_problem = (!text.is_empty()).then_some(LinkProblem { text, since_us });
+        let text = error.replace(|character: char| character.is_control(), " ");
+        self.link_error = (!text.is_empty()).then_some(LinkError { text, since_us });
     }
 
     /// Returns the database selected in the primary's stream.
@@ -96,7 +96,7 @@ impl Replication {
         let Some(upstream) = &mut self.upstream else { return };
         let Some(key) = upstream.client.take() else { return };
         if let Some(sync) = upstream.sync.take() {
-            sync.abandon();
+            sync.abort();
         }
         if let Some(client) = clients.get_mut(key) {
             self.upstream_db = client.session.db;
@@ -105,7 +105,7 @@ impl Replication {
     }
 
     /// Records that the link to the primary has closed, and reports it to Python.
-    pub fn forget_upstream(&mut self, session: &Session, now_us: u64) {
+    pub fn on_upstream_closed(&mut self, session: &Session, now_us: u64) {
         let Some(upstream) = &mut self.upstream else { return };
         if upstream.client != Some(session.key) {
             return;
@@ -114,11 +114,12 @@ impl Replication {
         upstream.link = LinkState::Down;
         upstream.down_since_us = Some(now_us);
         if let Some(sync) = upstream.sync.take() {
-            sync.abandon();
+            sync.abort();
         } else {
             self.upstream_db = session.db;
         }
-        let reason = upstream.reason.take().unwrap_or_else(|| "the primary closed the connection".to_owned());
+        let reason =
+            upstream.close_reason.take().unwrap_or_else(|| "the primary closed the connection".to_owned());
         self.report(ReplicationEvent::LinkDown(reason));
     }
 }
@@ -144,13 +145,13 @@ pub enum ReplicationEvent {
     /// The link to the primary went down, for the given reason.
     LinkDown(String),
     /// A command or snapshot from the primary can't be applied on this node, so the link is closed.
-    NotRun(String),
+    ApplyFailed(String),
     /// A full sync has finished.
     Synced,
     /// This node becomes the primary, because the old primary has switched over to it.
     Promoted,
     /// The set of up-to-date replicas has changed.
-    CountingChanged,
+    UpToDateSetChanged,
     /// The target of a slot export has caught up or fallen behind, or the export has ended.
     ExportChanged,
 }

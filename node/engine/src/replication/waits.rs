@@ -1,8 +1,8 @@
 //! WAIT and WAITAOF: clients blocked until their writes are acknowledged by replicas or fsynced.
 
 use super::Replication;
-use crate::changes::{Release, UNBLOCKED};
-use crate::clients::{ClientKey, Clients, Session, SessionFlags, UnwaitedWrites, Waiting};
+use crate::changes::{UNBLOCKED, UnblockReason};
+use crate::clients::{ClientKey, Clients, Session, SessionFlags, UnconfirmedWrites, Waiting};
 use crate::resp::Reply;
 
 /// The error for a WAITAOF that requires a local fsync while the AOF is disabled.
@@ -17,14 +17,14 @@ const WRITES_LOST: &str =
 pub struct ReplicaWait {
     client: ClientKey,
     /// The required number of replicas, which must acknowledge the stream up to `offset`.
-    wanted: i64,
+    required_replicas: i64,
     offset: u64,
     /// `Some` for WAITAOF, which waits for fsyncs. True if a local fsync is required too.
     on_disk: Option<bool>,
     /// The deadline in microseconds on the monotonic clock, or `None` to wait forever.
     deadline_us: Option<u64>,
     /// Set if the wait was ended early, for example by CLIENT UNBLOCK.
-    released: Option<Release>,
+    released: Option<UnblockReason>,
 }
 
 /// All pending waits. Each blocks its connection, so there is at most one per client.
@@ -63,40 +63,53 @@ impl ReplicaWaits {
 /// The progress of a wait: whether the local AOF is durable up to its offset, and how many replicas have
 /// reached it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Reached {
-    pub here: bool,
+pub struct WaitProgress {
+    pub is_local_durable: bool,
     pub replicas: usize,
 }
 
 impl ReplicaWait {
     /// Creates a wait for the last write of the client whose command is running.
-    pub fn new(session: &Session, wanted: i64, on_disk: Option<bool>, deadline_us: Option<u64>) -> Self {
-        Self { client: session.key, wanted, offset: session.written_to, on_disk, deadline_us, released: None }
+    pub fn new(
+        session: &Session,
+        required_replicas: i64,
+        on_disk: Option<bool>,
+        deadline_us: Option<u64>,
+    ) -> Self {
+        Self {
+            client: session.key,
+            required_replicas,
+            offset: session.write_offset,
+            on_disk,
+            deadline_us,
+            released: None,
+        }
     }
 
-    fn is_met(&self, reached: Reached) -> bool {
-        reached.replicas as i64 >= self.wanted && (self.on_disk != Some(true) || reached.here)
+    fn is_satisfied(&self, progress: WaitProgress) -> bool {
+        progress.replicas as i64 >= self.required_replicas
+            && (self.on_disk != Some(true) || progress.is_local_durable)
     }
 
     /// Records that the client's writes are replicated, if the wait was satisfied by at least one replica.
-    pub fn finish(&self, session: &mut Session, reached: Reached) {
-        if reached.replicas > 0 && self.is_met(reached) {
-            session.unwaited_writes = UnwaitedWrites::None;
+    pub fn finish(&self, session: &mut Session, progress: WaitProgress) {
+        if progress.replicas > 0 && self.is_satisfied(progress) {
+            session.unconfirmed_writes = UnconfirmedWrites::None;
         }
     }
 
     /// Writes the reply of a finished wait.
-    pub fn answer(&self, reply: &mut Reply, reached: Reached) {
+    pub fn write_reply(&self, reply: &mut Reply, progress: WaitProgress) {
         match self.released {
-            Some(Release::Error) => return reply.error(UNBLOCKED),
-            Some(Release::AofOff) => return reply.error(NO_AOF),
+            Some(UnblockReason::Error) => return reply.error(UNBLOCKED),
+            Some(UnblockReason::AofOff) => return reply.error(NO_AOF),
             _ => {}
         }
         if self.on_disk.is_some() {
             reply.array(2);
-            reply.integer(i64::from(reached.here));
+            reply.integer(i64::from(progress.is_local_durable));
         }
-        reply.integer(reached.replicas as i64);
+        reply.integer(progress.replicas as i64);
     }
 }
 
@@ -111,14 +124,14 @@ impl Replication {
         wait: ReplicaWait,
         synced: Option<u64>,
     ) {
-        if session.unwaited_writes == UnwaitedWrites::Lost {
-            session.unwaited_writes = UnwaitedWrites::None;
+        if session.unconfirmed_writes == UnconfirmedWrites::Lost {
+            session.unconfirmed_writes = UnconfirmedWrites::None;
             return reply.error(WRITES_LOST);
         }
-        let reached = self.reached(clients, &wait, synced);
-        if wait.is_met(reached) || session.flags.contains(SessionFlags::IN_EXEC) {
-            wait.finish(session, reached);
-            wait.answer(reply, reached);
+        let progress = self.progress(clients, &wait, synced);
+        if wait.is_satisfied(progress) || session.flags.contains(SessionFlags::IN_EXEC) {
+            wait.finish(session, progress);
+            wait.write_reply(reply, progress);
             return;
         }
         session.waiting = Waiting::Replicas;
@@ -128,12 +141,12 @@ impl Replication {
 
     /// Returns the progress of a wait. `synced` is the offset up to which the AOF is durable, or `None` if
     /// the AOF is not loadable.
-    fn reached(&self, clients: &Clients, wait: &ReplicaWait, synced: Option<u64>) -> Reached {
+    fn progress(&self, clients: &Clients, wait: &ReplicaWait, synced: Option<u64>) -> WaitProgress {
         if wait.on_disk.is_some() {
-            let here = synced.is_some_and(|synced| synced >= wait.offset);
-            Reached { here, replicas: self.syncs(clients, wait.offset) }
+            let is_local_durable = synced.is_some_and(|synced| synced >= wait.offset);
+            WaitProgress { is_local_durable, replicas: self.count_fsynced(clients, wait.offset) }
         } else {
-            Reached { here: false, replicas: self.acknowledgements(clients, wait.offset) }
+            WaitProgress { is_local_durable: false, replicas: self.count_acknowledged(clients, wait.offset) }
         }
     }
 
@@ -143,16 +156,16 @@ impl Replication {
         clients: &Clients,
         synced: Option<u64>,
         now_us: u64,
-    ) -> Vec<(ClientKey, ReplicaWait, Reached)> {
+    ) -> Vec<(ClientKey, ReplicaWait, WaitProgress)> {
         let mut ended = Vec::new();
         let waits = std::mem::take(&mut self.waits.0);
         for wait in waits {
-            let reached = self.reached(clients, &wait, synced);
+            let progress = self.progress(clients, &wait, synced);
             if wait.released.is_some()
-                || wait.is_met(reached)
+                || wait.is_satisfied(progress)
                 || wait.deadline_us.is_some_and(|deadline_us| deadline_us <= now_us)
             {
-                ended.push((wait.client, wait, reached));
+                ended.push((wait.client, wait, progress));
             } else {
                 self.waits.0.push(wait);
             }
@@ -162,23 +175,23 @@ impl Replication {
 
     /// Ends the wait of the client with this id (CLIENT UNBLOCK). Returns whether it was blocked in WAIT or
     /// WAITAOF.
-    pub fn release_wait(&mut self, clients: &Clients, id: u64, release: Release) -> bool {
+    pub fn release_wait(&mut self, clients: &Clients, id: u64, release: UnblockReason) -> bool {
         let is_client = |key: ClientKey| clients.get(key).is_some_and(|client| client.session.id == id);
         let mut waits = self.waits.0.iter_mut();
         let Some(wait) = waits.find(|wait| wait.released.is_none() && is_client(wait.client)) else {
             return false;
         };
         wait.released = Some(release);
-        self.acknowledged = true;
+        self.acks_changed = true;
         true
     }
 
     /// Ends the waits for a local fsync, because the AOF has been disabled.
     pub fn release_aof_waits(&mut self) {
         for wait in self.waits.0.iter_mut().filter(|wait| wait.on_disk == Some(true)) {
-            wait.released = Some(Release::AofOff);
+            wait.released = Some(UnblockReason::AofOff);
         }
-        self.acknowledged = true;
+        self.acks_changed = true;
     }
 
     /// Removes all waits and returns their clients.

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 /// Truncates a client's string at its first NUL, as Redis's C string handling does.
-pub fn until_nul(words: &[u8]) -> &[u8] {
-    memchr::memchr(0, words).map_or(words, |end| &words[..end])
+pub fn until_nul(text: &[u8]) -> &[u8] {
+    memchr::memchr(0, text).map_or(text, |end| &text[..end])
 }
 
 /// One argument: either a range of the input buffer or a separate allocation.
@@ -74,7 +74,7 @@ impl<'a> Args<'a> {
     /// Returns the raw RESP bytes from the first argument to the end of the last. Returns `None` unless they
     /// are consecutive bulk strings in the input buffer.
     #[inline]
-    pub fn as_sent(&self) -> Option<&'a [u8]> {
+    pub fn raw_bytes(&self) -> Option<&'a [u8]> {
         let (first, others) = self.args.split_first()?;
         let mut end = first.start as usize + first.length as usize;
         for arg in others {
@@ -87,8 +87,8 @@ impl<'a> Args<'a> {
         let sent = self.buffer.get(first.start as usize..end)?;
         // The gaps alone prove nothing: the arguments of a text line could be the same distance apart.
         let is_array = others.is_empty() || sent[first.length as usize..].starts_with(b"\r\n$");
-        let is_whole = self.args.iter().all(|arg| arg.owned.is_none());
-        (is_array && is_whole).then_some(sent)
+        let is_all_in_buffer = self.args.iter().all(|arg| arg.owned.is_none());
+        (is_array && is_all_in_buffer).then_some(sent)
     }
 
     /// Returns the command's size when encoded as an array of bulk strings.
@@ -101,7 +101,7 @@ impl<'a> Args<'a> {
     /// Returns false if the command is certainly smaller than `bytes`. Otherwise [`Args::wire_bytes`] gives
     /// the exact size.
     #[inline]
-    pub fn may_take(&self, bytes: u64) -> bool {
+    pub fn may_reach_size(&self, bytes: u64) -> bool {
         self.buffer.len() as u64 >= bytes || self.args.iter().any(|arg| arg.owned.is_some())
     }
 
@@ -120,14 +120,14 @@ impl<'a> Args<'a> {
     /// Returns the first `count` arguments, with argument 1 replaced by `key`.
     pub fn with_key(&self, key: Vec<u8>, count: usize) -> Vec<Arg> {
         let mut args = self.first(count).args.to_vec();
-        if let Some(place) = args.get_mut(1) {
-            *place = Arg::from(key);
+        if let Some(arg) = args.get_mut(1) {
+            *arg = Arg::from(key);
         }
         args
     }
 
     /// Returns a view of other arguments that refer to the same buffer.
-    pub fn replaced<'b>(&self, args: &'b [Arg]) -> Args<'b>
+    pub fn with_args<'b>(&self, args: &'b [Arg]) -> Args<'b>
     where
         'a: 'b,
     {

@@ -5,7 +5,7 @@ use std::sync::OnceLock;
 use crate::long_double::LongDouble;
 
 /// Integral values up to this magnitude, half of `i64::MAX`, are formatted as integers.
-const WHOLE_MAX: f64 = (i64::MAX / 2) as f64;
+const INTEGER_MAX: f64 = (i64::MAX / 2) as f64;
 
 /// Redis rejects longer strings as numbers.
 const TEXT_BYTES_MAX: usize = 5 * 1024 - 1;
@@ -20,28 +20,28 @@ pub fn parse_double(text: &[u8]) -> Option<f64> {
 /// Like [`parse_double`], but rejects numbers that overflow or underflow a double.
 pub fn parse_score(text: &[u8]) -> Option<f64> {
     let value = parse_double(text)?;
-    let is_word = || text.iter().any(|byte| matches!(byte, b'n' | b'N'));
+    let is_inf_literal = || text.iter().any(|byte| matches!(byte, b'n' | b'N'));
     let has_digit = || {
         let mantissa = text.split(|byte| matches!(byte, b'e' | b'E')).next().unwrap_or(text);
         mantissa.iter().any(|byte| matches!(byte, b'1'..=b'9'))
     };
-    let is_out_of_range = (value.is_infinite() && !is_word()) || (value == 0.0 && has_digit());
+    let is_out_of_range = (value.is_infinite() && !is_inf_literal()) || (value == 0.0 && has_digit());
     (!is_out_of_range).then_some(value)
 }
 
-/// Converts a double to an integer if it is integral and its magnitude is at most `WHOLE_MAX`. Negative zero
+/// Converts a double to an integer if it is integral and its magnitude is at most `INTEGER_MAX`. Negative zero
 /// becomes 0.
 #[inline]
-pub fn whole_number(value: f64) -> Option<i64> {
-    (value.abs() <= WHOLE_MAX && value as i64 as f64 == value).then_some(value as i64)
+pub fn as_integer(value: f64) -> Option<i64> {
+    (value.abs() <= INTEGER_MAX && value as i64 as f64 == value).then_some(value as i64)
 }
 
 /// Appends a double. An integral value is written as an integer, any other in the shortest (or nearly
 /// shortest) form that round-trips.
 pub fn push_double(out: &mut Vec<u8>, value: f64) {
-    match whole_number(value) {
-        Some(whole) if value != 0.0 => {
-            out.extend_from_slice(itoa::Buffer::new().format(whole).as_bytes());
+    match as_integer(value) {
+        Some(integer) if value != 0.0 => {
+            out.extend_from_slice(itoa::Buffer::new().format(integer).as_bytes());
         }
         _ => push_shortest(out, value),
     }
@@ -176,12 +176,12 @@ impl Decimal {
     fn generate(&mut self, value: u64, lower: u64, upper: u64, point: u32) {
         let (to_value, mut width) = (upper - value, upper - lower);
         let one = 1u64 << point;
-        let (mut whole, mut rest) = (upper >> point, upper & (one - 1));
+        let (mut integer, mut rest) = (upper >> point, upper & (one - 1));
         let mut unit = 1_000_000_000u64;
         for left in (0..10).rev() {
-            self.push_digit((whole / unit) as u8);
-            whole %= unit;
-            let remainder = (whole << point) + rest;
+            self.push_digit((integer / unit) as u8);
+            integer %= unit;
+            let remainder = (integer << point) + rest;
             if remainder <= width {
                 self.exponent += left;
                 return self.round(width, remainder, unit << point, to_value);
@@ -231,14 +231,14 @@ impl Decimal {
             out.extend_from_slice(digits);
             out.resize(out.len() + self.exponent as usize, b'0');
         } else if self.exponent < 0 && (self.exponent > -7 || magnitude.abs() < 4) {
-            let whole = count + self.exponent;
-            if whole > 0 {
-                out.extend_from_slice(&digits[..whole as usize]);
+            let integer = count + self.exponent;
+            if integer > 0 {
+                out.extend_from_slice(&digits[..integer as usize]);
                 out.push(b'.');
-                out.extend_from_slice(&digits[whole as usize..]);
+                out.extend_from_slice(&digits[integer as usize..]);
             } else {
                 out.extend_from_slice(b"0.");
-                out.resize(out.len() + whole.unsigned_abs() as usize, b'0');
+                out.resize(out.len() + integer.unsigned_abs() as usize, b'0');
                 out.extend_from_slice(digits);
             }
         } else {

@@ -4,53 +4,53 @@
 ///
 /// Double quotes support `\n \r \t \b \a \xHH` and `\c` for any other character c; single quotes support only
 /// `\'`. Quotes may start and end in the middle of an argument.
-pub fn split_words(line: &[u8]) -> Option<Vec<Vec<u8>>> {
-    let mut words = Vec::new();
+pub fn split_args(line: &[u8]) -> Option<Vec<Vec<u8>>> {
+    let mut args = Vec::new();
     let mut rest = line;
     while let Some(start) = rest.iter().position(|byte| !is_space(*byte)) {
-        let (word, length) = next_word(&rest[start..])?;
-        words.push(word);
+        let (arg, length) = next_arg(&rest[start..])?;
+        args.push(arg);
         rest = &rest[start + length..];
     }
-    Some(words)
+    Some(args)
 }
 
 /// Parses the argument at the start of `text`, and returns it with the number of bytes consumed.
-fn next_word(text: &[u8]) -> Option<(Vec<u8>, usize)> {
-    let mut word = Vec::new();
+fn next_arg(text: &[u8]) -> Option<(Vec<u8>, usize)> {
+    let mut arg = Vec::new();
     let mut at = 0;
     // Vertical tab and form feed are skipped between arguments but do not end one.
     while at < text.len() && !matches!(text[at], b' ' | b'\t' | b'\n' | b'\r') {
         match text[at] {
-            quote @ (b'"' | b'\'') => at += 1 + unquote(&text[at + 1..], quote, &mut word)?,
+            quote @ (b'"' | b'\'') => at += 1 + unquote(&text[at + 1..], quote, &mut arg)?,
             byte => {
-                word.push(byte);
+                arg.push(byte);
                 at += 1;
             }
         }
     }
-    Some((word, at))
+    Some((arg, at))
 }
 
 /// Appends the unescaped text up to the closing quote. Returns the number of bytes consumed, including that
 /// quote.
-fn unquote(text: &[u8], quote: u8, word: &mut Vec<u8>) -> Option<usize> {
+fn unquote(text: &[u8], quote: u8, arg: &mut Vec<u8>) -> Option<usize> {
     let mut at = 0;
     loop {
         match (text.get(at)?, text.get(at + 1)) {
             (byte, _) if *byte == quote => return Some(at + 1),
             (b'\\', Some(b'x')) if quote == b'"' => match (hex(text.get(at + 2)), hex(text.get(at + 3))) {
                 (Some(high), Some(low)) => {
-                    word.push(high << 4 | low);
+                    arg.push(high << 4 | low);
                     at += 4;
                 }
                 _ => {
-                    word.push(b'x');
+                    arg.push(b'x');
                     at += 2;
                 }
             },
             (b'\\', Some(escaped)) if quote == b'"' => {
-                word.push(match escaped {
+                arg.push(match escaped {
                     b'n' => b'\n',
                     b'r' => b'\r',
                     b't' => b'\t',
@@ -61,11 +61,11 @@ fn unquote(text: &[u8], quote: u8, word: &mut Vec<u8>) -> Option<usize> {
                 at += 2;
             }
             (b'\\', Some(b'\'')) if quote == b'\'' => {
-                word.push(b'\'');
+                arg.push(b'\'');
                 at += 2;
             }
             (byte, _) => {
-                word.push(*byte);
+                arg.push(*byte);
                 at += 1;
             }
         }
@@ -85,28 +85,28 @@ fn is_space(byte: u8) -> bool {
 mod tests {
     use super::*;
 
-    fn words(line: &str) -> Option<Vec<String>> {
-        split_words(line.as_bytes())
-            .map(|words| words.into_iter().map(|word| String::from_utf8_lossy(&word).into_owned()).collect())
+    fn args(line: &str) -> Option<Vec<String>> {
+        split_args(line.as_bytes())
+            .map(|args| args.into_iter().map(|arg| String::from_utf8_lossy(&arg).into_owned()).collect())
     }
 
     #[test]
     fn arguments_are_split_at_whitespace_outside_quotes() {
         assert_eq!(
-            words("  SET  key \"a b\"\t'c d' "),
+            args("  SET  key \"a b\"\t'c d' "),
             Some(vec!["SET".into(), "key".into(), "a b".into(), "c d".into()])
         );
-        assert_eq!(words(r#"x "\x41\n\"" 'it\'s'"#), Some(vec!["x".into(), "A\n\"".into(), "it's".into()]));
-        assert_eq!(words(""), Some(vec![]));
-        assert_eq!(words("a\"\" \"\""), Some(vec!["a".into(), String::new()]));
-        assert_eq!(words("\"a\"b'c d'e"), Some(vec!["abc de".into()]));
-        assert_eq!(words(" \x0b a\x0bb \x0c"), Some(vec!["a\x0bb".into()]));
+        assert_eq!(args(r#"x "\x41\n\"" 'it\'s'"#), Some(vec!["x".into(), "A\n\"".into(), "it's".into()]));
+        assert_eq!(args(""), Some(vec![]));
+        assert_eq!(args("a\"\" \"\""), Some(vec!["a".into(), String::new()]));
+        assert_eq!(args("\"a\"b'c d'e"), Some(vec!["abc de".into()]));
+        assert_eq!(args(" \x0b a\x0bb \x0c"), Some(vec!["a\x0bb".into()]));
     }
 
     #[test]
     fn unbalanced_quotes_are_rejected() {
         for line in ["\"abc", "'abc", "a\"", "'a'b'", "\"abc\\"] {
-            assert_eq!(words(line), None, "{line}");
+            assert_eq!(args(line), None, "{line}");
         }
     }
 }

@@ -9,7 +9,7 @@ pub(super) const LINE_BYTES_MAX: usize = 64 << 10;
 /// Handles input that is not the expected bulk string header. The error is returned only once the line is
 /// complete, so that no part of it stays unread.
 #[cold]
-pub(super) fn no_bulk_header(bytes: &[u8]) -> Result<Option<(u64, usize)>, ProtocolError> {
+pub(super) fn unexpected_bulk_header(bytes: &[u8]) -> Result<Option<(u64, usize)>, ProtocolError> {
     match memchr::memchr(b'\r', bytes) {
         Some(end) if end > LINE_BYTES_MAX => Err(ProtocolError::text(BULK_COUNT_TOO_LONG)),
         Some(end) if end + 1 < bytes.len() => {

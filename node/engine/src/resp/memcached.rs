@@ -34,7 +34,7 @@ pub fn advance(parser: &mut Parser, bytes: &[u8], limits: &RequestLimits) -> Res
             return Err(other_protocol(bytes));
         }
         let Some(line) = parser.take_line(bytes) else {
-            return if is_endless(bytes, limits) {
+            return if is_line_too_long(bytes, limits) {
                 Err(TOO_LONG)
             } else {
                 Ok(Progress::Incomplete { keep: bytes.len() })
@@ -42,18 +42,20 @@ pub fn advance(parser: &mut Parser, bytes: &[u8], limits: &RequestLimits) -> Res
         };
         split(parser, line);
         match block(parser, bytes) {
-            Block::Of(length) if limits.unauthenticated && length > UNAUTHENTICATED_BULK_BYTES_MAX => {
+            DataBlock::Length(length)
+                if limits.unauthenticated && length > UNAUTHENTICATED_BULK_BYTES_MAX =>
+            {
                 return Err(UNAUTHENTICATED);
             }
-            Block::Of(length) => parser.expect_block(length, limits),
-            Block::Wrong(reason) => {
-                parser.refuse(bytes, reason);
+            DataBlock::Length(length) => parser.expect_block(length, limits),
+            DataBlock::Invalid(reason) => {
+                parser.replace_with_error(bytes, reason);
                 return Ok(Progress::Complete { consumed: parser.line_bytes() });
             }
-            Block::None if line.first().is_some_and(u8::is_ascii_uppercase) && is_http(parser, bytes) => {
+            DataBlock::None if line.first().is_some_and(u8::is_ascii_uppercase) && is_http(parser, bytes) => {
                 return Err(HTTP);
             }
-            Block::None => return Ok(Progress::Complete { consumed: parser.line_bytes() }),
+            DataBlock::None => return Ok(Progress::Complete { consumed: parser.line_bytes() }),
         }
     }
     Ok(parser.advance_block(bytes, BAD_CHUNK))
@@ -74,14 +76,14 @@ fn other_protocol(bytes: &[u8]) -> ProtocolError {
 
 /// Returns whether an incomplete line already exceeds the length limit.
 #[cold]
-fn is_endless(bytes: &[u8], limits: &RequestLimits) -> bool {
-    let names_keys = [&b"get "[..], b"gets ", b"gat ", b"gats "].iter().any(|name| bytes.starts_with(name));
-    bytes.len() > if names_keys && !limits.unauthenticated { KEYS_BYTES_MAX } else { LINE_BYTES_MAX }
+fn is_line_too_long(bytes: &[u8], limits: &RequestLimits) -> bool {
+    let is_retrieval = [&b"get "[..], b"gets ", b"gat ", b"gats "].iter().any(|name| bytes.starts_with(name));
+    bytes.len() > if is_retrieval && !limits.unauthenticated { KEYS_BYTES_MAX } else { LINE_BYTES_MAX }
 }
 
 #[cold]
 fn is_http(parser: &Parser, bytes: &[u8]) -> bool {
-    parser.word(bytes, parser.words_len() - 1).starts_with(b"HTTP/")
+    parser.token(bytes, parser.token_count() - 1).starts_with(b"HTTP/")
 }
 
 #[inline]
@@ -93,37 +95,37 @@ fn split(parser: &mut Parser, line: &[u8]) {
             continue;
         }
         let length = memchr::memchr(b' ', &line[at..]).unwrap_or(line.len() - at);
-        parser.push_word(at, length);
+        parser.push_token(at, length);
         at += length + 1;
     }
-    if parser.words_len() == 0 {
+    if parser.token_count() == 0 {
         // Even an empty line gets a reply.
-        parser.push_word(0, 0);
+        parser.push_token(0, 0);
     }
 }
 
 /// The data block that follows a command line.
-enum Block {
+enum DataBlock {
     None,
-    Of(u64),
+    Length(u64),
     /// The command needs a data block, but its line has no valid length.
-    Wrong(&'static [u8]),
+    Invalid(&'static [u8]),
 }
 
 #[inline]
-fn block(parser: &Parser, bytes: &[u8]) -> Block {
-    let word = match (parser.word(bytes, 0), parser.words_len()) {
+fn block(parser: &Parser, bytes: &[u8]) -> DataBlock {
+    let word = match (parser.token(bytes, 0), parser.token_count()) {
         (b"set" | b"add" | b"replace" | b"append" | b"prepend", 5 | 6) | (b"cas", 6 | 7) => 4,
         (b"ms", 3..) => 2,
-        (b"ms", 2) => return Block::Wrong(BAD_FORMAT),
+        (b"ms", 2) => return DataBlock::Invalid(BAD_FORMAT),
         (b"set" | b"add" | b"replace" | b"append" | b"prepend" | b"cas" | b"ms", _) => {
-            return Block::Wrong(b"");
+            return DataBlock::Invalid(b"");
         }
-        _ => return Block::None,
+        _ => return DataBlock::None,
     };
-    match parse_u64(parser.word(bytes, word)) {
-        Some(length) if length <= BLOCK_BYTES_MAX => Block::Of(length),
-        _ => Block::Wrong(BAD_FORMAT),
+    match parse_u64(parser.token(bytes, word)) {
+        Some(length) if length <= BLOCK_BYTES_MAX => DataBlock::Length(length),
+        _ => DataBlock::Invalid(BAD_FORMAT),
     }
 }
 
@@ -140,7 +142,7 @@ pub fn parse_u64(digits: &[u8]) -> Option<u64> {
 }
 
 /// Translates a Redis error into a memcached error prefix and message.
-pub(super) fn in_memcached_words(text: &[u8]) -> (&'static str, &[u8]) {
+pub(super) fn to_memcached_error(text: &[u8]) -> (&'static str, &[u8]) {
     let rest = text.strip_prefix(b"ERR ").unwrap_or(text);
     let code_bytes = rest.iter().position(|byte| *byte == b' ').unwrap_or(rest.len());
     let (code, after) = rest.split_at(code_bytes);
@@ -163,22 +165,22 @@ mod tests {
 
     /// Parses input that arrives in chunks, as the reactor does. Returns each request's arguments and any
     /// protocol error.
-    fn requests(pieces: &[&[u8]]) -> (Vec<Vec<Vec<u8>>>, Option<ProtocolError>) {
+    fn requests(chunks: &[&[u8]]) -> (Vec<Vec<Vec<u8>>>, Option<ProtocolError>) {
         let limits = RequestLimits { bulk_bytes_max: 100_000, ..RequestLimits::default() };
-        let (mut parser, mut kept, mut found) = (Parser::default(), Vec::new(), Vec::new());
-        for piece in pieces {
-            kept.extend_from_slice(piece);
+        let (mut parser, mut buffer, mut found) = (Parser::default(), Vec::new(), Vec::new());
+        for chunk in chunks {
+            buffer.extend_from_slice(chunk);
             let mut at = 0;
             loop {
-                match advance(&mut parser, &kept[at..], &limits) {
+                match advance(&mut parser, &buffer[at..], &limits) {
                     Ok(Progress::Complete { consumed }) => {
-                        let args: Args<'_> = parser.args(&kept[at..]);
+                        let args: Args<'_> = parser.args(&buffer[at..]);
                         found.push(args.to_vec());
                         parser.reset();
                         at += consumed;
                     }
                     Ok(Progress::Incomplete { keep }) => {
-                        kept = kept[at..at + keep].to_vec();
+                        buffer = buffer[at..at + keep].to_vec();
                         break;
                     }
                     Err(error) => return (found, Some(error)),
@@ -188,8 +190,8 @@ mod tests {
         (found, None)
     }
 
-    fn words(words: &[&str]) -> Vec<Vec<u8>> {
-        words.iter().map(|word| word.as_bytes().to_vec()).collect()
+    fn args(args: &[&str]) -> Vec<Vec<u8>> {
+        args.iter().map(|word| word.as_bytes().to_vec()).collect()
     }
 
     #[test]
@@ -197,11 +199,11 @@ mod tests {
         let (found, error) =
             requests(&[b"set k 1 0 4 noreply\r\n\r\n\0x\r\nget  a b \n\nms k 2 T0\r\nxy\r\nmn\r\n"]);
         let expected = [
-            words(&["set", "k", "\r\n\0x", "1", "0", "4", "noreply"]),
-            words(&["get", "a", "b"]),
-            words(&[""]),
-            words(&["ms", "k", "xy", "2", "T0"]),
-            words(&["mn"]),
+            args(&["set", "k", "\r\n\0x", "1", "0", "4", "noreply"]),
+            args(&["get", "a", "b"]),
+            args(&[""]),
+            args(&["ms", "k", "xy", "2", "T0"]),
+            args(&["mn"]),
         ];
         assert_eq!((found.as_slice(), error), (&expected[..], None));
     }
@@ -209,21 +211,21 @@ mod tests {
     #[test]
     fn wrong_data_length_is_reported_and_parsing_continues() {
         let (found, _) = requests(&[b"set k 0 0 3 noreply\r\nabcd\r\nget a\r\n"]);
-        assert_eq!(found, [words(&["bad data chunk", "noreply"]), words(&[""]), words(&["get", "a"])]);
+        assert_eq!(found, [args(&["bad data chunk", "noreply"]), args(&[""]), args(&["get", "a"])]);
     }
 
     #[test]
     fn invalid_length_is_reported_and_no_data_block_is_read() {
         for length in ["-1", "x", "2147483646", "99999999999999999999"] {
             let (found, _) = requests(&[format!("set k 5 0 {length} 1\r\nget a\r\n").as_bytes()]);
-            assert_eq!(found, [words(&["bad command line format", "1"]), words(&["get", "a"])], "{length}");
+            assert_eq!(found, [args(&["bad command line format", "1"]), args(&["get", "a"])], "{length}");
         }
-        assert_eq!(requests(&[b"set k 0 0\r\n"]).0, [words(&["", "0"])]);
+        assert_eq!(requests(&[b"set k 0 0\r\n"]).0, [args(&["", "0"])]);
     }
 
     #[test]
     fn other_protocols_and_overlong_lines_get_a_descriptive_error() {
-        for (sent, says) in [
+        for (sent, expected) in [
             (&b"\x80\x01"[..], "binary"),
             (b"*1\r\n$4\r\nPING\r\n", "Redis"),
             (b"GET / HTTP/1.1\r\n", "HTTP"),
@@ -231,11 +233,11 @@ mod tests {
         ] {
             let (found, error) = requests(&[sent]);
             let error = String::from_utf8(error.unwrap().0.into_owned()).unwrap();
-            assert!(found.is_empty() && error.contains(says), "{error}");
+            assert!(found.is_empty() && error.contains(expected), "{error}");
         }
         let keys = format!("get {}\r\n", "key ".repeat(10_000));
-        let pieces: Vec<&[u8]> = keys.as_bytes().chunks(1_000).collect();
-        assert_eq!(requests(&pieces).0[0].len(), 10_001);
+        let chunks: Vec<&[u8]> = keys.as_bytes().chunks(1_000).collect();
+        assert_eq!(requests(&chunks).0[0].len(), 10_001);
     }
 
     #[test]
@@ -274,11 +276,11 @@ mod tests {
             text in requests_text(),
             cuts in proptest::collection::vec(any::<proptest::sample::Index>(), 0..6),
         ) {
-            let mut places: Vec<usize> = cuts.iter().map(|cut| cut.index(text.len())).collect();
-            places.extend([0, text.len()]);
-            places.sort_unstable();
-            let pieces: Vec<&[u8]> = places.windows(2).map(|pair| &text[pair[0]..pair[1]]).collect();
-            prop_assert_eq!(requests(&pieces), requests(&[&text]));
+            let mut offsets: Vec<usize> = cuts.iter().map(|cut| cut.index(text.len())).collect();
+            offsets.extend([0, text.len()]);
+            offsets.sort_unstable();
+            let chunks: Vec<&[u8]> = offsets.windows(2).map(|pair| &text[pair[0]..pair[1]]).collect();
+            prop_assert_eq!(requests(&chunks), requests(&[&text]));
         }
     }
 }

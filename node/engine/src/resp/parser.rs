@@ -1,12 +1,12 @@
 //! An incremental request parser that accepts input in chunks of any size.
 
 use super::args::{Arg, Args};
-use super::inline::split_words;
-use super::length::{LINE_BYTES_MAX, SHORT_LENGTH_MAX, no_bulk_header, read_length, short_length};
+use super::discard::Discarder;
+use super::inline::split_args;
+use super::length::{LINE_BYTES_MAX, SHORT_LENGTH_MAX, read_length, short_length, unexpected_bulk_header};
 use super::protocol_error::{
     BULK_COUNT_TOO_LONG, INLINE_TOO_LONG, INVALID_CRLF, MULTIBULK_COUNT_TOO_LONG, ProtocolError,
 };
-use super::surplus::Surplus;
 
 /// Redis's default maximum bulk string length (`proto-max-bulk-len`).
 const BULK_BYTES_MAX: u64 = 512 << 20;
@@ -34,10 +34,10 @@ pub struct RequestLimits {
     /// The client has not authenticated, so only requests small enough for a login are accepted.
     pub unauthenticated: bool,
     /// Large bulk strings are moved out of the input buffer into their own allocations.
-    pub received_into_place: bool,
+    pub allocates_large_bulks: bool,
     /// If a command's bulk strings total more than this, only its start is retained and the rest is
     /// discarded.
-    pub kept_bytes_max: u64,
+    pub request_bytes_max: u64,
 }
 
 impl Default for RequestLimits {
@@ -45,8 +45,8 @@ impl Default for RequestLimits {
         Self {
             bulk_bytes_max: BULK_BYTES_MAX,
             unauthenticated: false,
-            received_into_place: true,
-            kept_bytes_max: u64::MAX,
+            allocates_large_bulks: true,
+            request_bytes_max: u64::MAX,
         }
     }
 }
@@ -81,9 +81,9 @@ pub struct Parser {
     /// The total size of the completed large bulk strings.
     large_bytes: usize,
     /// The declared size of all bulk strings so far, including the current one.
-    announced_bytes: u64,
+    declared_bytes: u64,
     /// Set while the rest of an oversized command is being discarded.
-    surplus: Option<Box<Surplus>>,
+    discarder: Option<Box<Discarder>>,
 }
 
 impl Parser {
@@ -94,14 +94,14 @@ impl Parser {
     #[inline]
     pub fn advance(&mut self, bytes: &[u8], limits: &RequestLimits) -> Result<Progress, ProtocolError> {
         if self.remaining.is_none() {
-            if let Some(consumed) = self.take_short(bytes, limits) {
+            if let Some(consumed) = self.parse_short(bytes, limits) {
                 return Ok(Progress::Complete { consumed });
             }
             self.args.clear();
             match bytes.first() {
                 None => return Ok(Progress::Incomplete { keep: 0 }),
                 Some(b'*') => {}
-                Some(_) => return self.inline(bytes),
+                Some(_) => return self.parse_inline(bytes),
             }
             let Some((count, next)) = read_length(bytes, 0, MULTIBULK_COUNT_TOO_LONG)? else {
                 return Ok(Progress::Incomplete { keep: bytes.len() });
@@ -120,7 +120,7 @@ impl Parser {
             self.remaining = Some(count as u32);
             self.args.reserve((count as usize).min(ARGS_RESERVED_MAX));
         }
-        self.bulks(bytes, limits)
+        self.parse_bulks(bytes, limits)
     }
 
     /// Returns the arguments after [`Progress::Complete`]; `bytes` must be the same input. They are empty for
@@ -139,8 +139,8 @@ impl Parser {
         self.cursor = 0;
         self.large = None;
         self.large_bytes = 0;
-        self.announced_bytes = 0;
-        self.surplus = None;
+        self.declared_bytes = 0;
+        self.discarder = None;
         if self.args.capacity() > ARGS_RESERVED_MAX {
             self.args = Vec::new();
         }
@@ -161,15 +161,15 @@ impl Parser {
 
     /// Returns whether a large bulk string is being received.
     #[inline]
-    pub fn is_receiving(&self) -> bool {
+    pub fn is_receiving_large(&self) -> bool {
         self.large.is_some()
     }
 
     /// Returns whether the command exceeded its size limit. Only its first small arguments are then
     /// available, and some others are replaced by empty strings.
     #[inline]
-    pub fn is_cut(&self) -> bool {
-        self.surplus.is_some()
+    pub fn is_truncated(&self) -> bool {
+        self.discarder.is_some()
     }
 
     /// Returns the received bytes of the current command that are no longer in the caller's buffer.
@@ -209,9 +209,9 @@ impl Parser {
     /// Fast path for the common case: parses a complete command with a few short arguments, without saving
     /// intermediate state. Returns its length, or `None` if it must be parsed incrementally from the start.
     #[inline(always)]
-    fn take_short(&mut self, bytes: &[u8], limits: &RequestLimits) -> Option<usize> {
+    fn parse_short(&mut self, bytes: &[u8], limits: &RequestLimits) -> Option<usize> {
         let (count, mut at) = short_length(bytes, 0, b'*')?;
-        let limit_bytes = limits.bulk_bytes_max.min(limits.kept_bytes_max);
+        let limit_bytes = limits.bulk_bytes_max.min(limits.request_bytes_max);
         if count == 0 || count > SHORT_ARGS_MAX || limits.unauthenticated || limit_bytes < SHORT_BYTES_MAX {
             return None;
         }
@@ -227,9 +227,9 @@ impl Parser {
         Some(at)
     }
 
-    fn bulks(&mut self, bytes: &[u8], limits: &RequestLimits) -> Result<Progress, ProtocolError> {
-        if self.surplus.is_some() {
-            return self.pass_over(bytes, self.cursor, limits);
+    fn parse_bulks(&mut self, bytes: &[u8], limits: &RequestLimits) -> Result<Progress, ProtocolError> {
+        if self.discarder.is_some() {
+            return self.discard(bytes, self.cursor, limits);
         }
         while self.remaining.is_some_and(|remaining| remaining > 0) {
             let length = match self.bulk_bytes {
@@ -237,9 +237,9 @@ impl Parser {
                 None => match bulk_header(bytes, self.cursor, limits)? {
                     Some((length, next)) => {
                         self.cursor = next;
-                        self.announced_bytes += length + size_of::<Arg>() as u64;
-                        if self.announced_bytes > limits.kept_bytes_max {
-                            return self.cut(bytes, length, limits);
+                        self.declared_bytes += length + size_of::<Arg>() as u64;
+                        if self.declared_bytes > limits.request_bytes_max {
+                            return self.truncate(bytes, length, limits);
                         }
                         self.bulk_bytes = Some(length);
                         length
@@ -248,7 +248,7 @@ impl Parser {
                 },
             };
             let available = bytes.len() - self.cursor;
-            if length >= LARGE_BULK_BYTES && limits.received_into_place {
+            if length >= LARGE_BULK_BYTES && limits.allocates_large_bulks {
                 if !self.take_large(bytes, length as usize) {
                     return Ok(Progress::Incomplete { keep: self.cursor });
                 }
@@ -279,7 +279,12 @@ impl Parser {
     /// Truncates an oversized command and starts discarding the rest. Its next bulk string has `length` bytes
     /// and starts at the cursor.
     #[cold]
-    fn cut(&mut self, bytes: &[u8], length: u64, limits: &RequestLimits) -> Result<Progress, ProtocolError> {
+    fn truncate(
+        &mut self,
+        bytes: &[u8],
+        length: u64,
+        limits: &RequestLimits,
+    ) -> Result<Progress, ProtocolError> {
         let remaining = self.remaining.unwrap_or(0);
         let count = self.args.len().saturating_add(remaining as usize).min(ARGS_RESERVED_MAX);
         self.args.truncate(count);
@@ -293,20 +298,20 @@ impl Parser {
         self.args.resize(count, Arg::default());
         self.args.shrink_to(ARGS_RESERVED_MAX);
         self.large_bytes = 0;
-        self.surplus = Some(Box::new(Surplus::new(length, remaining)));
-        self.pass_over(bytes, from, limits)
+        self.discarder = Some(Box::new(Discarder::new(length, remaining)));
+        self.discard(bytes, from, limits)
     }
 
     /// Discards the command's input from offset `from`. The bytes before the cursor are retained.
     #[cold]
-    fn pass_over(
+    fn discard(
         &mut self,
         bytes: &[u8],
         from: usize,
         limits: &RequestLimits,
     ) -> Result<Progress, ProtocolError> {
-        let Some(surplus) = &mut self.surplus else { return Ok(Progress::Complete { consumed: from }) };
-        let end = surplus.pass(&bytes[from..], |line| bulk_header(line, 0, limits))?;
+        let Some(discarder) = &mut self.discarder else { return Ok(Progress::Complete { consumed: from }) };
+        let end = discarder.skip_command(&bytes[from..], |line| bulk_header(line, 0, limits))?;
         Ok(match end {
             Some(end) => Progress::Complete { consumed: from + end },
             None => Progress::Incomplete { keep: self.cursor },
@@ -331,7 +336,7 @@ impl Parser {
         true
     }
 
-    fn inline(&mut self, bytes: &[u8]) -> Result<Progress, ProtocolError> {
+    fn parse_inline(&mut self, bytes: &[u8]) -> Result<Progress, ProtocolError> {
         // As in Redis, the search stops at a NUL, so a line that contains one is never complete.
         let Some(end) = memchr::memchr2(b'\n', 0, bytes).filter(|end| bytes[*end] == b'\n') else {
             if bytes.len() > LINE_BYTES_MAX {
@@ -344,9 +349,9 @@ impl Parser {
             return Err(INLINE_TOO_LONG);
         }
         let line = bytes[..end].strip_suffix(b"\r").unwrap_or(&bytes[..end]);
-        let words =
-            split_words(line).ok_or(ProtocolError::text("Protocol error: unbalanced quotes in request"))?;
-        self.args.extend(words.into_iter().map(Arg::from));
+        let args =
+            split_args(line).ok_or(ProtocolError::text("Protocol error: unbalanced quotes in request"))?;
+        self.args.extend(args.into_iter().map(Arg::from));
         Ok(Progress::Complete { consumed: end + 1 })
     }
 }
@@ -364,7 +369,7 @@ fn bulk_header(
     match bytes.get(at) {
         None => return Ok(None),
         Some(b'$') => {}
-        Some(_) => return no_bulk_header(&bytes[at..]),
+        Some(_) => return unexpected_bulk_header(&bytes[at..]),
     }
     let Some((length, next)) = read_length(bytes, at, BULK_COUNT_TOO_LONG)? else {
         return Ok(None);

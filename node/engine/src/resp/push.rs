@@ -12,7 +12,7 @@ pub struct Push(Arc<Vec<u8>>);
 
 impl Push {
     /// Encodes a push message of bulk strings.
-    pub fn of_bulks(bulks: &[&[u8]]) -> Self {
+    pub fn from_bulks(bulks: &[&[u8]]) -> Self {
         // The overhead per bulk string is at most 15 bytes: `$`, ten digits and two CRLFs.
         let length: usize = bulks.iter().map(|bulk| bulk.len() + 15).sum();
         let mut bytes = Vec::with_capacity(length + 8);
@@ -30,20 +30,20 @@ impl Push {
 
     /// Encodes a subscribe or unsubscribe confirmation for `protocol`. `name` is `None` if there was no
     /// subscription.
-    pub fn of_subscription(word: &str, name: Option<&[u8]>, count: usize, protocol: Protocol) -> Self {
+    pub fn subscription(kind: &str, name: Option<&[u8]>, count: usize, protocol: Protocol) -> Self {
         let mut reply = Reply::new(protocol);
         reply.push(3);
-        reply.bulk(word.as_bytes());
+        reply.bulk(kind.as_bytes());
         match name {
             Some(name) => reply.bulk(name),
             None => reply.null(),
         }
         reply.integer(count as i64);
-        Self::of_reply(&mut reply)
+        Self::from_reply(&mut reply)
     }
 
     /// Encodes an invalidation message for `protocol`. If `keys` is `None`, all keys are invalidated.
-    pub fn of_invalidation(keys: Option<&[&[u8]]>, protocol: Protocol) -> Self {
+    pub fn invalidation(keys: Option<&[&[u8]]>, protocol: Protocol) -> Self {
         let mut reply = Reply::new(protocol);
         if protocol == Protocol::Resp3 {
             reply.push(2);
@@ -61,19 +61,19 @@ impl Push {
             }
             None => reply.null(),
         }
-        Self::of_reply(&mut reply)
+        Self::from_reply(&mut reply)
     }
 
     /// Encodes the notice that a client's tracking redirect target has disconnected.
-    pub fn of_broken_redirection(target_id: u64) -> Self {
+    pub fn broken_redirection(target_id: u64) -> Self {
         let mut reply = Reply::new(Protocol::Resp3);
         reply.push(2);
         reply.bulk(b"tracking-redir-broken");
         reply.integer(target_id as i64);
-        Self::of_reply(&mut reply)
+        Self::from_reply(&mut reply)
     }
 
-    fn of_reply(reply: &mut Reply) -> Self {
+    fn from_reply(reply: &mut Reply) -> Self {
         let mut bytes = reply.take_all();
         // Strip the type byte, which `write` adds for each client.
         bytes.remove(0);
@@ -97,7 +97,7 @@ mod tests {
     fn push_is_encoded_correctly_for_both_protocols_and_any_length() {
         for length in [0, 9, 10, 20_000] {
             let large = vec![b'x'; length];
-            let push = Push::of_bulks(&[b"message", &large]);
+            let push = Push::from_bulks(&[b"message", &large]);
             for (protocol, kind) in [(Protocol::Resp2, '*'), (Protocol::Resp3, '>')] {
                 let mut reply = Reply::new(protocol);
                 push.write(&mut reply);

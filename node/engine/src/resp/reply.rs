@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::double::push_double;
-use super::memcached::in_memcached_words;
+use super::memcached::to_memcached_error;
 use super::memcached_binary::{RequestId, Response};
 use super::number::push_i64;
 use super::send_queue::{Mark, SendQueue};
@@ -34,7 +34,7 @@ impl Protocol {
 /// A placeholder for an aggregate header whose length is not known yet.
 #[derive(Clone, Copy, Debug)]
 #[must_use = "the aggregate has no header until `Reply::end` writes it"]
-pub struct Deferred(Mark);
+pub struct DeferredLength(Mark);
 
 /// The reply encoder and output buffer of one connection.
 #[derive(Debug, Default)]
@@ -52,7 +52,7 @@ impl Reply {
     }
 
     /// Creates an empty buffer for the reply to `request`.
-    pub fn to_request(protocol: Protocol, request: RequestId) -> Self {
+    pub fn for_request(protocol: Protocol, request: RequestId) -> Self {
         Self { request, ..Self::new(protocol) }
     }
 
@@ -107,11 +107,11 @@ impl Reply {
     pub fn error_bytes(&mut self, text: &[u8]) {
         match self.protocol {
             Protocol::Resp2 | Protocol::Resp3 => return self.line(b'-', text),
-            Protocol::MemcachedBinary => return Response::of_error(text).write(self),
+            Protocol::MemcachedBinary => return Response::from_error(text).write(self),
             Protocol::Memcached => {}
         }
-        let (blame, text) = in_memcached_words(text);
-        self.raw(blame.as_bytes());
+        let (prefix, text) = to_memcached_error(text);
+        self.raw(prefix.as_bytes());
         self.out().extend(text.iter().map(|byte| if matches!(byte, b'\r' | b'\n') { b' ' } else { *byte }));
         self.raw(b"\r\n");
     }
@@ -258,34 +258,34 @@ impl Reply {
     }
 
     /// Starts an aggregate of unknown length. [`Reply::end`] writes its header later.
-    pub fn begin(&mut self) -> Deferred {
-        Deferred(self.mark())
+    pub fn begin(&mut self) -> DeferredLength {
+        DeferredLength(self.mark())
     }
 
     /// Writes the header of an array started with [`Reply::begin`].
-    pub fn end_array(&mut self, begun: Deferred, count: usize) {
-        self.end(begun, b'*', count as i64);
+    pub fn end_array(&mut self, placeholder: DeferredLength, count: usize) {
+        self.end(placeholder, b'*', count as i64);
     }
 
     /// Writes the header of a map of `pairs` pairs started with [`Reply::begin`].
-    pub fn end_map(&mut self, begun: Deferred, pairs: usize) {
+    pub fn end_map(&mut self, placeholder: DeferredLength, pairs: usize) {
         if self.is_resp3() {
-            self.end(begun, b'%', pairs as i64)
+            self.end(placeholder, b'%', pairs as i64)
         } else {
-            self.end(begun, b'*', 2 * pairs as i64)
+            self.end(placeholder, b'*', 2 * pairs as i64)
         }
     }
 
     /// Writes the header of a set started with [`Reply::begin`].
-    pub fn end_set(&mut self, begun: Deferred, count: usize) {
-        self.end(begun, if self.is_resp3() { b'~' } else { b'*' }, count as i64);
+    pub fn end_set(&mut self, placeholder: DeferredLength, count: usize) {
+        self.end(placeholder, if self.is_resp3() { b'~' } else { b'*' }, count as i64);
     }
 
-    fn end(&mut self, begun: Deferred, kind: u8, count: i64) {
+    fn end(&mut self, placeholder: DeferredLength, kind: u8, count: i64) {
         let mut header = vec![kind];
         push_i64(&mut header, count);
         header.extend_from_slice(b"\r\n");
-        self.queue.insert(begun.0, header);
+        self.queue.insert(placeholder.0, header);
     }
 
     /// Returns a mark for the current end of the output.
@@ -359,18 +359,18 @@ mod tests {
         let large = Arc::new(vec![b'x'; 20_000]);
         let text = write(Protocol::Resp2, |reply| {
             reply.integer(1);
-            let begun = reply.begin();
+            let placeholder = reply.begin();
             reply.integer(2);
             reply.bulk_shared(&large);
-            reply.end_array(begun, 2);
+            reply.end_array(placeholder, 2);
         });
         assert!(text.starts_with(":1\r\n*2\r\n:2\r\n$20000\r\nxxx") && text.ends_with("x\r\n"));
         assert_eq!(text.len(), 4 + 4 + 4 + 8 + 20_000 + 2);
         let first = write(Protocol::Resp2, |reply| {
             reply.bulk_shared(&large);
-            let begun = reply.begin();
+            let placeholder = reply.begin();
             reply.integer(2);
-            reply.end_array(begun, 1);
+            reply.end_array(placeholder, 1);
         });
         assert!(first.ends_with("x\r\n*1\r\n:2\r\n"));
     }

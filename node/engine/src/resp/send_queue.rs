@@ -6,9 +6,9 @@ use std::ops::Range;
 use std::sync::Arc;
 
 /// A reply buffer that has grown beyond this size is freed once it has been sent.
-const BUFFER_KEPT_BYTES_MAX: usize = 64 << 10;
+const BUFFER_RETAINED_BYTES_MAX: usize = 64 << 10;
 /// Once this many bytes of the tail have been sent, the rest may be moved to the front of its allocation.
-const SENT_BYTES_MIN: usize = 64 << 10;
+const COMPACT_BYTES_MIN: usize = 64 << 10;
 /// Maximum number of buffers per vectored write.
 const IO_SLICES_MAX: usize = 64;
 
@@ -102,7 +102,7 @@ impl SendQueue {
 
     /// Returns the output as one slice if there are no chunks, which is the common case.
     #[inline]
-    pub fn single(&self) -> Option<&[u8]> {
+    pub fn as_single_slice(&self) -> Option<&[u8]> {
         self.chunks.is_empty().then(|| &self.tail[self.sent..])
     }
 
@@ -113,17 +113,17 @@ impl SendQueue {
 
     /// Returns the first buffers, limited to `bytes_max` bytes in total.
     pub fn io_slices_within(&self, bytes_max: usize) -> Vec<IoSlice<'_>> {
-        let pieces = self.chunks.iter().map(Chunk::bytes).chain(std::iter::once(self.tail.as_slice()));
-        let (mut skip, mut left) = (self.sent, bytes_max);
-        pieces
+        let slices = self.chunks.iter().map(Chunk::bytes).chain(std::iter::once(self.tail.as_slice()));
+        let (mut skip, mut remaining) = (self.sent, bytes_max);
+        slices
             .take(IO_SLICES_MAX)
-            .map(|piece| {
-                let piece = &piece[std::mem::take(&mut skip)..];
-                let piece = &piece[..piece.len().min(left)];
-                left -= piece.len();
-                IoSlice::new(piece)
+            .map(|slice| {
+                let slice = &slice[std::mem::take(&mut skip)..];
+                let slice = &slice[..slice.len().min(remaining)];
+                remaining -= slice.len();
+                IoSlice::new(slice)
             })
-            .filter(|piece| !piece.is_empty())
+            .filter(|slice| !slice.is_empty())
             .collect()
     }
 
@@ -143,10 +143,10 @@ impl SendQueue {
         if self.sent == self.tail.len() {
             self.sent = 0;
             self.tail.clear();
-            if self.tail.capacity() > BUFFER_KEPT_BYTES_MAX {
+            if self.tail.capacity() > BUFFER_RETAINED_BYTES_MAX {
                 self.tail = Vec::new();
             }
-        } else if self.sent >= SENT_BYTES_MIN && 2 * self.sent >= self.tail.len() {
+        } else if self.sent >= COMPACT_BYTES_MIN && 2 * self.sent >= self.tail.len() {
             // Compact the tail, or it would grow without bound for a client that never quite catches up.
             self.tail.drain(..std::mem::take(&mut self.sent));
         }
@@ -171,18 +171,18 @@ impl SendQueue {
     pub fn replace(&mut self, edits: &[(Range<usize>, Vec<u8>)]) {
         let mut old = std::mem::take(self);
         let mut at = 0;
-        for (place, bytes) in edits {
-            self.take_over(&mut old, place.start - at);
-            old.advance(place.len());
+        for (range, bytes) in edits {
+            self.move_from(&mut old, range.start - at);
+            old.advance(range.len());
             self.tail.extend_from_slice(bytes);
-            at = place.end;
+            at = range.end;
         }
-        let left = old.len();
-        self.take_over(&mut old, left);
+        let remaining = old.len();
+        self.move_from(&mut old, remaining);
     }
 
     /// Moves the first `count` unsent bytes of `from` to this queue.
-    fn take_over(&mut self, from: &mut Self, mut count: usize) {
+    fn move_from(&mut self, from: &mut Self, mut count: usize) {
         while count > 0 {
             let first_bytes = from.chunks.front().map_or(usize::MAX, |first| first.bytes().len() - from.sent);
             if first_bytes <= count
@@ -257,25 +257,25 @@ impl SendQueue {
     pub fn insert(&mut self, mark: Mark, bytes: Vec<u8>) {
         let Mark { chunks, tail: at } = mark;
         // If a large value was appended since the mark, the former tail is now a chunk.
-        let (piece, in_chunk) = match self.chunks.get_mut(chunks) {
+        let (slice, in_chunk) = match self.chunks.get_mut(chunks) {
             Some(Chunk::Bytes(bytes)) => (bytes, true),
             Some(Chunk::Shared(_)) | None => (&mut self.tail, false),
         };
-        let (length, capacity) = (bytes.len(), piece.capacity());
-        piece.splice(at..at, bytes);
+        let (length, capacity) = (bytes.len(), slice.capacity());
+        slice.splice(at..at, bytes);
         if in_chunk {
-            self.owned_chunk_bytes += piece.capacity() - capacity;
+            self.owned_chunk_bytes += slice.capacity() - capacity;
             self.chunk_bytes += length;
         }
     }
 
     /// Removes and returns the output since `mark` as one buffer. None of it may have been sent.
     pub(super) fn take_since(&mut self, mark: Mark) -> Vec<u8> {
-        let pieces = self.chunks.range(mark.chunks..).map(Chunk::bytes);
+        let slices = self.chunks.range(mark.chunks..).map(Chunk::bytes);
         let mut skip = mark.tail;
-        let bytes = pieces
+        let bytes = slices
             .chain([self.tail.as_slice()])
-            .flat_map(|piece| &piece[std::mem::take(&mut skip)..])
+            .flat_map(|slice| &slice[std::mem::take(&mut skip)..])
             .copied()
             .collect();
         self.truncate(mark);

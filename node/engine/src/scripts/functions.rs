@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::{Libraries, Library, ScriptFlags};
 use crate::command_table::CommandError;
 use crate::log_lines;
-use crate::lua::{Compiled, Machine};
+use crate::lua::{Compiled, Interpreter};
 use crate::version::Version;
 
 /// The memory limit for loading one library.
@@ -22,7 +22,7 @@ pub struct Function {
 
 /// A library that has been executed to register its functions.
 #[derive(Debug)]
-struct Loaded {
+struct LoadedLibrary {
     code: Vec<u8>,
     functions: Vec<Function>,
 }
@@ -32,10 +32,10 @@ struct Loaded {
 #[derive(Debug, Default)]
 pub struct Functions {
     /// The Lua interpreter, created on first use.
-    pub machine: Option<Box<Machine>>,
-    loaded: BTreeMap<Vec<u8>, Loaded>,
+    pub machine: Option<Box<Interpreter>>,
+    loaded: BTreeMap<Vec<u8>, LoadedLibrary>,
     /// The version of [`Libraries`] that was last synced.
-    seen: u64,
+    synced_version: u64,
     /// The `redis-version` setting, which libraries can read while they are being loaded.
     pub redis_version: Option<Version>,
 }
@@ -64,18 +64,18 @@ impl Functions {
 
     /// Applies the changes made to `libraries` since the last call. A library that fails to load has no
     /// functions, and the error is logged.
-    pub fn follow(&mut self, libraries: &Libraries) {
-        if self.seen == libraries.changes() {
+    pub fn sync_with(&mut self, libraries: &Libraries) {
+        if self.synced_version == libraries.version() {
             return;
         }
-        self.seen = libraries.changes();
-        let gone: Vec<Vec<u8>> = self
+        self.synced_version = libraries.version();
+        let obsolete: Vec<Vec<u8>> = self
             .loaded
             .iter()
             .filter(|(name, loaded)| libraries.get(name).is_none_or(|library| library.code != loaded.code))
             .map(|(name, _)| name.clone())
             .collect();
-        gone.iter().for_each(|name| self.forget(name));
+        obsolete.iter().for_each(|name| self.unload(name));
         let missing: Vec<&Library> =
             libraries.iter().filter(|library| !self.loaded.contains_key(&library.name)).collect();
         for library in missing {
@@ -87,23 +87,24 @@ impl Functions {
                 ));
                 self.loaded.insert(
                     library.name.clone(),
-                    Loaded { code: library.code.clone(), functions: Vec::new() },
+                    LoadedLibrary { code: library.code.clone(), functions: Vec::new() },
                 );
             }
         }
     }
 
     /// Unloads the libraries that are not in `all` or are replaced by one in `new`.
-    pub fn keep_only(&mut self, all: &Libraries, new: &[Library]) {
-        let goes = |name: &Vec<u8>| !all.contains(name) || new.iter().any(|library| library.name == *name);
-        let gone: Vec<Vec<u8>> = self.loaded.keys().filter(|name| goes(name)).cloned().collect();
-        gone.iter().for_each(|name| self.forget(name));
+    pub fn unload_replaced(&mut self, all: &Libraries, new: &[Library]) {
+        let is_obsolete =
+            |name: &Vec<u8>| !all.contains(name) || new.iter().any(|library| library.name == *name);
+        let obsolete: Vec<Vec<u8>> = self.loaded.keys().filter(|name| is_obsolete(name)).cloned().collect();
+        obsolete.iter().for_each(|name| self.unload(name));
     }
 
-    /// Like [`Functions::follow`], but syncs even if `libraries` has not changed.
-    pub fn follow_anew(&mut self, libraries: &Libraries) {
-        self.seen = 0;
-        self.follow(libraries);
+    /// Like [`Functions::sync_with`], but syncs even if `libraries` has not changed.
+    pub fn force_sync_with(&mut self, libraries: &Libraries) {
+        self.synced_version = 0;
+        self.sync_with(libraries);
     }
 
     /// Executes a library to register its functions, replacing any library of the same name.
@@ -114,13 +115,15 @@ impl Functions {
     pub fn load(&mut self, library: &Library) -> Result<(), CommandError> {
         let machine = match &mut self.machine {
             Some(machine) => machine,
-            none => none.insert(Box::new(Machine::for_libraries(LOADING_BYTES_MAX).map_err(|error| {
-                CommandError::new(format!(
-                    "ERR Not enough memory to create the Lua interpreter for functions: {error}"
-                ))
-            })?)),
+            none => {
+                none.insert(Box::new(Interpreter::for_libraries(LOADING_BYTES_MAX).map_err(|error| {
+                    CommandError::new(format!(
+                        "ERR Not enough memory to create the Lua interpreter for functions: {error}"
+                    ))
+                })?))
+            }
         };
-        machine.limit_memory(machine.used_bytes() + LOADING_BYTES_MAX);
+        machine.set_memory_limit(machine.used_bytes() + LOADING_BYTES_MAX);
         if let Some(version) = self.redis_version {
             machine.set_redis_version(version);
         }
@@ -132,44 +135,48 @@ impl Functions {
             .map(|(registration, compiled)| Function {
                 name: registration.name,
                 description: registration.description,
-                flags: registration.flags.iter().filter_map(|name| ScriptFlags::named(name)).collect(),
+                flags: registration
+                    .flags
+                    .iter()
+                    .filter_map(|name| ScriptFlags::from_shebang_name(name))
+                    .collect(),
                 compiled,
             })
             .collect();
-        if let Err(error) = self.check(library, &functions) {
+        if let Err(error) = self.validate(library, &functions) {
             self.drop_all(functions);
             return Err(error);
         }
-        self.forget(&library.name);
-        self.loaded.insert(library.name.clone(), Loaded { code: library.code.clone(), functions });
+        self.unload(&library.name);
+        self.loaded.insert(library.name.clone(), LoadedLibrary { code: library.code.clone(), functions });
         Ok(())
     }
 
-    fn check(&self, library: &Library, functions: &[Function]) -> Result<(), CommandError> {
+    fn validate(&self, library: &Library, functions: &[Function]) -> Result<(), CommandError> {
         if functions.is_empty() {
-            return Err(CommandError::text("ERR No functions registered"));
+            return Err(CommandError::from_static("ERR No functions registered"));
         }
         for (index, function) in functions.iter().enumerate() {
             let name = &function.name;
             if name.is_empty() || !name.iter().all(|byte| byte.is_ascii_alphanumeric() || *byte == b'_') {
-                return Err(CommandError::text(
+                return Err(CommandError::from_static(
                     "ERR Function names can only contain letters, numbers, or underscores(_) and must be at least one \
                      character long",
                 ));
             }
             if functions[..index].iter().any(|other| other.name.eq_ignore_ascii_case(name)) {
-                return Err(CommandError::text("ERR Function already exists in the library"));
+                return Err(CommandError::from_static("ERR Function already exists in the library"));
             }
-            let of_others = self.loaded.iter().filter(|(other, _)| **other != library.name);
-            let mut of_others = of_others.flat_map(|(_, loaded)| &loaded.functions);
-            if of_others.any(|other| other.name.eq_ignore_ascii_case(name)) {
+            let other_functions = self.loaded.iter().filter(|(other, _)| **other != library.name);
+            let mut other_functions = other_functions.flat_map(|(_, loaded)| &loaded.functions);
+            if other_functions.any(|other| other.name.eq_ignore_ascii_case(name)) {
                 return Err(CommandError::quoting("ERR Function ", name, " already exists"));
             }
         }
         Ok(())
     }
 
-    fn forget(&mut self, name: &[u8]) {
+    fn unload(&mut self, name: &[u8]) {
         if let Some(library) = self.loaded.remove(name) {
             self.drop_all(library.functions);
         }
@@ -177,7 +184,7 @@ impl Functions {
 
     fn drop_all(&mut self, functions: Vec<Function>) {
         if let Some(machine) = &mut self.machine {
-            functions.into_iter().for_each(|function| machine.forget(function.compiled));
+            functions.into_iter().for_each(|function| machine.release(function.compiled));
         }
     }
 }

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use crate::resp::split_words;
+use crate::resp::split_args;
 
 /// A library as it was originally loaded.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,17 +30,17 @@ impl Library {
     ///
     /// # Errors
     /// The line does not specify a valid engine and library name.
-    pub fn read(code: &[u8]) -> Result<Self, LibraryError> {
+    pub fn parse(code: &[u8]) -> Result<Self, LibraryError> {
         let rest = code.strip_prefix(b"#!").ok_or(LibraryError::text("ERR Missing library metadata"))?;
         let end = memchr::memchr(b'\n', rest).ok_or(LibraryError::text("ERR Invalid library metadata"))?;
-        let words = split_words(&rest[..end]).ok_or(LibraryError::text("ERR Invalid library metadata"))?;
-        let mut words = words.iter();
-        let engine = String::from_utf8_lossy(words.next().map_or(b"", |word| word)).into_owned();
-        let mut names = words.map(|word| match word.split_at_checked(b"name=".len()) {
+        let args = split_args(&rest[..end]).ok_or(LibraryError::text("ERR Invalid library metadata"))?;
+        let mut args = args.iter();
+        let engine = String::from_utf8_lossy(args.next().map_or(b"", |arg| arg)).into_owned();
+        let mut names = args.map(|arg| match arg.split_at_checked(b"name=".len()) {
             Some((key, name)) if key.eq_ignore_ascii_case(b"name=") => Ok(name),
             _ => {
-                let word = String::from_utf8_lossy(word);
-                Err(LibraryError(format!("ERR Invalid metadata value given: {word}").into()))
+                let arg = String::from_utf8_lossy(arg);
+                Err(LibraryError(format!("ERR Invalid metadata value given: {arg}").into()))
             }
         });
         let name = names.next().ok_or(LibraryError::text("ERR Library name was not given"))??;
@@ -64,25 +64,25 @@ impl Library {
 #[derive(Clone, Debug, Default)]
 pub struct Libraries {
     by_name: BTreeMap<Vec<u8>, Library>,
-    changes: u64,
+    version: u64,
 }
 
 /// The source of version numbers, which are unique across all `Libraries` instances.
-static CHANGES: AtomicU64 = AtomicU64::new(1);
+static NEXT_VERSION: AtomicU64 = AtomicU64::new(1);
 
 impl Libraries {
     /// Builds the libraries of a snapshot. Invalid ones are skipped, and their number is returned too.
-    pub fn of(codes: Vec<Vec<u8>>) -> (Self, u64) {
+    pub fn from_sources(codes: Vec<Vec<u8>>) -> (Self, u64) {
         let count = codes.len();
-        let libraries = codes.iter().filter_map(|code| Library::read(code).ok());
+        let libraries = codes.iter().filter_map(|code| Library::parse(code).ok());
         let read: BTreeMap<_, _> = libraries.map(|library| (library.name.clone(), library)).collect();
-        let lost = count.saturating_sub(read.len()) as u64;
-        (Self { by_name: read, changes: next_change() }, lost)
+        let skipped = count.saturating_sub(read.len()) as u64;
+        (Self { by_name: read, version: next_version() }, skipped)
     }
 
     /// Returns a version number that changes with every modification.
-    pub fn changes(&self) -> u64 {
-        self.changes
+    pub fn version(&self) -> u64 {
+        self.version
     }
 
     /// Looks up a library by name.
@@ -115,25 +115,25 @@ impl Libraries {
 
     /// Adds a library, replacing any library of the same name.
     pub fn insert(&mut self, library: Library) {
-        self.changes = next_change();
+        self.version = next_version();
         self.by_name.insert(library.name.clone(), library);
     }
 
     /// Removes a library. Returns whether it existed.
     pub fn remove(&mut self, name: &[u8]) -> bool {
-        self.changes = next_change();
+        self.version = next_version();
         self.by_name.remove(name).is_some()
     }
 
     /// Removes all libraries.
     pub fn clear(&mut self) {
-        self.changes = next_change();
+        self.version = next_version();
         self.by_name.clear();
     }
 }
 
-fn next_change() -> u64 {
-    CHANGES.fetch_add(1, Ordering::Relaxed)
+fn next_version() -> u64 {
+    NEXT_VERSION.fetch_add(1, Ordering::Relaxed)
 }
 
 #[cfg(test)]
@@ -143,7 +143,7 @@ mod tests {
     #[test]
     fn shebang_line_names_the_engine_and_library() {
         let code = b"#!lua name=my_lib1\nserver.register_function('f', f)";
-        let library = Library::read(code).unwrap();
+        let library = Library::parse(code).unwrap();
         assert_eq!(
             (&library.name[..], &library.engine[..], &library.code[..]),
             (&b"my_lib1"[..], "lua", &code[..])
@@ -157,11 +157,11 @@ mod tests {
             ("#!lua what\n", "ERR Invalid metadata value given: what"),
             ("#!lua name=a name=b\n", "ERR Invalid metadata value, name argument was given multiple times"),
         ] {
-            assert_eq!(Library::read(code.as_bytes()), Err(LibraryError::text(reason)), "{code}");
+            assert_eq!(Library::parse(code.as_bytes()), Err(LibraryError::text(reason)), "{code}");
         }
-        assert!(Library::read(b"#!lua name=a-b\n").is_err());
+        assert!(Library::parse(b"#!lua name=a-b\n").is_err());
         for code in ["#!lua name='a'\n", "#!lua \"NAME=a\"\n", "#! lua  name=a \r\n"] {
-            assert_eq!(Library::read(code.as_bytes()).unwrap().name, b"a", "{code}");
+            assert_eq!(Library::parse(code.as_bytes()).unwrap().name, b"a", "{code}");
         }
     }
 }

@@ -3,19 +3,19 @@
 use super::Scripts;
 use crate::clients::{ClientKey, ReplyValue, Session, Transaction};
 use crate::command_table::CommandError;
-use crate::lua::Machine;
+use crate::lua::Interpreter;
 use crate::slot::SlotIndex;
 
 /// The restrictions on a script's commands.
 #[derive(Clone, Copy, Debug)]
 pub struct ScriptRules {
-    pub reads_only: bool,
+    pub read_only: bool,
     pub allows_oom: bool,
     /// In cluster mode, the only slot that the script may access, if its declared flags restrict it to one.
     pub only_slot: Option<SlotIndex>,
     /// Memory was over the limit when the script started. The script's own allocations and deletions are
     /// ignored.
-    pub is_full: bool,
+    pub is_over_maxmemory: bool,
     /// The script has attempted a write, so it is no longer aborted halfway.
     pub has_written: bool,
 }
@@ -23,11 +23,11 @@ pub struct ScriptRules {
 /// The state of a script's control request to Python. No client is served until the script resumes, so that
 /// it stays atomic.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Question {
+pub enum ControlRequestState {
     #[default]
     None,
     /// Waiting for the reply to the control request with this id.
-    Asked(u64),
+    Pending(u64),
     /// The reply has been passed to the interpreter.
     Answered,
 }
@@ -35,7 +35,7 @@ pub enum Question {
 /// A running script. [`Scripts`] holds it while it is suspended.
 #[derive(Debug)]
 pub struct RunningScript {
-    pub machine: Box<Machine>,
+    pub machine: Box<Interpreter>,
     /// The session of the script's commands: a copy of the client's, with its own selected database.
     pub session: Box<Session>,
     pub rules: ScriptRules,
@@ -45,10 +45,10 @@ pub struct RunningScript {
     pub function: Option<Vec<u8>>,
     /// The arguments of the calling command, saved when the script is first suspended.
     pub command: Vec<Vec<u8>>,
-    pub begun_us: u64,
+    pub started_us: u64,
     /// The script has exceeded `busy-reply-threshold` and was suspended to serve other clients.
-    pub was_left: bool,
-    pub question: Question,
+    pub was_suspended: bool,
+    pub control_request: ControlRequestState,
     /// The script's writes are being held back in the replication stream.
     pub holds_stream: bool,
     /// The transaction that the script is part of.
@@ -65,10 +65,10 @@ pub struct ExecProgress {
 }
 
 /// The errors that other clients get while a script is busy.
-const BUSY_SCRIPT: CommandError = CommandError::text(
+const BUSY_SCRIPT: CommandError = CommandError::from_static(
     "BUSY Valkey is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.",
 );
-const BUSY_FUNCTION: CommandError = CommandError::text(
+const BUSY_FUNCTION: CommandError = CommandError::from_static(
     "BUSY Valkey is busy running a script. You can only call FUNCTION KILL or SHUTDOWN NOSAVE.",
 );
 
@@ -76,28 +76,28 @@ impl Scripts {
     /// Returns whether a script is suspended so that other clients can be served. Only the script may change
     /// data during that time.
     #[inline]
-    pub fn are_busy(&self) -> bool {
+    pub fn is_busy(&self) -> bool {
         self.running.is_some()
     }
 
     /// Returns the client of the suspended script, if the script is ready to resume.
     pub fn busy_client(&self) -> Option<ClientKey> {
         let running = self.running.as_ref()?;
-        (!matches!(running.question, Question::Asked(_))).then_some(running.client)
+        (!matches!(running.control_request, ControlRequestState::Pending(_))).then_some(running.client)
     }
 
     /// Returns whether the script is suspended only for a control request. Python replies promptly, so other
     /// clients wait instead of getting BUSY.
-    pub fn are_asking(&self) -> bool {
-        self.running.as_ref().is_some_and(|running| running.question != Question::None)
+    pub fn has_control_request(&self) -> bool {
+        self.running.as_ref().is_some_and(|running| running.control_request != ControlRequestState::None)
     }
 
     /// Passes the reply to its control request to the script.
-    pub fn answer(&mut self, value: &ReplyValue) {
+    pub fn deliver_control_reply(&mut self, value: &ReplyValue) {
         if let Some(running) = &mut self.running
-            && let Question::Asked(_) = running.question
+            && let ControlRequestState::Pending(_) = running.control_request
         {
-            running.question = Question::Answered;
+            running.control_request = ControlRequestState::Answered;
             value.write(&mut running.machine.request().1);
         }
     }
@@ -110,29 +110,29 @@ impl Scripts {
     /// Returns the BUSY error for other clients.
     #[cold]
     pub fn busy_error(&self) -> CommandError {
-        let of_library = self.running.as_ref().is_some_and(|running| running.function.is_some());
-        if of_library { BUSY_FUNCTION } else { BUSY_SCRIPT }
+        let is_function = self.running.as_ref().is_some_and(|running| running.function.is_some());
+        if is_function { BUSY_FUNCTION } else { BUSY_SCRIPT }
     }
 
-    /// Handles SCRIPT KILL, or FUNCTION KILL if `of_library` is set.
+    /// Handles SCRIPT KILL, or FUNCTION KILL if `is_function` is set.
     ///
     /// # Errors
     /// No script of that kind is running, or it has already written.
-    pub fn kill(&mut self, of_library: bool) -> Result<(), CommandError> {
+    pub fn kill(&mut self, is_function: bool) -> Result<(), CommandError> {
         let error = self.busy_error();
         let Some(running) = &mut self.running else {
-            return Err(CommandError::text("NOTBUSY No scripts in execution right now."));
+            return Err(CommandError::from_static("NOTBUSY No scripts in execution right now."));
         };
         if running.rules.has_written {
-            return Err(CommandError::text(
+            return Err(CommandError::from_static(
                 "UNKILLABLE Sorry the script already executed write commands against the dataset. You can either wait the \
                  script termination or kill the server in a hard way using the SHUTDOWN NOSAVE command.",
             ));
         }
-        if running.function.is_some() != of_library {
+        if running.function.is_some() != is_function {
             return Err(error);
         }
-        running.machine.end(if of_library {
+        running.machine.abort(if is_function {
             "ERR Script killed by user with FUNCTION KILL."
         } else {
             "ERR Script killed by user with SCRIPT KILL."

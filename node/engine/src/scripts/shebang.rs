@@ -3,7 +3,7 @@
 use bitflags::bitflags;
 
 use crate::command_table::{CommandError, Flags};
-use crate::resp::split_words;
+use crate::resp::split_args;
 
 bitflags! {
     /// The flags that a script or function declares.
@@ -21,7 +21,7 @@ bitflags! {
         const ALLOW_CROSS_SLOT_KEYS = 1 << 4;
         /// The script has no shebang. Its commands are checked one by one, as before script flags were
         /// introduced.
-        const SILENT = 1 << 5;
+        const NO_SHEBANG = 1 << 5;
     }
 }
 
@@ -36,7 +36,7 @@ const NAMES: [(&str, ScriptFlags); 5] = [
 
 impl ScriptFlags {
     /// Looks up a flag by name.
-    pub fn named(name: &[u8]) -> Option<Self> {
+    pub fn from_shebang_name(name: &[u8]) -> Option<Self> {
         NAMES.iter().find(|(known, _)| known.as_bytes() == name).map(|(_, flag)| *flag)
     }
 
@@ -49,21 +49,22 @@ impl ScriptFlags {
     ///
     /// # Errors
     /// The script starts with `#!`, but the line is invalid.
-    pub fn of(code: &[u8]) -> Result<Self, CommandError> {
+    pub fn parse(code: &[u8]) -> Result<Self, CommandError> {
         if !code.starts_with(b"#!") {
-            return Ok(Self::SILENT);
+            return Ok(Self::NO_SHEBANG);
         }
-        let end = memchr::memchr(b'\n', code).ok_or(CommandError::text("ERR Invalid script shebang"))?;
-        let words =
-            split_words(&code[..end]).ok_or(CommandError::text("ERR Invalid engine in script shebang"))?;
-        let engine = &words[0][b"#!".len()..];
+        let end =
+            memchr::memchr(b'\n', code).ok_or(CommandError::from_static("ERR Invalid script shebang"))?;
+        let args = split_args(&code[..end])
+            .ok_or(CommandError::from_static("ERR Invalid engine in script shebang"))?;
+        let engine = &args[0][b"#!".len()..];
         let mut flags = Self::empty();
-        for word in &words[1..] {
-            let names = word
+        for arg in &args[1..] {
+            let names = arg
                 .strip_prefix(b"flags=")
-                .ok_or_else(|| CommandError::quoting("ERR Unknown lua shebang option: ", word, ""))?;
+                .ok_or_else(|| CommandError::quoting("ERR Unknown lua shebang option: ", arg, ""))?;
             for name in names.split(|byte| *byte == b',').filter(|name| !name.is_empty()) {
-                flags |= Self::named(name).ok_or_else(|| {
+                flags |= Self::from_shebang_name(name).ok_or_else(|| {
                     CommandError::quoting("ERR Unexpected flag in script shebang: ", name, "")
                 })?;
             }
@@ -76,8 +77,8 @@ impl ScriptFlags {
     }
 
     /// Returns the command flags `flags` adjusted for a script with these declared flags.
-    pub fn of_command(self, flags: Flags) -> Flags {
-        if self.contains(Self::SILENT) {
+    pub fn apply_to_command_flags(self, flags: Flags) -> Flags {
+        if self.contains(Self::NO_SHEBANG) {
             return flags;
         }
         let mut flags = flags.difference(Flags::STALE | Flags::DENYOOM | Flags::WRITE | Flags::MAY_REPLICATE);
@@ -94,8 +95,9 @@ mod tests {
 
     #[test]
     fn script_flags_are_parsed_from_the_shebang() {
-        let flags = |code: &str| ScriptFlags::of(code.as_bytes()).map_err(|error| error.as_bytes().to_vec());
-        assert_eq!(flags("return 1"), Ok(ScriptFlags::SILENT));
+        let flags =
+            |code: &str| ScriptFlags::parse(code.as_bytes()).map_err(|error| error.as_bytes().to_vec());
+        assert_eq!(flags("return 1"), Ok(ScriptFlags::NO_SHEBANG));
         assert_eq!(flags("#!lua\nreturn 1"), Ok(ScriptFlags::empty()));
         let both = ScriptFlags::NO_WRITES | ScriptFlags::ALLOW_STALE;
         assert_eq!(flags("#!lua flags=no-writes,allow-stale\n"), Ok(both));

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Hashed, Segmented};
+use super::{Hashed, SegmentedTable};
 use crate::keyspace::HashedKey;
 use crate::slot::SlotIndex;
 
@@ -28,7 +28,7 @@ impl KeyName {
 
     /// Whether this names `key` in database `db`.
     #[inline]
-    pub fn is(&self, db: usize, key: &HashedKey<'_>) -> bool {
+    pub fn matches(&self, db: usize, key: &HashedKey<'_>) -> bool {
         self.db == db && *self.bytes == *key.bytes
     }
 }
@@ -41,11 +41,11 @@ impl<T> Hashed for (KeyName, T) {
 
 /// A map from database and key to `T` that reuses the hash that the command has already computed.
 #[derive(Debug)]
-pub struct KeyTable<T>(Segmented<(KeyName, T)>);
+pub struct KeyTable<T>(SegmentedTable<(KeyName, T)>);
 
 impl<T> Default for KeyTable<T> {
     fn default() -> Self {
-        Self(Segmented::default())
+        Self(SegmentedTable::default())
     }
 }
 
@@ -63,13 +63,13 @@ impl<T> KeyTable<T> {
     /// Returns the value for `key`.
     #[inline]
     pub fn get(&self, db: usize, key: &HashedKey<'_>) -> Option<&T> {
-        self.0.find(key.hash, |(name, _)| name.is(db, key)).map(|(_, value)| value)
+        self.0.find(key.hash, |(name, _)| name.matches(db, key)).map(|(_, value)| value)
     }
 
     /// Returns the stored name and a mutable reference to the value for `key`.
     #[inline]
     pub fn get_mut(&mut self, db: usize, key: &HashedKey<'_>) -> Option<(&KeyName, &mut T)> {
-        self.0.find_mut(key.hash, |(name, _)| name.is(db, key)).map(|(name, value)| (&*name, value))
+        self.0.find_mut(key.hash, |(name, _)| name.matches(db, key)).map(|(name, value)| (&*name, value))
     }
 
     /// Returns the stored name and the value for `key`, inserting the result of `make` if it is missing. The
@@ -81,13 +81,14 @@ impl<T> KeyTable<T> {
         make: impl FnOnce() -> T,
     ) -> (&KeyName, &mut T, bool) {
         let make = || (KeyName::new(db, key), make());
-        let ((name, value), made) = self.0.find_or_insert(key.hash, |(name, _)| name.is(db, key), make);
-        (name, value, made)
+        let ((name, value), inserted) =
+            self.0.find_or_insert(key.hash, |(name, _)| name.matches(db, key), make);
+        (name, value, inserted)
     }
 
     /// Removes `key` if it is present.
     pub fn remove(&mut self, db: usize, key: &HashedKey<'_>) {
-        self.0.remove(key.hash, |(name, _)| name.is(db, key));
+        self.0.remove(key.hash, |(name, _)| name.matches(db, key));
     }
 
     /// Iterates over all keys and mutable values.

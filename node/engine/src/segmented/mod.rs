@@ -28,18 +28,18 @@ impl Hashed for (u64, usize) {
 
 /// A segmented hash table of entries that carry their own hashes.
 #[derive(Debug)]
-pub struct Segmented<T> {
+pub struct SegmentedTable<T> {
     segments: Vec<HashTable<T>>,
     len: usize,
 }
 
-impl<T> Default for Segmented<T> {
+impl<T> Default for SegmentedTable<T> {
     fn default() -> Self {
         Self { segments: Vec::new(), len: 0 }
     }
 }
 
-impl<T> Segmented<T> {
+impl<T> SegmentedTable<T> {
     /// Returns the number of entries.
     #[inline]
     pub fn len(&self) -> usize {
@@ -67,33 +67,33 @@ impl<T> Segmented<T> {
     }
 }
 
-impl<T: Hashed> Segmented<T> {
-    /// Returns the entry that has this hash and satisfies `is_it`.
+impl<T: Hashed> SegmentedTable<T> {
+    /// Returns the entry that has this hash and satisfies `matches`.
     #[inline]
-    pub fn find(&self, hash: u64, is_it: impl FnMut(&T) -> bool) -> Option<&T> {
-        self.segments.get(place(hash, self.segments.len()))?.find(hash, is_it)
+    pub fn find(&self, hash: u64, matches: impl FnMut(&T) -> bool) -> Option<&T> {
+        self.segments.get(index(hash, self.segments.len()))?.find(hash, matches)
     }
 
     /// Like `find`, but returns a mutable reference.
     #[inline]
-    pub fn find_mut(&mut self, hash: u64, is_it: impl FnMut(&T) -> bool) -> Option<&mut T> {
-        let place = place(hash, self.segments.len());
-        self.segments.get_mut(place)?.find_mut(hash, is_it)
+    pub fn find_mut(&mut self, hash: u64, matches: impl FnMut(&T) -> bool) -> Option<&mut T> {
+        let index = index(hash, self.segments.len());
+        self.segments.get_mut(index)?.find_mut(hash, matches)
     }
 
-    /// Returns the entry that has this hash and satisfies `is_it`, inserting the result of `make` if there is
+    /// Returns the entry that has this hash and satisfies `matches`, inserting the result of `make` if there is
     /// none. The flag is true if it was inserted.
     pub fn find_or_insert(
         &mut self,
         hash: u64,
-        is_it: impl FnMut(&T) -> bool,
+        matches: impl FnMut(&T) -> bool,
         make: impl FnOnce() -> T,
     ) -> (&mut T, bool) {
         if self.len >= self.segments.len() * SEGMENT_LEN {
             self.add_segment();
         }
-        let place = place(hash, self.segments.len());
-        match self.segments[place].entry(hash, is_it, T::hash) {
+        let index = index(hash, self.segments.len());
+        match self.segments[index].entry(hash, matches, T::hash) {
             Entry::Occupied(entry) => (entry.into_mut(), false),
             Entry::Vacant(entry) => {
                 self.len += 1;
@@ -102,10 +102,10 @@ impl<T: Hashed> Segmented<T> {
         }
     }
 
-    /// Removes and returns the entry that has this hash and satisfies `is_it`.
-    pub fn remove(&mut self, hash: u64, is_it: impl FnMut(&T) -> bool) -> Option<T> {
-        let place = place(hash, self.segments.len());
-        let found = self.segments.get_mut(place)?.find_entry(hash, is_it).ok()?;
+    /// Removes and returns the entry that has this hash and satisfies `matches`.
+    pub fn remove(&mut self, hash: u64, matches: impl FnMut(&T) -> bool) -> Option<T> {
+        let index = index(hash, self.segments.len());
+        let found = self.segments.get_mut(index)?.find_entry(hash, matches).ok()?;
         self.len -= 1;
         let (removed, _) = found.remove();
         self.drop_empty_segments();
@@ -113,19 +113,19 @@ impl<T: Hashed> Segmented<T> {
     }
 
     /// Removes and returns an entry chosen by `random`.
-    pub fn take_any(&mut self, random: u64) -> Option<T> {
+    pub fn remove_random(&mut self, random: u64) -> Option<T> {
         let count = self.segments.len();
         let from = random as usize % count.max(1);
         let segment = (from..count).chain(0..from).find(|index| !self.segments[*index].is_empty())?;
         // Pick a random index. Always taking the first entry would repeatedly remove the newest one, since
         // the survivors accumulate after it.
-        let mut before = (random >> 32) as usize % self.segments[segment].len();
-        let is_it = |_: &mut T| {
-            let found = before == 0;
-            before = before.wrapping_sub(1);
+        let mut to_skip = (random >> 32) as usize % self.segments[segment].len();
+        let matches = |_: &mut T| {
+            let found = to_skip == 0;
+            to_skip = to_skip.wrapping_sub(1);
             found
         };
-        let taken = self.segments[segment].extract_if(is_it).next();
+        let taken = self.segments[segment].extract_if(matches).next();
         self.len -= usize::from(taken.is_some());
         self.drop_empty_segments();
         taken
@@ -145,9 +145,9 @@ impl<T: Hashed> Segmented<T> {
         let mut segment = HashTable::new();
         if count > 0 {
             // The new segment splits off from the segment that has the same index without its highest bit.
-            let sharing = &mut self.segments[count - (1 << count.ilog2())];
-            segment.reserve(sharing.len() / 2, T::hash);
-            for entry in sharing.extract_if(|entry| place(entry.hash(), count + 1) == count) {
+            let source = &mut self.segments[count - (1 << count.ilog2())];
+            segment.reserve(source.len() / 2, T::hash);
+            for entry in source.extract_if(|entry| index(entry.hash(), count + 1) == count) {
                 segment.insert_unique(entry.hash(), entry, T::hash);
             }
         }
@@ -165,11 +165,11 @@ impl<T: Hashed> Segmented<T> {
 
 /// Returns the index of the segment for `hash` in a table with `count` segments.
 #[inline]
-fn place(hash: u64, count: usize) -> usize {
+fn index(hash: u64, count: usize) -> usize {
     let mask = count.next_power_of_two() - 1;
     // Use the middle bits, because the inner tables use the lowest and highest bits.
-    let place = (hash >> 32) as usize & mask;
-    if place < count { place } else { place & (mask >> 1) }
+    let index = (hash >> 32) as usize & mask;
+    if index < count { index } else { index & (mask >> 1) }
 }
 
 #[cfg(test)]
@@ -181,12 +181,12 @@ mod tests {
     fn entries_are_found_while_the_table_grows_and_shrinks() {
         let mut rng = Rng::from_seed(1);
         let hashes: Vec<u64> = (0..20_000).map(|_| rng.next_u64()).collect();
-        let mut table = Segmented::default();
+        let mut table = SegmentedTable::default();
         for (index, hash) in hashes.iter().enumerate() {
-            let is_it = |entry: &(u64, usize)| entry.1 == index;
-            assert!(table.find(*hash, is_it).is_none());
-            assert!(table.find_or_insert(*hash, is_it, || (*hash, index)).1);
-            assert!(!table.find_or_insert(*hash, is_it, || (*hash, index)).1);
+            let matches = |entry: &(u64, usize)| entry.1 == index;
+            assert!(table.find(*hash, matches).is_none());
+            assert!(table.find_or_insert(*hash, matches, || (*hash, index)).1);
+            assert!(!table.find_or_insert(*hash, matches, || (*hash, index)).1);
             // The oldest entries have been moved most often.
             assert!(table.find(hashes[index / 2], |entry| entry.1 == index / 2).is_some());
         }
@@ -196,9 +196,9 @@ mod tests {
             assert_eq!(table.remove(*hash, |entry| entry.1 == index), Some((*hash, index)));
             assert!(table.remove(*hash, |entry| entry.1 == index).is_none());
         }
-        let mut left: Vec<usize> = std::iter::from_fn(|| table.pop()).map(|(_, index)| index).collect();
-        left.sort_unstable();
-        assert!(left.into_iter().eq(10_000..20_000) && table.is_empty());
+        let mut remaining: Vec<usize> = std::iter::from_fn(|| table.pop()).map(|(_, index)| index).collect();
+        remaining.sort_unstable();
+        assert!(remaining.into_iter().eq(10_000..20_000) && table.is_empty());
         assert_eq!(table.segments.len(), 1);
     }
 }

@@ -10,7 +10,7 @@ use crate::keyspace::{Effect, HashedKey, Keyspace};
 impl Server {
     /// Dispatches all changes recorded since the last call. `keyspace` must already reflect them.
     #[inline]
-    pub fn settle(&mut self, keyspace: &mut Keyspace) {
+    pub fn dispatch_changes(&mut self, keyspace: &mut Keyspace) {
         if !self.changes.is_empty() || !keyspace.effects.is_empty() {
             self.publish_changes(keyspace);
         }
@@ -23,11 +23,11 @@ impl Server {
         let mut is_invalidated = false;
         for change in changes.drain(..) {
             // Send a single invalidation for consecutive database flushes.
-            let is_whole = matches!(change, Change::Flushed { .. } | Change::Swapped { .. });
-            if is_whole && !is_invalidated {
+            let is_database_event = matches!(change, Change::Flushed { .. } | Change::Swapped { .. });
+            if is_database_event && !is_invalidated {
                 self.invalidate_all();
             }
-            is_invalidated = is_whole;
+            is_invalidated = is_database_event;
             match change {
                 Change::Key { name, class, event, altered: true } => {
                     self.key_changed(name.db, class, event, &name.hashed());
@@ -43,8 +43,8 @@ impl Server {
                 }
             }
         }
-        self.changes.give_back(changes);
-        self.set_effects_recorded(keyspace);
+        self.changes.recycle(changes);
+        self.update_effect_recording(keyspace);
     }
 
     /// Collects side effects such as expiries, so that they are ordered before the next command's changes.
@@ -52,7 +52,7 @@ impl Server {
         if !keyspace.effects.is_empty() {
             self.replicate_effects(keyspace);
             self.effects_replicated = 0;
-            self.changes.note_effects(keyspace.effects.take());
+            self.changes.record_effects(keyspace.effects.take());
         }
     }
 
@@ -77,15 +77,15 @@ impl Server {
     }
 
     /// Signals that any key may have changed, so that watching, blocked and tracking clients are updated.
-    pub fn all_changed(&mut self, keyspace: &mut Keyspace) {
-        self.settle(keyspace);
+    pub fn on_keyspace_replaced(&mut self, keyspace: &mut Keyspace) {
+        self.dispatch_changes(keyspace);
         self.fail_export(keyspace, "the keyspace was replaced during the export");
-        self.sort_out_slots(keyspace);
+        self.reconcile_foreign_slots(keyspace);
         self.invalidate_all();
         for db in keyspace.database_numbers() {
             self.database_changed(keyspace, db);
         }
-        self.set_effects_recorded(keyspace);
+        self.update_effect_recording(keyspace);
     }
 
     fn key_changed(&mut self, db: usize, class: EventClass, event: &str, key: &HashedKey<'_>) {
@@ -105,12 +105,12 @@ impl Server {
     }
 
     /// Configures which side effects the keyspace records, depending on the current consumers.
-    pub(super) fn set_effects_recorded(&self, keyspace: &mut Keyspace) {
-        keyspace.effects.removals_wanted = self.changes.are_wanted() || self.stream.is_wanted();
-        keyspace.effects.replacements_wanted =
+    pub(super) fn update_effect_recording(&self, keyspace: &mut Keyspace) {
+        keyspace.effects.track_removals = self.changes.are_wanted() || self.stream.is_wanted();
+        keyspace.effects.track_overwritten_expired =
             self.changes.are_published(EventClass::EXPIRED | EventClass::NEW);
-        keyspace.effects.misses_wanted = self.changes.are_published(EventClass::KEY_MISS);
-        keyspace.effects.creations_wanted = self.changes.are_published(EventClass::NEW);
-        keyspace.effects.deadlines_are_local = self.replication.is_replica();
+        keyspace.effects.track_misses = self.changes.are_published(EventClass::KEY_MISS);
+        keyspace.effects.track_creations = self.changes.are_published(EventClass::NEW);
+        keyspace.effects.expiries_are_local = self.replication.is_replica();
     }
 }

@@ -16,18 +16,18 @@ pub struct Core {
 impl Core {
     /// Re-reads the clock if a slow command has made the cached time stale.
     #[inline]
-    pub fn renew_time(&mut self) {
-        if self.server.is_time_old {
+    pub fn refresh_time(&mut self) {
+        if self.server.is_time_stale {
             self.set_now(Now::read());
         }
     }
 
     /// Installs a new topology and applies it to the keys and to paused clients.
-    pub fn take_topology(&mut self, topology: Topology) {
+    pub fn set_topology(&mut self, topology: Topology) {
         let Self { keyspace, server, .. } = self;
-        server.take_topology(topology);
+        server.set_topology(topology);
         server.end_export_of_lost_slots(keyspace);
-        server.sort_out_slots(keyspace);
+        server.reconcile_foreign_slots(keyspace);
         if server.pauses.are_slots_paused() {
             // Wake paused clients, so that those whose slots have moved are redirected.
             server.pauses.wake_clients(&mut server.clients, keyspace);
@@ -38,9 +38,9 @@ impl Core {
     #[inline]
     pub fn set_now(&mut self, now: Now) {
         self.server.now = now;
-        self.server.is_time_old = false;
-        self.server.set_timestamp();
-        self.server.lease.look();
+        self.server.is_time_stale = false;
+        self.server.set_aof_timestamp();
+        self.server.lease.refresh();
         self.keyspace.access_clock.set_time(now.monotonic_us / 1_000);
     }
 }

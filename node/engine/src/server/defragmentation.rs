@@ -2,26 +2,26 @@
 
 use super::Core;
 use crate::clock::monotonic_us;
-use crate::memory::Choice;
+use crate::memory::DrainSelection;
 use crate::observe::LatencyEvent;
 
 /// The pacing state of active defragmentation.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct DefragmentationPace {
-    /// Total time spent, in microseconds. `begun_us` is the start of the current round.
+    /// Total time spent, in microseconds. `started_us` is the start of the current round.
     pub used_us: u64,
-    pub begun_us: Option<u64>,
+    pub started_us: Option<u64>,
     /// The current CPU budget, in percent.
     pub percent: u64,
     /// The earliest start of the next slice.
     next_us: u64,
     /// Whether MEMORY PURGE requested this round, which then runs regardless of the settings.
-    was_asked_for: bool,
+    is_forced: bool,
 }
 
 impl Core {
     /// Defragments for one time slice. Returns true if more work remains.
-    pub(super) fn defragment_slice(&mut self, is_quiet: bool) -> bool {
+    pub(super) fn defragment_slice(&mut self, is_idle: bool) -> bool {
         let Self { keyspace, server, .. } = self;
         let (settings, pace) = (server.config.defragmentation, &mut server.defragmentation);
         if !keyspace.is_defragmenting() {
@@ -29,19 +29,19 @@ impl Core {
             if !settings.active || !keyspace.is_fragmented(settings.ignore_bytes, percent_min) {
                 return false;
             }
-            keyspace.begin_defragmentation(Choice::Emptiest);
+            keyspace.begin_defragmentation(DrainSelection::Emptiest);
             *pace = DefragmentationPace { used_us: pace.used_us, ..DefragmentationPace::default() };
-        } else if !settings.active && !pace.was_asked_for {
+        } else if !settings.active && !pace.is_forced {
             keyspace.end_defragmentation();
         }
         let start_us = monotonic_us();
         if start_us < pace.next_us {
             return true;
         }
-        pace.begun_us = pace.begun_us.or(Some(start_us));
-        let (used, unused) = keyspace.slab_use();
+        pace.started_us = pace.started_us.or(Some(start_us));
+        let (used, unused) = keyspace.slab_usage();
         let unused_percent = 100 * unused / used.max(1);
-        let is_urgent = is_quiet || pace.was_asked_for;
+        let is_urgent = is_idle || pace.is_forced;
         pace.percent =
             if is_urgent { settings.cycle_max as u64 } else { settings.time_percent(unused_percent) };
         let limit_us = settings.cycle_us.unsigned_abs();
@@ -52,21 +52,21 @@ impl Core {
         if !keyspace.is_defragmenting() {
             *pace = DefragmentationPace { used_us: pace.used_us, ..DefragmentationPace::default() };
         }
-        server.note_latency(LatencyEvent::ActiveDefragCycle, elapsed_us);
+        server.record_latency(LatencyEvent::ActiveDefragCycle, elapsed_us);
         more
     }
 }
 
 impl DefragmentationPace {
     /// Makes the current round run to completion regardless of the settings.
-    pub fn ask(&mut self) {
-        self.was_asked_for = true;
+    pub fn force(&mut self) {
+        self.is_forced = true;
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use crate::memory::Choice;
+    use crate::memory::DrainSelection;
     use crate::server::Pace;
     use crate::testing::Node;
 
@@ -84,15 +84,15 @@ mod tests {
 
     #[test]
     fn defragmentation_releases_memory_and_keeps_all_keys() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.run("CONFIG SET active-defrag-ignore-bytes 1mb active-defrag-cycle-max 99");
         fill(&mut node, 0..40_000, 300);
         thin_out(&mut node, 40_000);
-        let (taken, used) = (node.core.keyspace.slab_resident_bytes(), node.core.keyspace.slab_bytes());
-        assert!(taken > 4 * used, "{taken} for {used}");
+        let (resident, used) = (node.core.keyspace.slab_resident_bytes(), node.core.keyspace.slab_bytes());
+        assert!(resident > 4 * used, "{resident} for {used}");
         while node.core.tick() == Pace::Busy {}
-        let taken = node.core.keyspace.slab_resident_bytes();
-        assert!(taken < used + used / 2, "{taken} for {used}");
+        let resident = node.core.keyspace.slab_resident_bytes();
+        assert!(resident < used + used / 2, "{resident} for {used}");
         assert_eq!(node.core.keyspace.slab_bytes(), used);
         for index in (0..40_000).step_by(8) {
             assert_eq!(node.run(&format!("STRLEN key:{index}")), ":300\r\n");
@@ -105,11 +105,11 @@ mod tests {
 
     #[test]
     fn deletions_during_an_empty_round_trigger_the_next_round() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.run("CONFIG SET active-defrag-ignore-bytes 1mb active-defrag-cycle-max 99");
         fill(&mut node, 0..40_000, 300);
         let keyspace = &mut node.core.keyspace;
-        keyspace.begin_defragmentation(Choice::Emptiest);
+        keyspace.begin_defragmentation(DrainSelection::Emptiest);
         // Slabs are counted and chosen in the first few steps.
         (0..20).for_each(|_| assert!(keyspace.defragment_step(|| false)));
         thin_out(&mut node, 40_000);
@@ -119,33 +119,33 @@ mod tests {
 
     #[test]
     fn streams_are_defragmented_without_changing_their_contents() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.run("CONFIG SET active-defrag-ignore-bytes 1mb stream-node-max-entries 10");
         let value = "v".repeat(300);
         let add = |node: &mut Node, key: usize| {
             (1..=41).for_each(|id| drop(node.run(&format!("XADD key:{key} 1-{id} f {value}"))));
         };
         (0..2_000).for_each(|key| add(&mut node, key));
-        let whole = node.run("XRANGE key:8 - +");
+        let entries = node.run("XRANGE key:8 - +");
         thin_out(&mut node, 2_000);
-        let (_, unused) = node.core.keyspace.slab_use();
+        let (_, unused) = node.core.keyspace.slab_usage();
         assert!(unused > 10 << 20, "{unused}");
         assert_eq!(node.run("MEMORY PURGE"), "+OK\r\n");
         while node.core.tick() == Pace::Busy {}
-        assert!(node.core.keyspace.slab_use().1 < unused / 3);
-        assert_eq!(node.run("XRANGE key:8 - +"), whole);
+        assert!(node.core.keyspace.slab_usage().1 < unused / 3);
+        assert_eq!(node.run("XRANGE key:8 - +"), entries);
     }
 
     #[test]
     fn with_activedefrag_off_only_memory_purge_defragments() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.run("CONFIG SET activedefrag no active-defrag-ignore-bytes 1mb");
         fill(&mut node, 0..20_000, 300);
         thin_out(&mut node, 20_000);
         assert_eq!(node.core.tick(), Pace::Regular);
-        let taken = node.core.keyspace.slab_resident_bytes();
+        let resident = node.core.keyspace.slab_resident_bytes();
         assert_eq!(node.run("MEMORY PURGE"), "+OK\r\n");
         while node.core.tick() == Pace::Busy {}
-        assert!(node.core.keyspace.slab_resident_bytes() < taken / 3);
+        assert!(node.core.keyspace.slab_resident_bytes() < resident / 3);
     }
 }

@@ -12,25 +12,25 @@ const STEP_BYTES: usize = 16 << 10;
 
 impl Core {
     /// Advances the running export for one time slice. Returns true if more work is ready immediately.
-    /// `traffic` is whether clients were just served.
+    /// `has_traffic` is whether clients were just served.
     #[inline]
-    pub fn export_turn(&mut self, traffic: bool) -> bool {
-        self.server.export.is_some() && self.export_slice(traffic)
+    pub fn export_turn(&mut self, has_traffic: bool) -> bool {
+        self.server.export.is_some() && self.export_slice(has_traffic)
     }
 
     #[cold]
-    fn export_slice(&mut self, traffic: bool) -> bool {
+    fn export_slice(&mut self, has_traffic: bool) -> bool {
         let Self { keyspace, server, .. } = self;
         // Replicate pending expiries before sending keys that were written later.
-        server.settle(keyspace);
-        let more = server.write_for_a_while(keyspace, traffic);
-        if let Err(problem) = server.hand_over_exported() {
-            server.fail_export(keyspace, &problem);
+        server.dispatch_changes(keyspace);
+        let more = server.write_export_slice(keyspace, has_traffic);
+        if let Err(error) = server.flush_export() {
+            server.fail_export(keyspace, &error);
             return false;
         }
-        let is_level = server.export_state().is_some_and(|state| state.is_level);
+        let is_caught_up = server.export_state().is_some_and(|state| state.is_caught_up);
         if let Some(export) = server.export.as_deref_mut()
-            && std::mem::replace(&mut export.was_level, is_level) != is_level
+            && std::mem::replace(&mut export.was_caught_up, is_caught_up) != is_caught_up
         {
             server.replication.report(ReplicationEvent::ExportChanged);
         }
@@ -41,7 +41,7 @@ impl Core {
 impl Server {
     /// Starts exporting slots to another node.
     pub fn begin_export(&mut self, keyspace: &mut Keyspace, export: Export) {
-        self.settle(keyspace);
+        self.dispatch_changes(keyspace);
         let mut tap = Tap::new(self.commands);
         tap.write(&[b"CLUSTER", b"IMPORTLINK", b"SLOTS", &export.slots().to_bitmap()]);
         for library in self.libraries.iter() {
@@ -55,21 +55,21 @@ impl Server {
 
     /// Returns the progress of the export, if there is one.
     pub fn export_state(&self) -> Option<ExportState> {
-        let is_paused = self.pauses.are_slots_paused() && !self.scripts.are_busy();
-        let taken = self.stream.tap().map(Tap::taken_bytes);
-        self.export.as_deref().map(|export| export.state(taken, is_paused))
+        let is_paused = self.pauses.are_slots_paused() && !self.scripts.is_busy();
+        let tapped_bytes = self.stream.tap().map(Tap::total_bytes);
+        self.export.as_deref().map(|export| export.state(tapped_bytes, is_paused))
     }
 
     /// Returns the number of exported bytes that have not been written to the socket yet.
-    pub fn exported_bytes_waiting(&self) -> u64 {
-        self.export.as_deref().map_or(0, Export::waiting_bytes)
-            + self.stream.tap().map_or(0, Tap::waiting_bytes)
+    pub fn pending_export_bytes(&self) -> u64 {
+        self.export.as_deref().map_or(0, Export::unsent_bytes)
+            + self.stream.tap().map_or(0, Tap::pending_bytes)
     }
 
     /// Pauses writes to the exported slots.
     pub fn pause_exported_slots(&mut self, keyspace: &mut Keyspace) {
         if let Some(export) = self.export.as_deref_mut() {
-            export.note_pause();
+            export.record_pause();
             self.pauses.pause_writes(WritePause::SLOTS, keyspace);
         }
     }
@@ -87,20 +87,20 @@ impl Server {
     }
 
     /// Stops the export because of an error. A write pause stays in effect.
-    pub fn fail_export(&mut self, keyspace: &mut Keyspace, problem: &str) {
-        self.close_export(keyspace, Some(problem));
+    pub fn fail_export(&mut self, keyspace: &mut Keyspace, error: &str) {
+        self.close_export(keyspace, Some(error));
     }
 
-    fn close_export(&mut self, keyspace: &mut Keyspace, problem: Option<&str>) {
-        let Some(export) = self.export.as_deref_mut().filter(|export| !export.is_over()) else { return };
-        export.close(problem);
-        if problem.is_some() {
+    fn close_export(&mut self, keyspace: &mut Keyspace, error: Option<&str>) {
+        let Some(export) = self.export.as_deref_mut().filter(|export| !export.is_closed()) else { return };
+        export.close(error);
+        if error.is_some() {
             self.replication.report(ReplicationEvent::ExportChanged);
         }
         self.stream.close_tap();
-        self.migrations.set_slot_half_out(false);
+        self.migrations.set_slot_partially_sent(false);
         self.update_stream(keyspace);
-        self.images.release_waiting(&mut self.clients);
+        self.snapshots.release_waiting(&mut self.clients);
     }
 
     /// Stops the export if the cluster map has moved any of its slots to another shard. Later changes to the
@@ -114,7 +114,7 @@ impl Server {
 
     /// Sends a key to the target before a command uses it. See [`Export::bring_forward`].
     #[cold]
-    pub fn bring_forward(
+    pub fn export_key_early(
         &mut self,
         keyspace: &Keyspace,
         key: &HashedKey<'_>,
@@ -122,31 +122,31 @@ impl Server {
         cannot_wait: bool,
     ) -> bool {
         match (self.export.as_deref_mut(), self.stream.tap_mut()) {
-            (Some(export), Some(tap)) => export.bring_forward(keyspace, tap, key, is_removed, cannot_wait),
+            (Some(export), Some(tap)) => export.send_key_early(keyspace, tap, key, is_removed, cannot_wait),
             _ => true,
         }
     }
 
     /// Serializes keys for as long as the pacer allows. Returns whether more could be written immediately.
-    fn write_for_a_while(&mut self, keyspace: &Keyspace, traffic: bool) -> bool {
-        let Some(export) = self.export.as_deref_mut().filter(|export| export.has_keys()) else {
+    fn write_export_slice(&mut self, keyspace: &Keyspace, has_traffic: bool) -> bool {
+        let Some(export) = self.export.as_deref_mut().filter(|export| export.has_unsent_keys()) else {
             return false;
         };
         let start_us = monotonic_us();
-        let slice_us = export.pacer.slice_us(start_us, self.config.image_cpu_share, traffic);
+        let slice_us = export.pacer.slice_us(start_us, self.config.snapshot_cpu_share, has_traffic);
         let (mut now_us, mut more) = (start_us, true);
         while more && now_us < start_us + slice_us {
             let (Some(export), Some(tap)) = (self.export.as_deref_mut(), self.stream.tap_mut()) else {
                 return false;
             };
-            if !export.has_room(tap) {
+            if !export.has_capacity(tap) {
                 return false;
             }
             more = !self.write_exported(keyspace, STEP_BYTES);
             now_us = monotonic_us();
         }
         if let Some(export) = self.export.as_deref_mut() {
-            export.pacer.used(now_us - start_us);
+            export.pacer.charge(now_us - start_us);
         }
         more
     }
@@ -157,18 +157,18 @@ impl Server {
             return true;
         };
         let progress = export.write(keyspace, tap, bytes_max);
-        self.migrations.set_slot_half_out(export.is_within_slot());
-        if progress.is_released {
-            self.images.release_waiting(&mut self.clients);
+        self.migrations.set_slot_partially_sent(export.is_mid_slot());
+        if progress.unblocks_clients {
+            self.snapshots.release_waiting(&mut self.clients);
         }
         progress.is_complete
     }
 
-    fn hand_over_exported(&mut self) -> Result<(), String> {
+    fn flush_export(&mut self) -> Result<(), String> {
         let (Some(export), Some(tap)) = (self.export.as_deref_mut(), self.stream.tap_mut()) else {
             return Ok(());
         };
         let (limit, is_urgent) = (self.config.output_limits.replica, self.pauses.are_slots_paused());
-        export.hand_over(tap, limit, is_urgent, self.now.monotonic_us)
+        export.flush_to_link(tap, limit, is_urgent, self.now.monotonic_us)
     }
 }

@@ -1,49 +1,49 @@
 //! Hot-key and big-key tracking: periodic work, and per-command accounting during a HOTKEYS session.
 
-use super::observe::Finished;
+use super::observe::FinishedCommand;
 use super::{Core, Server};
 use crate::clients::Session;
 use crate::clock::{monotonic_us, ticks_to_us};
 use crate::command_table::{Flags, KeyFlags, for_each_key};
-use crate::hot_keys::Ran;
+use crate::hot_keys::ExecutedCommand;
 use crate::slot::key_slot;
 
 /// Microseconds spent measuring keys every 100 ms, under load and when idle.
-const WALK_US: u64 = 100;
-const WALK_QUIET_US: u64 = 1_000;
+const SCAN_US: u64 = 100;
+const SCAN_IDLE_US: u64 = 1_000;
 
 impl Core {
     /// Decays the hot-key counters and measures some keys.
-    pub(super) fn hot_keys_slice(&mut self, is_quiet: bool) {
+    pub(super) fn hot_keys_slice(&mut self, is_idle: bool) {
         let Self { keyspace, server, .. } = self;
         if !server.hot_keys.tick(server.now.monotonic_us) {
             return;
         }
-        server.choose_what_is_noted();
-        let (start_us, limit_us) = (monotonic_us(), if is_quiet { WALK_QUIET_US } else { WALK_US });
-        server.hot_keys.big.measure_now_and_then(keyspace, server.now.unix_ms());
-        server.hot_keys.big.walk(keyspace, || monotonic_us() - start_us < limit_us);
+        server.update_command_recording();
+        let (start_us, limit_us) = (monotonic_us(), if is_idle { SCAN_IDLE_US } else { SCAN_US });
+        server.hot_keys.big_keys.measure_if_due(keyspace, server.now.unix_ms());
+        server.hot_keys.big_keys.scan(keyspace, || monotonic_us() - start_us < limit_us);
     }
 }
 
 impl Server {
     /// Updates whether every command must be inspected after it has run.
-    pub fn choose_what_is_noted(&mut self) {
-        let counts = self.hot_keys.tally.as_ref().is_some_and(|tally| tally.is_active(self.now));
-        self.notes_all = counts || self.config.latency_monitor_threshold > 0;
+    pub fn update_command_recording(&mut self) {
+        let is_session_active = self.hot_keys.session.as_ref().is_some_and(|tally| tally.is_active(self.now));
+        self.inspects_all_commands = is_session_active || self.config.latency_monitor_threshold > 0;
     }
 
     /// Records the keys of a command that wrote a large value or ran during a HOTKEYS session.
-    pub(super) fn note_keys(&mut self, session: &Session, command: &Finished<'_>) {
-        let Finished { spec, args, .. } = *command;
+    pub(super) fn record_keys(&mut self, session: &Session, command: &FinishedCommand<'_>) {
+        let FinishedCommand { spec, args, .. } = *command;
         if spec.key_specs.is_empty() {
             return;
         }
         let is_large =
             spec.flags.contains(Flags::WRITE) && (0..args.len()).any(|at| args.large(at).is_some());
         // As in Redis, a script is counted instead of the commands that it runs.
-        let is_counted = !session.is_of_script
-            && self.hot_keys.tally.as_ref().is_some_and(|tally| tally.is_active(self.now));
+        let is_counted = !session.is_script
+            && self.hot_keys.session.as_ref().is_some_and(|tally| tally.is_active(self.now));
         if !is_large && !is_counted {
             return;
         }
@@ -57,12 +57,15 @@ impl Server {
             return;
         }
         if is_large {
-            keys.iter().for_each(|key| self.hot_keys.big.ask(session.db, key));
+            keys.iter().for_each(|key| self.hot_keys.big_keys.schedule_measurement(session.db, key));
         }
-        if let Some(tally) = self.hot_keys.tally.as_mut().filter(|_| is_counted) {
+        if let Some(tally) = self.hot_keys.session.as_mut().filter(|_| is_counted) {
             let slot = keys.first().filter(|_| tally.options.slots.is_some()).map(|key| key_slot(key));
             let bytes = args.wire_bytes() + command.reply_bytes;
-            tally.count(&Ran { keys: &keys, slot, us: ticks_to_us(command.ticks), bytes }, &mut self.rng);
+            tally.count(
+                &ExecutedCommand { keys: &keys, slot, duration_us: ticks_to_us(command.ticks), bytes },
+                &mut self.rng,
+            );
         }
     }
 }

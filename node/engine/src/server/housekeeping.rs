@@ -7,14 +7,14 @@
 use super::Core;
 use crate::clock::monotonic_us;
 use crate::keyspace::ExpiryMode;
-use crate::memory_limit::{self, Room};
+use crate::memory_limit::{self, EvictionOutcome};
 use crate::observe::LatencyEvent;
 
 /// Milliseconds between slices while work remains.
 pub const BUSY_INTERVAL_MS: u64 = 1;
 /// The length of a lazy-free slice in microseconds, under load and when idle.
 const FREE_SLICE_US: u64 = 250;
-const FREE_SLICE_QUIET_US: u64 = 500;
+const FREE_SLICE_IDLE_US: u64 = 500;
 /// Keys or members freed between clock checks.
 const FREED_PER_CHECK: usize = 64;
 /// Minimum interval between expiry slices, unless expiry is behind. Keys that expire in between are removed
@@ -43,13 +43,13 @@ pub struct Housekeeping {
     commands_seen: u64,
     /// When the last expiry slice ran, on the monotonic clock. `expiry_is_behind` is whether it left work
     /// unfinished.
-    expired_us: u64,
+    last_expiry_us: u64,
     expiry_is_behind: bool,
 }
 
 impl Default for Housekeeping {
     fn default() -> Self {
-        Self { active_expiry: true, commands_seen: 0, expired_us: 0, expiry_is_behind: false }
+        Self { active_expiry: true, commands_seen: 0, last_expiry_us: 0, expiry_is_behind: false }
     }
 }
 
@@ -57,34 +57,34 @@ impl Core {
     /// Runs one timer tick.
     pub fn tick(&mut self) -> Pace {
         self.take_samples();
-        if self.server.scripts.are_busy() {
+        if self.server.scripts.is_busy() {
             // A running script's partial changes must not be saved or exposed.
             return Pace::Regular;
         }
-        if self.server.imports.are_any() {
+        if self.server.imports.is_active() {
             // Import links may have been blocked by a script.
-            self.server.images.release_waiting(&mut self.server.clients);
+            self.server.snapshots.release_waiting(&mut self.server.clients);
         }
         if !self.server.loading.is_active() {
             self.save_if_due();
             self.schedule_rewrite_if_due();
         }
         let commands = self.server.stats.commands_processed;
-        let is_quiet = self.server.housekeeping.commands_seen == commands;
+        let is_idle = self.server.housekeeping.commands_seen == commands;
         self.server.housekeeping.commands_seen = commands;
         if self.server.loading.is_active() {
             return if self.load_slice() { Pace::Busy } else { Pace::Regular };
         }
-        self.hot_keys_slice(is_quiet);
+        self.hot_keys_slice(is_idle);
         let busy = [
             self.expire_slice(),
             self.expire_local_slice(),
-            self.free_slice(is_quiet),
+            self.free_slice(is_idle),
             self.evict_slice(),
-            self.defragment_slice(is_quiet),
-            self.advise_slice(),
+            self.defragment_slice(is_idle),
+            self.advisor_slice(),
             self.remove_foreign_slice(),
-            self.forget_peers_slice(),
+            self.peer_cleanup_slice(),
         ];
         if busy.contains(&true) { Pace::Busy } else { Pace::Regular }
     }
@@ -123,12 +123,12 @@ impl Core {
             self.keyspace.expire_fields_step(now.unix_ms(), || monotonic_us() - fields_start_us < limit_us);
         let unfinished = keys_left || fields_left;
         let elapsed_us = monotonic_us() - start_us;
-        self.server.housekeeping.expired_us = now.monotonic_us;
+        self.server.housekeeping.last_expiry_us = now.monotonic_us;
         self.server.housekeeping.expiry_is_behind = unfinished;
         let expiry = &mut self.server.stats.expiry;
         expiry.used_us += elapsed_us;
-        expiry.time_ran_out += u64::from(unfinished);
-        self.server.note_latency(LatencyEvent::ExpireCycle, elapsed_us);
+        expiry.time_cap_reached += u64::from(unfinished);
+        self.server.record_latency(LatencyEvent::ExpireCycle, elapsed_us);
         unfinished
     }
 
@@ -138,20 +138,20 @@ impl Core {
     #[inline]
     pub(crate) fn next_expiry_us(&self) -> Option<u64> {
         let expiry_ms = self.keyspace.earliest_expiry_ms()?;
-        let Housekeeping { expired_us, expiry_is_behind, .. } = self.server.housekeeping;
+        let Housekeeping { last_expiry_us, expiry_is_behind, .. } = self.server.housekeeping;
         if expiry_is_behind || !self.may_expire() {
             return None;
         }
         let now = self.server.now;
         let wait_us = expiry_ms.saturating_mul(1_000).saturating_sub(now.unix_us);
         let due_us = now.monotonic_us.saturating_add_signed(wait_us.max(0));
-        Some(due_us.max(expired_us + EXPIRE_INTERVAL_US))
+        Some(due_us.max(last_expiry_us + EXPIRE_INTERVAL_US))
     }
 
     /// On a writable replica, removes expired keys written by its own clients. Returns true if the slice
     /// removed keys and ran out of time.
     fn expire_local_slice(&mut self) -> bool {
-        if !self.may_change() || !self.server.replication.is_replica() {
+        if !self.may_modify_data() || !self.server.replication.is_replica() {
             return false;
         }
         let start_us = monotonic_us();
@@ -164,23 +164,23 @@ impl Core {
 
     /// Returns whether active expiry may remove keys.
     pub(super) fn may_expire(&self) -> bool {
-        self.may_change() && self.keyspace.expiry_mode == ExpiryMode::Remove
+        self.may_modify_data() && self.keyspace.expiry_mode == ExpiryMode::Remove
     }
 
-    fn may_change(&self) -> bool {
+    fn may_modify_data(&self) -> bool {
         let server = &self.server;
         // A running script's partial changes must not be exposed, and data that is being loaded is
         // incomplete.
-        let settled = !server.scripts.are_busy() && !server.loading.is_active();
-        settled && server.housekeeping.active_expiry && !server.pauses.are_any()
+        let is_stable = !server.scripts.is_busy() && !server.loading.is_active();
+        is_stable && server.housekeeping.active_expiry && !server.pauses.is_active()
     }
 
     /// Lazily frees deleted data for one time slice. Returns true if more remains.
-    fn free_slice(&mut self, is_quiet: bool) -> bool {
-        if !self.keyspace.has_garbage() {
+    fn free_slice(&mut self, is_idle: bool) -> bool {
+        if !self.keyspace.has_lazy_free_pending() {
             return false;
         }
-        let limit_us = if is_quiet { FREE_SLICE_QUIET_US } else { FREE_SLICE_US };
+        let limit_us = if is_idle { FREE_SLICE_IDLE_US } else { FREE_SLICE_US };
         let start_us = monotonic_us();
         while self.keyspace.free_step(FREED_PER_CHECK) {
             if monotonic_us() - start_us >= limit_us {
@@ -191,9 +191,9 @@ impl Core {
     }
 
     /// Frees stale peer subscriptions for one time slice. Returns true if more remain.
-    fn forget_peers_slice(&mut self) -> bool {
+    fn peer_cleanup_slice(&mut self) -> bool {
         let start_us = monotonic_us();
-        while self.server.peers.tidy() {
+        while self.server.peers.cleanup_step() {
             if monotonic_us() - start_us >= FREE_SLICE_US {
                 return true;
             }
@@ -204,16 +204,16 @@ impl Core {
     /// Continues the eviction that commands did not have time to finish. Returns true if more remains.
     fn evict_slice(&mut self) -> bool {
         let Self { keyspace, server, evictor } = self;
-        memory_limit::measure_lasting(keyspace, server);
+        memory_limit::update_unevictable_estimate(keyspace, server);
         if server.clients.buffers.may_have_orphans() {
             server.clients.measure_orphans(None);
         }
         if !memory_limit::is_exceeded(keyspace, server) {
-            server.stats.eviction.note(false, server.now);
-            memory_limit::note_limit_kept(keyspace, server);
+            server.stats.eviction.record(false, server.now);
+            memory_limit::record_within_limit(keyspace, server);
             return false;
         }
-        memory_limit::make_room(keyspace, server, evictor.as_mut()) == Ok(Room::Unfinished)
+        memory_limit::enforce_limit(keyspace, server, evictor.as_mut()) == Ok(EvictionOutcome::Unfinished)
     }
 }
 
@@ -223,7 +223,7 @@ mod tests {
     use crate::testing::Node;
 
     /// Ticks until no work remains, and returns the number of ticks.
-    fn run_down(node: &mut Node) -> usize {
+    fn tick_until_idle(node: &mut Node) -> usize {
         (1..).find(|_| node.core.tick() == Pace::Regular).unwrap_or_default()
     }
 
@@ -235,21 +235,21 @@ mod tests {
 
     #[test]
     fn mass_expiry_removes_all_due_keys_in_slices() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         fill(&mut node, 20_000, " PX 10");
         node.run("SET lasting value PX 100000");
         node.run("SET eternal value");
-        assert_eq!(run_down(&mut node), 1);
+        assert_eq!(tick_until_idle(&mut node), 1);
         assert_eq!(node.core.keyspace.total_len(), 20_002);
-        node.wait_ms(10);
-        run_down(&mut node);
+        node.advance_ms(10);
+        tick_until_idle(&mut node);
         assert_eq!((node.core.keyspace.total_len(), node.core.keyspace.stats.expired), (2, 20_000));
         node.expect(&[("EXISTS lasting eternal", ":2\r\n")]);
     }
 
     #[test]
     fn expired_fields_are_removed_and_empty_hashes_deleted() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         for field in 0..3_000 {
             node.run(&format!("HSETEX large PX 10 FIELDS 1 f:{field} v"));
         }
@@ -259,63 +259,63 @@ mod tests {
             ("COPY small copied", ":1\r\n"),
             ("RENAME copied renamed", "+OK\r\n"),
         ]);
-        run_down(&mut node);
+        tick_until_idle(&mut node);
         assert_eq!(node.core.keyspace.total_len(), 3);
-        node.wait_ms(10);
+        node.advance_ms(10);
         // A scan that ran out of time resumes at its cursor, and only the next one starts from the beginning.
         for _ in 0..2 {
-            run_down(&mut node);
+            tick_until_idle(&mut node);
         }
         node.expect(&[("HLEN large", ":1\r\n"), ("EXISTS small copied renamed", ":0\r\n")]);
         assert_eq!(node.core.keyspace.stats.expired_fields, 3_004);
-        run_down(&mut node);
+        tick_until_idle(&mut node);
         node.expect(&[("HGETALL large", "*2\r\n$7\r\nlasting\r\n$1\r\nv\r\n")]);
     }
 
     #[test]
     fn expired_keys_stay_while_active_expiry_is_off() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.core.server.housekeeping.active_expiry = false;
         fill(&mut node, 10, " PX 10");
-        node.wait_ms(10);
-        run_down(&mut node);
+        node.advance_ms(10);
+        tick_until_idle(&mut node);
         assert_eq!(node.core.keyspace.total_len(), 10);
         node.expect(&[("GET key:1", "$-1\r\n")]);
         node.core.server.housekeeping.active_expiry = true;
-        run_down(&mut node);
+        tick_until_idle(&mut node);
         assert_eq!(node.core.keyspace.total_len(), 0);
     }
 
     #[test]
     fn flushed_keys_are_freed_lazily_within_a_few_ticks() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         fill(&mut node, 20_000, "");
         let full = node.core.keyspace.slab_bytes();
         node.expect(&[("FLUSHALL", "+OK\r\n"), ("DBSIZE", ":0\r\n")]);
         assert_eq!(node.core.keyspace.slab_bytes(), full);
-        assert_eq!(node.core.keyspace.garbage_len(), 20_000);
-        let ticks = run_down(&mut node);
+        assert_eq!(node.core.keyspace.lazy_free_pending(), 20_000);
+        let ticks = tick_until_idle(&mut node);
         assert!(node.core.keyspace.slab_bytes() < full / 20);
         assert_eq!(node.core.keyspace.stats.freed_lazily, 20_000);
         // Nothing left to do: the next tick does nothing.
-        assert_eq!(run_down(&mut node), 1, "after {ticks} ticks");
+        assert_eq!(tick_until_idle(&mut node), 1, "after {ticks} ticks");
     }
 
     #[test]
     fn unlinked_large_value_is_counted_as_lazily_freed() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         for index in 0..100 {
             node.run(&format!("XADD large * f {index}"));
         }
         node.run("XADD small * f v");
         node.expect(&[("UNLINK large small", ":2\r\n")]);
-        run_down(&mut node);
+        tick_until_idle(&mut node);
         assert_eq!(node.core.keyspace.stats.freed_lazily, 1);
     }
 
     #[test]
     fn rates_and_peak_memory_are_sampled() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         for _ in 0..20 {
             fill(&mut node, 10, "");
             node.core.server.now.monotonic_us += 100_000;

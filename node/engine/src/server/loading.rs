@@ -160,15 +160,15 @@ mod tests {
 
     #[test]
     fn data_commands_get_loading_error_until_the_load_finishes() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         let loading = "-LOADING Valkey is loading the dataset in memory\r\n";
         let now = node.core.server.now;
         node.core.server.loading.begin(Box::new(Steps(100)), now);
         node.expect(&[("GET 1", loading), ("PING", loading), ("MULTI", "+OK\r\n"), ("GET 1", loading)]);
         node.expect(&[("EXEC", "-EXECABORT Transaction discarded because of previous errors.\r\n")]);
-        let shown = node.run("INFO persistence");
-        assert!(shown.contains("\r\nloading:1\r\n") && shown.contains("\r\nloading_total_bytes:100\r\n"));
-        assert!(shown.contains("\r\nloading_loaded_perc:0.00\r\n"), "{shown}");
+        let info = node.run("INFO persistence");
+        assert!(info.contains("\r\nloading:1\r\n") && info.contains("\r\nloading_total_bytes:100\r\n"));
+        assert!(info.contains("\r\nloading_loaded_perc:0.00\r\n"), "{info}");
         while node.core.load_slice() {}
         node.expect(&[("GET 1", "$1\r\n1\r\n"), ("DBSIZE", ":100\r\n")]);
         assert!(node.run("INFO persistence").contains("\r\nloading:0\r\n"));

@@ -3,23 +3,23 @@
 //! Each subsystem has its own module, which does not depend on this one. This module contains the logic that
 //! spans several subsystems.
 
-mod advice;
 pub mod aof;
 mod changed_keys;
 pub mod clients;
 mod core;
 mod defragmentation;
+mod delayed_flush;
+mod eviction_advisor;
 mod export;
-mod flushes;
+mod foreign_slots;
 mod hot_keys;
 mod housekeeping;
-pub mod images;
-mod imports;
 mod loading;
 mod notify;
 pub mod observe;
 pub mod replication;
 mod settings;
+pub mod snapshots;
 mod tls;
 
 pub use self::core::Core;
@@ -30,25 +30,25 @@ use crate::access::AccessControl;
 use crate::aof::Aof;
 use crate::changes::{Blocking, Changes, Watches};
 use crate::clients::{
-    Client, ClientKey, ClientMemory, Clients, ControlQueue, PIECE_WORK, Pauses, SessionFlags, Sleepers,
+    CHUNK_CLOSE_COST, Client, ClientKey, ClientMemory, Clients, ControlQueue, Pauses, SessionFlags, Sleepers,
     SpareTransaction, Waiting,
 };
 use crate::clock::{Now, Rng};
 use crate::command_table::{CommandSpec, Registry, RenamedCommands};
 use crate::config::Config;
-use crate::disk::Owner;
+use crate::disk::FileLocks;
 use crate::evict::Advisor;
 use crate::export::Export;
 use crate::hot_keys::HotKeys;
-use crate::image::{Images, SaveState};
 use crate::links::Peers;
-use crate::memory_limit::Pressure;
+use crate::memory_limit::MemoryPressure;
 use crate::migration::Migrations;
-use crate::observe::{CommandLogs, CommandStats, LatencyEvent, LatencyMonitor, LifePage, Stats};
+use crate::observe::{CommandLogs, CommandStats, HeartbeatPage, LatencyEvent, LatencyMonitor, Stats};
 use crate::ownership::{Imports, Lease, Topology};
 use crate::pubsub::PubSub;
-use crate::replication::{ChangeOffsets, History, Replication, Stream, new_history_id};
+use crate::replication::{ChangeOffsets, History, Replication, Stream, new_replication_id};
 use crate::scripts::{Functions, Libraries, Scripts};
+use crate::snapshot::{SaveState, Snapshots};
 use crate::tls::TlsSetup;
 use crate::tracking::Tracking;
 use clients::DeferredClients;
@@ -86,7 +86,7 @@ pub struct Server {
     /// The TLS configuration for incoming and outgoing connections.
     pub tls: TlsSetup,
     /// When the certificate files were last checked for changes, on the monotonic clock.
-    tls_seen_us: u64,
+    tls_checked_us: u64,
     pub access: AccessControl,
     pub clients: Clients,
     pub client_memory: ClientMemory,
@@ -95,11 +95,11 @@ pub struct Server {
     pub latency: LatencyMonitor,
     pub hot_keys: HotKeys,
     /// Whether every command is inspected after it has run, not only slow or large ones.
-    pub notes_all: bool,
+    pub inspects_all_commands: bool,
     pub housekeeping: Housekeeping,
     pub defragmentation: DefragmentationPace,
     pub advisor: Advisor,
-    pub pressure: Pressure,
+    pub pressure: MemoryPressure,
     pub stream: Stream,
     /// The number of the keyspace's pending effects that are already in the stream.
     effects_replicated: usize,
@@ -116,14 +116,14 @@ pub struct Server {
     pub peers: Peers,
     pub topology: Topology,
     pub control: ControlQueue,
-    pub images: Images,
+    pub snapshots: Snapshots,
     pub migrations: Migrations,
     /// The export of slots to another node, if any.
     pub export: Option<Box<Export>>,
     /// Slots being imported from other nodes.
     pub imports: Imports,
     /// The lock on the data directory.
-    pub owner: Owner,
+    pub file_locks: FileLocks,
     pub saves: SaveState,
     pub libraries: Libraries,
     pub scripts: Scripts,
@@ -133,7 +133,7 @@ pub struct Server {
     pub now: Now,
     /// Whether a slow command has made `now` stale, so that it must be refreshed before the next client is
     /// served.
-    pub is_time_old: bool,
+    pub is_time_stale: bool,
     pub started: Now,
     /// Memory usage at startup, in bytes.
     pub startup_bytes: u64,
@@ -148,10 +148,10 @@ pub struct Server {
     /// The active client and write pauses.
     pub pauses: Pauses,
     /// The deadline until which a node that is shutting down waits for its replicas, on the monotonic clock.
-    pub ends_at_us: Option<u64>,
+    pub shutdown_deadline_us: Option<u64>,
     /// The client that has requested an AOF reload, which the reactor performs.
     pub aof_reload: Option<ClientKey>,
-    pub life: LifePage,
+    pub heartbeat: HeartbeatPage,
     pub lease: Lease,
     /// The stream offset of each slot's latest change. Maintained by a primary in acknowledged mode.
     change_offsets: ChangeOffsets,
@@ -167,7 +167,7 @@ impl Server {
         mut rng: Rng,
         now: Now,
     ) -> Self {
-        let replication = Replication::new(History::new(new_history_id(&mut rng)));
+        let replication = Replication::new(History::new(new_replication_id(&mut rng)));
         let is_member = identity.cluster;
         Self {
             is_member,
@@ -178,7 +178,7 @@ impl Server {
             renamed: None,
             config_file: String::new(),
             tls: TlsSetup::default(),
-            tls_seen_us: 0,
+            tls_checked_us: 0,
             access: AccessControl::default(),
             clients: Clients::default(),
             client_memory: ClientMemory::default(),
@@ -186,11 +186,11 @@ impl Server {
             command_logs: CommandLogs::default(),
             latency: LatencyMonitor::default(),
             hot_keys: HotKeys::default(),
-            notes_all: false,
+            inspects_all_commands: false,
             housekeeping: Housekeeping::default(),
             defragmentation: DefragmentationPace::default(),
             advisor: Advisor::default(),
-            pressure: Pressure::default(),
+            pressure: MemoryPressure::default(),
             stream: Stream::default(),
             effects_replicated: 0,
             replication,
@@ -206,18 +206,18 @@ impl Server {
             peers: Peers::default(),
             topology: Topology::default(),
             control: ControlQueue::default(),
-            images: Images::default(),
+            snapshots: Snapshots::default(),
             migrations: Migrations::new(None),
             export: None,
             imports: Imports::default(),
-            owner: Owner::default(),
+            file_locks: FileLocks::default(),
             saves: SaveState::new(now),
             libraries: Libraries::default(),
             scripts: Scripts::default(),
             functions: Functions::default(),
             rng,
             now,
-            is_time_old: false,
+            is_time_stale: false,
             started: now,
             startup_bytes: 0,
             ports: Vec::new(),
@@ -225,9 +225,9 @@ impl Server {
             plain_unix_socket: String::new(),
             monitors: Vec::new(),
             pauses: Pauses::default(),
-            ends_at_us: None,
+            shutdown_deadline_us: None,
             aof_reload: None,
-            life: LifePage::default(),
+            heartbeat: HeartbeatPage::default(),
             lease: Lease::default(),
             change_offsets: ChangeOffsets::default(),
             loading: Loading::default(),
@@ -242,7 +242,7 @@ impl Server {
     /// Returns a phase between 0 and 1 that staggers periodic work, such as saves, among the nodes of a host.
     /// It is 0 for a standalone node, and derived from the port for cluster members, whose ports are
     /// consecutive.
-    pub fn place_on_host(&self) -> f64 {
+    pub fn stagger_phase(&self) -> f64 {
         /// The fractional parts of consecutive multiples of this are evenly spread, however many there are.
         const GOLDEN_RATIO: f64 = 0.618_033_988_749_895;
         let port = self.ports.first().filter(|_| self.is_member);
@@ -251,19 +251,19 @@ impl Server {
 
     /// Records an event in the latency monitor if it reaches the threshold.
     #[inline]
-    pub fn note_latency(&mut self, event: LatencyEvent, elapsed_us: u64) {
+    pub fn record_latency(&mut self, event: LatencyEvent, elapsed_us: u64) {
         let threshold_ms = self.config.latency_monitor_threshold;
-        self.latency.note(event, threshold_ms, self.now.unix_ms() / 1_000, elapsed_us);
+        self.latency.record(event, threshold_ms, self.now.unix_ms() / 1_000, elapsed_us);
     }
 }
 
 impl Server {
     /// Incrementally frees the state of a closing client. Does about `work_max` units of
-    /// [`Client::closing_work`], and returns the amount done.
-    pub fn forget_some(&mut self, client: &mut Client, work_max: usize) -> usize {
+    /// [`Client::close_cost`], and returns the amount done.
+    pub fn cleanup_client_step(&mut self, client: &mut Client, work_max: usize) -> usize {
         let mut work = 0;
         while work < work_max && client.backlog.pop().is_some() {
-            work += PIECE_WORK;
+            work += CHUNK_CLOSE_COST;
         }
         let watched = client.session.transaction.as_deref_mut();
         work +=
@@ -272,23 +272,23 @@ impl Server {
     }
 
     /// Removes all remaining state of a closing client.
-    pub fn forget(&mut self, client: &mut Client) {
+    pub fn cleanup_client(&mut self, client: &mut Client) {
         if client.session.flags.contains(SessionFlags::MONITOR) {
             self.monitors.retain(|key| *key != client.key);
         }
-        self.client_memory.discount(client);
-        self.clients.buffers.discount(&mut client.session);
+        self.client_memory.remove_client(client);
+        self.clients.buffers.remove_client(&mut client.session);
         if client.session.flags.contains(SessionFlags::SLOT_IMPORT) {
-            self.imports.forget(client.key);
+            self.imports.remove(client.key);
         }
-        self.replication.forget_replica(&client.session, self.now.monotonic_us);
-        self.replication.forget_upstream(&client.session, self.now.monotonic_us);
+        self.replication.remove_replica(&client.session, self.now.monotonic_us);
+        self.replication.on_upstream_closed(&client.session, self.now.monotonic_us);
         if client.session.waiting == Waiting::Replicas {
             self.replication.waits.remove(client.key);
         }
         self.discard_transaction(&mut client.session);
-        self.blocking.end(&mut self.changes, &mut client.session);
+        self.blocking.unblock(&mut self.changes, &mut client.session);
         self.pubsub.unsubscribe_all(&mut client.session);
-        self.end_tracking(&mut client.session);
+        self.disable_tracking(&mut client.session);
     }
 }

@@ -14,12 +14,12 @@ impl Server {
 
     #[cold]
     fn publish_event(&mut self, db: usize, event: &str, key: &[u8]) {
-        let places = self.config.notify_keyspace_events;
-        if places.contains(EventClass::KEYSPACE) {
+        let flags = self.config.notify_keyspace_events;
+        if flags.contains(EventClass::KEYSPACE) {
             let channel = [format!("__keyspace@{db}__:").as_bytes(), key].concat();
             self.publish(&channel, event.as_bytes());
         }
-        if places.contains(EventClass::KEYEVENT) {
+        if flags.contains(EventClass::KEYEVENT) {
             self.publish(format!("__keyevent@{db}__:{event}").as_bytes(), key);
         }
     }
@@ -27,17 +27,17 @@ impl Server {
 
 #[cfg(test)]
 mod tests {
-    use crate::testing::{Host, Wire};
+    use crate::testing::{TestClient, TestServer};
 
     /// Returns the channels and payloads of the received messages, without framing.
-    fn messages(wire: &mut Wire) -> String {
+    fn messages(wire: &mut TestClient) -> String {
         let received = wire.received();
-        let words =
-            received.split("\r\n").filter(|word| !word.starts_with(['*', '$', '>']) && !word.is_empty());
-        words.filter(|word| !["message", "pmessage", "__key*"].contains(word)).collect::<Vec<_>>().join(" ")
+        let parts =
+            received.split("\r\n").filter(|part| !part.starts_with(['*', '$', '>']) && !part.is_empty());
+        parts.filter(|part| !["message", "pmessage", "__key*"].contains(part)).collect::<Vec<_>>().join(" ")
     }
 
-    fn listen(host: &mut Host, classes: &str) -> (Wire, Wire) {
+    fn listen(host: &mut TestServer, classes: &str) -> (TestClient, TestClient) {
         let (mut listener, mut writer) = (host.connect(), host.connect());
         host.run(&mut writer, &format!("CONFIG SET notify-keyspace-events {classes}"));
         host.run(&mut listener, "PSUBSCRIBE __key*");
@@ -46,7 +46,7 @@ mod tests {
 
     #[test]
     fn events_are_published_on_keyspace_and_keyevent_channels() {
-        let mut host = Host::alone();
+        let mut host = TestServer::standalone();
         let (mut listener, mut writer) = listen(&mut host, "KEA");
         host.run(&mut writer, "SET k v");
         assert_eq!(messages(&mut listener), "__keyspace@0__:k set __keyevent@0__:set k");
@@ -63,7 +63,7 @@ mod tests {
 
     #[test]
     fn no_events_are_published_without_the_k_or_e_flag() {
-        let mut host = Host::alone();
+        let mut host = TestServer::standalone();
         let (mut listener, mut writer) = listen(&mut host, "A");
         host.run(&mut writer, "SET k v");
         assert_eq!((messages(&mut listener).as_str(), host.core.server.changes.are_wanted()), ("", false));
@@ -71,7 +71,7 @@ mod tests {
 
     #[test]
     fn expired_and_missed_keys_publish_events() {
-        let mut host = Host::alone();
+        let mut host = TestServer::standalone();
         let (mut listener, mut writer) = listen(&mut host, "Exm");
         host.run(&mut writer, "SET k v PXAT 1\nGET k\nSET j v PX 1");
         assert_eq!(messages(&mut listener), "__keyevent@0__:keymiss k");
@@ -80,7 +80,7 @@ mod tests {
 
     #[test]
     fn pop_by_a_blocked_client_publishes_an_event() {
-        let mut host = Host::alone();
+        let mut host = TestServer::standalone();
         let (mut listener, mut writer) = listen(&mut host, "El");
         let mut waiting = host.connect();
         host.run(&mut waiting, "BLPOP k 0");
@@ -90,7 +90,7 @@ mod tests {
 
     #[test]
     fn new_key_event_precedes_the_command_event() {
-        let mut host = Host::alone();
+        let mut host = TestServer::standalone();
         let (mut listener, mut writer) = listen(&mut host, "E$gn");
         host.run(&mut writer, "SET k v\nSET k w\nMSET a 1 b 2\nRENAME a k\nMULTI\nDEL k\nAPPEND k x\nEXEC");
         let published = messages(&mut listener).replace("__keyevent@0__:", "");

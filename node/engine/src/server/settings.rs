@@ -4,13 +4,13 @@ use super::Server;
 use crate::config::{ConfigError, Consistency, EventClass};
 use crate::keyspace::{ExpiryMode, Keyspace};
 use crate::memory::use_huge_pages;
-use crate::memory_limit::note_limit_changed;
+use crate::memory_limit::record_limit_change;
 
 /// The name prefix of the TLS settings.
-const PREFIX: &[u8] = b"tls-";
+const TLS_PREFIX: &[u8] = b"tls-";
 
 /// The `K` and `E` flags, which select the keyspace and keyevent channels.
-const PLACES: EventClass = EventClass::KEYSPACE.union(EventClass::KEYEVENT);
+const CHANNEL_FLAGS: EventClass = EventClass::KEYSPACE.union(EventClass::KEYEVENT);
 
 impl Server {
     /// Changes settings atomically. Changing any TLS setting reloads all certificates, which is how they are
@@ -23,15 +23,15 @@ impl Server {
         changes: impl IntoIterator<Item = (T, T)>,
     ) -> Result<(), ConfigError> {
         let changes: Vec<(T, T)> = changes.into_iter().collect();
-        let is_about_tls = |name: &T| {
-            name.as_ref().get(..PREFIX.len()).is_some_and(|start| start.eq_ignore_ascii_case(PREFIX))
+        let is_tls_setting = |name: &T| {
+            name.as_ref().get(..TLS_PREFIX.len()).is_some_and(|start| start.eq_ignore_ascii_case(TLS_PREFIX))
         };
-        let is_tls_changed = changes.iter().any(|(name, _)| is_about_tls(name));
-        let before = is_tls_changed.then(|| self.config.clone());
+        let is_tls_changed = changes.iter().any(|(name, _)| is_tls_setting(name));
+        let previous = is_tls_changed.then(|| self.config.clone());
         self.config.set_all(changes)?;
-        if let Some(before) = before {
+        if let Some(previous) = previous {
             self.set_up_tls().map_err(|reason| {
-                self.config = before;
+                self.config = previous;
                 let reason = format!("Unable to update TLS configuration. {reason}");
                 ConfigError::Invalid { name: "tls-cert-file", reason: reason.into() }
             })?;
@@ -42,28 +42,32 @@ impl Server {
     /// Propagates the settings to the subsystems that keep their own copy.
     pub fn apply_settings(&mut self, keyspace: &mut Keyspace) {
         self.config.apply_to(&mut keyspace.access_clock);
-        keyspace.protect(&self.config.eviction_protect);
+        keyspace.set_protected_patterns(&self.config.eviction_protect);
         use_huge_pages(self.config.huge_pages);
-        note_limit_changed(keyspace, self);
+        record_limit_change(keyspace, self);
         let wanted = self.config.notify_keyspace_events;
-        let is_published = wanted.intersects(PLACES);
-        self.changes.want_classes(if is_published { wanted - PLACES } else { EventClass::empty() });
-        self.set_effects_recorded(keyspace);
-        self.choose_what_is_noted();
+        let is_published = wanted.intersects(CHANNEL_FLAGS);
+        self.changes.set_published_classes(if is_published {
+            wanted - CHANNEL_FLAGS
+        } else {
+            EventClass::empty()
+        });
+        self.update_effect_recording(keyspace);
+        self.update_command_recording();
         self.functions.redis_version = Some(self.config.redis_version);
-        self.access.follow_password(&mut self.clients, &self.config.requirepass);
-        let limit_bytes = self.config.maxmemory_clients.of(self.config.maxmemory);
-        self.client_memory.limit(&mut self.clients, limit_bytes);
+        self.access.apply_requirepass(&mut self.clients, &self.config.requirepass);
+        let limit_bytes = self.config.maxmemory_clients.limit_bytes(self.config.maxmemory);
+        self.client_memory.set_limit(&mut self.clients, limit_bytes);
         self.stats.clients_evicted += self.client_memory.evict(&mut self.clients);
-        self.peers.limit_queues(self.config.cluster_link_sendbuf_limit);
+        self.peers.set_queue_limit(self.config.cluster_link_sendbuf_limit);
         // Expiry is disabled while a file is loading. The mode is set again when loading ends.
         if keyspace.expiry_mode != ExpiryMode::Ignore {
             keyspace.expiry_mode = self.expiry_mode();
         }
         if self.config.replication.consistency == Consistency::Acknowledged {
-            self.replication.stream_kept = true;
+            self.replication.keeps_stream = true;
             self.begin_backlog(keyspace);
         }
-        self.follow_consistency();
+        self.apply_consistency_setting();
     }
 }

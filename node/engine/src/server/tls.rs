@@ -1,45 +1,45 @@
 //! Loads and reloads TLS certificates, and authenticates clients by certificate.
 
 use super::Server;
-use crate::acl::LogNote;
-use crate::clients::{Client, ClientLine};
+use crate::acl::DenialRecord;
+use crate::clients::{Client, ClientInfo};
 use crate::log_lines;
 use crate::tls::{ClientUser, LinkSecurity, TlsSetup, Transport};
 
 impl Server {
     /// After the handshake, authenticates a client as the user named in its certificate, if
     /// `tls-auth-clients-user` is enabled.
-    pub fn greet_by_certificate(&mut self, client: &mut Client) {
-        let by = self.config.tls.auth_clients_user;
+    pub fn authenticate_by_certificate(&mut self, client: &mut Client) {
+        let user_field = self.config.tls.auth_clients_user;
         let Transport::Tls(stream) = &client.transport else { return };
-        if by == ClientUser::Off {
+        if user_field == ClientUser::Off {
             return;
         }
-        client.session.certified_users = stream.users_named(by);
-        if let Some(last) = client.session.certified_users.last().map(|name| name.as_bytes().to_vec())
-            && !self.access.greet(&mut client.session)
+        client.session.certificate_users = stream.peer_user_names(user_field);
+        if let Some(last) = client.session.certificate_users.last().map(|name| name.as_bytes().to_vec())
+            && !self.access.authenticate_new_client(&mut client.session)
         {
             self.access.denied.certificates += 1;
-            let note =
-                LogNote { reason: "tls-cert", context: "toplevel", object: Vec::new(), username: last };
-            self.access.note(note, &ClientLine::other(client), self.now, &self.config);
+            let log_entry =
+                DenialRecord { reason: "tls-cert", context: "toplevel", object: Vec::new(), username: last };
+            self.access.log_denial(log_entry, &ClientInfo::other(client), self.now, &self.config);
         }
     }
 
     /// Returns the TLS configuration for connections to other nodes.
     pub fn link_security(&self) -> LinkSecurity {
         let connector = self.tls.connector.clone().filter(|_| self.config.tls.secures_links());
-        LinkSecurity { connector, spares_own_host: self.is_member }
+        LinkSecurity { connector, plaintext_on_same_host: self.is_member }
     }
 
     /// Reloads the certificates if the check interval has elapsed and a file has changed.
-    pub fn follow_tls_files(&mut self) {
+    pub fn reload_tls_if_changed(&mut self) {
         let interval_us = self.config.tls.auto_reload_interval as u64 * 1_000_000;
         let now_us = self.now.monotonic_us;
-        if interval_us == 0 || now_us.saturating_sub(self.tls_seen_us) < interval_us {
+        if interval_us == 0 || now_us.saturating_sub(self.tls_checked_us) < interval_us {
             return;
         }
-        self.tls_seen_us = now_us;
+        self.tls_checked_us = now_us;
         let files = self.config.tls.files();
         if files == self.tls.files || (self.tls.acceptor.is_none() && self.tls.connector.is_none()) {
             return;

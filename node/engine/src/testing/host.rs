@@ -9,40 +9,40 @@ use std::time::Duration;
 
 use super::Node;
 use crate::disk::Waker;
-use crate::image::Images;
 use crate::migration::Migrations;
 use crate::ownership::Topology;
 use crate::reactor::Reactor;
 use crate::replication::Handshake;
 use crate::server::Core;
 use crate::slot::SLOT_COUNT;
+use crate::snapshot::Snapshots;
 use crate::tls::Transport;
 
 /// A test node whose clients are connected over sockets.
-pub struct Host {
+pub struct TestServer {
     pub core: Core,
     pub reactor: Reactor,
 }
 
-/// The test's end of a connection to a [`Host`].
-pub struct Wire(UnixStream);
+/// The test's end of a connection to a [`TestServer`].
+pub struct TestClient(UnixStream);
 
-impl Host {
+impl TestServer {
     /// Creates a standalone node.
-    pub fn alone() -> Self {
+    pub fn standalone() -> Self {
         let reactor = Reactor::new(10).expect("creating the reactor should succeed");
-        let mut core = Node::alone().core;
-        core.server.images = Images::new(Some(reactor.waker()));
+        let mut core = Node::standalone().core;
+        core.server.snapshots = Snapshots::new(Some(reactor.waker()));
         core.server.migrations = Migrations::new(Some(reactor.waker()));
         Self { core, reactor }
     }
 
     /// Creates a cluster node that serves the slots below `end`.
-    pub fn member(end: u16) -> Self {
-        let mut host = Self::alone();
-        let images = std::mem::take(&mut host.core.server.images);
-        host.core = Node::member().core;
-        host.core.server.images = images;
+    pub fn cluster_member(end: u16) -> Self {
+        let mut host = Self::standalone();
+        let snapshots = std::mem::take(&mut host.core.server.snapshots);
+        host.core = Node::cluster_member().core;
+        host.core.server.snapshots = snapshots;
         host.serve_slots_below(end);
         host
     }
@@ -59,7 +59,7 @@ impl Host {
 
     /// Applies a new slot topology.
     pub fn set_topology(&mut self, topology: Topology) {
-        self.core.take_topology(topology);
+        self.core.set_topology(topology);
         self.reactor.topology_changed(&mut self.core).expect("applying the topology should succeed");
     }
 
@@ -69,72 +69,75 @@ impl Host {
     }
 
     /// Connects a client.
-    pub fn connect(&mut self) -> Wire {
-        let (ours, theirs) = UnixStream::pair().expect("socketpair should succeed");
-        ours.set_nonblocking(true).expect("set_nonblocking should succeed");
-        theirs.set_nonblocking(true).expect("set_nonblocking should succeed");
-        self.reactor.welcome(&mut self.core, ours.into());
-        Wire(theirs)
+    pub fn connect(&mut self) -> TestClient {
+        let (server_end, peer_end) = UnixStream::pair().expect("socketpair should succeed");
+        server_end.set_nonblocking(true).expect("set_nonblocking should succeed");
+        peer_end.set_nonblocking(true).expect("set_nonblocking should succeed");
+        self.reactor.register_client(&mut self.core, server_end.into());
+        TestClient(peer_end)
     }
 
     /// Connects a memcached client to database `db`.
-    pub fn connect_memcached(&mut self, db: usize) -> Wire {
+    pub fn connect_memcached(&mut self, db: usize) -> TestClient {
         let wire = self.connect();
         let newest = self.core.server.clients.others_mut().max_by_key(|client| client.session.id);
-        newest.expect("a client has just connected").speak_memcached(db);
+        newest.expect("a client has just connected").use_memcached(db);
         wire
     }
 
     /// Opens an outgoing pub/sub link and returns its remote end.
-    pub fn link_to(&mut self, name: &str) -> Wire {
-        let (ours, theirs) = UnixStream::pair().expect("socketpair should succeed");
-        theirs.set_nonblocking(true).expect("set_nonblocking should succeed");
-        self.reactor.send_on(&mut self.core, ours.into(), name).expect("registering the link should succeed");
-        Wire(theirs)
+    pub fn open_outgoing_link(&mut self, name: &str) -> TestClient {
+        let (server_end, peer_end) = UnixStream::pair().expect("socketpair should succeed");
+        peer_end.set_nonblocking(true).expect("set_nonblocking should succeed");
+        self.reactor
+            .add_outgoing_link(&mut self.core, server_end.into(), name)
+            .expect("registering the link should succeed");
+        TestClient(peer_end)
     }
 
     /// Attaches the node to a primary that has answered PSYNC and then sent `received`. Returns the primary's
     /// end of the link.
-    pub fn follow(&mut self, handshake: Handshake, received: &[u8]) -> Wire {
-        let (ours, theirs) = UnixStream::pair().expect("socketpair should succeed");
-        theirs.set_nonblocking(true).expect("set_nonblocking should succeed");
+    pub fn attach_primary(&mut self, handshake: Handshake, received: &[u8]) -> TestClient {
+        let (server_end, peer_end) = UnixStream::pair().expect("socketpair should succeed");
+        peer_end.set_nonblocking(true).expect("set_nonblocking should succeed");
         self.core.set_primary("there", 1);
-        let result = self.reactor.follow(&mut self.core, ours.into(), Transport::Clear, handshake, received);
+        let result =
+            self.reactor.follow(&mut self.core, server_end.into(), Transport::Plaintext, handshake, received);
         result.expect("registering the link should succeed");
-        Wire(theirs)
+        TestClient(peer_end)
     }
 
     /// Opens an incoming pub/sub link and returns its remote end.
-    pub fn link_from(&mut self) -> Wire {
-        let (ours, theirs) = UnixStream::pair().expect("socketpair should succeed");
-        theirs.set_nonblocking(true).expect("set_nonblocking should succeed");
-        self.reactor.receive_on(ours.into()).expect("registering the link should succeed");
-        Wire(theirs)
+    pub fn open_incoming_link(&mut self) -> TestClient {
+        let (server_end, peer_end) = UnixStream::pair().expect("socketpair should succeed");
+        peer_end.set_nonblocking(true).expect("set_nonblocking should succeed");
+        self.reactor.add_incoming_link(server_end.into()).expect("registering the link should succeed");
+        TestClient(peer_end)
     }
 
     /// Forgets a peer node.
     pub fn forget_peer(&mut self, node_id: &str) {
-        self.reactor.forget_peer(&mut self.core, node_id);
+        self.reactor.remove_peer(&mut self.core, node_id);
     }
 
     /// Connects a client over TCP, which reports a closed peer differently from a Unix socket.
-    pub fn connect_over_tcp(&mut self) -> Wire {
+    pub fn connect_over_tcp(&mut self) -> TestClient {
         let listener = TcpListener::bind("127.0.0.1:0").expect("bind should succeed");
-        let theirs = TcpStream::connect(listener.local_addr().expect("the listener has an address"))
+        let peer_end = TcpStream::connect(listener.local_addr().expect("the listener has an address"))
             .expect("connect should succeed");
-        let (ours, _) = listener.accept().expect("accept should succeed");
-        ours.set_nonblocking(true).expect("set_nonblocking should succeed");
-        theirs.set_nonblocking(true).expect("set_nonblocking should succeed");
-        self.reactor.welcome(&mut self.core, ours.into());
+        let (server_end, _) = listener.accept().expect("accept should succeed");
+        server_end.set_nonblocking(true).expect("set_nonblocking should succeed");
+        peer_end.set_nonblocking(true).expect("set_nonblocking should succeed");
+        self.reactor.register_client(&mut self.core, server_end.into());
         // Wrapping the TCP socket in a `UnixStream` works, because reads and writes are the same system
         // calls.
-        Wire(OwnedFd::from(theirs).into())
+        TestClient(OwnedFd::from(peer_end).into())
     }
 
     /// Runs the event loop until no work is pending.
     pub fn turn(&mut self) {
         self.step();
-        while self.reactor.has_more(&self.core) {
+        while self.reactor.has_pending_work(&self.core) {
             self.step();
         }
     }
@@ -145,16 +148,16 @@ impl Host {
     }
 
     /// Terminates the long-running script, as on shutdown.
-    pub fn end_script(&mut self) {
-        self.reactor.end_script(&mut self.core, "ERR The script was ended");
+    pub fn terminate_script(&mut self) {
+        self.reactor.abort_script(&mut self.core, "ERR The script was ended");
         self.turn();
     }
 
     /// Runs many commands, one per line, and discards their replies.
-    pub fn run_all(&mut self, wire: &mut Wire, lines: &str) {
+    pub fn run_all(&mut self, client: &mut TestClient, lines: &str) {
         let lines: Vec<&str> = lines.lines().collect();
-        for some in lines.chunks(16) {
-            self.run(wire, &some.join("\n"));
+        for batch in lines.chunks(16) {
+            self.run(client, &batch.join("\n"));
         }
     }
 
@@ -167,18 +170,18 @@ impl Host {
     }
 
     /// Runs commands, one per line, and returns the client's output.
-    pub fn run(&mut self, wire: &mut Wire, lines: &str) -> String {
-        wire.send(lines);
+    pub fn run(&mut self, client: &mut TestClient, lines: &str) -> String {
+        client.send(lines);
         self.turn();
-        wire.received()
+        client.received()
     }
 
     /// Runs the event loop until the client receives output, for at most ten seconds.
-    pub fn wait_for(&mut self, wire: &mut Wire) -> String {
+    pub fn wait_for(&mut self, client: &mut TestClient) -> String {
         let start = std::time::Instant::now();
         while start.elapsed() < Duration::from_secs(10) {
             self.wait();
-            let received = wire.received();
+            let received = client.received();
             if !received.is_empty() {
                 return received;
             }
@@ -187,7 +190,7 @@ impl Host {
     }
 }
 
-impl Wire {
+impl TestClient {
     /// Sends commands, one per line.
     pub fn send(&mut self, lines: &str) {
         for line in lines.lines() {
@@ -201,7 +204,7 @@ impl Wire {
     }
 
     /// Shuts down the write half of the connection.
-    pub fn end(&mut self) {
+    pub fn shutdown_write(&mut self) {
         self.0.shutdown(Shutdown::Write).expect("shutdown should succeed");
     }
 

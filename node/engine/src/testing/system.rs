@@ -14,16 +14,16 @@ pub fn resident_kb() -> u64 {
 }
 
 /// A temporary directory that is removed on drop.
-pub struct Scratch(PathBuf);
+pub struct TempDir(PathBuf);
 
-impl Scratch {
+impl TempDir {
     /// Creates an empty directory.
     pub fn new() -> Self {
         static COUNT: AtomicUsize = AtomicUsize::new(0);
         let number = COUNT.fetch_add(1, Ordering::Relaxed);
         // Prefer tmpfs, where fsync is free.
-        let memory = PathBuf::from("/dev/shm");
-        let parent = if memory.is_dir() { memory } else { std::env::temp_dir() };
+        let tmpfs = PathBuf::from("/dev/shm");
+        let parent = if tmpfs.is_dir() { tmpfs } else { std::env::temp_dir() };
         let path = parent.join(format!("pycluster-test-{}-{number}", std::process::id()));
         std::fs::create_dir(&path).expect("creating the directory should succeed");
         Self(path)
@@ -35,7 +35,7 @@ impl Scratch {
     }
 }
 
-impl Drop for Scratch {
+impl Drop for TempDir {
     fn drop(&mut self) {
         // Best effort: a leftover directory is small.
         let _ = std::fs::remove_dir_all(&self.0);

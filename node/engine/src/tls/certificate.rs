@@ -15,7 +15,7 @@ pub struct Certificate(x509_cert::Certificate);
 
 impl Certificate {
     /// Parses a DER certificate. Returns `None` if it is malformed.
-    pub fn read(der: &[u8]) -> Option<Self> {
+    pub fn from_der(der: &[u8]) -> Option<Self> {
         Some(Self(x509_cert::Certificate::from_der(der).ok()?))
     }
 
@@ -50,7 +50,7 @@ impl Certificate {
 
     /// Returns whether this is an X.509 v1 or CA certificate. WebPKI accepts neither as an end-entity
     /// certificate.
-    pub fn is_of_simple_form(&self) -> bool {
+    pub fn is_v1_or_ca(&self) -> bool {
         let body = self.0.tbs_certificate();
         body.version() == Version::V1
             || matches!(body.get_extension::<BasicConstraints>(), Ok(Some((_, constraints))) if constraints.ca)
@@ -58,7 +58,7 @@ impl Certificate {
 
     /// Returns whether the extended key usage allows `purpose`. Without that extension, every purpose is
     /// allowed.
-    pub fn is_for(&self, purpose: ObjectIdentifier) -> bool {
+    pub fn allows_purpose(&self, purpose: ObjectIdentifier) -> bool {
         match self.0.tbs_certificate().get_extension::<ExtendedKeyUsage>() {
             Ok(None) => true,
             Ok(Some((_, usage))) => usage.0.contains(&purpose),
@@ -83,7 +83,7 @@ impl Certificate {
     pub fn is_signed_by(&self, issuer: &Self, algorithms: &[&dyn SignatureVerificationAlgorithm]) -> bool {
         let (body, by) = (self.0.tbs_certificate(), issuer.0.tbs_certificate());
         let Ok(signed) = body.to_der() else { return false };
-        let Some(method) = inner(self.0.signature_algorithm()) else { return false };
+        let Some(method) = algorithm_id_bytes(self.0.signature_algorithm()) else { return false };
         body.issuer() == by.subject()
             && algorithms
                 .iter()
@@ -99,13 +99,13 @@ impl Certificate {
         signature: &[u8],
     ) -> bool {
         let key = self.0.tbs_certificate().subject_public_key_info();
-        inner(&key.algorithm).is_some_and(|kind| kind == algorithm.public_key_alg_id().as_ref())
+        algorithm_id_bytes(&key.algorithm).is_some_and(|kind| kind == algorithm.public_key_alg_id().as_ref())
             && algorithm.verify_signature(key.subject_public_key.raw_bytes(), message, signature).is_ok()
     }
 }
 
 /// Encodes an algorithm identifier as rustls does: DER without the outer SEQUENCE.
-fn inner(algorithm: &impl Encode) -> Option<Vec<u8>> {
+fn algorithm_id_bytes(algorithm: &impl Encode) -> Option<Vec<u8>> {
     let der = algorithm.to_der().ok()?;
     Some(AnyRef::from_der(&der).ok()?.value().to_vec())
 }

@@ -25,25 +25,25 @@ pub struct Cipher {
 }
 
 const CIPHERS: [Cipher; 16] = [
-    row::<Aes128>("AES-128-CBC", "2.16.840.1.101.3.4.1.2", 16, 16),
-    row::<Aes192>("AES-192-CBC", "2.16.840.1.101.3.4.1.22", 24, 16),
-    row::<Aes256>("AES-256-CBC", "2.16.840.1.101.3.4.1.42", 32, 16),
-    row::<Aria128>("ARIA-128-CBC", "1.2.410.200046.1.1.2", 16, 16),
-    row::<Aria192>("ARIA-192-CBC", "1.2.410.200046.1.1.7", 24, 16),
-    row::<Aria256>("ARIA-256-CBC", "1.2.410.200046.1.1.12", 32, 16),
-    row::<Camellia128>("CAMELLIA-128-CBC", "1.2.392.200011.61.1.1.1.2", 16, 16),
-    row::<Camellia192>("CAMELLIA-192-CBC", "1.2.392.200011.61.1.1.1.3", 24, 16),
-    row::<Camellia256>("CAMELLIA-256-CBC", "1.2.392.200011.61.1.1.1.4", 32, 16),
-    row::<Des>("DES-CBC", "1.3.14.3.2.7", 8, 8),
-    row::<TdesEde2>("DES-EDE-CBC", "", 16, 8),
-    row::<TdesEde3>("DES-EDE3-CBC", "1.2.840.113549.3.7", 24, 8),
-    row::<Rc2>("RC2-40-CBC", "", 5, 8),
-    row::<Rc2>("RC2-64-CBC", "", 8, 8),
-    row::<Rc2>("RC2-CBC", "", 16, 8),
-    row::<Sm4>("SM4-CBC", "1.2.156.10197.1.104.2", 16, 16),
+    cbc_cipher::<Aes128>("AES-128-CBC", "2.16.840.1.101.3.4.1.2", 16, 16),
+    cbc_cipher::<Aes192>("AES-192-CBC", "2.16.840.1.101.3.4.1.22", 24, 16),
+    cbc_cipher::<Aes256>("AES-256-CBC", "2.16.840.1.101.3.4.1.42", 32, 16),
+    cbc_cipher::<Aria128>("ARIA-128-CBC", "1.2.410.200046.1.1.2", 16, 16),
+    cbc_cipher::<Aria192>("ARIA-192-CBC", "1.2.410.200046.1.1.7", 24, 16),
+    cbc_cipher::<Aria256>("ARIA-256-CBC", "1.2.410.200046.1.1.12", 32, 16),
+    cbc_cipher::<Camellia128>("CAMELLIA-128-CBC", "1.2.392.200011.61.1.1.1.2", 16, 16),
+    cbc_cipher::<Camellia192>("CAMELLIA-192-CBC", "1.2.392.200011.61.1.1.1.3", 24, 16),
+    cbc_cipher::<Camellia256>("CAMELLIA-256-CBC", "1.2.392.200011.61.1.1.1.4", 32, 16),
+    cbc_cipher::<Des>("DES-CBC", "1.3.14.3.2.7", 8, 8),
+    cbc_cipher::<TdesEde2>("DES-EDE-CBC", "", 16, 8),
+    cbc_cipher::<TdesEde3>("DES-EDE3-CBC", "1.2.840.113549.3.7", 24, 8),
+    cbc_cipher::<Rc2>("RC2-40-CBC", "", 5, 8),
+    cbc_cipher::<Rc2>("RC2-64-CBC", "", 8, 8),
+    cbc_cipher::<Rc2>("RC2-CBC", "", 16, 8),
+    cbc_cipher::<Sm4>("SM4-CBC", "1.2.156.10197.1.104.2", 16, 16),
 ];
 
-const fn row<C: BlockCipherDecrypt + KeyInit>(
+const fn cbc_cipher<C: BlockCipherDecrypt + KeyInit>(
     name: &'static str,
     oid: &'static str,
     key_bytes: usize,

@@ -12,26 +12,26 @@ use super::ciphers::Cipher;
 
 /// The reason why a key cannot be decrypted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Failure {
+pub enum DecryptError {
     WrongPassword,
     /// The encryption scheme is unknown, or the file is corrupt.
-    UnknownForm,
+    UnknownFormat,
 }
 
 /// A cipher with its derived key and IV.
-struct Opened {
+struct KeyedCipher {
     cipher: &'static Cipher,
     key: Vec<u8>,
     iv: Vec<u8>,
 }
 
-impl Opened {
-    fn decrypt(&self, data: &[u8]) -> Result<Vec<u8>, Failure> {
+impl KeyedCipher {
+    fn decrypt(&self, data: &[u8]) -> Result<Vec<u8>, DecryptError> {
         let key = self.cipher.decrypt(&self.key, &self.iv, data);
         // About one wrong password in a few hundred yields valid padding, so also check that the result is
         // DER.
         let is_key = |key: &Vec<u8>| AnyRef::from_der(key).is_ok_and(|any| any.tag() == Tag::Sequence);
-        key.filter(is_key).ok_or(Failure::WrongPassword)
+        key.filter(is_key).ok_or(DecryptError::WrongPassword)
     }
 }
 
@@ -39,27 +39,27 @@ impl Opened {
 ///
 /// # Errors
 /// Fails if the password is wrong or the format is unknown.
-pub fn decrypt_pkcs8(encrypted: &[u8], pass: &[u8]) -> Result<Vec<u8>, Failure> {
+pub fn decrypt_pkcs8(encrypted: &[u8], pass: &[u8]) -> Result<Vec<u8>, DecryptError> {
     let parts = AnyRef::from_der(encrypted).and_then(|any| {
         any.sequence(|reader| {
             let scheme = AlgorithmIdentifierRef::decode(reader)?;
             Ok::<_, der::Error>((scheme, <&OctetStringRef>::decode(reader)?))
         })
     });
-    let (scheme, data) = parts.map_err(|_| Failure::UnknownForm)?;
-    let opened = open_pbes2(scheme, pass).or_else(|| open_old_scheme(scheme, pass));
-    opened.ok_or(Failure::UnknownForm)?.decrypt(data.as_bytes())
+    let (scheme, data) = parts.map_err(|_| DecryptError::UnknownFormat)?;
+    let keyed_cipher = cipher_from_pbes2(scheme, pass).or_else(|| cipher_from_legacy_scheme(scheme, pass));
+    keyed_cipher.ok_or(DecryptError::UnknownFormat)?.decrypt(data.as_bytes())
 }
 
 /// Decrypts a legacy PEM key whose `DEK-Info` header, `info`, gives the cipher and the IV.
 ///
 /// # Errors
 /// Fails if the password is wrong or the format is unknown.
-pub fn decrypt_with_header(info: &str, encrypted: &[u8], pass: &[u8]) -> Result<Vec<u8>, Failure> {
-    open_header(info, pass).ok_or(Failure::UnknownForm)?.decrypt(encrypted)
+pub fn decrypt_with_header(info: &str, encrypted: &[u8], pass: &[u8]) -> Result<Vec<u8>, DecryptError> {
+    cipher_from_header(info, pass).ok_or(DecryptError::UnknownFormat)?.decrypt(encrypted)
 }
 
-fn open_header(info: &str, pass: &[u8]) -> Option<Opened> {
+fn cipher_from_header(info: &str, pass: &[u8]) -> Option<KeyedCipher> {
     let (name, digits) = info.split_once(',')?;
     let cipher = Cipher::by_name(name)?;
     let digits = digits.as_bytes().chunks(2).map(std::str::from_utf8);
@@ -71,7 +71,7 @@ fn open_header(info: &str, pass: &[u8]) -> Option<Opened> {
         key.extend_from_slice(&hash);
     }
     key.truncate(cipher.key_bytes);
-    Some(Opened { cipher, key, iv })
+    Some(KeyedCipher { cipher, key, iv })
 }
 
 /// A key derivation function that takes a password, a salt and an iteration count.
@@ -90,7 +90,7 @@ const PBKDF2_HASHES: [(&str, Derive); 8] = [
 ];
 
 /// Source: RFC 8018, "PBES2"; RFC 7914, "ASN.1 Syntax".
-fn open_pbes2(scheme: AlgorithmIdentifierRef<'_>, pass: &[u8]) -> Option<Opened> {
+fn cipher_from_pbes2(scheme: AlgorithmIdentifierRef<'_>, pass: &[u8]) -> Option<KeyedCipher> {
     let parts = scheme.parameters.filter(|_| scheme.oid.to_string() == "1.2.840.113549.1.5.13")?;
     let parts = parts.sequence(|reader| {
         let derivation = AlgorithmIdentifierRef::decode(reader)?;
@@ -126,46 +126,46 @@ fn open_pbes2(scheme: AlgorithmIdentifierRef<'_>, pass: &[u8]) -> Option<Opened>
         }
         _ => return None,
     }
-    Some(Opened { cipher, key, iv })
+    Some(KeyedCipher { cipher, key, iv })
 }
 
 /// The key derivation function of a legacy (pre-PBES2) scheme.
 #[derive(Clone, Copy)]
-enum OldWay {
+enum LegacyKdf {
     Pkcs12,
     Md5,
     Sha1,
 }
 
 /// The legacy (pre-PBES2) schemes by OID.
-const OLD_SCHEMES: [(&str, OldWay, &str); 8] = [
-    ("1.2.840.113549.1.12.1.3", OldWay::Pkcs12, "DES-EDE3-CBC"),
-    ("1.2.840.113549.1.12.1.4", OldWay::Pkcs12, "DES-EDE-CBC"),
-    ("1.2.840.113549.1.12.1.5", OldWay::Pkcs12, "RC2-CBC"),
-    ("1.2.840.113549.1.12.1.6", OldWay::Pkcs12, "RC2-40-CBC"),
-    ("1.2.840.113549.1.5.3", OldWay::Md5, "DES-CBC"),
-    ("1.2.840.113549.1.5.6", OldWay::Md5, "RC2-64-CBC"),
-    ("1.2.840.113549.1.5.10", OldWay::Sha1, "DES-CBC"),
-    ("1.2.840.113549.1.5.11", OldWay::Sha1, "RC2-64-CBC"),
+const LEGACY_SCHEMES: [(&str, LegacyKdf, &str); 8] = [
+    ("1.2.840.113549.1.12.1.3", LegacyKdf::Pkcs12, "DES-EDE3-CBC"),
+    ("1.2.840.113549.1.12.1.4", LegacyKdf::Pkcs12, "DES-EDE-CBC"),
+    ("1.2.840.113549.1.12.1.5", LegacyKdf::Pkcs12, "RC2-CBC"),
+    ("1.2.840.113549.1.12.1.6", LegacyKdf::Pkcs12, "RC2-40-CBC"),
+    ("1.2.840.113549.1.5.3", LegacyKdf::Md5, "DES-CBC"),
+    ("1.2.840.113549.1.5.6", LegacyKdf::Md5, "RC2-64-CBC"),
+    ("1.2.840.113549.1.5.10", LegacyKdf::Sha1, "DES-CBC"),
+    ("1.2.840.113549.1.5.11", LegacyKdf::Sha1, "RC2-64-CBC"),
 ];
 
-fn open_old_scheme(scheme: AlgorithmIdentifierRef<'_>, pass: &[u8]) -> Option<Opened> {
+fn cipher_from_legacy_scheme(scheme: AlgorithmIdentifierRef<'_>, pass: &[u8]) -> Option<KeyedCipher> {
     let name = scheme.oid.to_string();
-    let (_, way, cipher) = OLD_SCHEMES.iter().find(|(known, ..)| *known == name)?;
+    let (_, kdf, cipher) = LEGACY_SCHEMES.iter().find(|(known, ..)| *known == name)?;
     let cipher = Cipher::by_name(cipher)?;
     let parts = scheme.parameters?.sequence(|reader| {
         Ok::<_, der::Error>((<&OctetStringRef>::decode(reader)?.as_bytes(), u32::decode(reader)?))
     });
     let (salt, rounds) = parts.ok()?;
-    let (key, iv) = match way {
-        OldWay::Pkcs12 => {
+    let (key, iv) = match kdf {
+        LegacyKdf::Pkcs12 => {
             let derive = |purpose, length| pkcs12_derive(pass, salt, rounds, purpose, length);
             (derive(1, cipher.key_bytes), derive(2, cipher.iv_bytes))
         }
-        OldWay::Md5 => pbkdf1::<Md5>(pass, salt, rounds),
-        OldWay::Sha1 => pbkdf1::<Sha1>(pass, salt, rounds),
+        LegacyKdf::Md5 => pbkdf1::<Md5>(pass, salt, rounds),
+        LegacyKdf::Sha1 => pbkdf1::<Sha1>(pass, salt, rounds),
     };
-    Some(Opened { cipher, key, iv })
+    Some(KeyedCipher { cipher, key, iv })
 }
 
 /// Derives a key and an IV of eight bytes each. Source: RFC 8018, "PBKDF1".

@@ -8,7 +8,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use x509_cert::der::asn1::AnyRef;
 use x509_cert::der::{Decode, Reader, SliceReader};
 
-use super::encrypted_key::{Failure, decrypt_pkcs8, decrypt_with_header};
+use super::encrypted_key::{DecryptError, decrypt_pkcs8, decrypt_with_header};
 use super::pem;
 
 /// The PEM labels that OpenSSL has used for certificates.
@@ -16,7 +16,7 @@ const CERTIFICATES: [&str; 3] = ["CERTIFICATE", "X509 CERTIFICATE", "TRUSTED CER
 const ENCRYPTED_KEY: &str = "ENCRYPTED PRIVATE KEY";
 const KEYS: [&str; 4] = [ENCRYPTED_KEY, "PRIVATE KEY", "RSA PRIVATE KEY", "EC PRIVATE KEY"];
 
-const DAMAGED: &str = "the file is not valid PEM";
+const INVALID_PEM: &str = "the file is not valid PEM";
 
 /// Reads all certificates in a file, in order.
 ///
@@ -24,15 +24,15 @@ const DAMAGED: &str = "the file is not valid PEM";
 /// Returns a message for the administrator if the file is unreadable, corrupt or has no certificate.
 pub fn read_certificates(path: &str) -> Result<Vec<CertificateDer<'static>>, String> {
     let failed = |reason: &str| format!("Failed to load certificate: {path}: {reason}");
-    let bytes = fs::read(path).map_err(|error| failed(&reason_of(&error)))?;
-    match certificates_in(&bytes) {
+    let bytes = fs::read(path).map_err(|error| failed(&error_message(&error)))?;
+    match parse_certificates(&bytes) {
         Some(certificates) if certificates.is_empty() => Err(failed("the file contains no certificate")),
         Some(certificates) => Ok(certificates),
-        None => Err(failed(DAMAGED)),
+        None => Err(failed(INVALID_PEM)),
     }
 }
 
-fn certificates_in(file: &[u8]) -> Option<Vec<CertificateDer<'static>>> {
+fn parse_certificates(file: &[u8]) -> Option<Vec<CertificateDer<'static>>> {
     let blocks = pem::blocks(file)?;
     let certificates = blocks.iter().filter(|block| CERTIFICATES.contains(&block.label.as_str()));
     certificates.map(|block| Some(first_element(block.bytes()?)?.into())).collect()
@@ -54,11 +54,11 @@ fn first_element(mut bytes: Vec<u8>) -> Option<Vec<u8>> {
 /// Returns a message for the administrator if the key is missing, unreadable or cannot be decrypted.
 pub fn read_key(path: &str, pass: &[u8], pass_setting: &str) -> Result<PrivateKeyDer<'static>, String> {
     let failed = |reason: &str| format!("Failed to load private key: {path}: {reason}");
-    let bytes = fs::read(path).map_err(|error| failed(&reason_of(&error)))?;
-    let blocks = pem::blocks(&bytes).ok_or_else(|| failed(DAMAGED))?;
+    let bytes = fs::read(path).map_err(|error| failed(&error_message(&error)))?;
+    let blocks = pem::blocks(&bytes).ok_or_else(|| failed(INVALID_PEM))?;
     let block = blocks.iter().find(|block| KEYS.contains(&block.label.as_str()));
     let block = block.ok_or_else(|| failed("the file contains no private key"))?;
-    let mut key = block.bytes().ok_or_else(|| failed(DAMAGED))?;
+    let mut key = block.bytes().ok_or_else(|| failed(INVALID_PEM))?;
     let header = block.header("DEK-Info");
     if header.is_some() || block.label == ENCRYPTED_KEY {
         if pass.is_empty() {
@@ -69,8 +69,8 @@ pub fn read_key(path: &str, pass: &[u8], pass_setting: &str) -> Result<PrivateKe
             None => decrypt_pkcs8(&key, pass),
         };
         key = decrypted.map_err(|failure| match failure {
-            Failure::WrongPassword => failed(&format!("{pass_setting} does not decrypt the key")),
-            Failure::UnknownForm => {
+            DecryptError::WrongPassword => failed(&format!("{pass_setting} does not decrypt the key")),
+            DecryptError::UnknownFormat => {
                 failed("the key's encryption format is not supported; convert it with `openssl pkcs8 -topk8`")
             }
         })?;
@@ -86,16 +86,16 @@ pub fn read_key(path: &str, pass: &[u8], pass_setting: &str) -> Result<PrivateKe
 ///
 /// # Errors
 /// Returns a message for the administrator if a given path is unreadable or has no certificate.
-pub fn read_authorities(file: &str, directory: &str) -> Result<Vec<CertificateDer<'static>>, String> {
-    let mut found = if file.is_empty() { Vec::new() } else { authorities_in(file)? };
+pub fn read_ca_certificates(file: &str, directory: &str) -> Result<Vec<CertificateDer<'static>>, String> {
+    let mut found = if file.is_empty() { Vec::new() } else { read_ca_file(file)? };
     if !directory.is_empty() {
         let failed = |error: io::Error| {
-            format!("Failed to configure CA certificate(s) directory: {directory}: {}", reason_of(&error))
+            format!("Failed to configure CA certificate(s) directory: {directory}: {}", error_message(&error))
         };
         for entry in fs::read_dir(directory).map_err(failed)? {
             let path = entry.map_err(failed)?.path();
             if has_certificate(&path) {
-                found.extend(authorities_in(&path.to_string_lossy())?);
+                found.extend(read_ca_file(&path.to_string_lossy())?);
             }
         }
         if found.is_empty() {
@@ -108,15 +108,15 @@ pub fn read_authorities(file: &str, directory: &str) -> Result<Vec<CertificateDe
 /// Returns whether `path` is a file that contains a certificate. CA directories also contain other files.
 fn has_certificate(path: &Path) -> bool {
     path.is_file()
-        && fs::read(path).is_ok_and(|bytes| certificates_in(&bytes).is_some_and(|found| !found.is_empty()))
+        && fs::read(path).is_ok_and(|bytes| parse_certificates(&bytes).is_some_and(|found| !found.is_empty()))
 }
 
-fn authorities_in(path: &str) -> Result<Vec<CertificateDer<'static>>, String> {
+fn read_ca_file(path: &str) -> Result<Vec<CertificateDer<'static>>, String> {
     read_certificates(path).map_err(|reason| reason.replace("load certificate:", "load CA certificate:"))
 }
 
 /// Returns the error message without its "(os error N)" suffix.
-fn reason_of(error: &io::Error) -> String {
+fn error_message(error: &io::Error) -> String {
     let text = error.to_string();
     text.split(" (os error").next().unwrap_or_default().to_owned()
 }

@@ -11,13 +11,13 @@ pub struct LinkSecurity {
     /// `None` means plaintext.
     pub connector: Option<Arc<ClientConfig>>,
     /// Links within this machine use plaintext.
-    pub spares_own_host: bool,
+    pub plaintext_on_same_host: bool,
 }
 
 impl LinkSecurity {
     /// Returns the TLS client configuration for this connection, or `None` if it uses plaintext.
     pub fn connector_for(&self, stream: &TcpStream) -> Option<Arc<ClientConfig>> {
         let ends = (stream.local_addr().ok()?.ip(), stream.peer_addr().ok()?.ip());
-        self.connector.clone().filter(|_| !self.spares_own_host || ends.0 != ends.1)
+        self.connector.clone().filter(|_| !self.plaintext_on_same_host || ends.0 != ends.1)
     }
 }

@@ -9,7 +9,6 @@ mod ciphers;
 mod encrypted_key;
 mod files;
 mod links;
-mod peers;
 mod pem;
 mod settings;
 mod setup;
@@ -17,12 +16,13 @@ mod stream;
 mod suites;
 mod transport;
 mod trust;
+mod verifiers;
 
 pub use links::LinkSecurity;
 pub use settings::{AuthClients, ClientUser, TlsSettings};
 pub use setup::TlsSetup;
 pub use stream::TlsStream;
-pub use transport::{TEXT_REFUSED, Text, Transport};
+pub use transport::{PlaintextPolicy, TLS_REQUIRED_ERROR, Transport};
 
 /// The error that [`Transport::receive`] returns for plaintext on a connection that requires TLS.
-const TEXT: rustix::io::Errno = rustix::io::Errno::PROTO;
+const PLAINTEXT_ERRNO: rustix::io::Errno = rustix::io::Errno::PROTO;

@@ -32,7 +32,7 @@ impl Block {
 ///
 /// All line endings are accepted. Byte-order marks are ignored, even in the middle of concatenated files.
 pub fn blocks(file: &[u8]) -> Option<Vec<Block>> {
-    let text = text_of(file).replace('\u{feff}', "\n");
+    let text = decode_text(file).replace('\u{feff}', "\n");
     let (mut blocks, mut open) = (Vec::new(), None::<Block>);
     for line in text.split(['\n', '\r']).map(str::trim) {
         let label = |start| line.strip_prefix(start).and_then(|rest: &str| rest.strip_suffix(DASHES));
@@ -52,7 +52,7 @@ pub fn blocks(file: &[u8]) -> Option<Vec<Block>> {
 }
 
 /// Decodes a file as UTF-8, or as UTF-16 (which some shells write) if it has that byte-order mark.
-fn text_of(file: &[u8]) -> String {
+fn decode_text(file: &[u8]) -> String {
     let decode = |unit: fn([u8; 2]) -> u16| {
         let units: Vec<u16> = file.chunks_exact(2).map(|pair| unit([pair[0], pair[1]])).collect();
         String::from_utf16_lossy(&units)
@@ -71,7 +71,7 @@ mod tests {
     const FILE: &str = "a comment\n-----BEGIN A-----\nQUJD\nREVG\n-----END A-----\n\
         -----BEGIN B KEY-----\nProc-Type: 4,ENCRYPTED\n\nQQ==\n-----END B KEY-----";
 
-    fn seen(file: &[u8]) -> Vec<(String, Vec<u8>)> {
+    fn decoded_blocks(file: &[u8]) -> Vec<(String, Vec<u8>)> {
         let blocks = blocks(file).unwrap();
         blocks.into_iter().map(|block| (block.label.clone(), block.bytes().unwrap())).collect()
     }
@@ -89,7 +89,7 @@ mod tests {
             marked.into_bytes(),
             wide(&format!("\u{feff}{FILE}")),
         ] {
-            assert_eq!(seen(&file), expected, "{file:?}");
+            assert_eq!(decoded_blocks(&file), expected, "{file:?}");
         }
         assert_eq!(blocks(FILE.as_bytes()).unwrap()[1].header("Proc-Type"), Some("4,ENCRYPTED"));
     }

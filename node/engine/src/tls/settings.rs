@@ -88,7 +88,7 @@ pub struct TlsSettings {
     /// Whether links to other hosts use TLS. For the default, see [`TlsSettings::secures_links`].
     pub cluster: Option<bool>,
     /// Whether plaintext is accepted only from this machine. For the default, see
-    /// [`TlsSettings::refuses_text`].
+    /// [`TlsSettings::requires_tls`].
     pub required: Option<bool>,
     /// The node is a cluster member, so its regular port also accepts TLS.
     pub is_member: bool,
@@ -141,24 +141,24 @@ impl TlsSettings {
     }
 
     /// Returns whether clients can connect with TLS.
-    pub fn is_accepted(&self) -> bool {
+    pub fn accepts_tls(&self) -> bool {
         self.port != 0 || (self.is_member && !self.cert_file.is_empty())
     }
 
     /// Returns whether links to other hosts use TLS. By default they do in a cluster that has a certificate
     /// and a CA.
     pub fn secures_links(&self) -> bool {
-        self.cluster.unwrap_or(self.is_member && !self.cert_file.is_empty() && self.has_authorities())
+        self.cluster.unwrap_or(self.is_member && !self.cert_file.is_empty() && self.has_ca())
     }
 
     /// Returns whether a CA file or directory is configured.
-    pub fn has_authorities(&self) -> bool {
+    pub fn has_ca(&self) -> bool {
         !self.ca_cert_file.is_empty() || !self.ca_cert_dir.is_empty()
     }
 
     /// Returns whether plaintext from other machines is rejected. By default it is in a cluster that has a
     /// certificate.
-    pub fn refuses_text(&self) -> bool {
-        self.is_accepted() && self.required.unwrap_or(self.is_member)
+    pub fn requires_tls(&self) -> bool {
+        self.accepts_tls() && self.required.unwrap_or(self.is_member)
     }
 }

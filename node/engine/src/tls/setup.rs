@@ -10,17 +10,17 @@ use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, Error, ServerConfig, SupportedProtocolVersion};
 
 use super::certificate::Certificate;
-use super::files::{read_authorities, read_certificates, read_key};
-use super::peers::{Clients, Servers};
+use super::files::{read_ca_certificates, read_certificates, read_key};
 use super::settings::{AuthClients, ClientUser, FileStamp, TlsSettings};
 use super::suites::provider;
-use super::trust::Trust;
+use super::trust::TrustStore;
+use super::verifiers::{ClientVerifier, ServerVerifier};
 
-const NO_AUTHORITIES: &str = "Either tls-ca-cert-file or tls-ca-cert-dir must be specified when tls-cluster, \
+const MISSING_CA: &str = "Either tls-ca-cert-file or tls-ca-cert-dir must be specified when tls-cluster, \
 tls-replication or tls-auth-clients are enabled!";
-const NO_CERTIFICATES_OF_CLIENTS: &str = "tls-auth-clients-user requires client certificates, which are not requested while tls-auth-clients \
+const CLIENT_CERTIFICATES_DISABLED: &str = "tls-auth-clients-user requires client certificates, which are not requested while tls-auth-clients \
      is 'no'";
-const WRONG_PROTOCOLS: &str =
+const INVALID_PROTOCOLS: &str =
     "Invalid tls-protocols specified. Use a combination of 'TLSv1.2' and 'TLSv1.3'.";
 
 /// The TLS configurations built from the current settings and files.
@@ -42,7 +42,7 @@ impl TlsSetup {
     /// # Errors
     /// Returns a message for an invalid setting or file, using Redis's wording where it has one.
     pub fn new(settings: &TlsSettings) -> Result<Self, String> {
-        let (accepts, connects) = (settings.is_accepted(), settings.secures_links() || settings.replication);
+        let (accepts, connects) = (settings.accepts_tls(), settings.secures_links() || settings.replication);
         let mut warnings = Vec::new();
         if !accepts && settings.auth_clients_user != ClientUser::Off {
             warnings.push(
@@ -53,25 +53,27 @@ impl TlsSetup {
             return Ok(Self { warnings, ..Self::default() });
         }
         let provider = Arc::new(provider(settings)?);
-        let versions = versions(&settings.protocols)?;
-        if versions.contains(&&TLS12) && provider.cipher_suites.iter().all(|suite| suite.tls13().is_some()) {
+        let protocol_versions = protocol_versions(&settings.protocols)?;
+        if protocol_versions.contains(&&TLS12)
+            && provider.cipher_suites.iter().all(|suite| suite.tls13().is_some())
+        {
             warnings.push(format!(
                 "only TLS 1.3 is available: tls-ciphers {:?} contains no supported cipher",
                 settings.ciphers
             ));
         }
-        if !settings.has_authorities() && (connects || settings.auth_clients != AuthClients::No) {
-            return Err(NO_AUTHORITIES.to_owned());
+        if !settings.has_ca() && (connects || settings.auth_clients != AuthClients::No) {
+            return Err(MISSING_CA.to_owned());
         }
         if accepts
             && settings.auth_clients == AuthClients::No
             && settings.auth_clients_user != ClientUser::Off
         {
-            return Err(NO_CERTIFICATES_OF_CLIENTS.to_owned());
+            return Err(CLIENT_CERTIFICATES_DISABLED.to_owned());
         }
         let mut setup = Self { warnings, files: settings.files(), ..Self::default() };
-        let authorities = read_authorities(&settings.ca_cert_file, &settings.ca_cert_dir)?;
-        let trust = Arc::new(Trust::new(authorities, Arc::clone(&provider))?);
+        let authorities = read_ca_certificates(&settings.ca_cert_file, &settings.ca_cert_dir)?;
+        let trust = Arc::new(TrustStore::new(authorities, Arc::clone(&provider))?);
         let own = Identity {
             files: [&settings.cert_file, &settings.key_file],
             pass: &settings.key_file_pass,
@@ -79,11 +81,11 @@ impl TlsSetup {
         };
         let own = own.read(&provider, &trust, &mut setup.warnings)?;
         if accepts {
-            let acceptor = acceptor(settings, &provider, &versions, &trust, Arc::clone(&own));
+            let acceptor = acceptor(settings, &provider, &protocol_versions, &trust, Arc::clone(&own));
             setup.acceptor = Some(Arc::new(acceptor.map_err(|error| error.to_string())?));
         }
         if connects {
-            let shown = if settings.client_cert_file.is_empty() {
+            let client_identity = if settings.client_cert_file.is_empty() {
                 own
             } else {
                 let other = Identity {
@@ -94,11 +96,11 @@ impl TlsSetup {
                 other.read(&provider, &trust, &mut setup.warnings)?
             };
             let connector = ClientConfig::builder_with_provider(provider)
-                .with_protocol_versions(&versions)
+                .with_protocol_versions(&protocol_versions)
                 .map_err(|error| error.to_string())?
                 .dangerous()
-                .with_custom_certificate_verifier(Arc::new(Servers { trust }))
-                .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(shown)));
+                .with_custom_certificate_verifier(Arc::new(ServerVerifier { trust }))
+                .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(client_identity)));
             setup.connector = Some(Arc::new(connector));
         }
         Ok(setup)
@@ -116,7 +118,7 @@ impl Identity<'_> {
     fn read(
         &self,
         provider: &CryptoProvider,
-        trust: &Trust,
+        trust: &TrustStore,
         warnings: &mut Vec<String>,
     ) -> Result<Arc<CertifiedKey>, String> {
         for (file, name) in self.files.iter().zip(self.names) {
@@ -126,13 +128,13 @@ impl Identity<'_> {
         }
         let [certificate_file, key_file] = self.files;
         let mut certificates = read_certificates(certificate_file)?;
-        trust.complete(&mut certificates);
+        trust.complete_chain(&mut certificates);
         let key = read_key(key_file, self.pass, self.names[2])?;
         let key = provider.key_provider.load_private_key(key);
         let key =
             key.map_err(|_| format!("Failed to load private key: {key_file}: unsupported key type or size"))?;
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let own = certificates.first().and_then(|own| Certificate::read(own));
+        let own = certificates.first().and_then(|own| Certificate::from_der(own));
         if own.as_ref().is_some_and(|own| own.valid_until() < now) {
             warnings.push(format!(
                 "the certificate in {certificate_file} has expired; peers that verify it will reject \
@@ -154,16 +156,16 @@ impl Identity<'_> {
 fn acceptor(
     settings: &TlsSettings,
     provider: &Arc<CryptoProvider>,
-    versions: &[&'static SupportedProtocolVersion],
-    trust: &Arc<Trust>,
+    protocol_versions: &[&'static SupportedProtocolVersion],
+    trust: &Arc<TrustStore>,
     identity: Arc<CertifiedKey>,
 ) -> Result<ServerConfig, Error> {
-    let builder =
-        ServerConfig::builder_with_provider(Arc::clone(provider)).with_protocol_versions(versions)?;
+    let builder = ServerConfig::builder_with_provider(Arc::clone(provider))
+        .with_protocol_versions(protocol_versions)?;
     let verifier = if settings.auth_clients == AuthClients::No {
         WebPkiClientVerifier::no_client_auth()
     } else {
-        Arc::new(Clients {
+        Arc::new(ClientVerifier {
             trust: Arc::clone(trust),
             is_mandatory: settings.auth_clients == AuthClients::Yes,
         })
@@ -184,19 +186,19 @@ fn acceptor(
 }
 
 /// Parses `tls-protocols`. Versions before TLS 1.2 are ignored even if they are listed.
-fn versions(names: &str) -> Result<Vec<&'static SupportedProtocolVersion>, String> {
-    let mut versions = Vec::new();
+fn protocol_versions(names: &str) -> Result<Vec<&'static SupportedProtocolVersion>, String> {
+    let mut protocol_versions = Vec::new();
     for name in names.split(' ').filter(|name| !name.is_empty()) {
         match name.to_ascii_lowercase().as_str() {
-            "tlsv1.2" => versions.push(&TLS12),
-            "tlsv1.3" => versions.push(&TLS13),
+            "tlsv1.2" => protocol_versions.push(&TLS12),
+            "tlsv1.3" => protocol_versions.push(&TLS13),
             "tlsv1" | "tlsv1.1" => {}
-            _ => return Err(WRONG_PROTOCOLS.to_owned()),
+            _ => return Err(INVALID_PROTOCOLS.to_owned()),
         }
     }
-    match (versions.is_empty(), names.trim().is_empty()) {
+    match (protocol_versions.is_empty(), names.trim().is_empty()) {
         (true, true) => Ok(vec![&TLS13, &TLS12]),
-        (true, false) => Err(WRONG_PROTOCOLS.to_owned()),
-        _ => Ok(versions),
+        (true, false) => Err(INVALID_PROTOCOLS.to_owned()),
+        _ => Ok(protocol_versions),
     }
 }

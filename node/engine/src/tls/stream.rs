@@ -14,8 +14,8 @@ use super::certificate::Certificate;
 use super::settings::ClientUser;
 
 /// The maximum and minimum size of one socket read. A record can be decrypted only once it is complete.
-const WIRE_BYTES_MAX: usize = 64 << 10;
-const WIRE_BYTES_MIN: usize = 4 << 10;
+const READ_BYTES_MAX: usize = 64 << 10;
+const READ_BYTES_MIN: usize = 4 << 10;
 /// The measured memory usage of an idle connection, in bytes.
 const IDLE_BYTES: usize = 8 << 10;
 
@@ -30,9 +30,9 @@ pub struct TlsStream {
     /// No more input will arrive, but earlier data may still be unread.
     has_ended: bool,
     /// A write has failed, so nothing more can be sent.
-    is_cut: bool,
+    write_failed: bool,
     /// The TLS error that ended the connection, if any.
-    problem: Option<rustls::Error>,
+    error: Option<rustls::Error>,
 }
 
 impl TlsStream {
@@ -61,8 +61,8 @@ impl TlsStream {
             unread: Vec::new(),
             unread_from: 0,
             has_ended: false,
-            is_cut: false,
-            problem: None,
+            write_failed: false,
+            error: None,
         }
     }
 
@@ -78,13 +78,17 @@ impl TlsStream {
 
     /// Returns whether encrypted records are waiting for the socket to become writable.
     pub fn has_unsent(&self) -> bool {
-        self.connection.wants_write() && !self.is_cut
+        self.connection.wants_write() && !self.write_failed
     }
 
     /// Returns the user names in the peer's certificate, in order of preference.
-    pub fn users_named(&self, by: ClientUser) -> Vec<String> {
-        let shown = self.connection.peer_certificates().and_then(|chain| chain.first());
-        let Some(certificate) = shown.and_then(|shown| Certificate::read(shown)) else { return Vec::new() };
+    pub fn peer_user_names(&self, by: ClientUser) -> Vec<String> {
+        let peer_certificate = self.connection.peer_certificates().and_then(|chain| chain.first());
+        let Some(certificate) =
+            peer_certificate.and_then(|peer_certificate| Certificate::from_der(peer_certificate))
+        else {
+            return Vec::new();
+        };
         match by {
             ClientUser::CommonName => certificate.common_name().into_iter().collect(),
             ClientUser::Uri => certificate.uris(),
@@ -93,8 +97,8 @@ impl TlsStream {
     }
 
     /// Returns the TLS error caused by the peer's input, if any.
-    pub fn problem(&self) -> Option<String> {
-        self.problem.as_ref().map(ToString::to_string)
+    pub fn error(&self) -> Option<String> {
+        self.error.as_ref().map(ToString::to_string)
     }
 
     /// Returns the approximate memory usage in bytes.
@@ -102,7 +106,7 @@ impl TlsStream {
         size_of::<Self>() + IDLE_BYTES + self.unread.capacity()
     }
 
-    /// Reads from the socket once and passes up to `room` decrypted bytes to `take`. Returns their number, or
+    /// Reads from the socket once and passes up to `bytes_max` decrypted bytes to `sink`. Returns their number, or
     /// 0 at EOF.
     ///
     /// # Errors
@@ -111,24 +115,24 @@ impl TlsStream {
     pub fn receive(
         &mut self,
         socket: &OwnedFd,
-        room: usize,
-        take: &mut dyn FnMut(&[u8]),
+        bytes_max: usize,
+        sink: &mut dyn FnMut(&[u8]),
     ) -> Result<usize, Errno> {
-        let taken = self.hand_out(room, take);
+        let taken = self.drain_unread(bytes_max, sink);
         if taken > 0 {
             return Ok(taken);
         }
         if self.has_ended {
-            return self.end();
+            return self.eof_result();
         }
-        let mut wire = [const { MaybeUninit::uninit() }; WIRE_BYTES_MAX];
+        let mut ciphertext = [const { MaybeUninit::uninit() }; READ_BYTES_MAX];
         // Read no more than fits, so that only a previously started record can leave excess data.
-        let wanted = room.clamp(WIRE_BYTES_MIN, WIRE_BYTES_MAX);
-        let ((received, _), _) = net::recv(socket, &mut wire[..wanted], RecvFlags::DONTWAIT)?;
+        let wanted = bytes_max.clamp(READ_BYTES_MIN, READ_BYTES_MAX);
+        let ((received, _), _) = net::recv(socket, &mut ciphertext[..wanted], RecvFlags::DONTWAIT)?;
         if received.is_empty() {
             return Ok(0);
         }
-        self.feed(socket, received, room, take)
+        self.feed(socket, received, bytes_max, sink)
     }
 
     /// Like [`TlsStream::receive`], for bytes that were already read. Data that directly follows a client's
@@ -136,29 +140,29 @@ impl TlsStream {
     pub fn feed(
         &mut self,
         socket: &OwnedFd,
-        wire: &[u8],
-        room: usize,
-        take: &mut dyn FnMut(&[u8]),
+        ciphertext: &[u8],
+        bytes_max: usize,
+        sink: &mut dyn FnMut(&[u8]),
     ) -> Result<usize, Errno> {
-        let is_greeting = self.is_handshaking() && matches!(self.connection, Connection::Server(_));
-        let taken = self.decrypt(wire, if is_greeting { 0 } else { room }, take);
+        let is_server_handshake = self.is_handshaking() && matches!(self.connection, Connection::Server(_));
+        let taken = self.decrypt(ciphertext, if is_server_handshake { 0 } else { bytes_max }, sink);
         // Send handshake responses or alerts. An error here recurs on the next send.
         let _ = self.flush(socket);
         if taken > 0 {
             Ok(taken)
         } else if self.has_ended && self.unread.is_empty() {
-            self.end()
+            self.eof_result()
         } else {
             Err(Errno::AGAIN)
         }
     }
 
-    /// Decrypts records and passes up to `room` bytes to `take`. Returns the number of bytes passed.
-    pub fn decrypt(&mut self, mut wire: &[u8], room: usize, take: &mut dyn FnMut(&[u8])) -> usize {
+    /// Decrypts records and passes up to `bytes_max` bytes to `sink`. Returns the number of bytes passed.
+    pub fn decrypt(&mut self, mut ciphertext: &[u8], bytes_max: usize, sink: &mut dyn FnMut(&[u8])) -> usize {
         let mut taken = 0;
-        while !wire.is_empty() && !self.has_ended {
+        while !ciphertext.is_empty() && !self.has_ended {
             // rustls refuses input here only if a record exceeds the maximum length.
-            let state = match self.connection.read_tls(&mut wire) {
+            let state = match self.connection.read_tls(&mut ciphertext) {
                 Ok(0) => Err(rustls::Error::General("TLS record is too long".to_owned())),
                 Ok(_) => self.connection.process_new_packets(),
                 Err(error) => Err(rustls::Error::General(error.to_string())),
@@ -166,37 +170,37 @@ impl TlsStream {
             match state {
                 Ok(state) => self.has_ended = state.peer_has_closed(),
                 Err(error) => {
-                    self.problem = Some(error);
+                    self.error = Some(error);
                     self.has_ended = true;
                 }
             }
             let mut reader = self.connection.reader();
-            while let Ok(said) = reader.fill_buf()
-                && !said.is_empty()
+            while let Ok(plaintext) = reader.fill_buf()
+                && !plaintext.is_empty()
             {
-                let (fits, rest) = said.split_at(said.len().min(room - taken));
+                let (fits, rest) = plaintext.split_at(plaintext.len().min(bytes_max - taken));
                 if !fits.is_empty() {
-                    take(fits);
+                    sink(fits);
                 }
                 self.unread.extend_from_slice(rest);
                 taken += fits.len();
-                let length = said.len();
+                let length = plaintext.len();
                 reader.consume(length);
             }
         }
         taken
     }
 
-    fn end(&self) -> Result<usize, Errno> {
-        if self.problem.is_some() { Err(Errno::CONNABORTED) } else { Ok(0) }
+    fn eof_result(&self) -> Result<usize, Errno> {
+        if self.error.is_some() { Err(Errno::CONNABORTED) } else { Ok(0) }
     }
 
-    /// Passes the data left over from earlier records to `take`.
-    fn hand_out(&mut self, room: usize, take: &mut dyn FnMut(&[u8])) -> usize {
+    /// Passes the data left over from earlier records to `sink`.
+    fn drain_unread(&mut self, bytes_max: usize, sink: &mut dyn FnMut(&[u8])) -> usize {
         let left = &self.unread[self.unread_from..];
-        let count = left.len().min(room);
+        let count = left.len().min(bytes_max);
         if count > 0 {
-            take(&left[..count]);
+            sink(&left[..count]);
             self.unread_from += count;
         }
         if self.unread_from == self.unread.len() {
@@ -205,14 +209,14 @@ impl TlsStream {
         count
     }
 
-    /// Encrypts as much of `pieces` as the send buffer allows and sends it. Returns the number of plaintext
+    /// Encrypts as much of `slices` as the send buffer allows and sends it. Returns the number of plaintext
     /// bytes accepted.
     ///
     /// # Errors
     /// The errors of `send`, including [`Errno::AGAIN`] while the socket is full.
-    pub fn send(&mut self, socket: &OwnedFd, pieces: &[IoSlice<'_>]) -> Result<usize, Errno> {
+    pub fn send(&mut self, socket: &OwnedFd, slices: &[IoSlice<'_>]) -> Result<usize, Errno> {
         self.flush(socket)?;
-        let count = self.encrypt(pieces)?;
+        let count = self.encrypt(slices)?;
         match self.flush(socket) {
             // The bytes are buffered and will be sent when the socket becomes writable.
             Ok(()) | Err(Errno::AGAIN) if count > 0 => Ok(count),
@@ -221,13 +225,13 @@ impl TlsStream {
         }
     }
 
-    /// Encrypts as much of `pieces` as the send buffer allows. Returns the number of plaintext bytes
+    /// Encrypts as much of `slices` as the send buffer allows. Returns the number of plaintext bytes
     /// accepted.
     ///
     /// # Errors
     /// Returns [`Errno::PIPE`] if the connection is closed.
-    pub fn encrypt(&mut self, pieces: &[IoSlice<'_>]) -> Result<usize, Errno> {
-        self.connection.writer().write_vectored(pieces).map_err(|_| Errno::PIPE)
+    pub fn encrypt(&mut self, slices: &[IoSlice<'_>]) -> Result<usize, Errno> {
+        self.connection.writer().write_vectored(slices).map_err(|_| Errno::PIPE)
     }
 
     /// Takes the pending encrypted records, for a caller that writes to the socket itself.
@@ -245,14 +249,14 @@ impl TlsStream {
     /// # Errors
     /// The errors of `send`.
     pub fn flush(&mut self, socket: &OwnedFd) -> Result<(), Errno> {
-        while self.connection.wants_write() && !self.is_cut {
+        while self.connection.wants_write() && !self.write_failed {
             if let Err(error) = self.connection.write_tls(&mut Socket(socket)) {
                 let error = Errno::from_io_error(&error).unwrap_or(Errno::IO);
-                self.is_cut = error != Errno::AGAIN;
+                self.write_failed = error != Errno::AGAIN;
                 return Err(error);
             }
         }
-        if self.is_cut { Err(Errno::PIPE) } else { Ok(()) }
+        if self.write_failed { Err(Errno::PIPE) } else { Ok(()) }
     }
 
     /// Sends a `close_notify` alert if the socket has space for it.
@@ -273,11 +277,11 @@ impl Write for Socket<'_> {
         Ok(rustix::io::retry_on_intr(|| net::send(self.0, bytes, FLAGS))?)
     }
 
-    fn write_vectored(&mut self, pieces: &[IoSlice<'_>]) -> io::Result<usize> {
-        if let [piece] = pieces {
-            return self.write(piece);
+    fn write_vectored(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+        if let [slice] = slices {
+            return self.write(slice);
         }
-        let send = || net::sendmsg(self.0, pieces, &mut SendAncillaryBuffer::default(), FLAGS);
+        let send = || net::sendmsg(self.0, slices, &mut SendAncillaryBuffer::default(), FLAGS);
         Ok(rustix::io::retry_on_intr(send)?)
     }
 

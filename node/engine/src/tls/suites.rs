@@ -37,8 +37,8 @@ fn openssl_name(name: &str) -> String {
 fn allows(list: &str, suite: &str) -> bool {
     let mut is_allowed = false;
     for entry in list.split([':', ',', ' ', ';']).filter(|entry| !entry.is_empty()) {
-        let words = entry.trim_start_matches(['!', '-']);
-        if !words.split('+').all(|word| means(word, suite)) {
+        let keywords = entry.trim_start_matches(['!', '-']);
+        if !keywords.split('+').all(|keyword| keyword_matches(keyword, suite)) {
             continue;
         }
         if entry.starts_with('!') {
@@ -49,14 +49,14 @@ fn allows(list: &str, suite: &str) -> bool {
     is_allowed
 }
 
-fn means(word: &str, suite: &str) -> bool {
-    match word {
+fn keyword_matches(keyword: &str, suite: &str) -> bool {
+    match keyword {
         "ALL" | "DEFAULT" | "HIGH" | "TLSv1.2" | "ECDHE" | "EECDH" | "kECDHE" | "kEECDH" => true,
         "aRSA" => suite.contains("-RSA-"),
         "ECDSA" | "aECDSA" => suite.contains("-ECDSA-"),
         "AES" | "AESGCM" => suite.contains("AES"),
-        "AES128" | "AES256" | "CHACHA20" => suite.contains(word),
-        _ => word == suite,
+        "AES128" | "AES256" | "CHACHA20" => suite.contains(keyword),
+        _ => keyword == suite,
     }
 }
 

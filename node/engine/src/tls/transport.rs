@@ -7,28 +7,29 @@ use rustix::io::Errno;
 use rustix::net::{self, RecvFlags};
 use rustls::ServerConfig;
 
-use super::TEXT;
+use super::PLAINTEXT_ERRNO;
 use super::stream::TlsStream;
 
 /// The first byte of a TLS handshake. No command begins with it.
 const HANDSHAKE: u8 = 0x16;
 /// The error for a plaintext client on a connection that requires TLS.
-pub const TEXT_REFUSED: &str = "ERR this port takes TLS connections only: use rediss://, or redis-cli --tls";
+pub const TLS_REQUIRED_ERROR: &str =
+    "ERR this port takes TLS connections only: use rediss://, or redis-cli --tls";
 
 /// The prefixes of a relay's handshake for a client on another host. The handshake for a memcached client has
 /// one more argument. Afterwards the relayed client chooses its own transport.
-const INTRODUCTIONS: [&[u8]; 2] = [
+const RELAY_HANDSHAKE_PREFIXES: [&[u8]; 2] = [
     b"*5\r\n$4\r\nAUTH\r\n$19\r\ninternal connection\r\n$5\r\nRELAY\r\n",
     b"*6\r\n$4\r\nAUTH\r\n$19\r\ninternal connection\r\n$5\r\nRELAY\r\n",
 ];
 
 /// Whether plaintext is allowed on a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Text {
-    Taken,
+pub enum PlaintextPolicy {
+    Allowed,
     /// Plaintext is allowed only for a relay's handshake.
-    OfRelays,
-    Refused,
+    RelaysOnly,
+    Rejected,
 }
 
 /// How the bytes of a connection are encoded.
@@ -36,11 +37,11 @@ pub enum Text {
 pub enum Transport {
     /// Plaintext.
     #[default]
-    Clear,
+    Plaintext,
     /// Nothing has been received yet. The first byte determines the transport.
     Unknown {
         acceptor: Arc<ServerConfig>,
-        text: Text,
+        plaintext: PlaintextPolicy,
     },
     Tls(Box<TlsStream>),
 }
@@ -48,26 +49,26 @@ pub enum Transport {
 impl Transport {
     /// Returns whether the connection is plaintext, so that the socket can be read and written directly.
     #[inline]
-    pub fn is_clear(&self) -> bool {
-        matches!(self, Self::Clear)
+    pub fn is_plaintext(&self) -> bool {
+        matches!(self, Self::Plaintext)
     }
 
     /// Returns whether protocol detection or the handshake is pending. The next read may then cost as much as
     /// a thousand commands.
     #[inline]
-    pub fn is_opening(&self) -> bool {
+    pub fn is_handshake_pending(&self) -> bool {
         match self {
-            Self::Clear => false,
+            Self::Plaintext => false,
             Self::Unknown { .. } => true,
             Self::Tls(stream) => stream.is_handshaking(),
         }
     }
 
     /// Returns whether the peer must complete a handshake, so that the handshake timeout applies.
-    pub fn is_awaited(&self) -> bool {
+    pub fn requires_handshake(&self) -> bool {
         match self {
-            Self::Unknown { text, .. } => *text != Text::Taken,
-            _ => self.is_opening(),
+            Self::Unknown { plaintext, .. } => *plaintext != PlaintextPolicy::Allowed,
+            _ => self.is_handshake_pending(),
         }
     }
 
@@ -88,40 +89,40 @@ impl Transport {
         if let Self::Tls(stream) = self { stream.memory_bytes() } else { 0 }
     }
 
-    /// Reads once and passes up to `room` bytes to `take`. Returns their number, or 0 at EOF.
+    /// Reads once and passes up to `bytes_max` bytes to `sink`. Returns their number, or 0 at EOF.
     ///
     /// # Errors
     /// The errors of `recv`. Plaintext on a connection that requires TLS gives an error for which
-    /// [`Transport::is_text`] is true.
+    /// [`Transport::is_plaintext_error`] is true.
     #[cold]
     pub fn receive(
         &mut self,
         socket: &OwnedFd,
-        room: usize,
-        take: &mut dyn FnMut(&[u8]),
+        bytes_max: usize,
+        sink: &mut dyn FnMut(&[u8]),
     ) -> Result<usize, Errno> {
         if let Self::Tls(stream) = self {
-            return stream.receive(socket, room, take);
+            return stream.receive(socket, bytes_max, sink);
         }
         let mut first = [0; FIRST_BYTES_MAX];
-        let wanted = room.min(FIRST_BYTES_MAX);
+        let wanted = bytes_max.min(FIRST_BYTES_MAX);
         let (count, _) = net::recv(socket, &mut first[..wanted], RecvFlags::DONTWAIT)?;
         let first = &first[..count];
         match std::mem::take(self) {
             Self::Unknown { acceptor, .. } if first.first() == Some(&HANDSHAKE) => {
                 let mut stream = TlsStream::accept(acceptor).map_err(|_| Errno::IO)?;
-                let result = stream.feed(socket, first, room, take);
+                let result = stream.feed(socket, first, bytes_max, sink);
                 *self = Self::Tls(Box::new(stream));
                 result
             }
-            Self::Unknown { text: Text::Refused, .. } if count > 0 => Err(TEXT),
-            Self::Unknown { text: Text::OfRelays, .. }
-                if count > 0 && !INTRODUCTIONS.iter().any(|begin| first.starts_with(begin)) =>
+            Self::Unknown { plaintext: PlaintextPolicy::Rejected, .. } if count > 0 => Err(PLAINTEXT_ERRNO),
+            Self::Unknown { plaintext: PlaintextPolicy::RelaysOnly, .. }
+                if count > 0 && !RELAY_HANDSHAKE_PREFIXES.iter().any(|begin| first.starts_with(begin)) =>
             {
-                Err(TEXT)
+                Err(PLAINTEXT_ERRNO)
             }
             _ => {
-                take(first);
+                sink(first);
                 Ok(count)
             }
         }
@@ -136,8 +137,8 @@ impl Transport {
     }
 
     /// Returns whether `error` means that [`Transport::receive`] rejected plaintext.
-    pub fn is_text(error: Errno) -> bool {
-        error == TEXT
+    pub fn is_plaintext_error(error: Errno) -> bool {
+        error == PLAINTEXT_ERRNO
     }
 }
 
@@ -166,19 +167,26 @@ mod tests {
                 words.iter().map(|word| format!("${}\r\n{word}\r\n", word.len())).collect();
             format!("*{}\r\n{words_text}", words.len())
         };
-        for (said, is_taken) in [
+        for (input, is_accepted) in [
             (introduction(&["AUTH", "internal connection", "RELAY", "-", "token"]), true),
             (introduction(&["AUTH", "internal connection", "RELAY", "-", "token", "11211"]), true),
             (introduction(&["AUTH", "internal connection", "secret"]), false),
             ("get k\r\n".to_owned(), false),
         ] {
             let (mut theirs, ours) = UnixStream::pair().unwrap();
-            theirs.write_all(said.as_bytes()).unwrap();
-            let mut transport = Transport::Unknown { acceptor: Arc::clone(&acceptor), text: Text::OfRelays };
+            theirs.write_all(input.as_bytes()).unwrap();
+            let mut transport = Transport::Unknown {
+                acceptor: Arc::clone(&acceptor),
+                plaintext: PlaintextPolicy::RelaysOnly,
+            };
             let mut taken = Vec::new();
             let result = transport.receive(&ours.into(), 1_000, &mut |bytes| taken.extend_from_slice(bytes));
-            let expected = if is_taken { (Ok(said.len()), said.as_bytes()) } else { (Err(TEXT), &b""[..]) };
-            assert_eq!((result, taken.as_slice()), expected, "{said}");
+            let expected = if is_accepted {
+                (Ok(input.len()), input.as_bytes())
+            } else {
+                (Err(PLAINTEXT_ERRNO), &b""[..])
+            };
+            assert_eq!((result, taken.as_slice()), expected, "{input}");
         }
     }
 }

@@ -33,52 +33,52 @@ impl Role {
 
 /// The trusted CA certificates and the crypto provider that verifies signatures.
 #[derive(Debug)]
-pub struct Trust {
-    authorities: Vec<CertificateDer<'static>>,
+pub struct TrustStore {
+    ca_certificates: Vec<CertificateDer<'static>>,
     roots: Arc<RootCertStore>,
     provider: Arc<CryptoProvider>,
     /// The verifier for clients with standard WebPKI chains.
-    clients: Option<Arc<dyn ClientCertVerifier>>,
+    client_verifier: Option<Arc<dyn ClientCertVerifier>>,
 }
 
-impl Trust {
+impl TrustStore {
     /// Creates a trust store from CA certificates.
     ///
     /// # Errors
     /// Fails if a certificate is invalid.
     pub fn new(
-        authorities: Vec<CertificateDer<'static>>,
+        ca_certificates: Vec<CertificateDer<'static>>,
         provider: Arc<CryptoProvider>,
     ) -> Result<Self, String> {
         let mut roots = RootCertStore::empty();
-        for authority in &authorities {
+        for authority in &ca_certificates {
             let added = roots.add(authority.clone());
             added.map_err(|error| format!("Failed to load CA certificate: invalid certificate: {error}"))?;
         }
         let roots = Arc::new(roots);
-        let clients = if authorities.is_empty() {
+        let client_verifier = if ca_certificates.is_empty() {
             None
         } else {
             let builder =
                 WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider));
             Some(builder.build().map_err(|error| error.to_string())?)
         };
-        Ok(Self { authorities, roots, provider, clients })
+        Ok(Self { ca_certificates, roots, provider, client_verifier })
     }
 
     /// Returns the verifier for standard WebPKI client chains, if any CA is configured.
-    pub fn clients(&self) -> Option<&Arc<dyn ClientCertVerifier>> {
-        self.clients.as_ref()
+    pub fn client_verifier(&self) -> Option<&Arc<dyn ClientCertVerifier>> {
+        self.client_verifier.as_ref()
     }
 
     /// Appends the known intermediate CAs to a chain, because peers may have only the root.
-    pub fn complete(&self, chain: &mut Vec<CertificateDer<'static>>) {
+    pub fn complete_chain(&self, chain: &mut Vec<CertificateDer<'static>>) {
         let algorithms = self.provider.signature_verification_algorithms.all;
-        while let Some(last) = chain.last().and_then(|last| Certificate::read(last))
+        while let Some(last) = chain.last().and_then(|last| Certificate::from_der(last))
             && !last.is_root()
         {
-            let known = self.authorities.iter().filter(|authority| !chain.contains(authority));
-            let known = known.filter_map(|authority| Some((authority, Certificate::read(authority)?)));
+            let known = self.ca_certificates.iter().filter(|authority| !chain.contains(authority));
+            let known = known.filter_map(|authority| Some((authority, Certificate::from_der(authority)?)));
             let issuers = known.filter(|(_, each)| !each.is_root() && last.is_signed_by(each, algorithms));
             let Some((issuer, _)) = issuers.max_by_key(|(_, each)| each.valid_until()) else { return };
             chain.push(issuer.clone());
@@ -87,46 +87,46 @@ impl Trust {
 
     /// Verifies the peer's certificate. As in Redis, the host name is not checked, because nodes are reached
     /// by address.
-    pub fn check(
+    pub fn verify(
         &self,
-        shown: &CertificateDer<'_>,
+        end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         role: Role,
         now: UnixTime,
     ) -> Result<(), Error> {
-        if let Some(certificate) = simple(shown) {
-            return self.check_simple(shown, &certificate, role, now);
+        if let Some(certificate) = parse_v1_or_ca(end_entity) {
+            return self.verify_v1_or_ca(end_entity, &certificate, role, now);
         }
         if role == Role::Client {
-            let clients = self.clients.as_ref().ok_or(CertificateError::UnknownIssuer)?;
-            return clients.verify_client_cert(shown, intermediates, now).map(drop);
+            let client_verifier = self.client_verifier.as_ref().ok_or(CertificateError::UnknownIssuer)?;
+            return client_verifier.verify_client_cert(end_entity, intermediates, now).map(drop);
         }
         let algorithms = self.provider.signature_verification_algorithms.all;
-        let certificate = ParsedCertificate::try_from(shown)?;
+        let certificate = ParsedCertificate::try_from(end_entity)?;
         verify_server_cert_signed_by_trust_anchor(&certificate, &self.roots, intermediates, now, algorithms)
     }
 
-    fn check_simple(
+    fn verify_v1_or_ca(
         &self,
-        shown: &CertificateDer<'_>,
+        end_entity: &CertificateDer<'_>,
         certificate: &Certificate,
         role: Role,
         now: UnixTime,
     ) -> Result<(), Error> {
         let now = std::time::Duration::from_secs(now.as_secs());
         if !certificate.is_valid_at(now) {
-            let is_over = certificate.valid_until() < now;
+            let is_expired = certificate.valid_until() < now;
             return Err(
-                if is_over { CertificateError::Expired } else { CertificateError::NotValidYet }.into()
+                if is_expired { CertificateError::Expired } else { CertificateError::NotValidYet }.into()
             );
         }
-        if !certificate.is_for(role.purpose()) {
+        if !certificate.allows_purpose(role.purpose()) {
             return Err(CertificateError::InvalidPurpose.into());
         }
         let algorithms = self.provider.signature_verification_algorithms.all;
-        let is_trusted = self.authorities.iter().any(|authority| {
-            authority.as_ref() == shown.as_ref()
-                || Certificate::read(authority).is_some_and(|authority| {
+        let is_trusted = self.ca_certificates.iter().any(|authority| {
+            authority.as_ref() == end_entity.as_ref()
+                || Certificate::from_der(authority).is_some_and(|authority| {
                     authority.is_valid_at(now) && certificate.is_signed_by(&authority, algorithms)
                 })
         });
@@ -134,26 +134,26 @@ impl Trust {
     }
 
     /// Verifies the handshake signature, which proves that the peer has the certificate's private key.
-    pub fn check_signature(
+    pub fn verify_signature(
         &self,
         message: &[u8],
-        shown: &CertificateDer<'_>,
+        end_entity: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
         is_tls13: bool,
     ) -> Result<HandshakeSignatureValid, Error> {
         let algorithms = &self.provider.signature_verification_algorithms;
-        let Some(certificate) = simple(shown) else {
+        let Some(certificate) = parse_v1_or_ca(end_entity) else {
             let check = if is_tls13 { verify_tls13_signature } else { verify_tls12_signature };
-            return check(message, shown, signature, algorithms);
+            return check(message, end_entity, signature, algorithms);
         };
         let scheme = signature.scheme;
         let known = algorithms.mapping.iter().find(|(known, _)| *known == scheme);
-        let fitting = known.map_or(&[][..], |(_, fitting)| *fitting);
+        let candidates = known.map_or(&[][..], |(_, candidates)| *candidates);
         // In TLS 1.3 each scheme maps to exactly one algorithm, and legacy schemes are valid only in
         // certificates.
-        let fitting = if is_tls13 { &fitting[..fitting.len().min(1)] } else { fitting };
+        let candidates = if is_tls13 { &candidates[..candidates.len().min(1)] } else { candidates };
         let is_valid = !(is_tls13 && ONLY_BEFORE_TLS13.contains(&scheme))
-            && fitting.iter().any(|each| certificate.verifies(*each, message, signature.signature()));
+            && candidates.iter().any(|each| certificate.verifies(*each, message, signature.signature()));
         if is_valid {
             Ok(HandshakeSignatureValid::assertion())
         } else {
@@ -174,6 +174,6 @@ const ONLY_BEFORE_TLS13: &[SignatureScheme] = &[
 ];
 
 /// Returns the parsed certificate if it is of a kind that rustls rejects (X.509 v1 or a CA).
-fn simple(shown: &CertificateDer<'_>) -> Option<Certificate> {
-    Certificate::read(shown).filter(Certificate::is_of_simple_form)
+fn parse_v1_or_ca(end_entity: &CertificateDer<'_>) -> Option<Certificate> {
+    Certificate::from_der(end_entity).filter(Certificate::is_v1_or_ca)
 }

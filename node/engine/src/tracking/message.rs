@@ -4,20 +4,20 @@ use crate::resp::{Protocol, Push};
 
 /// An invalidation message for the given keys, or for all keys if there is no list.
 #[derive(Debug)]
-pub struct Message<'k> {
+pub struct InvalidationMessage<'k> {
     keys: Option<Vec<&'k [u8]>>,
     resp2: Option<Push>,
     resp3: Option<Push>,
 }
 
-impl<'k> Message<'k> {
+impl<'k> InvalidationMessage<'k> {
     pub fn new(keys: Option<Vec<&'k [u8]>>) -> Self {
         Self { keys, resp2: None, resp3: None }
     }
 
     /// Returns the message encoded for `protocol`.
     pub fn push(&mut self, protocol: Protocol) -> &Push {
-        let written = if protocol == Protocol::Resp3 { &mut self.resp3 } else { &mut self.resp2 };
-        written.get_or_insert_with(|| Push::of_invalidation(self.keys.as_deref(), protocol))
+        let encoded = if protocol == Protocol::Resp3 { &mut self.resp3 } else { &mut self.resp2 };
+        encoded.get_or_insert_with(|| Push::invalidation(self.keys.as_deref(), protocol))
     }
 }

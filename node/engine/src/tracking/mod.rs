@@ -16,8 +16,8 @@ use crate::clients::{ClientTracking, Redirection, TrackingId, TrackingMode};
 #[cfg(test)]
 mod tests;
 
-pub use broadcast::News;
-pub use message::Message;
+pub use broadcast::PrefixInvalidation;
+pub use message::InvalidationMessage;
 pub use readers::Readers;
 pub use recipients::Recipient;
 
@@ -27,11 +27,11 @@ use crate::clients::{ClientKey, Session, SessionFlags};
 use crate::command_table::{CommandSpec, FirstKey, Flags, Group, for_each_key};
 use crate::keyspace::{HashedKey, Keyspace};
 use crate::resp::{Args, Protocol};
-use crate::segmented::{Hashed, Segmented};
+use crate::segmented::{Hashed, SegmentedTable};
 use broadcast::Prefixes;
 
 /// Maximum number of keys evicted at once when the table exceeds `tracking-table-max-keys`.
-pub const FORGOTTEN_AT_ONCE_MAX: usize = 100;
+pub const EVICTIONS_PER_STEP_MAX: usize = 100;
 
 /// The part of a client's tracking state that is needed to route invalidations.
 #[derive(Clone, Copy, Debug)]
@@ -60,7 +60,7 @@ impl Hashed for TrackedKey {
 /// The running client, if it uses tracking or is a redirect target. It is needed because that client is out
 /// of the client table.
 #[derive(Clone, Copy, Debug)]
-pub struct Author {
+pub struct RunningClient {
     client: ClientKey,
     id: Option<TrackingId>,
     protocol: Protocol,
@@ -72,12 +72,12 @@ pub struct Author {
 pub struct Tracking {
     last_id: TrackingId,
     trackers: HashMap<TrackingId, Tracker>,
-    keys: Segmented<TrackedKey>,
+    keys: SegmentedTable<TrackedKey>,
     /// The total number of (key, client) pairs.
     items: usize,
     /// The BCAST prefixes.
     pub prefixes: Prefixes,
-    author: Option<Author>,
+    writer: Option<RunningClient>,
     /// Whether any redirection has ever broken. This is rare, so the flag usually saves a lookup.
     has_broken: bool,
 }
@@ -105,13 +105,13 @@ impl Tracking {
 
     /// Returns whether any client uses tracking.
     #[inline]
-    pub fn is_on(&self) -> bool {
+    pub fn is_active(&self) -> bool {
         !self.trackers.is_empty()
     }
 
     /// Returns whether a change to `key` may need an invalidation.
     #[inline]
-    pub fn wants(&self, key: &HashedKey<'_>) -> bool {
+    pub fn may_be_tracked(&self, key: &HashedKey<'_>) -> bool {
         !self.prefixes.is_empty() || self.keys.find(key.hash, |tracked| *tracked.name == *key.bytes).is_some()
     }
 
@@ -120,7 +120,7 @@ impl Tracking {
         self.has_broken && self.trackers.get(&id).is_some_and(|tracker| tracker.is_broken)
     }
 
-    fn remember(&mut self, key: &HashedKey<'_>, reader: TrackingId) {
+    fn track_key(&mut self, key: &HashedKey<'_>, reader: TrackingId) {
         let Self { keys, trackers, items, .. } = self;
         let make = || TrackedKey { hash: key.hash, name: key.bytes.into(), readers: Readers::default() };
         let (tracked, _) = keys.find_or_insert(key.hash, |tracked| *tracked.name == *key.bytes, make);
@@ -131,9 +131,9 @@ impl Tracking {
 
     /// Handles a changed key: removes it from the table and returns its readers. BCAST clients are notified
     /// at the end of the batch.
-    pub fn changed(&mut self, key: &HashedKey<'_>) -> Option<Readers> {
+    pub fn invalidate(&mut self, key: &HashedKey<'_>) -> Option<Readers> {
         if !self.prefixes.is_empty() {
-            self.prefixes.note(key.bytes, self.author());
+            self.prefixes.record_change(key.bytes, self.writer());
         }
         let removed = self.keys.remove(key.hash, |tracked| *tracked.name == *key.bytes)?;
         self.items -= removed.readers.count();
@@ -141,15 +141,15 @@ impl Tracking {
     }
 
     /// Evicts a random key from the table and returns its name and readers.
-    pub fn forget_any(&mut self, random: u64) -> Option<(Box<[u8]>, Readers)> {
-        let removed = self.keys.take_any(random)?;
+    pub fn evict_random(&mut self, random: u64) -> Option<(Box<[u8]>, Readers)> {
+        let removed = self.keys.remove_random(random)?;
         self.items -= removed.readers.count();
         Some((removed.name, removed.readers))
     }
 
     /// Returns the tracking id of the running client, if it uses tracking.
-    pub fn author(&self) -> Option<TrackingId> {
-        self.author.and_then(|author| author.id)
+    pub fn writer(&self) -> Option<TrackingId> {
+        self.writer.and_then(|writer| writer.id)
     }
 
     /// Returns the ids of all tracking clients.
@@ -158,36 +158,36 @@ impl Tracking {
     }
 
     /// Enables tracking for a client, or updates its options.
-    pub fn begin(&mut self, session: &mut Session, mut asked: ClientTracking) {
+    pub fn enable(&mut self, session: &mut Session, mut options: ClientTracking) {
         match &session.tracking {
-            Some(known) => asked.id = known.id,
+            Some(known) => options.id = known.id,
             None => {
                 self.last_id = self.last_id.wrapping_add(1);
-                asked.id = self.last_id;
+                options.id = self.last_id;
             }
         }
-        let ClientTracking { id, no_loop, redirection, .. } = asked;
+        let ClientTracking { id, no_loop, redirection, .. } = options;
         self.trackers.insert(id, Tracker { client: session.key, no_loop, redirection, is_broken: false });
-        asked.prefixes.iter().for_each(|prefix| self.prefixes.add(prefix, id));
-        session.tracking = Some(Box::new(asked));
+        options.prefixes.iter().for_each(|prefix| self.prefixes.add(prefix, id));
+        session.tracking = Some(Box::new(options));
         session.flags.remove(SessionFlags::TRACKING_BROKEN);
         session.flags.insert(SessionFlags::TRACKING);
     }
 
     /// Disables tracking for a client. Its entries are removed lazily, when their keys change.
-    pub fn end(&mut self, session: &mut Session) {
+    pub fn disable(&mut self, session: &mut Session) {
         session.flags.remove(SessionFlags::TRACKING | SessionFlags::TRACKING_BROKEN);
         let Some(known) = session.tracking.take() else { return };
         self.trackers.remove(&known.id);
         known.prefixes.iter().for_each(|prefix| self.prefixes.remove(prefix, known.id));
-        if !self.is_on() {
-            self.forget_all();
+        if !self.is_active() {
+            self.clear_keys();
         }
     }
 
     /// Records the start of a command from a tracking client or redirect target.
     pub fn begin_command(&mut self, session: &Session, protocol: Protocol) {
-        self.author = Some(Author {
+        self.writer = Some(RunningClient {
             client: session.key,
             id: session.tracking.as_ref().map(|tracking| tracking.id),
             protocol,
@@ -197,7 +197,7 @@ impl Tracking {
 
     /// Records the end of the command. CLIENT CACHING applied only to that command, or to its transaction.
     pub fn end_command(&mut self, session: &mut Session, spec: &CommandSpec) {
-        self.author = None;
+        self.writer = None;
         if session.tracking.as_ref().is_some_and(|tracking| self.is_broken(tracking.id)) {
             session.flags.insert(SessionFlags::TRACKING_BROKEN);
         }
@@ -211,7 +211,7 @@ impl Tracking {
     }
 
     /// Records the keys that a client has read with the command that just ran.
-    pub fn remember_read(
+    pub fn track_reads(
         &mut self,
         session: &Session,
         keyspace: &Keyspace,
@@ -219,12 +219,12 @@ impl Tracking {
         args: Args<'_>,
         first_key: Option<FirstKey>,
     ) {
-        let Some(asked) = &session.tracking else { return };
+        let Some(options) = &session.tracking else { return };
         // Scripts are skipped because the commands that they call are tracked individually.
-        let is_wanted = match asked.mode {
+        let is_wanted = match options.mode {
             TrackingMode::Read => true,
-            TrackingMode::OptIn => asked.caching,
-            TrackingMode::OptOut => !asked.caching,
+            TrackingMode::OptIn => options.caching,
+            TrackingMode::OptOut => !options.caching,
             TrackingMode::Broadcast => false,
         };
         if !is_wanted
@@ -241,16 +241,16 @@ impl Tracking {
                 Some(FirstKey { slot, hash, .. }) => HashedKey { bytes, slot, hash },
                 None => keyspace.hash_key(bytes),
             };
-            self.remember(&key, asked.id);
+            self.track_key(&key, options.id);
         });
     }
 
     /// Clears the tracked keys. A large table is freed on another thread, because freeing a million keys is
     /// slow.
-    pub fn forget_all(&mut self) {
+    pub fn clear_keys(&mut self) {
         self.items = 0;
         let keys = std::mem::take(&mut self.keys);
-        if keys.len() > FORGOTTEN_AT_ONCE_MAX {
+        if keys.len() > EVICTIONS_PER_STEP_MAX {
             let freeing = std::thread::Builder::new().name("pycluster-free".to_owned());
             // If the thread cannot be spawned, the keys are dropped here instead.
             let _ = freeing.spawn(move || drop(keys));

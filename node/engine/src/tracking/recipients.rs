@@ -8,39 +8,39 @@ use crate::resp::Protocol;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Recipient {
     /// No message is sent: NOLOOP applies, or the connection cannot receive push messages.
-    Nobody,
+    Skip,
     /// Send the message to this client in this protocol.
     Client(ClientKey, Protocol),
     /// The redirect target `target_id` has disconnected, so notify the tracking `client` instead.
-    Lost { target_id: u64, client: ClientKey },
+    BrokenRedirect { target_id: u64, client: ClientKey },
 }
 
 impl Tracking {
-    /// Returns the recipient of an invalidation for tracking client `id`, for a change made by `author`.
+    /// Returns the recipient of an invalidation for tracking client `id`, for a change made by `writer`.
     pub fn recipient(
         &mut self,
         clients: &mut Clients,
         id: TrackingId,
-        author: Option<TrackingId>,
+        writer: Option<TrackingId>,
     ) -> Recipient {
-        let Some(tracker) = self.trackers.get(&id).copied() else { return Recipient::Nobody };
-        if tracker.no_loop && author == Some(id) {
-            return Recipient::Nobody;
+        let Some(tracker) = self.trackers.get(&id).copied() else { return Recipient::Skip };
+        if tracker.no_loop && writer == Some(id) {
+            return Recipient::Skip;
         }
-        let speaks_resp3 = |listener: Option<(Protocol, bool)>| {
-            listener.is_some_and(|(protocol, _)| protocol == Protocol::Resp3)
+        let is_resp3 = |push_state: Option<(Protocol, bool)>| {
+            push_state.is_some_and(|(protocol, _)| protocol == Protocol::Resp3)
         };
         let Some(Redirection { id: target_id, client: target }) = tracker.redirection else {
-            return if speaks_resp3(self.listener(clients, tracker.client)) {
+            return if is_resp3(self.push_state(clients, tracker.client)) {
                 Recipient::Client(tracker.client, Protocol::Resp3)
             } else {
-                Recipient::Nobody
+                Recipient::Skip
             };
         };
-        match self.listener(clients, target) {
+        match self.push_state(clients, target) {
             Some((Protocol::Resp3, _)) => return Recipient::Client(target, Protocol::Resp3),
             Some((Protocol::Resp2, true)) => return Recipient::Client(target, Protocol::Resp2),
-            Some(_) => return Recipient::Nobody,
+            Some(_) => return Recipient::Skip,
             None => {}
         }
         self.has_broken = true;
@@ -50,22 +50,22 @@ impl Tracking {
         if let Some(client) = clients.get_mut(tracker.client) {
             client.session.flags.insert(SessionFlags::TRACKING_BROKEN);
         }
-        if speaks_resp3(self.listener(clients, tracker.client)) {
-            Recipient::Lost { target_id, client: tracker.client }
+        if is_resp3(self.push_state(clients, tracker.client)) {
+            Recipient::BrokenRedirect { target_id, client: tracker.client }
         } else {
-            Recipient::Nobody
+            Recipient::Skip
         }
     }
 
     /// Returns whether a client has set NOLOOP.
-    pub fn omits_own(&self, id: TrackingId) -> bool {
+    pub fn has_no_loop(&self, id: TrackingId) -> bool {
         self.trackers.get(&id).is_some_and(|tracker| tracker.no_loop)
     }
 
     /// Returns a client's protocol and whether it has subscriptions, or `None` if it has disconnected.
-    fn listener(&self, clients: &Clients, key: ClientKey) -> Option<(Protocol, bool)> {
-        match self.author {
-            Some(author) if author.client == key => Some((author.protocol, author.is_subscriber)),
+    fn push_state(&self, clients: &Clients, key: ClientKey) -> Option<(Protocol, bool)> {
+        match self.writer {
+            Some(writer) if writer.client == key => Some((writer.protocol, writer.is_subscriber)),
             _ => {
                 let client = clients.get(key)?;
                 Some((client.reply.protocol, client.session.flags.contains(SessionFlags::SUBSCRIBED)))

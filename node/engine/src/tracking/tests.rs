@@ -1,32 +1,32 @@
 use std::collections::HashMap;
 
 use crate::clock::Rng;
-use crate::testing::{Host, Wire};
+use crate::testing::{TestClient, TestServer};
 
 /// A client that caches the values it reads until they are invalidated.
 struct CachingClient {
-    wire: Wire,
+    wire: TestClient,
     cache: HashMap<String, String>,
     /// The client caches only keys that start with one of these characters.
     prefixes: &'static str,
 }
 
 impl CachingClient {
-    fn new(host: &mut Host, options: &str, prefixes: &'static str) -> Self {
+    fn new(host: &mut TestServer, options: &str, prefixes: &'static str) -> Self {
         let mut wire = host.connect();
         host.run(&mut wire, "HELLO 3");
         assert_eq!(host.run(&mut wire, &format!("CLIENT TRACKING ON {options}")), "+OK\r\n");
         Self { wire, cache: HashMap::new(), prefixes }
     }
 
-    fn read(&mut self, host: &mut Host, key: &str) {
-        self.listen();
+    fn read(&mut self, host: &mut TestServer, key: &str) {
+        self.process_invalidations();
         let received = host.run(&mut self.wire, &format!("GET {key}"));
-        let may_keep = key.starts_with(|first| self.prefixes.contains(first));
-        self.apply(&received, may_keep.then_some(key));
+        let may_cache = key.starts_with(|first| self.prefixes.contains(first));
+        self.apply(&received, may_cache.then_some(key));
     }
 
-    fn listen(&mut self) {
+    fn process_invalidations(&mut self) {
         let received = self.wire.received();
         assert_eq!(self.apply(&received, None), "");
     }
@@ -63,7 +63,7 @@ impl CachingClient {
 #[test]
 fn cache_is_never_stale_after_processing_invalidations() {
     const KEYS: &[&str] = &["a1", "a2", "b1", "b2", "c1", "c2"];
-    let mut host = Host::alone();
+    let mut host = TestServer::standalone();
     let mut clients = [
         CachingClient::new(&mut host, "", "abc"),
         CachingClient::new(&mut host, "OPTOUT", "abc"),
@@ -76,17 +76,17 @@ fn cache_is_never_stale_after_processing_invalidations() {
     for step in 0..6_000 {
         let key = KEYS[rng.below(KEYS.len() as u64) as usize];
         let other = KEYS[rng.below(KEYS.len() as u64) as usize];
-        let place = rng.below(clients.len() as u64) as usize;
+        let index = rng.below(clients.len() as u64) as usize;
         match rng.below(40) {
-            0..=23 => clients[place].read(&mut host, key),
+            0..=23 => clients[index].read(&mut host, key),
             24..=28 => {
                 host.run(&mut writer, &format!("SET {key} {step}"));
             }
             // Only clients without NOLOOP write here: the others would not be notified of their own writes.
-            29 if place < 3 => {
-                clients[place].listen();
-                let received = host.run(&mut clients[place].wire, &format!("SET {key} {step}"));
-                assert_eq!(clients[place].apply(&received, None), "+OK");
+            29 if index < 3 => {
+                clients[index].process_invalidations();
+                let received = host.run(&mut clients[index].wire, &format!("SET {key} {step}"));
+                assert_eq!(clients[index].apply(&received, None), "+OK");
             }
             30 => {
                 host.run(&mut writer, &format!("MULTI\nSET {key} {step}\nAPPEND {other} x\nDEL {key}\nEXEC"));
@@ -114,7 +114,7 @@ fn cache_is_never_stale_after_processing_invalidations() {
             }
         }
         for client in &mut clients {
-            client.listen();
+            client.process_invalidations();
             for (key, cached) in &client.cache {
                 let now = host.run(&mut writer, &format!("GET {key}")).replace("\r\n", "");
                 let now = if now == "$-1" { "_".to_owned() } else { now };
@@ -126,7 +126,7 @@ fn cache_is_never_stale_after_processing_invalidations() {
 
 #[test]
 fn invalidation_for_many_readers_is_sent_in_batches() {
-    let mut host = Host::alone();
+    let mut host = TestServer::standalone();
     let mut clients: Vec<CachingClient> = (0..300).map(|_| CachingClient::new(&mut host, "", "k")).collect();
     clients.iter_mut().for_each(|client| client.read(&mut host, "k"));
     let tracking = &host.core.server.tracking;
@@ -134,28 +134,28 @@ fn invalidation_for_many_readers_is_sent_in_batches() {
     let mut writer = host.connect();
     writer.send("SET k v");
     host.step();
-    clients.iter_mut().for_each(CachingClient::listen);
-    let heard = clients.iter().filter(|client| client.cache.is_empty()).count();
-    assert!((1..300).contains(&heard), "{heard} clients were invalidated in one batch");
+    clients.iter_mut().for_each(CachingClient::process_invalidations);
+    let invalidated = clients.iter().filter(|client| client.cache.is_empty()).count();
+    assert!((1..300).contains(&invalidated), "{invalidated} clients were invalidated in one batch");
     host.turn();
-    clients.iter_mut().for_each(CachingClient::listen);
+    clients.iter_mut().for_each(CachingClient::process_invalidations);
     assert!(clients.iter().all(|client| client.cache.is_empty()));
     let tracking = &host.core.server.tracking;
     assert_eq!((tracking.keys_len(), tracking.items_len()), (0, 0));
     drop(clients);
     host.turn();
-    assert!(!host.core.server.tracking.is_on() && !host.core.server.changes.are_wanted());
+    assert!(!host.core.server.tracking.is_active() && !host.core.server.changes.are_wanted());
 }
 
 #[test]
 fn tracked_keys_are_limited_by_tracking_table_max_keys() {
-    let mut host = Host::alone();
+    let mut host = TestServer::standalone();
     let mut client = CachingClient::new(&mut host, "", "k");
     host.core.server.config.tracking_table_max_keys = 10;
     for number in 0..1_000 {
         client.read(&mut host, &format!("k{number}"));
     }
-    client.listen();
+    client.process_invalidations();
     assert_eq!((client.cache.len(), host.core.server.tracking.keys_len()), (10, 10));
     // Eviction is random, so some recently read keys must remain.
     assert!(client.cache.keys().any(|key| key.len() == 4 && key.as_str() > "k900"));
@@ -163,13 +163,13 @@ fn tracked_keys_are_limited_by_tracking_table_max_keys() {
 
 #[test]
 fn client_caches_are_flushed_when_the_node_loses_slots() {
-    let mut host = Host::member(16_384);
+    let mut host = TestServer::cluster_member(16_384);
     let mut client = CachingClient::new(&mut host, "", "k");
     client.read(&mut host, "k");
     host.serve_slots_below(16_384);
-    client.listen();
+    client.process_invalidations();
     assert_eq!(client.cache.len(), 1);
     host.serve_slots_below(100);
-    client.listen();
+    client.process_invalidations();
     assert!(client.cache.is_empty());
 }

@@ -28,8 +28,8 @@ pub struct Node {
 
 /// A replication link: the client at each end, and the stream offset delivered so far.
 pub struct Link {
-    at_primary: ClientKey,
-    at_replica: ClientKey,
+    primary_side: ClientKey,
+    replica_side: ClientKey,
     position: u64,
 }
 
@@ -75,17 +75,17 @@ impl Node {
         let id = server.clients.next_id();
         let key = server.clients.reserve(id);
         let mut session = Session::new(id, key, -1, "client:1".to_owned(), "here:1".to_owned(), server.now);
-        server.access.greet(&mut session);
+        server.access.authenticate_new_client(&mut session);
         let descriptor = File::open("/dev/null").expect("/dev/null should open").into();
         server.clients.put(Box::new(Client::new(descriptor, session)));
         key
     }
 
     /// Runs a command, followed by the work that the reactor does after a batch of requests.
-    pub fn run(&mut self, key: ClientKey, words: &[impl AsRef<[u8]>]) {
-        let args: Vec<Arg> = words.iter().map(|word| Arg::from(word.as_ref().to_vec())).collect();
+    pub fn run(&mut self, key: ClientKey, raw_args: &[impl AsRef<[u8]>]) {
+        let args: Vec<Arg> = raw_args.iter().map(|arg| Arg::from(arg.as_ref().to_vec())).collect();
         self.dispatch(key, Args::owned(&args));
-        self.settle();
+        self.finish_batch();
     }
 
     fn dispatch(&mut self, key: ClientKey, args: Args<'_>) {
@@ -95,17 +95,17 @@ impl Node {
         self.core.server.clients.put(client);
     }
 
-    pub fn settle(&mut self) {
+    pub fn finish_batch(&mut self) {
         let Core { keyspace, server, .. } = &mut self.core;
-        server.settle(keyspace);
+        server.dispatch_changes(keyspace);
         server.release_deferred();
-        server.replication.acknowledged = false;
-        server.stream_turn();
+        server.replication.acks_changed = false;
+        server.flush_stream();
         for key in server.replication.replicas.clone() {
             if let Some(link) =
                 server.clients.get(key).filter(|link| link.session.flags.contains(SessionFlags::KILLED))
             {
-                server.replication.forget_replica(&link.session, server.now.monotonic_us);
+                server.replication.remove_replica(&link.session, server.now.monotonic_us);
             }
         }
     }
@@ -122,7 +122,7 @@ impl Node {
     }
 
     /// Returns true if the client has a deferred reply.
-    pub fn defers(&self, key: ClientKey) -> bool {
+    pub fn has_deferred_reply(&self, key: ClientKey) -> bool {
         !self.core.server.clients.get(key).expect("the client should exist").session.deferred.is_empty()
     }
 
@@ -132,28 +132,28 @@ impl Node {
 
     /// Becomes the only in-sync replica of `primary`, by a full sync unless the histories allow a partial
     /// resync.
-    pub fn follow(&mut self, primary: &mut Self) -> Link {
+    pub fn replicate_from(&mut self, primary: &mut Self) -> Link {
         let is_empty = self.offset() == 0;
         self.core.set_primary("there", 1);
-        self.settle();
+        self.finish_batch();
         let run_id = self.core.server.identity.run_id.clone();
-        primary.core.server.replication.copies.sync_set = Some(vec![run_id.clone().into_bytes()]);
-        let (at_primary, at_replica) = (primary.connect(), self.connect());
-        primary.run(at_primary, &["REPLCONF", "pycluster-run", &run_id]);
-        primary.receive(at_primary);
+        primary.core.server.replication.in_sync.in_sync_set = Some(vec![run_id.clone().into_bytes()]);
+        let (primary_side, replica_side) = (primary.connect(), self.connect());
+        primary.run(primary_side, &["REPLCONF", "pycluster-run", &run_id]);
+        primary.receive(primary_side);
         let history = if is_empty { &primary.core } else { &self.core }.server.replication.history.id.clone();
-        primary.run(at_primary, &["PSYNC", &history, &(self.offset() + 1).to_string()]);
+        primary.run(primary_side, &["PSYNC", &history, &(self.offset() + 1).to_string()]);
         primary.core.sync_if_due();
-        while primary.core.server.images.running.is_some() {
-            primary.core.image_turn(false);
+        while primary.core.server.snapshots.running.is_some() {
+            primary.core.snapshot_turn(false);
         }
-        let received = primary.receive(at_primary);
+        let received = primary.receive(primary_side);
         let full = received.starts_with(b"+FULLRESYNC");
         let offset = if full { primary.offset() } else { self.offset() };
         let replication_id = primary.core.server.replication.history.id.clone();
-        let mut client = self.core.server.clients.take(at_replica).expect("the client should exist");
+        let mut client = self.core.server.clients.take(replica_side).expect("the client should exist");
         let handshake = Handshake { replication_id, offset, full, data_version: None, version_since: 0 };
-        self.core.begin_following(&mut client.session, handshake);
+        self.core.attach_primary_session(&mut client.session, handshake);
         if let Some(mut sync) =
             self.core.server.replication.upstream.as_mut().and_then(|link| link.sync.take())
         {
@@ -166,27 +166,27 @@ impl Node {
             self.core.complete_sync(&mut client.session, *sync);
         }
         self.core.server.clients.put(client);
-        Link { at_primary, at_replica, position: offset }
+        Link { primary_side, replica_side, position: offset }
     }
 }
 
 impl Link {
     /// Delivers the rest of the stream to the replica, and the replica's acknowledgement to the primary.
     pub fn catch_up(&mut self, primary: &mut Node, replica: &mut Node) {
-        let bytes = primary.core.server.stream.log.pieces_from(self.position).collect::<Vec<_>>().concat();
+        let bytes = primary.core.server.stream.log.chunks_from(self.position).collect::<Vec<_>>().concat();
         let (mut parser, mut at) = (Parser::default(), 0);
-        let limits = RequestLimits { received_into_place: false, ..RequestLimits::default() };
+        let limits = RequestLimits { allocates_large_bulks: false, ..RequestLimits::default() };
         replica.core.keyspace.expiry_mode = ExpiryMode::Ignore;
         while let Ok(Progress::Complete { consumed }) = parser.advance(&bytes[at..], &limits) {
-            replica.dispatch(self.at_replica, parser.args(&bytes[at..]));
+            replica.dispatch(self.replica_side, parser.args(&bytes[at..]));
             parser.reset();
             at += consumed;
         }
         replica.core.keyspace.expiry_mode = ExpiryMode::Hide;
         assert_eq!(at, bytes.len());
         replica.core.server.stream.log.append(&bytes);
-        replica.settle();
+        replica.finish_batch();
         self.position = replica.offset();
-        primary.run(self.at_primary, &["REPLCONF", "ACK", &self.position.to_string()]);
+        primary.run(self.primary_side, &["REPLCONF", "ACK", &self.position.to_string()]);
     }
 }

@@ -98,7 +98,7 @@ impl<'a> Choices<'a> {
     }
 
     /// Returns true if input bytes remain.
-    pub fn any_left(&self) -> bool {
+    pub fn has_remaining(&self) -> bool {
         !self.bytes.is_empty()
     }
 
@@ -115,7 +115,7 @@ impl<'a> Choices<'a> {
     }
 
     /// Chooses one element of `all`.
-    pub fn of<T: Copy>(&mut self, all: &[T]) -> T {
+    pub fn choose<T: Copy>(&mut self, all: &[T]) -> T {
         all[self.below(all.len())]
     }
 
@@ -123,25 +123,25 @@ impl<'a> Choices<'a> {
     pub fn command(&mut self) -> Command {
         // Prefer commands with keys, so that they operate on data from earlier commands.
         let on_keys = self.below(4) > 0;
-        let rows = registry().all().filter(|spec| !on_keys || !spec.key_specs.is_empty());
-        let spec = self.of(&rows.collect::<Vec<&CommandSpec>>());
-        self.command_of(spec)
+        let specs = registry().all().filter(|spec| !on_keys || !spec.key_specs.is_empty());
+        let spec = self.choose(&specs.collect::<Vec<&CommandSpec>>());
+        self.command_for(spec)
     }
 
     /// Generates an invocation of `spec`, valid or not.
-    pub fn command_of(&mut self, spec: &CommandSpec) -> Command {
-        let mut words: Command = spec.name.split('|').map(|word| word.as_bytes().to_vec()).collect();
-        self.arguments(spec.usage, &mut words);
+    pub fn command_for(&mut self, spec: &CommandSpec) -> Command {
+        let mut args: Command = spec.name.split('|').map(|word| word.as_bytes().to_vec()).collect();
+        self.arguments(spec.usage, &mut args);
         let extra = self.below(4 * EXTRA_ARGS_MAX);
         for _ in 0..extra.min(EXTRA_ARGS_MAX) * usize::from(extra > 2 * EXTRA_ARGS_MAX) {
-            words.push(self.value());
+            args.push(self.value());
         }
-        words
+        args
     }
 
     /// Generates arguments from a usage line or part of one. Picks one alternative and sometimes includes
     /// optional parts.
-    fn arguments(&mut self, usage: &str, words: &mut Command) {
+    fn arguments(&mut self, usage: &str, args: &mut Command) {
         let alternatives = alternatives(usage);
         let mut rest = alternatives[self.below(alternatives.len())].trim_start();
         while !rest.is_empty() {
@@ -154,57 +154,59 @@ impl<'a> Choices<'a> {
             rest = after.trim_start();
             match closing {
                 Some(end) if part.starts_with('<') || self.below(3) == 0 => {
-                    self.arguments(&part[1..end], words)
+                    self.arguments(&part[1..end], args)
                 }
                 Some(_) => {}
                 None if part == "..." => {}
-                None => self.word(part, words),
+                None => self.push_token(part, args),
             }
         }
     }
 
     /// Generates the argument for one usage token. Occasionally substitutes a random value or omits it.
-    fn word(&mut self, word: &str, words: &mut Command) {
+    fn push_token(&mut self, word: &str, args: &mut Command) {
         match self.below(24) {
-            0 => words.push(self.value()),
+            0 => args.push(self.value()),
             1 => {}
-            _ if word.starts_with(|first: char| first.is_ascii_lowercase()) => words.push(self.named(word)),
-            _ => words.push(word.trim_matches('"').as_bytes().to_vec()),
+            _ if word.starts_with(|first: char| first.is_ascii_lowercase()) => {
+                args.push(self.value_for(word))
+            }
+            _ => args.push(word.trim_matches('"').as_bytes().to_vec()),
         }
     }
 
     /// Generates a plausible value for the argument called `name`.
-    fn named(&mut self, name: &str) -> Vec<u8> {
-        let is = |words: &[&str]| words.iter().any(|word| name.contains(word));
+    fn value_for(&mut self, name: &str) -> Vec<u8> {
+        let is = |args: &[&str]| args.iter().any(|word| name.contains(word));
         if is(&["num"]) {
-            return self.of(&NUMBERS[..4]).to_vec();
+            return self.choose(&NUMBERS[..4]).to_vec();
         }
         if is(&["key", "source", "destination", "dst", "src"]) {
-            return self.of(KEYS).to_vec();
+            return self.choose(KEYS).to_vec();
         }
         if is(&["group", "consumer", "field", "member", "element"]) && self.below(8) > 0 {
-            return self.of(MEMBERS).to_vec();
+            return self.choose(MEMBERS).to_vec();
         }
         if (name == "id" || name.ends_with("-id")) && self.below(8) > 0 {
-            return self.of(IDS).to_vec();
+            return self.choose(IDS).to_vec();
         }
         if is(NUMBER_NAMES) {
-            let few = self.below(2) == 0;
-            return self.of(if few { SMALL_NUMBERS } else { NUMBERS }).to_vec();
+            let small = self.below(2) == 0;
+            return self.choose(if small { SMALL_NUMBERS } else { NUMBERS }).to_vec();
         }
         self.value()
     }
 
     fn value(&mut self) -> Vec<u8> {
         match self.below(16) {
-            0..6 => self.of(VALUES).to_vec(),
-            6..10 => self.of(NUMBERS).to_vec(),
-            10..13 => self.of(KEYS).to_vec(),
+            0..6 => self.choose(VALUES).to_vec(),
+            6..10 => self.choose(NUMBERS).to_vec(),
+            10..13 => self.choose(KEYS).to_vec(),
             13 => vec![self.byte(), self.byte(), self.byte()],
             14 => vec![b'y'; LONG_VALUE_BYTES],
             _ => {
-                let rows: Vec<&CommandSpec> = registry().all().collect();
-                self.of(&rows).name.as_bytes().to_vec()
+                let specs: Vec<&CommandSpec> = registry().all().collect();
+                self.choose(&specs).name.as_bytes().to_vec()
             }
         }
     }

@@ -19,13 +19,13 @@ use super::replies::first_value;
 
 /// Number of event-loop iterations without traffic after which the client is considered blocked.
 const IDLE_TURNS: usize = 3;
-const TURN_US: u64 = 100;
+const TURN_BUDGET_US: u64 = 100;
 /// Maximum time for the engine to remove a disconnected client. This normally takes a few iterations, or
 /// longer if replies are waiting for a replica's acknowledgement.
 const DISCONNECT_TIME_MAX: Duration = Duration::from_secs(20);
 const COMMANDS_MAX: usize = 40;
 /// The sentinel that the last command of each exchange echoes.
-const END: &str = "the end of the conversation";
+const SENTINEL: &str = "the end of the conversation";
 /// Small limits, so that no command can create a value that takes seconds to process, and the backlog fills
 /// quickly.
 const SETTINGS: &[(&str, &str)] = &[
@@ -96,10 +96,10 @@ impl Node {
     /// Panics if the engine panics, a reply is not valid RESP, the number of replies is wrong, or memory is
     /// leaked.
     pub fn check(&mut self, commands: &[Command], resp3: bool) {
-        let hello = if resp3 { vec![words(&["HELLO", "3"])] } else { Vec::new() };
+        let hello = if resp3 { vec![to_command(&["HELLO", "3"])] } else { Vec::new() };
         // RESET clears any state that the commands set up: transactions, subscriptions and suppressed
         // replies.
-        let end = [words(&["RESET"]), words(&["ECHO", END])];
+        let end = [to_command(&["RESET"]), to_command(&["ECHO", SENTINEL])];
         let all: Vec<&Command> = hello.iter().chain(commands).chain(&end).collect();
         let sent: Vec<u8> = all.iter().flat_map(|command| encode(command)).collect();
         let received = self.exchange(&sent);
@@ -113,8 +113,8 @@ impl Node {
             !UNCOUNTED.iter().any(|uncounted| uncounted.as_bytes() == name)
         });
         let replies = count_replies(&received.bytes);
-        if counted && received.ended {
-            assert_eq!(replies, all.len(), "{}", shown(&received.bytes));
+        if counted && received.saw_sentinel {
+            assert_eq!(replies, all.len(), "{}", format_bytes(&received.bytes));
         }
         self.clean_up();
     }
@@ -142,12 +142,12 @@ impl Node {
         let port = std::mem::replace(&mut self.port, self.memcached_port);
         let received = self.exchange(bytes);
         self.port = port;
-        let is_whole = if bytes.first() == Some(&0x80) {
-            is_whole_frames(&received.bytes)
+        let is_complete = if bytes.first() == Some(&0x80) {
+            are_complete_frames(&received.bytes)
         } else {
             received.bytes.is_empty() || received.bytes.ends_with(b"\r\n")
         };
-        assert!(is_whole, "{}", shown(&received.bytes));
+        assert!(is_complete, "{}", format_bytes(&received.bytes));
         self.client = None;
         self.clean_up();
     }
@@ -159,8 +159,8 @@ impl Node {
     /// Panics if the client is not removed in time.
     pub fn disconnect(&mut self) {
         self.client = None;
-        let begun = Instant::now();
-        while begun.elapsed() < DISCONNECT_TIME_MAX {
+        let start = Instant::now();
+        while start.elapsed() < DISCONNECT_TIME_MAX {
             let core = self.engine.core_mut();
             if core.server.clients.is_empty() {
                 return;
@@ -193,15 +193,16 @@ impl Node {
             "SLOWLOG RESET",
             "LATENCY RESET",
         ];
-        let commands = lines.iter().map(|line| line.split(' ').map(|word| word.trim_matches('=')).collect());
-        let commands = commands.chain([vec!["ECHO", END]]).map(|all: Vec<&str>| encode(&words(&all)));
+        let commands = lines.iter().map(|line| line.split(' ').map(|arg| arg.trim_matches('=')).collect());
+        let commands =
+            commands.chain([vec!["ECHO", SENTINEL]]).map(|all: Vec<&str>| encode(&to_command(&all)));
         let commands: Vec<Vec<u8>> = commands.collect();
         let received = self.exchange(&commands.concat());
-        if !received.ended {
+        if !received.saw_sentinel {
             // The client was blocked or closed, so use a new one. Its pending commands may still run, so wait
             // for them first.
             self.disconnect();
-            assert!(self.exchange(&commands.concat()).ended, "a new client is not served");
+            assert!(self.exchange(&commands.concat()).saw_sentinel, "a new client is not served");
         }
         while self.engine.core_mut().keyspace.free_step(1_000) {}
         let keyspace = &self.engine.core_mut().keyspace;
@@ -212,7 +213,7 @@ impl Node {
     /// Runs one event-loop iteration and answers control requests with an error. Returns true if there were
     /// any.
     fn turn(&mut self) -> bool {
-        let requests = self.engine.turn(TURN_US).expect("the event loop should not fail");
+        let requests = self.engine.turn(TURN_BUDGET_US).expect("the event loop should not fail");
         for request in &requests {
             let error = ReplyValue::Error("ERR control requests are not supported in this test".to_owned());
             self.engine.reply(request.id, &error).expect("the request should be pending");
@@ -236,7 +237,7 @@ impl Node {
         let mut unsent = bytes;
         let mut buffer = vec![0; 64 << 10];
         let mut idle_turns = 0;
-        while idle_turns < IDLE_TURNS && !received.ended {
+        while idle_turns < IDLE_TURNS && !received.saw_sentinel {
             idle_turns += 1;
             match client.write(unsent) {
                 Ok(0) => {}
@@ -254,15 +255,17 @@ impl Node {
                 Ok(0) => return received,
                 Ok(count) => {
                     received.bytes.extend_from_slice(&buffer[..count]);
-                    received.ended =
-                        received.bytes.strip_suffix(b"\r\n").is_some_and(|all| all.ends_with(END.as_bytes()));
+                    received.saw_sentinel = received
+                        .bytes
+                        .strip_suffix(b"\r\n")
+                        .is_some_and(|all| all.ends_with(SENTINEL.as_bytes()));
                     idle_turns = 0;
                 }
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {}
                 Err(_) => return received,
             }
         }
-        if received.ended {
+        if received.saw_sentinel {
             self.client = Some(client);
         }
         received
@@ -270,7 +273,7 @@ impl Node {
 }
 
 /// Returns true if `bytes` consists of complete memcached binary responses.
-fn is_whole_frames(mut bytes: &[u8]) -> bool {
+fn are_complete_frames(mut bytes: &[u8]) -> bool {
     while let Some((header @ [0x81, ..], rest)) = bytes.split_first_chunk::<24>() {
         let body_bytes = u32::from_be_bytes([header[8], header[9], header[10], header[11]]);
         let Some(rest) = rest.get(body_bytes as usize..) else { return false };
@@ -283,13 +286,13 @@ fn is_whole_frames(mut bytes: &[u8]) -> bool {
 #[derive(Default)]
 struct Received {
     bytes: Vec<u8>,
-    ended: bool,
+    saw_sentinel: bool,
 }
 
 /// Generates a list of commands from `choices`.
-pub fn commands_of(choices: &mut Choices<'_>) -> Vec<Command> {
+pub fn generate_commands(choices: &mut Choices<'_>) -> Vec<Command> {
     let mut commands = Vec::new();
-    while choices.any_left() && commands.len() < COMMANDS_MAX {
+    while choices.has_remaining() && commands.len() < COMMANDS_MAX {
         commands.push(choices.command());
     }
     commands
@@ -300,15 +303,15 @@ fn is_sync(command: &Command) -> bool {
     [&b"sync"[..], b"psync"].iter().any(|name| command[0].eq_ignore_ascii_case(name))
 }
 
-fn words(all: &[&str]) -> Command {
-    all.iter().map(|word| word.as_bytes().to_vec()).collect()
+fn to_command(all: &[&str]) -> Command {
+    all.iter().map(|arg| arg.as_bytes().to_vec()).collect()
 }
 
 fn encode(command: &Command) -> Vec<u8> {
     let mut bytes = format!("*{}\r\n", command.len()).into_bytes();
-    for word in command {
-        bytes.extend_from_slice(format!("${}\r\n", word.len()).as_bytes());
-        bytes.extend_from_slice(word);
+    for arg in command {
+        bytes.extend_from_slice(format!("${}\r\n", arg.len()).as_bytes());
+        bytes.extend_from_slice(arg);
         bytes.extend_from_slice(b"\r\n");
     }
     bytes
@@ -325,12 +328,12 @@ fn count_replies(bytes: &[u8]) -> usize {
                 count += usize::from(!is_push);
             }
             Ok(None) => break,
-            Err(reason) => panic!("{reason} in {}", shown(rest)),
+            Err(reason) => panic!("{reason} in {}", format_bytes(rest)),
         }
     }
     count
 }
 
-fn shown(bytes: &[u8]) -> String {
+fn format_bytes(bytes: &[u8]) -> String {
     bytes[..bytes.len().min(4_000)].escape_ascii().to_string()
 }

@@ -7,7 +7,7 @@
 use pycluster_engine::config::Config;
 use pycluster_engine::keyspace::Keyspace;
 use pycluster_engine::memory::heap_bytes;
-use pycluster_engine::rdb::read::{Counts, LoadOptions, Loader, RdbError};
+use pycluster_engine::rdb::read::{LoadCounts, LoadOptions, Loader, RdbError};
 
 /// Fixed allowance for heap and slab memory: the tables of the databases, one slab per size class, and
 /// buffers.
@@ -19,29 +19,33 @@ const BYTES_PER_BYTE: u64 = 1_000;
 #[derive(Debug, PartialEq)]
 pub struct Outcome {
     pub error: Option<RdbError>,
-    pub counts: Counts,
+    pub counts: LoadCounts,
     pub keys: u64,
     pub bytes: u64,
 }
 
 /// Returns the load options that these tests use.
 pub fn options(expired_before_ms: i64) -> LoadOptions {
-    LoadOptions::of(&Config::default(), expired_before_ms)
+    LoadOptions::from_config(&Config::default(), expired_before_ms)
 }
 
 /// Loads a snapshot in chunks, cycling through the given sizes.
-pub fn load(image: &[u8], pieces: &[usize], keyspace: &mut Keyspace) -> (Loader, Result<(), RdbError>) {
+pub fn load(
+    snapshot: &[u8],
+    chunk_sizes: &[usize],
+    keyspace: &mut Keyspace,
+) -> (Loader, Result<(), RdbError>) {
     let mut loader = Loader::new(options(1_000));
-    let mut rest = image;
-    let mut pieces = pieces.iter().copied().cycle();
+    let mut rest = snapshot;
+    let mut chunk_sizes = chunk_sizes.iter().copied().cycle();
     let result = loop {
         if rest.is_empty() || loader.is_finished() {
             break loader.finish();
         }
-        let piece = pieces.next().unwrap_or(usize::MAX).clamp(1, rest.len());
-        match loader.feed(&rest[..piece], keyspace) {
+        let chunk_size = chunk_sizes.next().unwrap_or(usize::MAX).clamp(1, rest.len());
+        match loader.feed(&rest[..chunk_size], keyspace) {
             Ok(consumed) => {
-                assert!(consumed == piece || loader.is_finished());
+                assert!(consumed == chunk_size || loader.is_finished());
                 rest = &rest[consumed..];
             }
             Err(error) => break Err(error),
@@ -50,12 +54,12 @@ pub fn load(image: &[u8], pieces: &[usize], keyspace: &mut Keyspace) -> (Loader,
     (loader, result)
 }
 
-fn outcome(image: &[u8], pieces: &[usize]) -> Outcome {
+fn outcome(snapshot: &[u8], chunk_sizes: &[usize]) -> Outcome {
     let mut keyspace = Keyspace::new([1, 2, 3, 4], 16);
-    let (mut loader, result) = load(image, pieces, &mut keyspace);
-    let taken = heap_bytes() + keyspace.slab_bytes();
-    let allowed = BYTES_MIN + BYTES_PER_BYTE * image.len() as u64;
-    assert!(taken < allowed, "{taken} bytes allocated for {} bytes of input", image.len());
+    let (mut loader, result) = load(snapshot, chunk_sizes, &mut keyspace);
+    let allocated = heap_bytes() + keyspace.slab_bytes();
+    let allowed = BYTES_MIN + BYTES_PER_BYTE * snapshot.len() as u64;
+    assert!(allocated < allowed, "{allocated} bytes allocated for {} bytes of input", snapshot.len());
     loader.abandon(&mut keyspace);
     let outcome = Outcome {
         error: result.err(),
@@ -74,10 +78,10 @@ fn outcome(image: &[u8], pieces: &[usize]) -> Outcome {
 /// # Panics
 ///
 /// Panics if the loader panics, uses too much memory or leaks memory, or if the results differ.
-pub fn check(image: &[u8], pieces: &[usize]) -> Outcome {
-    let whole = outcome(image, &[usize::MAX]);
-    let pieced = outcome(image, pieces);
+pub fn check(snapshot: &[u8], chunk_sizes: &[usize]) -> Outcome {
+    let unchunked = outcome(snapshot, &[usize::MAX]);
+    let chunked = outcome(snapshot, chunk_sizes);
     // Chunking affects when an error is detected, but not which error is reported.
-    assert_eq!(pieced, whole, "with chunk sizes {pieces:?}");
-    whole
+    assert_eq!(chunked, unchunked, "with chunk sizes {chunk_sizes:?}");
+    unchunked
 }

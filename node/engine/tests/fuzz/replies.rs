@@ -9,12 +9,12 @@
 pub fn first_value(bytes: &[u8]) -> Result<Option<(usize, bool)>, String> {
     let mut at = 0;
     let is_push = bytes.first() == Some(&b'>');
-    let mut missing = 1usize;
-    while missing > 0 {
+    let mut remaining = 1usize;
+    while remaining > 0 {
         let Some(end) = bytes[at..].windows(2).position(|pair| pair == b"\r\n") else { return Ok(None) };
         let (kind, line) = (bytes[at], &bytes[at + 1..at + end]);
         at += end + 2;
-        missing -= 1;
+        remaining -= 1;
         let number = || {
             let text = std::str::from_utf8(line).map_err(|_| "length is not valid UTF-8".to_owned())?;
             text.parse::<i64>().map_err(|_| format!("invalid length: {text:?}"))
@@ -48,7 +48,7 @@ pub fn first_value(bytes: &[u8]) -> Result<Option<(usize, bool)>, String> {
                 if count < -1 || (count == -1 && kind != b'*') {
                     return Err(format!("invalid aggregate length {count}"));
                 }
-                missing += count.max(0) as usize * if kind == b'%' { 2 } else { 1 };
+                remaining += count.max(0) as usize * if kind == b'%' { 2 } else { 1 };
             }
             _ => return Err(format!("unknown RESP type: {}", kind.escape_ascii())),
         }

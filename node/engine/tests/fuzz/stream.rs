@@ -18,37 +18,41 @@ type Parsed = (Vec<Vec<Vec<u8>>>, Option<ProtocolError>);
 /// # Panics
 ///
 /// Panics if the parser panics or uses too much memory, or if the results differ.
-pub fn check(stream: &[u8], pieces: &[usize]) {
+pub fn check(stream: &[u8], chunk_sizes: &[usize]) {
     let limits = [
         RequestLimits::default(),
         RequestLimits { bulk_bytes_max: 1 << 20, unauthenticated: false, ..RequestLimits::default() },
         RequestLimits { bulk_bytes_max: 1 << 20, unauthenticated: true, ..RequestLimits::default() },
     ];
     for limits in limits {
-        let whole = parse(stream, &[usize::MAX], &limits);
-        assert_eq!(parse(stream, pieces, &limits), whole, "with chunk sizes {pieces:?} and {limits:?}");
+        let unchunked = parse(stream, &[usize::MAX], &limits);
+        assert_eq!(
+            parse(stream, chunk_sizes, &limits),
+            unchunked,
+            "with chunk sizes {chunk_sizes:?} and {limits:?}"
+        );
     }
 }
 
 /// Feeds a parser the way a connection does.
-fn parse(stream: &[u8], pieces: &[usize], limits: &RequestLimits) -> Parsed {
+fn parse(stream: &[u8], chunk_sizes: &[usize], limits: &RequestLimits) -> Parsed {
     let mut parser = Parser::default();
     let mut buffer: Vec<u8> = Vec::new();
     let mut commands = Vec::new();
     let mut fed_bytes = 0;
     let mut rest = stream;
-    let mut pieces = pieces.iter().copied().chain([usize::MAX]).cycle();
+    let mut chunk_sizes = chunk_sizes.iter().copied().chain([usize::MAX]).cycle();
     while !rest.is_empty() {
-        let mut piece = pieces.next().unwrap_or(usize::MAX).clamp(1, rest.len());
+        let mut chunk_size = chunk_sizes.next().unwrap_or(usize::MAX).clamp(1, rest.len());
         match parser.large_in_progress().filter(|(_, missing)| *missing > 0) {
             Some((large, missing)) => {
-                piece = piece.min(missing).min(large.capacity() - large.len());
-                large.extend_from_slice(&rest[..piece]);
+                chunk_size = chunk_size.min(missing).min(large.capacity() - large.len());
+                large.extend_from_slice(&rest[..chunk_size]);
             }
-            None => buffer.extend_from_slice(&rest[..piece]),
+            None => buffer.extend_from_slice(&rest[..chunk_size]),
         }
-        rest = &rest[piece..];
-        fed_bytes += piece;
+        rest = &rest[chunk_size..];
+        fed_bytes += chunk_size;
         let mut at = 0;
         loop {
             let progress = parser.advance(&buffer[at..], limits);

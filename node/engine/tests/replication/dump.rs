@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use pycluster_engine::collections::Object;
-use pycluster_engine::collections::stream::{Element, ID_TEXT_BYTES_MAX, Memory, Stream, StreamId};
+use pycluster_engine::collections::stream::{Element, ID_TEXT_BYTES_MAX, Retention, Stream, StreamId};
 use pycluster_engine::keyspace::{Collection, ValueType};
 
 use super::peer::Peer;
@@ -41,7 +41,7 @@ pub fn dump(peer: &mut Peer) -> BTreeMap<String, String> {
 }
 
 fn dump_value(peer: &mut Peer, db: usize, key: &[u8], value_type: ValueType) -> String {
-    let ask: &[&[u8]] = match value_type {
+    let command: &[&[u8]] = match value_type {
         ValueType::String => &[b"GET", key],
         ValueType::List => &[b"LRANGE", key, b"0", b"-1"],
         ValueType::Set => &[b"SMEMBERS", key],
@@ -49,15 +49,15 @@ fn dump_value(peer: &mut Peer, db: usize, key: &[u8], value_type: ValueType) -> 
         ValueType::Hash => &[b"HGETALL", key],
         ValueType::Stream => return "a packed stream".to_owned(),
     };
-    let mut words = peer.ask(db, ask);
+    let mut elements = peer.query(db, command);
     match value_type {
-        ValueType::Set => words.sort(),
+        ValueType::Set => elements.sort(),
         ValueType::Hash => {
-            let mut fields: Vec<String> = words
+            let mut fields: Vec<String> = elements
                 .chunks(2)
                 .map(|pair| {
-                    let expiry = peer.ask(db, &[b"HPEXPIRETIME", key, b"FIELDS", b"1", &pair[0]]);
-                    format!("{}={} {}", shown(&pair[0]), shown(&pair[1]), shown(&expiry[0]))
+                    let expiry = peer.query(db, &[b"HPEXPIRETIME", key, b"FIELDS", b"1", &pair[0]]);
+                    format!("{}={} {}", escape(&pair[0]), escape(&pair[1]), escape(&expiry[0]))
                 })
                 .collect();
             fields.sort();
@@ -65,12 +65,12 @@ fn dump_value(peer: &mut Peer, db: usize, key: &[u8], value_type: ValueType) -> 
         }
         _ => {}
     }
-    words.iter().map(|word| shown(word)).collect::<Vec<_>>().join(", ")
+    elements.iter().map(|item| escape(item)).collect::<Vec<_>>().join(", ")
 }
 
 fn dump_stream(stream: &Stream) -> String {
     let Stream { log, groups, producers } = stream;
-    let id = |id: StreamId| shown(id.write(&mut [0; ID_TEXT_BYTES_MAX]));
+    let id = |id: StreamId| escape(id.write(&mut [0; ID_TEXT_BYTES_MAX]));
     let mut text = format!(
         "last {} deleted {} added {} first {}:",
         id(log.last_id),
@@ -79,7 +79,7 @@ fn dump_stream(stream: &Stream) -> String {
         id(log.first_id())
     );
     let element = |element: Element<'_>| match element {
-        Element::Bytes(bytes) => shown(bytes),
+        Element::Bytes(bytes) => escape(bytes),
         Element::Int(value) => value.to_string(),
     };
     for entry in log.range(StreamId::MIN, StreamId::MAX) {
@@ -100,28 +100,34 @@ fn dump_stream(stream: &Stream) -> String {
                             format!("{} x{} at {}", id(at), pending.deliveries, pending.delivered_ms())
                         })
                         .collect();
-                    format!("{}[{}]", shown(consumer.name()), pending.join(" "))
+                    format!("{}[{}]", escape(consumer.name()), pending.join(" "))
                 })
                 .collect();
             consumers.sort();
             let position = format!("{} {:?}", id(group.last_id), group.entries_read);
             let released: Vec<String> =
                 group.released().iter().map(|(at, count)| format!("{} x{count}", id(*at))).collect();
-            format!("; {} at {position} {} released {}", shown(name), consumers.join(" "), released.join(" "))
+            format!(
+                "; {} at {position} {} released {}",
+                escape(name),
+                consumers.join(" "),
+                released.join(" ")
+            )
         })
         .collect();
     groups.sort();
     if let Some(producers) = producers {
-        if producers.memory != Memory::default() {
-            groups.push(format!("; {:?}", producers.memory));
+        if producers.retention != Retention::default() {
+            groups.push(format!("; {:?}", producers.retention));
         }
-        let known = producers.known_after(None);
-        groups
-            .extend(known.map(|(at, who, own_id)| format!("; {}:{}={}", shown(who), shown(own_id), id(at))));
+        let known = producers.tracked_after(None);
+        groups.extend(known.map(|(at, producer, message_id)| {
+            format!("; {}:{}={}", escape(producer), escape(message_id), id(at))
+        }));
     }
     text + &groups.concat()
 }
 
-fn shown(bytes: &[u8]) -> String {
+fn escape(bytes: &[u8]) -> String {
     bytes.escape_ascii().to_string()
 }

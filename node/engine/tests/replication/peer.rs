@@ -20,7 +20,7 @@ pub struct Peer {
 impl Peer {
     /// Creates an empty standalone node with the given time. `seed` determines its hash order and random
     /// numbers.
-    pub fn at(unix_ms: i64, seed: u64) -> Self {
+    pub fn new(unix_ms: i64, seed: u64) -> Self {
         let now = Now { unix_us: unix_ms * 1_000, monotonic_us: 1 };
         let identity = Identity { node_id: "a".repeat(40), run_id: "b".repeat(40), cluster: false };
         let mut core = Core {
@@ -33,7 +33,7 @@ impl Peer {
     }
 
     /// Enables the replication stream.
-    pub fn be_followed(mut self) -> Self {
+    pub fn into_primary(mut self) -> Self {
         let Core { keyspace, server, .. } = &mut self.core;
         server.set_stream_wanted(keyspace, true);
         server.stream.set_messages_wanted(true);
@@ -41,21 +41,21 @@ impl Peer {
     }
 
     /// Makes the node apply a primary's stream, ignoring expiry times.
-    pub fn follow(mut self) -> Self {
+    pub fn into_replica(mut self) -> Self {
         self.core.keyspace.expiry_mode = ExpiryMode::Ignore;
         self.session.flags.insert(SessionFlags::PRIMARY);
         self
     }
 
     /// Makes the node apply the stream of a slot import.
-    pub fn import(mut self) -> Self {
+    pub fn into_importer(mut self) -> Self {
         self.session.flags.insert(SessionFlags::SLOT_IMPORT);
         self.core.server.imports.add(self.session.key, 1);
         self
     }
 
     /// Advances the clock.
-    pub fn wait_ms(&mut self, milliseconds: i64) {
+    pub fn advance_ms(&mut self, milliseconds: i64) {
         let mut now = self.core.server.now;
         now.unix_us += milliseconds * 1_000;
         now.monotonic_us += milliseconds as u64 * 1_000;
@@ -63,15 +63,15 @@ impl Peer {
     }
 
     /// Runs a client command. A command that would block on keys or on Python is cancelled.
-    pub fn run(&mut self, words: &[Vec<u8>]) {
-        let args: Vec<Arg> = words.iter().map(|word| Arg::from(word.clone())).collect();
+    pub fn run(&mut self, raw_args: &[Vec<u8>]) {
+        let args: Vec<Arg> = raw_args.iter().map(|arg| Arg::from(arg.clone())).collect();
         self.run_args(Args::owned(&args));
         if self.session.waiting != Waiting::No {
             self.session.waiting = Waiting::No;
             self.session.partial_reply = None;
-            self.core.server.blocking.end(&mut self.core.server.changes, &mut self.session);
+            self.core.server.blocking.unblock(&mut self.core.server.changes, &mut self.session);
         }
-        self.session.flags.remove(SessionFlags::WAITED);
+        self.session.flags.remove(SessionFlags::RETRYING_BLOCKED);
     }
 
     fn run_args(&mut self, args: Args<'_>) {
@@ -86,68 +86,74 @@ impl Peer {
         let now_ms = server.now.unix_ms();
         keyspace.expire_step(now_ms, || true);
         while keyspace.expire_fields_step(now_ms, || true) {}
-        server.settle(keyspace);
+        server.dispatch_changes(keyspace);
     }
 
     /// Returns the bytes replicated since the last call.
     pub fn take_replicated(&mut self) -> Vec<u8> {
         let Core { keyspace, server, .. } = &mut self.core;
-        server.settle(keyspace);
+        server.dispatch_changes(keyspace);
         let log = &mut server.stream.log;
-        let bytes = log.pieces_from(log.start()).collect::<Vec<_>>().concat();
+        let bytes = log.chunks_from(log.start()).collect::<Vec<_>>().concat();
         *log = Log::at(log.end());
         bytes
     }
 
     /// Returns the commands replicated since the last call, with their arguments separated by spaces.
-    pub fn take_replicated_words(&mut self) -> Vec<String> {
+    pub fn take_replicated_commands(&mut self) -> Vec<String> {
         let bytes = self.take_replicated();
         let mut parser = Parser::default();
-        let (mut shown, mut at) = (Vec::new(), 0);
+        let (mut commands, mut at) = (Vec::new(), 0);
         while let Ok(Progress::Complete { consumed }) =
             parser.advance(&bytes[at..], &RequestLimits::default())
         {
-            shown.push(parser.args(&bytes[at..]).to_vec().join(&b' ').escape_ascii().to_string());
+            commands.push(parser.args(&bytes[at..]).to_vec().join(&b' ').escape_ascii().to_string());
             parser.reset();
             at += consumed;
         }
-        shown
+        commands
     }
 
     /// Applies replicated commands. Returns them as text, for failure messages.
     pub fn run_replicated(&mut self, bytes: &[u8]) -> Vec<String> {
         let mut parser = Parser::default();
-        let (mut shown, mut at) = (Vec::new(), 0);
+        let (mut commands, mut at) = (Vec::new(), 0);
         while let Ok(Progress::Complete { consumed }) =
             parser.advance(&bytes[at..], &RequestLimits::default())
         {
             let args = parser.args(&bytes[at..]);
-            shown.push(args.to_vec().join(&b' ').escape_ascii().to_string());
+            commands.push(args.to_vec().join(&b' ').escape_ascii().to_string());
             let mut reply = Reply::new(Protocol::Resp2);
             let prepared = dispatch::prepare(&self.core, &self.session, args);
             dispatch::run(&mut self.core, &mut self.session, &mut reply, args, &prepared);
-            let replied: Vec<u8> = reply.queue.io_slices().iter().flat_map(|piece| piece.to_vec()).collect();
-            assert!(!replied.starts_with(b"-"), "{}: {}", shown.join("; "), replied.escape_ascii());
+            let reply_bytes: Vec<u8> =
+                reply.queue.io_slices().iter().flat_map(|piece| piece.to_vec()).collect();
+            assert!(
+                !reply_bytes.starts_with(b"-"),
+                "{}: {}",
+                commands.join("; "),
+                reply_bytes.escape_ascii()
+            );
             parser.reset();
             at += consumed;
         }
         assert_eq!(at, bytes.len(), "{}", bytes[at..].escape_ascii());
-        shown
+        commands
     }
 
     /// Runs a read command without side effects and returns the elements of its reply.
-    pub fn ask(&mut self, db: usize, words: &[&[u8]]) -> Vec<Vec<u8>> {
-        let mut asking = session(self.core.server.now);
-        asking.db = db;
+    pub fn query(&mut self, db: usize, raw_args: &[&[u8]]) -> Vec<Vec<u8>> {
+        let mut query_session = session(self.core.server.now);
+        query_session.db = db;
         let mode = std::mem::replace(&mut self.core.keyspace.expiry_mode, ExpiryMode::Ignore);
-        let args: Vec<Arg> = words.iter().map(|word| Arg::from(word.to_vec())).collect();
+        let args: Vec<Arg> = raw_args.iter().map(|arg| Arg::from(arg.to_vec())).collect();
         let args = Args::owned(&args);
         let mut reply = Reply::new(Protocol::Resp2);
-        let prepared = dispatch::prepare(&self.core, &asking, args);
-        dispatch::run(&mut self.core, &mut asking, &mut reply, args, &prepared);
+        let prepared = dispatch::prepare(&self.core, &query_session, args);
+        dispatch::run(&mut self.core, &mut query_session, &mut reply, args, &prepared);
         self.core.keyspace.expiry_mode = mode;
         let bytes: Vec<u8> = reply.queue.io_slices().iter().flat_map(|piece| piece.to_vec()).collect();
-        strings_of(&bytes)
+        reply_elements(&bytes)
     }
 
     /// Returns the open transaction, if any.
@@ -157,12 +163,12 @@ impl Peer {
 }
 
 fn session(now: Now) -> Session {
-    let key = ClientKey { index: 0, stamp: 1 };
+    let key = ClientKey { index: 0, generation: 1 };
     Session::new(1, key, -1, "127.0.0.1:5000".to_owned(), "127.0.0.1:6379".to_owned(), now)
 }
 
 /// Returns the bulk strings and integers of a reply, in order.
-fn strings_of(mut bytes: &[u8]) -> Vec<Vec<u8>> {
+fn reply_elements(mut bytes: &[u8]) -> Vec<Vec<u8>> {
     let mut strings = Vec::new();
     while let Some(end) = bytes.windows(2).position(|pair| pair == b"\r\n") {
         let (line, rest) = (&bytes[..end], &bytes[end + 2..]);

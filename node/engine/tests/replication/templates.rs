@@ -137,12 +137,12 @@ const MILLISECONDS: &[&[u8]] = &[b"0", b"1", b"30", b"800", b"2000", b"100000"];
 pub fn command(choices: &mut Choices<'_>, now_ms: i64, start_ms: i64) -> Command {
     let template = TEMPLATES[choices.below(TEMPLATES.len())];
     let mut word = |word: &str| match word {
-        "KEY" => choices.of(KEYS).to_vec(),
-        "M" => choices.of(MEMBERS).to_vec(),
-        "V" => choices.of(VALUES).to_vec(),
-        "N" => choices.of(COUNTS).to_vec(),
-        "TIME" => choices.of(SECONDS).to_vec(),
-        "MS" => choices.of(MILLISECONDS).to_vec(),
+        "KEY" => choices.choose(KEYS).to_vec(),
+        "M" => choices.choose(MEMBERS).to_vec(),
+        "V" => choices.choose(VALUES).to_vec(),
+        "N" => choices.choose(COUNTS).to_vec(),
+        "TIME" => choices.choose(SECONDS).to_vec(),
+        "MS" => choices.choose(MILLISECONDS).to_vec(),
         "DEADLINE" => {
             let from_now = [-5_000, 0, 40, 3_000, 1_000_000][choices.below(5)];
             (now_ms + from_now).to_string().into_bytes()

@@ -2,32 +2,32 @@
 
 use std::fs;
 
-use super::{LINES, append, incremental, names, node, rewrite, started, state, turn};
+use super::{COMMANDS, append, dump_keyspace, file_names, incremental, node, rewrite, try_start, turn};
 use crate::clock::Now;
 use crate::loading::aof_files::READ_BYTES;
 use crate::observe::Digest;
-use crate::testing::Scratch;
+use crate::testing::TempDir;
 
 #[test]
 fn rewrite_with_aof_disabled_creates_a_loadable_base() {
-    let scratch = Scratch::new();
+    let scratch = TempDir::new();
     let mut first = node(&scratch);
-    append(&mut first, LINES);
+    append(&mut first, COMMANDS);
     for line in ["CONFIG SET appendonly no", "SET later 1", "BGREWRITEAOF"] {
         assert!(first.run(line).starts_with('+'), "{line}");
     }
     rewrite(&mut first);
     assert!(first.core.server.aof.rewrites.last_succeeded);
-    assert_eq!(names(&scratch), ["appendonly.aof.1.base.rdb", "appendonly.aof.manifest"]);
-    let expected = state(&mut first);
+    assert_eq!(file_names(&scratch), ["appendonly.aof.1.base.rdb", "appendonly.aof.manifest"]);
+    let expected = dump_keyspace(&mut first);
     first.run("SET lost 1");
-    assert_eq!(state(&mut node(&scratch)), expected);
+    assert_eq!(dump_keyspace(&mut node(&scratch)), expected);
 }
 
 #[test]
 fn enabling_the_aof_during_a_rewrite_creates_a_new_base() {
-    let scratch = Scratch::new();
-    let mut first = started(&scratch, &[]).unwrap();
+    let scratch = TempDir::new();
+    let mut first = try_start(&scratch, &[]).unwrap();
     for line in ["CONFIG SET appendonly no", "SET old 1", "BGREWRITEAOF"] {
         first.run(line);
     }
@@ -36,10 +36,10 @@ fn enabling_the_aof_during_a_rewrite_creates_a_new_base() {
         first.run(line);
     }
     rewrite(&mut first);
-    let expected = state(&mut first);
-    first.core.server.append();
+    let expected = dump_keyspace(&mut first);
+    first.core.server.flush_aof();
     first.core.stop_aof();
-    assert_eq!(state(&mut node(&scratch)), expected);
+    assert_eq!(dump_keyspace(&mut node(&scratch)), expected);
 }
 
 #[test]
@@ -48,10 +48,10 @@ fn commands_load_after_an_rdb_preamble_that_ends_on_a_read_boundary() {
     let mut length = READ_BYTES - 1_000;
     // The second pass adjusts the value's length so that the base is exactly `READ_BYTES` long.
     for _ in 0..2 {
-        let scratch = Scratch::new();
-        let mut first = started(&scratch, &[("rdbcompression", "no")]).unwrap();
-        first.run_words(&[b"FUNCTION", b"LOAD", code]);
-        first.run_words(&[b"SET", b"key", &vec![b'x'; length]]);
+        let scratch = TempDir::new();
+        let mut first = try_start(&scratch, &[("rdbcompression", "no")]).unwrap();
+        first.run_binary(&[b"FUNCTION", b"LOAD", code]);
+        first.run_binary(&[b"SET", b"key", &vec![b'x'; length]]);
         first.run("BGREWRITEAOF");
         rewrite(&mut first);
         first.core.stop_aof();
@@ -72,8 +72,8 @@ fn commands_load_after_an_rdb_preamble_that_ends_on_a_read_boundary() {
 
 #[test]
 fn timestamps_are_written_between_commands() {
-    let scratch = Scratch::new();
-    let mut first = started(&scratch, &[("aof-timestamp-enabled", "yes")]).unwrap();
+    let scratch = TempDir::new();
+    let mut first = try_start(&scratch, &[("aof-timestamp-enabled", "yes")]).unwrap();
     for (unix_s, line) in [
         (1, "SET a 1"),
         (1, "SET b 1"),
@@ -87,15 +87,15 @@ fn timestamps_are_written_between_commands() {
         first.run(line);
     }
     let path = incremental(&first, 1);
-    let expected = state(&mut first);
+    let expected = dump_keyspace(&mut first);
     first.core.stop_aof();
     let text = fs::read_to_string(path).unwrap();
-    let words: Vec<&str> = text
+    let tokens: Vec<&str> = text
         .split("\r\n")
-        .filter(|word| word.starts_with("#TS") || word.starts_with(char::is_alphabetic))
+        .filter(|token| token.starts_with("#TS") || token.starts_with(char::is_alphabetic))
         .collect();
     assert_eq!(
-        words,
+        tokens,
         [
             "#TS:1800000001",
             "SELECT",
@@ -114,21 +114,21 @@ fn timestamps_are_written_between_commands() {
             "c"
         ]
     );
-    assert_eq!(state(&mut node(&scratch)), expected);
+    assert_eq!(dump_keyspace(&mut node(&scratch)), expected);
 }
 
 #[test]
 fn command_format_base_preserves_all_data_types() {
-    let scratch = Scratch::new();
-    let mut first = started(&scratch, &[("aof-use-rdb-preamble", "no")]).unwrap();
-    append(&mut first, LINES);
+    let scratch = TempDir::new();
+    let mut first = try_start(&scratch, &[("aof-use-rdb-preamble", "no")]).unwrap();
+    append(&mut first, COMMANDS);
     let numbers: Vec<String> = (0..3_000).map(|number| number.to_string()).collect();
-    for (command, words) in
+    for (command, tokens) in
         [("RPUSH many:list", 1), ("SADD many:set", 1), ("HSET many:hash", 2), ("ZADD many:zset", 2)]
     {
         first.run(&format!(
             "{command} {}",
-            numbers.iter().flat_map(|number| vec![number.as_str(); words]).collect::<Vec<_>>().join(" ")
+            numbers.iter().flat_map(|number| vec![number.as_str(); tokens]).collect::<Vec<_>>().join(" ")
         ));
     }
     for line in [
@@ -169,7 +169,7 @@ fn command_format_base_preserves_all_data_types() {
     ] {
         assert!(!first.run(line).starts_with('-'), "{line}");
     }
-    let questions = [
+    let queries = [
         "XINFO STREAM log",
         "XINFO GROUPS log",
         "XPENDING log group - + 10",
@@ -184,27 +184,27 @@ fn command_format_base_preserves_all_data_types() {
         "XADD sent IDMP me 3 * a b",
         "HPEXPIRETIME hash FIELDS 2 f g",
     ];
-    let answers = questions.map(|line| first.run(line));
+    let replies = queries.map(|line| first.run(line));
     let expected = Digest::of_keyspace(&first.core.keyspace);
     first.run("BGREWRITEAOF");
     rewrite(&mut first);
     first.core.stop_aof();
     assert_eq!(
-        names(&scratch),
+        file_names(&scratch),
         ["appendonly.aof.1.base.aof", "appendonly.aof.2.incr.aof", "appendonly.aof.manifest"]
     );
     let mut second = node(&scratch);
     assert_eq!(Digest::of_keyspace(&second.core.keyspace), expected);
-    assert_eq!(questions.map(|line| second.run(line)), answers);
+    assert_eq!(queries.map(|line| second.run(line)), replies);
     let claimed = second.run("XREADGROUP GROUP group third CLAIM 100000 STREAMS gaps >");
     assert!(claimed.find("4-1") < claimed.find("2-1"), "{claimed}");
 }
 
 #[test]
 fn cancelled_base_conversion_leaves_no_temporary_files() {
-    let scratch = Scratch::new();
-    let mut first = started(&scratch, &[("aof-use-rdb-preamble", "no")]).unwrap();
-    append(&mut first, LINES);
+    let scratch = TempDir::new();
+    let mut first = try_start(&scratch, &[("aof-use-rdb-preamble", "no")]).unwrap();
+    append(&mut first, COMMANDS);
     first.run("BGREWRITEAOF");
     while first.core.server.aof.task.is_none() {
         turn(&mut first);
@@ -213,8 +213,8 @@ fn cancelled_base_conversion_leaves_no_temporary_files() {
         assert_eq!(first.run(line), "+OK\r\n");
     }
     rewrite(&mut first);
-    let expected = state(&mut first);
+    let expected = dump_keyspace(&mut first);
     first.core.stop_aof();
-    assert_eq!(state(&mut node(&scratch)), expected);
-    assert!(names(&scratch).iter().all(|name| !name.starts_with("temp-")), "{:?}", names(&scratch));
+    assert_eq!(dump_keyspace(&mut node(&scratch)), expected);
+    assert!(file_names(&scratch).iter().all(|name| !name.starts_with("temp-")), "{:?}", file_names(&scratch));
 }

@@ -41,15 +41,15 @@ unsafe impl Record for FieldRecord {
         // optional expiry, both lengths, the name and the value are initialised and contiguous. The expiry is
         // at the start of the block, which is 8-byte aligned.
         unsafe {
-            let (expiry_ms, place) = if cell.is_volatile() {
+            let (expiry_ms, ptr) = if cell.is_volatile() {
                 (Some(start.cast::<i64>().read()), start.add(EXPIRY_BYTES))
             } else {
                 (None, start)
             };
-            let (name_length, prefix) = length_at(place);
-            let place = place.add(prefix);
-            let (value_length, prefix) = length_at(place);
-            let name = place.add(prefix);
+            let (name_length, prefix) = length_at(ptr);
+            let ptr = ptr.add(prefix);
+            let (value_length, prefix) = length_at(ptr);
+            let name = ptr.add(prefix);
             Field {
                 name: std::slice::from_raw_parts(name.as_ptr(), name_length),
                 value: std::slice::from_raw_parts(name.add(name_length).as_ptr(), value_length),
@@ -84,15 +84,15 @@ unsafe impl Record for FieldRecord {
         // SAFETY: the caller provides an 8-byte-aligned block of `size(field)` bytes, which is the total size
         // of the parts written here.
         unsafe {
-            let mut place = block;
+            let mut ptr = block;
             if let Some(expiry_ms) = expiry_ms {
-                place.cast::<i64>().write(expiry_ms);
-                place = place.add(EXPIRY_BYTES);
+                ptr.cast::<i64>().write(expiry_ms);
+                ptr = ptr.add(EXPIRY_BYTES);
             }
-            place = write_length(place, name.len());
-            place = write_length(place, value.len());
-            place.copy_from_nonoverlapping(NonNull::from(name).cast(), name.len());
-            place.add(name.len()).copy_from_nonoverlapping(NonNull::from(value).cast(), value.len());
+            ptr = write_length(ptr, name.len());
+            ptr = write_length(ptr, value.len());
+            ptr.copy_from_nonoverlapping(NonNull::from(name).cast(), name.len());
+            ptr.add(name.len()).copy_from_nonoverlapping(NonNull::from(value).cast(), value.len());
         }
     }
 }

@@ -6,7 +6,7 @@ mod packed_hash;
 mod view;
 
 pub use field::{Field, FieldRecord};
-pub use object::{FieldsExpired, HashObject};
+pub use object::{FieldExpiryStep, HashObject};
 pub use packed_hash::PackedHash;
 pub use view::{Fields, HashView};
 
@@ -22,7 +22,7 @@ pub struct HashLimits {
 impl HashLimits {
     /// Returns true if the name or the value is too long for the `listpack` encoding.
     #[inline]
-    fn is_long(&self, name: &[u8], value: &[u8]) -> bool {
+    fn is_too_long(&self, name: &[u8], value: &[u8]) -> bool {
         name.len() > self.value_bytes || value.len() > self.value_bytes
     }
 }

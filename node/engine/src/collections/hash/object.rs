@@ -18,15 +18,15 @@ pub struct HashObject {
     /// No field expires before this Unix time in milliseconds.
     earliest_ms: i64,
     /// The cursor of the active expiry scan, and the earliest expiry time that the scan has seen so far.
-    walk: u64,
-    walk_earliest_ms: i64,
+    expiry_cursor: u64,
+    scan_earliest_ms: i64,
     /// The time for which the hash is scheduled in the keyspace's active expiry queue.
     queued_ms: Cell<i64>,
 }
 
 /// The result of one [`HashObject::expire_step`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct FieldsExpired {
+pub struct FieldExpiryStep {
     /// Number of fields with an expiry that were examined.
     pub examined: usize,
     /// Names of the removed fields.
@@ -44,8 +44,8 @@ impl HashObject {
             fields,
             listpack,
             earliest_ms: never_ms,
-            walk: 0,
-            walk_earliest_ms: never_ms,
+            expiry_cursor: 0,
+            scan_earliest_ms: never_ms,
             queued_ms: Cell::new(never_ms),
         }
     }
@@ -69,12 +69,12 @@ impl HashObject {
     }
 
     /// Returns true if OBJECT ENCODING reports `listpack`.
-    pub fn says_listpack(&self) -> bool {
+    pub fn reports_listpack(&self) -> bool {
         self.listpack
     }
 
     /// Makes OBJECT ENCODING report `hashtable` from now on.
-    pub fn say_hashtable(&mut self) {
+    pub fn mark_hashtable(&mut self) {
         self.listpack = false;
     }
 
@@ -84,8 +84,8 @@ impl HashObject {
     }
 
     /// See [`Object::relocate`](crate::collections::Object::relocate).
-    pub fn relocate(&mut self, slabs: &mut SlabAllocator, place: u64) -> Option<u64> {
-        self.fields.relocate(slabs, place, |_| ())
+    pub fn relocate(&mut self, slabs: &mut SlabAllocator, cursor: u64) -> Option<u64> {
+        self.fields.relocate(slabs, cursor, |_| ())
     }
 
     /// Returns a lower bound on the expiry times of all fields, as a Unix time in milliseconds.
@@ -101,13 +101,13 @@ impl HashObject {
 
     /// Returns true if a field has an expiry or the hash is still in the active expiry queue.
     #[inline]
-    pub fn concerns_expiry(&self) -> bool {
+    pub fn needs_expiry_tracking(&self) -> bool {
         self.queued_ms() != (i64::MAX, i64::MAX)
     }
 
     /// Records that the hash is scheduled for active expiry at `at_ms`, or at its earliest field expiry if
     /// `at_ms` is `None`. Returns the previous and the new scheduled time.
-    pub fn queue(&self, at_ms: Option<i64>) -> (i64, i64) {
+    pub fn schedule_expiry(&self, at_ms: Option<i64>) -> (i64, i64) {
         let (before_ms, due_ms) = self.queued_ms();
         self.queued_ms.set(at_ms.unwrap_or(due_ms));
         (before_ms, self.queued_ms.get())
@@ -163,10 +163,10 @@ impl HashObject {
         limits: &HashLimits,
         now_ms: i64,
     ) -> bool {
-        if self.listpack && limits.is_long(name, value) {
+        if self.listpack && limits.is_too_long(name, value) {
             self.listpack = false;
         }
-        let mut revived = false;
+        let mut was_expired = false;
         let mut expiry_ms = match expiry {
             NewExpiry::At(expiry_ms) => Some(expiry_ms),
             NewExpiry::None | NewExpiry::Keep => None,
@@ -174,25 +174,25 @@ impl HashObject {
         if self.volatile_len() > 0
             && let Some(old) = self.fields.find(name)
         {
-            revived = old.is_expired(now_ms);
-            if expiry == NewExpiry::Keep && !revived {
+            was_expired = old.is_expired(now_ms);
+            if expiry == NewExpiry::Keep && !was_expired {
                 expiry_ms = old.expiry_ms;
             }
         }
         if let Some(expiry_ms) = expiry_ms {
-            self.note_expiry(expiry_ms);
+            self.track_expiry(expiry_ms);
         }
         let new = self.fields.put(slabs, Field { name, value, expiry_ms });
         if self.listpack && self.len() > limits.entries {
             self.listpack = false;
         }
-        new || revived
+        new || was_expired
     }
 
     /// Removes a field. Returns false if the field does not exist or has expired.
     pub fn remove(&mut self, slabs: &mut SlabAllocator, name: &[u8], now_ms: i64) -> bool {
-        let seen = self.volatile_len() == 0 || self.field(name, now_ms).is_some();
-        seen && self.fields.remove(slabs, name)
+        let visible = self.volatile_len() == 0 || self.field(name, now_ms).is_some();
+        visible && self.fields.remove(slabs, name)
     }
 
     /// Sets a field's expiry to a Unix time in milliseconds, or clears it. Returns false if the field does
@@ -208,26 +208,26 @@ impl HashObject {
             return false;
         }
         if let Some(expiry_ms) = expiry_ms {
-            self.note_expiry(expiry_ms);
+            self.track_expiry(expiry_ms);
         }
-        self.fields.change(slabs, name, |field| field.expiry_ms = expiry_ms)
+        self.fields.modify(slabs, name, |field| field.expiry_ms = expiry_ms)
     }
 
-    fn note_expiry(&mut self, expiry_ms: i64) {
+    fn track_expiry(&mut self, expiry_ms: i64) {
         self.listpack = false;
         self.earliest_ms = self.earliest_ms.min(expiry_ms);
-        self.walk_earliest_ms = self.walk_earliest_ms.min(expiry_ms);
+        self.scan_earliest_ms = self.scan_earliest_ms.min(expiry_ms);
     }
 
     /// Examines about `budget` fields with an expiry, resuming from the previous step, and removes the
     /// expired ones. Does nothing if no field can have expired yet.
-    pub fn expire_step(&mut self, slabs: &mut SlabAllocator, now_ms: i64, budget: usize) -> FieldsExpired {
-        let mut step = FieldsExpired::default();
+    pub fn expire_step(&mut self, slabs: &mut SlabAllocator, now_ms: i64, budget: usize) -> FieldExpiryStep {
+        let mut step = FieldExpiryStep::default();
         if !self.may_have_expired(now_ms) {
-            return FieldsExpired { finished: true, ..step };
+            return FieldExpiryStep { finished: true, ..step };
         }
-        let mut earliest_ms = self.walk_earliest_ms;
-        self.walk = self.fields.scan_volatile(self.walk, budget, |field| {
+        let mut earliest_ms = self.scan_earliest_ms;
+        self.expiry_cursor = self.fields.scan_volatile(self.expiry_cursor, budget, |field| {
             step.examined += 1;
             match field.expiry_ms {
                 Some(expiry_ms) if expiry_ms > now_ms => earliest_ms = earliest_ms.min(expiry_ms),
@@ -237,9 +237,9 @@ impl HashObject {
         for name in &step.expired {
             self.fields.remove(slabs, name);
         }
-        self.walk_earliest_ms = earliest_ms;
-        if self.walk == 0 {
-            self.earliest_ms = std::mem::replace(&mut self.walk_earliest_ms, i64::MAX);
+        self.scan_earliest_ms = earliest_ms;
+        if self.expiry_cursor == 0 {
+            self.earliest_ms = std::mem::replace(&mut self.scan_earliest_ms, i64::MAX);
             step.finished = true;
         }
         step
@@ -248,7 +248,7 @@ impl HashObject {
     /// Returns a deep copy.
     pub fn duplicate(&self, slabs: &mut SlabAllocator) -> Self {
         let fields = self.fields.duplicate(slabs);
-        Self { fields, walk: 0, walk_earliest_ms: i64::MAX, queued_ms: Cell::new(i64::MAX), ..*self }
+        Self { fields, expiry_cursor: 0, scan_earliest_ms: i64::MAX, queued_ms: Cell::new(i64::MAX), ..*self }
     }
 
     /// Frees up to `budget` fields. Returns true when all fields are freed.

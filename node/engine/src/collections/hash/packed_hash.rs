@@ -3,7 +3,7 @@
 
 use super::{Field, HashLimits, HashObject, HashView};
 use crate::collections::{Object, packed};
-use crate::keyspace::{KeyHasher, PackedForm, ValueType};
+use crate::keyspace::{KeyHasher, PackedCollection, ValueType};
 use crate::memory::SlabAllocator;
 
 /// A packed hash in an owned buffer. Its fields cannot have an expiry.
@@ -14,7 +14,7 @@ pub struct PackedHash {
     hashtable: bool,
 }
 
-impl PackedForm for PackedHash {
+impl PackedCollection for PackedHash {
     const VALUE_TYPE: ValueType = ValueType::Hash;
 
     fn unpack(bytes: &[u8], flag: bool) -> Self {
@@ -49,24 +49,24 @@ impl PackedHash {
     }
 
     /// Makes OBJECT ENCODING report `hashtable` from now on.
-    pub fn say_hashtable(&mut self) {
+    pub fn mark_hashtable(&mut self) {
         self.hashtable = true;
     }
 
     /// Returns a read-only view of the hash.
     #[inline]
     pub fn view(&self) -> HashView<'_> {
-        HashView::of_packed(&self.bytes)
+        HashView::from_packed(&self.bytes)
     }
 
     /// Sets a field. Returns true if the field is new.
     pub fn put(&mut self, name: &[u8], value: &[u8], limits: &HashLimits) -> bool {
-        self.hashtable |= limits.is_long(name, value);
+        self.hashtable |= limits.is_too_long(name, value);
         let count = match packed::find(&self.bytes, name, 2) {
             Ok(found) => {
                 let old = packed::element_at(&self.bytes, found.end).expect("a value follows every name");
-                let places = old.start..old.end;
-                replace_value(&mut self.bytes, places, value);
+                let range = old.start..old.end;
+                replace_value(&mut self.bytes, range, value);
                 return false;
             }
             Err(count) => count,
@@ -81,20 +81,20 @@ impl PackedHash {
     pub fn remove(&mut self, name: &[u8]) -> bool {
         let Ok(found) = packed::find(&self.bytes, name, 2) else { return false };
         let old = packed::element_at(&self.bytes, found.end).expect("a value follows every name");
-        let places = found.start..old.end;
-        self.bytes.drain(places);
+        let range = found.start..old.end;
+        self.bytes.drain(range);
         true
     }
 }
 
-fn replace_value(bytes: &mut Vec<u8>, places: std::ops::Range<usize>, value: &[u8]) {
-    let prefix = crate::collections::length::Prefix::new(value.len());
+fn replace_value(bytes: &mut Vec<u8>, range: std::ops::Range<usize>, value: &[u8]) {
+    let prefix = crate::collections::length::LengthPrefix::new(value.len());
     let prefix = prefix.as_bytes();
-    if places.len() == prefix.len() + value.len() {
-        bytes[places.start..places.start + prefix.len()].copy_from_slice(prefix);
-        bytes[places.start + prefix.len()..places.end].copy_from_slice(value);
+    if range.len() == prefix.len() + value.len() {
+        bytes[range.start..range.start + prefix.len()].copy_from_slice(prefix);
+        bytes[range.start + prefix.len()..range.end].copy_from_slice(value);
     } else {
-        bytes.splice(places, prefix.iter().chain(value).copied());
+        bytes.splice(range, prefix.iter().chain(value).copied());
     }
 }
 

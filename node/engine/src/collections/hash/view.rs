@@ -9,12 +9,12 @@ use crate::keyspace::Collection;
 /// otherwise.
 #[derive(Clone, Copy, Debug)]
 pub struct HashView<'a> {
-    form: Form<'a>,
+    repr: Repr<'a>,
     now_ms: i64,
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Form<'a> {
+enum Repr<'a> {
     Packed(&'a [u8]),
     Object(&'a HashObject),
 }
@@ -23,29 +23,29 @@ impl<'a> HashView<'a> {
     /// Creates a view of a hash. Panics if the collection is of another type.
     #[inline]
     pub fn new(collection: Collection<'a>, now_ms: i64) -> Self {
-        let form = match collection {
-            Collection::Packed { bytes, .. } => Form::Packed(bytes),
-            Collection::Object(Object::Hash(hash)) => Form::Object(hash),
+        let repr = match collection {
+            Collection::Packed { bytes, .. } => Repr::Packed(bytes),
+            Collection::Object(Object::Hash(hash)) => Repr::Object(hash),
             Collection::Object(_) => panic!("HashView requires a hash"),
         };
-        Self { form, now_ms }
+        Self { repr, now_ms }
     }
 
     /// Creates a view of a packed hash.
-    pub(super) fn of_packed(bytes: &'a [u8]) -> Self {
-        Self { form: Form::Packed(bytes), now_ms: 0 }
+    pub(super) fn from_packed(bytes: &'a [u8]) -> Self {
+        Self { repr: Repr::Packed(bytes), now_ms: 0 }
     }
 
     /// Returns true if the fields are in a hash table, which supports fast access by rank.
     pub fn is_large(&self) -> bool {
-        matches!(self.form, Form::Object(_))
+        matches!(self.repr, Repr::Object(_))
     }
 
     /// Returns the number of fields, including expired ones that have not been removed yet.
     pub fn len(&self) -> usize {
-        match self.form {
-            Form::Packed(bytes) => packed::count(bytes) / 2,
-            Form::Object(hash) => hash.len(),
+        match self.repr {
+            Repr::Packed(bytes) => packed::count(bytes) / 2,
+            Repr::Object(hash) => hash.len(),
         }
     }
 
@@ -57,9 +57,9 @@ impl<'a> HashView<'a> {
     /// Returns the field called `name`. For a packed hash, the `name` of the result is empty.
     #[inline]
     pub fn field(&self, name: &[u8]) -> Option<Field<'a>> {
-        match self.form {
-            Form::Packed(bytes) => get(bytes, name).map(|value| Field { name: &[], value, expiry_ms: None }),
-            Form::Object(hash) => hash.field(name, self.now_ms),
+        match self.repr {
+            Repr::Packed(bytes) => get(bytes, name).map(|value| Field { name: &[], value, expiry_ms: None }),
+            Repr::Object(hash) => hash.field(name, self.now_ms),
         }
     }
 
@@ -72,18 +72,18 @@ impl<'a> HashView<'a> {
     /// Returns true if `len` may include expired fields.
     #[inline]
     pub fn may_have_expired(&self) -> bool {
-        match self.form {
-            Form::Packed(_) => false,
-            Form::Object(hash) => hash.may_have_expired(self.now_ms),
+        match self.repr {
+            Repr::Packed(_) => false,
+            Repr::Object(hash) => hash.may_have_expired(self.now_ms),
         }
     }
 
     /// Iterates over all fields. A packed hash yields them in insertion order.
     #[inline]
     pub fn fields(&self) -> Fields<'a> {
-        match self.form {
-            Form::Packed(bytes) => Fields::Packed(pairs(bytes)),
-            Form::Object(hash) => {
+        match self.repr {
+            Repr::Packed(bytes) => Fields::Packed(pairs(bytes)),
+            Repr::Object(hash) => {
                 Fields::Object { records: hash.records(), now_ms: self.now_ms, all: !self.may_have_expired() }
             }
         }
@@ -92,17 +92,17 @@ impl<'a> HashView<'a> {
     /// Returns the field at `rank` in an unspecified order, or `None` if it has expired. Requires
     /// `rank < len()`.
     pub fn nth(&self, rank: usize) -> Option<Field<'a>> {
-        match self.form {
-            Form::Packed(bytes) => pairs(bytes).nth(rank),
-            Form::Object(hash) => hash.nth(rank).filter(|field| !field.is_expired(self.now_ms)),
+        match self.repr {
+            Repr::Packed(bytes) => pairs(bytes).nth(rank),
+            Repr::Object(hash) => hash.nth(rank).filter(|field| !field.is_expired(self.now_ms)),
         }
     }
 
     /// Runs one HSCAN step: visits about `count` fields starting at `cursor`, or all fields if the hash is
     /// small. Returns the next cursor, or 0 when the scan is complete.
     pub fn scan(&self, cursor: u64, count: usize, mut visit: impl FnMut(Field<'a>)) -> u64 {
-        match self.form {
-            Form::Object(hash) if !hash.says_listpack() => hash.scan(cursor, count, |field| {
+        match self.repr {
+            Repr::Object(hash) if !hash.reports_listpack() => hash.scan(cursor, count, |field| {
                 if !field.is_expired(self.now_ms) {
                     visit(field);
                 }

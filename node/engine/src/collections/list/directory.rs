@@ -81,8 +81,8 @@ impl Directory {
 
     /// Given the position of a removed node, returns the position of the node that followed it, if any.
     pub fn at_or_after(&self, Position { chunk, node }: Position) -> Option<Position> {
-        let here = self.chunks.get(chunk)?;
-        if node < here.nodes.len() {
+        let current_chunk = self.chunks.get(chunk)?;
+        if node < current_chunk.nodes.len() {
             return Some(Position { chunk, node });
         }
         (chunk + 1 < self.chunks.len()).then_some(Position { chunk: chunk + 1, node: 0 })
@@ -106,15 +106,15 @@ impl Directory {
 
     /// Applies `change` to the node at `at` and updates the cached element counts.
     #[inline]
-    pub fn change<T>(&mut self, at: Position, change: impl FnOnce(&mut Node) -> T) -> T {
+    pub fn modify<T>(&mut self, at: Position, change: impl FnOnce(&mut Node) -> T) -> T {
         let chunk = &mut self.chunks[at.chunk];
         let node = &mut chunk.nodes[at.node];
         let before = node.count();
-        let answer = change(node);
+        let result = change(node);
         let after = node.count();
         chunk.elements = chunk.elements - before + after;
         self.elements = self.elements - before + after;
-        answer
+        result
     }
 
     /// Returns the position of the node that holds element `index`, and the element's index within that node.
@@ -161,7 +161,7 @@ impl Directory {
         if self.chunks.front().is_none_or(|chunk| chunk.nodes.len() >= CHUNK_NODES_MAX) {
             self.chunks.push_front(Chunk { nodes: VecDeque::new(), elements: 0 });
         }
-        self.count_in(0, &node);
+        self.add_to_counts(0, &node);
         self.chunks[0].nodes.push_front(node);
         Position { chunk: 0, node: 0 }
     }
@@ -172,7 +172,7 @@ impl Directory {
             self.chunks.push_back(Chunk { nodes: VecDeque::new(), elements: 0 });
         }
         let chunk = self.chunks.len() - 1;
-        self.count_in(chunk, &node);
+        self.add_to_counts(chunk, &node);
         self.chunks[chunk].nodes.push_back(node);
         Position { chunk, node: self.chunks[chunk].nodes.len() - 1 }
     }
@@ -183,15 +183,15 @@ impl Directory {
         index += 1;
         if self.chunks[chunk].nodes.len() >= CHUNK_NODES_MAX {
             // Split the full chunk. At least the nodes up to and including `at` stay in the first part.
-            let stay = index.max(CHUNK_NODES_MAX / 2);
-            let behind = self.chunks[chunk].take(stay, CHUNK_NODES_MAX);
-            self.chunks.insert(chunk + 1, behind);
-            if index == stay {
+            let split_at = index.max(CHUNK_NODES_MAX / 2);
+            let tail = self.chunks[chunk].take(split_at, CHUNK_NODES_MAX);
+            self.chunks.insert(chunk + 1, tail);
+            if index == split_at {
                 chunk += 1;
                 index = 0;
             }
         }
-        self.count_in(chunk, &node);
+        self.add_to_counts(chunk, &node);
         self.chunks[chunk].nodes.insert(index, node);
         Position { chunk, node: index }
     }
@@ -204,7 +204,7 @@ impl Directory {
         }
     }
 
-    fn count_in(&mut self, chunk: usize, node: &Node) {
+    fn add_to_counts(&mut self, chunk: usize, node: &Node) {
         self.chunks[chunk].elements += node.count();
         self.elements += node.count();
         self.nodes += 1;

@@ -12,10 +12,10 @@ impl List {
     /// Call [`prepare_to_grow`](Self::prepare_to_grow) first.
     pub fn insert(&mut self, slabs: &mut SlabAllocator, index: usize, side: End, value: &[u8]) {
         let (at, index) = self.nodes.find(index);
-        self.insert_beside(slabs, at, index, side, value);
+        self.insert_adjacent(slabs, at, index, side, value);
     }
 
-    fn insert_beside(
+    fn insert_adjacent(
         &mut self,
         slabs: &mut SlabAllocator,
         at: Position,
@@ -28,33 +28,33 @@ impl List {
         let to_the_right = side == End::Right;
         // The new element's index in the node.
         let index = index + usize::from(to_the_right);
-        if self.admits(node, value.len()) {
-            let place = node.place_of(index);
-            return self.nodes.change(at, |node| node.insert(slabs, place, &element));
+        if self.allows_insert(node, value.len()) {
+            let offset = node.offset_of_index(index);
+            return self.nodes.modify(at, |node| node.insert(slabs, offset, &element));
         }
         let at_edge = index == if to_the_right { node.count() } else { 0 };
         if at_edge {
             let neighbour = if to_the_right { self.nodes.after(at) } else { self.nodes.before(at) };
             if let Some(neighbour) = neighbour
-                && self.admits(self.nodes.node(neighbour), value.len())
+                && self.allows_insert(self.nodes.node(neighbour), value.len())
             {
-                let place = if to_the_right { 0 } else { self.nodes.node(neighbour).elements().len() };
-                return self.nodes.change(neighbour, |node| node.insert(slabs, place, &element));
+                let offset = if to_the_right { 0 } else { self.nodes.node(neighbour).elements().len() };
+                return self.nodes.modify(neighbour, |node| node.insert(slabs, offset, &element));
             }
         }
         // A plain node holds a single element, so it never needs to be split.
         if at_edge || node.is_plain() {
-            let new = self.node_with(slabs, value, &element);
+            let new = self.new_node(slabs, value, &element);
             if to_the_right {
                 self.nodes.insert_after(at, new);
             } else {
                 self.nodes.insert_before(at, new);
             }
         } else if self.fill.is_large(value.len()) {
-            let behind = self.nodes.change(at, |node| node.split_off(slabs, index));
-            let new = self.node_with(slabs, value, &element);
+            let tail = self.nodes.modify(at, |node| node.split_off(slabs, index));
+            let new = self.new_node(slabs, value, &element);
             let new_at = self.nodes.insert_after(at, new);
-            self.nodes.insert_after(new_at, behind);
+            self.nodes.insert_after(new_at, tail);
         } else {
             self.split_and_insert(slabs, at, index, to_the_right, &element);
         }
@@ -70,18 +70,18 @@ impl List {
         to_the_right: bool,
         element: &Encoded<'_>,
     ) {
-        let mut behind = self.nodes.change(at, |node| node.split_off(slabs, index));
+        let mut tail = self.nodes.modify(at, |node| node.split_off(slabs, index));
         if to_the_right {
-            behind.insert(slabs, 0, element);
-            self.nodes.insert_after(at, behind);
-            self.join_around(slabs, at);
+            tail.insert(slabs, 0, element);
+            self.nodes.insert_after(at, tail);
+            self.merge_around(slabs, at);
         } else {
-            self.nodes.change(at, |node| {
+            self.nodes.modify(at, |node| {
                 let end = node.elements().len();
                 node.insert(slabs, end, element);
             });
-            let at = self.nodes.insert_after(at, behind);
-            self.join_around(slabs, at);
+            let at = self.nodes.insert_after(at, tail);
+            self.merge_around(slabs, at);
         }
     }
 
@@ -94,25 +94,25 @@ impl List {
         let large = self.quicklist && self.fill.is_large(value.len());
         let plain = self.nodes.node(at).is_plain();
         match (plain, large) {
-            (false, false) => self.nodes.change(at, |node| {
-                let place = node.place_of(index);
-                node.replace(slabs, place, &element);
+            (false, false) => self.nodes.modify(at, |node| {
+                let offset = node.offset_of_index(index);
+                node.replace(slabs, offset, &element);
             }),
-            (true, true) => self.nodes.change(at, |node| {
+            (true, true) => self.nodes.modify(at, |node| {
                 node.replace(slabs, 0, &element);
                 node.set_plain_length(value.len());
             }),
             (true, false) => {
-                self.insert_beside(slabs, at, index, End::Right, value);
+                self.insert_adjacent(slabs, at, index, End::Right, value);
                 if let Some(node) = self.nodes.remove(at) {
                     node.free(slabs);
                 }
             }
-            (false, true) => self.replace_by_large(slabs, at, index, &element, value.len()),
+            (false, true) => self.replace_with_large(slabs, at, index, &element, value.len()),
         }
     }
 
-    fn replace_by_large(
+    fn replace_with_large(
         &mut self,
         slabs: &mut SlabAllocator,
         at: Position,
@@ -121,47 +121,48 @@ impl List {
         length: usize,
     ) {
         let count = self.nodes.node(at).count();
-        let behind =
-            (index + 1 < count).then(|| self.nodes.change(at, |node| node.split_off(slabs, index + 1)));
-        let new = super::node::Node::with(slabs, element, length, true);
+        let tail =
+            (index + 1 < count).then(|| self.nodes.modify(at, |node| node.split_off(slabs, index + 1)));
+        let new = super::node::Node::with_element(slabs, element, length, true);
         let new_at = self.nodes.insert_after(at, new);
-        if let Some(behind) = behind {
-            self.nodes.insert_after(new_at, behind);
+        if let Some(tail) = tail {
+            self.nodes.insert_after(new_at, tail);
         }
         if index == 0 {
             if let Some(node) = self.nodes.remove(at) {
                 node.free(slabs);
             }
         } else {
-            self.nodes.change(at, |node| node.remove(slabs, index, 1));
-            self.join_around(slabs, new_at);
+            self.nodes.modify(at, |node| node.remove(slabs, index, 1));
+            self.merge_around(slabs, new_at);
         }
     }
 
     /// Merges the nodes around `center` wherever the result stays within the node size limit: first the two
     /// preceding nodes, then the two following nodes, then `center` with each neighbour.
-    fn join_around(&mut self, slabs: &mut SlabAllocator, center: Position) {
+    fn merge_around(&mut self, slabs: &mut SlabAllocator, center: Position) {
         let mut center = center;
         if let Some(previous) = self.nodes.before(center)
             && let Some(first) = self.nodes.before(previous)
         {
-            center =
-                self.join(slabs, first).map_or(center, |joined| self.nodes.after(joined).unwrap_or(joined));
+            center = self
+                .merge_with_next(slabs, first)
+                .map_or(center, |merged| self.nodes.after(merged).unwrap_or(merged));
         }
         if let Some(next) = self.nodes.after(center) {
-            self.join(slabs, next);
+            self.merge_with_next(slabs, next);
         }
         if let Some(previous) = self.nodes.before(center)
-            && let Some(joined) = self.join(slabs, previous)
+            && let Some(merged) = self.merge_with_next(slabs, previous)
         {
-            center = joined;
+            center = merged;
         }
-        self.join(slabs, center);
+        self.merge_with_next(slabs, center);
     }
 
     /// Merges the node at `at` with the next node. Returns the position of the merged node, or `None` if they
     /// cannot be merged.
-    fn join(&mut self, slabs: &mut SlabAllocator, at: Position) -> Option<Position> {
+    fn merge_with_next(&mut self, slabs: &mut SlabAllocator, at: Position) -> Option<Position> {
         let next = self.nodes.after(at)?;
         let (one, other) = (self.nodes.node(at), self.nodes.node(next));
         let bytes = one.listpack_bytes() + other.listpack_bytes() - LISTPACK_OVERHEAD_BYTES;
@@ -169,7 +170,7 @@ impl List {
             return None;
         }
         let other = self.nodes.remove(next)?;
-        self.nodes.change(at, |node| node.append(slabs, other));
+        self.nodes.modify(at, |node| node.append(slabs, other));
         Some(at)
     }
 }

@@ -35,12 +35,12 @@ pub enum Element<'a> {
 }
 
 impl Element<'_> {
-    /// Calls `take` with the value as a byte string. An integer is formatted in decimal.
+    /// Calls `f` with the value as a byte string. An integer is formatted in decimal.
     #[inline]
-    pub fn with_bytes<T>(self, take: impl FnOnce(&[u8]) -> T) -> T {
+    pub fn with_bytes<T>(self, f: impl FnOnce(&[u8]) -> T) -> T {
         match self {
-            Self::Bytes(bytes) => take(bytes),
-            Self::Int(value) => take(itoa::Buffer::new().format(value).as_bytes()),
+            Self::Bytes(bytes) => f(bytes),
+            Self::Int(value) => f(itoa::Buffer::new().format(value).as_bytes()),
         }
     }
 
@@ -92,7 +92,7 @@ impl<'a> Encoded<'a> {
 
     /// Encodes an integer exactly as `new` would encode its canonical decimal string.
     #[inline]
-    pub fn of_integer(integer: i64) -> Encoded<'static> {
+    pub fn from_integer(integer: i64) -> Encoded<'static> {
         const DIGITS: &[u8; 10] = b"0123456789";
         let mut encoded = Encoded {
             head: [0; 9],
@@ -172,9 +172,9 @@ impl<'a> Encoded<'a> {
         self.listpack_bytes as usize
     }
 
-    /// Returns true if the encoded element `raw` (see `Located::raw`) has this value.
+    /// Returns true if the encoded element `raw` (see `DecodedElement::raw`) has this value.
     #[inline]
-    pub fn is(&self, raw: &[u8]) -> bool {
+    pub fn matches(&self, raw: &[u8]) -> bool {
         let [head, body, _] = self.pieces();
         raw.len() == self.size() && raw.starts_with(head) && &raw[head.len()..head.len() + body.len()] == body
     }
@@ -182,12 +182,12 @@ impl<'a> Encoded<'a> {
 
 /// A decoded element together with its encoded bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Located<'a> {
+pub struct DecodedElement<'a> {
     pub element: Element<'a>,
     pub raw: &'a [u8],
 }
 
-impl Located<'_> {
+impl DecodedElement<'_> {
     /// See [`Encoded::listpack_bytes`].
     pub fn listpack_bytes(&self) -> usize {
         match self.element {
@@ -243,25 +243,25 @@ pub fn last_size(bytes: &[u8]) -> usize {
 
 /// Decodes the first element of a non-empty sequence.
 #[inline]
-pub fn first(bytes: &[u8]) -> Located<'_> {
+pub fn first(bytes: &[u8]) -> DecodedElement<'_> {
     let (head, body) = head_and_body(bytes);
     let raw = &bytes[..head + body + tail_bytes(head + body)];
     let value = &bytes[head..head + body];
     let is_integer = (INTEGER..LONG_TEXT).contains(&bytes[0]);
     let element = if is_integer { Element::Int(read_integer(value)) } else { Element::Bytes(value) };
-    Located { element, raw }
+    DecodedElement { element, raw }
 }
 
 /// Decodes the last element of a non-empty sequence.
 #[inline]
-pub fn last(bytes: &[u8]) -> Located<'_> {
+pub fn last(bytes: &[u8]) -> DecodedElement<'_> {
     first(&bytes[bytes.len() - last_size(bytes)..])
 }
 
 /// Returns the byte offset of element `index` in a sequence of `count` elements, scanning from the nearer
 /// end. For `index == count`, returns the end offset.
 #[inline]
-pub fn place_of(bytes: &[u8], count: usize, index: usize) -> usize {
+pub fn offset_of_index(bytes: &[u8], count: usize, index: usize) -> usize {
     if index <= count / 2 {
         let mut at = 0;
         for _ in 0..index {
@@ -281,9 +281,9 @@ pub fn place_of(bytes: &[u8], count: usize, index: usize) -> usize {
 pub fn listpack_bytes(mut bytes: &[u8]) -> usize {
     let mut sum = 0;
     while !bytes.is_empty() {
-        let located = first(bytes);
-        sum += located.listpack_bytes();
-        bytes = &bytes[located.raw.len()..];
+        let decoded = first(bytes);
+        sum += decoded.listpack_bytes();
+        bytes = &bytes[decoded.raw.len()..];
     }
     sum
 }
@@ -359,15 +359,15 @@ mod tests {
     proptest! {
         #[test]
         fn encoded_elements_round_trip_from_both_ends(values in prop::collection::vec(values(), 1..5)) {
-            let forms: Vec<Vec<u8>> = values.iter().map(|value| encoded(value)).collect();
-            let all = forms.concat();
+            let encodings: Vec<Vec<u8>> = values.iter().map(|value| encoded(value)).collect();
+            let all = encodings.concat();
             for (index, value) in values.iter().enumerate() {
-                let at = forms[..index].concat().len();
-                let end = at + forms[index].len();
-                prop_assert_eq!(place_of(&all, values.len(), index), at);
+                let at = encodings[..index].concat().len();
+                let end = at + encodings[index].len();
+                prop_assert_eq!(offset_of_index(&all, values.len(), index), at);
                 prop_assert_eq!(first(&all[at..]).element.to_vec(), value.clone());
-                prop_assert_eq!(last(&all[..end]).raw, &forms[index][..]);
-                prop_assert!(Encoded::new(value).is(&forms[index]));
+                prop_assert_eq!(last(&all[..end]).raw, &encodings[index][..]);
+                prop_assert!(Encoded::new(value).matches(&encodings[index]));
                 prop_assert_eq!(first(&all[at..]).listpack_bytes(), Encoded::new(value).listpack_bytes());
             }
             let sum: usize = values.iter().map(|value| Encoded::new(value).listpack_bytes()).sum();
@@ -376,7 +376,7 @@ mod tests {
 
         #[test]
         fn encodings_are_equal_only_for_equal_values(one in values(), other in values()) {
-            prop_assert_eq!(Encoded::new(&one).is(&encoded(&other)), one == other);
+            prop_assert_eq!(Encoded::new(&one).matches(&encoded(&other)), one == other);
         }
     }
 

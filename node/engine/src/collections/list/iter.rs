@@ -14,29 +14,29 @@ pub struct Iter<'a> {
     nodes: Option<(&'a Directory, Position)>,
 }
 
-/// Iterates over an encoded sequence from byte offset `place`. Towards the right it starts with the element
-/// that begins at `place`, towards the left with the element that ends there.
-pub fn elements(bytes: &[u8], place: usize, towards: End) -> Iter<'_> {
-    let rest = if towards == End::Right { &bytes[place..] } else { &bytes[..place] };
+/// Iterates over an encoded sequence from byte offset `offset`. Towards the right it starts with the element
+/// that begins at `offset`, towards the left with the element that ends there.
+pub fn elements(bytes: &[u8], offset: usize, towards: End) -> Iter<'_> {
+    let rest = if towards == End::Right { &bytes[offset..] } else { &bytes[..offset] };
     Iter { rest, towards, nodes: None }
 }
 
 impl<'a> Iter<'a> {
     /// Creates an iterator over a list that starts with element `index`.
-    pub(super) fn of_list(nodes: &'a Directory, index: usize, towards: End) -> Self {
+    pub(super) fn from_list(nodes: &'a Directory, index: usize, towards: End) -> Self {
         if index >= nodes.element_count() {
             return Self { rest: &[], towards, nodes: None };
         }
         let (at, index) = nodes.find(index);
         let node = nodes.node(at);
-        let place = node.place_of(index + usize::from(towards == End::Left));
+        let offset = node.offset_of_index(index + usize::from(towards == End::Left));
         let next = neighbour(nodes, at, towards);
-        Self { nodes: next.map(|next| (nodes, next)), ..elements(node.elements(), place, towards) }
+        Self { nodes: next.map(|next| (nodes, next)), ..elements(node.elements(), offset, towards) }
     }
 
     /// Advances to the next node. Returns false if there is none.
     #[cold]
-    fn enter_next(&mut self) -> bool {
+    fn advance_node(&mut self) -> bool {
         let Some((nodes, at)) = self.nodes else { return false };
         self.rest = nodes.node(at).elements();
         self.nodes = neighbour(nodes, at, self.towards).map(|next| (nodes, next));
@@ -57,20 +57,20 @@ impl<'a> Iterator for Iter<'a> {
     #[inline]
     fn next(&mut self) -> Option<Element<'a>> {
         while self.rest.is_empty() {
-            if !self.enter_next() {
+            if !self.advance_node() {
                 return None;
             }
         }
         Some(match self.towards {
             End::Right => {
-                let located = first(self.rest);
-                self.rest = &self.rest[located.raw.len()..];
-                located.element
+                let decoded = first(self.rest);
+                self.rest = &self.rest[decoded.raw.len()..];
+                decoded.element
             }
             End::Left => {
-                let located = last(self.rest);
-                self.rest = &self.rest[..self.rest.len() - located.raw.len()];
-                located.element
+                let decoded = last(self.rest);
+                self.rest = &self.rest[..self.rest.len() - decoded.raw.len()];
+                decoded.element
             }
         })
     }

@@ -53,7 +53,7 @@ impl Fill {
 
     /// Returns true if a node can take another element of this length, by Redis's conservative estimate.
     #[inline]
-    pub fn admits(self, listpack_bytes: usize, count: usize, length: usize) -> bool {
+    pub fn allows_insert(self, listpack_bytes: usize, count: usize, length: usize) -> bool {
         !self.is_large(length) && !self.is_exceeded(listpack_bytes + length + ENTRY_OVERHEAD_BYTES, count + 1)
     }
 

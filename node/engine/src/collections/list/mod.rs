@@ -65,10 +65,10 @@ pub struct List {
 
 impl List {
     /// Creates a `listpack`-encoded list from `count` encoded elements.
-    pub fn of(slabs: &mut SlabAllocator, elements: &[u8], count: usize) -> Self {
+    pub fn from_encoded(slabs: &mut SlabAllocator, elements: &[u8], count: usize) -> Self {
         let mut list = Self { nodes: Directory::default(), fill: Fill::DEFAULT, quicklist: false };
         if count > 0 {
-            list.nodes.push_back(Node::of(slabs, elements, count));
+            list.nodes.push_back(Node::from_encoded(slabs, elements, count));
         }
         list
     }
@@ -78,17 +78,17 @@ impl List {
         Self { nodes: Directory::default(), fill, quicklist: true }
     }
 
-    /// Appends a node of `count` encoded elements to a quicklist. For a plain node, `alone` is the length of
+    /// Appends a node of `count` encoded elements to a quicklist. For a plain node, `plain_length` is the length of
     /// its only element.
     pub fn append_node(
         &mut self,
         slabs: &mut SlabAllocator,
         elements: &[u8],
         count: usize,
-        alone: Option<usize>,
+        plain_length: Option<usize>,
     ) {
-        let mut node = Node::of(slabs, elements, count);
-        if let Some(length) = alone {
+        let mut node = Node::from_encoded(slabs, elements, count);
+        if let Some(length) = plain_length {
             node.set_plain_length(length);
         }
         self.nodes.push_back(node);
@@ -157,7 +157,7 @@ impl List {
     }
 
     /// Converts the list back to `listpack` if it has shrunk to a single node of at most half the limit.
-    pub fn settle_after_shrinking(&mut self, fill: Fill) {
+    pub fn convert_after_shrinking(&mut self, fill: Fill) {
         if !self.quicklist || !self.is_one_node() {
             return;
         }
@@ -173,14 +173,14 @@ impl List {
         let element = Encoded::new(value);
         if let Some(at) = self.end(end) {
             let node = self.nodes.node(at);
-            if self.admits(node, value.len()) {
-                let place = if end == End::Left { 0 } else { node.elements().len() };
-                return self.nodes.change(at, |node| node.insert(slabs, place, &element));
+            if self.allows_insert(node, value.len()) {
+                let offset = if end == End::Left { 0 } else { node.elements().len() };
+                return self.nodes.modify(at, |node| node.insert(slabs, offset, &element));
             }
             // The end node is full, so release its spare capacity.
-            self.nodes.change(at, |node| node.shrink_to_fit(slabs));
+            self.nodes.modify(at, |node| node.shrink_to_fit(slabs));
         }
-        let node = self.node_with(slabs, value, &element);
+        let node = self.new_node(slabs, value, &element);
         match end {
             End::Left => self.nodes.push_front(node),
             End::Right => self.nodes.push_back(node),
@@ -196,7 +196,7 @@ impl List {
     /// Iterates from element `index` towards one end.
     #[inline]
     pub fn iter(&self, index: usize, towards: End) -> Iter<'_> {
-        Iter::of_list(&self.nodes, index, towards)
+        Iter::from_list(&self.nodes, index, towards)
     }
 
     /// Returns a deep copy.
@@ -216,11 +216,11 @@ impl List {
         if index >= self.len() {
             return None;
         }
-        let (mut at, within) = self.nodes.find(index);
-        let mut next = index - within;
+        let (mut at, index_in_node) = self.nodes.find(index);
+        let mut next = index - index_in_node;
         for _ in 0..NODES_PER_STEP {
-            next += self.nodes.change(at, |node| {
-                node.move_out(slabs);
+            next += self.nodes.modify(at, |node| {
+                node.relocate_block(slabs);
                 node.count()
             });
             at = self.nodes.after(at)?;
@@ -243,13 +243,14 @@ impl List {
 
     /// Returns true if `node` can take another element of this length.
     #[inline]
-    fn admits(&self, node: &Node, length: usize) -> bool {
-        !self.quicklist || (!node.is_plain() && self.fill.admits(node.listpack_bytes(), node.count(), length))
+    fn allows_insert(&self, node: &Node, length: usize) -> bool {
+        !self.quicklist
+            || (!node.is_plain() && self.fill.allows_insert(node.listpack_bytes(), node.count(), length))
     }
 
-    fn node_with(&self, slabs: &mut SlabAllocator, value: &[u8], element: &Encoded<'_>) -> Node {
+    fn new_node(&self, slabs: &mut SlabAllocator, value: &[u8], element: &Encoded<'_>) -> Node {
         let plain = self.quicklist && self.fill.is_large(value.len());
-        Node::with(slabs, element, value.len(), plain)
+        Node::with_element(slabs, element, value.len(), plain)
     }
 }
 

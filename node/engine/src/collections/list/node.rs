@@ -2,14 +2,14 @@
 
 use std::ptr::NonNull;
 
-use super::element::{Encoded, first, first_size, listpack_bytes, place_of};
+use super::element::{Encoded, first, first_size, listpack_bytes, offset_of_index};
 use super::limits::LISTPACK_OVERHEAD_BYTES;
 use crate::memory::SlabAllocator;
 
 /// The minimum block size of a node.
 const CAPACITY_MIN: usize = 64;
 /// A node up to this size doubles when it is reallocated. A larger node grows by a quarter.
-const DOUBLED_BYTES_MAX: usize = 4096;
+const DOUBLING_BYTES_MAX: usize = 4096;
 
 /// A sequence of encoded elements, non-empty except during construction. The node owns a slab block, and
 /// every method must be given the same allocator. Dropping a node without [`Node::free`] leaks the block.
@@ -41,7 +41,12 @@ impl Node {
     }
 
     /// Creates a node with one element. If `plain` is true, the node accepts no other elements.
-    pub fn with(slabs: &mut SlabAllocator, element: &Encoded<'_>, length: usize, plain: bool) -> Self {
+    pub fn with_element(
+        slabs: &mut SlabAllocator,
+        element: &Encoded<'_>,
+        length: usize,
+        plain: bool,
+    ) -> Self {
         let mut node = Self::new(slabs, element.size());
         node.insert(slabs, 0, element);
         if plain {
@@ -51,7 +56,7 @@ impl Node {
     }
 
     /// Creates a node from `count` encoded elements.
-    pub fn of(slabs: &mut SlabAllocator, elements: &[u8], count: usize) -> Self {
+    pub fn from_encoded(slabs: &mut SlabAllocator, elements: &[u8], count: usize) -> Self {
         let mut node = Self::new(slabs, elements.len());
         node.splice(slabs, 0, 0, &[elements]);
         node.count = to_u32(count);
@@ -102,23 +107,23 @@ impl Node {
     /// Returns the byte offset of element `index` in `elements()`. For `index == count()`, returns the end
     /// offset.
     #[inline]
-    pub fn place_of(&self, index: usize) -> usize {
-        place_of(self.elements(), self.count(), index)
+    pub fn offset_of_index(&self, index: usize) -> usize {
+        offset_of_index(self.elements(), self.count(), index)
     }
 
-    /// Inserts an element at byte offset `place`, which must be an element boundary.
+    /// Inserts an element at byte offset `offset`, which must be an element boundary.
     #[inline]
-    pub fn insert(&mut self, slabs: &mut SlabAllocator, place: usize, element: &Encoded<'_>) {
-        self.splice(slabs, place, 0, &element.pieces());
+    pub fn insert(&mut self, slabs: &mut SlabAllocator, offset: usize, element: &Encoded<'_>) {
+        self.splice(slabs, offset, 0, &element.pieces());
         self.count += 1;
         self.listpack += element.listpack_bytes() as u32;
     }
 
-    /// Replaces the element at byte offset `place`.
-    pub fn replace(&mut self, slabs: &mut SlabAllocator, place: usize, element: &Encoded<'_>) {
-        let old = first(&self.elements()[place..]);
+    /// Replaces the element at byte offset `offset`.
+    pub fn replace(&mut self, slabs: &mut SlabAllocator, offset: usize, element: &Encoded<'_>) {
+        let old = first(&self.elements()[offset..]);
         let (old_size, old_listpack) = (old.raw.len(), old.listpack_bytes());
-        self.splice(slabs, place, old_size, &element.pieces());
+        self.splice(slabs, offset, old_size, &element.pieces());
         if !self.is_plain() {
             self.listpack = self.listpack + element.listpack_bytes() as u32 - old_listpack as u32;
         }
@@ -131,11 +136,11 @@ impl Node {
 
     /// Removes `count` elements starting at `index`. Returns the number of remaining elements.
     pub fn remove(&mut self, slabs: &mut SlabAllocator, index: usize, count: usize) -> usize {
-        let from = self.place_of(index);
+        let from = self.offset_of_index(index);
         let to = if count == 1 {
             from + first_size(&self.elements()[from..])
         } else {
-            self.place_of(index + count)
+            self.offset_of_index(index + count)
         };
         if !self.is_plain() {
             self.listpack -= to_u32(listpack_bytes(&self.elements()[from..to]));
@@ -159,7 +164,7 @@ impl Node {
         while read < bytes {
             let raw = &self.elements()[read..];
             let size = first_size(raw);
-            if removed < limit && value.is(&raw[..size]) {
+            if removed < limit && value.matches(&raw[..size]) {
                 if skip == 0 {
                     removed += 1;
                     read += size;
@@ -184,20 +189,20 @@ impl Node {
         let mut rest = self.elements();
         let mut equal = 0;
         while !rest.is_empty() {
-            let (raw, behind) = rest.split_at(first_size(rest));
-            equal += usize::from(value.is(raw));
-            rest = behind;
+            let (raw, tail) = rest.split_at(first_size(rest));
+            equal += usize::from(value.matches(raw));
+            rest = tail;
         }
         equal
     }
 
     /// Moves the elements from `index` onwards into a new node and returns it.
     pub fn split_off(&mut self, slabs: &mut SlabAllocator, index: usize) -> Node {
-        let place = self.place_of(index);
-        let moved = &self.elements()[place..];
+        let offset = self.offset_of_index(index);
+        let moved = &self.elements()[offset..];
         let moved_bytes = moved.len();
-        let other = Node::of(slabs, moved, self.count() - index);
-        self.splice(slabs, place, moved_bytes, &[]);
+        let other = Node::from_encoded(slabs, moved, self.count() - index);
+        self.splice(slabs, offset, moved_bytes, &[]);
         self.count -= other.count;
         self.listpack -= other.listpack;
         other
@@ -215,7 +220,7 @@ impl Node {
     pub fn shrink_to_fit(&mut self, slabs: &mut SlabAllocator) {
         let bytes = self.elements().len();
         if SlabAllocator::usable_bytes(bytes.max(CAPACITY_MIN)) < self.capacity as usize {
-            self.relocate(slabs, bytes, 0, 0, 0, false);
+            self.reallocate(slabs, bytes, 0, 0, 0, false);
         }
     }
 
@@ -227,7 +232,7 @@ impl Node {
     }
 
     /// Moves the block if its slab is being drained.
-    pub fn move_out(&mut self, slabs: &mut SlabAllocator) {
+    pub fn relocate_block(&mut self, slabs: &mut SlabAllocator) {
         let mut moved = self.block;
         // SAFETY: the block is a live allocation of `slabs`, and `self.block` is the only pointer to it. That
         // pointer is updated below.
@@ -254,15 +259,15 @@ impl Node {
         }
     }
 
-    /// Replaces the `remove` bytes at offset `place` with the concatenated pieces of `insert`.
+    /// Replaces the `remove` bytes at offset `offset` with the concatenated pieces of `insert`.
     #[inline]
-    fn splice(&mut self, slabs: &mut SlabAllocator, place: usize, remove: usize, insert: &[&[u8]]) {
+    fn splice(&mut self, slabs: &mut SlabAllocator, offset: usize, remove: usize, insert: &[&[u8]]) {
         let inserted = insert.iter().map(|piece| piece.len()).sum();
-        self.make_gap(slabs, place, remove, inserted);
-        // SAFETY: `make_gap` has opened a gap at `place` that fits all pieces exactly. The pieces cannot
+        self.make_gap(slabs, offset, remove, inserted);
+        // SAFETY: `make_gap` has opened a gap at `offset` that fits all pieces exactly. The pieces cannot
         // overlap the block, because `self` is borrowed mutably.
         unsafe {
-            let mut to = self.block.as_ptr().add(self.start as usize + place);
+            let mut to = self.block.as_ptr().add(self.start as usize + offset);
             for piece in insert {
                 to.copy_from_nonoverlapping(piece.as_ptr(), piece.len());
                 to = to.add(piece.len());
@@ -270,57 +275,57 @@ impl Node {
         }
     }
 
-    /// Replaces the `remove` bytes at offset `place` with a gap of `insert` bytes, which the caller must
+    /// Replaces the `remove` bytes at offset `offset` with a gap of `insert` bytes, which the caller must
     /// fill.
     #[inline]
-    fn make_gap(&mut self, slabs: &mut SlabAllocator, place: usize, remove: usize, insert: usize) {
+    fn make_gap(&mut self, slabs: &mut SlabAllocator, offset: usize, remove: usize, insert: usize) {
         let bytes = self.elements().len();
-        let after = bytes - place - remove;
+        let after = bytes - offset - remove;
         let (start, end, capacity) = (self.start as usize, self.end as usize, self.capacity as usize);
         let length = bytes - remove + insert;
         // Move the shorter side if the block has space for that.
-        let moves_front = place < after;
+        let moves_front = offset < after;
         let front_fits = insert <= remove + start;
         let back_fits = end + insert <= capacity + remove;
         if insert == 0 && length < capacity / 2 && capacity > CAPACITY_MIN {
-            self.relocate(slabs, length, place, remove, insert, false);
+            self.reallocate(slabs, length, offset, remove, insert, false);
         } else if front_fits && (moves_front || !back_fits) {
             let new_start = start + remove - insert;
-            // SAFETY: the source is the first `place` bytes of the elements. `front_fits` guarantees
+            // SAFETY: the source is the first `offset` bytes of the elements. `front_fits` guarantees
             // `new_start >= 0`, and the destination ends before the back part, so it is inside the block.
             // `copy_from` allows overlap.
-            unsafe { self.block.add(new_start).copy_from(self.block.add(start), place) };
+            unsafe { self.block.add(new_start).copy_from(self.block.add(start), offset) };
             self.start = to_u32(new_start);
         } else if back_fits {
-            let new_end = start + place + insert + after;
+            let new_end = start + offset + insert + after;
             // SAFETY: the source is the last `after` bytes of the elements. `back_fits` guarantees
             // `new_end <= capacity`, so the destination is inside the block. `copy_from` allows overlap.
             unsafe {
-                let back = self.block.add(start + place + remove);
-                self.block.add(start + place + insert).copy_from(back, after);
+                let back = self.block.add(start + offset + remove);
+                self.block.add(start + offset + insert).copy_from(back, after);
             }
             self.end = to_u32(new_end);
         } else {
-            let grown = if length <= DOUBLED_BYTES_MAX { 2 * length } else { length + length / 4 };
+            let grown = if length <= DOUBLING_BYTES_MAX { 2 * length } else { length + length / 4 };
             // Put the spare capacity at the nearer end, where more pushes are likely to follow.
-            self.relocate(slabs, grown, place, remove, insert, moves_front);
+            self.reallocate(slabs, grown, offset, remove, insert, moves_front);
         }
     }
 
     /// Like `make_gap`, but moves the elements to a new block of at least `capacity` bytes. All spare
     /// capacity goes either before or after the elements.
     #[cold]
-    fn relocate(
+    fn reallocate(
         &mut self,
         slabs: &mut SlabAllocator,
         capacity: usize,
-        place: usize,
+        offset: usize,
         remove: usize,
         insert: usize,
         slack_in_front: bool,
     ) {
         let bytes = self.elements().len();
-        let after = bytes - place - remove;
+        let after = bytes - offset - remove;
         let length = bytes - remove + insert;
         let capacity = SlabAllocator::usable_bytes(capacity.max(CAPACITY_MIN));
         let block = slabs.allocate(capacity);
@@ -331,8 +336,8 @@ impl Node {
         // `self.block` is overwritten right afterwards.
         unsafe {
             let to = block.add(start).as_ptr();
-            to.copy_from_nonoverlapping(old.as_ptr(), place);
-            to.add(place + insert).copy_from_nonoverlapping(old.as_ptr().add(place + remove), after);
+            to.copy_from_nonoverlapping(old.as_ptr(), offset);
+            to.add(offset + insert).copy_from_nonoverlapping(old.as_ptr().add(offset + remove), after);
             slabs.free(self.block, self.capacity as usize);
         }
         self.block = block;
@@ -355,9 +360,9 @@ mod tests {
         let mut rest = node.elements();
         let mut texts = Vec::new();
         while !rest.is_empty() {
-            let located = first(rest);
-            texts.push(String::from_utf8(located.element.to_vec()).unwrap());
-            rest = &rest[located.raw.len()..];
+            let decoded = first(rest);
+            texts.push(String::from_utf8(decoded.element.to_vec()).unwrap());
+            rest = &rest[decoded.raw.len()..];
         }
         texts
     }
@@ -366,25 +371,25 @@ mod tests {
     fn node_grows_and_shrinks_at_both_ends_and_in_the_middle() {
         let mut slabs = SlabAllocator::new();
         let mut node = Node::new(&mut slabs, 0);
-        let mut twin: Vec<String> = Vec::new();
+        let mut model: Vec<String> = Vec::new();
         for number in 0..3_000usize {
             let value = format!("value{number}");
             let index = match number % 3 {
                 0 => 0,
-                1 => twin.len(),
-                _ => number * 7 % (twin.len() + 1),
+                1 => model.len(),
+                _ => number * 7 % (model.len() + 1),
             };
-            node.insert(&mut slabs, node.place_of(index), &Encoded::new(value.as_bytes()));
-            twin.insert(index, value);
+            node.insert(&mut slabs, node.offset_of_index(index), &Encoded::new(value.as_bytes()));
+            model.insert(index, value);
         }
-        assert_eq!(texts(&node), twin);
+        assert_eq!(texts(&node), model);
         assert_eq!(node.listpack_bytes(), listpack_bytes(node.elements()) + 7);
-        while twin.len() > 1 {
-            let index = twin.len() * 5 % 7 * (twin.len() - 1) / 6;
-            let count = (twin.len() - index).min(3);
-            twin.drain(index..index + count);
-            assert_eq!(node.remove(&mut slabs, index, count), twin.len());
-            assert_eq!(texts(&node), twin);
+        while model.len() > 1 {
+            let index = model.len() * 5 % 7 * (model.len() - 1) / 6;
+            let count = (model.len() - index).min(3);
+            model.drain(index..index + count);
+            assert_eq!(node.remove(&mut slabs, index, count), model.len());
+            assert_eq!(texts(&node), model);
             assert!(node.memory_bytes() <= 2 * node.elements().len() + 2 * CAPACITY_MIN);
         }
         node.free(&mut slabs);
@@ -396,7 +401,7 @@ mod tests {
         let mut slabs = SlabAllocator::new();
         let mut node = Node::new(&mut slabs, 0);
         for value in ["a", "12", "a", "b", "12", "a"] {
-            node.insert(&mut slabs, node.place_of(node.count()), &Encoded::new(value.as_bytes()));
+            node.insert(&mut slabs, node.offset_of_index(node.count()), &Encoded::new(value.as_bytes()));
         }
         assert_eq!(node.count_equal(&Encoded::new(b"a")), 3);
         node.remove_equal(&mut slabs, &Encoded::new(b"a"), 1, 2);

@@ -1,7 +1,7 @@
 //! Small lists, stored inline in their keyspace entry: a 2-byte element count followed by the encoded
 //! elements.
 
-use super::element::{Element, Encoded, first_size, listpack_bytes, place_of};
+use super::element::{Element, Encoded, first_size, listpack_bytes, offset_of_index};
 use super::limits::{Fill, LISTPACK_OVERHEAD_BYTES};
 use super::{End, Iter, elements};
 
@@ -45,8 +45,8 @@ impl<'a> PackedList<'a> {
 
     /// Returns the offset of element `index` in `bytes()`. For `index == len()`, returns the end offset.
     #[inline]
-    pub fn place_of(self, index: usize) -> usize {
-        Self::COUNT_BYTES + place_of(self.elements(), self.len(), index)
+    pub fn offset_of_index(self, index: usize) -> usize {
+        Self::COUNT_BYTES + offset_of_index(self.elements(), self.len(), index)
     }
 
     /// Iterates from element `index` towards one end. The iterator is empty if `index` is out of range.
@@ -55,8 +55,8 @@ impl<'a> PackedList<'a> {
         if index >= self.len() {
             return elements(&[], 0, towards);
         }
-        let place = place_of(self.elements(), self.len(), index + usize::from(towards == End::Left));
-        elements(self.elements(), place, towards)
+        let offset = offset_of_index(self.elements(), self.len(), index + usize::from(towards == End::Left));
+        elements(self.elements(), offset, towards)
     }
 
     /// Returns the element at `index`.
@@ -69,41 +69,41 @@ impl<'a> PackedList<'a> {
     pub fn would_exceed(self, fill: Fill, bytes: usize, count: usize) -> bool {
         // A listpack entry is at most 10/7 the size of our encoding, so the exact size is only needed near
         // the limit.
-        let roughly = self.0.len() + self.0.len() / 2 + LISTPACK_OVERHEAD_BYTES;
-        if !fill.is_exceeded(roughly + bytes, self.len() + count) {
+        let upper_bound = self.0.len() + self.0.len() / 2 + LISTPACK_OVERHEAD_BYTES;
+        if !fill.is_exceeded(upper_bound + bytes, self.len() + count) {
             return false;
         }
-        let exactly = listpack_bytes(self.elements()) + LISTPACK_OVERHEAD_BYTES;
-        fill.is_exceeded(exactly + bytes, self.len() + count)
+        let exact_bytes = listpack_bytes(self.elements()) + LISTPACK_OVERHEAD_BYTES;
+        fill.is_exceeded(exact_bytes + bytes, self.len() + count)
     }
 
     /// Returns the encoded elements without the `limit` matches of `value` that are nearest to the end
     /// `from`, and the number of matches removed.
     pub fn without(self, value: &Encoded<'_>, from: End, limit: usize) -> (Vec<u8>, usize) {
-        let equal = self.raw_elements().filter(|raw| value.is(raw)).count();
-        let left_out = equal.min(limit);
-        let mut skip = if from == End::Left { 0 } else { equal - left_out };
+        let equal = self.raw_elements().filter(|raw| value.matches(raw)).count();
+        let to_remove = equal.min(limit);
+        let mut skip = if from == End::Left { 0 } else { equal - to_remove };
         let mut removed = 0;
-        let mut kept = Vec::with_capacity(self.0.len());
+        let mut remaining = Vec::with_capacity(self.0.len());
         for raw in self.raw_elements() {
-            if removed < left_out && value.is(raw) {
+            if removed < to_remove && value.matches(raw) {
                 if skip == 0 {
                     removed += 1;
                     continue;
                 }
                 skip -= 1;
             }
-            kept.extend_from_slice(raw);
+            remaining.extend_from_slice(raw);
         }
-        (kept, removed)
+        (remaining, removed)
     }
 
     fn raw_elements(self) -> impl Iterator<Item = &'a [u8]> {
         let mut rest = self.elements();
         std::iter::from_fn(move || {
             let size = (!rest.is_empty()).then(|| first_size(rest))?;
-            let (raw, behind) = rest.split_at(size);
-            rest = behind;
+            let (raw, tail) = rest.split_at(size);
+            rest = tail;
             Some(raw)
         })
     }
@@ -126,9 +126,9 @@ mod tests {
         let bytes = packed(&["a", "10", "a", "b", "a"]);
         let list = PackedList::new(&bytes);
         let without = |from, limit| {
-            let (kept, removed) = list.without(&Encoded::new(b"a"), from, limit);
-            let texts =
-                elements(&kept, 0, End::Right).map(|element| String::from_utf8(element.to_vec()).unwrap());
+            let (remaining, removed) = list.without(&Encoded::new(b"a"), from, limit);
+            let texts = elements(&remaining, 0, End::Right)
+                .map(|element| String::from_utf8(element.to_vec()).unwrap());
             (texts.collect::<Vec<_>>().join(" "), removed)
         };
         assert_eq!(without(End::Left, 2), ("10 b a".to_owned(), 2));

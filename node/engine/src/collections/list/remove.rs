@@ -20,20 +20,20 @@ impl List {
                 self.remove_in_node(slabs, first, first_index, count);
             } else {
                 // Work from back to front, so that earlier positions stay valid.
-                let behind = (end < self.len()).then(|| self.nodes.find(end));
-                if let Some((last, last_index)) = behind
+                let range_end = (end < self.len()).then(|| self.nodes.find(end));
+                if let Some((last, last_index)) = range_end
                     && last_index > 0
                 {
-                    self.nodes.change(last, |node| node.remove(slabs, 0, last_index));
+                    self.nodes.modify(last, |node| node.remove(slabs, 0, last_index));
                 }
                 let from = if first_index == 0 {
                     Some(first)
                 } else {
-                    self.nodes.change(first, |node| node.remove(slabs, first_index, in_first));
+                    self.nodes.modify(first, |node| node.remove(slabs, first_index, in_first));
                     self.nodes.after(first)
                 };
                 if let Some(from) = from {
-                    taken = self.nodes.take_between(from, behind.map(|(last, _)| last));
+                    taken = self.nodes.take_between(from, range_end.map(|(last, _)| last));
                 }
             }
         }
@@ -42,7 +42,7 @@ impl List {
 
     fn remove_in_node(&mut self, slabs: &mut SlabAllocator, at: Position, index: usize, count: usize) {
         if count < self.nodes.node(at).count() {
-            self.nodes.change(at, |node| node.remove(slabs, index, count));
+            self.nodes.modify(at, |node| node.remove(slabs, index, count));
         } else if let Some(node) = self.nodes.remove(at) {
             node.free(slabs);
         }
@@ -58,21 +58,21 @@ impl List {
         limit: usize,
     ) -> usize {
         let value = Encoded::new(value);
-        let mut left = limit;
+        let mut remaining = limit;
         let mut next = self.end(from);
         while let Some(at) = next
-            && left > 0
+            && remaining > 0
         {
             let equal = self.nodes.node(at).count_equal(&value);
-            let removed = equal.min(left);
+            let removed = equal.min(remaining);
             let skip = if from == End::Left { 0 } else { equal - removed };
-            left -= removed;
+            remaining -= removed;
             next = match from {
                 End::Left => self.nodes.after(at),
                 End::Right => self.nodes.before(at),
             };
             if removed > 0 {
-                self.nodes.change(at, |node| node.remove_equal(slabs, &value, skip, removed));
+                self.nodes.modify(at, |node| node.remove_equal(slabs, &value, skip, removed));
             }
             if self.nodes.node(at).count() == 0
                 && let Some(node) = self.nodes.remove(at)
@@ -83,6 +83,6 @@ impl List {
                 }
             }
         }
-        limit - left
+        limit - remaining
     }
 }

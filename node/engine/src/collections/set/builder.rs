@@ -2,17 +2,17 @@
 
 use super::{Member, PackedSet, SetEncoding, SetLimits, SetObject, SetView, intset};
 use crate::collections::{Object, PACKED_BYTES_MAX};
-use crate::keyspace::{KeyHasher, NewValue, PackedForm, ValueType};
+use crate::keyspace::{KeyHasher, NewValue, PackedCollection, ValueType};
 use crate::memory::SlabAllocator;
 
 /// A set under construction. A large set leaks its members unless it is stored or explicitly freed.
 pub struct SetBuilder<'h> {
-    form: Form,
+    repr: Repr,
     hasher: &'h KeyHasher,
     limits: SetLimits,
 }
 
-enum Form {
+enum Repr {
     Packed(PackedSet),
     Object(SetObject),
 }
@@ -26,27 +26,27 @@ pub enum BuiltSet {
 impl<'h> SetBuilder<'h> {
     /// Creates an empty builder.
     pub fn new(encoding: SetEncoding, hasher: &'h KeyHasher, limits: SetLimits) -> Self {
-        Self { form: Form::Packed(PackedSet::new(encoding)), hasher, limits }
+        Self { repr: Repr::Packed(PackedSet::new(encoding)), hasher, limits }
     }
 
     /// Changes the initial encoding. The builder must still be empty.
-    pub fn start_as(&mut self, encoding: SetEncoding) {
-        self.form = Form::Packed(PackedSet::new(encoding));
+    pub fn set_initial_encoding(&mut self, encoding: SetEncoding) {
+        self.repr = Repr::Packed(PackedSet::new(encoding));
     }
 
     /// Adds a member. Returns false if it was already present.
     pub fn add(&mut self, slabs: &mut SlabAllocator, member: Member<'_>) -> bool {
         let mut digits = itoa::Buffer::new();
         let text = member.text(&mut digits);
-        match &mut self.form {
-            Form::Packed(set) => {
+        match &mut self.repr {
+            Repr::Packed(set) => {
                 let new = set.add(text, &self.limits);
                 if set.bytes().len() > PACKED_BYTES_MAX {
-                    self.form = Form::Object(set.to_set_object(slabs, self.hasher));
+                    self.repr = Repr::Object(set.to_set_object(slabs, self.hasher));
                 }
                 new
             }
-            Form::Object(set) => set.add(slabs, text, &self.limits),
+            Repr::Object(set) => set.add(slabs, text, &self.limits),
         }
     }
 
@@ -54,16 +54,16 @@ impl<'h> SetBuilder<'h> {
     pub fn remove(&mut self, slabs: &mut SlabAllocator, member: Member<'_>) -> bool {
         let mut digits = itoa::Buffer::new();
         let text = member.text(&mut digits);
-        match &mut self.form {
-            Form::Packed(set) => set.remove(text),
-            Form::Object(set) => set.remove(slabs, text),
+        match &mut self.repr {
+            Repr::Packed(set) => set.remove(text),
+            Repr::Object(set) => set.remove(slabs, text),
         }
     }
 
     pub fn len(&self) -> usize {
-        match &self.form {
-            Form::Packed(set) => set.view().len(),
-            Form::Object(set) => set.len(),
+        match &self.repr {
+            Repr::Packed(set) => set.view().len(),
+            Repr::Object(set) => set.len(),
         }
     }
 
@@ -73,11 +73,11 @@ impl<'h> SetBuilder<'h> {
 
     /// Converts the set to an intset if all members are integers and their number is within
     /// `set-max-intset-entries`.
-    pub fn turn_into_integers(&mut self, slabs: &mut SlabAllocator) {
-        let view = match &self.form {
-            Form::Packed(set) if set.encoding() == SetEncoding::IntSet => return,
-            Form::Packed(set) => set.view(),
-            Form::Object(set) => SetView::Object(set),
+    pub fn try_convert_to_intset(&mut self, slabs: &mut SlabAllocator) {
+        let view = match &self.repr {
+            Repr::Packed(set) if set.encoding() == SetEncoding::IntSet => return,
+            Repr::Packed(set) => set.view(),
+            Repr::Object(set) => SetView::Object(set),
         };
         if view.len() > self.limits.intset_entries {
             return;
@@ -87,22 +87,22 @@ impl<'h> SetBuilder<'h> {
             let Some(value) = member.integer() else { return };
             intset::insert(&mut bytes, value);
         }
-        match &mut self.form {
-            Form::Object(set) if bytes.len() > PACKED_BYTES_MAX => set.set_encoding(SetEncoding::IntSet),
-            form => {
-                if let Form::Object(set) = form {
+        match &mut self.repr {
+            Repr::Object(set) if bytes.len() > PACKED_BYTES_MAX => set.set_encoding(SetEncoding::IntSet),
+            repr => {
+                if let Repr::Object(set) = repr {
                     set.free_step(slabs, usize::MAX);
                 }
-                *form = Form::Packed(PackedSet::unpack(&bytes, false));
+                *repr = Repr::Packed(PackedSet::unpack(&bytes, false));
             }
         }
     }
 
     /// Returns the finished set.
     pub fn build(self) -> BuiltSet {
-        match self.form {
-            Form::Packed(set) => BuiltSet::Packed(set),
-            Form::Object(set) => BuiltSet::Object(set),
+        match self.repr {
+            Repr::Packed(set) => BuiltSet::Packed(set),
+            Repr::Object(set) => BuiltSet::Object(set),
         }
     }
 }

@@ -30,7 +30,7 @@ impl SetEncoding {
     }
 
     /// Returns the encoding for a new set that is about to receive `count` members, starting with `first`.
-    pub fn of_new(first: &[u8], count: usize, limits: &SetLimits) -> Self {
+    pub fn for_new_set(first: &[u8], count: usize, limits: &SetLimits) -> Self {
         if parse_i64(first).is_some() && count <= limits.intset_entries {
             Self::IntSet
         } else if count <= limits.listpack_entries {
@@ -42,7 +42,7 @@ impl SetEncoding {
 
     /// Returns the encoding for an existing set that is about to receive `count` members, some of which may
     /// be duplicates.
-    pub fn expecting(self, count: usize, limits: &SetLimits) -> Self {
+    pub fn for_size_hint(self, count: usize, limits: &SetLimits) -> Self {
         match self {
             Self::IntSet if count > limits.intset_entries => Self::HashTable,
             Self::ListPack if count > limits.listpack_entries => Self::HashTable,
@@ -50,13 +50,13 @@ impl SetEncoding {
         }
     }
 
-    /// Returns the encoding after adding `member` to a set of `count` members. `widest` returns the decimal
+    /// Returns the encoding after adding `member` to a set of `count` members. `max_digits` returns the decimal
     /// length of the longest integer in the set.
-    pub fn with(
+    pub fn after_adding(
         self,
         member: &[u8],
         count: usize,
-        widest: impl FnOnce() -> usize,
+        max_digits: impl FnOnce() -> usize,
         limits: &SetLimits,
     ) -> Self {
         let fits = count < limits.listpack_entries && member.len() <= limits.listpack_value_bytes;
@@ -65,7 +65,7 @@ impl SetEncoding {
                 // Valkey caps an intset at 2^30 entries, regardless of the setting.
                 if count < limits.intset_entries.min(1 << 30) { Self::IntSet } else { Self::HashTable }
             }
-            Self::IntSet if fits && widest() <= limits.listpack_value_bytes => Self::ListPack,
+            Self::IntSet if fits && max_digits() <= limits.listpack_value_bytes => Self::ListPack,
             Self::ListPack if fits => Self::ListPack,
             _ => Self::HashTable,
         }

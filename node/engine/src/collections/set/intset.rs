@@ -118,20 +118,20 @@ mod tests {
             )
         ) {
             let mut set = EMPTY.to_vec();
-            let mut twin = BTreeSet::new();
+            let mut model = BTreeSet::new();
             let mut widest = 2;
             for (value, adds) in operations {
                 if adds {
                     widest = widest.max(width_of(value));
-                    prop_assert_eq!(insert(&mut set, value), twin.insert(value));
+                    prop_assert_eq!(insert(&mut set, value), model.insert(value));
                 } else {
-                    prop_assert_eq!(contains(&set, value), twin.contains(&value));
-                    prop_assert_eq!(remove(&mut set, value), twin.remove(&value));
+                    prop_assert_eq!(contains(&set, value), model.contains(&value));
+                    prop_assert_eq!(remove(&mut set, value), model.remove(&value));
                 }
-                prop_assert_eq!(len(&set), twin.len());
+                prop_assert_eq!(len(&set), model.len());
                 prop_assert_eq!(usize::from(set[0]), widest);
             }
-            prop_assert!(iter(&set).eq(twin));
+            prop_assert!(iter(&set).eq(model));
         }
     }
 }

@@ -12,5 +12,5 @@ pub use builder::{BuiltSet, SetBuilder};
 pub use encoding::{SetEncoding, SetLimits};
 pub use member::MemberRecord;
 pub use object::SetObject;
-pub use packed_set::{MEMBERS, PackedSet, packed_encoding};
+pub use packed_set::{PackedSet, STRINGS_TAG, packed_encoding};
 pub use view::{Member, Members, SetView, encoding_of};

@@ -44,8 +44,8 @@ impl SetObject {
     }
 
     /// See [`Object::relocate`](crate::collections::Object::relocate).
-    pub fn relocate(&mut self, slabs: &mut SlabAllocator, place: u64) -> Option<u64> {
-        self.members.relocate(slabs, place, |_| ())
+    pub fn relocate(&mut self, slabs: &mut SlabAllocator, cursor: u64) -> Option<u64> {
+        self.members.relocate(slabs, cursor, |_| ())
     }
 
     /// Returns true if the set contains `member`.
@@ -90,10 +90,10 @@ impl SetObject {
     pub fn add(&mut self, slabs: &mut SlabAllocator, member: &[u8], limits: &SetLimits) -> bool {
         let new = self.members.insert_if_missing(slabs, member);
         if new && self.encoding != SetEncoding::HashTable {
-            let others = self.len() - 1;
-            let widest =
+            let old_len = self.len() - 1;
+            let max_digits =
                 || self.members.iter().filter(|other| *other != member).map(<[u8]>::len).max().unwrap_or(0);
-            self.encoding = self.encoding.with(member, others, widest, limits);
+            self.encoding = self.encoding.after_adding(member, old_len, max_digits, limits);
         }
         new
     }

@@ -5,12 +5,12 @@
 
 use super::{Member, SetEncoding, SetLimits, SetObject, SetView, intset};
 use crate::collections::{Object, packed};
-use crate::keyspace::{KeyHasher, PackedForm, ValueType};
+use crate::keyspace::{KeyHasher, PackedCollection, ValueType};
 use crate::memory::SlabAllocator;
 use crate::resp::parse_i64;
 
 /// The first byte of a packed set of arbitrary strings.
-pub const MEMBERS: u8 = 0;
+pub const STRINGS_TAG: u8 = 0;
 
 /// A packed set in an owned buffer.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,12 +24,12 @@ pub struct PackedSet {
 pub fn packed_encoding(bytes: &[u8], hashtable: bool) -> SetEncoding {
     match (hashtable, bytes.first()) {
         (true, _) => SetEncoding::HashTable,
-        (false, Some(&MEMBERS)) => SetEncoding::ListPack,
+        (false, Some(&STRINGS_TAG)) => SetEncoding::ListPack,
         (false, _) => SetEncoding::IntSet,
     }
 }
 
-impl PackedForm for PackedSet {
+impl PackedCollection for PackedSet {
     const VALUE_TYPE: ValueType = ValueType::Set;
 
     fn unpack(bytes: &[u8], flag: bool) -> Self {
@@ -56,7 +56,7 @@ impl PackedForm for PackedSet {
 impl PackedSet {
     /// Creates an empty set.
     pub fn new(encoding: SetEncoding) -> Self {
-        let bytes = if encoding == SetEncoding::IntSet { intset::EMPTY.to_vec() } else { vec![MEMBERS] };
+        let bytes = if encoding == SetEncoding::IntSet { intset::EMPTY.to_vec() } else { vec![STRINGS_TAG] };
         Self { bytes, hashtable: encoding == SetEncoding::HashTable }
     }
 
@@ -68,8 +68,8 @@ impl PackedSet {
     /// Sets the encoding that OBJECT ENCODING reports, converting an intset to strings if needed. Cannot
     /// convert strings to an intset.
     pub fn set_encoding(&mut self, encoding: SetEncoding) {
-        if self.holds_integers() && encoding != SetEncoding::IntSet {
-            let mut bytes = vec![MEMBERS];
+        if self.is_intset() && encoding != SetEncoding::IntSet {
+            let mut bytes = vec![STRINGS_TAG];
             let mut digits = itoa::Buffer::new();
             self.view().members().for_each(|member| packed::push(&mut bytes, member.text(&mut digits)));
             self.bytes = bytes;
@@ -79,7 +79,7 @@ impl PackedSet {
 
     /// Returns a read-only view of the set.
     pub fn view(&self) -> SetView<'_> {
-        SetView::of_packed(&self.bytes)
+        SetView::from_packed(&self.bytes)
     }
 
     /// Copies the members into a [`SetObject`].
@@ -90,19 +90,20 @@ impl PackedSet {
         object
     }
 
-    fn holds_integers(&self) -> bool {
-        self.bytes[0] != MEMBERS
+    fn is_intset(&self) -> bool {
+        self.bytes[0] != STRINGS_TAG
     }
 
     /// Adds a member. Returns false if it was already present.
     pub fn add(&mut self, member: &[u8], limits: &SetLimits) -> bool {
-        if self.holds_integers() {
+        if self.is_intset() {
             let value = parse_i64(member);
             if value.is_some_and(|value| intset::contains(&self.bytes, value)) {
                 return false;
             }
             let count = intset::len(&self.bytes);
-            let encoding = SetEncoding::IntSet.with(member, count, || widest(&self.bytes), limits);
+            let encoding =
+                SetEncoding::IntSet.after_adding(member, count, || max_digits(&self.bytes), limits);
             match value {
                 Some(value) if encoding == SetEncoding::IntSet => {
                     return intset::insert(&mut self.bytes, value);
@@ -120,14 +121,14 @@ impl PackedSet {
             return true;
         }
         let Err(count) = packed::find(&self.bytes[1..], member, 1) else { return false };
-        self.hashtable = self.encoding().with(member, count, || 0, limits) == SetEncoding::HashTable;
+        self.hashtable = self.encoding().after_adding(member, count, || 0, limits) == SetEncoding::HashTable;
         packed::push(&mut self.bytes, member);
         true
     }
 
     /// Removes a member. Returns false if it was not present.
     pub fn remove(&mut self, member: &[u8]) -> bool {
-        if self.holds_integers() {
+        if self.is_intset() {
             return parse_i64(member).is_some_and(|value| intset::remove(&mut self.bytes, value));
         }
         let Ok(found) = packed::find(&self.bytes[1..], member, 1) else { return false };
@@ -137,7 +138,7 @@ impl PackedSet {
 
     /// Removes the members at `ranks`, which must be ascending, and passes each one to `visit`.
     pub fn take_ranks(&mut self, ranks: &[usize], mut visit: impl FnMut(Member<'_>)) {
-        let mut left = Self { bytes: vec![self.bytes[0]], hashtable: self.hashtable };
+        let mut remaining = Self { bytes: vec![self.bytes[0]], hashtable: self.hashtable };
         let mut ranks = ranks.iter().copied().peekable();
         for (rank, member) in self.view().members().enumerate() {
             if ranks.next_if_eq(&rank).is_some() {
@@ -145,19 +146,19 @@ impl PackedSet {
                 continue;
             }
             match member {
-                Member::Text(text) => packed::push(&mut left.bytes, text),
+                Member::Text(text) => packed::push(&mut remaining.bytes, text),
                 Member::Int(value) => {
                     let width = usize::from(self.bytes[0]);
-                    left.bytes.extend_from_slice(&value.to_le_bytes()[..width]);
+                    remaining.bytes.extend_from_slice(&value.to_le_bytes()[..width]);
                 }
             }
         }
-        *self = left;
+        *self = remaining;
     }
 }
 
 /// Returns the decimal length of the longest integer in an intset.
-fn widest(set: &[u8]) -> usize {
+fn max_digits(set: &[u8]) -> usize {
     let digits = |index| itoa::Buffer::new().format(intset::get(set, index)).len();
     match intset::len(set) {
         0 => 0,

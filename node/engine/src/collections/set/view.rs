@@ -1,6 +1,6 @@
 //! A read-only view of a set in either representation.
 
-use super::packed_set::MEMBERS;
+use super::packed_set::STRINGS_TAG;
 use super::{MemberRecord, SetEncoding, SetObject, intset, packed_encoding};
 use crate::collections::{Object, Records, packed};
 use crate::keyspace::Collection;
@@ -50,15 +50,15 @@ impl<'a> SetView<'a> {
     #[inline]
     pub fn new(collection: Collection<'a>) -> Self {
         match collection {
-            Collection::Packed { bytes, .. } => Self::of_packed(bytes),
+            Collection::Packed { bytes, .. } => Self::from_packed(bytes),
             Collection::Object(Object::Set(set)) => Self::Object(set),
             Collection::Object(_) => panic!("SetView requires a set"),
         }
     }
 
     #[inline]
-    pub(super) fn of_packed(bytes: &'a [u8]) -> Self {
-        if bytes[0] == MEMBERS { Self::Members(&bytes[1..]) } else { Self::Ints(bytes) }
+    pub(super) fn from_packed(bytes: &'a [u8]) -> Self {
+        if bytes[0] == STRINGS_TAG { Self::Members(&bytes[1..]) } else { Self::Ints(bytes) }
     }
 
     pub fn len(&self) -> usize {
@@ -85,7 +85,7 @@ impl<'a> SetView<'a> {
 
     /// Like `contains`, for a member taken from another set. Avoids formatting when both are intsets.
     #[inline]
-    pub fn shares(&self, member: Member<'_>) -> bool {
+    pub fn contains_member(&self, member: Member<'_>) -> bool {
         match (self, member) {
             (Self::Ints(set), Member::Int(value)) => intset::contains(set, value),
             _ => self.contains(member.text(&mut itoa::Buffer::new())),

@@ -3,9 +3,9 @@
 
 use std::ptr::NonNull;
 
-use super::inner::{Child, INNER_MAX, Inner, NodePointer, is_sparse, may_join};
+use super::boundary::{Boundary, ScoreKey};
+use super::inner::{Child, INNER_MAX, Inner, NodePointer, can_merge, is_underfull};
 use super::leaf::{Entry, LEAF_MAX, Leaf};
-use super::place::{Order, Place};
 use super::record::{ScoredMember, read_at, write_score};
 use crate::memory::SlabAllocator;
 
@@ -66,24 +66,24 @@ impl Index {
         self.root.map_or(0, |root| below(root, self.height))
     }
 
-    /// Returns the number of records before `place`.
-    pub fn rank(&self, place: &Place<'_>) -> usize {
-        self.locate(place).map_or(0, |location| location.rank)
+    /// Returns the number of records before `boundary`.
+    pub fn rank(&self, boundary: &Boundary<'_>) -> usize {
+        self.locate(boundary).map_or(0, |location| location.rank)
     }
 
-    /// Locates `place` in the last leaf that starts before it, or in the first leaf.
-    fn locate(&self, place: &Place<'_>) -> Option<Location> {
+    /// Locates `boundary` in the last leaf that starts before it, or in the first leaf.
+    fn locate(&self, boundary: &Boundary<'_>) -> Option<Location> {
         let mut node = self.root?;
         let mut rank = 0;
         for _ in 0..self.height {
             // SAFETY: the top `height` levels consist of live inner nodes, and `&self` prevents modification.
             let inner = unsafe { node.inner() };
-            let index = inner.find(place);
+            let index = inner.find(boundary);
             rank += inner.counts()[..index].iter().map(|count| *count as usize).sum::<usize>();
             node = inner.nodes()[index];
         }
         // SAFETY: after descending `height` levels, `node` is a live leaf, and `&self` prevents modification.
-        let index = unsafe { node.leaf() }.count_before(place);
+        let index = unsafe { node.leaf() }.count_before(boundary);
         Some(Location { leaf: node, index, rank: rank + index })
     }
 
@@ -119,15 +119,15 @@ impl Index {
         // SAFETY: the caller guarantees that `record` is live and stays unmodified while it is indexed.
         let scored = unsafe { read_at(record) };
         let root = *self.root.get_or_insert_with(|| NodePointer::new_leaf(slabs, Leaf::EMPTY));
-        let new = New { record, place: Place::At(scored), order: Order::of(scored.score) };
+        let new = PendingInsert { record, boundary: Boundary::At(scored), order: ScoreKey::of(scored.score) };
         let edge = Edge { first: true, last: true };
-        let split = insert_below(slabs, root, self.height, &new, edge);
+        let split = insert_into_subtree(slabs, root, self.height, &new, edge);
         self.len += 1;
         if let Some(right) = split {
             // SAFETY: `root` is a live node of height `self.height`, and it kept at least one record in the
             // split.
-            let left = unsafe { root.describe(self.height) };
-            self.root = Some(NodePointer::new_inner(slabs, Inner::of(&[left, right])));
+            let left = unsafe { root.summarize(self.height) };
+            self.root = Some(NodePointer::new_inner(slabs, Inner::from_children(&[left, right])));
             self.height += 1;
         }
     }
@@ -135,14 +135,14 @@ impl Index {
     /// Removes the record at `rank` from the index and returns it. Returns `None` if `rank` is out of range.
     pub fn remove(&mut self, slabs: &mut SlabAllocator, rank: usize) -> Option<NonNull<u8>> {
         let root = self.root.filter(|_| rank < self.len())?;
-        let record = remove_below(slabs, root, self.height, rank);
+        let record = remove_from_subtree(slabs, root, self.height, rank);
         self.len -= 1;
-        self.lower_root(slabs);
+        self.collapse_root(slabs);
         Some(record)
     }
 
     /// Collapses root nodes that have a single child, and frees the root if the index is empty.
-    fn lower_root(&mut self, slabs: &mut SlabAllocator) {
+    fn collapse_root(&mut self, slabs: &mut SlabAllocator) {
         let Some(mut root) = self.root else { return };
         // SAFETY: `root` is always a live node of height `self.height`, and `&mut self` gives exclusive
         // access. Each freed root is replaced immediately, so it is not used or freed again.
@@ -168,22 +168,22 @@ impl Index {
     pub unsafe fn set_score(&mut self, slabs: &mut SlabAllocator, record: NonNull<u8>, score: f64) {
         // SAFETY: the caller guarantees that `record` is in the index, and indexed records are live.
         let old = unsafe { read_at(record) };
-        let Some(Location { leaf, index, rank }) = self.locate(&Place::At(old)) else { return };
+        let Some(Location { leaf, index, rank }) = self.locate(&Boundary::At(old)) else { return };
         // SAFETY: `locate` returns a live leaf of this index, and `&mut self` gives exclusive access.
         let leaf = unsafe { leaf.leaf_mut() };
         let new = ScoredMember { score, member: old.member };
         let entries = leaf.entries();
         // SAFETY: both neighbours are indexed records, so they are live, and nothing modifies them here.
-        let stays = index > 0
+        let keeps_position = index > 0
             && index + 1 < entries.len()
             && unsafe {
                 entries[index - 1].read().is_before(new) && new.is_before(entries[index + 1].read())
             };
-        if stays {
+        if keeps_position {
             // SAFETY: `record` is live, the caller guarantees that no reference to it exists, and `old` and
             // `new` are not used again.
             unsafe { write_score(record, score) };
-            return leaf.set_order(index, Order::of(score));
+            return leaf.set_order(index, ScoreKey::of(score));
         }
         self.remove(slabs, rank);
         // SAFETY: `record` is live, and no reference to it exists. It was just removed from the index, so it
@@ -198,8 +198,8 @@ impl Index {
     /// records, so they may already be freed.
     pub fn free_step(&mut self, slabs: &mut SlabAllocator, budget: usize) -> bool {
         if let Some(root) = self.root {
-            let mut left = budget.div_ceil(LEAF_MAX / 2);
-            if free_below(slabs, root, self.height, &mut left) {
+            let mut leaf_budget = budget.div_ceil(LEAF_MAX / 2);
+            if free_subtree(slabs, root, self.height, &mut leaf_budget) {
                 *self = Self::EMPTY;
             }
         }
@@ -208,18 +208,18 @@ impl Index {
 }
 
 /// A record that is being inserted, with its search keys.
-struct New<'a> {
+struct PendingInsert<'a> {
     record: NonNull<u8>,
-    place: Place<'a>,
-    order: Order,
+    boundary: Boundary<'a>,
+    order: ScoreKey,
 }
 
 /// Inserts a record into the subtree at `node`. If `node` was split, returns its new right sibling.
-fn insert_below(
+fn insert_into_subtree(
     slabs: &mut SlabAllocator,
     node: NodePointer,
     height: u8,
-    new: &New<'_>,
+    new: &PendingInsert<'_>,
     edge: Edge,
 ) -> Option<Child> {
     if height == 0 {
@@ -230,11 +230,11 @@ fn insert_below(
     // reference `inner` is dead before `inner_mut` is called.
     unsafe {
         let inner = node.inner();
-        let index = inner.find(&new.place);
-        let below = inner.nodes()[index];
+        let index = inner.find(&new.boundary);
+        let child_node = inner.nodes()[index];
         let child_edge =
             Edge { first: edge.first && index == 0, last: edge.last && index + 1 == inner.len() };
-        let split = insert_below(slabs, below, height - 1, new, child_edge);
+        let split = insert_into_subtree(slabs, child_node, height - 1, new, child_edge);
         let inner = node.inner_mut();
         let mut child = inner.child(index);
         child.count += 1;
@@ -243,8 +243,8 @@ fn insert_below(
         }
         if index == 0 && new.order <= child.order {
             // The new record may now be the first in the subtree.
-            let described = below.describe(height - 1);
-            (child.first, child.order) = (described.first, described.order);
+            let summary = child_node.summarize(height - 1);
+            (child.first, child.order) = (summary.first, summary.order);
         }
         inner.set(index, child);
         insert_child(slabs, node, index + 1, split?, edge)
@@ -283,21 +283,21 @@ unsafe fn insert_child(
         right.insert(index - at, child);
     }
     let right = NodePointer::new_inner(slabs, right);
-    // SAFETY: `right` is a newly allocated inner node with at least one child. `describe` treats all non-zero
+    // SAFETY: `right` is a newly allocated inner node with at least one child. `summarize` treats all non-zero
     // heights alike.
-    Some(unsafe { right.describe(1) })
+    Some(unsafe { right.summarize(1) })
 }
 
 fn insert_into_leaf(
     slabs: &mut SlabAllocator,
     node: NodePointer,
-    new: &New<'_>,
+    new: &PendingInsert<'_>,
     edge: Edge,
 ) -> Option<Child> {
-    // SAFETY: `insert_below` only calls this at height 0, so `node` is a live leaf. The index is borrowed
+    // SAFETY: `insert_into_subtree` only calls this at height 0, so `node` is a live leaf. The index is borrowed
     // mutably, so no other reference exists.
     let leaf = unsafe { node.leaf_mut() };
-    let index = leaf.count_before(&new.place);
+    let index = leaf.count_before(&new.boundary);
     if leaf.len() < LEAF_MAX {
         leaf.insert(index, new.record, new.order);
         return None;
@@ -320,11 +320,11 @@ fn insert_into_leaf(
     }
     // SAFETY: `right` is a live leaf with at least one live record, either moved by the split or just
     // inserted.
-    Some(unsafe { right.describe(0) })
+    Some(unsafe { right.summarize(0) })
 }
 
 /// Removes the record at `rank` from the subtree at `node`.
-fn remove_below(slabs: &mut SlabAllocator, node: NodePointer, height: u8, rank: usize) -> NonNull<u8> {
+fn remove_from_subtree(slabs: &mut SlabAllocator, node: NodePointer, height: u8, rank: usize) -> NonNull<u8> {
     // SAFETY: `node` is a live node of height `height`, and its children are live at `height - 1`. The index
     // is borrowed mutably, so no other reference exists. An emptied child is unlinked right after it is
     // freed, and only a non-empty child is described.
@@ -333,23 +333,23 @@ fn remove_below(slabs: &mut SlabAllocator, node: NodePointer, height: u8, rank: 
             return node.leaf_mut().remove(rank).record();
         }
         let (index, before) = node.inner().find_rank(rank);
-        let below = node.inner().nodes()[index];
-        let record = remove_below(slabs, below, height - 1, rank - before);
+        let child_node = node.inner().nodes()[index];
+        let record = remove_from_subtree(slabs, child_node, height - 1, rank - before);
         let inner = node.inner_mut();
         let mut child = inner.child(index);
         child.count -= 1;
         if child.count == 0 {
             // An inner node with no records has no children left, so nothing leaks.
-            below.free(slabs, height - 1);
+            child_node.free(slabs, height - 1);
             inner.remove(index);
             return record;
         }
         if rank == before {
-            let described = below.describe(height - 1);
-            (child.first, child.order) = (described.first, described.order);
+            let summary = child_node.summarize(height - 1);
+            (child.first, child.order) = (summary.first, summary.order);
         }
         inner.set(index, child);
-        join_if_sparse(slabs, inner, index, height - 1);
+        merge_if_underfull(slabs, inner, index, height - 1);
         record
     }
 }
@@ -358,15 +358,15 @@ fn remove_below(slabs: &mut SlabAllocator, node: NodePointer, height: u8, rank: 
 ///
 /// # Safety
 /// `inner` must be a live node whose children have height `height`.
-unsafe fn join_if_sparse(slabs: &mut SlabAllocator, inner: &mut Inner, index: usize, height: u8) {
+unsafe fn merge_if_underfull(slabs: &mut SlabAllocator, inner: &mut Inner, index: usize, height: u8) {
     let max = if height == 0 { LEAF_MAX } else { INNER_MAX };
     // SAFETY: the children of a live node are live, and the caller guarantees that they have height `height`.
     let len = |index: usize| unsafe { node_len(inner.nodes()[index], height) };
-    if !is_sparse(len(index), max) {
+    if !is_underfull(len(index), max) {
         return;
     }
     let neighbours = [index.checked_sub(1), (index + 1 < inner.len()).then_some(index)];
-    let left = neighbours.into_iter().flatten().find(|left| may_join(len(*left) + len(*left + 1), max));
+    let left = neighbours.into_iter().flatten().find(|left| can_merge(len(*left) + len(*left + 1), max));
     let Some(left) = left else { return };
     let (mut one, other) = (inner.child(left), inner.child(left + 1));
     // SAFETY: `one` and `other` are distinct live nodes of height `height`, so the references do not alias.
@@ -393,21 +393,21 @@ unsafe fn node_len(node: NodePointer, height: u8) -> usize {
     unsafe { if height == 0 { node.leaf().len() } else { node.inner().len() } }
 }
 
-/// Frees up to `left` leaves from the right end of the subtree, and any inner nodes that become empty.
+/// Frees up to `leaf_budget` leaves from the right end of the subtree, and any inner nodes that become empty.
 /// Returns true if `node` itself was freed.
-fn free_below(slabs: &mut SlabAllocator, node: NodePointer, height: u8, left: &mut usize) -> bool {
-    if *left == 0 {
+fn free_subtree(slabs: &mut SlabAllocator, node: NodePointer, height: u8, leaf_budget: &mut usize) -> bool {
+    if *leaf_budget == 0 {
         return false;
     }
     // SAFETY: `node` is a live node of height `height`, and the index is borrowed mutably. When this returns
     // true, the caller unlinks the node, so it is freed only once.
     unsafe {
         if height == 0 {
-            *left -= 1;
+            *leaf_budget -= 1;
         } else {
             let inner = node.inner_mut();
             while let Some(last) = inner.len().checked_sub(1) {
-                if !free_below(slabs, inner.nodes()[last], height - 1, left) {
+                if !free_subtree(slabs, inner.nodes()[last], height - 1, leaf_budget) {
                     return false;
                 }
                 inner.remove(last);

@@ -3,8 +3,8 @@
 
 use std::ptr::NonNull;
 
+use super::boundary::{Boundary, ScoreKey};
 use super::leaf::Leaf;
-use super::place::{Order, Place};
 use super::record::read_at;
 use crate::memory::SlabAllocator;
 
@@ -23,7 +23,7 @@ pub struct Child {
     pub count: u32,
     /// The first record in the subtree, and the sort key of its score.
     pub first: NonNull<u8>,
-    pub order: Order,
+    pub order: ScoreKey,
 }
 
 /// An untyped pointer to a node. The holder tracks the node's height, which determines its type: leaves have
@@ -97,14 +97,14 @@ impl NodePointer {
     ///
     /// # Safety
     /// The pointer must refer to a live node of height `height` whose records are live.
-    pub unsafe fn describe(self, height: u8) -> Child {
+    pub unsafe fn summarize(self, height: u8) -> Child {
         // SAFETY: the caller guarantees that the node and its records are live, and `height` determines the
         // node's type.
         unsafe {
             if height == 0 {
                 let leaf = self.leaf();
                 let first = leaf.entries()[0].record();
-                let order = Order::of(read_at(first).score);
+                let order = ScoreKey::of(read_at(first).score);
                 Child { node: self, count: leaf.len() as u32, first, order }
             } else {
                 let inner = self.inner();
@@ -120,21 +120,21 @@ impl NodePointer {
 pub struct Inner {
     len: u16,
     counts: [u32; INNER_MAX],
-    orders: [Order; INNER_MAX],
+    orders: [ScoreKey; INNER_MAX],
     firsts: [NonNull<u8>; INNER_MAX],
     nodes: [NodePointer; INNER_MAX],
 }
 
 impl Inner {
     /// Creates a node with these children.
-    pub fn of(children: &[Child]) -> Self {
-        let nowhere = NonNull::dangling();
+    pub fn from_children(children: &[Child]) -> Self {
+        let dangling = NonNull::dangling();
         let mut inner = Self {
             len: 0,
             counts: [0; INNER_MAX],
-            orders: [Order(0); INNER_MAX],
-            firsts: [nowhere; INNER_MAX],
-            nodes: [NodePointer(nowhere); INNER_MAX],
+            orders: [ScoreKey(0); INNER_MAX],
+            firsts: [dangling; INNER_MAX],
+            nodes: [NodePointer(dangling); INNER_MAX],
         };
         for (index, child) in children.iter().enumerate() {
             inner.insert(index, *child);
@@ -205,7 +205,7 @@ impl Inner {
     pub fn split_off(&mut self, index: usize) -> Inner {
         let moved: Vec<Child> = (index..self.len()).map(|index| self.child(index)).collect();
         self.len = index as u16;
-        Self::of(&moved)
+        Self::from_children(&moved)
     }
 
     /// Appends the children of the right sibling `other`. They must fit in this node.
@@ -215,16 +215,16 @@ impl Inner {
         }
     }
 
-    /// Returns the index of the child that contains `place`: the last child that starts before it, or else
+    /// Returns the index of the child that contains `boundary`: the last child that starts before it, or else
     /// the first child.
     #[inline]
-    pub fn find(&self, place: &Place<'_>) -> usize {
-        let order = place.order();
+    pub fn find(&self, boundary: &Boundary<'_>) -> usize {
+        let order = boundary.order();
         let begins_before = |index: usize| match order {
             Some(order) if self.orders[index] != order => self.orders[index] < order,
             // SAFETY: each child's first record is in the index, so it is live and not modified while the
             // node is borrowed.
-            _ => place.is_behind(unsafe { read_at(self.firsts[index]) }),
+            _ => boundary.is_after(unsafe { read_at(self.firsts[index]) }),
         };
         let (mut low, mut high) = (1, self.len());
         while low < high {
@@ -244,11 +244,11 @@ impl Inner {
     pub fn find_rank(&self, rank: usize) -> (usize, usize) {
         let mut before = 0;
         for (index, count) in self.counts().iter().enumerate() {
-            let behind = before + *count as usize;
-            if rank < behind {
+            let through_child = before + *count as usize;
+            if rank < through_child {
                 return (index, before);
             }
-            before = behind;
+            before = through_child;
         }
         let last = self.len() - 1;
         (last, before - self.counts[last] as usize)
@@ -256,11 +256,11 @@ impl Inner {
 }
 
 /// Returns true if a node that uses `len` of its `max` slots should be merged with a sibling.
-pub fn is_sparse(len: usize, max: usize) -> bool {
+pub fn is_underfull(len: usize, max: usize) -> bool {
     len < max / QUARTER
 }
 
 /// Returns true if two nodes with a combined length of `len` may be merged.
-pub fn may_join(len: usize, max: usize) -> bool {
+pub fn can_merge(len: usize, max: usize) -> bool {
     len <= max - max / QUARTER
 }

@@ -6,15 +6,15 @@ use super::record::ScoredMember;
 use crate::keyspace::prefetch;
 
 /// Number of records to prefetch ahead, because each one may be a cache miss.
-const PREFETCHED: usize = 8;
+const PREFETCH_DISTANCE: usize = 8;
 
 /// The direction of iteration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Direction {
     /// Towards higher scores.
-    Up,
+    Ascending,
     /// Towards lower scores.
-    Down,
+    Descending,
 }
 
 /// Iterator over the members of an index, starting at a given rank.
@@ -33,19 +33,23 @@ impl<'a> IndexIter<'a> {
         Self { index, rest: &[], direction, next_rank: Some(rank) }
     }
 
-    fn enter_leaf(&mut self) -> Option<()> {
+    fn advance_leaf(&mut self) -> Option<()> {
         let rank = self.next_rank.take()?;
         let (entries, index) = self.index.leaf_at(rank)?;
         match self.direction {
-            Direction::Up => {
+            Direction::Ascending => {
                 self.rest = &entries[index..];
                 self.next_rank = Some(rank + self.rest.len());
-                self.rest.iter().take(PREFETCHED).for_each(|entry| prefetch(entry.record().as_ptr()));
+                self.rest.iter().take(PREFETCH_DISTANCE).for_each(|entry| prefetch(entry.record().as_ptr()));
             }
-            Direction::Down => {
+            Direction::Descending => {
                 self.rest = &entries[..=index];
                 self.next_rank = (rank + 1).checked_sub(self.rest.len() + 1);
-                self.rest.iter().rev().take(PREFETCHED).for_each(|entry| prefetch(entry.record().as_ptr()));
+                self.rest
+                    .iter()
+                    .rev()
+                    .take(PREFETCH_DISTANCE)
+                    .for_each(|entry| prefetch(entry.record().as_ptr()));
             }
         }
         Some(())
@@ -58,16 +62,16 @@ impl<'a> Iterator for IndexIter<'a> {
     #[inline]
     fn next(&mut self) -> Option<ScoredMember<'a>> {
         if self.rest.is_empty() {
-            self.enter_leaf()?;
+            self.advance_leaf()?;
         }
         let (entry, rest, ahead) = match self.direction {
-            Direction::Up => {
+            Direction::Ascending => {
                 let (entry, rest) = self.rest.split_first()?;
-                (entry, rest, rest.get(PREFETCHED - 1))
+                (entry, rest, rest.get(PREFETCH_DISTANCE - 1))
             }
-            Direction::Down => {
+            Direction::Descending => {
                 let (entry, rest) = self.rest.split_last()?;
-                (entry, rest, rest.len().checked_sub(PREFETCHED).map(|index| &rest[index]))
+                (entry, rest, rest.len().checked_sub(PREFETCH_DISTANCE).map(|index| &rest[index]))
             }
         };
         self.rest = rest;

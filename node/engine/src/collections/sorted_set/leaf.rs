@@ -7,7 +7,7 @@
 
 use std::ptr::NonNull;
 
-use super::place::{Order, Place};
+use super::boundary::{Boundary, ScoreKey};
 use super::record::{ScoredMember, read_at};
 
 /// Maximum number of entries in a leaf.
@@ -81,14 +81,14 @@ impl Leaf {
     }
 
     #[inline]
-    fn tag_of(&self, order: Order) -> u64 {
+    fn tag_of(&self, order: ScoreKey) -> u64 {
         (order.0.saturating_sub(self.base) >> self.shift).min(TAG_MAX)
     }
 
-    /// Returns the number of entries before `place`.
+    /// Returns the number of entries before `boundary`.
     #[inline]
-    pub fn count_before(&self, place: &Place<'_>) -> usize {
-        let (low, high) = match place.order() {
+    pub fn count_before(&self, boundary: &Boundary<'_>) -> usize {
+        let (low, high) = match boundary.order() {
             None => (0, self.len()),
             Some(order) => {
                 let tag = self.tag_of(order);
@@ -98,11 +98,11 @@ impl Leaf {
             }
         };
         // SAFETY: the records of a leaf are live and are not modified while the leaf is borrowed.
-        low + self.entries()[low..high].partition_point(|entry| place.is_behind(unsafe { entry.read() }))
+        low + self.entries()[low..high].partition_point(|entry| boundary.is_after(unsafe { entry.read() }))
     }
 
     /// Inserts a record at `index`. The leaf must not be full.
-    pub fn insert(&mut self, index: usize, record: NonNull<u8>, order: Order) {
+    pub fn insert(&mut self, index: usize, record: NonNull<u8>, order: ScoreKey) {
         let len = self.len();
         self.entries.copy_within(index..len, index + 1);
         self.entries[index] = Entry::new(record, self.tag_of(order));
@@ -147,7 +147,7 @@ impl Leaf {
     }
 
     /// Updates the tag after a score change that does not move the entry.
-    pub fn set_order(&mut self, index: usize, order: Order) {
+    pub fn set_order(&mut self, index: usize, order: ScoreKey) {
         self.entries[index] = Entry::new(self.entries[index].record(), self.tag_of(order));
     }
 
@@ -162,9 +162,9 @@ impl Leaf {
     }
 
     #[inline]
-    fn order(&self, index: usize) -> Order {
+    fn order(&self, index: usize) -> ScoreKey {
         // SAFETY: the records of a leaf are live and are not modified while the leaf is borrowed.
-        Order::of(unsafe { self.entries()[index].read() }.score)
+        ScoreKey::of(unsafe { self.entries()[index].read() }.score)
     }
 
     /// Recomputes the tag scale so that the current scores take about its middle half, leaving space for

@@ -4,17 +4,17 @@
 //! A sorted set of up to [`PACKED_BYTES_MAX`](super::PACKED_BYTES_MAX) bytes is stored inline in its keyspace
 //! entry instead; see [`packed`].
 
+mod boundary;
 mod index;
 mod inner;
 mod iter;
 mod leaf;
 pub mod packed;
-mod place;
 mod record;
 mod relocate;
 
+pub use boundary::Boundary;
 pub use iter::{Direction, IndexIter};
-pub use place::Place;
 pub use record::{ScoredMember, ScoredRecord};
 
 use index::Index;
@@ -49,8 +49,8 @@ impl SortedSet {
 
     /// Returns the memory usage in bytes.
     pub fn memory_bytes(&self) -> usize {
-        let beside = size_of::<Self>() - size_of_val(&self.table);
-        beside + self.index.memory_bytes() + self.table.memory_bytes()
+        let own_bytes = size_of::<Self>() - size_of_val(&self.table);
+        own_bytes + self.index.memory_bytes() + self.table.memory_bytes()
     }
 
     /// Returns the score of `member`.
@@ -97,7 +97,7 @@ impl SortedSet {
     /// Removes a member and returns its score.
     pub fn remove(&mut self, slabs: &mut SlabAllocator, member: &[u8]) -> Option<f64> {
         let record = self.table.find(member)?;
-        let (score, rank) = (record.score, self.index.rank(&Place::At(record)));
+        let (score, rank) = (record.score, self.index.rank(&Boundary::At(record)));
         self.index.remove(slabs, rank);
         self.table.remove(slabs, member);
         Some(score)
@@ -115,7 +115,7 @@ impl SortedSet {
     ) {
         let mut member = Vec::new();
         for step in 0..count {
-            let next = if direction == Direction::Up { rank } else { rank + count - 1 - step };
+            let next = if direction == Direction::Ascending { rank } else { rank + count - 1 - step };
             let Some(record) = self.index.nth(next) else { return };
             visit(record);
             // Copy the member, because `table.remove` frees the record that it points into.
@@ -126,9 +126,9 @@ impl SortedSet {
         }
     }
 
-    /// Returns the number of members before `place`.
-    pub fn rank(&self, place: &Place<'_>) -> usize {
-        self.index.rank(place)
+    /// Returns the number of members before `boundary`.
+    pub fn rank(&self, boundary: &Boundary<'_>) -> usize {
+        self.index.rank(boundary)
     }
 
     /// Iterates over the members, starting at `rank`.
@@ -154,7 +154,7 @@ impl SortedSet {
     /// Returns a deep copy.
     pub fn duplicate(&self, slabs: &mut SlabAllocator) -> Self {
         let mut copy = Self::new(self.table.hasher(), self.skiplist);
-        self.iter(0, Direction::Up).for_each(|member| copy.insert(slabs, member));
+        self.iter(0, Direction::Ascending).for_each(|member| copy.insert(slabs, member));
         copy
     }
 

@@ -3,9 +3,9 @@
 //! A score that is a small non-negative integer takes one byte. Any other score is a tag byte followed by the
 //! value.
 
-use super::place::Place;
+use super::boundary::Boundary;
 use super::record::ScoredMember;
-use crate::collections::length::{Prefix, read_length};
+use crate::collections::length::{LengthPrefix, read_length};
 
 /// A first byte below this value is itself the score.
 const SMALL_END: u8 = 0xf0;
@@ -27,29 +27,29 @@ impl PackedScore {
     /// Encodes a score in its compact form.
     pub fn new(score: f64) -> Self {
         let mut packed = Self { bytes: [0; 9], count: 1 };
-        let whole = score as i64;
+        let integer = score as i64;
         // Negative zero equals 0 but must keep its sign, so it is not encoded as an integer.
-        if whole as f64 == score && !(whole == 0 && score.is_sign_negative()) {
-            if (0..i64::from(SMALL_END)).contains(&whole) {
-                packed.bytes[0] = whole as u8;
+        if integer as f64 == score && !(integer == 0 && score.is_sign_negative()) {
+            if (0..i64::from(SMALL_END)).contains(&integer) {
+                packed.bytes[0] = integer as u8;
                 return packed;
             }
-            for (form, count) in [(I16, 2), (I32, 4), (I48, 6)] {
+            for (tag, count) in [(I16, 2), (I32, 4), (I48, 6)] {
                 let unused_bits = 64 - 8 * count as u32;
-                if whole << unused_bits >> unused_bits == whole {
-                    return packed.of_form(form, &whole.to_le_bytes()[..count]);
+                if integer << unused_bits >> unused_bits == integer {
+                    return packed.with_tag(tag, &integer.to_le_bytes()[..count]);
                 }
             }
         }
         if f64::from(score as f32) == score {
-            packed.of_form(F32, &(score as f32).to_le_bytes())
+            packed.with_tag(F32, &(score as f32).to_le_bytes())
         } else {
-            packed.of_form(F64, &score.to_le_bytes())
+            packed.with_tag(F64, &score.to_le_bytes())
         }
     }
 
-    fn of_form(mut self, form: u8, bytes: &[u8]) -> Self {
-        self.bytes[0] = form;
+    fn with_tag(mut self, tag: u8, bytes: &[u8]) -> Self {
+        self.bytes[0] = tag;
         self.bytes[1..=bytes.len()].copy_from_slice(bytes);
         self.count = 1 + bytes.len() as u8;
         self
@@ -138,11 +138,11 @@ pub fn count(bytes: &[u8]) -> usize {
     members(bytes).count()
 }
 
-/// Returns the number of members before `place`, and its byte offset in `bytes`.
-pub fn locate(bytes: &[u8], place: &Place<'_>) -> (usize, usize) {
+/// Returns the number of members before `boundary`, and its byte offset in `bytes`.
+pub fn locate(bytes: &[u8], boundary: &Boundary<'_>) -> (usize, usize) {
     let mut rank = 0;
     let mut at = 0;
-    for found in members(bytes).take_while(|found| place.is_behind(found.scored)) {
+    for found in members(bytes).take_while(|found| boundary.is_after(found.scored)) {
         rank += 1;
         at = found.end;
     }
@@ -152,7 +152,7 @@ pub fn locate(bytes: &[u8], place: &Place<'_>) -> (usize, usize) {
 /// Appends a member, which must sort after all existing members.
 pub fn push(out: &mut Vec<u8>, new: ScoredMember<'_>) {
     out.extend_from_slice(PackedScore::new(new.score).as_bytes());
-    out.extend_from_slice(Prefix::new(new.member.len()).as_bytes());
+    out.extend_from_slice(LengthPrefix::new(new.member.len()).as_bytes());
     out.extend_from_slice(new.member);
 }
 

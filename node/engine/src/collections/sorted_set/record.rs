@@ -24,7 +24,7 @@ impl ScoredMember<'_> {
     }
 
     /// Compares by score, then by member. Scores are never NaN.
-    pub fn order(self, other: ScoredMember<'_>) -> Ordering {
+    pub fn compare(self, other: ScoredMember<'_>) -> Ordering {
         let by_score = self.score.partial_cmp(&other.score).unwrap_or(Ordering::Equal);
         by_score.then_with(|| self.member.cmp(other.member))
     }
@@ -61,8 +61,8 @@ unsafe impl Record for ScoredRecord {
         // aligned, as the leading `f64` requires.
         unsafe {
             block.cast::<f64>().write(view.score);
-            let place = write_length(block.add(SCORE_BYTES), view.member.len());
-            place.copy_from_nonoverlapping(NonNull::from(view.member).cast(), view.member.len());
+            let member_ptr = write_length(block.add(SCORE_BYTES), view.member.len());
+            member_ptr.copy_from_nonoverlapping(NonNull::from(view.member).cast(), view.member.len());
         }
     }
 }

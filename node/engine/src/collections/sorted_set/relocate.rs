@@ -1,38 +1,38 @@
 //! Defragmentation of a large sorted set: moves its records, then its index nodes, out of slabs that are
 //! being drained.
 
+use super::boundary::Boundary;
 use super::inner::NodePointer;
-use super::place::Place;
 use super::record::read_at;
 use super::{Index, SortedSet};
 use crate::memory::SlabAllocator;
 
 /// Cursor flag for the second phase. When it is set, the other bits are the rank at which to resume in the
 /// index.
-const IN_INDEX: u64 = 1 << 63;
+const INDEX_PHASE: u64 = 1 << 63;
 /// Number of leaves that one step examines.
 const LEAVES_PER_STEP: usize = 16;
 
 impl SortedSet {
     /// See [`Object::relocate`](crate::collections::Object::relocate).
-    pub fn relocate(&mut self, slabs: &mut SlabAllocator, place: u64) -> Option<u64> {
-        if place & IN_INDEX != 0 {
-            let mut rank = (place & !IN_INDEX) as usize;
+    pub fn relocate(&mut self, slabs: &mut SlabAllocator, cursor: u64) -> Option<u64> {
+        if cursor & INDEX_PHASE != 0 {
+            let mut rank = (cursor & !INDEX_PHASE) as usize;
             for _ in 0..LEAVES_PER_STEP {
                 rank = self.index.relocate(slabs, rank)?;
             }
-            return Some(IN_INDEX | rank as u64);
+            return Some(INDEX_PHASE | rank as u64);
         }
         let index = &mut self.index;
-        let next = self.table.relocate(slabs, place, |record| {
+        let next = self.table.relocate(slabs, cursor, |record| {
             // SAFETY: `record` is a live copy of an indexed record, so it is equal to the record at `rank`.
             // The original stays live until this callback returns, so the search may still read it.
             unsafe {
-                let rank = index.rank(&Place::At(read_at(record)));
+                let rank = index.rank(&Boundary::At(read_at(record)));
                 index.set_record(rank, record);
             }
         });
-        Some(next.unwrap_or(IN_INDEX))
+        Some(next.unwrap_or(INDEX_PHASE))
     }
 }
 
@@ -66,20 +66,20 @@ impl Index {
     fn relocate(&mut self, slabs: &mut SlabAllocator, rank: usize) -> Option<usize> {
         let mut node = self.root.filter(|_| rank < self.len())?.relocated(slabs);
         self.root = Some(node);
-        let mut left = rank;
+        let mut local_rank = rank;
         // SAFETY: the descent passes `height` live inner nodes and ends at a live leaf, and `&mut self` gives
         // exclusive access. Each node is only accessed at its new address.
         unsafe {
             for _ in 0..self.height {
                 let inner = node.inner_mut();
-                let (index, before) = inner.find_rank(left);
+                let (index, before) = inner.find_rank(local_rank);
                 let mut child = inner.child(index);
                 child.node = child.node.relocated(slabs);
                 inner.set(index, child);
-                left -= before;
+                local_rank -= before;
                 node = child.node;
             }
-            Some(rank - left + node.leaf().len()).filter(|next| *next < self.len())
+            Some(rank - local_rank + node.leaf().len()).filter(|next| *next < self.len())
         }
     }
 }

@@ -10,7 +10,7 @@
 
 use super::StreamId;
 use super::fields::{Elements, Fields};
-use super::pack::Pack;
+use super::storage::BlockStorage;
 use crate::collections::listpack::{self, FIRST, Listpack};
 use crate::memory::SlabBytes;
 
@@ -26,16 +26,16 @@ const ENTRY_BYTES: usize = 12;
 /// A block of entries whose IDs are at least the block's master ID.
 #[derive(Clone, Debug)]
 pub(super) struct Block {
-    pack: Pack,
+    pack: BlockStorage,
     live: u64,
-    dead: u64,
+    deleted_count: u64,
 }
 
 impl Block {
     /// Creates an empty block with `names` as the field names in its header.
     pub fn new<'n>(names: impl ExactSizeIterator<Item = &'n [u8]> + Clone) -> Self {
         let bytes: usize = names.clone().map(<[u8]>::len).sum();
-        let mut pack = Listpack::with_room(2 * bytes + (3 + names.len()) * ENTRY_BYTES);
+        let mut pack = Listpack::with_capacity(2 * bytes + (3 + names.len()) * ENTRY_BYTES);
         pack.append(|out| {
             out.int(0);
             out.int(0);
@@ -43,12 +43,12 @@ impl Block {
             names.for_each(|name| out.string(name));
             out.int(0);
         });
-        Self { pack: Pack::Open(pack), live: 0, dead: 0 }
+        Self { pack: BlockStorage::Open(pack), live: 0, deleted_count: 0 }
     }
 
     /// Creates a sealed block from a copy of an encoded listpack.
-    pub fn of_listpack(listpack: &[u8], live: u64, dead: u64) -> Self {
-        Self { pack: Pack::Sealed(SlabBytes::copy_of(listpack)), live, dead }
+    pub fn from_listpack(listpack: &[u8], live: u64, deleted_count: u64) -> Self {
+        Self { pack: BlockStorage::Sealed(SlabBytes::from_slice(listpack)), live, deleted_count }
     }
 
     /// Returns the number of live entries.
@@ -58,7 +58,7 @@ impl Block {
 
     /// Returns the number of entries, including tombstones.
     pub fn total(&self) -> u64 {
-        self.live + self.dead
+        self.live + self.deleted_count
     }
 
     /// Returns the encoded listpack.
@@ -81,25 +81,25 @@ impl Block {
         self.pack.seal();
     }
 
-    /// Appends an entry. `words` alternates field names and values, and `own_id` is the block's master ID.
+    /// Appends an entry. `fields` alternates field names and values, and `master_id` is the block's master ID.
     pub fn append<'w>(
         &mut self,
-        own_id: StreamId,
+        master_id: StreamId,
         id: StreamId,
-        words: impl ExactSizeIterator<Item = &'w [u8]> + Clone,
+        fields: impl ExactSizeIterator<Item = &'w [u8]> + Clone,
     ) {
-        let pairs = words.len() / 2;
-        let same_names = self.has_names(words.clone().step_by(2));
+        let pairs = fields.len() / 2;
+        let same_names = self.has_names(fields.clone().step_by(2));
         self.pack.open().append(|out| {
             out.int(if same_names { FLAG_SAME_NAMES } else { 0 });
-            out.int(id.ms.wrapping_sub(own_id.ms) as i64);
-            out.int(id.seq.wrapping_sub(own_id.seq) as i64);
+            out.int(id.ms.wrapping_sub(master_id.ms) as i64);
+            out.int(id.seq.wrapping_sub(master_id.seq) as i64);
             if same_names {
-                words.skip(1).step_by(2).for_each(|value| out.string(value));
+                fields.skip(1).step_by(2).for_each(|value| out.string(value));
                 out.int((FIXED_ELEMENTS + pairs) as i64);
             } else {
                 out.int(pairs as i64);
-                words.for_each(|word| out.string(word));
+                fields.for_each(|item| out.string(item));
                 out.int((FIXED_ELEMENTS + 1 + 2 * pairs) as i64);
             }
         });
@@ -109,16 +109,17 @@ impl Block {
 
     /// Returns true if `names` equals the field names in the header.
     fn has_names<'n>(&self, mut names: impl ExactSizeIterator<Item = &'n [u8]>) -> bool {
-        let mut own = self.head().names(self.bytes());
-        own.len() == names.len() && own.all(|own| names.next().is_some_and(|name| own.is(name)))
+        let mut header_name = self.header().names(self.bytes());
+        header_name.len() == names.len()
+            && header_name.all(|header_name| names.next().is_some_and(|name| header_name.matches(name)))
     }
 
     /// Parses the block header.
-    pub fn head(&self) -> Head {
+    pub fn header(&self) -> BlockHeader {
         let pack = self.bytes();
-        let dead = listpack::skip(pack, FIRST);
-        let (count, names) = listpack::read_int(pack, listpack::skip(pack, dead));
-        Head { names, name_count: count as usize }
+        let deleted_count = listpack::skip(pack, FIRST);
+        let (count, names) = listpack::read_int(pack, listpack::skip(pack, deleted_count));
+        BlockHeader { names, name_count: count as usize }
     }
 
     /// Marks the live entry at offset `at` as deleted.
@@ -127,16 +128,20 @@ impl Block {
         debug_assert!(flags & FLAG_DELETED == 0);
         // The encoded size of the flags does not change, so entry offsets stay valid.
         self.pack.set_int(at, flags | FLAG_DELETED);
-        self.count(self.live - 1, self.dead + 1);
+        self.set_counts(self.live - 1, self.deleted_count + 1);
     }
 
     /// Deletes live entries from the front until `stop` returns true, and returns the number deleted. `stop`
     /// is called before every entry, including tombstones, with the entry's ID and the number deleted so far.
-    pub fn delete_first(&mut self, own_id: StreamId, mut stop: impl FnMut(StreamId, u64) -> bool) -> u64 {
-        let head = self.head();
-        let mut at = head.entries(self.bytes());
+    pub fn delete_from_front(
+        &mut self,
+        master_id: StreamId,
+        mut stop: impl FnMut(StreamId, u64) -> bool,
+    ) -> u64 {
+        let head = self.header();
+        let mut at = head.first_entry_offset(self.bytes());
         let mut deleted = 0;
-        while let Some(entry) = RawEntry::read(self.bytes(), own_id, head, at) {
+        while let Some(entry) = RawEntry::read(self.bytes(), master_id, head, at) {
             if stop(entry.id, deleted) {
                 break;
             }
@@ -146,39 +151,39 @@ impl Block {
                 deleted += 1;
             }
         }
-        self.count(self.live - deleted, self.dead + deleted);
+        self.set_counts(self.live - deleted, self.deleted_count + deleted);
         deleted
     }
 
     /// Returns the ID of the last entry, even if it is deleted.
-    pub fn last_id(&self, own_id: StreamId) -> StreamId {
+    pub fn last_id(&self, master_id: StreamId) -> StreamId {
         let at = RawEntry::start_before(self.bytes(), listpack::end(self.bytes()));
-        let entry = RawEntry::read(self.bytes(), own_id, self.head(), at);
+        let entry = RawEntry::read(self.bytes(), master_id, self.header(), at);
         entry.expect("a block has at least one entry").id
     }
 
-    fn count(&mut self, live: u64, dead: u64) {
-        (self.live, self.dead) = (live, dead);
+    fn set_counts(&mut self, live: u64, deleted_count: u64) {
+        (self.live, self.deleted_count) = (live, deleted_count);
         self.pack.set_int(FIRST, live as i64);
         let at = listpack::skip(self.bytes(), FIRST);
-        self.pack.set_int(at, dead as i64);
+        self.pack.set_int(at, deleted_count as i64);
     }
 }
 
 /// The offset and number of the field names in a block header.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Head {
+pub(super) struct BlockHeader {
     names: usize,
     name_count: usize,
 }
 
-impl Head {
+impl BlockHeader {
     fn names(self, pack: &[u8]) -> Elements<'_> {
-        Elements { pack, at: self.names, left: self.name_count }
+        Elements { pack, at: self.names, remaining: self.name_count }
     }
 
     /// Returns the offset of the first entry.
-    pub fn entries(self, pack: &[u8]) -> usize {
+    pub fn first_entry_offset(self, pack: &[u8]) -> usize {
         let mut names = self.names(pack);
         names.by_ref().for_each(drop);
         listpack::skip(pack, names.at)
@@ -202,14 +207,14 @@ pub(super) struct RawEntry {
 impl RawEntry {
     /// Parses the entry at offset `at`. Returns `None` at the end of the block.
     #[inline]
-    pub fn read(pack: &[u8], own_id: StreamId, head: Head, at: usize) -> Option<Self> {
+    pub fn read(pack: &[u8], master_id: StreamId, head: BlockHeader, at: usize) -> Option<Self> {
         if listpack::is_end(pack, at) {
             return None;
         }
         let (flags, next) = listpack::read_int(pack, at);
         let (ms, next) = listpack::read_int(pack, next);
         let (seq, mut body) = listpack::read_int(pack, next);
-        let id = StreamId::new(own_id.ms.wrapping_add(ms as u64), own_id.seq.wrapping_add(seq as u64));
+        let id = StreamId::new(master_id.ms.wrapping_add(ms as u64), master_id.seq.wrapping_add(seq as u64));
         let (mut pairs, mut elements) = (head.name_count, head.name_count);
         if flags & FLAG_SAME_NAMES == 0 {
             let (count, next) = listpack::read_int(pack, body);
@@ -239,8 +244,8 @@ impl RawEntry {
     }
 
     /// Iterates over the entry's field names and values.
-    pub fn fields<'a>(&self, pack: &'a [u8], head: Head) -> Fields<'a> {
-        let elements = |at, left| Elements { pack, at, left };
+    pub fn fields<'a>(&self, pack: &'a [u8], head: BlockHeader) -> Fields<'a> {
+        let elements = |at, left| Elements { pack, at, remaining: left };
         if self.flags & FLAG_SAME_NAMES != 0 {
             Fields { names: Some(head.names(pack)), values: elements(self.body, self.pairs) }
         } else {
@@ -262,8 +267,8 @@ mod tests {
     }
 
     fn texts(block: &Block) -> Vec<String> {
-        let (pack, head) = (block.bytes(), block.head());
-        let mut at = head.entries(pack);
+        let (pack, head) = (block.bytes(), block.header());
+        let mut at = head.first_entry_offset(pack);
         let mut texts = Vec::new();
         while let Some(entry) = RawEntry::read(pack, StreamId::new(10, 5), head, at) {
             let fields: Vec<String> = entry
@@ -294,9 +299,9 @@ mod tests {
         assert_eq!(block.last_id(StreamId::new(10, 5)), StreamId::new(13, 1));
         // The second entry stores only its flags, two ID deltas, two values and its element count.
         let pack = block.bytes();
-        let first = block.head().entries(pack);
-        let second = RawEntry::read(pack, StreamId::new(10, 5), block.head(), first).unwrap().end;
-        let third = RawEntry::read(pack, StreamId::new(10, 5), block.head(), second).unwrap();
+        let first = block.header().first_entry_offset(pack);
+        let second = RawEntry::read(pack, StreamId::new(10, 5), block.header(), first).unwrap().end;
+        let third = RawEntry::read(pack, StreamId::new(10, 5), block.header(), second).unwrap();
         assert_eq!(third.end - second, 2 + 2 + 3 + 2 + 3 + 2);
     }
 
@@ -305,7 +310,10 @@ mod tests {
         let mut block = sample();
         let at = RawEntry::start_before(block.bytes(), listpack::end(block.bytes()));
         block.delete(at);
-        assert_eq!(block.delete_first(StreamId::new(10, 5), |id, deleted| id.ms == 12 || deleted == 9), 2);
+        assert_eq!(
+            block.delete_from_front(StreamId::new(10, 5), |id, deleted| id.ms == 12 || deleted == 9),
+            2
+        );
         assert_eq!(
             texts(&block),
             ["10-1 a 1 b x deleted", "11-1 a 2 b y deleted", "12-1 b 3 a z", "13-1 a 4 deleted"]

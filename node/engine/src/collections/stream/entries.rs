@@ -3,7 +3,7 @@
 use std::collections::btree_map::Range;
 
 use super::StreamId;
-use super::block::{Block, Head, RawEntry};
+use super::block::{Block, BlockHeader, RawEntry};
 use super::fields::Fields;
 use super::log::Log;
 use crate::collections::listpack;
@@ -25,7 +25,7 @@ pub struct Entries<'a> {
     backward: bool,
     /// The current block's master ID, bytes and header. `at` is the offset where the next entry starts, or
     /// where it ends when iterating backward.
-    block: Option<(StreamId, &'a [u8], Head)>,
+    block: Option<(StreamId, &'a [u8], BlockHeader)>,
     at: usize,
     /// Offset of the current block's first entry, where backward iteration stops.
     first: usize,
@@ -47,48 +47,48 @@ impl<'a> Entries<'a> {
         // `BTreeMap::range` panics if the start is greater than the end, so substitute a valid range.
         let (from, to) = if start <= end { (start, end) } else { (StreamId::MAX, StreamId::MAX) };
         // `start` can only be in the last block whose master ID is not greater than it.
-        let from = log.blocks.range(..=from).next_back().map_or(from, |(own_id, _)| *own_id);
+        let from = log.blocks.range(..=from).next_back().map_or(from, |(master_id, _)| *master_id);
         let blocks = log.blocks.range(from..=to);
         Self { blocks, start, end, backward, block: None, at: 0, first: 0 }
     }
 
     /// Returns the next live entry in the range, with its block's bytes and header.
     #[inline]
-    fn next_raw(&mut self) -> Option<(RawEntry, &'a [u8], Head)> {
+    fn next_raw(&mut self) -> Option<(RawEntry, &'a [u8], BlockHeader)> {
         loop {
-            let (own_id, pack, head) = match self.block {
+            let (master_id, pack, head) = match self.block {
                 Some(block) => block,
                 None => self.next_block()?,
             };
-            let Some(entry) = self.step(own_id, pack, head) else {
+            let Some(entry) = self.step(master_id, pack, head) else {
                 self.block = None;
                 continue;
             };
-            let (before, behind) = (entry.id < self.start, entry.id > self.end);
-            if if self.backward { before } else { behind } {
+            let (below_start, past_end) = (entry.id < self.start, entry.id > self.end);
+            if if self.backward { below_start } else { past_end } {
                 self.finish();
                 return None;
             }
-            if !(before || behind || entry.is_deleted()) {
+            if !(below_start || past_end || entry.is_deleted()) {
                 return Some((entry, pack, head));
             }
         }
     }
 
-    fn next_block(&mut self) -> Option<(StreamId, &'a [u8], Head)> {
-        let (own_id, block) = if self.backward { self.blocks.next_back() } else { self.blocks.next() }?;
-        let (pack, head) = (block.bytes(), block.head());
-        self.first = head.entries(pack);
+    fn next_block(&mut self) -> Option<(StreamId, &'a [u8], BlockHeader)> {
+        let (master_id, block) = if self.backward { self.blocks.next_back() } else { self.blocks.next() }?;
+        let (pack, head) = (block.bytes(), block.header());
+        self.first = head.first_entry_offset(pack);
         self.at = if self.backward { listpack::end(pack) } else { self.first };
-        self.block = Some((*own_id, pack, head));
+        self.block = Some((*master_id, pack, head));
         self.block
     }
 
     /// Advances by one entry in the block, including tombstones. Returns `None` at the end of the block.
     #[inline]
-    fn step(&mut self, own_id: StreamId, pack: &'a [u8], head: Head) -> Option<RawEntry> {
+    fn step(&mut self, master_id: StreamId, pack: &'a [u8], head: BlockHeader) -> Option<RawEntry> {
         if !self.backward {
-            let entry = RawEntry::read(pack, own_id, head, self.at)?;
+            let entry = RawEntry::read(pack, master_id, head, self.at)?;
             self.at = entry.end;
             return Some(entry);
         }
@@ -96,7 +96,7 @@ impl<'a> Entries<'a> {
             return None;
         }
         self.at = RawEntry::start_before(pack, self.at);
-        RawEntry::read(pack, own_id, head, self.at)
+        RawEntry::read(pack, master_id, head, self.at)
     }
 
     /// Exhausts the iterator.
@@ -106,7 +106,7 @@ impl<'a> Entries<'a> {
     }
 
     /// Advances to the next entry and returns its offset in its block.
-    pub(super) fn next_position(&mut self) -> Option<usize> {
+    pub(super) fn next_offset(&mut self) -> Option<usize> {
         self.next_raw().map(|(entry, ..)| entry.start)
     }
 }

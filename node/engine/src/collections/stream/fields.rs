@@ -7,7 +7,7 @@ use crate::collections::listpack::{self, Element};
 pub(super) struct Elements<'a> {
     pub pack: &'a [u8],
     pub at: usize,
-    pub left: usize,
+    pub remaining: usize,
 }
 
 impl<'a> Iterator for Elements<'a> {
@@ -15,14 +15,14 @@ impl<'a> Iterator for Elements<'a> {
 
     #[inline]
     fn next(&mut self) -> Option<Element<'a>> {
-        self.left = self.left.checked_sub(1)?;
+        self.remaining = self.remaining.checked_sub(1)?;
         let (element, next) = listpack::read(self.pack, self.at);
         self.at = next;
         Some(element)
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {
-        (self.left, Some(self.left))
+        (self.remaining, Some(self.remaining))
     }
 }
 
@@ -50,7 +50,7 @@ impl<'a> Iterator for Fields<'a> {
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {
-        let pairs = if self.names.is_some() { self.values.left } else { self.values.left / 2 };
+        let pairs = if self.names.is_some() { self.values.remaining } else { self.values.remaining / 2 };
         (pairs, Some(pairs))
     }
 }

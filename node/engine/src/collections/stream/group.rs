@@ -9,7 +9,7 @@ use super::log::Log;
 
 /// Estimates the memory that a B-tree uses per item of `member` bytes. Its nodes are typically just over half
 /// full.
-const fn ordered_bytes(member: usize) -> usize {
+const fn btree_item_bytes(member: usize) -> usize {
     member * 5 / 3
 }
 
@@ -24,8 +24,8 @@ pub struct ConsumerKey(u32);
 /// The owner of a pending entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Holder {
-    /// The entry was released and has no owner. `place` increases in order of release.
-    Nobody { place: u64 },
+    /// The entry was released and has no owner. `release_seq` increases in order of release.
+    Released { release_seq: u64 },
     Consumer {
         key: ConsumerKey,
         /// Unix time in milliseconds of the last delivery.
@@ -35,17 +35,17 @@ pub enum Holder {
 
 /// A pending entry: delivered but not yet acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Pending {
+pub struct PendingEntry {
     pub holder: Holder,
     /// The delivery count.
     pub deliveries: u64,
 }
 
-impl Pending {
+impl PendingEntry {
     /// Returns the owning consumer, or `None` if the entry was released.
     pub fn consumer(&self) -> Option<ConsumerKey> {
         match self.holder {
-            Holder::Nobody { .. } => None,
+            Holder::Released { .. } => None,
             Holder::Consumer { key, .. } => Some(key),
         }
     }
@@ -53,7 +53,7 @@ impl Pending {
     /// Returns the Unix time in milliseconds of the last delivery, or 0 if the entry was released.
     pub fn delivered_ms(&self) -> i64 {
         match self.holder {
-            Holder::Nobody { .. } => 0,
+            Holder::Released { .. } => 0,
             Holder::Consumer { delivered_ms, .. } => delivered_ms,
         }
     }
@@ -66,9 +66,9 @@ impl Pending {
     }
 
     /// Returns the sort key for claiming: released entries first, then by last delivery time.
-    fn rank(&self, id: StreamId) -> Rank {
+    fn claim_order(&self, id: StreamId) -> ClaimOrder {
         match self.holder {
-            Holder::Nobody { place } => (false, place as i64, id),
+            Holder::Released { release_seq } => (false, release_seq as i64, id),
             Holder::Consumer { delivered_ms, .. } => (true, delivered_ms, id),
         }
     }
@@ -76,7 +76,7 @@ impl Pending {
 
 /// The sort key for claiming: whether the entry has an owner, its release sequence number or delivery time,
 /// and its ID.
-type Rank = (bool, i64, StreamId);
+type ClaimOrder = (bool, i64, StreamId);
 
 /// A consumer in a group.
 #[derive(Clone, Debug)]
@@ -111,10 +111,10 @@ pub struct Claim {
     pub consumer: ConsumerKey,
     /// The new delivery time.
     pub delivered_ms: i64,
-    /// The new delivery count. If `None`, the count is incremented unless `silent` is set.
+    /// The new delivery count. If `None`, the count is incremented unless `keep_delivery_count` is set.
     pub deliveries: Option<u64>,
     /// Whether to leave the delivery count unchanged, as with `JUSTID`.
-    pub silent: bool,
+    pub keep_delivery_count: bool,
 }
 
 /// A consumer group.
@@ -124,12 +124,12 @@ pub struct Group {
     pub last_id: StreamId,
     /// The number of entries ever added up to and including `last_id`, if known.
     pub entries_read: Option<u64>,
-    pending: BTreeMap<StreamId, Pending>,
+    pending: BTreeMap<StreamId, PendingEntry>,
     /// An index of `pending` in claim order, built on the first query for idle entries.
-    by_rank: Option<BTreeSet<Rank>>,
+    by_claim_order: Option<BTreeSet<ClaimOrder>>,
     /// The number of released entries, and the sequence number for the next release.
     released: usize,
-    next_place: u64,
+    next_release_seq: u64,
     /// Indexed by `ConsumerKey`. A removed consumer leaves a free slot.
     consumers: Vec<Option<Consumer>>,
     names: BTreeMap<Arc<[u8]>, ConsumerKey>,
@@ -142,16 +142,16 @@ impl Group {
             last_id,
             entries_read,
             pending: BTreeMap::new(),
-            by_rank: None,
+            by_claim_order: None,
             released: 0,
-            next_place: 0,
+            next_release_seq: 0,
             consumers: Vec::new(),
             names: BTreeMap::new(),
         }
     }
 
     /// Looks up a consumer by name.
-    pub fn find(&self, name: &[u8]) -> Option<ConsumerKey> {
+    pub fn find_consumer(&self, name: &[u8]) -> Option<ConsumerKey> {
         self.names.get(name).copied()
     }
 
@@ -181,9 +181,9 @@ impl Group {
         self.names.remove(&consumer.name);
         for id in &consumer.pending {
             if let Some(pending) = self.pending.remove(id)
-                && let Some(by_rank) = &mut self.by_rank
+                && let Some(by_claim_order) = &mut self.by_claim_order
             {
-                by_rank.remove(&pending.rank(*id));
+                by_claim_order.remove(&pending.claim_order(*id));
             }
         }
         consumer.pending.len()
@@ -219,7 +219,7 @@ impl Group {
     }
 
     /// Returns the pending entry with this ID.
-    pub fn pending(&self, id: StreamId) -> Option<Pending> {
+    pub fn pending(&self, id: StreamId) -> Option<PendingEntry> {
         self.pending.get(&id).copied()
     }
 
@@ -227,12 +227,12 @@ impl Group {
     pub fn pending_range(
         &self,
         range: impl RangeBounds<StreamId>,
-    ) -> impl DoubleEndedIterator<Item = (StreamId, &Pending)> {
+    ) -> impl DoubleEndedIterator<Item = (StreamId, &PendingEntry)> {
         self.pending.range(range).map(|(id, pending)| (*id, pending))
     }
 
     /// Records that the group has read a new entry, advancing `last_id` and `entries_read`.
-    pub fn note_read(&mut self, log: &Log, id: StreamId) {
+    pub fn record_read(&mut self, log: &Log, id: StreamId) {
         if id <= self.last_id {
             return;
         }
@@ -262,65 +262,66 @@ impl Group {
     /// Assigns an entry to `consumer` with a delivery count of 1, replacing any previous owner.
     pub fn deliver(&mut self, id: StreamId, consumer: ConsumerKey, now_ms: i64) {
         let holder = Holder::Consumer { key: consumer, delivered_ms: now_ms };
-        self.put(id, Pending { holder, deliveries: 1 });
+        self.put(id, PendingEntry { holder, deliveries: 1 });
     }
 
     /// Records a redelivery of an entry to its current owner.
-    pub fn deliver_again(&mut self, id: StreamId, now_ms: i64) {
-        if let Some(Pending { holder: Holder::Consumer { key, .. }, deliveries }) = self.pending(id) {
+    pub fn redeliver(&mut self, id: StreamId, now_ms: i64) {
+        if let Some(PendingEntry { holder: Holder::Consumer { key, .. }, deliveries }) = self.pending(id) {
             let holder = Holder::Consumer { key, delivered_ms: now_ms };
-            self.put(id, Pending { holder, deliveries: one_more(deliveries) });
+            self.put(id, PendingEntry { holder, deliveries: increment_deliveries(deliveries) });
         }
     }
 
     /// Assigns an entry to the claiming consumer, replacing any previous owner.
     pub fn claim(&mut self, id: StreamId, claim: Claim) {
-        let Claim { consumer, delivered_ms, deliveries, silent } = claim;
+        let Claim { consumer, delivered_ms, deliveries, keep_delivery_count } = claim;
         let before = self.pending(id).map_or(1, |pending| pending.deliveries);
-        let counted = if silent { before } else { one_more(before) };
+        let counted = if keep_delivery_count { before } else { increment_deliveries(before) };
         let holder = Holder::Consumer { key: consumer, delivered_ms };
-        self.put(id, Pending { holder, deliveries: deliveries.unwrap_or(counted) });
+        self.put(id, PendingEntry { holder, deliveries: deliveries.unwrap_or(counted) });
     }
 
     /// Releases an entry from its owner. It stays pending, and is claimed before any entry that has an owner.
     /// An entry that is not pending is added to the PEL.
     pub fn release(&mut self, id: StreamId, deliveries: u64) {
-        let place = self.next_place;
-        self.next_place += 1;
-        self.put(id, Pending { holder: Holder::Nobody { place }, deliveries });
+        let release_seq = self.next_release_seq;
+        self.next_release_seq += 1;
+        self.put(id, PendingEntry { holder: Holder::Released { release_seq }, deliveries });
     }
 
     /// Returns the IDs and delivery counts of the released entries, in order of release.
     pub fn released(&self) -> Vec<(StreamId, u64)> {
         let ids = self.pending.iter().filter(|(_, pending)| pending.consumer().is_none());
-        let mut released: Vec<_> = ids.map(|(id, pending)| (pending.rank(*id), pending.deliveries)).collect();
+        let mut released: Vec<_> =
+            ids.map(|(id, pending)| (pending.claim_order(*id), pending.deliveries)).collect();
         released.sort_unstable();
         released.into_iter().map(|((.., id), deliveries)| (id, deliveries)).collect()
     }
 
     /// Iterates over the pending entries in claim order: released entries first, then the longest idle.
-    pub fn by_idleness(&mut self) -> impl Iterator<Item = (StreamId, Pending)> {
+    pub fn by_idleness(&mut self) -> impl Iterator<Item = (StreamId, PendingEntry)> {
         let pending = &self.pending;
-        let ranks = || pending.iter().map(|(id, pending)| pending.rank(*id)).collect();
-        let by_rank = self.by_rank.get_or_insert_with(ranks);
-        by_rank.iter().filter_map(|(.., id)| Some((*id, *pending.get(id)?)))
+        let ranks = || pending.iter().map(|(id, pending)| pending.claim_order(*id)).collect();
+        let by_claim_order = self.by_claim_order.get_or_insert_with(ranks);
+        by_claim_order.iter().filter_map(|(.., id)| Some((*id, *pending.get(id)?)))
     }
 
     /// Inserts or updates a pending entry, and keeps the claim index and the consumers' PELs consistent.
-    fn put(&mut self, id: StreamId, new: Pending) {
+    fn put(&mut self, id: StreamId, new: PendingEntry) {
         let old = self.pending.insert(id, new);
-        if let Some(by_rank) = &mut self.by_rank {
+        if let Some(by_claim_order) = &mut self.by_claim_order {
             if let Some(old) = old {
-                by_rank.remove(&old.rank(id));
+                by_claim_order.remove(&old.claim_order(id));
             }
-            by_rank.insert(new.rank(id));
+            by_claim_order.insert(new.claim_order(id));
         }
-        let (had, has) = (old.map(|old| old.consumer()), new.consumer());
-        if had == Some(has) {
+        let (old_owner, new_owner) = (old.map(|old| old.consumer()), new.consumer());
+        if old_owner == Some(new_owner) {
             return;
         }
-        self.lose(id, had);
-        match has {
+        self.detach_owner(id, old_owner);
+        match new_owner {
             Some(consumer) => {
                 self.consumer_mut(consumer).pending.insert(id);
             }
@@ -328,10 +329,10 @@ impl Group {
         }
     }
 
-    /// Removes an entry from its previous owner's PEL, or from the count of released entries. `had` is `None`
+    /// Removes an entry from its previous owner's PEL, or from the count of released entries. `old_owner` is `None`
     /// if the entry was not pending.
-    fn lose(&mut self, id: StreamId, had: Option<Option<ConsumerKey>>) {
-        match had {
+    fn detach_owner(&mut self, id: StreamId, old_owner: Option<Option<ConsumerKey>>) {
+        match old_owner {
             Some(Some(consumer)) => {
                 self.consumer_mut(consumer).pending.remove(&id);
             }
@@ -348,10 +349,10 @@ impl Group {
     /// Removes an entry from the PEL. Returns false if it was not pending.
     pub fn acknowledge(&mut self, id: StreamId) -> bool {
         let Some(pending) = self.pending.remove(&id) else { return false };
-        if let Some(by_rank) = &mut self.by_rank {
-            by_rank.remove(&pending.rank(id));
+        if let Some(by_claim_order) = &mut self.by_claim_order {
+            by_claim_order.remove(&pending.claim_order(id));
         }
-        self.lose(id, Some(pending.consumer()));
+        self.detach_owner(id, Some(pending.consumer()));
         true
     }
 
@@ -363,15 +364,15 @@ impl Group {
                 size_of::<Consumer>()
                     + 2 * size_of::<usize>()
                     + consumer.name.len()
-                    + ordered_bytes(size_of::<(Arc<[u8]>, ConsumerKey)>())
-                    + consumer.pending.len() * ordered_bytes(size_of::<StreamId>())
+                    + btree_item_bytes(size_of::<(Arc<[u8]>, ConsumerKey)>())
+                    + consumer.pending.len() * btree_item_bytes(size_of::<StreamId>())
             })
             .sum();
-        let ranks = self.by_rank.as_ref().map_or(0, |by_rank| by_rank.len());
+        let ranks = self.by_claim_order.as_ref().map_or(0, |by_claim_order| by_claim_order.len());
         size_of::<Self>()
             + consumers
-            + ranks * ordered_bytes(size_of::<Rank>())
-            + self.pending.len() * ordered_bytes(size_of::<StreamId>() + size_of::<Pending>())
+            + ranks * btree_item_bytes(size_of::<ClaimOrder>())
+            + self.pending.len() * btree_item_bytes(size_of::<StreamId>() + size_of::<PendingEntry>())
     }
 
     /// Frees up to `budget` pending entries. Returns true when all are freed. After the first call, the group
@@ -380,7 +381,9 @@ impl Group {
         while *budget > 0 && self.pending.pop_first().is_some() {
             *budget -= 1;
         }
-        while *budget > 0 && self.by_rank.as_mut().and_then(|by_rank| by_rank.pop_first()).is_some() {
+        while *budget > 0
+            && self.by_claim_order.as_mut().and_then(|by_claim_order| by_claim_order.pop_first()).is_some()
+        {
             *budget -= 1;
         }
         while *budget > 0
@@ -391,13 +394,13 @@ impl Group {
             }
             *budget -= 1;
         }
-        let has_ranks = self.by_rank.as_ref().is_some_and(|by_rank| !by_rank.is_empty());
+        let has_ranks = self.by_claim_order.as_ref().is_some_and(|by_claim_order| !by_claim_order.is_empty());
         self.pending.is_empty() && self.consumers.is_empty() && !has_ranks
     }
 }
 
 /// Increments a delivery count, saturating at `DELIVERIES_MAX`.
-fn one_more(deliveries: u64) -> u64 {
+fn increment_deliveries(deliveries: u64) -> u64 {
     if deliveries == DELIVERIES_MAX { deliveries } else { deliveries.wrapping_add(1) }
 }
 

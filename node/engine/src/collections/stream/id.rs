@@ -23,11 +23,11 @@ const PARSED_BYTES_MAX: usize = 127;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ParsedId {
     /// `ms-seq`.
-    Whole(StreamId),
+    Full(StreamId),
     /// `ms` alone.
-    Time(u64),
+    MsOnly(u64),
     /// `ms-*`: the server assigns the sequence number.
-    AnyInTime(u64),
+    AutoSeq(u64),
 }
 
 impl StreamId {
@@ -89,22 +89,22 @@ impl ParsedId {
         }
         let text = text.split(|byte| *byte == 0).next().unwrap_or_default();
         let Some(dash) = memchr::memchr(b'-', text) else {
-            return Some(Self::Time(parse_unsigned(text)?));
+            return Some(Self::MsOnly(parse_unsigned(text)?));
         };
         let ms = parse_unsigned(&text[..dash])?;
         match &text[dash + 1..] {
-            b"*" => Some(Self::AnyInTime(ms)),
-            seq => Some(Self::Whole(StreamId { ms, seq: parse_unsigned(seq)? })),
+            b"*" => Some(Self::AutoSeq(ms)),
+            seq => Some(Self::Full(StreamId { ms, seq: parse_unsigned(seq)? })),
         }
     }
 
-    /// Returns the ID, using `missing` as the sequence number if the client omitted it. Returns `None` for
+    /// Returns the ID, using `default_seq` as the sequence number if the client omitted it. Returns `None` for
     /// `ms-*`.
-    pub fn with_seq(self, missing: u64) -> Option<StreamId> {
+    pub fn with_seq(self, default_seq: u64) -> Option<StreamId> {
         match self {
-            Self::Whole(id) => Some(id),
-            Self::Time(ms) => Some(StreamId { ms, seq: missing }),
-            Self::AnyInTime(_) => None,
+            Self::Full(id) => Some(id),
+            Self::MsOnly(ms) => Some(StreamId { ms, seq: default_seq }),
+            Self::AutoSeq(_) => None,
         }
     }
 }
@@ -151,16 +151,16 @@ mod tests {
 
     #[test]
     fn id_parsing_follows_strtoull() {
-        let whole = |ms, seq| Some(ParsedId::Whole(StreamId::new(ms, seq)));
+        let full = |ms, seq| Some(ParsedId::Full(StreamId::new(ms, seq)));
         for (text, id) in [
-            ("1-2", whole(1, 2)),
-            ("7", Some(ParsedId::Time(7))),
-            ("7-*", Some(ParsedId::AnyInTime(7))),
-            ("18446744073709551615-18446744073709551615", whole(u64::MAX, u64::MAX)),
-            ("01-+2", whole(1, 2)),
-            (" 1-\t2", whole(1, 2)),
-            ("1--02", whole(1, u64::MAX - 1)),
-            ("1-2\0junk", whole(1, 2)),
+            ("1-2", full(1, 2)),
+            ("7", Some(ParsedId::MsOnly(7))),
+            ("7-*", Some(ParsedId::AutoSeq(7))),
+            ("18446744073709551615-18446744073709551615", full(u64::MAX, u64::MAX)),
+            ("01-+2", full(1, 2)),
+            (" 1-\t2", full(1, 2)),
+            ("1--02", full(1, u64::MAX - 1)),
+            ("1-2\0junk", full(1, 2)),
             ("1--2", None),
             ("-1", None),
             ("18446744073709551616", None),

@@ -30,7 +30,7 @@ pub struct BlockLimits {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AppendError {
     /// The ID is not greater than the stream's last ID.
-    NotAbove,
+    IdTooSmall,
     /// The entry's fields and values exceed the maximum block size.
     TooLarge,
 }
@@ -97,7 +97,7 @@ impl Log {
         blocks.next().map(|(id, _)| *id)
     }
 
-    /// Appends an entry. `words` alternates field names and values.
+    /// Appends an entry. `fields` alternates field names and values.
     ///
     /// # Errors
     /// See [`AppendError`]. The log is unchanged on error.
@@ -105,22 +105,22 @@ impl Log {
     pub fn append<'w>(
         &mut self,
         id: StreamId,
-        words: impl ExactSizeIterator<Item = &'w [u8]> + Clone,
+        fields: impl ExactSizeIterator<Item = &'w [u8]> + Clone,
         limits: BlockLimits,
     ) -> Result<(), AppendError> {
         if id <= self.last_id {
-            return Err(AppendError::NotAbove);
+            return Err(AppendError::IdTooSmall);
         }
-        let bytes: usize = words.clone().map(<[u8]>::len).sum();
+        let bytes: usize = fields.clone().map(<[u8]>::len).sum();
         if bytes > BLOCK_BYTES_MAX {
             return Err(AppendError::TooLarge);
         }
         match self.blocks.last_entry() {
-            Some(mut last) if has_room(last.get(), bytes, limits) => {
-                let own_id = *last.key();
+            Some(mut last) if fits_in_block(last.get(), bytes, limits) => {
+                let master_id = *last.key();
                 let block = last.get_mut();
                 let before = block.allocated_bytes();
-                block.append(own_id, id, words);
+                block.append(master_id, id, fields);
                 self.block_bytes = self.block_bytes + block.allocated_bytes() - before;
             }
             last => {
@@ -129,8 +129,8 @@ impl Log {
                     last.get_mut().seal();
                     self.block_bytes += last.get().allocated_bytes();
                 }
-                let mut block = Block::new(words.clone().step_by(2));
-                block.append(id, id, words);
+                let mut block = Block::new(fields.clone().step_by(2));
+                block.append(id, id, fields);
                 self.block_bytes += block.allocated_bytes();
                 self.blocks.insert(id, block);
             }
@@ -144,17 +144,17 @@ impl Log {
         Ok(())
     }
 
-    /// Appends an already encoded block with the master ID `own_id`, `live` live entries and `dead`
+    /// Appends an already encoded block with the master ID `master_id`, `live` live entries and `deleted_count`
     /// tombstones. The caller must set `last_id`, `max_deleted_id` and `entries_added`.
     ///
     /// The caller must have validated the listpack. A corrupt one makes later commands panic.
-    pub fn append_block(&mut self, own_id: StreamId, listpack: &[u8], live: u64, dead: u64) {
-        let block = Block::of_listpack(listpack, live, dead);
+    pub fn append_block(&mut self, master_id: StreamId, listpack: &[u8], live: u64, deleted_count: u64) {
+        let block = Block::from_listpack(listpack, live, deleted_count);
         self.block_bytes += block.allocated_bytes();
-        self.blocks.insert(own_id, block);
+        self.blocks.insert(master_id, block);
         self.len += live;
         if self.len == live {
-            self.find_first_id();
+            self.refresh_first_id();
         }
     }
 
@@ -177,21 +177,21 @@ impl Log {
 
     /// Deletes an entry. Returns false if no entry has this ID.
     pub fn delete(&mut self, id: StreamId) -> bool {
-        let Some(at) = self.range(id, id).next_position() else { return false };
-        let (own_id, block) =
+        let Some(at) = self.range(id, id).next_offset() else { return false };
+        let (master_id, block) =
             self.blocks.range_mut(..=id).next_back().expect("the entry was just found in this block");
         if block.live() > 1 {
             let before = block.allocated_bytes();
             block.delete(at);
             self.block_bytes = self.block_bytes + block.allocated_bytes() - before;
         } else {
-            let own_id = *own_id;
-            self.remove_block(own_id);
+            let master_id = *master_id;
+            self.remove_block(master_id);
         }
         self.len -= 1;
         self.max_deleted_id = self.max_deleted_id.max(id);
         if id == self.first_id {
-            self.find_first_id();
+            self.refresh_first_id();
         }
         true
     }
@@ -201,13 +201,13 @@ impl Log {
         self.len > 0 && self.max_deleted_id != StreamId::MIN && (start..=end).contains(&self.max_deleted_id)
     }
 
-    pub(super) fn remove_block(&mut self, own_id: StreamId) {
-        if let Some(block) = self.blocks.remove(&own_id) {
+    pub(super) fn remove_block(&mut self, master_id: StreamId) {
+        if let Some(block) = self.blocks.remove(&master_id) {
             self.block_bytes -= block.allocated_bytes();
         }
     }
 
-    pub(super) fn find_first_id(&mut self) {
+    pub(super) fn refresh_first_id(&mut self) {
         self.first_id =
             self.range(StreamId::MIN, StreamId::MAX).next().map_or(StreamId::MIN, |entry| entry.id);
     }
@@ -224,7 +224,7 @@ impl Clone for Log {
 
 /// Returns true if an entry with `bytes` bytes of fields and values fits in `block`.
 #[inline]
-fn has_room(block: &Block, bytes: usize, limits: BlockLimits) -> bool {
+fn fits_in_block(block: &Block, bytes: usize, limits: BlockLimits) -> bool {
     let bytes_max = match limits.bytes {
         0 => BLOCK_BYTES_MAX,
         limit => limit.min(BLOCK_BYTES_MAX),
@@ -246,12 +246,12 @@ mod tests {
         for ms in 1..=30_000 {
             log.append(StreamId::new(ms, 0), [b"name", &value[..]].into_iter(), LIMITS).unwrap();
         }
-        let behind = value.clone();
+        let later_allocation = value.clone();
         let full_kb = resident_kb();
         while !log.free_step(&mut 64) {}
-        let given_back_kb = full_kb.saturating_sub(resident_kb());
-        assert!(given_back_kb > 60_000, "{given_back_kb} kB");
-        assert_eq!((log.block_bytes, behind.len()), (0, 3_000));
+        let released_kb = full_kb.saturating_sub(resident_kb());
+        assert!(released_kb > 60_000, "{released_kb} kB");
+        assert_eq!((log.block_bytes, later_allocation.len()), (0, 3_000));
     }
 
     #[test]
@@ -263,14 +263,14 @@ mod tests {
         (1..=400).for_each(|ms| append(&mut log, ms).unwrap());
         // From 128 on, the count of deleted entries needs a longer encoding.
         (1..=200).for_each(|ms| assert!(log.delete(StreamId::new(ms, 0))));
-        let mut read = Log { last_id: log.last_id, ..Log::default() };
-        for (own_id, block) in &log.blocks {
-            read.append_block(*own_id, block.bytes(), block.live(), block.total() - block.live());
+        let mut loaded = Log { last_id: log.last_id, ..Log::default() };
+        for (master_id, block) in &log.blocks {
+            loaded.append_block(*master_id, block.bytes(), block.live(), block.total() - block.live());
         }
-        append(&mut read, 401).unwrap();
-        let ids: Vec<u64> = read.range(StreamId::MIN, StreamId::MAX).map(|entry| entry.id.ms).collect();
-        assert_eq!((ids, read.block_count()), ((201..=401).collect(), 2));
-        let allocated: usize = read.blocks.values().map(Block::allocated_bytes).sum();
-        assert_eq!(read.block_bytes, allocated);
+        append(&mut loaded, 401).unwrap();
+        let ids: Vec<u64> = loaded.range(StreamId::MIN, StreamId::MAX).map(|entry| entry.id.ms).collect();
+        assert_eq!((ids, loaded.block_count()), ((201..=401).collect(), 2));
+        let allocated: usize = loaded.blocks.values().map(Block::allocated_bytes).sum();
+        assert_eq!(loaded.block_bytes, allocated);
     }
 }

@@ -6,10 +6,10 @@ mod fields;
 mod group;
 mod id;
 mod log;
-mod pack;
 mod producers;
 mod radix;
 mod references;
+mod storage;
 mod trim;
 
 use std::collections::BTreeMap;
@@ -18,12 +18,12 @@ use std::collections::btree_map::Entry as MapEntry;
 pub use super::listpack::Element;
 pub use entries::{Entries, Entry};
 pub use fields::Fields;
-pub use group::{Claim, Consumer, ConsumerKey, DELIVERIES_MAX, Group, Holder, Pending};
+pub use group::{Claim, Consumer, ConsumerKey, DELIVERIES_MAX, Group, Holder, PendingEntry};
 pub use id::{ID_TEXT_BYTES_MAX, ParsedId, StreamId};
 pub use log::{AppendError, BlockLimits, Log};
-pub use producers::{Memory, Producers};
-pub use references::{References, StreamTrimmed};
-pub use trim::{Bound, Trim, Trimmed};
+pub use producers::{Producers, Retention};
+pub use references::{ReferencePolicy, StreamTrimResult};
+pub use trim::{Trim, TrimResult, TrimThreshold};
 
 /// A stream. The log and the groups are separate fields, so that a group read can borrow the log while it
 /// modifies the group.
@@ -93,12 +93,12 @@ impl Stream {
     }
 
     /// Wraps blocks that were trimmed from a log, so that they can be freed incrementally.
-    pub fn of_log(log: Log) -> Self {
+    pub fn from_log(log: Log) -> Self {
         Self { log, ..Self::default() }
     }
 
     /// Wraps a removed group, so that it can be freed incrementally.
-    pub fn of_group(group: Group) -> Self {
+    pub fn from_group(group: Group) -> Self {
         let mut groups = Groups::default();
         groups.add(b"", group);
         Self { groups, ..Self::default() }
@@ -107,8 +107,8 @@ impl Stream {
     /// Returns the number of items to free: entries, pending entries and tracked idempotent IDs.
     pub fn len(&self) -> usize {
         let pending: usize = self.groups.iter().map(|(_, group)| group.pending_count()).sum();
-        let known = self.producers.as_ref().map_or(0, |producers| producers.entries_len());
-        self.log.len() as usize + pending + known
+        let tracked_ids = self.producers.as_ref().map_or(0, |producers| producers.entries_len());
+        self.log.len() as usize + pending + tracked_ids
     }
 
     /// Returns true if there is nothing to free.

@@ -13,27 +13,27 @@ pub(super) fn node_count(mut keys: impl Iterator<Item = [u8; KEY_BYTES]>) -> usi
     let Some(mut previous) = keys.next() else { return 1 };
     let mut nodes = 0;
     // Depths of the branch nodes on the path to the previous key, starting at the root.
-    let mut partings: Vec<usize> = Vec::new();
+    let mut branch_depths: Vec<usize> = Vec::new();
     // Count a node, and the compressed node between it and the branch above it (or the root), if there is
     // one.
-    let mut add = |depth: usize, above: Option<usize>| {
-        let common = above.map_or(depth, |above| depth - above - 1);
+    let mut add = |depth: usize, parent_depth: Option<usize>| {
+        let common = parent_depth.map_or(depth, |parent_depth| depth - parent_depth - 1);
         nodes += 1 + usize::from(common > 0);
     };
     for key in keys {
         let depth = previous.iter().zip(&key).take_while(|(a, b)| a == b).count();
-        add(KEY_BYTES, partings.last().copied().max(Some(depth)));
-        while let Some(last) = partings.pop_if(|last| *last > depth) {
-            add(last, partings.last().copied().max(Some(depth)));
+        add(KEY_BYTES, branch_depths.last().copied().max(Some(depth)));
+        while let Some(last) = branch_depths.pop_if(|last| *last > depth) {
+            add(last, branch_depths.last().copied().max(Some(depth)));
         }
-        if partings.last() != Some(&depth) {
-            partings.push(depth);
+        if branch_depths.last() != Some(&depth) {
+            branch_depths.push(depth);
         }
         previous = key;
     }
-    add(KEY_BYTES, partings.last().copied());
-    while let Some(last) = partings.pop() {
-        add(last, partings.last().copied());
+    add(KEY_BYTES, branch_depths.last().copied());
+    while let Some(last) = branch_depths.pop() {
+        add(last, branch_depths.last().copied());
     }
     nodes
 }

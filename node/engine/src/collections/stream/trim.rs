@@ -6,21 +6,21 @@ use super::StreamId;
 use super::log::Log;
 
 /// Up to this many trimmed blocks are freed immediately. More are detached and freed incrementally.
-const FREED_AT_ONCE_MAX: usize = 32;
+const INLINE_FREE_BLOCKS_MAX: usize = 32;
 
 /// The trim threshold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Bound {
+pub enum TrimThreshold {
     /// `MAXLEN`: keep the newest N entries.
-    Length(u64),
+    MaxLen(u64),
     /// `MINID`: remove the entries with a lower ID.
-    Id(StreamId),
+    MinId(StreamId),
 }
 
 /// The parameters of a trim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Trim {
-    pub bound: Bound,
+    pub bound: TrimThreshold,
     /// `~`: remove only entire blocks, so more entries than requested may remain.
     pub approximate: bool,
     /// `LIMIT`: stop before a block that would take the number of removed entries above this value.
@@ -29,16 +29,16 @@ pub struct Trim {
 
 /// The result of trimming a log.
 #[derive(Debug, Default)]
-pub struct Trimmed {
+pub struct TrimResult {
     /// Number of entries removed.
     pub removed: u64,
     /// The detached blocks that the caller must free, if there were too many to free immediately.
-    pub remains: Option<Log>,
+    pub detached_blocks: Option<Log>,
 }
 
 /// The leading blocks that a trim removes entirely.
 #[derive(Clone, Copy, Debug, Default)]
-struct Cut {
+struct BlockPrefix {
     blocks: usize,
     /// The total entry count and allocated size of these blocks.
     len: u64,
@@ -52,61 +52,61 @@ impl Log {
     ///
     /// Visits the index entry of each removed block, and scans the entries of one block. If `MAXLEN` without
     /// a limit keeps less than half of the log, it visits the remaining blocks instead.
-    pub fn trim(&mut self, trim: &Trim) -> Trimmed {
+    pub fn trim(&mut self, trim: &Trim) -> TrimResult {
         let cut = match *trim {
-            Trim { bound: Bound::Length(length), limit: None, .. } if length < self.len / 2 => {
-                self.cut_from_the_end(length)
+            Trim { bound: TrimThreshold::MaxLen(length), limit: None, .. } if length < self.len / 2 => {
+                self.removable_from_back(length)
             }
-            _ => self.cut_from_the_beginning(trim),
+            _ => self.removable_from_front(trim),
         };
-        let remains = self.remove_first_blocks(cut);
+        let detached_blocks = self.remove_first_blocks(cut);
         let mut removed = cut.len;
-        if !trim.approximate && !self.is_kept(trim.bound) {
+        if !trim.approximate && !self.satisfies_max_len(trim.bound) {
             removed += self.trim_first_block(trim.bound);
         }
         if removed > 0 {
-            self.find_first_id();
+            self.refresh_first_id();
         }
-        Trimmed { removed, remains }
+        TrimResult { removed, detached_blocks }
     }
 
     /// Returns the first ID that an exact trim retains, or `None` if it retains nothing. A block that would
     /// exceed the limit is retained entirely.
-    pub(super) fn first_kept(&self, trim: &Trim) -> Option<StreamId> {
-        let cut = self.cut_from_the_beginning(trim);
-        let own_id = cut.next?;
-        let is_whole = trim.limit.is_some_and(|limit| cut.len + self.blocks[&own_id].live() > limit);
+    pub(super) fn first_retained(&self, trim: &Trim) -> Option<StreamId> {
+        let cut = self.removable_from_front(trim);
+        let master_id = cut.next?;
+        let exceeds_limit = trim.limit.is_some_and(|limit| cut.len + self.blocks[&master_id].live() > limit);
         match trim.bound {
-            _ if is_whole => Some(own_id),
-            Bound::Id(id) => Some(id.max(own_id)),
-            Bound::Length(length) => {
+            _ if exceeds_limit => Some(master_id),
+            TrimThreshold::MinId(id) => Some(id.max(master_id)),
+            TrimThreshold::MaxLen(length) => {
                 let removed = (self.len - cut.len).saturating_sub(length) as usize;
-                self.range(own_id, StreamId::MAX).nth(removed).map(|entry| entry.id)
+                self.range(master_id, StreamId::MAX).nth(removed).map(|entry| entry.id)
             }
         }
     }
 
-    fn is_kept(&self, bound: Bound) -> bool {
-        matches!(bound, Bound::Length(length) if self.len <= length)
+    fn satisfies_max_len(&self, bound: TrimThreshold) -> bool {
+        matches!(bound, TrimThreshold::MaxLen(length) if self.len <= length)
     }
 
     /// Finds the blocks to remove entirely, scanning from the front.
-    fn cut_from_the_beginning(&self, trim: &Trim) -> Cut {
-        let mut cut = Cut::default();
+    fn removable_from_front(&self, trim: &Trim) -> BlockPrefix {
+        let mut cut = BlockPrefix::default();
         let mut rest = self.blocks.iter().peekable();
-        while let Some((own_id, block)) = rest.next() {
+        while let Some((master_id, block)) = rest.next() {
             let len = self.len - cut.len;
             let within_limit = trim.limit.is_none_or(|limit| cut.len + block.live() <= limit);
-            let goes = match trim.bound {
-                Bound::Length(length) => len > length && len - block.live() >= length,
+            let is_removable = match trim.bound {
+                TrimThreshold::MaxLen(length) => len > length && len - block.live() >= length,
                 // Check the next block's master ID first, which avoids decoding this block.
-                Bound::Id(id) => match rest.peek() {
+                TrimThreshold::MinId(id) => match rest.peek() {
                     Some((next_id, _)) if **next_id <= id => true,
-                    _ => *own_id < id && block.last_id(*own_id) < id,
+                    _ => *master_id < id && block.last_id(*master_id) < id,
                 },
             };
-            if !(within_limit && goes) {
-                cut.next = Some(*own_id);
+            if !(within_limit && is_removable) {
+                cut.next = Some(*master_id);
                 return cut;
             }
             cut.blocks += 1;
@@ -116,50 +116,51 @@ impl Log {
         cut
     }
 
-    /// Like `cut_from_the_beginning`, but scans the retained blocks from the back. Only valid for `MAXLEN`
+    /// Like `removable_from_front`, but scans the retained blocks from the back. Only valid for `MAXLEN`
     /// without a limit.
-    fn cut_from_the_end(&self, length: u64) -> Cut {
-        let whole = Cut { blocks: self.blocks.len(), len: self.len, bytes: self.block_bytes, next: None };
-        let (mut kept, mut cut) = (0, whole);
-        for (own_id, block) in self.blocks.iter().rev() {
-            if kept >= length && kept + block.live() > length {
+    fn removable_from_back(&self, length: u64) -> BlockPrefix {
+        let all_blocks =
+            BlockPrefix { blocks: self.blocks.len(), len: self.len, bytes: self.block_bytes, next: None };
+        let (mut retained, mut cut) = (0, all_blocks);
+        for (master_id, block) in self.blocks.iter().rev() {
+            if retained >= length && retained + block.live() > length {
                 break;
             }
-            kept += block.live();
+            retained += block.live();
             cut.blocks -= 1;
             cut.len -= block.live();
             cut.bytes -= block.allocated_bytes();
-            cut.next = Some(*own_id);
+            cut.next = Some(*master_id);
         }
         cut
     }
 
     /// Removes the leading blocks. Returns them if there are too many to free immediately.
-    fn remove_first_blocks(&mut self, cut: Cut) -> Option<Log> {
-        let Cut { blocks, len, bytes, next } = cut;
+    fn remove_first_blocks(&mut self, cut: BlockPrefix) -> Option<Log> {
+        let BlockPrefix { blocks, len, bytes, next } = cut;
         self.len -= len;
         self.block_bytes -= bytes;
-        if blocks <= FREED_AT_ONCE_MAX {
+        if blocks <= INLINE_FREE_BLOCKS_MAX {
             for _ in 0..blocks {
                 self.blocks.pop_first();
             }
             return None;
         }
-        let kept = next.map_or_else(BTreeMap::new, |next| self.blocks.split_off(&next));
-        let blocks = std::mem::replace(&mut self.blocks, kept);
+        let retained = next.map_or_else(BTreeMap::new, |next| self.blocks.split_off(&next));
+        let blocks = std::mem::replace(&mut self.blocks, retained);
         Some(Log { blocks, len, block_bytes: bytes, ..Log::default() })
     }
 
     /// Deletes entries from the first block, which is only partly trimmed. Returns the number deleted.
-    fn trim_first_block(&mut self, bound: Bound) -> u64 {
+    fn trim_first_block(&mut self, bound: TrimThreshold) -> u64 {
         let len = self.len;
         let Some(mut first) = self.blocks.first_entry() else { return 0 };
-        let own_id = *first.key();
+        let master_id = *first.key();
         let block = first.get_mut();
         let before = block.allocated_bytes();
-        let removed = block.delete_first(own_id, |id, deleted| match bound {
-            Bound::Length(length) => len - deleted <= length,
-            Bound::Id(bound) => id >= bound,
+        let removed = block.delete_from_front(master_id, |id, deleted| match bound {
+            TrimThreshold::MaxLen(length) => len - deleted <= length,
+            TrimThreshold::MinId(bound) => id >= bound,
         });
         self.block_bytes = self.block_bytes + block.allocated_bytes() - before;
         self.len -= removed;

@@ -2,16 +2,16 @@
 
 use crate::command_table::CommandError;
 use crate::commands::call::{Call, CommandResult};
-use crate::commands::control::to_python;
+use crate::commands::control::forward_to_python;
 
 /// ACL LOAD and ACL SAVE. Both are forwarded to Python, which does the file I/O.
-pub(super) fn with_file(call: &mut Call<'_>) -> CommandResult {
+pub(super) fn load_or_save(call: &mut Call<'_>) -> CommandResult {
     if call.server.config.aclfile.is_empty() {
-        return Err(CommandError::text(
+        return Err(CommandError::from_static(
             "ERR This instance is not configured to use an ACL file. You may want to specify users via the ACL SETUSER \
              command and then issue a CONFIG REWRITE (assuming you have a configuration file set) in order to store \
              users in the configuration.",
         ));
     }
-    to_python(call)
+    forward_to_python(call)
 }

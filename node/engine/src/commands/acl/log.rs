@@ -5,13 +5,13 @@ use crate::commands::call::{Call, CommandResult};
 use crate::resp::Reply;
 
 /// The number of entries returned if no count is given.
-const SHOWN: usize = 10;
+const DEFAULT_COUNT: usize = 10;
 
 /// ACL LOG [count | RESET]
 pub(super) fn log(call: &mut Call<'_>) -> CommandResult {
     let count = match call.args.len() {
-        2 => SHOWN,
-        3 if call.is_word(2, "RESET") => {
+        2 => DEFAULT_COUNT,
+        3 if call.is_keyword(2, "RESET") => {
             call.server.access.log.clear();
             call.reply.ok();
             return Ok(());
@@ -25,27 +25,27 @@ pub(super) fn log(call: &mut Call<'_>) -> CommandResult {
     reply.array(count.min(entries.len()));
     for entry in entries.take(count) {
         reply.map(10);
-        number(reply, "count", entry.count as i64);
-        text(reply, "reason", entry.note.reason.as_bytes());
-        text(reply, "context", entry.note.context.as_bytes());
-        text(reply, "object", &entry.note.object);
-        text(reply, "username", &entry.note.username);
+        write_integer_field(reply, "count", entry.count as i64);
+        write_text_field(reply, "reason", entry.denial.reason.as_bytes());
+        write_text_field(reply, "context", entry.denial.context.as_bytes());
+        write_text_field(reply, "object", &entry.denial.object);
+        write_text_field(reply, "username", &entry.denial.username);
         reply.bulk(b"age-seconds");
         reply.double((now_ms - entry.updated_ms) as f64 / 1_000.0);
-        text(reply, "client-info", entry.client.as_bytes());
-        number(reply, "entry-id", entry.id as i64);
-        number(reply, "timestamp-created", entry.created_ms);
-        number(reply, "timestamp-last-updated", entry.updated_ms);
+        write_text_field(reply, "client-info", entry.client.as_bytes());
+        write_integer_field(reply, "entry-id", entry.id as i64);
+        write_integer_field(reply, "timestamp-created", entry.created_ms);
+        write_integer_field(reply, "timestamp-last-updated", entry.updated_ms);
     }
     Ok(())
 }
 
-fn text(reply: &mut Reply, name: &str, value: &[u8]) {
+fn write_text_field(reply: &mut Reply, name: &str, value: &[u8]) {
     reply.bulk(name.as_bytes());
     reply.bulk(value);
 }
 
-fn number(reply: &mut Reply, name: &str, value: i64) {
+fn write_integer_field(reply: &mut Reply, name: &str, value: i64) {
     reply.bulk(name.as_bytes());
     reply.integer(value);
 }

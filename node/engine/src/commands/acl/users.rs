@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::acl::{DEFAULT_USER, Selector, User, line_of, superuser};
+use crate::acl::{DEFAULT_USER, Selector, User, format_user, superuser};
 use crate::command_table::CommandError;
 use crate::commands::call::{Call, CommandResult};
 use crate::resp::Reply;
@@ -10,7 +10,7 @@ use crate::resp::Reply;
 /// ACL SETUSER username [rule ...]
 pub(super) fn setuser(call: &mut Call<'_>) -> CommandResult {
     let rules: Vec<&[u8]> = call.args.iter_from(3).collect();
-    let user = call.server.access.users.changed(call.args.get(2), &rules, call.server.acl_basis());
+    let user = call.server.access.users.build_user(call.args.get(2), &rules, call.server.acl_basis());
     let user = user.map_err(|error| CommandError::new([b"ERR ", error.as_slice()].concat()))?;
     call.server.access.put_user(&mut call.server.clients, Some(call.session), user);
     call.reply.ok();
@@ -20,7 +20,7 @@ pub(super) fn setuser(call: &mut Call<'_>) -> CommandResult {
 /// ACL DELUSER username [username ...]
 pub(super) fn deluser(call: &mut Call<'_>) -> CommandResult {
     if call.args.iter_from(2).any(|name| name == DEFAULT_USER) {
-        return Err(CommandError::text("ERR The 'default' user cannot be removed"));
+        return Err(CommandError::from_static("ERR The 'default' user cannot be removed"));
     }
     let deleted = call
         .args
@@ -47,18 +47,18 @@ pub(super) fn getuser(call: &mut Call<'_>) -> CommandResult {
     reply.bulk(b"passwords");
     reply.array(user.passwords().len());
     user.passwords().for_each(|hash| reply.bulk(hash.as_bytes()));
-    describe(reply, user.root());
+    write_selector(reply, user.root());
     reply.bulk(b"selectors");
     reply.array(user.selectors().len());
     for selector in user.selectors() {
         reply.map(4);
-        describe(reply, selector);
+        write_selector(reply, selector);
     }
     Ok(())
 }
 
 /// Writes a selector's four fields: commands, keys, channels and databases.
-fn describe(reply: &mut Reply, selector: &Selector) {
+fn write_selector(reply: &mut Reply, selector: &Selector) {
     reply.bulk(b"commands");
     reply.bulk(selector.command_rules().as_bytes());
     reply.bulk(b"keys");
@@ -71,20 +71,20 @@ fn describe(reply: &mut Reply, selector: &Selector) {
 
 /// ACL LIST
 pub(super) fn list(call: &mut Call<'_>) -> CommandResult {
-    reply_each(call, line_of);
+    reply_per_user(call, format_user);
     Ok(())
 }
 
 /// ACL USERS
 pub(super) fn users(call: &mut Call<'_>) -> CommandResult {
-    reply_each(call, |user| user.name().to_vec());
+    reply_per_user(call, |user| user.name().to_vec());
     Ok(())
 }
 
-fn reply_each(call: &mut Call<'_>, show: impl Fn(&User) -> Vec<u8>) {
+fn reply_per_user(call: &mut Call<'_>, format_user: impl Fn(&User) -> Vec<u8>) {
     let users = call.server.access.users.iter();
     call.reply.array(users.len());
-    users.for_each(|user| call.reply.bulk(&show(user)));
+    users.for_each(|user| call.reply.bulk(&format_user(user)));
 }
 
 /// ACL WHOAMI

@@ -8,11 +8,11 @@ use std::ops::Range;
 use super::call::{Call, CommandResult};
 use super::timeout::Timeout;
 use crate::changes::Wait;
-use crate::clients::{SessionFlags, WaitedFor, Waiting};
+use crate::clients::{SessionFlags, Waiting, WakeCondition};
 
 impl Call<'_> {
     /// Returns whether the client may block. Commands inside a transaction never block.
-    pub fn may_wait(&self) -> bool {
+    pub fn may_block(&self) -> bool {
         !self.session.flags.contains(SessionFlags::IN_EXEC)
     }
 
@@ -21,17 +21,17 @@ impl Call<'_> {
     ///
     /// Replies with a null array if the timeout has elapsed or the client may not block. `memo` is saved for
     /// the next attempt; see [`Call::memo`].
-    pub fn wait_for_keys(
+    pub fn block_on_keys(
         &mut self,
         keys: Range<usize>,
-        waited_for: WaitedFor,
+        waited_for: WakeCondition,
         timeout: Timeout,
         memo: impl Into<Box<[u64]>>,
     ) -> CommandResult {
         let now_us = self.now.monotonic_us;
         let deadline_us =
             self.session.blocked.as_ref().map_or(timeout.deadline_us, |blocked| blocked.deadline_us);
-        if !self.may_wait() || deadline_us.is_some_and(|deadline_us| deadline_us <= now_us) {
+        if !self.may_block() || deadline_us.is_some_and(|deadline_us| deadline_us <= now_us) {
             self.reply.null_array();
             return Ok(());
         }
@@ -46,12 +46,12 @@ impl Call<'_> {
             deadline_us,
             memo: memo.into(),
         };
-        self.server.blocking.begin(&mut self.server.changes, self.session, wait);
-        self.keys.keyspace.effects.removals_wanted = true;
+        self.server.blocking.block(&mut self.server.changes, self.session, wait);
+        self.keys.keyspace.effects.track_removals = true;
         Ok(())
     }
 
-    /// Returns the state that the command passed to [`Call::wait_for_keys`] on its first attempt, or `None`
+    /// Returns the state that the command passed to [`Call::block_on_keys`] on its first attempt, or `None`
     /// during the first attempt.
     pub fn memo(&self) -> Option<&[u64]> {
         Some(&self.session.blocked.as_ref()?.memo)

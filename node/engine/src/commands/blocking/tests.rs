@@ -4,7 +4,7 @@ use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::config::EventClass;
 use crate::keyspace::{Value, ValueType};
-use crate::testing::{Host, Node, Wire};
+use crate::testing::{Node, TestClient, TestServer};
 
 /// WAITGETDEL key [key ...] timeout: GETDEL on the first existing key. Blocks until one of the keys exists.
 fn wait_getdel(call: &mut Call<'_>) -> CommandResult {
@@ -16,11 +16,11 @@ fn wait_getdel(call: &mut Call<'_>) -> CommandResult {
         let Value::Bytes { bytes, .. } = entry.value() else { return Err(CommandError::WRONG_TYPE) };
         call.reply.bulk(bytes);
         call.keys.remove(&key);
-        call.changed(EventClass::GENERIC, "del", &key);
+        call.record_change(EventClass::GENERIC, "del", &key);
         return Ok(());
     }
-    let waited_for = WaitedFor { value_type: ValueType::String, or_gone: false };
-    call.wait_for_keys(1..last, waited_for, timeout, [])
+    let waited_for = WakeCondition { value_type: ValueType::String, wake_on_delete: false };
+    call.block_on_keys(1..last, waited_for, timeout, [])
 }
 
 /// WAITGONE key timeout: blocks until the key no longer exists.
@@ -32,8 +32,8 @@ fn wait_gone(call: &mut Call<'_>) -> CommandResult {
         call.reply.integer(waited);
         return Ok(());
     }
-    let waited_for = WaitedFor { value_type: ValueType::Stream, or_gone: true };
-    call.wait_for_keys(1..2, waited_for, timeout, [7])
+    let waited_for = WakeCondition { value_type: ValueType::Stream, wake_on_delete: true };
+    call.block_on_keys(1..2, waited_for, timeout, [7])
 }
 
 /// Test-only blocking commands.
@@ -46,7 +46,7 @@ pub const TABLE: &[Command] = &[
         .keys(&[KeySpec::one(1, KeyFlags::RO)]),
 ];
 
-fn connect<const COUNT: usize>(host: &mut Host) -> [Wire; COUNT] {
+fn connect<const COUNT: usize>(host: &mut TestServer) -> [TestClient; COUNT] {
     std::array::from_fn(|_| host.connect())
 }
 
@@ -76,14 +76,14 @@ fn timeout_parsing_matches_valkey() {
 
 #[test]
 fn blocked_clients_are_served_in_fifo_order_before_the_next_command() {
-    let mut host = Host::alone();
+    let mut host = TestServer::standalone();
     let [mut first, mut second, mut third, mut writer] = connect(&mut host);
     assert_eq!(host.run(&mut first, "WAITGETDEL other k 0\nPING"), "");
     assert_eq!(host.run(&mut second, "WAITGETDEL k 0"), "");
     assert_eq!(host.run(&mut third, "WAITGETDEL k k 0"), "");
-    let said = host.run(&mut writer, "SET k one\nEXISTS k\nSET k two\nSET k three\nSET k four\nGET k");
-    assert_eq!(said, "+OK\r\n:0\r\n+OK\r\n+OK\r\n+OK\r\n$4\r\nfour\r\n");
-    let received = [&mut first, &mut second, &mut third].map(Wire::received);
+    let reply = host.run(&mut writer, "SET k one\nEXISTS k\nSET k two\nSET k three\nSET k four\nGET k");
+    assert_eq!(reply, "+OK\r\n:0\r\n+OK\r\n+OK\r\n+OK\r\n$4\r\nfour\r\n");
+    let received = [&mut first, &mut second, &mut third].map(TestClient::received);
     assert_eq!(received, ["$3\r\none\r\n+PONG\r\n", "$3\r\ntwo\r\n", "$5\r\nthree\r\n"]);
     assert_eq!((host.core.server.blocking.clients_len(), host.core.server.blocking.keys_len()), (0, 0));
     assert!(!host.core.server.changes.are_wanted());
@@ -91,7 +91,7 @@ fn blocked_clients_are_served_in_fifo_order_before_the_next_command() {
 
 #[test]
 fn blocked_clients_are_served_only_after_exec_completes() {
-    let mut host = Host::alone();
+    let mut host = TestServer::standalone();
     let [mut waiting, mut writer] = connect(&mut host);
     host.run(&mut waiting, "WAITGETDEL a b 0");
     host.run(&mut writer, "MULTI\nSET a 1x\nDEL a\nEXEC");
@@ -109,7 +109,7 @@ fn blocked_clients_are_served_only_after_exec_completes() {
 
 #[test]
 fn block_times_out_at_its_deadline_not_at_the_next_tick() {
-    let mut host = Host::alone();
+    let mut host = TestServer::standalone();
     let [mut long, mut short] = connect(&mut host);
     host.run(&mut long, "WAITGETDEL k 60");
     let start_us = crate::clock::monotonic_us();
@@ -122,17 +122,17 @@ fn block_times_out_at_its_deadline_not_at_the_next_tick() {
 
 #[test]
 fn client_unblock_unblocks_a_client_only_once() {
-    let mut host = Host::alone();
+    let mut host = TestServer::standalone();
     let [mut waiting, mut other] = connect(&mut host);
-    for (how, expected) in [
+    for (mode, expected) in [
         ("", "*-1\r\n"),
         (" TIMEOUT", "*-1\r\n"),
         (" ERROR", "-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n"),
     ] {
         host.run(&mut waiting, "WAITGETDEL k 0");
-        let twice = format!("MULTI\nCLIENT UNBLOCK 1{how}\nCLIENT UNBLOCK 1{how}\nEXEC\nCLIENT UNBLOCK 1");
-        let said = host.run(&mut other, &twice);
-        assert!(said.ends_with("*2\r\n:1\r\n:0\r\n:0\r\n"), "{said}");
+        let twice = format!("MULTI\nCLIENT UNBLOCK 1{mode}\nCLIENT UNBLOCK 1{mode}\nEXEC\nCLIENT UNBLOCK 1");
+        let reply = host.run(&mut other, &twice);
+        assert!(reply.ends_with("*2\r\n:1\r\n:0\r\n:0\r\n"), "{reply}");
         assert_eq!(waiting.received(), expected);
         assert_eq!(host.run(&mut waiting, "PING"), "+PONG\r\n");
     }
@@ -144,7 +144,7 @@ fn client_unblock_unblocks_a_client_only_once() {
 #[test]
 fn key_removal_wakes_only_clients_that_wait_for_removal() {
     for end in ["DEL k", "FLUSHALL", "SWAPDB 0 1", "RENAME k j", "SET k v PX 1"] {
-        let mut host = Host::alone();
+        let mut host = TestServer::standalone();
         let [mut gone, mut filled, mut writer] = connect(&mut host);
         host.run(&mut writer, "SET k 1");
         host.run(&mut gone, "WAITGONE k 0");
@@ -159,14 +159,14 @@ fn key_removal_wakes_only_clients_that_wait_for_removal() {
 
 #[test]
 fn expired_key_does_not_wake_blocked_clients_and_is_removed_lazily() {
-    let mut host = Host::alone();
-    host.core.server.config.enable_debug_command = crate::config::DebugAccess::Everybody;
+    let mut host = TestServer::standalone();
+    host.core.server.config.enable_debug_command = crate::config::DebugAccess::Enabled;
     host.core.server.housekeeping.active_expiry = false;
     let [mut waiting, mut writer] = connect(&mut host);
     host.run(&mut waiting, "WAITGETDEL k 0");
-    let said = host.run(&mut writer, "MULTI\nSET k v PX 1\nDEBUG SLEEP 0.003\nGET k\nEXEC");
+    let reply = host.run(&mut writer, "MULTI\nSET k v PX 1\nDEBUG SLEEP 0.003\nGET k\nEXEC");
     // The clock is frozen during the transaction.
-    assert!(said.ends_with("+OK\r\n$1\r\nv\r\n"), "{said}");
+    assert!(reply.ends_with("+OK\r\n$1\r\nv\r\n"), "{reply}");
     assert_eq!((waiting.received(), host.core.keyspace.total_len()), (String::new(), 1));
     assert_eq!(host.run(&mut writer, "EXISTS k\nSET k new"), ":0\r\n+OK\r\n");
     assert_eq!(waiting.received(), "$3\r\nnew\r\n");
@@ -174,7 +174,7 @@ fn expired_key_does_not_wake_blocked_clients_and_is_removed_lazily() {
 
 #[test]
 fn blocking_command_delayed_by_client_pause_still_times_out() {
-    let mut host = Host::alone();
+    let mut host = TestServer::standalone();
     let [mut waiting, mut other] = connect(&mut host);
     host.run(&mut other, "CLIENT PAUSE 100000 WRITE");
     host.run(&mut waiting, "WAITGETDEL k 0.001");
@@ -185,39 +185,42 @@ fn blocking_command_delayed_by_client_pause_still_times_out() {
 
 #[test]
 fn unblocking_ten_thousand_clients_leaves_no_state_behind() {
-    let mut node = Node::alone();
+    let mut node = Node::standalone();
     let key = node.core.keyspace.hash_key(b"k");
     let mut sessions: Vec<_> = (0..10_000u32)
         .map(|index| {
-            let key = crate::clients::ClientKey { index, stamp: index };
+            let key = crate::clients::ClientKey { index, generation: index };
             let now = node.core.server.now;
             crate::clients::Session::new(u64::from(index), key, -1, String::new(), String::new(), now)
         })
         .collect();
     for session in &mut sessions {
-        let waited_for = WaitedFor { value_type: ValueType::String, or_gone: session.id % 2 == 0 };
+        let waited_for = WakeCondition { value_type: ValueType::String, wake_on_delete: session.id % 2 == 0 };
         let wait =
             Wait { db: 0, keys: vec![key], waited_for, deadline_us: Some(session.id), memo: [].into() };
-        node.core.server.blocking.begin(&mut node.core.server.changes, session, wait);
+        node.core.server.blocking.block(&mut node.core.server.changes, session, wait);
     }
     let blocking = &node.core.server.blocking;
-    assert_eq!((blocking.clients_len(), blocking.keys_len(), blocking.or_gone_keys_len()), (10_000, 1, 1));
+    assert_eq!(
+        (blocking.clients_len(), blocking.keys_len(), blocking.wake_on_delete_keys_len()),
+        (10_000, 1, 1)
+    );
     assert_eq!(blocking.next_deadline_us(), Some(0));
     // Unblock the clients one by one, in random order.
     let mut rng = Rng::from_seed(1);
     while !sessions.is_empty() {
         let mut session = sessions.swap_remove(rng.below(sessions.len() as u64) as usize);
-        node.core.server.blocking.end(&mut node.core.server.changes, &mut session);
+        node.core.server.blocking.unblock(&mut node.core.server.changes, &mut session);
     }
     let blocking = &node.core.server.blocking;
-    assert_eq!((blocking.clients_len(), blocking.keys_len(), blocking.or_gone_keys_len()), (0, 0, 0));
+    assert_eq!((blocking.clients_len(), blocking.keys_len(), blocking.wake_on_delete_keys_len()), (0, 0, 0));
     assert_eq!((blocking.next_deadline_us(), node.core.server.changes.are_wanted()), (None, false));
 }
 
 #[test]
 fn killed_or_disconnected_clients_are_no_longer_blocked() {
-    let mut host = Host::alone();
-    let mut waiting: Vec<Wire> = (0..100).map(|_| host.connect()).collect();
+    let mut host = TestServer::standalone();
+    let mut waiting: Vec<TestClient> = (0..100).map(|_| host.connect()).collect();
     let mut killer = host.connect();
     for wire in &mut waiting {
         wire.send("WAITGETDEL k 0");
@@ -238,8 +241,8 @@ fn killed_or_disconnected_clients_are_no_longer_blocked() {
 #[test]
 fn mass_client_kill_closes_connections_in_batches() {
     const WAITING: usize = 400;
-    let mut host = Host::alone();
-    let mut waiting: Vec<Wire> = (0..WAITING).map(|_| host.connect()).collect();
+    let mut host = TestServer::standalone();
+    let mut waiting: Vec<TestClient> = (0..WAITING).map(|_| host.connect()).collect();
     let mut killer = host.connect();
     for wire in &mut waiting {
         wire.send("WAITGETDEL k 0");
@@ -248,7 +251,7 @@ fn mass_client_kill_closes_connections_in_batches() {
         host.turn();
     }
     // Run each command in a separate event-loop step.
-    let mut run = |host: &mut Host, line: &str| {
+    let mut run = |host: &mut TestServer, line: &str| {
         killer.send(line);
         host.step();
         killer.received()
@@ -257,25 +260,25 @@ fn mass_client_kill_closes_connections_in_batches() {
     assert_eq!(killed, format!(":{WAITING}\r\n"));
     assert_eq!(run(&mut host, "SET k v"), "+OK\r\n");
     // Killed clients consume no keys, have no further commands executed and do not delay other clients.
-    let mut left = host.core.server.clients.len();
-    assert!(left > WAITING / 2, "only {left} clients are still open");
+    let mut remaining = host.core.server.clients.len();
+    assert!(remaining > WAITING / 2, "only {remaining} clients are still open");
     assert_eq!(host.core.server.blocking.clients_len(), 0);
     for wire in waiting.iter_mut().rev().take(10) {
         wire.send("SET k w");
     }
-    while left > 1 {
+    while remaining > 1 {
         assert_eq!(run(&mut host, "GET k"), "$1\r\nv\r\n");
-        let closed = left - host.core.server.clients.len();
+        let closed = remaining - host.core.server.clients.len();
         assert!((1..=100).contains(&closed), "{closed} clients were closed in one step");
-        left -= closed;
+        remaining -= closed;
     }
     assert!(waiting.iter_mut().all(|wire| wire.received() == "<closed>"));
-    assert!(host.core.server.clients.dying.is_empty());
+    assert!(host.core.server.clients.closing.is_empty());
 }
 
 #[test]
 fn client_blocked_on_a_migrated_slot_gets_moved_redirect() {
-    let mut host = Host::member(16_384);
+    let mut host = TestServer::cluster_member(16_384);
     let [mut moved, mut stays] = connect(&mut host);
     // Key `c` is in slot 7365 and key `b` is in slot 3300.
     host.run(&mut moved, "WAITGETDEL c 0\nPING");

@@ -13,7 +13,7 @@ const CAPA_LETTERS: &[u8] = b"r";
 
 /// A single condition on a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Test<'a> {
+enum Condition<'a> {
     Ids(Vec<u64>),
     Kind(ClientKind),
     User(&'a [u8]),
@@ -37,14 +37,14 @@ enum Test<'a> {
 pub(super) struct ClientFilter<'a> {
     /// Each condition with its expected result, which is false for a `NOT-` filter. If a filter is repeated,
     /// the last one wins.
-    tests: Vec<(bool, Test<'a>)>,
+    conditions: Vec<(bool, Condition<'a>)>,
     skip_me: bool,
 }
 
 impl<'a> ClientFilter<'a> {
     /// Creates the filter for the legacy form `CLIENT KILL ip:port`.
     pub fn by_address(address: &'a [u8]) -> Self {
-        Self { tests: vec![(true, Test::Address(address))], skip_me: false }
+        Self { conditions: vec![(true, Condition::Address(address))], skip_me: false }
     }
 
     /// Parses the filters starting at argument `first`.
@@ -52,16 +52,16 @@ impl<'a> ClientFilter<'a> {
     /// # Errors
     /// A filter is unknown or has an invalid value.
     pub fn parse(call: &Call<'a>, first: usize, skip_me: bool) -> Result<Self, CommandError> {
-        let mut filter = Self { tests: Vec::new(), skip_me };
+        let mut filter = Self { conditions: Vec::new(), skip_me };
         let mut index = first;
         while index < call.args.len() {
-            let word = call.args.get(index).to_ascii_uppercase();
+            let keyword = call.args.get(index).to_ascii_uppercase();
             let has_value = index + 1 < call.args.len();
-            if word == b"ID" || word == b"NOT-ID" {
-                let ids = ids_from(call, index + 1)?;
+            if keyword == b"ID" || keyword == b"NOT-ID" {
+                let ids = parse_ids(call, index + 1)?;
                 index += 1 + ids.len();
-                filter.add_ids(word == b"ID", ids);
-            } else if word == b"SKIPME" && has_value {
+                filter.add_ids(keyword == b"ID", ids);
+            } else if keyword == b"SKIPME" && has_value {
                 filter.skip_me = match call.args.get(index + 1) {
                     value if value.eq_ignore_ascii_case(b"yes") => true,
                     value if value.eq_ignore_ascii_case(b"no") => false,
@@ -69,8 +69,8 @@ impl<'a> ClientFilter<'a> {
                 };
                 index += 2;
             } else if has_value {
-                let test = parse_test(call, &word, call.args.get(index + 1))?;
-                filter.add(!word.starts_with(b"NOT-"), test);
+                let condition = parse_condition(call, &keyword, call.args.get(index + 1))?;
+                filter.add(!keyword.starts_with(b"NOT-"), condition);
                 index += 2;
             } else {
                 return Err(CommandError::SYNTAX);
@@ -80,49 +80,53 @@ impl<'a> ClientFilter<'a> {
     }
 
     /// Returns whether a client meets all conditions. With `SKIPME`, the calling client never matches.
-    pub fn accepts(&self, session: &Session, asking: bool, now: Now) -> bool {
-        !(asking && self.skip_me)
-            && self.tests.iter().all(|(wanted, test)| test.holds(session, now) == *wanted)
+    pub fn matches(&self, session: &Session, is_caller: bool, now: Now) -> bool {
+        !(is_caller && self.skip_me)
+            && self
+                .conditions
+                .iter()
+                .all(|(expected, condition)| condition.matches(session, now) == *expected)
     }
 
-    fn add(&mut self, wanted: bool, test: Test<'a>) {
-        let kind = std::mem::discriminant(&test);
-        self.tests.retain(|(other, old)| *other != wanted || std::mem::discriminant(old) != kind);
-        self.tests.push((wanted, test));
+    fn add(&mut self, expected: bool, condition: Condition<'a>) {
+        let kind = std::mem::discriminant(&condition);
+        self.conditions.retain(|(other, old)| *other != expected || std::mem::discriminant(old) != kind);
+        self.conditions.push((expected, condition));
     }
 
     /// Adds client ids. Unlike other filters, repeated `ID` filters accumulate.
-    fn add_ids(&mut self, wanted: bool, mut more: Vec<u64>) {
-        for (other, test) in &mut self.tests {
-            if let Test::Ids(ids) = test
-                && *other == wanted
+    fn add_ids(&mut self, expected: bool, mut more: Vec<u64>) {
+        for (other, condition) in &mut self.conditions {
+            if let Condition::Ids(ids) = condition
+                && *other == expected
             {
                 return ids.append(&mut more);
             }
         }
-        self.tests.push((wanted, Test::Ids(more)));
+        self.conditions.push((expected, Condition::Ids(more)));
     }
 }
 
-impl Test<'_> {
-    fn holds(&self, session: &Session, now: Now) -> bool {
+impl Condition<'_> {
+    fn matches(&self, session: &Session, now: Now) -> bool {
         // Compare as C strings, as Redis does. An unset attribute matches nothing.
-        let is = |given: &[u8], wanted: &[u8]| !given.is_empty() && until_nul(given) == until_nul(wanted);
+        let equals =
+            |given: &[u8], expected: &[u8]| !given.is_empty() && until_nul(given) == until_nul(expected);
         let seconds_since = |then_us: u64| now.monotonic_us.saturating_sub(then_us) / 1_000_000;
         match self {
             Self::Ids(ids) => ids.contains(&session.id),
             Self::Kind(kind) => session.kind() == *kind,
             Self::User(name) => session.user.name() == *name,
-            Self::Address(address) => is(session.address.as_bytes(), address),
-            Self::LocalAddress(address) => is(session.local_address.as_bytes(), address),
-            Self::Host(host) => is(host_of(&session.address).as_bytes(), host),
+            Self::Address(address) => equals(session.address.as_bytes(), address),
+            Self::LocalAddress(address) => equals(session.local_address.as_bytes(), address),
+            Self::Host(host) => equals(host_of(&session.address).as_bytes(), host),
             Self::Flags(letters) => {
-                let has = session.flag_letters();
-                until_nul(letters).iter().all(|letter| has.as_bytes().contains(letter))
+                let client_flags = session.flag_letters();
+                until_nul(letters).iter().all(|letter| client_flags.as_bytes().contains(letter))
             }
-            Self::Name(name) => is(&session.name, name),
-            Self::LibName(name) => is(&session.lib_name, name),
-            Self::LibVersion(version) => is(&session.lib_version, version),
+            Self::Name(name) => equals(&session.name, name),
+            Self::LibName(name) => equals(&session.lib_name, name),
+            Self::LibVersion(version) => equals(&session.lib_version, version),
             Self::Db(db) => session.db == *db,
             Self::Capa(letters) => {
                 until_nul(letters).is_empty() || session.flags.contains(SessionFlags::CAPA_REDIRECT)
@@ -134,66 +138,72 @@ impl Test<'_> {
 }
 
 /// Parses consecutive client ids starting at argument `first`, up to the next filter name.
-fn ids_from(call: &Call<'_>, first: usize) -> Result<Vec<u64>, CommandError> {
+fn parse_ids(call: &Call<'_>, first: usize) -> Result<Vec<u64>, CommandError> {
     let numbers = call.args.iter_from(first).map_while(parse_i64);
     numbers
         .map(|id| u64::try_from(id).ok().filter(|id| *id > 0))
         .collect::<Option<_>>()
-        .ok_or(CommandError::text("ERR client-id should be greater than 0"))
+        .ok_or(CommandError::from_static("ERR client-id should be greater than 0"))
 }
 
-/// Parses a filter that takes one value. `word` is the filter name in upper case.
-fn parse_test<'a>(call: &Call<'a>, word: &[u8], value: &'a [u8]) -> Result<Test<'a>, CommandError> {
-    let (filter, negated) = match word.strip_prefix(b"NOT-") {
+/// Parses a filter that takes one value. `keyword` is the filter name in upper case.
+fn parse_condition<'a>(
+    call: &Call<'a>,
+    keyword: &[u8],
+    value: &'a [u8],
+) -> Result<Condition<'a>, CommandError> {
+    let (filter, negated) = match keyword.strip_prefix(b"NOT-") {
         Some(filter) => (filter, true),
-        None => (word, false),
+        None => (keyword, false),
     };
     Ok(match filter {
         b"TYPE" => {
             let kind = std::str::from_utf8(until_nul(value)).ok().and_then(ClientKind::from_name);
-            Test::Kind(kind.ok_or_else(|| CommandError::quoting("ERR Unknown client type '", value, "'"))?)
+            Condition::Kind(
+                kind.ok_or_else(|| CommandError::quoting("ERR Unknown client type '", value, "'"))?,
+            )
         }
-        b"USER" if call.server.access.users.get(value).is_some() => Test::User(value),
+        b"USER" if call.server.access.users.get(value).is_some() => Condition::User(value),
         b"USER" => return Err(CommandError::quoting("ERR No such user '", value, "'")),
-        b"ADDR" => Test::Address(value),
-        b"LADDR" => Test::LocalAddress(value),
-        b"IP" => Test::Host(value),
-        b"FLAGS" => Test::Flags(known_letters(
+        b"ADDR" => Condition::Address(value),
+        b"LADDR" => Condition::LocalAddress(value),
+        b"IP" => Condition::Host(value),
+        b"FLAGS" => Condition::Flags(check_letters(
             value,
             FLAG_LETTERS,
             "flags",
             if negated { "NOT-FLAGS" } else { "provided" },
         )?),
-        b"NAME" => Test::Name(value),
-        b"LIB-NAME" => Test::LibName(value),
-        b"LIB-VER" => Test::LibVersion(value),
-        b"DB" => Test::Db(database(call, value, if negated { "NOT-DB" } else { "DB" })?),
-        b"CAPA" => Test::Capa(known_letters(
+        b"NAME" => Condition::Name(value),
+        b"LIB-NAME" => Condition::LibName(value),
+        b"LIB-VER" => Condition::LibVersion(value),
+        b"DB" => Condition::Db(parse_database(call, value, if negated { "NOT-DB" } else { "DB" })?),
+        b"CAPA" => Condition::Capa(check_letters(
             value,
             CAPA_LETTERS,
             "capa",
             if negated { "NOT-CAPA" } else { "provided" },
         )?),
-        b"MAXAGE" if !negated => Test::Age(positive(value, "maxage")?),
-        b"IDLE" if !negated => Test::Idle(positive(value, "idle")?),
+        b"MAXAGE" if !negated => Condition::Age(parse_positive(value, "maxage")?),
+        b"IDLE" if !negated => Condition::Idle(parse_positive(value, "idle")?),
         _ => return Err(CommandError::SYNTAX),
     })
 }
 
-/// Checks that `value` contains only the given `letters`. `what` and `place` are used in the error message.
-fn known_letters<'a>(
+/// Checks that `value` contains only the given `letters`. `kind` and `filter_name` are used in the error message.
+fn check_letters<'a>(
     value: &'a [u8],
     letters: &[u8],
-    what: &str,
-    place: &str,
+    kind: &str,
+    filter_name: &str,
 ) -> Result<&'a [u8], CommandError> {
     if until_nul(value).iter().all(|letter| letters.contains(letter)) {
         return Ok(value);
     }
-    Err(CommandError::quoting(&format!("ERR Unknown {what} found in the {place} filter: "), value, ""))
+    Err(CommandError::quoting(&format!("ERR Unknown {kind} found in the {filter_name} filter: "), value, ""))
 }
 
-fn database(call: &Call<'_>, value: &[u8], name: &str) -> Result<usize, CommandError> {
+fn parse_database(call: &Call<'_>, value: &[u8], name: &str) -> Result<usize, CommandError> {
     let number = parse_i64(value)
         .and_then(|number| i32::try_from(number).ok())
         .ok_or_else(|| CommandError::new(format!("ERR {name} is not an integer or out of range")))?;
@@ -204,7 +214,7 @@ fn database(call: &Call<'_>, value: &[u8], name: &str) -> Result<usize, CommandE
         .ok_or_else(|| CommandError::new(format!("ERR {name} number should be between 0 and {}", count - 1)))
 }
 
-fn positive(value: &[u8], name: &str) -> Result<u64, CommandError> {
+fn parse_positive(value: &[u8], name: &str) -> Result<u64, CommandError> {
     let number = parse_i64(value)
         .ok_or_else(|| CommandError::new(format!("ERR {name} is not an integer or out of range")))?;
     u64::try_from(number)

@@ -6,7 +6,7 @@ use crate::commands::call::{Call, CommandResult};
 use crate::resp::until_nul;
 
 /// Returns whether `text` is safe to print in CLIENT LIST: printable ASCII without spaces.
-fn is_plain(text: &[u8]) -> bool {
+fn is_printable(text: &[u8]) -> bool {
     until_nul(text).iter().all(u8::is_ascii_graphic)
 }
 
@@ -14,11 +14,11 @@ fn is_plain(text: &[u8]) -> bool {
 ///
 /// # Errors
 /// The name contains spaces or special characters.
-pub(in crate::commands) fn checked_name(name: &[u8]) -> Result<&[u8], CommandError> {
-    if is_plain(name) {
+pub(in crate::commands) fn validate_name(name: &[u8]) -> Result<&[u8], CommandError> {
+    if is_printable(name) {
         return Ok(name);
     }
-    Err(CommandError::text("ERR Client names cannot contain spaces, newlines or special characters."))
+    Err(CommandError::from_static("ERR Client names cannot contain spaces, newlines or special characters."))
 }
 
 /// CLIENT ID
@@ -38,7 +38,7 @@ pub(super) fn getname(call: &mut Call<'_>) -> CommandResult {
 
 /// CLIENT SETNAME connection-name
 pub(super) fn setname(call: &mut Call<'_>) -> CommandResult {
-    call.session.name = checked_name(call.args.get(2))?.to_vec();
+    call.session.name = validate_name(call.args.get(2))?.to_vec();
     call.reply.ok();
     Ok(())
 }
@@ -46,14 +46,14 @@ pub(super) fn setname(call: &mut Call<'_>) -> CommandResult {
 /// CLIENT SETINFO (LIB-NAME name | LIB-VER version)
 pub(super) fn setinfo(call: &mut Call<'_>) -> CommandResult {
     let (option, value) = (call.args.get(2), call.args.get(3));
-    let field = if call.is_word(2, "LIB-NAME") {
+    let field = if call.is_keyword(2, "LIB-NAME") {
         &mut call.session.lib_name
-    } else if call.is_word(2, "LIB-VER") {
+    } else if call.is_keyword(2, "LIB-VER") {
         &mut call.session.lib_version
     } else {
         return Err(CommandError::quoting("ERR Unrecognized option '", option, "'"));
     };
-    if !is_plain(value) {
+    if !is_printable(value) {
         let reason = " cannot contain spaces, newlines or special characters.";
         return Err(CommandError::quoting("ERR ", option, reason));
     }
@@ -65,7 +65,7 @@ pub(super) fn setinfo(call: &mut Call<'_>) -> CommandResult {
 /// CLIENT CAPA capability [capability ...]
 pub(super) fn capa(call: &mut Call<'_>) -> CommandResult {
     // Unknown capabilities are ignored.
-    if (2..call.args.len()).any(|index| call.is_word(index, "REDIRECT")) {
+    if (2..call.args.len()).any(|index| call.is_keyword(index, "REDIRECT")) {
         call.session.flags.insert(SessionFlags::CAPA_REDIRECT);
     }
     call.reply.ok();
@@ -76,17 +76,17 @@ pub(super) fn capa(call: &mut Call<'_>) -> CommandResult {
 mod tests {
     use crate::testing::Node;
 
-    const NOT_PLAIN: &str = "cannot contain spaces, newlines or special characters.\r\n";
+    const NOT_PRINTABLE: &str = "cannot contain spaces, newlines or special characters.\r\n";
 
     #[test]
     fn client_name_must_be_printable_without_spaces() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.expect(&[
             ("CLIENT GETNAME", "$-1\r\n"),
             ("CLIENT SETNAME !worker~", "+OK\r\n"),
             ("CLIENT GETNAME", "$8\r\n!worker~\r\n"),
-            ("CLIENT SETNAME a\nb", &format!("-ERR Client names {NOT_PLAIN}")),
-            ("CLIENT SETNAME caf\u{e9}", &format!("-ERR Client names {NOT_PLAIN}")),
+            ("CLIENT SETNAME a\nb", &format!("-ERR Client names {NOT_PRINTABLE}")),
+            ("CLIENT SETNAME caf\u{e9}", &format!("-ERR Client names {NOT_PRINTABLE}")),
             ("CLIENT GETNAME", "$8\r\n!worker~\r\n"),
             ("CLIENT SETNAME ", "+OK\r\n"),
             ("CLIENT GETNAME", "$-1\r\n"),
@@ -95,11 +95,11 @@ mod tests {
 
     #[test]
     fn setinfo_stores_library_name_and_version() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.expect(&[
             ("CLIENT SETINFO lib-name x", "+OK\r\n"),
             ("CLIENT SETINFO LIB-VER 1.0", "+OK\r\n"),
-            ("CLIENT SETINFO Lib-Ver 1\t0", &format!("-ERR Lib-Ver {NOT_PLAIN}")),
+            ("CLIENT SETINFO Lib-Ver 1\t0", &format!("-ERR Lib-Ver {NOT_PRINTABLE}")),
             ("CLIENT SETINFO age 7", "-ERR Unrecognized option 'age'\r\n"),
         ]);
         assert_eq!(

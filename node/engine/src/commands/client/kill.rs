@@ -8,36 +8,36 @@ use crate::commands::call::{Call, CommandResult};
 /// CLIENT KILL (ip:port | filter value [filter value ...])
 pub(super) fn kill(call: &mut Call<'_>) -> CommandResult {
     if call.args.len() == 3 {
-        if close(call, &ClientFilter::by_address(call.args.get(2))) == 0 {
-            return Err(CommandError::text("ERR No such client"));
+        if close_matching(call, &ClientFilter::by_address(call.args.get(2))) == 0 {
+            return Err(CommandError::from_static("ERR No such client"));
         }
         call.reply.ok();
         return Ok(());
     }
     let filter = ClientFilter::parse(call, 2, true)?;
-    let closed = close(call, &filter);
+    let closed = close_matching(call, &filter);
     call.reply.integer(closed);
     Ok(())
 }
 
 /// Closes the clients that match `filter` and returns their number. The calling client is closed after its
 /// reply.
-fn close(call: &mut Call<'_>, filter: &ClientFilter<'_>) -> i64 {
+fn close_matching(call: &mut Call<'_>, filter: &ClientFilter<'_>) -> i64 {
     let clients = &mut call.server.clients;
     let keys: Vec<_> = clients
         .others()
         .filter(|client| !client.session.flags.contains(SessionFlags::KILLED))
-        .filter(|client| filter.accepts(&client.session, false, call.now))
+        .filter(|client| filter.matches(&client.session, false, call.now))
         .map(|client| client.key)
         .collect();
     for key in &keys {
         clients.kill(*key);
     }
-    let myself = filter.accepts(call.session, true, call.now);
-    if myself {
+    let matches_caller = filter.matches(call.session, true, call.now);
+    if matches_caller {
         call.session.flags.insert(SessionFlags::CLOSE_AFTER_REPLY);
     }
-    keys.len() as i64 + i64::from(myself)
+    keys.len() as i64 + i64::from(matches_caller)
 }
 
 #[cfg(test)]
@@ -47,7 +47,7 @@ mod tests {
 
     #[test]
     fn kill_counts_each_client_once_and_skips_the_caller_by_default() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         let _sockets = node.connect_others(3);
         node.expect(&[
             ("CLIENT KILL ID 2 3", ":2\r\n"),
@@ -64,7 +64,7 @@ mod tests {
 
     #[test]
     fn legacy_kill_takes_an_address_and_can_close_the_caller() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.expect(&[
             ("CLIENT KILL 127.0.0.1:1", "-ERR No such client\r\n"),
             ("CLIENT KILL ID", "-ERR No such client\r\n"),

@@ -1,14 +1,14 @@
 //! CLIENT LIST and CLIENT INFO, which report one line per client.
 
 use super::filter::ClientFilter;
-use crate::clients::{ClientLine, SessionFlags};
+use crate::clients::{ClientInfo, SessionFlags};
 use crate::command_table::CommandError;
 use crate::commands::call::{Call, CommandResult};
 
 /// CLIENT INFO
 pub(super) fn info(call: &mut Call<'_>) -> CommandResult {
     let mut lines = Vec::new();
-    running(call).write(call.now, &mut lines);
+    caller_line(call).write(call.now, &mut lines);
     call.reply.verbatim(&lines);
     Ok(())
 }
@@ -19,29 +19,29 @@ pub(super) fn list(call: &mut Call<'_>) -> CommandResult {
         return Err(CommandError::SYNTAX);
     }
     let filter = ClientFilter::parse(call, 2, false)?;
-    let mut shown: Vec<ClientLine<'_>> = call
+    let mut clients: Vec<ClientInfo<'_>> = call
         .server
         .clients
         .others()
         .filter(|client| !client.session.flags.contains(SessionFlags::KILLED))
-        .filter(|client| filter.accepts(&client.session, false, call.now))
-        .map(ClientLine::other)
+        .filter(|client| filter.matches(&client.session, false, call.now))
+        .map(ClientInfo::other)
         .collect();
-    if filter.accepts(call.session, true, call.now) {
-        shown.push(running(call));
+    if filter.matches(call.session, true, call.now) {
+        clients.push(caller_line(call));
     }
-    shown.sort_unstable_by_key(|shown| shown.session.id);
+    clients.sort_unstable_by_key(|clients| clients.session.id);
     let mut lines = Vec::new();
-    for shown in shown {
-        shown.write(call.now, &mut lines);
+    for clients in clients {
+        clients.write(call.now, &mut lines);
     }
     call.reply.verbatim(&lines);
     Ok(())
 }
 
 /// Returns the line for the calling client.
-fn running<'a>(call: &'a Call<'_>) -> ClientLine<'a> {
-    ClientLine::running(call.session, call.spec, call.args, call.reply)
+fn caller_line<'a>(call: &'a Call<'_>) -> ClientInfo<'a> {
+    ClientInfo::running(call.session, call.spec, call.args, call.reply)
 }
 
 #[cfg(test)]
@@ -56,7 +56,7 @@ mod tests {
 
     #[test]
     fn client_info_has_valkey_fields_in_order() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.run("CLIENT SETNAME me");
         node.run("SELECT 2");
         let reply = node.run("CLIENT INFO");
@@ -78,7 +78,7 @@ mod tests {
 
     #[test]
     fn client_list_is_sorted_by_id_and_applies_all_filters() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         let _sockets = node.connect_others(3);
         node.run("CLIENT SETNAME me");
         let cases: &[(&str, &[&str])] = &[
@@ -98,8 +98,8 @@ mod tests {
             ("CLIENT LIST TYPE normal ID", &[]),
             ("CLIENT LIST MAXAGE 1", &[]),
         ];
-        for (words, expected) in cases {
-            assert_eq!(ids(&node.run(words)), *expected, "{words}");
+        for (command, expected) in cases {
+            assert_eq!(ids(&node.run(command)), *expected, "{command}");
         }
         node.core.server.now.monotonic_us += 5_000_000;
         assert_eq!(ids(&node.run("CLIENT LIST MAXAGE 5 IDLE 5 SKIPME yes")).len(), 3);
@@ -107,7 +107,7 @@ mod tests {
 
     #[test]
     fn invalid_filters_return_valkey_errors() {
-        Node::alone().expect(&[
+        Node::standalone().expect(&[
             ("CLIENT LIST ID", "-ERR syntax error\r\n"),
             ("CLIENT LIST ID x", "-ERR syntax error\r\n"),
             ("CLIENT LIST ID 0", "-ERR client-id should be greater than 0\r\n"),

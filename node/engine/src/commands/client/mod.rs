@@ -5,28 +5,28 @@ mod filter;
 pub(super) mod identity;
 mod kill;
 mod list;
-mod switches;
+mod modes;
+mod pause;
 mod tracking;
 mod unix_socket;
-mod wait;
 
 use self::consistency::consistency;
 use self::identity::{capa, getname, id, setinfo, setname};
 use self::kill::kill;
 use self::list::{info, list};
-use self::switches::{import_source, no_evict, no_touch, reply};
+use self::modes::{import_source, no_evict, no_touch, reply};
+use self::pause::{pause, unblock, unpause};
 use self::tracking::{caching, getredir, tracking, trackinginfo};
 use self::unix_socket::unixsocket;
-use self::wait::{pause, unblock, unpause};
 use crate::command_table::{Flags, Group};
 use crate::commands::Command;
 use crate::commands::{Handler, help};
 
-const ALWAYS: Flags = Flags::NOSCRIPT.union(Flags::LOADING).union(Flags::STALE);
-const BUSY: Flags = ALWAYS.union(Flags::ALLOW_BUSY);
-const ADMIN: Flags = ALWAYS.union(Flags::ADMIN);
-const NO_MULTI: Flags = BUSY.union(Flags::NO_MULTI);
-const CHANGING: &[&str] = &["nondeterministic_output"];
+const BASE_FLAGS: Flags = Flags::NOSCRIPT.union(Flags::LOADING).union(Flags::STALE);
+const ALLOW_BUSY: Flags = BASE_FLAGS.union(Flags::ALLOW_BUSY);
+const ADMIN: Flags = BASE_FLAGS.union(Flags::ADMIN);
+const NO_MULTI: Flags = ALLOW_BUSY.union(Flags::NO_MULTI);
+const NONDETERMINISTIC: &[&str] = &["nondeterministic_output"];
 const ALL_NODES: &[&str] = &["request_policy:all_nodes", "response_policy:all_succeeded"];
 
 const LIST_USAGE: &str = "[TYPE <NORMAL | MASTER | REPLICA | PUBSUB>] [ID client-id [client-id ...]] [USER \
@@ -48,10 +48,10 @@ const TABLE: &[Command] = &[Command::container(
     "client",
     Group::Connection,
     &[
-        row("client|caching", 3, caching, BUSY)
+        row("client|caching", 3, caching, ALLOW_BUSY)
             .usage("<YES | NO>")
             .about("6.0.0", "Enable or disable key tracking for the next command."),
-        row("client|capa", -3, capa, BUSY).usage("capability [capability ...]").about(
+        row("client|capa", -3, capa, ALLOW_BUSY).usage("capability [capability ...]").about(
             "8.0.0",
             "Declare client capabilities. REDIRECT means that the client follows redirects to the \
                  primary.",
@@ -62,31 +62,31 @@ const TABLE: &[Command] = &[Command::container(
                 "7.2.0",
                 "Choose whether replies to this client's writes wait for replica acknowledgements.",
             ),
-        row("client|getname", 2, getname, BUSY).about("2.6.9", "Return this connection's name."),
-        row("client|getredir", 2, getredir, BUSY).about(
+        row("client|getname", 2, getname, ALLOW_BUSY).about("2.6.9", "Return this connection's name."),
+        row("client|getredir", 2, getredir, ALLOW_BUSY).about(
             "6.0.0",
             "Return the id of the client that receives this connection's invalidation messages.",
         ),
         help::row("client|help", Group::Connection, "5.0.0"),
-        row("client|id", 2, id, BUSY).about("5.0.0", "Return this connection's id."),
-        row("client|import-source", 3, import_source, ALWAYS)
+        row("client|id", 2, id, ALLOW_BUSY).about("5.0.0", "Return this connection's id."),
+        row("client|import-source", 3, import_source, BASE_FLAGS)
             .usage("<ON | OFF>")
             .about("8.1.0", "Mark this connection as a data import source. Requires import mode."),
-        row("client|info", 2, info, ALWAYS)
-            .tips(CHANGING)
+        row("client|info", 2, info, BASE_FLAGS)
+            .tips(NONDETERMINISTIC)
             .about("6.2.0", "Return this connection's CLIENT LIST line."),
         row("client|kill", -3, kill, ADMIN).usage("<ip:port | filter value [filter value ...]>").about(
             "2.4.0",
             "Close connections that match CLIENT LIST filters. Skips this connection by default.",
         ),
         row("client|list", -2, list, ADMIN)
-            .tips(CHANGING)
+            .tips(NONDETERMINISTIC)
             .usage(LIST_USAGE)
             .about("2.4.0", "List client connections, one per line."),
         row("client|no-evict", 3, no_evict, ADMIN.union(Flags::ALLOW_BUSY))
             .usage("<ON | OFF>")
             .about("7.0.0", "Exempt this connection from client eviction."),
-        row("client|no-touch", 3, no_touch, BUSY)
+        row("client|no-touch", 3, no_touch, ALLOW_BUSY)
             .usage("<ON | OFF>")
             .about("7.2.0", "Stop this connection's commands from updating the LRU and LFU data of keys."),
         row("client|pause", -3, pause, ADMIN)
@@ -95,26 +95,26 @@ const TABLE: &[Command] = &[Command::container(
         row("client|reply", 3, reply, NO_MULTI)
             .usage("<ON | OFF | SKIP>")
             .about("3.2.0", "Turn replies on or off, or skip the next reply."),
-        row("client|setinfo", 4, setinfo, BUSY)
+        row("client|setinfo", 4, setinfo, ALLOW_BUSY)
             .tips(ALL_NODES)
             .usage("<LIB-NAME libname | LIB-VER libver>")
             .about("7.2.0", "Set the name or version of this connection's client library."),
-        row("client|setname", 3, setname, BUSY)
+        row("client|setname", 3, setname, ALLOW_BUSY)
             .tips(ALL_NODES)
             .usage("connection-name")
             .about("2.6.9", "Set this connection's name."),
-        row("client|tracking", -3, tracking, ALWAYS)
+        row("client|tracking", -3, tracking, BASE_FLAGS)
             .usage(
                 "<ON | OFF> [REDIRECT client-id] [PREFIX prefix [PREFIX prefix ...]] [BCAST] [OPTIN] \
                  [OPTOUT] [NOLOOP]",
             )
             .about("6.0.0", "Turn invalidation messages for client-side caching on or off."),
-        row("client|trackinginfo", 2, trackinginfo, ALWAYS)
+        row("client|trackinginfo", 2, trackinginfo, BASE_FLAGS)
             .about("6.2.0", "Return this connection's key tracking settings."),
         row("client|unblock", -3, unblock, ADMIN)
             .usage("client-id [TIMEOUT | ERROR]")
             .about("5.0.0", "Unblock a client that is waiting in a blocking command."),
-        row("client|unixsocket", 2, unixsocket, BUSY)
+        row("client|unixsocket", 2, unixsocket, ALLOW_BUSY)
             .about("7.2.0", "Return the Unix socket that this client can use instead of TCP."),
         row("client|unpause", 2, unpause, ADMIN).about("6.2.0", "Resume clients paused by CLIENT PAUSE."),
     ],

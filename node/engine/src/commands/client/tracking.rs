@@ -5,15 +5,15 @@ use crate::command_table::CommandError;
 use crate::commands::call::{Call, CommandResult};
 use crate::resp::{Args, until_nul};
 
-const SWITCHES_BROADCAST: CommandError = CommandError::text(
+const CANNOT_SWITCH_BCAST: CommandError = CommandError::from_static(
     "ERR You can't switch BCAST mode on/off before disabling tracking for this client, and then re-enabling it with a \
      different mode.",
 );
-const SWITCHES_OPTIONS: CommandError = CommandError::text(
+const CANNOT_SWITCH_OPT_MODE: CommandError = CommandError::from_static(
     "ERR You can't switch OPTIN/OPTOUT mode before disabling tracking for this client, and then re-enabling it with a \
      different mode.",
 );
-const NOT_CACHING: CommandError = CommandError::text(
+const NOT_CACHING: CommandError = CommandError::from_static(
     "ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT mode enabled",
 );
 
@@ -34,24 +34,24 @@ impl<'a> Options<'a> {
         let mut index = 3;
         while index < args.len() {
             let has_value = index + 1 < args.len();
-            if call.is_word(index, "REDIRECT") && has_value {
+            if call.is_keyword(index, "REDIRECT") && has_value {
                 index += 1;
                 if options.redirection.is_some() {
-                    return Err(CommandError::text(
+                    return Err(CommandError::from_static(
                         "ERR A client can only redirect to a single other client",
                     ));
                 }
-                options.redirection = Some(find_target(call, index)?);
-            } else if call.is_word(index, "PREFIX") && has_value {
+                options.redirection = Some(find_redirect_target(call, index)?);
+            } else if call.is_keyword(index, "PREFIX") && has_value {
                 index += 1;
                 options.prefixes.push(args.get(index));
-            } else if call.is_word(index, "BCAST") {
+            } else if call.is_keyword(index, "BCAST") {
                 options.broadcast = true;
-            } else if call.is_word(index, "OPTIN") {
+            } else if call.is_keyword(index, "OPTIN") {
                 options.opt_in = true;
-            } else if call.is_word(index, "OPTOUT") {
+            } else if call.is_keyword(index, "OPTOUT") {
                 options.opt_out = true;
-            } else if call.is_word(index, "NOLOOP") {
+            } else if call.is_keyword(index, "NOLOOP") {
                 options.no_loop = true;
             } else {
                 return Err(CommandError::SYNTAX);
@@ -63,39 +63,41 @@ impl<'a> Options<'a> {
 
     /// Returns the requested tracking mode. Fails if the options conflict with each other or with the
     /// client's existing mode.
-    fn mode(&self, known: Option<&ClientTracking>) -> Result<TrackingMode, CommandError> {
+    fn mode(&self, existing: Option<&ClientTracking>) -> Result<TrackingMode, CommandError> {
         if !self.prefixes.is_empty() && !self.broadcast {
-            return Err(CommandError::text("ERR PREFIX option requires BCAST mode to be enabled"));
+            return Err(CommandError::from_static("ERR PREFIX option requires BCAST mode to be enabled"));
         }
-        if known.is_some_and(|known| (known.mode == TrackingMode::Broadcast) != self.broadcast) {
-            return Err(SWITCHES_BROADCAST);
+        if existing.is_some_and(|existing| (existing.mode == TrackingMode::Broadcast) != self.broadcast) {
+            return Err(CANNOT_SWITCH_BCAST);
         }
         let mode = match (self.broadcast, self.opt_in, self.opt_out) {
             (true, false, false) => TrackingMode::Broadcast,
             (true, ..) => {
-                return Err(CommandError::text("ERR OPTIN and OPTOUT are not compatible with BCAST"));
+                return Err(CommandError::from_static("ERR OPTIN and OPTOUT are not compatible with BCAST"));
             }
             (_, true, true) => {
-                return Err(CommandError::text("ERR You can't specify both OPTIN mode and OPTOUT mode"));
+                return Err(CommandError::from_static(
+                    "ERR You can't specify both OPTIN mode and OPTOUT mode",
+                ));
             }
             (_, true, _) => TrackingMode::OptIn,
             (_, _, true) => TrackingMode::OptOut,
             _ => TrackingMode::Read,
         };
-        match (known.map(|known| known.mode), mode) {
+        match (existing.map(|existing| existing.mode), mode) {
             (Some(TrackingMode::OptIn), TrackingMode::OptOut)
-            | (Some(TrackingMode::OptOut), TrackingMode::OptIn) => Err(SWITCHES_OPTIONS),
+            | (Some(TrackingMode::OptOut), TrackingMode::OptIn) => Err(CANNOT_SWITCH_OPT_MODE),
             _ => Ok(mode),
         }
     }
 
     /// Checks that none of the client's new and existing prefixes overlap.
-    fn check_prefixes(&self, known: &[Box<[u8]>]) -> CommandResult {
+    fn check_prefixes(&self, existing: &[Box<[u8]>]) -> CommandResult {
         let overlap = |one: &[u8], other: &[u8]| one.starts_with(other) || other.starts_with(one);
         for (index, prefix) in self.prefixes.iter().enumerate() {
-            let known = known.iter().map(|known| (&**known, "an existing"));
+            let existing = existing.iter().map(|existing| (&**existing, "an existing"));
             let given = self.prefixes[index + 1..].iter().map(|given| (*given, "another provided"));
-            if let Some((other, which)) = known.chain(given).find(|(other, _)| overlap(prefix, other)) {
+            if let Some((other, which)) = existing.chain(given).find(|(other, _)| overlap(prefix, other)) {
                 return Err(CommandError::new(
                     [
                         b"ERR Prefix '",
@@ -115,30 +117,30 @@ impl<'a> Options<'a> {
 }
 
 /// Looks up the REDIRECT target: the client that will receive the invalidation messages.
-fn find_target(call: &Call<'_>, index: usize) -> Result<Redirection, CommandError> {
+fn find_redirect_target(call: &Call<'_>, index: usize) -> Result<Redirection, CommandError> {
     let id = call.integer(index)?;
     let others = call.server.clients.others().map(|client| &client.session);
     std::iter::once(&*call.session)
         .chain(others)
         .find(|session| i64::try_from(session.id) == Ok(id) && !session.flags.contains(SessionFlags::KILLED))
         .map(|session| Redirection { id: session.id, client: session.key })
-        .ok_or(CommandError::text("ERR The client ID you want redirect to does not exist"))
+        .ok_or(CommandError::from_static("ERR The client ID you want redirect to does not exist"))
 }
 
 /// CLIENT TRACKING (ON | OFF) [REDIRECT client-id] [PREFIX prefix ...] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]
 pub(super) fn tracking(call: &mut Call<'_>) -> CommandResult {
     let options = Options::parse(call, call.args)?;
-    if call.is_word(2, "OFF") {
-        call.server.end_tracking(call.session);
+    if call.is_keyword(2, "OFF") {
+        call.server.disable_tracking(call.session);
         call.reply.ok();
         return Ok(());
     }
-    if !call.is_word(2, "ON") {
+    if !call.is_keyword(2, "ON") {
         return Err(CommandError::SYNTAX);
     }
-    let known = call.session.tracking.as_deref();
-    let mode = options.mode(known)?;
-    let mut prefixes = known.map(|known| known.prefixes.clone()).unwrap_or_default();
+    let existing = call.session.tracking.as_deref();
+    let mode = options.mode(existing)?;
+    let mut prefixes = existing.map(|existing| existing.prefixes.clone()).unwrap_or_default();
     options.check_prefixes(&prefixes)?;
     if mode == TrackingMode::Broadcast {
         // No prefix means all keys, which is the same as the empty prefix.
@@ -147,30 +149,30 @@ pub(super) fn tracking(call: &mut Call<'_>) -> CommandResult {
         prefixes.sort_unstable();
         prefixes.dedup();
     }
-    let asked = ClientTracking {
+    let requested = ClientTracking {
         id: 0,
         mode,
         no_loop: options.no_loop,
         redirection: options.redirection,
         prefixes,
-        caching: known.is_some_and(|known| known.caching),
+        caching: existing.is_some_and(|existing| existing.caching),
     };
-    call.server.track(call.session, asked, call.keys.keyspace);
+    call.server.enable_tracking(call.session, requested, call.keys.keyspace);
     call.reply.ok();
     Ok(())
 }
 
 /// CLIENT CACHING (YES | NO)
 pub(super) fn caching(call: &mut Call<'_>) -> CommandResult {
-    let (yes, no) = (call.is_word(2, "YES"), call.is_word(2, "NO"));
+    let (yes, no) = (call.is_keyword(2, "YES"), call.is_keyword(2, "NO"));
     let tracking = call.session.tracking.as_mut().ok_or(NOT_CACHING)?;
     if yes && tracking.mode != TrackingMode::OptIn {
-        return Err(CommandError::text(
+        return Err(CommandError::from_static(
             "ERR CLIENT CACHING YES is only valid when tracking is enabled in OPTIN mode.",
         ));
     }
     if no && tracking.mode != TrackingMode::OptOut {
-        return Err(CommandError::text(
+        return Err(CommandError::from_static(
             "ERR CLIENT CACHING NO is only valid when tracking is enabled in OPTOUT mode.",
         ));
     }
@@ -202,7 +204,7 @@ pub(super) fn trackinginfo(call: &mut Call<'_>) -> CommandResult {
         None => flags.push("off"),
         Some(tracking) => {
             flags.push("on");
-            let words: &[&str] = match (tracking.mode, tracking.caching) {
+            let mode_flags: &[&str] = match (tracking.mode, tracking.caching) {
                 (TrackingMode::Read, _) => &[],
                 (TrackingMode::Broadcast, _) => &["bcast"],
                 (TrackingMode::OptIn, false) => &["optin"],
@@ -210,7 +212,7 @@ pub(super) fn trackinginfo(call: &mut Call<'_>) -> CommandResult {
                 (TrackingMode::OptOut, false) => &["optout"],
                 (TrackingMode::OptOut, true) => &["optout", "caching-no"],
             };
-            flags.extend(words);
+            flags.extend(mode_flags);
             if tracking.no_loop {
                 flags.push("noloop");
             }

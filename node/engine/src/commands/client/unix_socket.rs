@@ -20,7 +20,7 @@ pub(super) fn unixsocket(call: &mut Call<'_>) -> CommandResult {
     } else {
         &server.config.unixsocket
     };
-    if !path.starts_with('/') || !is_on_this_machine(session) {
+    if !path.starts_with('/') || !is_local_client(session) {
         reply.null();
         return Ok(());
     }
@@ -32,10 +32,10 @@ pub(super) fn unixsocket(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-fn is_on_this_machine(session: &Session) -> bool {
+fn is_local_client(session: &Session) -> bool {
     let ip = |address: &str| Some(address.parse::<SocketAddr>().ok()?.ip().to_canonical());
     let peer = ip(&session.address);
-    session.flags.contains(SessionFlags::OVER_UNIX)
+    session.flags.contains(SessionFlags::UNIX_SOCKET)
         || peer.is_some_and(|peer| peer.is_loopback() || Some(peer) == ip(&session.local_address))
 }
 
@@ -46,33 +46,33 @@ mod tests {
 
     #[test]
     fn unix_socket_is_reported_only_to_local_clients() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         assert_eq!(node.run("CLIENT UNIXSOCKET"), "$-1\r\n");
         node.core.server.config.unixsocket = "/tmp/a.sock".to_owned();
         let user = geteuid().as_raw();
-        let run = "b".repeat(40);
-        let named =
-            format!("*4\r\n$11\r\n/tmp/a.sock\r\n:{user}\r\n$40\r\n{run}\r\n$14\r\n127.0.0.1:5000\r\n");
-        assert_eq!(node.run("CLIENT UNIXSOCKET"), named);
-        for (peer, is_here) in [("10.0.0.1:5000", true), ("10.0.0.2:5000", false), ("?:0", false)] {
+        let run_id = "b".repeat(40);
+        let expected =
+            format!("*4\r\n$11\r\n/tmp/a.sock\r\n:{user}\r\n$40\r\n{run_id}\r\n$14\r\n127.0.0.1:5000\r\n");
+        assert_eq!(node.run("CLIENT UNIXSOCKET"), expected);
+        for (peer, is_local) in [("10.0.0.1:5000", true), ("10.0.0.2:5000", false), ("?:0", false)] {
             node.session.address = peer.to_owned();
             node.session.local_address = "10.0.0.1:6379".to_owned();
-            assert_eq!(node.run("CLIENT UNIXSOCKET").starts_with('*'), is_here, "{peer}");
+            assert_eq!(node.run("CLIENT UNIXSOCKET").starts_with('*'), is_local, "{peer}");
         }
     }
 
     #[test]
     fn local_host_is_empty_for_a_unix_socket_client() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         assert_eq!(node.session.local_host(), "127.0.0.1");
         node.session.local_address = "/tmp/a.sock:0".to_owned();
-        node.session.flags.insert(SessionFlags::OVER_UNIX);
+        node.session.flags.insert(SessionFlags::UNIX_SOCKET);
         assert_eq!(node.session.local_host(), "");
     }
 
     #[test]
     fn plain_port_reports_its_own_unix_socket() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.core.server.config.unixsocket = "/tmp/a.sock".to_owned();
         node.session.flags.insert(SessionFlags::PLAIN_PORT);
         assert_eq!(node.run("CLIENT UNIXSOCKET"), "$-1\r\n");

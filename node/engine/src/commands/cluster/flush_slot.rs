@@ -1,7 +1,7 @@
 //! CLUSTER FLUSHSLOT.
 
 use super::slot_stats::slot;
-use super::{in_cluster, row};
+use super::{require_cluster_mode, row};
 use crate::command_table::{Category, CommandError, Flags};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
@@ -11,42 +11,42 @@ use crate::slot::SlotIndex;
 const FLAGS: Flags = Flags::WRITE.union(Flags::ADMIN).union(Flags::NO_ASYNC_LOADING);
 
 /// Maximum number of keys in each DEL that is replicated in place of this command.
-const PORTION: usize = 1_000;
+const BATCH_KEYS: usize = 1_000;
 
 /// CLUSTER FLUSHSLOT slot [ASYNC | SYNC]. Both modes behave the same, because freeing a value never blocks
 /// for long.
 fn flushslot(call: &mut Call<'_>) -> CommandResult {
-    in_cluster(call)?;
+    require_cluster_mode(call)?;
     let slot = slot(call, 2)?;
     match call.args.len() {
         3 => {}
-        4 if call.is_word(3, "ASYNC") || call.is_word(3, "SYNC") => {}
+        4 if call.is_keyword(3, "ASYNC") || call.is_keyword(3, "SYNC") => {}
         _ => return Err(CommandError::SYNTAX),
     }
     // A slot that is still being imported is hidden: this node does not own its keys yet.
     if !call.keys.database().is_hidden(slot) {
-        while remove_some(call, slot) {}
+        while remove_batch(call, slot) {}
     }
     call.reply.ok();
     Ok(())
 }
 
 /// Removes one batch of a slot's keys. Returns false if no key could be removed.
-fn remove_some(call: &mut Call<'_>, slot: SlotIndex) -> bool {
+fn remove_batch(call: &mut Call<'_>, slot: SlotIndex) -> bool {
     let before = call.keys.database().slot_len(slot);
     if before == 0 {
         return false;
     }
     let mut names = Vec::new();
-    call.keys.database().keys_in_slot(slot, PORTION, |entry| names.push(entry.key().to_vec()));
+    call.keys.database().keys_in_slot(slot, BATCH_KEYS, |entry| names.push(entry.key().to_vec()));
     for name in &names {
         let key = call.keys.keyspace.hash_key(name);
         if call.keys.remove(&key) {
-            call.changed(EventClass::GENERIC, "del", &key);
+            call.record_change(EventClass::GENERIC, "del", &key);
         }
     }
-    let words: Vec<_> = std::iter::once(&b"DEL"[..]).chain(names.iter().map(Vec::as_slice)).collect();
-    call.replicate(&words);
+    let args: Vec<_> = std::iter::once(&b"DEL"[..]).chain(names.iter().map(Vec::as_slice)).collect();
+    call.replicate(&args);
     call.keys.database().slot_len(slot) < before
 }
 
@@ -62,7 +62,7 @@ mod tests {
 
     #[test]
     fn flushslot_empties_only_the_given_slot() {
-        let mut node = Node::member();
+        let mut node = Node::cluster_member();
         for name in (0..2_500).map(|number| format!("{{a}}{number}")).chain(["b".to_owned()]) {
             let key = node.core.keyspace.hash_key(name.as_bytes());
             node.core.keyspace.database_mut(0).append(&key, b"v");

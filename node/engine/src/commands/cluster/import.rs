@@ -1,6 +1,6 @@
 //! CLUSTER IMPORTLINK: the receiving side of a slot migration between nodes.
 
-use super::in_cluster;
+use super::require_cluster_mode;
 use crate::clients::{SessionFlags, Waiting};
 use crate::command_table::CommandError;
 use crate::commands::call::{Call, CommandResult};
@@ -19,35 +19,35 @@ use crate::slot::SlotSet;
 ///   as configured. If the node has replicas, at least one in-sync replica has the data by then, because the
 ///   source then deletes its keys.
 pub(super) fn importlink(call: &mut Call<'_>) -> CommandResult {
-    in_cluster(call)?;
+    require_cluster_mode(call)?;
     if !call.session.flags.contains(SessionFlags::SLOT_IMPORT) {
-        return begin(call);
+        return open_link(call);
     }
     match call.args.get(2).to_ascii_uppercase().as_slice() {
         b"SLOTS" => accept_slots(call),
         b"USED" => set_access(call),
-        b"SEEN" => stream::set_seen(call),
+        b"SEEN" => stream::set_consumer_times(call),
         b"MARK" => {
             call.reply.integer(call.integer(3)?);
             if call.server.config.replication.consistency == Consistency::Eventual {
                 call.session.ack_replicas =
-                    Some(call.server.replication.has_copies(&call.server.clients).into());
+                    Some(call.server.replication.has_cluster_replicas(&call.server.clients).into());
             }
-            call.session.reveals = call.server.stream.log.end();
+            call.session.revealed_offset = call.server.stream.log.end();
             Ok(())
         }
         _ => Err(CommandError::SYNTAX),
     }
 }
 
-fn begin(call: &mut Call<'_>) -> CommandResult {
+fn open_link(call: &mut Call<'_>) -> CommandResult {
     if !call.session.flags.contains(SessionFlags::INTERNAL) {
-        return Err(CommandError::text("NOPERM CLUSTER IMPORTLINK is for the cluster's own nodes"));
+        return Err(CommandError::from_static("NOPERM CLUSTER IMPORTLINK is for the cluster's own nodes"));
     }
     let number = parse_i64(call.args.get(2)).and_then(|number| u64::try_from(number).ok());
     let number = number.filter(|_| call.args.len() == 3).ok_or(CommandError::SYNTAX)?;
     if !call.server.topology.has_imports() || call.server.replication.is_replica() {
-        return Err(CommandError::text("TRYAGAIN No slots are on their way to this node"));
+        return Err(CommandError::from_static("TRYAGAIN This node is not importing any slots"));
     }
     // Exempt the link from client eviction and the idle timeout.
     call.session.flags.insert(SessionFlags::SLOT_IMPORT | SessionFlags::NO_EVICT);
@@ -68,15 +68,15 @@ fn accept_slots(call: &mut Call<'_>) -> CommandResult {
             &slots,
         )
     };
-    if !accepted.map_err(CommandError::text)? {
-        call.server.images.wait(call.session.key);
-        call.session.waiting = Waiting::Image;
+    if !accepted.map_err(CommandError::from_static)? {
+        call.server.snapshots.wait(call.session.key);
+        call.session.waiting = Waiting::Snapshot;
     }
     Ok(())
 }
 
 fn set_access(call: &mut Call<'_>) -> CommandResult {
-    let is_frequency = call.is_word(3, "FREQ");
+    let is_frequency = call.is_keyword(3, "FREQ");
     for index in (4..call.args.len()).step_by(2) {
         let value = u64::try_from(call.integer(index)?).unwrap_or_default();
         let key = call.key(index + 1);

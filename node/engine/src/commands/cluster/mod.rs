@@ -3,7 +3,7 @@
 
 mod flush_slot;
 mod import;
-mod redirects;
+mod readonly;
 mod scan;
 mod slot_stats;
 mod slot_tag;
@@ -12,135 +12,136 @@ mod slots;
 use self::slots::{countkeysinslot, getkeysinslot, keyslot};
 use crate::command_table::{CommandError, Flags, Group};
 use crate::commands::call::{Call, CommandResult};
-use crate::commands::control::to_python;
+use crate::commands::control::forward_to_python;
 use crate::commands::{Command, Handler, help};
 
 /// Returns an error unless cluster mode is enabled.
-fn in_cluster(call: &Call<'_>) -> CommandResult {
+fn require_cluster_mode(call: &Call<'_>) -> CommandResult {
     if call.server.identity.cluster {
         return Ok(());
     }
-    Err(CommandError::text("ERR This instance has cluster support disabled"))
+    Err(CommandError::from_static("ERR This instance has cluster support disabled"))
 }
 
 /// Forwards a subcommand to Python.
-fn ask_python(call: &mut Call<'_>) -> CommandResult {
-    in_cluster(call)?;
-    to_python(call)
+fn forward_cluster_command(call: &mut Call<'_>) -> CommandResult {
+    require_cluster_mode(call)?;
+    forward_to_python(call)
 }
 
 const ADMIN: Flags = Flags::ADMIN.union(Flags::STALE);
-const CHANGES: Flags = ADMIN.union(Flags::NO_ASYNC_LOADING);
+const MODIFIES_CLUSTER: Flags = ADMIN.union(Flags::NO_ASYNC_LOADING);
 const RESET: Flags = ADMIN.union(Flags::NOSCRIPT);
-const ALWAYS: Flags = Flags::LOADING.union(Flags::STALE);
-const CHANGING: &[&str] = &["nondeterministic_output"];
+const LOADING_STALE: Flags = Flags::LOADING.union(Flags::STALE);
+const NONDETERMINISTIC: &[&str] = &["nondeterministic_output"];
 
 const fn row(name: &'static str, arity: i32, handler: Handler, flags: Flags) -> Command {
     Command::new(name, arity, Group::Cluster, handler).flags(flags)
 }
 
-pub(super) const TABLES: &[&[Command]] = &[TABLE, redirects::TABLE, scan::TABLE];
+pub(super) const TABLES: &[&[Command]] = &[TABLE, readonly::TABLE, scan::TABLE];
 
 const TABLE: &[Command] = &[Command::container(
     "cluster",
     Group::Cluster,
     &[
-        row("cluster|addslots", -3, ask_python, CHANGES)
+        row("cluster|addslots", -3, forward_cluster_command, MODIFIES_CLUSTER)
             .usage("slot [slot ...]")
             .about("3.0.0", "Assign slots to this node."),
-        row("cluster|addslotsrange", -4, ask_python, CHANGES)
+        row("cluster|addslotsrange", -4, forward_cluster_command, MODIFIES_CLUSTER)
             .usage("start-slot end-slot [start-slot end-slot ...]")
             .about("7.0.0", "Assign slot ranges to this node."),
-        row("cluster|bumpepoch", 2, ask_python, CHANGES)
-            .tips(CHANGING)
+        row("cluster|bumpepoch", 2, forward_cluster_command, MODIFIES_CLUSTER)
+            .tips(NONDETERMINISTIC)
             .about("3.0.0", "Give this node a new config epoch."),
-        row("cluster|cancelslotmigrations", 2, ask_python, CHANGES)
+        row("cluster|cancelslotmigrations", 2, forward_cluster_command, MODIFIES_CLUSTER)
             .about("9.0.0", "Cancel this node's outgoing slot migrations."),
-        row("cluster|count-failure-reports", 3, ask_python, ADMIN)
-            .tips(CHANGING)
+        row("cluster|count-failure-reports", 3, forward_cluster_command, ADMIN)
+            .tips(NONDETERMINISTIC)
             .usage("node-id")
             .about("3.0.0", "Return how many nodes report a node as failing."),
         row("cluster|countkeysinslot", 3, countkeysinslot, Flags::STALE.union(Flags::READS_DATA))
             .usage("slot")
             .about("3.0.0", "Return the number of keys that this node holds in a slot."),
-        row("cluster|delslots", -3, ask_python, CHANGES)
+        row("cluster|delslots", -3, forward_cluster_command, MODIFIES_CLUSTER)
             .usage("slot [slot ...]")
             .about("3.0.0", "Unassign slots from this node."),
-        row("cluster|delslotsrange", -4, ask_python, CHANGES)
+        row("cluster|delslotsrange", -4, forward_cluster_command, MODIFIES_CLUSTER)
             .usage("start-slot end-slot [start-slot end-slot ...]")
             .about("7.0.0", "Unassign slot ranges from this node."),
-        row("cluster|failover", -2, ask_python, CHANGES)
+        row("cluster|failover", -2, forward_cluster_command, MODIFIES_CLUSTER)
             .usage("[FORCE | TAKEOVER]")
             .about("3.0.0", "Promote this replica to replace its primary."),
         flush_slot::ROW,
-        row("cluster|flushslots", 2, ask_python, CHANGES)
+        row("cluster|flushslots", 2, forward_cluster_command, MODIFIES_CLUSTER)
             .about("3.0.0", "Unassign all slots from this node."),
-        row("cluster|forget", 3, ask_python, CHANGES)
+        row("cluster|forget", 3, forward_cluster_command, MODIFIES_CLUSTER)
             .usage("node-id")
             .about("3.0.0", "Remove a node from the cluster."),
         row("cluster|getkeysinslot", 4, getkeysinslot, Flags::STALE.union(Flags::READS_DATA))
-            .tips(CHANGING)
+            .tips(NONDETERMINISTIC)
             .usage("slot count")
             .about("3.0.0", "List up to count keys in a slot."),
-        row("cluster|getslotmigrations", 2, ask_python, CHANGES)
+        row("cluster|getslotmigrations", 2, forward_cluster_command, MODIFIES_CLUSTER)
             .about("9.0.0", "List this node's current and recent slot migrations."),
         help::row("cluster|help", Group::Cluster, "5.0.0"),
-        row("cluster|importlink", -3, import::importlink, CHANGES.union(Flags::NOSCRIPT))
+        row("cluster|importlink", -3, import::importlink, MODIFIES_CLUSTER.union(Flags::NOSCRIPT))
             .usage("<number | SLOTS bitmap | USED IDLE|FREQ value key [value key ...] | MARK number>")
             .about("9.0.0", "Internal: transfer slots to the node that is importing them."),
-        row("cluster|info", 2, ask_python, ALWAYS)
-            .tips(CHANGING)
+        row("cluster|info", 2, forward_cluster_command, LOADING_STALE)
+            .tips(NONDETERMINISTIC)
             .about("3.0.0", "Return the state of the cluster."),
         row("cluster|keyslot", 3, keyslot, Flags::STALE)
             .usage("key")
             .about("3.0.0", "Return the hash slot of a key."),
-        row("cluster|links", 2, ask_python, Flags::STALE)
-            .tips(CHANGING)
+        row("cluster|links", 2, forward_cluster_command, Flags::STALE)
+            .tips(NONDETERMINISTIC)
             .about("7.0.0", "List the connections between nodes."),
-        row("cluster|meet", -4, ask_python, CHANGES)
+        row("cluster|meet", -4, forward_cluster_command, MODIFIES_CLUSTER)
             .usage("ip port [cluster-bus-port]")
             .about("3.0.0", "Add another node to the cluster."),
-        row("cluster|migrateslots", -4, ask_python, CHANGES)
+        row("cluster|migrateslots", -4, forward_cluster_command, MODIFIES_CLUSTER)
             .usage(
                 "SLOTSRANGE start-slot end-slot [start-slot end-slot ...] NODE node-id \
                  [SLOTSRANGE start-slot end-slot [start-slot end-slot ...] NODE node-id ...]",
             )
             .about("9.0.0", "Move slots with their keys to other nodes."),
-        row("cluster|myid", 2, ask_python, ALWAYS).about("3.0.0", "Return the id of this node."),
-        row("cluster|myshardid", 2, ask_python, ALWAYS)
-            .tips(CHANGING)
+        row("cluster|myid", 2, forward_cluster_command, LOADING_STALE)
+            .about("3.0.0", "Return the id of this node."),
+        row("cluster|myshardid", 2, forward_cluster_command, LOADING_STALE)
+            .tips(NONDETERMINISTIC)
             .about("7.2.0", "Return the id of this node's shard."),
-        row("cluster|nodes", 2, ask_python, ALWAYS)
-            .tips(CHANGING)
+        row("cluster|nodes", 2, forward_cluster_command, LOADING_STALE)
+            .tips(NONDETERMINISTIC)
             .about("3.0.0", "List the cluster's nodes, one per line."),
-        row("cluster|replicas", 3, ask_python, ADMIN)
-            .tips(CHANGING)
+        row("cluster|replicas", 3, forward_cluster_command, ADMIN)
+            .tips(NONDETERMINISTIC)
             .usage("node-id")
             .about("5.0.0", "List the replicas of a primary."),
-        row("cluster|replicate", -3, ask_python, CHANGES)
+        row("cluster|replicate", -3, forward_cluster_command, MODIFIES_CLUSTER)
             .usage("<node-id | NO ONE>")
             .about("3.0.0", "Make this node a replica."),
-        row("cluster|reset", -2, ask_python, RESET)
+        row("cluster|reset", -2, forward_cluster_command, RESET)
             .usage("[HARD | SOFT]")
             .about("3.0.0", "Clear this node's cluster state."),
-        row("cluster|saveconfig", 2, ask_python, CHANGES)
+        row("cluster|saveconfig", 2, forward_cluster_command, MODIFIES_CLUSTER)
             .about("3.0.0", "Persist the cluster state to disk."),
-        row("cluster|set-config-epoch", 3, ask_python, CHANGES)
+        row("cluster|set-config-epoch", 3, forward_cluster_command, MODIFIES_CLUSTER)
             .usage("config-epoch")
             .about("3.0.0", "Set this node's config epoch."),
-        row("cluster|setslot", -4, ask_python, CHANGES)
+        row("cluster|setslot", -4, forward_cluster_command, MODIFIES_CLUSTER)
             .usage("slot <IMPORTING node-id | MIGRATING node-id | NODE node-id | STABLE> [TIMEOUT timeout]")
             .about("3.0.0", "Change a slot's owner or migration state manually."),
-        row("cluster|shards", 2, ask_python, ALWAYS)
-            .tips(CHANGING)
+        row("cluster|shards", 2, forward_cluster_command, LOADING_STALE)
+            .tips(NONDETERMINISTIC)
             .about("7.0.0", "List the shards with their slots and nodes."),
-        row("cluster|slaves", 3, ask_python, ADMIN)
-            .tips(CHANGING)
+        row("cluster|slaves", 3, forward_cluster_command, ADMIN)
+            .tips(NONDETERMINISTIC)
             .usage("node-id")
             .about("3.0.0", "Legacy alias of CLUSTER REPLICAS."),
         slot_stats::ROW,
-        row("cluster|slots", 2, ask_python, ALWAYS)
-            .tips(CHANGING)
+        row("cluster|slots", 2, forward_cluster_command, LOADING_STALE)
+            .tips(NONDETERMINISTIC)
             .about("3.0.0", "List slot ranges and the nodes that serve them."),
     ],
 )
@@ -153,14 +154,14 @@ mod tests {
 
     #[test]
     fn membership_subcommands_are_forwarded_to_python_only_in_cluster_mode() {
-        let mut node = Node::member();
+        let mut node = Node::cluster_member();
         assert_eq!(node.run("cluster nodes"), "");
         let requests = node.core.server.control.take_outgoing();
         assert_eq!(requests.len(), 1);
         assert_eq!(requests[0].argv, [b"CLUSTER".to_vec(), b"NODES".to_vec()]);
         assert_eq!(requests[0].local_address, "127.0.0.1");
         assert_eq!(node.session.waiting, Waiting::Control(requests[0].id));
-        Node::alone().expect(&[
+        Node::standalone().expect(&[
             ("CLUSTER NODES", "-ERR This instance has cluster support disabled\r\n"),
             ("CLUSTER KEYSLOT a", ":15495\r\n"),
             ("READONLY", "+OK\r\n"),

@@ -4,55 +4,55 @@
 //! clients route a cursor like a key. The position is valid only on the node with that fingerprint; any other
 //! node restarts the slot.
 
-use super::in_cluster;
+use super::require_cluster_mode;
 use super::slot_tag::slot_tag;
 use crate::command_table::{Category, CommandError, Flags, Group, InvalidKeys, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
-use crate::commands::generic::scan::list_some;
-use crate::commands::scan_options::{ScanOptions, Scanned};
+use crate::commands::generic::scan::reply_scan_batch;
+use crate::commands::scan_options::{ScanOptions, ScanTarget};
 use crate::resp::Args;
 use crate::slot::{SLOT_COUNT, SlotIndex, key_slot, pattern_slot};
 
 /// The cursor that starts and ends a scan.
-const EDGE: &[u8] = b"0";
+const ZERO_CURSOR: &[u8] = b"0";
 
-const INVALID_CURSOR: CommandError = CommandError::text("ERR Invalid cursor");
+const INVALID_CURSOR: CommandError = CommandError::from_static("ERR Invalid cursor");
 
 /// CLUSTERSCAN cursor [MATCH pattern] [COUNT count] [TYPE type] [SLOT slot]
 fn clusterscan(call: &mut Call<'_>) -> CommandResult {
-    in_cluster(call)?;
+    require_cluster_mode(call)?;
     let text = call.args.get(1);
-    let cursor = if text == EDGE { None } else { Some(Cursor::parse(text).ok_or(INVALID_CURSOR)?) };
-    let options = ScanOptions::parse(call.args, 2, Scanned::Slots)?;
-    let matching = options.pattern.and_then(pattern_slot);
+    let cursor = if text == ZERO_CURSOR { None } else { Some(Cursor::parse(text).ok_or(INVALID_CURSOR)?) };
+    let options = ScanOptions::parse(call.args, 2, ScanTarget::Slots)?;
+    let match_slot = options.pattern.and_then(pattern_slot);
     let Some(cursor) = cursor else {
-        answer_nothing(call, options.slot.or(matching).or(SlotIndex::new(0)));
+        reply_empty_page(call, options.slot.or(match_slot).or(SlotIndex::new(0)));
         return Ok(());
     };
     if options.slot.is_some_and(|slot| slot != cursor.slot) {
-        return Err(CommandError::text("ERR Cursor slot mismatch with SLOT argument"));
+        return Err(CommandError::from_static("ERR Cursor slot mismatch with SLOT argument"));
     }
-    if let Some(matching) = matching.filter(|slot| *slot != cursor.slot) {
-        let is_ahead = matching > cursor.slot && options.slot.is_none();
-        answer_nothing(call, is_ahead.then_some(matching));
+    if let Some(match_slot) = match_slot.filter(|slot| *slot != cursor.slot) {
+        let is_ahead = match_slot > cursor.slot && options.slot.is_none();
+        reply_empty_page(call, is_ahead.then_some(match_slot));
         return Ok(());
     }
-    let only = options.slot.or(matching);
-    let last = only.unwrap_or_else(|| last_in_a_row(call, cursor.slot));
-    let own = fingerprint(call);
-    let place = if cursor.fingerprint == own.as_bytes() { cursor.place } else { 0 };
-    let start = if slot_of(place) >= cursor.slot && slot_of(place) <= last {
-        place
+    let single_slot = options.slot.or(match_slot);
+    let last = single_slot.unwrap_or_else(|| last_contiguous_slot(call, cursor.slot));
+    let own_fingerprint = fingerprint(call);
+    let position = if cursor.fingerprint == own_fingerprint.as_bytes() { cursor.position } else { 0 };
+    let start = if slot_of(position) >= cursor.slot && slot_of(position) <= last {
+        position
     } else {
-        first_place(cursor.slot)
+        first_position(cursor.slot)
     };
     call.reply.array(2);
-    list_some(call, &options, start, None, Some(last), |next| {
+    reply_scan_batch(call, &options, start, None, Some(last), |next| {
         if next != 0 {
-            return format!("{own}-{{{}}}-{next}", slot_tag(slot_of(next)));
+            return format!("{own_fingerprint}-{{{}}}-{next}", slot_tag(slot_of(next)));
         }
-        beginning(SlotIndex::new(last.get() + 1).filter(|_| only.is_none()))
+        slot_start_cursor(SlotIndex::new(last.get() + 1).filter(|_| single_slot.is_none()))
     });
     Ok(())
 }
@@ -61,35 +61,35 @@ fn clusterscan(call: &mut Call<'_>) -> CommandResult {
 struct Cursor<'a> {
     fingerprint: &'a [u8],
     slot: SlotIndex,
-    place: u64,
+    position: u64,
 }
 
 impl<'a> Cursor<'a> {
     fn parse(text: &'a [u8]) -> Option<Self> {
         let mut parts = text.split(|byte| *byte == b'-');
-        let (fingerprint, _tag, place) = (parts.next()?, parts.next()?, parts.next()?);
-        let place = std::str::from_utf8(place).ok()?.parse().ok()?;
-        parts.next().is_none().then(|| Self { fingerprint, slot: key_slot(text), place })
+        let (fingerprint, _tag, position) = (parts.next()?, parts.next()?, parts.next()?);
+        let position = std::str::from_utf8(position).ok()?.parse().ok()?;
+        parts.next().is_none().then(|| Self { fingerprint, slot: key_slot(text), position })
     }
 }
 
 /// Returns the slot that a scan position is in.
-fn slot_of(place: u64) -> SlotIndex {
-    SlotIndex::new((place % u64::from(SLOT_COUNT)) as u16).unwrap_or(SlotIndex::LAST)
+fn slot_of(position: u64) -> SlotIndex {
+    SlotIndex::new((position % u64::from(SLOT_COUNT)) as u16).unwrap_or(SlotIndex::LAST)
 }
 
-fn first_place(slot: SlotIndex) -> u64 {
+fn first_position(slot: SlotIndex) -> u64 {
     u64::from(slot.get())
 }
 
 /// Returns the cursor for the start of `slot`, valid on any node. Returns the final cursor `0` for `None`.
-fn beginning(slot: Option<SlotIndex>) -> String {
+fn slot_start_cursor(slot: Option<SlotIndex>) -> String {
     slot.map_or_else(|| "0".to_owned(), |slot| format!("0-{{{}}}-0", slot_tag(slot)))
 }
 
-fn answer_nothing(call: &mut Call<'_>, next: Option<SlotIndex>) {
+fn reply_empty_page(call: &mut Call<'_>, next: Option<SlotIndex>) {
     call.reply.array(2);
-    call.reply.bulk(beginning(next).as_bytes());
+    call.reply.bulk(slot_start_cursor(next).as_bytes());
     call.reply.array(0);
 }
 
@@ -100,22 +100,22 @@ fn fingerprint(call: &Call<'_>) -> String {
 }
 
 /// Returns the last slot of the contiguous range that starts at `first` and belongs to this shard.
-fn last_in_a_row(call: &Call<'_>, first: SlotIndex) -> SlotIndex {
-    let row = SlotIndex::all().skip(first.index());
-    row.take_while(|slot| call.server.topology.is_of_shard(*slot)).last().unwrap_or(first)
+fn last_contiguous_slot(call: &Call<'_>, first: SlotIndex) -> SlotIndex {
+    let slots = SlotIndex::all().skip(first.index());
+    slots.take_while(|slot| call.server.topology.is_owned_by_shard(*slot)).last().unwrap_or(first)
 }
 
 /// Returns the cursor as the routing key. The initial cursor has none, so any node accepts it.
 fn routing_key(args: Args<'_>) -> Result<Vec<(usize, KeyFlags)>, InvalidKeys> {
-    let leads = args.len() > 1 && args.get(1) != EDGE;
-    Ok(if leads { vec![(1, KeyFlags::NOT_KEY)] } else { Vec::new() })
+    let is_routed = args.len() > 1 && args.get(1) != ZERO_CURSOR;
+    Ok(if is_routed { vec![(1, KeyFlags::NOT_KEY)] } else { Vec::new() })
 }
 
 pub(super) const TABLE: &[Command] = &[Command::new("clusterscan", -2, Group::Cluster, clusterscan)
     .flags(Flags::READONLY)
     .with_categories(Category::KEYSPACE)
     .keys(&[KeySpec::one(1, KeyFlags::NOT_KEY)])
-    .finds_keys(routing_key)
+    .with_key_finder(routing_key)
     .first_key_varies()
     .tips(&["nondeterministic_output", "request_policy:special", "response_policy:special"])
     .usage("cursor [MATCH match-pattern] [COUNT count] [TYPE type] [SLOT slot]")
@@ -132,7 +132,7 @@ mod tests {
 
     /// Returns a cluster node that serves every slot.
     fn node() -> Node {
-        let mut node = Node::member();
+        let mut node = Node::cluster_member();
         let owners = vec![0; 2 * usize::from(SLOT_COUNT)];
         node.core.server.topology =
             Topology::new(&owners, vec![("here".to_owned(), 1)], Some(0), false, None).unwrap();
@@ -184,6 +184,7 @@ mod tests {
             ("CLUSTERSCAN 5", "-ERR Invalid cursor\r\n"),
             ("CLUSTERSCAN 0 SLOT 16384", "-ERR Invalid or out of range slot\r\n"),
         ]);
-        Node::alone().expect(&[("CLUSTERSCAN 0", "-ERR This instance has cluster support disabled\r\n")]);
+        Node::standalone()
+            .expect(&[("CLUSTERSCAN 0", "-ERR This instance has cluster support disabled\r\n")]);
     }
 }

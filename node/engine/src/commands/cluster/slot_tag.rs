@@ -16,15 +16,15 @@ pub(super) fn slot_tag(slot: SlotIndex) -> &'static str {
 
 fn find_tags() -> Vec<String> {
     let mut tags = vec![String::new(); usize::from(SLOT_COUNT)];
-    let mut longest = vec![String::new()];
+    let mut candidates = vec![String::new()];
     for _ in 0..LENGTH_MAX {
         let letters = || LETTERS.iter().map(|letter| char::from(*letter));
-        longest =
-            longest.iter().flat_map(|tag| letters().map(move |letter| format!("{tag}{letter}"))).collect();
-        for tag in &longest {
-            let place = &mut tags[key_slot(tag.as_bytes()).index()];
-            if place.is_empty() {
-                place.clone_from(tag);
+        candidates =
+            candidates.iter().flat_map(|tag| letters().map(move |letter| format!("{tag}{letter}"))).collect();
+        for tag in &candidates {
+            let slot_entry = &mut tags[key_slot(tag.as_bytes()).index()];
+            if slot_entry.is_empty() {
+                slot_entry.clone_from(tag);
             }
         }
     }

@@ -1,6 +1,6 @@
 //! CLUSTER KEYSLOT, COUNTKEYSINSLOT and GETKEYSINSLOT.
 
-use super::in_cluster;
+use super::require_cluster_mode;
 use crate::command_table::CommandError;
 use crate::commands::call::{Call, CommandResult};
 use crate::slot::{SlotIndex, key_slot};
@@ -13,26 +13,26 @@ pub(super) fn keyslot(call: &mut Call<'_>) -> CommandResult {
 
 /// CLUSTER COUNTKEYSINSLOT slot
 pub(super) fn countkeysinslot(call: &mut Call<'_>) -> CommandResult {
-    in_cluster(call)?;
-    let slot = slot_index(call.integer(2)?).ok_or(CommandError::text("ERR Invalid slot"))?;
+    require_cluster_mode(call)?;
+    let slot = slot_index(call.integer(2)?).ok_or(CommandError::from_static("ERR Invalid slot"))?;
     call.reply.integer(call.keys.database().slot_len(slot) as i64);
     Ok(())
 }
 
 /// CLUSTER GETKEYSINSLOT slot count
 pub(super) fn getkeysinslot(call: &mut Call<'_>) -> CommandResult {
-    in_cluster(call)?;
+    require_cluster_mode(call)?;
     let (slot, count) = (call.integer(2)?, call.integer(3)?);
     let (Some(slot), Ok(count)) = (slot_index(slot), usize::try_from(count)) else {
-        return Err(CommandError::text("ERR Invalid slot or number of keys"));
+        return Err(CommandError::from_static("ERR Invalid slot or number of keys"));
     };
-    let begun = call.reply.begin();
+    let header = call.reply.begin();
     let mut listed = 0;
     call.keys.database().keys_in_slot(slot, count, |entry| {
         call.reply.bulk(entry.key());
         listed += 1;
     });
-    call.reply.end_array(begun, listed);
+    call.reply.end_array(header, listed);
     Ok(())
 }
 
@@ -46,7 +46,7 @@ mod tests {
 
     #[test]
     fn keys_in_a_slot_are_counted_and_listed() {
-        let mut node = Node::member();
+        let mut node = Node::cluster_member();
         let key = node.core.keyspace.hash_key(b"a");
         node.core.keyspace.database_mut(0).append(&key, b"v");
         node.expect(&[

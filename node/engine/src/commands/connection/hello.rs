@@ -9,7 +9,7 @@ use crate::clients::{Challenge, SessionFlags};
 use crate::command_table::{CommandError, Group};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
-use crate::commands::client::identity::checked_name;
+use crate::commands::client::identity::validate_name;
 use crate::resp::{Protocol, parse_i64};
 use crate::version::HELLO_SERVER;
 
@@ -22,7 +22,7 @@ fn authenticate(call: &mut Call<'_>, user: &[u8], password: &[u8]) -> CommandRes
     if server.access.log_in(session, user, password) {
         return Ok(());
     }
-    server.note_refusal(session, reply, spec, *args, user);
+    server.log_auth_failure(session, reply, spec, *args, user);
     Err(CommandError::WRONG_PASS)
 }
 
@@ -30,7 +30,7 @@ fn authenticate(call: &mut Call<'_>, user: &[u8], password: &[u8]) -> CommandRes
 fn auth(call: &mut Call<'_>) -> CommandResult {
     let (user, password) = match call.args.len() {
         2 if call.server.access.users.default_user().needs_no_password() => {
-            return Err(CommandError::text(
+            return Err(CommandError::from_static(
                 "ERR AUTH <password> called without any password configured for the default user. Are you sure your \
                  configuration is correct?",
             ));
@@ -55,13 +55,13 @@ fn auth_member(call: &mut Call<'_>) -> CommandResult {
     let given = args.get(3);
     match args.get(2) {
         b"CHALLENGE" => {
-            let challenge = Challenge::to(given).ok_or(CommandError::SYNTAX)?;
-            reply.simple(challenge.number());
+            let challenge = Challenge::for_nonce(given).ok_or(CommandError::SYNTAX)?;
+            reply.simple(challenge.nonce());
             session.challenge = Some(Box::new(challenge));
         }
         b"PROOF" => {
-            let Some(answer) = server.access.prove_member(session, given) else {
-                server.note_refusal(session, reply, spec, *args, INTERNAL_USER);
+            let Some(answer) = server.access.authenticate_member(session, given) else {
+                server.log_auth_failure(session, reply, spec, *args, INTERNAL_USER);
                 return Err(CommandError::WRONG_PASS);
             };
             reply.simple(&answer);
@@ -79,36 +79,36 @@ fn auth_member(call: &mut Call<'_>) -> CommandResult {
 /// carries the traffic of a client that connected on another host, either to the plain port or to the shard's
 /// memcached port `port`. `address` is the client's address, or `-` if it is not meaningful on this host.
 fn auth_relay(call: &mut Call<'_>) -> CommandResult {
-    let result = take_introduction(call);
-    if result.is_err() && call.server.config.tls.refuses_text() {
+    let result = accept_relay_handshake(call);
+    if result.is_err() && call.server.config.tls.requires_tls() {
         // Only an authenticated relay may use plaintext from another host.
         call.session.flags.insert(SessionFlags::CLOSE_AFTER_REPLY);
     }
     result
 }
 
-fn take_introduction(call: &mut Call<'_>) -> CommandResult {
+fn accept_relay_handshake(call: &mut Call<'_>) -> CommandResult {
     let Call { spec, args, reply, session, server, .. } = call;
     if args.get(2) != b"RELAY" {
         return Err(CommandError::SYNTAX);
     }
-    if !server.access.knows_relay(&server.identity.run_id, args.get(4)) {
-        server.note_refusal(session, reply, spec, *args, INTERNAL_USER);
+    if !server.access.verify_relay_token(&server.identity.run_id, args.get(4)) {
+        server.log_auth_failure(session, reply, spec, *args, INTERNAL_USER);
         return Err(CommandError::WRONG_PASS);
     }
     if !server.serves_plain_port {
-        return Err(CommandError::text("TRYAGAIN Another node serves the plain port"));
+        return Err(CommandError::from_static("TRYAGAIN Another node serves the plain port"));
     }
     let address = std::str::from_utf8(args.get(3)).ok().and_then(|text| text.parse::<SocketAddr>().ok());
     if let Some(address) = address {
         session.address = address.to_string();
     }
-    session.flags.insert(SessionFlags::PLAIN_PORT | SessionFlags::INTRODUCED);
+    session.flags.insert(SessionFlags::PLAIN_PORT | SessionFlags::RELAY_HANDSHAKE_DONE);
     reply.ok();
     let port = parse_i64(args.get(5));
     let memcached = server.memcached_ports.iter().find(|(other, _)| port == Some(i64::from(*other)));
     if let Some((_, db)) = memcached {
-        session.speak_memcached(reply, *db);
+        session.use_memcached(reply, *db);
     }
     Ok(())
 }
@@ -122,7 +122,9 @@ fn hello(call: &mut Call<'_>) -> CommandResult {
             Some(3) => Protocol::Resp3,
             Some(_) => return Err(CommandError::NO_PROTO),
             None => {
-                return Err(CommandError::text("ERR Protocol version is not an integer or out of range"));
+                return Err(CommandError::from_static(
+                    "ERR Protocol version is not an integer or out of range",
+                ));
             }
         },
     };
@@ -131,7 +133,7 @@ fn hello(call: &mut Call<'_>) -> CommandResult {
         authenticate(call, user, password)?;
     }
     if call.is_unauthenticated() {
-        return Err(CommandError::text(
+        return Err(CommandError::from_static(
             "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH \
              <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the \
              same time",
@@ -141,7 +143,7 @@ fn hello(call: &mut Call<'_>) -> CommandResult {
         call.session.name = name.to_vec();
     }
     call.reply.protocol = protocol;
-    introduce(call);
+    write_hello_reply(call);
     Ok(())
 }
 
@@ -157,12 +159,12 @@ impl<'a> Options<'a> {
         let mut options = Self::default();
         let mut index = 2;
         while index < call.args.len() {
-            let following = call.args.len() - index - 1;
-            if call.is_word(index, "AUTH") && following >= 2 {
+            let remaining = call.args.len() - index - 1;
+            if call.is_keyword(index, "AUTH") && remaining >= 2 {
                 options.credentials = Some((call.args.get(index + 1), call.args.get(index + 2)));
                 index += 3;
-            } else if call.is_word(index, "SETNAME") && following >= 1 {
-                options.name = Some(checked_name(call.args.get(index + 1))?);
+            } else if call.is_keyword(index, "SETNAME") && remaining >= 1 {
+                options.name = Some(validate_name(call.args.get(index + 1))?);
                 index += 2;
             } else {
                 let option = call.args.get(index);
@@ -174,7 +176,7 @@ impl<'a> Options<'a> {
 }
 
 /// Writes the HELLO reply, which describes the server and the connection.
-fn introduce(call: &mut Call<'_>) {
+fn write_hello_reply(call: &mut Call<'_>) {
     let identity = &call.server.identity;
     let role = if call.server.topology.is_replica() { "replica" } else { "master" };
     let mode = if identity.cluster { "cluster" } else { "standalone" };
@@ -219,7 +221,7 @@ mod tests {
 
     #[test]
     fn hello_reports_the_availability_zone_if_set() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         assert!(node.run("HELLO 2").starts_with("*14\r\n"));
         node.run("CONFIG SET availability-zone here");
         let reply = node.run("HELLO 3");
@@ -228,8 +230,8 @@ mod tests {
 
     const WRONG_PASS: &str = "-WRONGPASS invalid username-password pair or user is disabled.\r\n";
 
-    fn guarded() -> Node {
-        let mut node = Node::alone();
+    fn node_with_password() -> Node {
+        let mut node = Node::standalone();
         node.run("CONFIG SET requirepass secret");
         // A client that connected before the password was set stays authenticated until RESET.
         assert_eq!(node.run("PING"), "+PONG\r\n");
@@ -239,7 +241,7 @@ mod tests {
 
     #[test]
     fn hello_replies_in_the_selected_protocol() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         let reply = node.run("HELLO 3");
         assert!(reply.starts_with("%7\r\n$6\r\nserver\r\n"), "{reply}");
         assert!(reply.contains("$5\r\nproto\r\n:3\r\n$2\r\nid\r\n:1\r\n"), "{reply}");
@@ -248,12 +250,12 @@ mod tests {
             "{reply}"
         );
         assert!(node.run("HELLO").starts_with("*14\r\n"));
-        assert!(Node::member().run("HELLO 2").contains("$4\r\nmode\r\n$7\r\ncluster\r\n"));
+        assert!(Node::cluster_member().run("HELLO 2").contains("$4\r\nmode\r\n$7\r\ncluster\r\n"));
     }
 
     #[test]
     fn failed_hello_has_no_side_effects() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.expect(&[
             ("HELLO 4", "-NOPROTO unsupported protocol version\r\n"),
             ("HELLO x", "-ERR Protocol version is not an integer or out of range\r\n"),
@@ -268,9 +270,9 @@ mod tests {
 
     #[test]
     fn unauthenticated_client_gets_noauth_until_it_logs_in() {
-        let mut node = guarded();
-        for words in ["PING", "NOSUCH", "GET", "CLIENT NOSUCH", "CLIENT ID"] {
-            assert_eq!(node.run(words), "-NOAUTH Authentication required.\r\n", "{words}");
+        let mut node = node_with_password();
+        for command in ["PING", "NOSUCH", "GET", "CLIENT NOSUCH", "CLIENT ID"] {
+            assert_eq!(node.run(command), "-NOAUTH Authentication required.\r\n", "{command}");
         }
         assert!(node.run("HELLO 3").starts_with("-NOAUTH HELLO must be called"));
         node.expect(&[
@@ -284,7 +286,7 @@ mod tests {
             ("AUTH wrong", WRONG_PASS),
             ("PING", "+PONG\r\n"),
         ]);
-        let mut node = guarded();
+        let mut node = node_with_password();
         assert!(node.run("HELLO 2 AUTH default secret").starts_with("*14\r\n"));
         assert_eq!(node.run("PING"), "+PONG\r\n");
     }
@@ -294,38 +296,38 @@ mod tests {
         let ours = "0".repeat(64);
         let challenge = [&b"AUTH"[..], b"internal connection", b"CHALLENGE", ours.as_bytes()];
         let proof = [&b"AUTH"[..], b"internal connection", b"PROOF", ours.as_bytes()];
-        let mut node = Node::member();
-        assert_eq!(node.run_words(&proof), WRONG_PASS.as_bytes());
-        let theirs = [node.run_words(&challenge), node.run_words(&challenge)];
+        let mut node = Node::cluster_member();
+        assert_eq!(node.run_binary(&proof), WRONG_PASS.as_bytes());
+        let theirs = [node.run_binary(&challenge), node.run_binary(&challenge)];
         assert_ne!(theirs[0], theirs[1]);
         assert_eq!((theirs[0].len(), theirs[0][0]), (1 + 64 + 2, b'+'));
-        assert_eq!(node.run_words(&proof), WRONG_PASS.as_bytes());
+        assert_eq!(node.run_binary(&proof), WRONG_PASS.as_bytes());
         assert_eq!(node.session.challenge, None);
-        assert_eq!(node.run_words(&challenge[..3]), WRONG_PASS.as_bytes());
-        assert_eq!(Node::alone().run_words(&challenge), b"-ERR syntax error\r\n");
+        assert_eq!(node.run_binary(&challenge[..3]), WRONG_PASS.as_bytes());
+        assert_eq!(Node::standalone().run_binary(&challenge), b"-ERR syntax error\r\n");
     }
 
     #[test]
     fn only_an_authenticated_member_can_rotate_the_cluster_secret() {
-        let mut node = Node::member();
+        let mut node = Node::cluster_member();
         node.core.server.access.internal_secret = b"new\nold".to_vec();
         let change = [&b"AUTH"[..], b"internal connection", b"SECRET", b"next"];
-        assert_eq!(node.run_words(&change), b"-ERR syntax error\r\n");
+        assert_eq!(node.run_binary(&change), b"-ERR syntax error\r\n");
         // The previous secret is accepted only by challenge-response, because it may be derived from a
         // password.
-        assert_eq!(node.run_words(&[b"AUTH", b"internal connection", b"old"]), WRONG_PASS.as_bytes());
-        assert_eq!(node.run_words(&[b"AUTH", b"internal connection", b"new"]), b"+OK\r\n");
-        assert_eq!(node.run_words(&change), b"+OK\r\n");
-        assert_eq!(node.run_words(&[b"AUTH", b"internal connection", b"new"]), WRONG_PASS.as_bytes());
+        assert_eq!(node.run_binary(&[b"AUTH", b"internal connection", b"old"]), WRONG_PASS.as_bytes());
+        assert_eq!(node.run_binary(&[b"AUTH", b"internal connection", b"new"]), b"+OK\r\n");
+        assert_eq!(node.run_binary(&change), b"+OK\r\n");
+        assert_eq!(node.run_binary(&[b"AUTH", b"internal connection", b"new"]), WRONG_PASS.as_bytes());
         assert_eq!(node.core.server.access.internal_secret, b"next");
     }
 
     #[test]
     fn removing_requirepass_lifts_the_authentication_requirement() {
-        let mut node = guarded();
+        let mut node = node_with_password();
         node.core.server.config.requirepass.clear();
         let server = &mut node.core.server;
-        server.access.follow_password(&mut server.clients, &server.config.requirepass);
+        server.access.apply_requirepass(&mut server.clients, &server.config.requirepass);
         assert_eq!(node.run("PING"), "+PONG\r\n");
         assert!(node.run("AUTH x").starts_with("-ERR AUTH <password> called without any password"));
         assert_eq!(node.run("AUTH default x"), "+OK\r\n");

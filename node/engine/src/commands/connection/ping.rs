@@ -1,6 +1,6 @@
 //! PING and ECHO.
 
-use super::{ALWAYS, row};
+use super::{BASE_FLAGS, row};
 use crate::clients::SessionFlags;
 use crate::command_table::{CommandError, Flags};
 use crate::commands::Command;
@@ -20,7 +20,7 @@ fn ping(call: &mut Call<'_>) -> CommandResult {
             call.reply.bulk(call.args.get(1));
         }
         1 => call.reply.simple("PONG"),
-        2 if call.session.flags.contains(SessionFlags::PRIMARY) && !call.session.is_of_script => {
+        2 if call.session.flags.contains(SessionFlags::PRIMARY) && !call.session.is_script => {
             port_settings::apply(call);
             call.reply.bulk(call.args.get(1));
         }
@@ -32,7 +32,7 @@ fn ping(call: &mut Call<'_>) -> CommandResult {
 
 /// ECHO message
 fn echo(call: &mut Call<'_>) -> CommandResult {
-    if call.keys.are_done_again() {
+    if call.keys.is_replaying() {
         apply_record(call, call.args.get(1));
     }
     match call.args.large(1) {
@@ -47,5 +47,5 @@ pub(super) const TABLE: &[Command] = &[
         .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
         .usage("[message]")
         .about("1.0.0", "Check that the server responds. Returns PONG or the message."),
-    row("echo", 2, echo, ALWAYS).usage("message").about("1.0.0", "Return the message unchanged."),
+    row("echo", 2, echo, BASE_FLAGS).usage("message").about("1.0.0", "Return the message unchanged."),
 ];

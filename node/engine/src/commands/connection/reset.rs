@@ -10,14 +10,14 @@ use crate::resp::Protocol;
 /// RESET
 fn reset(call: &mut Call<'_>) -> CommandResult {
     if call.session.flags.intersects(SessionFlags::REPLICA | SessionFlags::PRIMARY) {
-        return Err(CommandError::text("ERR can only reset normal connections"));
+        return Err(CommandError::from_static("ERR can only reset normal connections"));
     }
     call.server.monitors.retain(|key| *key != call.session.key);
     call.server.discard_transaction(call.session);
     call.server.pubsub.unsubscribe_all(call.session);
-    call.server.end_tracking(call.session);
+    call.server.disable_tracking(call.session);
     call.session.reset();
-    call.server.access.greet(call.session);
+    call.server.access.authenticate_new_client(call.session);
     call.reply.protocol = Protocol::Resp2;
     call.reply.simple("RESET");
     Ok(())
@@ -43,9 +43,9 @@ mod tests {
 
     #[test]
     fn reset_clears_session_state_but_keeps_capabilities_and_library_name() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.protocol = Protocol::Resp3;
-        for words in [
+        for command in [
             "CLIENT SETNAME worker",
             "CLIENT SETINFO lib-name lib",
             "CLIENT CAPA redirect",
@@ -53,7 +53,7 @@ mod tests {
             "READONLY",
             "SELECT 3",
         ] {
-            assert_eq!(node.run(words), "+OK\r\n", "{words}");
+            assert_eq!(node.run(command), "+OK\r\n", "{command}");
         }
         assert_eq!(node.run("RESET"), "+RESET\r\n");
         assert_eq!(node.session.flags, SessionFlags::CAPA_REDIRECT);
@@ -63,7 +63,7 @@ mod tests {
 
     #[test]
     fn quit_ignores_arguments_and_closes_after_replying() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.expect(&[("QUIT now please", "+OK\r\n")]);
         assert!(node.session.flags.contains(SessionFlags::CLOSE_AFTER_REPLY));
     }

@@ -1,6 +1,6 @@
 //! SELECT.
 
-use super::{ALWAYS, row};
+use super::{BASE_FLAGS, row};
 use crate::command_table::Flags;
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
@@ -13,7 +13,7 @@ fn select(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-pub(super) const TABLE: &[Command] = &[row("select", 2, select, ALWAYS.union(Flags::ALLOW_BUSY))
+pub(super) const TABLE: &[Command] = &[row("select", 2, select, BASE_FLAGS.union(Flags::ALLOW_BUSY))
     .usage("index")
     .about("1.0.0", "Switch this connection to another database.")];
 
@@ -23,7 +23,7 @@ mod tests {
 
     #[test]
     fn select_switches_database_and_validates_the_index() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.expect(&[
             ("SELECT 15", "+OK\r\n"),
             ("SET k v", "+OK\r\n"),
@@ -38,12 +38,13 @@ mod tests {
             ("SELECT 0", "+OK\r\n"),
             ("DBSIZE", ":0\r\n"),
         ]);
-        Node::member().expect(&[("SELECT 0", "+OK\r\n"), ("SELECT 1", "-ERR DB index is out of range\r\n")]);
+        Node::cluster_member()
+            .expect(&[("SELECT 0", "+OK\r\n"), ("SELECT 1", "-ERR DB index is out of range\r\n")]);
     }
 
     #[test]
     fn high_database_indexes_work_when_configured() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.core.keyspace = crate::keyspace::Keyspace::new([1, 2, 3, 4], 65_536);
         node.expect(&[
             ("SELECT 65536", "-ERR DB index is out of range\r\n"),

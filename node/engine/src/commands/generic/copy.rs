@@ -11,9 +11,9 @@ fn copy(call: &mut Call<'_>) -> CommandResult {
     let (mut db, mut replace) = (call.session.db, false);
     let mut index = 3;
     while index < call.args.len() {
-        if call.is_word(index, "REPLACE") {
+        if call.is_keyword(index, "REPLACE") {
             replace = true;
-        } else if call.is_word(index, "DB") && index + 1 < call.args.len() {
+        } else if call.is_keyword(index, "DB") && index + 1 < call.args.len() {
             db = database_index(call, index + 1)?;
             index += 1;
         } else {
@@ -29,7 +29,7 @@ fn copy(call: &mut Call<'_>) -> CommandResult {
     let copied =
         found && (replace || !call.keys.in_database(db).exists(&to)) && call.keys.copy(&from, db, &to);
     if copied {
-        call.changed_in(db, EventClass::GENERIC, "copy_to", &to);
+        call.record_change_in_db(db, EventClass::GENERIC, "copy_to", &to);
     }
     call.reply.integer(i64::from(copied));
     Ok(())
@@ -44,8 +44,8 @@ fn move_key(call: &mut Call<'_>) -> CommandResult {
     let key = call.key(1);
     let moved = call.keys.read_for_write(&key).is_some() && call.keys.move_to(&key, db);
     if moved {
-        call.changed(EventClass::GENERIC, "move_from", &key);
-        call.changed_in(db, EventClass::GENERIC, "move_to", &key);
+        call.record_change(EventClass::GENERIC, "move_from", &key);
+        call.record_change_in_db(db, EventClass::GENERIC, "move_to", &key);
     }
     call.reply.integer(i64::from(moved));
     Ok(())
@@ -72,7 +72,7 @@ mod tests {
 
     #[test]
     fn copy_and_move_across_databases_preserve_the_ttl() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.expect(&[
             ("SET a v EX 100", "+OK\r\n"),
             ("COPY a a", "-ERR source and destination objects are the same\r\n"),

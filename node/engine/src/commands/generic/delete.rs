@@ -1,6 +1,6 @@
 //! DEL and UNLINK.
 
-use super::SUMMED;
+use super::MULTI_SHARD_SUM_TIPS;
 use crate::command_table::{Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
@@ -13,26 +13,26 @@ fn del(call: &mut Call<'_>) -> CommandResult {
         let key = call.key(index);
         if call.keys.remove(&key) {
             removed += 1;
-            call.changed(EventClass::GENERIC, "del", &key);
+            call.record_change(EventClass::GENERIC, "del", &key);
         }
     }
     call.reply.integer(removed);
     Ok(())
 }
 
-const REMOVED: &[KeySpec] = &[KeySpec::range(1, -1, 1, KeyFlags::RM.union(KeyFlags::DELETE))];
+const DELETE_KEYS: &[KeySpec] = &[KeySpec::range(1, -1, 1, KeyFlags::RM.union(KeyFlags::DELETE))];
 
 pub(super) const TABLE: &[Command] = &[
     Command::new("del", -2, Group::Generic, del)
         .flags(Flags::WRITE)
-        .keys(REMOVED)
-        .tips(SUMMED)
+        .keys(DELETE_KEYS)
+        .tips(MULTI_SHARD_SUM_TIPS)
         .usage("key [key ...]")
         .about("1.0.0", "Delete the given keys."),
     Command::new("unlink", -2, Group::Generic, del)
         .flags(Flags::WRITE.union(Flags::FAST))
-        .keys(REMOVED)
-        .tips(SUMMED)
+        .keys(DELETE_KEYS)
+        .tips(MULTI_SHARD_SUM_TIPS)
         .usage("key [key ...]")
         .about("4.0.0", "Delete the given keys and free their memory in the background."),
 ];

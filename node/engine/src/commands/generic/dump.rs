@@ -3,14 +3,14 @@
 use crate::command_table::{Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
-use crate::rdb::payload;
+use crate::rdb::dump_payload;
 
 /// DUMP key
 fn dump(call: &mut Call<'_>) -> CommandResult {
     let key = call.key(1);
     let compress = call.server.config.rdb_compression;
     match call.keys.read(&key) {
-        Some(entry) => call.reply.bulk_shared(&payload(entry, compress).into()),
+        Some(entry) => call.reply.bulk_shared(&dump_payload(entry, compress).into()),
         None => call.reply.null(),
     }
     Ok(())
@@ -28,7 +28,7 @@ mod tests {
     use crate::testing::Node;
 
     fn dump(node: &mut Node, key: &str) -> Vec<u8> {
-        node.run_words(&[b"DUMP", key.as_bytes()])
+        node.run_binary(&[b"DUMP", key.as_bytes()])
     }
 
     /// Returns the RDB version of the payload: the two bytes before the checksum.
@@ -39,7 +39,7 @@ mod tests {
 
     #[test]
     fn payload_ends_with_rdb_version_and_checksum() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.expect(&[("DUMP none", "$-1\r\n"), ("SET k hello", "+OK\r\n"), ("SADD s 1", ":1\r\n")]);
         assert_eq!(dump(&mut node, "k"), b"$17\r\n\0\x05hello\x0a\0cr\xdfve4 \n\r\n");
         node.run("HSET h f v");
@@ -50,7 +50,7 @@ mod tests {
 
     #[test]
     fn rdbcompression_controls_string_compression() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.run(&format!("SET k {}", "a".repeat(50_000)));
         assert!(dump(&mut node, "k").len() < 1_000);
         node.run("CONFIG SET rdbcompression no");

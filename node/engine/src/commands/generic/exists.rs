@@ -1,6 +1,6 @@
 //! EXISTS, TOUCH and TYPE.
 
-use super::SUMMED;
+use super::MULTI_SHARD_SUM_TIPS;
 use crate::command_table::{Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
@@ -44,13 +44,13 @@ pub(super) const TABLE: &[Command] = &[
     Command::new("exists", -2, Group::Generic, exists)
         .flags(Flags::READONLY.union(Flags::FAST))
         .keys(&[KeySpec::range(1, -1, 1, KeyFlags::RO)])
-        .tips(SUMMED)
+        .tips(MULTI_SHARD_SUM_TIPS)
         .usage("key [key ...]")
         .about("1.0.0", "Count how many of the given keys exist."),
     Command::new("touch", -2, Group::Generic, touch)
         .flags(Flags::READONLY.union(Flags::FAST))
         .keys(&[KeySpec::range(1, -1, 1, KeyFlags::RO)])
-        .tips(SUMMED)
+        .tips(MULTI_SHARD_SUM_TIPS)
         .usage("key [key ...]")
         .about("3.2.1", "Mark keys as recently used and count how many exist."),
     Command::new("type", 2, Group::Generic, type_of)

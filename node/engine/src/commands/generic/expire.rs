@@ -3,100 +3,102 @@
 use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
-use crate::commands::expiry::{TimeForm, any_deadline, remove_as_expired};
+use crate::commands::expiry::{TimeFormat, any_deadline, remove_as_expired};
 use crate::config::EventClass;
 use crate::resp::until_nul;
 
 /// The NX, XX, GT and LT conditions on the current expiry.
 #[derive(Clone, Copy, Default)]
-pub(in crate::commands) struct Demands {
+pub(in crate::commands) struct ExpireConditions {
     /// NX: only if there is no expiry.
-    none: bool,
+    nx: bool,
     /// XX: only if there is an expiry.
-    some: bool,
+    xx: bool,
     /// GT: only if the new expiry is later.
-    greater: bool,
+    gt: bool,
     /// LT: only if the new expiry is earlier.
-    less: bool,
+    lt: bool,
 }
 
-impl Demands {
+impl ExpireConditions {
     /// Parses the conditions in arguments `3..end`.
     ///
     /// # Errors
     /// Fails if an option is unknown or conflicts with another.
     pub fn parse(call: &Call<'_>, end: usize) -> Result<Self, CommandError> {
-        let mut demands = Self::default();
+        let mut conditions = Self::default();
         for index in 3..end {
-            let demand = match index {
-                index if call.is_word(index, "NX") => &mut demands.none,
-                index if call.is_word(index, "XX") => &mut demands.some,
-                index if call.is_word(index, "GT") => &mut demands.greater,
-                index if call.is_word(index, "LT") => &mut demands.less,
+            let flag = match index {
+                index if call.is_keyword(index, "NX") => &mut conditions.nx,
+                index if call.is_keyword(index, "XX") => &mut conditions.xx,
+                index if call.is_keyword(index, "GT") => &mut conditions.gt,
+                index if call.is_keyword(index, "LT") => &mut conditions.lt,
                 _ => {
-                    let word = until_nul(call.args.get(index));
-                    return Err(CommandError::new([b"ERR Unsupported option ", word].concat()));
+                    let option = until_nul(call.args.get(index));
+                    return Err(CommandError::new([b"ERR Unsupported option ", option].concat()));
                 }
             };
-            *demand = true;
+            *flag = true;
         }
-        if demands.none && (demands.some || demands.greater || demands.less) {
-            return Err(CommandError::text(
+        if conditions.nx && (conditions.xx || conditions.gt || conditions.lt) {
+            return Err(CommandError::from_static(
                 "ERR NX and XX, GT or LT options at the same time are not compatible",
             ));
         }
-        if demands.greater && demands.less {
-            return Err(CommandError::text("ERR GT and LT options at the same time are not compatible"));
+        if conditions.gt && conditions.lt {
+            return Err(CommandError::from_static(
+                "ERR GT and LT options at the same time are not compatible",
+            ));
         }
-        Ok(demands)
+        Ok(conditions)
     }
 
-    /// Returns whether a key or field with expiry `present_ms` may get expiry `new_ms`. A missing expiry
+    /// Returns whether a key or field with expiry `current_ms` may get expiry `new_ms`. A missing expiry
     /// counts as infinitely late.
-    pub fn are_met(self, present_ms: Option<i64>, new_ms: i64) -> bool {
-        !(self.none && present_ms.is_some()
-            || self.some && present_ms.is_none()
-            || self.greater && present_ms.is_none_or(|present_ms| new_ms <= present_ms)
-            || self.less && present_ms.is_some_and(|present_ms| new_ms >= present_ms))
+    pub fn are_met(self, current_ms: Option<i64>, new_ms: i64) -> bool {
+        !(self.nx && current_ms.is_some()
+            || self.xx && current_ms.is_none()
+            || self.gt && current_ms.is_none_or(|current_ms| new_ms <= current_ms)
+            || self.lt && current_ms.is_some_and(|current_ms| new_ms >= current_ms))
     }
 }
 
 /// EXPIRE key seconds [NX | XX | GT | LT]
 fn expire(call: &mut Call<'_>) -> CommandResult {
-    set_deadline(call, TimeForm::SECONDS)
+    set_deadline(call, TimeFormat::SECONDS)
 }
 
 /// PEXPIRE key milliseconds [NX | XX | GT | LT]
 fn pexpire(call: &mut Call<'_>) -> CommandResult {
-    set_deadline(call, TimeForm::MILLISECONDS)
+    set_deadline(call, TimeFormat::MILLISECONDS)
 }
 
 /// EXPIREAT key unix-seconds [NX | XX | GT | LT]
 fn expireat(call: &mut Call<'_>) -> CommandResult {
-    set_deadline(call, TimeForm::UNIX_SECONDS)
+    set_deadline(call, TimeFormat::UNIX_SECONDS)
 }
 
 /// PEXPIREAT key unix-milliseconds [NX | XX | GT | LT]
 fn pexpireat(call: &mut Call<'_>) -> CommandResult {
-    set_deadline(call, TimeForm::UNIX_MILLISECONDS)
+    set_deadline(call, TimeFormat::UNIX_MILLISECONDS)
 }
 
-fn set_deadline(call: &mut Call<'_>, form: TimeForm) -> CommandResult {
-    let demands = Demands::parse(call, call.args.len())?;
+fn set_deadline(call: &mut Call<'_>, form: TimeFormat) -> CommandResult {
+    let conditions = ExpireConditions::parse(call, call.args.len())?;
     let deadline_ms = any_deadline(call, 2, form)?;
     let key = call.key(1);
-    let done = match call.keys.read_for_write(&key) {
-        Some(entry) => demands.are_met(entry.expiry_ms(), deadline_ms),
+    let applies = match call.keys.read_for_write(&key) {
+        Some(entry) => conditions.are_met(entry.expiry_ms(), deadline_ms),
         None => false,
     };
-    if done && call.keys.is_over(deadline_ms) {
+    if applies && call.keys.is_already_expired(deadline_ms) {
         remove_as_expired(call, &key);
-    } else if done {
+    } else if applies {
         call.keys.set_expiry(&key, Some(deadline_ms));
-        call.changed(EventClass::GENERIC, "expire", &key);
+        call.record_change(EventClass::GENERIC, "expire", &key);
         call.replicate_expiry(&key, deadline_ms);
     }
-    call.reply.integer(i64::from(done));
+    call.reply.integer(i64::from(applies));
     Ok(())
 }
 
@@ -106,7 +108,7 @@ fn persist(call: &mut Call<'_>) -> CommandResult {
     let expires = call.keys.read_for_write(&key).is_some_and(|entry| entry.expiry_ms().is_some());
     if expires {
         call.keys.set_expiry(&key, None);
-        call.changed(EventClass::GENERIC, "persist", &key);
+        call.record_change(EventClass::GENERIC, "persist", &key);
     }
     call.reply.integer(i64::from(expires));
     Ok(())
@@ -114,33 +116,33 @@ fn persist(call: &mut Call<'_>) -> CommandResult {
 
 /// TTL key
 fn ttl(call: &mut Call<'_>) -> CommandResult {
-    reply_deadline(call, TimeForm::SECONDS)
+    reply_deadline(call, TimeFormat::SECONDS)
 }
 
 /// PTTL key
 fn pttl(call: &mut Call<'_>) -> CommandResult {
-    reply_deadline(call, TimeForm::MILLISECONDS)
+    reply_deadline(call, TimeFormat::MILLISECONDS)
 }
 
 /// EXPIRETIME key
 fn expiretime(call: &mut Call<'_>) -> CommandResult {
-    reply_deadline(call, TimeForm::UNIX_SECONDS)
+    reply_deadline(call, TimeFormat::UNIX_SECONDS)
 }
 
 /// PEXPIRETIME key
 fn pexpiretime(call: &mut Call<'_>) -> CommandResult {
-    reply_deadline(call, TimeForm::UNIX_MILLISECONDS)
+    reply_deadline(call, TimeFormat::UNIX_MILLISECONDS)
 }
 
 /// Replies with the key's expiry in the given `form`: -1 if it has no expiry, -2 if the key does not exist.
-fn reply_deadline(call: &mut Call<'_>, form: TimeForm) -> CommandResult {
+fn reply_deadline(call: &mut Call<'_>, form: TimeFormat) -> CommandResult {
     // Count a keyspace hit or miss, but do not update the key's LRU/LFU data.
     call.keys.touch = false;
     let key = call.key(1);
     let answer = match call.keys.read(&key).map(|entry| entry.expiry_ms()) {
         None => -2,
         Some(None) => -1,
-        Some(Some(deadline_ms)) => form.express(deadline_ms, call.now.unix_ms()),
+        Some(Some(deadline_ms)) => form.convert_deadline(deadline_ms, call.now.unix_ms()),
     };
     call.reply.integer(answer);
     Ok(())
@@ -148,56 +150,56 @@ fn reply_deadline(call: &mut Call<'_>, form: TimeForm) -> CommandResult {
 
 const WRITE: Flags = Flags::WRITE.union(Flags::FAST);
 const READ: Flags = Flags::READONLY.union(Flags::FAST);
-const CHANGED: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::UPDATE))];
-const ASKED: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS))];
-const CHANGING: &[&str] = &["nondeterministic_output"];
+const UPDATE_KEY: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::UPDATE))];
+const READ_KEY: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS))];
+const NONDETERMINISTIC: &[&str] = &["nondeterministic_output"];
 
 pub(super) const TABLE: &[Command] = &[
     Command::new("expire", -3, Group::Generic, expire)
         .flags(WRITE)
-        .keys(CHANGED)
+        .keys(UPDATE_KEY)
         .usage("key seconds [NX | XX | GT | LT]")
         .about("1.0.0", "Set a key's time to live in seconds."),
     Command::new("pexpire", -3, Group::Generic, pexpire)
         .flags(WRITE)
-        .keys(CHANGED)
+        .keys(UPDATE_KEY)
         .usage("key milliseconds [NX | XX | GT | LT]")
         .about("2.6.0", "Set a key's time to live in milliseconds."),
     Command::new("expireat", -3, Group::Generic, expireat)
         .flags(WRITE)
-        .keys(CHANGED)
+        .keys(UPDATE_KEY)
         .usage("key unix-time-seconds [NX | XX | GT | LT]")
         .about("1.2.0", "Expire a key at a Unix time given in seconds."),
     Command::new("pexpireat", -3, Group::Generic, pexpireat)
         .flags(WRITE)
-        .keys(CHANGED)
+        .keys(UPDATE_KEY)
         .usage("key unix-time-milliseconds [NX | XX | GT | LT]")
         .about("2.6.0", "Expire a key at a Unix time given in milliseconds."),
     Command::new("persist", 2, Group::Generic, persist)
         .flags(WRITE)
-        .keys(CHANGED)
+        .keys(UPDATE_KEY)
         .usage("key")
         .about("2.2.0", "Clear a key's time to live."),
     Command::new("ttl", 2, Group::Generic, ttl)
         .flags(READ)
-        .keys(ASKED)
-        .tips(CHANGING)
+        .keys(READ_KEY)
+        .tips(NONDETERMINISTIC)
         .usage("key")
         .about("1.0.0", "Return a key's remaining time to live in seconds."),
     Command::new("pttl", 2, Group::Generic, pttl)
         .flags(READ)
-        .keys(ASKED)
-        .tips(CHANGING)
+        .keys(READ_KEY)
+        .tips(NONDETERMINISTIC)
         .usage("key")
         .about("2.6.0", "Return a key's remaining time to live in milliseconds."),
     Command::new("expiretime", 2, Group::Generic, expiretime)
         .flags(READ)
-        .keys(ASKED)
+        .keys(READ_KEY)
         .usage("key")
         .about("7.0.0", "Return a key's expiry as a Unix time in seconds."),
     Command::new("pexpiretime", 2, Group::Generic, pexpiretime)
         .flags(READ)
-        .keys(ASKED)
+        .keys(READ_KEY)
         .usage("key")
         .about("7.0.0", "Return a key's expiry as a Unix time in milliseconds."),
 ];
@@ -208,7 +210,7 @@ mod tests {
 
     #[test]
     fn gt_and_lt_treat_a_missing_expiry_as_infinite() {
-        Node::alone().expect(&[
+        Node::standalone().expect(&[
             ("SET k v", "+OK\r\n"),
             ("EXPIRE k 10 GT", ":0\r\n"),
             ("EXPIRE k 10 XX", ":0\r\n"),
@@ -228,11 +230,11 @@ mod tests {
 
     #[test]
     fn key_is_removed_once_its_ttl_elapses() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.expect(&[("SET k v PX 1499", "+OK\r\n"), ("TTL k", ":1\r\n")]);
-        node.wait_ms(1_498);
+        node.advance_ms(1_498);
         node.expect(&[("PTTL k", ":1\r\n"), ("TTL k", ":0\r\n"), ("GET k", "$1\r\nv\r\n")]);
-        node.wait_ms(2);
+        node.advance_ms(2);
         node.expect(&[("PERSIST k", ":0\r\n"), ("GET k", "$-1\r\n"), ("DBSIZE", ":0\r\n")]);
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::changes::Wait;
-use crate::clients::{WaitedFor, Waiting, Watch};
+use crate::clients::{Waiting, WakeCondition, Watch};
 use crate::command_table::{
     BeginSearch, Category, CommandError, FindKeys, Flags, Group, InvalidKeys, KeyFlags, KeySpec,
 };
@@ -12,24 +12,24 @@ use crate::commands::call::{Call, CommandResult};
 use crate::config::EventClass;
 use crate::keyspace::{HashedKey, ValueType};
 use crate::migration::{Outcome, Transfer};
-use crate::rdb::payload;
+use crate::rdb::dump_payload;
 use crate::resp::Args;
 
 /// Index of the first argument after the timeout.
-const OPTIONS: usize = 6;
-const PATIENCE_DEFAULT_MS: u64 = 1_000;
+const FIRST_OPTION_INDEX: usize = 6;
+const DEFAULT_TIMEOUT_MS: u64 = 1_000;
 
-const KEY_AND_KEYS: CommandError = CommandError::text(
+const KEY_AND_KEYS: CommandError = CommandError::from_static(
     "ERR When using MIGRATE KEYS option, the key argument must be set to the empty string",
 );
-const IN_EXEC: CommandError = CommandError::text(
+const IN_EXEC: CommandError = CommandError::from_static(
     "ERR MIGRATE is not allowed in a transaction or script because it blocks on another server",
 );
-const TOO_MANY: CommandError =
-    CommandError::text("ERR too many MIGRATE commands are running, try again later");
+const TOO_MANY_MIGRATIONS: CommandError =
+    CommandError::from_static("ERR too many MIGRATE commands are running, try again later");
 const NO_THREAD: CommandError =
-    CommandError::text("IOERR cannot start a thread to connect to the target instance");
-const CHANGED: CommandError = CommandError::text(
+    CommandError::from_static("IOERR cannot start a thread to connect to the target instance");
+const KEY_CHANGED: CommandError = CommandError::from_static(
     "ERR a key was changed while it was sent to the target instance; the key was not deleted, and \
          the target has an older value",
 );
@@ -48,15 +48,15 @@ struct Options<'a> {
 impl<'a> Options<'a> {
     fn parse(args: Args<'a>) -> Result<Self, CommandError> {
         let mut options = Self::default();
-        let mut index = OPTIONS;
+        let mut index = FIRST_OPTION_INDEX;
         while index < args.len() {
-            let left = args.len() - index - 1;
+            let remaining = args.len() - index - 1;
             match args.get(index).to_ascii_uppercase().as_slice() {
                 b"COPY" => options.copy = true,
                 b"REPLACE" => options.replace = true,
-                word @ (b"AUTH" | b"AUTH2") => {
-                    let count = if word == b"AUTH" { 1 } else { 2 };
-                    if left < count {
+                arg @ (b"AUTH" | b"AUTH2") => {
+                    let count = if arg == b"AUTH" { 1 } else { 2 };
+                    if remaining < count {
                         return Err(CommandError::SYNTAX);
                     }
                     options.credentials = (index + 1..=index + count).map(|index| args.get(index)).collect();
@@ -88,18 +88,18 @@ fn migrate(call: &mut Call<'_>) -> CommandResult {
         return finish(call, id);
     }
     let options = Options::parse(call.args)?;
-    let (patience_ms, db) = (call.integer(5)?, call.integer(4)?);
+    let (timeout_ms, db) = (call.integer(5)?, call.integer(4)?);
     let mut keys: Vec<HashedKey<'_>> = options.key_indices(call.args).map(|index| call.key(index)).collect();
     keys.retain(|key| call.keys.read(key).is_some());
     if keys.is_empty() {
         call.reply.simple("NOKEY");
         return Ok(());
     }
-    if !call.may_wait() {
+    if !call.may_block() {
         return Err(IN_EXEC);
     }
-    if call.server.migrations.are_full() {
-        return Err(TOO_MANY);
+    if call.server.migrations.is_full() {
+        return Err(TOO_MANY_MIGRATIONS);
     }
     let mut request = Vec::new();
     if !options.credentials.is_empty() {
@@ -109,12 +109,12 @@ fn migrate(call: &mut Call<'_>) -> CommandResult {
     for key in &keys {
         push_restore(call, &mut request, key, options.replace);
     }
-    let patience_ms = u64::try_from(patience_ms).ok().filter(|patience_ms| *patience_ms > 0);
+    let timeout_ms = u64::try_from(timeout_ms).ok().filter(|timeout_ms| *timeout_ms > 0);
     let transfer = Transfer {
         host: String::from_utf8_lossy(call.args.get(1)).into_owned(),
         // An invalid port becomes port 0, so the connection attempt fails.
         port: std::str::from_utf8(call.args.get(2)).ok().and_then(|port| port.parse().ok()).unwrap_or(0),
-        patience: Duration::from_millis(patience_ms.unwrap_or(PATIENCE_DEFAULT_MS)),
+        timeout: Duration::from_millis(timeout_ms.unwrap_or(DEFAULT_TIMEOUT_MS)),
         request,
         preamble_count: 1 + usize::from(!options.credentials.is_empty()),
         key_count: keys.len(),
@@ -122,15 +122,15 @@ fn migrate(call: &mut Call<'_>) -> CommandResult {
     };
     let db = call.keys.db;
     let removed: &[HashedKey<'_>] = if options.copy { &[] } else { &keys };
-    let watches = removed.iter().map(|key| call.server.watch_for_node(db, key)).collect();
+    let watches = removed.iter().map(|key| call.server.add_internal_watch(db, key)).collect();
     let id = call.server.migrations.begin(call.session.key, watches, transfer).map_err(|_| NO_THREAD)?;
-    call.server.blocking.begin(
+    call.server.blocking.block(
         &mut call.server.changes,
         call.session,
         Wait {
             db,
             keys: Vec::new(),
-            waited_for: WaitedFor { value_type: ValueType::String, or_gone: false },
+            waited_for: WakeCondition { value_type: ValueType::String, wake_on_delete: false },
             deadline_us: None,
             memo: [id].into(),
         },
@@ -142,19 +142,19 @@ fn migrate(call: &mut Call<'_>) -> CommandResult {
 fn push_restore(call: &mut Call<'_>, request: &mut Vec<u8>, key: &HashedKey<'_>, replace: bool) {
     let (compress, now_ms) = (call.server.config.rdb_compression, call.now.unix_ms());
     let Some(entry) = call.keys.read(key) else { return };
-    let left_ms = entry.expiry_ms().map_or(0, |deadline_ms| (deadline_ms - now_ms).max(1));
-    let payload: Vec<u8> = payload(entry, compress);
+    let ttl_ms = entry.expiry_ms().map_or(0, |deadline_ms| (deadline_ms - now_ms).max(1));
+    let payload: Vec<u8> = dump_payload(entry, compress);
     let name: &[u8] = if call.server.identity.cluster { b"RESTORE-ASKING" } else { b"RESTORE" };
     let mut digits = itoa::Buffer::new();
-    let words = [name, key.bytes, digits.format(left_ms).as_bytes(), &payload, b"REPLACE"];
-    push_command(request, if replace { &words } else { &words[..4] });
+    let args = [name, key.bytes, digits.format(ttl_ms).as_bytes(), &payload, b"REPLACE"];
+    push_command(request, if replace { &args } else { &args[..4] });
 }
 
-fn push_command(request: &mut Vec<u8>, words: &[&[u8]]) {
-    request.extend_from_slice(format!("*{}\r\n", words.len()).as_bytes());
-    for word in words {
-        request.extend_from_slice(format!("${}\r\n", word.len()).as_bytes());
-        request.extend_from_slice(word);
+fn push_command(request: &mut Vec<u8>, args: &[&[u8]]) {
+    request.extend_from_slice(format!("*{}\r\n", args.len()).as_bytes());
+    for arg in args {
+        request.extend_from_slice(format!("${}\r\n", arg.len()).as_bytes());
+        request.extend_from_slice(arg);
         request.extend_from_slice(b"\r\n");
     }
 }
@@ -170,7 +170,7 @@ fn finish(call: &mut Call<'_>, id: u64) -> CommandResult {
     let mut changed = false;
     for (index, watch) in keys.into_iter().enumerate() {
         let has_changed = call.server.watches.has_changed(&watch);
-        call.server.end_watch(&watch);
+        call.server.remove_internal_watch(&watch);
         let key = watch.name.hashed();
         if !stored.get(index).is_some_and(|stored| *stored) || !call.keys.exists(&key) {
             continue;
@@ -178,7 +178,7 @@ fn finish(call: &mut Call<'_>, id: u64) -> CommandResult {
         if has_changed {
             changed = true;
         } else if call.keys.remove(&key) {
-            call.changed(EventClass::GENERIC, "del", &key);
+            call.record_change(EventClass::GENERIC, "del", &key);
             removed.push(watch);
         }
     }
@@ -188,7 +188,7 @@ fn finish(call: &mut Call<'_>, id: u64) -> CommandResult {
     }
     match error {
         Some(error) => Err(CommandError::new(error)),
-        None if changed => Err(CHANGED),
+        None if changed => Err(KEY_CHANGED),
         None => {
             call.reply.ok();
             Ok(())
@@ -222,7 +222,7 @@ pub(super) const TABLE: &[Command] = &[Command::new("migrate", -6, Group::Generi
     .flags(Flags::WRITE)
     .with_categories(Category::KEYSPACE.union(Category::DANGEROUS))
     .keys(KEYS)
-    .finds_keys(migrated_keys)
+    .with_key_finder(migrated_keys)
     .first_key_varies()
     .tips(&["nondeterministic_output"])
     .usage(

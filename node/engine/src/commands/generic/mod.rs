@@ -18,8 +18,8 @@ mod sort_pattern;
 use crate::command_table::KeyFlags;
 use crate::commands::Command;
 
-const TAKE: KeyFlags = KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::DELETE);
-const SUMMED: &[&str] = &["request_policy:multi_shard", "response_policy:agg_sum"];
+const READ_AND_DELETE: KeyFlags = KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::DELETE);
+const MULTI_SHARD_SUM_TIPS: &[&str] = &["request_policy:multi_shard", "response_policy:agg_sum"];
 
 /// The command tables of all submodules.
 pub(super) const TABLES: &[&[Command]] = &[

@@ -4,24 +4,24 @@ use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
 use crate::commands::help;
-use crate::evict::Tracked;
+use crate::evict::AccessMetric;
 use crate::keyspace::{EntryRef, Keyspace};
 
-/// Replies with the property that `show` extracts from the key's entry, or with null if the key is missing.
+/// Replies with the property that `extract` extracts from the key's entry, or with null if the key is missing.
 /// Does not count as an access.
-fn with_entry(call: &mut Call<'_>, show: impl FnOnce(EntryRef<'_>) -> Shown) -> CommandResult {
+fn reply_with_property(call: &mut Call<'_>, extract: impl FnOnce(EntryRef<'_>) -> Property) -> CommandResult {
     let key = call.key(2);
-    match call.keys.peek(&key).map(show) {
-        Some(Shown::Number(value)) => call.reply.integer(value),
-        Some(Shown::Access(bits, of)) => call.reply.integer(of(call.keys.keyspace, bits)),
-        Some(Shown::Name(name)) => call.reply.bulk(name.as_bytes()),
+    match call.keys.peek(&key).map(extract) {
+        Some(Property::Number(value)) => call.reply.integer(value),
+        Some(Property::Access(bits, decode)) => call.reply.integer(decode(call.keys.keyspace, bits)),
+        Some(Property::Name(name)) => call.reply.bulk(name.as_bytes()),
         None => call.reply.null(),
     }
     Ok(())
 }
 
 /// A property of an entry, to be sent as the reply.
-enum Shown {
+enum Property {
     Number(i64),
     Name(&'static str),
     /// The entry's access bits and the function that decodes them.
@@ -30,57 +30,61 @@ enum Shown {
 
 /// OBJECT ENCODING key
 fn encoding(call: &mut Call<'_>) -> CommandResult {
-    with_entry(call, |entry| Shown::Name(entry.encoding_name()))
+    reply_with_property(call, |entry| Property::Name(entry.encoding_name()))
 }
 
 /// OBJECT REFCOUNT key
 fn refcount(call: &mut Call<'_>) -> CommandResult {
-    with_entry(call, |_| Shown::Number(1))
+    reply_with_property(call, |_| Property::Number(1))
 }
 
 /// OBJECT IDLETIME key
 fn idletime(call: &mut Call<'_>) -> CommandResult {
     let policy = call.server.config.maxmemory_policy;
-    refuse(
+    reject_if_untracked(
         call,
-        matches!(policy.tracked(), Tracked::Queue | Tracked::Count),
+        matches!(policy.access_metric(), AccessMetric::S3Fifo | AccessMetric::TinyLfu),
         "ERR The maxmemory policy tracks access frequency, idle time not tracked.",
     )?;
-    refuse(
+    reject_if_untracked(
         call,
-        policy.counts_uses(),
+        policy.tracks_frequency(),
         "ERR An LFU maxmemory policy is selected, idle time not tracked. Please note that when switching between \
          policies at runtime LRU and LFU data will take some time to adjust.",
     )?;
-    with_entry(call, |entry| {
-        Shown::Access(entry.access(), |keyspace, bits| (keyspace.access_clock.idle_ms(bits) / 1_000) as i64)
+    reply_with_property(call, |entry| {
+        Property::Access(entry.access_bits(), |keyspace, bits| {
+            (keyspace.access_clock.idle_ms(bits) / 1_000) as i64
+        })
     })
 }
 
 /// OBJECT FREQ key
 fn freq(call: &mut Call<'_>) -> CommandResult {
-    let counts_uses = call.server.config.maxmemory_policy.counts_uses();
-    refuse(
+    let tracks_frequency = call.server.config.maxmemory_policy.tracks_frequency();
+    reject_if_untracked(
         call,
-        !counts_uses,
+        !tracks_frequency,
         "ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please note that when switching \
          between policies at runtime LRU and LFU data will take some time to adjust.",
     )?;
-    with_entry(call, |entry| {
-        Shown::Access(entry.access(), |keyspace, bits| i64::from(keyspace.access_clock.frequency(bits)))
+    reply_with_property(call, |entry| {
+        Property::Access(entry.access_bits(), |keyspace, bits| {
+            i64::from(keyspace.access_clock.frequency(bits))
+        })
     })
 }
 
 /// Fails with `reason` if the eviction policy does not track the statistic. A missing key is not an error:
 /// its reply is still null.
-fn refuse(call: &mut Call<'_>, untracked: bool, reason: &'static str) -> CommandResult {
+fn reject_if_untracked(call: &mut Call<'_>, untracked: bool, reason: &'static str) -> CommandResult {
     let key = call.key(2);
-    if untracked && call.keys.exists(&key) { Err(CommandError::text(reason)) } else { Ok(()) }
+    if untracked && call.keys.exists(&key) { Err(CommandError::from_static(reason)) } else { Ok(()) }
 }
 
 const KEY: &[KeySpec] = &[KeySpec::one(2, KeyFlags::RO)];
 
-const fn row(name: &'static str, handler: crate::commands::Handler) -> Command {
+const fn subcommand(name: &'static str, handler: crate::commands::Handler) -> Command {
     Command::new(name, 3, Group::Generic, handler)
         .flags(Flags::READONLY)
         .keys(KEY)
@@ -92,11 +96,14 @@ pub(super) const TABLE: &[Command] = &[Command::container(
     "object",
     Group::Generic,
     &[
-        row("object|encoding", encoding).about("2.2.3", "Return how a key's value is encoded internally."),
-        row("object|freq", freq).about("4.0.0", "Return a key's access frequency on a logarithmic scale."),
-        row("object|idletime", idletime)
+        subcommand("object|encoding", encoding)
+            .about("2.2.3", "Return how a key's value is encoded internally."),
+        subcommand("object|freq", freq)
+            .about("4.0.0", "Return a key's access frequency on a logarithmic scale."),
+        subcommand("object|idletime", idletime)
             .about("2.2.3", "Return the number of seconds since a key was last accessed."),
-        row("object|refcount", refcount).about("2.2.3", "Return the number of references to a key's value."),
+        subcommand("object|refcount", refcount)
+            .about("2.2.3", "Return the number of references to a key's value."),
         help::row("object|help", Group::Generic, "6.2.0"),
     ],
 )
@@ -108,7 +115,7 @@ mod tests {
 
     #[test]
     fn encoding_names_match_valkey() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         for (key_bytes, longest_embedded) in [(1, 112), (31, 82), (32, 79), (100, 11)] {
             let key = "k".repeat(key_bytes);
             for (length, name) in [(longest_embedded, "embstr"), (longest_embedded + 1, "raw")] {
@@ -139,7 +146,7 @@ mod tests {
 
     #[test]
     fn object_idletime_does_not_count_as_an_access() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.run("SET k v");
         node.core.keyspace.access_clock.set_time(8_000);
         node.expect(&[

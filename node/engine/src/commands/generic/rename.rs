@@ -1,6 +1,6 @@
 //! RENAME and RENAMENX.
 
-use super::TAKE;
+use super::READ_AND_DELETE;
 use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
@@ -14,7 +14,7 @@ fn rename(call: &mut Call<'_>) -> CommandResult {
         return Err(CommandError::NO_SUCH_KEY);
     }
     if from.bytes != to.bytes {
-        rename_now(call, &from, &to);
+        rename_and_notify(call, &from, &to);
     }
     call.reply.ok();
     Ok(())
@@ -26,29 +26,29 @@ fn renamenx(call: &mut Call<'_>) -> CommandResult {
     if call.keys.read_for_write(&from).is_none() {
         return Err(CommandError::NO_SUCH_KEY);
     }
-    let free = from.bytes != to.bytes && call.keys.read_for_write(&to).is_none();
-    if free {
-        rename_now(call, &from, &to);
+    let is_available = from.bytes != to.bytes && call.keys.read_for_write(&to).is_none();
+    if is_available {
+        rename_and_notify(call, &from, &to);
     }
-    call.reply.integer(i64::from(free));
+    call.reply.integer(i64::from(is_available));
     Ok(())
 }
 
-fn rename_now(call: &mut Call<'_>, from: &HashedKey<'_>, to: &HashedKey<'_>) {
+fn rename_and_notify(call: &mut Call<'_>, from: &HashedKey<'_>, to: &HashedKey<'_>) {
     call.keys.rename(from, to);
-    call.changed(EventClass::GENERIC, "rename_from", from);
-    call.noted(EventClass::GENERIC, "rename_to", to);
+    call.record_change(EventClass::GENERIC, "rename_from", from);
+    call.record_extra_event(EventClass::GENERIC, "rename_to", to);
 }
 
 pub(super) const TABLE: &[Command] = &[
     Command::new("rename", 3, Group::Generic, rename)
         .flags(Flags::WRITE)
-        .keys(&[KeySpec::one(1, TAKE), KeySpec::one(2, KeyFlags::OW.union(KeyFlags::UPDATE))])
+        .keys(&[KeySpec::one(1, READ_AND_DELETE), KeySpec::one(2, KeyFlags::OW.union(KeyFlags::UPDATE))])
         .usage("key newkey")
         .about("1.0.0", "Rename a key, replacing any existing key with the new name."),
     Command::new("renamenx", 3, Group::Generic, renamenx)
         .flags(Flags::WRITE.union(Flags::FAST))
-        .keys(&[KeySpec::one(1, TAKE), KeySpec::one(2, KeyFlags::OW.union(KeyFlags::INSERT))])
+        .keys(&[KeySpec::one(1, READ_AND_DELETE), KeySpec::one(2, KeyFlags::OW.union(KeyFlags::INSERT))])
         .usage("key newkey")
         .about("1.0.0", "Rename a key unless the new name is already taken."),
 ];
@@ -59,7 +59,7 @@ mod tests {
 
     #[test]
     fn rename_to_the_same_name_requires_the_key_to_exist() {
-        Node::alone().expect(&[
+        Node::standalone().expect(&[
             ("RENAME a a", "-ERR no such key\r\n"),
             ("SET a v", "+OK\r\n"),
             ("RENAME a a", "+OK\r\n"),

@@ -3,7 +3,7 @@
 use crate::command_table::{Category, Flags, Group};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
-use crate::commands::scan_options::{ScanOptions, Scanned, cursor};
+use crate::commands::scan_options::{ScanOptions, ScanTarget, cursor};
 use crate::glob;
 use crate::keyspace::EntryRef;
 use crate::slot::{SlotIndex, pattern_slot};
@@ -14,62 +14,66 @@ const STEPS_MAX: usize = 16;
 /// SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]
 fn scan(call: &mut Call<'_>) -> CommandResult {
     let cursor = cursor(call, 1)?;
-    let options = ScanOptions::parse(call.args, 2, Scanned::Keys)?;
-    let slot = options.pattern.and_then(|pattern| only_slot(call, pattern));
+    let options = ScanOptions::parse(call.args, 2, ScanTarget::Keys)?;
+    let slot = options.pattern.and_then(|pattern| single_slot_for_pattern(call, pattern));
     call.reply.array(2);
-    list_some(call, &options, cursor, slot, None, |cursor| itoa::Buffer::new().format(cursor).into());
+    reply_scan_batch(call, &options, cursor, slot, None, |cursor| itoa::Buffer::new().format(cursor).into());
     Ok(())
 }
 
-/// Scans from `cursor`, then writes the next cursor (formatted by `name`) and the matching keys. Covers only
+/// Scans from `cursor`, then writes the next cursor (formatted by `format_cursor`) and the matching keys. Covers only
 /// `slot` if it is given, otherwise all slots up to `last`.
-pub fn list_some(
+pub fn reply_scan_batch(
     call: &mut Call<'_>,
     options: &ScanOptions<'_>,
     mut cursor: u64,
     slot: Option<SlotIndex>,
     last: Option<SlotIndex>,
-    name: impl FnOnce(u64) -> String,
+    format_cursor: impl FnOnce(u64) -> String,
 ) {
-    let now_ms = call.keys.field_now_ms();
+    let now_ms = call.keys.expiry_now_ms();
     let database = call.keys.database();
     let mut found: Vec<&[u8]> = Vec::new();
-    let mut over: Vec<Vec<u8>> = Vec::new();
+    let mut expired: Vec<Vec<u8>> = Vec::new();
     let mut seen = 0;
     for _ in 0..STEPS_MAX {
-        let left = options.count.saturating_sub(seen).max(1);
+        let remaining = options.count.saturating_sub(seen).max(1);
         let visit = |entry| {
             seen += 1;
-            if !is_wanted(entry, options) {
+            if !matches_filters(entry, options) {
                 return;
             }
-            if entry.is_expired(now_ms) { over.push(entry.key().to_vec()) } else { found.push(entry.key()) }
+            if entry.is_expired(now_ms) {
+                expired.push(entry.key().to_vec())
+            } else {
+                found.push(entry.key())
+            }
         };
         cursor = match slot {
-            Some(slot) => database.scan_slot(slot, cursor, left, visit),
-            None => database.scan_until(last.unwrap_or(SlotIndex::LAST), cursor, left, visit),
+            Some(slot) => database.scan_slot(slot, cursor, remaining, visit),
+            None => database.scan_until(last.unwrap_or(SlotIndex::LAST), cursor, remaining, visit),
         };
         if cursor == 0 || seen >= options.count {
             break;
         }
     }
-    call.reply.bulk(name(cursor).as_bytes());
+    call.reply.bulk(format_cursor(cursor).as_bytes());
     call.reply.array(found.len());
     found.into_iter().for_each(|key| call.reply.bulk(key));
     // Looking up an expired key deletes it, if this node is allowed to expire keys.
-    for name in over {
-        let key = call.keys.key(&name);
+    for format_cursor in expired {
+        let key = call.keys.key(&format_cursor);
         call.keys.exists(&key);
     }
 }
 
-fn is_wanted(entry: EntryRef<'_>, options: &ScanOptions<'_>) -> bool {
+fn matches_filters(entry: EntryRef<'_>, options: &ScanOptions<'_>) -> bool {
     options.value_type.is_none_or(|value_type| entry.value_type() == value_type)
         && options.matches(entry.key())
 }
 
 /// In cluster mode, returns the slot that must contain every key matching `pattern`, if there is such a slot.
-fn only_slot(call: &Call<'_>, pattern: &[u8]) -> Option<SlotIndex> {
+fn single_slot_for_pattern(call: &Call<'_>, pattern: &[u8]) -> Option<SlotIndex> {
     if !call.server.identity.cluster {
         return None;
     }
@@ -80,9 +84,9 @@ fn only_slot(call: &Call<'_>, pattern: &[u8]) -> Option<SlotIndex> {
 fn keys(call: &mut Call<'_>) -> CommandResult {
     let pattern = call.args.get(1);
     let all = pattern == b"*";
-    let slot = only_slot(call, pattern);
-    let now_ms = call.keys.field_now_ms();
-    let begun = call.reply.begin();
+    let slot = single_slot_for_pattern(call, pattern);
+    let now_ms = call.keys.expiry_now_ms();
+    let array_start = call.reply.begin();
     let mut count = 0;
     let mut visit = |entry: EntryRef<'_>| {
         if !entry.is_expired(now_ms) && (all || glob::matches(pattern, entry.key(), false)) {
@@ -101,7 +105,7 @@ fn keys(call: &mut Call<'_>) -> CommandResult {
             break;
         }
     }
-    call.reply.end_array(begun, count);
+    call.reply.end_array(array_start, count);
     Ok(())
 }
 
@@ -166,7 +170,7 @@ mod tests {
 
     #[test]
     fn scan_returns_every_unexpired_matching_key() {
-        for mut node in [Node::alone(), Node::member()] {
+        for mut node in [Node::standalone(), Node::cluster_member()] {
             let names: Vec<String> = (0..500).map(|number| format!("{{tag}}{number:03}")).collect();
             for name in &names {
                 let key = node.core.keyspace.hash_key(name.as_bytes());

@@ -10,10 +10,11 @@ use crate::command_table::{BeginSearch, Category, CommandError, FindKeys, Flags,
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
 use crate::commands::list::store::store as store_list;
-use crate::commands::text::{bytes_of, reply_string};
+use crate::commands::string_value::{bytes_of, reply_string};
 use crate::resp::{parse_score, until_nul};
 
-const NOT_A_SCORE: CommandError = CommandError::text("ERR One or more scores can't be converted into double");
+const NOT_A_SCORE: CommandError =
+    CommandError::from_static("ERR One or more scores can't be converted into double");
 
 /// SORT key [BY pattern] [LIMIT offset count] [GET pattern [GET pattern ...]] [ASC | DESC] [ALPHA] [STORE destination]
 fn sort(call: &mut Call<'_>) -> CommandResult {
@@ -34,18 +35,18 @@ fn run(call: &mut Call<'_>, mut options: SortOptions<'_>) -> CommandResult {
     if !options.unsorted {
         sort_elements(call, &options, &mut sorted)?;
     }
-    let shown = &sorted[window];
+    let selected = &sorted[window];
     match options.store {
         Some(destination) => {
-            let values = values_to_store(call, &options, shown);
+            let values = values_to_store(call, &options, selected);
             store_list(call, destination, &values, "sortstore")?;
-            if options.may_differ_elsewhere() {
+            if options.is_nondeterministic() {
                 replicate_stored(call, destination, &values);
             }
             Ok(())
         }
         None => {
-            reply(call, &options, shown);
+            reply(call, &options, selected);
             Ok(())
         }
     }
@@ -59,9 +60,9 @@ fn replicate_stored(call: &mut Call<'_>, destination: usize, values: &[Cow<'_, [
     }
     call.replicate(&[b"DEL", key]);
     if !values.is_empty() {
-        let mut words: Vec<&[u8]> = vec![b"RPUSH", key];
-        words.extend(values.iter().map(|value| &**value));
-        call.replicate(&words);
+        let mut args: Vec<&[u8]> = vec![b"RPUSH", key];
+        args.extend(values.iter().map(|value| &**value));
+        call.replicate(&args);
     }
 }
 
@@ -72,14 +73,14 @@ fn sort_elements(
     options: &SortOptions<'_>,
     elements: &mut Vec<&[u8]>,
 ) -> Result<(), CommandError> {
-    let directed = |order: Ordering| if options.descending { order.reverse() } else { order };
+    let apply_direction = |order: Ordering| if options.descending { order.reverse() } else { order };
     // Redis compares NUL-terminated strings unless it stores the result.
-    let text = |one: &[u8], other: &[u8]| match options.store {
+    let compare_strings = |one: &[u8], other: &[u8]| match options.store {
         Some(_) => one.cmp(other),
         None => until_nul(one).cmp(until_nul(other)),
     };
     match (options.alpha, options.by) {
-        (true, None) => elements.sort_by(|one, other| directed(text(one, other))),
+        (true, None) => elements.sort_by(|one, other| apply_direction(compare_strings(one, other))),
         (true, Some(pattern)) => {
             let found: Vec<bool> =
                 elements.iter().map(|element| pattern.read(&mut call.keys, element).is_some()).collect();
@@ -87,12 +88,12 @@ fn sort_elements(
             // costly: a value may be large and shared by many elements.
             let mut decorated = Vec::with_capacity(elements.len());
             for (element, found) in elements.iter().zip(found) {
-                let value = if found { pattern.read_again(&call.keys, element) } else { None };
+                let value = if found { pattern.peek(&call.keys, element) } else { None };
                 decorated.push((value.map(bytes_of), *element));
             }
             decorated.sort_by(|(one, _), (other, _)| {
-                directed(match (one, other) {
-                    (Some(one), Some(other)) => text(one, other),
+                apply_direction(match (one, other) {
+                    (Some(one), Some(other)) => compare_strings(one, other),
                     _ => one.is_some().cmp(&other.is_some()),
                 })
             });
@@ -105,7 +106,9 @@ fn sort_elements(
                 decorated.push((score(call, by, element)?, *element));
             }
             decorated.sort_by(|(one, first), (other, second)| {
-                directed(one.partial_cmp(other).unwrap_or(Ordering::Equal).then_with(|| first.cmp(second)))
+                apply_direction(
+                    one.partial_cmp(other).unwrap_or(Ordering::Equal).then_with(|| first.cmp(second)),
+                )
             });
             elements.clear();
             elements.extend(decorated.iter().map(|(_, element)| *element));
@@ -167,14 +170,14 @@ fn values_to_store<'e>(
     values
 }
 
-const SORTED: KeySpec = KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS));
-const LOOKED_UP: KeySpec = KeySpec {
+const SOURCE_KEY: KeySpec = KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS));
+const PATTERN_KEYS: KeySpec = KeySpec {
     flags: KeyFlags::RO.union(KeyFlags::ACCESS),
     begin: BeginSearch::Unknown,
     find: FindKeys::Unknown,
     notes: Some("The keys that BY and GET read depend on the sorted elements."),
 };
-const STORED: KeySpec = KeySpec {
+const DESTINATION_KEY: KeySpec = KeySpec {
     flags: KeyFlags::OW.union(KeyFlags::UPDATE),
     begin: BeginSearch::Unknown,
     find: FindKeys::Unknown,
@@ -187,15 +190,15 @@ pub(super) const TABLE: &[Command] = &[
     Command::new("sort", -2, Group::Generic, sort)
         .flags(Flags::WRITE.union(Flags::DENYOOM))
         .with_categories(CATEGORIES)
-        .keys(&[SORTED, LOOKED_UP, STORED])
-        .finds_keys(sort_keys)
+        .keys(&[SOURCE_KEY, PATTERN_KEYS, DESTINATION_KEY])
+        .with_key_finder(sort_keys)
         .usage("key [BY pattern] [LIMIT offset count] [GET pattern [GET pattern ...]] [ASC | DESC] [ALPHA] [STORE destination]")
         .about("1.0.0", "Sort a list, set or sorted set, and return or store the result."),
     Command::new("sort_ro", -2, Group::Generic, sort_ro)
         .flags(Flags::READONLY)
         .with_categories(CATEGORIES)
-        .keys(&[SORTED, LOOKED_UP])
-        .finds_keys(sort_ro_keys)
+        .keys(&[SOURCE_KEY, PATTERN_KEYS])
+        .with_key_finder(sort_ro_keys)
         .usage("key [BY pattern] [LIMIT offset count] [GET pattern [GET pattern ...]] [ASC | DESC] [ALPHA]")
         .about("7.0.0", "Sort a list, set or sorted set and return the result (read-only)."),
 ];
@@ -203,31 +206,31 @@ pub(super) const TABLE: &[Command] = &[
 #[cfg(test)]
 mod tests {
     use crate::slot::SLOT_COUNT;
-    use crate::testing::{Host, Node};
+    use crate::testing::{Node, TestServer};
 
     /// Returns the bulk strings of a reply.
-    fn words(reply: &str) -> Vec<&str> {
+    fn bulk_strings(reply: &str) -> Vec<&str> {
         let mut lines = reply.split("\r\n").filter(|line| !line.starts_with('*'));
-        let mut words = Vec::new();
+        let mut bulk_strings = Vec::new();
         while let Some(head) = lines.next() {
             match head {
                 "" => {}
-                "$-1" => words.push("nil"),
-                head if head.starts_with('$') => words.extend(lines.next()),
-                other => words.push(other),
+                "$-1" => bulk_strings.push("nil"),
+                head if head.starts_with('$') => bulk_strings.extend(lines.next()),
+                other => bulk_strings.push(other),
             }
         }
-        words
+        bulk_strings
     }
 
     fn expect(node: &mut Node, command: &str, sorted: &str) {
         let reply = node.run(command);
-        assert_eq!(words(&reply).join(" "), sorted, "{command}");
+        assert_eq!(bulk_strings(&reply).join(" "), sorted, "{command}");
     }
 
     #[test]
     fn numeric_ties_are_broken_lexicographically() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.run("RPUSH l 3 1 2 1.0 1 01");
         expect(&mut node, "SORT l", "01 1 1 1.0 2 3");
         expect(&mut node, "SORT l DESC", "3 2 1.0 1 1 01");
@@ -241,7 +244,7 @@ mod tests {
 
     #[test]
     fn by_and_get_patterns_read_other_keys() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.run("RPUSH l a b c d");
         node.run("MSET w_a 2 w_b 1 w_d -1");
         node.run("HSET h_b f yes");
@@ -255,7 +258,7 @@ mod tests {
 
     #[test]
     fn store_overwrites_the_destination_and_an_empty_result_deletes_it() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.run("SADD s 5 b 3 a");
         node.expect(&[
             ("SET to 1", "+OK\r\n"),
@@ -282,7 +285,7 @@ mod tests {
 
     #[test]
     fn cluster_mode_rejects_patterns_that_may_cross_slots() {
-        let mut host = Host::member(SLOT_COUNT);
+        let mut host = TestServer::cluster_member(SLOT_COUNT);
         let mut wire = host.connect();
         for (option, denied) in [
             ("BY w_*", true),

@@ -45,7 +45,7 @@ pub(super) fn read(
     match entry.value_type() {
         ValueType::List => Ok(read_list(entry, options, elements)),
         ValueType::Set => {
-            if options.unsorted && (options.store.is_some() || call.session.is_of_script) {
+            if options.unsorted && (options.store.is_some() || call.session.is_script) {
                 // Stored results and script behaviour must not depend on hash table order.
                 (options.unsorted, options.alpha, options.by) = (false, true, None);
             }
@@ -57,7 +57,7 @@ pub(super) fn read(
         ValueType::SortedSet => {
             let window = read_sorted_set(entry, options, elements);
             // Valkey converts a listpack to a skiplist before sorting, and the conversion is permanent.
-            ZsetEdit::open(&mut call.keys, &call.server.config, &key)?.become_skiplist();
+            ZsetEdit::open(&mut call.keys, &call.server.config, &key)?.convert_to_skiplist();
             Ok(window)
         }
         ValueType::String | ValueType::Hash | ValueType::Stream => Err(CommandError::WRONG_TYPE),
@@ -67,13 +67,13 @@ pub(super) fn read(
 fn read_list(entry: EntryRef<'_>, options: &SortOptions<'_>, elements: &mut Elements) -> Range<usize> {
     let Some(list) = ListRef::of(entry.collection()) else { return 0..0 };
     let window = options.window(list.len());
-    let (first, towards, count) = match (options.unsorted, options.descending) {
+    let (first, direction, count) = match (options.unsorted, options.descending) {
         _ if window.is_empty() && options.unsorted => return 0..0,
         (false, _) => (0, End::Right, list.len()),
         (true, false) => (window.start, End::Right, window.len()),
         (true, true) => (list.len() - 1 - window.start, End::Left, window.len()),
     };
-    for element in list.iter(first, towards).take(count) {
+    for element in list.iter(first, direction).take(count) {
         element.with_bytes(|bytes| elements.push(bytes));
     }
     if options.unsorted { 0..count } else { window }
@@ -84,9 +84,9 @@ fn read_sorted_set(entry: EntryRef<'_>, options: &SortOptions<'_>, elements: &mu
     let window = options.window(set.len());
     let (rank, direction, count) = match (options.unsorted, options.descending) {
         _ if window.is_empty() && options.unsorted => return 0..0,
-        (false, _) => (0, Direction::Up, set.len()),
-        (true, false) => (window.start, Direction::Up, window.len()),
-        (true, true) => (set.len() - 1 - window.start, Direction::Down, window.len()),
+        (false, _) => (0, Direction::Ascending, set.len()),
+        (true, false) => (window.start, Direction::Ascending, window.len()),
+        (true, true) => (set.len() - 1 - window.start, Direction::Descending, window.len()),
     };
     set.iter(rank, direction).take(count).for_each(|scored| elements.push(scored.member));
     if options.unsorted { 0..count } else { window }

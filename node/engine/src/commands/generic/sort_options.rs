@@ -8,17 +8,17 @@ use crate::commands::call::Call;
 use crate::resp::Args;
 use crate::slot::{key_slot, pattern_slot};
 
-const BY_DENIED: CommandError = CommandError::text(
+const BY_DENIED: CommandError = CommandError::from_static(
     "ERR BY option of SORT denied in Cluster mode when keys formed by the pattern may be in different slots.",
 );
-const GET_DENIED: CommandError = CommandError::text(
+const GET_DENIED: CommandError = CommandError::from_static(
     "ERR GET option of SORT denied in Cluster mode when keys formed by the pattern may be in different slots.",
 );
 
 const BY_NOT_ALLOWED: CommandError =
-    CommandError::text("ERR BY option of SORT denied due to insufficient ACL permissions.");
+    CommandError::from_static("ERR BY option of SORT denied due to insufficient ACL permissions.");
 const GET_NOT_ALLOWED: CommandError =
-    CommandError::text("ERR GET option of SORT denied due to insufficient ACL permissions.");
+    CommandError::from_static("ERR GET option of SORT denied due to insufficient ACL permissions.");
 
 /// The SORT arguments that follow the key.
 pub(super) struct SortOptions<'a> {
@@ -53,8 +53,8 @@ impl<'a> SortOptions<'a> {
         };
         let mut index = 2;
         while index < call.args.len() {
-            let is = |word, values| index + values < call.args.len() && call.is_word(index, word);
-            let mut taken = 1;
+            let is = |word, values| index + values < call.args.len() && call.is_keyword(index, word);
+            let mut consumed = 1;
             if is("ASC", 0) {
                 options.descending = false;
             } else if is("DESC", 0) {
@@ -63,28 +63,28 @@ impl<'a> SortOptions<'a> {
                 options.alpha = true;
             } else if is("LIMIT", 2) {
                 (options.offset, options.count) = (call.integer(index + 1)?, call.integer(index + 2)?);
-                taken = 3;
+                consumed = 3;
             } else if may_store && is("STORE", 1) {
                 options.store = Some(index + 1);
-                taken = 2;
+                consumed = 2;
             } else if is("BY", 1) {
                 options.sort_by(call, call.args.get(index + 1))?;
-                taken = 2;
+                consumed = 2;
             } else if is("GET", 1) {
                 let text = call.args.get(index + 1);
                 let pattern = Pattern::parse(text);
-                if pattern != Pattern::Element && is_elsewhere(call, text) {
+                if pattern != Pattern::Element && may_cross_slots(call, text) {
                     return Err(GET_DENIED);
                 }
                 if !call.may_read_all_keys() {
                     return Err(GET_NOT_ALLOWED);
                 }
                 options.get.push(pattern);
-                taken = 2;
+                consumed = 2;
             } else {
                 return Err(CommandError::SYNTAX);
             }
-            index += taken;
+            index += consumed;
         }
         Ok(options)
     }
@@ -94,7 +94,7 @@ impl<'a> SortOptions<'a> {
         self.by = Some(pattern);
         if !matches!(pattern, Pattern::Key { .. }) {
             self.unsorted = true;
-        } else if is_elsewhere(call, text) {
+        } else if may_cross_slots(call, text) {
             return Err(BY_DENIED);
         } else if !call.may_read_all_keys() {
             return Err(BY_NOT_ALLOWED);
@@ -105,10 +105,10 @@ impl<'a> SortOptions<'a> {
     /// Returns whether a replica with the same data could produce a different result. Elements with equal
     /// string sort keys keep the set's iteration order, and hash fields may have expired on one node but not
     /// on the other.
-    pub fn may_differ_elsewhere(&self) -> bool {
+    pub fn is_nondeterministic(&self) -> bool {
         let by_field = |pattern: &Pattern<'_>| matches!(pattern, Pattern::Key { field: Some(_), .. });
-        let by_texts = self.alpha && matches!(self.by, Some(Pattern::Key { .. }));
-        by_texts || self.by.iter().chain(&self.get).any(by_field)
+        let by_string_keys = self.alpha && matches!(self.by, Some(Pattern::Key { .. }));
+        by_string_keys || self.by.iter().chain(&self.get).any(by_field)
     }
 
     /// Returns the range that LIMIT selects out of `length` elements.
@@ -120,7 +120,7 @@ impl<'a> SortOptions<'a> {
 }
 
 /// Returns whether, in cluster mode, `pattern` may produce keys outside the slot of the sorted key.
-fn is_elsewhere(call: &Call<'_>, pattern: &[u8]) -> bool {
+fn may_cross_slots(call: &Call<'_>, pattern: &[u8]) -> bool {
     call.server.identity.cluster && pattern_slot(pattern) != Some(key_slot(call.args.get(1)))
 }
 

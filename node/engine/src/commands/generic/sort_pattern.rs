@@ -1,7 +1,7 @@
 //! The BY and GET patterns of SORT, which build a key name from an element.
 
 use crate::collections::HashView;
-use crate::commands::text::string_value;
+use crate::commands::string_value::string_value;
 use crate::keyspace::{EntryRef, Keys, Value, ValueType};
 use crate::resp::until_nul;
 
@@ -11,34 +11,34 @@ pub(super) enum Pattern<'a> {
     /// `#`: the element itself.
     Element,
     /// A pattern without `*`, which never yields a value.
-    Nothing,
-    /// The string or hash field at the key formed by inserting the element between `before` and `behind`.
-    Key { before: &'a [u8], behind: &'a [u8], field: Option<&'a [u8]> },
+    NoWildcard,
+    /// The string or hash field at the key formed by inserting the element between `prefix` and `suffix`.
+    Key { prefix: &'a [u8], suffix: &'a [u8], field: Option<&'a [u8]> },
 }
 
 impl<'a> Pattern<'a> {
     /// Parses `prefix*suffix` or `prefix*suffix->field`. As in Redis, `*` and `->` are only recognized before
     /// the first NUL.
     pub fn parse(text: &'a [u8]) -> Self {
-        let seen = until_nul(text);
-        if seen == b"#" {
+        let searchable = until_nul(text);
+        if searchable == b"#" {
             return Self::Element;
         }
-        let Some(star) = memchr::memchr(b'*', seen) else { return Self::Nothing };
-        let (before, rest) = (&text[..star], &text[star + 1..]);
-        let arrow = memchr::memmem::find(&seen[star + 1..], b"->");
+        let Some(star) = memchr::memchr(b'*', searchable) else { return Self::NoWildcard };
+        let (prefix, rest) = (&text[..star], &text[star + 1..]);
+        let arrow = memchr::memmem::find(&searchable[star + 1..], b"->");
         // A trailing `->` is part of the key name.
-        match arrow.filter(|arrow| star + 1 + arrow + 2 < seen.len()) {
-            Some(arrow) => Self::Key { before, behind: &rest[..arrow], field: Some(&rest[arrow + 2..]) },
-            None => Self::Key { before, behind: rest, field: None },
+        match arrow.filter(|arrow| star + 1 + arrow + 2 < searchable.len()) {
+            Some(arrow) => Self::Key { prefix, suffix: &rest[..arrow], field: Some(&rest[arrow + 2..]) },
+            None => Self::Key { prefix, suffix: rest, field: None },
         }
     }
 
     /// Returns the key name for `element`.
     pub fn key_of(self, element: &[u8]) -> Option<Vec<u8>> {
         match self {
-            Self::Key { before, behind, .. } => Some([before, element, behind].concat()),
-            Self::Element | Self::Nothing => None,
+            Self::Key { prefix, suffix, .. } => Some([prefix, element, suffix].concat()),
+            Self::Element | Self::NoWildcard => None,
         }
     }
 
@@ -47,15 +47,15 @@ impl<'a> Pattern<'a> {
     pub fn read<'k>(self, keys: &'k mut Keys<'_>, element: &[u8]) -> Option<Value<'k>> {
         let name = self.key_of(element)?;
         let key = keys.key(&name);
-        let now_ms = keys.field_now_ms();
+        let now_ms = keys.expiry_now_ms();
         self.value_in(keys.read(&key)?, now_ms)
     }
 
     /// Repeats a successful [`read`](Self::read) without side effects.
-    pub fn read_again<'k>(self, keys: &'k Keys<'_>, element: &[u8]) -> Option<Value<'k>> {
+    pub fn peek<'k>(self, keys: &'k Keys<'_>, element: &[u8]) -> Option<Value<'k>> {
         let name = self.key_of(element)?;
         let key = keys.key(&name);
-        self.value_in(keys.database().find(&key)?, keys.field_now_ms())
+        self.value_in(keys.database().find(&key)?, keys.expiry_now_ms())
     }
 
     fn value_in<'d>(self, entry: EntryRef<'d>, now_ms: i64) -> Option<Value<'d>> {
@@ -76,10 +76,10 @@ mod tests {
 
     #[test]
     fn pattern_splits_at_the_first_star_and_requires_a_nonempty_field() {
-        let key = |before, behind, field| Pattern::Key { before, behind, field };
+        let key = |prefix, suffix, field| Pattern::Key { prefix, suffix, field };
         assert_eq!(Pattern::parse(b"#"), Pattern::Element);
-        assert_eq!(Pattern::parse(b"nosort"), Pattern::Nothing);
-        assert_eq!(Pattern::parse(b"nul\0*"), Pattern::Nothing);
+        assert_eq!(Pattern::parse(b"nosort"), Pattern::NoWildcard);
+        assert_eq!(Pattern::parse(b"nul\0*"), Pattern::NoWildcard);
         assert_eq!(Pattern::parse(b"w_*_*"), key(b"w_", b"_*", None));
         assert_eq!(Pattern::parse(b"h*x->f->g"), key(b"h", b"x", Some(b"f->g")));
         assert_eq!(Pattern::parse(b"a->b*"), key(b"a->b", b"", None));

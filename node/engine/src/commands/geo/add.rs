@@ -1,15 +1,15 @@
 //! GEOADD.
 
-use super::point_at;
+use super::parse_point;
 use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
-use crate::commands::sorted_set::add::{Conditions, add_pairs};
+use crate::commands::sorted_set::add::{ZaddOptions, add_pairs};
 use crate::resp::format_double;
 
 /// GEOADD key [NX | XX] [CH] longitude latitude member [longitude latitude member ...]
 fn geoadd(call: &mut Call<'_>) -> CommandResult {
-    let mut conditions = Conditions::default();
+    let mut conditions = ZaddOptions::default();
     let mut first = 2;
     while first < call.args.len() {
         let field = match call.args.get(first) {
@@ -27,7 +27,7 @@ fn geoadd(call: &mut Call<'_>) -> CommandResult {
     }
     let mut pairs = Vec::with_capacity(rest / 3);
     for index in (first..call.args.len()).step_by(3) {
-        pairs.push((point_at(call, index)?.score(), call.args.get(index + 2)));
+        pairs.push((parse_point(call, index)?.score(), call.args.get(index + 2)));
     }
     add_pairs(call, &conditions, &pairs)?;
     if call.dirty > 0 && call.is_replicated {
@@ -40,12 +40,12 @@ fn geoadd(call: &mut Call<'_>) -> CommandResult {
 /// node. `first` is the index of the first argument after the options.
 fn replicate_added(call: &mut Call<'_>, first: usize, pairs: &[(f64, &[u8])]) {
     let scores: Vec<Vec<u8>> = pairs.iter().map(|(score, _)| format_double(*score).into_bytes()).collect();
-    let mut words: Vec<&[u8]> = vec![b"ZADD"];
-    words.extend(call.args.iter_from(1).take(first - 1));
+    let mut args: Vec<&[u8]> = vec![b"ZADD"];
+    args.extend(call.args.iter_from(1).take(first - 1));
     for (score, (_, member)) in scores.iter().zip(pairs) {
-        words.extend([score, *member]);
+        args.extend([score, *member]);
     }
-    call.replicate(&words);
+    call.replicate(&args);
 }
 
 pub(super) const TABLE: &[Command] = &[Command::new("geoadd", -5, Group::Geo, geoadd)

@@ -23,9 +23,9 @@ impl Unit {
     /// Fails if the unit is unknown.
     pub fn parse(call: &Call<'_>, index: usize) -> Result<Self, CommandError> {
         let units = [("M", 1.0), ("KM", 1_000.0), ("FT", 0.3048), ("MI", 1_609.34)];
-        let unit = units.into_iter().find(|(name, _)| call.is_word(index, name));
+        let unit = units.into_iter().find(|(name, _)| call.is_keyword(index, name));
         unit.map(|(_, metres)| Self(metres))
-            .ok_or(CommandError::text("ERR unsupported unit provided. please use M, KM, FT, MI"))
+            .ok_or(CommandError::from_static("ERR unsupported unit provided. please use M, KM, FT, MI"))
     }
 }
 
@@ -33,7 +33,7 @@ impl Unit {
 ///
 /// # Errors
 /// Fails if a coordinate is not a number or is out of range.
-fn point_at(call: &Call<'_>, index: usize) -> Result<Point, CommandError> {
+fn parse_point(call: &Call<'_>, index: usize) -> Result<Point, CommandError> {
     let degrees = |index| parse_score(call.args.get(index)).ok_or(CommandError::NOT_A_FLOAT);
     let (longitude, latitude) = (degrees(index)?, degrees(index + 1)?);
     Point::new(longitude, latitude).ok_or_else(|| {

@@ -14,7 +14,7 @@ fn geopos(call: &mut Call<'_>) -> CommandResult {
     call.reply.array(call.args.len() - 2);
     for member in call.args.iter_from(2) {
         match set.and_then(|set| set.score(member)) {
-            Some(score) => reply_point(call.reply, Point::of_score(score)),
+            Some(score) => reply_point(call.reply, Point::from_score(score)),
             None => call.reply.null_array(),
         }
     }
@@ -28,7 +28,7 @@ fn geohash(call: &mut Call<'_>) -> CommandResult {
     call.reply.array(call.args.len() - 2);
     for member in call.args.iter_from(2) {
         match set.and_then(|set| set.score(member)) {
-            Some(score) => call.reply.bulk(Point::of_score(score).geohash().as_bytes()),
+            Some(score) => call.reply.bulk(Point::from_score(score).geohash().as_bytes()),
             None => call.reply.null(),
         }
     }
@@ -44,7 +44,7 @@ fn geodist(call: &mut Call<'_>) -> CommandResult {
     };
     let key = call.key(1);
     let set = ZsetRef::read(&mut call.keys, &key)?;
-    let point = |index| set.and_then(|set| set.score(call.args.get(index))).map(Point::of_score);
+    let point = |index| set.and_then(|set| set.score(call.args.get(index))).map(Point::from_score);
     match (point(2), point(3)) {
         (Some(one), Some(other)) => reply_distance(call.reply, one.distance_m(other) / unit.0),
         _ => call.reply.null(),

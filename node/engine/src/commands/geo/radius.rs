@@ -1,7 +1,7 @@
 //! The GEORADIUS commands: radius searches that predate GEOSEARCH.
 
-use super::point_at;
-use super::search::{Query, reply_found};
+use super::parse_point;
+use super::search::{Query, reply_matches};
 use crate::collections::sorted_set::ScoredMember;
 use crate::command_table::{
     BeginSearch, CommandError, FindKeys, Flags, Group, InvalidKeys, KeyFlags, KeySpec,
@@ -13,31 +13,31 @@ use crate::commands::sorted_set::value::ZsetRef;
 use crate::resp::Args;
 
 /// Index of the first option when the centre is given as coordinates, and when it is given as a member.
-const BEHIND_POINT: usize = 6;
-const BEHIND_MEMBER: usize = 5;
+const OPTIONS_AFTER_POINT: usize = 6;
+const OPTIONS_AFTER_MEMBER: usize = 5;
 
 /// GEORADIUS key longitude latitude radius M | KM | FT | MI [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]]
 /// [ASC | DESC] [STORE key | STOREDIST key]
 fn georadius(call: &mut Call<'_>) -> CommandResult {
-    search(call, BEHIND_POINT, true)
+    search(call, OPTIONS_AFTER_POINT, true)
 }
 
 /// GEORADIUS_RO key longitude latitude radius M | KM | FT | MI [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]]
 /// [ASC | DESC]
 fn georadius_ro(call: &mut Call<'_>) -> CommandResult {
-    search(call, BEHIND_POINT, false)
+    search(call, OPTIONS_AFTER_POINT, false)
 }
 
 /// GEORADIUSBYMEMBER key member radius M | KM | FT | MI [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]]
 /// [ASC | DESC] [STORE key | STOREDIST key]
 fn georadiusbymember(call: &mut Call<'_>) -> CommandResult {
-    search(call, BEHIND_MEMBER, true)
+    search(call, OPTIONS_AFTER_MEMBER, true)
 }
 
 /// GEORADIUSBYMEMBER_RO key member radius M | KM | FT | MI [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]]
 /// [ASC | DESC]
 fn georadiusbymember_ro(call: &mut Call<'_>) -> CommandResult {
-    search(call, BEHIND_MEMBER, false)
+    search(call, OPTIONS_AFTER_MEMBER, false)
 }
 
 /// Replies with the members inside the circle, or stores them. `options` is the index of the first option.
@@ -47,24 +47,24 @@ fn search(call: &mut Call<'_>, options: usize, may_store: bool) -> CommandResult
     let entry = if exists { call.keys.database().find(&key) } else { None };
     let set = entry.and_then(|entry| ZsetRef::of(entry.collection()));
     let mut query = Query::default();
-    if options == BEHIND_POINT {
-        query.center = Some(point_at(call, 2)?);
-        query.by_radius(call, 4)?;
+    if options == OPTIONS_AFTER_POINT {
+        query.center = Some(parse_point(call, 2)?);
+        query.parse_radius(call, 4)?;
     } else if let Some(set) = set {
         // If the key is missing, Redis does not validate the member, radius or unit.
-        query.around_member(call, 2, set)?;
-        query.by_radius(call, 3)?;
+        query.center_on_member(call, 2, set)?;
+        query.parse_radius(call, 3)?;
     }
     let destination = parse_options(call, &mut query, options, may_store)?;
     let found = set.map_or(Vec::new(), |set| query.search(set));
     match destination {
         Some(destination) => {
-            let members = query.stored(&found);
+            let members = query.members_to_store(&found);
             let members = members.iter().map(|(member, score)| ScoredMember { score: *score, member });
             store(call, destination, members, "georadiusstore")
         }
         None => {
-            reply_found(call.reply, &query, found);
+            reply_matches(call.reply, &query, found);
             Ok(())
         }
     }
@@ -80,9 +80,9 @@ fn parse_options(
     let mut destination = None;
     let mut index = first;
     while index < call.args.len() {
-        index += if let Some(taken) = query.parse_option(call, index)? {
-            taken
-        } else if let Some(distance) = storing(call.args, index).filter(|_| may_store) {
+        index += if let Some(consumed) = query.parse_option(call, index)? {
+            consumed
+        } else if let Some(distance) = parse_store_option(call.args, index).filter(|_| may_store) {
             query.store_distance = distance;
             destination = Some(index + 1);
             2
@@ -91,7 +91,7 @@ fn parse_options(
         };
     }
     if destination.is_some() && query.wants_details() {
-        return Err(CommandError::text(
+        return Err(CommandError::from_static(
             "ERR STORE option in GEORADIUS is not compatible with WITHDIST, WITHHASH and WITHCOORD options",
         ));
     }
@@ -101,13 +101,13 @@ fn parse_options(
 
 /// Returns `Some(false)` if argument `index` is STORE and `Some(true)` if it is STOREDIST, provided that a
 /// destination follows.
-fn storing(args: Args<'_>, index: usize) -> Option<bool> {
+fn parse_store_option(args: Args<'_>, index: usize) -> Option<bool> {
     if index + 1 >= args.len() {
         return None;
     }
     match args.get(index) {
-        word if word.eq_ignore_ascii_case(b"STORE") => Some(false),
-        word if word.eq_ignore_ascii_case(b"STOREDIST") => Some(true),
+        keyword if keyword.eq_ignore_ascii_case(b"STORE") => Some(false),
+        keyword if keyword.eq_ignore_ascii_case(b"STOREDIST") => Some(true),
         _ => None,
     }
 }
@@ -116,9 +116,9 @@ fn storing(args: Args<'_>, index: usize) -> Option<bool> {
 fn radius_keys(args: Args<'_>) -> Result<Vec<(usize, KeyFlags)>, InvalidKeys> {
     let mut found = vec![(1, KeyFlags::RO.union(KeyFlags::ACCESS))];
     let mut destination = None;
-    let mut index = BEHIND_MEMBER;
+    let mut index = OPTIONS_AFTER_MEMBER;
     while index < args.len() {
-        if storing(args, index).is_some() {
+        if parse_store_option(args, index).is_some() {
             index += 1;
             destination = Some(index);
         }
@@ -129,27 +129,33 @@ fn radius_keys(args: Args<'_>) -> Result<Vec<(usize, KeyFlags)>, InvalidKeys> {
 }
 
 const READ: KeySpec = KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS));
-const STORED: KeyFlags = KeyFlags::OW.union(KeyFlags::UPDATE).union(KeyFlags::VARIABLE_FLAGS);
+const DESTINATION_FLAGS: KeyFlags = KeyFlags::OW.union(KeyFlags::UPDATE).union(KeyFlags::VARIABLE_FLAGS);
 
-const fn stored_behind(word: &'static str, first: usize) -> KeySpec {
+const fn destination_after(keyword: &'static str, first: usize) -> KeySpec {
     KeySpec {
-        flags: STORED,
-        begin: BeginSearch::Keyword(word, first as i32),
+        flags: DESTINATION_FLAGS,
+        begin: BeginSearch::Keyword(keyword, first as i32),
         find: FindKeys::Range { last: 0, step: 1, limit: 0 },
         notes: None,
     }
 }
-const POINT_KEYS: &[KeySpec] =
-    &[READ, stored_behind("STORE", BEHIND_POINT), stored_behind("STOREDIST", BEHIND_POINT)];
-const MEMBER_KEYS: &[KeySpec] =
-    &[READ, stored_behind("STORE", BEHIND_MEMBER), stored_behind("STOREDIST", BEHIND_MEMBER)];
+const POINT_KEYS: &[KeySpec] = &[
+    READ,
+    destination_after("STORE", OPTIONS_AFTER_POINT),
+    destination_after("STOREDIST", OPTIONS_AFTER_POINT),
+];
+const MEMBER_KEYS: &[KeySpec] = &[
+    READ,
+    destination_after("STORE", OPTIONS_AFTER_MEMBER),
+    destination_after("STOREDIST", OPTIONS_AFTER_MEMBER),
+];
 
 pub(super) const TABLE: &[Command] = &[
     Command::new("georadius", -6, Group::Geo, georadius)
         .usage("key longitude latitude radius <M | KM | FT | MI> [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]] [ASC | DESC] [STORE key | STOREDIST key]")
         .flags(Flags::WRITE.union(Flags::DENYOOM))
         .keys(POINT_KEYS)
-        .finds_keys(radius_keys)
+        .with_key_finder(radius_keys)
         .about("3.2.0", "Return or store the members within a radius of a point."),
     Command::new("georadius_ro", -6, Group::Geo, georadius_ro)
         .usage("key longitude latitude radius <M | KM | FT | MI> [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]] [ASC | DESC]")
@@ -160,7 +166,7 @@ pub(super) const TABLE: &[Command] = &[
         .usage("key member radius <M | KM | FT | MI> [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]] [ASC | DESC] [STORE key | STOREDIST key]")
         .flags(Flags::WRITE.union(Flags::DENYOOM))
         .keys(MEMBER_KEYS)
-        .finds_keys(radius_keys)
+        .with_key_finder(radius_keys)
         .about("3.2.0", "Return or store the members within a radius of a member."),
     Command::new("georadiusbymember_ro", -5, Group::Geo, georadiusbymember_ro)
         .usage("key member radius <M | KM | FT | MI> [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]] [ASC | DESC]")
@@ -177,14 +183,14 @@ mod tests {
     fn only_the_last_store_destination_counts_as_a_key() {
         let both = "STOREDIST b STORE c";
         let keys = "*2\r\n$1\r\na\r\n$1\r\nc\r\n";
-        Node::alone().expect(&[
+        Node::standalone().expect(&[
             (&format!("COMMAND GETKEYS GEORADIUS a 1 1 1 km {both}"), keys),
             (&format!("COMMAND GETKEYS GEORADIUSBYMEMBER a m 1 km {both}"), keys),
             ("COMMAND GETKEYS GEORADIUSBYMEMBER a m 1 km STORE STORE c", "*2\r\n$1\r\na\r\n$5\r\nSTORE\r\n"),
             ("COMMAND GETKEYS GEORADIUS a 1 1 1 km STORE", "*1\r\n$1\r\na\r\n"),
         ]);
         // An overridden destination may be in another slot.
-        let mut member = Node::member();
+        let mut member = Node::cluster_member();
         let stored = "GEORADIUS {a}k 1 1 1 km STORE b STORE {a}c";
         assert_eq!(member.run(stored).get(..6), member.run("GEORADIUS {a}k 1 1 1 km STORE {a}c").get(..6));
     }

@@ -1,14 +1,14 @@
 //! GEOSEARCH and GEOSEARCHSTORE: find the members inside a circle, rectangle or polygon.
 
-use super::polygon::polygon_at;
-use super::{Unit, point_at, reply_distance, reply_point};
-use crate::collections::sorted_set::{Direction, Place, ScoredMember};
+use super::polygon::parse_polygon;
+use super::{Unit, parse_point, reply_distance, reply_point};
+use crate::collections::sorted_set::{Boundary, Direction, ScoredMember};
 use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
 use crate::commands::sorted_set::store::store;
 use crate::commands::sorted_set::value::ZsetRef;
-use crate::geo::{Point, Shape, areas};
+use crate::geo::{Point, Shape, covering_cells};
 use crate::resp::{Reply, parse_score, until_nul};
 
 /// A parsed geo search.
@@ -35,28 +35,28 @@ impl Query {
         call: &Call<'_>,
         key: usize,
         set: Option<ZsetRef<'_>>,
-        stores: bool,
+        is_store: bool,
     ) -> Result<Self, CommandError> {
         let mut query = Self::default();
         let mut index = key + 1;
         while index < call.args.len() {
-            index += if let Some(taken) = query.parse_option(call, index)? {
-                taken
-            } else if stores && call.is_word(index, "STOREDIST") {
+            index += if let Some(consumed) = query.parse_option(call, index)? {
+                consumed
+            } else if is_store && call.is_keyword(index, "STOREDIST") {
                 query.store_distance = true;
                 1
             } else {
-                query.parse_place(call, index, set)?
+                query.parse_area_option(call, index, set)?
             };
         }
-        query.check(call, stores)?;
+        query.check(call, is_store)?;
         Ok(query)
     }
 
     /// Parses an option that orders or limits the results or adds details to them. Returns the number of
     /// arguments consumed, or `None` if argument `index` is not such an option.
     pub fn parse_option(&mut self, call: &Call<'_>, index: usize) -> Result<Option<usize>, CommandError> {
-        let is = |word| call.is_word(index, word);
+        let is = |word| call.is_keyword(index, word);
         if is("WITHDIST") {
             self.with_distance = true;
         } else if is("WITHHASH") {
@@ -66,9 +66,9 @@ impl Query {
         } else if is("ANY") {
             self.any = true;
         } else if is("ASC") {
-            self.order = Some(Direction::Up);
+            self.order = Some(Direction::Ascending);
         } else if is("DESC") {
-            self.order = Some(Direction::Down);
+            self.order = Some(Direction::Descending);
         } else if is("COUNT") && index + 1 < call.args.len() {
             let count = usize::try_from(call.integer(index + 1)?).unwrap_or(0);
             self.count = Some(count).filter(|count| *count > 0).ok_or(COUNT_TOO_SMALL)?;
@@ -83,13 +83,13 @@ impl Query {
     ///
     /// # Errors
     /// Fails if the member is not in the set.
-    pub fn around_member(&mut self, call: &Call<'_>, index: usize, set: ZsetRef<'_>) -> CommandResult {
+    pub fn center_on_member(&mut self, call: &Call<'_>, index: usize, set: ZsetRef<'_>) -> CommandResult {
         let member = call.args.get(index);
         let score = set.score(member).ok_or_else(|| {
             // As in Redis, the member name in the error is cut at the first NUL.
             CommandError::new([b"ERR member ", until_nul(member), b" does not exist"].concat())
         })?;
-        self.center = Some(Point::of_score(score));
+        self.center = Some(Point::from_score(score));
         Ok(())
     }
 
@@ -97,10 +97,10 @@ impl Query {
     ///
     /// # Errors
     /// Fails if the radius is not a number or is negative, or if the unit is unknown.
-    pub fn by_radius(&mut self, call: &Call<'_>, index: usize) -> CommandResult {
-        let radius = length(call, index, "ERR need numeric radius")?;
+    pub fn parse_radius(&mut self, call: &Call<'_>, index: usize) -> CommandResult {
+        let radius = parse_length(call, index, "ERR need numeric radius")?;
         if radius < 0.0 {
-            return Err(CommandError::text("ERR radius cannot be negative"));
+            return Err(CommandError::from_static("ERR radius cannot be negative"));
         }
         self.unit_m = Unit::parse(call, index + 1)?.0;
         self.shape = Some(Shape::Circle { radius_m: radius * self.unit_m });
@@ -118,47 +118,47 @@ impl Query {
     /// Fails if ANY was given without COUNT.
     pub fn check_any(&self) -> CommandResult {
         if self.any && self.count == 0 {
-            return Err(CommandError::text("ERR the ANY argument requires COUNT argument"));
+            return Err(CommandError::from_static("ERR the ANY argument requires COUNT argument"));
         }
         Ok(())
     }
 
     /// Parses an option that sets the centre or shape of the search. Returns the number of arguments
     /// consumed.
-    fn parse_place(
+    fn parse_area_option(
         &mut self,
         call: &Call<'_>,
         index: usize,
         set: Option<ZsetRef<'_>>,
     ) -> Result<usize, CommandError> {
-        let left = call.args.len() - index - 1;
+        let remaining = call.args.len() - index - 1;
         let from_point = self.center.is_some() && !self.from_member;
         let (by_circle, by_rectangle, by_polygon) = (
             matches!(self.shape, Some(Shape::Circle { .. })),
             matches!(self.shape, Some(Shape::Rectangle { .. })),
             matches!(self.shape, Some(Shape::Polygon(_))),
         );
-        let is = |word| call.is_word(index, word);
-        if is("FROMMEMBER") && left >= 1 && !from_point {
+        let is = |word| call.is_keyword(index, word);
+        if is("FROMMEMBER") && remaining >= 1 && !from_point {
             self.from_member = true;
             if let Some(set) = set {
-                self.around_member(call, index + 1, set)?;
+                self.center_on_member(call, index + 1, set)?;
             }
             return Ok(2);
         }
-        if is("FROMLONLAT") && left >= 2 && !self.from_member && !by_polygon {
-            self.center = Some(point_at(call, index + 1)?);
+        if is("FROMLONLAT") && remaining >= 2 && !self.from_member && !by_polygon {
+            self.center = Some(parse_point(call, index + 1)?);
             return Ok(3);
         }
-        if is("BYRADIUS") && left >= 2 && !by_rectangle && !by_polygon {
-            self.by_radius(call, index + 1)?;
+        if is("BYRADIUS") && remaining >= 2 && !by_rectangle && !by_polygon {
+            self.parse_radius(call, index + 1)?;
             return Ok(3);
         }
-        if is("BYBOX") && left >= 3 && !by_circle && !by_polygon {
-            let width = length(call, index + 1, "ERR need numeric width")?;
-            let height = length(call, index + 2, "ERR need numeric height")?;
+        if is("BYBOX") && remaining >= 3 && !by_circle && !by_polygon {
+            let width = parse_length(call, index + 1, "ERR need numeric width")?;
+            let height = parse_length(call, index + 2, "ERR need numeric height")?;
             if width < 0.0 || height < 0.0 {
-                return Err(CommandError::text("ERR height or width cannot be negative"));
+                return Err(CommandError::from_static("ERR height or width cannot be negative"));
             }
             self.unit_m = Unit::parse(call, index + 3)?.0;
             self.shape =
@@ -166,20 +166,20 @@ impl Query {
             return Ok(4);
         }
         // A polygon defines its own position, so it excludes FROMMEMBER and FROMLONLAT.
-        let is_open = self.center.is_none() && !self.from_member && self.shape.is_none();
-        if is("BYPOLYGON") && left >= 2 && (is_open || by_polygon) {
-            let (polygon, taken) = polygon_at(call, index + 1)?;
+        let area_is_unset = self.center.is_none() && !self.from_member && self.shape.is_none();
+        if is("BYPOLYGON") && remaining >= 2 && (area_is_unset || by_polygon) {
+            let (polygon, consumed) = parse_polygon(call, index + 1)?;
             self.center = Some(polygon.center());
             self.unit_m = 1.0;
             self.shape = Some(Shape::Polygon(polygon));
-            return Ok(1 + taken);
+            return Ok(1 + consumed);
         }
         Err(CommandError::SYNTAX)
     }
 
-    fn check(&self, call: &Call<'_>, stores: bool) -> CommandResult {
-        if stores && self.wants_details() {
-            return Err(CommandError::text(
+    fn check(&self, call: &Call<'_>, is_store: bool) -> CommandResult {
+        if is_store && self.wants_details() {
+            return Err(CommandError::from_static(
                 "ERR GEOSEARCHSTORE is not compatible with WITHDIST, WITHHASH and WITHCOORD options",
             ));
         }
@@ -198,31 +198,35 @@ impl Query {
     }
 
     /// Returns the members inside the shape.
-    pub fn search<'s>(&self, set: ZsetRef<'s>) -> Vec<Found<'s>> {
+    pub fn search<'s>(&self, set: ZsetRef<'s>) -> Vec<GeoMatch<'s>> {
         let (Some(center), Some(shape)) = (self.center, &self.shape) else { return Vec::new() };
-        let enough = if self.any { self.count } else { usize::MAX };
-        let mut found: Vec<Found<'s>> = Vec::new();
-        for cell in areas(shape, center) {
-            if found.len() >= enough {
+        let limit = if self.any { self.count } else { usize::MAX };
+        let mut found: Vec<GeoMatch<'s>> = Vec::new();
+        for cell in covering_cells(shape, center) {
+            if found.len() >= limit {
                 break;
             }
             let (from, to) = cell.scores();
-            let first = set.rank(&Place::BeforeScore(from));
-            for scored in set.iter(first, Direction::Up).take_while(|scored| scored.score < to) {
-                let point = Point::of_score(scored.score);
+            let first = set.rank(&Boundary::BeforeScore(from));
+            for scored in set.iter(first, Direction::Ascending).take_while(|scored| scored.score < to) {
+                let point = Point::from_score(scored.score);
                 if let Some(distance_m) = shape.distance_within(center, point) {
-                    found.push(Found { scored, point, distance_m });
+                    found.push(GeoMatch { scored, point, distance_m });
                 }
-                if found.len() >= enough {
+                if found.len() >= limit {
                     break;
                 }
             }
         }
         // COUNT without ANY defaults to the nearest members.
-        let order = self.order.or((self.count > 0 && !self.any).then_some(Direction::Up));
+        let order = self.order.or((self.count > 0 && !self.any).then_some(Direction::Ascending));
         match order {
-            Some(Direction::Up) => found.sort_by(|one, other| one.distance_m.total_cmp(&other.distance_m)),
-            Some(Direction::Down) => found.sort_by(|one, other| other.distance_m.total_cmp(&one.distance_m)),
+            Some(Direction::Ascending) => {
+                found.sort_by(|one, other| one.distance_m.total_cmp(&other.distance_m))
+            }
+            Some(Direction::Descending) => {
+                found.sort_by(|one, other| other.distance_m.total_cmp(&one.distance_m))
+            }
             None => {}
         }
         if self.count > 0 {
@@ -232,22 +236,22 @@ impl Query {
     }
 
     /// Copies the members to store, each with its score or, for STOREDIST, its distance.
-    pub fn stored(&self, found: &[Found<'_>]) -> Vec<(Vec<u8>, f64)> {
-        let score = |found: &Found<'_>| {
+    pub fn members_to_store(&self, found: &[GeoMatch<'_>]) -> Vec<(Vec<u8>, f64)> {
+        let score = |found: &GeoMatch<'_>| {
             if self.store_distance { found.distance_m / self.unit_m } else { found.scored.score }
         };
         found.iter().map(|found| (found.scored.member.to_vec(), score(found))).collect()
     }
 }
 
-fn length(call: &Call<'_>, index: usize, what: &'static str) -> Result<f64, CommandError> {
-    parse_score(call.args.get(index)).ok_or(CommandError::text(what))
+fn parse_length(call: &Call<'_>, index: usize, error: &'static str) -> Result<f64, CommandError> {
+    parse_score(call.args.get(index)).ok_or(CommandError::from_static(error))
 }
 
-const COUNT_TOO_SMALL: CommandError = CommandError::text("ERR COUNT must be > 0");
+const COUNT_TOO_SMALL: CommandError = CommandError::from_static("ERR COUNT must be > 0");
 
 /// A member inside the search shape.
-pub(super) struct Found<'s> {
+pub(super) struct GeoMatch<'s> {
     scored: ScoredMember<'s>,
     point: Point,
     distance_m: f64,
@@ -265,7 +269,7 @@ fn geosearch(call: &mut Call<'_>) -> CommandResult {
     };
     let query = Query::parse(call, 1, set, false)?;
     let found = set.map_or(Vec::new(), |set| query.search(set));
-    reply_found(call.reply, &query, found);
+    reply_matches(call.reply, &query, found);
     Ok(())
 }
 
@@ -278,17 +282,17 @@ fn geosearchstore(call: &mut Call<'_>) -> CommandResult {
     let set = entry.and_then(|entry| ZsetRef::of(entry.collection()));
     let query = Query::parse(call, 2, set, true)?;
     let found = set.map_or(Vec::new(), |set| query.search(set));
-    let members = query.stored(&found);
+    let members = query.members_to_store(&found);
     let members = members.iter().map(|(member, score)| ScoredMember { score: *score, member });
     store(call, 1, members, "geosearchstore")
 }
 
 /// Replies with the members found and their requested details.
-pub(super) fn reply_found(reply: &mut Reply, query: &Query, found: Vec<Found<'_>>) {
+pub(super) fn reply_matches(reply: &mut Reply, query: &Query, found: Vec<GeoMatch<'_>>) {
     let details = [query.with_distance, query.with_hash, query.with_coordinates];
     let details = details.into_iter().filter(|given| *given).count();
     reply.array(found.len());
-    for Found { scored, point, distance_m } in found {
+    for GeoMatch { scored, point, distance_m } in found {
         if details > 0 {
             reply.array(1 + details);
         }

@@ -4,7 +4,7 @@ use super::edit::HashEdit;
 use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
-use crate::commands::edited::end_edit;
+use crate::commands::edit_outcome::finish_edit;
 use crate::config::EventClass;
 use crate::keyspace::NewExpiry;
 use crate::long_double::LongDouble;
@@ -14,16 +14,18 @@ use crate::resp::parse_i64;
 fn hincrby(call: &mut Call<'_>) -> CommandResult {
     let increment = call.integer(3)?;
     let mut new = 0;
-    let added = add(call, "hincrby", |old| {
+    let updated = update_field(call, "hincrby", |old| {
         let old = match old {
-            Some(value) => parse_i64(value).ok_or(CommandError::text("ERR hash value is not an integer"))?,
+            Some(value) => {
+                parse_i64(value).ok_or(CommandError::from_static("ERR hash value is not an integer"))?
+            }
             None => 0,
         };
         new = old.checked_add(increment).ok_or(CommandError::OVERFLOW)?;
         Ok(itoa::Buffer::new().format(new).as_bytes().to_vec())
     })?;
-    if added.began_anew {
-        replicate_value(call, &added);
+    if updated.replaced_expired {
+        replicate_value(call, &updated);
     }
     call.reply.integer(new);
     Ok(())
@@ -33,32 +35,32 @@ fn hincrby(call: &mut Call<'_>) -> CommandResult {
 fn hincrbyfloat(call: &mut Call<'_>) -> CommandResult {
     let increment = LongDouble::parse(call.args.get(3)).ok_or(CommandError::NOT_A_FLOAT)?;
     if !increment.is_finite() {
-        return Err(CommandError::text("ERR value is NaN or Infinity"));
+        return Err(CommandError::from_static("ERR value is NaN or Infinity"));
     }
-    let added = add(call, "hincrbyfloat", |old| {
+    let updated = update_field(call, "hincrbyfloat", |old| {
         let old = match old {
             Some(value) => {
-                LongDouble::parse(value).ok_or(CommandError::text("ERR hash value is not a float"))?
+                LongDouble::parse(value).ok_or(CommandError::from_static("ERR hash value is not a float"))?
             }
             None => LongDouble::from(0),
         };
         let new = old
             .checked_add(increment)
-            .ok_or(CommandError::text("ERR increment would produce NaN or Infinity"))?;
+            .ok_or(CommandError::from_static("ERR increment would produce NaN or Infinity"))?;
         let mut text = Vec::new();
         new.push_to(&mut text);
         Ok(text)
     })?;
     // Replicate the result, because floating-point addition may round differently on a replica.
-    replicate_value(call, &added);
-    call.reply.bulk(&added.value);
+    replicate_value(call, &updated);
+    call.reply.bulk(&updated.value);
     Ok(())
 }
 
 /// Replicates the new value and the expiry of the field named by argument 2.
-fn replicate_value(call: &mut Call<'_>, added: &Added) {
-    let (key, name, value) = (call.args.get(1), call.args.get(2), added.value.as_slice());
-    match added.expiry_ms {
+fn replicate_value(call: &mut Call<'_>, updated: &UpdatedField) {
+    let (key, name, value) = (call.args.get(1), call.args.get(2), updated.value.as_slice());
+    match updated.expiry_ms {
         None => call.replicate(&[b"HSET", key, name, value]),
         Some(expiry_ms) => {
             let mut digits = itoa::Buffer::new();
@@ -75,31 +77,31 @@ fn replicate_value(call: &mut Call<'_>, added: &Added) {
 }
 
 /// The state of a field after an increment.
-struct Added {
+struct UpdatedField {
     value: Vec<u8>,
     expiry_ms: Option<i64>,
     /// True if an expired field was still stored and its value was ignored.
-    began_anew: bool,
+    replaced_expired: bool,
 }
 
 /// Replaces the value of the field named by argument 2 with `change(old)`, preserving its expiry.
-fn add(
+fn update_field(
     call: &mut Call<'_>,
     event: &'static str,
     change: impl FnOnce(Option<&[u8]>) -> Result<Vec<u8>, CommandError>,
-) -> Result<Added, CommandError> {
+) -> Result<UpdatedField, CommandError> {
     let key = call.key(1);
     let name = call.args.get(2);
     let mut hash = HashEdit::begin(&mut call.keys, key, &call.server.config)?;
-    let began_anew = hash.is_left_over(name);
+    let replaced_expired = hash.has_expired_field(name);
     let old = hash.field(name);
     let expiry_ms = old.and_then(|field| field.expiry_ms);
     let value = change(old.map(|field| field.value))?;
     hash.put(name, &value, NewExpiry::Keep);
     let edited = hash.finish();
-    end_edit(call, &key, edited);
-    call.changed(EventClass::HASH, event, &key);
-    Ok(Added { value, expiry_ms, began_anew })
+    finish_edit(call, &key, edited);
+    call.record_change(EventClass::HASH, event, &key);
+    Ok(UpdatedField { value, expiry_ms, replaced_expired })
 }
 
 const WRITE: Flags = Flags::WRITE.union(Flags::DENYOOM).union(Flags::FAST);
@@ -124,7 +126,7 @@ mod tests {
 
     #[test]
     fn hincrby_updates_fields_and_rejects_non_numeric_values() {
-        Node::alone().expect(&[
+        Node::standalone().expect(&[
             ("HINCRBY h n 5", ":5\r\n"),
             ("HINCRBY h n -7", ":-2\r\n"),
             ("HINCRBYFLOAT h n 2.5", "$3\r\n0.5\r\n"),

@@ -4,31 +4,31 @@ use super::edit::HashEdit;
 use crate::command_table::{Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
-use crate::commands::edited::end_edit;
+use crate::commands::edit_outcome::finish_edit;
 use crate::config::EventClass;
 
 /// HDEL key field [field ...]
 fn hdel(call: &mut Call<'_>) -> CommandResult {
     let key = call.key(1);
     let mut hash = HashEdit::begin(&mut call.keys, key, &call.server.config)?;
-    let leaves_any = call.is_replicated && call.args.iter_from(2).any(|name| hash.is_left_over(name));
+    let skips_expired = call.is_replicated && call.args.iter_from(2).any(|name| hash.has_expired_field(name));
     let mut removed = Vec::new();
     let mut removed_count = 0;
     for name in call.args.iter_from(2) {
         if hash.remove(name) {
             removed_count += 1;
-            if leaves_any {
+            if skips_expired {
                 removed.push(name);
             }
         }
     }
     if removed_count > 0 {
         let edited = hash.finish();
-        call.changed(EventClass::HASH, "hdel", &key);
-        if leaves_any {
+        call.record_change(EventClass::HASH, "hdel", &key);
+        if skips_expired {
             call.replicate_fields(&[b"HDEL", key.bytes], &removed);
         }
-        end_edit(call, &key, edited);
+        finish_edit(call, &key, edited);
     }
     call.reply.integer(removed_count);
     Ok(())

@@ -2,9 +2,9 @@
 
 use crate::collections::{Field, HashLimits, HashObject, HashView, PackedHash};
 use crate::command_table::CommandError;
-use crate::commands::edited::Edited;
+use crate::commands::edit_outcome::EditOutcome;
 use crate::config::Config;
-use crate::keyspace::{Edit, Form, HashedKey, Keys, NewExpiry, ValueType};
+use crate::keyspace::{CollectionEdit, HashedKey, Keys, NewExpiry, Representation, ValueType};
 
 /// Returns a read-only view of the hash at `key`, or `None` if the key does not exist.
 ///
@@ -15,15 +15,15 @@ pub(super) fn read_hash<'k>(
     keys: &'k mut Keys<'_>,
     key: &HashedKey<'_>,
 ) -> Result<Option<HashView<'k>>, CommandError> {
-    let now_ms = keys.field_now_ms();
+    let now_ms = keys.expiry_now_ms();
     let collection = keys.collection(key, ValueType::Hash)?;
     Ok(collection.map(|collection| HashView::new(collection, now_ms)))
 }
 
 /// Write access to the hash at a key. A missing key acts as an empty hash. Call [`HashEdit::finish`], then
-/// [`end_edit`](crate::commands::edited::end_edit).
+/// [`finish_edit`](crate::commands::edited::end_edit).
 pub(super) struct HashEdit<'k, 'a> {
-    edit: Edit<'k, 'a, PackedHash>,
+    edit: CollectionEdit<'k, 'a, PackedHash>,
     limits: HashLimits,
     now_ms: i64,
 }
@@ -35,21 +35,21 @@ impl<'k, 'a> HashEdit<'k, 'a> {
     /// WRONGTYPE if the key holds another type.
     #[inline]
     pub fn begin(keys: &'k mut Keys<'a>, key: HashedKey<'k>, config: &Config) -> Result<Self, CommandError> {
-        let now_ms = keys.field_now_ms();
+        let now_ms = keys.expiry_now_ms();
         let limits = HashLimits {
             entries: config.packed.hash_max_listpack_entries as usize,
             value_bytes: config.packed.hash_max_listpack_value as usize,
         };
-        Ok(Self { edit: Edit::begin(keys, key, PackedHash::new)?, limits, now_ms })
+        Ok(Self { edit: CollectionEdit::begin(keys, key, PackedHash::new)?, limits, now_ms })
     }
 
     /// Switches to the `hashtable` encoding if `count` incoming fields exceed the listpack limit. Fields that
     /// already exist count too.
-    pub fn expect_fields(&mut self, count: usize) {
+    pub fn prepare_for_fields(&mut self, count: usize) {
         if count > self.limits.entries {
-            match self.edit.form() {
-                Form::Packed(hash) => hash.say_hashtable(),
-                Form::Object(object) => object.hash().0.say_hashtable(),
+            match self.edit.representation() {
+                Representation::Packed(hash) => hash.mark_hashtable(),
+                Representation::Object(object) => object.hash().0.mark_hashtable(),
             }
         }
     }
@@ -58,23 +58,23 @@ impl<'k, 'a> HashEdit<'k, 'a> {
     #[inline]
     pub fn field(&mut self, name: &[u8]) -> Option<Field<'_>> {
         let now_ms = self.now_ms;
-        match self.edit.form() {
-            Form::Packed(hash) => hash.view().field(name),
-            Form::Object(object) => object.hash().0.field(name, now_ms),
+        match self.edit.representation() {
+            Representation::Packed(hash) => hash.view().field(name),
+            Representation::Object(object) => object.hash().0.field(name, now_ms),
         }
     }
 
     /// Returns whether the field has expired but is still stored. Replicas keep such a field until its
     /// removal is replicated.
     #[inline]
-    pub fn is_left_over(&mut self, name: &[u8]) -> bool {
+    pub fn has_expired_field(&mut self, name: &[u8]) -> bool {
         let now_ms = self.now_ms;
-        match self.edit.form() {
-            Form::Packed(_) => false,
-            Form::Object(object) => {
+        match self.edit.representation() {
+            Representation::Packed(_) => false,
+            Representation::Object(object) => {
                 let hash = object.hash().0;
-                let is_there = |time_ms| hash.field(name, time_ms).is_some();
-                hash.may_have_expired(now_ms) && is_there(i64::MIN) && !is_there(now_ms)
+                let exists_at = |time_ms| hash.field(name, time_ms).is_some();
+                hash.may_have_expired(now_ms) && exists_at(i64::MIN) && !exists_at(now_ms)
             }
         }
     }
@@ -83,15 +83,15 @@ impl<'k, 'a> HashEdit<'k, 'a> {
     #[inline]
     pub fn put(&mut self, name: &[u8], value: &[u8], expiry: NewExpiry) -> bool {
         if let NewExpiry::At(_) = expiry {
-            self.edit.promote();
+            self.edit.convert_to_object();
         }
-        match self.edit.form() {
-            Form::Packed(hash) => {
+        match self.edit.representation() {
+            Representation::Packed(hash) => {
                 let new = hash.put(name, value, &self.limits);
-                self.edit.settle();
+                self.edit.convert_if_oversized();
                 new
             }
-            Form::Object(object) => {
+            Representation::Object(object) => {
                 let (hash, slabs) = object.hash();
                 hash.put(slabs, name, value, expiry, &self.limits, self.now_ms)
             }
@@ -101,9 +101,9 @@ impl<'k, 'a> HashEdit<'k, 'a> {
     /// Removes a field. Returns false if it does not exist.
     #[inline]
     pub fn remove(&mut self, name: &[u8]) -> bool {
-        match self.edit.form() {
-            Form::Packed(hash) => hash.remove(name),
-            Form::Object(object) => {
+        match self.edit.representation() {
+            Representation::Packed(hash) => hash.remove(name),
+            Representation::Object(object) => {
                 let (hash, slabs) = object.hash();
                 hash.remove(slabs, name, self.now_ms)
             }
@@ -117,12 +117,12 @@ impl<'k, 'a> HashEdit<'k, 'a> {
             return false;
         }
         if expiry_ms.is_some() {
-            self.edit.promote();
+            self.edit.convert_to_object();
         }
-        match self.edit.form() {
+        match self.edit.representation() {
             // Fields of a packed hash never have an expiry.
-            Form::Packed(_) => true,
-            Form::Object(object) => {
+            Representation::Packed(_) => true,
+            Representation::Object(object) => {
                 let (hash, slabs) = object.hash();
                 hash.set_expiry(slabs, name, expiry_ms, self.now_ms)
             }
@@ -132,15 +132,17 @@ impl<'k, 'a> HashEdit<'k, 'a> {
     /// Writes the changes back to the keyspace.
     #[inline]
     #[must_use]
-    pub fn finish(mut self) -> Edited {
-        let expires = match self.edit.form() {
-            Form::Packed(_) => false,
-            Form::Object(object) => object.object.hash().is_some_and(HashObject::concerns_expiry),
+    pub fn finish(mut self) -> EditOutcome {
+        let expires = match self.edit.representation() {
+            Representation::Packed(_) => false,
+            Representation::Object(object) => {
+                object.object.hash().is_some_and(HashObject::needs_expiry_tracking)
+            }
         };
         match self.edit.finish() {
-            true => Edited::Emptied,
-            false if expires => Edited::WithExpiries,
-            false => Edited::Filled,
+            true => EditOutcome::Emptied,
+            false if expires => EditOutcome::WithExpiries,
+            false => EditOutcome::NonEmpty,
         }
     }
 }

@@ -4,9 +4,9 @@ use super::edit::{HashEdit, read_hash};
 use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
-use crate::commands::edited::end_edit;
-use crate::commands::expiry::{TimeForm, deadline_not_negative};
-use crate::commands::generic::expire::Demands;
+use crate::commands::edit_outcome::finish_edit;
+use crate::commands::expiry::{TimeFormat, non_negative_deadline};
+use crate::commands::generic::expire::ExpireConditions;
 use crate::config::EventClass;
 
 /// Reply code for a field that does not exist.
@@ -19,64 +19,65 @@ const NO_EXPIRY: i64 = -1;
 ///
 /// # Errors
 /// Fails if `numfields` is not an integer.
-pub(super) fn counted_fields(call: &Call<'_>, word: usize) -> Result<(usize, i64), CommandError> {
-    Ok((word + 2, call.integer(word + 1)?))
+pub(super) fn parse_numfields(call: &Call<'_>, keyword_index: usize) -> Result<(usize, i64), CommandError> {
+    Ok((keyword_index + 2, call.integer(keyword_index + 1)?))
 }
 
 /// Returns the index of the FIELDS keyword, searching from argument `from`. The last argument is never a
 /// match.
-pub(super) fn fields_word(call: &Call<'_>, from: usize) -> Option<usize> {
-    (from..call.args.len() - 1).find(|index| call.is_word(*index, "FIELDS"))
+pub(super) fn find_fields_keyword(call: &Call<'_>, from: usize) -> Option<usize> {
+    (from..call.args.len() - 1).find(|index| call.is_keyword(*index, "FIELDS"))
 }
 
 /// The error for a `numfields` that does not match the number of fields given.
-pub(super) const WRONG_COUNT: CommandError =
-    CommandError::text("ERR numfields should be greater than 0 and match the provided number of fields");
+pub(super) const WRONG_COUNT: CommandError = CommandError::from_static(
+    "ERR numfields should be greater than 0 and match the provided number of fields",
+);
 
 /// Parses `FIELDS numfields` at arguments 2 and 3 and returns the index of the first field.
 ///
 /// # Errors
 /// Fails if the keyword is missing or `numfields` is not an integer. Returns `wrong_count` if `numfields`
 /// does not match the number of fields.
-pub(super) fn plain_fields(call: &Call<'_>, wrong_count: CommandError) -> Result<usize, CommandError> {
-    if !call.is_word(2, "FIELDS") {
+pub(super) fn parse_fields_clause(call: &Call<'_>, wrong_count: CommandError) -> Result<usize, CommandError> {
+    if !call.is_keyword(2, "FIELDS") {
         return Err(CommandError::SYNTAX);
     }
-    let (first, count) = counted_fields(call, 2)?;
+    let (first, count) = parse_numfields(call, 2)?;
     if count <= 0 || count != (call.args.len() - first) as i64 { Err(wrong_count) } else { Ok(first) }
 }
 
 /// HEXPIRE key seconds [NX | XX | GT | LT] FIELDS numfields field [field ...]
 fn hexpire(call: &mut Call<'_>) -> CommandResult {
-    set_deadlines(call, TimeForm::SECONDS)
+    set_deadlines(call, TimeFormat::SECONDS)
 }
 
 /// HPEXPIRE key milliseconds [NX | XX | GT | LT] FIELDS numfields field [field ...]
 fn hpexpire(call: &mut Call<'_>) -> CommandResult {
-    set_deadlines(call, TimeForm::MILLISECONDS)
+    set_deadlines(call, TimeFormat::MILLISECONDS)
 }
 
 /// HEXPIREAT key unix-seconds [NX | XX | GT | LT] FIELDS numfields field [field ...]
 fn hexpireat(call: &mut Call<'_>) -> CommandResult {
-    set_deadlines(call, TimeForm::UNIX_SECONDS)
+    set_deadlines(call, TimeFormat::UNIX_SECONDS)
 }
 
 /// HPEXPIREAT key unix-milliseconds [NX | XX | GT | LT] FIELDS numfields field [field ...]
 fn hpexpireat(call: &mut Call<'_>) -> CommandResult {
-    set_deadlines(call, TimeForm::UNIX_MILLISECONDS)
+    set_deadlines(call, TimeFormat::UNIX_MILLISECONDS)
 }
 
 /// Sets the expiry of fields. Replies per field: 1 if the expiry was set, 2 if it is in the past and the
 /// field was deleted, 0 if a condition was not met, -2 if the field does not exist.
-fn set_deadlines(call: &mut Call<'_>, form: TimeForm) -> CommandResult {
-    let word = fields_word(call, 3).ok_or(WRONG_COUNT)?;
-    let demands = Demands::parse(call, word)?;
-    let (first, count) = counted_fields(call, word)?;
+fn set_deadlines(call: &mut Call<'_>, form: TimeFormat) -> CommandResult {
+    let keyword_index = find_fields_keyword(call, 3).ok_or(WRONG_COUNT)?;
+    let conditions = ExpireConditions::parse(call, keyword_index)?;
+    let (first, count) = parse_numfields(call, keyword_index)?;
     if count <= 0 || count != (call.args.len() - first) as i64 {
         return Err(WRONG_COUNT);
     }
-    let deadline_ms = deadline_not_negative(call, 2, form)?;
-    let is_over = call.keys.is_over(deadline_ms);
+    let deadline_ms = non_negative_deadline(call, 2, form)?;
+    let is_expired = call.keys.is_already_expired(deadline_ms);
     let key = call.key(1);
     let mut hash = HashEdit::begin(&mut call.keys, key, &call.server.config)?;
     call.reply.array(count as usize);
@@ -84,8 +85,8 @@ fn set_deadlines(call: &mut Call<'_>, form: TimeForm) -> CommandResult {
     for name in call.args.iter_from(first) {
         let answer = match hash.field(name).map(|field| field.expiry_ms) {
             None => NO_FIELD,
-            Some(present_ms) if !demands.are_met(present_ms, deadline_ms) => 0,
-            Some(_) if is_over => {
+            Some(current_ms) if !conditions.are_met(current_ms, deadline_ms) => 0,
+            Some(_) if is_expired => {
                 hash.remove(name);
                 2
             }
@@ -101,12 +102,12 @@ fn set_deadlines(call: &mut Call<'_>, form: TimeForm) -> CommandResult {
     }
     if !changed.is_empty() {
         let edited = hash.finish();
-        if is_over {
+        if is_expired {
             call.keys.keyspace.stats.expired_fields += changed.len() as u64;
         }
-        call.changed(EventClass::HASH, if is_over { "hexpired" } else { "hexpire" }, &key);
-        replicate_deadline(call, (!is_over).then_some(deadline_ms), &changed);
-        end_edit(call, &key, edited);
+        call.record_change(EventClass::HASH, if is_expired { "hexpired" } else { "hexpire" }, &key);
+        replicate_deadline(call, (!is_expired).then_some(deadline_ms), &changed);
+        finish_edit(call, &key, edited);
     }
     Ok(())
 }
@@ -127,7 +128,7 @@ pub(super) fn replicate_deadline(call: &mut Call<'_>, deadline_ms: Option<i64>, 
 
 /// HPERSIST key FIELDS numfields field [field ...]
 fn hpersist(call: &mut Call<'_>) -> CommandResult {
-    let first = plain_fields(call, WRONG_COUNT)?;
+    let first = parse_fields_clause(call, WRONG_COUNT)?;
     let key = call.key(1);
     let mut hash = HashEdit::begin(&mut call.keys, key, &call.server.config)?;
     call.reply.array(call.args.len() - first);
@@ -145,8 +146,8 @@ fn hpersist(call: &mut Call<'_>) -> CommandResult {
     }
     if !changed.is_empty() {
         let edited = hash.finish();
-        end_edit(call, &key, edited);
-        call.changed(EventClass::HASH, "hpersist", &key);
+        finish_edit(call, &key, edited);
+        call.record_change(EventClass::HASH, "hpersist", &key);
         call.replicate_counted_fields(&[b"HPERSIST", key.bytes], &changed);
     }
     Ok(())
@@ -154,33 +155,35 @@ fn hpersist(call: &mut Call<'_>) -> CommandResult {
 
 /// HTTL key FIELDS numfields field [field ...]
 fn httl(call: &mut Call<'_>) -> CommandResult {
-    reply_deadlines(call, TimeForm::SECONDS)
+    reply_deadlines(call, TimeFormat::SECONDS)
 }
 
 /// HPTTL key FIELDS numfields field [field ...]
 fn hpttl(call: &mut Call<'_>) -> CommandResult {
-    reply_deadlines(call, TimeForm::MILLISECONDS)
+    reply_deadlines(call, TimeFormat::MILLISECONDS)
 }
 
 /// HEXPIRETIME key FIELDS numfields field [field ...]
 fn hexpiretime(call: &mut Call<'_>) -> CommandResult {
-    reply_deadlines(call, TimeForm::UNIX_SECONDS)
+    reply_deadlines(call, TimeFormat::UNIX_SECONDS)
 }
 
 /// HPEXPIRETIME key FIELDS numfields field [field ...]
 fn hpexpiretime(call: &mut Call<'_>) -> CommandResult {
-    reply_deadlines(call, TimeForm::UNIX_MILLISECONDS)
+    reply_deadlines(call, TimeFormat::UNIX_MILLISECONDS)
 }
 
-fn reply_deadlines(call: &mut Call<'_>, form: TimeForm) -> CommandResult {
-    let first = plain_fields(call, CommandError::SYNTAX)?;
+fn reply_deadlines(call: &mut Call<'_>, form: TimeFormat) -> CommandResult {
+    let first = parse_fields_clause(call, CommandError::SYNTAX)?;
     let key = call.key(1);
     let hash = read_hash(&mut call.keys, &key)?;
     call.reply.array(call.args.len() - first);
     for name in call.args.iter_from(first) {
         call.reply.integer(match hash.and_then(|hash| hash.field(name)) {
             None => NO_FIELD,
-            Some(field) => field.expiry_ms.map_or(NO_EXPIRY, |at_ms| form.express(at_ms, call.now.unix_ms())),
+            Some(field) => {
+                field.expiry_ms.map_or(NO_EXPIRY, |at_ms| form.convert_deadline(at_ms, call.now.unix_ms()))
+            }
         });
     }
     Ok(())
@@ -188,55 +191,55 @@ fn reply_deadlines(call: &mut Call<'_>, form: TimeForm) -> CommandResult {
 
 const WRITE: Flags = Flags::WRITE.union(Flags::FAST);
 const READ: Flags = Flags::READONLY.union(Flags::FAST);
-const UPDATED: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::UPDATE))];
-const ACCESSED: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS))];
-const FIELDS: &str = "key FIELDS numfields field [field ...]";
+const UPDATE_KEY: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::UPDATE))];
+const READ_KEY: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS))];
+const FIELDS_USAGE: &str = "key FIELDS numfields field [field ...]";
 
 pub(super) const TABLE: &[Command] = &[
     Command::new("hexpire", -6, Group::Hash, hexpire)
         .flags(WRITE)
-        .keys(UPDATED)
+        .keys(UPDATE_KEY)
         .usage("key seconds [NX | XX | GT | LT] FIELDS numfields field [field ...]")
         .about("9.0.0", "Set the time to live of hash fields in seconds."),
     Command::new("hpexpire", -6, Group::Hash, hpexpire)
         .flags(WRITE)
-        .keys(UPDATED)
+        .keys(UPDATE_KEY)
         .usage("key milliseconds [NX | XX | GT | LT] FIELDS numfields field [field ...]")
         .about("9.0.0", "Set the time to live of hash fields in milliseconds."),
     Command::new("hexpireat", -6, Group::Hash, hexpireat)
         .flags(WRITE)
-        .keys(UPDATED)
+        .keys(UPDATE_KEY)
         .usage("key unix-time-seconds [NX | XX | GT | LT] FIELDS numfields field [field ...]")
         .about("9.0.0", "Expire hash fields at a Unix time given in seconds."),
     Command::new("hpexpireat", -6, Group::Hash, hpexpireat)
         .flags(WRITE)
-        .keys(UPDATED)
+        .keys(UPDATE_KEY)
         .usage("key unix-time-milliseconds [NX | XX | GT | LT] FIELDS numfields field [field ...]")
         .about("9.0.0", "Expire hash fields at a Unix time given in milliseconds."),
     Command::new("hpersist", -5, Group::Hash, hpersist)
         .flags(WRITE)
-        .keys(UPDATED)
-        .usage(FIELDS)
+        .keys(UPDATE_KEY)
+        .usage(FIELDS_USAGE)
         .about("9.0.0", "Clear the time to live of hash fields."),
     Command::new("httl", -5, Group::Hash, httl)
         .flags(READ)
-        .keys(ACCESSED)
-        .usage(FIELDS)
+        .keys(READ_KEY)
+        .usage(FIELDS_USAGE)
         .about("9.0.0", "Return the remaining time to live of hash fields in seconds."),
     Command::new("hpttl", -5, Group::Hash, hpttl)
         .flags(READ)
-        .keys(ACCESSED)
-        .usage(FIELDS)
+        .keys(READ_KEY)
+        .usage(FIELDS_USAGE)
         .about("9.0.0", "Return the remaining time to live of hash fields in milliseconds."),
     Command::new("hexpiretime", -5, Group::Hash, hexpiretime)
         .flags(READ)
-        .keys(ACCESSED)
-        .usage(FIELDS)
+        .keys(READ_KEY)
+        .usage(FIELDS_USAGE)
         .about("9.0.0", "Return the expiry of hash fields as Unix times in seconds."),
     Command::new("hpexpiretime", -5, Group::Hash, hpexpiretime)
         .flags(READ)
-        .keys(ACCESSED)
-        .usage(FIELDS)
+        .keys(READ_KEY)
+        .usage(FIELDS_USAGE)
         .about("9.0.0", "Return the expiry of hash fields as Unix times in milliseconds."),
 ];
 
@@ -246,16 +249,16 @@ mod tests {
 
     #[test]
     fn field_is_removed_once_its_ttl_elapses() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.expect(&[
             ("HSET h a 1 b 2", ":2\r\n"),
             ("HPEXPIRE h 1499 FIELDS 2 a none", "*2\r\n:1\r\n:-2\r\n"),
             ("OBJECT ENCODING h", "$9\r\nhashtable\r\n"),
             ("HTTL h FIELDS 3 a b none", "*3\r\n:1\r\n:-1\r\n:-2\r\n"),
         ]);
-        node.wait_ms(1_498);
+        node.advance_ms(1_498);
         node.expect(&[("HPTTL h FIELDS 1 a", "*1\r\n:1\r\n"), ("HGET h a", "$1\r\n1\r\n")]);
-        node.wait_ms(2);
+        node.advance_ms(2);
         node.expect(&[
             ("HGET h a", "$-1\r\n"),
             ("HGETALL h", "*2\r\n$1\r\nb\r\n$1\r\n2\r\n"),
@@ -268,7 +271,7 @@ mod tests {
 
     #[test]
     fn past_expiry_deletes_the_field_and_deletes_the_key_with_its_last_field() {
-        Node::alone().expect(&[
+        Node::standalone().expect(&[
             ("HSET h a 1 b 2", ":2\r\n"),
             ("HEXPIRE h 0 XX FIELDS 1 a", "*1\r\n:0\r\n"),
             ("HEXPIRE h 100 FIELDS 1 a", "*1\r\n:1\r\n"),

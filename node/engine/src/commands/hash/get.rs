@@ -55,33 +55,33 @@ fn hexists(call: &mut Call<'_>) -> CommandResult {
 }
 
 const READ: Flags = Flags::READONLY.union(Flags::FAST);
-const ASKED: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RO)];
-const ACCESSED: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS))];
+const METADATA_KEY: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RO)];
+const READ_KEY: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS))];
 
 pub(super) const TABLE: &[Command] = &[
     Command::new("hget", 3, Group::Hash, hget)
         .flags(READ)
-        .keys(ACCESSED)
+        .keys(READ_KEY)
         .usage("key field")
         .about("2.0.0", "Return one field's value from a hash."),
     Command::new("hmget", -3, Group::Hash, hmget)
         .flags(READ)
-        .keys(ACCESSED)
+        .keys(READ_KEY)
         .usage("key field [field ...]")
         .about("2.0.0", "Return the values of several hash fields."),
     Command::new("hlen", 2, Group::Hash, hlen)
         .flags(READ)
-        .keys(ASKED)
+        .keys(METADATA_KEY)
         .usage("key")
         .about("2.0.0", "Count the fields in a hash."),
     Command::new("hstrlen", 3, Group::Hash, hstrlen)
         .flags(READ)
-        .keys(ASKED)
+        .keys(METADATA_KEY)
         .usage("key field")
         .about("3.2.0", "Return the length in bytes of a hash field's value."),
     Command::new("hexists", 3, Group::Hash, hexists)
         .flags(READ)
-        .keys(ASKED)
+        .keys(METADATA_KEY)
         .usage("key field")
         .about("2.0.0", "Check whether a hash contains a field."),
 ];

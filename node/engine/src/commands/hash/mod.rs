@@ -5,12 +5,12 @@ mod delete;
 mod edit;
 mod expire;
 mod get;
-mod list;
-mod options;
+mod hsetex;
+mod iterate;
 mod set;
 
 use crate::commands::Command;
 
 /// The command tables of all submodules.
 pub(super) const TABLES: &[&[Command]] =
-    &[counter::TABLE, delete::TABLE, expire::TABLE, get::TABLE, list::TABLE, options::TABLE, set::TABLE];
+    &[counter::TABLE, delete::TABLE, expire::TABLE, get::TABLE, iterate::TABLE, hsetex::TABLE, set::TABLE];

@@ -4,7 +4,7 @@ use super::edit::HashEdit;
 use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
-use crate::commands::edited::end_edit;
+use crate::commands::edit_outcome::finish_edit;
 use crate::config::EventClass;
 use crate::keyspace::NewExpiry;
 
@@ -29,14 +29,14 @@ fn set_fields(call: &mut Call<'_>) -> Result<i64, CommandError> {
     }
     let key = call.key(1);
     let mut hash = HashEdit::begin(&mut call.keys, key, &call.server.config)?;
-    hash.expect_fields((count - 2) / 2);
+    hash.prepare_for_fields((count - 2) / 2);
     let mut added = 0;
     for index in (2..count).step_by(2) {
         added += i64::from(hash.put(call.args.get(index), call.args.get(index + 1), NewExpiry::None));
     }
     let edited = hash.finish();
-    end_edit(call, &key, edited);
-    call.changed(EventClass::HASH, "hset", &key);
+    finish_edit(call, &key, edited);
+    call.record_change(EventClass::HASH, "hset", &key);
     Ok(added)
 }
 
@@ -47,13 +47,13 @@ fn hsetnx(call: &mut Call<'_>) -> CommandResult {
     let mut hash = HashEdit::begin(&mut call.keys, key, &call.server.config)?;
     let missing = hash.field(name).is_none();
     if missing {
-        let is_left_over = hash.is_left_over(name);
-        hash.expect_fields(1);
+        let had_expired_field = hash.has_expired_field(name);
+        hash.prepare_for_fields(1);
         hash.put(name, call.args.get(3), NewExpiry::None);
         let edited = hash.finish();
-        end_edit(call, &key, edited);
-        call.changed(EventClass::HASH, "hset", &key);
-        if is_left_over {
+        finish_edit(call, &key, edited);
+        call.record_change(EventClass::HASH, "hset", &key);
+        if had_expired_field {
             call.replicate(&[b"HSET", key.bytes, name, call.args.get(3)]);
         }
     }
@@ -62,17 +62,17 @@ fn hsetnx(call: &mut Call<'_>) -> CommandResult {
 }
 
 const WRITE: Flags = Flags::WRITE.union(Flags::DENYOOM).union(Flags::FAST);
-const UPDATED: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::UPDATE))];
+const UPDATE_KEY: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::UPDATE))];
 
 pub(super) const TABLE: &[Command] = &[
     Command::new("hset", -4, Group::Hash, hset)
         .flags(WRITE)
-        .keys(UPDATED)
+        .keys(UPDATE_KEY)
         .usage("key field value [field value ...]")
         .about("2.0.0", "Set hash fields, creating the hash if needed."),
     Command::new("hmset", -4, Group::Hash, hmset)
         .flags(WRITE)
-        .keys(UPDATED)
+        .keys(UPDATE_KEY)
         .usage("key field value [field value ...]")
         .about("2.0.0", "Set hash fields, like HSET, but reply OK instead of a count."),
     Command::new("hsetnx", 4, Group::Hash, hsetnx)
@@ -88,7 +88,7 @@ mod tests {
 
     #[test]
     fn hash_converts_to_hashtable_by_count_or_value_length_and_never_back() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.expect(&[
             ("CONFIG SET hash-max-listpack-entries 2", "+OK\r\n"),
             ("HSET h a 1 b 2 a 3", ":2\r\n"),
@@ -111,7 +111,7 @@ mod tests {
 
     #[test]
     fn hash_that_outgrows_inline_storage_keeps_its_encoding_and_contents() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         for field in 0..300 {
             assert_eq!(node.run(&format!("HSET h field:{field} value:{field}")), ":1\r\n");
         }

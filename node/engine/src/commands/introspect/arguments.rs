@@ -101,17 +101,17 @@ impl Argument {
     /// Writes the argument. `keys` yields the indexes of the key specifications not yet assigned to an
     /// earlier argument.
     fn write(&self, reply: &mut Reply, keys: &mut Range<usize>) {
-        let begun = reply.begin();
+        let header = reply.begin();
         let mut pairs = 2;
-        let text = |reply: &mut Reply, name: &str, value: &str| {
+        let write_field = |reply: &mut Reply, name: &str, value: &str| {
             reply.bulk(name.as_bytes());
             reply.bulk(value.as_bytes());
         };
-        text(reply, "name", &self.name());
-        text(reply, "type", self.type_name());
+        write_field(reply, "name", &self.name());
+        write_field(reply, "type", self.type_name());
         if self.parts().is_empty() {
             pairs += 1;
-            text(reply, "display_text", &self.name());
+            write_field(reply, "display_text", &self.name());
         }
         if let Some(index) = self.is_key().then(|| keys.next()).flatten() {
             pairs += 1;
@@ -120,7 +120,7 @@ impl Argument {
         }
         if let Some(token) = self.token {
             pairs += 1;
-            text(reply, "token", token.trim_matches('"'));
+            write_field(reply, "token", token.trim_matches('"'));
         }
         let flags = [
             (self.optional, "optional"),
@@ -139,6 +139,6 @@ impl Argument {
             reply.bulk(b"arguments");
             write_list(reply, self.parts(), keys);
         }
-        reply.end_map(begun, pairs);
+        reply.end_map(header, pairs);
     }
 }

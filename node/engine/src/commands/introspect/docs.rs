@@ -1,7 +1,7 @@
 //! COMMAND DOCS: command documentation for people and for CLI hints.
 
 use super::arguments::write_arguments;
-use super::row_named;
+use super::find_by_full_name;
 use crate::command_table::Entry;
 use crate::commands::call::{Call, CommandResult};
 use crate::commands::registry;
@@ -9,7 +9,7 @@ use crate::resp::Reply;
 
 /// COMMAND DOCS [name ...]
 pub(super) fn docs(call: &mut Call<'_>) -> CommandResult {
-    let begun = call.reply.begin();
+    let header = call.reply.begin();
     let mut count = 0;
     let describe = |entry: Entry| {
         write_docs(call.reply, entry);
@@ -18,9 +18,9 @@ pub(super) fn docs(call: &mut Call<'_>) -> CommandResult {
     if call.args.len() == 2 {
         registry().top_level().iter().copied().for_each(describe);
     } else {
-        call.args.iter_from(2).filter_map(row_named).for_each(describe);
+        call.args.iter_from(2).filter_map(find_by_full_name).for_each(describe);
     }
-    call.reply.end_map(begun, count);
+    call.reply.end_map(header, count);
     Ok(())
 }
 
@@ -52,7 +52,7 @@ mod tests {
 
     #[test]
     fn command_docs_skips_unknown_commands() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.protocol = Protocol::Resp3;
         let reply = node.run("COMMAND DOCS nosuch dbsize object|freq");
         assert!(reply.starts_with("%2\r\n$6\r\ndbsize\r\n%3\r\n$7\r\nsummary\r\n"), "{reply}");

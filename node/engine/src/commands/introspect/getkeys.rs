@@ -2,7 +2,7 @@
 
 use crate::command_table::{CommandError, Flags, KEY_FLAG_NAMES, KeyFlags, keys_and_flags};
 use crate::commands::call::{Call, CommandResult};
-use crate::commands::{registry, with_subcommand};
+use crate::commands::{registry, resolve_subcommand};
 use crate::resp::Args;
 
 /// COMMAND GETKEYS command [arg ...]
@@ -34,20 +34,20 @@ pub(super) fn getkeysandflags(call: &mut Call<'_>) -> CommandResult {
 /// Returns the keys of the command passed to COMMAND GETKEYS.
 fn keys_of(command: Args<'_>) -> Result<Vec<(usize, KeyFlags)>, CommandError> {
     let name = command.get(0);
-    let found = registry().find(name).and_then(|entry| with_subcommand(entry, command));
+    let found = registry().find(name).and_then(|entry| resolve_subcommand(entry, command));
     let spec = found.map(|entry| entry.spec);
-    let spec = spec.ok_or(CommandError::text("ERR Invalid command specified"))?;
+    let spec = spec.ok_or(CommandError::from_static("ERR Invalid command specified"))?;
     if spec.key_specs.iter().all(|keys| keys.flags.contains(KeyFlags::NOT_KEY)) {
-        return Err(CommandError::text("ERR The command has no key arguments"));
+        return Err(CommandError::from_static("ERR The command has no key arguments"));
     }
-    if !spec.accepts(command.len()) {
-        return Err(CommandError::text("ERR Invalid number of arguments specified for command"));
+    if !spec.accepts_arg_count(command.len()) {
+        return Err(CommandError::from_static("ERR Invalid number of arguments specified for command"));
     }
     match keys_and_flags(spec, command) {
         Ok(keys) if !keys.is_empty() => Ok(keys),
         // An invalid key count is treated as no keys, as in Valkey.
         _ if spec.flags.contains(Flags::NO_MANDATORY_KEYS) => Ok(Vec::new()),
-        _ => Err(CommandError::text("ERR Invalid arguments specified for command")),
+        _ => Err(CommandError::from_static("ERR Invalid arguments specified for command")),
     }
 }
 
@@ -57,7 +57,7 @@ mod tests {
 
     #[test]
     fn getkeys_returns_keys_of_valid_commands_and_rejects_invalid_ones() {
-        Node::alone().expect(&[
+        Node::standalone().expect(&[
             ("COMMAND GETKEYS MSET a 1 b 2", "*2\r\n$1\r\na\r\n$1\r\nb\r\n"),
             ("COMMAND GETKEYS OBJECT ENCODING k", "*1\r\n$1\r\nk\r\n"),
             ("COMMAND GETKEYS EVAL script 2 a b c", "*2\r\n$1\r\na\r\n$1\r\nb\r\n"),
@@ -74,8 +74,9 @@ mod tests {
 
     #[test]
     fn set_key_flags_depend_on_its_options() {
-        let mut node = Node::alone();
-        let flags_of = |node: &mut Node, words: &str| node.run(&format!("COMMAND GETKEYSANDFLAGS {words}"));
+        let mut node = Node::standalone();
+        let flags_of =
+            |node: &mut Node, command: &str| node.run(&format!("COMMAND GETKEYSANDFLAGS {command}"));
         assert_eq!(flags_of(&mut node, "SET k v"), "*1\r\n*2\r\n$1\r\nk\r\n*2\r\n+OW\r\n+update\r\n");
         assert_eq!(
             flags_of(&mut node, "SET k v EX 10 get"),

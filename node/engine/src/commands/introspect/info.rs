@@ -1,6 +1,6 @@
 //! COMMAND and COMMAND INFO, which return rows of the command table.
 
-use super::row_named;
+use super::find_by_full_name;
 use crate::command_table::{
     BeginSearch, CATEGORY_NAMES, Entry, FLAG_NAMES, FindKeys, KEY_FLAG_NAMES, KeySpec,
 };
@@ -24,7 +24,7 @@ pub(super) fn info(call: &mut Call<'_>) -> CommandResult {
     let names = call.args.iter_from(2);
     call.reply.array(names.len());
     for name in names {
-        match row_named(name) {
+        match find_by_full_name(name) {
             Some(entry) => write_row(call.reply, entry),
             None => call.reply.null(),
         }
@@ -37,7 +37,7 @@ fn write_row(reply: &mut Reply, entry: Entry) {
     reply.array(10);
     reply.bulk(spec.name.as_bytes());
     reply.integer(i64::from(spec.arity));
-    let flags = spec.shown_flags();
+    let flags = spec.reported_flags();
     write_names(reply, FLAG_NAMES.iter().filter(|(flag, _)| flags.contains(*flag)).map(|(_, name)| *name));
     let (first, last, step) = spec.legacy_key_range();
     [first, last, step].iter().for_each(|number| reply.integer(i64::from(*number)));
@@ -55,13 +55,13 @@ fn write_row(reply: &mut Reply, entry: Entry) {
 
 /// Writes a set of simple strings.
 fn write_names<'a>(reply: &mut Reply, names: impl Iterator<Item = &'a str>) {
-    let begun = reply.begin();
+    let header = reply.begin();
     let mut count = 0;
     for name in names {
         reply.simple(name);
         count += 1;
     }
-    reply.end_set(begun, count);
+    reply.end_set(header, count);
 }
 
 fn write_key_spec(reply: &mut Reply, keys: &KeySpec) {
@@ -75,16 +75,18 @@ fn write_key_spec(reply: &mut Reply, keys: &KeySpec) {
     write_names(reply, named.map(|(_, name)| *name));
     reply.bulk(b"begin_search");
     match keys.begin {
-        BeginSearch::Index(index) => write_search(reply, "index", &[("index", Word::Number(index as i64))]),
-        BeginSearch::Keyword(word, from) => {
-            let from = Word::Number(i64::from(from));
-            write_search(reply, "keyword", &[("keyword", Word::Text(word)), ("startfrom", from)]);
+        BeginSearch::Index(index) => {
+            write_search(reply, "index", &[("index", FieldValue::Number(index as i64))])
+        }
+        BeginSearch::Keyword(keyword, from) => {
+            let from = FieldValue::Number(i64::from(from));
+            write_search(reply, "keyword", &[("keyword", FieldValue::Text(keyword)), ("startfrom", from)]);
         }
         BeginSearch::Unknown => write_search(reply, "unknown", &[]),
     }
     reply.bulk(b"find_keys");
     let numbers = |names: [&'static str; 3], values: [i64; 3]| {
-        [0, 1, 2].map(|index| (names[index], Word::Number(values[index])))
+        [0, 1, 2].map(|index| (names[index], FieldValue::Number(values[index])))
     };
     match keys.find {
         FindKeys::Range { last, step, limit } => {
@@ -99,13 +101,13 @@ fn write_key_spec(reply: &mut Reply, keys: &KeySpec) {
     }
 }
 
-enum Word {
+enum FieldValue {
     Text(&'static str),
     Number(i64),
 }
 
 /// Writes the `begin_search` or `find_keys` part of a key specification: its type and that type's fields.
-fn write_search(reply: &mut Reply, kind: &str, fields: &[(&str, Word)]) {
+fn write_search(reply: &mut Reply, kind: &str, fields: &[(&str, FieldValue)]) {
     reply.map(2);
     reply.bulk(b"type");
     reply.bulk(kind.as_bytes());
@@ -114,8 +116,8 @@ fn write_search(reply: &mut Reply, kind: &str, fields: &[(&str, Word)]) {
     for (name, value) in fields {
         reply.bulk(name.as_bytes());
         match value {
-            Word::Text(text) => reply.bulk(text.as_bytes()),
-            Word::Number(number) => reply.integer(*number),
+            FieldValue::Text(text) => reply.bulk(text.as_bytes()),
+            FieldValue::Number(number) => reply.integer(*number),
         }
     }
 }
@@ -127,7 +129,7 @@ mod tests {
 
     #[test]
     fn command_info_uses_sets_and_maps_in_resp3() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.protocol = Protocol::Resp3;
         let expected = "*2\r\n*10\r\n$3\r\nget\r\n:2\r\n~2\r\n+readonly\r\n+fast\r\n:1\r\n:1\r\n:1\r\n\
             ~3\r\n+@read\r\n+@string\r\n+@fast\r\n~0\r\n~1\r\n%3\r\n$5\r\nflags\r\n~2\r\n+RO\r\n+access\r\n\
@@ -143,7 +145,7 @@ mod tests {
 
     #[test]
     fn numkeys_command_has_movablekeys_and_no_legacy_range() {
-        let reply = Node::alone().run("COMMAND INFO msetex");
+        let reply = Node::standalone().run("COMMAND INFO msetex");
         assert!(reply.contains("+movablekeys\r\n:0\r\n:0\r\n:0\r\n"), "{reply}");
     }
 }

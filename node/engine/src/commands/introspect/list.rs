@@ -23,7 +23,7 @@ enum Filter<'a> {
 }
 
 impl Filter<'_> {
-    fn passes(&self, spec: &CommandSpec) -> bool {
+    fn matches(&self, spec: &CommandSpec) -> bool {
         match self {
             Self::All => true,
             Self::Module => false,
@@ -36,13 +36,13 @@ impl Filter<'_> {
 /// COMMAND LIST [FILTERBY <MODULE name | ACLCAT category | PATTERN pattern>]
 pub(super) fn list(call: &mut Call<'_>) -> CommandResult {
     let filter = filter(call)?;
-    let begun = call.reply.begin();
+    let header = call.reply.begin();
     let mut listed = 0;
-    for spec in registry().all().filter(|spec| filter.passes(spec)) {
+    for spec in registry().all().filter(|spec| filter.matches(spec)) {
         call.reply.bulk(spec.name.as_bytes());
         listed += 1;
     }
-    call.reply.end_array(begun, listed);
+    call.reply.end_array(header, listed);
     Ok(())
 }
 
@@ -50,13 +50,13 @@ fn filter<'a>(call: &Call<'a>) -> Result<Filter<'a>, CommandError> {
     let value = call.args.get(4);
     match call.args.len() {
         2 => Ok(Filter::All),
-        5 if !call.is_word(2, "FILTERBY") => Err(CommandError::SYNTAX),
-        5 if call.is_word(3, "MODULE") => Ok(Filter::Module),
-        5 if call.is_word(3, "ACLCAT") => {
+        5 if !call.is_keyword(2, "FILTERBY") => Err(CommandError::SYNTAX),
+        5 if call.is_keyword(3, "MODULE") => Ok(Filter::Module),
+        5 if call.is_keyword(3, "ACLCAT") => {
             let named = CATEGORY_NAMES.iter().find(|(_, name)| name.as_bytes().eq_ignore_ascii_case(value));
             Ok(Filter::Category(named.map(|(category, _)| *category)))
         }
-        5 if call.is_word(3, "PATTERN") => Ok(Filter::Pattern(value)),
+        5 if call.is_keyword(3, "PATTERN") => Ok(Filter::Pattern(value)),
         _ => Err(CommandError::SYNTAX),
     }
 }
@@ -67,7 +67,7 @@ mod tests {
 
     #[test]
     fn command_list_includes_subcommands_and_filters_by_pattern_or_category() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         let all = node.run("COMMAND LIST");
         assert!(all.contains("$7\r\ncommand\r\n") && all.contains("$12\r\ncommand|list\r\n"));
         node.expect(&[

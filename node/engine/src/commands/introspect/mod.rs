@@ -18,22 +18,22 @@ use crate::commands::Command;
 use crate::commands::{Handler, help, registry};
 
 /// Looks up `name` or `container|name`, ignoring case.
-pub(super) fn row_named(name: &[u8]) -> Option<Entry> {
-    let mut words = name.split(|byte| *byte == b'|');
-    let entry = registry().find(words.next()?)?;
-    match (words.next(), words.next()) {
+pub(super) fn find_by_full_name(name: &[u8]) -> Option<Entry> {
+    let mut parts = name.split(|byte| *byte == b'|');
+    let entry = registry().find(parts.next()?)?;
+    match (parts.next(), parts.next()) {
         (None, _) => Some(entry),
         (Some(subcommand), None) => registry().find_subcommand(entry, subcommand),
         (Some(_), Some(_)) => None,
     }
 }
 
-const ORDER: &[&str] = &["nondeterministic_output_order"];
-const ALWAYS: Flags = Flags::LOADING.union(Flags::STALE);
+const UNORDERED_OUTPUT: &[&str] = &["nondeterministic_output_order"];
+const LOADING_STALE: Flags = Flags::LOADING.union(Flags::STALE);
 
 const fn row(name: &'static str, arity: i32, since: &'static str, handler: Handler) -> Command {
     Command::new(name, arity, Group::Server, handler)
-        .flags(ALWAYS)
+        .flags(LOADING_STALE)
         .with_categories(Category::CONNECTION)
         .about(since, "")
 }
@@ -47,7 +47,7 @@ const TABLE: &[Command] = &[
         &[
             row("command|count", 2, "2.8.13", count).about("2.8.13", "Return the number of commands."),
             row("command|docs", -2, "7.0.0", docs)
-                .tips(ORDER)
+                .tips(UNORDERED_OUTPUT)
                 .usage("[command-name [command-name ...]]")
                 .about("7.0.0", "Return the summaries and arguments of the given commands (all by default)."),
             row("command|getkeys", -3, "2.8.13", getkeys)
@@ -61,7 +61,7 @@ const TABLE: &[Command] = &[
                 ),
             help::row("command|help", Group::Server, "5.0.0").with_categories(Category::CONNECTION),
             row("command|info", -2, "2.8.13", info)
-                .tips(ORDER)
+                .tips(UNORDERED_OUTPUT)
                 .usage("[command-name [command-name ...]]")
                 .about(
                     "2.8.13",
@@ -69,15 +69,15 @@ const TABLE: &[Command] = &[
                          (all by default).",
                 ),
             row("command|list", -2, "7.0.0", list)
-                .tips(ORDER)
+                .tips(UNORDERED_OUTPUT)
                 .usage("[FILTERBY <MODULE module-name | ACLCAT category | PATTERN pattern>]")
                 .about("7.0.0", "List command names, optionally filtered."),
         ],
     )
-    .alone(command)
-    .flags(ALWAYS)
+    .default_handler(command)
+    .flags(LOADING_STALE)
     .with_categories(Category::CONNECTION)
-    .tips(ORDER)
+    .tips(UNORDERED_OUTPUT)
     .about("2.8.13", "Return the metadata of every command."),
     Command::container(
         "module",
@@ -85,7 +85,7 @@ const TABLE: &[Command] = &[
         &[
             Command::new("module|list", 2, Group::Server, module_list)
                 .flags(Flags::ADMIN.union(Flags::NOSCRIPT))
-                .tips(ORDER)
+                .tips(UNORDERED_OUTPUT)
                 .about("4.0.0", "List the loaded modules (always empty)."),
             help::row("module|help", Group::Server, "5.0.0"),
         ],

@@ -41,16 +41,16 @@ impl Argument {
 
 /// Parses a usage line.
 pub(super) fn parse(usage: &'static str) -> Vec<Argument> {
-    let mut words = Words { rest: usage };
-    words.alternatives(None).pop().unwrap_or_default()
+    let mut parser = UsageParser { rest: usage };
+    parser.alternatives(None).pop().unwrap_or_default()
 }
 
 /// A parser that holds the unread rest of a usage line.
-struct Words {
+struct UsageParser {
     rest: &'static str,
 }
 
-impl Words {
+impl UsageParser {
     /// Returns the next bracket or word.
     fn next(&mut self) -> Option<&'static str> {
         self.rest = self.rest.trim_start();
@@ -71,7 +71,7 @@ impl Words {
         while let Some(word) = self.next() {
             match word {
                 _ if Some(word) == closing => break,
-                "|" => all.push(joined(std::mem::take(&mut sequence))),
+                "|" => all.push(attach_tokens(std::mem::take(&mut sequence))),
                 "[" => match self.alternatives(Some("]")) {
                     // `x | y [x | y ...]`: everything parsed so far repeats.
                     repeated
@@ -82,7 +82,7 @@ impl Words {
                     // `x [x ...]`: the bracketed part repeats the arguments before it.
                     mut repeated if repeated.last().is_some_and(|last| is_repetition(last)) => {
                         let body = repeated.pop().unwrap_or_default();
-                        repeat(&mut sequence, &body[..body.len() - 1]);
+                        mark_repeated(&mut sequence, &body[..body.len() - 1]);
                     }
                     choices => sequence.push(Argument { optional: true, ..one_of(choices) }),
                 },
@@ -90,7 +90,7 @@ impl Words {
                 _ => sequence.push(Argument::from(word)),
             }
         }
-        all.push(joined(sequence));
+        all.push(attach_tokens(sequence));
         if all_repeated {
             return vec![vec![Argument { multiple: true, ..one_of(all) }]];
         }
@@ -113,23 +113,23 @@ fn is_repetition(sequence: &[Argument]) -> bool {
 }
 
 /// Marks the tail of `sequence` that matches `body` as repeatable.
-fn repeat(sequence: &mut Vec<Argument>, body: &[Argument]) {
+fn mark_repeated(sequence: &mut Vec<Argument>, body: &[Argument]) {
     // Keywords are already attached to their values in `body` but not in `sequence`, so count the original
     // elements.
-    let length: usize = body.iter().map(words_in).sum();
+    let length: usize = body.iter().map(element_count).sum();
     let repeated = sequence.split_off(sequence.len().saturating_sub(length));
     let multiple_token = repeated.first().is_some_and(|first| first.kind == Kind::Token);
-    sequence.push(Argument { multiple: true, multiple_token, ..grouped(joined(repeated)) });
+    sequence.push(Argument { multiple: true, multiple_token, ..into_block(attach_tokens(repeated)) });
 }
 
-/// Returns how many elements an argument occupied before [`joined`] attached its keyword.
-fn words_in(argument: &Argument) -> usize {
-    let apart = argument.kind != Kind::Token && !argument.multiple_token && !argument.optional;
-    1 + usize::from(apart && argument.token.is_some())
+/// Returns how many elements an argument occupied before [`attach_tokens`] attached its keyword.
+fn element_count(argument: &Argument) -> usize {
+    let is_token_separate = argument.kind != Kind::Token && !argument.multiple_token && !argument.optional;
+    1 + usize::from(is_token_separate && argument.token.is_some())
 }
 
 /// Attaches each keyword that precedes a required value to that value.
-fn joined(sequence: Vec<Argument>) -> Vec<Argument> {
+fn attach_tokens(sequence: Vec<Argument>) -> Vec<Argument> {
     let takes_token = |argument: &Argument| {
         !argument.optional && argument.token.is_none() && !matches!(argument.kind, Kind::Token)
     };
@@ -148,7 +148,7 @@ fn joined(sequence: Vec<Argument>) -> Vec<Argument> {
 }
 
 /// Combines several arguments into one block.
-fn grouped(mut arguments: Vec<Argument>) -> Argument {
+fn into_block(mut arguments: Vec<Argument>) -> Argument {
     if arguments.len() == 1 && !arguments[0].optional {
         return arguments.remove(0);
     }
@@ -162,9 +162,9 @@ fn grouped(mut arguments: Vec<Argument>) -> Argument {
 
 fn one_of(mut choices: Vec<Vec<Argument>>) -> Argument {
     if choices.len() == 1 {
-        return grouped(choices.remove(0));
+        return into_block(choices.remove(0));
     }
-    Argument::new(Kind::OneOf(choices.into_iter().map(grouped).collect()))
+    Argument::new(Kind::OneOf(choices.into_iter().map(into_block).collect()))
 }
 
 #[cfg(test)]
@@ -172,17 +172,17 @@ mod tests {
     use super::*;
 
     /// Renders arguments as a usage line, the way a client does from COMMAND DOCS.
-    fn shown(arguments: &[Argument], between: &str) -> String {
-        arguments.iter().map(shown_one).collect::<Vec<_>>().join(between)
+    fn render(arguments: &[Argument], separator: &str) -> String {
+        arguments.iter().map(render_one).collect::<Vec<_>>().join(separator)
     }
 
-    fn shown_one(argument: &Argument) -> String {
+    fn render_one(argument: &Argument) -> String {
         let mut body = match &argument.kind {
             Kind::Token => String::new(),
             Kind::Value(name) => (*name).to_owned(),
-            Kind::Block(parts) => shown(parts, " "),
-            Kind::OneOf(parts) if argument.optional && argument.token.is_none() => shown(parts, " | "),
-            Kind::OneOf(parts) => format!("<{}>", shown(parts, " | ")),
+            Kind::Block(parts) => render(parts, " "),
+            Kind::OneOf(parts) if argument.optional && argument.token.is_none() => render(parts, " | "),
+            Kind::OneOf(parts) => format!("<{}>", render(parts, " | ")),
         };
         let with_token = [argument.token.unwrap_or_default(), body.as_str()].join(" ").trim().to_owned();
         let repeated = if argument.multiple_token { with_token.clone() } else { body };
@@ -211,7 +211,7 @@ mod tests {
             "<key | \"\"> destination-db",
             "[[NOSAVE | SAVE] [NOW] | ABORT]",
         ] {
-            assert_eq!(shown(&parse(usage), " "), usage);
+            assert_eq!(render(&parse(usage), " "), usage);
         }
     }
 
@@ -228,7 +228,7 @@ mod tests {
     #[test]
     fn every_command_usage_line_round_trips() {
         for spec in crate::commands::registry().all() {
-            assert_eq!(shown(&parse(spec.usage), " "), spec.usage, "{}", spec.name);
+            assert_eq!(render(&parse(spec.usage), " "), spec.usage, "{}", spec.name);
         }
     }
 }

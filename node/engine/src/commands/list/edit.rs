@@ -11,7 +11,7 @@ use crate::memory::SlabAllocator;
 
 /// A list object smaller than this is packed again. It is half the packed limit, so that a list near the
 /// limit does not convert back and forth.
-const PACKED_AGAIN_BYTES_MAX: usize = PACKED_BYTES_MAX / 2;
+const REPACK_BYTES_MAX: usize = PACKED_BYTES_MAX / 2;
 
 /// The current representation of a list.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -29,7 +29,7 @@ pub(super) struct ListEdit<'c, 'a> {
     form: Form,
     len: usize,
     /// True if an operation may have shrunk the list enough to change its encoding.
-    may_be_small: bool,
+    may_have_shrunk: bool,
 }
 
 impl<'c, 'a> ListEdit<'c, 'a> {
@@ -45,7 +45,7 @@ impl<'c, 'a> ListEdit<'c, 'a> {
             Some(list @ ListRef::Packed(_)) => (Form::Packed, list.len()),
             Some(list @ ListRef::Object(_)) => (Form::Object, list.len()),
         };
-        Ok(Self { keys, key: *key, fill, form, len, may_be_small: false })
+        Ok(Self { keys, key: *key, fill, form, len, may_have_shrunk: false })
     }
 
     /// Returns the number of elements; 0 means that the key does not exist.
@@ -72,7 +72,7 @@ impl<'c, 'a> ListEdit<'c, 'a> {
     pub fn push(&mut self, end: End, values: &[&[u8]]) {
         let bytes = values.iter().map(|value| value.len()).sum();
         if self.form != Form::Object && !self.push_packed(end, values, bytes) {
-            self.become_object();
+            self.convert_to_object();
         }
         let fill = self.fill;
         if self.form == Form::Object
@@ -156,7 +156,7 @@ impl<'c, 'a> ListEdit<'c, 'a> {
     }
 
     /// Converts the list to a list object, creating an empty one if the key is missing.
-    fn become_object(&mut self) {
+    fn convert_to_object(&mut self) {
         let (elements, count) = match self.get() {
             Some(ListRef::Packed(list)) => (list.elements().to_vec(), list.len()),
             Some(ListRef::Object(_)) => return,
@@ -164,16 +164,16 @@ impl<'c, 'a> ListEdit<'c, 'a> {
         };
         let expiry = if self.form == Form::Missing { NewExpiry::None } else { NewExpiry::Keep };
         let mut database = self.keys.database_mut();
-        let list = List::of(database.workshop().0, &elements, count);
+        let list = List::from_encoded(database.allocator_and_hasher().0, &elements, count);
         database.set(&self.key, NewValue::Object(Box::new(Object::List(list))), expiry);
         self.form = Form::Object;
     }
 
     /// Converts the encoding as needed to accept one more element of size `bytes`. Commands call this before
     /// they know whether the element will be stored.
-    pub fn make_room(&mut self, bytes: usize) {
+    pub fn prepare_insert(&mut self, bytes: usize) {
         if self.form == Form::Packed && !self.stays_packed(bytes, 1) {
-            self.become_object();
+            self.convert_to_object();
         }
         let fill = self.fill;
         if self.form == Form::Object
@@ -183,13 +183,13 @@ impl<'c, 'a> ListEdit<'c, 'a> {
         }
     }
 
-    /// Inserts an element on the given `side` of the element at `index`. Call [`make_room`](Self::make_room)
+    /// Inserts an element on the given `side` of the element at `index`. Call [`prepare_insert`](Self::make_room)
     /// first.
     pub fn insert(&mut self, index: usize, side: End, value: &[u8]) {
         let encoded = Encoded::new(value);
         if self.can_splice(encoded.size()) {
             let index = index + usize::from(side == End::Right);
-            if let Some(at) = self.packed_place(index) {
+            if let Some(at) = self.packed_offset(index) {
                 self.splice(at, 0, &encoded.pieces());
                 let count = ((self.len + 1) as u16).to_le_bytes();
                 self.splice(0, PackedList::COUNT_BYTES, &[&count]);
@@ -200,17 +200,17 @@ impl<'c, 'a> ListEdit<'c, 'a> {
         self.len += 1;
     }
 
-    /// Replaces the element at `index`, which must be less than `len()`. Call [`make_room`](Self::make_room)
+    /// Replaces the element at `index`, which must be less than `len()`. Call [`prepare_insert`](Self::make_room)
     /// first.
     pub fn replace(&mut self, index: usize, value: &[u8]) {
         let encoded = Encoded::new(value);
         if self.can_splice(encoded.size()) {
-            if let (Some(from), Some(to)) = (self.packed_place(index), self.packed_place(index + 1)) {
+            if let (Some(from), Some(to)) = (self.packed_offset(index), self.packed_offset(index + 1)) {
                 self.splice(from, to - from, &encoded.pieces());
             }
         } else if let Some((list, slabs)) = self.object() {
             list.replace(slabs, index, value);
-            self.may_be_small = true;
+            self.may_have_shrunk = true;
         }
     }
 
@@ -220,7 +220,7 @@ impl<'c, 'a> ListEdit<'c, 'a> {
         if let Some(ListRef::Packed(list)) = self.get() {
             let fits = list.bytes().len() + added <= PACKED_BYTES_MAX && list.len() < usize::from(u16::MAX);
             if !fits {
-                self.become_object();
+                self.convert_to_object();
             }
             return fits;
         }
@@ -229,9 +229,9 @@ impl<'c, 'a> ListEdit<'c, 'a> {
 
     /// Returns the byte offset of element `index` in a packed list, or the end offset if `index` equals the
     /// length.
-    fn packed_place(&mut self, index: usize) -> Option<usize> {
+    fn packed_offset(&mut self, index: usize) -> Option<usize> {
         match self.get() {
-            Some(ListRef::Packed(list)) => Some(list.place_of(index)),
+            Some(ListRef::Packed(list)) => Some(list.offset_of_index(index)),
             _ => None,
         }
     }
@@ -241,56 +241,62 @@ impl<'c, 'a> ListEdit<'c, 'a> {
     #[inline]
     pub fn take_range(&mut self, start: usize, count: usize, towards: End, visit: impl FnMut(Element<'_>)) {
         let first = if towards == End::Right { start } else { start + count.max(1) - 1 };
-        self.cut(start, count, |list| list.iter(first, towards).take(count).for_each(visit));
+        self.remove_range_with(start, count, |list| list.iter(first, towards).take(count).for_each(visit));
     }
 
     /// Removes `count` elements starting at `start`; the range must be in bounds. The elements are not
     /// visited, so the cost does not depend on `count`. Removing the last element deletes the key. Call
-    /// [`settle`](Self::settle) afterwards.
+    /// [`repack_if_small`](Self::settle) afterwards.
     pub fn remove_range(&mut self, start: usize, count: usize) {
-        self.cut(start, count, |_| ());
+        self.remove_range_with(start, count, |_| ());
     }
 
     #[inline]
-    fn cut(&mut self, start: usize, count: usize, last_look: impl FnOnce(ListRef<'_>)) {
+    fn remove_range_with(&mut self, start: usize, count: usize, before_removal: impl FnOnce(ListRef<'_>)) {
         if count == 0 {
             return;
         }
         self.len -= count;
         if self.form == Form::Object && self.len > 0 {
-            return self.cut_object(start, count, last_look);
+            return self.remove_range_from_object(start, count, before_removal);
         }
         let Some(list) = self.get() else { return };
-        last_look(list);
+        before_removal(list);
         if self.len == 0 {
             self.keys.remove(&self.key);
             self.form = Form::Missing;
-        } else if let (Some(from), Some(to)) = (self.packed_place(start), self.packed_place(start + count)) {
-            let left = (self.len as u16).to_le_bytes();
+        } else if let (Some(from), Some(to)) = (self.packed_offset(start), self.packed_offset(start + count))
+        {
+            let remaining = (self.len as u16).to_le_bytes();
             if start == 0 {
-                self.splice(0, to, &[&left]);
+                self.splice(0, to, &[&remaining]);
             } else {
                 self.splice(from, to - from, &[]);
-                self.splice(0, PackedList::COUNT_BYTES, &[&left]);
+                self.splice(0, PackedList::COUNT_BYTES, &[&remaining]);
             }
         }
     }
 
     #[inline]
-    fn cut_object(&mut self, start: usize, count: usize, last_look: impl FnOnce(ListRef<'_>)) {
+    fn remove_range_from_object(
+        &mut self,
+        start: usize,
+        count: usize,
+        before_removal: impl FnOnce(ListRef<'_>),
+    ) {
         let Some((list, slabs)) = self.object() else { return };
-        last_look(ListRef::Object(list));
-        let taken = list.remove_range(slabs, start, count);
-        self.may_be_small = list.is_one_node();
-        if !taken.is_empty() {
-            self.keys.keyspace.discard(Object::List(taken));
+        before_removal(ListRef::Object(list));
+        let removed = list.remove_range(slabs, start, count);
+        self.may_have_shrunk = list.is_one_node();
+        if !removed.is_empty() {
+            self.keys.keyspace.discard(Object::List(removed));
         }
     }
 
     /// Removes up to `limit` elements equal to `value`, starting at the end `from`, and returns how many were
-    /// removed. Removing the last element deletes the key. Call [`settle`](Self::settle) afterwards.
+    /// removed. Removing the last element deletes the key. Call [`repack_if_small`](Self::settle) afterwards.
     pub fn remove_equal(&mut self, value: &[u8], from: End, limit: usize) -> usize {
-        self.may_be_small = true;
+        self.may_have_shrunk = true;
         let removed = if self.form == Form::Object {
             self.object().map_or(0, |(list, slabs)| list.remove_equal(slabs, value, from, limit))
         } else {
@@ -306,11 +312,11 @@ impl<'c, 'a> ListEdit<'c, 'a> {
 
     fn remove_equal_packed(&mut self, value: &[u8], from: End, limit: usize) -> usize {
         let Some(ListRef::Packed(list)) = self.get() else { return 0 };
-        let (kept, removed) = list.without(&Encoded::new(value), from, limit);
+        let (retained, removed) = list.without(&Encoded::new(value), from, limit);
         let old_bytes = list.bytes().len();
         if removed > 0 {
             let count = ((self.len - removed) as u16).to_le_bytes();
-            self.splice(0, old_bytes, &[&count, &kept]);
+            self.splice(0, old_bytes, &[&count, &retained]);
         }
         removed
     }
@@ -318,15 +324,15 @@ impl<'c, 'a> ListEdit<'c, 'a> {
     /// After removals or replacements, converts a list that has become small back to the `listpack` encoding,
     /// and packs it if it fits.
     #[inline]
-    pub fn settle(&mut self) {
-        if self.form != Form::Object || !self.may_be_small {
+    pub fn repack_if_small(&mut self) {
+        if self.form != Form::Object || !self.may_have_shrunk {
             return;
         }
         let fill = self.fill;
         let Some((list, _)) = self.object() else { return };
-        list.settle_after_shrinking(fill);
+        list.convert_after_shrinking(fill);
         let Some((elements, count)) = list.listpack_elements() else { return };
-        if elements.len() < PACKED_AGAIN_BYTES_MAX {
+        if elements.len() < REPACK_BYTES_MAX {
             let bytes = [&(count as u16).to_le_bytes(), elements].concat();
             self.set_packed(&bytes, NewExpiry::Keep);
         }

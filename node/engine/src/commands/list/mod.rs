@@ -3,7 +3,7 @@
 
 mod blocking;
 mod edit;
-pub(super) mod moving;
+pub(super) mod lmove;
 mod pop;
 mod push;
 pub(super) mod range;
@@ -20,10 +20,10 @@ use crate::keyspace::HashedKey;
 use crate::resp::Reply;
 
 /// Records a removal from a list, plus a `del` event if no elements remain.
-fn note_removed(call: &mut Call<'_>, event: &'static str, key: &HashedKey<'_>, left: usize) {
-    call.changed(EventClass::LIST, event, key);
-    if left == 0 {
-        call.noted(EventClass::GENERIC, "del", key);
+fn notify_removed(call: &mut Call<'_>, event: &'static str, key: &HashedKey<'_>, remaining: usize) {
+    call.record_change(EventClass::LIST, event, key);
+    if remaining == 0 {
+        call.record_extra_event(EventClass::GENERIC, "del", key);
     }
 }
 
@@ -38,4 +38,4 @@ fn reply_element(reply: &mut Reply, element: Element<'_>) {
 
 /// The command tables of all submodules.
 pub(super) const TABLES: &[&[Command]] =
-    &[blocking::TABLE, moving::TABLE, pop::TABLE, push::TABLE, range::TABLE, search::TABLE];
+    &[blocking::TABLE, lmove::TABLE, pop::TABLE, push::TABLE, range::TABLE, search::TABLE];

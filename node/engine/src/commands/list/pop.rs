@@ -1,7 +1,7 @@
 //! LPOP and RPOP.
 
 use super::edit::ListEdit;
-use super::{note_removed, reply_element};
+use super::{notify_removed, reply_element};
 use crate::collections::list::End;
 use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
@@ -9,9 +9,9 @@ use crate::commands::call::{Call, CommandResult};
 use crate::keyspace::HashedKey;
 use crate::resp::{Reply, parse_i64};
 
-/// Records a pop from `end` of a list that now has `left` elements.
-pub(super) fn note_popped(call: &mut Call<'_>, end: End, key: &HashedKey<'_>, left: usize) {
-    note_removed(call, if end == End::Left { "lpop" } else { "rpop" }, key, left);
+/// Records a pop from `end` of a list that now has `remaining` elements.
+pub(super) fn notify_popped(call: &mut Call<'_>, end: End, key: &HashedKey<'_>, remaining: usize) {
+    notify_removed(call, if end == End::Left { "lpop" } else { "rpop" }, key, remaining);
 }
 
 /// LPOP key [count]
@@ -27,12 +27,12 @@ fn rpop(call: &mut Call<'_>) -> CommandResult {
 fn pop(call: &mut Call<'_>, end: End) -> CommandResult {
     let count = match call.args.len() {
         2 => None,
-        3 => Some(positive(call.args.get(2))?),
+        3 => Some(parse_count(call.args.get(2))?),
         _ => return Err(CommandError::wrong_arity(call.spec.name)),
     };
     let key = call.key(1);
     let mut list = ListEdit::open(&mut call.keys, &call.server.config, &key)?;
-    let taken = match (list.len(), count) {
+    let pop_count = match (list.len(), count) {
         (0, None) => {
             call.reply.null();
             0
@@ -48,10 +48,10 @@ fn pop(call: &mut Call<'_>, end: End) -> CommandResult {
             count
         }
     };
-    if taken > 0 {
-        take(&mut list, call.reply, end, taken);
-        let left = list.len();
-        note_popped(call, end, &key, left);
+    if pop_count > 0 {
+        pop_into_reply(&mut list, call.reply, end, pop_count);
+        let remaining = list.len();
+        notify_popped(call, end, &key, remaining);
     }
     Ok(())
 }
@@ -59,33 +59,33 @@ fn pop(call: &mut Call<'_>, end: End) -> CommandResult {
 /// Pops `count` elements from `end` and writes them without an array header. The list must have at least
 /// `count` elements.
 #[inline]
-pub(super) fn take(list: &mut ListEdit<'_, '_>, reply: &mut Reply, end: End, count: usize) {
+pub(super) fn pop_into_reply(list: &mut ListEdit<'_, '_>, reply: &mut Reply, end: End, count: usize) {
     let (start, towards) = match end {
         End::Left => (0, End::Right),
         End::Right => (list.len() - count, End::Left),
     };
     list.take_range(start, count, towards, |element| reply_element(reply, element));
-    list.settle();
+    list.repack_if_small();
 }
 
 /// Parses a non-negative count.
-fn positive(text: &[u8]) -> Result<usize, CommandError> {
+fn parse_count(text: &[u8]) -> Result<usize, CommandError> {
     let count = parse_i64(text).and_then(|count| usize::try_from(count).ok());
-    count.ok_or(CommandError::text("ERR value is out of range, must be positive"))
+    count.ok_or(CommandError::from_static("ERR value is out of range, must be positive"))
 }
 
 const POP: Flags = Flags::WRITE.union(Flags::FAST);
-const TAKE: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::DELETE))];
+const POP_KEY: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::DELETE))];
 
 pub(super) const TABLE: &[Command] = &[
     Command::new("lpop", -2, Group::List, lpop)
         .flags(POP)
-        .keys(TAKE)
+        .keys(POP_KEY)
         .usage("key [count]")
         .about("1.0.0", "Pop elements from the head of a list."),
     Command::new("rpop", -2, Group::List, rpop)
         .flags(POP)
-        .keys(TAKE)
+        .keys(POP_KEY)
         .usage("key [count]")
         .about("1.0.0", "Pop elements from the tail of a list."),
 ];

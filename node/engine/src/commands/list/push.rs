@@ -43,15 +43,15 @@ fn push(call: &mut Call<'_>, end: End, only_existing: bool) -> CommandResult {
         list.push(end, &values);
     }
     let length = list.len();
-    note_pushed(call, end, &key);
+    notify_pushed(call, end, &key);
     call.reply.integer(length as i64);
     Ok(())
 }
 
 /// Records a push onto `end` of a list.
-fn note_pushed(call: &mut Call<'_>, end: End, key: &HashedKey<'_>) {
+fn notify_pushed(call: &mut Call<'_>, end: End, key: &HashedKey<'_>) {
     let event = if end == End::Left { "lpush" } else { "rpush" };
-    call.changed(EventClass::LIST, event, key);
+    call.record_change(EventClass::LIST, event, key);
 }
 
 const PUSH: Flags = Flags::WRITE.union(Flags::DENYOOM).union(Flags::FAST);

@@ -2,7 +2,7 @@
 
 use super::edit::ListEdit;
 use super::value::ListRef;
-use super::{note_removed, reply_element};
+use super::{notify_removed, reply_element};
 use crate::collections::list::End;
 use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
@@ -11,14 +11,14 @@ use crate::config::EventClass;
 
 /// Resolves an index into a list of `length` elements; a negative index counts from the end. Returns `None`
 /// if it is out of range.
-pub(super) fn index_among(length: usize, number: i64) -> Option<usize> {
-    let index = if number < 0 { number.checked_add(length as i64)? } else { number };
+pub(super) fn resolve_index(length: usize, signed_index: i64) -> Option<usize> {
+    let index = if signed_index < 0 { signed_index.checked_add(length as i64)? } else { signed_index };
     usize::try_from(index).ok().filter(|index| *index < length)
 }
 
 /// Clamps the inclusive range from `start` to `end` to `length` elements and returns its first index and its
 /// length. Negative indexes count from the end.
-pub(in crate::commands) fn range_among(length: usize, start: i64, end: i64) -> (usize, usize) {
+pub(in crate::commands) fn resolve_range(length: usize, start: i64, end: i64) -> (usize, usize) {
     let length = length as i64;
     let from = if start < 0 { start.saturating_add(length).max(0) } else { start };
     let to = if end < 0 { end.saturating_add(length) } else { end.min(length - 1) };
@@ -28,12 +28,13 @@ pub(in crate::commands) fn range_among(length: usize, start: i64, end: i64) -> (
 /// LINDEX key index
 fn lindex(call: &mut Call<'_>) -> CommandResult {
     let key = call.key(1);
-    let number = call.integer(2);
+    let signed_index = call.integer(2);
     let Some(list) = ListRef::read(&mut call.keys, &key)? else {
         call.reply.null();
         return Ok(());
     };
-    let element = index_among(list.len(), number?).and_then(|index| list.iter(index, End::Right).next());
+    let element =
+        resolve_index(list.len(), signed_index?).and_then(|index| list.iter(index, End::Right).next());
     match element {
         Some(element) => reply_element(call.reply, element),
         None => call.reply.null(),
@@ -49,7 +50,7 @@ fn lrange(call: &mut Call<'_>) -> CommandResult {
         call.reply.array(0);
         return Ok(());
     };
-    let (first, count) = range_among(list.len(), start, end);
+    let (first, count) = resolve_range(list.len(), start, end);
     call.reply.array(count);
     for element in list.iter(first, End::Right).take(count) {
         reply_element(call.reply, element);
@@ -64,17 +65,17 @@ fn ltrim(call: &mut Call<'_>) -> CommandResult {
     let mut list = ListEdit::open(&mut call.keys, &call.server.config, &key)?;
     let length = list.len();
     if length > 0 {
-        let (first, count) = range_among(length, start, end);
-        let behind = first + count;
-        list.remove_range(behind, length - behind);
+        let (first, count) = resolve_range(length, start, end);
+        let range_end = first + count;
+        list.remove_range(range_end, length - range_end);
         list.remove_range(0, first.min(list.len()));
-        list.settle();
-        let left = list.len();
-        if left < length {
-            note_removed(call, "ltrim", &key, left);
+        list.repack_if_small();
+        let remaining = list.len();
+        if remaining < length {
+            notify_removed(call, "ltrim", &key, remaining);
         } else {
             // As in Valkey, a no-op LTRIM invalidates WATCH but does not increment the dirty counter.
-            call.noted(EventClass::LIST, "ltrim", &key);
+            call.record_extra_event(EventClass::LIST, "ltrim", &key);
         }
     }
     call.reply.ok();
@@ -84,18 +85,18 @@ fn ltrim(call: &mut Call<'_>) -> CommandResult {
 /// LSET key index element
 fn lset(call: &mut Call<'_>) -> CommandResult {
     let key = call.key(1);
-    let number = call.integer(2);
+    let signed_index = call.integer(2);
     let value = call.args.get(3);
     let mut list = ListEdit::open(&mut call.keys, &call.server.config, &key)?;
     if list.len() == 0 {
         return Err(CommandError::NO_SUCH_KEY);
     }
-    let number = number?;
-    list.make_room(value.len());
-    let index = index_among(list.len(), number).ok_or(CommandError::INDEX_OUT_OF_RANGE)?;
+    let signed_index = signed_index?;
+    list.prepare_insert(value.len());
+    let index = resolve_index(list.len(), signed_index).ok_or(CommandError::INDEX_OUT_OF_RANGE)?;
     list.replace(index, value);
-    list.settle();
-    call.changed(EventClass::LIST, "lset", &key);
+    list.repack_if_small();
+    call.record_change(EventClass::LIST, "lset", &key);
     call.reply.ok();
     Ok(())
 }
@@ -144,13 +145,13 @@ mod tests {
 
     #[test]
     fn negative_indexes_count_from_the_end() {
-        assert_eq!(index_among(3, -3), Some(0));
-        assert_eq!((index_among(3, -4), index_among(3, 3), index_among(0, 0)), (None, None, None));
-        assert_eq!(range_among(5, 1, -2), (1, 3));
-        assert_eq!(range_among(5, -100, 100), (0, 5));
-        assert_eq!(range_among(5, i64::MIN, i64::MAX), (0, 5));
+        assert_eq!(resolve_index(3, -3), Some(0));
+        assert_eq!((resolve_index(3, -4), resolve_index(3, 3), resolve_index(0, 0)), (None, None, None));
+        assert_eq!(resolve_range(5, 1, -2), (1, 3));
+        assert_eq!(resolve_range(5, -100, 100), (0, 5));
+        assert_eq!(resolve_range(5, i64::MIN, i64::MAX), (0, 5));
         for (start, end) in [(3, 2), (5, 9), (0, -6), (i64::MAX, i64::MAX), (i64::MIN, i64::MIN)] {
-            assert_eq!(range_among(5, start, end), (0, 0), "{start} {end}");
+            assert_eq!(resolve_range(5, start, end), (0, 0), "{start} {end}");
         }
     }
 }

@@ -1,7 +1,7 @@
 //! List commands that find elements by value: LREM, LINSERT and LPOS.
 
 use super::edit::ListEdit;
-use super::note_removed;
+use super::notify_removed;
 use super::value::ListRef;
 use crate::collections::list::{Element, End};
 use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
@@ -11,17 +11,17 @@ use crate::config::EventClass;
 use crate::resp::parse_i64;
 
 /// A value to search for in a list.
-struct Wanted<'a> {
+struct Needle<'a> {
     bytes: &'a [u8],
     integer: Option<i64>,
 }
 
-impl<'a> Wanted<'a> {
+impl<'a> Needle<'a> {
     fn new(bytes: &'a [u8]) -> Self {
         Self { bytes, integer: parse_i64(bytes) }
     }
 
-    fn is(&self, element: Element<'_>) -> bool {
+    fn matches(&self, element: Element<'_>) -> bool {
         match element {
             Element::Bytes(bytes) => bytes == self.bytes,
             Element::Int(value) => self.integer == Some(value),
@@ -30,9 +30,9 @@ impl<'a> Wanted<'a> {
 }
 
 /// Parses argument `index` as an integer that can be negated, which excludes `i64::MIN`.
-fn symmetric(call: &Call<'_>, index: usize) -> Result<i64, CommandError> {
+fn parse_negatable(call: &Call<'_>, index: usize) -> Result<i64, CommandError> {
     match call.integer(index)? {
-        i64::MIN => Err(CommandError::text(
+        i64::MIN => Err(CommandError::from_static(
             "ERR value is out of range, value must between -9223372036854775807 and 9223372036854775807",
         )),
         number => Ok(number),
@@ -41,7 +41,7 @@ fn symmetric(call: &Call<'_>, index: usize) -> Result<i64, CommandError> {
 
 /// LREM key count element
 fn lrem(call: &mut Call<'_>) -> CommandResult {
-    let number = symmetric(call, 2)?;
+    let number = parse_negatable(call, 2)?;
     let key = call.key(1);
     let (from, limit) = match number {
         0 => (End::Left, usize::MAX),
@@ -51,9 +51,9 @@ fn lrem(call: &mut Call<'_>) -> CommandResult {
     let mut list = ListEdit::open(&mut call.keys, &call.server.config, &key)?;
     let removed = if list.len() == 0 { 0 } else { list.remove_equal(call.args.get(3), from, limit) };
     if removed > 0 {
-        list.settle();
-        let left = list.len();
-        note_removed(call, "lrem", &key, left);
+        list.repack_if_small();
+        let remaining = list.len();
+        notify_removed(call, "lrem", &key, remaining);
     }
     call.reply.integer(removed as i64);
     Ok(())
@@ -67,27 +67,28 @@ fn linsert(call: &mut Call<'_>) -> CommandResult {
         _ => return Err(CommandError::SYNTAX),
     };
     let key = call.key(1);
-    let (pivot, value) = (Wanted::new(call.args.get(3)), call.args.get(4));
+    let (pivot, value) = (Needle::new(call.args.get(3)), call.args.get(4));
     let mut list = ListEdit::open(&mut call.keys, &call.server.config, &key)?;
     if list.len() == 0 {
         call.reply.integer(0);
         return Ok(());
     }
-    list.make_room(value.len());
-    let found = list.get().and_then(|list| list.iter(0, End::Right).position(|element| pivot.is(element)));
+    list.prepare_insert(value.len());
+    let found =
+        list.get().and_then(|list| list.iter(0, End::Right).position(|element| pivot.matches(element)));
     let Some(index) = found else {
         call.reply.integer(-1);
         return Ok(());
     };
     list.insert(index, side, value);
     let length = list.len();
-    call.changed(EventClass::LIST, "linsert", &key);
+    call.record_change(EventClass::LIST, "linsert", &key);
     call.reply.integer(length as i64);
     Ok(())
 }
 
 /// The parsed LPOS options.
-struct Search {
+struct LposOptions {
     from: End,
     /// Number of matches to skip.
     skip: usize,
@@ -97,25 +98,25 @@ struct Search {
     length_max: usize,
 }
 
-impl Search {
+impl LposOptions {
     fn parse(call: &Call<'_>) -> Result<Self, CommandError> {
         let mut search = Self { from: End::Left, skip: 0, count: None, length_max: usize::MAX };
         let mut index = 3;
         while index < call.args.len() {
             let has_next = index + 1 < call.args.len();
-            if call.is_word(index, "RANK") && has_next {
-                let rank = symmetric(call, index + 1)?;
+            if call.is_keyword(index, "RANK") && has_next {
+                let rank = parse_negatable(call, index + 1)?;
                 search.from = if rank < 0 { End::Right } else { End::Left };
-                search.skip = rank.unsigned_abs().checked_sub(1).ok_or(CommandError::text(
+                search.skip = rank.unsigned_abs().checked_sub(1).ok_or(CommandError::from_static(
                     "ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... \
                      or use negative to start from the end of the list",
                 ))? as usize;
-            } else if call.is_word(index, "COUNT") && has_next {
-                let count = natural(call, index + 1).ok_or("ERR COUNT can't be negative");
-                search.count = Some(unlimited_if_zero(count.map_err(CommandError::text)?));
-            } else if call.is_word(index, "MAXLEN") && has_next {
-                let length_max = natural(call, index + 1).ok_or("ERR MAXLEN can't be negative");
-                search.length_max = unlimited_if_zero(length_max.map_err(CommandError::text)?);
+            } else if call.is_keyword(index, "COUNT") && has_next {
+                let count = parse_non_negative(call, index + 1).ok_or("ERR COUNT can't be negative");
+                search.count = Some(unlimited_if_zero(count.map_err(CommandError::from_static)?));
+            } else if call.is_keyword(index, "MAXLEN") && has_next {
+                let length_max = parse_non_negative(call, index + 1).ok_or("ERR MAXLEN can't be negative");
+                search.length_max = unlimited_if_zero(length_max.map_err(CommandError::from_static)?);
             } else {
                 return Err(CommandError::SYNTAX);
             }
@@ -125,13 +126,13 @@ impl Search {
     }
 
     /// Returns the indexes of the matches that the options select.
-    fn matches(&self, list: ListRef<'_>, wanted: &Wanted<'_>) -> Vec<usize> {
+    fn matches(&self, list: ListRef<'_>, needle: &Needle<'_>) -> Vec<usize> {
         let last = list.len() - 1;
         let start = if self.from == End::Left { 0 } else { last };
         list.iter(start, self.from.opposite())
             .take(self.length_max)
             .enumerate()
-            .filter(|(_, element)| wanted.is(*element))
+            .filter(|(_, element)| needle.matches(*element))
             .map(|(step, _)| if self.from == End::Left { step } else { last - step })
             .skip(self.skip)
             .take(self.count.unwrap_or(1))
@@ -139,7 +140,7 @@ impl Search {
     }
 }
 
-fn natural(call: &Call<'_>, index: usize) -> Option<usize> {
+fn parse_non_negative(call: &Call<'_>, index: usize) -> Option<usize> {
     parse_i64(call.args.get(index)).and_then(|number| usize::try_from(number).ok())
 }
 
@@ -149,11 +150,11 @@ fn unlimited_if_zero(number: usize) -> usize {
 
 /// LPOS key element [RANK rank] [COUNT num-matches] [MAXLEN len]
 fn lpos(call: &mut Call<'_>) -> CommandResult {
-    let search = Search::parse(call)?;
+    let search = LposOptions::parse(call)?;
     let key = call.key(1);
-    let wanted = Wanted::new(call.args.get(2));
+    let needle = Needle::new(call.args.get(2));
     let list = ListRef::read(&mut call.keys, &key)?;
-    let matches = list.map_or(Vec::new(), |list| search.matches(list, &wanted));
+    let matches = list.map_or(Vec::new(), |list| search.matches(list, &needle));
     if search.count.is_some() {
         call.reply.array(matches.len());
         matches.iter().for_each(|index| call.reply.integer(*index as i64));

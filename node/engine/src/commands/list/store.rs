@@ -20,22 +20,22 @@ pub(in crate::commands) fn store(
     let key = call.key(index);
     if values.is_empty() {
         if call.keys.remove(&key) {
-            call.changed(EventClass::GENERIC, "del", &key);
+            call.record_change(EventClass::GENERIC, "del", &key);
         }
         call.reply.integer(0);
         return Ok(());
     }
-    match packed(call, values) {
+    match build_packed(call, values) {
         Some(bytes) => {
             let value = NewValue::Packed { value_type: ValueType::List, bytes: &bytes, flag: false };
             call.keys.set(&key, value, NewExpiry::None);
         }
         None => {
-            let list = Object::List(object(call, values));
+            let list = Object::List(build_object(call, values));
             call.keys.set(&key, NewValue::Object(Box::new(list)), NewExpiry::None);
         }
     }
-    call.changed(EventClass::LIST, event, &key);
+    call.record_change(EventClass::LIST, event, &key);
     call.reply.integer(values.len() as i64);
     Ok(())
 }
@@ -51,7 +51,7 @@ fn fill(call: &Call<'_>) -> Fill {
 
 /// Encodes `values` as a packed list. Returns `None` if they exceed the packed size limit or the limit of the
 /// `listpack` encoding.
-fn packed(call: &Call<'_>, values: &[Cow<'_, [u8]>]) -> Option<Vec<u8>> {
+fn build_packed(call: &Call<'_>, values: &[Cow<'_, [u8]>]) -> Option<Vec<u8>> {
     let count = u16::try_from(values.len()).ok()?;
     let size: usize = values.iter().map(|value| Encoded::new(value).size()).sum();
     if PackedList::COUNT_BYTES + size > PACKED_BYTES_MAX
@@ -67,11 +67,11 @@ fn packed(call: &Call<'_>, values: &[Cow<'_, [u8]>]) -> Option<Vec<u8>> {
 }
 
 /// Builds a list object, which is stored outside the key's entry.
-fn object(call: &mut Call<'_>, values: &[Cow<'_, [u8]>]) -> List {
+fn build_object(call: &mut Call<'_>, values: &[Cow<'_, [u8]>]) -> List {
     let fill = fill(call);
     let mut database = call.keys.database_mut();
-    let slabs = database.workshop().0;
-    let mut list = List::of(slabs, &[], 0);
+    let slabs = database.allocator_and_hasher().0;
+    let mut list = List::from_encoded(slabs, &[], 0);
     list.prepare_to_grow(fill, listpack_bytes(values), values.len());
     values.iter().for_each(|value| list.push(slabs, End::Right, value));
     list

@@ -1,45 +1,45 @@
 //! `incr` and `decr` on unsigned 64-bit counters.
 
-use super::number::{replicate_item, set_item};
-use super::store::edit;
-use super::{answer, checked_key};
+use super::cas_token::{replicate_item, set_item};
+use super::store::replace_value;
+use super::{checked_key, reply_line};
 use crate::command_table::CommandError;
 use crate::commands::call::{Call, CommandResult};
-use crate::commands::text::string_value;
+use crate::commands::string_value::string_value;
 use crate::config::EventClass;
 use crate::keyspace::{EntryRef, HashedKey, Item, ItemState, NewExpiry, NewValue, Value};
-use crate::observe::Outcomes;
+use crate::observe::HitCounts;
 use crate::resp::{Args, NOT_A_NUMBER, parse_i64, parse_u64};
 
-const NO_DELTA: CommandError = CommandError::text("CLIENT_ERROR invalid numeric delta argument");
-const NO_NUMBER: CommandError = CommandError::text(NOT_A_NUMBER);
+const INVALID_DELTA: CommandError = CommandError::from_static("CLIENT_ERROR invalid numeric delta argument");
+const NON_NUMERIC_VALUE: CommandError = CommandError::from_static(NOT_A_NUMBER);
 
 /// incr key value [noreply]
-pub(super) fn incr(call: &mut Call<'_>, _words: Args<'_>) -> CommandResult {
-    count(call, true)
+pub(super) fn incr(call: &mut Call<'_>, _extra_args: Args<'_>) -> CommandResult {
+    incr_or_decr(call, true)
 }
 
 /// decr key value [noreply]
-pub(super) fn decr(call: &mut Call<'_>, _words: Args<'_>) -> CommandResult {
-    count(call, false)
+pub(super) fn decr(call: &mut Call<'_>, _extra_args: Args<'_>) -> CommandResult {
+    incr_or_decr(call, false)
 }
 
-fn count(call: &mut Call<'_>, up: bool) -> CommandResult {
+fn incr_or_decr(call: &mut Call<'_>, is_increment: bool) -> CommandResult {
     let key = checked_key(call, 1)?;
-    let delta = parse_u64(call.args.get(2)).ok_or(NO_DELTA)?;
-    match add(call, &key, delta, up)? {
-        Some(number) => answer(call, itoa::Buffer::new().format(number).as_bytes()),
+    let delta = parse_u64(call.args.get(2)).ok_or(INVALID_DELTA)?;
+    match apply_delta(call, &key, delta, is_increment)? {
+        Some(number) => reply_line(call, itoa::Buffer::new().format(number).as_bytes()),
         None => {
-            outcomes(call, up).count(false);
-            answer(call, b"NOT_FOUND")
+            hit_counters(call, is_increment).count(false);
+            reply_line(call, b"NOT_FOUND")
         }
     }
 }
 
 /// Returns the hit and miss counters of `incr` or `decr`.
-pub(super) fn outcomes<'a>(call: &'a mut Call<'_>, up: bool) -> &'a mut Outcomes {
+pub(super) fn hit_counters<'a>(call: &'a mut Call<'_>, is_increment: bool) -> &'a mut HitCounts {
     let stats = &mut call.server.stats.memcached;
-    if up { &mut stats.incrs } else { &mut stats.decrs }
+    if is_increment { &mut stats.incrs } else { &mut stats.decrs }
 }
 
 /// Increments a counter, wrapping around at 2^64, or decrements it, stopping at 0. Returns the new value, or
@@ -47,30 +47,31 @@ pub(super) fn outcomes<'a>(call: &'a mut Call<'_>, up: bool) -> &'a mut Outcomes
 ///
 /// # Errors
 /// The stored value is not a number.
-pub(super) fn add(
+pub(super) fn apply_delta(
     call: &mut Call<'_>,
     key: &HashedKey<'_>,
     delta: u64,
-    up: bool,
+    is_increment: bool,
 ) -> Result<Option<u64>, CommandError> {
     let Some(entry) = call.keys.read_for_write(key) else { return Ok(None) };
     let (old, is_canonical) = number(&entry)?;
     let item = entry.item();
-    outcomes(call, up).count(true);
-    let new = if up { old.wrapping_add(delta) } else { old.saturating_sub(delta) };
+    hit_counters(call, is_increment).count(true);
+    let new = if is_increment { old.wrapping_add(delta) } else { old.saturating_sub(delta) };
     let Ok(signed) = i64::try_from(new) else {
-        edit(call, key, itoa::Buffer::new().format(new).as_bytes(), item.flags);
-        keep_state(call, key, item);
+        replace_value(call, key, itoa::Buffer::new().format(new).as_bytes(), item.flags);
+        restore_item_state(call, key, item);
         return Ok(Some(new));
     };
     let mut database = call.keys.database_mut();
     if !database.set_int_in_place(key, signed) {
-        database.set_edited(key, NewValue::Int(signed), NewExpiry::Keep);
+        database.set_modified(key, NewValue::Int(signed), NewExpiry::Keep);
     }
-    call.changed(EventClass::STRING, "incrby", key);
+    call.record_change(EventClass::STRING, "incrby", key);
     if call.is_replicated {
         // Replicate as INCRBY or DECRBY if that gives the same result; otherwise as SET.
-        let (name, difference) = if up { (b"INCRBY", new.wrapping_sub(old)) } else { (b"DECRBY", old - new) };
+        let (name, difference) =
+            if is_increment { (b"INCRBY", new.wrapping_sub(old)) } else { (b"DECRBY", old - new) };
         let mut digits = itoa::Buffer::new();
         if is_canonical && i64::try_from(difference).is_ok() {
             call.replicate(&[name, key.bytes, digits.format(difference).as_bytes()]);
@@ -79,25 +80,25 @@ pub(super) fn add(
             replicate_item(call, key, Item::with_flags(item.flags));
         }
     }
-    keep_state(call, key, item);
+    restore_item_state(call, key, item);
     Ok(Some(new))
 }
 
 /// Restores the stale and lease flags, which an increment or decrement must not clear.
-fn keep_state(call: &mut Call<'_>, key: &HashedKey<'_>, item: Item) {
+fn restore_item_state(call: &mut Call<'_>, key: &HashedKey<'_>, item: Item) {
     if item.state.intersects(ItemState::STALE | ItemState::LEASED) {
-        set_item(call, key, item.with_number(0));
+        set_item(call, key, item.with_cas(0));
     }
 }
 
 /// Parses a value as a counter. Also returns whether Redis would accept it as an integer.
 fn number(entry: &EntryRef<'_>) -> Result<(u64, bool), CommandError> {
     match string_value(entry)? {
-        Value::Int(value) => u64::try_from(value).map(|value| (value, true)).map_err(|_| NO_NUMBER),
+        Value::Int(value) => u64::try_from(value).map(|value| (value, true)).map_err(|_| NON_NUMERIC_VALUE),
         Value::Bytes { bytes, .. } => {
-            leading_number(bytes).map(|value| (value, parse_i64(bytes).is_some())).ok_or(NO_NUMBER)
+            leading_number(bytes).map(|value| (value, parse_i64(bytes).is_some())).ok_or(NON_NUMERIC_VALUE)
         }
-        Value::Large(_) => Err(NO_NUMBER),
+        Value::Large(_) => Err(NON_NUMERIC_VALUE),
     }
 }
 

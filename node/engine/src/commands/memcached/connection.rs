@@ -1,24 +1,24 @@
 //! memcached's connection commands: `version`, `verbosity` and `quit`.
 
-use super::{BAD_FORMAT, answer};
+use super::{BAD_FORMAT, reply_line};
 use crate::clients::SessionFlags;
 use crate::commands::call::{Call, CommandResult};
 use crate::resp::{Args, parse_u64};
 use crate::version::MEMCACHED_VERSION;
 
 /// version
-pub(super) fn version(call: &mut Call<'_>, _words: Args<'_>) -> CommandResult {
-    answer(call, format!("VERSION {MEMCACHED_VERSION}").as_bytes())
+pub(super) fn version(call: &mut Call<'_>, _extra_args: Args<'_>) -> CommandResult {
+    reply_line(call, format!("VERSION {MEMCACHED_VERSION}").as_bytes())
 }
 
 /// verbosity level [noreply]
-pub(super) fn verbosity(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
-    parse_u64(words.get(0)).ok_or(BAD_FORMAT)?;
-    answer(call, b"OK")
+pub(super) fn verbosity(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandResult {
+    parse_u64(extra_args.get(0)).ok_or(BAD_FORMAT)?;
+    reply_line(call, b"OK")
 }
 
 /// quit
-pub(super) fn quit(call: &mut Call<'_>, _words: Args<'_>) -> CommandResult {
+pub(super) fn quit(call: &mut Call<'_>, _extra_args: Args<'_>) -> CommandResult {
     call.session.flags.insert(SessionFlags::CLOSE_AFTER_REPLY);
     Ok(())
 }

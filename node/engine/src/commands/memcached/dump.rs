@@ -10,7 +10,7 @@ use super::fetch::is_string;
 use crate::clients::Listing;
 use crate::command_table::CommandError;
 use crate::commands::call::{Call, CommandResult};
-use crate::commands::text::length_of;
+use crate::commands::string_value::length_of;
 use crate::keyspace::EntryRef;
 use crate::resp::{Args, parse_u64};
 
@@ -25,14 +25,14 @@ const SLICE_KEYS: usize = 256;
 
 /// lru_crawler metadump classes: lists the metadata of each key, with the same line endings as memcached.
 pub(super) fn metadump(call: &mut Call<'_>) -> CommandResult {
-    list_slice(call, b"END\r\n", write_facts)
+    list_slice(call, b"END\r\n", write_metadata)
 }
 
 /// lru_crawler mgdump classes: lists an `mg` request for each key.
 pub(super) fn mgdump(call: &mut Call<'_>) -> CommandResult {
     list_slice(call, b"EN\r\n", |out, entry, _| {
         out.extend_from_slice(b"mg ");
-        if is_word(entry.key()) {
+        if is_text_safe(entry.key()) {
             out.extend_from_slice(entry.key());
         } else {
             out.extend_from_slice(Base64::encode_string(entry.key()).as_bytes());
@@ -66,28 +66,28 @@ fn list_slice(
 
 /// stats cachedump class limit: lists keys with their value length and Unix expiry time. A limit of 0 means
 /// unlimited.
-pub(super) fn cachedump(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
-    if words.len() < 3 {
-        return Err(CommandError::text("CLIENT_ERROR bad command line"));
+pub(super) fn cachedump(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandResult {
+    if extra_args.len() < 3 {
+        return Err(CommandError::from_static("CLIENT_ERROR bad command line"));
     }
-    let class = parse_u64(words.get(1)).ok_or(BAD_FORMAT)?;
-    let limit = parse_u64(words.get(2)).ok_or(BAD_FORMAT)?;
+    let class = parse_u64(extra_args.get(1)).ok_or(BAD_FORMAT)?;
+    let limit = parse_u64(extra_args.get(2)).ok_or(BAD_FORMAT)?;
     if class >= CLASSES {
-        return Err(CommandError::text("CLIENT_ERROR Illegal slab id"));
+        return Err(CommandError::from_static("CLIENT_ERROR Illegal slab id"));
     }
-    let (mut out, mut shown) = (Vec::new(), 0);
+    let (mut out, mut listed) = (Vec::new(), 0);
     if class == CLASS {
-        each(call, |entry| {
-            if (limit > 0 && shown == limit) || out.len() + entry.key().len() >= CACHEDUMP_BYTES_MAX {
+        for_each_string(call, |entry| {
+            if (limit > 0 && listed == limit) || out.len() + entry.key().len() >= CACHEDUMP_BYTES_MAX {
                 return false;
             }
-            if is_word(entry.key()) {
-                shown += 1;
+            if is_text_safe(entry.key()) {
+                listed += 1;
                 out.extend_from_slice(b"ITEM ");
                 out.extend_from_slice(entry.key());
-                let (length, end_s) = (length_of(entry.value()), entry.expiry_ms().unwrap_or(0) / 1_000);
+                let (length, expiry_s) = (length_of(entry.value()), entry.expiry_ms().unwrap_or(0) / 1_000);
                 // Writing to a Vec can't fail.
-                let _ = write!(out, " [{length} b; {end_s} s]\r\n");
+                let _ = write!(out, " [{length} b; {expiry_s} s]\r\n");
             }
             true
         });
@@ -98,26 +98,26 @@ pub(super) fn cachedump(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
 }
 
 /// Visits the string keys of the database until `visit` returns false.
-fn each(call: &Call<'_>, mut visit: impl FnMut(&EntryRef<'_>) -> bool) {
+fn for_each_string(call: &Call<'_>, mut visit: impl FnMut(&EntryRef<'_>) -> bool) {
     const ENTRIES: usize = 1_000;
-    let (now_ms, mut cursor, mut goes_on) = (call.now.unix_ms(), 0, true);
-    while goes_on {
+    let (now_ms, mut cursor, mut should_continue) = (call.now.unix_ms(), 0, true);
+    while should_continue {
         cursor = call.keys.database().scan(cursor, ENTRIES, |entry| {
-            if goes_on && is_string(&entry) && !entry.is_expired(now_ms) {
-                goes_on = visit(&entry);
+            if should_continue && is_string(&entry) && !entry.is_expired(now_ms) {
+                should_continue = visit(&entry);
             }
         });
-        goes_on &= cursor != 0;
+        should_continue &= cursor != 0;
     }
 }
 
 /// Returns whether a key can be written unescaped in the text protocol.
-fn is_word(key: &[u8]) -> bool {
+fn is_text_safe(key: &[u8]) -> bool {
     !key.is_empty() && !key.iter().any(|byte| *byte <= b' ' || *byte == 127)
 }
 
 /// Writes a URL-encoded key, as memcached does.
-fn write_key(out: &mut Vec<u8>, key: &[u8]) {
+fn write_url_encoded(out: &mut Vec<u8>, key: &[u8]) {
     for byte in key {
         if byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_' | b'~') {
             out.push(*byte);
@@ -128,12 +128,12 @@ fn write_key(out: &mut Vec<u8>, key: &[u8]) {
     }
 }
 
-fn write_facts(out: &mut Vec<u8>, entry: &EntryRef<'_>, call: &Call<'_>) {
+fn write_metadata(out: &mut Vec<u8>, entry: &EntryRef<'_>, call: &Call<'_>) {
     out.extend_from_slice(b"key=");
-    write_key(out, entry.key());
+    write_url_encoded(out, entry.key());
     let expiry_s = entry.expiry_ms().map_or(-1, |expiry_ms| expiry_ms / 1_000);
     let clock = &call.keys.keyspace.access_clock;
-    let idle_s = if clock.counts_uses() { 0 } else { clock.idle_ms(entry.access()) as i64 / 1_000 };
+    let idle_s = if clock.tracks_frequency() { 0 } else { clock.idle_ms(entry.access_bits()) as i64 / 1_000 };
     let _ = writeln!(
         out,
         " exp={expiry_s} la={} cas={} fetch={} cls={CLASS} size={}",

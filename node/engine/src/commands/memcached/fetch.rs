@@ -1,31 +1,31 @@
 //! Retrieval and touch commands: `get`, `gets`, `gat`, `gats` and `touch`.
 
-use super::lifetime::{expiry, parse_seconds};
-use super::number::number;
-use super::{answer, checked_key};
+use super::cas_token::ensure_cas_token;
+use super::exptime::{expiry, parse_exptime};
+use super::{checked_key, reply_line};
 use crate::command_table::CommandError;
 use crate::commands::call::{Call, CommandResult};
 use crate::commands::expiry::remove_as_expired;
-use crate::commands::text::{length_of, string_value};
+use crate::commands::string_value::{length_of, string_value};
 use crate::config::EventClass;
 use crate::keyspace::{EntryRef, HashedKey, Item, NewExpiry, Value, ValueType};
 use crate::resp::{Args, Reply};
 
 /// The number of keys prefetched together, so that their CPU cache misses overlap.
 const PREFETCH_KEYS: usize = 16;
-const BAD_EXPTIME: CommandError = CommandError::text("CLIENT_ERROR invalid exptime argument");
+const BAD_EXPTIME: CommandError = CommandError::from_static("CLIENT_ERROR invalid exptime argument");
 
 /// get key [key ...]
-pub(super) fn get(call: &mut Call<'_>, _words: Args<'_>) -> CommandResult {
+pub(super) fn get(call: &mut Call<'_>, _extra_args: Args<'_>) -> CommandResult {
     get_all::<false>(call)
 }
 
 /// gets key [key ...]
-pub(super) fn gets(call: &mut Call<'_>, _words: Args<'_>) -> CommandResult {
+pub(super) fn gets(call: &mut Call<'_>, _extra_args: Args<'_>) -> CommandResult {
     get_all::<true>(call)
 }
 
-fn get_all<const NUMBERED: bool>(call: &mut Call<'_>) -> CommandResult {
+fn get_all<const WITH_CAS: bool>(call: &mut Call<'_>) -> CommandResult {
     let count = call.args.len();
     for first in (1..count).step_by(PREFETCH_KEYS) {
         let end = count.min(first + PREFETCH_KEYS);
@@ -36,25 +36,25 @@ fn get_all<const NUMBERED: bool>(call: &mut Call<'_>) -> CommandResult {
         }
         for index in first..end {
             let key = checked_key(call, index)?;
-            get_one::<NUMBERED>(call, &key)?;
+            get_one::<WITH_CAS>(call, &key)?;
         }
     }
-    answer(call, b"END")
+    reply_line(call, b"END")
 }
 
 /// Writes a key's value, or returns false on a miss. A key of another type is a miss, as in MGET: an error
 /// would fail all keys of the request, and clients would treat it as a server failure.
 #[inline]
-fn get_one<const NUMBERED: bool>(call: &mut Call<'_>, key: &HashedKey<'_>) -> Result<bool, CommandError> {
+fn get_one<const WITH_CAS: bool>(call: &mut Call<'_>, key: &HashedKey<'_>) -> Result<bool, CommandError> {
     let Some(entry) = call.keys.fetch(key).filter(is_string) else { return Ok(false) };
-    if !NUMBERED {
+    if !WITH_CAS {
         write_value(call.reply, &entry, None);
         return Ok(true);
     }
-    let number = number(call, key)?;
-    let found = call.keys.glance(key);
+    let cas = ensure_cas_token(call, key)?;
+    let found = call.keys.find_unexpired(key);
     if let Some(entry) = &found {
-        write_value(call.reply, entry, Some(number));
+        write_value(call.reply, entry, Some(cas));
     }
     Ok(found.is_some())
 }
@@ -80,12 +80,12 @@ fn write_value(reply: &mut Reply, entry: &EntryRef<'_>, number: Option<u64>) {
         out.extend_from_slice(digits.format(number).as_bytes());
     }
     out.extend_from_slice(b"\r\n");
-    write_bytes(reply, value);
+    write_data_line(reply, value);
 }
 
 /// Writes a value followed by CRLF.
 #[inline]
-pub(super) fn write_bytes(reply: &mut Reply, value: Value<'_>) {
+pub(super) fn write_data_line(reply: &mut Reply, value: Value<'_>) {
     write_data(reply, value);
     reply.raw(b"\r\n");
 }
@@ -101,36 +101,36 @@ pub(super) fn write_data(reply: &mut Reply, value: Value<'_>) {
 }
 
 /// gat exptime key [key ...]. Called once per key.
-pub(super) fn gat(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
-    get_and_touch::<false>(call, words)
+pub(super) fn gat(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandResult {
+    get_and_touch::<false>(call, extra_args)
 }
 
 /// gats exptime key [key ...]. Called once per key.
-pub(super) fn gats(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
-    get_and_touch::<true>(call, words)
+pub(super) fn gats(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandResult {
+    get_and_touch::<true>(call, extra_args)
 }
 
-fn get_and_touch<const NUMBERED: bool>(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
-    let seconds = parse_seconds(words.get(0)).ok_or(BAD_EXPTIME)?;
+fn get_and_touch<const WITH_CAS: bool>(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandResult {
+    let seconds = parse_exptime(extra_args.get(0)).ok_or(BAD_EXPTIME)?;
     let key = checked_key(call, 1)?;
-    call.replicate_nothing();
-    let is_found = get_one::<NUMBERED>(call, &key)?;
-    call.server.stats.memcached.count_got_touch(is_found);
+    call.suppress_verbatim_replication();
+    let is_found = get_one::<WITH_CAS>(call, &key)?;
+    call.server.stats.memcached.count_get_and_touch(is_found);
     if is_found {
-        live_for(call, &key, seconds);
+        set_exptime(call, &key, seconds);
     }
     Ok(())
 }
 
 /// touch key exptime [noreply]
-pub(super) fn touch(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
+pub(super) fn touch(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandResult {
     let key = checked_key(call, 1)?;
-    let seconds = parse_seconds(words.get(0)).ok_or(BAD_EXPTIME)?;
+    let seconds = parse_exptime(extra_args.get(0)).ok_or(BAD_EXPTIME)?;
     if find_for_touch(call, &key)?.is_none() {
-        return answer(call, b"NOT_FOUND");
+        return reply_line(call, b"NOT_FOUND");
     }
-    live_for(call, &key, seconds);
-    answer(call, b"TOUCHED")
+    set_exptime(call, &key, seconds);
+    reply_line(call, b"TOUCHED")
 }
 
 /// Looks up the item whose expiry is about to change, and counts the hit or miss.
@@ -138,7 +138,7 @@ pub(super) fn touch(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
 /// # Errors
 /// The key holds another type.
 pub(super) fn find_for_touch(call: &mut Call<'_>, key: &HashedKey<'_>) -> Result<Option<Item>, CommandError> {
-    call.replicate_nothing();
+    call.suppress_verbatim_replication();
     let found = call.keys.read_for_write(key);
     found.as_ref().map(string_value).transpose()?;
     let item = found.map(|entry| entry.item());
@@ -147,18 +147,20 @@ pub(super) fn find_for_touch(call: &mut Call<'_>, key: &HashedKey<'_>) -> Result
 }
 
 /// Applies a memcached expiration time to a key, if it exists.
-pub(super) fn live_for(call: &mut Call<'_>, key: &HashedKey<'_>, seconds: i64) {
-    let Some(old_ms) = call.keys.glance(key).map(|entry| entry.expiry_ms()) else { return };
+pub(super) fn set_exptime(call: &mut Call<'_>, key: &HashedKey<'_>, seconds: i64) {
+    let Some(old_ms) = call.keys.find_unexpired(key).map(|entry| entry.expiry_ms()) else { return };
     match expiry(call, seconds) {
-        NewExpiry::At(deadline_ms) if call.keys.is_over(deadline_ms) => remove_as_expired(call, key),
+        NewExpiry::At(deadline_ms) if call.keys.is_already_expired(deadline_ms) => {
+            remove_as_expired(call, key)
+        }
         NewExpiry::At(deadline_ms) => {
             call.keys.set_expiry(key, Some(deadline_ms));
-            call.changed(EventClass::GENERIC, "expire", key);
+            call.record_change(EventClass::GENERIC, "expire", key);
             call.replicate_expiry(key, deadline_ms);
         }
         NewExpiry::None | NewExpiry::Keep if old_ms.is_some() => {
             call.keys.set_expiry(key, None);
-            call.changed(EventClass::GENERIC, "persist", key);
+            call.record_change(EventClass::GENERIC, "persist", key);
             call.replicate(&[b"PERSIST", key.bytes]);
         }
         NewExpiry::None | NewExpiry::Keep => {}

@@ -1,88 +1,93 @@
 //! The commands of the memcached protocol, with one handler per command name.
 //!
-//! Each command has an equivalent Redis command (`like`) with the same effect on the data. It passes that
+//! Each command has an equivalent Redis command (`equivalent`) with the same effect on the data. It passes that
 //! command's checks, is counted and logged as that command, and needs the same ACL permission. Both protocols
 //! therefore share keys, expiry times and keyspace events.
 
 mod admin;
 mod arithmetic;
 pub mod binary;
+mod cas_token;
 mod connection;
 mod dump;
+mod exptime;
 mod fetch;
-mod lifetime;
 mod meta;
-mod number;
 mod remove;
 mod stats;
 mod store;
 
-pub use number::apply_record;
+pub use cas_token::apply_record;
 
 use std::sync::LazyLock;
 
 use super::call::{Call, CommandResult};
-use super::introspect::row_named;
+use super::introspect::find_by_full_name;
 use super::registry;
 use crate::command_table::{CommandError, Entry, Flags};
 use crate::resp::{Args, KEY_BYTES_MAX};
 
-const BAD_FORMAT: CommandError = CommandError::text("CLIENT_ERROR bad command line format");
+const BAD_FORMAT: CommandError = CommandError::from_static("CLIENT_ERROR bad command line format");
 
 /// A request handler. `call.args` holds the arguments of the equivalent Redis command; the line's other
 /// arguments are passed separately.
-type Run = fn(&mut Call<'_>, Args<'_>) -> CommandResult;
+type VerbHandler = fn(&mut Call<'_>, Args<'_>) -> CommandResult;
 
 /// A memcached command.
 pub struct Verb {
     name: &'static str,
     /// The equivalent Redis command.
-    like: Entry,
-    /// Overrides `like` if a meta flag starts with one of these letters.
-    like_with: &'static [(&'static [u8], &'static str)],
+    equivalent: Entry,
+    /// Overrides `equivalent` if a meta flag starts with one of these letters.
+    equivalent_by_flag: &'static [(&'static [u8], &'static str)],
     /// Additional commands that the user needs permission for if a meta flag starts with one of these
     /// letters.
-    also_with: &'static [(&'static [u8], &'static str)],
+    extra_permissions_by_flag: &'static [(&'static [u8], &'static str)],
     /// The number of leading arguments that belong to the equivalent Redis command.
     pub args_len: usize,
     /// The minimum and maximum number of arguments, including the data block.
-    words_min: usize,
-    words_max: usize,
+    args_min: usize,
+    args_max: usize,
     /// The lowest index at which a final `noreply` is an option; `ANY` if the command has no such option.
     pub noreply_from: usize,
     pub flags: Flags,
     pub kind: Kind,
-    run: Run,
+    run: VerbHandler,
 }
 
 /// The layout of a request's arguments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// The first argument is the key.
-    Usual,
+    SingleKey,
     /// Every argument is a key.
-    Keys,
+    MultiKey,
     /// Every argument after the first is a key, and each key runs as a separate request.
     TouchedKeys,
     /// The command has no key.
-    Plain,
+    Keyless,
     /// The key is followed by flags, one of which may mark it as base64. The undecoded key is also passed
     /// with the other arguments.
     Meta,
 }
 
 impl Verb {
-    fn new(name: &'static str, like: &'static str, words: (usize, usize), run: Run) -> Self {
-        let (words_min, words_max) = words;
-        let (flags, kind) = (Flags::empty(), Kind::Usual);
+    fn new(
+        name: &'static str,
+        equivalent: &'static str,
+        arg_range: (usize, usize),
+        run: VerbHandler,
+    ) -> Self {
+        let (args_min, args_max) = arg_range;
+        let (flags, kind) = (Flags::empty(), Kind::SingleKey);
         Self {
             name,
-            like: row(like),
-            like_with: &[],
-            also_with: &[],
+            equivalent: row(equivalent),
+            equivalent_by_flag: &[],
+            extra_permissions_by_flag: &[],
             args_len: 2,
-            words_min,
-            words_max,
+            args_min,
+            args_max,
             noreply_from: ANY,
             flags,
             kind,
@@ -90,12 +95,15 @@ impl Verb {
         }
     }
 
-    fn like_with(self, like_with: &'static [(&'static [u8], &'static str)]) -> Self {
-        Self { like_with, ..self }
+    fn equivalent_by_flag(self, equivalent_by_flag: &'static [(&'static [u8], &'static str)]) -> Self {
+        Self { equivalent_by_flag, ..self }
     }
 
-    fn also_with(self, also_with: &'static [(&'static [u8], &'static str)]) -> Self {
-        Self { also_with, ..self }
+    fn extra_permissions_by_flag(
+        self,
+        extra_permissions_by_flag: &'static [(&'static [u8], &'static str)],
+    ) -> Self {
+        Self { extra_permissions_by_flag, ..self }
     }
 
     fn args(self, args_len: usize) -> Self {
@@ -111,14 +119,14 @@ impl Verb {
     }
 
     /// Marks a command that may assign a CAS token, which must be replicated.
-    fn numbers(self) -> Self {
+    fn assigns_cas(self) -> Self {
         Self { flags: Flags::MAY_REPLICATE, ..self }
     }
 
     /// Returns whether the number of arguments is valid for this command.
     #[inline]
-    pub fn accepts(&self, words: usize) -> bool {
-        (self.words_min..=self.words_max).contains(&words)
+    pub fn accepts(&self, arg_count: usize) -> bool {
+        (self.args_min..=self.args_max).contains(&arg_count)
     }
 
     /// Returns the Redis command that is equivalent to this request.
@@ -126,25 +134,30 @@ impl Verb {
     pub fn entry(&self, args: Args<'_>) -> Entry {
         match self.kind {
             // MGET's key specification makes the checks cover every key.
-            Kind::Keys if args.len() > 2 => row("mget"),
-            Kind::Plain if self.name == "stats" => match args.get(1) {
+            Kind::MultiKey if args.len() > 2 => row("mget"),
+            Kind::Keyless if self.name == "stats" => match args.get(1) {
                 b"conns" => row("client|list"),
                 b"cachedump" => row("keys"),
                 b"reset" => row("config|resetstat"),
-                _ => self.like,
+                _ => self.equivalent,
             },
             _ => {
-                let found =
-                    self.like_with.iter().find(|(letters, _)| has_flag(args.skip(self.args_len), letters));
-                found.map_or(self.like, |(_, like)| row(like))
+                let found = self
+                    .equivalent_by_flag
+                    .iter()
+                    .find(|(letters, _)| has_flag(args.skip(self.args_len), letters));
+                found.map_or(self.equivalent, |(_, equivalent)| row(equivalent))
             }
         }
     }
 
-    /// Returns the commands that a meta request needs permission for in addition to [`Self::entry`]. `words`
+    /// Returns the commands that a meta request needs permission for in addition to [`Self::entry`]. `extra_args`
     /// starts with the key.
-    pub fn other_entries(&self, words: Args<'_>) -> impl Iterator<Item = Entry> {
-        let needed = self.also_with.iter().filter(move |(letters, _)| has_flag(words.skip(1), letters));
+    pub fn extra_permissions(&self, extra_args: Args<'_>) -> impl Iterator<Item = Entry> {
+        let needed = self
+            .extra_permissions_by_flag
+            .iter()
+            .filter(move |(letters, _)| has_flag(extra_args.skip(1), letters));
         needed.map(|(_, name)| row(name))
     }
 
@@ -153,20 +166,24 @@ impl Verb {
     /// # Errors
     /// The handler's error reply.
     #[inline]
-    pub fn run(&self, call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
-        (self.run)(call, words)
+    pub fn run(&self, call: &mut Call<'_>, extra_args: Args<'_>) -> CommandResult {
+        (self.run)(call, extra_args)
     }
 }
 
 /// Returns whether any of the meta flags starts with one of `letters`.
 #[inline]
 fn has_flag(flags: Args<'_>, letters: &[u8]) -> bool {
-    flags.iter_from(0).any(|word| word.first().is_some_and(|letter| letters.contains(letter)))
+    flags.iter_from(0).any(|flag| flag.first().is_some_and(|letter| letters.contains(letter)))
 }
 
 /// Looks up a Redis command by name.
 fn row(name: &str) -> Entry {
-    let row = if name.contains('|') { row_named(name.as_bytes()) } else { registry().find(name.as_bytes()) };
+    let row = if name.contains('|') {
+        find_by_full_name(name.as_bytes())
+    } else {
+        registry().find(name.as_bytes())
+    };
     row.expect("the equivalent Redis command should be registered")
 }
 
@@ -176,14 +193,14 @@ const ANY: usize = usize::MAX;
 /// All text commands. The lookup is linear, so the most frequent come first.
 static VERBS: LazyLock<Vec<Verb>> = LazyLock::new(|| {
     vec![
-        Verb::new("get", "get", (2, ANY), fetch::get).args(ANY).kind(Kind::Keys),
+        Verb::new("get", "get", (2, ANY), fetch::get).args(ANY).kind(Kind::MultiKey),
         Verb::new("set", "set", (6, 7), store::set).args(3).noreply_from(2),
-        Verb::new("gets", "get", (2, ANY), fetch::gets).args(ANY).kind(Kind::Keys).numbers(),
+        Verb::new("gets", "get", (2, ANY), fetch::gets).args(ANY).kind(Kind::MultiKey).assigns_cas(),
         Verb::new("mg", "get", (2, ANY), meta::get)
             .kind(Kind::Meta)
-            .numbers()
-            .like_with(&[(b"N", "set"), (b"T", "getex")])
-            .also_with(&[(b"N", "get"), (b"T", "getex")]),
+            .assigns_cas()
+            .equivalent_by_flag(&[(b"N", "set"), (b"T", "getex")])
+            .extra_permissions_by_flag(&[(b"N", "get"), (b"T", "getex")]),
         Verb::new("ms", "set", (4, ANY), meta::set).args(3).kind(Kind::Meta),
         Verb::new("add", "set", (6, 7), store::add).args(3).noreply_from(2),
         Verb::new("cas", "set", (7, 8), store::cas).args(3).noreply_from(2),
@@ -196,31 +213,31 @@ static VERBS: LazyLock<Vec<Verb>> = LazyLock::new(|| {
         Verb::new("append", "append", (6, 7), store::append).args(3).noreply_from(2),
         Verb::new("prepend", "set", (6, 7), store::prepend).args(3).noreply_from(2),
         Verb::new("replace", "set", (6, 7), store::replace).args(3).noreply_from(2),
-        Verb::new("md", "del", (2, ANY), meta::delete).kind(Kind::Meta).like_with(&[(b"Ix", "set")]),
-        Verb::new("ma", "incrby", (2, ANY), meta::count).kind(Kind::Meta),
+        Verb::new("md", "del", (2, ANY), meta::delete).kind(Kind::Meta).equivalent_by_flag(&[(b"Ix", "set")]),
+        Verb::new("ma", "incrby", (2, ANY), meta::arithmetic).kind(Kind::Meta),
         Verb::new("me", "get", (2, ANY), meta::inspect).kind(Kind::Meta),
-        Verb::new("mn", "hello", (1, ANY), meta::no_operation).args(1).kind(Kind::Plain),
-        Verb::new("bget", "get", (2, ANY), fetch::get).args(ANY).kind(Kind::Keys),
+        Verb::new("mn", "hello", (1, ANY), meta::no_operation).args(1).kind(Kind::Keyless),
+        Verb::new("bget", "get", (2, ANY), fetch::get).args(ANY).kind(Kind::MultiKey),
         Verb::new("flush_all", "flushdb", (1, 3), remove::flush_all)
             .args(1)
-            .kind(Kind::Plain)
+            .kind(Kind::Keyless)
             .noreply_from(1),
-        Verb::new("version", "hello", (1, ANY), connection::version).args(1).kind(Kind::Plain),
+        Verb::new("version", "hello", (1, ANY), connection::version).args(1).kind(Kind::Keyless),
         Verb::new("verbosity", "hello", (2, 3), connection::verbosity)
             .args(1)
-            .kind(Kind::Plain)
+            .kind(Kind::Keyless)
             .noreply_from(1),
-        Verb::new("stats", "info", (1, ANY), stats::stats).args(1).kind(Kind::Plain),
+        Verb::new("stats", "info", (1, ANY), stats::stats).args(1).kind(Kind::Keyless),
         Verb::new("cache_memlimit", "config|set", (2, 3), admin::cache_memlimit)
             .args(1)
-            .kind(Kind::Plain)
+            .kind(Kind::Keyless)
             .noreply_from(1),
-        Verb::new("lru_crawler", "keys", (1, ANY), admin::lru_crawler).args(1).kind(Kind::Plain),
-        Verb::new("slabs", "config|set", (1, ANY), admin::slabs).args(1).kind(Kind::Plain).noreply_from(3),
-        Verb::new("lru", "config|set", (2, ANY), admin::lru).args(1).kind(Kind::Plain).noreply_from(1),
-        Verb::new("watch", "monitor", (1, ANY), admin::watch).args(1).kind(Kind::Plain),
-        Verb::new("shutdown", "shutdown", (1, 2), admin::shutdown).args(1).kind(Kind::Plain),
-        Verb::new("quit", "quit", (1, ANY), connection::quit).args(1).kind(Kind::Plain),
+        Verb::new("lru_crawler", "keys", (1, ANY), admin::lru_crawler).args(1).kind(Kind::Keyless),
+        Verb::new("slabs", "config|set", (1, ANY), admin::slabs).args(1).kind(Kind::Keyless).noreply_from(3),
+        Verb::new("lru", "config|set", (2, ANY), admin::lru).args(1).kind(Kind::Keyless).noreply_from(1),
+        Verb::new("watch", "monitor", (1, ANY), admin::watch).args(1).kind(Kind::Keyless),
+        Verb::new("shutdown", "shutdown", (1, 2), admin::shutdown).args(1).kind(Kind::Keyless),
+        Verb::new("quit", "quit", (1, ANY), connection::quit).args(1).kind(Kind::Keyless),
     ]
 });
 
@@ -241,7 +258,7 @@ fn checked_key<'a>(call: &Call<'a>, index: usize) -> Result<crate::keyspace::Has
 
 /// Writes a reply line followed by CRLF.
 #[inline]
-fn answer(call: &mut Call<'_>, line: &[u8]) -> CommandResult {
+fn reply_line(call: &mut Call<'_>, line: &[u8]) -> CommandResult {
     let out = call.reply.text();
     out.extend_from_slice(line);
     out.extend_from_slice(b"\r\n");
@@ -249,6 +266,6 @@ fn answer(call: &mut Call<'_>, line: &[u8]) -> CommandResult {
 }
 
 #[cfg(test)]
-mod life_tests;
+mod model_tests;
 #[cfg(test)]
 mod tests;

@@ -1,7 +1,7 @@
 //! `delete` and `flush_all`.
 
-use super::lifetime::{expiry, parse_seconds};
-use super::{answer, checked_key};
+use super::exptime::{expiry, parse_exptime};
+use super::{checked_key, reply_line};
 use crate::command_table::CommandError;
 use crate::commands::call::{Call, CommandResult};
 use crate::commands::server::database::flushdb;
@@ -10,13 +10,13 @@ use crate::keyspace::{HashedKey, NewExpiry, flush_record};
 use crate::resp::Args;
 
 const USAGE: CommandError =
-    CommandError::text("CLIENT_ERROR bad command line format.  Usage: delete <key> [noreply]");
+    CommandError::from_static("CLIENT_ERROR bad command line format.  Usage: delete <key> [noreply]");
 
 /// delete key [0] [noreply]
-pub(super) fn delete(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
+pub(super) fn delete(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandResult {
     // Some old clients send a time argument, which must be 0.
-    let (first, second) = (words.get(0), words.get(1));
-    match words.len() {
+    let (first, second) = (extra_args.get(0), extra_args.get(1));
+    match extra_args.len() {
         0 => {}
         1 if first == b"0" || first == b"noreply" => {}
         2 if first == b"0" && second == b"noreply" => {}
@@ -25,28 +25,30 @@ pub(super) fn delete(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
     let key = checked_key(call, 1)?;
     let is_removed = remove(call, &key);
     call.server.stats.memcached.deletes.count(is_removed);
-    answer(call, if is_removed { b"DELETED" } else { b"NOT_FOUND" })
+    reply_line(call, if is_removed { b"DELETED" } else { b"NOT_FOUND" })
 }
 
 /// Removes a key. Returns false if it does not exist.
 pub(super) fn remove(call: &mut Call<'_>, key: &HashedKey<'_>) -> bool {
     let is_removed = call.keys.remove(key);
     if is_removed {
-        call.changed(EventClass::GENERIC, "del", key);
+        call.record_change(EventClass::GENERIC, "del", key);
         call.replicate(&[b"DEL", key.bytes]);
     }
     is_removed
 }
 
 /// flush_all [delay] [noreply]
-pub(super) fn flush_all(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
-    let delay = match words.get(0) {
+pub(super) fn flush_all(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandResult {
+    let delay = match extra_args.get(0) {
         b"" => 0,
-        b"noreply" if words.len() == 1 => 0,
-        word => parse_seconds(word).ok_or(CommandError::text("CLIENT_ERROR invalid exptime argument"))?,
+        b"noreply" if extra_args.len() == 1 => 0,
+        arg => {
+            parse_exptime(arg).ok_or(CommandError::from_static("CLIENT_ERROR invalid exptime argument"))?
+        }
     };
     flush_after(call, delay)?;
-    answer(call, b"OK")
+    reply_line(call, b"OK")
 }
 
 /// Flushes the database now, or at the expiration time `delay`.
@@ -57,7 +59,7 @@ pub(super) fn flush_after(call: &mut Call<'_>, delay: i64) -> CommandResult {
         // A delay of one second therefore flushes immediately.
         let at_ms = end_ms - 1_000;
         if at_ms > call.now.unix_ms() {
-            plan_flush(call, Some(at_ms));
+            schedule_flush(call, Some(at_ms));
             return Ok(());
         }
     }
@@ -66,15 +68,15 @@ pub(super) fn flush_after(call: &mut Call<'_>, delay: i64) -> CommandResult {
     call.reply.truncate(mark);
     call.replicate(&[b"FLUSHDB"]);
     // Cancel any pending flush, so that items stored from now on are kept.
-    plan_flush(call, None);
+    schedule_flush(call, None);
     Ok(())
 }
 
 /// Schedules a flush of the database at a Unix time in milliseconds, replacing any pending one. `None`
 /// cancels it.
-fn plan_flush(call: &mut Call<'_>, at_ms: Option<i64>) {
+fn schedule_flush(call: &mut Call<'_>, at_ms: Option<i64>) {
     let db = call.session.db;
-    if call.keys.keyspace.flushes.plan(db, at_ms) || at_ms.is_some() {
+    if call.keys.keyspace.scheduled_flushes.schedule(db, at_ms) || at_ms.is_some() {
         call.dirty += 1;
         call.replicate(&[b"ECHO", &flush_record(db, at_ms)]);
     }

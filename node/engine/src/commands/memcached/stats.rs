@@ -3,13 +3,13 @@
 use std::fmt::Display;
 use std::io::Write;
 
-use super::answer;
 use super::dump::cachedump;
+use super::reply_line;
 use crate::clients::{Session, SessionFlags};
 use crate::command_table::CommandError;
 use crate::commands::call::{Call, CommandResult};
 use crate::memory_limit::charged_bytes;
-use crate::observe::process::{CpuOf, CpuTimes};
+use crate::observe::process::{CpuScope, CpuTimes};
 use crate::resp::memcached_binary::Response;
 use crate::resp::{Args, Protocol, Reply};
 use crate::server::Server;
@@ -19,29 +19,29 @@ use crate::version::MEMCACHED_VERSION;
 const PAGE_BYTES: u64 = 1 << 20;
 
 /// stats [group]
-pub(super) fn stats(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
-    match words.get(0) {
+pub(super) fn stats(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandResult {
+    match extra_args.get(0) {
         b"conns" => connections(call),
         b"extstore" | b"proxy" => {}
         b"reset" => {
             reset(call);
-            return answer(call, b"RESET");
+            return reply_line(call, b"RESET");
         }
         b"detail" => {
-            return match words.get(1) {
-                b"on" | b"off" => answer(call, b"OK"),
-                b"dump" => answer(call, b"END"),
-                _ => Err(CommandError::text("CLIENT_ERROR usage: stats detail on|off|dump")),
+            return match extra_args.get(1) {
+                b"on" | b"off" => reply_line(call, b"OK"),
+                b"dump" => reply_line(call, b"END"),
+                _ => Err(CommandError::from_static("CLIENT_ERROR usage: stats detail on|off|dump")),
             };
         }
-        b"cachedump" => return cachedump(call, words),
+        b"cachedump" => return cachedump(call, extra_args),
         group => {
             if !write_group(call, group) {
-                return Err(CommandError::text("ERROR"));
+                return Err(CommandError::from_static("ERROR"));
             }
         }
     }
-    answer(call, b"END")
+    reply_line(call, b"END")
 }
 
 /// Writes a group of statistics that the text and binary protocols share. Returns false for an unknown group.
@@ -51,7 +51,7 @@ pub(super) fn write_group(call: &mut Call<'_>, group: &[u8]) -> bool {
         b"settings" => settings(call),
         b"items" => items(call),
         b"slabs" => slabs(call),
-        b"sizes" | b"sizes_enable" | b"sizes_disable" => add(call.reply, "sizes_status", "disabled"),
+        b"sizes" | b"sizes_enable" | b"sizes_disable" => write_stat(call.reply, "sizes_status", "disabled"),
         _ => return false,
     }
     true
@@ -63,7 +63,7 @@ pub(super) fn reset(call: &mut Call<'_>) {
     call.keys.keyspace.stats.reset();
 }
 
-fn add(reply: &mut Reply, name: &str, value: impl Display) {
+fn write_stat(reply: &mut Reply, name: &str, value: impl Display) {
     if reply.protocol == Protocol::MemcachedBinary {
         return Response { key: name.as_bytes(), ..Response::with_value(value.to_string().as_bytes()) }
             .write(reply);
@@ -84,7 +84,7 @@ impl Totals {
         let (server, stats) = (&*call.server, &call.server.stats);
         let sets = calls(server, "set") + calls(server, "append");
         Self {
-            get_hits: call.keys.keyspace.stats.hits.saturating_sub(stats.memcached.got_touches.hits),
+            get_hits: call.keys.keyspace.stats.hits.saturating_sub(stats.memcached.get_and_touches.hits),
             sets: sets.saturating_sub(stats.memcached.sets_without_value),
             out_of_memory: stats.errors_by_code.get(CommandError::OUT_OF_MEMORY.code()).copied().unwrap_or(0),
         }
@@ -99,18 +99,18 @@ fn calls(server: &Server, name: &str) -> u64 {
 fn general(call: &mut Call<'_>) {
     let Totals { get_hits, sets, out_of_memory } = Totals::of(call);
     let Call { server, keys, reply, .. } = call;
-    let (stats, counted, now) = (&server.stats, &server.stats.memcached, server.now);
+    let (stats, memcached_stats, now) = (&server.stats, &server.stats.memcached, server.now);
     let keyspace = &keys.keyspace.stats;
-    let get_misses = keyspace.misses.saturating_sub(counted.got_touches.misses);
-    let cpu = CpuTimes::read(CpuOf::Process);
-    add(reply, "pid", std::process::id());
-    add(reply, "uptime", (now.monotonic_us - server.started.monotonic_us) / 1_000_000);
-    add(reply, "time", now.unix_ms() / 1_000);
-    add(reply, "version", MEMCACHED_VERSION);
-    add(reply, "pointer_size", usize::BITS);
-    add(reply, "rusage_user", format_args!("{:.6}", cpu.user_s));
-    add(reply, "rusage_system", format_args!("{:.6}", cpu.system_s));
-    let numbers = [
+    let get_misses = keyspace.misses.saturating_sub(memcached_stats.get_and_touches.misses);
+    let cpu = CpuTimes::read(CpuScope::Process);
+    write_stat(reply, "pid", std::process::id());
+    write_stat(reply, "uptime", (now.monotonic_us - server.started.monotonic_us) / 1_000_000);
+    write_stat(reply, "time", now.unix_ms() / 1_000);
+    write_stat(reply, "version", MEMCACHED_VERSION);
+    write_stat(reply, "pointer_size", usize::BITS);
+    write_stat(reply, "rusage_user", format_args!("{:.6}", cpu.user_s));
+    write_stat(reply, "rusage_system", format_args!("{:.6}", cpu.system_s));
+    let fields = [
         ("max_connections", server.config.maxclients as u64),
         ("curr_connections", server.clients.len() as u64),
         ("total_connections", stats.connections_received),
@@ -118,25 +118,25 @@ fn general(call: &mut Call<'_>) {
         ("connection_structures", server.clients.len() as u64),
         ("cmd_get", get_hits + get_misses),
         ("cmd_set", sets),
-        ("cmd_flush", counted.flushes),
-        ("cmd_touch", counted.touches.hits + counted.touches.misses),
-        ("cmd_meta", counted.inspections),
+        ("cmd_flush", memcached_stats.flushes),
+        ("cmd_touch", memcached_stats.touches.hits + memcached_stats.touches.misses),
+        ("cmd_meta", memcached_stats.meta_debugs),
         ("get_hits", get_hits),
         ("get_misses", get_misses),
         ("get_expired", 0),
         ("get_flushed", 0),
-        ("delete_misses", counted.deletes.misses),
-        ("delete_hits", counted.deletes.hits),
-        ("incr_misses", counted.incrs.misses),
-        ("incr_hits", counted.incrs.hits),
-        ("decr_misses", counted.decrs.misses),
-        ("decr_hits", counted.decrs.hits),
-        ("cas_misses", counted.cas.misses),
-        ("cas_hits", counted.cas.hits),
-        ("cas_badval", counted.cas_changed),
-        ("touch_hits", counted.touches.hits),
-        ("touch_misses", counted.touches.misses),
-        ("store_too_large", counted.too_large),
+        ("delete_misses", memcached_stats.deletes.misses),
+        ("delete_hits", memcached_stats.deletes.hits),
+        ("incr_misses", memcached_stats.incrs.misses),
+        ("incr_hits", memcached_stats.incrs.hits),
+        ("decr_misses", memcached_stats.decrs.misses),
+        ("decr_hits", memcached_stats.decrs.hits),
+        ("cas_misses", memcached_stats.cas.misses),
+        ("cas_hits", memcached_stats.cas.hits),
+        ("cas_badval", memcached_stats.cas_mismatches),
+        ("touch_hits", memcached_stats.touches.hits),
+        ("touch_misses", memcached_stats.touches.misses),
+        ("store_too_large", memcached_stats.too_large),
         ("store_no_memory", out_of_memory),
         ("auth_cmds", calls(server, "auth")),
         ("auth_errors", server.access.denied.logins),
@@ -160,22 +160,22 @@ fn general(call: &mut Call<'_>) {
         ("evictions", keyspace.evicted),
         ("reclaimed", keyspace.expired),
     ];
-    numbers.iter().for_each(|(name, value)| add(reply, name, value));
+    fields.iter().for_each(|(name, value)| write_stat(reply, name, value));
 }
 
 /// Writes `stats conns`, which lists the node's clients of all protocols.
 fn connections(call: &mut Call<'_>) {
     let Call { server, session, reply, now, .. } = call;
     let mut write = |session: &Session, state: &str| {
-        let kind = if session.flags.contains(SessionFlags::OVER_UNIX) { "unix" } else { "tcp" };
+        let kind = if session.flags.contains(SessionFlags::UNIX_SOCKET) { "unix" } else { "tcp" };
         let idle_s = now.monotonic_us.saturating_sub(session.last_used_us) / 1_000_000;
-        let mut add = |name: &str, value: &dyn Display| {
-            add(reply, &format!("{}:{name}", session.fd), value);
+        let mut write_stat = |name: &str, value: &dyn Display| {
+            write_stat(reply, &format!("{}:{name}", session.fd), value);
         };
-        add("addr", &format_args!("{kind}:{}", session.address));
-        add("listen_addr", &format_args!("{kind}:{}", session.local_address));
-        add("state", &state);
-        add("secs_since_last_cmd", &idle_s);
+        write_stat("addr", &format_args!("{kind}:{}", session.address));
+        write_stat("listen_addr", &format_args!("{kind}:{}", session.local_address));
+        write_stat("state", &state);
+        write_stat("secs_since_last_cmd", &idle_s);
     };
     write(session, "conn_parse_cmd");
     let others = server.clients.others().map(|client| &client.session);
@@ -188,21 +188,21 @@ fn settings(call: &mut Call<'_>) {
     let Call { server, reply, .. } = call;
     let config = &server.config;
     let port = server.memcached_ports.first().map_or(0, |(port, _)| *port);
-    add(reply, "maxbytes", config.maxmemory);
-    add(reply, "maxconns", config.maxclients);
-    add(reply, "tcpport", port);
-    add(reply, "udpport", 0);
-    add(reply, "inter", if config.bind.is_empty() { "NULL" } else { &config.bind });
-    add(reply, "verbosity", 0);
-    add(reply, "evictions", if config.maxmemory_policy.ranking().is_some() { "on" } else { "off" });
-    add(reply, "num_threads", 1);
-    add(reply, "cas_enabled", "yes");
-    add(reply, "tcp_backlog", config.tcp_backlog);
-    add(reply, "binding_protocol", "auto-negotiate");
-    add(reply, "auth_enabled_sasl", if server.access.users.are_open() { "no" } else { "yes" });
-    add(reply, "item_size_max", config.item_size_max);
-    add(reply, "dump_enabled", "yes");
-    add(reply, "flush_enabled", "yes");
+    write_stat(reply, "maxbytes", config.maxmemory);
+    write_stat(reply, "maxconns", config.maxclients);
+    write_stat(reply, "tcpport", port);
+    write_stat(reply, "udpport", 0);
+    write_stat(reply, "inter", if config.bind.is_empty() { "NULL" } else { &config.bind });
+    write_stat(reply, "verbosity", 0);
+    write_stat(reply, "evictions", if config.maxmemory_policy.ranking().is_some() { "on" } else { "off" });
+    write_stat(reply, "num_threads", 1);
+    write_stat(reply, "cas_enabled", "yes");
+    write_stat(reply, "tcp_backlog", config.tcp_backlog);
+    write_stat(reply, "binding_protocol", "auto-negotiate");
+    write_stat(reply, "auth_enabled_sasl", if server.access.users.allows_anonymous() { "no" } else { "yes" });
+    write_stat(reply, "item_size_max", config.item_size_max);
+    write_stat(reply, "dump_enabled", "yes");
+    write_stat(reply, "flush_enabled", "yes");
 }
 
 /// Writes `stats items`. All items are reported in the cold segment of slab class 1. Ages and the counters of
@@ -210,15 +210,15 @@ fn settings(call: &mut Call<'_>) {
 fn items(call: &mut Call<'_>) {
     let Totals { get_hits, out_of_memory, .. } = Totals::of(call);
     let Call { server, keys, reply, .. } = call;
-    let (number, stats) = (keys.database().len(), &keys.keyspace.stats);
-    if number == 0 {
+    let (item_count, stats) = (keys.database().len(), &keys.keyspace.stats);
+    if item_count == 0 {
         return;
     }
     let fields = [
-        ("number", number),
+        ("number", item_count),
         ("number_hot", 0),
         ("number_warm", 0),
-        ("number_cold", number),
+        ("number_cold", item_count),
         ("age_hot", 0),
         ("age_warm", 0),
         ("age", 0),
@@ -244,7 +244,7 @@ fn items(call: &mut Call<'_>) {
         ("hits_to_cold", get_hits),
         ("hits_to_temp", 0),
     ];
-    fields.iter().for_each(|(name, value)| add(reply, &format!("items:1:{name}"), value));
+    fields.iter().for_each(|(name, value)| write_stat(reply, &format!("items:1:{name}"), value));
 }
 
 /// Writes `stats slabs`: a single slab class whose chunk size is the used memory divided by the number of
@@ -252,31 +252,31 @@ fn items(call: &mut Call<'_>) {
 fn slabs(call: &mut Call<'_>) {
     let Totals { get_hits, sets, .. } = Totals::of(call);
     let Call { server, keys, reply, .. } = call;
-    let (number, used_bytes) = (keys.database().len(), charged_bytes(keys.keyspace, server));
-    if number > 0 {
-        let counted = &server.stats.memcached;
-        let chunk_bytes = used_bytes.div_ceil(number).clamp(1, PAGE_BYTES);
+    let (item_count, used_bytes) = (keys.database().len(), charged_bytes(keys.keyspace, server));
+    if item_count > 0 {
+        let memcached_stats = &server.stats.memcached;
+        let chunk_bytes = used_bytes.div_ceil(item_count).clamp(1, PAGE_BYTES);
         let chunks_per_page = PAGE_BYTES / chunk_bytes;
-        let pages = number.div_ceil(chunks_per_page).max(used_bytes / PAGE_BYTES);
+        let pages = item_count.div_ceil(chunks_per_page).max(used_bytes / PAGE_BYTES);
         let fields = [
             ("chunk_size", chunk_bytes),
             ("chunks_per_page", chunks_per_page),
             ("total_pages", pages),
             ("total_chunks", pages * chunks_per_page),
-            ("used_chunks", number),
-            ("free_chunks", pages * chunks_per_page - number),
+            ("used_chunks", item_count),
+            ("free_chunks", pages * chunks_per_page - item_count),
             ("free_chunks_end", 0),
             ("get_hits", get_hits),
             ("cmd_set", sets),
-            ("delete_hits", counted.deletes.hits),
-            ("incr_hits", counted.incrs.hits),
-            ("decr_hits", counted.decrs.hits),
-            ("cas_hits", counted.cas.hits),
-            ("cas_badval", counted.cas_changed),
-            ("touch_hits", counted.touches.hits),
+            ("delete_hits", memcached_stats.deletes.hits),
+            ("incr_hits", memcached_stats.incrs.hits),
+            ("decr_hits", memcached_stats.decrs.hits),
+            ("cas_hits", memcached_stats.cas.hits),
+            ("cas_badval", memcached_stats.cas_mismatches),
+            ("touch_hits", memcached_stats.touches.hits),
         ];
-        fields.iter().for_each(|(name, value)| add(reply, &format!("1:{name}"), value));
+        fields.iter().for_each(|(name, value)| write_stat(reply, &format!("1:{name}"), value));
     }
-    add(reply, "active_slabs", u8::from(number > 0));
-    add(reply, "total_malloced", used_bytes);
+    write_stat(reply, "active_slabs", u8::from(item_count > 0));
+    write_stat(reply, "total_malloced", used_bytes);
 }

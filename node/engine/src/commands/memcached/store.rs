@@ -1,18 +1,18 @@
 //! Storage commands: `set`, `add`, `replace`, `append`, `prepend` and `cas`.
 
-use super::lifetime::{expiry, parse_seconds};
-use super::number::replicate_item;
+use super::cas_token::replicate_item;
+use super::exptime::{expiry, parse_exptime};
 use super::remove::remove;
-use super::{BAD_FORMAT, answer, checked_key};
+use super::{BAD_FORMAT, checked_key, reply_line};
 use crate::command_table::CommandError;
 use crate::commands::call::{Call, CommandResult};
 use crate::commands::expiry::remove_as_expired;
-use crate::commands::text::{bytes_of, length_of, new_value, string_value};
+use crate::commands::string_value::{bytes_of, length_of, new_value, string_value};
 use crate::config::EventClass;
 use crate::keyspace::{HashedKey, Item, NewExpiry, NewValue};
 use crate::resp::{self, Args, parse_i64, parse_u64};
 
-pub(super) const TOO_LARGE: CommandError = CommandError::text(resp::TOO_LARGE);
+pub(super) const TOO_LARGE: CommandError = CommandError::from_static(resp::TOO_LARGE);
 
 /// The condition under which a value is stored, and how.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,72 +32,72 @@ pub(super) enum Mode {
 
 /// The result of a storage command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Stored {
-    Yes,
+pub(super) enum StoreResult {
+    Stored,
     /// The condition was not met.
-    No,
+    NotStored,
     /// The CAS token does not match.
-    Changed,
+    CasMismatch,
     /// The key of a compare-and-swap does not exist.
-    Missing,
+    NotFound,
 }
 
 /// set key flags exptime bytes [noreply]
-pub(super) fn set(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
-    store_line(call, words, Mode::Set)
+pub(super) fn set(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandResult {
+    store_line(call, extra_args, Mode::Set)
 }
 
 /// add key flags exptime bytes [noreply]
-pub(super) fn add(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
-    store_line(call, words, Mode::Add)
+pub(super) fn add(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandResult {
+    store_line(call, extra_args, Mode::Add)
 }
 
 /// replace key flags exptime bytes [noreply]
-pub(super) fn replace(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
-    store_line(call, words, Mode::Replace)
+pub(super) fn replace(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandResult {
+    store_line(call, extra_args, Mode::Replace)
 }
 
 /// append key flags exptime bytes [noreply]
-pub(super) fn append(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
-    store_line(call, words, Mode::Append)
+pub(super) fn append(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandResult {
+    store_line(call, extra_args, Mode::Append)
 }
 
 /// prepend key flags exptime bytes [noreply]
-pub(super) fn prepend(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
-    store_line(call, words, Mode::Prepend)
+pub(super) fn prepend(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandResult {
+    store_line(call, extra_args, Mode::Prepend)
 }
 
 /// cas key flags exptime bytes cas-token [noreply]
-pub(super) fn cas(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
-    let number = parse_u64(words.get(3)).ok_or(BAD_FORMAT)?;
-    store_line(call, words, Mode::Cas(number))
+pub(super) fn cas(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandResult {
+    let cas_token = parse_u64(extra_args.get(3)).ok_or(BAD_FORMAT)?;
+    store_line(call, extra_args, Mode::Cas(cas_token))
 }
 
-fn store_line(call: &mut Call<'_>, words: Args<'_>, mode: Mode) -> CommandResult {
+fn store_line(call: &mut Call<'_>, extra_args: Args<'_>, mode: Mode) -> CommandResult {
     let key = checked_key(call, 1)?;
-    let flags = parse_u64(words.get(0)).and_then(|flags| u32::try_from(flags).ok()).ok_or(BAD_FORMAT)?;
-    let seconds = parse_seconds(words.get(1)).ok_or(BAD_FORMAT)?;
+    let flags = parse_u64(extra_args.get(0)).and_then(|flags| u32::try_from(flags).ok()).ok_or(BAD_FORMAT)?;
+    let seconds = parse_exptime(extra_args.get(1)).ok_or(BAD_FORMAT)?;
     let expiry = expiry(call, seconds);
     let stored = store(call, &key, mode, expiry, Item::with_flags(flags))?;
     count_cas(call, mode, stored);
-    answer(
+    reply_line(
         call,
         match stored {
-            Stored::Yes => b"STORED",
-            Stored::No => b"NOT_STORED",
-            Stored::Changed => b"EXISTS",
-            Stored::Missing => b"NOT_FOUND",
+            StoreResult::Stored => b"STORED",
+            StoreResult::NotStored => b"NOT_STORED",
+            StoreResult::CasMismatch => b"EXISTS",
+            StoreResult::NotFound => b"NOT_FOUND",
         },
     )
 }
 
 /// Updates the CAS statistics if the request was a compare-and-swap.
-pub(super) fn count_cas(call: &mut Call<'_>, mode: Mode, stored: Stored) {
+pub(super) fn count_cas(call: &mut Call<'_>, mode: Mode, stored: StoreResult) {
     if let Mode::Cas(_) = mode {
         let stats = &mut call.server.stats.memcached;
         match stored {
-            Stored::Changed => stats.cas_changed += 1,
-            _ => stats.cas.count(stored == Stored::Yes),
+            StoreResult::CasMismatch => stats.cas_mismatches += 1,
+            _ => stats.cas.count(stored == StoreResult::Stored),
         }
     }
 }
@@ -112,9 +112,9 @@ pub(super) fn store(
     mode: Mode,
     expiry: NewExpiry,
     item: Item,
-) -> Result<Stored, CommandError> {
+) -> Result<StoreResult, CommandError> {
     if mode == Mode::Set
-        && let Some(entry) = call.keys.glance(key)
+        && let Some(entry) = call.keys.find_unexpired(key)
     {
         // Clients see a key of another type as a miss and then store a value. That must not overwrite a list,
         // for example.
@@ -129,42 +129,48 @@ pub(super) fn store(
         call.server.stats.memcached.too_large += 1;
         return Err(TOO_LARGE);
     }
-    let clock = call.keys.keyspace.cas_clock;
+    let clock = call.keys.keyspace.cas_generator;
     let found = if mode == Mode::Set { None } else { call.keys.read_for_write(key) };
     if let Some(entry) = &found {
         string_value(entry)?;
     }
     match (mode, found) {
-        (Mode::Add, Some(_)) | (Mode::Replace | Mode::Append | Mode::Prepend, None) => return Ok(Stored::No),
-        (Mode::Cas(_), None) => return Ok(Stored::Missing),
-        (Mode::Cas(number), Some(entry)) if number == 0 || clock.counting(entry.item()).cas != number => {
-            return Ok(Stored::Changed);
+        (Mode::Add, Some(_)) | (Mode::Replace | Mode::Append | Mode::Prepend, None) => {
+            return Ok(StoreResult::NotStored);
+        }
+        (Mode::Cas(_), None) => return Ok(StoreResult::NotFound),
+        (Mode::Cas(cas_token), Some(entry))
+            if cas_token == 0 || clock.clear_invalid_cas(entry.item()).cas != cas_token =>
+        {
+            return Ok(StoreResult::CasMismatch);
         }
         (Mode::Append | Mode::Prepend, Some(entry)) => {
-            let (old, flags, more) = (string_value(&entry)?, entry.item().flags, call.args.get(2));
-            if (length_of(old) + more.len()) as u64 > length_max {
+            let (old, flags, addition) = (string_value(&entry)?, entry.item().flags, call.args.get(2));
+            if (length_of(old) + addition.len()) as u64 > length_max {
                 call.server.stats.memcached.too_large += 1;
-                return Ok(Stored::No);
+                return Ok(StoreResult::NotStored);
             }
             if mode == Mode::Append {
                 // Redis's APPEND has the same effect, regardless of the item metadata.
-                call.keys.append(key, more);
-                call.changed(EventClass::STRING, "append", key);
-                call.replicate(&[b"APPEND", key.bytes, more]);
+                call.keys.append(key, addition);
+                call.record_change(EventClass::STRING, "append", key);
+                call.replicate(&[b"APPEND", key.bytes, addition]);
             } else {
-                let whole = [more, &bytes_of(old)].concat();
-                edit(call, key, &whole, flags);
+                let combined = [addition, &bytes_of(old)].concat();
+                replace_value(call, key, &combined, flags);
             }
-            return Ok(Stored::Yes);
+            return Ok(StoreResult::Stored);
         }
         _ => {}
     }
     match expiry {
         // The value is already expired, so no client could read it.
-        NewExpiry::At(deadline_ms) if call.keys.is_over(deadline_ms) => remove_as_expired(call, key),
+        NewExpiry::At(deadline_ms) if call.keys.is_already_expired(deadline_ms) => {
+            remove_as_expired(call, key)
+        }
         _ => put(call, key, (new_value(call.args, 2), call.args.get(2)), expiry, item),
     }
-    Ok(Stored::Yes)
+    Ok(StoreResult::Stored)
 }
 
 /// Stores `text`, encoded as an integer if possible.
@@ -181,16 +187,16 @@ fn put(
     expiry: NewExpiry,
     item: Item,
 ) {
-    if item.is_usual() {
+    if item.is_default() {
         call.keys.set(key, value, expiry);
     } else {
         call.keys.set_with_item(key, value, expiry, item);
     }
-    call.changed(EventClass::STRING, "set", key);
+    call.record_change(EventClass::STRING, "set", key);
     if let NewExpiry::At(_) = expiry {
-        call.noted(EventClass::GENERIC, "expire", key);
+        call.record_extra_event(EventClass::GENERIC, "expire", key);
     }
-    if !call.is_replicated || (item.is_usual() && expiry == NewExpiry::None && call.args.get(0) == b"set") {
+    if !call.is_replicated || (item.is_default() && expiry == NewExpiry::None && call.args.get(0) == b"set") {
         return;
     }
     let mut digits = itoa::Buffer::new();
@@ -204,10 +210,10 @@ fn put(
 }
 
 /// Replaces a value with one derived from it, keeping its expiry and flags.
-pub(super) fn edit(call: &mut Call<'_>, key: &HashedKey<'_>, value: &[u8], flags: u32) {
+pub(super) fn replace_value(call: &mut Call<'_>, key: &HashedKey<'_>, value: &[u8], flags: u32) {
     let item = Item::with_flags(flags);
     call.keys.set_with_item(key, NewValue::Bytes(value), NewExpiry::Keep, item);
-    call.changed(EventClass::STRING, "set", key);
+    call.record_change(EventClass::STRING, "set", key);
     call.replicate(&[b"SET", key.bytes, value, b"KEEPTTL"]);
     replicate_item(call, key, item);
 }

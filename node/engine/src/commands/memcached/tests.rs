@@ -4,18 +4,18 @@ use crate::config::Consistency;
 use crate::dispatch::replay;
 use crate::keyspace::ExpiryMode;
 use crate::resp::{Parser, Progress, Reply, RequestLimits};
-use crate::testing::{Host, Node, START_MS, replicated_by};
+use crate::testing::{Node, START_MS, TestServer, take_replicated};
 
 /// Sends each request and compares the response with the expected one.
-fn expect(host: &mut Host, wire: &mut crate::testing::Wire, conversation: &[(&str, &str)]) {
-    for (sent, answer) in conversation {
+fn expect(host: &mut TestServer, wire: &mut crate::testing::TestClient, exchanges: &[(&str, &str)]) {
+    for (sent, answer) in exchanges {
         assert_eq!(host.run(wire, sent), answer.replace('\n', "\r\n"), "{sent}");
     }
 }
 
 #[test]
 fn storage_commands_honour_conditions_and_keep_flags() {
-    let mut host = Host::alone();
+    let mut host = TestServer::standalone();
     let mut wire = host.connect_memcached(0);
     expect(
         &mut host,
@@ -39,14 +39,14 @@ fn storage_commands_honour_conditions_and_keep_flags() {
 
 #[test]
 fn meta_delete_that_keeps_the_key_assigns_the_chosen_token() {
-    let mut host = Host::alone();
+    let mut host = TestServer::standalone();
     let mut wire = host.connect_memcached(0);
     expect(&mut host, &mut wire, &[("ms k 1\nv\nmd k x E9\nmg k s c", "HD\nHD\nHD s0 c9\n")]);
 }
 
 #[test]
 fn stale_state_survives_rename_copy_restore_and_move() {
-    let mut host = Host::alone();
+    let mut host = TestServer::standalone();
     let (mut wire, mut redis) = (host.connect_memcached(0), host.connect());
     expect(&mut host, &mut wire, &[("ms a 3 F4\nold", "HD\n"), ("md a I", "HD\n")]);
     let restore = "EVAL \"redis.call('RESTORE', 'd', 0, redis.call('DUMP', 'c'))\" 0";
@@ -56,7 +56,7 @@ fn stale_state_survives_rename_copy_restore_and_move() {
 
 #[test]
 fn gets_returns_cas_zero_when_memory_is_full() {
-    let mut host = Host::alone();
+    let mut host = TestServer::standalone();
     let (mut wire, mut redis) = (host.connect_memcached(0), host.connect());
     host.run(&mut redis, "SET k v\nCONFIG SET maxmemory 1");
     expect(&mut host, &mut wire, &[("gets k", "VALUE k 0 1 0\nv\nEND\n"), ("mg k c", "HD c0\n")]);
@@ -66,7 +66,7 @@ fn gets_returns_cas_zero_when_memory_is_full() {
 
 #[test]
 fn requests_beyond_memcached_limits_get_ordinary_responses() {
-    let mut host = Host::alone();
+    let mut host = TestServer::standalone();
     let (mut wire, mut redis) = (host.connect_memcached(0), host.connect());
     host.run(&mut redis, "CONFIG SET item-size-max 1024\nSETRANGE long 1023 x");
     expect(
@@ -84,15 +84,15 @@ fn requests_beyond_memcached_limits_get_ordinary_responses() {
 
 #[test]
 fn any_modification_changes_the_cas_token() {
-    let mut host = Host::alone();
+    let mut host = TestServer::standalone();
     let (mut wire, mut redis) = (host.connect_memcached(0), host.connect());
-    let number = |host: &mut Host, wire: &mut crate::testing::Wire| {
+    let cas_token = |host: &mut TestServer, wire: &mut crate::testing::TestClient| {
         let answer = host.run(wire, "gets k");
         answer.lines().next().and_then(|line| line.split(' ').nth(4)).unwrap_or_default().to_owned()
     };
     expect(&mut host, &mut wire, &[("cas k 0 0 1 5\na", "NOT_FOUND\n"), ("set k 3 0 1\n5", "STORED\n")]);
-    let first = number(&mut host, &mut wire);
-    assert_eq!(number(&mut host, &mut wire), first);
+    let first = cas_token(&mut host, &mut wire);
+    assert_eq!(cas_token(&mut host, &mut wire), first);
     expect(
         &mut host,
         &mut wire,
@@ -114,16 +114,16 @@ fn any_modification_changes_the_cas_token() {
         "RENAME k j\nRENAME j k",
         "MOVE k 1\nSELECT 1\nMOVE k 0\nSELECT 0",
     ] {
-        let before = number(&mut host, &mut wire);
+        let before = cas_token(&mut host, &mut wire);
         host.run(&mut redis, command);
         expect(&mut host, &mut wire, &[(&format!("cas k 3 0 1 {before}\n7"), "EXISTS\n")]);
-        assert_ne!(number(&mut host, &mut wire), before, "{command}");
+        assert_ne!(cas_token(&mut host, &mut wire), before, "{command}");
     }
 }
 
 #[test]
 fn memcached_and_redis_clients_share_the_keyspace() {
-    let mut host = Host::alone();
+    let mut host = TestServer::standalone();
     let (mut wire, mut redis) = (host.connect_memcached(2), host.connect());
     host.run(&mut redis, "SELECT 2\nSET n 41\nLPUSH l a");
     expect(
@@ -157,7 +157,7 @@ fn memcached_and_redis_clients_share_the_keyspace() {
 
 #[test]
 fn counters_are_unsigned_64_bit() {
-    let mut host = Host::alone();
+    let mut host = TestServer::standalone();
     let mut wire = host.connect_memcached(0);
     expect(
         &mut host,
@@ -179,7 +179,7 @@ fn counters_are_unsigned_64_bit() {
 
 #[test]
 fn exptime_is_applied_by_set_gat_and_touch() {
-    let mut host = Host::alone();
+    let mut host = TestServer::standalone();
     let (mut wire, mut redis) = (host.connect_memcached(0), host.connect());
     expect(
         &mut host,
@@ -208,7 +208,7 @@ fn exptime_is_applied_by_set_gat_and_touch() {
 
 #[test]
 fn malformed_request_gets_an_error_and_the_connection_stays_usable() {
-    let mut host = Host::alone();
+    let mut host = TestServer::standalone();
     let mut wire = host.connect_memcached(0);
     let long = "k".repeat(251);
     expect(
@@ -234,7 +234,7 @@ fn malformed_request_gets_an_error_and_the_connection_stays_usable() {
 
 #[test]
 fn oversized_set_deletes_only_the_string_it_would_replace() {
-    let mut host = Host::alone();
+    let mut host = TestServer::standalone();
     let (mut wire, mut redis) = (host.connect_memcached(0), host.connect());
     host.run(&mut redis, "SET a 1\nSET b 1\nSET c 1\nRPUSH l x y");
     let length = (1 << 20) + 1;
@@ -257,7 +257,7 @@ fn oversized_set_deletes_only_the_string_it_would_replace() {
 
 #[test]
 fn writes_replicate_as_redis_commands_with_metadata_in_echo() {
-    let mut host = Host::alone();
+    let mut host = TestServer::standalone();
     let mut wire = host.connect_memcached(0);
     host.core.server.set_stream_wanted(&mut host.core.keyspace, true);
     for (sent, replicated) in [
@@ -273,10 +273,10 @@ fn writes_replicate_as_redis_commands_with_metadata_in_echo() {
         ("flush_all", "FLUSHDB"),
     ] {
         host.run(&mut wire, sent);
-        assert_eq!(replicated_by(&mut host.core), replicated, "{sent}");
+        assert_eq!(take_replicated(&mut host.core), replicated, "{sent}");
     }
     host.run(&mut wire, "set k 0 0 1\na\ngets k");
-    let replicated = replicated_by(&mut host.core);
+    let replicated = take_replicated(&mut host.core);
     assert!(
         replicated.starts_with("set k a; ECHO pycluster-item ") && replicated.ends_with(" 0 0 k"),
         "{replicated}"
@@ -285,7 +285,7 @@ fn writes_replicate_as_redis_commands_with_metadata_in_echo() {
 
 #[test]
 fn key_dumps_list_string_keys_and_encode_or_skip_unsafe_names() {
-    let mut host = Host::alone();
+    let mut host = TestServer::standalone();
     let (mut wire, mut redis) = (host.connect_memcached(0), host.connect());
     host.run(&mut redis, "LPUSH l a\nSET \"a b\" 1");
     expect(
@@ -304,7 +304,7 @@ fn key_dumps_list_string_keys_and_encode_or_skip_unsafe_names() {
 
 #[test]
 fn text_protocol_login_is_a_set_request_with_credentials() {
-    let mut host = Host::alone();
+    let mut host = TestServer::standalone();
     let mut redis = host.connect();
     host.run(&mut redis, "ACL SETUSER app on >secret ~app:* +get +set\nCONFIG SET requirepass other");
     let mut wire = host.connect_memcached(0);
@@ -327,7 +327,7 @@ fn text_protocol_login_is_a_set_request_with_credentials() {
 
 #[test]
 fn unauthenticated_client_is_disconnected_before_it_sends_a_long_request() {
-    let mut host = Host::alone();
+    let mut host = TestServer::standalone();
     let mut redis = host.connect();
     host.run(&mut redis, "CONFIG SET requirepass secret");
     for (request, error) in [
@@ -348,7 +348,7 @@ fn unauthenticated_client_is_disconnected_before_it_sends_a_long_request() {
 #[test]
 fn write_only_user_cannot_read_a_value() {
     for rules in ["%W~* +@all", "~* +set +append +del +expire"] {
-        let mut host = Host::alone();
+        let mut host = TestServer::standalone();
         let mut redis = host.connect();
         host.run(&mut redis, &format!("SET k hidden\nSET n 41\nACL SETUSER app on >secret {rules}"));
         let mut wire = host.connect_memcached(0);
@@ -362,7 +362,7 @@ fn write_only_user_cannot_read_a_value() {
 
 #[test]
 fn login_is_not_stored_by_a_server_that_needs_none() {
-    let mut host = Host::alone();
+    let mut host = TestServer::standalone();
     let mut redis = host.connect();
     host.run(&mut redis, "ACL SETUSER app on >secret ~* +@all");
     for (key, seconds, value, answer, is_stored) in [
@@ -389,7 +389,7 @@ fn login_is_not_stored_by_a_server_that_needs_none() {
 
 #[test]
 fn meta_commands_return_the_requested_flags() {
-    let mut host = Host::alone();
+    let mut host = TestServer::standalone();
     let mut wire = host.connect_memcached(0);
     expect(
         &mut host,
@@ -420,7 +420,7 @@ fn meta_commands_return_the_requested_flags() {
 
 #[test]
 fn only_one_client_wins_the_recache_of_a_missing_or_stale_value() {
-    let mut host = Host::alone();
+    let mut host = TestServer::standalone();
     let mut wire = host.connect_memcached(0);
     expect(
         &mut host,
@@ -439,15 +439,15 @@ fn only_one_client_wins_the_recache_of_a_missing_or_stale_value() {
         ],
     );
     let answer = host.run(&mut wire, "mg k c");
-    let number = answer.trim_end().strip_prefix("HD c").expect("mg should return a CAS token").to_owned();
+    let cas_token = answer.trim_end().strip_prefix("HD c").expect("mg should return a CAS token").to_owned();
     expect(
         &mut host,
         &mut wire,
         &[
             ("md k I", "HD\n"),
-            (&format!("ms k 1 C{number}\nd"), "EX\n"),
+            (&format!("ms k 1 C{cas_token}\nd"), "EX\n"),
             // With `I`, a write with an outdated CAS token is stored, but as stale.
-            (&format!("ms k 1 C{number} I\nd"), "HD\n"),
+            (&format!("ms k 1 C{cas_token} I\nd"), "HD\n"),
             ("mg k v", "VA 1 X W\nd\n"),
         ],
     );
@@ -455,7 +455,7 @@ fn only_one_client_wins_the_recache_of_a_missing_or_stale_value() {
 
 #[test]
 fn replica_gets_the_same_flags_cas_tokens_and_leases() {
-    let mut host = Host::alone();
+    let mut host = TestServer::standalone();
     let (mut wire, mut redis) = (host.connect_memcached(0), host.connect());
     host.core.server.set_stream_wanted(&mut host.core.keyspace, true);
     for sent in [
@@ -473,21 +473,21 @@ fn replica_gets_the_same_flags_cas_tokens_and_leases() {
     }
     host.run(&mut redis, "INCR h\nSET i x KEEPTTL\nINCRBYFLOAT a 0.5\nSETRANGE b 1 z\nCOPY b k\nRENAME c l");
     let log = &host.core.server.stream.log;
-    let bytes = log.pieces_from(log.start()).collect::<Vec<_>>().concat();
-    let mut copy = Node::alone();
-    copy.core.keyspace.expiry_mode = ExpiryMode::Ignore;
+    let bytes = log.chunks_from(log.start()).collect::<Vec<_>>().concat();
+    let mut replica = Node::standalone();
+    replica.core.keyspace.expiry_mode = ExpiryMode::Ignore;
     let (mut parser, mut reply, mut at) = (Parser::default(), Reply::default(), 0);
     while let Ok(Progress::Complete { consumed }) = parser.advance(&bytes[at..], &RequestLimits::default()) {
         let args = parser.args(&bytes[at..]);
         if !matches!(args.get(0), b"MULTI" | b"EXEC") {
-            replay(&mut copy.core, &mut copy.session, &mut reply, args)
+            replay(&mut replica.core, &mut replica.session, &mut reply, args)
                 .expect("a replicated command should replay");
         }
         parser.reset();
         at += consumed;
     }
     for name in ["a", "b", "d", "e", "f", "g", "h", "i", "j", "k", "l"] {
-        let [ours, theirs] = [&host.core.keyspace, &copy.core.keyspace].map(|keyspace| {
+        let [ours, theirs] = [&host.core.keyspace, &replica.core.keyspace].map(|keyspace| {
             let entry = keyspace.database(0).find(&keyspace.hash_key(name.as_bytes())).expect(name);
             (entry.item(), entry.expiry_ms())
         });
@@ -497,7 +497,7 @@ fn replica_gets_the_same_flags_cas_tokens_and_leases() {
 
 #[test]
 fn unacknowledged_write_returns_server_error_noack() {
-    let mut host = Host::alone();
+    let mut host = TestServer::standalone();
     let mut wire = host.connect_memcached(0);
     host.core.server.set_stream_wanted(&mut host.core.keyspace, true);
     let settings = &mut host.core.server.config.replication;

@@ -19,15 +19,15 @@ fn shardchannels(call: &mut Call<'_>) -> CommandResult {
 
 fn list(call: &mut Call<'_>, topic: Topic) -> CommandResult {
     if call.args.len() > 3 {
-        let word = call.args.get(1);
+        let subcommand = call.args.get(1);
         return Err(CommandError::quoting(
             "ERR unknown subcommand or wrong number of arguments for '",
-            word,
+            subcommand,
             "'. Try PUBSUB HELP.",
         ));
     }
     let pattern = (call.args.len() == 3).then(|| call.args.get(2));
-    let begun = call.reply.begin();
+    let header = call.reply.begin();
     let mut count = 0;
     for name in call.server.pubsub.names(topic) {
         if pattern.is_none_or(|pattern| glob::matches(pattern, name, false)) {
@@ -35,7 +35,7 @@ fn list(call: &mut Call<'_>, topic: Topic) -> CommandResult {
             count += 1;
         }
     }
-    call.reply.end_array(begun, count);
+    call.reply.end_array(header, count);
     Ok(())
 }
 

@@ -22,7 +22,7 @@ fn psubscribe(call: &mut Call<'_>) -> CommandResult {
 /// SSUBSCRIBE shardchannel [shardchannel ...]
 fn ssubscribe(call: &mut Call<'_>) -> CommandResult {
     if call.session.flags.contains(SessionFlags::IN_EXEC) {
-        return Err(CommandError::text("ERR SSUBSCRIBE isn't allowed for a DENY BLOCKING client"));
+        return Err(CommandError::from_static("ERR SSUBSCRIBE isn't allowed for a DENY BLOCKING client"));
     }
     subscribe_to(call, Topic::Shard);
     Ok(())
@@ -32,9 +32,9 @@ fn subscribe_to(call: &mut Call<'_>, topic: Topic) {
     let from_bytes = call.reply.queue.len();
     for name in call.args.iter_from(1) {
         call.server.pubsub.subscribe(call.session, topic, name);
-        confirm(call, topic.words().0, topic, Some(name));
+        confirm(call, topic.confirmation_types().0, topic, Some(name));
     }
-    call.server.defer_confirmation(call.session, from_bytes);
+    call.server.defer_subscribe_reply(call.session, from_bytes);
 }
 
 /// UNSUBSCRIBE [channel ...]
@@ -56,10 +56,10 @@ fn sunsubscribe(call: &mut Call<'_>) -> CommandResult {
 }
 
 fn unsubscribe_from(call: &mut Call<'_>, topic: Topic) {
-    let word = topic.words().1;
+    let kind = topic.confirmation_types().1;
     for name in call.args.iter_from(1) {
         call.server.pubsub.unsubscribe(call.session, topic, name);
-        confirm(call, word, topic, Some(name));
+        confirm(call, kind, topic, Some(name));
     }
     if call.args.len() > 1 {
         return;
@@ -68,18 +68,18 @@ fn unsubscribe_from(call: &mut Call<'_>, topic: Topic) {
     let names = names.unwrap_or_default();
     for name in &names {
         call.server.pubsub.unsubscribe(call.session, topic, name);
-        confirm(call, word, topic, Some(name));
+        confirm(call, kind, topic, Some(name));
     }
     if names.is_empty() {
-        confirm(call, word, topic, None);
+        confirm(call, kind, topic, None);
     }
 }
 
 /// Sends the confirmation of a subscribe or unsubscribe, even under CLIENT REPLY OFF or SKIP.
-fn confirm(call: &mut Call<'_>, word: &str, topic: Topic, name: Option<&[u8]>) {
+fn confirm(call: &mut Call<'_>, kind: &str, topic: Topic, name: Option<&[u8]>) {
     let subscriptions = call.session.subscriptions.as_ref();
     let count = subscriptions.map_or(0, |subscriptions| subscriptions.confirmed_count(topic));
-    let push = Push::of_subscription(word, name, count, call.reply.protocol);
+    let push = Push::subscription(kind, name, count, call.reply.protocol);
     if call.session.flags.intersects(SessionFlags::REPLY_OFF | SessionFlags::REPLY_SKIP) {
         call.server.send_push(call.session.key, &push);
     } else {

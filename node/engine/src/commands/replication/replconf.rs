@@ -3,7 +3,7 @@
 use crate::clients::{ReplicaLink, ReplicaState, SessionFlags};
 use crate::command_table::CommandError;
 use crate::commands::call::{Call, CommandResult};
-use crate::replication::ABILITY;
+use crate::replication::EXTENDED_COMMANDS_CAPABILITY;
 use crate::resp::parse_i64;
 
 /// REPLCONF [option value ...]
@@ -15,43 +15,49 @@ pub(super) fn replconf(call: &mut Call<'_>) -> CommandResult {
     for index in (1..call.args.len()).step_by(2) {
         let value = call.args.get(index + 1);
         match call.args.get(index).to_ascii_lowercase().as_slice() {
-            b"ack" => return acknowledge(call),
-            b"getack" => return is_asked(call),
+            b"ack" => return handle_ack(call),
+            b"getack" => return handle_getack(call),
             b"listening-port" => {
                 let port = call.integer(index + 1)?;
-                introduce(call).port = port as u16;
+                replica_link(call).port = port as u16;
             }
             b"ip-address" => {
-                introduce(call).host = Some(host_name(value)?);
+                replica_link(call).host = Some(parse_host(value)?);
             }
-            b"capa" if value.eq_ignore_ascii_case(b"eof") => introduce(call).reads_to_mark = true,
-            b"capa" if value.eq_ignore_ascii_case(b"psync2") => introduce(call).knows_history_change = true,
-            b"capa" if value.eq_ignore_ascii_case(ABILITY) => introduce(call).knows_records = true,
+            b"capa" if value.eq_ignore_ascii_case(b"eof") => replica_link(call).supports_eof_marker = true,
+            b"capa" if value.eq_ignore_ascii_case(b"psync2") => replica_link(call).supports_psync2 = true,
+            b"capa" if value.eq_ignore_ascii_case(EXTENDED_COMMANDS_CAPABILITY) => {
+                replica_link(call).supports_records = true
+            }
             b"pycluster-run" => {
-                let link = introduce(call);
-                (link.run_id, link.knows_records) = (value.to_vec(), true);
+                let link = replica_link(call);
+                (link.run_id, link.supports_records) = (value.to_vec(), true);
                 let version = call.server.replication.version.at(call.server.stream.log.end());
                 answer = Some(format!("OK {} {version}", call.server.identity.run_id));
             }
             b"pycluster-since" => {
-                answer = Some(format!("OK {}", call.server.replication.history.begin()));
+                answer = Some(format!("OK {}", call.server.replication.history.start_offset()));
             }
-            b"version" => introduce(call).is_valkey = true,
+            b"version" => replica_link(call).is_valkey = true,
             // Other capabilities and the node id are ignored.
             b"capa" | b"set-cluster-node-id" => {}
             b"rdb-only" => {
                 let only = call.integer(index + 1)? != 0;
-                introduce(call).image_only = only;
+                replica_link(call).snapshot_only = only;
             }
             b"rdb-filter-only" => {
                 // The value lists what the snapshot should include and may be empty. There is no filter name
                 // for keys, so they are always omitted.
-                let words = || value.split(|byte| *byte == b' ').filter(|word| !word.is_empty());
-                if let Some(word) = words().find(|word| !word.eq_ignore_ascii_case(b"functions")) {
-                    return Err(CommandError::quoting("ERR Unsupported rdb-filter-only option: ", word, ""));
+                let filters = || value.split(|byte| *byte == b' ').filter(|filter| !filter.is_empty());
+                if let Some(filter) = filters().find(|filter| !filter.eq_ignore_ascii_case(b"functions")) {
+                    return Err(CommandError::quoting(
+                        "ERR Unsupported rdb-filter-only option: ",
+                        filter,
+                        "",
+                    ));
                 }
-                let link = introduce(call);
-                (link.without_keys, link.without_functions) = (true, words().next().is_none());
+                let link = replica_link(call);
+                (link.without_keys, link.without_functions) = (true, filters().next().is_none());
             }
             _ => {
                 let option = call.args.get(index);
@@ -69,7 +75,7 @@ pub(super) fn replconf(call: &mut Call<'_>) -> CommandResult {
 }
 
 /// Validates a replica's announced address, which appears in INFO, ROLE and the log.
-fn host_name(value: &[u8]) -> Result<String, CommandError> {
+fn parse_host(value: &[u8]) -> Result<String, CommandError> {
     const BYTES_MAX: usize = 255;
     if value.len() > BYTES_MAX {
         let text = format!(
@@ -79,37 +85,39 @@ fn host_name(value: &[u8]) -> Result<String, CommandError> {
         return Err(CommandError::new(text));
     }
     if !value.iter().all(|byte| byte.is_ascii_alphanumeric() || b".-_:%[]".contains(byte)) {
-        return Err(CommandError::text("ERR REPLCONF ip-address must be a host name or an IP address"));
+        return Err(CommandError::from_static(
+            "ERR REPLCONF ip-address must be a host name or an IP address",
+        ));
     }
     Ok(String::from_utf8_lossy(value).into_owned())
 }
 
-fn introduce<'c>(call: &'c mut Call<'_>) -> &'c mut ReplicaLink {
+fn replica_link<'c>(call: &'c mut Call<'_>) -> &'c mut ReplicaLink {
     call.session.replica.get_or_insert_default()
 }
 
 /// Handles REPLCONF ACK, with which a replica reports its offset. There is no reply.
-fn acknowledge(call: &mut Call<'_>) -> CommandResult {
+fn handle_ack(call: &mut Call<'_>) -> CommandResult {
     let number = |index: usize| parse_i64(call.args.get(index)).and_then(|offset| u64::try_from(offset).ok());
     let acknowledged = number(2);
-    let synced = call.is_word(3, "FACK").then(|| number(4)).flatten();
+    let synced = call.is_keyword(3, "FACK").then(|| number(4)).flatten();
     let is_replica = call.session.flags.contains(SessionFlags::REPLICA);
     let Some(link) = call.session.replica.as_mut().filter(|_| is_replica) else { return Ok(()) };
     // Clamp to the end of the log: a larger offset would acknowledge writes that have not happened yet.
     let end = call.server.stream.log.end();
     link.acknowledged = link.acknowledged.max(acknowledged.unwrap_or(0).min(end));
-    link.synced = link.synced.max(synced.unwrap_or(0).min(end));
-    link.heard_us = call.now.monotonic_us;
+    link.fsynced = link.fsynced.max(synced.unwrap_or(0).min(end));
+    link.last_seen_us = call.now.monotonic_us;
     let is_first = link.acknowledged_us.replace(call.server.replication.progress.now_us()).is_none();
     let is_new_member = is_first && !link.run_id.is_empty();
     if link.state == ReplicaState::Loading {
         link.state = ReplicaState::Online;
-        if let Some(server) = link.server(&call.session.address) {
-            call.server.replication.retries.succeeded(&server);
+        if let Some(server) = link.listening_address(&call.session.address) {
+            call.server.replication.full_sync_backoff.record_success(&server);
         }
     }
-    call.server.replication.acknowledged = true;
-    call.server.replication.count_copy(call.session);
+    call.server.replication.acks_changed = true;
+    call.server.replication.mark_up_to_date(call.session);
     if is_new_member {
         call.server.replication.port_settings.resend();
         call.server.schedule_port_settings();
@@ -119,11 +127,11 @@ fn acknowledge(call: &mut Call<'_>) -> CommandResult {
 
 /// Handles REPLCONF GETACK from the primary. The ACK is sent after the commands received with it have been
 /// executed.
-fn is_asked(call: &mut Call<'_>) -> CommandResult {
+fn handle_getack(call: &mut Call<'_>) -> CommandResult {
     if call.session.flags.contains(SessionFlags::PRIMARY)
         && let Some(upstream) = &mut call.server.replication.upstream
     {
-        upstream.is_asked = true;
+        upstream.ack_requested = true;
     }
     Ok(())
 }
@@ -134,12 +142,12 @@ mod tests {
 
     #[test]
     fn client_text_cannot_inject_info_fields() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         for address in [&b"a\r\nrole:x"[..], b"a,port=1", b"\x1b[2J", &[b'a'; 256]] {
-            let reply = node.run_words(&[b"REPLCONF", b"ip-address", address]);
+            let reply = node.run_binary(&[b"REPLCONF", b"ip-address", address]);
             assert!(reply.starts_with(b"-ERR REPLCONF ip-address "), "{}", address.escape_ascii());
         }
-        node.run_words(&[b"EVAL", b"return redis.error_reply('E\\27[2J x')", b"0"]);
+        node.run_binary(&[b"EVAL", b"return redis.error_reply('E\\27[2J x')", b"0"]);
         node.core.set_primary("a\r\ninjected:1", 1);
         let info = node.run("INFO");
         assert!(
@@ -150,7 +158,7 @@ mod tests {
 
     #[test]
     fn replconf_accepts_multiple_options_and_rejects_unknown_ones() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.expect(&[
             ("REPLCONF", "+OK\r\n"),
             ("REPLCONF listening-port 7000 ip-address ::1", "+OK\r\n"),

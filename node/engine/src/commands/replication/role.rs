@@ -27,7 +27,7 @@ pub(super) fn role(call: &mut Call<'_>) -> CommandResult {
     call.reply.integer(offset);
     let online =
         server.replication.replicas(&server.clients).filter(|(_, link)| link.state == ReplicaState::Online);
-    let begun = call.reply.begin();
+    let header = call.reply.begin();
     let mut count = 0;
     for (client, link) in online {
         call.reply.array(3);
@@ -36,7 +36,7 @@ pub(super) fn role(call: &mut Call<'_>) -> CommandResult {
         call.reply.bulk(link.acknowledged.to_string().as_bytes());
         count += 1;
     }
-    call.reply.end_array(begun, count);
+    call.reply.end_array(header, count);
     Ok(())
 }
 
@@ -46,7 +46,7 @@ mod tests {
 
     #[test]
     fn role_reports_master_until_a_primary_is_set() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         assert_eq!(node.run("ROLE"), "*3\r\n$6\r\nmaster\r\n:0\r\n*0\r\n");
         node.core.set_primary("there", 7_000);
         assert_eq!(node.run("ROLE"), "*5\r\n$5\r\nslave\r\n$5\r\nthere\r\n:7000\r\n$7\r\nconnect\r\n:-1\r\n");

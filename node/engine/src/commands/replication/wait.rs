@@ -5,21 +5,21 @@ use crate::commands::call::{Call, CommandResult};
 use crate::replication::{NO_AOF, ReplicaWait};
 use crate::resp::parse_i64;
 
-const ON_A_REPLICA: &str = "ERR WAIT cannot be used with replica instances. Please also note that if a replica is \
+const WAIT_ON_REPLICA: &str = "ERR WAIT cannot be used with replica instances. Please also note that if a replica is \
                             configured to be writable (which is not the default) writes to replicas are just local \
                             and are not propagated.";
 
-const NOT_FOR_REPLICAS: &str = "ERR WAITAOF cannot be used with replica instances. Please also note that writes to \
+const WAITAOF_ON_REPLICA: &str = "ERR WAITAOF cannot be used with replica instances. Please also note that writes to \
                                 replicas are just local and are not propagated.";
 
 /// WAIT numreplicas timeout
 pub(super) fn wait(call: &mut Call<'_>) -> CommandResult {
     if call.server.replication.is_replica() {
-        return Err(CommandError::text(ON_A_REPLICA));
+        return Err(CommandError::from_static(WAIT_ON_REPLICA));
     }
-    let wanted = call.integer(1)?;
+    let num_replicas = call.integer(1)?;
     let deadline_us = deadline(call, 2)?;
-    let wait = ReplicaWait::new(call.session, wanted, None, deadline_us);
+    let wait = ReplicaWait::new(call.session, num_replicas, None, deadline_us);
     let server = &mut *call.server;
     let synced = server.aof.loadable_offset();
     server.replication.wait_for_replicas(&server.clients, call.session, call.reply, wait, synced);
@@ -30,19 +30,19 @@ pub(super) fn wait(call: &mut Call<'_>) -> CommandResult {
 pub(super) fn waitaof(call: &mut Call<'_>) -> CommandResult {
     let local = call.integer(1)?;
     if !(0..=1).contains(&local) {
-        return Err(CommandError::text("ERR value is out of range, value must between 0 and 1"));
+        return Err(CommandError::from_static("ERR value is out of range, value must between 0 and 1"));
     }
-    let wanted = parse_i64(call.args.get(2))
-        .filter(|wanted| *wanted >= 0)
-        .ok_or(CommandError::text("ERR value is out of range, must be positive"))?;
+    let num_replicas = parse_i64(call.args.get(2))
+        .filter(|num_replicas| *num_replicas >= 0)
+        .ok_or(CommandError::from_static("ERR value is out of range, must be positive"))?;
     let deadline_us = deadline(call, 3)?;
     if call.server.replication.is_replica() {
-        return Err(CommandError::text(NOT_FOR_REPLICAS));
+        return Err(CommandError::from_static(WAITAOF_ON_REPLICA));
     }
-    if local > 0 && !call.server.aof.is_on() {
-        return Err(CommandError::text(NO_AOF));
+    if local > 0 && !call.server.aof.is_enabled() {
+        return Err(CommandError::from_static(NO_AOF));
     }
-    let wait = ReplicaWait::new(call.session, wanted, Some(local > 0), deadline_us);
+    let wait = ReplicaWait::new(call.session, num_replicas, Some(local > 0), deadline_us);
     let server = &mut *call.server;
     let synced = server.aof.loadable_offset();
     server.replication.wait_for_replicas(&server.clients, call.session, call.reply, wait, synced);
@@ -52,12 +52,12 @@ pub(super) fn waitaof(call: &mut Call<'_>) -> CommandResult {
 /// Parses argument `index` as a timeout in milliseconds and returns the deadline. 0 means no timeout.
 fn deadline(call: &Call<'_>, index: usize) -> Result<Option<u64>, CommandError> {
     let timeout_ms = parse_i64(call.args.get(index))
-        .ok_or(CommandError::text("ERR timeout is not an integer or out of range"))?;
+        .ok_or(CommandError::from_static("ERR timeout is not an integer or out of range"))?;
     if timeout_ms < 0 {
-        return Err(CommandError::text("ERR timeout is negative"));
+        return Err(CommandError::from_static("ERR timeout is negative"));
     }
     if call.now.unix_ms().checked_add(timeout_ms).is_none() {
-        return Err(CommandError::text("ERR timeout is out of range"));
+        return Err(CommandError::from_static("ERR timeout is out of range"));
     }
     let now_us = call.now.monotonic_us;
     Ok((timeout_ms > 0).then(|| now_us.saturating_add((timeout_ms as u64).saturating_mul(1_000))))

@@ -1,7 +1,7 @@
 //! EVAL, EVALSHA and their read-only variants.
 
-use super::fcall::{FLAGS, READ, WRITTEN};
-use super::run::{NO_SCRIPT, Source, go_on, keys_count, run};
+use super::fcall::{FLAGS, READ_KEYS, WRITE_KEYS};
+use super::run::{NO_SCRIPT, Source, keys_count, resume, run};
 use crate::command_table::{CommandError, Flags, Group};
 use crate::commands::call::{Call, CommandResult};
 use crate::commands::{Command, Handler};
@@ -12,13 +12,13 @@ fn eval(call: &mut Call<'_>) -> CommandResult {
     evaluate(call, false)
 }
 
-fn evaluate(call: &mut Call<'_>, reads_only: bool) -> CommandResult {
-    if let Some(result) = go_on(call) {
+fn evaluate(call: &mut Call<'_>, read_only: bool) -> CommandResult {
+    if let Some(result) = resume(call) {
         return result;
     }
     let keys = keys_count(call, CommandError::NOT_AN_INTEGER)?;
     let sha = call.server.scripts.add(call.args.get(1), false)?;
-    run(call, Source::Script(&sha), keys, reads_only)
+    run(call, Source::Script(&sha), keys, read_only)
 }
 
 /// EVAL_RO script numkeys [key ...] [arg ...]
@@ -28,21 +28,21 @@ fn eval_ro(call: &mut Call<'_>) -> CommandResult {
 
 /// EVALSHA sha1 numkeys [key ...] [arg ...]
 fn evalsha(call: &mut Call<'_>) -> CommandResult {
-    evaluate_known(call, false)
+    evaluate_cached(call, false)
 }
 
-fn evaluate_known(call: &mut Call<'_>, reads_only: bool) -> CommandResult {
-    if let Some(result) = go_on(call) {
+fn evaluate_cached(call: &mut Call<'_>, read_only: bool) -> CommandResult {
+    if let Some(result) = resume(call) {
         return result;
     }
     let sha = sha(call.args.get(1)).ok_or(NO_SCRIPT)?;
     let keys = keys_count(call, CommandError::NOT_AN_INTEGER)?;
-    run(call, Source::Script(&sha), keys, reads_only)
+    run(call, Source::Script(&sha), keys, read_only)
 }
 
 /// EVALSHA_RO sha1 numkeys [key ...] [arg ...]
 fn evalsha_ro(call: &mut Call<'_>) -> CommandResult {
-    evaluate_known(call, true)
+    evaluate_cached(call, true)
 }
 
 /// Converts a client's SHA-1 argument to lower case. Returns `None` if its length is wrong.
@@ -52,24 +52,24 @@ pub fn sha(name: &[u8]) -> Option<Sha> {
     Some(sha)
 }
 
-const SCRIPT: &str = "script numkeys [key [key ...]] [arg [arg ...]]";
-const NAME: &str = "sha1 numkeys [key [key ...]] [arg [arg ...]]";
+const EVAL_USAGE: &str = "script numkeys [key [key ...]] [arg [arg ...]]";
+const EVALSHA_USAGE: &str = "sha1 numkeys [key [key ...]] [arg [arg ...]]";
 
 const fn row(name: &'static str, handler: Handler) -> Command {
-    Command::new(name, -3, Group::Scripting, handler).flags(FLAGS).keys(WRITTEN)
+    Command::new(name, -3, Group::Scripting, handler).flags(FLAGS).keys(WRITE_KEYS)
 }
 
 pub(super) const TABLE: &[Command] = &[
-    row("eval", eval).usage(SCRIPT).about("2.6.0", "Run a script."),
-    row("evalsha", evalsha).usage(NAME).about("2.6.0", "Run a cached script by its SHA-1."),
+    row("eval", eval).usage(EVAL_USAGE).about("2.6.0", "Run a script."),
+    row("evalsha", evalsha).usage(EVALSHA_USAGE).about("2.6.0", "Run a cached script by its SHA-1."),
     row("eval_ro", eval_ro)
         .flags(FLAGS.union(Flags::READONLY))
-        .keys(READ)
-        .usage(SCRIPT)
+        .keys(READ_KEYS)
+        .usage(EVAL_USAGE)
         .about("7.0.0", "Run a read-only script."),
     row("evalsha_ro", evalsha_ro)
         .flags(FLAGS.union(Flags::READONLY))
-        .keys(READ)
-        .usage(NAME)
+        .keys(READ_KEYS)
+        .usage(EVALSHA_USAGE)
         .about("7.0.0", "Run a cached read-only script by its SHA-1."),
 ];

@@ -1,6 +1,6 @@
 //! FCALL and FCALL_RO, which call library functions.
 
-use super::run::{Source, go_on, keys_count, run};
+use super::run::{Source, keys_count, resume, run};
 use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
@@ -15,37 +15,37 @@ fn fcall_ro(call: &mut Call<'_>) -> CommandResult {
     call_function(call, true)
 }
 
-fn call_function(call: &mut Call<'_>, reads_only: bool) -> CommandResult {
-    if let Some(result) = go_on(call) {
+fn call_function(call: &mut Call<'_>, read_only: bool) -> CommandResult {
+    if let Some(result) = resume(call) {
         return result;
     }
     let server = &mut *call.server;
-    server.functions.follow(&server.libraries);
+    server.functions.sync_with(&server.libraries);
     if server.functions.find(call.args.get(1)).is_none() {
-        return Err(CommandError::text("ERR Function not found"));
+        return Err(CommandError::from_static("ERR Function not found"));
     }
-    let keys = keys_count(call, CommandError::text("ERR Bad number of keys provided"))?;
-    run(call, Source::Function(call.args.get(1)), keys, reads_only)
+    let keys = keys_count(call, CommandError::from_static("ERR Bad number of keys provided"))?;
+    run(call, Source::Function(call.args.get(1)), keys, read_only)
 }
 
 pub(super) const FLAGS: Flags =
     Flags::NOSCRIPT.union(Flags::STALE).union(Flags::SKIP_MONITOR).union(Flags::NO_MANDATORY_KEYS);
-const CHANGED: KeyFlags = KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::UPDATE);
+const WRITE_KEY_FLAGS: KeyFlags = KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::UPDATE);
 
-pub(super) const WRITTEN: &[KeySpec] = &[KeySpec::counted(2, 1, CHANGED)
+pub(super) const WRITE_KEYS: &[KeySpec] = &[KeySpec::counted(2, 1, WRITE_KEY_FLAGS)
     .notes("How a function uses its keys is unknown, so the widest access is assumed: RW and UPDATE")];
-pub(super) const READ: &[KeySpec] = &[KeySpec::counted(2, 1, KeyFlags::RO.union(KeyFlags::ACCESS))
+pub(super) const READ_KEYS: &[KeySpec] = &[KeySpec::counted(2, 1, KeyFlags::RO.union(KeyFlags::ACCESS))
     .notes("How a function uses its keys is unknown, so the widest read access is assumed: RO and ACCESS")];
 
 pub(super) const TABLE: &[Command] = &[
     Command::new("fcall", -3, Group::Scripting, fcall)
         .flags(FLAGS)
-        .keys(WRITTEN)
+        .keys(WRITE_KEYS)
         .usage("function numkeys [key [key ...]] [arg [arg ...]]")
         .about("7.0.0", "Run a function."),
     Command::new("fcall_ro", -3, Group::Scripting, fcall_ro)
         .flags(FLAGS.union(Flags::READONLY))
-        .keys(READ)
+        .keys(READ_KEYS)
         .usage("function numkeys [key [key ...]] [arg [arg ...]]")
         .about("7.0.0", "Run a read-only function."),
 ];

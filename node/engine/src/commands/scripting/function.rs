@@ -1,6 +1,6 @@
 //! FUNCTION: manages function libraries.
 
-use super::{ALL_SHARDS, ONE_OF_ALL, WHILE_BUSY, is_flush_mode, row};
+use super::{ALL_SHARDS, ONE_SUCCEEDED, WHILE_BUSY, is_flush_mode, row};
 use crate::command_table::{CommandError, Flags, Group};
 use crate::commands::call::{Call, CommandResult};
 use crate::commands::{Command, help};
@@ -13,7 +13,7 @@ use crate::scripts::{Function, Libraries, Library, LibraryError};
 /// FUNCTION DELETE library-name
 fn delete(call: &mut Call<'_>) -> CommandResult {
     if !call.server.libraries.remove(call.args.get(2)) {
-        return Err(CommandError::text("ERR Library not found"));
+        return Err(CommandError::from_static("ERR Library not found"));
     }
     call.dirty += 1;
     call.reply.ok();
@@ -38,11 +38,11 @@ fn dump(call: &mut Call<'_>) -> CommandResult {
 fn restore(call: &mut Call<'_>) -> CommandResult {
     let (flushes, replaces) = match call.args.len() {
         3 => (false, false),
-        4 if call.is_word(3, "APPEND") => (false, false),
-        4 if call.is_word(3, "FLUSH") => (true, true),
-        4 if call.is_word(3, "REPLACE") => (false, true),
+        4 if call.is_keyword(3, "APPEND") => (false, false),
+        4 if call.is_keyword(3, "FLUSH") => (true, true),
+        4 if call.is_keyword(3, "REPLACE") => (false, true),
         4 => {
-            return Err(CommandError::text(
+            return Err(CommandError::from_static(
                 "ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.",
             ));
         }
@@ -50,21 +50,21 @@ fn restore(call: &mut Call<'_>) -> CommandResult {
     };
     let later_versions = call.server.config.rdb_later_versions;
     let codes = restore_libraries(call.args.get(2), later_versions).map_err(|error| match error {
-        PayloadError::Footer => CommandError::text("ERR DUMP payload version or checksum are wrong"),
-        PayloadError::Format => CommandError::text("ERR given type is not a function"),
+        PayloadError::Footer => CommandError::from_static("ERR DUMP payload version or checksum are wrong"),
+        PayloadError::Format => CommandError::from_static("ERR given type is not a function"),
     })?;
-    let libraries = codes.iter().map(|code| Library::read(code)).collect::<Result<Vec<_>, _>>();
+    let libraries = codes.iter().map(|code| Library::parse(code)).collect::<Result<Vec<_>, _>>();
     let libraries = libraries.map_err(|LibraryError(text)| CommandError::new(text.into_owned()))?;
-    let mut known = call.server.libraries.clone();
-    if !replaces && let Some(library) = libraries.iter().find(|library| known.contains(&library.name)) {
+    let mut updated = call.server.libraries.clone();
+    if !replaces && let Some(library) = libraries.iter().find(|library| updated.contains(&library.name)) {
         return Err(CommandError::quoting("ERR Library ", &library.name, " already exists"));
     }
     if flushes {
-        known.clear();
+        updated.clear();
     }
-    libraries.iter().for_each(|library| known.insert(library.clone()));
-    run_libraries(call, &libraries, &known)?;
-    call.server.libraries = known;
+    libraries.iter().for_each(|library| updated.insert(library.clone()));
+    validate_libraries(call, &libraries, &updated)?;
+    call.server.libraries = updated;
     call.dirty += 1;
     call.reply.ok();
     Ok(())
@@ -72,16 +72,16 @@ fn restore(call: &mut Call<'_>) -> CommandResult {
 
 /// Loads a client's new libraries, so that any errors are reported to it. `all` is the resulting set of
 /// libraries.
-fn run_libraries(call: &mut Call<'_>, new: &[Library], all: &Libraries) -> CommandResult {
+fn validate_libraries(call: &mut Call<'_>, new: &[Library], all: &Libraries) -> CommandResult {
     // Libraries from the replication stream or a file were already validated at their source.
-    if !call.keys.go_by_clock() {
+    if !call.keys.expires_by_own_clock() {
         return Ok(());
     }
     let server = &mut *call.server;
-    server.functions.keep_only(all, new);
+    server.functions.unload_replaced(all, new);
     let result = new.iter().try_for_each(|library| server.functions.load(library));
     if result.is_err() {
-        server.functions.follow_anew(&server.libraries);
+        server.functions.force_sync_with(&server.libraries);
     }
     result
 }
@@ -91,12 +91,12 @@ fn load(call: &mut Call<'_>) -> CommandResult {
     let last = call.args.len() - 1;
     let mut replaces = false;
     for index in 2..last {
-        if !call.is_word(index, "REPLACE") {
+        if !call.is_keyword(index, "REPLACE") {
             return Err(CommandError::quoting("ERR Unknown option given: ", call.args.get(index), ""));
         }
         replaces = true;
     }
-    let library = Library::read(call.args.get(last))
+    let library = Library::parse(call.args.get(last))
         .map_err(|LibraryError(text)| CommandError::new(text.into_owned()))?;
     if !library.engine.eq_ignore_ascii_case("lua") {
         return Err(CommandError::new(format!("ERR Engine '{}' not found", library.engine)));
@@ -104,9 +104,9 @@ fn load(call: &mut Call<'_>) -> CommandResult {
     if !replaces && call.server.libraries.contains(&library.name) {
         return Err(CommandError::quoting("ERR Library '", &library.name, "' already exists"));
     }
-    if call.keys.go_by_clock() {
+    if call.keys.expires_by_own_clock() {
         let server = &mut *call.server;
-        server.functions.follow(&server.libraries);
+        server.functions.sync_with(&server.libraries);
         server.functions.load(&library)?;
     }
     call.reply.bulk(&library.name);
@@ -120,7 +120,7 @@ fn flush(call: &mut Call<'_>) -> CommandResult {
     match call.args.len() {
         2 => {}
         3 if is_flush_mode(call.args.get(2)) => {}
-        3 => return Err(CommandError::text("ERR FUNCTION FLUSH only supports SYNC|ASYNC option")),
+        3 => return Err(CommandError::from_static("ERR FUNCTION FLUSH only supports SYNC|ASYNC option")),
         _ => return Err(CommandError::unknown_subcommand_or_arity("FUNCTION", call.args.get(1))),
     }
     call.server.libraries.clear();
@@ -133,12 +133,12 @@ fn flush(call: &mut Call<'_>) -> CommandResult {
 fn list(call: &mut Call<'_>) -> CommandResult {
     let (mut index, mut pattern, mut with_code) = (2, None, false);
     while index < call.args.len() {
-        if !with_code && call.is_word(index, "WITHCODE") {
+        if !with_code && call.is_keyword(index, "WITHCODE") {
             with_code = true;
-        } else if pattern.is_none() && call.is_word(index, "LIBRARYNAME") {
+        } else if pattern.is_none() && call.is_keyword(index, "LIBRARYNAME") {
             index += 1;
             if index == call.args.len() {
-                return Err(CommandError::text("ERR library name argument was not given"));
+                return Err(CommandError::from_static("ERR library name argument was not given"));
             }
             pattern = Some(call.args.get(index));
         } else {
@@ -147,7 +147,7 @@ fn list(call: &mut Call<'_>) -> CommandResult {
         index += 1;
     }
     let server = &mut *call.server;
-    server.functions.follow(&server.libraries);
+    server.functions.sync_with(&server.libraries);
     let is_wanted = |library: &&Library| pattern.is_none_or(|pattern| matches(pattern, &library.name, true));
     let libraries: Vec<&Library> = call.server.libraries.iter().filter(is_wanted).collect();
     call.reply.array(libraries.len());
@@ -160,7 +160,7 @@ fn list(call: &mut Call<'_>) -> CommandResult {
         call.reply.bulk(b"functions");
         let functions = call.server.functions.of_library(&library.name);
         call.reply.array(functions.len());
-        functions.iter().for_each(|function| describe(call.reply, function));
+        functions.iter().for_each(|function| write_function(call.reply, function));
         if with_code {
             call.reply.bulk(b"library_code");
             call.reply.bulk(&library.code);
@@ -169,7 +169,7 @@ fn list(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-fn describe(reply: &mut Reply, function: &Function) {
+fn write_function(reply: &mut Reply, function: &Function) {
     reply.map(3);
     reply.bulk(b"name");
     reply.bulk(&function.name);
@@ -185,7 +185,7 @@ fn describe(reply: &mut Reply, function: &Function) {
 
 /// FUNCTION STATS
 fn stats(call: &mut Call<'_>) -> CommandResult {
-    if call.server.scripts.are_busy() && call.server.scripts.busy_function().is_none() {
+    if call.server.scripts.is_busy() && call.server.scripts.busy_function().is_none() {
         return Err(call.server.scripts.busy_error());
     }
     call.reply.map(2);
@@ -197,9 +197,9 @@ fn stats(call: &mut Call<'_>) -> CommandResult {
             call.reply.bulk(running.function.as_deref().unwrap_or_default());
             call.reply.bulk(b"command");
             call.reply.array(running.command.len());
-            running.command.iter().for_each(|word| call.reply.bulk(word));
+            running.command.iter().for_each(|arg| call.reply.bulk(arg));
             call.reply.bulk(b"duration_ms");
-            call.reply.integer((call.now.monotonic_us.saturating_sub(running.begun_us) / 1_000) as i64);
+            call.reply.integer((call.now.monotonic_us.saturating_sub(running.started_us) / 1_000) as i64);
         }
         None => call.reply.null(),
     }
@@ -209,8 +209,8 @@ fn stats(call: &mut Call<'_>) -> CommandResult {
     call.reply.map(2);
     call.reply.bulk(b"libraries_count");
     let server = &mut *call.server;
-    if !server.scripts.are_busy() {
-        server.functions.follow(&server.libraries);
+    if !server.scripts.is_busy() {
+        server.functions.sync_with(&server.libraries);
     }
     call.reply.integer(server.libraries.len() as i64);
     call.reply.bulk(b"functions_count");
@@ -218,35 +218,35 @@ fn stats(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-const CHANGES: Flags = Flags::WRITE.union(Flags::NOSCRIPT);
+const WRITE_FLAGS: Flags = Flags::WRITE.union(Flags::NOSCRIPT);
 
 pub(super) const TABLE: &[Command] = &[Command::container(
     "function",
     Group::Scripting,
     &[
-        row("function|delete", 3, CHANGES, delete)
+        row("function|delete", 3, WRITE_FLAGS, delete)
             .tips(ALL_SHARDS)
             .usage("library-name")
             .about("7.0.0", "Remove a library and its functions."),
         row("function|dump", 2, Flags::NOSCRIPT.union(Flags::READS_DATA), dump)
             .about("7.0.0", "Serialize all libraries into a payload for FUNCTION RESTORE."),
-        row("function|flush", -2, CHANGES, flush)
+        row("function|flush", -2, WRITE_FLAGS, flush)
             .tips(ALL_SHARDS)
             .usage("[ASYNC | SYNC]")
             .about("7.0.0", "Remove all libraries."),
         help::row("function|help", Group::Scripting, "7.0.0"),
         row("function|kill", 2, WHILE_BUSY, kill)
-            .tips(ONE_OF_ALL)
+            .tips(ONE_SUCCEEDED)
             .about("7.0.0", "Abort the running function, unless it has already written."),
         row("function|list", -2, Flags::NOSCRIPT.union(Flags::READS_DATA), list)
             .tips(&["nondeterministic_output_order"])
             .usage("[LIBRARYNAME library-name-pattern] [WITHCODE]")
             .about("7.0.0", "List the libraries and their functions."),
-        row("function|load", -3, CHANGES.union(Flags::DENYOOM), load)
+        row("function|load", -3, WRITE_FLAGS.union(Flags::DENYOOM), load)
             .tips(ALL_SHARDS)
             .usage("[REPLACE] function-code")
             .about("7.0.0", "Load a library and register its functions."),
-        row("function|restore", -3, CHANGES.union(Flags::DENYOOM), restore)
+        row("function|restore", -3, WRITE_FLAGS.union(Flags::DENYOOM), restore)
             .tips(ALL_SHARDS)
             .usage("serialized-value [FLUSH | APPEND | REPLACE]")
             .about("7.0.0", "Load the libraries in a FUNCTION DUMP payload."),
@@ -267,14 +267,14 @@ mod tests {
 
     #[test]
     fn libraries_can_be_loaded_dumped_restored_called_and_deleted() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         let payload = dump_libraries([CODE].into_iter(), true);
         node.expect(&[("FCALL f 0", "-ERR Function not found\r\n")]);
-        assert_eq!(node.run_words(&[b"FUNCTION", b"RESTORE", &payload]), b"+OK\r\n");
-        let again = node.run_words(&[b"FUNCTION", b"RESTORE", &payload]);
+        assert_eq!(node.run_binary(&[b"FUNCTION", b"RESTORE", &payload]), b"+OK\r\n");
+        let again = node.run_binary(&[b"FUNCTION", b"RESTORE", &payload]);
         assert_eq!(again, b"-ERR Library lib already exists\r\n");
-        assert_eq!(node.run_words(&[b"FUNCTION", b"RESTORE", &payload, b"REPLACE"]), b"+OK\r\n");
-        let dumped = node.run_words(&[b"FUNCTION", b"DUMP"]);
+        assert_eq!(node.run_binary(&[b"FUNCTION", b"RESTORE", &payload, b"REPLACE"]), b"+OK\r\n");
+        let dumped = node.run_binary(&[b"FUNCTION", b"DUMP"]);
         assert!(dumped.windows(payload.len()).any(|window| window == payload));
         node.expect(&[
             ("FCALL f 1 k a", "*1\r\n$1\r\na\r\n"),
@@ -283,26 +283,26 @@ mod tests {
             ("FUNCTION DELETE lib", "-ERR Library not found\r\n"),
             ("FCALL f 0", "-ERR Function not found\r\n"),
         ]);
-        assert_eq!(node.run_words(&[b"FUNCTION", b"LOAD", CODE]), b"$3\r\nlib\r\n");
+        assert_eq!(node.run_binary(&[b"FUNCTION", b"LOAD", CODE]), b"$3\r\nlib\r\n");
         node.expect(&[("FCALL f 0 b", "*1\r\n$1\r\nb\r\n")]);
     }
 
     #[test]
     fn broken_library_from_a_file_does_not_affect_other_libraries() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         let codes = vec![CODE.to_vec(), b"#!lua name=broken\nthis is no Lua".to_vec()];
-        node.core.server.libraries = crate::scripts::Libraries::of(codes).0;
+        node.core.server.libraries = crate::scripts::Libraries::from_sources(codes).0;
         node.expect(&[("FCALL f 0 b", "*1\r\n$1\r\nb\r\n")]);
         assert!(node.run("FUNCTION LIST").contains("broken"));
         let payload = dump_libraries([&b"#!lua name=broken\nthis is no Lua"[..]].into_iter(), true);
-        let refused = node.run_words(&[b"FUNCTION", b"RESTORE", &payload, b"FLUSH"]);
+        let refused = node.run_binary(&[b"FUNCTION", b"RESTORE", &payload, b"FLUSH"]);
         assert!(refused.starts_with(b"-ERR Error compiling function"));
         node.expect(&[("FCALL f 0 b", "*1\r\n$1\r\nb\r\n")]);
     }
 
     #[test]
     fn function_subcommands_work_without_any_libraries() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.expect(&[
             ("FUNCTION FLUSH", "+OK\r\n"),
             ("FUNCTION FLUSH x", "-ERR FUNCTION FLUSH only supports SYNC|ASYNC option\r\n"),

@@ -1,11 +1,11 @@
 //! Commands that run and manage Lua scripts and function libraries.
 
-mod called;
 mod eval;
 mod fcall;
 mod function;
 mod run;
 mod script;
+mod script_calls;
 #[cfg(test)]
 mod tests;
 
@@ -13,12 +13,12 @@ use crate::command_table::{Flags, Group};
 use crate::commands::{Command, Handler};
 
 /// Returns whether the argument is SYNC or ASYNC. The flush is immediate in both modes.
-fn is_flush_mode(word: &[u8]) -> bool {
-    word.eq_ignore_ascii_case(b"sync") || word.eq_ignore_ascii_case(b"async")
+fn is_flush_mode(arg: &[u8]) -> bool {
+    arg.eq_ignore_ascii_case(b"sync") || arg.eq_ignore_ascii_case(b"async")
 }
 
 const ALL_SHARDS: &[&str] = &["request_policy:all_shards", "response_policy:all_succeeded"];
-const ONE_OF_ALL: &[&str] = &["request_policy:all_shards", "response_policy:one_succeeded"];
+const ONE_SUCCEEDED: &[&str] = &["request_policy:all_shards", "response_policy:one_succeeded"];
 const WHILE_BUSY: Flags = Flags::NOSCRIPT.union(Flags::ALLOW_BUSY);
 
 const fn row(name: &'static str, arity: i32, flags: Flags, handler: Handler) -> Command {

@@ -1,29 +1,29 @@
 //! Runs a script or function: executes the commands that it calls and writes its reply.
 
-use super::called;
+use super::script_calls;
 use crate::clients::{Session, SessionFlags, Waiting};
 use crate::command_table::CommandError;
 use crate::commands::call::{Call, CommandResult};
-use crate::commands::nested::Nested;
+use crate::commands::nested::NestedExecutor;
 use crate::log_lines;
-use crate::lua::{Machine, Step};
+use crate::lua::{Interpreter, Step};
 use crate::memory_limit::is_exceeded;
 use crate::resp::parse_i64;
-use crate::scripts::{Question, RunningScript, ScriptFlags, ScriptRules, Sha};
+use crate::scripts::{ControlRequestState, RunningScript, ScriptFlags, ScriptRules, Sha};
 
 /// The time slice of a busy script. Other clients are served between slices.
 const SLICE_US: f64 = 2_000.0;
 
 /// Resumes the client's script if it is suspended.
-pub fn go_on(call: &mut Call<'_>) -> Option<CommandResult> {
+pub fn resume(call: &mut Call<'_>) -> Option<CommandResult> {
     let mut running = call.server.scripts.running.take()?;
     if std::mem::take(&mut running.holds_stream) {
         call.server.stream.end();
     }
-    running.question = Question::None;
-    let length_us = match running.was_left {
+    running.control_request = ControlRequestState::None;
+    let length_us = match running.was_suspended {
         true => SLICE_US,
-        false => busy_after_us(call) - (call.now.monotonic_us - running.begun_us) as f64,
+        false => busy_after_us(call) - (call.now.monotonic_us - running.started_us) as f64,
     };
     running.machine.begin_slice(length_us.max(SLICE_US));
     Some(advance(call, *running))
@@ -46,7 +46,7 @@ pub enum Source<'a> {
 ///
 /// # Errors
 /// The script cannot be run, or has failed.
-pub fn run(call: &mut Call<'_>, source: Source<'_>, keys_count: usize, reads_only: bool) -> CommandResult {
+pub fn run(call: &mut Call<'_>, source: Source<'_>, keys_count: usize, read_only: bool) -> CommandResult {
     let keys = call.args.skip(3).first(keys_count);
     let arguments = call.args.skip(3 + keys_count);
     let (keys, arguments) = (keys.iter_from(0), arguments.iter_from(0));
@@ -55,7 +55,7 @@ pub fn run(call: &mut Call<'_>, source: Source<'_>, keys_count: usize, reads_onl
         Source::Script(sha) => {
             let scripts = &mut call.server.scripts;
             let Some(mut machine) = scripts.machine.take() else { return Err(NO_SCRIPT) };
-            let Some(script) = scripts.take_up(sha) else {
+            let Some(script) = scripts.get_and_touch(sha) else {
                 scripts.machine = Some(machine);
                 return Err(NO_SCRIPT);
             };
@@ -74,15 +74,15 @@ pub fn run(call: &mut Call<'_>, source: Source<'_>, keys_count: usize, reads_onl
             (machine, function.flags, Some(function.name.clone()))
         }
     };
-    let rules = match rules(call, flags, reads_only) {
+    let rules = match rules(call, flags, read_only) {
         Ok(rules) => rules,
         Err(error) => {
-            give_back(call, machine, function.is_some());
+            return_machine(call, machine, function.is_some());
             return Err(error);
         }
     };
     let memory_bytes_max = call.server.config.script_memory_max;
-    machine.limit_memory(if memory_bytes_max == 0 { usize::MAX } else { memory_bytes_max as usize });
+    machine.set_memory_limit(if memory_bytes_max == 0 { usize::MAX } else { memory_bytes_max as usize });
     machine.begin_slice(busy_after_us(call));
     let running = RunningScript {
         machine,
@@ -91,9 +91,9 @@ pub fn run(call: &mut Call<'_>, source: Source<'_>, keys_count: usize, reads_onl
         client: call.session.key,
         function,
         command: Vec::new(),
-        begun_us: call.now.monotonic_us,
-        was_left: false,
-        question: Question::None,
+        started_us: call.now.monotonic_us,
+        was_suspended: false,
+        control_request: ControlRequestState::None,
         holds_stream: false,
         exec: None,
     };
@@ -101,21 +101,21 @@ pub fn run(call: &mut Call<'_>, source: Source<'_>, keys_count: usize, reads_onl
 }
 
 /// Stores the interpreter for reuse by the next script or function.
-fn give_back(call: &mut Call<'_>, machine: Box<Machine>, of_libraries: bool) {
+fn return_machine(call: &mut Call<'_>, machine: Box<Interpreter>, is_function: bool) {
     let server = &mut *call.server;
-    *(if of_libraries { &mut server.functions.machine } else { &mut server.scripts.machine }) = Some(machine);
+    *(if is_function { &mut server.functions.machine } else { &mut server.scripts.machine }) = Some(machine);
 }
 
 /// Parses `numkeys`, which must not exceed the number of arguments after it.
 ///
 /// # Errors
-/// `no_number` if it is not an integer; Redis's errors if it is negative or too large.
-pub fn keys_count(call: &Call<'_>, no_number: CommandError) -> Result<usize, CommandError> {
-    let count = parse_i64(call.args.get(2)).ok_or(no_number)?;
+/// `invalid_number_error` if it is not an integer; Redis's errors if it is negative or too large.
+pub fn keys_count(call: &Call<'_>, invalid_number_error: CommandError) -> Result<usize, CommandError> {
+    let count = parse_i64(call.args.get(2)).ok_or(invalid_number_error)?;
     if count > call.args.len() as i64 - 3 {
-        return Err(CommandError::text("ERR Number of keys can't be greater than number of args"));
+        return Err(CommandError::from_static("ERR Number of keys can't be greater than number of args"));
     }
-    usize::try_from(count).map_err(|_| CommandError::text("ERR Number of keys can't be negative"))
+    usize::try_from(count).map_err(|_| CommandError::from_static("ERR Number of keys can't be negative"))
 }
 
 /// Returns the session in which a script's commands run.
@@ -126,42 +126,44 @@ fn session(call: &mut Call<'_>) -> Box<Session> {
     let client = &*call.session;
     let mut session = call.server.scripts.session.take().unwrap_or_else(|| {
         let session = Session::new(client.id, client.key, -1, String::new(), String::new(), call.now);
-        Box::new(Session { is_of_script: true, ..session })
+        Box::new(Session { is_script: true, ..session })
     });
     session.address.clone_from(&client.address);
     session.name.clone_from(&client.name);
     (session.id, session.key, session.db) = (client.id, client.key, client.db);
     session.flags = (client.flags & INHERITED) | SessionFlags::IN_EXEC;
-    session.become_user(&client.user);
+    session.set_user(&client.user);
     session
 }
 
 /// Runs the script until it finishes, waits for Python, or has used up its time slice.
 fn advance(call: &mut Call<'_>, mut running: RunningScript) -> CommandResult {
-    call.replicate_nothing();
-    let mut nested = Nested::begin(call);
-    let is_over = loop {
-        match running.machine.go_on() {
+    call.suppress_verbatim_replication();
+    let mut nested = NestedExecutor::begin(call);
+    let is_done = loop {
+        match running.machine.resume() {
             Step::Done => break true,
-            Step::Call => called::run(call, &mut nested, &mut running),
-            Step::Permission => called::check(call, &mut running),
-            Step::Slice => {}
+            Step::Call => script_calls::run(call, &mut nested, &mut running),
+            Step::AclCheck => script_calls::check_acl(call, &mut running),
+            Step::SliceExpired => {}
         }
-        if running.question != Question::None {
+        if running.control_request != ControlRequestState::None {
             break false;
         }
-        if running.machine.is_slice_over() && !call.server.scripts.is_held {
+        if running.machine.is_slice_over() && !call.server.scripts.forbids_suspend {
             break false;
         }
     };
     nested.end(call);
-    if is_over { finish(call, running) } else { leave(call, running) }
+    if is_done { finish(call, running) } else { suspend(call, running) }
 }
 
 /// Suspends the script so that other clients are served, or until Python has replied.
 #[cold]
-fn leave(call: &mut Call<'_>, mut running: RunningScript) -> CommandResult {
-    if running.question == Question::None && !std::mem::replace(&mut running.was_left, true) {
+fn suspend(call: &mut Call<'_>, mut running: RunningScript) -> CommandResult {
+    if running.control_request == ControlRequestState::None
+        && !std::mem::replace(&mut running.was_suspended, true)
+    {
         let kind = if running.function.is_some() { "FUNCTION" } else { "SCRIPT" };
         log_lines::add(&format!(
             "a script has run for more than {} ms; other clients get BUSY errors until it finishes. \
@@ -185,8 +187,9 @@ fn leave(call: &mut Call<'_>, mut running: RunningScript) -> CommandResult {
 /// Replies with the script's return value.
 fn finish(call: &mut Call<'_>, mut running: RunningScript) -> CommandResult {
     let result = running.machine.finish(call.reply);
-    call.session.reveals = call.session.reveals.max(std::mem::take(&mut running.session.reveals));
-    give_back(call, running.machine, running.function.is_some());
+    call.session.revealed_offset =
+        call.session.revealed_offset.max(std::mem::take(&mut running.session.revealed_offset));
+    return_machine(call, running.machine, running.function.is_some());
     call.server.scripts.session = Some(running.session);
     match result {
         Ok(()) => Ok(()),
@@ -200,26 +203,33 @@ fn finish(call: &mut Call<'_>, mut running: RunningScript) -> CommandResult {
 }
 
 /// The error of EVALSHA for a script that is not cached.
-pub const NO_SCRIPT: CommandError = CommandError::text("NOSCRIPT No matching script.");
+pub const NO_SCRIPT: CommandError = CommandError::from_static("NOSCRIPT No matching script.");
 
 /// Derives the restrictions of a script from its declared flags.
 ///
 /// # Errors
 /// The flags do not allow the script to run with this command or on this node.
-fn rules(call: &Call<'_>, flags: ScriptFlags, reads_only: bool) -> Result<ScriptRules, CommandError> {
-    let is_silent = flags.contains(ScriptFlags::SILENT);
-    if !is_silent && !flags.contains(ScriptFlags::NO_WRITES) && reads_only {
-        return Err(CommandError::text("ERR Can not execute a script with write flag using *_ro command."));
+fn rules(call: &Call<'_>, flags: ScriptFlags, read_only: bool) -> Result<ScriptRules, CommandError> {
+    let has_no_shebang = flags.contains(ScriptFlags::NO_SHEBANG);
+    if !has_no_shebang && !flags.contains(ScriptFlags::NO_WRITES) && read_only {
+        return Err(CommandError::from_static(
+            "ERR Can not execute a script with write flag using *_ro command.",
+        ));
     }
     if flags.contains(ScriptFlags::NO_CLUSTER) && call.server.identity.cluster {
-        return Err(CommandError::text("ERR Can not run script on cluster, 'no-cluster' flag is set."));
+        return Err(CommandError::from_static(
+            "ERR Can not run script on cluster, 'no-cluster' flag is set.",
+        ));
     }
     Ok(ScriptRules {
-        reads_only: reads_only || flags.contains(ScriptFlags::NO_WRITES),
+        read_only: read_only || flags.contains(ScriptFlags::NO_WRITES),
         allows_oom: flags.contains(ScriptFlags::ALLOW_OOM),
-        only_slot: call.slot.filter(|_| !is_silent && !flags.contains(ScriptFlags::ALLOW_CROSS_SLOT_KEYS)),
+        only_slot: call
+            .slot
+            .filter(|_| !has_no_shebang && !flags.contains(ScriptFlags::ALLOW_CROSS_SLOT_KEYS)),
         // Eviction has already freed as much memory as it could.
-        is_full: call.server.pressure.has_no_candidate && is_exceeded(call.keys.keyspace, call.server),
+        is_over_maxmemory: call.server.pressure.has_no_candidate
+            && is_exceeded(call.keys.keyspace, call.server),
         has_written: false,
     })
 }

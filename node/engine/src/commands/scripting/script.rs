@@ -2,7 +2,7 @@
 
 use super::eval::sha;
 use super::run::NO_SCRIPT;
-use super::{ONE_OF_ALL, WHILE_BUSY, is_flush_mode, row};
+use super::{ONE_SUCCEEDED, WHILE_BUSY, is_flush_mode, row};
 use crate::command_table::{CommandError, Flags, Group};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
@@ -37,7 +37,7 @@ fn flush(call: &mut Call<'_>) -> CommandResult {
     match call.args.len() {
         2 => {}
         3 if is_flush_mode(call.args.get(2)) => {}
-        _ => return Err(CommandError::text("ERR SCRIPT FLUSH only support SYNC|ASYNC option")),
+        _ => return Err(CommandError::from_static("ERR SCRIPT FLUSH only support SYNC|ASYNC option")),
     }
     call.server.scripts.clear();
     call.reply.ok();
@@ -51,29 +51,29 @@ fn show(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-const EVEN_STALE: Flags = Flags::NOSCRIPT.union(Flags::STALE);
+const NOSCRIPT_STALE: Flags = Flags::NOSCRIPT.union(Flags::STALE);
 
 pub(super) const TABLE: &[Command] = &[Command::container(
     "script",
     Group::Scripting,
     &[
-        row("script|exists", -3, EVEN_STALE, exists)
+        row("script|exists", -3, NOSCRIPT_STALE, exists)
             .tips(&["request_policy:all_shards", "response_policy:agg_logical_and"])
             .usage("sha1 [sha1 ...]")
             .about("2.6.0", "Check which of the given scripts are cached."),
-        row("script|flush", -2, EVEN_STALE, flush)
+        row("script|flush", -2, NOSCRIPT_STALE, flush)
             .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
             .usage("[ASYNC | SYNC]")
             .about("2.6.0", "Clear the script cache."),
         help::row("script|help", Group::Scripting, "5.0.0"),
-        row("script|load", 3, EVEN_STALE, load)
+        row("script|load", 3, NOSCRIPT_STALE, load)
             .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
             .usage("script")
             .about("2.6.0", "Cache a script without running it."),
         row("script|kill", 2, WHILE_BUSY, kill)
-            .tips(ONE_OF_ALL)
+            .tips(ONE_SUCCEEDED)
             .about("2.6.0", "Abort the running script, unless it has already written."),
-        row("script|show", 3, EVEN_STALE, show)
+        row("script|show", 3, NOSCRIPT_STALE, show)
             .usage("sha1")
             .about("8.0.0", "Return the source of a cached script."),
     ],
@@ -86,7 +86,7 @@ mod tests {
 
     #[test]
     fn script_subcommands_work_with_an_empty_cache() {
-        Node::alone().expect(&[
+        Node::standalone().expect(&[
             ("SCRIPT FLUSH", "+OK\r\n"),
             ("SCRIPT FLUSH Sync", "+OK\r\n"),
             ("SCRIPT FLUSH x", "-ERR SCRIPT FLUSH only support SYNC|ASYNC option\r\n"),

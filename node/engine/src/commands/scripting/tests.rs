@@ -1,22 +1,22 @@
 //! Tests of long-running scripts, scripts that write, and script replication.
 
 use crate::clients::{SessionFlags, WritePause};
-use crate::testing::{Host, Node, Wire, replicated_by};
+use crate::testing::{Node, TestClient, TestServer, take_replicated};
 
 const BUSY: &str =
     "-BUSY Valkey is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.\r\n";
 const ENDLESS: &str = "EVAL \"while true do end\" 0";
 
 /// Returns a node with a `busy-reply-threshold` of 0, and two clients of it.
-fn impatient() -> (Host, Wire, Wire) {
-    let mut host = Host::alone();
+fn host_with_zero_busy_threshold() -> (TestServer, TestClient, TestClient) {
+    let mut host = TestServer::standalone();
     host.core.server.config.busy_reply_threshold = 0;
     let (first, second) = (host.connect(), host.connect());
     (host, first, second)
 }
 
 /// Sends a client's commands and runs one step of the event loop.
-fn step(host: &mut Host, wire: &mut Wire, lines: &str) -> String {
+fn step(host: &mut TestServer, wire: &mut TestClient, lines: &str) -> String {
     wire.send(lines);
     host.step();
     wire.received()
@@ -24,7 +24,7 @@ fn step(host: &mut Host, wire: &mut Wire, lines: &str) -> String {
 
 #[test]
 fn busy_script_causes_busy_replies_and_can_be_killed() {
-    let (mut host, mut first, mut second) = impatient();
+    let (mut host, mut first, mut second) = host_with_zero_busy_threshold();
     assert_eq!(step(&mut host, &mut first, ENDLESS), "");
     assert_eq!(
         step(&mut host, &mut second, "GET k\nSELECT 0\nFUNCTION KILL"),
@@ -41,17 +41,17 @@ fn busy_script_causes_busy_replies_and_can_be_killed() {
 
 #[test]
 fn script_that_has_written_is_unkillable_but_aborted_on_shutdown() {
-    let (mut host, mut first, mut second) = impatient();
+    let (mut host, mut first, mut second) = host_with_zero_busy_threshold();
     step(&mut host, &mut first, "EVAL \"redis.call('SET', 'k', 1) while true do end\" 0");
     assert!(step(&mut host, &mut second, "SCRIPT KILL").starts_with("-UNKILLABLE "));
-    host.end_script();
+    host.terminate_script();
     assert!(first.received().starts_with("-ERR The script was ended"));
     assert_eq!(host.run(&mut second, "GET k"), "$1\r\n1\r\n");
 }
 
 #[test]
 fn transaction_with_a_busy_script_is_answered_and_replicated_atomically() {
-    let (mut host, mut first, mut second) = impatient();
+    let (mut host, mut first, mut second) = host_with_zero_busy_threshold();
     host.core.server.set_stream_wanted(&mut host.core.keyspace, true);
     let script =
         "EVAL \"redis.call('INCR', 'k') for i = 1, 3000000 do end return redis.call('INCR', 'k')\" 0";
@@ -59,17 +59,17 @@ fn transaction_with_a_busy_script_is_answered_and_replicated_atomically() {
     assert_eq!(queued.matches("QUEUED").count(), 3);
     assert_eq!(step(&mut host, &mut first, "EXEC"), "");
     assert_eq!(
-        (step(&mut host, &mut second, "GET k").as_str(), replicated_by(&mut host.core).as_str()),
+        (step(&mut host, &mut second, "GET k").as_str(), take_replicated(&mut host.core).as_str()),
         (BUSY, "")
     );
     host.turn();
     assert_eq!(first.received(), "*3\r\n:1\r\n:3\r\n:4\r\n");
-    assert_eq!(replicated_by(&mut host.core), "MULTI; SELECT 0; INCR k; INCR k; INCR k; INCR k; EXEC");
+    assert_eq!(take_replicated(&mut host.core), "MULTI; SELECT 0; INCR k; INCR k; INCR k; INCR k; EXEC");
 }
 
 #[test]
 fn client_killed_during_its_script_is_closed_after_the_script_finishes() {
-    let (mut host, mut first, mut second) = impatient();
+    let (mut host, mut first, mut second) = host_with_zero_busy_threshold();
     step(&mut host, &mut first, "EVAL \"for i = 1, 3000000 do end redis.call('SET', 'k', 1)\" 0");
     let key = host.core.server.scripts.busy_client().unwrap();
     host.core.server.clients.kill(key);
@@ -80,7 +80,7 @@ fn client_killed_during_its_script_is_closed_after_the_script_finishes() {
 
 #[test]
 fn script_continues_after_its_client_disconnects() {
-    let (mut host, mut first, mut second) = impatient();
+    let (mut host, mut first, mut second) = host_with_zero_busy_threshold();
     step(&mut host, &mut first, "EVAL \"for i = 1, 3000000 do end redis.call('SET', 'k', 1)\" 0");
     drop(first);
     host.turn();
@@ -90,10 +90,10 @@ fn script_continues_after_its_client_disconnects() {
 
 #[test]
 fn script_effects_are_replicated_as_one_transaction() {
-    let mut node = Node::alone();
-    node.follow();
+    let mut node = Node::standalone();
+    node.enable_replication();
     let run = |node: &mut Node, code: &str| {
-        node.run_words(&[b"EVAL", code.as_bytes(), b"0"]);
+        node.run_binary(&[b"EVAL", code.as_bytes(), b"0"]);
         node.replicated()
     };
     assert_eq!(run(&mut node, "redis.call('TIME') redis.call('SET', 'a', 1)"), "SELECT 0; SET a 1");
@@ -109,11 +109,11 @@ fn script_effects_are_replicated_as_one_transaction() {
 
 #[test]
 fn script_memory_is_limited_by_script_memory_max() {
-    let mut node = Node::alone();
+    let mut node = Node::standalone();
     let script = b"return #string.rep('x', tonumber(ARGV[1]))";
     let mut run = |setting: &str, bytes: &[u8]| {
         assert_eq!(node.run(&format!("CONFIG SET script-memory-max {setting}")), "+OK\r\n");
-        String::from_utf8_lossy(&node.run_words(&[b"EVAL", script, b"0", bytes])).into_owned()
+        String::from_utf8_lossy(&node.run_binary(&[b"EVAL", script, b"0", bytes])).into_owned()
     };
     assert!(run("1mb", b"2000000").contains("not enough memory"));
     assert_eq!(run("8mb", b"2000000"), ":2000000\r\n");
@@ -122,7 +122,7 @@ fn script_memory_is_limited_by_script_memory_max() {
 
 #[test]
 fn write_pause_blocks_scripts_unless_they_are_read_only() {
-    let (mut host, mut first, mut second) = impatient();
+    let (mut host, mut first, mut second) = host_with_zero_busy_threshold();
     host.core.server.pauses.pause_writes(WritePause::HANDOVER, &mut host.core.keyspace);
     assert_eq!(host.run(&mut first, "EVAL \"return 1\" 0"), "");
     assert_eq!(host.run(&mut second, "EVAL_RO \"return 2\" 0"), ":2\r\n");
@@ -137,20 +137,20 @@ fn write_pause_blocks_scripts_unless_they_are_read_only() {
 
 #[test]
 fn scripts_on_a_replica_cannot_write() {
-    let mut node = Node::alone();
+    let mut node = Node::standalone();
     node.run("SET k v");
     node.core.set_primary("there", 1);
-    assert_eq!(node.run_words(&[b"EVAL", b"return redis.call('GET', 'k')", b"0"]), b"$1\r\nv\r\n");
-    let refused = node.run_words(&[b"EVAL", b"return redis.call('SET', 'k', 1)", b"0"]);
+    assert_eq!(node.run_binary(&[b"EVAL", b"return redis.call('GET', 'k')", b"0"]), b"$1\r\nv\r\n");
+    let refused = node.run_binary(&[b"EVAL", b"return redis.call('SET', 'k', 1)", b"0"]);
     assert!(refused.starts_with(b"-READONLY "), "{}", String::from_utf8_lossy(&refused));
-    assert!(node.run_words(&[b"EVAL", b"#!lua\nreturn 1", b"0"]).starts_with(b"-READONLY "));
-    assert_eq!(node.run_words(&[b"EVAL", b"#!lua flags=no-writes\nreturn 1", b"0"]), b":1\r\n");
+    assert!(node.run_binary(&[b"EVAL", b"#!lua\nreturn 1", b"0"]).starts_with(b"-READONLY "));
+    assert_eq!(node.run_binary(&[b"EVAL", b"#!lua flags=no-writes\nreturn 1", b"0"]), b":1\r\n");
     assert!(!node.session.flags.contains(SessionFlags::IN_EXEC));
 }
 
 #[test]
 fn cluster_script_can_only_access_local_keys() {
-    let mut host = Host::member(8_192);
+    let mut host = TestServer::cluster_member(8_192);
     let mut wire = host.connect();
     // `b` is in slot 3300. `a` is in slot 15495, which another node owns.
     let script = |key: &str| format!("EVAL \"return redis.call('SET', '{key}', 1)\" 0");

@@ -8,13 +8,15 @@ use crate::commands::call::{Call, CommandResult};
 /// BGREWRITEAOF
 fn bgrewriteaof(call: &mut Call<'_>) -> CommandResult {
     let in_transaction = call.session.flags.contains(SessionFlags::IN_EXEC);
-    let waits = in_transaction || call.server.images.running.is_some();
+    let is_deferred = in_transaction || call.server.snapshots.running.is_some();
     let aof = &mut call.server.aof;
     if aof.rewrites.is_running() {
-        return Err(CommandError::text("ERR Background append only file rewriting already in progress"));
+        return Err(CommandError::from_static(
+            "ERR Background append only file rewriting already in progress",
+        ));
     }
     aof.rewrites.scheduled = true;
-    call.reply.simple(if waits {
+    call.reply.simple(if is_deferred {
         "Background append only file rewriting scheduled"
     } else {
         "Background append only file rewriting started"

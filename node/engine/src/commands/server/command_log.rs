@@ -17,7 +17,7 @@ fn slowlog_get(call: &mut Call<'_>) -> CommandResult {
         3 => count(call, 2)?,
         _ => return Err(CommandError::unknown_subcommand_or_arity("SLOWLOG", call.args.get(1))),
     };
-    show(call, LogKind::Slow, count);
+    reply_entries(call, LogKind::Slow, count);
     Ok(())
 }
 
@@ -38,7 +38,7 @@ fn get(call: &mut Call<'_>) -> CommandResult {
     // Redis validates the count first.
     let count = count(call, 2)?;
     let kind = kind(call, 3)?;
-    show(call, kind, count);
+    reply_entries(call, kind, count);
     Ok(())
 }
 
@@ -61,17 +61,17 @@ fn count(call: &Call<'_>, index: usize) -> Result<usize, CommandError> {
     match parse_i64(call.args.get(index)) {
         Some(-1) => Ok(usize::MAX),
         Some(count) if count >= 0 => Ok(count as usize),
-        _ => Err(CommandError::text("ERR count should be greater than or equal to -1")),
+        _ => Err(CommandError::from_static("ERR count should be greater than or equal to -1")),
     }
 }
 
 fn kind(call: &Call<'_>, index: usize) -> Result<LogKind, CommandError> {
-    LogKind::from_name(call.args.get(index)).ok_or(CommandError::text(
+    LogKind::from_name(call.args.get(index)).ok_or(CommandError::from_static(
         "ERR type should be one of the following: slow, large-request, large-reply",
     ))
 }
 
-fn show(call: &mut Call<'_>, kind: LogKind, count: usize) {
+fn reply_entries(call: &mut Call<'_>, kind: LogKind, count: usize) {
     let log = call.server.command_logs.get(kind);
     call.reply.array(log.len().min(count));
     for entry in log.entries().take(count) {
@@ -154,7 +154,7 @@ mod tests {
 
     #[test]
     fn slowlog_lists_newest_first_and_can_be_reset() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.run("CONFIG SET slowlog-log-slower-than 0");
         node.run("GET k");
         node.run("CONFIG SET slowlog-log-slower-than -1");
@@ -168,17 +168,17 @@ mod tests {
                 "-ERR unknown subcommand or wrong number of arguments for 'GET'. Try SLOWLOG HELP.\r\n",
             ),
         ]);
-        let shown = node.run("SLOWLOG GET -1");
-        assert!(shown.starts_with("*2\r\n*6\r\n:1\r\n:1700000000\r\n:"), "{shown}");
+        let reply = node.run("SLOWLOG GET -1");
+        assert!(reply.starts_with("*2\r\n*6\r\n:1\r\n:1700000000\r\n:"), "{reply}");
         let second = "*2\r\n$3\r\nGET\r\n$1\r\nk\r\n$14\r\n127.0.0.1:5000\r\n$0\r\n\r\n*6\r\n:0\r\n";
-        assert!(shown.contains(second), "{shown}");
+        assert!(reply.contains(second), "{reply}");
         node.expect(&[("SLOWLOG RESET", "+OK\r\n"), ("SLOWLOG LEN", ":0\r\n")]);
     }
 
     #[test]
     fn commandlog_rejects_an_unknown_log_type() {
         let unknown = "-ERR type should be one of the following: slow, large-request, large-reply\r\n";
-        Node::alone().expect(&[
+        Node::standalone().expect(&[
             ("COMMANDLOG GET 1 large-reply", "*0\r\n"),
             ("COMMANDLOG GET x junk", "-ERR count should be greater than or equal to -1\r\n"),
             ("COMMANDLOG GET 1 junk", unknown),

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::port_settings;
 use crate::command_table::{CommandError, Flags, Group};
 use crate::commands::call::{Call, CommandResult};
-use crate::commands::control::to_python;
+use crate::commands::control::forward_to_python;
 use crate::commands::{Command, help};
 use crate::config::{Config, ConfigError};
 use crate::descriptors::make_room_for;
@@ -16,8 +16,9 @@ fn get(call: &mut Call<'_>) -> CommandResult {
     let mut found: BTreeMap<&'static str, (&[u8], Vec<u8>)> = BTreeMap::new();
     for pattern in call.args.iter_from(2) {
         for (name, value) in call.server.config.matching(pattern) {
-            let shown = if name.as_bytes().eq_ignore_ascii_case(pattern) { pattern } else { name.as_bytes() };
-            found.entry(name).or_insert((shown, value));
+            let reply_name =
+                if name.as_bytes().eq_ignore_ascii_case(pattern) { pattern } else { name.as_bytes() };
+            found.entry(name).or_insert((reply_name, value));
         }
     }
     call.reply.map(found.len());
@@ -52,15 +53,16 @@ pub(in crate::commands) fn change_for_client(
 
 /// Changes settings and applies them, all or nothing.
 pub(super) fn change(call: &mut Call<'_>, pairs: Vec<(&[u8], &[u8])>) -> CommandResult {
-    let refused = |error: ConfigError| CommandError::new([b"ERR ".as_slice(), &error.message()].concat());
+    let to_command_error =
+        |error: ConfigError| CommandError::new([b"ERR ".as_slice(), &error.message()].concat());
     let before = call.server.config.clone();
-    call.server.change_settings(pairs).map_err(refused)?;
+    call.server.change_settings(pairs).map_err(to_command_error)?;
     if let Err(error) = check_room(&call.server.config, before.maxclients) {
         call.server.config = before;
-        return Err(refused(error));
+        return Err(to_command_error(error));
     }
     call.server.apply_settings(call.keys.keyspace);
-    call.server.apply_aof_settings(call.keys.keyspace).map_err(refused)?;
+    call.server.apply_aof_settings(call.keys.keyspace).map_err(to_command_error)?;
     Ok(())
 }
 
@@ -70,12 +72,12 @@ fn check_room(config: &Config, maxclients_before: i64) -> Result<(), ConfigError
     if config.maxclients <= maxclients_before {
         return Ok(());
     }
-    let room = make_room_for(wanted);
-    if room >= wanted {
+    let available = make_room_for(wanted);
+    if available >= wanted {
         return Ok(());
     }
     let reason = format!(
-        "The operating system is not able to handle the specified number of clients, try with {room}"
+        "The operating system is not able to handle the specified number of clients, try with {available}"
     );
     Err(ConfigError::Invalid { name: "maxclients", reason: reason.into() })
 }
@@ -104,7 +106,7 @@ pub(super) const TABLE: &[Command] = &[Command::container(
             .flags(ADMIN)
             .tips(ALL_NODES)
             .about("2.0.0", "Reset the statistics that INFO shows."),
-        Command::new("config|rewrite", 2, Group::Server, to_python)
+        Command::new("config|rewrite", 2, Group::Server, forward_to_python)
             .flags(ADMIN)
             .tips(ALL_NODES)
             .about("2.8.0", "Write the settings to the configuration file, if there is one."),
@@ -123,7 +125,7 @@ mod tests {
 
     #[test]
     fn config_get_returns_each_matching_setting_once() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.expect(&[
             ("CONFIG GET maxmemory MAXMEMORY maxmemor[y]", "*2\r\n$9\r\nmaxmemory\r\n$1\r\n0\r\n"),
             ("CONFIG GET HZ h[z]", "*2\r\n$2\r\nHZ\r\n$2\r\n10\r\n"),
@@ -140,7 +142,7 @@ mod tests {
 
     #[test]
     fn maxmemory_policy_change_takes_effect_immediately() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.expect(&[
             ("CONFIG SET maxmemory-policy allkeys-lfu", "+OK\r\n"),
             ("SET k v", "+OK\r\n"),
@@ -150,7 +152,7 @@ mod tests {
 
     #[test]
     fn maxclients_above_the_descriptor_limit_is_rejected() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         let refusal = node.run("CONFIG SET maxclients 4000000000 hz 20");
         assert!(refusal.contains("(possibly related to argument 'maxclients')"), "{refusal}");
         assert!(refusal.contains("specified number of clients, try with "), "{refusal}");
@@ -159,7 +161,7 @@ mod tests {
 
     #[test]
     fn resetstat_clears_the_counters() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.expect(&[("GET k", "$-1\r\n"), ("GET", "-ERR wrong number of arguments for 'get' command\r\n")]);
         assert_eq!((node.core.keyspace.stats.misses, node.core.server.stats.errors), (1, 1));
         node.expect(&[("CONFIG RESETSTAT", "+OK\r\n")]);

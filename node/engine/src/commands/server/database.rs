@@ -4,11 +4,11 @@ use crate::changes::Change;
 use crate::command_table::{Category, CommandError, Flags, Group};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
-use crate::image::Purpose;
 use crate::keyspace::Keyspace;
 use crate::resp::parse_i64;
 use crate::server::Server;
-use crate::server::images::cancel;
+use crate::server::snapshots::cancel;
+use crate::snapshot::Purpose;
 
 /// Parses argument `index` as a database index.
 ///
@@ -17,12 +17,12 @@ use crate::server::images::cancel;
 pub(in crate::commands) fn database_index(call: &Call<'_>, index: usize) -> Result<usize, CommandError> {
     let number = call.integer(index)?;
     let number = i32::try_from(number).map_err(|_| {
-        CommandError::text("ERR value is out of range, value must between -2147483648 and 2147483647")
+        CommandError::from_static("ERR value is out of range, value must between -2147483648 and 2147483647")
     })?;
-    existing(call, number)
+    check_database_exists(call, number)
 }
 
-fn existing(call: &Call<'_>, number: i32) -> Result<usize, CommandError> {
+fn check_database_exists(call: &Call<'_>, number: i32) -> Result<usize, CommandError> {
     usize::try_from(number)
         .ok()
         .filter(|number| *number < call.keys.keyspace.database_count())
@@ -32,19 +32,19 @@ fn existing(call: &Call<'_>, number: i32) -> Result<usize, CommandError> {
 /// SWAPDB index1 index2
 fn swapdb(call: &mut Call<'_>) -> CommandResult {
     if call.server.identity.cluster {
-        return Err(CommandError::text("ERR SWAPDB is not allowed in cluster mode"));
+        return Err(CommandError::from_static("ERR SWAPDB is not allowed in cluster mode"));
     }
     let number = |index, error| {
         parse_i64(call.args.get(index))
             .and_then(|number| i32::try_from(number).ok())
-            .ok_or(CommandError::text(error))
+            .ok_or(CommandError::from_static(error))
     };
     let first = number(1, "ERR invalid first DB index")?;
     let second = number(2, "ERR invalid second DB index")?;
-    let (first, second) = (existing(call, first)?, existing(call, second)?);
+    let (first, second) = (check_database_exists(call, first)?, check_database_exists(call, second)?);
     call.keys.keyspace.swap(first, second);
     if first != second {
-        call.changed_all(Change::Swapped { first, second });
+        call.record_database_change(Change::Swapped { first, second });
     }
     call.dirty += 1;
     call.reply.ok();
@@ -62,7 +62,7 @@ fn flushall(call: &mut Call<'_>) -> CommandResult {
     let from_bytes = call.reply.queue.len();
     let numbers: Vec<usize> = call.keys.keyspace.database_numbers().collect();
     flush(call, &numbers)?;
-    if save_emptiness(call.keys.keyspace, call.server) && !call.session.is_of_script {
+    if schedule_save_after_flush(call.keys.keyspace, call.server) && !call.session.is_script {
         call.server.defer_until_saved(call.session, from_bytes);
     }
     Ok(())
@@ -70,10 +70,10 @@ fn flushall(call: &mut Call<'_>) -> CommandResult {
 
 /// Schedules a save so that the old dump cannot restore the flushed keys. Returns whether the reply must wait
 /// for the save, as in Redis.
-fn save_emptiness(keyspace: &mut Keyspace, server: &mut Server) -> bool {
+fn schedule_save_after_flush(keyspace: &mut Keyspace, server: &mut Server) -> bool {
     // A snapshot in progress is now obsolete. Its replicas will reconnect and sync again.
     cancel(keyspace, server, Purpose::Sync);
-    if !server.saves.is_waited_for() {
+    if !server.saves.has_waiters() {
         cancel(keyspace, server, Purpose::Save);
     }
     if server.config.save.is_empty() {
@@ -82,15 +82,15 @@ fn save_emptiness(keyspace: &mut Keyspace, server: &mut Server) -> bool {
     server.saves.scheduled = true;
     // No need to wait on a replica, whose primary has already replied, or with an AOF, which records the
     // command itself.
-    !server.replication.is_replica() && !server.aof.can_be_loaded() && server.saves.may_try(server.now)
+    !server.replication.is_replica() && !server.aof.is_loadable() && server.saves.backoff_elapsed(server.now)
 }
 
 fn flush(call: &mut Call<'_>, databases: &[usize]) -> CommandResult {
     // As in Redis's default configuration, memory is freed lazily unless SYNC is given.
     let wait = match call.args.len() {
         1 => false,
-        2 if call.is_word(1, "SYNC") => true,
-        2 if call.is_word(1, "ASYNC") => false,
+        2 if call.is_keyword(1, "SYNC") => true,
+        2 if call.is_keyword(1, "ASYNC") => false,
         _ => return Err(CommandError::SYNTAX),
     };
     for db in databases.iter().copied() {
@@ -100,16 +100,16 @@ fn flush(call: &mut Call<'_>, databases: &[usize]) -> CommandResult {
         } else {
             call.keys.keyspace.clear_lazily(db);
         }
-        call.changed_all(Change::Flushed { db });
+        call.record_database_change(Change::Flushed { db });
     }
-    call.server.imports.end(&mut call.server.clients);
+    call.server.imports.abort_all(&mut call.server.clients);
     call.dirty += 1;
     call.reply.ok();
     Ok(())
 }
 
 const DANGEROUS: Category = Category::KEYSPACE.union(Category::DANGEROUS);
-const ALL: &[&str] = &["request_policy:all_shards", "response_policy:all_succeeded"];
+const ALL_SHARDS: &[&str] = &["request_policy:all_shards", "response_policy:all_succeeded"];
 
 pub(super) const TABLE: &[Command] = &[
     Command::new("swapdb", 3, Group::Server, swapdb)
@@ -120,13 +120,13 @@ pub(super) const TABLE: &[Command] = &[
     Command::new("flushdb", -1, Group::Server, flushdb)
         .flags(Flags::WRITE)
         .with_categories(DANGEROUS)
-        .tips(ALL)
+        .tips(ALL_SHARDS)
         .usage("[ASYNC | SYNC]")
         .about("1.0.0", "Delete all keys in the selected database."),
     Command::new("flushall", -1, Group::Server, flushall)
         .flags(Flags::WRITE)
         .with_categories(DANGEROUS)
-        .tips(ALL)
+        .tips(ALL_SHARDS)
         .usage("[ASYNC | SYNC]")
         .about("1.0.0", "Delete all keys in all databases."),
 ];

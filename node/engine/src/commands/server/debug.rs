@@ -10,13 +10,13 @@ use crate::command_table::{CommandError, Flags, Group};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
 use crate::config::{Config, DebugAccess};
-use crate::image::Purpose;
 use crate::keyspace::{Collection, NewExpiry, NewValue};
 use crate::log_lines;
-use crate::rdb::payload;
-use crate::replication::new_history_id;
+use crate::rdb::dump_payload;
+use crate::replication::new_replication_id;
 use crate::resp::parse_i64;
-use crate::server::images::{cancel, load_now, save_now};
+use crate::server::snapshots::{cancel, load_now, save_now};
+use crate::snapshot::Purpose;
 
 /// Upper limit of DEBUG SLEEP, in seconds.
 const SLEEP_S_MAX: f64 = 1e9;
@@ -30,12 +30,12 @@ const POPULATE_MAX: i64 = 100_000_000;
 /// DEBUG subcommand [arg ...]
 fn debug(call: &mut Call<'_>) -> CommandResult {
     let allowed = match call.server.config.enable_debug_command {
-        DebugAccess::Nobody => false,
-        DebugAccess::Everybody => true,
+        DebugAccess::Disabled => false,
+        DebugAccess::Enabled => true,
         DebugAccess::Local => is_local(&call.session.address),
     };
     if !allowed {
-        return Err(CommandError::text(
+        return Err(CommandError::from_static(
             "ERR DEBUG command not allowed. If the enable-debug-command option is set to \"local\", you can run it \
              from a local connection, otherwise you need to set this option in the configuration file, and then \
              restart the server.",
@@ -50,8 +50,8 @@ fn debug(call: &mut Call<'_>) -> CommandResult {
             call.reply.ok();
         }
         (b"object", 3..) => return object(call),
-        (b"digest", 2) => return debug_digest::of_all(call),
-        (b"digest-value", 2..) => return debug_digest::of_values(call),
+        (b"digest", 2) => return debug_digest::digest_all(call),
+        (b"digest-value", 2..) => return debug_digest::digest_values(call),
         (b"reload", 2..) => return reload(call),
         (b"loadaof", 2) => return load_aof(call),
         (b"error", 3) => return Err(CommandError::new(call.args.get(2))),
@@ -60,7 +60,7 @@ fn debug(call: &mut Call<'_>) -> CommandResult {
         (b"populate", 3..=5) => return populate(call),
         (b"protocol", 3) => return debug_protocol::reply(call),
         (b"change-repl-id", 2) => {
-            call.server.replication.history.id = new_history_id(&mut call.server.rng);
+            call.server.replication.history.id = new_replication_id(&mut call.server.rng);
             call.reply.ok();
         }
         (b"structsize", 2) => call.reply.bulk(b"bits:64"),
@@ -101,23 +101,23 @@ fn help(call: &mut Call<'_>) {
     ];
     call.reply.array(1 + 2 * lines.len());
     call.reply.simple("DEBUG <subcommand> [<argument> ...]. Available subcommands:");
-    for (usage, what) in lines {
+    for (usage, summary) in lines {
         call.reply.simple(usage);
-        call.reply.simple(&format!("    {what}"));
+        call.reply.simple(&format!("    {summary}"));
     }
 }
 
 /// DEBUG RELOAD [option ...]
 fn reload(call: &mut Call<'_>) -> CommandResult {
     let (mut save, mut flush) = (true, true);
-    for word in call.args.iter_from(2) {
-        match word.to_ascii_lowercase().as_slice() {
+    for option in call.args.iter_from(2) {
+        match option.to_ascii_lowercase().as_slice() {
             b"nosave" => save = false,
             b"noflush" => flush = false,
             // MERGE is ignored: with NOFLUSH, a key in the file that already exists still aborts the load.
             b"merge" => {}
             _ => {
-                return Err(CommandError::text(
+                return Err(CommandError::from_static(
                     "ERR DEBUG RELOAD only supports the MERGE, NOFLUSH and NOSAVE options.",
                 ));
             }
@@ -127,14 +127,14 @@ fn reload(call: &mut Call<'_>) -> CommandResult {
     cancel(keyspace, server, Purpose::Save);
     if save && let Err(error) = save_now(keyspace, server) {
         log_lines::add(&format!("DEBUG RELOAD cannot save the dump: {error}"));
-        return Err(CommandError::text("ERR"));
+        return Err(CommandError::from_static("ERR"));
     }
     if flush {
         keyspace.clear_all();
     }
     if let Err(error) = load_now(keyspace, server) {
         log_lines::add(&format!("DEBUG RELOAD cannot load the dump: {error}"));
-        return Err(CommandError::text("ERR Error trying to load the RDB dump, check server logs"));
+        return Err(CommandError::from_static("ERR Error trying to load the RDB dump, check server logs"));
     }
     call.reply.ok();
     Ok(())
@@ -143,10 +143,10 @@ fn reload(call: &mut Call<'_>) -> CommandResult {
 /// DEBUG LOADAOF
 fn load_aof(call: &mut Call<'_>) -> CommandResult {
     if call.session.flags.contains(SessionFlags::IN_EXEC) {
-        return Err(CommandError::text("ERR DEBUG LOADAOF is not possible in a transaction"));
+        return Err(CommandError::from_static("ERR DEBUG LOADAOF is not possible in a transaction"));
     }
-    if !call.server.aof.can_be_loaded() || call.server.aof_reload.is_some() {
-        return Err(CommandError::text("ERR there is no append only file that could be loaded now"));
+    if !call.server.aof.is_loadable() || call.server.aof_reload.is_some() {
+        return Err(CommandError::from_static("ERR there is no append only file that could be loaded now"));
     }
     call.server.aof_reload = Some(call.session.key);
     call.session.waiting = Waiting::Reload;
@@ -187,13 +187,13 @@ fn object(call: &mut Call<'_>) -> CommandResult {
             Collection::Object(object) => object.as_list().filter(|list| list.is_quicklist()),
             Collection::Packed { .. } => None,
         };
-        let list = list.map(|list| nodes_of(list, config));
-        let bytes = payload(entry, compress).len() - PAYLOAD_FRAME_BYTES;
-        (entry.access(), entry.encoding_name(), bytes, list.unwrap_or_default())
+        let list = list.map(|list| quicklist_fields(list, config));
+        let bytes = dump_payload(entry, compress).len() - PAYLOAD_FRAME_BYTES;
+        (entry.access_bits(), entry.encoding_name(), bytes, list.unwrap_or_default())
     });
     let (access, encoding, bytes, nodes) = found.ok_or(CommandError::NO_SUCH_KEY)?;
     let clock = &call.keys.keyspace.access_clock;
-    let idle_s = if clock.counts_uses() { 0 } else { clock.idle_ms(access) as i64 / 1_000 };
+    let idle_s = if clock.tracks_frequency() { 0 } else { clock.idle_ms(access) as i64 / 1_000 };
     // The value's real address is not disclosed.
     call.reply.simple(&format!(
         "Value at:0x0 refcount:1 encoding:{encoding} serializedlength:{bytes} lru:{} lru_seconds_idle:{idle_s}{nodes}",
@@ -203,7 +203,7 @@ fn object(call: &mut Call<'_>) -> CommandResult {
 }
 
 /// Formats the `ql_*` fields of a quicklist.
-fn nodes_of(list: &List, config: &Config) -> String {
+fn quicklist_fields(list: &List, config: &Config) -> String {
     let nodes = list.node_count();
     format!(
         " ql_nodes:{nodes} ql_avg_node:{:.2} ql_listpack_max:{} ql_compressed:{} ql_uncompressed_size:{}",
@@ -219,14 +219,14 @@ fn populate(call: &mut Call<'_>) -> CommandResult {
     let number = |index| {
         let number = call.integer(index)?;
         if number < 0 {
-            Err(CommandError::text("ERR value is out of range, must be positive"))
+            Err(CommandError::from_static("ERR value is out of range, must be positive"))
         } else {
             Ok(number)
         }
     };
     let count = number(2)?;
     if count > POPULATE_MAX {
-        return Err(CommandError::text("ERR value is out of range"));
+        return Err(CommandError::from_static("ERR value is out of range"));
     }
     let size = if call.args.len() > 4 { number(4)? as usize } else { 0 };
     if size as u64 > call.server.config.proto_max_bulk_len {
@@ -244,7 +244,7 @@ fn populate(call: &mut Call<'_>) -> CommandResult {
             value.resize(size, 0);
         }
         call.keys.set(&key, NewValue::Bytes(&value), NewExpiry::None);
-        call.altered(&key);
+        call.record_change_without_event(&key);
         // Replicate as SET, because a replica may have DEBUG disabled.
         call.replicate(&[b"SET", &name, &value]);
     }
@@ -262,17 +262,17 @@ pub(super) const TABLE: &[Command] = &[Command::new("debug", -2, Group::Server, 
 mod tests {
     use crate::clients::Waiting;
     use crate::config::DebugAccess;
-    use crate::testing::{Host, Node};
+    use crate::testing::{Node, TestServer};
 
-    fn open() -> Node {
-        let mut node = Node::alone();
-        node.core.server.config.enable_debug_command = DebugAccess::Everybody;
+    fn node_with_debug() -> Node {
+        let mut node = Node::standalone();
+        node.core.server.config.enable_debug_command = DebugAccess::Enabled;
         node
     }
 
     #[test]
     fn debug_access_follows_enable_debug_command() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         assert!(node.run("DEBUG SLEEP 0").starts_with("-ERR DEBUG command not allowed. If"));
         node.core.server.config.enable_debug_command = DebugAccess::Local;
         node.expect(&[("DEBUG SLEEP 0", "+OK\r\n")]);
@@ -284,8 +284,8 @@ mod tests {
 
     #[test]
     fn debug_sleep_delays_only_the_calling_client() {
-        let mut host = Host::alone();
-        host.core.server.config.enable_debug_command = DebugAccess::Everybody;
+        let mut host = TestServer::standalone();
+        host.core.server.config.enable_debug_command = DebugAccess::Enabled;
         let (mut sleeper, mut other) = (host.connect(), host.connect());
         sleeper.send("DEBUG SLEEP 0.05");
         sleeper.send("GET k");
@@ -303,7 +303,7 @@ mod tests {
 
     #[test]
     fn debug_sleep_counts_in_slowlog_and_latency_monitor() {
-        let mut node = open();
+        let mut node = node_with_debug();
         node.run("CONFIG SET latency-monitor-threshold 100");
         assert_eq!(node.run("DEBUG SLEEP 0.2"), "");
         assert!(matches!(node.session.waiting, Waiting::Until(200_001)));
@@ -316,7 +316,7 @@ mod tests {
 
     #[test]
     fn debug_populate_skips_existing_keys() {
-        let mut node = open();
+        let mut node = node_with_debug();
         node.expect(&[
             ("SET k:1 mine", "+OK\r\n"),
             ("DEBUG POPULATE 3 k 10", "+OK\r\n"),
@@ -334,20 +334,20 @@ mod tests {
 
     #[test]
     fn debug_object_reports_quicklist_fields() {
-        let mut node = open();
+        let mut node = node_with_debug();
         node.run("CONFIG SET list-max-listpack-size 2 list-compress-depth 3");
         node.run("RPUSH l 1 2 3 4 5");
-        let shown = node.run("DEBUG OBJECT l");
+        let reply = node.run("DEBUG OBJECT l");
         assert!(
-            shown.contains(" encoding:quicklist ") && shown.contains(" ql_nodes:3 ql_avg_node:1.67 "),
-            "{shown}"
+            reply.contains(" encoding:quicklist ") && reply.contains(" ql_nodes:3 ql_avg_node:1.67 "),
+            "{reply}"
         );
-        assert!(shown.contains(" ql_listpack_max:2 ql_compressed:1 ql_uncompressed_size:"), "{shown}");
+        assert!(reply.contains(" ql_listpack_max:2 ql_compressed:1 ql_uncompressed_size:"), "{reply}");
     }
 
     #[test]
     fn other_debug_subcommands_reply_like_valkey() {
-        let mut node = open();
+        let mut node = node_with_debug();
         let before = node.core.server.replication.history.id.clone();
         node.expect(&[
             ("DEBUG ERROR MY", "-MY\r\n"),

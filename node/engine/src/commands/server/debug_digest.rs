@@ -4,13 +4,13 @@ use crate::commands::call::{Call, CommandResult};
 use crate::observe::Digest;
 
 /// DEBUG DIGEST
-pub(super) fn of_all(call: &mut Call<'_>) -> CommandResult {
+pub(super) fn digest_all(call: &mut Call<'_>) -> CommandResult {
     call.reply.simple(&Digest::of_keyspace(call.keys.keyspace).hex());
     Ok(())
 }
 
 /// DEBUG DIGEST-VALUE [key ...]. The digest of a missing key is all zeros.
-pub(super) fn of_values(call: &mut Call<'_>) -> CommandResult {
+pub(super) fn digest_values(call: &mut Call<'_>) -> CommandResult {
     call.reply.array(call.args.len() - 2);
     for index in 2..call.args.len() {
         let key = call.key(index);
@@ -25,15 +25,15 @@ mod tests {
     use crate::config::DebugAccess;
     use crate::testing::Node;
 
-    fn open() -> Node {
-        let mut node = Node::alone();
-        node.core.server.config.enable_debug_command = DebugAccess::Everybody;
+    fn node_with_debug() -> Node {
+        let mut node = Node::standalone();
+        node.core.server.config.enable_debug_command = DebugAccess::Enabled;
         node
     }
 
     #[test]
     fn digests_match_valkey() {
-        let mut node = open();
+        let mut node = node_with_debug();
         node.expect(&[
             ("DEBUG DIGEST", "+0000000000000000000000000000000000000000\r\n"),
             ("DEBUG DIGEST-VALUE", "*0\r\n"),
@@ -71,7 +71,7 @@ mod tests {
 
     #[test]
     fn digest_depends_on_the_data_but_not_its_encoding() {
-        let (mut one, mut other) = (open(), open());
+        let (mut one, mut other) = (node_with_debug(), node_with_debug());
         other.run(
             "CONFIG SET hash-max-listpack-entries 1 list-max-listpack-size 2 zset-max-listpack-entries 1",
         );

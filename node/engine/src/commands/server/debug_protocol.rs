@@ -42,14 +42,14 @@ pub(super) fn reply(call: &mut Call<'_>) -> CommandResult {
             reply.bulk(b"server-cpu-usage");
             reply.integer(42);
         }
-        b"push" => return Err(CommandError::text("ERR RESP2 is not supported by this command")),
+        b"push" => return Err(CommandError::from_static("ERR RESP2 is not supported by this command")),
         b"verbatim" => reply.verbatim(b"This is a verbatim\nstring"),
         b"true" => reply.boolean(true),
         b"false" => reply.boolean(false),
         b"bignum" if is_resp3 => reply.raw(b"(1234567999999999999999999999999999999\r\n"),
         b"bignum" => reply.bulk(b"1234567999999999999999999999999999999"),
         _ => {
-            return Err(CommandError::text(
+            return Err(CommandError::from_static(
                 "ERR Wrong protocol type name. Please use one of the following: \
                  string|integer|double|bignum|null|array|set|map|attrib|push|verbatim|true|false",
             ));

@@ -4,36 +4,40 @@ use super::hotkeys_top;
 use crate::command_table::{CommandError, Flags, Group};
 use crate::commands::call::{Call, CommandResult};
 use crate::commands::{Command, Handler, help};
-use crate::hot_keys::{Metrics, Tally, TallyOptions};
+use crate::hot_keys::{HotKeysOptions, HotKeysSession, Metrics};
 use crate::resp::{Reply, parse_i64};
 use crate::slot::{SLOT_COUNT, SlotIndex, SlotSet};
 
-const ACTIVE: CommandError = CommandError::text("ERR hotkey tracking session already in progress");
-const NO_METRICS: CommandError = CommandError::text("ERR METRICS parameter is required");
-const METRICS_COUNT: CommandError = CommandError::text("ERR METRICS count must be > 0 and <= 2");
-const COUNT: CommandError = CommandError::text("ERR COUNT must be between 1 and 64");
-const DURATION: CommandError = CommandError::text("ERR DURATION must be between 1 and 1000000");
-const SAMPLE: CommandError = CommandError::text("ERR SAMPLE ratio must be positive");
-const SLOTS: CommandError = CommandError::text("ERR SLOTS count must be between 1 and 16384");
+const ALREADY_ACTIVE: CommandError =
+    CommandError::from_static("ERR hotkey tracking session already in progress");
+const NO_METRICS: CommandError = CommandError::from_static("ERR METRICS parameter is required");
+const INVALID_METRICS_COUNT: CommandError =
+    CommandError::from_static("ERR METRICS count must be > 0 and <= 2");
+const INVALID_COUNT: CommandError = CommandError::from_static("ERR COUNT must be between 1 and 64");
+const INVALID_DURATION: CommandError =
+    CommandError::from_static("ERR DURATION must be between 1 and 1000000");
+const INVALID_SAMPLE: CommandError = CommandError::from_static("ERR SAMPLE ratio must be positive");
+const INVALID_SLOTS_COUNT: CommandError =
+    CommandError::from_static("ERR SLOTS count must be between 1 and 16384");
 
 /// HOTKEYS START METRICS count [CPU] [NET] [COUNT k] [DURATION seconds] [SAMPLE ratio] [SLOTS count slot [slot ...]]
 fn start(call: &mut Call<'_>) -> CommandResult {
-    if call.server.hot_keys.tally.as_ref().is_some_and(|tally| tally.is_active(call.now)) {
-        return Err(ACTIVE);
+    if call.server.hot_keys.session.as_ref().is_some_and(|tally| tally.is_active(call.now)) {
+        return Err(ALREADY_ACTIVE);
     }
     let options = options(call)?;
-    call.server.hot_keys.tally = Some(Box::new(Tally::new(options, call.now)));
-    call.server.choose_what_is_noted();
+    call.server.hot_keys.session = Some(Box::new(HotKeysSession::new(options, call.now)));
+    call.server.update_command_recording();
     call.reply.ok();
     Ok(())
 }
 
-fn options(call: &Call<'_>) -> Result<TallyOptions, CommandError> {
-    if call.args.len() < 4 || !call.is_word(2, "METRICS") {
+fn options(call: &Call<'_>) -> Result<HotKeysOptions, CommandError> {
+    if call.args.len() < 4 || !call.is_keyword(2, "METRICS") {
         return Err(NO_METRICS);
     }
-    let metrics_count = number(call, 3, 1..=2).ok_or(METRICS_COUNT)? as usize;
-    let mut options = TallyOptions {
+    let metrics_count = number(call, 3, 1..=2).ok_or(INVALID_METRICS_COUNT)? as usize;
+    let mut options = HotKeysOptions {
         metrics: metrics(call, metrics_count)?,
         count: 10,
         duration_ms: 0,
@@ -45,13 +49,13 @@ fn options(call: &Call<'_>) -> Result<TallyOptions, CommandError> {
         if index + 1 == call.args.len() {
             return Err(CommandError::SYNTAX);
         }
-        if call.is_word(index, "COUNT") {
-            options.count = number(call, index + 1, 1..=64).ok_or(COUNT)? as usize;
-        } else if call.is_word(index, "DURATION") {
-            options.duration_ms = number(call, index + 1, 1..=1_000_000).ok_or(DURATION)? * 1_000;
-        } else if call.is_word(index, "SAMPLE") {
-            options.sample_ratio = number(call, index + 1, 1..=i64::from(i32::MAX)).ok_or(SAMPLE)?;
-        } else if call.is_word(index, "SLOTS") {
+        if call.is_keyword(index, "COUNT") {
+            options.count = number(call, index + 1, 1..=64).ok_or(INVALID_COUNT)? as usize;
+        } else if call.is_keyword(index, "DURATION") {
+            options.duration_ms = number(call, index + 1, 1..=1_000_000).ok_or(INVALID_DURATION)? * 1_000;
+        } else if call.is_keyword(index, "SAMPLE") {
+            options.sample_ratio = number(call, index + 1, 1..=i64::from(i32::MAX)).ok_or(INVALID_SAMPLE)?;
+        } else if call.is_keyword(index, "SLOTS") {
             let (slots, count) = slots(call, index + 1, options.slots.is_some())?;
             options.slots = Some(slots);
             index += count;
@@ -72,71 +76,79 @@ fn number(call: &Call<'_>, index: usize, range: std::ops::RangeInclusive<i64>) -
 fn metrics(call: &Call<'_>, count: usize) -> Result<Metrics, CommandError> {
     let mut metrics = Metrics::default();
     for index in (4..call.args.len()).take(count) {
-        for (word, wanted) in [("CPU", &mut metrics.cpu), ("NET", &mut metrics.net)] {
-            if call.is_word(index, word) && std::mem::replace(wanted, true) {
-                return Err(CommandError::new(format!("ERR METRICS {word} defined more than once!")));
+        for (metric, wanted) in [("CPU", &mut metrics.cpu), ("NET", &mut metrics.net)] {
+            if call.is_keyword(index, metric) && std::mem::replace(wanted, true) {
+                return Err(CommandError::new(format!("ERR METRICS {metric} defined more than once!")));
             }
         }
     }
     if call.args.len() < 4 + count {
-        return Err(CommandError::text("ERR METRICS count does not match number of metric types provided"));
+        return Err(CommandError::from_static(
+            "ERR METRICS count does not match number of metric types provided",
+        ));
     }
     if metrics == Metrics::default() {
-        return Err(CommandError::text("ERR METRICS no valid metrics passed. Supported: CPU|NET"));
+        return Err(CommandError::from_static("ERR METRICS no valid metrics passed. Supported: CPU|NET"));
     }
     Ok(metrics)
 }
 
 /// Parses the slot count at argument `index` and the slots after it. Returns the slots and their count.
-fn slots(call: &Call<'_>, index: usize, is_second: bool) -> Result<(SlotSet, usize), CommandError> {
+fn slots(call: &Call<'_>, index: usize, already_given: bool) -> Result<(SlotSet, usize), CommandError> {
     if !call.server.identity.cluster {
-        return Err(CommandError::text("ERR SLOTS parameter cannot be used in non-cluster mode"));
+        return Err(CommandError::from_static("ERR SLOTS parameter cannot be used in non-cluster mode"));
     }
-    if is_second {
-        return Err(CommandError::text("ERR SLOTS parameter already specified"));
+    if already_given {
+        return Err(CommandError::from_static("ERR SLOTS parameter already specified"));
     }
-    let count = number(call, index, 1..=i64::from(SLOT_COUNT)).ok_or(SLOTS)? as usize;
+    let count = number(call, index, 1..=i64::from(SLOT_COUNT)).ok_or(INVALID_SLOTS_COUNT)? as usize;
     if index + count >= call.args.len() {
-        return Err(CommandError::text("ERR not enough slot numbers provided"));
+        return Err(CommandError::from_static("ERR not enough slot numbers provided"));
     }
-    let (mut found, mut is_twice) = (SlotSet::default(), false);
+    let (mut found, mut has_duplicate) = (SlotSet::default(), false);
     for index in index + 1..=index + count {
         let slot = parse_i64(call.args.get(index)).and_then(|slot| u16::try_from(slot).ok());
         let slot = slot.and_then(SlotIndex::new).ok_or(CommandError::INVALID_SLOT)?;
         if !call.server.topology.owns(slot) {
             return Err(CommandError::new(format!("ERR slot {} not handled by this node", slot.get())));
         }
-        is_twice |= found.contains(slot);
+        has_duplicate |= found.contains(slot);
         found.insert(slot);
     }
-    if is_twice { Err(CommandError::text("ERR duplicate slot number")) } else { Ok((found, count)) }
+    if has_duplicate {
+        Err(CommandError::from_static("ERR duplicate slot number"))
+    } else {
+        Ok((found, count))
+    }
 }
 
 /// HOTKEYS STOP
 fn stop(call: &mut Call<'_>) -> CommandResult {
-    let was_active = call.server.hot_keys.tally.as_mut().is_some_and(|tally| tally.stop(call.now));
+    let was_active = call.server.hot_keys.session.as_mut().is_some_and(|tally| tally.stop(call.now));
     if was_active {
         call.reply.ok();
     } else {
         call.reply.null();
     }
-    call.server.choose_what_is_noted();
+    call.server.update_command_recording();
     Ok(())
 }
 
 /// HOTKEYS RESET
 fn reset(call: &mut Call<'_>) -> CommandResult {
-    if call.server.hot_keys.tally.as_ref().is_some_and(|tally| tally.is_active(call.now)) {
-        return Err(CommandError::text("ERR hotkey tracking session in progress, stop tracking first"));
+    if call.server.hot_keys.session.as_ref().is_some_and(|tally| tally.is_active(call.now)) {
+        return Err(CommandError::from_static(
+            "ERR hotkey tracking session in progress, stop tracking first",
+        ));
     }
-    call.server.hot_keys.tally = None;
+    call.server.hot_keys.session = None;
     call.reply.ok();
     Ok(())
 }
 
 /// HOTKEYS GET
 fn get(call: &mut Call<'_>) -> CommandResult {
-    let Some(tally) = &call.server.hot_keys.tally else {
+    let Some(tally) = &call.server.hot_keys.session else {
         call.reply.null();
         return Ok(());
     };
@@ -145,7 +157,7 @@ fn get(call: &mut Call<'_>) -> CommandResult {
     let is_sampled = has_slots && tally.options.sample_ratio > 1;
     // The map is wrapped in an array, so that clients can merge the replies of several nodes.
     call.reply.array(1);
-    let begun = call.reply.begin();
+    let header = call.reply.begin();
     let mut fields = 0;
     let mut name = |reply: &mut Reply, name: &str| {
         reply.bulk(name.as_bytes());
@@ -161,13 +173,13 @@ fn get(call: &mut Call<'_>) -> CommandResult {
     }
     name(call.reply, "selected-slots");
     let topology = &call.server.topology;
-    let is_shown = |slot: SlotIndex| match &tally.options.slots {
+    let is_selected = |slot: SlotIndex| match &tally.options.slots {
         Some(slots) => slots.contains(slot),
         None => !call.server.identity.cluster || topology.owns(slot),
     };
-    write_ranges(call.reply, is_shown);
+    write_ranges(call.reply, is_selected);
     let cpu_times = tally.cpu();
-    let figures = [
+    let stats = [
         (is_sampled, "sampled-commands-selected-slots-us", tally.time_us.sampled as i64),
         (has_slots, "all-commands-selected-slots-us", tally.time_us.selected as i64),
         (true, "all-commands-all-slots-us", tally.time_us.all as i64),
@@ -180,7 +192,7 @@ fn get(call: &mut Call<'_>) -> CommandResult {
         (cpu, "total-cpu-time-sys-ms", (cpu_times.system_s * 1_000.0) as i64),
         (net, "total-net-bytes", tally.bytes_of_keys as i64),
     ];
-    for (_, field, value) in figures.into_iter().filter(|(is_wanted, ..)| *is_wanted) {
+    for (_, field, value) in stats.into_iter().filter(|(is_wanted, ..)| *is_wanted) {
         name(call.reply, field);
         call.reply.integer(value);
     }
@@ -196,14 +208,14 @@ fn get(call: &mut Call<'_>) -> CommandResult {
             call.reply.integer(count as i64);
         }
     }
-    call.reply.end_map(begun, fields);
+    call.reply.end_map(header, fields);
     Ok(())
 }
 
 /// Writes slots as ranges: `[slot]` for a single slot, `[first, last]` for consecutive slots.
-fn write_ranges(reply: &mut Reply, is_shown: impl Fn(SlotIndex) -> bool) {
+fn write_ranges(reply: &mut Reply, is_selected: impl Fn(SlotIndex) -> bool) {
     let mut ranges: Vec<(u16, u16)> = Vec::new();
-    for slot in SlotIndex::all().filter(|slot| is_shown(*slot)).map(SlotIndex::get) {
+    for slot in SlotIndex::all().filter(|slot| is_selected(*slot)).map(SlotIndex::get) {
         match ranges.last_mut() {
             Some((_, last)) if *last + 1 == slot => *last = slot,
             _ => ranges.push((slot, slot)),
@@ -245,11 +257,11 @@ pub(super) const TABLE: &[Command] = &[Command::container(
 
 #[cfg(test)]
 mod tests {
-    use crate::testing::{Host, Node};
+    use crate::testing::{Node, TestServer};
 
     #[test]
     fn hotkeys_session_counts_bytes_per_key_until_stopped() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.expect(&[
             ("HOTKEYS GET", "$-1\r\n"),
             ("HOTKEYS STOP", "$-1\r\n"),
@@ -261,53 +273,53 @@ mod tests {
             ("HOTKEYS STOP", "+OK\r\n"),
             ("GET k1", "$1\r\nv\r\n"),
         ]);
-        let shown = node.run("HOTKEYS GET");
+        let reply = node.run("HOTKEYS GET");
         // `k1` has 33 + 28 bytes. `a` and `b` share 47 bytes.
         assert!(
-            shown.ends_with("$12\r\nby-net-bytes\r\n*4\r\n$2\r\nk1\r\n:61\r\n$1\r\na\r\n:23\r\n"),
-            "{shown}"
+            reply.ends_with("$12\r\nby-net-bytes\r\n*4\r\n$2\r\nk1\r\n:61\r\n$1\r\na\r\n:23\r\n"),
+            "{reply}"
         );
-        assert!(shown.contains("$14\r\nselected-slots\r\n*1\r\n*2\r\n:0\r\n:16383\r\n"), "{shown}");
-        assert!(!shown.contains("cpu"), "{shown}");
+        assert!(reply.contains("$14\r\nselected-slots\r\n*1\r\n*2\r\n:0\r\n:16383\r\n"), "{reply}");
+        assert!(!reply.contains("cpu"), "{reply}");
         node.expect(&[("HOTKEYS RESET", "+OK\r\n"), ("HOTKEYS GET", "$-1\r\n")]);
-        assert!(!node.core.server.notes_all);
+        assert!(!node.core.server.inspects_all_commands);
     }
 
     #[test]
     fn hotkeys_counts_scripts_and_transactions_like_redis() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.run("HOTKEYS START METRICS 1 NET");
-        node.run_words(&[b"EVAL", b"return redis.call('SET', 'inner', 1)", b"1", b"outer"]);
-        for words in ["MULTI", "SET queued 1", "EXEC"] {
-            node.run(words);
+        node.run_binary(&[b"EVAL", b"return redis.call('SET', 'inner', 1)", b"1", b"outer"]);
+        for command in ["MULTI", "SET queued 1", "EXEC"] {
+            node.run(command);
         }
-        let shown = node.run("HOTKEYS GET");
-        assert!(shown.contains("outer") && shown.contains("queued") && !shown.contains("inner"), "{shown}");
+        let reply = node.run("HOTKEYS GET");
+        assert!(reply.contains("outer") && reply.contains("queued") && !reply.contains("inner"), "{reply}");
     }
 
     #[test]
     fn hotkeys_session_stops_after_its_duration() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.expect(&[("HOTKEYS START METRICS 1 CPU DURATION 2", "+OK\r\n")]);
-        node.wait_ms(5_000);
-        let shown = node.run("HOTKEYS GET");
-        assert!(shown.contains("tracking-active\r\n:0\r\n"), "{shown}");
-        assert!(shown.contains("collection-duration-ms\r\n:2000\r\n"), "{shown}");
+        node.advance_ms(5_000);
+        let reply = node.run("HOTKEYS GET");
+        assert!(reply.contains("tracking-active\r\n:0\r\n"), "{reply}");
+        assert!(reply.contains("collection-duration-ms\r\n:2000\r\n"), "{reply}");
         node.expect(&[("HOTKEYS STOP", "$-1\r\n"), ("HOTKEYS START METRICS 1 CPU", "+OK\r\n")]);
     }
 
     #[test]
     fn hotkeys_counts_only_the_selected_slots() {
-        let mut host = Host::member(16_000);
+        let mut host = TestServer::cluster_member(16_000);
         let mut wire = host.connect();
         let started = host.run(&mut wire, "HOTKEYS START METRICS 1 NET SLOTS 3 15495 2 1");
         assert_eq!(started, "+OK\r\n");
         // Slots 15495 and 12182.
         host.run(&mut wire, "SET a 1\nSET foo 1");
-        let shown = host.run(&mut wire, "HOTKEYS GET");
-        assert!(shown.contains("selected-slots\r\n*2\r\n*2\r\n:1\r\n:2\r\n*1\r\n:15495\r\n"), "{shown}");
-        assert!(shown.contains("net-bytes-all-commands-selected-slots\r\n:32\r\n"), "{shown}");
-        assert!(shown.contains("net-bytes-all-commands-all-slots\r\n:66\r\n"), "{shown}");
-        assert!(shown.ends_with("by-net-bytes\r\n*2\r\n$1\r\na\r\n:32\r\n"), "{shown}");
+        let reply = host.run(&mut wire, "HOTKEYS GET");
+        assert!(reply.contains("selected-slots\r\n*2\r\n*2\r\n:1\r\n:2\r\n*1\r\n:15495\r\n"), "{reply}");
+        assert!(reply.contains("net-bytes-all-commands-selected-slots\r\n:32\r\n"), "{reply}");
+        assert!(reply.contains("net-bytes-all-commands-all-slots\r\n:66\r\n"), "{reply}");
+        assert!(reply.ends_with("by-net-bytes\r\n*2\r\n$1\r\na\r\n:32\r\n"), "{reply}");
     }
 }

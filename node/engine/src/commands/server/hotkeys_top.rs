@@ -5,55 +5,56 @@ use std::cmp::Reverse;
 use crate::command_table::{Category, CommandError, Flags, Group};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
-use crate::hot_keys::{KeyName, Usage, Use, bytes_of};
+use crate::hot_keys::{AccessType, KeyName, KeyRates, memory_usage};
 use crate::resp::parse_i64;
 use crate::slot::key_slot;
 
 const COUNT_DEFAULT: usize = 10;
 const COUNT_MAX: i64 = 100;
-const COUNT: CommandError = CommandError::text("ERR COUNT must be between 1 and 100");
+const INVALID_COUNT: CommandError = CommandError::from_static("ERR COUNT must be between 1 and 100");
 
 /// HOTKEYS TOP <READS | WRITES | MEMORY> [COUNT count]
 fn top(call: &mut Call<'_>) -> CommandResult {
     let count = match call.args.len() {
         3 => COUNT_DEFAULT,
-        5 if call.is_word(3, "COUNT") => {
+        5 if call.is_keyword(3, "COUNT") => {
             let count = parse_i64(call.args.get(4)).filter(|count| (1..=COUNT_MAX).contains(count));
-            count.ok_or(COUNT)? as usize
+            count.ok_or(INVALID_COUNT)? as usize
         }
         _ => return Err(CommandError::SYNTAX),
     };
     let (user, now_us) = (call.session.user.clone(), call.now.monotonic_us);
-    let may_see = |key: &KeyName| user.may_read(key.db, &key.name);
-    let [memory, reads, writes] = ["MEMORY", "READS", "WRITES"].map(|word| call.is_word(2, word));
+    let is_readable = |key: &KeyName| user.may_read(key.db, &key.name);
+    let [memory, reads, writes] = ["MEMORY", "READS", "WRITES"].map(|keyword| call.is_keyword(2, keyword));
     let hot_keys = &mut call.server.hot_keys;
-    let found: Vec<Usage> = if memory {
-        hot_keys.big.measure(call.keys.keyspace, call.keys.now_ms);
-        let mut big: Vec<_> = hot_keys.big.known().iter().filter(|known| may_see(&known.key)).collect();
+    let found: Vec<KeyRates> = if memory {
+        hot_keys.big_keys.measure(call.keys.keyspace, call.keys.now_ms);
+        let mut big: Vec<_> =
+            hot_keys.big_keys.tracked().iter().filter(|known| is_readable(&known.key)).collect();
         big.sort_by_key(|known| Reverse(known.bytes));
         big.truncate(count);
-        big.into_iter().map(|known| hot_keys.usage_of(&known.key, now_us)).collect()
+        big.into_iter().map(|known| hot_keys.rates_of(&known.key, now_us)).collect()
     } else if reads {
-        hot_keys.most_used(Use::Read, count, now_us, may_see)
+        hot_keys.hottest(AccessType::Read, count, now_us, is_readable)
     } else if writes {
-        hot_keys.most_used(Use::Write, count, now_us, may_see)
+        hot_keys.hottest(AccessType::Write, count, now_us, is_readable)
     } else {
         return Err(CommandError::SYNTAX);
     };
     call.reply.array(found.len());
-    for Usage { key, reads_per_s, writes_per_s } in found {
-        let bytes = bytes_of(call.keys.keyspace, &key, call.keys.now_ms).unwrap_or_default();
+    for KeyRates { key, reads_per_s, writes_per_s } in found {
+        let bytes = memory_usage(call.keys.keyspace, &key, call.keys.now_ms).unwrap_or_default();
         call.reply.map(6);
         call.reply.bulk(b"key");
         call.reply.bulk(&key.name);
-        let figures = [
+        let stats = [
             ("db", key.db as i64),
             ("slot", i64::from(key_slot(&key.name).get())),
             ("reads-per-second", reads_per_s.round() as i64),
             ("writes-per-second", writes_per_s.round() as i64),
             ("bytes", bytes as i64),
         ];
-        for (name, value) in figures {
+        for (name, value) in stats {
             call.reply.bulk(name.as_bytes());
             call.reply.integer(value);
         }
@@ -72,11 +73,11 @@ pub(super) const ROW: Command = Command::new("hotkeys|top", -3, Group::Server, t
 
 #[cfg(test)]
 mod tests {
-    use crate::testing::{Host, Node};
+    use crate::testing::{Node, TestServer};
 
     #[test]
     fn top_reads_and_writes_list_keys_with_their_stats() {
-        let mut host = Host::alone();
+        let mut host = TestServer::standalone();
         let mut wire = host.connect();
         host.run(&mut wire, "SET hot v");
         host.run(&mut wire, &"GET hot\n".repeat(100));
@@ -91,7 +92,7 @@ mod tests {
 
     #[test]
     fn top_memory_includes_a_large_key_as_soon_as_it_is_written() {
-        let mut host = Host::alone();
+        let mut host = TestServer::standalone();
         let mut wire = host.connect();
         host.run(&mut wire, &format!("SET big {}", "x".repeat(40_000)));
         host.run(&mut wire, "SET small v");
@@ -103,7 +104,7 @@ mod tests {
 
     #[test]
     fn top_lists_only_keys_that_the_user_may_read() {
-        let mut host = Host::alone();
+        let mut host = TestServer::standalone();
         let mut wire = host.connect();
         host.run(&mut wire, &"GET a1\nGET b1\n".repeat(20));
         host.run(&mut wire, "ACL SETUSER ada on nopass +hotkeys|top ~a*\nAUTH ada x");
@@ -114,7 +115,7 @@ mod tests {
 
     #[test]
     fn top_rejects_invalid_arguments() {
-        Node::alone().expect(&[
+        Node::standalone().expect(&[
             ("HOTKEYS TOP", "-ERR wrong number of arguments for 'hotkeys|top' command\r\n"),
             ("HOTKEYS TOP KEYS", "-ERR syntax error\r\n"),
             ("HOTKEYS TOP READS COUNT", "-ERR syntax error\r\n"),

@@ -1,25 +1,26 @@
 //! INFO.
 
-use super::EVER;
+use super::LOADING_STALE;
 use crate::command_table::{Category, Group};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
 use crate::server::observe::info as sections;
-use crate::server::observe::info::Subject;
+use crate::server::observe::info::InfoContext;
 
 /// INFO [section ...]
 fn info(call: &mut Call<'_>) -> CommandResult {
     let names: Vec<String> =
         call.args.iter_from(1).map(|name| String::from_utf8_lossy(name).into_owned()).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    let subject = Subject { keyspace: call.keys.keyspace, server: call.server, session: Some(call.session) };
+    let subject =
+        InfoContext { keyspace: call.keys.keyspace, server: call.server, session: Some(call.session) };
     let text = sections::text(&subject, &names);
     call.reply.verbatim(&text);
     Ok(())
 }
 
 pub(super) const TABLE: &[Command] = &[Command::new("info", -1, Group::Server, info)
-    .flags(EVER)
+    .flags(LOADING_STALE)
     .with_categories(Category::DANGEROUS)
     .tips(&["nondeterministic_output", "request_policy:all_shards", "response_policy:special"])
     .usage("[section [section ...]]")
@@ -32,7 +33,7 @@ mod tests {
 
     #[test]
     fn info_sections_have_a_fixed_order() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.expect(&[
             ("SET k 1", "+OK\r\n"),
             (
@@ -54,7 +55,7 @@ mod tests {
 
     #[test]
     fn info_counts_calls_errors_and_latencies() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.expect(&[
             ("GET k", "$-1\r\n"),
             ("GET", "-ERR wrong number of arguments for 'get' command\r\n"),
@@ -78,23 +79,23 @@ mod tests {
 
     #[test]
     fn errorstats_sanitizes_script_error_codes_and_caps_their_number() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         let mut fail = |text: &[u8]| {
-            node.run_words(&[b"EVAL", b"return redis.error_reply(ARGV[1])", b"0", text]);
+            node.run_binary(&[b"EVAL", b"return redis.error_reply(ARGV[1])", b"0", text]);
         };
         for text in
             [&b"\xFF\xFE x"[..], b"a:b# x", b"two\nlines x", &[b'x'; 40], &[&[b'x'; 31][..], b" y"].concat()]
         {
             fail(text);
         }
-        let info = |node: &mut Node| node.run_words(&[b"INFO", b"errorstats"]);
+        let info = |node: &mut Node| node.run_binary(&[b"INFO", b"errorstats"]);
         let found = info(&mut node);
-        let shown = b"errorstat_ERR:count=2\r\nerrorstat_a_b_:count=1\r\nerrorstat_two:count=1\r\n\
+        let expected = b"errorstat_ERR:count=2\r\nerrorstat_a_b_:count=1\r\nerrorstat_two:count=1\r\n\
                       errorstat_\xFF\xFE:count=1\r\n";
-        assert!(found.ends_with(&[&shown[..], b"\r\n"].concat()), "{}", found.escape_ascii());
+        assert!(found.ends_with(&[&expected[..], b"\r\n"].concat()), "{}", found.escape_ascii());
         for number in 0..200 {
             let text = format!("E{number} x");
-            node.run_words(&[b"EVAL", b"return redis.error_reply(ARGV[1])", b"0", text.as_bytes()]);
+            node.run_binary(&[b"EVAL", b"return redis.error_reply(ARGV[1])", b"0", text.as_bytes()]);
         }
         let found = String::from_utf8_lossy(&info(&mut node)).into_owned();
         assert_eq!(found.matches("errorstat_").count(), 129);
@@ -103,7 +104,7 @@ mod tests {
 
     #[test]
     fn arity_error_counts_as_a_rejected_call_of_the_subcommand() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.run("CONFIG GET");
         node.run("CONFIG NOSUCH");
         node.run("CONFIG");
@@ -116,7 +117,7 @@ mod tests {
 
     #[test]
     fn debug_section_is_returned_only_when_named() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         assert!(!node.run("INFO everything").contains("eventloop_duration_cron_sum"));
         assert!(node.run("INFO debug").contains("eventloop_cmd_per_cycle_max:0\r\n"));
         assert!(node.run("INFO server").contains("redis_git_sha1:00000000\r\n"));

@@ -3,7 +3,7 @@
 use crate::command_table::{CommandError, CommandSpec, Flags, Group};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
-use crate::commands::introspect::row_named;
+use crate::commands::introspect::find_by_full_name;
 use crate::commands::{Handler, help, registry};
 use crate::observe::latency_report;
 use crate::resp::until_nul;
@@ -71,7 +71,7 @@ fn doctor(call: &mut Call<'_>) -> CommandResult {
 fn histogram(call: &mut Call<'_>) -> CommandResult {
     let mut wanted: Vec<&'static CommandSpec> = Vec::new();
     for name in call.args.iter_from(2) {
-        if let Some(entry) = row_named(name) {
+        if let Some(entry) = find_by_full_name(name) {
             wanted.push(entry.spec);
             wanted.extend(registry().subcommands(entry).iter().map(|entry| entry.spec));
         }
@@ -79,27 +79,27 @@ fn histogram(call: &mut Call<'_>) -> CommandResult {
     if call.args.len() == 2 {
         wanted.extend(registry().all());
     }
-    let begun = call.reply.begin();
-    let mut shown = 0;
+    let header = call.reply.begin();
+    let mut count = 0;
     for (spec, stats) in call.server.command_stats() {
         let Some(latency) = &stats.latency else { continue };
         if !wanted.iter().any(|wanted| std::ptr::eq(*wanted, spec)) {
             continue;
         }
-        shown += 1;
+        count += 1;
         call.reply.bulk(spec.name.as_bytes());
         call.reply.map(2);
         call.reply.bulk(b"calls");
         call.reply.integer(latency.calls() as i64);
         call.reply.bulk(b"histogram_usec");
-        let doublings = latency.doublings();
-        call.reply.map(doublings.len());
-        for (us, calls) in doublings {
+        let buckets = latency.cumulative_buckets();
+        call.reply.map(buckets.len());
+        for (us, calls) in buckets {
             call.reply.integer(us as i64);
             call.reply.integer(calls as i64);
         }
     }
-    call.reply.end_map(begun, shown);
+    call.reply.end_map(header, count);
     Ok(())
 }
 
@@ -142,11 +142,11 @@ mod tests {
 
     #[test]
     fn latency_reports_latest_maximum_and_history_of_an_event() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.run("CONFIG SET latency-monitor-threshold 5");
         for us in [9_000, 7_000, 4_000] {
             node.core.server.now.unix_us += 1_000_000;
-            node.core.server.note_latency(LatencyEvent::ExpireCycle, us);
+            node.core.server.record_latency(LatencyEvent::ExpireCycle, us);
         }
         node.expect(&[
             ("LATENCY LATEST", "*1\r\n*6\r\n$12\r\nexpire-cycle\r\n:1700000002\r\n:7\r\n:9\r\n:16\r\n:2\r\n"),
@@ -161,7 +161,7 @@ mod tests {
 
     #[test]
     fn latency_histogram_returns_only_the_requested_commands() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.expect(&[
             ("GET k", "$-1\r\n"),
             ("CLIENT ID", ":1\r\n"),

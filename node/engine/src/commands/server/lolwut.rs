@@ -7,7 +7,7 @@ use crate::version::SERVER_NAME;
 
 /// LOLWUT [VERSION version]
 fn lolwut(call: &mut Call<'_>) -> CommandResult {
-    if call.args.len() > 2 && call.is_word(1, "VERSION") {
+    if call.args.len() > 2 && call.is_keyword(1, "VERSION") {
         call.integer(2)?;
     }
     // Sierpinski's triangle: the first rows of Pascal's triangle, with the odd numbers marked.

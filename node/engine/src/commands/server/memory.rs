@@ -3,14 +3,14 @@
 use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
 use crate::commands::call::{Call, CommandResult};
 use crate::commands::{Command, help};
-use crate::memory::Choice;
+use crate::memory::DrainSelection;
 use crate::server::observe::{MemoryUse, memory_report};
 
 /// MEMORY USAGE key [SAMPLES count]
 fn usage(call: &mut Call<'_>) -> CommandResult {
     let mut index = 3;
     while index < call.args.len() {
-        if !call.is_word(index, "SAMPLES") || index + 1 == call.args.len() {
+        if !call.is_keyword(index, "SAMPLES") || index + 1 == call.args.len() {
             return Err(CommandError::SYNTAX);
         }
         // Sizes are tracked exactly, so SAMPLES is validated but ignored.
@@ -35,21 +35,21 @@ fn stats(call: &mut Call<'_>) -> CommandResult {
         keyspace.database_numbers().filter(|index| !keyspace.database(*index).is_empty()).collect();
     let keys = keyspace.total_len();
     let net = memory.used.saturating_sub(memory.startup);
-    let percent = |part: u64, whole: u64| 100.0 * part as f64 / whole.max(1) as f64;
-    let ratio = |part: u64, whole: u64| part as f64 / whole.max(1) as f64;
-    let difference = |part: u64, whole: u64| part as i64 - whole as i64;
+    let percent = |part: u64, total: u64| 100.0 * part as f64 / total.max(1) as f64;
+    let ratio = |part: u64, total: u64| part as f64 / total.max(1) as f64;
+    let difference = |part: u64, total: u64| part as i64 - total as i64;
 
-    let begun = call.reply.begin();
+    let header = call.reply.begin();
     let mut fields = 0;
-    let mut field = |reply: &mut crate::resp::Reply, name: &str, value: Figure| {
+    let mut field = |reply: &mut crate::resp::Reply, name: &str, value: StatValue| {
         reply.bulk(name.as_bytes());
         match value {
-            Figure::Count(count) => reply.integer(count),
-            Figure::Share(share) => reply.double(share),
+            StatValue::Integer(count) => reply.integer(count),
+            StatValue::Float(share) => reply.double(share),
         }
         fields += 1;
     };
-    let count = |bytes: u64| Figure::Count(bytes as i64);
+    let count = |bytes: u64| StatValue::Integer(bytes as i64);
     for (name, bytes) in [
         ("peak.allocated", memory.peak),
         ("total.allocated", memory.used),
@@ -76,35 +76,39 @@ fn stats(call: &mut Call<'_>) -> CommandResult {
         call.reply.bulk(b"overhead.hashtable.expires");
         call.reply.integer(0);
     }
-    field(call.reply, "overhead.db.hashtable.lut", Figure::Count(0));
-    field(call.reply, "overhead.db.hashtable.rehashing", Figure::Count(0));
+    field(call.reply, "overhead.db.hashtable.lut", StatValue::Integer(0));
+    field(call.reply, "overhead.db.hashtable.rehashing", StatValue::Integer(0));
     field(call.reply, "overhead.total", count(memory.overhead()));
-    field(call.reply, "db.dict.rehashing.count", Figure::Count(0));
+    field(call.reply, "db.dict.rehashing.count", StatValue::Integer(0));
     field(call.reply, "keys.count", count(keys));
     field(call.reply, "keys.bytes-per-key", count(net.checked_div(keys).unwrap_or_default()));
     field(call.reply, "dataset.bytes", count(memory.dataset()));
-    field(call.reply, "dataset.percentage", Figure::Share(percent(memory.dataset(), net)));
-    field(call.reply, "peak.percentage", Figure::Share(percent(memory.used, memory.peak)));
+    field(call.reply, "dataset.percentage", StatValue::Float(percent(memory.dataset(), net)));
+    field(call.reply, "peak.percentage", StatValue::Float(percent(memory.used, memory.peak)));
     field(call.reply, "allocator.allocated", count(memory.used));
     field(call.reply, "allocator.active", count(memory.active));
     field(call.reply, "allocator.resident", count(memory.active));
-    field(call.reply, "allocator.muzzy", Figure::Count(0));
-    field(call.reply, "allocator-fragmentation.ratio", Figure::Share(ratio(memory.active, memory.used)));
-    field(call.reply, "allocator-fragmentation.bytes", Figure::Count(difference(memory.active, memory.used)));
-    field(call.reply, "allocator-rss.ratio", Figure::Share(1.0));
-    field(call.reply, "allocator-rss.bytes", Figure::Count(0));
-    field(call.reply, "rss-overhead.ratio", Figure::Share(ratio(memory.resident, memory.active)));
-    field(call.reply, "rss-overhead.bytes", Figure::Count(difference(memory.resident, memory.active)));
-    field(call.reply, "fragmentation", Figure::Share(ratio(memory.resident, memory.used)));
-    field(call.reply, "fragmentation.bytes", Figure::Count(difference(memory.resident, memory.used)));
-    call.reply.end_map(begun, fields + databases.len());
+    field(call.reply, "allocator.muzzy", StatValue::Integer(0));
+    field(call.reply, "allocator-fragmentation.ratio", StatValue::Float(ratio(memory.active, memory.used)));
+    field(
+        call.reply,
+        "allocator-fragmentation.bytes",
+        StatValue::Integer(difference(memory.active, memory.used)),
+    );
+    field(call.reply, "allocator-rss.ratio", StatValue::Float(1.0));
+    field(call.reply, "allocator-rss.bytes", StatValue::Integer(0));
+    field(call.reply, "rss-overhead.ratio", StatValue::Float(ratio(memory.resident, memory.active)));
+    field(call.reply, "rss-overhead.bytes", StatValue::Integer(difference(memory.resident, memory.active)));
+    field(call.reply, "fragmentation", StatValue::Float(ratio(memory.resident, memory.used)));
+    field(call.reply, "fragmentation.bytes", StatValue::Integer(difference(memory.resident, memory.used)));
+    call.reply.end_map(header, fields + databases.len());
     Ok(())
 }
 
 /// The value of a MEMORY STATS field.
-enum Figure {
-    Count(i64),
-    Share(f64),
+enum StatValue {
+    Integer(i64),
+    Float(f64),
 }
 
 /// MEMORY DOCTOR
@@ -125,32 +129,33 @@ fn malloc_stats(call: &mut Call<'_>) -> CommandResult {
 fn purge(call: &mut Call<'_>) -> CommandResult {
     call.keys.keyspace.release_unused_memory();
     // Fragmented memory is released incrementally.
-    call.keys.keyspace.begin_defragmentation(Choice::Emptiest);
-    call.server.defragmentation.ask();
+    call.keys.keyspace.begin_defragmentation(DrainSelection::Emptiest);
+    call.server.defragmentation.force();
     call.reply.ok();
     Ok(())
 }
 
-const SHARDS: &[&str] = &["nondeterministic_output", "request_policy:all_shards", "response_policy:special"];
+const ALL_SHARDS: &[&str] =
+    &["nondeterministic_output", "request_policy:all_shards", "response_policy:special"];
 
 pub(super) const TABLE: &[Command] = &[Command::container(
     "memory",
     Group::Server,
     &[
         Command::new("memory|doctor", 2, Group::Server, doctor)
-            .tips(SHARDS)
+            .tips(ALL_SHARDS)
             .about("4.0.0", "Report memory problems and suggest fixes."),
         help::row("memory|help", Group::Server, "4.0.0"),
         Command::new("memory|malloc-stats", 2, Group::Server, malloc_stats)
             .flags(Flags::LOADING)
-            .tips(SHARDS)
+            .tips(ALL_SHARDS)
             .about("4.0.0", "Return the allocator's statistics."),
         Command::new("memory|purge", 2, Group::Server, purge)
             .flags(Flags::LOADING)
             .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
             .about("4.0.0", "Release unused memory to the operating system."),
         Command::new("memory|stats", 2, Group::Server, stats)
-            .tips(SHARDS)
+            .tips(ALL_SHARDS)
             .about("4.0.0", "Return a breakdown of memory usage."),
         Command::new("memory|usage", -3, Group::Server, usage)
             .flags(Flags::READONLY)
@@ -172,7 +177,7 @@ mod tests {
 
     #[test]
     fn memory_usage_matches_the_allocated_bytes() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         // The first keys allocate the tables, which leaves capacity for more keys in the same slot.
         node.run("MSET {a}1 1 {a}2 1 {a}3 1 {a}4 1 {a}5 1 {a}6 1");
         for (key, value) in [("{a}7", "1".to_owned()), ("{a}8", "v".repeat(1_000))] {
@@ -191,7 +196,7 @@ mod tests {
 
     #[test]
     fn memory_usage_validates_the_samples_option() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.expect(&[
             ("MEMORY USAGE none", "$-1\r\n"),
             ("MEMORY USAGE none SAMPLES", "-ERR syntax error\r\n"),
@@ -205,7 +210,7 @@ mod tests {
 
     #[test]
     fn memory_stats_includes_every_non_empty_database() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         assert!(node.run("MEMORY STATS").starts_with("*68\r\n$14\r\npeak.allocated\r\n:"));
         node.run("SET k v");
         let shown = node.run("MEMORY STATS");

@@ -33,10 +33,10 @@ pub(super) fn record(call: &mut Call<'_>, previous: Values) {
 /// Applies the overrides, if any, in the argument of a PING from the primary.
 #[cold]
 pub(in crate::commands) fn apply(call: &mut Call<'_>) {
-    let known = &call.server.replication.port_settings;
-    let Some(received) = known.parse(call.args.get(1)) else { return };
+    let overrides = &call.server.replication.port_settings;
+    let Some(received) = overrides.parse(call.args.get(1)) else { return };
     let is_received = |name: &str| received.iter().any(|(other, _)| *other == name);
-    let dropped = known.originals().filter(|(name, _)| !is_received(name));
+    let dropped = overrides.originals().filter(|(name, _)| !is_received(name));
     let mut pending: Values = Vec::new();
     for (name, value) in dropped.chain(received.iter().copied()) {
         match replicated_setting(name.as_bytes()) {
@@ -56,12 +56,12 @@ pub(in crate::commands) fn apply(call: &mut Call<'_>) {
             }
         }
     }
-    let known = &mut call.server.replication.port_settings;
+    let overrides = &mut call.server.replication.port_settings;
     for ((row, value), previous) in pending.into_iter().zip(previous) {
         if is_received(row.name) {
-            known.insert(row.name, value, previous);
+            overrides.insert(row.name, value, previous);
         } else {
-            known.remove(row.name);
+            overrides.remove(row.name);
         }
     }
 }
@@ -76,7 +76,7 @@ mod tests {
     use crate::testing::Node;
 
     fn node_of(shard: &str, flags: SessionFlags) -> Node {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         shard.clone_into(&mut node.core.server.replication.port_settings.shard);
         node.session.flags.insert(flags);
         node
@@ -84,7 +84,7 @@ mod tests {
 
     fn replicate(primary: &mut Node, replica: &mut Node) {
         let message = primary.core.server.replication.port_settings.take_message();
-        replica.run_words(&[b"PING", message.as_bytes()]);
+        replica.run_binary(&[b"PING", message.as_bytes()]);
     }
 
     #[test]
@@ -119,9 +119,9 @@ mod tests {
     fn unknown_invalid_and_node_local_settings_do_not_block_the_remaining_ones() {
         let mut replica = node_of("a", SessionFlags::PRIMARY);
         let message = "pycluster-settings a future 1 timeout x requirepass secret hz 20".replace(' ', "\0");
-        replica.run_words(&[b"PING", message.as_bytes()]);
+        replica.run_binary(&[b"PING", message.as_bytes()]);
         let server = &replica.core.server;
         assert_eq!((server.config.hz, server.config.requirepass.len()), (20, 0));
-        assert!(server.replication.not_run.is_none());
+        assert!(server.replication.unapplied_command.is_none());
     }
 }

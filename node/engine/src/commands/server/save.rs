@@ -4,8 +4,8 @@ use crate::clients::{SessionFlags, Waiting};
 use crate::command_table::{Category, CommandError, Flags, Group};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
-use crate::image::{Purpose, SaveError};
-use crate::server::images::{begin as begin_save, cancel};
+use crate::server::snapshots::{begin as begin_save, cancel};
+use crate::snapshot::{Purpose, SaveError};
 
 const IN_PROGRESS: &str = "ERR Background save already in progress";
 const STARTED: &str = "Background saving started";
@@ -17,10 +17,10 @@ const STARTED: &str = "Background saving started";
 fn save(call: &mut Call<'_>) -> CommandResult {
     match begin_save(call.keys.keyspace, call.server) {
         Ok(()) => {}
-        Err(SaveError::Busy(Purpose::Save)) => return Err(CommandError::text(IN_PROGRESS)),
+        Err(SaveError::Busy(Purpose::Save)) => return Err(CommandError::from_static(IN_PROGRESS)),
         // Another snapshot is in progress. The save starts when that one has finished.
         Err(SaveError::Busy(_)) => call.server.saves.scheduled = true,
-        Err(SaveError::Io(_)) => return Err(CommandError::text("ERR")),
+        Err(SaveError::Io(_)) => return Err(CommandError::from_static("ERR")),
     }
     call.server.saves.wait(call.session.key);
     call.session.waiting = Waiting::Save;
@@ -31,12 +31,12 @@ fn save(call: &mut Call<'_>) -> CommandResult {
 fn bgsave(call: &mut Call<'_>) -> CommandResult {
     let schedule = match call.args.len() {
         1 => false,
-        2 if call.is_word(1, "SCHEDULE") => true,
-        2 if call.is_word(1, "CANCEL") => return cancel_save(call),
+        2 if call.is_keyword(1, "SCHEDULE") => true,
+        2 if call.is_keyword(1, "CANCEL") => return cancel_save(call),
         _ => return Err(CommandError::SYNTAX),
     };
     if call.server.saves.is_running() {
-        return Err(CommandError::text(IN_PROGRESS));
+        return Err(CommandError::from_static(IN_PROGRESS));
     }
     if call.session.flags.contains(SessionFlags::IN_EXEC) {
         call.server.saves.scheduled = true;
@@ -50,12 +50,12 @@ fn bgsave(call: &mut Call<'_>) -> CommandResult {
             call.reply.simple("Background saving scheduled");
         }
         Err(SaveError::Busy(_)) => {
-            return Err(CommandError::text(
+            return Err(CommandError::from_static(
                 "ERR Another child process is active (AOF?): can't BGSAVE right now. Use BGSAVE SCHEDULE in order to \
                  schedule a BGSAVE whenever possible.",
             ));
         }
-        Err(SaveError::Io(_)) => return Err(CommandError::text("ERR")),
+        Err(SaveError::Io(_)) => return Err(CommandError::from_static("ERR")),
     }
     Ok(())
 }
@@ -66,14 +66,16 @@ fn cancel_save(call: &mut Call<'_>) -> CommandResult {
     } else if std::mem::take(&mut call.server.saves.scheduled) {
         call.reply.simple("Scheduled background saving cancelled");
     } else {
-        return Err(CommandError::text("ERR Background saving is currently not in progress or scheduled"));
+        return Err(CommandError::from_static(
+            "ERR Background saving is currently not in progress or scheduled",
+        ));
     }
     Ok(())
 }
 
 /// LASTSAVE
 fn lastsave(call: &mut Call<'_>) -> CommandResult {
-    call.reply.integer(call.server.saves.last_s());
+    call.reply.integer(call.server.saves.last_saved_s());
     Ok(())
 }
 

@@ -1,6 +1,6 @@
 //! TIME.
 
-use super::EVER;
+use super::LOADING_STALE;
 use crate::command_table::{Flags, Group};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
@@ -14,7 +14,7 @@ fn time(call: &mut Call<'_>) -> CommandResult {
 }
 
 pub(super) const TABLE: &[Command] = &[Command::new("time", 1, Group::Server, time)
-    .flags(EVER.union(Flags::FAST))
+    .flags(LOADING_STALE.union(Flags::FAST))
     .tips(&["nondeterministic_output"])
     .about("2.6.0", "Return the current Unix time as seconds and microseconds.")];
 
@@ -24,7 +24,7 @@ mod tests {
 
     #[test]
     fn time_is_in_seconds_and_microseconds() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.core.server.now.unix_us = START_MS * 1_000 + 42;
         node.expect(&[
             ("TIME", "*2\r\n$10\r\n1700000000\r\n$2\r\n42\r\n"),

@@ -1,6 +1,6 @@
 //! SINTER, SUNION, SDIFF and their variants.
 
-use super::combine::{build, by_size, difference, intersect, sources, union};
+use super::combine::{build, difference, intersect, lookup_sources, sets_by_size, union};
 use super::reply_member;
 use crate::collections::{BuiltSet, SetEncoding, SetView};
 use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
@@ -12,19 +12,19 @@ use crate::resp::parse_i64;
 
 /// SINTER key [key ...]
 fn sinter(call: &mut Call<'_>) -> CommandResult {
-    let sources = sources(call, 1, call.args.len() - 1)?;
-    let Some(sets) = by_size(call.keys.database(), &sources) else {
+    let sources = lookup_sources(call, 1, call.args.len() - 1)?;
+    let Some(sets) = sets_by_size(call.keys.database(), &sources) else {
         call.reply.set(0);
         return Ok(());
     };
-    let begun = call.reply.begin();
+    let set_start = call.reply.begin();
     let mut count = 0;
     intersect(&sets, |member| {
         reply_member(call.reply, member);
         count += 1;
         true
     });
-    call.reply.end_set(begun, count);
+    call.reply.end_set(set_start, count);
     Ok(())
 }
 
@@ -32,25 +32,25 @@ fn sinter(call: &mut Call<'_>) -> CommandResult {
 fn sintercard(call: &mut Call<'_>) -> CommandResult {
     let count = parse_i64(call.args.get(1))
         .filter(|count| *count > 0)
-        .ok_or(CommandError::text("ERR numkeys should be greater than 0"))?;
+        .ok_or(CommandError::from_static("ERR numkeys should be greater than 0"))?;
     let count = usize::try_from(count).unwrap_or(usize::MAX);
     if count > call.args.len() - 2 {
-        return Err(CommandError::text("ERR Number of keys can't be greater than number of args"));
+        return Err(CommandError::from_static("ERR Number of keys can't be greater than number of args"));
     }
     let mut limit = 0;
     let mut index = 2 + count;
     while index < call.args.len() {
-        if !call.is_word(index, "LIMIT") || index + 1 == call.args.len() {
+        if !call.is_keyword(index, "LIMIT") || index + 1 == call.args.len() {
             return Err(CommandError::SYNTAX);
         }
         limit = parse_i64(call.args.get(index + 1))
             .filter(|limit| *limit >= 0)
-            .ok_or(CommandError::text("ERR LIMIT can't be negative"))?;
+            .ok_or(CommandError::from_static("ERR LIMIT can't be negative"))?;
         index += 2;
     }
-    let sources = sources(call, 2, count)?;
+    let sources = lookup_sources(call, 2, count)?;
     let mut found = 0;
-    if let Some(sets) = by_size(call.keys.database(), &sources) {
+    if let Some(sets) = sets_by_size(call.keys.database(), &sources) {
         intersect(&sets, |_| {
             found += 1;
             found != limit
@@ -62,9 +62,9 @@ fn sintercard(call: &mut Call<'_>) -> CommandResult {
 
 /// SINTERSTORE destination key [key ...]
 fn sinterstore(call: &mut Call<'_>) -> CommandResult {
-    let sources = sources(call, 2, call.args.len() - 2)?;
+    let sources = lookup_sources(call, 2, call.args.len() - 2)?;
     let built = build(call, |database, slabs, mut builder| {
-        let sets = by_size(database, &sources)?;
+        let sets = sets_by_size(database, &sources)?;
         // If the smallest set is an intset, so is the intersection. Otherwise, try converting to an intset
         // once the members are known.
         let encoding = match sets.first()? {
@@ -72,12 +72,12 @@ fn sinterstore(call: &mut Call<'_>) -> CommandResult {
             SetView::Object(set) if set.encoding() == SetEncoding::IntSet => SetEncoding::IntSet,
             SetView::Object(_) | SetView::Members(_) => SetEncoding::ListPack,
         };
-        builder.start_as(encoding);
+        builder.set_initial_encoding(encoding);
         intersect(&sets, |member| {
             builder.add(slabs, member);
             true
         });
-        builder.turn_into_integers(slabs);
+        builder.try_convert_to_intset(slabs);
         Some(builder)
     });
     store(call, built, "sinterstore")
@@ -85,28 +85,28 @@ fn sinterstore(call: &mut Call<'_>) -> CommandResult {
 
 /// SUNION key [key ...]
 fn sunion(call: &mut Call<'_>) -> CommandResult {
-    let sources = sources(call, 1, call.args.len() - 1)?;
+    let sources = lookup_sources(call, 1, call.args.len() - 1)?;
     let built = build(call, |database, slabs, builder| Some(union(database, &sources, slabs, builder)));
     reply_set(call, built)
 }
 
 /// SUNIONSTORE destination key [key ...]
 fn sunionstore(call: &mut Call<'_>) -> CommandResult {
-    let sources = sources(call, 2, call.args.len() - 2)?;
+    let sources = lookup_sources(call, 2, call.args.len() - 2)?;
     let built = build(call, |database, slabs, builder| Some(union(database, &sources, slabs, builder)));
     store(call, built, "sunionstore")
 }
 
 /// SDIFF key [key ...]
 fn sdiff(call: &mut Call<'_>) -> CommandResult {
-    let sources = sources(call, 1, call.args.len() - 1)?;
+    let sources = lookup_sources(call, 1, call.args.len() - 1)?;
     let built = build(call, |database, slabs, builder| difference(database, &sources, slabs, builder));
     reply_set(call, built)
 }
 
 /// SDIFFSTORE destination key [key ...]
 fn sdiffstore(call: &mut Call<'_>) -> CommandResult {
-    let sources = sources(call, 2, call.args.len() - 2)?;
+    let sources = lookup_sources(call, 2, call.args.len() - 2)?;
     let built = build(call, |database, slabs, builder| difference(database, &sources, slabs, builder));
     store(call, built, "sdiffstore")
 }
@@ -133,9 +133,9 @@ fn store(call: &mut Call<'_>, built: Option<BuiltSet>, event: &'static str) -> C
     let count = built.as_ref().map_or(0, |built| built.view().len());
     if let Some(built) = built.filter(|_| count > 0) {
         built.store(|value| call.keys.set(&key, value, NewExpiry::None));
-        call.changed(EventClass::SET, event, &key);
+        call.record_change(EventClass::SET, event, &key);
     } else if call.keys.remove(&key) {
-        call.changed(EventClass::GENERIC, "del", &key);
+        call.record_change(EventClass::GENERIC, "del", &key);
     }
     call.reply.integer(count as i64);
     Ok(())
@@ -143,15 +143,15 @@ fn store(call: &mut Call<'_>, built: Option<BuiltSet>, event: &'static str) -> C
 
 const STORE: Flags = Flags::WRITE.union(Flags::DENYOOM);
 const READ: KeyFlags = KeyFlags::RO.union(KeyFlags::ACCESS);
-const ALL: &[KeySpec] = &[KeySpec::range(1, -1, 1, READ)];
-const STORED: &[KeySpec] =
+const READ_KEYS: &[KeySpec] = &[KeySpec::range(1, -1, 1, READ)];
+const STORE_KEYS: &[KeySpec] =
     &[KeySpec::one(1, KeyFlags::OW.union(KeyFlags::UPDATE)), KeySpec::range(2, -1, 1, READ)];
 const UNORDERED: &[&str] = &["nondeterministic_output_order"];
 
 pub(super) const TABLE: &[Command] = &[
     Command::new("sinter", -2, Group::Set, sinter)
         .flags(Flags::READONLY)
-        .keys(ALL)
+        .keys(READ_KEYS)
         .tips(UNORDERED)
         .usage("key [key ...]")
         .about("1.0.0", "Return the intersection of the given sets."),
@@ -162,29 +162,29 @@ pub(super) const TABLE: &[Command] = &[
         .about("7.0.0", "Count the members in the intersection of the given sets."),
     Command::new("sinterstore", -3, Group::Set, sinterstore)
         .flags(STORE)
-        .keys(STORED)
+        .keys(STORE_KEYS)
         .usage("destination key [key ...]")
         .about("1.0.0", "Store the intersection of the given sets."),
     Command::new("sunion", -2, Group::Set, sunion)
         .flags(Flags::READONLY)
-        .keys(ALL)
+        .keys(READ_KEYS)
         .tips(UNORDERED)
         .usage("key [key ...]")
         .about("1.0.0", "Return the union of the given sets."),
     Command::new("sunionstore", -3, Group::Set, sunionstore)
         .flags(STORE)
-        .keys(STORED)
+        .keys(STORE_KEYS)
         .usage("destination key [key ...]")
         .about("1.0.0", "Store the union of the given sets."),
     Command::new("sdiff", -2, Group::Set, sdiff)
         .flags(Flags::READONLY)
-        .keys(ALL)
+        .keys(READ_KEYS)
         .tips(UNORDERED)
         .usage("key [key ...]")
         .about("1.0.0", "Return the members of the first set that are in none of the others."),
     Command::new("sdiffstore", -3, Group::Set, sdiffstore)
         .flags(STORE)
-        .keys(STORED)
+        .keys(STORE_KEYS)
         .usage("destination key [key ...]")
         .about("1.0.0", "Store the members of the first set that are in none of the others."),
 ];
@@ -206,7 +206,7 @@ mod tests {
     #[test]
     fn set_operations_work_on_small_and_large_sets() {
         for scale in [1, 40] {
-            let mut node = Node::alone();
+            let mut node = Node::standalone();
             for number in 0..20 * scale {
                 node.run(&format!("SADD a m:{number}"));
                 node.run(&format!("SADD b m:{}", number + 10 * scale));
@@ -227,7 +227,7 @@ mod tests {
 
     #[test]
     fn all_integer_results_use_the_intset_encoding() {
-        Node::alone().expect(&[
+        Node::standalone().expect(&[
             ("SADD a x 3 2 1", ":4\r\n"),
             ("SADD b 1 2 3 y", ":4\r\n"),
             ("SINTERSTORE c a b", ":3\r\n"),

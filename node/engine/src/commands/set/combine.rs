@@ -14,18 +14,18 @@ pub(super) type Source<'k> = Option<HashedKey<'k>>;
 ///
 /// # Errors
 /// WRONGTYPE if a key holds another type.
-pub(super) fn sources<'a>(
+pub(super) fn lookup_sources<'a>(
     call: &mut Call<'a>,
     first: usize,
     count: usize,
 ) -> Result<Vec<Source<'a>>, CommandError> {
-    let mut sources = Vec::with_capacity(count);
+    let mut lookup_sources = Vec::with_capacity(count);
     for index in first..first + count {
         let key = call.key(index);
         let found = call.keys.collection(&key, ValueType::Set)?.is_some();
-        sources.push(found.then_some(key));
+        lookup_sources.push(found.then_some(key));
     }
-    Ok(sources)
+    Ok(lookup_sources)
 }
 
 /// Returns the set at a key that is known to exist.
@@ -38,27 +38,32 @@ fn view_of<'d>(database: &'d Database, key: &HashedKey<'_>) -> SetView<'d> {
 pub(super) fn intersect<'d>(sets: &[SetView<'d>], mut visit: impl FnMut(Member<'d>) -> bool) {
     let Some((smallest, others)) = sets.split_first() else { return };
     for member in smallest.members() {
-        if others.iter().all(|set| set.shares(member)) && !visit(member) {
+        if others.iter().all(|set| set.contains_member(member)) && !visit(member) {
             break;
         }
     }
 }
 
 /// Returns the source sets sorted by ascending size, or `None` if any of them is missing.
-pub(super) fn by_size<'d>(database: &'d Database, sources: &[Source<'_>]) -> Option<Vec<SetView<'d>>> {
-    let mut sets: Vec<SetView<'d>> =
-        sources.iter().map(|source| source.map(|key| view_of(database, &key))).collect::<Option<_>>()?;
+pub(super) fn sets_by_size<'d>(
+    database: &'d Database,
+    lookup_sources: &[Source<'_>],
+) -> Option<Vec<SetView<'d>>> {
+    let mut sets: Vec<SetView<'d>> = lookup_sources
+        .iter()
+        .map(|source| source.map(|key| view_of(database, &key)))
+        .collect::<Option<_>>()?;
     sets.sort_by_key(SetView::len);
     Some(sets)
 }
 
 pub(super) fn union<'h>(
     database: &Database,
-    sources: &[Source<'_>],
+    lookup_sources: &[Source<'_>],
     slabs: &mut SlabAllocator,
     mut builder: SetBuilder<'h>,
 ) -> SetBuilder<'h> {
-    for key in sources.iter().flatten() {
+    for key in lookup_sources.iter().flatten() {
         view_of(database, key).members().for_each(|member| {
             builder.add(slabs, member);
         });
@@ -74,11 +79,11 @@ pub(super) fn union<'h>(
 /// the result.
 pub(super) fn difference<'h>(
     database: &Database,
-    sources: &[Source<'_>],
+    lookup_sources: &[Source<'_>],
     slabs: &mut SlabAllocator,
     mut builder: SetBuilder<'h>,
 ) -> Option<SetBuilder<'h>> {
-    let (first, others) = sources.split_first()?;
+    let (first, others) = lookup_sources.split_first()?;
     let first_key = (*first)?;
     let others: Vec<HashedKey<'_>> = others.iter().flatten().copied().collect();
     if others.iter().any(|key| key.bytes == first_key.bytes) {
@@ -86,12 +91,12 @@ pub(super) fn difference<'h>(
     }
     let first = view_of(database, &first_key);
     let mut others: Vec<SetView<'_>> = others.iter().map(|key| view_of(database, key)).collect();
-    let looked_up = first.len() * (others.len() + 1) / 2;
-    let removed = first.len() + others.iter().map(SetView::len).sum::<usize>();
-    if looked_up <= removed {
+    let lookup_cost = first.len() * (others.len() + 1) / 2;
+    let removal_cost = first.len() + others.iter().map(SetView::len).sum::<usize>();
+    if lookup_cost <= removal_cost {
         others.sort_by_key(|set| std::cmp::Reverse(set.len()));
         for member in first.members() {
-            if !others.iter().any(|set| set.shares(member)) {
+            if !others.iter().any(|set| set.contains_member(member)) {
                 builder.add(slabs, member);
             }
         }
@@ -118,7 +123,7 @@ pub(super) fn build(
 ) -> Option<BuiltSet> {
     let limits = limits(&call.server.config);
     let mut database = call.keys.database_mut();
-    let (database, slabs, hasher) = database.beside();
+    let (database, slabs, hasher) = database.read_with_allocator();
     let empty = SetBuilder::new(SetEncoding::IntSet, hasher, limits);
     build(database, slabs, empty).map(SetBuilder::build)
 }

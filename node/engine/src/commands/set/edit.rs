@@ -2,9 +2,9 @@
 
 use crate::collections::{PackedSet, SetEncoding, SetLimits, SetView};
 use crate::command_table::CommandError;
-use crate::commands::edited::Edited;
+use crate::commands::edit_outcome::EditOutcome;
 use crate::config::Config;
-use crate::keyspace::{Edit, Form, HashedKey, Keys, ValueType};
+use crate::keyspace::{CollectionEdit, HashedKey, Keys, Representation, ValueType};
 
 /// Returns a read-only view of the set at `key`, or `None` if the key does not exist.
 ///
@@ -28,9 +28,9 @@ pub(super) fn limits(config: &Config) -> SetLimits {
 }
 
 /// Write access to the set at a key. A missing key acts as an empty set. Call [`SetEdit::finish`], then
-/// [`end_edit`](crate::commands::edited::end_edit).
+/// [`finish_edit`](crate::commands::edited::end_edit).
 pub(super) struct SetEdit<'k, 'a> {
-    edit: Edit<'k, 'a, PackedSet>,
+    edit: CollectionEdit<'k, 'a, PackedSet>,
     limits: SetLimits,
 }
 
@@ -41,57 +41,57 @@ impl<'k, 'a> SetEdit<'k, 'a> {
     /// WRONGTYPE if the key holds another type.
     #[inline]
     pub fn begin(keys: &'k mut Keys<'a>, key: HashedKey<'k>, config: &Config) -> Result<Self, CommandError> {
-        let edit = Edit::begin(keys, key, || PackedSet::new(SetEncoding::IntSet))?;
+        let edit = CollectionEdit::begin(keys, key, || PackedSet::new(SetEncoding::IntSet))?;
         Ok(Self { edit, limits: limits(config) })
     }
 
     /// Chooses the encoding for `count` incoming members, of which `first` is one. Members that already exist
     /// count too.
-    pub fn expect_members(&mut self, first: &[u8], count: usize) {
-        match self.edit.form() {
-            Form::Packed(set) if set.view().is_empty() => {
-                set.set_encoding(SetEncoding::of_new(first, count, &self.limits));
+    pub fn prepare_for_members(&mut self, first: &[u8], count: usize) {
+        match self.edit.representation() {
+            Representation::Packed(set) if set.view().is_empty() => {
+                set.set_encoding(SetEncoding::for_new_set(first, count, &self.limits));
             }
-            Form::Packed(set) => {
-                let encoding = set.encoding().expecting(count, &self.limits);
+            Representation::Packed(set) => {
+                let encoding = set.encoding().for_size_hint(count, &self.limits);
                 set.set_encoding(encoding);
             }
-            Form::Object(object) => {
+            Representation::Object(object) => {
                 let (set, _) = object.set();
-                set.set_encoding(set.encoding().expecting(count, &self.limits));
+                set.set_encoding(set.encoding().for_size_hint(count, &self.limits));
             }
         }
     }
 
     pub fn len(&mut self) -> usize {
-        match self.edit.form() {
-            Form::Packed(set) => set.view().len(),
-            Form::Object(object) => object.set().0.len(),
+        match self.edit.representation() {
+            Representation::Packed(set) => set.view().len(),
+            Representation::Object(object) => object.set().0.len(),
         }
     }
 
     pub fn contains(&mut self, member: &[u8]) -> bool {
-        match self.edit.form() {
-            Form::Packed(set) => set.view().contains(member),
-            Form::Object(object) => object.set().0.contains(member),
+        match self.edit.representation() {
+            Representation::Packed(set) => set.view().contains(member),
+            Representation::Object(object) => object.set().0.contains(member),
         }
     }
 
     /// Returns the set's underlying representation.
-    pub fn form(&mut self) -> &mut Form<'k, PackedSet> {
-        self.edit.form()
+    pub fn form(&mut self) -> &mut Representation<'k, PackedSet> {
+        self.edit.representation()
     }
 
     /// Adds a member. Returns false if it is already present.
     #[inline]
     pub fn add(&mut self, member: &[u8]) -> bool {
-        match self.edit.form() {
-            Form::Packed(set) => {
+        match self.edit.representation() {
+            Representation::Packed(set) => {
                 let new = set.add(member, &self.limits);
-                self.edit.settle();
+                self.edit.convert_if_oversized();
                 new
             }
-            Form::Object(object) => {
+            Representation::Object(object) => {
                 let (set, slabs) = object.set();
                 set.add(slabs, member, &self.limits)
             }
@@ -101,9 +101,9 @@ impl<'k, 'a> SetEdit<'k, 'a> {
     /// Removes a member. Returns false if it is not present.
     #[inline]
     pub fn remove(&mut self, member: &[u8]) -> bool {
-        match self.edit.form() {
-            Form::Packed(set) => set.remove(member),
-            Form::Object(object) => {
+        match self.edit.representation() {
+            Representation::Packed(set) => set.remove(member),
+            Representation::Object(object) => {
                 let (set, slabs) = object.set();
                 set.remove(slabs, member)
             }
@@ -113,7 +113,7 @@ impl<'k, 'a> SetEdit<'k, 'a> {
     /// Writes the changes back to the keyspace.
     #[inline]
     #[must_use]
-    pub fn finish(self) -> Edited {
-        if self.edit.finish() { Edited::Emptied } else { Edited::Filled }
+    pub fn finish(self) -> EditOutcome {
+        if self.edit.finish() { EditOutcome::Emptied } else { EditOutcome::NonEmpty }
     }
 }

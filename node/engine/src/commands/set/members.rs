@@ -1,11 +1,11 @@
 //! SADD, SREM, SISMEMBER, SMISMEMBER, SCARD and SMEMBERS.
 
 use super::edit::{SetEdit, read_set};
-use super::{ACCESSED, ASKED, READ, WRITE, reply_member};
+use super::{METADATA_KEY, READ, READ_KEY, WRITE, reply_member};
 use crate::command_table::{Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
-use crate::commands::edited::end_edit;
+use crate::commands::edit_outcome::finish_edit;
 use crate::config::EventClass;
 
 /// SADD key member [member ...]
@@ -13,16 +13,16 @@ fn sadd(call: &mut Call<'_>) -> CommandResult {
     let key = call.key(1);
     let members = call.args.iter_from(2);
     let mut set = SetEdit::begin(&mut call.keys, key, &call.server.config)?;
-    set.expect_members(call.args.get(2), members.len());
+    set.prepare_for_members(call.args.get(2), members.len());
     let mut added = 0;
     for member in members {
         added += i64::from(set.add(member));
     }
     // Finish even if nothing was added, because the encoding may have changed.
     let edited = set.finish();
-    end_edit(call, &key, edited);
+    finish_edit(call, &key, edited);
     if added > 0 {
-        call.changed(EventClass::SET, "sadd", &key);
+        call.record_change(EventClass::SET, "sadd", &key);
     }
     call.reply.integer(added);
     Ok(())
@@ -38,8 +38,8 @@ fn srem(call: &mut Call<'_>) -> CommandResult {
     }
     if removed > 0 {
         let edited = set.finish();
-        call.changed(EventClass::SET, "srem", &key);
-        end_edit(call, &key, edited);
+        call.record_change(EventClass::SET, "srem", &key);
+        finish_edit(call, &key, edited);
     }
     call.reply.integer(removed);
     Ok(())
@@ -98,22 +98,22 @@ pub(super) const TABLE: &[Command] = &[
         .about("1.0.0", "Remove members from a set; removing the last member deletes the key."),
     Command::new("sismember", 3, Group::Set, sismember)
         .flags(READ)
-        .keys(ASKED)
+        .keys(METADATA_KEY)
         .usage("key member")
         .about("1.0.0", "Check whether a set contains a member."),
     Command::new("smismember", -3, Group::Set, smismember)
         .flags(READ)
-        .keys(ACCESSED)
+        .keys(READ_KEY)
         .usage("key member [member ...]")
         .about("6.2.0", "Check whether a set contains each of several members."),
     Command::new("scard", 2, Group::Set, scard)
         .flags(READ)
-        .keys(ASKED)
+        .keys(METADATA_KEY)
         .usage("key")
         .about("1.0.0", "Count the members in a set."),
     Command::new("smembers", 2, Group::Set, smembers)
         .flags(Flags::READONLY)
-        .keys(ACCESSED)
+        .keys(READ_KEY)
         .tips(&["nondeterministic_output_order"])
         .usage("key")
         .about("1.0.0", "Return every member of a set."),
@@ -125,7 +125,7 @@ mod tests {
 
     #[test]
     fn set_converts_from_intset_to_listpack_to_hashtable() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.expect(&[
             ("SADD s 3 1 2 1", ":3\r\n"),
             ("OBJECT ENCODING s", "$6\r\nintset\r\n"),

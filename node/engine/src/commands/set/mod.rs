@@ -24,8 +24,8 @@ fn reply_member(reply: &mut Reply, member: Member<'_>) {
 
 const WRITE: Flags = Flags::WRITE.union(Flags::FAST);
 const READ: Flags = Flags::READONLY.union(Flags::FAST);
-const ASKED: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RO)];
-const ACCESSED: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS))];
+const METADATA_KEY: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RO)];
+const READ_KEY: &[KeySpec] = &[KeySpec::one(1, KeyFlags::RO.union(KeyFlags::ACCESS))];
 
 /// The command tables of all submodules.
 pub(super) const TABLES: &[&[Command]] =

@@ -7,15 +7,15 @@ use crate::collections::{Member, SetBuilder, SetEncoding, SetView, encoding_of};
 use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
-use crate::commands::edited::{Edited, end_edit};
+use crate::commands::edit_outcome::{EditOutcome, finish_edit};
 use crate::commands::sampling::{checked_repeats, sample, sampling_count};
 use crate::config::EventClass;
-use crate::keyspace::{Form, HashedKey, NewExpiry};
+use crate::keyspace::{HashedKey, NewExpiry, Representation};
 use crate::resp::{Reply, parse_i64};
 
 /// If SPOP removes at least this many times as many members as it leaves, the set is rebuilt from the
 /// remaining members, as in Valkey. That can change its encoding.
-const REBUILT_FACTOR: usize = 5;
+const REBUILD_FACTOR: usize = 5;
 /// Maximum number of members per replicated SREM.
 const MEMBERS_PER_COMMAND_MAX: usize = 1_024;
 
@@ -41,7 +41,7 @@ fn srandmember(call: &mut Call<'_>) -> CommandResult {
     if count < 0 {
         let repeats = checked_repeats(count)?;
         call.reply.array(repeats);
-        reply_repeats(call.reply, &set, repeats, &mut call.server.rng);
+        reply_with_replacement(call.reply, &set, repeats, &mut call.server.rng);
     } else {
         let count = set.len().min(count as usize);
         call.reply.array(count);
@@ -51,15 +51,15 @@ fn srandmember(call: &mut Call<'_>) -> CommandResult {
 }
 
 /// Writes `repeats` random members, sampled with replacement.
-fn reply_repeats(reply: &mut Reply, set: &SetView<'_>, repeats: usize, rng: &mut Rng) {
+fn reply_with_replacement(reply: &mut Reply, set: &SetView<'_>, repeats: usize, rng: &mut Rng) {
     let length = set.len();
-    let mut draw = || rng.below(length as u64) as usize;
+    let mut random_rank = || rng.below(length as u64) as usize;
     if let SetView::Members(_) = set {
         // Indexing into a packed set is linear, so collect the members once.
         let members: Vec<Member<'_>> = set.members().collect();
-        (0..repeats).for_each(|_| reply_member(reply, members[draw()]));
+        (0..repeats).for_each(|_| reply_member(reply, members[random_rank()]));
     } else {
-        (0..repeats).filter_map(|_| set.nth(draw())).for_each(|member| reply_member(reply, member));
+        (0..repeats).filter_map(|_| set.nth(random_rank())).for_each(|member| reply_member(reply, member));
     }
 }
 
@@ -89,18 +89,18 @@ fn spop(call: &mut Call<'_>) -> CommandResult {
     if call.args.len() > 3 {
         return Err(CommandError::SYNTAX);
     }
-    let wanted = match call.args.len() {
+    let requested = match call.args.len() {
         2 => None,
         _ => Some(
             parse_i64(call.args.get(2))
                 .and_then(|count| usize::try_from(count).ok())
-                .ok_or(CommandError::text("ERR value is out of range, must be positive"))?,
+                .ok_or(CommandError::from_static("ERR value is out of range, must be positive"))?,
         ),
     };
     let mut set = SetEdit::begin(&mut call.keys, key, &call.server.config)?;
     let length = set.len();
-    let count = length.min(wanted.unwrap_or(1));
-    match wanted {
+    let count = length.min(requested.unwrap_or(1));
+    match requested {
         None if length == 0 => call.reply.null(),
         None => {}
         Some(_) => call.reply.set(count),
@@ -110,42 +110,43 @@ fn spop(call: &mut Call<'_>) -> CommandResult {
     }
     // Replicas would pick different members, so replicate the result. If a count empties the set, deleting
     // the key is enough.
-    let goes_whole = count == length && wanted.is_some();
-    let mut drawn = Drawn { is_replicated: call.is_replicated && !goes_whole, ..Drawn::default() };
+    let deletes_key = count == length && requested.is_some();
+    let mut popped =
+        PoppedMembers { is_replicated: call.is_replicated && !deletes_key, ..PoppedMembers::default() };
     let edited = if count == length {
         // The edit made no changes; the entire key is deleted instead.
         drop(set);
-        pop_all(call, &key, &mut drawn);
-        Edited::Emptied
-    } else if (length - count) * REBUILT_FACTOR <= count {
+        pop_all(call, &key, &mut popped);
+        EditOutcome::Emptied
+    } else if (length - count) * REBUILD_FACTOR <= count {
         drop(set);
-        pop_most(call, &key, count, &mut drawn);
-        Edited::Filled
+        pop_most(call, &key, count, &mut popped);
+        EditOutcome::NonEmpty
     } else {
-        pop_some(&mut set, count, call.reply, &mut call.server.rng, &mut drawn);
+        pop_some(&mut set, count, call.reply, &mut call.server.rng, &mut popped);
         set.finish()
     };
-    call.changed(EventClass::SET, "spop", &key);
-    end_edit(call, &key, edited);
-    if goes_whole {
-        let removal = call.server.removal_by_server();
+    call.record_change(EventClass::SET, "spop", &key);
+    finish_edit(call, &key, edited);
+    if deletes_key {
+        let removal = call.server.server_delete_command();
         call.replicate(&[removal, key.bytes]);
     } else {
-        drawn.replicate(call, &key);
+        popped.replicate(call, &key);
     }
     Ok(())
 }
 
 /// The popped members, collected for replication.
 #[derive(Default)]
-struct Drawn {
+struct PoppedMembers {
     is_replicated: bool,
     bytes: Vec<u8>,
     /// The end offset of each member in `bytes`.
     ends: Vec<usize>,
 }
 
-impl Drawn {
+impl PoppedMembers {
     /// Writes a popped member to the reply and records it for replication.
     fn reply(&mut self, reply: &mut Reply, member: Member<'_>) {
         if self.is_replicated {
@@ -160,7 +161,7 @@ impl Drawn {
         let starts = std::iter::once(0).chain(self.ends.iter().copied());
         let members: Vec<&[u8]> =
             starts.zip(&self.ends).map(|(start, end)| &self.bytes[start..*end]).collect();
-        call.replicate_nothing();
+        call.suppress_verbatim_replication();
         for members in members.chunks(MEMBERS_PER_COMMAND_MAX) {
             call.replicate(&[&[b"SREM", key.bytes], members].concat());
         }
@@ -168,17 +169,17 @@ impl Drawn {
 }
 
 /// Replies with all members of an existing set.
-fn pop_all(call: &mut Call<'_>, key: &HashedKey<'_>, drawn: &mut Drawn) {
+fn pop_all(call: &mut Call<'_>, key: &HashedKey<'_>, popped: &mut PoppedMembers) {
     if let Some(entry) = call.keys.database().find(key) {
-        SetView::new(entry.collection()).members().for_each(|member| drawn.reply(call.reply, member));
+        SetView::new(entry.collection()).members().for_each(|member| popped.reply(call.reply, member));
     }
 }
 
 /// Replies with `count` random members and replaces the set with a new one built from the remaining members.
-fn pop_most(call: &mut Call<'_>, key: &HashedKey<'_>, count: usize, drawn: &mut Drawn) {
+fn pop_most(call: &mut Call<'_>, key: &HashedKey<'_>, count: usize, popped: &mut PoppedMembers) {
     let limits = limits(&call.server.config);
     let mut database = call.keys.database_mut();
-    let (database, slabs, hasher) = database.beside();
+    let (database, slabs, hasher) = database.read_with_allocator();
     let Some(entry) = database.find(key) else { return };
     let encoding = match encoding_of(entry.collection()) {
         SetEncoding::IntSet => SetEncoding::IntSet,
@@ -186,30 +187,36 @@ fn pop_most(call: &mut Call<'_>, key: &HashedKey<'_>, count: usize, drawn: &mut 
     };
     let set = SetView::new(entry.collection());
     let length = set.len();
-    let mut left = SetBuilder::new(encoding, hasher, limits);
-    let mut kept = sample(&mut call.server.rng, length, length - count).into_iter().peekable();
+    let mut remaining = SetBuilder::new(encoding, hasher, limits);
+    let mut retained_ranks = sample(&mut call.server.rng, length, length - count).into_iter().peekable();
     for (rank, member) in set.members().enumerate() {
-        if kept.next_if_eq(&rank).is_some() {
-            left.add(slabs, member);
+        if retained_ranks.next_if_eq(&rank).is_some() {
+            remaining.add(slabs, member);
         } else {
-            drawn.reply(call.reply, member);
+            popped.reply(call.reply, member);
         }
     }
-    left.build().store(|value| call.keys.set(key, value, NewExpiry::Keep));
+    remaining.build().store(|value| call.keys.set(key, value, NewExpiry::Keep));
 }
 
 /// Removes `count` random members and replies with them. `count` must be less than the set's size.
-fn pop_some(set: &mut SetEdit<'_, '_>, count: usize, reply: &mut Reply, rng: &mut Rng, drawn: &mut Drawn) {
+fn pop_some(
+    set: &mut SetEdit<'_, '_>,
+    count: usize,
+    reply: &mut Reply,
+    rng: &mut Rng,
+    popped: &mut PoppedMembers,
+) {
     match set.form() {
-        Form::Packed(set) => {
+        Representation::Packed(set) => {
             let ranks = sample(rng, set.view().len(), count);
-            set.take_ranks(&ranks, |member| drawn.reply(reply, member));
+            set.take_ranks(&ranks, |member| popped.reply(reply, member));
         }
-        Form::Object(object) => {
+        Representation::Object(object) => {
             let (set, slabs) = object.set();
             for _ in 0..count {
                 let Some(member) = set.random(rng).map(<[u8]>::to_vec) else { return };
-                drawn.reply(reply, Member::Text(&member));
+                popped.reply(reply, Member::Text(&member));
                 set.remove(slabs, &member);
             }
         }
@@ -246,7 +253,7 @@ mod tests {
     fn srandmember_and_spop_return_distinct_members_and_spop_removes_them() {
         for (prefix, size) in [("", 10), ("", 400), ("m:", 10), ("m:", 100), ("m:", 2_000)] {
             for count in [1, 2, size / 2, size - 1, size, size + 1] {
-                let mut node = Node::alone();
+                let mut node = Node::standalone();
                 for number in 0..size {
                     node.run(&format!("SADD s {prefix}{number}"));
                 }
@@ -257,17 +264,17 @@ mod tests {
                 let popped: BTreeSet<String> =
                     members(&node.run(&format!("SPOP s {count}"))).into_iter().collect();
                 assert_eq!(popped.len(), count.min(size));
-                let left: BTreeSet<String> = members(&node.run("SMEMBERS s")).into_iter().collect();
-                assert_eq!(popped.union(&left).cloned().collect::<BTreeSet<_>>(), all);
-                assert_eq!(left.len(), size.saturating_sub(count));
-                assert_eq!(node.run("EXISTS s"), format!(":{}\r\n", u8::from(!left.is_empty())));
+                let remaining: BTreeSet<String> = members(&node.run("SMEMBERS s")).into_iter().collect();
+                assert_eq!(popped.union(&remaining).cloned().collect::<BTreeSet<_>>(), all);
+                assert_eq!(remaining.len(), size.saturating_sub(count));
+                assert_eq!(node.run("EXISTS s"), format!(":{}\r\n", u8::from(!remaining.is_empty())));
             }
         }
     }
 
     #[test]
     fn srandmember_with_a_negative_count_returns_exactly_that_many() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.expect(&[
             ("SADD s a", ":1\r\n"),
             ("SRANDMEMBER s -3", "*3\r\n$1\r\na\r\n$1\r\na\r\n$1\r\na\r\n"),

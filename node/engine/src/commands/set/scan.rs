@@ -1,11 +1,11 @@
 //! SSCAN.
 
 use super::edit::read_set;
-use super::{ACCESSED, reply_member};
+use super::{READ_KEY, reply_member};
 use crate::command_table::{Flags, Group};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
-use crate::commands::scan_options::{ScanOptions, Scanned, cursor};
+use crate::commands::scan_options::{ScanOptions, ScanTarget, cursor};
 
 /// SSCAN key cursor [MATCH pattern] [COUNT count]
 fn sscan(call: &mut Call<'_>) -> CommandResult {
@@ -17,7 +17,7 @@ fn sscan(call: &mut Call<'_>) -> CommandResult {
         call.reply.array(0);
         return Ok(());
     };
-    let options = ScanOptions::parse(call.args, 3, Scanned::Set)?;
+    let options = ScanOptions::parse(call.args, 3, ScanTarget::Set)?;
     let mut found = Vec::new();
     let mut digits = itoa::Buffer::new();
     let next = set.scan(cursor, options.count, |member| {
@@ -34,7 +34,7 @@ fn sscan(call: &mut Call<'_>) -> CommandResult {
 
 pub(super) const TABLE: &[Command] = &[Command::new("sscan", -3, Group::Set, sscan)
     .flags(Flags::READONLY)
-    .keys(ACCESSED)
+    .keys(READ_KEY)
     .tips(&["nondeterministic_output"])
     .usage("key cursor [MATCH pattern] [COUNT count]")
     .about("2.8.0", "Return the next batch of set members and a cursor to continue from.")];

@@ -5,7 +5,7 @@ use super::edit::SetEdit;
 use crate::command_table::{CommandError, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
-use crate::commands::edited::end_edit;
+use crate::commands::edit_outcome::finish_edit;
 use crate::config::EventClass;
 use crate::keyspace::ValueType;
 
@@ -29,14 +29,14 @@ fn smove(call: &mut Call<'_>) -> CommandResult {
     let removed = source.remove(member);
     if removed {
         let edited = source.finish();
-        call.changed(EventClass::SET, "srem", &from);
-        end_edit(call, &from, edited);
+        call.record_change(EventClass::SET, "srem", &from);
+        finish_edit(call, &from, edited);
         let mut destination = SetEdit::begin(&mut call.keys, to, &call.server.config)?;
-        destination.expect_members(member, 1);
+        destination.prepare_for_members(member, 1);
         if destination.add(member) {
             let edited = destination.finish();
-            end_edit(call, &to, edited);
-            call.changed(EventClass::SET, "sadd", &to);
+            finish_edit(call, &to, edited);
+            call.record_change(EventClass::SET, "sadd", &to);
         }
     }
     call.reply.integer(i64::from(removed));
@@ -58,7 +58,7 @@ mod tests {
 
     #[test]
     fn smove_moves_a_member_only_if_the_source_contains_it() {
-        Node::alone().expect(&[
+        Node::standalone().expect(&[
             ("SADD a 1 x", ":2\r\n"),
             ("SMOVE a b 1", ":1\r\n"),
             ("SMOVE a b 1", ":0\r\n"),

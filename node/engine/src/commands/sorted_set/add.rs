@@ -7,11 +7,11 @@ use crate::commands::call::{Call, CommandResult};
 use crate::config::EventClass;
 use crate::resp::parse_score;
 
-const NAN: CommandError = CommandError::text("ERR resulting score is not a number (NaN)");
+const NAN: CommandError = CommandError::from_static("ERR resulting score is not a number (NaN)");
 
 /// The ZADD options.
 #[derive(Clone, Copy, Debug, Default)]
-pub(in crate::commands) struct Conditions {
+pub(in crate::commands) struct ZaddOptions {
     pub only_new: bool,
     pub only_existing: bool,
     pub only_greater: bool,
@@ -22,7 +22,7 @@ pub(in crate::commands) struct Conditions {
     pub count_changed: bool,
 }
 
-impl Conditions {
+impl ZaddOptions {
     /// Parses the options starting at argument 2 and returns the index of the first score.
     fn parse(&mut self, call: &Call<'_>) -> usize {
         let mut index = 2;
@@ -44,16 +44,20 @@ impl Conditions {
 
     fn check(&self, pairs: usize) -> CommandResult {
         if self.only_new && self.only_existing {
-            return Err(CommandError::text("ERR XX and NX options at the same time are not compatible"));
+            return Err(CommandError::from_static(
+                "ERR XX and NX options at the same time are not compatible",
+            ));
         }
         let comparisons = [self.only_new, self.only_greater, self.only_less];
         if comparisons.into_iter().filter(|given| *given).count() > 1 {
-            return Err(CommandError::text(
+            return Err(CommandError::from_static(
                 "ERR GT, LT, and/or NX options at the same time are not compatible",
             ));
         }
         if self.increment && pairs > 1 {
-            return Err(CommandError::text("ERR INCR option supports a single increment-element pair"));
+            return Err(CommandError::from_static(
+                "ERR INCR option supports a single increment-element pair",
+            ));
         }
         Ok(())
     }
@@ -61,18 +65,18 @@ impl Conditions {
     /// Decides the outcome for one member, given its `old` score, if any.
     fn apply(&self, old: Option<f64>, score: f64) -> Outcome {
         let Some(old) = old else {
-            return if self.only_existing { Outcome::Nothing } else { Outcome::Added(score) };
+            return if self.only_existing { Outcome::Skipped } else { Outcome::Added(score) };
         };
         if self.only_new {
-            return Outcome::Nothing;
+            return Outcome::Skipped;
         }
         let score = if self.increment { old + score } else { score };
         if score.is_nan() {
             Outcome::NotANumber
         } else if (self.only_less && score >= old) || (self.only_greater && score <= old) {
-            Outcome::Nothing
+            Outcome::Skipped
         } else if score == old {
-            Outcome::Same(score)
+            Outcome::Unchanged(score)
         } else {
             Outcome::Changed(score)
         }
@@ -81,8 +85,8 @@ impl Conditions {
 
 #[derive(Clone, Copy)]
 enum Outcome {
-    Nothing,
-    Same(f64),
+    Skipped,
+    Unchanged(f64),
     Added(f64),
     Changed(f64),
     NotANumber,
@@ -90,33 +94,33 @@ enum Outcome {
 
 /// ZADD key [NX | XX] [GT | LT] [CH] [INCR] score member [score member ...]
 fn zadd(call: &mut Call<'_>) -> CommandResult {
-    add(call, Conditions::default())
+    add(call, ZaddOptions::default())
 }
 
 /// ZINCRBY key increment member
 fn zincrby(call: &mut Call<'_>) -> CommandResult {
-    add(call, Conditions { increment: true, ..Conditions::default() })
+    add(call, ZaddOptions { increment: true, ..ZaddOptions::default() })
 }
 
-fn add(call: &mut Call<'_>, mut conditions: Conditions) -> CommandResult {
-    let first = conditions.parse(call);
+fn add(call: &mut Call<'_>, mut options: ZaddOptions) -> CommandResult {
+    let first = options.parse(call);
     let args = call.args;
     let rest = args.len() - first.min(args.len());
     if rest == 0 || rest % 2 == 1 {
         return Err(CommandError::SYNTAX);
     }
     let pairs = rest / 2;
-    conditions.check(pairs)?;
+    options.check(pairs)?;
     let pair_at = |index| -> Result<(f64, &[u8]), CommandError> {
         let score = parse_score(args.get(index)).ok_or(CommandError::NOT_A_FLOAT)?;
         Ok((score, args.get(index + 1)))
     };
     if pairs == 1 {
-        return add_pairs(call, &conditions, &[pair_at(first)?]);
+        return add_pairs(call, &options, &[pair_at(first)?]);
     }
     // Parse all scores before changing anything.
     let pairs: Result<Vec<_>, CommandError> = (0..pairs).map(|pair| pair_at(first + 2 * pair)).collect();
-    add_pairs(call, &conditions, &pairs?)
+    add_pairs(call, &options, &pairs?)
 }
 
 /// Adds the (score, member) pairs to the sorted set in argument 1 and writes the ZADD reply.
@@ -125,7 +129,7 @@ fn add(call: &mut Call<'_>, mut conditions: Conditions) -> CommandResult {
 /// Fails if the key holds another type or an increment produces NaN.
 pub(in crate::commands) fn add_pairs(
     call: &mut Call<'_>,
-    conditions: &Conditions,
+    options: &ZaddOptions,
     pairs: &[(f64, &[u8])],
 ) -> CommandResult {
     let key = call.key(1);
@@ -133,38 +137,38 @@ pub(in crate::commands) fn add_pairs(
     let (mut added, mut changed) = (0, 0);
     let mut result = None;
     let mut failed = false;
-    if !(set.is_missing() && conditions.only_existing) {
-        set.expect(pairs.len(), pairs.first().map_or(0, |(_, member)| member.len()));
+    if !(set.is_missing() && options.only_existing) {
+        set.prepare_for_members(pairs.len(), pairs.first().map_or(0, |(_, member)| member.len()));
         for (score, member) in pairs {
-            let mut outcome = Outcome::Nothing;
+            let mut outcome = Outcome::Skipped;
             set.update(member, |old| {
-                outcome = conditions.apply(old, *score);
+                outcome = options.apply(old, *score);
                 match outcome {
                     Outcome::Added(score) | Outcome::Changed(score) => Some(score),
-                    Outcome::Nothing | Outcome::Same(_) | Outcome::NotANumber => None,
+                    Outcome::Skipped | Outcome::Unchanged(_) | Outcome::NotANumber => None,
                 }
             });
             match outcome {
-                Outcome::Nothing => {}
-                Outcome::Same(score) => result = Some(score),
+                Outcome::Skipped => {}
+                Outcome::Unchanged(score) => result = Some(score),
                 Outcome::Added(score) => (added, result) = (added + 1, Some(score)),
                 Outcome::Changed(score) => (changed, result) = (changed + 1, Some(score)),
                 Outcome::NotANumber => failed = true,
             }
         }
         if added == 0 {
-            set.close();
+            set.delete_if_empty();
         }
     }
     if added + changed > 0 {
-        let event = if conditions.increment { "zincr" } else { "zadd" };
-        call.changed(EventClass::SORTED_SET, event, &key);
+        let event = if options.increment { "zincr" } else { "zadd" };
+        call.record_change(EventClass::SORTED_SET, event, &key);
     }
-    match (failed, conditions.increment, result) {
+    match (failed, options.increment, result) {
         (true, _, _) => return Err(NAN),
         (_, true, Some(score)) => call.reply.double(score),
         (_, true, None) => call.reply.null(),
-        _ if conditions.count_changed => call.reply.integer(added + changed),
+        _ if options.count_changed => call.reply.integer(added + changed),
         _ => call.reply.integer(added),
     }
     Ok(())

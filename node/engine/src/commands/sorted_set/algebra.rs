@@ -1,7 +1,7 @@
 //! ZUNION, ZINTER, ZDIFF and their variants. Inputs may be sorted sets or plain sets; members of a plain set
 //! have score 1.
 
-use super::combine::{Operation, Purpose, Query};
+use super::combine::{Operation, OutputMode, Query};
 use super::store::store;
 use super::{begin_pairs, reply_pair};
 use crate::collections::sorted_set::ScoredMember;
@@ -11,11 +11,11 @@ use crate::commands::call::{Call, CommandResult};
 use crate::resp::format_double;
 
 fn reply(call: &mut Call<'_>, operation: Operation) -> CommandResult {
-    let query = Query::parse(call, 1, operation, Purpose::Reply)?;
+    let query = Query::parse(call, 1, operation, OutputMode::Reply)?;
     let result = query.result(call.keys.database(), operation);
     let scored = result.iter().map(|(member, score)| ScoredMember { score: *score, member });
     let mut result: Vec<ScoredMember<'_>> = scored.collect();
-    result.sort_by(|one, other| one.order(*other));
+    result.sort_by(|one, other| one.compare(*other));
     if query.with_scores {
         begin_pairs(call.reply, result.len());
         result.iter().for_each(|found| reply_pair(call.reply, found.member, found.score));
@@ -27,13 +27,13 @@ fn reply(call: &mut Call<'_>, operation: Operation) -> CommandResult {
 }
 
 fn store_result(call: &mut Call<'_>, operation: Operation, event: &'static str) -> CommandResult {
-    let query = Query::parse(call, 2, operation, Purpose::Store)?;
+    let query = Query::parse(call, 2, operation, OutputMode::Store)?;
     let result = query.result(call.keys.database(), operation);
     let result: Vec<(Vec<u8>, f64)> =
         result.into_iter().map(|(member, score)| (member.into_owned(), score)).collect();
     let members = result.iter().map(|(member, score)| ScoredMember { score: *score, member });
     store(call, 1, members, event)?;
-    if call.dirty > 0 && !query.is_common() && call.is_replicated {
+    if call.dirty > 0 && !query.is_portable() && call.is_replicated {
         replicate_stored(call, &result);
     }
     Ok(())
@@ -45,11 +45,11 @@ fn replicate_stored(call: &mut Call<'_>, result: &[(Vec<u8>, f64)]) {
     call.replicate(&[b"DEL", key]);
     if !result.is_empty() {
         let scores: Vec<String> = result.iter().map(|(_, score)| format_double(*score)).collect();
-        let mut words: Vec<&[u8]> = vec![b"ZADD", key];
+        let mut args: Vec<&[u8]> = vec![b"ZADD", key];
         for ((member, _), score) in result.iter().zip(&scores) {
-            words.extend([score.as_bytes(), member]);
+            args.extend([score.as_bytes(), member]);
         }
-        call.replicate(&words);
+        call.replicate(&args);
     }
 }
 
@@ -85,7 +85,7 @@ fn zdiffstore(call: &mut Call<'_>) -> CommandResult {
 
 /// ZINTERCARD numkeys key [key ...] [LIMIT limit]
 fn zintercard(call: &mut Call<'_>) -> CommandResult {
-    let query = Query::parse(call, 1, Operation::Intersection, Purpose::Count)?;
+    let query = Query::parse(call, 1, Operation::Intersection, OutputMode::Count)?;
     let count = query.count(call.keys.database());
     call.reply.integer(count as i64);
     Ok(())
@@ -94,7 +94,7 @@ fn zintercard(call: &mut Call<'_>) -> CommandResult {
 const SOURCES: KeySpec = KeySpec::counted(1, 1, KeyFlags::RO.union(KeyFlags::ACCESS));
 const READ: Flags = Flags::READONLY;
 const STORE: Flags = Flags::WRITE.union(Flags::DENYOOM);
-const STORED: &[KeySpec] = &[
+const STORE_KEYS: &[KeySpec] = &[
     KeySpec::one(1, KeyFlags::OW.union(KeyFlags::UPDATE)),
     KeySpec::counted(2, 1, KeyFlags::RO.union(KeyFlags::ACCESS)),
 ];
@@ -124,19 +124,19 @@ pub(super) const TABLE: &[Command] = &[
             "destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM | MIN | MAX | COUNT>]",
         )
         .flags(STORE)
-        .keys(STORED)
+        .keys(STORE_KEYS)
         .about("2.0.0", "Store the union of the given sorted sets."),
     Command::new("zinterstore", -4, Group::SortedSet, zinterstore)
         .usage(
             "destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM | MIN | MAX | COUNT>]",
         )
         .flags(STORE)
-        .keys(STORED)
+        .keys(STORE_KEYS)
         .about("2.0.0", "Store the intersection of the given sorted sets."),
     Command::new("zdiffstore", -4, Group::SortedSet, zdiffstore)
         .usage("destination numkeys key [key ...]")
         .flags(STORE)
-        .keys(STORED)
+        .keys(STORE_KEYS)
         .about("6.2.0", "Store the members of the first sorted set that are in none of the others."),
     Command::new("zintercard", -3, Group::SortedSet, zintercard)
         .usage("numkeys key [key ...] [LIMIT limit]")

@@ -1,30 +1,31 @@
 //! Blocking sorted set commands: BZPOPMIN, BZPOPMAX and BZMPOP.
 
 use super::edit::ZsetEdit;
-use super::remove::{end_named, note_popped, pop_from, pop_name, take};
+use super::remove::{notify_popped, parse_min_or_max, pop_command_name, pop_from, pop_members};
 use super::value::ZsetRef;
-use crate::clients::WaitedFor;
+use crate::clients::WakeCondition;
 use crate::collections::sorted_set::Direction;
 use crate::command_table::{Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
-use crate::commands::pop_many::PopMany;
+use crate::commands::multi_pop::MultiPop;
 use crate::commands::timeout::Timeout;
 use crate::keyspace::ValueType;
 
-const A_SORTED_SET: WaitedFor = WaitedFor { value_type: ValueType::SortedSet, or_gone: false };
+const WAIT_FOR_SORTED_SET: WakeCondition =
+    WakeCondition { value_type: ValueType::SortedSet, wake_on_delete: false };
 
 /// BZPOPMIN key [key ...] timeout
 fn bzpopmin(call: &mut Call<'_>) -> CommandResult {
-    pop_or_wait(call, Direction::Up)
+    pop_or_block(call, Direction::Ascending)
 }
 
 /// BZPOPMAX key [key ...] timeout
 fn bzpopmax(call: &mut Call<'_>) -> CommandResult {
-    pop_or_wait(call, Direction::Down)
+    pop_or_block(call, Direction::Descending)
 }
 
-fn pop_or_wait(call: &mut Call<'_>, from: Direction) -> CommandResult {
+fn pop_or_block(call: &mut Call<'_>, from: Direction) -> CommandResult {
     let last = call.args.len() - 1;
     let timeout = Timeout::from_seconds(call.args.get(last), call.now)?;
     for index in 1..last {
@@ -36,35 +37,35 @@ fn pop_or_wait(call: &mut Call<'_>, from: Direction) -> CommandResult {
         }
         call.reply.array(3);
         call.reply.bulk(key.bytes);
-        take(&mut set, length, from, 1, |found| {
+        pop_members(&mut set, length, from, 1, |found| {
             call.reply.bulk(found.member);
             call.reply.double(found.score);
         });
-        let gone = set.close();
-        note_popped(call, from, &key, gone);
-        call.replicate(&[pop_name(from), key.bytes]);
+        let key_deleted = set.delete_if_empty();
+        notify_popped(call, from, &key, key_deleted);
+        call.replicate(&[pop_command_name(from), key.bytes]);
         return Ok(());
     }
-    call.wait_for_keys(1..last, A_SORTED_SET, timeout, [])
+    call.block_on_keys(1..last, WAIT_FOR_SORTED_SET, timeout, [])
 }
 
 /// BZMPOP timeout numkeys key [key ...] MIN | MAX [COUNT count]
 fn bzmpop(call: &mut Call<'_>) -> CommandResult {
-    let pop = PopMany::parse(call, 2, end_named)?;
+    let pop = MultiPop::parse(call, 2, parse_min_or_max)?;
     let timeout = Timeout::from_seconds(call.args.get(1), call.now)?;
-    if pop.take(call, pop_from)? {
+    if pop.pop(call, pop_from)? {
         return Ok(());
     }
-    call.wait_for_keys(pop.keys, A_SORTED_SET, timeout, [])
+    call.block_on_keys(pop.keys, WAIT_FOR_SORTED_SET, timeout, [])
 }
 
 const FLAGS: Flags = Flags::WRITE.union(Flags::BLOCKING);
-const TAKEN: KeyFlags = KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::DELETE);
+const POP_KEY_FLAGS: KeyFlags = KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::DELETE);
 
 pub(super) const TABLE: &[Command] = &[
     Command::new("bzpopmin", -3, Group::SortedSet, bzpopmin)
         .flags(FLAGS.union(Flags::FAST))
-        .keys(&[KeySpec::range(1, -2, 1, TAKEN)])
+        .keys(&[KeySpec::range(1, -2, 1, POP_KEY_FLAGS)])
         .usage("key [key ...] timeout")
         .about(
             "5.0.0",
@@ -73,7 +74,7 @@ pub(super) const TABLE: &[Command] = &[
         ),
     Command::new("bzpopmax", -3, Group::SortedSet, bzpopmax)
         .flags(FLAGS.union(Flags::FAST))
-        .keys(&[KeySpec::range(1, -2, 1, TAKEN)])
+        .keys(&[KeySpec::range(1, -2, 1, POP_KEY_FLAGS)])
         .usage("key [key ...] timeout")
         .about(
             "5.0.0",
@@ -82,7 +83,7 @@ pub(super) const TABLE: &[Command] = &[
         ),
     Command::new("bzmpop", -5, Group::SortedSet, bzmpop)
         .flags(FLAGS)
-        .keys(&[KeySpec::counted(2, 1, TAKEN)])
+        .keys(&[KeySpec::counted(2, 1, POP_KEY_FLAGS)])
         .usage("timeout numkeys key [key ...] <MIN | MAX> [COUNT count]")
         .about("7.0.0", "Pop members from the first non-empty sorted set, blocking while all are empty."),
 ];

@@ -30,11 +30,11 @@ enum Aggregate {
 
 impl Aggregate {
     /// Returns one input's contribution to a member's score.
-    fn weigh(self, weight: f64, score: f64) -> f64 {
+    fn weighted_score(self, weight: f64, score: f64) -> f64 {
         if matches!(self, Self::Count) { weight } else { weight * score }
     }
 
-    fn of(self, one: f64, other: f64) -> f64 {
+    fn combine(self, one: f64, other: f64) -> f64 {
         match self {
             Self::Sum | Self::Count => zero_if_nan(one + other),
             Self::Min if other < one => other,
@@ -62,7 +62,7 @@ pub(super) struct Query<'a> {
 
 /// How the command uses the result, which determines the options that it accepts.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Purpose {
+pub(super) enum OutputMode {
     Reply,
     Store,
     Count,
@@ -74,7 +74,7 @@ impl<'a> Query<'a> {
         call: &mut Call<'a>,
         first: usize,
         operation: Operation,
-        purpose: Purpose,
+        mode: OutputMode,
     ) -> Result<Self, CommandError> {
         let count = call.integer(first)?;
         let Some(count) = usize::try_from(count).ok().filter(|count| *count > 0) else {
@@ -103,7 +103,7 @@ impl<'a> Query<'a> {
             with_scores: false,
             limit: 0,
         };
-        query.parse_options(call, first + 1 + count, operation, purpose)?;
+        query.parse_options(call, first + 1 + count, operation, mode)?;
         Ok(query)
     }
 
@@ -112,18 +112,18 @@ impl<'a> Query<'a> {
         call: &Call<'a>,
         mut index: usize,
         operation: Operation,
-        purpose: Purpose,
+        mode: OutputMode,
     ) -> CommandResult {
-        let aggregates = operation != Operation::Difference && purpose != Purpose::Count;
+        let aggregates = operation != Operation::Difference && mode != OutputMode::Count;
         while index < call.args.len() {
-            let left = call.args.len() - index;
-            if aggregates && left > self.weights.len() && call.is_word(index, "WEIGHTS") {
+            let remaining = call.args.len() - index;
+            if aggregates && remaining > self.weights.len() && call.is_keyword(index, "WEIGHTS") {
                 for weight in &mut self.weights {
                     index += 1;
                     *weight = parse_score(call.args.get(index))
-                        .ok_or(CommandError::text("ERR weight value is not a float"))?;
+                        .ok_or(CommandError::from_static("ERR weight value is not a float"))?;
                 }
-            } else if aggregates && left >= 2 && call.is_word(index, "AGGREGATE") {
+            } else if aggregates && remaining >= 2 && call.is_keyword(index, "AGGREGATE") {
                 index += 1;
                 self.aggregate = match call.args.get(index) {
                     word if word.eq_ignore_ascii_case(b"SUM") => Aggregate::Sum,
@@ -132,12 +132,12 @@ impl<'a> Query<'a> {
                     word if word.eq_ignore_ascii_case(b"COUNT") => Aggregate::Count,
                     _ => return Err(CommandError::SYNTAX),
                 };
-            } else if purpose == Purpose::Reply && call.is_word(index, "WITHSCORES") {
+            } else if mode == OutputMode::Reply && call.is_keyword(index, "WITHSCORES") {
                 self.with_scores = true;
-            } else if purpose == Purpose::Count && left >= 2 && call.is_word(index, "LIMIT") {
+            } else if mode == OutputMode::Count && remaining >= 2 && call.is_keyword(index, "LIMIT") {
                 index += 1;
                 let limit = parse_i64(call.args.get(index)).and_then(|limit| usize::try_from(limit).ok());
-                self.limit = limit.ok_or(CommandError::text("ERR LIMIT can't be negative"))?;
+                self.limit = limit.ok_or(CommandError::from_static("ERR LIMIT can't be negative"))?;
             } else {
                 return Err(CommandError::SYNTAX);
             }
@@ -182,7 +182,7 @@ impl<'a> Query<'a> {
     }
 
     /// Returns whether every server supports this query. AGGREGATE COUNT requires Redis 8.8 or later.
-    pub fn is_common(&self) -> bool {
+    pub fn is_portable(&self) -> bool {
         !matches!(self.aggregate, Aggregate::Count)
     }
 
@@ -200,8 +200,8 @@ impl<'a> Query<'a> {
         let mut scores: HashMap<Cow<'d, [u8]>, f64> = HashMap::new();
         for (input, weight) in inputs {
             input.for_each(&mut |member, score| {
-                let score = zero_if_nan(self.aggregate.weigh(*weight, score));
-                let merge = |old: &mut f64| *old = self.aggregate.of(*old, score);
+                let score = zero_if_nan(self.aggregate.weighted_score(*weight, score));
+                let merge = |old: &mut f64| *old = self.aggregate.combine(*old, score);
                 scores.entry(member).and_modify(merge).or_insert(score);
                 true
             });
@@ -213,10 +213,11 @@ impl<'a> Query<'a> {
     fn intersect<'d>(&self, inputs: &[(Input<'d>, f64)], mut visit: impl FnMut(Cow<'d, [u8]>, f64) -> bool) {
         let Some(((smallest, weight), others)) = inputs.split_first() else { return };
         smallest.for_each(&mut |member, score| {
-            let mut aggregated = zero_if_nan(self.aggregate.weigh(*weight, score));
+            let mut aggregated = zero_if_nan(self.aggregate.weighted_score(*weight, score));
             for (input, weight) in others {
                 let Some(score) = input.score(&member) else { return true };
-                aggregated = self.aggregate.of(aggregated, self.aggregate.weigh(*weight, score));
+                aggregated =
+                    self.aggregate.combine(aggregated, self.aggregate.weighted_score(*weight, score));
             }
             visit(member, aggregated)
         });
@@ -271,7 +272,8 @@ impl<'d> Input<'d> {
     fn for_each(&self, visit: &mut dyn FnMut(Cow<'d, [u8]>, f64) -> bool) {
         match self {
             Self::Zset(set) => {
-                set.iter(0, Direction::Up).all(|found| visit(Cow::Borrowed(found.member), found.score));
+                set.iter(0, Direction::Ascending)
+                    .all(|found| visit(Cow::Borrowed(found.member), found.score));
             }
             Self::Set(set) => {
                 let mut digits = itoa::Buffer::new();

@@ -1,9 +1,9 @@
 //! Write access to the sorted set stored at a key, in either its packed or its object representation.
 
 use super::value::ZsetRef;
-use crate::collections::length::Prefix;
+use crate::collections::length::LengthPrefix;
 use crate::collections::sorted_set::packed::{self, PackedScore};
-use crate::collections::sorted_set::{Direction, Place, ScoredMember, SortedSet};
+use crate::collections::sorted_set::{Boundary, Direction, ScoredMember, SortedSet};
 use crate::collections::{Object, PACKED_BYTES_MAX};
 use crate::command_table::CommandError;
 use crate::config::Config;
@@ -77,11 +77,11 @@ impl<'c, 'a> ZsetEdit<'c, 'a> {
 
     /// Chooses the encoding for `count` incoming members, one of which is `value_bytes` long. If they exceed
     /// the listpack limits, the set switches to `skiplist` even if it already contains them.
-    pub fn expect(&mut self, count: usize, value_bytes: usize) {
+    pub fn prepare_for_members(&mut self, count: usize, value_bytes: usize) {
         let exceeds = count > self.limits.entries
             || (self.form == Form::Missing && value_bytes > self.limits.value_bytes);
         if exceeds {
-            self.become_skiplist();
+            self.convert_to_skiplist();
         }
     }
 
@@ -119,30 +119,30 @@ impl<'c, 'a> ZsetEdit<'c, 'a> {
         let Some(score) = decide(found.map(|found| found.scored.score)) else { return };
         // Adding 0.0 normalizes negative zero, which Redis's listpack cannot store.
         let new = ScoredMember { score: score + 0.0, member };
-        let place = packed::locate(bytes, &Place::At(new)).1;
+        let offset = packed::locate(bytes, &Boundary::At(new)).1;
         let old = found.map(|found| (found.start, found.end));
         let old_bytes = bytes.len();
         if old.is_none() && (count + 1 > limits.entries || member.len() > limits.value_bytes) {
-            self.become_skiplist();
+            self.convert_to_skiplist();
             return self.insert_into_object(ScoredMember { score, member });
         }
-        let (score, length) = (PackedScore::new(new.score), Prefix::new(member.len()));
+        let (score, length) = (PackedScore::new(new.score), LengthPrefix::new(member.len()));
         let insert = [score.as_bytes(), length.as_bytes(), member];
         let added: usize = insert.iter().map(|piece| piece.len()).sum();
         match old {
             _ if old_bytes + added > PACKED_BYTES_MAX => {
-                self.become_object(false);
+                self.convert_to_object(false);
                 self.insert_into_object(new);
             }
             None if self.form == Form::Missing => self.create_packed(&insert.concat()),
-            None => self.splice(place, 0, &insert),
-            Some((start, end)) if (start..=end).contains(&place) => self.splice(start, end - start, &insert),
-            Some((start, end)) if place < start => {
+            None => self.splice(offset, 0, &insert),
+            Some((start, end)) if (start..=end).contains(&offset) => self.splice(start, end - start, &insert),
+            Some((start, end)) if offset < start => {
                 self.splice(start, end - start, &[]);
-                self.splice(place, 0, &insert);
+                self.splice(offset, 0, &insert);
             }
             Some((start, end)) => {
-                self.splice(place, 0, &insert);
+                self.splice(offset, 0, &insert);
                 self.splice(start, end - start, &[]);
             }
         }
@@ -166,24 +166,24 @@ impl<'c, 'a> ZsetEdit<'c, 'a> {
     }
 
     /// Permanently switches to the `skiplist` encoding, regardless of size.
-    pub fn become_skiplist(&mut self) {
+    pub fn convert_to_skiplist(&mut self) {
         if self.form == Form::Object {
             if let Some((set, _)) = self.object() {
                 set.skiplist = true;
             }
         } else {
-            self.become_object(true);
+            self.convert_to_object(true);
         }
     }
 
     /// Converts a packed set to an object, creating an empty one if the key is missing.
-    fn become_object(&mut self, skiplist: bool) {
+    fn convert_to_object(&mut self, skiplist: bool) {
         let bytes = match self.get() {
             Some(ZsetRef::Packed(bytes)) => bytes.to_vec(),
             _ => Vec::new(),
         };
         let mut database = self.keys.database_mut();
-        let (slabs, hasher) = database.workshop();
+        let (slabs, hasher) = database.allocator_and_hasher();
         let mut set = SortedSet::new(hasher, skiplist);
         packed::members(&bytes).for_each(|found| set.insert(slabs, found.scored));
         let expiry = if self.form == Form::Missing { NewExpiry::None } else { NewExpiry::Keep };
@@ -191,7 +191,7 @@ impl<'c, 'a> ZsetEdit<'c, 'a> {
         self.form = Form::Object;
     }
 
-    /// Removes a member. Returns false if it is not present. Call [`close`](Self::close) afterwards.
+    /// Removes a member. Returns false if it is not present. Call [`delete_if_empty`](Self::close) afterwards.
     pub fn remove(&mut self, member: &[u8]) -> bool {
         if self.form == Form::Object {
             return self.object().is_some_and(|(set, slabs)| set.remove(slabs, member).is_some());
@@ -207,7 +207,7 @@ impl<'c, 'a> ZsetEdit<'c, 'a> {
     }
 
     /// Removes `count` members starting at `rank`; the range must be in bounds. Each member is first passed
-    /// to `visit`, in `direction` order. Call [`close`](Self::close) afterwards.
+    /// to `visit`, in `direction` order. Call [`delete_if_empty`](Self::close) afterwards.
     pub fn remove_range(
         &mut self,
         rank: usize,
@@ -226,7 +226,7 @@ impl<'c, 'a> ZsetEdit<'c, 'a> {
         }
         let Some(set) = self.get() else { return };
         let ZsetRef::Packed(bytes) = set else { return };
-        let first = if direction == Direction::Up { rank } else { rank + count - 1 };
+        let first = if direction == Direction::Ascending { rank } else { rank + count - 1 };
         set.iter(first, direction).take(count).for_each(&mut visit);
         let mut removed = packed::members(bytes).skip(rank).take(count);
         let Some(start) = removed.next() else { return };
@@ -236,7 +236,7 @@ impl<'c, 'a> ZsetEdit<'c, 'a> {
     }
 
     /// Deletes the key if the set is empty, and returns whether it did.
-    pub fn close(&mut self) -> bool {
+    pub fn delete_if_empty(&mut self) -> bool {
         let empty = match self.get() {
             Some(ZsetRef::Packed(bytes)) => bytes.is_empty(),
             Some(ZsetRef::Object(set)) => set.is_empty(),

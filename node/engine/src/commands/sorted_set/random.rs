@@ -7,7 +7,7 @@ use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
 use crate::commands::sampling::{checked_repeats, sample, sampling_count};
-use crate::commands::scan_options::{ScanOptions, Scanned, cursor};
+use crate::commands::scan_options::{ScanOptions, ScanTarget, cursor};
 use crate::resp::format_double;
 
 /// ZRANDMEMBER key [count [WITHSCORES]]
@@ -18,7 +18,7 @@ fn zrandmember(call: &mut Call<'_>) -> CommandResult {
     let key = call.key(1);
     let rng = &mut call.server.rng;
     let found = ZsetRef::read(&mut call.keys, &key)?
-        .and_then(|set| set.iter(rng.below(set.len() as u64) as usize, Direction::Up).next());
+        .and_then(|set| set.iter(rng.below(set.len() as u64) as usize, Direction::Ascending).next());
     match found {
         Some(found) => call.reply.bulk(found.member),
         None => call.reply.null(),
@@ -30,23 +30,23 @@ fn random_members(call: &mut Call<'_>) -> CommandResult {
     let count = sampling_count(call, 2)?;
     let with_scores = match call.args.len() {
         3 => false,
-        4 if call.is_word(3, "WITHSCORES") => true,
+        4 if call.is_keyword(3, "WITHSCORES") => true,
         _ => return Err(CommandError::SYNTAX),
     };
     if with_scores && count.unsigned_abs() > i64::MAX as u64 / 2 {
-        return Err(CommandError::text("ERR value is out of range"));
+        return Err(CommandError::from_static("ERR value is out of range"));
     }
     let key = call.key(1);
     let rng = &mut call.server.rng;
     let mut members: Vec<ScoredMember<'_>> = Vec::new();
     if let Some(set) = ZsetRef::read(&mut call.keys, &key)? {
         let length = set.len();
-        let at = |rank| set.iter(rank, Direction::Up).next();
+        let at = |rank| set.iter(rank, Direction::Ascending).next();
         if count < 0 {
             let repeats = checked_repeats(count)?;
             members.extend((0..repeats).filter_map(|_| at(rng.below(length as u64) as usize)));
         } else if count as usize >= length {
-            members.extend(set.iter(length - 1, Direction::Down));
+            members.extend(set.iter(length - 1, Direction::Descending));
         } else {
             members.extend(sample(rng, length, count as usize).into_iter().filter_map(at));
         }
@@ -72,7 +72,7 @@ fn zscan(call: &mut Call<'_>) -> CommandResult {
         call.reply.array(0);
         return Ok(());
     };
-    let options = ScanOptions::parse(call.args, 3, Scanned::SortedSet)?;
+    let options = ScanOptions::parse(call.args, 3, ScanTarget::SortedSet)?;
     let mut found: Vec<ScoredMember<'_>> = Vec::new();
     let next = match set {
         ZsetRef::Object(set) if set.skiplist => set.scan(cursor, options.count, |member| {
@@ -82,7 +82,7 @@ fn zscan(call: &mut Call<'_>) -> CommandResult {
         }),
         // A listpack-encoded set is returned in a single batch.
         _ => {
-            found.extend(set.iter(0, Direction::Up).filter(|member| options.matches(member.member)));
+            found.extend(set.iter(0, Direction::Ascending).filter(|member| options.matches(member.member)));
             0
         }
     };

@@ -1,6 +1,6 @@
 //! ZRANGE and its variants.
 
-use super::bounds::{MemberRange, Range, ScoreRange};
+use super::bounds::{LexRange, Range, ScoreRange};
 use super::store::store;
 use super::value::ZsetRef;
 use super::{begin_pairs, reply_pair};
@@ -11,19 +11,19 @@ use crate::commands::call::{Call, CommandResult};
 
 /// The kind of range.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum By {
+enum RangeKind {
     Rank,
     Score,
-    Member,
+    Lex,
 }
 
 /// The options that a command's name implies. A field that is `None` may be set by an argument.
 #[derive(Clone, Copy)]
-struct Given {
-    by: Option<By>,
+struct ImpliedOptions {
+    kind: Option<RangeKind>,
     direction: Option<Direction>,
     /// The result is stored with its scores, so WITHSCORES is not accepted.
-    stores: bool,
+    is_store: bool,
 }
 
 /// A parsed range query.
@@ -38,52 +38,52 @@ struct Query<'a> {
 
 impl<'a> Query<'a> {
     /// Parses the arguments that follow the key at index `key`.
-    fn parse(call: &Call<'a>, key: usize, given: Given) -> Result<Self, CommandError> {
+    fn parse(call: &Call<'a>, key: usize, implied: ImpliedOptions) -> Result<Self, CommandError> {
         let args = call.args;
-        let Given { mut by, mut direction, stores } = given;
+        let ImpliedOptions { mut kind, mut direction, is_store } = implied;
         let (mut with_scores, mut offset, mut limit) = (false, 0, -1);
         let mut index = key + 3;
         while index < args.len() {
-            if !stores && call.is_word(index, "WITHSCORES") {
+            if !is_store && call.is_keyword(index, "WITHSCORES") {
                 with_scores = true;
-            } else if call.is_word(index, "LIMIT") && index + 2 < args.len() {
+            } else if call.is_keyword(index, "LIMIT") && index + 2 < args.len() {
                 (offset, limit) = (call.integer(index + 1)?, call.integer(index + 2)?);
                 index += 2;
-            } else if direction.is_none() && call.is_word(index, "REV") {
-                direction = Some(Direction::Down);
-            } else if by.is_none() && call.is_word(index, "BYLEX") {
-                by = Some(By::Member);
-            } else if by.is_none() && call.is_word(index, "BYSCORE") {
-                by = Some(By::Score);
+            } else if direction.is_none() && call.is_keyword(index, "REV") {
+                direction = Some(Direction::Descending);
+            } else if kind.is_none() && call.is_keyword(index, "BYLEX") {
+                kind = Some(RangeKind::Lex);
+            } else if kind.is_none() && call.is_keyword(index, "BYSCORE") {
+                kind = Some(RangeKind::Score);
             } else {
                 return Err(CommandError::SYNTAX);
             }
             index += 1;
         }
-        let (by, direction) = (by.unwrap_or(By::Rank), direction.unwrap_or(Direction::Up));
-        if limit != -1 && by == By::Rank {
-            return Err(CommandError::text(
+        let (kind, direction) = (kind.unwrap_or(RangeKind::Rank), direction.unwrap_or(Direction::Ascending));
+        if limit != -1 && kind == RangeKind::Rank {
+            return Err(CommandError::from_static(
                 "ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX",
             ));
         }
-        if with_scores && by == By::Member {
-            return Err(CommandError::text(
+        if with_scores && kind == RangeKind::Lex {
+            return Err(CommandError::from_static(
                 "ERR syntax error, WITHSCORES not supported in combination with BYLEX",
             ));
         }
         let (start, end) = (args.get(key + 1), args.get(key + 2));
-        let (low, high) = if direction == Direction::Up { (start, end) } else { (end, start) };
-        let range = match by {
-            By::Rank => Range::ranks(start, end)?,
-            By::Score => Range::Scores(ScoreRange::parse(low, high)?),
-            By::Member => Range::Members(MemberRange::parse(low, high)?),
+        let (low, high) = if direction == Direction::Ascending { (start, end) } else { (end, start) };
+        let range = match kind {
+            RangeKind::Rank => Range::parse_ranks(start, end)?,
+            RangeKind::Score => Range::Scores(ScoreRange::parse(low, high)?),
+            RangeKind::Lex => Range::Lex(LexRange::parse(low, high)?),
         };
         Ok(Self { range, direction, with_scores, offset, limit })
     }
 
     /// Returns the starting rank and the number of members to return in the query's direction.
-    fn among(&self, set: ZsetRef<'_>) -> (usize, usize) {
-        let (first, count) = self.range.among(set, self.direction);
+    fn resolve(&self, set: ZsetRef<'_>) -> (usize, usize) {
+        let (first, count) = self.range.resolve(set, self.direction);
         let skipped = if let Ok(offset) = usize::try_from(self.offset) {
             offset
         } else if set.is_skiplist() {
@@ -92,23 +92,25 @@ impl<'a> Query<'a> {
         } else {
             count
         };
-        let Some(left) = count.checked_sub(skipped).filter(|left| *left > 0) else { return (0, 0) };
-        let begin = match self.direction {
-            Direction::Up => first + skipped,
-            Direction::Down => first + count - 1 - skipped,
+        let Some(remaining) = count.checked_sub(skipped).filter(|remaining| *remaining > 0) else {
+            return (0, 0);
         };
-        (begin, usize::try_from(self.limit).map_or(left, |limit| left.min(limit)))
+        let begin = match self.direction {
+            Direction::Ascending => first + skipped,
+            Direction::Descending => first + count - 1 - skipped,
+        };
+        (begin, usize::try_from(self.limit).map_or(remaining, |limit| remaining.min(limit)))
     }
 }
 
-fn range(call: &mut Call<'_>, given: Given) -> CommandResult {
-    let query = Query::parse(call, 1, given)?;
+fn range(call: &mut Call<'_>, implied: ImpliedOptions) -> CommandResult {
+    let query = Query::parse(call, 1, implied)?;
     let key = call.key(1);
     let Some(set) = ZsetRef::read(&mut call.keys, &key)? else {
         call.reply.array(0);
         return Ok(());
     };
-    let (begin, count) = query.among(set);
+    let (begin, count) = query.resolve(set);
     let members = set.iter(begin, query.direction).take(count);
     if query.with_scores {
         begin_pairs(call.reply, count);
@@ -122,41 +124,72 @@ fn range(call: &mut Call<'_>, given: Given) -> CommandResult {
 
 /// ZRANGE key start stop [BYSCORE | BYLEX] [REV] [LIMIT offset count] [WITHSCORES]
 fn zrange(call: &mut Call<'_>) -> CommandResult {
-    range(call, Given { by: None, direction: None, stores: false })
+    range(call, ImpliedOptions { kind: None, direction: None, is_store: false })
 }
 
 /// ZREVRANGE key start stop [WITHSCORES]
 fn zrevrange(call: &mut Call<'_>) -> CommandResult {
-    range(call, Given { by: Some(By::Rank), direction: Some(Direction::Down), stores: false })
+    range(
+        call,
+        ImpliedOptions {
+            kind: Some(RangeKind::Rank),
+            direction: Some(Direction::Descending),
+            is_store: false,
+        },
+    )
 }
 
 /// ZRANGEBYSCORE key min max [WITHSCORES] [LIMIT offset count]
 fn zrangebyscore(call: &mut Call<'_>) -> CommandResult {
-    range(call, Given { by: Some(By::Score), direction: Some(Direction::Up), stores: false })
+    range(
+        call,
+        ImpliedOptions {
+            kind: Some(RangeKind::Score),
+            direction: Some(Direction::Ascending),
+            is_store: false,
+        },
+    )
 }
 
 /// ZREVRANGEBYSCORE key max min [WITHSCORES] [LIMIT offset count]
 fn zrevrangebyscore(call: &mut Call<'_>) -> CommandResult {
-    range(call, Given { by: Some(By::Score), direction: Some(Direction::Down), stores: false })
+    range(
+        call,
+        ImpliedOptions {
+            kind: Some(RangeKind::Score),
+            direction: Some(Direction::Descending),
+            is_store: false,
+        },
+    )
 }
 
 /// ZRANGEBYLEX key min max [LIMIT offset count]
 fn zrangebylex(call: &mut Call<'_>) -> CommandResult {
-    range(call, Given { by: Some(By::Member), direction: Some(Direction::Up), stores: false })
+    range(
+        call,
+        ImpliedOptions { kind: Some(RangeKind::Lex), direction: Some(Direction::Ascending), is_store: false },
+    )
 }
 
 /// ZREVRANGEBYLEX key max min [LIMIT offset count]
 fn zrevrangebylex(call: &mut Call<'_>) -> CommandResult {
-    range(call, Given { by: Some(By::Member), direction: Some(Direction::Down), stores: false })
+    range(
+        call,
+        ImpliedOptions {
+            kind: Some(RangeKind::Lex),
+            direction: Some(Direction::Descending),
+            is_store: false,
+        },
+    )
 }
 
 /// ZRANGESTORE dst src min max [BYSCORE | BYLEX] [REV] [LIMIT offset count]
 fn zrangestore(call: &mut Call<'_>) -> CommandResult {
-    let query = Query::parse(call, 2, Given { by: None, direction: None, stores: true })?;
+    let query = Query::parse(call, 2, ImpliedOptions { kind: None, direction: None, is_store: true })?;
     let source = call.key(2);
     let mut members: Vec<(Vec<u8>, f64)> = Vec::new();
     if let Some(set) = ZsetRef::read(&mut call.keys, &source)? {
-        let (begin, count) = query.among(set);
+        let (begin, count) = query.resolve(set);
         let copy = |found: ScoredMember<'_>| (found.member.to_vec(), found.score);
         members.extend(set.iter(begin, query.direction).take(count).map(copy));
     }

@@ -1,26 +1,26 @@
 //! ZRANK, ZREVRANK, ZCOUNT and ZLEXCOUNT.
 
-use super::bounds::{MemberRange, Range, ScoreRange};
+use super::bounds::{LexRange, Range, ScoreRange};
 use super::value::ZsetRef;
-use crate::collections::sorted_set::{Direction, Place, ScoredMember};
+use crate::collections::sorted_set::{Boundary, Direction, ScoredMember};
 use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
 
 /// ZRANK key member [WITHSCORE]
 fn zrank(call: &mut Call<'_>) -> CommandResult {
-    rank(call, Direction::Up)
+    rank(call, Direction::Ascending)
 }
 
 /// ZREVRANK key member [WITHSCORE]
 fn zrevrank(call: &mut Call<'_>) -> CommandResult {
-    rank(call, Direction::Down)
+    rank(call, Direction::Descending)
 }
 
 fn rank(call: &mut Call<'_>, direction: Direction) -> CommandResult {
     let with_score = match call.args.len() {
         3 => false,
-        4 if call.is_word(3, "WITHSCORE") => true,
+        4 if call.is_keyword(3, "WITHSCORE") => true,
         4 => return Err(CommandError::SYNTAX),
         _ => return Err(CommandError::wrong_arity(call.spec.name)),
     };
@@ -35,8 +35,8 @@ fn rank(call: &mut Call<'_>, direction: Direction) -> CommandResult {
         }
         return Ok(());
     };
-    let rank = set.rank(&Place::At(ScoredMember { score, member }));
-    let rank = if direction == Direction::Up { rank } else { set.len() - 1 - rank };
+    let rank = set.rank(&Boundary::At(ScoredMember { score, member }));
+    let rank = if direction == Direction::Ascending { rank } else { set.len() - 1 - rank };
     if with_score {
         call.reply.array(2);
     }
@@ -55,14 +55,14 @@ fn zcount(call: &mut Call<'_>) -> CommandResult {
 
 /// ZLEXCOUNT key min max
 fn zlexcount(call: &mut Call<'_>) -> CommandResult {
-    let range = Range::Members(MemberRange::parse(call.args.get(2), call.args.get(3))?);
+    let range = Range::Lex(LexRange::parse(call.args.get(2), call.args.get(3))?);
     count(call, range)
 }
 
 fn count(call: &mut Call<'_>, range: Range<'_>) -> CommandResult {
     let key = call.key(1);
     let set = ZsetRef::read(&mut call.keys, &key)?;
-    let count = set.map_or(0, |set| range.among(set, Direction::Up).1);
+    let count = set.map_or(0, |set| range.resolve(set, Direction::Ascending).1);
     call.reply.integer(count as i64);
     Ok(())
 }

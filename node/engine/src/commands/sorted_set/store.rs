@@ -19,7 +19,7 @@ pub(in crate::commands) fn store<'m>(
     let mut members: Vec<ScoredMember<'m>> = members.collect();
     if members.is_empty() {
         if call.keys.remove(&key) {
-            call.changed(EventClass::GENERIC, "del", &key);
+            call.record_change(EventClass::GENERIC, "del", &key);
         }
         call.reply.integer(0);
         return Ok(());
@@ -31,15 +31,15 @@ pub(in crate::commands) fn store<'m>(
     if !skiplist {
         members.iter_mut().for_each(|member| member.score += 0.0);
     }
-    members.sort_by(|one, other| one.order(*other));
-    let bytes_at_most: usize = members.iter().map(|member| member.member.len() + 14).sum();
+    members.sort_by(|one, other| one.compare(*other));
+    let size_upper_bound: usize = members.iter().map(|member| member.member.len() + 14).sum();
     let mut bytes = Vec::new();
-    if !skiplist && bytes_at_most < 2 * PACKED_BYTES_MAX {
+    if !skiplist && size_upper_bound < 2 * PACKED_BYTES_MAX {
         members.iter().for_each(|member| packed::push(&mut bytes, *member));
     }
     if bytes.is_empty() || bytes.len() > PACKED_BYTES_MAX {
         let mut database = call.keys.database_mut();
-        let (slabs, hasher) = database.workshop();
+        let (slabs, hasher) = database.allocator_and_hasher();
         let mut set = SortedSet::new(hasher, skiplist);
         members.iter().for_each(|member| set.insert(slabs, *member));
         database.set(&key, NewValue::Object(Box::new(Object::SortedSet(set))), NewExpiry::None);
@@ -47,7 +47,7 @@ pub(in crate::commands) fn store<'m>(
         let value = NewValue::Packed { value_type: ValueType::SortedSet, bytes: &bytes, flag: false };
         call.keys.set(&key, value, NewExpiry::None);
     }
-    call.changed(EventClass::SORTED_SET, event, &key);
+    call.record_change(EventClass::SORTED_SET, event, &key);
     call.reply.integer(count as i64);
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! Read access to the sorted set stored at a key, in either its packed or its object representation.
 
-use crate::collections::sorted_set::{Direction, IndexIter, Place, ScoredMember, SortedSet, packed};
+use crate::collections::sorted_set::{Boundary, Direction, IndexIter, ScoredMember, SortedSet, packed};
 use crate::command_table::CommandError;
 use crate::keyspace::{Collection, HashedKey, Keys, ValueType};
 
@@ -51,25 +51,25 @@ impl<'a> ZsetRef<'a> {
         }
     }
 
-    /// Returns the number of members that sort before `place`.
-    pub fn rank(self, place: &Place<'_>) -> usize {
+    /// Returns the number of members that sort before `position`.
+    pub fn rank(self, position: &Boundary<'_>) -> usize {
         match self {
-            Self::Packed(bytes) => packed::locate(bytes, place).0,
-            Self::Object(set) => set.rank(place),
+            Self::Packed(bytes) => packed::locate(bytes, position).0,
+            Self::Object(set) => set.rank(position),
         }
     }
 
     /// Iterates from `rank` in the given direction.
     pub fn iter(self, rank: usize, direction: Direction) -> ZsetIter<'a> {
         match (self, direction) {
-            (Self::Packed(bytes), Direction::Up) => {
+            (Self::Packed(bytes), Direction::Ascending) => {
                 let mut members = packed::members(bytes);
                 if rank > 0 {
                     members.nth(rank - 1);
                 }
                 ZsetIter::Packed(members)
             }
-            (Self::Packed(bytes), Direction::Down) => {
+            (Self::Packed(bytes), Direction::Descending) => {
                 let members: Vec<_> =
                     packed::members(bytes).take(rank + 1).map(|found| found.scored).collect();
                 ZsetIter::Reversed(members.into_iter().rev())

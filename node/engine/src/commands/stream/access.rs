@@ -8,48 +8,48 @@ use crate::keyspace::{Collection, HashedKey, Keys, ValueType};
 use crate::resp::Reply;
 
 const INVALID_ID: CommandError =
-    CommandError::text("ERR Invalid stream ID specified as stream command argument");
+    CommandError::from_static("ERR Invalid stream ID specified as stream command argument");
 
 /// Parses a stream ID in any form, including `ms-*`.
-pub(super) fn parsed_id(text: &[u8]) -> Result<ParsedId, CommandError> {
+pub(super) fn parse_id(text: &[u8]) -> Result<ParsedId, CommandError> {
     ParsedId::parse(text).ok_or(INVALID_ID)
 }
 
 /// Parses `ms-seq`, or `ms` with `missing_seq` as the sequence number.
-pub(super) fn strict_id(text: &[u8], missing_seq: u64) -> Result<StreamId, CommandError> {
-    parsed_id(text)?.with_seq(missing_seq).ok_or(INVALID_ID)
+pub(super) fn parse_strict_id(text: &[u8], missing_seq: u64) -> Result<StreamId, CommandError> {
+    parse_id(text)?.with_seq(missing_seq).ok_or(INVALID_ID)
 }
 
-/// Like `strict_id`, but also accepts `-` and `+` for the lowest and highest ID.
-pub(super) fn id_or_edge(text: &[u8], missing_seq: u64) -> Result<StreamId, CommandError> {
+/// Like `parse_strict_id`, but also accepts `-` and `+` for the lowest and highest ID.
+pub(super) fn parse_id_or_min_max(text: &[u8], missing_seq: u64) -> Result<StreamId, CommandError> {
     match text {
         b"-" => Ok(StreamId::MIN),
         b"+" => Ok(StreamId::MAX),
-        _ => strict_id(text, missing_seq),
+        _ => parse_strict_id(text, missing_seq),
     }
 }
 
 /// Parses the start of an interval. A `(` prefix makes it exclusive.
-pub(super) fn interval_start(text: &[u8]) -> Result<StreamId, CommandError> {
-    match excluded(text) {
-        Some(text) => {
-            strict_id(text, 0)?.next().ok_or(CommandError::text("ERR invalid start ID for the interval"))
-        }
-        None => id_or_edge(text, 0),
+pub(super) fn parse_interval_start(text: &[u8]) -> Result<StreamId, CommandError> {
+    match strip_exclusive_prefix(text) {
+        Some(text) => parse_strict_id(text, 0)?
+            .next()
+            .ok_or(CommandError::from_static("ERR invalid start ID for the interval")),
+        None => parse_id_or_min_max(text, 0),
     }
 }
 
 /// Parses the end of an interval. A `(` prefix makes it exclusive.
-pub(super) fn interval_end(text: &[u8]) -> Result<StreamId, CommandError> {
-    match excluded(text) {
-        Some(text) => strict_id(text, u64::MAX)?
+pub(super) fn parse_interval_end(text: &[u8]) -> Result<StreamId, CommandError> {
+    match strip_exclusive_prefix(text) {
+        Some(text) => parse_strict_id(text, u64::MAX)?
             .previous()
-            .ok_or(CommandError::text("ERR invalid end ID for the interval")),
-        None => id_or_edge(text, u64::MAX),
+            .ok_or(CommandError::from_static("ERR invalid end ID for the interval")),
+        None => parse_id_or_min_max(text, u64::MAX),
     }
 }
 
-fn excluded(text: &[u8]) -> Option<&[u8]> {
+fn strip_exclusive_prefix(text: &[u8]) -> Option<&[u8]> {
     text.strip_prefix(b"(").filter(|rest| !rest.is_empty())
 }
 
@@ -102,7 +102,7 @@ pub(super) fn log_and_group<'a>(
 ///
 /// # Errors
 /// WRONGTYPE if the key holds another type.
-pub(super) fn group_read<'a>(
+pub(super) fn log_and_group_as_read<'a>(
     keys: &'a mut Keys<'_>,
     key: &HashedKey<'_>,
     group: &[u8],
@@ -112,17 +112,17 @@ pub(super) fn group_read<'a>(
 
 /// Returns the NOGROUP error for a missing key or consumer group.
 pub(super) fn no_key_or_group(key: &[u8], group: &[u8]) -> CommandError {
-    quoting(&[b"NOGROUP No such key '", key, b"' or consumer group '", group, b"'"])
+    error_from_pieces(&[b"NOGROUP No such key '", key, b"' or consumer group '", group, b"'"])
 }
 
 /// Returns the NOGROUP error for a missing consumer group.
 pub(super) fn no_group(key: &[u8], group: &[u8]) -> CommandError {
-    quoting(&[b"NOGROUP No such consumer group '", group, b"' for key name '", key, b"'"])
+    error_from_pieces(&[b"NOGROUP No such consumer group '", group, b"' for key name '", key, b"'"])
 }
 
 /// Concatenates `pieces`, which may include client input, into an error. As in Redis, each piece is cut at
 /// its first NUL.
-pub(super) fn quoting(pieces: &[&[u8]]) -> CommandError {
+pub(super) fn error_from_pieces(pieces: &[&[u8]]) -> CommandError {
     let until_zero = |piece: &&[u8]| piece.split(|byte| *byte == 0).next().unwrap_or_default().to_vec();
     CommandError::new(pieces.iter().flat_map(until_zero).collect::<Vec<u8>>())
 }
@@ -161,17 +161,17 @@ fn reply_element(reply: &mut Reply, element: Element<'_>) {
 
 /// Writes entries as an array and returns their count.
 pub(super) fn reply_entries<'e>(reply: &mut Reply, entries: impl Iterator<Item = Entry<'e>>) -> usize {
-    let begun = reply.begin();
+    let array_start = reply.begin();
     let mut count = 0;
     for entry in entries {
         reply_entry(reply, entry);
         count += 1;
     }
-    reply.end_array(begun, count);
+    reply.end_array(array_start, count);
     count
 }
 
 /// Parses the value of COUNT at argument `index`. A negative value is treated as 0.
-pub(super) fn count_option(call: &Call<'_>, index: usize) -> Result<usize, CommandError> {
+pub(super) fn parse_count(call: &Call<'_>, index: usize) -> Result<usize, CommandError> {
     Ok(call.integer(index)?.max(0) as usize)
 }

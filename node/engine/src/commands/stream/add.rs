@@ -1,37 +1,39 @@
 //! XADD.
 
-use super::access::{parsed_id, reply_id, stream_mut};
-use super::idempotent::{NO_AUTO_ID, Origin, TWO_ORIGINS};
-use super::trim::{TrimOptions, Trimmed, dispose, trim};
+use super::access::{parse_id, reply_id, stream_mut};
+use super::idempotent::{AUTO_ID_REQUIRED, DUPLICATE_IDMP_OPTION, IdempotencyKey};
+use super::trim::{TrimOptions, TrimResult, dispose, trim};
 use super::{STORE, UPDATE, new_stream, store};
 use crate::collections::stream::{
-    AppendError, BlockLimits, ID_TEXT_BYTES_MAX, Log, ParsedId, References, Stream, StreamId, Trim,
+    AppendError, BlockLimits, ID_TEXT_BYTES_MAX, Log, ParsedId, ReferencePolicy, Stream, StreamId, Trim,
 };
 use crate::command_table::{CommandError, Group, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
 use crate::config::EventClass;
 
-const ZERO_ID: CommandError = CommandError::text("ERR The ID specified in XADD must be greater than 0-0");
+const ZERO_ID: CommandError =
+    CommandError::from_static("ERR The ID specified in XADD must be greater than 0-0");
 
 const EXHAUSTED: CommandError =
-    CommandError::text("ERR The stream has exhausted the last possible ID, unable to add more items");
+    CommandError::from_static("ERR The stream has exhausted the last possible ID, unable to add more items");
 
-const TOO_LARGE: CommandError = CommandError::text("ERR Elements are too large to be stored");
+const TOO_LARGE: CommandError = CommandError::from_static("ERR Elements are too large to be stored");
 
-const NOT_ABOVE: CommandError =
-    CommandError::text("ERR The ID specified in XADD is equal or smaller than the target stream top item");
+const ID_TOO_SMALL: CommandError = CommandError::from_static(
+    "ERR The ID specified in XADD is equal or smaller than the target stream top item",
+);
 
 /// The XADD options and ID, which precede the fields.
-struct Addition<'a> {
+struct XaddArgs<'a> {
     /// Whether to create the stream if it is missing. NOMKSTREAM clears this.
     create: bool,
     /// `None` for `*`: generate the ID from the current time.
     id: Option<ParsedId>,
     trim: Option<Trim>,
-    references: Option<References>,
+    references: Option<ReferencePolicy>,
     /// IDMP or IDMPAUTO: if the producer has already added this entry, reply with its existing ID.
-    origin: Option<Origin<'a>>,
+    idempotency_key: Option<IdempotencyKey<'a>>,
     /// Index of the first field name.
     first_field: usize,
 }
@@ -39,47 +41,50 @@ struct Addition<'a> {
 /// XADD key [NOMKSTREAM] [KEEPREF | DELREF | ACKED] [IDMPAUTO pid | IDMP pid iid] [<MAXLEN | MINID> [= | ~] threshold [LIMIT count]]
 /// <* | id> field value [field value ...]
 fn xadd(call: &mut Call<'_>) -> CommandResult {
-    let addition = read_addition(call)?;
-    let field_count = call.args.len() - addition.first_field;
+    let parsed = parse_xadd_args(call)?;
+    let field_count = call.args.len() - parsed.first_field;
     if field_count < 2 || field_count % 2 == 1 {
         return Err(CommandError::wrong_arity(call.spec.name));
     }
-    if addition.id.and_then(|id| id.with_seq(0)) == Some(StreamId::MIN) {
+    if parsed.id.and_then(|id| id.with_seq(0)) == Some(StreamId::MIN) {
         return Err(ZERO_ID);
     }
     let key = call.key(1);
     let (now_ms, args) = (call.now.unix_ms() as u64, call.args);
     let limits = block_limits(call);
-    let words = args.iter_from(addition.first_field);
-    let own_id = addition.origin.as_ref().map(|origin| (origin.producer, origin.own_id(words.clone())));
-    if let Some((producer, own_id)) = &own_id
+    let fields = args.iter_from(parsed.first_field);
+    let idempotent_id = parsed
+        .idempotency_key
+        .as_ref()
+        .map(|idempotency_key| (idempotency_key.producer, idempotency_key.idempotent_id(fields.clone())));
+    if let Some((producer, idempotent_id)) = &idempotent_id
         && let Some(stream) = stream_mut(&mut call.keys, &key)?
         && let Some(producers) = &mut stream.producers
-        && let Some(id) = producers.find(producer, own_id, now_ms)
+        && let Some(id) = producers.find(producer, idempotent_id, now_ms)
     {
         producers.duplicates += 1;
         reply_id(call.reply, id);
         return Ok(());
     }
-    if own_id.is_some() && addition.id.is_none() && call.keys.are_done_again() {
+    if idempotent_id.is_some() && parsed.id.is_none() && call.keys.is_replaying() {
         // Redis replicates an added entry with its explicit ID and a duplicate verbatim. A replayed `*` is
         // therefore a duplicate.
         call.reply.null();
         return Ok(());
     }
     let add = |stream: &mut Stream| {
-        let id = next_id(&stream.log, addition.id, now_ms)?;
-        stream.log.append(id, words, limits).map_err(|error| match error {
-            AppendError::NotAbove => NOT_ABOVE,
+        let id = next_id(&stream.log, parsed.id, now_ms)?;
+        stream.log.append(id, fields, limits).map_err(|error| match error {
+            AppendError::IdTooSmall => ID_TOO_SMALL,
             AppendError::TooLarge => TOO_LARGE,
         })?;
         let trimmed =
-            addition.trim.map(|asked| trim(stream, &asked, addition.references)).unwrap_or_default();
+            parsed.trim.map(|requested| trim(stream, &requested, parsed.references)).unwrap_or_default();
         Ok::<_, CommandError>((id, trimmed))
     };
     let (id, trimmed) = match stream_mut(&mut call.keys, &key)? {
         Some(stream) => add(stream)?,
-        None if !addition.create => {
+        None if !parsed.create => {
             call.reply.null();
             return Ok(());
         }
@@ -90,89 +95,97 @@ fn xadd(call: &mut Call<'_>) -> CommandResult {
             added
         }
     };
-    call.changed(EventClass::STREAM, "xadd", &key);
+    call.record_change(EventClass::STREAM, "xadd", &key);
     if trimmed.removed > 0 {
-        call.noted(EventClass::STREAM, "xtrim", &key);
+        call.record_extra_event(EventClass::STREAM, "xtrim", &key);
     }
-    replicate_added(call, &addition, id, &trimmed);
-    if let Some((producer, own_id)) = own_id {
+    replicate_added(call, &parsed, id, &trimmed);
+    if let Some((producer, idempotent_id)) = idempotent_id {
         if let Some(stream) = stream_mut(&mut call.keys, &key)? {
-            stream.producers.get_or_insert_default().add(producer, &own_id, id);
+            stream.producers.get_or_insert_default().add(producer, &idempotent_id, id);
         }
         let mut buffer = [0; ID_TEXT_BYTES_MAX];
-        call.replicate(&[b"XIDMPRECORD", key.bytes, producer, &own_id, id.write(&mut buffer)]);
+        call.replicate(&[b"XIDMPRECORD", key.bytes, producer, &idempotent_id, id.write(&mut buffer)]);
     }
-    dispose(&mut call.keys, trimmed.remains);
+    dispose(&mut call.keys, trimmed.detached);
     reply_id(call.reply, id);
     Ok(())
 }
 
 /// Replicates XADD with the assigned ID and an exact trimming threshold.
-fn replicate_added(call: &mut Call<'_>, addition: &Addition<'_>, id: StreamId, trimmed: &Trimmed) {
+fn replicate_added(call: &mut Call<'_>, parsed: &XaddArgs<'_>, id: StreamId, trimmed: &TrimResult) {
     if !call.is_replicated {
         return;
     }
     let mut buffer = [0; ID_TEXT_BYTES_MAX];
     let id = id.write(&mut buffer);
     let args = call.args;
-    let id_index = addition.first_field - 1;
-    let is_approximate = addition.trim.is_some_and(|asked| asked.approximate);
-    if !is_approximate && addition.references.is_none() {
-        let words =
-            args.iter_from(0).enumerate().map(|(index, word)| if index == id_index { id } else { word });
-        match &addition.origin {
-            None => call.replicate_words(words),
-            Some(origin) => {
-                let words = words.enumerate().filter(|(index, _)| !origin.words.contains(index));
-                call.replicate(&words.map(|(_, word)| word).collect::<Vec<_>>());
+    let id_index = parsed.first_field - 1;
+    let is_approximate = parsed.trim.is_some_and(|requested| requested.approximate);
+    if !is_approximate && parsed.references.is_none() {
+        let rewritten =
+            args.iter_from(0).enumerate().map(|(index, arg)| if index == id_index { id } else { arg });
+        match &parsed.idempotency_key {
+            None => call.replicate_iter(rewritten),
+            Some(idempotency_key) => {
+                let rewritten =
+                    rewritten.enumerate().filter(|(index, _)| !idempotency_key.args.contains(index));
+                call.replicate(&rewritten.map(|(_, arg)| arg).collect::<Vec<_>>());
             }
         }
         return;
     }
     let (name, bound) = trimmed.exact_bound();
-    let mut words: Vec<&[u8]> = vec![b"XADD", args.get(1)];
-    if !addition.create {
-        words.push(b"NOMKSTREAM");
+    let mut rewritten: Vec<&[u8]> = vec![b"XADD", args.get(1)];
+    if !parsed.create {
+        rewritten.push(b"NOMKSTREAM");
     }
-    if addition.trim.is_some() {
-        words.extend([name, b"=", &bound]);
+    if parsed.trim.is_some() {
+        rewritten.extend([name, b"=", &bound]);
     }
-    words.push(id);
-    words.extend(args.iter_from(addition.first_field));
-    call.replicate(&words);
+    rewritten.push(id);
+    rewritten.extend(args.iter_from(parsed.first_field));
+    call.replicate(&rewritten);
     trimmed.replicate_references(call, args.get(1));
 }
 
 /// Parses the options and ID of XADD.
-fn read_addition<'a>(call: &Call<'a>) -> Result<Addition<'a>, CommandError> {
+fn parse_xadd_args<'a>(call: &Call<'a>) -> Result<XaddArgs<'a>, CommandError> {
     let mut options = TrimOptions::default();
-    let (mut create, mut id, mut origin) = (true, None, None);
+    let (mut create, mut id, mut idempotency_key) = (true, None, None);
     let mut index = 2;
     while index < call.args.len() {
         if call.args.get(index) == b"*" {
             break;
         }
-        if let Some(next) = options.read(call, index)? {
+        if let Some(next) = options.parse_option(call, index)? {
             index = next;
-        } else if call.is_word(index, "nomkstream") {
+        } else if call.is_keyword(index, "nomkstream") {
             create = false;
             index += 1;
-        } else if let Some(found) = Origin::read(call, index)? {
-            index = found.words.end;
-            if origin.replace(found).is_some() {
-                return Err(TWO_ORIGINS);
+        } else if let Some(found) = IdempotencyKey::parse(call, index)? {
+            index = found.args.end;
+            if idempotency_key.replace(found).is_some() {
+                return Err(DUPLICATE_IDMP_OPTION);
             }
         } else {
-            id = Some(parsed_id(call.args.get(index))?);
+            id = Some(parse_id(call.args.get(index))?);
             break;
         }
     }
-    if origin.is_some() && id.is_some() && !call.keys.are_done_again() {
-        return Err(NO_AUTO_ID);
+    if idempotency_key.is_some() && id.is_some() && !call.keys.is_replaying() {
+        return Err(AUTO_ID_REQUIRED);
     }
     let references = options.references;
     let trim = options.finish(call, false)?;
-    Ok(Addition { create, id, trim, references, origin, first_field: (index + 1).min(call.args.len()) })
+    Ok(XaddArgs {
+        create,
+        id,
+        trim,
+        references,
+        idempotency_key,
+        first_field: (index + 1).min(call.args.len()),
+    })
 }
 
 fn block_limits(call: &Call<'_>) -> BlockLimits {
@@ -184,21 +197,21 @@ fn block_limits(call: &Call<'_>) -> BlockLimits {
 }
 
 /// Computes the ID of a new entry. An explicit ID may be too low; `Log::append` checks that.
-fn next_id(log: &Log, asked: Option<ParsedId>, now_ms: u64) -> Result<StreamId, CommandError> {
+fn next_id(log: &Log, requested: Option<ParsedId>, now_ms: u64) -> Result<StreamId, CommandError> {
     let next = log.last_id.next().ok_or(EXHAUSTED)?;
-    Ok(match asked {
+    Ok(match requested {
         None if now_ms > log.last_id.ms => StreamId::new(now_ms, 0),
         None => next,
-        Some(ParsedId::Whole(id)) => id,
-        Some(ParsedId::Time(ms)) => StreamId::new(ms, 0),
-        Some(ParsedId::AnyInTime(ms)) if ms == log.last_id.ms => {
+        Some(ParsedId::Full(id)) => id,
+        Some(ParsedId::MsOnly(ms)) => StreamId::new(ms, 0),
+        Some(ParsedId::AutoSeq(ms)) if ms == log.last_id.ms => {
             if next.ms == ms {
                 next
             } else {
-                return Err(NOT_ABOVE);
+                return Err(ID_TOO_SMALL);
             }
         }
-        Some(ParsedId::AnyInTime(ms)) => StreamId::new(ms, 0),
+        Some(ParsedId::AutoSeq(ms)) => StreamId::new(ms, 0),
     })
 }
 
@@ -218,11 +231,11 @@ mod tests {
 
     #[test]
     fn generated_id_uses_the_clock_unless_the_last_id_is_later() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         let id = format!("{START_MS}-0");
         assert_eq!(node.run("XADD s * a b"), format!("${}\r\n{id}\r\n", id.len()));
         assert_eq!(node.run("XADD s * a b"), format!("${}\r\n{START_MS}-1\r\n", id.len()));
-        node.wait_ms(5);
+        node.advance_ms(5);
         assert_eq!(node.run("XADD s * a b"), format!("${}\r\n{}-0\r\n", id.len(), START_MS + 5));
         node.expect(&[
             (
@@ -239,7 +252,7 @@ mod tests {
 
     #[test]
     fn empty_stream_keeps_its_key_and_removed_entries_are_freed_in_steps() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         let before = node.run("MEMORY USAGE s");
         node.expect(&[
             ("XADD s MAXLEN 0 1-1 a b", "$3\r\n1-1\r\n"),

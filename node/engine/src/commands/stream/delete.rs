@@ -1,6 +1,6 @@
 //! XDEL.
 
-use super::access::{stream_mut, strict_id};
+use super::access::{parse_strict_id, stream_mut};
 use crate::command_table::{Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
@@ -16,14 +16,14 @@ fn xdel(call: &mut Call<'_>) -> CommandResult {
     };
     // Validate all IDs first, so that an error leaves the stream unchanged.
     for text in args.iter_from(2) {
-        strict_id(text, 0)?;
+        parse_strict_id(text, 0)?;
     }
     let mut deleted = 0;
     for text in args.iter_from(2) {
-        deleted += u64::from(stream.log.delete(strict_id(text, 0)?));
+        deleted += u64::from(stream.log.delete(parse_strict_id(text, 0)?));
     }
     if deleted > 0 {
-        call.changed(EventClass::STREAM, "xdel", &key);
+        call.record_change(EventClass::STREAM, "xdel", &key);
         call.dirty += deleted - 1;
     }
     call.reply.integer(deleted as i64);

@@ -1,6 +1,8 @@
 //! XGROUP and XACK.
 
-use super::access::{group_read, id_or_edge, no_group, quoting, stream_mut, strict_id};
+use super::access::{
+    error_from_pieces, log_and_group_as_read, no_group, parse_id_or_min_max, parse_strict_id, stream_mut,
+};
 use super::{new_stream, store};
 use crate::collections::Object;
 use crate::collections::stream::{Group, Stream, StreamId};
@@ -23,18 +25,18 @@ struct Options {
 }
 
 impl Options {
-    fn parse(call: &Call<'_>, creates: bool) -> Result<Self, CommandError> {
+    fn parse(call: &Call<'_>, is_create: bool) -> Result<Self, CommandError> {
         let mut options = Self::default();
         let mut index = 5;
         while index < call.args.len() {
-            if creates && call.is_word(index, "mkstream") {
+            if is_create && call.is_keyword(index, "mkstream") {
                 options.create_stream = true;
                 index += 1;
-            } else if index + 1 < call.args.len() && call.is_word(index, "entriesread") {
+            } else if index + 1 < call.args.len() && call.is_keyword(index, "entriesread") {
                 options.entries_read = match call.integer(index + 1)? {
                     -1 => None,
                     count => Some(u64::try_from(count).map_err(|_| {
-                        CommandError::text("ERR value for ENTRIESREAD must be positive or -1")
+                        CommandError::from_static("ERR value for ENTRIESREAD must be positive or -1")
                     })?),
                 };
                 index += 2;
@@ -50,7 +52,7 @@ impl Options {
 pub(super) fn unknown_subcommand(call: &Call<'_>) -> CommandError {
     let container = call.spec.name.split('|').next().unwrap_or_default().to_ascii_uppercase();
     let name = call.args.get(1);
-    quoting(&[
+    error_from_pieces(&[
         b"ERR unknown subcommand or wrong number of arguments for '",
         &name[..name.len().min(128)],
         b"'. Try ",
@@ -59,7 +61,7 @@ pub(super) fn unknown_subcommand(call: &Call<'_>) -> CommandError {
     ])
 }
 
-const NO_KEY: CommandError = CommandError::text(
+const NO_KEY: CommandError = CommandError::from_static(
     "ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use the MKSTREAM option \
      to create an empty stream automatically.",
 );
@@ -79,21 +81,21 @@ fn create(call: &mut Call<'_>) -> CommandResult {
     }
     let last_id = match text {
         b"$" => found.as_ref().map_or(StreamId::MIN, |stream| stream.log.last_id),
-        _ => strict_id(text, 0)?,
+        _ => parse_strict_id(text, 0)?,
     };
     let group = Group::new(last_id, options.entries_read);
     match found {
         Some(stream) => {
             if !stream.groups.add(name, group) {
-                return Err(CommandError::text("BUSYGROUP Consumer Group name already exists"));
+                return Err(CommandError::from_static("BUSYGROUP Consumer Group name already exists"));
             }
-            call.notified(EventClass::STREAM, "xgroup-create", &key);
+            call.record_change_without_signal(EventClass::STREAM, "xgroup-create", &key);
         }
         None => {
             let mut stream = new_stream(call);
             stream.groups.add(name, group);
             store(call, &key, stream);
-            call.changed(EventClass::STREAM, "xgroup-create", &key);
+            call.record_change(EventClass::STREAM, "xgroup-create", &key);
         }
     }
     call.reply.ok();
@@ -110,12 +112,12 @@ fn setid(call: &mut Call<'_>) -> CommandResult {
         too_long.map_or(Ok(()), Err)?;
         group.last_id = match text {
             b"$" => log_last_id,
-            _ => id_or_edge(text, 0)?,
+            _ => parse_id_or_min_max(text, 0)?,
         };
         group.entries_read = options.entries_read;
         Ok(())
     })?;
-    call.notified(EventClass::STREAM, "xgroup-setid", &key);
+    call.record_change_without_signal(EventClass::STREAM, "xgroup-setid", &key);
     call.reply.ok();
     Ok(())
 }
@@ -144,8 +146,8 @@ fn destroy(call: &mut Call<'_>) -> CommandResult {
     let removed = stream_mut(&mut call.keys, &key)?.ok_or(NO_KEY)?.groups.remove(name);
     call.reply.integer(i64::from(removed.is_some()));
     if let Some(group) = removed {
-        call.keys.dispose(Object::Stream(Box::new(Stream::of_group(group))));
-        call.notified(EventClass::STREAM, "xgroup-destroy", &key);
+        call.keys.dispose(Object::Stream(Box::new(Stream::from_group(group))));
+        call.record_change_without_signal(EventClass::STREAM, "xgroup-destroy", &key);
         // Wake the clients blocked on this group, so that they get an error.
         call.server.blocking.touch(call.keys.db, &key);
     }
@@ -157,14 +159,14 @@ fn createconsumer(call: &mut Call<'_>) -> CommandResult {
     let key = call.key(2);
     let (name, now_ms) = (call.args.get(4), call.now.unix_ms());
     let created = with_group(call, |_, group| {
-        let created = group.find(name).is_none();
+        let created = group.find_consumer(name).is_none();
         if created {
             group.add_consumer(name, now_ms);
         }
         Ok(created)
     })?;
     if created {
-        call.notified(EventClass::STREAM, "xgroup-createconsumer", &key);
+        call.record_change_without_signal(EventClass::STREAM, "xgroup-createconsumer", &key);
     }
     call.reply.integer(i64::from(created));
     Ok(())
@@ -174,10 +176,11 @@ fn createconsumer(call: &mut Call<'_>) -> CommandResult {
 fn delconsumer(call: &mut Call<'_>) -> CommandResult {
     let key = call.key(2);
     let name = call.args.get(4);
-    let pending =
-        with_group(call, |_, group| Ok(group.find(name).map(|consumer| group.remove_consumer(consumer))))?;
+    let pending = with_group(call, |_, group| {
+        Ok(group.find_consumer(name).map(|consumer| group.remove_consumer(consumer)))
+    })?;
     if pending.is_some() {
-        call.notified(EventClass::STREAM, "xgroup-delconsumer", &key);
+        call.record_change_without_signal(EventClass::STREAM, "xgroup-delconsumer", &key);
     }
     call.reply.integer(pending.unwrap_or(0) as i64);
     Ok(())
@@ -187,24 +190,24 @@ fn delconsumer(call: &mut Call<'_>) -> CommandResult {
 fn xack(call: &mut Call<'_>) -> CommandResult {
     let key = call.key(1);
     let args = call.args;
-    let Some((_, group)) = group_read(&mut call.keys, &key, args.get(2))? else {
+    let Some((_, group)) = log_and_group_as_read(&mut call.keys, &key, args.get(2))? else {
         call.reply.integer(0);
         return Ok(());
     };
     // Validate all IDs first, so that an error leaves the group unchanged.
     for text in args.iter_from(3) {
-        strict_id(text, 0)?;
+        parse_strict_id(text, 0)?;
     }
     let mut acknowledged = 0;
     for text in args.iter_from(3) {
-        acknowledged += u64::from(group.acknowledge(strict_id(text, 0)?));
+        acknowledged += u64::from(group.acknowledge(parse_strict_id(text, 0)?));
     }
     call.dirty += acknowledged;
     call.reply.integer(acknowledged as i64);
     Ok(())
 }
 
-const fn row(
+const fn subcommand(
     name: &'static str,
     arity: i32,
     handler: Handler,
@@ -224,20 +227,20 @@ pub(super) const TABLE: &[Command] = &[
         "xgroup",
         CommandGroup::Stream,
         &[
-            row("xgroup|create", -5, create, Flags::DENYOOM, INSERT)
+            subcommand("xgroup|create", -5, create, Flags::DENYOOM, INSERT)
                 .usage("key group <id | $> [MKSTREAM] [ENTRIESREAD entries-read]")
                 .about("5.0.0", "Create a consumer group that starts reading after the given ID."),
-            row("xgroup|createconsumer", 5, createconsumer, Flags::DENYOOM, INSERT)
+            subcommand("xgroup|createconsumer", 5, createconsumer, Flags::DENYOOM, INSERT)
                 .usage("key group consumer")
                 .about("6.2.0", "Add a consumer to a group."),
-            row("xgroup|delconsumer", 5, delconsumer, NONE, DELETE)
+            subcommand("xgroup|delconsumer", 5, delconsumer, NONE, DELETE)
                 .usage("key group consumer")
                 .about("5.0.0", "Remove a consumer from a group and discard its pending entries."),
-            row("xgroup|destroy", 4, destroy, NONE, DELETE)
+            subcommand("xgroup|destroy", 4, destroy, NONE, DELETE)
                 .usage("key group")
                 .about("5.0.0", "Delete a consumer group."),
             help::row("xgroup|help", CommandGroup::Stream, "5.0.0"),
-            row("xgroup|setid", -5, setid, NONE, UPDATE)
+            subcommand("xgroup|setid", -5, setid, NONE, UPDATE)
                 .usage("key group <id | $> [ENTRIESREAD entries-read]")
                 .about("5.0.0", "Set the ID after which a consumer group continues reading."),
         ],

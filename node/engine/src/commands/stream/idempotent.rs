@@ -5,9 +5,9 @@ use std::ops::Range;
 
 use twox_hash::XxHash3_128;
 
-use super::access::{stream, stream_mut, strict_id};
+use super::access::{parse_strict_id, stream, stream_mut};
 use super::{STORE, UPDATE};
-use crate::collections::stream::{Memory, Producers, StreamId};
+use crate::collections::stream::{Producers, Retention, StreamId};
 use crate::command_table::{CommandError, Flags, Group, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
@@ -16,56 +16,57 @@ const DURATION_MAX_S: i64 = 86_400;
 const IDS_MAX: i64 = 10_000;
 
 const INVALID_DURATION: CommandError =
-    CommandError::text("ERR IDMP-DURATION must be between 1 and 86400 seconds");
-const INVALID_SIZE: CommandError = CommandError::text("ERR IDMP-MAXSIZE must be between 1 and 10000 entries");
-pub(super) const NO_AUTO_ID: CommandError =
-    CommandError::text("ERR syntax error, IDMP/IDMPAUTO can be used only with auto-generated IDs");
-pub(super) const TWO_ORIGINS: CommandError =
-    CommandError::text("ERR syntax error, IDMP/IDMPAUTO specified multiple times");
-const OTHER_ENTRY: CommandError =
-    CommandError::text("ERR IID already exists for this producer with a different stream ID");
+    CommandError::from_static("ERR IDMP-DURATION must be between 1 and 86400 seconds");
+const INVALID_SIZE: CommandError =
+    CommandError::from_static("ERR IDMP-MAXSIZE must be between 1 and 10000 entries");
+pub(super) const AUTO_ID_REQUIRED: CommandError =
+    CommandError::from_static("ERR syntax error, IDMP/IDMPAUTO can be used only with auto-generated IDs");
+pub(super) const DUPLICATE_IDMP_OPTION: CommandError =
+    CommandError::from_static("ERR syntax error, IDMP/IDMPAUTO specified multiple times");
+const IID_CONFLICT: CommandError =
+    CommandError::from_static("ERR IID already exists for this producer with a different stream ID");
 
 /// The producer ID and idempotent ID that identify an entry for deduplication.
-pub(super) struct Origin<'a> {
+pub(super) struct IdempotencyKey<'a> {
     pub producer: &'a [u8],
     /// `None` for IDMPAUTO, which derives the ID from the entry's contents.
-    own_id: Option<&'a [u8]>,
+    idempotent_id: Option<&'a [u8]>,
     /// The argument range of the option.
-    pub words: Range<usize>,
+    pub args: Range<usize>,
 }
 
-impl<'a> Origin<'a> {
+impl<'a> IdempotencyKey<'a> {
     /// Parses the IDMP or IDMPAUTO option at argument `index`, if present.
-    pub fn read(call: &Call<'a>, index: usize) -> Result<Option<Self>, CommandError> {
-        let (name, count) = if call.is_word(index, "idmp") {
+    pub fn parse(call: &Call<'a>, index: usize) -> Result<Option<Self>, CommandError> {
+        let (name, count) = if call.is_keyword(index, "idmp") {
             ("IDMP", 2)
-        } else if call.is_word(index, "idmpauto") {
+        } else if call.is_keyword(index, "idmpauto") {
             ("IDMPAUTO", 1)
         } else {
             return Ok(None);
         };
-        let words = index..index + 1 + count;
-        if words.end > call.args.len() {
+        let args = index..index + 1 + count;
+        if args.end > call.args.len() {
             return Ok(None);
         }
-        let own_id = (count == 2).then(|| call.args.get(index + 2));
-        let origin = Self { producer: call.args.get(index + 1), own_id, words };
-        let what = match origin {
+        let idempotent_id = (count == 2).then(|| call.args.get(index + 2));
+        let idempotency_key = Self { producer: call.args.get(index + 1), idempotent_id, args };
+        let empty_part = match idempotency_key {
             Self { producer: [], .. } => "producer ID",
-            Self { own_id: Some([]), .. } => "idempotent ID",
-            _ => return Ok(Some(origin)),
+            Self { idempotent_id: Some([]), .. } => "idempotent ID",
+            _ => return Ok(Some(idempotency_key)),
         };
-        Err(CommandError::new(format!("ERR syntax error, {name} requires a non-empty {what}")))
+        Err(CommandError::new(format!("ERR syntax error, {name} requires a non-empty {empty_part}")))
     }
 
     /// Returns the idempotent ID: the explicit one, or a hash of the entry's field-value pairs.
-    pub fn own_id<'w>(&self, mut words: impl Iterator<Item = &'w [u8]>) -> Vec<u8> {
-        if let Some(own_id) = self.own_id {
-            return own_id.to_vec();
+    pub fn idempotent_id<'w>(&self, mut args: impl Iterator<Item = &'w [u8]>) -> Vec<u8> {
+        if let Some(idempotent_id) = self.idempotent_id {
+            return idempotent_id.to_vec();
         }
         // Sum the hashes of the pairs, so that field order does not matter.
         let (mut sum, mut pair) = (0u128, Vec::new());
-        while let (Some(name), Some(value)) = (words.next(), words.next()) {
+        while let (Some(name), Some(value)) = (args.next(), args.next()) {
             pair.clear();
             pair.extend_from_slice(&(name.len() as u64).to_le_bytes());
             pair.extend_from_slice(name);
@@ -83,33 +84,33 @@ fn xcfgset(call: &mut Call<'_>) -> CommandResult {
     let (mut duration_s, mut ids_max) = (None, None);
     for index in (2..call.args.len()).step_by(2) {
         let has_value = index + 1 < call.args.len();
-        if has_value && call.is_word(index, "idmp-duration") {
+        if has_value && call.is_keyword(index, "idmp-duration") {
             let value = call.integer(index + 1)?;
             if !(1..=DURATION_MAX_S).contains(&value) {
                 return Err(INVALID_DURATION);
             }
             if duration_s.replace(value as u64).is_some() {
-                return Err(CommandError::text("ERR IDMP-DURATION specified multiple times"));
+                return Err(CommandError::from_static("ERR IDMP-DURATION specified multiple times"));
             }
-        } else if has_value && call.is_word(index, "idmp-maxsize") {
+        } else if has_value && call.is_keyword(index, "idmp-maxsize") {
             let value = call.integer(index + 1)?;
             if !(1..=IDS_MAX).contains(&value) {
                 return Err(INVALID_SIZE);
             }
             if ids_max.replace(value as usize).is_some() {
-                return Err(CommandError::text("ERR IDMP-MAXSIZE specified multiple times"));
+                return Err(CommandError::from_static("ERR IDMP-MAXSIZE specified multiple times"));
             }
         } else {
             return Err(CommandError::SYNTAX);
         }
     }
     if duration_s.is_none() && ids_max.is_none() {
-        return Err(CommandError::text("ERR At least one parameter must be specified"));
+        return Err(CommandError::from_static("ERR At least one parameter must be specified"));
     }
     let stream = stream_mut(&mut call.keys, &key)?.ok_or(CommandError::NO_SUCH_KEY)?;
     let producers = stream.producers.get_or_insert_default();
-    let Memory { duration_s: old_duration_s, ids_max: old_ids_max } = producers.memory;
-    producers.set_memory(Memory {
+    let Retention { duration_s: old_duration_s, ids_max: old_ids_max } = producers.retention;
+    producers.set_retention(Retention {
         duration_s: duration_s.unwrap_or(old_duration_s),
         ids_max: ids_max.unwrap_or(old_ids_max),
     });
@@ -121,26 +122,26 @@ fn xcfgset(call: &mut Call<'_>) -> CommandResult {
 
 /// XIDMPRECORD key producer-id idempotent-id stream-id: sent to replicas after an XADD with IDMP.
 fn xidmprecord(call: &mut Call<'_>) -> CommandResult {
-    let (key, is_done_again) = (call.key(1), call.keys.are_done_again());
-    let (producer, own_id) = (call.args.get(2), call.args.get(3));
-    let id = strict_id(call.args.get(4), 0)?;
+    let (key, is_replay) = (call.key(1), call.keys.is_replaying());
+    let (producer, idempotent_id) = (call.args.get(2), call.args.get(3));
+    let id = parse_strict_id(call.args.get(4), 0)?;
     if producer.is_empty() {
-        return Err(CommandError::text("ERR producer ID must be non-empty"));
+        return Err(CommandError::from_static("ERR producer ID must be non-empty"));
     }
-    if own_id.is_empty() {
-        return Err(CommandError::text("ERR idempotent ID must be non-empty"));
+    if idempotent_id.is_empty() {
+        return Err(CommandError::from_static("ERR idempotent ID must be non-empty"));
     }
     let stream = stream_mut(&mut call.keys, &key)?.ok_or(CommandError::NO_SUCH_KEY)?;
     // When replayed from the AOF or another node, the entry may have been deleted since.
-    if !stream.log.contains(id) && !is_done_again {
-        return Err(CommandError::text("ERR No such message in stream"));
+    if !stream.log.contains(id) && !is_replay {
+        return Err(CommandError::from_static("ERR No such message in stream"));
     }
     let producers: &mut Producers = stream.producers.get_or_insert_default();
-    match producers.find(producer, own_id, id.ms) {
-        Some(known) if known != id => return Err(OTHER_ENTRY),
+    match producers.find(producer, idempotent_id, id.ms) {
+        Some(existing) if existing != id => return Err(IID_CONFLICT),
         Some(StreamId { .. }) => {}
         None => {
-            producers.add(producer, own_id, id);
+            producers.add(producer, idempotent_id, id);
             call.dirty += 1;
             replicate_by_name(call, b"XIDMPRECORD");
         }
@@ -152,8 +153,8 @@ fn xidmprecord(call: &mut Call<'_>) -> CommandResult {
 /// Replicates the command under its canonical `name`, so that replication can detect commands that some
 /// replicas do not support.
 pub(super) fn replicate_by_name(call: &mut Call<'_>, name: &[u8]) {
-    let words: Vec<&[u8]> = std::iter::once(name).chain(call.args.iter_from(1)).collect();
-    call.replicate(&words);
+    let args: Vec<&[u8]> = std::iter::once(name).chain(call.args.iter_from(1)).collect();
+    call.replicate(&args);
 }
 
 pub(super) const TABLE: &[Command] = &[
@@ -178,10 +179,10 @@ mod tests {
 
     #[test]
     fn retried_idempotent_xadd_does_not_add_a_duplicate() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         let first = format!("${}\r\n{START_MS}-0\r\n", format!("{START_MS}-0").len());
         assert_eq!(node.run("XADD s IDMP me 1 * a b"), first);
-        node.wait_ms(5);
+        node.advance_ms(5);
         assert_eq!(node.run("XADD s IDMP me 1 * other words"), first);
         assert_ne!(node.run("XADD s IDMP you 1 * a b"), first);
         let automatic = node.run("XADD s MAXLEN 10 IDMPAUTO me * a b");
@@ -190,16 +191,16 @@ mod tests {
         node.expect(&[("XLEN s", ":4\r\n"), ("XCFGSET s IDMP-DURATION 1", "+OK\r\n")]);
         let again = node.run("XADD s IDMP me 1 * a b");
         assert_ne!(again, first);
-        node.wait_ms(900);
+        node.advance_ms(900);
         assert_eq!(node.run("XADD s IDMP me 1 * a b"), again);
-        node.wait_ms(200);
+        node.advance_ms(200);
         assert_ne!(node.run("XADD s IDMP me 1 * a b"), again);
     }
 
     #[test]
     fn invalid_idempotency_arguments_are_rejected() {
         let syntax = "-ERR syntax error\r\n";
-        Node::alone().expect(&[
+        Node::standalone().expect(&[
             (
                 "XADD s IDMP me 1 5-5 a b",
                 "-ERR syntax error, IDMP/IDMPAUTO can be used only with auto-generated IDs\r\n",

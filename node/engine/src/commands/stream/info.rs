@@ -1,8 +1,8 @@
 //! XINFO.
 
-use super::access::{count_option, no_group, reply_entries, reply_entry, reply_id, stream};
+use super::access::{no_group, parse_count, reply_entries, reply_entry, reply_id, stream};
 use super::group::unknown_subcommand;
-use crate::collections::stream::{Consumer, Entry, Group, Log, Memory, Producers, Stream, StreamId};
+use crate::collections::stream::{Consumer, Entry, Group, Log, Producers, Retention, Stream, StreamId};
 use crate::command_table::{CommandError, Flags, Group as CommandGroup, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
@@ -16,50 +16,50 @@ const FULL_COUNT_DEFAULT: usize = 10;
 fn stream_info(call: &mut Call<'_>) -> CommandResult {
     let key = call.key(2);
     stream(&mut call.keys, &key)?.ok_or(CommandError::NO_SUCH_KEY)?;
-    let (limit, now_ms) = (full_limit(call)?, call.now.unix_ms());
+    let (limit, now_ms) = (parse_full_limit(call)?, call.now.unix_ms());
     let stream = stream(&mut call.keys, &key)?.ok_or(CommandError::NO_SUCH_KEY)?;
     let reply = &mut *call.reply;
     match limit {
         None => {
             reply.map(16);
-            counts(reply, stream, now_ms);
+            reply_common_fields(reply, stream, now_ms);
             reply.bulk(b"groups");
             reply.integer(stream.groups.len() as i64);
             reply.bulk(b"first-entry");
-            entry_or_null(reply, stream.log.range(StreamId::MIN, StreamId::MAX).next());
+            reply_entry_or_null(reply, stream.log.range(StreamId::MIN, StreamId::MAX).next());
             reply.bulk(b"last-entry");
-            entry_or_null(reply, stream.log.range_backward(StreamId::MIN, StreamId::MAX).next());
+            reply_entry_or_null(reply, stream.log.range_backward(StreamId::MIN, StreamId::MAX).next());
         }
-        Some(limit) => full(reply, stream, limit, now_ms),
+        Some(limit) => reply_full(reply, stream, limit, now_ms),
     }
     Ok(())
 }
 
 /// Parses `FULL [COUNT count]` and returns the limit, or `None` without FULL.
-fn full_limit(call: &Call<'_>) -> Result<Option<usize>, CommandError> {
+fn parse_full_limit(call: &Call<'_>) -> Result<Option<usize>, CommandError> {
     let count = call.args.len();
     if count == 3 {
         return Ok(None);
     }
-    if !call.is_word(3, "full") || !(count == 4 || count == 6) {
+    if !call.is_keyword(3, "full") || !(count == 4 || count == 6) {
         return Err(unknown_subcommand(call));
     }
     if count == 4 {
         return Ok(Some(FULL_COUNT_DEFAULT));
     }
-    if !call.is_word(4, "count") {
+    if !call.is_keyword(4, "count") {
         return Err(unknown_subcommand(call));
     }
     let limit = call.integer(5)?;
     Ok(Some(match limit {
         ..0 => FULL_COUNT_DEFAULT,
         0 => usize::MAX,
-        _ => count_option(call, 5)?,
+        _ => parse_count(call, 5)?,
     }))
 }
 
 /// Writes the fields that XINFO STREAM starts with, with or without FULL.
-fn counts(reply: &mut Reply, stream: &Stream, now_ms: i64) {
+fn reply_common_fields(reply: &mut Reply, stream: &Stream, now_ms: i64) {
     let log = &stream.log;
     let numbers = |reply: &mut Reply, numbers: &[(&str, u64)]| {
         for (name, value) in numbers {
@@ -80,21 +80,22 @@ fn counts(reply: &mut Reply, stream: &Stream, now_ms: i64) {
     reply.bulk(b"recorded-first-entry-id");
     reply_id(reply, log.first_id());
     let producers = stream.producers.as_deref();
-    let memory = producers.map_or_else(Memory::default, |producers| producers.memory);
-    let (entries, known) = producers.map_or((0, 0), |producers| producers.known_at(now_ms as u64));
+    let retention = producers.map_or_else(Retention::default, |producers| producers.retention);
+    let (entries, producer_count) =
+        producers.map_or((0, 0), |producers| producers.tracked_counts(now_ms as u64));
     let count = |count: fn(&Producers) -> u64| producers.map_or(0, count);
-    let of_producers = [
-        ("idmp-duration", memory.duration_s),
-        ("idmp-maxsize", memory.ids_max as u64),
-        ("pids-tracked", known as u64),
+    let idmp_stats = [
+        ("idmp-duration", retention.duration_s),
+        ("idmp-maxsize", retention.ids_max as u64),
+        ("pids-tracked", producer_count as u64),
         ("iids-tracked", entries as u64),
         ("iids-added", count(|producers| producers.added)),
         ("iids-duplicates", count(|producers| producers.duplicates)),
     ];
-    numbers(reply, &of_producers);
+    numbers(reply, &idmp_stats);
 }
 
-fn entry_or_null(reply: &mut Reply, entry: Option<Entry<'_>>) {
+fn reply_entry_or_null(reply: &mut Reply, entry: Option<Entry<'_>>) {
     match entry {
         Some(entry) => reply_entry(reply, entry),
         None => reply.null(),
@@ -103,10 +104,10 @@ fn entry_or_null(reply: &mut Reply, entry: Option<Entry<'_>>) {
 
 /// Writes the XINFO STREAM FULL reply, with at most `limit` entries and at most `limit` items per pending
 /// entries list.
-fn full(reply: &mut Reply, stream: &Stream, limit: usize, now_ms: i64) {
+fn reply_full(reply: &mut Reply, stream: &Stream, limit: usize, now_ms: i64) {
     let Stream { log, groups, .. } = stream;
     reply.map(15);
-    counts(reply, stream, now_ms);
+    reply_common_fields(reply, stream, now_ms);
     reply.bulk(b"entries");
     reply_entries(reply, log.range(StreamId::MIN, StreamId::MAX).take(limit));
     reply.bulk(b"groups");
@@ -115,7 +116,7 @@ fn full(reply: &mut Reply, stream: &Stream, limit: usize, now_ms: i64) {
         reply.map(8);
         reply.bulk(b"name");
         reply.bulk(name);
-        progress(reply, group, log);
+        reply_group_progress(reply, group, log);
         reply.bulk(b"pel-count");
         reply.integer(group.pending_count() as i64);
         reply.bulk(b"nacked-count");
@@ -131,12 +132,12 @@ fn full(reply: &mut Reply, stream: &Stream, limit: usize, now_ms: i64) {
         }
         reply.bulk(b"consumers");
         reply.array(group.consumers().len());
-        group.consumers().for_each(|consumer| full_consumer(reply, group, consumer, limit));
+        group.consumers().for_each(|consumer| reply_full_consumer(reply, group, consumer, limit));
     }
 }
 
 /// Writes a group's `last-delivered-id`, `entries-read` and `lag`.
-fn progress(reply: &mut Reply, group: &Group, log: &Log) {
+fn reply_group_progress(reply: &mut Reply, group: &Group, log: &Log) {
     reply.bulk(b"last-delivered-id");
     reply_id(reply, group.last_id);
     for (name, value) in [("entries-read", group.entries_read), ("lag", group.lag(log))] {
@@ -148,7 +149,7 @@ fn progress(reply: &mut Reply, group: &Group, log: &Log) {
     }
 }
 
-fn full_consumer(reply: &mut Reply, group: &Group, consumer: &Consumer, limit: usize) {
+fn reply_full_consumer(reply: &mut Reply, group: &Group, consumer: &Consumer, limit: usize) {
     reply.map(5);
     reply.bulk(b"name");
     reply.bulk(consumer.name());
@@ -183,7 +184,7 @@ fn groups(call: &mut Call<'_>) -> CommandResult {
         reply.integer(group.consumers().len() as i64);
         reply.bulk(b"pending");
         reply.integer(group.pending_count() as i64);
-        progress(reply, group, log);
+        reply_group_progress(reply, group, log);
     }
     Ok(())
 }
@@ -210,7 +211,7 @@ fn consumers(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-const fn row(name: &'static str, arity: i32, handler: Handler) -> Command {
+const fn subcommand(name: &'static str, arity: i32, handler: Handler) -> Command {
     Command::new(name, arity, CommandGroup::Stream, handler).flags(Flags::READONLY).keys(KEY)
 }
 
@@ -220,13 +221,15 @@ pub(super) const TABLE: &[Command] = &[Command::container(
     "xinfo",
     CommandGroup::Stream,
     &[
-        row("xinfo|consumers", 4, consumers)
+        subcommand("xinfo|consumers", 4, consumers)
             .tips(&["nondeterministic_output"])
             .usage("key group")
             .about("5.0.0", "List the consumers in a consumer group."),
-        row("xinfo|groups", 3, groups).usage("key").about("5.0.0", "List the consumer groups of a stream."),
+        subcommand("xinfo|groups", 3, groups)
+            .usage("key")
+            .about("5.0.0", "List the consumer groups of a stream."),
         help::row("xinfo|help", CommandGroup::Stream, "5.0.0"),
-        row("xinfo|stream", -3, stream_info)
+        subcommand("xinfo|stream", -3, stream_info)
             .usage("key [FULL [COUNT count]]")
             .about("5.0.0", "Describe a stream; FULL includes its entries and consumer groups."),
     ],

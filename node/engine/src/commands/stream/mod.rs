@@ -18,7 +18,7 @@ mod trim;
 mod xdelex;
 
 use crate::collections::Object;
-use crate::collections::stream::{Memory, Producers, Stream};
+use crate::collections::stream::{Producers, Retention, Stream};
 use crate::command_table::{Flags, KeyFlags};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
@@ -33,21 +33,21 @@ fn store(call: &mut Call<'_>, key: &HashedKey<'_>, stream: Box<Stream>) {
 /// Creates an empty stream with the configured IDMP duration and size limit.
 fn new_stream(call: &Call<'_>) -> Box<Stream> {
     let config = &call.server.config;
-    let memory = Memory {
+    let retention = Retention {
         duration_s: config.stream_idmp_duration as u64,
         ids_max: config.stream_idmp_maxsize as usize,
     };
-    let producers = (memory != Memory::default()).then(|| Box::new(Producers::new(memory)));
+    let producers = (retention != Retention::default()).then(|| Box::new(Producers::new(retention)));
     Box::new(Stream { producers, ..Stream::default() })
 }
 
 /// CLUSTER IMPORTLINK SEEN key group consumer seen active: sets a consumer's seen and active times, which no
 /// client command can do.
-pub(super) fn set_seen(call: &mut Call<'_>) -> CommandResult {
+pub(super) fn set_consumer_times(call: &mut Call<'_>) -> CommandResult {
     let (key, args) = (call.key(3), call.args);
     let (seen_ms, active_ms) = (call.integer(6)?, call.integer(7)?);
     if let Some((_, group)) = access::log_and_group(&mut call.keys, &key, args.get(4))?
-        && let Some(consumer) = group.find(args.get(5))
+        && let Some(consumer) = group.find_consumer(args.get(5))
     {
         let consumer = group.consumer_mut(consumer);
         (consumer.seen_ms, consumer.active_ms) = (seen_ms, (active_ms >= 0).then_some(active_ms));

@@ -2,15 +2,15 @@
 
 use std::ops::Range;
 
-use super::access::{log_and_group, no_key_or_group, quoting, strict_id};
+use super::access::{error_from_pieces, log_and_group, no_key_or_group, parse_strict_id};
 use super::idempotent::replicate_by_name;
 use crate::collections::stream::DELIVERIES_MAX;
 use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
 
-const NOT_POSITIVE: CommandError = CommandError::text("ERR numids must be a positive integer");
-const WRONG_COUNT: CommandError = CommandError::text("ERR number of IDs doesn't match numids");
+const NOT_POSITIVE: CommandError = CommandError::from_static("ERR numids must be a positive integer");
+const WRONG_COUNT: CommandError = CommandError::from_static("ERR number of IDs doesn't match numids");
 
 /// The kind of failure, which determines the entry's new delivery count.
 #[derive(Clone, Copy)]
@@ -23,20 +23,20 @@ enum Mode {
 }
 
 impl Mode {
-    fn parse(word: &[u8]) -> Result<Self, CommandError> {
-        match word.to_ascii_uppercase().as_slice() {
+    fn parse(arg: &[u8]) -> Result<Self, CommandError> {
+        match arg.to_ascii_uppercase().as_slice() {
             b"SILENT" => Ok(Self::Silent),
             b"FAIL" => Ok(Self::Fail),
             b"FATAL" => Ok(Self::Fatal),
-            _ => Err(CommandError::text("ERR mode must be SILENT, FAIL, or FATAL")),
+            _ => Err(CommandError::from_static("ERR mode must be SILENT, FAIL, or FATAL")),
         }
     }
 
     /// Returns the entry's new delivery count.
-    fn deliveries(self, before: u64) -> u64 {
+    fn deliveries(self, previous: u64) -> u64 {
         match self {
-            Self::Silent => before.saturating_sub(1),
-            Self::Fail => before,
+            Self::Silent => previous.saturating_sub(1),
+            Self::Fail => previous,
             Self::Fatal => DELIVERIES_MAX,
         }
     }
@@ -58,7 +58,7 @@ impl Options {
         let mut index = first;
         while index < call.args.len() {
             let has_value = index + 1 < call.args.len();
-            if has_value && call.is_word(index, "ids") {
+            if has_value && call.is_keyword(index, "ids") {
                 let count = call.integer(index + 1).ok().and_then(|count| i32::try_from(count).ok());
                 let count = count.filter(|count| *count > 0).ok_or(NOT_POSITIVE)? as usize;
                 let end = index + 2 + count;
@@ -67,21 +67,25 @@ impl Options {
                 }
                 options.ids = index + 2..end;
                 index = end;
-            } else if has_value && call.is_word(index, "retrycount") {
+            } else if has_value && call.is_keyword(index, "retrycount") {
                 let count = u64::try_from(call.integer(index + 1)?);
-                let count =
-                    count.map_err(|_| CommandError::text("ERR Invalid RETRYCOUNT value, must be >= 0"))?;
+                let count = count
+                    .map_err(|_| CommandError::from_static("ERR Invalid RETRYCOUNT value, must be >= 0"))?;
                 options.deliveries = Some(count);
                 index += 2;
-            } else if call.is_word(index, "force") {
+            } else if call.is_keyword(index, "force") {
                 options.force = true;
                 index += 1;
             } else {
-                return Err(quoting(&[b"ERR Unrecognized XNACK option '", call.args.get(index), b"'"]));
+                return Err(error_from_pieces(&[
+                    b"ERR Unrecognized XNACK option '",
+                    call.args.get(index),
+                    b"'",
+                ]));
             }
         }
         if options.ids.is_empty() {
-            return Err(CommandError::text("ERR syntax error, expected IDS keyword"));
+            return Err(CommandError::from_static("ERR syntax error, expected IDS keyword"));
         }
         Ok(options)
     }
@@ -94,7 +98,7 @@ fn xnack(call: &mut Call<'_>) -> CommandResult {
     log_and_group(&mut call.keys, &key, args.get(2))?.ok_or_else(no_group)?;
     let mode = Mode::parse(args.get(3))?;
     let options = Options::parse(call, 4)?;
-    let ids = options.ids.map(|index| strict_id(args.get(index), 0)).collect::<Result<Vec<_>, _>>()?;
+    let ids = options.ids.map(|index| parse_strict_id(args.get(index), 0)).collect::<Result<Vec<_>, _>>()?;
     let (log, group) = log_and_group(&mut call.keys, &key, args.get(2))?.ok_or_else(no_group)?;
     let mut released = 0;
     for id in ids {
@@ -102,8 +106,8 @@ fn xnack(call: &mut Call<'_>) -> CommandResult {
         if pending.is_none() && !(options.force && log.contains(id)) {
             continue;
         }
-        let before = pending.map_or(0, |pending| pending.deliveries);
-        group.release(id, options.deliveries.unwrap_or_else(|| mode.deliveries(before)));
+        let previous = pending.map_or(0, |pending| pending.deliveries);
+        group.release(id, options.deliveries.unwrap_or_else(|| mode.deliveries(previous)));
         released += 1;
     }
     if released > 0 {
@@ -124,16 +128,16 @@ pub(super) const TABLE: &[Command] = &[Command::new("xnack", -7, Group::Stream, 
 
 #[cfg(test)]
 mod tests {
-    use crate::testing::{Host, Node};
+    use crate::testing::{Node, TestServer};
 
     #[test]
     fn released_entries_are_claimed_first_regardless_of_min_idle_time() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         for line in ["XADD s 1-0 a b", "XADD s 2-0 a b", "XADD s 3-0 a b", "XGROUP CREATE s g 0"] {
             node.run(line);
         }
         node.run("XREADGROUP GROUP g c STREAMS s >");
-        node.wait_ms(50);
+        node.advance_ms(50);
         let entry = |id, idle, count| {
             format!("*4\r\n$3\r\n{id}\r\n*2\r\n$1\r\na\r\n$1\r\nb\r\n:{idle}\r\n:{count}\r\n")
         };
@@ -152,7 +156,7 @@ mod tests {
 
     #[test]
     fn blocked_claim_receives_entries_that_become_idle_or_are_released() {
-        let mut host = Host::alone();
+        let mut host = TestServer::standalone();
         let (mut one, mut other) = (host.connect(), host.connect());
         host.run(
             &mut one,
@@ -167,7 +171,7 @@ mod tests {
 
     #[test]
     fn blocked_claim_receives_entries_delivered_to_another_consumer_later() {
-        let mut host = Host::alone();
+        let mut host = TestServer::standalone();
         let (mut one, mut other) = (host.connect(), host.connect());
         host.run(&mut one, "XADD s 1-0 a b\nXGROUP CREATE s g $");
         assert_eq!(host.run(&mut other, "XREADGROUP GROUP g d BLOCK 0 CLAIM 200 STREAMS s >"), "");

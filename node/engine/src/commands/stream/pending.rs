@@ -1,7 +1,9 @@
 //! XPENDING.
 
-use super::access::{count_option, interval_end, interval_start, no_key_or_group, reply_id, stream};
-use crate::collections::stream::{Group, Pending, StreamId};
+use super::access::{
+    no_key_or_group, parse_count, parse_interval_end, parse_interval_start, reply_id, stream,
+};
+use crate::collections::stream::{Group, PendingEntry, StreamId};
 use crate::command_table::{CommandError, Flags, Group as CommandGroup, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
@@ -21,15 +23,15 @@ impl<'a> Query<'a> {
     fn parse(call: &Call<'a>) -> Result<Self, CommandError> {
         let args = call.args;
         let (mut first, mut idle_ms) = (3, 0);
-        if call.is_word(3, "idle") {
+        if call.is_keyword(3, "idle") {
             idle_ms = call.integer(4)?;
             if args.len() < 8 {
                 return Err(CommandError::SYNTAX);
             }
             first = 5;
         }
-        let count = count_option(call, first + 2)?;
-        let (start, end) = (interval_start(args.get(first))?, interval_end(args.get(first + 1))?);
+        let count = parse_count(call, first + 2)?;
+        let (start, end) = (parse_interval_start(args.get(first))?, parse_interval_end(args.get(first + 1))?);
         let consumer = (first + 3 < args.len()).then(|| args.get(first + 3));
         Ok(Self { idle_ms, start, end, count, consumer })
     }
@@ -46,15 +48,15 @@ fn xpending(call: &mut Call<'_>) -> CommandResult {
     let group =
         found.and_then(|stream| stream.groups.get(name)).ok_or_else(|| no_key_or_group(key.bytes, name))?;
     match query {
-        None => summary(call.reply, group),
-        Some(query) => list(call.reply, group, &query, call.now.unix_ms()),
+        None => reply_summary(call.reply, group),
+        Some(query) => reply_pending_entries(call.reply, group, &query, call.now.unix_ms()),
     }
     Ok(())
 }
 
 /// Writes the summary form: the number of pending entries, their lowest and highest ID, and the count per
 /// consumer.
-fn summary(reply: &mut Reply, group: &Group) {
+fn reply_summary(reply: &mut Reply, group: &Group) {
     reply.array(4);
     reply.integer(group.pending_count() as i64);
     let mut ids = group.pending_range(..).map(|(id, _)| id);
@@ -66,7 +68,7 @@ fn summary(reply: &mut Reply, group: &Group) {
     };
     reply_id(reply, first);
     reply_id(reply, ids.next_back().unwrap_or(first));
-    let begun = reply.begin();
+    let array_start = reply.begin();
     let mut count = 0;
     for consumer in group.consumers().filter(|consumer| consumer.pending_count() > 0) {
         reply.array(2);
@@ -74,16 +76,16 @@ fn summary(reply: &mut Reply, group: &Group) {
         reply.bulk_integer(consumer.pending_count() as i64);
         count += 1;
     }
-    reply.end_array(begun, count);
+    reply.end_array(array_start, count);
 }
 
 /// Writes the extended form: the pending entries that match `query`.
-fn list(reply: &mut Reply, group: &Group, query: &Query<'_>, now_ms: i64) {
+fn reply_pending_entries(reply: &mut Reply, group: &Group, query: &Query<'_>, now_ms: i64) {
     let Query { idle_ms, start, end, count, consumer } = *query;
-    let is_idle = |pending: &Pending| pending.is_idle(now_ms, idle_ms);
-    let begun = reply.begin();
+    let is_idle = |pending: &PendingEntry| pending.is_idle(now_ms, idle_ms);
+    let array_start = reply.begin();
     let mut written = 0;
-    let mut write = |id: StreamId, pending: &Pending| {
+    let mut write = |id: StreamId, pending: &PendingEntry| {
         reply.array(4);
         reply_id(reply, id);
         match pending.consumer() {
@@ -100,7 +102,7 @@ fn list(reply: &mut Reply, group: &Group, query: &Query<'_>, now_ms: i64) {
         written += 1;
     };
     let is_empty = start > end || count == 0;
-    match consumer.map(|name| group.find(name)) {
+    match consumer.map(|name| group.find_consumer(name)) {
         _ if is_empty => {}
         Some(None) => {}
         Some(Some(consumer)) => group
@@ -116,7 +118,7 @@ fn list(reply: &mut Reply, group: &Group, query: &Query<'_>, now_ms: i64) {
             .take(count)
             .for_each(|(id, pending)| write(id, pending)),
     }
-    reply.end_array(begun, written);
+    reply.end_array(array_start, written);
 }
 
 pub(super) const TABLE: &[Command] = &[Command::new("xpending", -3, CommandGroup::Stream, xpending)

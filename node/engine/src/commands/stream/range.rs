@@ -1,6 +1,6 @@
 //! XRANGE, XREVRANGE and XLEN.
 
-use super::access::{count_option, interval_end, interval_start, reply_entries, stream};
+use super::access::{parse_count, parse_interval_end, parse_interval_start, reply_entries, stream};
 use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
@@ -17,14 +17,14 @@ fn xrevrange(call: &mut Call<'_>) -> CommandResult {
 
 fn range(call: &mut Call<'_>, backward: bool) -> CommandResult {
     let (start, end) = if backward { (3, 2) } else { (2, 3) };
-    let (start, end) = (interval_start(call.args.get(start))?, interval_end(call.args.get(end))?);
+    let (start, end) = (parse_interval_start(call.args.get(start))?, parse_interval_end(call.args.get(end))?);
     let mut count = usize::MAX;
     let mut index = 4;
     while index < call.args.len() {
-        if !call.is_word(index, "count") || index + 1 == call.args.len() {
+        if !call.is_keyword(index, "count") || index + 1 == call.args.len() {
             return Err(CommandError::SYNTAX);
         }
-        count = count_option(call, index + 1)?;
+        count = parse_count(call, index + 1)?;
         index += 2;
     }
     let key = call.key(1);

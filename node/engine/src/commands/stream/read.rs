@@ -1,10 +1,10 @@
 //! XREAD and XREADGROUP.
 
 use super::access::{log_and_group, reply_entries, reply_entry, reply_id, reply_id_and_fields, stream};
-use super::read_request::{Request, Start, memo_of, start_of};
+use super::read_request::{ReadRequest, Start, encode_starts, resolve_start};
 use super::replicate::{GroupChanges, Names};
-use crate::clients::{WaitedFor, Waiting};
-use crate::collections::stream::{Claim, ConsumerKey, Entry, Group, Log, Pending, Stream, StreamId};
+use crate::clients::{Waiting, WakeCondition};
+use crate::collections::stream::{Claim, ConsumerKey, Entry, Group, Log, PendingEntry, Stream, StreamId};
 use crate::command_table::{
     BeginSearch, CommandError, FindKeys, Flags, Group as CommandGroup, KeyFlags, KeySpec,
 };
@@ -12,41 +12,41 @@ use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
 use crate::config::EventClass;
 use crate::keyspace::{HashedKey, ValueType};
-use crate::resp::{Deferred, Protocol, Reply};
+use crate::resp::{DeferredLength, Protocol, Reply};
 
 /// Minimum interval at which a client blocked with CLAIM checks for idle entries while the group has none
 /// pending.
-const LOOK_EVERY_MS: i64 = 100;
+const IDLE_POLL_INTERVAL_MS: i64 = 100;
 
 /// XREAD [COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]
 fn xread(call: &mut Call<'_>) -> CommandResult {
-    let request = Request::parse(call, false)?;
+    let request = ReadRequest::parse(call, false)?;
     read(call, &request)
 }
 
 /// XREADGROUP GROUP group consumer [COUNT count] [BLOCK milliseconds] [CLAIM min-idle-time] [NOACK] STREAMS key [key ...]
 /// id [id ...]
 fn xreadgroup(call: &mut Call<'_>) -> CommandResult {
-    let request = Request::parse(call, true)?;
+    let request = ReadRequest::parse(call, true)?;
     read(call, &request)
 }
 
-fn read(call: &mut Call<'_>, request: &Request<'_>) -> CommandResult {
+fn read(call: &mut Call<'_>, request: &ReadRequest<'_>) -> CommandResult {
     let starts = (0..request.stream_count)
-        .map(|stream| start_of(call, request, stream))
+        .map(|stream| resolve_start(call, request, stream))
         .collect::<Result<Vec<_>, CommandError>>()?;
-    let mut served = Served::default();
+    let mut streams_reply = StreamsReply::default();
     for (stream, start) in starts.iter().enumerate() {
         let key = call.key(request.first_key + stream);
-        match request.reader {
+        match request.group_and_consumer {
             Some((group, consumer)) => {
-                read_for_group(call, &mut served, request, &key, (group, consumer), *start)?;
+                read_for_group(call, &mut streams_reply, request, &key, (group, consumer), *start)?;
             }
-            None => read_after(call, &mut served, request, &key, *start)?,
+            None => read_after(call, &mut streams_reply, request, &key, *start)?,
         }
     }
-    if served.count > 0 {
-        served.end(call.reply);
+    if streams_reply.count > 0 {
+        streams_reply.end(call.reply);
         return Ok(());
     }
     let Some(timeout) = request.timeout else {
@@ -54,50 +54,51 @@ fn read(call: &mut Call<'_>, request: &Request<'_>) -> CommandResult {
         return Ok(());
     };
     let keys = request.first_key..request.first_key + request.stream_count;
-    let waited_for = WaitedFor { value_type: ValueType::Stream, or_gone: request.reader.is_some() };
-    call.wait_for_keys(keys, waited_for, timeout, memo_of(&starts))?;
+    let waited_for =
+        WakeCondition { value_type: ValueType::Stream, wake_on_delete: request.group_and_consumer.is_some() };
+    call.block_on_keys(keys, waited_for, timeout, encode_starts(&starts))?;
     if call.session.waiting == Waiting::Keys
-        && let (Some(min_idle_ms), Some((group, _))) = (request.min_idle_ms, request.reader)
+        && let (Some(min_idle_ms), Some((group, _))) = (request.min_idle_ms, request.group_and_consumer)
     {
         let due_ms = (0..request.stream_count).map(|stream| {
             let key = call.key(request.first_key + stream);
-            idle_enough_ms(call, &key, group, min_idle_ms)
+            earliest_claim_ms(call, &key, group, min_idle_ms)
         });
         // An entry can become idle, or be delivered to another consumer, without a key change to wake this
         // client. Schedule a retry.
         let wait_ms = due_ms.min().map(|due_ms| due_ms.saturating_sub(call.now.unix_ms()).max(1) as u64);
         let due_us =
             wait_ms.map(|wait_ms| call.now.monotonic_us.saturating_add(wait_ms.saturating_mul(1_000)));
-        call.server.blocking.look_again(call.session, due_us);
+        call.server.blocking.schedule_retry(call.session, due_us);
     }
     Ok(())
 }
 
 /// Returns the earliest Unix time in milliseconds at which a pending entry of `group` can have been idle for
 /// `min_idle_ms`.
-fn idle_enough_ms(call: &mut Call<'_>, key: &HashedKey<'_>, group: &[u8], min_idle_ms: i64) -> i64 {
+fn earliest_claim_ms(call: &mut Call<'_>, key: &HashedKey<'_>, group: &[u8], min_idle_ms: i64) -> i64 {
     let found = log_and_group(&mut call.keys, key, group).ok().flatten();
     let first = found.and_then(|(log, group)| group.by_idleness().find(|(id, _)| log.contains(*id)));
     match first {
         Some((_, pending)) => pending.delivered_ms().saturating_add(min_idle_ms),
         // Nothing is pending, so the earliest candidate is an entry delivered to another consumer from now
         // on.
-        None => call.now.unix_ms().saturating_add(min_idle_ms.max(LOOK_EVERY_MS)),
+        None => call.now.unix_ms().saturating_add(min_idle_ms.max(IDLE_POLL_INTERVAL_MS)),
     }
 }
 
 /// The outer level of the reply, which lists the streams: an array of pairs in RESP2, a map in RESP3.
 #[derive(Default)]
-struct Served {
-    begun: Option<Deferred>,
+struct StreamsReply {
+    header: Option<DeferredLength>,
     count: usize,
 }
 
-impl Served {
+impl StreamsReply {
     /// Writes a stream's key. The caller writes its entries next.
     fn begin(&mut self, reply: &mut Reply, key: &[u8]) {
-        if self.begun.is_none() {
-            self.begun = Some(reply.begin());
+        if self.header.is_none() {
+            self.header = Some(reply.begin());
         }
         self.count += 1;
         if reply.protocol == Protocol::Resp2 {
@@ -108,9 +109,9 @@ impl Served {
 
     /// Completes the outer array or map.
     fn end(self, reply: &mut Reply) {
-        match self.begun {
-            Some(begun) if reply.protocol == Protocol::Resp2 => reply.end_array(begun, self.count),
-            Some(begun) => reply.end_map(begun, self.count),
+        match self.header {
+            Some(header) if reply.protocol == Protocol::Resp2 => reply.end_array(header, self.count),
+            Some(header) => reply.end_map(header, self.count),
             None => {}
         }
     }
@@ -119,8 +120,8 @@ impl Served {
 /// Reads one stream for XREAD. A stream without matching entries is omitted from the reply.
 fn read_after(
     call: &mut Call<'_>,
-    served: &mut Served,
-    request: &Request<'_>,
+    streams_reply: &mut StreamsReply,
+    request: &ReadRequest<'_>,
     key: &HashedKey<'_>,
     start: Start,
 ) -> CommandResult {
@@ -129,7 +130,7 @@ fn read_after(
     let Some(Stream { log, .. }) = stream(&mut call.keys, key)? else { return Ok(()) };
     let mut entries = log.range(start, StreamId::MAX).take(request.limit).peekable();
     if entries.peek().is_some() {
-        served.begin(call.reply, key.bytes);
+        streams_reply.begin(call.reply, key.bytes);
         reply_entries(call.reply, entries);
     }
     Ok(())
@@ -139,39 +140,39 @@ fn read_after(
 /// consumer's history, the stream is included even if there are no entries.
 fn read_for_group(
     call: &mut Call<'_>,
-    served: &mut Served,
-    request: &Request<'_>,
+    streams_reply: &mut StreamsReply,
+    request: &ReadRequest<'_>,
     key: &HashedKey<'_>,
     (group_name, consumer_name): (&[u8], &[u8]),
     start: Start,
 ) -> CommandResult {
     let now_ms = call.now.unix_ms();
     let Some((log, group)) = log_and_group(&mut call.keys, key, group_name)? else { return Ok(()) };
-    let known = group.find(consumer_name);
-    let consumer = known.unwrap_or_else(|| group.add_consumer(consumer_name, now_ms));
+    let existing = group.find_consumer(consumer_name);
+    let consumer = existing.unwrap_or_else(|| group.add_consumer(consumer_name, now_ms));
     group.consumer_mut(consumer).seen_ms = now_ms;
-    let changes = GroupChanges::begin(call.is_replicated, group, known.is_none());
-    let mut reader = Reader { log, group, consumer, now_ms, changes };
+    let changes = GroupChanges::begin(call.is_replicated, group, existing.is_none());
+    let mut reader = GroupReader { log, group, consumer, now_ms, changes };
     let did_serve = match start {
-        Start::New => reader.read_new(call.reply, served, request, key.bytes),
+        Start::New => reader.read_new(call.reply, streams_reply, request, key.bytes),
         Start::After(after) => {
-            served.begin(call.reply, key.bytes);
-            reader.read_again(call.reply, after, request.limit);
+            streams_reply.begin(call.reply, key.bytes);
+            reader.read_history(call.reply, after, request.limit);
             true
         }
     };
-    let Reader { group, mut changes, .. } = reader;
+    let GroupReader { group, mut changes, .. } = reader;
     changes.end(group);
     changes.replicate(call, Names { key: key.bytes, group: group_name, consumer: consumer_name });
     call.dirty += u64::from(did_serve);
-    if known.is_none() {
-        call.notified(EventClass::STREAM, "xgroup-createconsumer", key);
+    if existing.is_none() {
+        call.record_change_without_signal(EventClass::STREAM, "xgroup-createconsumer", key);
     }
     Ok(())
 }
 
 /// The state of one consumer's read from one stream.
-struct Reader<'a> {
+struct GroupReader<'a> {
     log: &'a Log,
     group: &'a mut Group,
     consumer: ConsumerKey,
@@ -179,33 +180,34 @@ struct Reader<'a> {
     changes: GroupChanges,
 }
 
-impl Reader<'_> {
+impl GroupReader<'_> {
     /// Writes the entries claimed with CLAIM, then those not yet delivered to the group. Returns false if
     /// there are none.
     fn read_new(
         &mut self,
         reply: &mut Reply,
-        served: &mut Served,
-        request: &Request<'_>,
+        streams_reply: &mut StreamsReply,
+        request: &ReadRequest<'_>,
         key: &[u8],
     ) -> bool {
-        let idle =
-            request.min_idle_ms.map_or_else(Vec::new, |min_idle_ms| self.idle(min_idle_ms, request.limit));
+        let idle = request
+            .min_idle_ms
+            .map_or_else(Vec::new, |min_idle_ms| self.idle_entries(min_idle_ms, request.limit));
         let start = self.group.last_id.next();
         let entries = start.into_iter().flat_map(|start| self.log.range(start, StreamId::MAX));
         let mut entries = entries.take(request.limit - idle.len()).peekable();
         if idle.is_empty() && entries.peek().is_none() {
             return false;
         }
-        served.begin(reply, key);
-        let begun = reply.begin();
+        streams_reply.begin(reply, key);
+        let header = reply.begin();
         let mut count = idle.len();
         self.claim(reply, &idle);
         for entry in entries {
-            self.group.note_read(self.log, entry.id);
+            self.group.record_read(self.log, entry.id);
             if !request.no_ack {
                 self.group.deliver(entry.id, self.consumer, self.now_ms);
-                self.changes.note_claimed(self.group, entry.id);
+                self.changes.record_claimed(self.group, entry.id);
             }
             if request.min_idle_ms.is_some() {
                 reply_delivered(reply, entry, 0, 0);
@@ -214,7 +216,7 @@ impl Reader<'_> {
             }
             count += 1;
         }
-        reply.end_array(begun, count);
+        reply.end_array(header, count);
         if !request.no_ack || !idle.is_empty() {
             self.group.consumer_mut(self.consumer).active_ms = Some(self.now_ms);
         }
@@ -223,28 +225,29 @@ impl Reader<'_> {
 
     /// Returns up to `limit` pending entries, of any consumer, that have been idle for at least
     /// `min_idle_ms`.
-    fn idle(&mut self, min_idle_ms: i64, limit: usize) -> Vec<(StreamId, Pending)> {
+    fn idle_entries(&mut self, min_idle_ms: i64, limit: usize) -> Vec<(StreamId, PendingEntry)> {
         let pending = self.group.by_idleness();
         let idle = pending.take_while(|(_, pending)| pending.is_idle(self.now_ms, min_idle_ms));
         idle.filter(|(id, _)| self.log.contains(*id)).take(limit).collect()
     }
 
     /// Claims the `idle` entries for this consumer and writes them.
-    fn claim(&mut self, reply: &mut Reply, idle: &[(StreamId, Pending)]) {
+    fn claim(&mut self, reply: &mut Reply, idle: &[(StreamId, PendingEntry)]) {
         let consumer = self.consumer;
-        let claim = Claim { consumer, delivered_ms: self.now_ms, deliveries: None, silent: false };
+        let claim =
+            Claim { consumer, delivered_ms: self.now_ms, deliveries: None, keep_delivery_count: false };
         for (id, pending) in idle {
             let idle_ms = self.now_ms.wrapping_sub(pending.delivered_ms()).max(0);
             if let Some(entry) = self.log.range(*id, *id).next() {
                 reply_delivered(reply, entry, idle_ms, pending.deliveries);
             }
             self.group.claim(*id, claim);
-            self.changes.note_claimed(self.group, *id);
+            self.changes.record_claimed(self.group, *id);
         }
     }
 
     /// Writes the consumer's own pending entries. Deleted entries have null fields.
-    fn read_again(&mut self, reply: &mut Reply, after: StreamId, limit: usize) {
+    fn read_history(&mut self, reply: &mut Reply, after: StreamId, limit: usize) {
         let Some(start) = after.next() else {
             reply.array(0);
             return;
@@ -255,8 +258,8 @@ impl Reader<'_> {
             match self.log.range(id, id).next() {
                 Some(entry) => {
                     reply_entry(reply, entry);
-                    self.group.deliver_again(id, self.now_ms);
-                    self.changes.note_claimed(self.group, id);
+                    self.group.redeliver(id, self.now_ms);
+                    self.changes.record_claimed(self.group, id);
                 }
                 None => {
                     reply.array(2);
@@ -285,16 +288,16 @@ const fn keys_after_streams(from: i32) -> KeySpec {
     }
 }
 
-const READ: Flags = Flags::BLOCKING;
+const BLOCKING: Flags = Flags::BLOCKING;
 
 pub(super) const TABLE: &[Command] = &[
     Command::new("xread", -4, CommandGroup::Stream, xread)
-        .flags(READ.union(Flags::READONLY))
+        .flags(BLOCKING.union(Flags::READONLY))
         .keys(&[keys_after_streams(1)])
         .usage("[COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]")
         .about("5.0.0", "Read the entries after a given ID from each stream, optionally blocking until some arrive."),
     Command::new("xreadgroup", -7, CommandGroup::Stream, xreadgroup)
-        .flags(READ.union(Flags::WRITE))
+        .flags(BLOCKING.union(Flags::WRITE))
         .keys(&[keys_after_streams(4)])
         .usage(
             "GROUP group consumer [COUNT count] [BLOCK milliseconds] [CLAIM min-idle-time] [NOACK] STREAMS key \
@@ -309,10 +312,10 @@ pub(super) const TABLE: &[Command] = &[
 
 #[cfg(test)]
 mod tests {
-    use crate::testing::{Host, Node};
+    use crate::testing::{Node, TestServer};
 
     fn node_with_group() -> Node {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.expect(&[
             ("XADD s 1-1 f v", "$3\r\n1-1\r\n"),
             ("XADD s 1-2 f v", "$3\r\n1-2\r\n"),
@@ -339,7 +342,7 @@ mod tests {
     fn xclaim_takes_only_entries_idle_for_min_idle_time() {
         let mut node = node_with_group();
         node.run("XREADGROUP GROUP g a STREAMS s >");
-        node.wait_ms(500);
+        node.advance_ms(500);
         node.expect(&[
             ("XCLAIM s g b 501 1-1 JUSTID", "*0\r\n"),
             ("XCLAIM s g b 500 1-1 JUSTID", "*1\r\n$3\r\n1-1\r\n"),
@@ -353,7 +356,7 @@ mod tests {
 
     #[test]
     fn blocked_xread_gets_all_entries_and_group_consumers_share_them() {
-        let mut host = Host::alone();
+        let mut host = TestServer::standalone();
         let [mut a, mut b, mut c, mut d, mut writer] = std::array::from_fn(|_| host.connect());
         host.run(&mut writer, "XADD s 1-1 f v\nXGROUP CREATE s g $");
         for (wire, command) in [

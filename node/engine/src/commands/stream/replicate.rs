@@ -1,6 +1,6 @@
 //! Replicates group reads and claims by their effects on the consumer group, not as the original commands.
 
-use crate::collections::stream::{Group, ID_TEXT_BYTES_MAX, Pending, StreamId};
+use crate::collections::stream::{Group, ID_TEXT_BYTES_MAX, PendingEntry, StreamId};
 use crate::commands::call::Call;
 
 use super::trim::IDS_PER_COMMAND_MAX;
@@ -17,14 +17,14 @@ pub(super) struct Names<'a> {
 /// end.
 pub(super) struct GroupChanges {
     is_replicated: bool,
-    claimed: Vec<(StreamId, Pending)>,
-    forgotten: Vec<StreamId>,
+    claimed: Vec<(StreamId, PendingEntry)>,
+    dropped: Vec<StreamId>,
     consumer_is_new: bool,
     /// The group's last delivered ID and entries-read counter after the command.
     last_id: StreamId,
     entries_read: Option<u64>,
-    was_last_id: StreamId,
-    had_read: Option<u64>,
+    old_last_id: StreamId,
+    old_entries_read: Option<u64>,
 }
 
 impl GroupChanges {
@@ -33,17 +33,17 @@ impl GroupChanges {
         Self {
             is_replicated,
             claimed: Vec::new(),
-            forgotten: Vec::new(),
+            dropped: Vec::new(),
             consumer_is_new,
             last_id: group.last_id,
             entries_read: group.entries_read,
-            was_last_id: group.last_id,
-            had_read: group.entries_read,
+            old_last_id: group.last_id,
+            old_entries_read: group.entries_read,
         }
     }
 
     /// Records that the entry was delivered to, or claimed by, the consumer.
-    pub fn note_claimed(&mut self, group: &Group, id: StreamId) {
+    pub fn record_claimed(&mut self, group: &Group, id: StreamId) {
         if self.is_replicated
             && let Some(pending) = group.pending(id)
         {
@@ -52,9 +52,9 @@ impl GroupChanges {
     }
 
     /// Records that the entry was removed from the pending entries list.
-    pub fn note_forgotten(&mut self, id: StreamId) {
+    pub fn record_dropped(&mut self, id: StreamId) {
         if self.is_replicated {
-            self.forgotten.push(id);
+            self.dropped.push(id);
         }
     }
 
@@ -65,7 +65,7 @@ impl GroupChanges {
 
     /// Replicates the recorded changes instead of the command.
     pub fn replicate(&self, call: &mut Call<'_>, names: Names<'_>) {
-        call.replicate_nothing();
+        call.suppress_verbatim_replication();
         if !self.is_replicated {
             return;
         }
@@ -73,45 +73,47 @@ impl GroupChanges {
         if self.consumer_is_new && self.claimed.is_empty() {
             call.replicate(&[b"XGROUP", b"CREATECONSUMER", key, group, consumer]);
         }
-        let same = |(_, one): &(StreamId, Pending), (_, other): &(StreamId, Pending)| {
+        let same_delivery = |(_, one): &(StreamId, PendingEntry), (_, other): &(StreamId, PendingEntry)| {
             (one.delivered_ms(), one.deliveries) == (other.delivered_ms(), other.deliveries)
         };
-        for claimed in self.claimed.chunk_by(same).flat_map(|alike| alike.chunks(IDS_PER_COMMAND_MAX)) {
+        for claimed in
+            self.claimed.chunk_by(same_delivery).flat_map(|batch| batch.chunks(IDS_PER_COMMAND_MAX))
+        {
             self.replicate_claimed(call, names, claimed);
         }
-        for forgotten in self.forgotten.chunks(IDS_PER_COMMAND_MAX) {
-            let ids = texts(forgotten.iter().copied());
-            let mut words: Vec<&[u8]> = vec![b"XACK", key, group];
-            words.extend(ids.iter().map(Vec::as_slice));
-            call.replicate(&words);
+        for dropped in self.dropped.chunks(IDS_PER_COMMAND_MAX) {
+            let ids = format_ids(dropped.iter().copied());
+            let mut args: Vec<&[u8]> = vec![b"XACK", key, group];
+            args.extend(ids.iter().map(Vec::as_slice));
+            call.replicate(&args);
         }
         // XCLAIM carries the last delivered ID, but not the entries-read counter.
-        let is_replicated_already = !self.claimed.is_empty() && self.entries_read == self.had_read;
-        if self.last_id != self.was_last_id && !is_replicated_already {
+        let is_replicated_already = !self.claimed.is_empty() && self.entries_read == self.old_entries_read;
+        if self.last_id != self.old_last_id && !is_replicated_already {
             let read = self.entries_read.map_or_else(|| "-1".to_owned(), |read| read.to_string());
-            let id = text(self.last_id);
+            let id = format_id(self.last_id);
             call.replicate(&[b"XGROUP", b"SETID", key, group, &id, b"ENTRIESREAD", read.as_bytes()]);
         }
     }
 
     /// Replicates entries that share a delivery time and delivery count as one XCLAIM.
-    fn replicate_claimed(&self, call: &mut Call<'_>, names: Names<'_>, claimed: &[(StreamId, Pending)]) {
+    fn replicate_claimed(&self, call: &mut Call<'_>, names: Names<'_>, claimed: &[(StreamId, PendingEntry)]) {
         let Some((_, pending)) = claimed.first() else { return };
-        let ids = texts(claimed.iter().map(|(id, _)| *id));
+        let ids = format_ids(claimed.iter().map(|(id, _)| *id));
         let (time, count) = (pending.delivered_ms().to_string(), pending.deliveries.to_string());
-        let last_id = text(self.last_id);
-        let mut words: Vec<&[u8]> = vec![b"XCLAIM", names.key, names.group, names.consumer, b"0"];
-        words.extend(ids.iter().map(Vec::as_slice));
-        words.extend([b"TIME" as &[u8], time.as_bytes(), b"RETRYCOUNT", count.as_bytes()]);
-        words.extend([b"FORCE" as &[u8], b"JUSTID", b"LASTID", &last_id]);
-        call.replicate(&words);
+        let last_id = format_id(self.last_id);
+        let mut args: Vec<&[u8]> = vec![b"XCLAIM", names.key, names.group, names.consumer, b"0"];
+        args.extend(ids.iter().map(Vec::as_slice));
+        args.extend([b"TIME" as &[u8], time.as_bytes(), b"RETRYCOUNT", count.as_bytes()]);
+        args.extend([b"FORCE" as &[u8], b"JUSTID", b"LASTID", &last_id]);
+        call.replicate(&args);
     }
 }
 
-fn text(id: StreamId) -> Vec<u8> {
+fn format_id(id: StreamId) -> Vec<u8> {
     id.write(&mut [0; ID_TEXT_BYTES_MAX]).to_vec()
 }
 
-fn texts(ids: impl Iterator<Item = StreamId>) -> Vec<Vec<u8>> {
-    ids.map(text).collect()
+fn format_ids(ids: impl Iterator<Item = StreamId>) -> Vec<Vec<u8>> {
+    ids.map(format_id).collect()
 }

@@ -1,8 +1,10 @@
 //! XTRIM, and the trimming options that it shares with XADD.
 
-use super::access::{stream_mut, strict_id};
+use super::access::{parse_strict_id, stream_mut};
 use crate::collections::Object;
-use crate::collections::stream::{Bound, ID_TEXT_BYTES_MAX, Log, References, Stream, StreamId, Trim};
+use crate::collections::stream::{
+    ID_TEXT_BYTES_MAX, Log, ReferencePolicy, Stream, StreamId, Trim, TrimThreshold,
+};
 use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
@@ -11,11 +13,11 @@ use crate::keyspace::Keys;
 use crate::resp::parse_i64;
 
 /// Without LIMIT, approximate trimming removes at most this many full blocks per call.
-const BLOCKS_TRIMMED_MAX: i64 = 100;
+const DEFAULT_LIMIT_BLOCKS: i64 = 100;
 /// The default LIMIT, in entries, if the number of entries per block is unlimited.
-const UNLIMITED_TRIMMED_MAX: i64 = 10_000;
+const DEFAULT_LIMIT_ENTRIES: i64 = 10_000;
 /// The upper bound on the default LIMIT, in entries.
-const TRIMMED_MAX: i64 = 1_000_000;
+const DEFAULT_LIMIT_MAX: i64 = 1_000_000;
 
 /// Maximum number of IDs per replicated command.
 pub(super) const IDS_PER_COMMAND_MAX: usize = 1_024;
@@ -23,22 +25,22 @@ pub(super) const IDS_PER_COMMAND_MAX: usize = 1_024;
 /// The trimming options parsed so far.
 #[derive(Debug, Default)]
 pub(super) struct TrimOptions {
-    bound: Option<Bound>,
+    bound: Option<TrimThreshold>,
     approximate: bool,
     limit: Option<i64>,
     /// KEEPREF, DELREF or ACKED.
-    pub references: Option<References>,
+    pub references: Option<ReferencePolicy>,
 }
 
 /// Parses KEEPREF, DELREF or ACKED, which control what happens to consumer groups' references to a deleted
 /// entry.
-pub(super) fn references_word(word: &[u8]) -> Option<References> {
-    let words = [
-        (b"KEEPREF" as &[u8], References::Keep),
-        (b"DELREF", References::Delete),
-        (b"ACKED", References::Respect),
+pub(super) fn parse_reference_policy(arg: &[u8]) -> Option<ReferencePolicy> {
+    let keywords = [
+        (b"KEEPREF" as &[u8], ReferencePolicy::KeepRef),
+        (b"DELREF", ReferencePolicy::DelRef),
+        (b"ACKED", ReferencePolicy::Acked),
     ];
-    words.into_iter().find(|(name, _)| word.eq_ignore_ascii_case(name)).map(|(_, references)| references)
+    keywords.into_iter().find(|(name, _)| arg.eq_ignore_ascii_case(name)).map(|(_, references)| references)
 }
 
 impl TrimOptions {
@@ -47,9 +49,9 @@ impl TrimOptions {
     ///
     /// # Errors
     /// Returns Redis's errors for invalid or negative numbers, and for a second MAXLEN or MINID.
-    pub fn read(&mut self, call: &Call<'_>, index: usize) -> Result<Option<usize>, CommandError> {
+    pub fn parse_option(&mut self, call: &Call<'_>, index: usize) -> Result<Option<usize>, CommandError> {
         if self.references.is_none()
-            && let Some(references) = references_word(call.args.get(index))
+            && let Some(references) = parse_reference_policy(call.args.get(index))
         {
             self.references = Some(references);
             return Ok(Some(index + 1));
@@ -57,23 +59,23 @@ impl TrimOptions {
         if index + 1 >= call.args.len() {
             return Ok(None);
         }
-        if call.is_word(index, "maxlen") {
-            let value = self.read_approximation(call, index)?;
+        if call.is_keyword(index, "maxlen") {
+            let value = self.parse_exactness(call, index)?;
             let length = call.integer(value)?;
             let length = u64::try_from(length)
-                .map_err(|_| CommandError::text("ERR The MAXLEN argument must be >= 0."))?;
-            self.bound = Some(Bound::Length(length));
+                .map_err(|_| CommandError::from_static("ERR The MAXLEN argument must be >= 0."))?;
+            self.bound = Some(TrimThreshold::MaxLen(length));
             return Ok(Some(value + 1));
         }
-        if call.is_word(index, "minid") {
-            let value = self.read_approximation(call, index)?;
-            self.bound = Some(Bound::Id(strict_id(call.args.get(value), 0)?));
+        if call.is_keyword(index, "minid") {
+            let value = self.parse_exactness(call, index)?;
+            self.bound = Some(TrimThreshold::MinId(parse_strict_id(call.args.get(value), 0)?));
             return Ok(Some(value + 1));
         }
-        if call.is_word(index, "limit") {
+        if call.is_keyword(index, "limit") {
             let limit = parse_i64(call.args.get(index + 1)).ok_or(CommandError::NOT_AN_INTEGER)?;
             if limit < 0 {
-                return Err(CommandError::text("ERR The LIMIT argument must be >= 0."));
+                return Err(CommandError::from_static("ERR The LIMIT argument must be >= 0."));
             }
             self.limit = Some(limit);
             return Ok(Some(index + 2));
@@ -82,9 +84,9 @@ impl TrimOptions {
     }
 
     /// Parses the optional `~` or `=` after MAXLEN or MINID. Returns the index of the threshold.
-    fn read_approximation(&mut self, call: &Call<'_>, index: usize) -> Result<usize, CommandError> {
+    fn parse_exactness(&mut self, call: &Call<'_>, index: usize) -> Result<usize, CommandError> {
         if self.bound.is_some() {
-            return Err(CommandError::text(
+            return Err(CommandError::from_static(
                 "ERR syntax error, MAXLEN and MINID options at the same time are not compatible",
             ));
         }
@@ -98,22 +100,22 @@ impl TrimOptions {
     ///
     /// # Errors
     /// Returns Redis's errors for LIMIT without approximate trimming, and for a missing MAXLEN or MINID if
-    /// one is `needed`.
-    pub fn finish(mut self, call: &Call<'_>, needed: bool) -> Result<Option<Trim>, CommandError> {
+    /// one is `required`.
+    pub fn finish(mut self, call: &Call<'_>, required: bool) -> Result<Option<Trim>, CommandError> {
         let block_entries = call.server.config.packed.stream_node_max_entries;
-        if !self.approximate && !call.keys.go_by_clock() {
+        if !self.approximate && !call.keys.expires_by_own_clock() {
             // Valkey replicates a limited trim with an exact threshold but keeps the LIMIT. Ignore it on
             // replay.
             self.limit = None;
         }
         let Some(bound) = self.bound else {
             if self.limit.is_some_and(|limit| limit > 0) {
-                return Err(CommandError::text(
+                return Err(CommandError::from_static(
                     "ERR syntax error, LIMIT cannot be used without specifying a trimming strategy",
                 ));
             }
-            if needed {
-                return Err(CommandError::text(
+            if required {
+                return Err(CommandError::from_static(
                     "ERR syntax error, XTRIM must be called with a trimming strategy",
                 ));
             }
@@ -125,9 +127,9 @@ impl TrimOptions {
             Some(0) => None,
             Some(limit) => Some(limit),
             None if !self.approximate => None,
-            None => Some(match block_entries.saturating_mul(BLOCKS_TRIMMED_MAX) {
-                0 => UNLIMITED_TRIMMED_MAX,
-                limit => limit.min(TRIMMED_MAX),
+            None => Some(match block_entries.saturating_mul(DEFAULT_LIMIT_BLOCKS) {
+                0 => DEFAULT_LIMIT_ENTRIES,
+                limit => limit.min(DEFAULT_LIMIT_MAX),
             }),
         };
         Ok(Some(Trim { bound, approximate: self.approximate, limit: limit.map(|limit| limit as u64) }))
@@ -135,7 +137,7 @@ impl TrimOptions {
 
     fn check_limit(&self) -> CommandResult {
         if self.limit.is_some() && !self.approximate {
-            return Err(CommandError::text(
+            return Err(CommandError::from_static(
                 "ERR syntax error, LIMIT cannot be used without the special ~ option",
             ));
         }
@@ -145,11 +147,11 @@ impl TrimOptions {
 
 /// The result of trimming a stream.
 #[derive(Default)]
-pub(super) struct Trimmed {
+pub(super) struct TrimResult {
     /// Number of entries that were removed.
     pub removed: u64,
     /// The detached entries, to be freed with [`dispose`].
-    pub remains: Option<Log>,
+    pub detached: Option<Log>,
     /// Entries removed from pending entries lists, each with its group's name.
     acknowledged: Vec<(Vec<u8>, StreamId)>,
     /// Entries deleted individually because they follow an entry that a group still needs.
@@ -162,7 +164,7 @@ pub(super) struct Trimmed {
     entries_added: u64,
 }
 
-impl Trimmed {
+impl TrimResult {
     /// Returns the option and threshold of an equivalent exact trim, not counting the entries in `deleted`.
     /// Approximate trimming cannot be replicated, because block boundaries differ between nodes.
     pub fn exact_bound(&self) -> (&'static [u8], Vec<u8>) {
@@ -176,7 +178,7 @@ impl Trimmed {
     /// Replicates the effects that the exact threshold does not cover, using commands that every server with
     /// streams supports.
     pub fn replicate_references(&self, call: &mut Call<'_>, key: &[u8]) {
-        replicate_forgotten(call, key, &self.acknowledged);
+        replicate_acks(call, key, &self.acknowledged);
         if self.deleted.is_empty() {
             return;
         }
@@ -184,41 +186,41 @@ impl Trimmed {
         // XDEL advances the max deleted ID, but trimming must not, so restore it.
         let [last_id, max_deleted_id] = [self.last_id, self.max_deleted_id].map(|id| id.to_string());
         let added = self.entries_added.to_string();
-        let facts = [b"ENTRIESADDED", added.as_bytes(), b"MAXDELETEDID", max_deleted_id.as_bytes()];
-        call.replicate(&[&[b"XSETID", key, last_id.as_bytes()], facts.as_slice()].concat());
+        let counters = [b"ENTRIESADDED", added.as_bytes(), b"MAXDELETEDID", max_deleted_id.as_bytes()];
+        call.replicate(&[&[b"XSETID", key, last_id.as_bytes()], counters.as_slice()].concat());
     }
 }
 
-/// Replicates removals from pending entries lists as XACK. `forgotten` must be sorted by group name.
-pub(super) fn replicate_forgotten(call: &mut Call<'_>, key: &[u8], forgotten: &[(Vec<u8>, StreamId)]) {
-    for of_group in forgotten.chunk_by(|(one, _), (other, _)| one == other) {
+/// Replicates removals from pending entries lists as XACK. `acknowledged` must be sorted by group name.
+pub(super) fn replicate_acks(call: &mut Call<'_>, key: &[u8], acknowledged: &[(Vec<u8>, StreamId)]) {
+    for of_group in acknowledged.chunk_by(|(one, _), (other, _)| one == other) {
         let ids: Vec<StreamId> = of_group.iter().map(|(_, id)| *id).collect();
         replicate_ids(call, &[b"XACK", key, &of_group[0].0], &ids);
     }
 }
 
-/// Replicates the command `words` followed by `ids`, in batches. Does nothing if `ids` is empty.
-pub(super) fn replicate_ids(call: &mut Call<'_>, words: &[&[u8]], ids: &[StreamId]) {
+/// Replicates the command `prefix` followed by `ids`, in batches. Does nothing if `ids` is empty.
+pub(super) fn replicate_ids(call: &mut Call<'_>, prefix: &[&[u8]], ids: &[StreamId]) {
     if !call.is_replicated {
         return;
     }
     for ids in ids.chunks(IDS_PER_COMMAND_MAX) {
         let ids: Vec<Vec<u8>> = ids.iter().map(|id| id.write(&mut [0; ID_TEXT_BYTES_MAX]).to_vec()).collect();
         let ids: Vec<&[u8]> = ids.iter().map(Vec::as_slice).collect();
-        call.replicate(&[words, &ids].concat());
+        call.replicate(&[prefix, &ids].concat());
     }
 }
 
 /// Trims a stream and collects the data needed to replicate the result.
-pub(super) fn trim(stream: &mut Stream, trim: &Trim, references: Option<References>) -> Trimmed {
+pub(super) fn trim(stream: &mut Stream, trim: &Trim, references: Option<ReferencePolicy>) -> TrimResult {
     let references = references.unwrap_or_default();
-    let done = stream.trim(trim, references);
-    Trimmed {
-        removed: done.trimmed.removed + done.deleted.len() as u64,
-        remains: done.trimmed.remains,
-        acknowledged: done.acknowledged,
-        deleted: done.deleted,
-        by_length: references != References::Respect && matches!(trim.bound, Bound::Length(_)),
+    let result = stream.trim(trim, references);
+    TrimResult {
+        removed: result.trimmed.removed + result.deleted.len() as u64,
+        detached: result.trimmed.detached_blocks,
+        acknowledged: result.acknowledged,
+        deleted: result.deleted,
+        by_length: references != ReferencePolicy::Acked && matches!(trim.bound, TrimThreshold::MaxLen(_)),
         length: stream.log.len(),
         first_id: stream.log.first_id(),
         last_id: stream.log.last_id,
@@ -228,9 +230,9 @@ pub(super) fn trim(stream: &mut Stream, trim: &Trim, references: Option<Referenc
 }
 
 /// Frees the trimmed entries incrementally.
-pub(super) fn dispose(keys: &mut Keys<'_>, remains: Option<Log>) {
-    if let Some(log) = remains {
-        keys.dispose(Object::Stream(Box::new(Stream::of_log(log))));
+pub(super) fn dispose(keys: &mut Keys<'_>, detached: Option<Log>) {
+    if let Some(log) = detached {
+        keys.dispose(Object::Stream(Box::new(Stream::from_log(log))));
     }
 }
 
@@ -239,24 +241,24 @@ fn xtrim(call: &mut Call<'_>) -> CommandResult {
     let mut options = TrimOptions::default();
     let mut index = 2;
     while index < call.args.len() {
-        index = options.read(call, index)?.ok_or(CommandError::SYNTAX)?;
+        index = options.parse_option(call, index)?.ok_or(CommandError::SYNTAX)?;
     }
     let references = options.references;
-    let asked = options.finish(call, true)?;
+    let requested = options.finish(call, true)?;
     let key = call.key(1);
-    let trimmed = match (stream_mut(&mut call.keys, &key)?, asked) {
-        (Some(stream), Some(asked)) => trim(stream, &asked, references),
-        _ => Trimmed::default(),
+    let trimmed = match (stream_mut(&mut call.keys, &key)?, requested) {
+        (Some(stream), Some(requested)) => trim(stream, &requested, references),
+        _ => TrimResult::default(),
     };
     let removed = trimmed.removed;
-    if removed > 0 && (references.is_some() || asked.is_some_and(|asked| asked.approximate)) {
+    if removed > 0 && (references.is_some() || requested.is_some_and(|requested| requested.approximate)) {
         let (name, bound) = trimmed.exact_bound();
         call.replicate(&[b"XTRIM", key.bytes, name, b"=", &bound]);
         trimmed.replicate_references(call, key.bytes);
     }
-    dispose(&mut call.keys, trimmed.remains);
+    dispose(&mut call.keys, trimmed.detached);
     if removed > 0 {
-        call.changed(EventClass::STREAM, "xtrim", &key);
+        call.record_change(EventClass::STREAM, "xtrim", &key);
         call.dirty += removed - 1;
     }
     call.reply.integer(removed as i64);

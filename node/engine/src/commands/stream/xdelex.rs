@@ -2,18 +2,18 @@
 
 use std::ops::Range;
 
-use super::access::{stream, stream_mut, strict_id};
-use super::trim::{references_word, replicate_forgotten, replicate_ids};
-use crate::collections::stream::{References, Stream, StreamId};
+use super::access::{parse_strict_id, stream, stream_mut};
+use super::trim::{parse_reference_policy, replicate_acks, replicate_ids};
+use crate::collections::stream::{ReferencePolicy, Stream, StreamId};
 use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
 use crate::config::EventClass;
 use crate::keyspace::HashedKey;
 
-const NOT_POSITIVE: CommandError = CommandError::text("ERR Number of IDs must be a positive integer");
+const NOT_POSITIVE: CommandError = CommandError::from_static("ERR Number of IDs must be a positive integer");
 const WRONG_COUNT: CommandError =
-    CommandError::text("ERR The `numids` parameter must match the number of arguments");
+    CommandError::from_static("ERR The `numids` parameter must match the number of arguments");
 
 /// The reply code for one ID.
 #[derive(Clone, Copy)]
@@ -22,12 +22,12 @@ enum Outcome {
     Missing = -1,
     Deleted = 1,
     /// A consumer group still needs the entry.
-    Kept = 2,
+    StillReferenced = 2,
 }
 
 /// The arguments that follow the key and the group.
 struct Request {
-    references: References,
+    references: ReferencePolicy,
     /// The argument range of the IDs.
     ids: Range<usize>,
 }
@@ -38,7 +38,7 @@ impl Request {
         let (mut references, mut ids) = (None, None);
         let mut index = first;
         while index < call.args.len() {
-            if call.is_word(index, "IDS") && index + 1 < call.args.len() {
+            if call.is_keyword(index, "IDS") && index + 1 < call.args.len() {
                 let count = call.integer(index + 1).ok().and_then(|count| usize::try_from(count).ok());
                 let count = count.filter(|count| *count > 0).ok_or(NOT_POSITIVE)?;
                 let start = index + 2;
@@ -48,33 +48,33 @@ impl Request {
                 index = end;
                 continue;
             }
-            let asked = references_word(call.args.get(index)).ok_or(CommandError::SYNTAX)?;
-            if references.replace(asked).is_some() {
+            let policy = parse_reference_policy(call.args.get(index)).ok_or(CommandError::SYNTAX)?;
+            if references.replace(policy).is_some() {
                 return Err(CommandError::SYNTAX);
             }
             index += 1;
         }
         let ids = ids.ok_or(CommandError::SYNTAX)?;
-        Ok(Self { references: references.unwrap_or(References::Keep), ids })
+        Ok(Self { references: references.unwrap_or(ReferencePolicy::KeepRef), ids })
     }
 }
 
 /// The command's changes, collected for replication.
 #[derive(Default)]
-struct Done {
+struct Changes {
     deleted: Vec<StreamId>,
     /// Entries removed from pending entries lists, each with its group's name.
     acknowledged: Vec<(Vec<u8>, StreamId)>,
 }
 
-impl Done {
+impl Changes {
     /// Deletes an entry if the reference policy allows it.
-    fn delete(&mut self, stream: &mut Stream, id: StreamId, references: References) -> Outcome {
-        if references == References::Respect && stream.is_needed(id) {
-            return Outcome::Kept;
+    fn delete(&mut self, stream: &mut Stream, id: StreamId, references: ReferencePolicy) -> Outcome {
+        if references == ReferencePolicy::Acked && stream.is_needed(id) {
+            return Outcome::StillReferenced;
         }
-        if references == References::Delete {
-            stream.forget(id, |name| self.acknowledged.push((name.to_vec(), id)));
+        if references == ReferencePolicy::DelRef {
+            stream.remove_references(id, |name| self.acknowledged.push((name.to_vec(), id)));
         }
         if stream.log.delete(id) {
             self.deleted.push(id);
@@ -86,10 +86,10 @@ impl Done {
     /// Updates the dirty counter and replicates the changes as XACK and XDEL, which every server with streams
     /// supports.
     fn report(mut self, call: &mut Call<'_>, key: &HashedKey<'_>) {
-        call.replicate_nothing();
+        call.suppress_verbatim_replication();
         let changes = self.deleted.len() + self.acknowledged.len();
         if !self.deleted.is_empty() {
-            call.changed(EventClass::STREAM, "xdel", key);
+            call.record_change(EventClass::STREAM, "xdel", key);
             call.dirty -= 1;
         }
         call.dirty += changes as u64;
@@ -97,25 +97,25 @@ impl Done {
             return;
         }
         self.acknowledged.sort();
-        replicate_forgotten(call, key.bytes, &self.acknowledged);
+        replicate_acks(call, key.bytes, &self.acknowledged);
         replicate_ids(call, &[b"XDEL", key.bytes], &self.deleted);
     }
 }
 
 /// XDELEX key [KEEPREF | DELREF | ACKED] IDS numids id [id ...]
 fn xdelex(call: &mut Call<'_>) -> CommandResult {
-    process(call, None, Done::delete)
+    for_each_id(call, None, Changes::delete)
 }
 
 /// XACKDEL key group [KEEPREF | DELREF | ACKED] IDS numids id [id ...]
 fn xackdel(call: &mut Call<'_>) -> CommandResult {
     let name = call.args.get(2);
-    process(call, Some(name), |done, stream, id, references| {
+    for_each_id(call, Some(name), |recorded, stream, id, references| {
         if !stream.groups.get_mut(name).is_some_and(|group| group.acknowledge(id)) {
             return Outcome::Missing;
         }
-        done.acknowledged.push((name.to_vec(), id));
-        match done.delete(stream, id, references) {
+        recorded.acknowledged.push((name.to_vec(), id));
+        match recorded.delete(stream, id, references) {
             // The entry had already been deleted from the stream.
             Outcome::Missing => Outcome::Deleted,
             outcome => outcome,
@@ -123,28 +123,28 @@ fn xackdel(call: &mut Call<'_>) -> CommandResult {
     })
 }
 
-/// Applies `one` to each ID and replies with the outcomes. The IDs are only parsed if the stream and the
+/// Applies `apply` to each ID and replies with the outcomes. The IDs are only parsed if the stream and the
 /// group exist.
-fn process(
+fn for_each_id(
     call: &mut Call<'_>,
     group: Option<&[u8]>,
-    mut one: impl FnMut(&mut Done, &mut Stream, StreamId, References) -> Outcome,
+    mut apply: impl FnMut(&mut Changes, &mut Stream, StreamId, ReferencePolicy) -> Outcome,
 ) -> CommandResult {
     let key = call.key(1);
     let found = stream(&mut call.keys, &key)?;
-    let is_there = found.is_some_and(|found| group.is_none_or(|name| found.groups.get(name).is_some()));
+    let exists = found.is_some_and(|found| group.is_none_or(|name| found.groups.get(name).is_some()));
     let request = Request::parse(call, if group.is_some() { 3 } else { 2 })?;
-    let mut done = Done::default();
-    let outcomes = if is_there && let Some(stream) = stream_mut(&mut call.keys, &key)? {
-        let ids = request.ids.map(|index| strict_id(call.args.get(index), 0));
+    let mut recorded = Changes::default();
+    let outcomes = if exists && let Some(stream) = stream_mut(&mut call.keys, &key)? {
+        let ids = request.ids.map(|index| parse_strict_id(call.args.get(index), 0));
         let ids = ids.collect::<Result<Vec<_>, _>>()?;
-        ids.into_iter().map(|id| one(&mut done, stream, id, request.references)).collect()
+        ids.into_iter().map(|id| apply(&mut recorded, stream, id, request.references)).collect()
     } else {
         vec![Outcome::Missing; request.ids.len()]
     };
     call.reply.array(outcomes.len());
     outcomes.into_iter().for_each(|outcome| call.reply.integer(outcome as i64));
-    done.report(call, &key);
+    recorded.report(call, &key);
     Ok(())
 }
 
@@ -179,7 +179,7 @@ mod tests {
     /// Returns a node whose stream has entries 1-0 to 4-0. Group `slow` has read two of them and group `fast`
     /// all four.
     fn node() -> Node {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         for id in 1..=4 {
             node.run(&format!("XADD s {id}-0 a b"));
         }
@@ -221,7 +221,7 @@ mod tests {
     fn invalid_arguments_are_rejected_but_a_missing_key_is_not_an_error() {
         let syntax = "-ERR syntax error\r\n";
         let count = "-ERR The `numids` parameter must match the number of arguments\r\n";
-        Node::alone().expect(&[
+        Node::standalone().expect(&[
             ("XDELEX no IDS 2 1-0 2-0", "*2\r\n:-1\r\n:-1\r\n"),
             ("XACKDEL no g IDS 1 1-0", "*1\r\n:-1\r\n"),
             ("XDELEX no IDS 2 1-0", count),

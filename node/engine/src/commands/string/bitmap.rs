@@ -4,11 +4,12 @@ use crate::bits;
 use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
-use crate::commands::text::{bytes_of, length_of, string_value};
+use crate::commands::string_value::{bytes_of, length_of, string_value};
 use crate::config::EventClass;
 use crate::resp::parse_i64;
 
-const INVALID_OFFSET: CommandError = CommandError::text("ERR bit offset is not an integer or out of range");
+const INVALID_OFFSET: CommandError =
+    CommandError::from_static("ERR bit offset is not an integer or out of range");
 
 /// Parses argument `index` as a bit offset.
 pub(super) fn bit_offset(call: &Call<'_>, index: usize) -> Result<u64, CommandError> {
@@ -27,7 +28,7 @@ fn setbit(call: &mut Call<'_>) -> CommandResult {
     let bit = match call.args.get(3) {
         b"0" => false,
         b"1" => true,
-        _ => return Err(CommandError::text("ERR bit is not an integer or out of range")),
+        _ => return Err(CommandError::from_static("ERR bit is not an integer or out of range")),
     };
     let key = call.key(1);
     let length = match call.keys.read_for_write(&key) {
@@ -35,20 +36,20 @@ fn setbit(call: &mut Call<'_>) -> CommandResult {
         None => 0,
     };
     let (index, mask) = ((offset / 8) as usize, 0x80u8 >> (offset % 8));
-    call.check_room(index as u64 + 1, (index as u64 + 1).saturating_sub(length))?;
-    let before = call.keys.database_mut().edit_bytes(&key, index + 1, |bytes| {
-        let before = bytes[index] & mask != 0;
+    call.check_memory(index as u64 + 1, (index as u64 + 1).saturating_sub(length))?;
+    let previous = call.keys.database_mut().edit_bytes(&key, index + 1, |bytes| {
+        let previous = bytes[index] & mask != 0;
         if bit {
             bytes[index] |= mask;
         } else {
             bytes[index] &= !mask;
         }
-        before
+        previous
     });
-    if before != bit || index as u64 >= length {
-        call.changed(EventClass::STRING, "setbit", &key);
+    if previous != bit || index as u64 >= length {
+        call.record_change(EventClass::STRING, "setbit", &key);
     }
-    call.reply.integer(i64::from(before));
+    call.reply.integer(i64::from(previous));
     Ok(())
 }
 
@@ -88,8 +89,8 @@ impl Range {
             range.start = call.integer(first)?;
         }
         if has(first + 2) {
-            range.in_bits = call.is_word(first + 2, "bit");
-            if !range.in_bits && !call.is_word(first + 2, "byte") {
+            range.in_bits = call.is_keyword(first + 2, "bit");
+            if !range.in_bits && !call.is_keyword(first + 2, "byte") {
                 return Err(CommandError::SYNTAX);
             }
         }
@@ -137,7 +138,7 @@ fn bitpos(call: &mut Call<'_>) -> CommandResult {
     let bit = match call.integer(2)? {
         0 => false,
         1 => true,
-        _ => return Err(CommandError::text("ERR The bit argument must be 1 or 0.")),
+        _ => return Err(CommandError::from_static("ERR The bit argument must be 1 or 0.")),
     };
     let range = Range::parse(call, 3)?;
     let has_end = call.args.len() > 4;
@@ -150,8 +151,8 @@ fn bitpos(call: &mut Call<'_>) -> CommandResult {
     let bytes = bytes_of(string_value(&entry)?);
     let position = range.bits(bytes.len()).and_then(|(first, last)| {
         // Without an explicit end, the string is treated as padded with zeros.
-        let behind = (!bit && !has_end).then_some(last + 1);
-        bits::find_between(&bytes, bit, first, last).or(behind)
+        let past_end = (!bit && !has_end).then_some(last + 1);
+        bits::find_between(&bytes, bit, first, last).or(past_end)
     });
     call.reply.integer(position.map_or(-1, |position| position as i64));
     Ok(())
@@ -191,7 +192,7 @@ mod tests {
 
     #[test]
     fn bit_commands_work_at_the_end_of_a_512_mib_string() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.expect(&[
             ("SETBIT k 4294967295 1", ":0\r\n"),
             ("STRLEN k", ":536870912\r\n"),
@@ -204,7 +205,7 @@ mod tests {
 
     #[test]
     fn setbit_copies_a_string_that_is_shared_with_a_pending_reply() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.run(&format!("SET k {}", "a".repeat(20_000)));
         let key = node.core.keyspace.hash_key(b"k");
         let sent = match node.core.keyspace.database(0).find(&key).unwrap().value() {

@@ -3,7 +3,7 @@
 use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
-use crate::commands::text::{integer_of, string_value};
+use crate::commands::string_value::{integer_of, string_value};
 use crate::config::EventClass;
 use crate::keyspace::{NewExpiry, NewValue, Value};
 use crate::long_double::LongDouble;
@@ -27,7 +27,7 @@ fn incrby(call: &mut Call<'_>) -> CommandResult {
 /// DECRBY key decrement
 fn decrby(call: &mut Call<'_>) -> CommandResult {
     let increment =
-        call.integer(2)?.checked_neg().ok_or(CommandError::text("ERR decrement would overflow"))?;
+        call.integer(2)?.checked_neg().ok_or(CommandError::from_static("ERR decrement would overflow"))?;
     add(call, increment)
 }
 
@@ -45,9 +45,9 @@ fn add(call: &mut Call<'_>, increment: i64) -> CommandResult {
     // The lookup above has already removed the key if it had expired.
     let mut database = call.keys.database_mut();
     if expiry == NewExpiry::None || !database.set_int_in_place(&key, new) {
-        database.set_edited(&key, NewValue::Int(new), expiry);
+        database.set_modified(&key, NewValue::Int(new), expiry);
     }
-    call.changed(EventClass::STRING, "incrby", &key);
+    call.record_change(EventClass::STRING, "incrby", &key);
     call.reply.integer(new);
     Ok(())
 }
@@ -56,25 +56,25 @@ fn add(call: &mut Call<'_>, increment: i64) -> CommandResult {
 fn incrbyfloat(call: &mut Call<'_>) -> CommandResult {
     let key = call.key(1);
     let (old, expiry) = match call.keys.read_for_write(&key) {
-        Some(entry) => (number_of(string_value(&entry)?)?, NewExpiry::Keep),
+        Some(entry) => (parse_float_value(string_value(&entry)?)?, NewExpiry::Keep),
         None => (LongDouble::from(0), NewExpiry::None),
     };
     let increment = LongDouble::parse(call.args.get(2)).ok_or(CommandError::NOT_A_FLOAT)?;
     let new = old
         .checked_add(increment)
-        .ok_or(CommandError::text("ERR increment would produce NaN or Infinity"))?;
+        .ok_or(CommandError::from_static("ERR increment would produce NaN or Infinity"))?;
     let mut text = Vec::new();
     new.push_to(&mut text);
     // As in Redis, store the result as text even if it is an integer, so that OBJECT ENCODING matches.
     call.keys.database_mut().set(&key, NewValue::Bytes(&text), expiry);
-    call.changed(EventClass::STRING, "incrbyfloat", &key);
+    call.record_change(EventClass::STRING, "incrbyfloat", &key);
     // Replicate the result, because floating-point addition may round differently on a replica.
     call.replicate(&[b"SET", key.bytes, &text, b"KEEPTTL"]);
     call.reply.bulk(&text);
     Ok(())
 }
 
-fn number_of(value: Value<'_>) -> Result<LongDouble, CommandError> {
+fn parse_float_value(value: Value<'_>) -> Result<LongDouble, CommandError> {
     match value {
         Value::Int(value) => Ok(LongDouble::from(value)),
         Value::Bytes { bytes, .. } => LongDouble::parse(bytes).ok_or(CommandError::NOT_A_FLOAT),
@@ -119,7 +119,7 @@ mod tests {
 
     #[test]
     fn incr_preserves_the_ttl_and_rejects_overflow() {
-        Node::alone().expect(&[
+        Node::standalone().expect(&[
             ("SET n 9223372036854775806 EX 100", "+OK\r\n"),
             ("INCR n", ":9223372036854775807\r\n"),
             ("INCR n", "-ERR increment or decrement would overflow\r\n"),
@@ -134,7 +134,7 @@ mod tests {
 
     #[test]
     fn incr_accepts_an_integer_produced_by_incrbyfloat() {
-        Node::alone().expect(&[
+        Node::standalone().expect(&[
             ("SET n 1.5", "+OK\r\n"),
             ("INCRBYFLOAT n 1.5", "$1\r\n3\r\n"),
             ("OBJECT ENCODING n", "$6\r\nembstr\r\n"),

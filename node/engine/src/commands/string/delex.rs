@@ -4,13 +4,14 @@ use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
 use crate::commands::comparison::{Comparison, digest};
-use crate::commands::text::string_value;
+use crate::commands::string_value::string_value;
 use crate::config::EventClass;
 use crate::keyspace::ValueType;
 
-const UNKNOWN: CommandError = CommandError::text("ERR Invalid condition. Use IFEQ, IFNE, IFDEQ, or IFDNE");
+const INVALID_CONDITION: CommandError =
+    CommandError::from_static("ERR Invalid condition. Use IFEQ, IFNE, IFDEQ, or IFDNE");
 const NOT_A_STRING: CommandError =
-    CommandError::text("ERR Key should be of string type if conditions are specified");
+    CommandError::from_static("ERR Key should be of string type if conditions are specified");
 
 /// DELEX key [IFEQ value | IFNE value | IFDEQ digest | IFDNE digest]
 fn delex(call: &mut Call<'_>) -> CommandResult {
@@ -20,20 +21,20 @@ fn delex(call: &mut Call<'_>) -> CommandResult {
         return Err(CommandError::wrong_arity(call.spec.name));
     }
     // As in Redis, the condition is validated last.
-    let holds = match call.keys.read_for_write(&key) {
+    let condition_met = match call.keys.read_for_write(&key) {
         None => false,
         Some(_) if args.len() == 2 => true,
         Some(entry) if entry.value_type() != ValueType::String => return Err(NOT_A_STRING),
         Some(entry) => {
-            let condition = Comparison::from_words(args.get(2), args.get(3)).ok_or(UNKNOWN)?;
+            let condition = Comparison::parse(args.get(2), args.get(3)).ok_or(INVALID_CONDITION)?;
             condition.holds_for(entry.value())?
         }
     };
-    if holds && call.keys.remove(&key) {
-        call.changed(EventClass::GENERIC, "del", &key);
+    if condition_met && call.keys.remove(&key) {
+        call.record_change(EventClass::GENERIC, "del", &key);
         call.replicate(&[b"DEL", key.bytes]);
     }
-    call.reply.integer(i64::from(holds));
+    call.reply.integer(i64::from(condition_met));
     Ok(())
 }
 
@@ -70,7 +71,7 @@ mod tests {
 
     #[test]
     fn set_and_delex_honour_value_and_digest_conditions() {
-        Node::alone().expect(&[
+        Node::standalone().expect(&[
             ("SET k 1 IFDEQ 2d06800538d394c2", "$-1\r\n"),
             ("SET k 12345 IFNE x", "+OK\r\n"),
             ("SET k 2 IFNE 12345", "$-1\r\n"),
@@ -90,7 +91,7 @@ mod tests {
 
     #[test]
     fn unconditional_delex_deletes_keys_of_any_type() {
-        Node::alone().expect(&[
+        Node::standalone().expect(&[
             ("RPUSH l a", ":1\r\n"),
             ("DELEX l IFEQ a", "-ERR Key should be of string type if conditions are specified\r\n"),
             ("DELEX l IFOO a", "-ERR Key should be of string type if conditions are specified\r\n"),

@@ -3,7 +3,7 @@
 use crate::command_table::{Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
-use crate::commands::text::{bytes_of, string_value};
+use crate::commands::string_value::{bytes_of, string_value};
 use crate::config::EventClass;
 
 /// DELIFEQ key value
@@ -15,7 +15,7 @@ fn delifeq(call: &mut Call<'_>) -> CommandResult {
     };
     let removed = equal && call.keys.remove(&key);
     if removed {
-        call.changed(EventClass::GENERIC, "del", &key);
+        call.record_change(EventClass::GENERIC, "del", &key);
         call.replicate(&[b"DEL", key.bytes]);
     }
     call.reply.integer(i64::from(removed));

@@ -1,24 +1,24 @@
 //! GET, GETEX and GETDEL.
 
-use super::{READ, SWAP};
+use super::{READ, READ_AND_UPDATE};
 use crate::command_table::{Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
 use crate::commands::expiry::{ExpiryOption, remove_as_expired};
-use crate::commands::options::{Options, Owner};
-use crate::commands::text::reply_value;
+use crate::commands::options::{Options, OptionsCommand};
+use crate::commands::string_value::reply_value;
 use crate::config::EventClass;
 use crate::keyspace::{HashedKey, NewExpiry};
 
 /// GET key
 pub(super) fn get(call: &mut Call<'_>) -> CommandResult {
     let key = call.key(1);
-    reply_with(call, &key)
+    reply_key_value(call, &key)
 }
 
 /// Replies with the string value of `key`, or null if the key does not exist.
 #[inline]
-pub(super) fn reply_with(call: &mut Call<'_>, key: &HashedKey<'_>) -> CommandResult {
+pub(super) fn reply_key_value(call: &mut Call<'_>, key: &HashedKey<'_>) -> CommandResult {
     match call.keys.read(key) {
         Some(entry) => reply_value(call.reply, &entry),
         None => {
@@ -30,7 +30,7 @@ pub(super) fn reply_with(call: &mut Call<'_>, key: &HashedKey<'_>) -> CommandRes
 
 /// GETEX key [EX seconds | PX milliseconds | EXAT unix-seconds | PXAT unix-milliseconds | PERSIST]
 fn getex(call: &mut Call<'_>) -> CommandResult {
-    let options = Options::parse(call.args, 2, call.args.len(), Owner::GetEx)?;
+    let options = Options::parse(call.args, 2, call.args.len(), OptionsCommand::GetEx)?;
     let expiry = options.expiry.for_new_value(call)?;
     let key = call.key(1);
     let Some(entry) = call.keys.read(&key) else {
@@ -40,15 +40,17 @@ fn getex(call: &mut Call<'_>) -> CommandResult {
     reply_value(call.reply, &entry)?;
     let expires = entry.expiry_ms().is_some();
     match expiry {
-        NewExpiry::At(deadline_ms) if call.keys.is_over(deadline_ms) => remove_as_expired(call, &key),
+        NewExpiry::At(deadline_ms) if call.keys.is_already_expired(deadline_ms) => {
+            remove_as_expired(call, &key)
+        }
         NewExpiry::At(deadline_ms) => {
             call.keys.set_expiry(&key, Some(deadline_ms));
-            call.changed(EventClass::GENERIC, "expire", &key);
+            call.record_change(EventClass::GENERIC, "expire", &key);
             call.replicate_expiry(&key, deadline_ms);
         }
         NewExpiry::None if options.expiry == ExpiryOption::Persist && expires => {
             call.keys.set_expiry(&key, None);
-            call.changed(EventClass::GENERIC, "persist", &key);
+            call.record_change(EventClass::GENERIC, "persist", &key);
             call.replicate(&[b"PERSIST", key.bytes]);
         }
         NewExpiry::None | NewExpiry::Keep => {}
@@ -59,9 +61,9 @@ fn getex(call: &mut Call<'_>) -> CommandResult {
 /// GETDEL key
 fn getdel(call: &mut Call<'_>) -> CommandResult {
     let key = call.key(1);
-    reply_with(call, &key)?;
+    reply_key_value(call, &key)?;
     if call.keys.remove(&key) {
-        call.changed(EventClass::GENERIC, "del", &key);
+        call.record_change(EventClass::GENERIC, "del", &key);
         call.replicate(&[b"DEL", key.bytes]);
     }
     Ok(())
@@ -75,7 +77,7 @@ pub(super) const TABLE: &[Command] = &[
         .about("1.0.0", "Return a key's string value."),
     Command::new("getex", -2, Group::String, getex)
         .flags(Flags::WRITE.union(Flags::FAST))
-        .keys(&[KeySpec::one(1, SWAP).notes("The command can change the key's expiry.")])
+        .keys(&[KeySpec::one(1, READ_AND_UPDATE).notes("The command can change the key's expiry.")])
         .usage(
             "key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT \
              unix-time-milliseconds | PERSIST]",
@@ -94,7 +96,7 @@ mod tests {
 
     #[test]
     fn getex_updates_the_ttl_and_deletes_the_key_on_a_past_expiry() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.expect(&[
             ("SET k v", "+OK\r\n"),
             ("GETEX k PX 1500", "$1\r\nv\r\n"),
@@ -103,7 +105,7 @@ mod tests {
             ("PTTL k", ":-1\r\n"),
             ("GETEX k NX", "-ERR syntax error\r\n"),
         ]);
-        let over = format!("GETEX k PXAT {}", START_MS - 1);
-        node.expect(&[(over.as_str(), "$1\r\nv\r\n"), ("GET k", "$-1\r\n")]);
+        let past_expiry = format!("GETEX k PXAT {}", START_MS - 1);
+        node.expect(&[(past_expiry.as_str(), "$1\r\nv\r\n"), ("GET k", "$-1\r\n")]);
     }
 }

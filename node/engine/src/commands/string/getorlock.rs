@@ -11,22 +11,22 @@ use crate::acl::Request;
 use crate::command_table::{Entry, Flags, Group, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
-use crate::commands::expiry::{TimeForm, positive_deadline};
-use crate::commands::text::reply_value;
+use crate::commands::expiry::{TimeFormat, positive_deadline};
+use crate::commands::string_value::reply_value;
 use crate::keyspace::NewExpiry;
 use crate::memory_limit;
 use crate::ownership::cluster_slot;
 
 /// GETORLOCK key lock milliseconds
 fn getorlock(call: &mut Call<'_>) -> CommandResult {
-    let expiry = NewExpiry::At(positive_deadline(call, 3, TimeForm::MILLISECONDS)?);
+    let expiry = NewExpiry::At(positive_deadline(call, 3, TimeFormat::MILLISECONDS)?);
     let key = call.key(1);
     if let Some(entry) = call.keys.read(&key) {
         return reply_value(call.reply, &entry);
     }
     // SET may have been renamed, or another command may have been renamed to SET.
     let set = call.server.command(call.session, b"set").filter(|set| set.spec.name == "set");
-    if set.is_some_and(|set| is_allowed(call, set) && is_prompt(call, set)) {
+    if set.is_some_and(|set| is_allowed(call, set) && would_run_immediately(call, set)) {
         store(call, 1, 2, expiry);
         replicate_set(call, 2, expiry, b"PXAT");
         call.reply.integer(1);
@@ -41,32 +41,32 @@ fn getorlock(call: &mut Call<'_>) -> CommandResult {
 /// SET, since the key and value have the same positions.
 fn is_allowed(call: &Call<'_>, set: Entry) -> bool {
     let (server, session, keyspace) = (&*call.server, &*call.session, &*call.keys.keyspace);
-    let is_served = || {
+    let owns_slot = || {
         cluster_slot(&server.topology, call.now, keyspace, session, set.spec, call.args, call.first_key)
             .is_ok()
     };
     session.user.check(&Request::new(set, call.args, session.db, keyspace.database_count())).is_ok()
-        && (!server.identity.cluster || is_served())
+        && (!server.identity.cluster || owns_slot())
         // Eviction has already run before this command.
         && !memory_limit::is_exceeded(keyspace, server)
-        && server.permit_now::<false>(session, call.reply.protocol, set.spec, set.spec.flags).is_ok()
+        && server.check_node_state::<false>(session, call.reply.protocol, set.spec, set.spec.flags).is_ok()
 }
 
 /// Returns whether a SET from this client would run and be answered without delay. A snapshot never delays
 /// this SET, because it does not include new keys.
-fn is_prompt(call: &Call<'_>, set: Entry) -> bool {
+fn would_run_immediately(call: &Call<'_>, set: Entry) -> bool {
     let server = &*call.server;
     !(server.is_paused_for(set.spec.flags, call.slot)
-        || server.migrations.may_hold()
+        || server.migrations.may_block_writes()
         || server.defers_writes(call.session))
 }
 
 /// Not allowed in scripts or transactions. They are checked up front by their commands' flags, so a read-only
 /// one must never write.
-const ALONE: Flags = Flags::NOSCRIPT.union(Flags::NO_MULTI);
+const NO_SCRIPT_OR_MULTI: Flags = Flags::NOSCRIPT.union(Flags::NO_MULTI);
 
 pub(super) const TABLE: &[Command] = &[Command::new("getorlock", 4, Group::String, getorlock)
-    .flags(Flags::READONLY.union(Flags::FAST).union(ALONE))
+    .flags(Flags::READONLY.union(Flags::FAST).union(NO_SCRIPT_OR_MULTI))
     .keys(&[KeySpec::one(1, READ).notes("The lock is stored only if the client is allowed to SET the key.")])
     .usage("key lock milliseconds")
     .about("9.1.0", "Return a key's string value; on a miss, try to store a lock with a time to live.")];

@@ -3,17 +3,17 @@
 use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
-use crate::commands::text::string_value;
+use crate::commands::string_value::string_value;
 use crate::config::EventClass;
-use crate::hyperloglog::{self as hll, Corrupt, Form, Union};
+use crate::hyperloglog::{self as hll, Corrupt, Encoding, Union};
 use crate::keyspace::{EntryRef, HashedKey, NewExpiry, NewValue, Value};
 
-const NO_HYPERLOGLOG: CommandError =
-    CommandError::text("WRONGTYPE Key is not a valid HyperLogLog string value.");
+const NOT_A_HYPERLOGLOG: CommandError =
+    CommandError::from_static("WRONGTYPE Key is not a valid HyperLogLog string value.");
 
 impl From<Corrupt> for CommandError {
     fn from(_: Corrupt) -> Self {
-        Self::text("INVALIDOBJ Corrupted HLL object detected")
+        Self::from_static("INVALIDOBJ Corrupted HLL object detected")
     }
 }
 
@@ -21,13 +21,13 @@ impl From<Corrupt> for CommandError {
 ///
 /// # Errors
 /// WRONGTYPE for any other value.
-pub(super) fn bytes_of<'a>(entry: &EntryRef<'a>) -> Result<(&'a [u8], Form), CommandError> {
+pub(super) fn bytes_of<'a>(entry: &EntryRef<'a>) -> Result<(&'a [u8], Encoding), CommandError> {
     let bytes = match string_value(entry)? {
         Value::Bytes { bytes, .. } => bytes,
         Value::Large(bytes) => bytes.as_slice(),
-        Value::Int(_) => return Err(NO_HYPERLOGLOG),
+        Value::Int(_) => return Err(NOT_A_HYPERLOGLOG),
     };
-    Ok((bytes, hll::form(bytes).ok_or(NO_HYPERLOGLOG)?))
+    Ok((bytes, hll::encoding(bytes).ok_or(NOT_A_HYPERLOGLOG)?))
 }
 
 /// Stores a HyperLogLog, preserving the key's expiry.
@@ -47,15 +47,15 @@ fn pfadd(call: &mut Call<'_>) -> CommandResult {
         None => None,
     };
     let updates = match found {
-        Some((_, Form::Dense)) => add_in_place(call, &key),
-        Some((bytes, Form::Sparse)) => {
+        Some((_, Encoding::Dense)) => add_in_place(call, &key),
+        Some((bytes, Encoding::Sparse)) => {
             let bytes = bytes.to_vec();
             add_to_copy(call, &key, bytes, 0)?
         }
         None => add_to_copy(call, &key, hll::empty(), 1)?,
     };
     if updates > 0 {
-        call.changed(EventClass::STRING, "pfadd", &key);
+        call.record_change(EventClass::STRING, "pfadd", &key);
         call.dirty += updates - 1;
     }
     call.reply.integer(i64::from(updates > 0));
@@ -68,7 +68,7 @@ fn add_in_place(call: &mut Call<'_>, key: &HashedKey<'_>) -> u64 {
     call.keys.database_mut().edit_bytes(key, 0, |bytes| {
         let updates = elements.filter(|element| hll::add_dense(bytes, element)).count() as u64;
         if updates > 0 {
-            hll::forget_count(bytes);
+            hll::invalidate_cached_count(bytes);
         }
         updates
     })
@@ -88,7 +88,7 @@ fn add_to_copy(
         Ok(())
     });
     if updates > 0 && added.is_ok() {
-        hll::forget_count(&mut bytes);
+        hll::invalidate_cached_count(&mut bytes);
     }
     // Store even if nothing changed or the registers are corrupt: the value becomes raw, and elements added
     // before the error are retained.
@@ -120,17 +120,17 @@ fn count_one(call: &mut Call<'_>) -> CommandResult {
         return Ok(());
     };
     let (bytes, _) = bytes_of(&entry)?;
-    let remembered = hll::remembered_count(bytes);
-    let counted = remembered.map_or_else(|| hll::count(bytes), Ok);
+    let cached = hll::cached_count(bytes);
+    let counted = cached.map_or_else(|| hll::count(bytes), Ok);
     // The value becomes raw regardless of the outcome, which is visible in OBJECT ENCODING.
     call.keys.database_mut().edit_bytes(&key, 0, |bytes| {
-        if let (None, Ok(count)) = (remembered, counted) {
-            hll::remember_count(bytes, count);
+        if let (None, Ok(count)) = (cached, counted) {
+            hll::set_cached_count(bytes, count);
         }
     });
     let count = counted?;
-    if remembered.is_none() {
-        call.altered(&key);
+    if cached.is_none() {
+        call.record_change_without_event(&key);
     }
     call.reply.integer(count as i64);
     Ok(())
@@ -152,7 +152,7 @@ fn pfmerge(call: &mut Call<'_>) -> CommandResult {
     };
     union.write_to(&mut bytes, sparse_bytes_max(call))?;
     store(call, &key, &bytes);
-    call.changed(EventClass::STRING, "pfadd", &key);
+    call.record_change(EventClass::STRING, "pfadd", &key);
     call.reply.ok();
     Ok(())
 }

@@ -4,24 +4,24 @@ use super::hyperloglog::{bytes_of, store};
 use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
-use crate::hyperloglog::{self as hll, Form};
+use crate::hyperloglog::{self as hll, Encoding};
 
 /// PFDEBUG GETREG | DECODE | ENCODING | TODENSE key
 fn pfdebug(call: &mut Call<'_>) -> CommandResult {
     let key = call.key(2);
     let Some(entry) = call.keys.read_for_write(&key) else {
-        return Err(CommandError::text("ERR The specified key does not exist"));
+        return Err(CommandError::from_static("ERR The specified key does not exist"));
     };
     let (bytes, form) = bytes_of(&entry)?;
     let bytes = bytes.to_vec();
     // As with PFCOUNT, the value becomes raw.
     call.keys.database_mut().edit_bytes(&key, 0, |_| ());
     match call.args.get(1).to_ascii_lowercase().as_slice() {
-        b"encoding" => call.reply.simple(if form == Form::Dense { "dense" } else { "sparse" }),
-        b"decode" if form == Form::Dense => {
-            return Err(CommandError::text("ERR HLL encoding is not sparse"));
+        b"encoding" => call.reply.simple(if form == Encoding::Dense { "dense" } else { "sparse" }),
+        b"decode" if form == Encoding::Dense => {
+            return Err(CommandError::from_static("ERR HLL encoding is not sparse"));
         }
-        b"decode" => call.reply.bulk(hll::runs(&bytes).as_bytes()),
+        b"decode" => call.reply.bulk(hll::format_runs(&bytes).as_bytes()),
         b"getreg" => {
             let registers = hll::registers(&bytes)?;
             make_dense(call)?;
@@ -44,17 +44,17 @@ fn pfdebug(call: &mut Call<'_>) -> CommandResult {
 fn make_dense(call: &mut Call<'_>) -> Result<bool, CommandError> {
     let key = call.key(2);
     let Some(entry) = call.keys.read_for_write(&key) else { return Ok(false) };
-    let (bytes, Form::Sparse) = bytes_of(&entry)? else { return Ok(false) };
+    let (bytes, Encoding::Sparse) = bytes_of(&entry)? else { return Ok(false) };
     let mut bytes = bytes.to_vec();
     hll::make_dense(&mut bytes)?;
     store(call, &key, &bytes);
-    call.altered(&key);
+    call.record_change_without_event(&key);
     Ok(true)
 }
 
 /// PFSELFTEST
 fn pfselftest(call: &mut Call<'_>) -> CommandResult {
-    hll::self_test().map_err(|what| CommandError::new(format!("ERR TESTFAILED {what}")))?;
+    hll::self_test().map_err(|reason| CommandError::new(format!("ERR TESTFAILED {reason}")))?;
     call.reply.ok();
     Ok(())
 }

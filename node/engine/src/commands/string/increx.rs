@@ -3,20 +3,22 @@
 use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
-use crate::commands::expiry::{ExpiryOption, TimeForm, remove_as_expired};
+use crate::commands::expiry::{ExpiryOption, TimeFormat, remove_as_expired};
 use crate::commands::options::Condition;
-use crate::commands::text::{integer_of, string_value};
+use crate::commands::string_value::{integer_of, string_value};
 use crate::config::EventClass;
 use crate::keyspace::{HashedKey, NewExpiry, NewValue, Value};
 use crate::long_double::LongDouble;
 use crate::resp::{Args, parse_i64};
 
-const NO_EXPIRY: CommandError = CommandError::text("ERR ENX flag requires an expiration");
-const BOUNDS_CROSSED: CommandError = CommandError::text("ERR LBOUND can't be greater than UBOUND");
-const NO_INTEGER: CommandError = CommandError::text("ERR Increment is not an integer or out of range");
-const NO_FLOAT: CommandError = CommandError::text("ERR Increment is not a valid float");
-const INFINITE_INCREMENT: CommandError = CommandError::text("ERR BYFLOAT increment cannot be Infinity");
-const INFINITE: CommandError = CommandError::text("ERR increment would produce NaN or Infinity");
+const ENX_WITHOUT_EXPIRY: CommandError = CommandError::from_static("ERR ENX flag requires an expiration");
+const BOUNDS_CROSSED: CommandError = CommandError::from_static("ERR LBOUND can't be greater than UBOUND");
+const INVALID_INTEGER_INCREMENT: CommandError =
+    CommandError::from_static("ERR Increment is not an integer or out of range");
+const INVALID_FLOAT_INCREMENT: CommandError = CommandError::from_static("ERR Increment is not a valid float");
+const INFINITE_INCREMENT: CommandError =
+    CommandError::from_static("ERR BYFLOAT increment cannot be Infinity");
+const INFINITE: CommandError = CommandError::from_static("ERR increment would produce NaN or Infinity");
 
 /// The parsed INCREX options.
 #[derive(Default)]
@@ -30,7 +32,7 @@ struct Options<'a> {
     saturate: bool,
     expiry: ExpiryOption,
     /// ENX: set the expiry only if the key has none.
-    only_if_lasting: bool,
+    only_if_no_expiry: bool,
 }
 
 impl<'a> Options<'a> {
@@ -39,9 +41,9 @@ impl<'a> Options<'a> {
         let mut index = 2;
         while index < args.len() {
             let value = (index + 1 < args.len()).then_some(index + 1);
-            index += options.read(args, args.get(index), value)?;
+            index += options.parse_option(args, args.get(index), value)?;
         }
-        if options.only_if_lasting && options.expiry == ExpiryOption::Persist {
+        if options.only_if_no_expiry && options.expiry == ExpiryOption::Persist {
             return Err(CommandError::SYNTAX);
         }
         Ok(options)
@@ -49,22 +51,27 @@ impl<'a> Options<'a> {
 
     /// Parses one option and returns the number of arguments consumed. `value` is the index of the next
     /// argument, if any.
-    fn read(&mut self, args: Args<'a>, word: &[u8], value: Option<usize>) -> Result<usize, CommandError> {
+    fn parse_option(
+        &mut self,
+        args: Args<'a>,
+        arg: &[u8],
+        value: Option<usize>,
+    ) -> Result<usize, CommandError> {
         let value = value.ok_or(CommandError::SYNTAX);
-        if let Some(form) = TimeForm::from_word(word) {
-            if self.expiry != ExpiryOption::Unsaid {
+        if let Some(form) = TimeFormat::from_keyword(arg) {
+            if self.expiry != ExpiryOption::Unspecified {
                 return Err(CommandError::SYNTAX);
             }
-            self.expiry = ExpiryOption::At { form, index: value? };
+            self.expiry = ExpiryOption::At { format: form, index: value? };
             return Ok(2);
         }
         let has_increment = self.by_int.is_some() || self.by_float.is_some();
-        match word.to_ascii_uppercase().as_slice() {
+        match arg.to_ascii_uppercase().as_slice() {
             b"BYINT" if !has_increment => {
-                self.by_int = Some(parse_i64(args.get(value?)).ok_or(NO_INTEGER)?);
+                self.by_int = Some(parse_i64(args.get(value?)).ok_or(INVALID_INTEGER_INCREMENT)?);
             }
             b"BYFLOAT" if !has_increment => {
-                let increment = LongDouble::parse(args.get(value?)).ok_or(NO_FLOAT)?;
+                let increment = LongDouble::parse(args.get(value?)).ok_or(INVALID_FLOAT_INCREMENT)?;
                 if !increment.is_finite() {
                     return Err(INFINITE_INCREMENT);
                 }
@@ -73,7 +80,7 @@ impl<'a> Options<'a> {
             b"LBOUND" if self.lower.is_none() => self.lower = Some(args.get(value?)),
             b"UBOUND" if self.upper.is_none() => self.upper = Some(args.get(value?)),
             flag => {
-                self.read_flag(flag)?;
+                self.parse_flag(flag)?;
                 return Ok(1);
             }
         }
@@ -81,13 +88,13 @@ impl<'a> Options<'a> {
     }
 
     /// Parses an uppercased option that takes no value. Each may appear only once.
-    fn read_flag(&mut self, flag: &[u8]) -> Result<(), CommandError> {
+    fn parse_flag(&mut self, flag: &[u8]) -> Result<(), CommandError> {
         match flag {
             b"NX" if self.condition == Condition::default() => self.condition = Condition::Missing,
             b"XX" if self.condition == Condition::default() => self.condition = Condition::Exists,
             b"SATURATE" if !self.saturate => self.saturate = true,
-            b"ENX" if !self.only_if_lasting => self.only_if_lasting = true,
-            b"PERSIST" if self.expiry == ExpiryOption::Unsaid => self.expiry = ExpiryOption::Persist,
+            b"ENX" if !self.only_if_no_expiry => self.only_if_no_expiry = true,
+            b"PERSIST" if self.expiry == ExpiryOption::Unspecified => self.expiry = ExpiryOption::Persist,
             _ => return Err(CommandError::SYNTAX),
         }
         Ok(())
@@ -102,24 +109,26 @@ trait Number: Copy + Ord {
     const INVALID_LOWER: CommandError;
     const INVALID_UPPER: CommandError;
     /// The error for an applied increment that is too large to represent in the reply.
-    const TOO_FAR: CommandError;
+    const DELTA_OVERFLOW: CommandError;
 
     fn zero() -> Self;
     fn parse(text: &[u8]) -> Option<Self>;
-    fn of(value: Value<'_>) -> Option<Self>;
+    fn from_value(value: Value<'_>) -> Option<Self>;
     /// Returns the sum or, on overflow, `Err` with the type's limit in that direction.
     fn add(self, other: Self) -> Result<Self, Self>;
     fn difference(self, other: Self) -> Option<Self>;
-    fn text(self) -> Vec<u8>;
+    fn to_bytes(self) -> Vec<u8>;
 }
 
 impl Number for i64 {
     const LOWEST: Self = Self::MIN;
     const HIGHEST: Self = Self::MAX;
     const INVALID: CommandError = CommandError::NOT_AN_INTEGER;
-    const INVALID_LOWER: CommandError = CommandError::text("ERR LBOUND is not an integer or out of range");
-    const INVALID_UPPER: CommandError = CommandError::text("ERR UBOUND is not an integer or out of range");
-    const TOO_FAR: CommandError = CommandError::OVERFLOW;
+    const INVALID_LOWER: CommandError =
+        CommandError::from_static("ERR LBOUND is not an integer or out of range");
+    const INVALID_UPPER: CommandError =
+        CommandError::from_static("ERR UBOUND is not an integer or out of range");
+    const DELTA_OVERFLOW: CommandError = CommandError::OVERFLOW;
 
     fn zero() -> Self {
         0
@@ -129,7 +138,7 @@ impl Number for i64 {
         parse_i64(text)
     }
 
-    fn of(value: Value<'_>) -> Option<Self> {
+    fn from_value(value: Value<'_>) -> Option<Self> {
         integer_of(value)
     }
 
@@ -141,7 +150,7 @@ impl Number for i64 {
         self.checked_sub(other)
     }
 
-    fn text(self) -> Vec<u8> {
+    fn to_bytes(self) -> Vec<u8> {
         itoa::Buffer::new().format(self).as_bytes().to_vec()
     }
 }
@@ -150,9 +159,9 @@ impl Number for LongDouble {
     const LOWEST: Self = Self::MIN;
     const HIGHEST: Self = Self::MAX;
     const INVALID: CommandError = CommandError::NOT_A_FLOAT;
-    const INVALID_LOWER: CommandError = CommandError::text("ERR LBOUND is not a valid float");
-    const INVALID_UPPER: CommandError = CommandError::text("ERR UBOUND is not a valid float");
-    const TOO_FAR: CommandError = INFINITE;
+    const INVALID_LOWER: CommandError = CommandError::from_static("ERR LBOUND is not a valid float");
+    const INVALID_UPPER: CommandError = CommandError::from_static("ERR UBOUND is not a valid float");
+    const DELTA_OVERFLOW: CommandError = INFINITE;
 
     fn zero() -> Self {
         Self::from(0)
@@ -162,7 +171,7 @@ impl Number for LongDouble {
         Self::parse(text)
     }
 
-    fn of(value: Value<'_>) -> Option<Self> {
+    fn from_value(value: Value<'_>) -> Option<Self> {
         match value {
             Value::Int(value) => Some(Self::from(value)),
             Value::Bytes { bytes, .. } => Self::parse(bytes),
@@ -178,7 +187,7 @@ impl Number for LongDouble {
         self.checked_add(-other)
     }
 
-    fn text(self) -> Vec<u8> {
+    fn to_bytes(self) -> Vec<u8> {
         let mut text = Vec::new();
         self.push_to(&mut text);
         text
@@ -190,12 +199,12 @@ impl Number for LongDouble {
 fn increx(call: &mut Call<'_>) -> CommandResult {
     let options = Options::parse(call.args)?;
     match options.by_float {
-        Some(increment) => count(call, &options, increment, "incrbyfloat"),
-        None => count(call, &options, options.by_int.unwrap_or(1), "incrby"),
+        Some(increment) => apply_increment(call, &options, increment, "incrbyfloat"),
+        None => apply_increment(call, &options, options.by_int.unwrap_or(1), "incrby"),
     }
 }
 
-fn count<N: Number>(
+fn apply_increment<N: Number>(
     call: &mut Call<'_>,
     options: &Options<'_>,
     increment: N,
@@ -206,9 +215,9 @@ fn count<N: Number>(
     if lower > upper {
         return Err(BOUNDS_CROSSED);
     }
-    let asked_expiry = match options.expiry {
-        ExpiryOption::Unsaid if options.only_if_lasting => return Err(NO_EXPIRY),
-        ExpiryOption::Unsaid => NewExpiry::Keep,
+    let requested_expiry = match options.expiry {
+        ExpiryOption::Unspecified if options.only_if_no_expiry => return Err(ENX_WITHOUT_EXPIRY),
+        ExpiryOption::Unspecified => NewExpiry::Keep,
         other => other.for_new_value(call)?,
     };
     let key = call.key(1);
@@ -219,31 +228,33 @@ fn count<N: Number>(
         return Ok(());
     }
     let (old, expires) = match found {
-        Some(entry) => (N::of(string_value(&entry)?).ok_or(N::INVALID)?, entry.expiry_ms().is_some()),
+        Some(entry) => (N::from_value(string_value(&entry)?).ok_or(N::INVALID)?, entry.expiry_ms().is_some()),
         None => (N::zero(), false),
     };
     let sum = old.add(increment);
     let new = match sum {
         Ok(new) if (lower..=upper).contains(&new) => new,
-        Ok(beyond) | Err(beyond) if options.saturate => beyond.clamp(lower, upper),
+        Ok(out_of_bounds) | Err(out_of_bounds) if options.saturate => out_of_bounds.clamp(lower, upper),
         Ok(_) | Err(_) => {
-            reply(call, &old.text(), &N::zero().text(), options);
+            reply(call, &old.to_bytes(), &N::zero().to_bytes(), options);
             return Ok(());
         }
     };
-    let applied = new.difference(old).ok_or(N::TOO_FAR)?;
-    let text = new.text();
-    let expiry = match asked_expiry {
-        NewExpiry::At(_) if options.only_if_lasting && expires => NewExpiry::Keep,
+    let applied = new.difference(old).ok_or(N::DELTA_OVERFLOW)?;
+    let text = new.to_bytes();
+    let expiry = match requested_expiry {
+        NewExpiry::At(_) if options.only_if_no_expiry && expires => NewExpiry::Keep,
         other => other,
     };
-    reply(call, &text, &applied.text(), options);
+    reply(call, &text, &applied.to_bytes(), options);
     match expiry {
-        NewExpiry::At(deadline_ms) if call.keys.is_over(deadline_ms) => remove_as_expired(call, &key),
+        NewExpiry::At(deadline_ms) if call.keys.is_already_expired(deadline_ms) => {
+            remove_as_expired(call, &key)
+        }
         _ => store(call, &key, &text, expiry, event),
     }
     if expiry == NewExpiry::None && expires {
-        call.noted(EventClass::GENERIC, "persist", &key);
+        call.record_extra_event(EventClass::GENERIC, "persist", &key);
     }
     Ok(())
 }
@@ -253,12 +264,12 @@ fn count<N: Number>(
 fn store(call: &mut Call<'_>, key: &HashedKey<'_>, text: &[u8], expiry: NewExpiry, event: &'static str) {
     let value = parse_i64(text).map_or(NewValue::Bytes(text), NewValue::Int);
     call.keys.database_mut().set(key, value, expiry);
-    call.changed(EventClass::STRING, event, key);
+    call.record_change(EventClass::STRING, event, key);
     match expiry {
         NewExpiry::Keep => call.replicate(&[b"SET", key.bytes, text, b"KEEPTTL"]),
         NewExpiry::None => call.replicate(&[b"SET", key.bytes, text]),
         NewExpiry::At(deadline_ms) => {
-            call.noted(EventClass::GENERIC, "expire", key);
+            call.record_extra_event(EventClass::GENERIC, "expire", key);
             let mut digits = itoa::Buffer::new();
             call.replicate(&[b"SET", key.bytes, text, b"PXAT", digits.format(deadline_ms).as_bytes()]);
         }
@@ -294,7 +305,7 @@ mod tests {
 
     #[test]
     fn rate_limiter_counts_up_to_its_bound_within_a_window() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.expect(&[
             ("INCREX n UBOUND 2 EX 60 ENX", "*2\r\n:1\r\n:1\r\n"),
             ("INCREX n UBOUND 2 EX 90 ENX", "*2\r\n:2\r\n:1\r\n"),
@@ -302,13 +313,13 @@ mod tests {
             ("TTL n", ":60\r\n"),
             ("OBJECT ENCODING n", "$3\r\nint\r\n"),
         ]);
-        node.wait_ms(60_001);
+        node.advance_ms(60_001);
         node.expect(&[("INCREX n UBOUND 2 EX 60 ENX", "*2\r\n:1\r\n:1\r\n")]);
     }
 
     #[test]
     fn out_of_bounds_increment_is_rejected_or_saturates() {
-        Node::alone().expect(&[
+        Node::standalone().expect(&[
             ("INCREX n BYINT 5 UBOUND 4", "*2\r\n:0\r\n:0\r\n"),
             ("EXISTS n", ":0\r\n"),
             ("INCREX n BYINT 5 UBOUND 4 SATURATE", "*2\r\n:4\r\n:4\r\n"),
@@ -323,7 +334,7 @@ mod tests {
 
     #[test]
     fn byfloat_matches_incrbyfloat() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.expect(&[
             ("SET n 10", "+OK\r\n"),
             ("INCREX n BYFLOAT 0.1 UBOUND 10.5", "*2\r\n$4\r\n10.1\r\n$3\r\n0.1\r\n"),
@@ -340,7 +351,7 @@ mod tests {
 
     #[test]
     fn expiry_and_condition_options_behave_like_set() {
-        Node::alone().expect(&[
+        Node::standalone().expect(&[
             ("INCREX n XX", "$-1\r\n"),
             ("INCREX n NX EX 100", "*2\r\n:1\r\n:1\r\n"),
             ("INCREX n NX", "$-1\r\n"),

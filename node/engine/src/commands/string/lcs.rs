@@ -3,7 +3,7 @@
 use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
-use crate::commands::text::{bytes_of, string_value};
+use crate::commands::string_value::{bytes_of, string_value};
 
 /// Bytes that Redis allocates per table cell. The memory limit is applied as in Redis, although this table
 /// needs only 1/32 as much.
@@ -26,7 +26,7 @@ fn lcs(call: &mut Call<'_>) -> CommandResult {
     let options = parse(call)?;
     let cells = (a.len() as u64 + 1).saturating_mul(b.len() as u64 + 1);
     if cells.saturating_mul(REDIS_CELL_BYTES) > call.server.config.proto_max_bulk_len {
-        return Err(CommandError::text(
+        return Err(CommandError::from_static(
             "ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len",
         ));
     }
@@ -42,12 +42,12 @@ fn lcs(call: &mut Call<'_>) -> CommandResult {
         call.reply.bulk(&text);
         return Ok(());
     }
-    let shown: Vec<&Match> =
+    let selected: Vec<&Match> =
         matches.iter().filter(|found| found.length as u64 >= options.match_length_min).collect();
     call.reply.map(2);
     call.reply.bulk(b"matches");
-    call.reply.array(shown.len());
-    for found in shown {
+    call.reply.array(selected.len());
+    for found in selected {
         call.reply.array(2 + usize::from(options.with_match_length));
         for start in [found.a, found.b] {
             call.reply.array(2);
@@ -69,7 +69,7 @@ fn operand(call: &mut Call<'_>, index: usize) -> Result<Vec<u8>, CommandError> {
     match call.keys.read(&key) {
         Some(entry) => match string_value(&entry) {
             Ok(value) => Ok(bytes_of(value).into_owned()),
-            Err(_) => Err(CommandError::text("ERR The specified keys must contain string values")),
+            Err(_) => Err(CommandError::from_static("ERR The specified keys must contain string values")),
         },
         None => Ok(Vec::new()),
     }
@@ -79,13 +79,13 @@ fn parse(call: &Call<'_>) -> Result<Options, CommandError> {
     let mut options = Options::default();
     let mut index = 3;
     while index < call.args.len() {
-        if call.is_word(index, "IDX") {
+        if call.is_keyword(index, "IDX") {
             options.matches = true;
-        } else if call.is_word(index, "LEN") {
+        } else if call.is_keyword(index, "LEN") {
             options.length_only = true;
-        } else if call.is_word(index, "WITHMATCHLEN") {
+        } else if call.is_keyword(index, "WITHMATCHLEN") {
             options.with_match_length = true;
-        } else if call.is_word(index, "MINMATCHLEN") && index + 1 < call.args.len() {
+        } else if call.is_keyword(index, "MINMATCHLEN") && index + 1 < call.args.len() {
             options.match_length_min = u64::try_from(call.integer(index + 1)?).unwrap_or(0);
             index += 1;
         } else {
@@ -94,7 +94,9 @@ fn parse(call: &Call<'_>) -> Result<Options, CommandError> {
         index += 1;
     }
     if options.length_only && options.matches {
-        return Err(CommandError::text("ERR If you want both the length and indexes, please just use IDX."));
+        return Err(CommandError::from_static(
+            "ERR If you want both the length and indexes, please just use IDX.",
+        ));
     }
     Ok(options)
 }
@@ -118,10 +120,10 @@ struct Table {
 }
 
 impl Table {
-    fn new(a: &[u8], b: &[u8], keep_way: bool) -> Self {
+    fn new(a: &[u8], b: &[u8], keep_backtrack: bool) -> Self {
         let columns = b.len();
         let mut table = Self { length: 0, up: Vec::new(), columns };
-        if keep_way {
+        if keep_backtrack {
             table.up = vec![0; (a.len() * columns).div_ceil(64)];
         }
         // Holds the lengths of the current row up to the current column, and those of the previous row after
@@ -133,7 +135,7 @@ impl Table {
             for (column, other) in b.iter().enumerate() {
                 let up = above[column + 1];
                 let here = if byte == other { diagonal + 1 } else { up.max(left) };
-                if keep_way && up > left {
+                if keep_backtrack && up > left {
                     let bit = row * columns + column;
                     table.up[bit / 64] |= 1 << (bit % 64);
                 }

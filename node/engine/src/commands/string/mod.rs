@@ -1,8 +1,8 @@
 //! String commands, including bitmaps and HyperLogLogs. Related commands share a file.
 
+mod bitfield;
 mod bitmap;
-mod bitmap_field;
-mod bitmap_op;
+mod bitop;
 mod counter;
 mod delex;
 mod delifeq;
@@ -12,7 +12,7 @@ mod hyperloglog;
 mod hyperloglog_debug;
 mod increx;
 mod lcs;
-mod many;
+mod multi_key;
 mod range;
 mod set;
 
@@ -20,14 +20,14 @@ use crate::command_table::{Flags, KeyFlags};
 use crate::commands::Command;
 
 const READ: KeyFlags = KeyFlags::RO.union(KeyFlags::ACCESS);
-const SWAP: KeyFlags = KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::UPDATE);
+const READ_AND_UPDATE: KeyFlags = KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags::UPDATE);
 const WRITE: Flags = Flags::WRITE.union(Flags::DENYOOM);
 
 /// The command tables of all submodules.
 pub(super) const TABLES: &[&[Command]] = &[
     bitmap::TABLE,
-    bitmap_field::TABLE,
-    bitmap_op::TABLE,
+    bitfield::TABLE,
+    bitop::TABLE,
     counter::TABLE,
     delex::TABLE,
     delifeq::TABLE,
@@ -37,7 +37,7 @@ pub(super) const TABLES: &[&[Command]] = &[
     hyperloglog_debug::TABLE,
     increx::TABLE,
     lcs::TABLE,
-    many::TABLE,
+    multi_key::TABLE,
     range::TABLE,
     set::TABLE,
 ];

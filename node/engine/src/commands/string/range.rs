@@ -3,7 +3,7 @@
 use crate::command_table::{CommandError, Flags, Group, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
-use crate::commands::text::{bytes_of, length_of, new_value, string_value};
+use crate::commands::string_value::{bytes_of, length_of, new_value, string_value};
 use crate::config::EventClass;
 use crate::keyspace::NewExpiry;
 
@@ -18,7 +18,7 @@ fn append(call: &mut Call<'_>) -> CommandResult {
     let length = match length {
         Some(length) => {
             check_length(call, length as u64, suffix.len())?;
-            call.check_room((length + suffix.len()) as u64, suffix.len() as u64)?;
+            call.check_memory((length + suffix.len()) as u64, suffix.len() as u64)?;
             call.keys.append(&key, suffix)
         }
         None => {
@@ -26,15 +26,15 @@ fn append(call: &mut Call<'_>) -> CommandResult {
             suffix.len()
         }
     };
-    call.changed(EventClass::STRING, "append", &key);
+    call.record_change(EventClass::STRING, "append", &key);
     call.reply.integer(length as i64);
     Ok(())
 }
 
 /// SETRANGE key offset value
 fn setrange(call: &mut Call<'_>) -> CommandResult {
-    let offset =
-        u64::try_from(call.integer(2)?).map_err(|_| CommandError::text("ERR offset is out of range"))?;
+    let offset = u64::try_from(call.integer(2)?)
+        .map_err(|_| CommandError::from_static("ERR offset is out of range"))?;
     let key = call.key(1);
     let bytes = call.args.get(3);
     let length = match call.keys.read_for_write(&key) {
@@ -47,16 +47,16 @@ fn setrange(call: &mut Call<'_>) -> CommandResult {
     }
     check_length(call, offset, bytes.len())?;
     let end = offset + bytes.len() as u64;
-    call.check_room(end, end.saturating_sub(length as u64))?;
+    call.check_memory(end, end.saturating_sub(length as u64))?;
     let length = call.keys.write_at(&key, offset as usize, bytes);
-    call.changed(EventClass::STRING, "setrange", &key);
+    call.record_change(EventClass::STRING, "setrange", &key);
     call.reply.integer(length as i64);
     Ok(())
 }
 
 /// Checks that a string of `length + more` bytes does not exceed `proto-max-bulk-len`.
-fn check_length(call: &Call<'_>, length: u64, more: usize) -> CommandResult {
-    let total = length.checked_add(more as u64);
+fn check_length(call: &Call<'_>, length: u64, added: usize) -> CommandResult {
+    let total = length.checked_add(added as u64);
     if total.is_some_and(|total| total <= call.server.config.proto_max_bulk_len) {
         return Ok(());
     }

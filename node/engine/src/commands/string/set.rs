@@ -1,13 +1,13 @@
 //! SET, SETNX, SETEX, PSETEX and GETSET.
 
-use super::get::{get, reply_with};
-use super::{SWAP, WRITE};
+use super::get::{get, reply_key_value};
+use super::{READ_AND_UPDATE, WRITE};
 use crate::command_table::{CommandError, Flags, Group, InvalidKeys, KeyFlags, KeySpec};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
-use crate::commands::expiry::{TimeForm, positive_deadline, remove_as_expired};
-use crate::commands::options::{Condition, Options, Owner};
-use crate::commands::text::{new_value, string_value};
+use crate::commands::expiry::{TimeFormat, positive_deadline, remove_as_expired};
+use crate::commands::options::{Condition, Options, OptionsCommand};
+use crate::commands::string_value::{new_value, string_value};
 use crate::config::EventClass;
 use crate::keyspace::{HashedKey, NewExpiry};
 use crate::resp::Args;
@@ -20,27 +20,29 @@ fn set(call: &mut Call<'_>) -> CommandResult {
         call.reply.ok();
         return Ok(());
     }
-    let options = Options::parse(call.args, 3, call.args.len(), Owner::Set)?;
+    let options = Options::parse(call.args, 3, call.args.len(), OptionsCommand::Set)?;
     let expiry = options.expiry.for_new_value(call)?;
     let key = call.key(1);
     if options.get {
-        reply_with(call, &key)?;
+        reply_key_value(call, &key)?;
     }
-    if !holds(call, &key, options.condition)? {
+    if !condition_is_met(call, &key, options.condition)? {
         if !options.get {
             call.reply.null();
         }
         return Ok(());
     }
     match expiry {
-        NewExpiry::At(deadline_ms) if call.keys.is_over(deadline_ms) => remove_as_expired(call, &key),
+        NewExpiry::At(deadline_ms) if call.keys.is_already_expired(deadline_ms) => {
+            remove_as_expired(call, &key)
+        }
         _ => {
             store(call, 1, 2, expiry);
             // Drop conditions that some servers do not support, since any server may read the replication
             // stream or the AOF.
-            let has_rare_condition = matches!(options.condition, Condition::Compares(_));
-            if options.get || has_rare_condition || matches!(expiry, NewExpiry::At(_)) {
-                replicate_set(call, 2, expiry, options.expiry.replicated_word(call.args));
+            let has_nonportable_condition = matches!(options.condition, Condition::Compares(_));
+            if options.get || has_nonportable_condition || matches!(expiry, NewExpiry::At(_)) {
+                replicate_set(call, 2, expiry, options.expiry.replicated_keyword(call.args));
             }
         }
     }
@@ -53,11 +55,15 @@ fn set(call: &mut Call<'_>) -> CommandResult {
 /// Returns the key of SET and its flags. The key needs read access only when the GET option is given.
 fn set_key(args: Args<'_>) -> Result<Vec<(usize, KeyFlags)>, InvalidKeys> {
     let reads = args.iter_from(3).any(|word| word.eq_ignore_ascii_case(b"GET"));
-    Ok(vec![(1, if reads { SWAP } else { KeyFlags::OW.union(KeyFlags::UPDATE) })])
+    Ok(vec![(1, if reads { READ_AND_UPDATE } else { KeyFlags::OW.union(KeyFlags::UPDATE) })])
 }
 
 /// Returns whether the SET condition is met.
-fn holds(call: &mut Call<'_>, key: &HashedKey<'_>, condition: Condition<'_>) -> Result<bool, CommandError> {
+fn condition_is_met(
+    call: &mut Call<'_>,
+    key: &HashedKey<'_>,
+    condition: Condition<'_>,
+) -> Result<bool, CommandError> {
     if condition == Condition::Always {
         return Ok(true);
     }
@@ -75,15 +81,15 @@ fn holds(call: &mut Call<'_>, key: &HashedKey<'_>, condition: Condition<'_>) -> 
 pub(super) fn store(call: &mut Call<'_>, key: usize, value: usize, expiry: NewExpiry) {
     let key = call.key(key);
     call.keys.set(&key, new_value(call.args, value), expiry);
-    call.changed(EventClass::STRING, "set", &key);
+    call.record_change(EventClass::STRING, "set", &key);
     if let NewExpiry::At(_) = expiry {
-        call.noted(EventClass::GENERIC, "expire", &key);
+        call.record_extra_event(EventClass::GENERIC, "expire", &key);
     }
 }
 
 /// Replicates argument `value` as a plain SET of the key in argument 1: with an absolute expiry, and without
-/// conditions or GET. `word` is the keyword that precedes the deadline.
-pub(super) fn replicate_set(call: &mut Call<'_>, value: usize, expiry: NewExpiry, word: &[u8]) {
+/// conditions or GET. `keyword` is the keyword that precedes the deadline.
+pub(super) fn replicate_set(call: &mut Call<'_>, value: usize, expiry: NewExpiry, keyword: &[u8]) {
     if !call.is_replicated {
         return;
     }
@@ -93,7 +99,7 @@ pub(super) fn replicate_set(call: &mut Call<'_>, value: usize, expiry: NewExpiry
         NewExpiry::Keep => call.replicate(&[b"SET", key, value, b"KEEPTTL"]),
         NewExpiry::At(deadline_ms) => {
             let mut digits = itoa::Buffer::new();
-            call.replicate(&[b"SET", key, value, word, digits.format(deadline_ms).as_bytes()]);
+            call.replicate(&[b"SET", key, value, keyword, digits.format(deadline_ms).as_bytes()]);
         }
     }
 }
@@ -111,15 +117,15 @@ fn setnx(call: &mut Call<'_>) -> CommandResult {
 
 /// SETEX key seconds value
 fn setex(call: &mut Call<'_>) -> CommandResult {
-    set_with_deadline(call, TimeForm::SECONDS)
+    set_with_deadline(call, TimeFormat::SECONDS)
 }
 
 /// PSETEX key milliseconds value
 fn psetex(call: &mut Call<'_>) -> CommandResult {
-    set_with_deadline(call, TimeForm::MILLISECONDS)
+    set_with_deadline(call, TimeFormat::MILLISECONDS)
 }
 
-fn set_with_deadline(call: &mut Call<'_>, form: TimeForm) -> CommandResult {
+fn set_with_deadline(call: &mut Call<'_>, form: TimeFormat) -> CommandResult {
     let deadline_ms = positive_deadline(call, 2, form)?;
     store(call, 1, 3, NewExpiry::At(deadline_ms));
     replicate_set(call, 3, NewExpiry::At(deadline_ms), b"PXAT");
@@ -140,9 +146,9 @@ const STORE: &[KeySpec] = &[KeySpec::one(1, KeyFlags::OW.union(KeyFlags::UPDATE)
 pub(super) const TABLE: &[Command] = &[
     Command::new("set", -3, Group::String, set)
         .flags(WRITE)
-        .keys(&[KeySpec::one(1, SWAP.union(KeyFlags::VARIABLE_FLAGS))
+        .keys(&[KeySpec::one(1, READ_AND_UPDATE.union(KeyFlags::VARIABLE_FLAGS))
             .notes("With the GET option, the key is also read.")])
-        .finds_keys(set_key)
+        .with_key_finder(set_key)
         .usage(
             "key value [NX | XX | IFEQ comparison-value | IFNE comparison-value | IFDEQ comparison-digest | \
              IFDNE comparison-digest] [GET] [EX seconds | PX milliseconds | \
@@ -170,7 +176,7 @@ pub(super) const TABLE: &[Command] = &[
         .about("2.6.0", "Set a key to a string value with a time to live in milliseconds."),
     Command::new("getset", 3, Group::String, getset)
         .flags(WRITE.union(Flags::FAST))
-        .keys(&[KeySpec::one(1, SWAP)])
+        .keys(&[KeySpec::one(1, READ_AND_UPDATE)])
         .usage("key value")
         .about("1.0.0", "Set a key to a string value and return the previous value."),
 ];
@@ -184,7 +190,7 @@ mod tests {
 
     #[test]
     fn set_preserves_or_replaces_the_ttl_according_to_its_options() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.expect(&[
             ("SET k v EX 10", "+OK\r\n"),
             ("SET k w KEEPTTL", "+OK\r\n"),
@@ -203,7 +209,7 @@ mod tests {
 
     #[test]
     fn set_stores_only_if_its_condition_is_met() {
-        Node::alone().expect(&[
+        Node::standalone().expect(&[
             ("SET k 1 XX", "$-1\r\n"),
             ("SET k 1 IFEQ 0", "$-1\r\n"),
             ("SET k 1 NX GET", "$-1\r\n"),
@@ -219,7 +225,7 @@ mod tests {
 
     #[test]
     fn large_value_is_stored_without_copying() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         let args: Vec<Arg> = [b"SET".to_vec(), b"k".to_vec(), vec![b'x'; 100_000]].map(Arg::from).into();
         let args = Args::owned(&args);
         node.run_args(args);

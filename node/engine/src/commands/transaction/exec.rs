@@ -1,14 +1,14 @@
 //! MULTI, EXEC and DISCARD.
 
-use super::{ALWAYS, FAST, row};
+use super::{BASE_FLAGS, FAST, row};
 use crate::clients::{PartialReply, QueuedCommand, SessionFlags, Transaction, Waiting, Watch};
 use crate::command_table::{CommandError, Flags};
 use crate::commands::Command;
 use crate::commands::call::{Call, CommandResult};
-use crate::commands::nested::Nested;
+use crate::commands::nested::NestedExecutor;
 use crate::resp::Mark;
 use crate::scripts::ExecProgress;
-use crate::server::clients::Asked;
+use crate::server::clients::AclRequest;
 
 /// MULTI. The dispatcher has already rejected a nested MULTI.
 fn multi(call: &mut Call<'_>) -> CommandResult {
@@ -21,7 +21,7 @@ fn multi(call: &mut Call<'_>) -> CommandResult {
 /// DISCARD
 fn discard(call: &mut Call<'_>) -> CommandResult {
     if !call.session.flags.contains(SessionFlags::MULTI) {
-        return Err(CommandError::text("ERR DISCARD without MULTI"));
+        return Err(CommandError::from_static("ERR DISCARD without MULTI"));
     }
     call.server.discard_transaction(call.session);
     call.reply.ok();
@@ -31,31 +31,31 @@ fn discard(call: &mut Call<'_>) -> CommandResult {
 /// EXEC. The dispatcher has already checked that the queued commands' keys are in one slot that this node
 /// serves.
 fn exec(call: &mut Call<'_>) -> CommandResult {
-    let begun = call.reply.mark();
-    if let Some(ExecProgress { transaction, next, reply }) = progress(call) {
+    let reply_start = call.reply.mark();
+    if let Some(ExecProgress { transaction, next, reply }) = take_suspended_progress(call) {
         call.reply.raw(&reply);
-        return run_queued(call, begun, transaction, next);
+        return run_queued(call, reply_start, transaction, next);
     }
     if !call.session.flags.contains(SessionFlags::MULTI) {
-        return Err(CommandError::text("ERR EXEC without MULTI"));
+        return Err(CommandError::from_static("ERR EXEC without MULTI"));
     }
     let Some(mut transaction) = call.session.transaction.take() else {
-        return Err(CommandError::text("ERR EXEC without MULTI"));
+        return Err(CommandError::from_static("ERR EXEC without MULTI"));
     };
     let changed = transaction.watches().find(|watch| has_changed(call, watch)).map(|watch| watch.name.slot);
     if changed.is_some() {
         call.server.reveal(call.session, changed);
     }
     call.server.unwatch(&mut transaction);
-    let refused = transaction.refused;
+    let refused = transaction.is_aborted;
     if !refused && changed.is_none() {
         call.session.flags.insert(SessionFlags::IN_EXEC);
         call.reply.array(transaction.commands().len());
-        return run_queued(call, begun, transaction, 0);
+        return run_queued(call, reply_start, transaction, 0);
     }
     end(call, transaction);
     if refused {
-        return Err(CommandError::text("EXECABORT Transaction discarded because of previous errors."));
+        return Err(CommandError::from_static("EXECABORT Transaction discarded because of previous errors."));
     }
     call.reply.null_array();
     Ok(())
@@ -66,7 +66,7 @@ fn exec(call: &mut Call<'_>) -> CommandResult {
 fn has_changed(call: &mut Call<'_>, watch: &Watch) -> bool {
     let (server, slot) = (&*call.server, watch.name.slot);
     let has_moved = server.identity.cluster
-        && !server.topology.is_of_shard(slot)
+        && !server.topology.is_owned_by_shard(slot)
         && server.topology.open_slot(slot).is_none();
     has_moved
         || server.watches.has_changed(watch)
@@ -75,26 +75,26 @@ fn has_changed(call: &mut Call<'_>, watch: &Watch) -> bool {
 
 /// Takes the saved progress of this EXEC if one of its scripts is suspended.
 #[inline]
-fn progress(call: &mut Call<'_>) -> Option<ExecProgress> {
+fn take_suspended_progress(call: &mut Call<'_>) -> Option<ExecProgress> {
     call.server.scripts.running.as_mut()?.exec.take()
 }
 
 /// Runs the queued commands from index `first`, each like an ordinary client command.
 fn run_queued(
     call: &mut Call<'_>,
-    begun: Mark,
+    reply_start: Mark,
     transaction: Box<Transaction>,
     first: usize,
 ) -> CommandResult {
     let mut gaps: Vec<(u64, usize)> = Vec::new();
     let mut first_gap = None;
-    let mut nested = Nested::begin(call);
+    let mut nested = NestedExecutor::begin(call);
     for (index, command) in transaction.commands().iter().enumerate().skip(first) {
         let QueuedCommand { entry, slot, first_key, .. } = *command;
         let args = transaction.args(command);
         if call.session.flags.contains(SessionFlags::RESTRICTED) {
-            let asked = Asked { session: call.session, reply: call.reply, entry, args };
-            if let Err(error) = call.server.permit_user_again(asked) {
+            let asked = AclRequest { session: call.session, reply: call.reply, entry, args };
+            if let Err(error) = call.server.reauthorize_queued(asked) {
                 call.server.stats.count_error(error.code());
                 call.reply.error_bytes(error.as_bytes());
                 continue;
@@ -106,10 +106,10 @@ fn run_queued(
                 call.session.waiting = Waiting::No;
                 first_gap.get_or_insert_with(|| call.reply.mark());
                 gaps.push((id, call.reply.queue.len()));
-                call.server.scripts.is_held = true;
+                call.server.scripts.forbids_suspend = true;
             }
             Waiting::Script => {
-                let reply = call.reply.take_since(begun);
+                let reply = call.reply.take_since(reply_start);
                 if let Some(running) = &mut call.server.scripts.running {
                     running.exec = Some(ExecProgress { transaction, next: index, reply });
                 }
@@ -119,7 +119,7 @@ fn run_queued(
         }
     }
     nested.end(call);
-    call.server.scripts.is_held = false;
+    call.server.scripts.forbids_suspend = false;
     if let Some(first_gap) = first_gap {
         keep_partial_reply(call, first_gap, &gaps);
     }
@@ -149,7 +149,7 @@ fn keep_partial_reply(call: &mut Call<'_>, first_gap: Mark, gaps: &[(u64, usize)
 pub(super) const TABLE: &[Command] = &[
     row("multi", 1, multi, FAST.union(Flags::NO_MULTI))
         .about("1.2.0", "Start a transaction. Commands are queued until EXEC."),
-    row("exec", 1, exec, ALWAYS.union(Flags::SKIP_COMMANDLOG))
+    row("exec", 1, exec, BASE_FLAGS.union(Flags::SKIP_COMMANDLOG))
         .about("1.2.0", "Run the queued commands atomically."),
     row("discard", 1, discard, FAST).about("2.0.0", "Abort the transaction and drop its queued commands."),
 ];

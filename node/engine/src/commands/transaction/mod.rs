@@ -9,8 +9,8 @@ use crate::command_table::{Flags, Group};
 use crate::commands::Command;
 use crate::commands::Handler;
 
-const ALWAYS: Flags = Flags::NOSCRIPT.union(Flags::LOADING).union(Flags::STALE);
-const FAST: Flags = ALWAYS.union(Flags::FAST).union(Flags::ALLOW_BUSY);
+const BASE_FLAGS: Flags = Flags::NOSCRIPT.union(Flags::LOADING).union(Flags::STALE);
+const FAST: Flags = BASE_FLAGS.union(Flags::FAST).union(Flags::ALLOW_BUSY);
 
 const fn row(name: &'static str, arity: i32, handler: Handler, flags: Flags) -> Command {
     Command::new(name, arity, Group::Transactions, handler).flags(flags)

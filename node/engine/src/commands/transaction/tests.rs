@@ -1,14 +1,14 @@
 use crate::clients::SessionFlags;
 use crate::ownership::Topology;
 use crate::resp::Protocol;
-use crate::testing::{Host, Node};
+use crate::testing::{Node, TestServer};
 
 const QUEUED: &str = "+QUEUED\r\n";
 const ABORTED: &str = "-EXECABORT Transaction discarded because of previous errors.\r\n";
 
 #[test]
 fn exec_runs_all_queued_commands_even_if_one_fails() {
-    let mut node = Node::alone();
+    let mut node = Node::standalone();
     node.expect(&[
         ("EXEC", "-ERR EXEC without MULTI\r\n"),
         ("DISCARD", "-ERR DISCARD without MULTI\r\n"),
@@ -33,27 +33,27 @@ fn exec_runs_all_queued_commands_even_if_one_fails() {
 
 #[test]
 fn queueing_error_aborts_the_transaction() {
-    for (words, error) in [
+    for (command, error) in [
         ("NOSUCH x", "-ERR unknown command 'NOSUCH', with args beginning with: 'x' \r\n"),
         ("GET", "-ERR wrong number of arguments for 'get' command\r\n"),
         ("MULTI", "-ERR Command 'multi' not allowed inside a transaction\r\n"),
         ("WATCH k", "-ERR Command 'watch' not allowed inside a transaction\r\n"),
         ("CLIENT REPLY OFF", "-ERR Command 'client|reply' not allowed inside a transaction\r\n"),
     ] {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.expect(&[
             ("MULTI", "+OK\r\n"),
-            (words, error),
+            (command, error),
             ("SET k v", QUEUED),
             ("EXEC", ABORTED),
             ("EXISTS k", ":0\r\n"),
             ("MULTI", "+OK\r\n"),
-            (words, error),
+            (command, error),
             ("DISCARD", "+OK\r\n"),
             ("PING", "+PONG\r\n"),
         ]);
     }
-    Node::alone().expect(&[
+    Node::standalone().expect(&[
         ("MULTI", "+OK\r\n"),
         (
             "EXEC now",
@@ -65,7 +65,7 @@ fn queueing_error_aborts_the_transaction() {
 
 #[test]
 fn reset_and_quit_are_not_queued() {
-    let mut node = Node::alone();
+    let mut node = Node::standalone();
     node.expect(&[("MULTI", "+OK\r\n"), ("RESET", "+RESET\r\n"), ("EXEC", "-ERR EXEC without MULTI\r\n")]);
     node.expect(&[("MULTI", "+OK\r\n"), ("QUIT", "+OK\r\n")]);
     assert!(node.session.flags.contains(SessionFlags::CLOSE_AFTER_REPLY));
@@ -87,7 +87,7 @@ fn change_to_a_watched_key_aborts_exec() {
         ("SWAPDB 2 1", false),
         ("SETNX k 2", false),
     ] {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.expect(&[("SET k v", "+OK\r\n"), ("WATCH k", "+OK\r\n")]);
         node.run_as(2, change);
         node.expect(&[("MULTI", "+OK\r\n"), ("PING", QUEUED)]);
@@ -100,11 +100,11 @@ fn change_to_a_watched_key_aborts_exec() {
 #[test]
 fn unwatch_discard_exec_and_reset_clear_watches() {
     for end in [&["UNWATCH"][..], &["MULTI", "DISCARD"], &["MULTI", "EXEC"], &["RESET"]] {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.run("WATCH a b a");
         assert_eq!((node.core.server.watches.len(), node.core.server.watches.clients_count), (2, 1));
-        for words in end {
-            node.run(words);
+        for command in end {
+            node.run(command);
         }
         assert_eq!((node.core.server.watches.len(), node.core.server.watches.clients_count), (0, 0));
         assert!(!node.core.server.changes.are_wanted());
@@ -115,20 +115,20 @@ fn unwatch_discard_exec_and_reset_clear_watches() {
 
 #[test]
 fn expiry_of_a_watched_key_counts_as_a_change() {
-    let mut node = Node::alone();
+    let mut node = Node::standalone();
     node.run("SET k v PX 10");
     node.run("WATCH k");
-    node.wait_ms(20);
+    node.advance_ms(20);
     node.expect(&[("MULTI", "+OK\r\n"), ("EXEC", "*-1\r\n")]);
     // The same applies if the expired key is removed before EXEC, here by another client's read.
     node.run("SET k v PX 10");
     node.run("WATCH k");
-    node.wait_ms(20);
+    node.advance_ms(20);
     assert_eq!(node.run_as(2, "GET k"), "$-1\r\n");
     node.expect(&[("MULTI", "+OK\r\n"), ("EXEC", "*-1\r\n")]);
     // The key expired before WATCH, so its removal is not a change.
     node.run("SET k v PX 10");
-    node.wait_ms(20);
+    node.advance_ms(20);
     node.run("WATCH k");
     assert_eq!(node.run_as(2, "GET k"), "$-1\r\n");
     node.expect(&[("MULTI", "+OK\r\n"), ("EXEC", "*0\r\n")]);
@@ -141,7 +141,7 @@ fn expiry_of_a_watched_key_counts_as_a_change() {
 
 #[test]
 fn aborted_exec_returns_null_in_resp3() {
-    let mut node = Node::alone();
+    let mut node = Node::standalone();
     node.protocol = Protocol::Resp3;
     node.run("WATCH k");
     node.run_as(2, "SET k 1");
@@ -149,7 +149,7 @@ fn aborted_exec_returns_null_in_resp3() {
 }
 
 fn member(served: std::ops::Range<u16>) -> Node {
-    let mut node = Node::member();
+    let mut node = Node::cluster_member();
     let owners: Vec<u8> =
         (0..16_384).flat_map(|slot| u16::to_le_bytes(u16::from(!served.contains(&slot)))).collect();
     let endpoints = vec![("here".to_owned(), 1), ("there".to_owned(), 2)];
@@ -159,7 +159,7 @@ fn member(served: std::ops::Range<u16>) -> Node {
 
 #[test]
 fn cluster_transaction_keys_must_share_one_slot() {
-    const CROSSED: &str = "-CROSSSLOT Keys in request don't hash to the same slot\r\n";
+    const CROSS_SLOT: &str = "-CROSSSLOT Keys in request don't hash to the same slot\r\n";
     member(0..16_384).expect(&[
         ("MULTI", "+OK\r\n"),
         ("SET {a}1 1", QUEUED),
@@ -169,10 +169,10 @@ fn cluster_transaction_keys_must_share_one_slot() {
         ("MULTI", "+OK\r\n"),
         ("SET a 1", QUEUED),
         ("SET b 1", QUEUED),
-        ("EXEC", CROSSED),
+        ("EXEC", CROSS_SLOT),
         ("EXEC", "-ERR EXEC without MULTI\r\n"),
         ("MULTI", "+OK\r\n"),
-        ("MSET a 1 b 1", CROSSED),
+        ("MSET a 1 b 1", CROSS_SLOT),
         ("EXEC", ABORTED),
     ]);
 }
@@ -190,7 +190,7 @@ fn moved_is_checked_both_when_queueing_and_at_exec() {
 
 #[test]
 fn client_reply_skip_before_multi_skips_only_that_reply() {
-    Node::alone().expect(&[
+    Node::standalone().expect(&[
         ("MULTI", "+OK\r\n"),
         ("PING", QUEUED),
         ("EXEC", "*1\r\n+PONG\r\n"),
@@ -203,7 +203,7 @@ fn client_reply_skip_before_multi_skips_only_that_reply() {
 
 #[test]
 fn transaction_exceeding_the_query_buffer_limit_closes_the_client() {
-    let mut host = Host::alone();
+    let mut host = TestServer::standalone();
     host.core.server.config.client_query_buffer_limit = 10_000;
     let mut wire = host.connect();
     assert_eq!(host.run(&mut wire, "MULTI\nPING\nEXEC"), "+OK\r\n+QUEUED\r\n*1\r\n+PONG\r\n");

@@ -13,13 +13,13 @@ fn watch(call: &mut Call<'_>) -> CommandResult {
         let key = call.key(index);
         call.keys.exists(&key);
     }
-    call.server.settle(call.keys.keyspace);
+    call.server.dispatch_changes(call.keys.keyspace);
     for index in 1..call.args.len() {
         let key = call.key(index);
         let existed = call.keys.exists(&key);
         call.server.watch(call.session, call.keys.db, &key, existed);
     }
-    call.keys.keyspace.effects.removals_wanted = true;
+    call.keys.keyspace.effects.track_removals = true;
     call.reply.ok();
     Ok(())
 }

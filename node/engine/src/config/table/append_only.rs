@@ -2,26 +2,26 @@
 
 use super::{Allowed, INT, Kind, Reason, SIZE, Setting, inert, row};
 use crate::config::Fsync;
-use crate::config::kinds::parse_word;
+use crate::config::kinds::parse_keyword;
 
 const FSYNC: &[&str] = &["everysec", "always", "no"];
 
 pub(super) const TABLE: &[Setting] = &[
-    flag!("appendonly", aof.on),
+    flag!("appendonly", aof.enabled),
     row(
         "appenddirname",
-        Kind::Other {
-            get: |config| config.aof.folder.clone(),
+        Kind::Custom {
+            get: |config| config.aof.dir_name.clone(),
             set: |config, value| {
-                config.aof.folder = base_name(value, "appenddirname can't be a path, just a dirname")?;
+                config.aof.dir_name = base_name(value, "appenddirname can't be a path, just a dirname")?;
                 Ok(())
             },
         },
     )
-    .fixed(),
+    .startup_only(),
     row(
         "appendfilename",
-        Kind::Other {
+        Kind::Custom {
             get: |config| config.aof.prefix.clone(),
             set: |config, value| {
                 config.aof.prefix = base_name(value, "appendfilename can't be a path, just a filename")?;
@@ -29,10 +29,10 @@ pub(super) const TABLE: &[Setting] = &[
             },
         },
     )
-    .fixed(),
+    .startup_only(),
     row(
         "appendfsync",
-        Kind::Other {
+        Kind::Custom {
             get: |config| {
                 match config.aof.fsync {
                     Fsync::EverySecond => "everysec",
@@ -42,7 +42,7 @@ pub(super) const TABLE: &[Setting] = &[
                 .to_owned()
             },
             set: |config, value| {
-                config.aof.fsync = match parse_word(value, FSYNC)? {
+                config.aof.fsync = match parse_keyword(value, FSYNC)? {
                     "always" => Fsync::Always,
                     "no" => Fsync::No,
                     _ => Fsync::EverySecond,
@@ -51,19 +51,19 @@ pub(super) const TABLE: &[Setting] = &[
             },
         },
     ),
-    flag!("no-appendfsync-on-rewrite", aof.spare_disk),
+    flag!("no-appendfsync-on-rewrite", aof.no_fsync_on_rewrite),
     memory!("auto-aof-rewrite-min-size", aof.rewrite_min_bytes, 0, SIZE),
-    integer!("auto-aof-rewrite-percentage", aof.rewrite_percentage, 0, INT).counts("%"),
+    integer!("auto-aof-rewrite-percentage", aof.rewrite_percentage, 0, INT).with_unit("%"),
     flag!("aof-load-truncated", aof.load_truncated),
     inert("aof-rewrite-incremental-fsync", "yes", Allowed::Flag),
     inert("aof-disable-auto-gc", "no", Allowed::Flag).hidden(),
     flag!("aof-timestamp-enabled", aof.timestamps),
-    flag!("aof-use-rdb-preamble", aof.image_as_base),
+    flag!("aof-use-rdb-preamble", aof.use_rdb_preamble),
 ];
 
-fn base_name(value: &str, refusal: &'static str) -> Result<String, Reason> {
+fn base_name(value: &str, error: &'static str) -> Result<String, Reason> {
     if value.is_empty() || value.contains('/') || value == "." || value == ".." {
-        return Err(refusal.into());
+        return Err(error.into());
     }
     Ok(value.to_owned())
 }

@@ -1,7 +1,7 @@
 //! Settings of client connections and the protocol.
 
 use super::{Allowed, INT, Kind, LONG, SIZE, Setting, inert, row};
-use crate::config::kinds::parse_word;
+use crate::config::kinds::parse_keyword;
 
 /// The smallest request size limit that Redis allows.
 const REQUEST_BYTES_MIN: u64 = 1 << 20;
@@ -14,14 +14,14 @@ const ITEM_BYTES_MAX: u64 = 1 << 30;
 const PUBSUB_DEFAULTS: &[&str] = &["allchannels", "resetchannels"];
 
 pub(super) const TABLE: &[Setting] = &[
-    integer!("port", port, 0, 65_535).kept(),
-    text!("bind", bind).kept(),
-    inert("bind-source-addr", "", Allowed::Any).kept(),
-    text!("unixsocket", unixsocket).fixed(),
-    text!("unixsocketgroup", unixsocketgroup).fixed(),
+    integer!("port", port, 0, 65_535).accepts_current_value(),
+    text!("bind", bind).accepts_current_value(),
+    inert("bind-source-addr", "", Allowed::Any).accepts_current_value(),
+    text!("unixsocket", unixsocket).startup_only(),
+    text!("unixsocketgroup", unixsocketgroup).startup_only(),
     row(
         "unixsocketperm",
-        Kind::Other {
+        Kind::Custom {
             get: |config| format!("{:o}", config.unixsocketperm),
             set: |config, value| {
                 let mode = u32::from_str_radix(value, 8)
@@ -34,18 +34,18 @@ pub(super) const TABLE: &[Setting] = &[
             },
         },
     )
-    .fixed(),
+    .startup_only(),
     flag!("protected-mode", protected_mode),
     secret!("requirepass", requirepass),
-    text!("aclfile", aclfile).fixed(),
+    text!("aclfile", aclfile).startup_only(),
     secret!("user", users).unlisted(),
     integer!("acllog-max-len", acllog_max_len, 0, LONG),
     row(
         "acl-pubsub-default",
-        Kind::Other {
+        Kind::Custom {
             get: |config| PUBSUB_DEFAULTS[usize::from(!config.acl_all_channels)].to_owned(),
             set: |config, value| {
-                config.acl_all_channels = parse_word(value, PUBSUB_DEFAULTS)? == PUBSUB_DEFAULTS[0];
+                config.acl_all_channels = parse_keyword(value, PUBSUB_DEFAULTS)? == PUBSUB_DEFAULTS[0];
                 Ok(())
             },
         },
@@ -53,20 +53,20 @@ pub(super) const TABLE: &[Setting] = &[
     integer!("maxclients", maxclients, 1, u32::MAX as i64),
     inert("max-new-connections-per-cycle", "10", Allowed::Range(1, 1_000)),
     inert("max-new-tls-connections-per-cycle", "1", Allowed::Range(1, 1_000)),
-    integer!("timeout", timeout, 0, INT).counts("s"),
-    integer!("tcp-keepalive", tcp_keepalive, 0, INT).counts("s"),
-    integer!("tcp-backlog", tcp_backlog, 0, INT).fixed(),
-    inert("mptcp", "no", Allowed::Default("multipath TCP is not supported")).fixed(),
-    inert("socket-mark-id", "0", Allowed::Default("socket marks are not supported")).fixed(),
+    integer!("timeout", timeout, 0, INT).with_unit("s"),
+    integer!("tcp-keepalive", tcp_keepalive, 0, INT).with_unit("s"),
+    integer!("tcp-backlog", tcp_backlog, 0, INT).startup_only(),
+    inert("mptcp", "no", Allowed::DefaultOnly("multipath TCP is not supported")).startup_only(),
+    inert("socket-mark-id", "0", Allowed::DefaultOnly("socket marks are not supported")).startup_only(),
     memory!("client-query-buffer-limit", client_query_buffer_limit, REQUEST_BYTES_MIN, SIZE),
     memory!("client-output-pause-bytes", client_output_pause_bytes, 0, SIZE),
-    integer!("client-stall-timeout", client_stall_timeout, 0, INT).counts("s"),
+    integer!("client-stall-timeout", client_stall_timeout, 0, INT).with_unit("s"),
     row(
         "client-output-buffer-limit",
-        Kind::Other {
+        Kind::Custom {
             get: |config| config.output_limits.text(),
             set: |config, value| {
-                config.output_limits = config.output_limits.changed_by(value)?;
+                config.output_limits = config.output_limits.updated_from(value)?;
                 Ok(())
             },
         },
@@ -85,7 +85,7 @@ pub(super) const TABLE: &[Setting] = &[
     inert("extended-redis-compatibility", "no", Allowed::Flag),
     row(
         "redis-version",
-        Kind::Other {
+        Kind::Custom {
             get: |config| config.redis_version.to_string(),
             set: |config, value| {
                 config.redis_version = crate::version::Version::parse(value)

@@ -3,13 +3,13 @@
 use super::{Allowed, INT, Kind, LONG, SIZE, Setting, inert, row};
 use crate::config::MemoryShare;
 use crate::config::kinds::one_of;
-use crate::evict::{Policy, Protected};
+use crate::evict::{Policy, ProtectedPatterns};
 
 pub(super) const TABLE: &[Setting] = &[
     memory!("maxmemory", maxmemory, 0, u64::MAX),
     row(
         "maxmemory-policy",
-        Kind::Other {
+        Kind::Custom {
             get: |config| config.maxmemory_policy.name().to_owned(),
             set: |config, value| {
                 config.maxmemory_policy = Policy::from_name(value).ok_or_else(|| one_of(&Policy::NAMES))?;
@@ -19,10 +19,10 @@ pub(super) const TABLE: &[Setting] = &[
     ),
     row(
         "eviction-protect",
-        Kind::Other {
+        Kind::Custom {
             get: |config| config.eviction_protect.to_string(),
             set: |config, value| {
-                config.eviction_protect = Protected::parse(value)?;
+                config.eviction_protect = ProtectedPatterns::parse(value)?;
                 Ok(())
             },
         },
@@ -32,7 +32,7 @@ pub(super) const TABLE: &[Setting] = &[
     integer!("maxmemory-eviction-tenacity", maxmemory_eviction_tenacity, 0, 100),
     row(
         "maxmemory-clients",
-        Kind::Other {
+        Kind::Custom {
             get: |config| config.maxmemory_clients.to_string(),
             set: |config, value| {
                 config.maxmemory_clients = MemoryShare::parse(value)?;
@@ -40,10 +40,10 @@ pub(super) const TABLE: &[Setting] = &[
             },
         },
     )
-    .counts("bytes"),
+    .with_unit("bytes"),
     memory!("script-memory-max", script_memory_max, 0, SIZE),
     integer!("lfu-log-factor", lfu_log_factor, 0, INT),
-    integer!("lfu-decay-time", lfu_decay_time, 0, INT).counts("min"),
+    integer!("lfu-decay-time", lfu_decay_time, 0, INT).with_unit("min"),
     integer!("active-expire-effort", active_expire_effort, 1, 10),
     inert("activerehashing", "yes", Allowed::Flag),
     flag!("lazyfree-lazy-eviction", lazyfree_lazy_eviction),
@@ -55,7 +55,7 @@ pub(super) const TABLE: &[Setting] = &[
     flag!("activedefrag", defragmentation.active),
     integer!("active-defrag-cycle-max", defragmentation.cycle_max, 1, 99),
     integer!("active-defrag-cycle-min", defragmentation.cycle_min, 1, 99),
-    integer!("active-defrag-cycle-us", defragmentation.cycle_us, 0, 100_000).counts("µs"),
+    integer!("active-defrag-cycle-us", defragmentation.cycle_us, 0, 100_000).with_unit("µs"),
     memory!("active-defrag-ignore-bytes", defragmentation.ignore_bytes, 1, SIZE),
     inert("active-defrag-max-scan-fields", "1000", Allowed::Range(1, LONG)),
     integer!("active-defrag-threshold-lower", defragmentation.threshold_lower, 0, 1_000),

@@ -30,7 +30,7 @@ mod append_only;
 mod clients;
 mod cluster;
 mod memory;
-mod observation;
+mod observability;
 mod packed;
 mod persistence;
 mod process;
@@ -38,7 +38,7 @@ mod replication;
 mod tls;
 
 use super::Config;
-use super::kinds::{Allowed, Kind, Reason, parse_in};
+use super::kinds::{Allowed, Kind, Reason, parse_in_range};
 
 /// Settings that concern one node's identity, host, files or role in failover. They are never replicated.
 const NODE_LOCAL: &[&str] = &[
@@ -62,7 +62,7 @@ pub struct Setting {
     /// Can only be set at startup.
     pub immutable: bool,
     /// Immutable here although Valkey can change it at run time. CONFIG SET accepts only the current value.
-    pub kept: bool,
+    pub accepts_current_value: bool,
     /// CONFIG GET returns it only for its exact name, not for a pattern.
     pub hidden: bool,
     /// Accepted only at startup, and unknown to CONFIG.
@@ -72,7 +72,7 @@ pub struct Setting {
     /// The value is a secret.
     pub sensitive: bool,
     /// The setting is inert in `Config`, but Python or a command reads its value.
-    followed: bool,
+    read_elsewhere: bool,
     /// The unit of a numeric value. Empty if it has none, or if `kind` implies it.
     unit: &'static str,
     kind: Kind,
@@ -90,9 +90,9 @@ impl Setting {
         }
         let value = &*String::from_utf8_lossy(value);
         // Redis parses numbers over their full length, and truncates everything else at the first NUL.
-        let whole =
+        let is_numeric =
             matches!(self.kind, Kind::Integer { .. } | Kind::Inert { allowed: Allowed::Range(..), .. });
-        let value = if whole { value } else { value.split('\0').next().unwrap_or_default() };
+        let value = if is_numeric { value } else { value.split('\0').next().unwrap_or_default() };
         self.kind.set(self.name, config, value)
     }
 
@@ -109,16 +109,18 @@ impl Setting {
         self.kind.get(self.name, config)
     }
 
-    /// Returns whether the setting accepts its current value (see `kept`) and `value` is equivalent to it.
-    pub fn is_set_to(&self, config: &Config, value: &[u8]) -> bool {
+    /// Returns whether the setting accepts its current value (see `accepts_current_value`) and `value` is equivalent to it.
+    pub fn is_noop_change(&self, config: &Config, value: &[u8]) -> bool {
         let mut changed = config.clone();
-        self.kept && self.set(&mut changed, value).is_ok() && self.get(&changed) == self.get(config)
+        self.accepts_current_value
+            && self.set(&mut changed, value).is_ok()
+            && self.get(&changed) == self.get(config)
     }
 
     /// Returns whether a non-default value is either honoured or rejected, as opposed to silently ignored.
     pub fn has_effect(&self) -> bool {
-        self.followed
-            || !matches!(self.kind, Kind::Inert { allowed, .. } if !matches!(allowed, Allowed::Default(_)))
+        self.read_elsewhere
+            || !matches!(self.kind, Kind::Inert { allowed, .. } if !matches!(allowed, Allowed::DefaultOnly(_)))
     }
 
     /// Returns the unit of a numeric value, such as `ms`.
@@ -151,12 +153,12 @@ impl Setting {
         std::iter::once(self.name).chain(self.alias)
     }
 
-    const fn fixed(self) -> Self {
+    const fn startup_only(self) -> Self {
         Self { immutable: true, ..self }
     }
 
-    const fn kept(self) -> Self {
-        Self { kept: true, ..self.fixed() }
+    const fn accepts_current_value(self) -> Self {
+        Self { accepts_current_value: true, ..self.startup_only() }
     }
 
     const fn hidden(self) -> Self {
@@ -175,11 +177,11 @@ impl Setting {
         Self { sensitive: true, ..self }
     }
 
-    const fn followed(self) -> Self {
-        Self { followed: true, ..self }
+    const fn read_elsewhere(self) -> Self {
+        Self { read_elsewhere: true, ..self }
     }
 
-    const fn counts(self, unit: &'static str) -> Self {
+    const fn with_unit(self, unit: &'static str) -> Self {
         Self { unit, ..self }
     }
 
@@ -195,7 +197,7 @@ pub fn settings() -> impl Iterator<Item = &'static Setting> {
         clients::TABLE,
         cluster::TABLE,
         memory::TABLE,
-        observation::TABLE,
+        observability::TABLE,
         packed::TABLE,
         persistence::TABLE,
         process::TABLE,
@@ -210,12 +212,12 @@ const fn row(name: &'static str, kind: Kind) -> Setting {
         name,
         alias: None,
         immutable: false,
-        kept: false,
+        accepts_current_value: false,
         hidden: false,
         unlisted: false,
         protected: false,
         sensitive: false,
-        followed: false,
+        read_elsewhere: false,
         unit: "",
         kind,
     }

@@ -12,7 +12,7 @@ pub(super) const TABLE: &[Setting] = &[
     integer!("list-compress-depth", packed.list_compress_depth, 0, INT),
     integer!("set-max-intset-entries", packed.set_max_intset_entries, 0, LONG),
     integer!("set-max-listpack-entries", packed.set_max_listpack_entries, 0, LONG),
-    integer!("set-max-listpack-value", packed.set_max_listpack_value, 0, LONG).counts("bytes"),
+    integer!("set-max-listpack-value", packed.set_max_listpack_value, 0, LONG).with_unit("bytes"),
     integer!("zset-max-listpack-entries", packed.zset_max_listpack_entries, 0, LONG)
         .alias("zset-max-ziplist-entries"),
     memory!("zset-max-listpack-value", packed.zset_max_listpack_value, 0, SIZE)
@@ -20,6 +20,6 @@ pub(super) const TABLE: &[Setting] = &[
     memory!("hll-sparse-max-bytes", packed.hll_sparse_max_bytes, 0, SIZE),
     memory!("stream-node-max-bytes", packed.stream_node_max_bytes, 0, SIZE),
     integer!("stream-node-max-entries", packed.stream_node_max_entries, 0, LONG),
-    integer!("stream-idmp-duration", stream_idmp_duration, 1, 86_400).counts("s"),
+    integer!("stream-idmp-duration", stream_idmp_duration, 1, 86_400).with_unit("s"),
     integer!("stream-idmp-maxsize", stream_idmp_maxsize, 1, 10_000),
 ];

@@ -2,55 +2,59 @@
 
 use super::{Allowed, INT, Kind, LONG, SIZE, Setting, inert, row};
 use crate::config::Consistency;
-use crate::config::kinds::parse_word;
+use crate::config::kinds::parse_keyword;
 
 pub(super) const TABLE: &[Setting] = &[
-    inert("replicaof", "", Allowed::Default("the cluster decides which primary a node replicates from"))
-        .fixed()
+    inert("replicaof", "", Allowed::DefaultOnly("the cluster decides which primary a node replicates from"))
+        .startup_only()
         .alias("slaveof"),
     secret!("primaryauth", primary_auth).alias("masterauth"),
     secret!("primaryuser", primary_user).alias("masteruser"),
     integer!("min-replicas-max-lag", replication.min_replicas_max_lag, 0, INT)
-        .counts("s")
+        .with_unit("s")
         .alias("min-slaves-max-lag"),
     integer!("min-replicas-to-write", replication.min_replicas_to_write, 0, INT).alias("min-slaves-to-write"),
     memory!("repl-backlog-size", replication.backlog_bytes, 1, SIZE),
-    integer!("repl-backlog-ttl", replication.backlog_ttl_s, 0, LONG).counts("s"),
+    integer!("repl-backlog-ttl", replication.backlog_ttl_s, 0, LONG).with_unit("s"),
     inert("repl-disable-tcp-nodelay", "no", Allowed::Flag),
     inert(
         "repl-diskless-load",
         "disabled",
-        Allowed::Words(&["disabled", "on-empty-db", "swapdb", "flush-before-load"]),
+        Allowed::Keywords(&["disabled", "on-empty-db", "swapdb", "flush-before-load"]),
     ),
     inert("repl-diskless-sync", "yes", Allowed::Flag),
-    integer!("repl-diskless-sync-delay", replication.sync_delay_s, 0, INT).counts("s"),
+    integer!("repl-diskless-sync-delay", replication.sync_delay_s, 0, INT).with_unit("s"),
     integer!("repl-diskless-sync-max-replicas", replication.sync_replicas_max, 0, INT),
-    inert("repl-mptcp", "no", Allowed::Flag).fixed(),
+    inert("repl-mptcp", "no", Allowed::Flag).startup_only(),
     integer!("repl-ping-replica-period", replication.ping_period_s, 1, INT)
-        .counts("s")
+        .with_unit("s")
         .alias("repl-ping-slave-period"),
-    integer!("repl-timeout", replication.timeout_s, 1, INT).counts("s"),
+    integer!("repl-timeout", replication.timeout_s, 1, INT).with_unit("s"),
     row(
         "consistency",
-        Kind::Other {
+        Kind::Custom {
             get: |config| match config.replication.consistency {
                 Consistency::Eventual => "eventual".to_owned(),
                 Consistency::Acknowledged => "acknowledged".to_owned(),
             },
             set: |config, value| {
-                let word = parse_word(value, &["eventual", "acknowledged"])?;
+                let keyword = parse_keyword(value, &["eventual", "acknowledged"])?;
                 config.replication.consistency =
-                    if word == "eventual" { Consistency::Eventual } else { Consistency::Acknowledged };
+                    if keyword == "eventual" { Consistency::Eventual } else { Consistency::Acknowledged };
                 Ok(())
             },
         },
     ),
     integer!("ack-replicas", replication.ack_replicas, 1, 255),
-    integer!("ack-timeout", replication.ack_timeout_ms, 1, INT).counts("ms"),
+    integer!("ack-timeout", replication.ack_timeout_ms, 1, INT).with_unit("ms"),
     inert("dual-channel-replication-enabled", "no", Allowed::Flag),
-    inert("propagation-error-behavior", "ignore", Allowed::Words(&["ignore", "panic", "panic-on-replicas"])),
+    inert(
+        "propagation-error-behavior",
+        "ignore",
+        Allowed::Keywords(&["ignore", "panic", "panic-on-replicas"]),
+    ),
     text!("replica-announce-ip", replica_announce_ip).alias("slave-announce-ip"),
-    inert("sentinel-master-names", "mymaster", Allowed::Any).followed(),
+    inert("sentinel-master-names", "mymaster", Allowed::Any).read_elsewhere(),
     integer!("replica-announce-port", replication.announce_port, 0, 65_535).alias("slave-announce-port"),
     flag!("replica-announced", replication.announced),
     inert("replica-ignore-disk-write-errors", "no", Allowed::Flag),

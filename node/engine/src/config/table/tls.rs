@@ -1,7 +1,7 @@
 //! TLS settings: certificates, and which connections must be encrypted.
 
 use super::{Allowed, INT, Kind, Setting, inert, row};
-use crate::config::kinds::parse_word;
+use crate::config::kinds::parse_keyword;
 use crate::tls::{AuthClients, ClientUser};
 
 /// A yes/no setting whose default is computed by `$meaning` until it is set explicitly.
@@ -9,10 +9,10 @@ macro_rules! choice {
     ($name:literal, $field:ident, $meaning:ident) => {
         row(
             $name,
-            Kind::Other {
+            Kind::Custom {
                 get: |c| if c.tls.$meaning() { "yes" } else { "no" }.to_owned(),
                 set: |c, value| {
-                    c.tls.$field = Some(parse_word(value, &["yes", "no"])? == "yes");
+                    c.tls.$field = Some(parse_keyword(value, &["yes", "no"])? == "yes");
                     Ok(())
                 },
             },
@@ -21,33 +21,33 @@ macro_rules! choice {
 }
 
 pub(super) const TABLE: &[Setting] = &[
-    integer!("tls-port", tls.port, 0, 65_535).kept(),
+    integer!("tls-port", tls.port, 0, 65_535).accepts_current_value(),
     choice!("tls-cluster", cluster, secures_links),
-    choice!("tls-required", required, refuses_text),
+    choice!("tls-required", required, requires_tls),
     flag!("tls-replication", tls.replication),
     row(
         "tls-auth-clients",
-        Kind::Other {
+        Kind::Custom {
             get: |c| c.tls.auth_clients.name().to_owned(),
             set: |c, value| {
-                let word = parse_word(value, AuthClients::NAMES)?;
-                c.tls.auth_clients = AuthClients::from_name(word).unwrap_or_default();
+                let keyword = parse_keyword(value, AuthClients::NAMES)?;
+                c.tls.auth_clients = AuthClients::from_name(keyword).unwrap_or_default();
                 Ok(())
             },
         },
     ),
     row(
         "tls-auth-clients-user",
-        Kind::Other {
+        Kind::Custom {
             get: |c| c.tls.auth_clients_user.name().to_owned(),
             set: |c, value| {
-                let word = parse_word(value, ClientUser::NAMES)?;
-                c.tls.auth_clients_user = ClientUser::from_name(word).unwrap_or_default();
+                let keyword = parse_keyword(value, ClientUser::NAMES)?;
+                c.tls.auth_clients_user = ClientUser::from_name(keyword).unwrap_or_default();
                 Ok(())
             },
         },
     ),
-    integer!("tls-auto-reload-interval", tls.auto_reload_interval, 0, INT).counts("s"),
+    integer!("tls-auto-reload-interval", tls.auto_reload_interval, 0, INT).with_unit("s"),
     text!("tls-ca-cert-dir", tls.ca_cert_dir),
     text!("tls-ca-cert-file", tls.ca_cert_file),
     text!("tls-cert-file", tls.cert_file),
@@ -63,5 +63,5 @@ pub(super) const TABLE: &[Setting] = &[
     flag!("tls-session-caching", tls.session_caching),
     inert("tls-dh-params-file", "", Allowed::Any),
     inert("tls-session-cache-size", "20480", Allowed::Range(0, INT)),
-    inert("tls-session-cache-timeout", "300", Allowed::Range(0, INT)).counts("s"),
+    inert("tls-session-cache-timeout", "300", Allowed::Range(0, INT)).with_unit("s"),
 ];

@@ -42,10 +42,10 @@ impl Database {
 
     /// Records that `key` expires at `expiry_ms` (Unix time). The key must already be in its table.
     #[inline]
-    pub(in crate::keyspace) fn note_expiry(&mut self, key: &HashedKey<'_>, expiry_ms: i64) {
-        self.deadlines.note(key.slot, expiry_ms);
+    pub(in crate::keyspace) fn record_expiry(&mut self, key: &HashedKey<'_>, expiry_ms: i64) {
+        self.deadlines.record(key.slot, expiry_ms);
         if let Some(table) = self.tables.get_mut(key.slot.index()) {
-            table.note_expiry(key, expiry_ms);
+            table.record_expiry(key, expiry_ms);
         }
     }
 
@@ -60,7 +60,7 @@ impl Database {
     }
 
     /// Visits up to `max` expired keys in `slot`. The caller must remove them.
-    pub(in crate::keyspace) fn due(
+    pub(in crate::keyspace) fn visit_expired(
         &mut self,
         slot: SlotIndex,
         now_ms: i64,
@@ -70,7 +70,7 @@ impl Database {
         // Hidden keys are expired by the node that is migrating them here, or that now owns them.
         let earliest_ms = match self.tables.get_mut(slot.index()) {
             Some(table) if !self.hidden.as_ref().is_some_and(|hidden| hidden.contains(slot)) => {
-                table.due(now_ms, max, visit)
+                table.visit_expired(now_ms, max, visit)
             }
             _ => NEVER_MS,
         };

@@ -35,7 +35,7 @@ pub(super) struct Directory {
 
 /// Selects which cells to count or visit.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum CellFilter {
     All,
     Volatile,
 }
@@ -70,11 +70,11 @@ impl Node {
     }
 
     #[inline]
-    pub(super) fn count(&self, kind: Kind) -> usize {
-        match (self, kind) {
-            (Node::Segment(segment), Kind::All) => segment.len(),
-            (Node::Segment(segment), Kind::Volatile) => segment.volatile_len(),
-            (Node::Directory(_), _) => self.directory().map_or(0, |directory| directory.count(kind)),
+    pub(super) fn count(&self, filter: CellFilter) -> usize {
+        match (self, filter) {
+            (Node::Segment(segment), CellFilter::All) => segment.len(),
+            (Node::Segment(segment), CellFilter::Volatile) => segment.volatile_len(),
+            (Node::Directory(_), _) => self.directory().map_or(0, |directory| directory.count(filter)),
         }
     }
 
@@ -105,7 +105,7 @@ impl Node {
         let directory = Directory {
             total: segment.len() as u32,
             volatile: segment.volatile_len() as u32,
-            earliest_ms: segments.each_ref().map(Node::earliest_unseen_ms),
+            earliest_ms: segments.each_ref().map(Node::initial_bound_ms),
             children: segments.map(Node::Segment),
         };
         segment.clear(slabs);
@@ -119,7 +119,7 @@ impl Node {
     /// Replaces an empty directory with an empty segment.
     fn collapse_if_empty(&mut self, slabs: &mut SlabAllocator) {
         let Node::Directory(block) = *self else { return };
-        if self.count(Kind::All) == 0 {
+        if self.count(CellFilter::All) == 0 {
             // All children are empty segments, which own no memory, because a child collapses before its
             // parent does.
             *self = Node::Segment(Segment::EMPTY);
@@ -144,7 +144,7 @@ impl Node {
             Node::Directory(_) => self.directory_mut()?,
         };
         let cell = directory.children[child_index(hash, level)].remove(slabs, level + 1, hash, matches)?;
-        directory.forget(cell);
+        directory.record_removal(cell);
         self.collapse_if_empty(slabs);
         Some(cell)
     }
@@ -154,9 +154,9 @@ impl Node {
             Node::Segment(segment) => return segment.pop(slabs),
             Node::Directory(_) => self.directory_mut()?,
         };
-        let child = directory.children.iter_mut().rev().find(|child| child.count(Kind::All) > 0)?;
+        let child = directory.children.iter_mut().rev().find(|child| child.count(CellFilter::All) > 0)?;
         let cell = child.pop(slabs)?;
-        directory.forget(cell);
+        directory.record_removal(cell);
         self.collapse_if_empty(slabs);
         Some(cell)
     }
@@ -187,15 +187,15 @@ impl Node {
 
 impl Directory {
     #[inline]
-    fn count(&self, kind: Kind) -> usize {
-        match kind {
-            Kind::All => self.total as usize,
-            Kind::Volatile => self.volatile as usize,
+    fn count(&self, filter: CellFilter) -> usize {
+        match filter {
+            CellFilter::All => self.total as usize,
+            CellFilter::Volatile => self.volatile as usize,
         }
     }
 
     /// Updates the counts for a cell that was removed from a child.
-    fn forget(&mut self, cell: Cell) {
+    fn record_removal(&mut self, cell: Cell) {
         self.total -= 1;
         self.volatile -= u32::from(cell.is_volatile());
     }

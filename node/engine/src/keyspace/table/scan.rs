@@ -1,30 +1,37 @@
 //! Iterates over cells in table order, starting at a rank or at a cursor position.
 
-use super::node::{FAN_OUT, FAN_OUT_BITS, Kind, Node};
+use super::node::{CellFilter, FAN_OUT, FAN_OUT_BITS, Node};
 use crate::keyspace::cell::{Cell, ORDER_BITS};
 use crate::keyspace::segment::Segment;
 
 impl Node {
-    /// Skips `rank` cells and visits up to `left`. Both are decremented by the number of cells skipped and
+    /// Skips `rank` cells and visits up to `remaining`. Both are decremented by the number of cells skipped and
     /// visited.
-    pub(super) fn walk(&self, rank: &mut usize, kind: Kind, left: &mut usize, visit: &mut dyn FnMut(Cell)) {
-        let count = self.count(kind);
-        if *rank >= count || *left == 0 {
+    pub(super) fn walk(
+        &self,
+        rank: &mut usize,
+        filter: CellFilter,
+        remaining: &mut usize,
+        visit: &mut dyn FnMut(Cell),
+    ) {
+        let count = self.count(filter);
+        if *rank >= count || *remaining == 0 {
             *rank -= count.min(*rank);
             return;
         }
         match self {
             Node::Segment(segment) => {
-                let cells = segment.cells().iter().filter(|cell| kind == Kind::All || cell.is_volatile());
-                for cell in cells.skip(*rank).take(*left) {
-                    *left -= 1;
+                let cells =
+                    segment.cells().iter().filter(|cell| filter == CellFilter::All || cell.is_volatile());
+                for cell in cells.skip(*rank).take(*remaining) {
+                    *remaining -= 1;
                     visit(*cell);
                 }
                 *rank = 0;
             }
             Node::Directory(_) => {
                 for child in self.directory().into_iter().flat_map(|directory| &directory.children) {
-                    child.walk(rank, kind, left, visit);
+                    child.walk(rank, filter, remaining, visit);
                 }
             }
         }
@@ -37,15 +44,15 @@ impl Node {
         level: u32,
         prefix: u64,
         from: u64,
-        kind: Kind,
+        filter: CellFilter,
         budget: &mut usize,
         visit: &mut dyn FnMut(Cell),
     ) -> Option<u64> {
-        if self.count(kind) == 0 {
+        if self.count(filter) == 0 {
             return None;
         }
         let children = match self {
-            Node::Segment(segment) => return scan_segment(segment, prefix, from, kind, budget, visit),
+            Node::Segment(segment) => return scan_segment(segment, prefix, from, filter, budget, visit),
             Node::Directory(_) => &self.directory()?.children,
         };
         let shift = ORDER_BITS - FAN_OUT_BITS * (level + 1);
@@ -53,11 +60,11 @@ impl Node {
         let first = (from >> shift) as usize % FAN_OUT;
         for (index, child) in children.iter().enumerate().skip(first) {
             let child_prefix = prefix | (index as u64) << shift;
-            if *budget == 0 && child.count(kind) > 0 {
+            if *budget == 0 && child.count(filter) > 0 {
                 return Some(child_prefix.max(from));
             }
             if let Some(next) =
-                child.scan(level + 1, child_prefix, from.max(child_prefix), kind, budget, visit)
+                child.scan(level + 1, child_prefix, from.max(child_prefix), filter, budget, visit)
             {
                 return Some(next);
             }
@@ -70,7 +77,7 @@ fn scan_segment(
     segment: &Segment,
     prefix: u64,
     from: u64,
-    kind: Kind,
+    filter: CellFilter,
     budget: &mut usize,
     visit: &mut dyn FnMut(Cell),
 ) -> Option<u64> {
@@ -83,7 +90,7 @@ fn scan_segment(
         if *budget == 0 && last_tag != Some(cell.tag()) {
             return Some(prefix | u64::from(cell.tag()));
         }
-        if kind == Kind::All || cell.is_volatile() {
+        if filter == CellFilter::All || cell.is_volatile() {
             visit(cell);
             *budget = budget.saturating_sub(1);
             last_tag = Some(cell.tag());

@@ -1,22 +1,22 @@
 //! The `bit` library: bitwise operations on the low 32 bits of numbers.
 
-use crate::lua::function::{Answer, Function, Raise};
+use crate::lua::function::{NativeFunction, NativeResult, Raise};
 use crate::lua::stack::Stack;
 
 /// Pushes the `bit` table.
 pub fn open(stack: &mut Stack<'_>) {
-    const FUNCTIONS: &[(&str, Function)] = &[
-        ("tobit", |stack| one(stack, |value| value)),
-        ("bnot", |stack| one(stack, |value| !value)),
-        ("bswap", |stack| one(stack, i32::swap_bytes)),
-        ("band", |stack| all(stack, |left, right| left & right)),
-        ("bor", |stack| all(stack, |left, right| left | right)),
-        ("bxor", |stack| all(stack, |left, right| left ^ right)),
-        ("lshift", |stack| shifted(stack, i32::wrapping_shl)),
-        ("rshift", |stack| shifted(stack, |value, by| (value as u32).wrapping_shr(by) as i32)),
-        ("arshift", |stack| shifted(stack, i32::wrapping_shr)),
-        ("rol", |stack| shifted(stack, |value, by| value.rotate_left(by % 32))),
-        ("ror", |stack| shifted(stack, |value, by| value.rotate_right(by % 32))),
+    const FUNCTIONS: &[(&str, NativeFunction)] = &[
+        ("tobit", |stack| unary_op(stack, |value| value)),
+        ("bnot", |stack| unary_op(stack, |value| !value)),
+        ("bswap", |stack| unary_op(stack, i32::swap_bytes)),
+        ("band", |stack| fold_op(stack, |left, right| left & right)),
+        ("bor", |stack| fold_op(stack, |left, right| left | right)),
+        ("bxor", |stack| fold_op(stack, |left, right| left ^ right)),
+        ("lshift", |stack| shift_op(stack, i32::wrapping_shl)),
+        ("rshift", |stack| shift_op(stack, |value, by| (value as u32).wrapping_shr(by) as i32)),
+        ("arshift", |stack| shift_op(stack, i32::wrapping_shr)),
+        ("rol", |stack| shift_op(stack, |value, by| value.rotate_left(by % 32))),
+        ("ror", |stack| shift_op(stack, |value, by| value.rotate_right(by % 32))),
         ("tohex", tohex),
     ];
     stack.push_table(0, FUNCTIONS.len());
@@ -30,13 +30,13 @@ fn bits(stack: &Stack<'_>, index: i32) -> Result<i32, Raise> {
     Ok((stack.number_argument(index)? + SHIFT).to_bits() as i32)
 }
 
-fn one(stack: &mut Stack<'_>, operation: fn(i32) -> i32) -> Answer {
+fn unary_op(stack: &mut Stack<'_>, operation: fn(i32) -> i32) -> NativeResult {
     let value = operation(bits(stack, 1)?);
     stack.push_number(f64::from(value));
     Ok(1)
 }
 
-fn all(stack: &mut Stack<'_>, operation: fn(i32, i32) -> i32) -> Answer {
+fn fold_op(stack: &mut Stack<'_>, operation: fn(i32, i32) -> i32) -> NativeResult {
     let mut value = bits(stack, 1)?;
     for index in 2..=stack.len() {
         value = operation(value, bits(stack, index)?);
@@ -45,7 +45,7 @@ fn all(stack: &mut Stack<'_>, operation: fn(i32, i32) -> i32) -> Answer {
     Ok(1)
 }
 
-fn shifted(stack: &mut Stack<'_>, operation: fn(i32, u32) -> i32) -> Answer {
+fn shift_op(stack: &mut Stack<'_>, operation: fn(i32, u32) -> i32) -> NativeResult {
     let value = operation(bits(stack, 1)?, bits(stack, 2)? as u32);
     stack.push_number(f64::from(value));
     Ok(1)
@@ -53,7 +53,7 @@ fn shifted(stack: &mut Stack<'_>, operation: fn(i32, u32) -> i32) -> Answer {
 
 /// `bit.tohex(value [, digits])`: returns the lowest `digits` hex digits, in upper case if `digits` is
 /// negative.
-fn tohex(stack: &mut Stack<'_>) -> Answer {
+fn tohex(stack: &mut Stack<'_>) -> NativeResult {
     let value = bits(stack, 1)?;
     let count = if stack.len() < 2 { 8 } else { bits(stack, 2)? };
     let text = if count < 0 { format!("{value:08X}") } else { format!("{value:08x}") };

@@ -2,14 +2,14 @@
 
 use super::json_decode::decode;
 use super::json_encode::encode;
-use crate::lua::function::{Answer, Function, Raise};
-use crate::lua::stack::{Kind, Stack};
+use crate::lua::function::{NativeFunction, NativeResult, Raise};
+use crate::lua::stack::{LuaType, Stack};
 
 /// How to encode NaN and infinity, which JSON does not support.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InvalidNumbers {
-    Refused,
-    Written,
+    Reject,
+    Allow,
     Null,
 }
 
@@ -40,7 +40,7 @@ impl Default for Options {
             encode_depth_max: 1_000,
             decode_depth_max: 1_000,
             precision: 14,
-            encode_invalid: InvalidNumbers::Refused,
+            encode_invalid: InvalidNumbers::Reject,
             decode_invalid: true,
             keep_buffer: true,
         }
@@ -49,7 +49,7 @@ impl Default for Options {
 
 /// Pushes the `cjson` table.
 pub fn open(stack: &mut Stack<'_>) {
-    const FUNCTIONS: &[(&str, Function)] = &[
+    const FUNCTIONS: &[(&str, NativeFunction)] = &[
         ("encode", encode),
         ("decode", decode),
         ("encode_sparse_array", encode_sparse_array),
@@ -60,9 +60,9 @@ pub fn open(stack: &mut Stack<'_>) {
             integer_option(stack, i32::MAX, |options| &mut options.decode_depth_max)
         }),
         ("encode_number_precision", |stack| integer_option(stack, 14, |options| &mut options.precision)),
-        ("encode_keep_buffer", |stack| switch_option(stack, |options| &mut options.keep_buffer)),
+        ("encode_keep_buffer", |stack| bool_option(stack, |options| &mut options.keep_buffer)),
         ("encode_invalid_numbers", encode_invalid_numbers),
-        ("decode_invalid_numbers", |stack| switch_option(stack, |options| &mut options.decode_invalid)),
+        ("decode_invalid_numbers", |stack| bool_option(stack, |options| &mut options.decode_invalid)),
         ("new", |stack| {
             open(stack);
             Ok(1)
@@ -79,7 +79,7 @@ pub fn open(stack: &mut Stack<'_>) {
 }
 
 /// Rejects more than `count` arguments, and pads missing ones with nil.
-fn at_most(stack: &mut Stack<'_>, count: i32) -> Result<(), Raise> {
+fn check_arg_count(stack: &mut Stack<'_>, count: i32) -> Result<(), Raise> {
     if stack.len() > count {
         return Err(Raise::Argument(count + 1, "found too many arguments".to_owned()));
     }
@@ -88,11 +88,17 @@ fn at_most(stack: &mut Stack<'_>, count: i32) -> Result<(), Raise> {
 }
 
 /// Updates an integer option from the argument at `index` unless that is nil, then pushes the current value.
-fn integer(stack: &mut Stack<'_>, index: i32, setting: &mut i32, least: i32, most: i32) -> Result<(), Raise> {
-    if stack.kind(index) != Kind::Nil {
+fn update_integer(
+    stack: &mut Stack<'_>,
+    index: i32,
+    setting: &mut i32,
+    min: i32,
+    max: i32,
+) -> Result<(), Raise> {
+    if stack.type_of(index) != LuaType::Nil {
         let value = stack.integer_argument(index)?;
-        if value < i64::from(least) || value > i64::from(most) {
-            return Err(Raise::Argument(1, format!("expected integer between {least} and {most}")));
+        if value < i64::from(min) || value > i64::from(max) {
+            return Err(Raise::Argument(1, format!("expected integer between {min} and {max}")));
         }
         *setting = value as i32;
     }
@@ -100,15 +106,15 @@ fn integer(stack: &mut Stack<'_>, index: i32, setting: &mut i32, least: i32, mos
     Ok(())
 }
 
-/// Returns the index of the argument in `words`, or `None` if the argument is nil. A boolean selects index 0
+/// Returns the index of the argument in `choices`, or `None` if the argument is nil. A boolean selects index 0
 /// or 1.
-fn choice(stack: &Stack<'_>, index: i32, words: &[&str]) -> Result<Option<usize>, Raise> {
-    match stack.kind(index) {
-        Kind::Nil => Ok(None),
-        Kind::Boolean => Ok(Some(usize::from(stack.is_true(index)))),
+fn enum_argument(stack: &Stack<'_>, index: i32, choices: &[&str]) -> Result<Option<usize>, Raise> {
+    match stack.type_of(index) {
+        LuaType::Nil => Ok(None),
+        LuaType::Boolean => Ok(Some(usize::from(stack.is_truthy(index)))),
         _ => {
             let given = stack.bytes_argument(index)?;
-            match words.iter().position(|word| word.as_bytes() == given) {
+            match choices.iter().position(|word| word.as_bytes() == given) {
                 Some(found) => Ok(Some(found)),
                 None => {
                     let given = String::from_utf8_lossy(given);
@@ -119,53 +125,53 @@ fn choice(stack: &Stack<'_>, index: i32, words: &[&str]) -> Result<Option<usize>
     }
 }
 
-fn switch(stack: &mut Stack<'_>, index: i32, setting: &mut bool) -> Result<(), Raise> {
-    if let Some(chosen) = choice(stack, index, &["off", "on"])? {
+fn update_bool(stack: &mut Stack<'_>, index: i32, setting: &mut bool) -> Result<(), Raise> {
+    if let Some(chosen) = enum_argument(stack, index, &["off", "on"])? {
         *setting = chosen == 1;
     }
     stack.push_boolean(*setting);
     Ok(())
 }
 
-fn integer_option(stack: &mut Stack<'_>, most: i32, option: fn(&mut Options) -> &mut i32) -> Answer {
-    at_most(stack, 1)?;
+fn integer_option(stack: &mut Stack<'_>, max: i32, option: fn(&mut Options) -> &mut i32) -> NativeResult {
+    check_arg_count(stack, 1)?;
     let mut options = stack.context().json.get();
-    integer(stack, 1, option(&mut options), 1, most)?;
+    update_integer(stack, 1, option(&mut options), 1, max)?;
     stack.context().json.set(options);
     Ok(1)
 }
 
-fn switch_option(stack: &mut Stack<'_>, option: fn(&mut Options) -> &mut bool) -> Answer {
-    at_most(stack, 1)?;
+fn bool_option(stack: &mut Stack<'_>, option: fn(&mut Options) -> &mut bool) -> NativeResult {
+    check_arg_count(stack, 1)?;
     let mut options = stack.context().json.get();
-    switch(stack, 1, option(&mut options))?;
+    update_bool(stack, 1, option(&mut options))?;
     stack.context().json.set(options);
     Ok(1)
 }
 
 /// `cjson.encode_sparse_array([convert [, ratio [, safe]]])`
-fn encode_sparse_array(stack: &mut Stack<'_>) -> Answer {
-    at_most(stack, 3)?;
+fn encode_sparse_array(stack: &mut Stack<'_>) -> NativeResult {
+    check_arg_count(stack, 3)?;
     let mut options = stack.context().json.get();
-    switch(stack, 1, &mut options.sparse_convert)?;
-    integer(stack, 2, &mut options.sparse_ratio, 0, i32::MAX)?;
-    integer(stack, 3, &mut options.sparse_safe, 0, i32::MAX)?;
+    update_bool(stack, 1, &mut options.sparse_convert)?;
+    update_integer(stack, 2, &mut options.sparse_ratio, 0, i32::MAX)?;
+    update_integer(stack, 3, &mut options.sparse_safe, 0, i32::MAX)?;
     stack.context().json.set(options);
     Ok(3)
 }
 
 /// `cjson.encode_invalid_numbers([on | off | "null"])`
-fn encode_invalid_numbers(stack: &mut Stack<'_>) -> Answer {
-    at_most(stack, 1)?;
+fn encode_invalid_numbers(stack: &mut Stack<'_>) -> NativeResult {
+    check_arg_count(stack, 1)?;
     let mut options = stack.context().json.get();
-    if let Some(chosen) = choice(stack, 1, &["off", "on", "null"])? {
+    if let Some(chosen) = enum_argument(stack, 1, &["off", "on", "null"])? {
         options.encode_invalid =
-            [InvalidNumbers::Refused, InvalidNumbers::Written, InvalidNumbers::Null][chosen];
+            [InvalidNumbers::Reject, InvalidNumbers::Allow, InvalidNumbers::Null][chosen];
     }
     stack.context().json.set(options);
     match options.encode_invalid {
         InvalidNumbers::Null => stack.push_bytes(b"null"),
-        other => stack.push_boolean(other == InvalidNumbers::Written),
+        other => stack.push_boolean(other == InvalidNumbers::Allow),
     }
     Ok(1)
 }

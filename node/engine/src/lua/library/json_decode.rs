@@ -1,13 +1,13 @@
 //! The JSON parser behind `cjson.decode`.
 
 use super::json::Options;
-use super::number_text::read_number;
-use super::{DEPTH_MAX, Work};
-use crate::lua::function::{Answer, Raise};
+use super::number_format::read_number;
+use super::{DEPTH_MAX, PreemptionTicker};
+use crate::lua::function::{NativeResult, Raise};
 use crate::lua::stack::Stack;
 
 /// `cjson.decode(text)`
-pub fn decode(stack: &mut Stack<'_>) -> Answer {
+pub fn decode(stack: &mut Stack<'_>) -> NativeResult {
     if stack.len() != 1 {
         return Err(Raise::Argument(1, "expected 1 argument".to_owned()));
     }
@@ -15,8 +15,12 @@ pub fn decode(stack: &mut Stack<'_>) -> Answer {
     if text.len() >= 2 && text[..2].contains(&0) {
         return Raise::text("JSON parser does not support UTF-16 or UTF-32");
     }
-    let mut decoder =
-        Decoder { text: &text, at: 0, options: stack.context().json.get(), work: Work::default() };
+    let mut decoder = Decoder {
+        text: &text,
+        at: 0,
+        options: stack.context().json.get(),
+        ticker: PreemptionTicker::default(),
+    };
     let (token, at) = decoder.token();
     decoder.value(stack, token, at, 0)?;
     match decoder.token() {
@@ -65,13 +69,13 @@ struct Decoder<'t> {
     text: &'t [u8],
     at: usize,
     options: Options,
-    work: Work,
+    ticker: PreemptionTicker,
 }
 
 impl Decoder<'_> {
     /// Parses the value that starts with `token` and pushes it.
     fn value(&mut self, stack: &mut Stack<'_>, token: Token, at: usize, depth: i32) -> Result<(), Raise> {
-        self.work.step(stack)?;
+        self.ticker.tick(stack)?;
         match token {
             Token::String(text) => stack.push_bytes(&text),
             Token::Number(value) => stack.push_number(value),
@@ -84,7 +88,7 @@ impl Decoder<'_> {
         Ok(())
     }
 
-    fn begin(&self, stack: &mut Stack<'_>, depth: i32) -> Result<(), Raise> {
+    fn begin_table(&self, stack: &mut Stack<'_>, depth: i32) -> Result<(), Raise> {
         if depth > self.options.decode_depth_max.min(DEPTH_MAX) || !stack.reserve(4) {
             return Raise::text(format!(
                 "Found too many nested data structures ({depth}) at character {}",
@@ -96,7 +100,7 @@ impl Decoder<'_> {
     }
 
     fn object(&mut self, stack: &mut Stack<'_>, depth: i32) -> Result<(), Raise> {
-        self.begin(stack, depth)?;
+        self.begin_table(stack, depth)?;
         let (mut token, mut at) = self.token();
         if matches!(token, Token::ObjectEnd) {
             return Ok(());
@@ -121,7 +125,7 @@ impl Decoder<'_> {
     }
 
     fn array(&mut self, stack: &mut Stack<'_>, depth: i32) -> Result<(), Raise> {
-        self.begin(stack, depth)?;
+        self.begin_table(stack, depth)?;
         let (mut token, mut at) = self.token();
         if matches!(token, Token::ArrayEnd) {
             return Ok(());
@@ -161,17 +165,17 @@ impl Decoder<'_> {
             0 => return (Token::End, at),
             b'"' => {
                 let token = self.string();
-                let place = if matches!(token, Token::Error(_)) { self.at } else { at };
-                return (token, place);
+                let offset = if matches!(token, Token::Error(_)) { self.at } else { at };
+                return (token, offset);
             }
             b'-' | b'0'..=b'9' => return (self.number(), at),
-            _ => return (self.word(), at),
+            _ => return (self.literal(), at),
         };
         self.at += 1;
         (single, at)
     }
 
-    fn word(&mut self) -> Token {
+    fn literal(&mut self) -> Token {
         for (word, token) in
             [("true", Token::Boolean(true)), ("false", Token::Boolean(false)), ("null", Token::Null)]
         {

@@ -1,17 +1,18 @@
 //! The JSON serializer behind `cjson.encode`.
 
 use super::json::{InvalidNumbers, Options};
-use super::number_text::push_general;
-use super::{DEPTH_MAX, Work};
-use crate::lua::function::{Answer, Raise};
-use crate::lua::stack::{Kind, Stack};
+use super::number_format::push_general;
+use super::{DEPTH_MAX, PreemptionTicker};
+use crate::lua::function::{NativeResult, Raise};
+use crate::lua::stack::{LuaType, Stack};
 
 /// `cjson.encode(value)`
-pub fn encode(stack: &mut Stack<'_>) -> Answer {
+pub fn encode(stack: &mut Stack<'_>) -> NativeResult {
     if stack.len() != 1 {
         return Err(Raise::Argument(1, "expected 1 argument".to_owned()));
     }
-    let mut encoder = Encoder { out: Vec::new(), options: stack.context().json.get(), work: Work::default() };
+    let mut encoder =
+        Encoder { out: Vec::new(), options: stack.context().json.get(), ticker: PreemptionTicker::default() };
     encoder.value(stack, 0)?;
     stack.push_bytes(&encoder.out);
     Ok(1)
@@ -20,27 +21,27 @@ pub fn encode(stack: &mut Stack<'_>) -> Answer {
 struct Encoder {
     out: Vec<u8>,
     options: Options,
-    work: Work,
+    ticker: PreemptionTicker,
 }
 
 /// Returns the error for a value that cannot be serialized.
-fn refusal<T>(kind: Kind, reason: &str) -> Result<T, Raise> {
+fn serialize_error<T>(kind: LuaType, reason: &str) -> Result<T, Raise> {
     Raise::text(format!("Cannot serialise {}: {reason}", kind.name()))
 }
 
 impl Encoder {
     /// Encodes the value on top of the stack.
     fn value(&mut self, stack: &mut Stack<'_>, depth: i32) -> Result<(), Raise> {
-        self.work.step(stack)?;
-        match stack.kind(-1) {
-            Kind::String => self.string(stack.bytes(-1).unwrap_or_default()),
-            Kind::Number => self.number(stack.number(-1))?,
-            Kind::Boolean if stack.is_true(-1) => self.out.extend_from_slice(b"true"),
-            Kind::Boolean => self.out.extend_from_slice(b"false"),
-            Kind::Nil => self.out.extend_from_slice(b"null"),
-            Kind::LightUserdata if stack.pointer(-1).is_null() => self.out.extend_from_slice(b"null"),
-            Kind::Table => self.table(stack, depth + 1)?,
-            kind => return refusal(kind, "type not supported"),
+        self.ticker.tick(stack)?;
+        match stack.type_of(-1) {
+            LuaType::String => self.string(stack.bytes(-1).unwrap_or_default()),
+            LuaType::Number => self.number(stack.number(-1))?,
+            LuaType::Boolean if stack.is_truthy(-1) => self.out.extend_from_slice(b"true"),
+            LuaType::Boolean => self.out.extend_from_slice(b"false"),
+            LuaType::Nil => self.out.extend_from_slice(b"null"),
+            LuaType::LightUserdata if stack.pointer(-1).is_null() => self.out.extend_from_slice(b"null"),
+            LuaType::Table => self.table(stack, depth + 1)?,
+            kind => return serialize_error(kind, "type not supported"),
         }
         Ok(())
     }
@@ -70,27 +71,31 @@ impl Encoder {
     /// Returns the length of the table on top of the stack if it is an array, meaning that all its keys are
     /// positive integers.
     fn array_length(&mut self, stack: &mut Stack<'_>) -> Result<Option<i32>, Raise> {
-        let (mut longest, mut count) = (0.0_f64, 0_i32);
+        let (mut max_index, mut count) = (0.0_f64, 0_i32);
         stack.push_nil();
         while stack.next(-2) {
             stack.pop(1);
-            let key = if stack.kind(-1) == Kind::Number { stack.number(-1) } else { 0.0 };
+            let key = if stack.type_of(-1) == LuaType::Number { stack.number(-1) } else { 0.0 };
             if key < 1.0 || key.floor() != key {
                 stack.pop(1);
                 return Ok(None);
             }
-            longest = longest.max(key);
+            max_index = max_index.max(key);
             count = count.saturating_add(1);
-            self.work.step(stack)?;
+            self.ticker.tick(stack)?;
         }
         let Options { sparse_ratio, sparse_safe, sparse_convert, .. } = self.options;
         if sparse_ratio > 0
-            && longest > f64::from(count) * f64::from(sparse_ratio)
-            && longest > f64::from(sparse_safe)
+            && max_index > f64::from(count) * f64::from(sparse_ratio)
+            && max_index > f64::from(sparse_safe)
         {
-            return if sparse_convert { Ok(None) } else { refusal(Kind::Table, "excessively sparse array") };
+            return if sparse_convert {
+                Ok(None)
+            } else {
+                serialize_error(LuaType::Table, "excessively sparse array")
+            };
         }
-        Ok(Some(longest.min(f64::from(i32::MAX)) as i32))
+        Ok(Some(max_index.min(f64::from(i32::MAX)) as i32))
     }
 
     fn object(&mut self, stack: &mut Stack<'_>, depth: i32) -> Result<(), Raise> {
@@ -101,14 +106,14 @@ impl Encoder {
             if !std::mem::take(&mut is_first) {
                 self.out.push(b',');
             }
-            match stack.kind(-2) {
-                Kind::String => self.string(stack.bytes(-2).unwrap_or_default()),
-                Kind::Number => {
+            match stack.type_of(-2) {
+                LuaType::String => self.string(stack.bytes(-2).unwrap_or_default()),
+                LuaType::Number => {
                     self.out.push(b'"');
                     self.number(stack.number(-2))?;
                     self.out.push(b'"');
                 }
-                kind => return refusal(kind, "table key must be a number or string"),
+                kind => return serialize_error(kind, "table key must be a number or string"),
             }
             self.out.push(b':');
             self.value(stack, depth)?;
@@ -121,12 +126,12 @@ impl Encoder {
     fn number(&mut self, value: f64) -> Result<(), Raise> {
         if !value.is_finite() {
             match self.options.encode_invalid {
-                InvalidNumbers::Refused => return refusal(Kind::Number, "must not be NaN or Inf"),
+                InvalidNumbers::Reject => return serialize_error(LuaType::Number, "must not be NaN or Inf"),
                 InvalidNumbers::Null => {
                     self.out.extend_from_slice(b"null");
                     return Ok(());
                 }
-                InvalidNumbers::Written => {}
+                InvalidNumbers::Allow => {}
             }
         }
         let digits = self.options.precision;

@@ -6,13 +6,13 @@ mod json;
 mod json_decode;
 mod json_encode;
 mod msgpack;
-mod number_text;
+mod number_format;
 mod structs;
 
 pub use json::Options as JsonOptions;
 
 use super::function::Raise;
-use super::interrupt::pass;
+use super::interrupt::checkpoint;
 use super::stack::{GLOBALS, Stack};
 
 /// Installs all four libraries as globals.
@@ -33,20 +33,20 @@ pub fn install(stack: &mut Stack<'_>) {
 const DEPTH_MAX: i32 = 2_000;
 
 /// Number of values processed between two checks of the time slice.
-const VALUES_PER_LOOK: u32 = 4_096;
+const VALUES_PER_CHECK: u32 = 4_096;
 
 /// Counts processed values, so that a long library call can be preempted like a loop in a script.
 #[derive(Debug, Default)]
-struct Work(u32);
+struct PreemptionTicker(u32);
 
-impl Work {
+impl PreemptionTicker {
     /// Counts one value, and periodically checks the time slice.
     ///
     /// # Errors
     /// The script was killed.
     #[inline]
-    fn step(&mut self, stack: &mut Stack<'_>) -> Result<(), Raise> {
+    fn tick(&mut self, stack: &mut Stack<'_>) -> Result<(), Raise> {
         self.0 += 1;
-        if self.0.is_multiple_of(VALUES_PER_LOOK) { pass(stack) } else { Ok(()) }
+        if self.0.is_multiple_of(VALUES_PER_CHECK) { checkpoint(stack) } else { Ok(()) }
     }
 }

@@ -1,38 +1,38 @@
 //! The `cmsgpack` library: MessagePack encoding and decoding.
 
-use super::{DEPTH_MAX, Work};
-use crate::lua::failure::push_plain;
-use crate::lua::function::{Answer, Function, Raise};
-use crate::lua::stack::{Kind, Stack};
+use super::{DEPTH_MAX, PreemptionTicker};
+use crate::lua::error::push_string_error;
+use crate::lua::function::{NativeFunction, NativeResult, Raise};
+use crate::lua::stack::{LuaType, Stack};
 
 /// Maximum table nesting when encoding. Deeper tables are encoded as nil, which also breaks cycles.
-const PACKED_DEPTH_MAX: u32 = 16;
+const PACK_DEPTH_MAX: u32 = 16;
 
 /// Pushes the `cmsgpack` table.
 pub fn open(stack: &mut Stack<'_>) {
-    const FUNCTIONS: &[(&str, Function)] =
+    const FUNCTIONS: &[(&str, NativeFunction)] =
         &[("pack", pack), ("unpack", unpack), ("unpack_one", unpack_one), ("unpack_limit", unpack_limit)];
-    const TEXTS: [(&str, &str); 4] = [
+    const METADATA: [(&str, &str); 4] = [
         ("_NAME", "cmsgpack"),
         ("_VERSION", "lua-cmsgpack 0.4.0"),
         ("_COPYRIGHT", "Copyright (C) 2012, Redis Ltd."),
         ("_DESCRIPTION", "MessagePack C implementation for Lua"),
     ];
-    stack.push_table(0, FUNCTIONS.len() + TEXTS.len());
+    stack.push_table(0, FUNCTIONS.len() + METADATA.len());
     stack.add_functions(FUNCTIONS);
-    for (name, text) in TEXTS {
+    for (name, text) in METADATA {
         stack.push_bytes(text.as_bytes());
         stack.set_field(-2, name);
     }
 }
 
 /// `cmsgpack.pack(value, ...)`: returns the concatenated encodings of all arguments.
-fn pack(stack: &mut Stack<'_>) -> Answer {
+fn pack(stack: &mut Stack<'_>) -> NativeResult {
     let count = stack.len();
     if count == 0 {
         return Err(Raise::Argument(0, "MessagePack pack needs input.".to_owned()));
     }
-    let mut packer = Packer { out: Vec::new(), work: Work::default() };
+    let mut packer = Packer { out: Vec::new(), ticker: PreemptionTicker::default() };
     for index in 1..=count {
         if !stack.reserve(1) {
             return Raise::text("stack overflow (in function mp_check)");
@@ -47,18 +47,18 @@ fn pack(stack: &mut Stack<'_>) -> Answer {
 
 struct Packer {
     out: Vec<u8>,
-    work: Work,
+    ticker: PreemptionTicker,
 }
 
 impl Packer {
     /// Encodes the value on top of the stack.
     fn value(&mut self, stack: &mut Stack<'_>, depth: u32) -> Result<(), Raise> {
-        self.work.step(stack)?;
-        match stack.kind(-1) {
-            Kind::String => self.bytes(stack.bytes(-1).unwrap_or_default()),
-            Kind::Boolean => self.out.push(if stack.is_true(-1) { 0xC3 } else { 0xC2 }),
-            Kind::Number => self.number(stack.number(-1)),
-            Kind::Table if depth < PACKED_DEPTH_MAX => self.table(stack, depth + 1)?,
+        self.ticker.tick(stack)?;
+        match stack.type_of(-1) {
+            LuaType::String => self.bytes(stack.bytes(-1).unwrap_or_default()),
+            LuaType::Boolean => self.out.push(if stack.is_truthy(-1) { 0xC3 } else { 0xC2 }),
+            LuaType::Number => self.number(stack.number(-1)),
+            LuaType::Table if depth < PACK_DEPTH_MAX => self.table(stack, depth + 1)?,
             _ => self.out.push(0xC0),
         }
         Ok(())
@@ -68,7 +68,7 @@ impl Packer {
         if !stack.reserve(4) {
             return Raise::text("stack overflow (in function table_is_an_array)");
         }
-        let (count, is_array) = self.measure(stack)?;
+        let (count, is_array) = self.count_keys(stack)?;
         if is_array {
             self.header(count, 0x90, 0xDC);
             for index in 1..=count {
@@ -92,18 +92,18 @@ impl Packer {
 
     /// Returns the number of keys in the table on top of the stack, and whether they are exactly the integers
     /// from 1 to that number.
-    fn measure(&mut self, stack: &mut Stack<'_>) -> Result<(usize, bool), Raise> {
-        let (mut count, mut longest, mut is_array) = (0, 0.0_f64, true);
+    fn count_keys(&mut self, stack: &mut Stack<'_>) -> Result<(usize, bool), Raise> {
+        let (mut count, mut max_index, mut is_array) = (0, 0.0_f64, true);
         stack.push_nil();
         while stack.next(-2) {
             stack.pop(1);
-            let key = if stack.kind(-1) == Kind::Number { stack.number(-1) } else { 0.0 };
+            let key = if stack.type_of(-1) == LuaType::Number { stack.number(-1) } else { 0.0 };
             is_array &= key > 0.0 && f64::from(key as i32) == key;
-            longest = longest.max(key);
+            max_index = max_index.max(key);
             count += 1;
-            self.work.step(stack)?;
+            self.ticker.tick(stack)?;
         }
-        Ok((count, is_array && longest == count as f64))
+        Ok((count, is_array && max_index == count as f64))
     }
 
     /// Writes an array or map header. A length up to 15 is stored in the type byte, and a larger one follows
@@ -170,30 +170,34 @@ impl Packer {
 }
 
 /// `cmsgpack.unpack(text)`: returns all values in `text`.
-fn unpack(stack: &mut Stack<'_>) -> Answer {
-    unpack_some(stack, None, 0)
+fn unpack(stack: &mut Stack<'_>) -> NativeResult {
+    unpack_values(stack, None, 0)
 }
 
 /// `cmsgpack.unpack_one(text [, offset])`: returns the offset of the next value (-1 at the end) and the
 /// decoded value.
-fn unpack_one(stack: &mut Stack<'_>) -> Answer {
+fn unpack_one(stack: &mut Stack<'_>) -> NativeResult {
     let offset = offset(stack, 2)?;
-    unpack_some(stack, Some(1), offset)
+    unpack_values(stack, Some(1), offset)
 }
 
 /// `cmsgpack.unpack_limit(text, limit [, offset])`
-fn unpack_limit(stack: &mut Stack<'_>) -> Answer {
+fn unpack_limit(stack: &mut Stack<'_>) -> NativeResult {
     let limit = stack.integer_argument(2)?;
     let offset = offset(stack, 3)?;
     // If both are zero, decode all values and do not return an offset, like `unpack`.
-    unpack_some(stack, (limit != 0 || offset != 0).then_some(limit), offset)
+    unpack_values(stack, (limit != 0 || offset != 0).then_some(limit), offset)
 }
 
 fn offset(stack: &Stack<'_>, index: i32) -> Result<i64, Raise> {
-    if matches!(stack.kind(index), Kind::None | Kind::Nil) { Ok(0) } else { stack.integer_argument(index) }
+    if matches!(stack.type_of(index), LuaType::None | LuaType::Nil) {
+        Ok(0)
+    } else {
+        stack.integer_argument(index)
+    }
 }
 
-fn unpack_some(stack: &mut Stack<'_>, limit: Option<i64>, offset: i64) -> Answer {
+fn unpack_values(stack: &mut Stack<'_>, limit: Option<i64>, offset: i64) -> NativeResult {
     let text = stack.bytes_argument(1)?.to_vec();
     if offset < 0 || limit.is_some_and(|limit| limit < 0) {
         let length = text.len();
@@ -205,15 +209,15 @@ fn unpack_some(stack: &mut Stack<'_>, limit: Option<i64>, offset: i64) -> Answer
         return Raise::text(format!("Start offset {offset} greater than input length {}.", text.len()));
     };
     stack.set_len(1);
-    let mut unpacker = Unpacker { rest, work: Work::default() };
+    let mut unpacker = Unpacker { rest, ticker: PreemptionTicker::default() };
     let mut count = 0;
     while !unpacker.rest.is_empty() && limit.is_none_or(|limit| i64::from(count) < limit) {
         unpacker.value(stack, 0)?;
         count += 1;
     }
     if limit.is_some() {
-        let left = unpacker.rest.len();
-        stack.push_number(if left == 0 { -1.0 } else { (text.len() - left) as f64 });
+        let remaining = unpacker.rest.len();
+        stack.push_number(if remaining == 0 { -1.0 } else { (text.len() - remaining) as f64 });
         stack.insert(2);
         count += 1;
     }
@@ -222,7 +226,7 @@ fn unpack_some(stack: &mut Stack<'_>, limit: Option<i64>, offset: i64) -> Answer
 
 struct Unpacker<'t> {
     rest: &'t [u8],
-    work: Work,
+    ticker: PreemptionTicker,
 }
 
 impl<'t> Unpacker<'t> {
@@ -246,7 +250,7 @@ impl<'t> Unpacker<'t> {
 
     /// Decodes the next value and pushes it.
     fn value(&mut self, stack: &mut Stack<'_>, depth: i32) -> Result<(), Raise> {
-        self.work.step(stack)?;
+        self.ticker.tick(stack)?;
         if depth > DEPTH_MAX || !stack.reserve(3) {
             return Raise::text("stack overflow (in function mp_decode_to_lua_array)");
         }
@@ -299,10 +303,10 @@ impl<'t> Unpacker<'t> {
         for _ in 0..count {
             self.value(stack, depth)?;
             self.value(stack, depth)?;
-            let key = stack.kind(-2);
-            if key == Kind::Nil || (key == Kind::Number && stack.number(-2).is_nan()) {
-                let name = if key == Kind::Nil { "nil" } else { "NaN" };
-                return Err(push_plain(stack, &format!("table index is {name}")));
+            let key = stack.type_of(-2);
+            if key == LuaType::Nil || (key == LuaType::Number && stack.number(-2).is_nan()) {
+                let name = if key == LuaType::Nil { "nil" } else { "NaN" };
+                return Err(push_string_error(stack, &format!("table index is {name}")));
             }
             stack.set(-3);
         }

@@ -1,7 +1,7 @@
 //! The `struct` library: packs and unpacks numbers and strings in C struct layout.
 
-use crate::lua::function::{Answer, Function, Raise};
-use crate::lua::stack::{Kind, Stack, whole};
+use crate::lua::function::{NativeFunction, NativeResult, Raise};
+use crate::lua::stack::{LuaType, Stack, truncate_to_i64};
 
 /// Maximum size of an integer.
 const INTEGER_BYTES_MAX: usize = 32;
@@ -10,7 +10,7 @@ const ALIGN_BYTES_MAX: usize = 8;
 
 /// Pushes the `struct` table.
 pub fn open(stack: &mut Stack<'_>) {
-    const FUNCTIONS: &[(&str, Function)] = &[("pack", pack), ("unpack", unpack), ("size", size)];
+    const FUNCTIONS: &[(&str, NativeFunction)] = &[("pack", pack), ("unpack", unpack), ("size", size)];
     stack.push_table(0, FUNCTIONS.len());
     stack.add_functions(FUNCTIONS);
 }
@@ -29,15 +29,15 @@ enum Item {
     /// the previously unpacked number.
     Bytes,
     /// `s`: a NUL-terminated string.
-    Text,
+    CString,
     /// An option that produces no data: byte order, alignment or a space.
-    Nothing,
+    Control,
 }
 
 /// A format string parser: the remaining input and the current byte order and alignment.
 struct Format<'f> {
     rest: &'f [u8],
-    is_little: bool,
+    is_little_endian: bool,
     align_bytes: usize,
 }
 
@@ -45,7 +45,7 @@ impl<'f> Format<'f> {
     fn new(text: &'f [u8]) -> Self {
         // As in C, the format ends at a NUL byte.
         let end = memchr::memchr(0, text).unwrap_or(text.len());
-        Self { rest: &text[..end], is_little: cfg!(target_endian = "little"), align_bytes: 1 }
+        Self { rest: &text[..end], is_little_endian: cfg!(target_endian = "little"), align_bytes: 1 }
     }
 
     /// Parses an optional decimal number.
@@ -78,27 +78,27 @@ impl<'f> Format<'f> {
             b'd' => (Item::Double, 8),
             b'x' => (Item::Padding, 1),
             b'c' => (Item::Bytes, self.number()?.unwrap_or(1)),
-            b's' => (Item::Text, 0),
-            b' ' => (Item::Nothing, 0),
+            b's' => (Item::CString, 0),
+            b' ' => (Item::Control, 0),
             b'<' | b'>' => {
-                self.is_little = *letter == b'<';
-                (Item::Nothing, 0)
+                self.is_little_endian = *letter == b'<';
+                (Item::Control, 0)
             }
             b'!' => {
                 self.align_bytes = self.number()?.unwrap_or(ALIGN_BYTES_MAX);
                 if !self.align_bytes.is_power_of_two() {
                     return Raise::text(format!("alignment {} is not a power of 2", self.align_bytes));
                 }
-                (Item::Nothing, 0)
+                (Item::Control, 0)
             }
             _ => {
                 let letter = char::from(*letter);
                 return Err(Raise::Argument(1, format!("invalid format option '{letter}'")));
             }
         };
-        let aligned = if item == Item::Bytes || size == 0 { 1 } else { size.min(self.align_bytes) };
-        let gap = aligned.wrapping_sub(at & (aligned - 1)) & (aligned - 1);
-        Ok(Some((item, size, gap)))
+        let alignment = if item == Item::Bytes || size == 0 { 1 } else { size.min(self.align_bytes) };
+        let padding = alignment.wrapping_sub(at & (alignment - 1)) & (alignment - 1);
+        Ok(Some((item, size, padding)))
     }
 
     fn integer_bytes(&mut self) -> Result<usize, Raise> {
@@ -110,60 +110,61 @@ impl<'f> Format<'f> {
     }
 
     /// Converts little-endian bytes to the format's byte order, in place.
-    fn ordered(&self, bytes: &mut [u8]) {
-        if !self.is_little {
+    fn apply_byte_order(&self, bytes: &mut [u8]) {
+        if !self.is_little_endian {
             bytes.reverse();
         }
     }
 }
 
 /// `struct.pack(format, value, ...)`
-fn pack(stack: &mut Stack<'_>) -> Answer {
+fn pack(stack: &mut Stack<'_>) -> NativeResult {
     let text = stack.bytes_argument(1)?.to_vec();
     // Push a sentinel, so that a missing argument is reported as nil.
     stack.push_nil();
     let mut format = Format::new(&text);
     let mut out = Vec::new();
     let mut argument = 2;
-    while let Some((item, size, gap)) = format.next(out.len())? {
-        out.resize(out.len() + gap, 0);
+    while let Some((item, size, padding)) = format.next(out.len())? {
+        out.resize(out.len() + padding, 0);
         match item {
             Item::Integer { .. } => {
                 let value = stack.number_argument(argument)?;
-                let value = if value < i64::MAX as f64 { whole(value) as u64 } else { value as u64 };
+                let value =
+                    if value < i64::MAX as f64 { truncate_to_i64(value) as u64 } else { value as u64 };
                 let mut bytes = [0; INTEGER_BYTES_MAX];
                 bytes[..8].copy_from_slice(
                     &(if value == u64::MAX && stack.number(argument) > 0.0 { 0 } else { value })
                         .to_le_bytes(),
                 );
-                format.ordered(&mut bytes[..size]);
+                format.apply_byte_order(&mut bytes[..size]);
                 out.extend_from_slice(&bytes[..size]);
             }
             Item::Float => {
                 let mut bytes = (stack.number_argument(argument)? as f32).to_le_bytes();
-                format.ordered(&mut bytes);
+                format.apply_byte_order(&mut bytes);
                 out.extend_from_slice(&bytes);
             }
             Item::Double => {
                 let mut bytes = stack.number_argument(argument)?.to_le_bytes();
-                format.ordered(&mut bytes);
+                format.apply_byte_order(&mut bytes);
                 out.extend_from_slice(&bytes);
             }
             Item::Padding => out.push(0),
-            Item::Bytes | Item::Text => {
+            Item::Bytes | Item::CString => {
                 let bytes = stack.bytes_argument(argument)?;
                 let size = if size == 0 { bytes.len() } else { size };
                 let Some(bytes) = bytes.get(..size) else {
                     return Err(Raise::Argument(argument + 1, "string too short".to_owned()));
                 };
                 out.extend_from_slice(bytes);
-                if item == Item::Text {
+                if item == Item::CString {
                     out.push(0);
                 }
             }
-            Item::Nothing => {}
+            Item::Control => {}
         }
-        argument += i32::from(!matches!(item, Item::Padding | Item::Nothing));
+        argument += i32::from(!matches!(item, Item::Padding | Item::Control));
     }
     stack.push_bytes(&out);
     Ok(1)
@@ -171,11 +172,14 @@ fn pack(stack: &mut Stack<'_>) -> Answer {
 
 /// `struct.unpack(format, text [, position])`: returns the values, followed by the position of the first
 /// unread byte.
-fn unpack(stack: &mut Stack<'_>) -> Answer {
+fn unpack(stack: &mut Stack<'_>) -> NativeResult {
     let text = stack.bytes_argument(1)?.to_vec();
     let data = stack.bytes_argument(2)?.to_vec();
-    let position =
-        if matches!(stack.kind(3), Kind::None | Kind::Nil) { 1 } else { stack.integer_argument(3)? };
+    let position = if matches!(stack.type_of(3), LuaType::None | LuaType::Nil) {
+        1
+    } else {
+        stack.integer_argument(3)?
+    };
     if position == 0 {
         return Err(Raise::Argument(3, "offset must be 1 or greater".to_owned()));
     }
@@ -183,33 +187,35 @@ fn unpack(stack: &mut Stack<'_>) -> Answer {
     let mut at = usize::try_from(position - 1).unwrap_or(usize::MAX / 2);
     stack.set_len(2);
     let mut format = Format::new(&text);
-    while let Some((item, size, gap)) = format.next(at)? {
-        at += gap;
-        let mut bytes = part(&data, at, size)?;
+    while let Some((item, size, padding)) = format.next(at)? {
+        at += padding;
+        let mut bytes = checked_slice(&data, at, size)?;
         if !stack.reserve(2) {
             return Raise::text("stack overflow (too many results)");
         }
         match item {
             Item::Integer { signed } => {
-                let value = integer(&format, bytes);
+                let value = decode_integer(&format, bytes);
                 let is_negative = signed && size < 8 && size > 0 && value >> (8 * size - 1) & 1 == 1;
                 let value = if is_negative { value | (u64::MAX << (8 * size - 1)) } else { value };
                 stack.push_number(if signed { value as i64 as f64 } else { value as f64 });
             }
-            Item::Float => stack.push_number(f64::from(f32::from_bits(integer(&format, bytes) as u32))),
-            Item::Double => stack.push_number(f64::from_bits(integer(&format, bytes))),
+            Item::Float => {
+                stack.push_number(f64::from(f32::from_bits(decode_integer(&format, bytes) as u32)))
+            }
+            Item::Double => stack.push_number(f64::from_bits(decode_integer(&format, bytes))),
             Item::Bytes => {
                 if size == 0 {
                     if !stack.is_number(-1) || stack.len() == 2 {
                         return Raise::text("format 'c0' needs a previous size");
                     }
-                    let length = usize::try_from(whole(stack.number(-1))).unwrap_or(usize::MAX / 2);
+                    let length = usize::try_from(truncate_to_i64(stack.number(-1))).unwrap_or(usize::MAX / 2);
                     stack.pop(1);
-                    bytes = part(&data, at, length)?;
+                    bytes = checked_slice(&data, at, length)?;
                 }
                 stack.push_bytes(bytes);
             }
-            Item::Text => {
+            Item::CString => {
                 let rest = &data[at..];
                 let Some(end) = memchr::memchr(0, rest) else {
                     return Raise::text("unfinished string in data");
@@ -217,7 +223,7 @@ fn unpack(stack: &mut Stack<'_>) -> Answer {
                 stack.push_bytes(&rest[..end]);
                 at += end + 1;
             }
-            Item::Padding | Item::Nothing => {}
+            Item::Padding | Item::Control => {}
         }
         at += bytes.len();
     }
@@ -225,15 +231,15 @@ fn unpack(stack: &mut Stack<'_>) -> Answer {
     Ok(stack.len() - 2)
 }
 
-fn part(data: &[u8], at: usize, size: usize) -> Result<&[u8], Raise> {
+fn checked_slice(data: &[u8], at: usize, size: usize) -> Result<&[u8], Raise> {
     data.get(at..at.saturating_add(size))
         .ok_or_else(|| Raise::Argument(2, "data string too short".to_owned()))
 }
 
 /// Decodes the low 64 bits of an integer in the format's byte order.
-fn integer(format: &Format<'_>, bytes: &[u8]) -> u64 {
+fn decode_integer(format: &Format<'_>, bytes: &[u8]) -> u64 {
     let add = |value: u64, byte: &u8| (value << 8) | u64::from(*byte);
-    if format.is_little {
+    if format.is_little_endian {
         bytes.iter().take(8).rev().fold(0, add)
     } else {
         bytes.iter().rev().take(8).rev().fold(0, add)
@@ -241,17 +247,17 @@ fn integer(format: &Format<'_>, bytes: &[u8]) -> u64 {
 }
 
 /// `struct.size(format)`
-fn size(stack: &mut Stack<'_>) -> Answer {
+fn size(stack: &mut Stack<'_>) -> NativeResult {
     let text = stack.bytes_argument(1)?.to_vec();
     let mut format = Format::new(&text);
     let mut at = 0;
-    while let Some((item, size, gap)) = format.next(at)? {
+    while let Some((item, size, padding)) = format.next(at)? {
         match item {
-            Item::Text => return Err(Raise::Argument(1, "option 's' has no fixed size".to_owned())),
+            Item::CString => return Err(Raise::Argument(1, "option 's' has no fixed size".to_owned())),
             Item::Bytes if size == 0 => {
                 return Err(Raise::Argument(1, "option 'c0' has no fixed size".to_owned()));
             }
-            _ => at += gap + size,
+            _ => at += padding + size,
         }
     }
     stack.push_number(at as f64);

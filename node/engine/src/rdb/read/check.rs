@@ -5,7 +5,7 @@ use std::io::{self, Read};
 
 use super::error::RdbError;
 use super::loader::Loader;
-use super::records::{Counts, LoadOptions, Loaded, Target};
+use super::records::{LoadCounts, LoadOptions, LoadTarget, LoadedKey};
 use crate::keyspace::{Keyspace, ValueType};
 
 /// The size of each read.
@@ -23,18 +23,18 @@ pub struct Report {
     pub databases: BTreeMap<u64, (u64, u64)>,
     /// The number of keys of each type.
     pub types: [u64; TYPES.len()],
-    pub counts: Counts,
+    pub counts: LoadCounts,
     /// The number of keys that have already expired.
     pub expired: u64,
     /// The size of the file, and the number of bytes parsed successfully.
     pub total_bytes: u64,
-    pub good_bytes: u64,
+    pub valid_bytes: u64,
     /// True if the file has a checksum and it was verified.
     pub has_checksum: bool,
-    pub damage: Option<RdbError>,
+    pub error: Option<RdbError>,
     /// True if the snapshot is complete and the only error is trailing data, such as the commands after an
     /// AOF's RDB preamble.
-    pub is_followed: bool,
+    pub has_trailing_data: bool,
 }
 
 /// The types in the order of [`Report::types`].
@@ -48,14 +48,14 @@ pub const TYPES: [ValueType; 6] = [
 ];
 
 /// A load target that counts each key and then removes it.
-struct Examiner {
+struct KeyCounter {
     keyspace: Keyspace,
     database: u64,
     now_ms: i64,
     report: Report,
 }
 
-impl Target for Examiner {
+impl LoadTarget for KeyCounter {
     fn keyspace(&mut self) -> &mut Keyspace {
         &mut self.keyspace
     }
@@ -65,7 +65,7 @@ impl Target for Examiner {
         Some(0)
     }
 
-    fn loaded(&mut self, key: &Loaded<'_>) {
+    fn on_key_loaded(&mut self, key: &LoadedKey<'_>) {
         let (keys, volatile) = self.report.databases.entry(self.database).or_default();
         *keys += 1;
         *volatile += u64::from(key.expiry_ms.is_some());
@@ -86,10 +86,10 @@ impl Target for Examiner {
 pub fn check(mut file: impl Read, mut options: LoadOptions, now_ms: i64) -> io::Result<Report> {
     options.expired_before_ms = i64::MIN;
     let keyspace = Keyspace::new(crate::clock::random_seeds(), 1);
-    let mut examiner = Examiner { keyspace, database: 0, now_ms, report: Report::default() };
+    let mut counter = KeyCounter { keyspace, database: 0, now_ms, report: Report::default() };
     let mut loader = Loader::new(options);
     let mut buffer = Vec::with_capacity(READ_BYTES);
-    let mut damage = None;
+    let mut error = None;
     let mut total_bytes = 0;
     loop {
         buffer.clear();
@@ -97,14 +97,14 @@ pub fn check(mut file: impl Read, mut options: LoadOptions, now_ms: i64) -> io::
             break;
         }
         total_bytes += buffer.len() as u64;
-        if damage.is_none() && !loader.is_finished() {
-            damage = loader.feed(&buffer, &mut examiner).err();
+        if error.is_none() && !loader.is_finished() {
+            error = loader.feed(&buffer, &mut counter).err();
         }
     }
-    loader.abandon(&mut examiner.keyspace);
-    let damage = damage.or_else(|| loader.finish().err());
-    let is_followed = damage.is_none() && loader.check_length(total_bytes).is_err();
-    let damage = damage.or_else(|| loader.check_length(total_bytes).err());
+    loader.abandon(&mut counter.keyspace);
+    let error = error.or_else(|| loader.finish().err());
+    let has_trailing_data = error.is_none() && loader.check_length(total_bytes).is_err();
+    let error = error.or_else(|| loader.check_length(total_bytes).err());
     let (version, valkey) = loader.version();
     Ok(Report {
         version,
@@ -112,10 +112,10 @@ pub fn check(mut file: impl Read, mut options: LoadOptions, now_ms: i64) -> io::
         aux: loader.aux().to_vec(),
         counts: loader.counts(),
         total_bytes,
-        good_bytes: loader.offset(),
+        valid_bytes: loader.offset(),
         has_checksum: loader.has_checksum(),
-        damage,
-        is_followed,
-        ..examiner.report
+        error,
+        has_trailing_data,
+        ..counter.report
     })
 }

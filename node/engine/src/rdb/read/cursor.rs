@@ -1,20 +1,20 @@
 //! A cursor that decodes RDB primitives from a possibly incomplete buffer.
 
-use super::error::Reason;
-use super::text::{Text, TextBuffer};
+use super::error::RdbErrorKind;
+use super::string::{RdbString, StringBuffer};
 use crate::rdb::{lzf, opcode};
 
 /// The reason why a parsing step did not complete.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Stop {
     /// The step needs at least this many bytes, counted from its start. It had no effect and must be retried.
-    More(usize),
-    Bad(Reason),
+    Incomplete(usize),
+    Invalid(RdbErrorKind),
 }
 
-impl From<Reason> for Stop {
-    fn from(reason: Reason) -> Self {
-        Self::Bad(reason)
+impl From<RdbErrorKind> for Stop {
+    fn from(reason: RdbErrorKind) -> Self {
+        Self::Invalid(reason)
     }
 }
 
@@ -25,7 +25,7 @@ pub type Step<T> = Result<T, Stop>;
 #[derive(Debug)]
 pub struct Cursor<'a> {
     bytes: &'a [u8],
-    at: usize,
+    position: usize,
     /// Maximum accepted string length, in bytes.
     string_bytes_max: u64,
 }
@@ -40,36 +40,36 @@ enum Length {
 impl<'a> Cursor<'a> {
     /// Creates a cursor at the start of `bytes`.
     pub fn new(bytes: &'a [u8], string_bytes_max: u64) -> Self {
-        Self { bytes, at: 0, string_bytes_max }
+        Self { bytes, position: 0, string_bytes_max }
     }
 
     /// Returns the number of bytes read so far.
     #[inline]
-    pub fn at(&self) -> usize {
-        self.at
+    pub fn position(&self) -> usize {
+        self.position
     }
 
     /// Returns true if all available bytes have been read.
     #[inline]
     pub fn is_at_end(&self) -> bool {
-        self.at == self.bytes.len()
+        self.position == self.bytes.len()
     }
 
     /// Reads the next `count` bytes.
     #[inline]
     pub fn take(&mut self, count: usize) -> Step<&'a [u8]> {
-        match self.bytes[self.at..].get(..count) {
+        match self.bytes[self.position..].get(..count) {
             Some(taken) => {
-                self.at += count;
+                self.position += count;
                 Ok(taken)
             }
-            None => Err(Stop::More(self.at.saturating_add(count))),
+            None => Err(Stop::Incomplete(self.position.saturating_add(count))),
         }
     }
 
     /// Rewinds to the start and reads `count` bytes.
     pub fn take_from_start(&mut self, count: usize) -> Step<&'a [u8]> {
-        self.at = 0;
+        self.position = 0;
         self.take(count)
     }
 
@@ -110,7 +110,7 @@ impl<'a> Cursor<'a> {
             2 => match first {
                 opcode::LENGTH_32_BITS => Length::Bytes(u64::from(u32::from_be_bytes(self.array()?))),
                 opcode::LENGTH_64_BITS => Length::Bytes(self.u64_big_endian()?),
-                _ => return Err(Reason::Malformed("unknown length encoding").into()),
+                _ => return Err(RdbErrorKind::Malformed("unknown length encoding").into()),
             },
             _ => Length::Encoded(first),
         })
@@ -122,49 +122,49 @@ impl<'a> Cursor<'a> {
         match self.length_or_encoding()? {
             Length::Bytes(length) => Ok(length),
             Length::Encoded(_) => {
-                Err(Reason::Malformed("expected a length but found an encoded string").into())
+                Err(RdbErrorKind::Malformed("expected a length but found an encoded string").into())
             }
         }
     }
 
     /// Reads a string. A compressed string is decompressed into `buffer`.
     #[inline]
-    pub fn text<'b>(&mut self, buffer: &'b mut TextBuffer) -> Step<Text<'b>>
+    pub fn text<'b>(&mut self, buffer: &'b mut StringBuffer) -> Step<RdbString<'b>>
     where
         'a: 'b,
     {
         match self.length_or_encoding()? {
             Length::Bytes(length) => {
                 let length = self.checked_length(length)?;
-                Ok(Text::Bytes(self.take(length)?))
+                Ok(RdbString::Bytes(self.take(length)?))
             }
-            Length::Encoded(opcode::STRING_INT8) => Ok(Text::Int(i64::from(self.byte()? as i8))),
+            Length::Encoded(opcode::STRING_INT8) => Ok(RdbString::Int(i64::from(self.byte()? as i8))),
             Length::Encoded(opcode::STRING_INT16) => {
-                Ok(Text::Int(i64::from(i16::from_le_bytes(self.array()?))))
+                Ok(RdbString::Int(i64::from(i16::from_le_bytes(self.array()?))))
             }
-            Length::Encoded(opcode::STRING_INT32) => Ok(Text::Int(i64::from(self.i32()?))),
+            Length::Encoded(opcode::STRING_INT32) => Ok(RdbString::Int(i64::from(self.i32()?))),
             Length::Encoded(opcode::STRING_LZF) => self.compressed_text(buffer),
-            Length::Encoded(_) => Err(Reason::Malformed("unknown string encoding").into()),
+            Length::Encoded(_) => Err(RdbErrorKind::Malformed("unknown string encoding").into()),
         }
     }
 
     #[inline]
-    fn checked_length(&self, bytes: u64) -> Result<usize, Reason> {
+    fn checked_length(&self, bytes: u64) -> Result<usize, RdbErrorKind> {
         let bytes_max = self.string_bytes_max;
         if bytes > bytes_max {
-            return Err(Reason::StringTooLong { bytes, bytes_max });
+            return Err(RdbErrorKind::StringTooLong { bytes, bytes_max });
         }
-        usize::try_from(bytes).map_err(|_| Reason::StringTooLong { bytes, bytes_max })
+        usize::try_from(bytes).map_err(|_| RdbErrorKind::StringTooLong { bytes, bytes_max })
     }
 
-    fn compressed_text<'b>(&mut self, buffer: &'b mut TextBuffer) -> Step<Text<'b>> {
-        let packed_bytes = self.length()?;
-        let packed_bytes = self.checked_length(packed_bytes)?;
+    fn compressed_text<'b>(&mut self, buffer: &'b mut StringBuffer) -> Step<RdbString<'b>> {
+        let compressed_bytes = self.length()?;
+        let compressed_bytes = self.checked_length(compressed_bytes)?;
         let bytes = self.length()?;
         let bytes = self.checked_length(bytes)?;
-        let packed = self.take(packed_bytes)?;
-        lzf::decompress_into(packed, bytes, &mut buffer.unpacked)
-            .map_err(|lzf::CorruptLzf| Reason::Malformed("corrupt LZF-compressed string"))?;
-        Ok(Text::Bytes(&buffer.unpacked))
+        let compressed = self.take(compressed_bytes)?;
+        lzf::decompress_into(compressed, bytes, &mut buffer.decompressed)
+            .map_err(|lzf::CorruptLzf| RdbErrorKind::Malformed("corrupt LZF-compressed string"))?;
+        Ok(RdbString::Bytes(&buffer.decompressed))
     }
 }

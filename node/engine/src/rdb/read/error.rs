@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::keyspace::describe_count;
+use crate::keyspace::describe_database_limit;
 use crate::rdb::versions::KNOWN_VERSIONS;
 
 /// An RDB parse error and its location.
@@ -10,12 +10,12 @@ use crate::rdb::versions::KNOWN_VERSIONS;
 pub struct RdbError {
     /// The byte offset at which the error was detected.
     pub offset: u64,
-    pub reason: Reason,
+    pub reason: RdbErrorKind,
 }
 
 /// The reason why a snapshot or value cannot be loaded.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Reason {
+pub enum RdbErrorKind {
     /// The data does not start with a magic string and a version.
     NoHeader,
     /// The RDB version is not supported.
@@ -46,7 +46,7 @@ impl fmt::Display for RdbError {
     }
 }
 
-impl fmt::Display for Reason {
+impl fmt::Display for RdbErrorKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NoHeader => f.write_str("no RDB header"),
@@ -55,17 +55,17 @@ impl fmt::Display for Reason {
             Self::Checksum { stored, computed } => {
                 write!(f, "checksum mismatch: computed {computed:016x}, stored {stored:016x}")
             }
-            Self::Type(number) => write!(f, "unknown type or opcode {number}"),
-            Self::Unsupported(what) => write!(f, "{what} can't be loaded"),
-            Self::UnsupportedKey(what) => write!(f, "{what} and can't be loaded"),
+            Self::Type(code) => write!(f, "unknown type or opcode {code}"),
+            Self::Unsupported(description) => write!(f, "{description} can't be loaded"),
+            Self::UnsupportedKey(description) => write!(f, "{description} and can't be loaded"),
             Self::Database { index, count } => {
-                write!(f, "{}, but the data has keys in database {index}", describe_count(*count))
+                write!(f, "{}, but the data has keys in database {index}", describe_database_limit(*count))
             }
             Self::DuplicateKey(key) => write!(f, "key '{}' already exists", key.escape_ascii()),
             Self::StringTooLong { bytes, bytes_max } => {
                 write!(f, "a string of {bytes} bytes exceeds the limit of {bytes_max} bytes")
             }
-            Self::Malformed(what) => f.write_str(what),
+            Self::Malformed(description) => f.write_str(description),
         }
     }
 }

@@ -1,14 +1,14 @@
 //! Builds hashes from RDB data.
 
-use super::distinct::Distinct;
-use super::error::Reason;
-use super::room::{Built, Room};
-use super::text::Text;
+use super::context::{BuildContext, BuiltValue};
+use super::duplicates::DuplicateDetector;
+use super::error::RdbErrorKind;
+use super::string::RdbString;
 use crate::collections::{HashLimits, HashObject, Object, PACKED_BYTES_MAX, packed};
 use crate::keyspace::{NewExpiry, NewValue, ValueType};
 use crate::memory::SlabAllocator;
 
-const DUPLICATE: Reason = Reason::Malformed("duplicate field in hash");
+const DUPLICATE: RdbErrorKind = RdbErrorKind::Malformed("duplicate field in hash");
 
 /// Limits that never trigger a change of the reported encoding.
 const NO_LIMITS: HashLimits = HashLimits { entries: usize::MAX, value_bytes: usize::MAX };
@@ -21,7 +21,7 @@ pub struct HashLoader {
     /// The fields and values in packed form, until the hash is converted to an object.
     packed: Vec<u8>,
     count: usize,
-    distinct: Distinct,
+    duplicates: DuplicateDetector,
     object: Option<HashObject>,
     /// The number of fields skipped because they have expired.
     pub expired: u64,
@@ -33,7 +33,7 @@ impl HashLoader {
         self.hashtable = hashtable;
         self.packed.clear();
         (self.count, self.expired) = (0, 0);
-        self.distinct.clear();
+        self.duplicates.clear();
         self.object = None;
     }
 
@@ -41,12 +41,17 @@ impl HashLoader {
     ///
     /// # Errors
     /// Fails on a duplicate field.
-    pub fn add(&mut self, room: &mut Room<'_>, name: Text<'_>, value: Text<'_>) -> Result<(), Reason> {
+    pub fn add(
+        &mut self,
+        context: &mut BuildContext<'_>,
+        name: RdbString<'_>,
+        value: RdbString<'_>,
+    ) -> Result<(), RdbErrorKind> {
         let (mut name_digits, mut value_digits) = (itoa::Buffer::new(), itoa::Buffer::new());
         let (name, value) = (name.bytes(&mut name_digits), value.bytes(&mut value_digits));
-        let bytes_max = room.limits.hash.value_bytes;
+        let bytes_max = context.limits.hash.value_bytes;
         self.hashtable |= name.len() > bytes_max || value.len() > bytes_max;
-        self.push(room, name, value, None)
+        self.push(context, name, value, None)
     }
 
     /// Adds a field with an optional expiry, as a Unix time in milliseconds. An expired field is skipped.
@@ -55,36 +60,36 @@ impl HashLoader {
     /// Fails on a duplicate field.
     pub fn add_expiring(
         &mut self,
-        room: &mut Room<'_>,
-        name: Text<'_>,
-        value: Text<'_>,
+        context: &mut BuildContext<'_>,
+        name: RdbString<'_>,
+        value: RdbString<'_>,
         expiry_ms: Option<i64>,
-    ) -> Result<(), Reason> {
-        if expiry_ms.is_some_and(|expiry_ms| expiry_ms < room.expired_before_ms) {
+    ) -> Result<(), RdbErrorKind> {
+        if expiry_ms.is_some_and(|expiry_ms| expiry_ms < context.expired_before_ms) {
             self.expired += 1;
             return Ok(());
         }
         let (mut name_digits, mut value_digits) = (itoa::Buffer::new(), itoa::Buffer::new());
-        self.push(room, name.bytes(&mut name_digits), value.bytes(&mut value_digits), expiry_ms)
+        self.push(context, name.bytes(&mut name_digits), value.bytes(&mut value_digits), expiry_ms)
     }
 
     /// Adds fields from alternating names and values.
     ///
     /// # Errors
-    /// Fails on an error from `words`, a name without a value, or a duplicate field.
+    /// Fails on an error from `elements`, a name without a value, or a duplicate field.
     pub fn add_all<'t>(
         &mut self,
-        room: &mut Room<'_>,
-        mut words: impl Iterator<Item = Result<Text<'t>, Reason>>,
+        context: &mut BuildContext<'_>,
+        mut elements: impl Iterator<Item = Result<RdbString<'t>, RdbErrorKind>>,
         check_length: bool,
-    ) -> Result<(), Reason> {
-        while let Some(name) = words.next() {
+    ) -> Result<(), RdbErrorKind> {
+        while let Some(name) = elements.next() {
             let name = name?;
-            let value = words.next().ok_or(Reason::Malformed("hash field without a value"))??;
+            let value = elements.next().ok_or(RdbErrorKind::Malformed("hash field without a value"))??;
             if check_length {
-                self.add(room, name, value)?;
+                self.add(context, name, value)?;
             } else {
-                self.add_expiring(room, name, value, None)?;
+                self.add_expiring(context, name, value, None)?;
             }
         }
         Ok(())
@@ -96,37 +101,39 @@ impl HashLoader {
     /// Fails like [`add_all`](Self::add_all), or on a missing or invalid expiry.
     pub fn add_all_expiring<'t>(
         &mut self,
-        room: &mut Room<'_>,
-        mut words: impl Iterator<Item = Result<Text<'t>, Reason>>,
-    ) -> Result<(), Reason> {
-        const CUT: Reason = Reason::Malformed("hash field without a value or expiry");
-        while let Some(name) = words.next() {
+        context: &mut BuildContext<'_>,
+        mut elements: impl Iterator<Item = Result<RdbString<'t>, RdbErrorKind>>,
+    ) -> Result<(), RdbErrorKind> {
+        const INCOMPLETE_FIELD: RdbErrorKind =
+            RdbErrorKind::Malformed("hash field without a value or expiry");
+        while let Some(name) = elements.next() {
             let name = name?;
-            let value = words.next().ok_or(CUT)??;
-            let expiry_ms = words.next().ok_or(CUT)??.integer();
+            let value = elements.next().ok_or(INCOMPLETE_FIELD)??;
+            let expiry_ms = elements.next().ok_or(INCOMPLETE_FIELD)??.integer();
             let expiry_ms = expiry_ms
                 .filter(|expiry_ms| *expiry_ms >= 0)
-                .ok_or(Reason::Malformed("invalid hash field expiry"))?;
-            self.add_expiring(room, name, value, (expiry_ms != 0).then_some(expiry_ms))?;
+                .ok_or(RdbErrorKind::Malformed("invalid hash field expiry"))?;
+            self.add_expiring(context, name, value, (expiry_ms != 0).then_some(expiry_ms))?;
         }
         Ok(())
     }
 
     fn push(
         &mut self,
-        room: &mut Room<'_>,
+        context: &mut BuildContext<'_>,
         name: &[u8],
         value: &[u8],
         expiry_ms: Option<i64>,
-    ) -> Result<(), Reason> {
+    ) -> Result<(), RdbErrorKind> {
         self.count += 1;
         if self.object.is_none() {
             let at = self.packed.len();
             let bytes = packed::element_bytes(name.len()) + packed::element_bytes(value.len());
             if expiry_ms.is_none() && at + bytes <= PACKED_BYTES_MAX {
                 let bytes = &self.packed;
-                let word_at = |place| packed::element_at(bytes, place).map_or(&[][..], |word| word.bytes);
-                if !self.distinct.add(room.hasher, name, at, word_at) {
+                let word_at =
+                    |position| packed::element_at(bytes, position).map_or(&[][..], |element| element.bytes);
+                if !self.duplicates.add(context.hasher, name, at, word_at) {
                     return Err(DUPLICATE);
                 }
                 packed::push(&mut self.packed, name);
@@ -135,26 +142,26 @@ impl HashLoader {
             }
         }
         let expiry = expiry_ms.map_or(NewExpiry::None, NewExpiry::At);
-        let object = self.object.get_or_insert_with(|| object_of(&self.packed, room));
+        let object = self.object.get_or_insert_with(|| packed_to_object(&self.packed, context));
         // With the time set to `i64::MIN`, no field counts as expired.
-        let is_new = object.put(room.slabs, name, value, expiry, &NO_LIMITS, i64::MIN);
+        let is_new = object.put(context.slabs, name, value, expiry, &NO_LIMITS, i64::MIN);
         if is_new { Ok(()) } else { Err(DUPLICATE) }
     }
 
     /// Returns the finished hash. It has the `hashtable` encoding if it exceeds the listpack limits.
-    pub fn finish(&mut self, limits: &HashLimits) -> Built<'_> {
+    pub fn finish(&mut self, limits: &HashLimits) -> BuiltValue<'_> {
         if self.count == 0 {
-            return if self.expired > 0 { Built::Expired } else { Built::Empty };
+            return if self.expired > 0 { BuiltValue::Expired } else { BuiltValue::Empty };
         }
         self.hashtable |= self.count > limits.entries;
         match self.object.take() {
             Some(mut object) => {
                 if self.hashtable {
-                    object.say_hashtable();
+                    object.mark_hashtable();
                 }
-                Built::Value(NewValue::Object(Box::new(Object::Hash(object))))
+                BuiltValue::Value(NewValue::Object(Box::new(Object::Hash(object))))
             }
-            None => Built::Value(NewValue::Packed {
+            None => BuiltValue::Value(NewValue::Packed {
                 value_type: ValueType::Hash,
                 bytes: &self.packed,
                 flag: self.hashtable,
@@ -171,11 +178,11 @@ impl HashLoader {
 }
 
 /// Converts a packed hash to an object.
-fn object_of(bytes: &[u8], room: &mut Room<'_>) -> HashObject {
-    let mut object = HashObject::new(room.hasher, true);
+fn packed_to_object(bytes: &[u8], context: &mut BuildContext<'_>) -> HashObject {
+    let mut object = HashObject::new(context.hasher, true);
     let mut words = packed::elements(bytes);
     while let (Some(name), Some(value)) = (words.next(), words.next()) {
-        object.insert(room.slabs, name.bytes, value.bytes);
+        object.insert(context.slabs, name.bytes, value.bytes);
     }
     object
 }

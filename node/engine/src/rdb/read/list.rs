@@ -1,8 +1,8 @@
 //! Builds lists from RDB data.
 
-use super::error::Reason;
-use super::room::{Built, Room};
-use super::text::Text;
+use super::context::{BuildContext, BuiltValue};
+use super::error::RdbErrorKind;
+use super::string::RdbString;
 use crate::collections::list::{Encoded, End, LISTPACK_OVERHEAD_BYTES, List, packed::PackedList};
 use crate::collections::{Object, PACKED_BYTES_MAX};
 use crate::keyspace::{NewValue, ValueType};
@@ -32,13 +32,13 @@ impl ListLoader {
     }
 
     /// Appends an element.
-    pub fn push(&mut self, room: &mut Room<'_>, text: Text<'_>) {
+    pub fn push(&mut self, context: &mut BuildContext<'_>, text: RdbString<'_>) {
         let mut digits = itoa::Buffer::new();
         let bytes = text.bytes(&mut digits);
         if self.list.is_none() {
             let encoded = encode(text);
             let listpack_bytes = self.listpack_bytes + encoded.listpack_bytes();
-            if !room.limits.list.is_exceeded(listpack_bytes, self.count + 1)
+            if !context.limits.list.is_exceeded(listpack_bytes, self.count + 1)
                 && self.packed.len() + encoded.size() <= PACKED_BYTES_MAX
             {
                 return self.push_packed(&encoded);
@@ -48,11 +48,11 @@ impl ListLoader {
             Some(list) => list,
             None => {
                 let elements = &self.packed[PackedList::COUNT_BYTES..];
-                self.list.insert(List::of(room.slabs, elements, self.count))
+                self.list.insert(List::from_encoded(context.slabs, elements, self.count))
             }
         };
-        list.prepare_to_grow(room.limits.list, bytes.len(), 1);
-        list.push(room.slabs, End::Right, bytes);
+        list.prepare_to_grow(context.limits.list, bytes.len(), 1);
+        list.push(context.slabs, End::Right, bytes);
     }
 
     fn push_packed(&mut self, encoded: &Encoded<'_>) {
@@ -67,9 +67,9 @@ impl ListLoader {
     /// Returns the first error from `elements`.
     pub fn push_node<'t>(
         &mut self,
-        room: &mut Room<'_>,
-        elements: impl Iterator<Item = Result<Text<'t>, Reason>>,
-    ) -> Result<(), Reason> {
+        context: &mut BuildContext<'_>,
+        elements: impl Iterator<Item = Result<RdbString<'t>, RdbErrorKind>>,
+    ) -> Result<(), RdbErrorKind> {
         let is_first = self.list.is_none() && self.count == 0;
         if is_first {
             for element in elements {
@@ -84,43 +84,42 @@ impl ListLoader {
             count += 1;
         }
         if count > 0 {
-            let list = become_quicklist(&mut self.list, room, &self.packed, self.count);
-            list.append_node(room.slabs, &self.node, count, None);
+            let list = convert_to_quicklist(&mut self.list, context, &self.packed, self.count);
+            list.append_node(context.slabs, &self.node, count, None);
         }
         Ok(())
     }
 
     /// Appends a plain node, which holds exactly one element.
-    pub fn push_alone(&mut self, room: &mut Room<'_>, text: Text<'_>) {
+    pub fn push_plain_node(&mut self, context: &mut BuildContext<'_>, text: RdbString<'_>) {
         let mut digits = itoa::Buffer::new();
         let bytes = text.bytes(&mut digits);
         self.node.clear();
         encode(text).pieces().iter().for_each(|piece| self.node.extend_from_slice(piece));
-        let list = become_quicklist(&mut self.list, room, &self.packed, self.count);
-        list.append_node(room.slabs, &self.node, 1, Some(bytes.len()));
+        let list = convert_to_quicklist(&mut self.list, context, &self.packed, self.count);
+        list.append_node(context.slabs, &self.node, 1, Some(bytes.len()));
     }
 
     /// Returns the finished list.
-    pub fn finish(&mut self, room: &mut Room<'_>) -> Built<'_> {
+    pub fn finish(&mut self, context: &mut BuildContext<'_>) -> BuiltValue<'_> {
         if self.list.is_none() {
             if self.count == 0 {
-                return Built::Empty;
+                return BuiltValue::Empty;
             }
-            if room.limits.list.is_exceeded(self.listpack_bytes, self.count) {
-                become_quicklist(&mut self.list, room, &self.packed, self.count);
+            if context.limits.list.is_exceeded(self.listpack_bytes, self.count) {
+                convert_to_quicklist(&mut self.list, context, &self.packed, self.count);
             } else if let Ok(count) = u16::try_from(self.count)
                 && self.packed.len() <= PACKED_BYTES_MAX
             {
                 self.packed[..PackedList::COUNT_BYTES].copy_from_slice(&count.to_le_bytes());
                 let (value_type, bytes) = (ValueType::List, self.packed.as_slice());
-                return Built::Value(NewValue::Packed { value_type, bytes, flag: false });
+                return BuiltValue::Value(NewValue::Packed { value_type, bytes, flag: false });
             }
         }
-        let list = self
-            .list
-            .take()
-            .unwrap_or_else(|| List::of(room.slabs, &self.packed[PackedList::COUNT_BYTES..], self.count));
-        Built::Value(NewValue::Object(Box::new(Object::List(list))))
+        let list = self.list.take().unwrap_or_else(|| {
+            List::from_encoded(context.slabs, &self.packed[PackedList::COUNT_BYTES..], self.count)
+        });
+        BuiltValue::Value(NewValue::Object(Box::new(Object::List(list))))
     }
 
     /// Frees the partially built list.
@@ -132,25 +131,25 @@ impl ListLoader {
 }
 
 /// Converts the list to a quicklist, if it is not an object yet. The packed elements become its first node.
-fn become_quicklist<'l>(
+fn convert_to_quicklist<'l>(
     list: &'l mut Option<List>,
-    room: &mut Room<'_>,
+    context: &mut BuildContext<'_>,
     packed: &[u8],
     count: usize,
 ) -> &'l mut List {
     list.get_or_insert_with(|| {
-        let mut list = List::quicklist(room.limits.list);
+        let mut list = List::quicklist(context.limits.list);
         if count > 0 {
-            list.append_node(room.slabs, &packed[PackedList::COUNT_BYTES..], count, None);
+            list.append_node(context.slabs, &packed[PackedList::COUNT_BYTES..], count, None);
         }
         list
     })
 }
 
 #[inline]
-fn encode<'t>(text: Text<'t>) -> Encoded<'t> {
+fn encode<'t>(text: RdbString<'t>) -> Encoded<'t> {
     match text {
-        Text::Bytes(bytes) => Encoded::new(bytes),
-        Text::Int(value) => Encoded::of_integer(value),
+        RdbString::Bytes(bytes) => Encoded::new(bytes),
+        RdbString::Int(value) => Encoded::from_integer(value),
     }
 }

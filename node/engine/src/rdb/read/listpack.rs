@@ -4,14 +4,15 @@
 //! elements, and `0xff`. An element consists of its encoding, its data, and a back-length: the size of those
 //! two in one to five 7-bit groups, most significant first.
 
-use super::error::Reason;
-use super::text::Text;
+use super::error::RdbErrorKind;
+use super::string::RdbString;
 
 const HEADER_BYTES: usize = 6;
 const END: u8 = 0xff;
 const COUNT_UNKNOWN: u16 = u16::MAX;
 
-const CUT: Reason = Reason::Malformed("listpack element extends past the end of the listpack");
+const TRUNCATED: RdbErrorKind =
+    RdbErrorKind::Malformed("listpack element extends past the end of the listpack");
 
 /// An iterator over a listpack's elements. It yields an error where the listpack is malformed.
 #[derive(Clone, Debug)]
@@ -19,7 +20,7 @@ pub struct Listpack<'a> {
     pack: &'a [u8],
     at: usize,
     /// The number of remaining elements, if the header has a count.
-    left: Option<u16>,
+    remaining: Option<u16>,
 }
 
 impl<'a> Listpack<'a> {
@@ -27,18 +28,18 @@ impl<'a> Listpack<'a> {
     ///
     /// # Errors
     /// Fails if the header or the terminator is invalid.
-    pub fn new(pack: &'a [u8]) -> Result<Self, Reason> {
+    pub fn new(pack: &'a [u8]) -> Result<Self, RdbErrorKind> {
         let [a, b, c, d, low, high, ..] = *pack else {
-            return Err(Reason::Malformed("listpack is shorter than its header"));
+            return Err(RdbErrorKind::Malformed("listpack is shorter than its header"));
         };
         if u32::from_le_bytes([a, b, c, d]) as usize != pack.len() {
-            return Err(Reason::Malformed("listpack size does not match its header"));
+            return Err(RdbErrorKind::Malformed("listpack size does not match its header"));
         }
         if pack.len() <= HEADER_BYTES || pack[pack.len() - 1] != END {
-            return Err(Reason::Malformed("listpack has no terminator"));
+            return Err(RdbErrorKind::Malformed("listpack has no terminator"));
         }
         let count = u16::from_le_bytes([low, high]);
-        Ok(Self { pack, at: HEADER_BYTES, left: (count != COUNT_UNKNOWN).then_some(count) })
+        Ok(Self { pack, at: HEADER_BYTES, remaining: (count != COUNT_UNKNOWN).then_some(count) })
     }
 
     /// Returns the offset of the next element.
@@ -47,14 +48,14 @@ impl<'a> Listpack<'a> {
     }
 
     #[inline]
-    fn element(&mut self) -> Result<Text<'a>, Reason> {
+    fn element(&mut self) -> Result<RdbString<'a>, RdbErrorKind> {
         let start = self.at;
         // Exclude the terminator byte.
         let body = &self.pack[start..self.pack.len() - 1];
-        let (text, size) = element(body).ok_or(CUT)?;
+        let (text, size) = element(body).ok_or(TRUNCATED)?;
         let (back, back_bytes) = back_length(size);
         if body.get(size..size + back_bytes) != Some(&back[..back_bytes]) {
-            return Err(Reason::Malformed("listpack element has an invalid back-length"));
+            return Err(RdbErrorKind::Malformed("listpack element has an invalid back-length"));
         }
         self.at = start + size + back_bytes;
         Ok(text)
@@ -62,23 +63,23 @@ impl<'a> Listpack<'a> {
 }
 
 impl<'a> Iterator for Listpack<'a> {
-    type Item = Result<Text<'a>, Reason>;
+    type Item = Result<RdbString<'a>, RdbErrorKind>;
 
     #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         if self.at == self.pack.len() - 1 {
-            return match self.left.take() {
+            return match self.remaining.take() {
                 None | Some(0) => None,
                 Some(_) => {
-                    Some(Err(Reason::Malformed("listpack has fewer elements than its header declares")))
+                    Some(Err(RdbErrorKind::Malformed("listpack has fewer elements than its header declares")))
                 }
             };
         }
-        if let Some(left) = &mut self.left {
-            match left.checked_sub(1) {
-                Some(fewer) => *left = fewer,
+        if let Some(remaining) = &mut self.remaining {
+            match remaining.checked_sub(1) {
+                Some(decremented) => *remaining = decremented,
                 None => {
-                    return Some(Err(Reason::Malformed(
+                    return Some(Err(RdbErrorKind::Malformed(
                         "listpack has more elements than its header declares",
                     )));
                 }
@@ -90,16 +91,16 @@ impl<'a> Iterator for Listpack<'a> {
 
 /// Decodes the element at the start of `body`. Returns it with the size of its encoding and data.
 #[inline]
-fn element(body: &[u8]) -> Option<(Text<'_>, usize)> {
+fn element(body: &[u8]) -> Option<(RdbString<'_>, usize)> {
     let head = *body.first()?;
-    let string = |head_bytes, length| Text::string_in(body, head_bytes, length);
-    let signed = |bytes| Text::integer_in(body, bytes);
+    let string = |head_bytes, length| RdbString::decode_string(body, head_bytes, length);
+    let signed = |bytes| RdbString::decode_integer(body, bytes);
     match head {
-        0..0x80 => Some((Text::Int(i64::from(head)), 1)),
+        0..0x80 => Some((RdbString::Int(i64::from(head)), 1)),
         0x80..0xc0 => string(1, usize::from(head & 0x3f)),
         0xc0..0xe0 => {
             let wide = i64::from(head & 0x1f) << 8 | i64::from(*body.get(1)?);
-            Some((Text::Int(wide << (64 - 13) >> (64 - 13)), 2))
+            Some((RdbString::Int(wide << (64 - 13) >> (64 - 13)), 2))
         }
         0xe0..0xf0 => string(2, usize::from(head & 0x0f) << 8 | usize::from(*body.get(1)?)),
         0xf0 => {
@@ -127,8 +128,8 @@ fn back_length(size: usize) -> ([u8; 5], usize) {
     };
     let mut back = [0; 5];
     for (index, byte) in back[..bytes].iter_mut().enumerate() {
-        let more = if index == 0 { 0 } else { 0x80 };
-        *byte = (size >> (7 * (bytes - 1 - index)) & 0x7f) as u8 | more;
+        let continuation_bit = if index == 0 { 0 } else { 0x80 };
+        *byte = (size >> (7 * (bytes - 1 - index)) & 0x7f) as u8 | continuation_bit;
     }
     (back, bytes)
 }

@@ -1,13 +1,13 @@
 //! An incremental parser for the records of an RDB snapshot.
 
-mod packed;
+mod compressed;
 
+use super::context::{BuildContext, BuiltValue};
 use super::cursor::{Cursor, Step, Stop};
-use super::error::{RdbError, Reason};
-use super::module::{KIND_BYTES, pass_module_part};
-use super::records::{Counts, LoadOptions, Records, Target};
-use super::room::{Built, Room};
-use super::text::TextBuffer;
+use super::error::{RdbError, RdbErrorKind};
+use super::module::{METADATA_CLASS_BYTES, skip_module_item};
+use super::records::{KeySink, LoadCounts, LoadOptions, LoadTarget};
+use super::string::StringBuffer;
 use super::value::{ValueReader, string_value};
 use crate::collections::Object;
 use crate::keyspace::{ITEM_FIELD, Item, Keyspace, NewValue};
@@ -15,7 +15,7 @@ use crate::rdb::crc64::Crc64;
 use crate::rdb::modules::{SkippedModuleData, describe_unsupported, is_module_value};
 use crate::rdb::stream_extras::{self, STREAM_FIELD};
 use crate::rdb::{opcode, versions};
-use packed::Envelope;
+use compressed::Envelope;
 
 /// The first RDB version that has a checksum.
 const CHECKSUM_VERSION_MIN: u32 = 5;
@@ -23,10 +23,10 @@ const CHECKSUM_VERSION_MIN: u32 = 5;
 const AUX_COUNT_MAX: usize = 64;
 const AUX_BYTES_MAX: usize = 1 << 10;
 /// The pending buffer is shrunk after use if its capacity exceeds this size.
-const PENDING_KEPT_BYTES_MAX: usize = 1 << 20;
+const PENDING_CAPACITY_MAX: usize = 1 << 20;
 
 /// The error message for invalid memcached metadata.
-pub(super) const BAD_ITEM: &str = "invalid memcached metadata";
+pub(super) const INVALID_MEMCACHED_METADATA: &str = "invalid memcached metadata";
 
 /// The parser's state: the item that it expects next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,21 +38,21 @@ enum State {
     Value(u8),
     /// Optional auxiliary fields with extra state for the stream that was just read.
     StreamExtras(u8),
-    /// The remaining `left` field names of a hash template.
+    /// The remaining `remaining` field names of a hash template.
     TemplateNames {
-        left: u64,
+        remaining: u64,
     },
-    /// The remaining `left` module metadata entries of the next key.
-    KeyData {
-        left: u64,
+    /// The remaining `remaining` module metadata entries of the next key.
+    KeyMetadata {
+        remaining: u64,
     },
-    /// The rest of one module's data. `left` more metadata entries of the key follow it.
+    /// The rest of one module's data. `remaining` more metadata entries of the key follow it.
     ModuleData {
-        left: u64,
+        remaining: u64,
     },
     Checksum,
     /// The snapshot is compressed in its entirety, so the remaining input must be decompressed.
-    Packed,
+    Compressed,
     Done,
 }
 
@@ -61,7 +61,7 @@ enum State {
 /// It buffers at most one incomplete string, or pair of strings. Call [`abandon`](Self::abandon) before
 /// dropping an unfinished loader whose keyspace stays in use.
 pub struct Loader {
-    records: Records,
+    records: KeySink,
     state: State,
     version: u32,
     valkey: bool,
@@ -69,7 +69,7 @@ pub struct Loader {
     /// A stream that has been read but not stored yet.
     stream: Option<Box<Object>>,
     reader: ValueReader,
-    buffers: [TextBuffer; 2],
+    buffers: [StringBuffer; 2],
     /// The buffered input of an incomplete step, and the minimum number of bytes that the step needs.
     pending: Vec<u8>,
     needed_bytes: usize,
@@ -89,7 +89,7 @@ impl Loader {
     pub fn new(options: LoadOptions) -> Self {
         let (attributes, counts) = Default::default();
         Self {
-            records: Records { options, db: 0, attributes, counts },
+            records: KeySink { options, db: 0, attributes, counts },
             state: State::Header,
             version: 0,
             valkey: false,
@@ -116,15 +116,15 @@ impl Loader {
     ///
     /// # Errors
     /// Fails if the data is invalid. Earlier keys remain stored, and the loader must not be used again.
-    pub fn feed<T: Target>(&mut self, input: &[u8], target: &mut T) -> Result<usize, RdbError> {
-        let result = self.take_any(input, target);
+    pub fn feed<T: LoadTarget>(&mut self, input: &[u8], target: &mut T) -> Result<usize, RdbError> {
+        let result = self.consume_any(input, target);
         if result.is_err() {
             self.abandon(target.keyspace());
         }
         result
     }
 
-    fn take<T: Target>(&mut self, input: &[u8], target: &mut T) -> Result<usize, RdbError> {
+    fn consume<T: LoadTarget>(&mut self, input: &[u8], target: &mut T) -> Result<usize, RdbError> {
         let mut at = 0;
         while !self.pending.is_empty() {
             let missing = self.needed_bytes.saturating_sub(self.pending.len());
@@ -134,11 +134,11 @@ impl Loader {
             if taken < missing {
                 return Ok(at);
             }
-            self.take_pending(target)?;
+            self.retry_pending(target)?;
         }
         // Checksum long runs at once, which is much faster than updating it after each step.
         let mut hashed = at;
-        while !matches!(self.state, State::Done | State::Packed) {
+        while !matches!(self.state, State::Done | State::Compressed) {
             let is_hashed = self.state != State::Checksum;
             match self.step(&input[at..], target)? {
                 Ok(consumed) => at += consumed,
@@ -160,7 +160,7 @@ impl Loader {
     }
 
     /// Retries a step that began in an earlier chunk.
-    fn take_pending<T: Target>(&mut self, target: &mut T) -> Result<(), RdbError> {
+    fn retry_pending<T: LoadTarget>(&mut self, target: &mut T) -> Result<(), RdbError> {
         let mut pending = std::mem::take(&mut self.pending);
         let is_hashed = self.state != State::Checksum;
         match self.step(&pending, target)? {
@@ -170,7 +170,7 @@ impl Loader {
                     self.checksum.update(&pending[..consumed]);
                 }
                 pending.drain(..consumed);
-                if pending.capacity() > PENDING_KEPT_BYTES_MAX {
+                if pending.capacity() > PENDING_CAPACITY_MAX {
                     pending.shrink_to_fit();
                 }
                 self.needed_bytes = 0;
@@ -183,48 +183,57 @@ impl Loader {
     /// Runs one step. The inner result is `Ok` with the bytes consumed, or `Err` with the minimum number of
     /// bytes needed.
     #[inline]
-    fn step<T: Target>(&mut self, bytes: &[u8], target: &mut T) -> Result<Result<usize, usize>, RdbError> {
+    fn step<T: LoadTarget>(
+        &mut self,
+        bytes: &[u8],
+        target: &mut T,
+    ) -> Result<Result<usize, usize>, RdbError> {
         let mut cursor = Cursor::new(bytes, self.records.options.limits.string_bytes);
         let result = match self.state {
             State::Header => self.header(&mut cursor),
             State::Record => self.record(&mut cursor, target),
-            State::Value(number) => self.value(&mut cursor, number, target),
-            State::StreamExtras(number) => self.stream_extras(&mut cursor, number, target),
-            State::TemplateNames { left } => {
-                let named = self.reader.templates.name(&mut cursor, &mut self.buffers[0], left == 1);
+            State::Value(type_code) => self.value(&mut cursor, type_code, target),
+            State::StreamExtras(type_code) => self.stream_extras(&mut cursor, type_code, target),
+            State::TemplateNames { remaining } => {
+                let named = self.reader.templates.name(&mut cursor, &mut self.buffers[0], remaining == 1);
                 named.map(|()| {
-                    self.state =
-                        if left > 1 { State::TemplateNames { left: left - 1 } } else { State::Record };
+                    self.state = if remaining > 1 {
+                        State::TemplateNames { remaining: remaining - 1 }
+                    } else {
+                        State::Record
+                    };
                 })
             }
-            State::KeyData { left: 0 } => {
+            State::KeyMetadata { remaining: 0 } => {
                 self.state = State::Record;
                 Ok(())
             }
             // Each entry starts with its metadata class ID.
-            State::KeyData { left } => {
-                cursor.take(KIND_BYTES).map(|_| self.state = State::ModuleData { left: left - 1 })
-            }
-            State::ModuleData { left } => self.module_data(&mut cursor, left),
-            State::Checksum => self.check(&mut cursor),
-            State::Packed | State::Done => Ok(()),
+            State::KeyMetadata { remaining } => cursor
+                .take(METADATA_CLASS_BYTES)
+                .map(|_| self.state = State::ModuleData { remaining: remaining - 1 }),
+            State::ModuleData { remaining } => self.module_data(&mut cursor, remaining),
+            State::Checksum => self.verify_checksum(&mut cursor),
+            State::Compressed | State::Done => Ok(()),
         };
         match result {
             Ok(()) => {
-                self.offset += cursor.at() as u64;
-                Ok(Ok(cursor.at()))
+                self.offset += cursor.position() as u64;
+                Ok(Ok(cursor.position()))
             }
-            Err(Stop::More(needed_bytes)) => Ok(Err(needed_bytes)),
-            Err(Stop::Bad(reason)) => Err(RdbError { offset: self.offset + cursor.at() as u64, reason }),
+            Err(Stop::Incomplete(needed_bytes)) => Ok(Err(needed_bytes)),
+            Err(Stop::Invalid(reason)) => {
+                Err(RdbError { offset: self.offset + cursor.position() as u64, reason })
+            }
         }
     }
 
     fn header(&mut self, cursor: &mut Cursor<'_>) -> Step<()> {
-        if cursor.take(opcode::PACKED_MAGIC.len())? == opcode::PACKED_MAGIC {
-            if cursor.take(opcode::PACKED_LZ4.len())? != opcode::PACKED_LZ4 {
-                return Err(Reason::Unsupported("an RDB file with a compression other than LZ4").into());
+        if cursor.take(opcode::COMPRESSED_MAGIC.len())? == opcode::COMPRESSED_MAGIC {
+            if cursor.take(opcode::COMPRESSED_LZ4.len())? != opcode::COMPRESSED_LZ4 {
+                return Err(RdbErrorKind::Unsupported("an RDB file with a compression other than LZ4").into());
             }
-            self.state = State::Packed;
+            self.state = State::Compressed;
             return Ok(());
         }
         let header = cursor.take_from_start(opcode::HEADER_BYTES)?;
@@ -234,19 +243,19 @@ impl Loader {
                 self.valkey = true;
                 digits
             }
-            (None, None) => return Err(Reason::NoHeader.into()),
+            (None, None) => return Err(RdbErrorKind::NoHeader.into()),
         };
         let digits = std::str::from_utf8(digits).ok().filter(|text| text.bytes().all(|b| b.is_ascii_digit()));
-        self.version = digits.and_then(|text| text.parse().ok()).ok_or(Reason::NoHeader)?;
-        if !reads_version(self.version, self.valkey, self.records.options.later_versions) {
-            return Err(Reason::Version(self.version).into());
+        self.version = digits.and_then(|text| text.parse().ok()).ok_or(RdbErrorKind::NoHeader)?;
+        if !supports_version(self.version, self.valkey, self.records.options.allow_newer_versions) {
+            return Err(RdbErrorKind::Version(self.version).into());
         }
         self.state = State::Record;
         Ok(())
     }
 
     #[inline]
-    fn record<T: Target>(&mut self, cursor: &mut Cursor<'_>, target: &mut T) -> Step<()> {
+    fn record<T: LoadTarget>(&mut self, cursor: &mut Cursor<'_>, target: &mut T) -> Step<()> {
         let Self { records, buffers: [buffer, other_buffer], .. } = self;
         let attributes = &mut records.attributes;
         match cursor.byte()? {
@@ -255,8 +264,8 @@ impl Loader {
                 let key = cursor.text(buffer)?;
                 let value = string_value(cursor.text(other_buffer)?);
                 let key = key.bytes(&mut digits);
-                records.store(target, key, opcode::TYPE_STRING, Built::Value(value))?;
-                self.buffers.iter_mut().for_each(TextBuffer::shrink);
+                records.store(target, key, opcode::TYPE_STRING, BuiltValue::Value(value))?;
+                self.buffers.iter_mut().for_each(StringBuffer::shrink);
             }
             opcode::OP_EXPIRY_MS => attributes.expiry_ms = Some(cursor.i64()?),
             opcode::OP_EXPIRY_S => attributes.expiry_ms = Some(i64::from(cursor.i32()?) * 1_000),
@@ -265,7 +274,7 @@ impl Loader {
             opcode::OP_SELECT_DB => {
                 let index = cursor.length()?;
                 let count = target.keyspace().database_count();
-                records.db = target.database(index).ok_or(Reason::Database { index, count })?;
+                records.db = target.database(index).ok_or(RdbErrorKind::Database { index, count })?;
             }
             opcode::OP_RESIZE_DB => {
                 cursor.length()?;
@@ -286,9 +295,10 @@ impl Loader {
                     records.options.expired_before_ms = i64::MIN;
                 }
                 if name == ITEM_FIELD.as_bytes() {
-                    let item = Item::read_text(value).ok_or(Reason::Malformed(BAD_ITEM))?.0;
+                    let item =
+                        Item::parse_text(value).ok_or(RdbErrorKind::Malformed(INVALID_MEMCACHED_METADATA))?.0;
                     records.attributes.item = item;
-                } else if !target.keyspace().take_promise(name, value)
+                } else if !target.keyspace().apply_memcached_state_field(name, value)
                     && self.aux.len() < AUX_COUNT_MAX
                     && name.len().max(value.len()) <= AUX_BYTES_MAX
                 {
@@ -307,31 +317,31 @@ impl Loader {
                 cursor.length()?;
                 self.skipped.add_aux(id);
                 records.counts.module_data += 1;
-                self.state = State::ModuleData { left: 0 };
+                self.state = State::ModuleData { remaining: 0 };
             }
             opcode::OP_REDIS_KEY_META if !self.valkey => {
-                self.state = State::KeyData { left: cursor.length()? };
+                self.state = State::KeyMetadata { remaining: cursor.length()? };
                 self.skipped.add_key_metadata();
                 records.counts.module_data += 1;
             }
             opcode::OP_REDIS_HASH_TEMPLATE if !self.valkey => {
-                self.state = State::TemplateNames { left: self.reader.templates.begin(cursor)? };
+                self.state = State::TemplateNames { remaining: self.reader.templates.begin(cursor)? };
             }
             // Ignored: this server has no per-key eviction exemption.
             opcode::OP_REDIS_NO_EVICTION if !self.valkey => {}
             opcode::OP_FUNCTION_PRERELEASE => {
-                return Err(Reason::Unsupported("a function library from a Redis 7 prerelease").into());
+                return Err(RdbErrorKind::Unsupported("a function library from a Redis 7 prerelease").into());
             }
             opcode::OP_SLOT_IMPORT => {
-                return Err(Reason::Unsupported("a slot that is being imported").into());
+                return Err(RdbErrorKind::Unsupported("a slot that is being imported").into());
             }
             opcode::OP_EOF => {
                 let has_checksum = self.version >= CHECKSUM_VERSION_MIN;
                 self.state = if has_checksum { State::Checksum } else { State::Done };
             }
-            number => {
-                let is_supported = match self.reader.start(number, self.valkey) {
-                    Err(Reason::Unsupported(_)) => false,
+            type_code => {
+                let is_supported = match self.reader.start(type_code, self.valkey) {
+                    Err(RdbErrorKind::Unsupported(_)) => false,
                     started => started.map(|()| true)?,
                 };
                 let mut digits = itoa::Buffer::new();
@@ -339,32 +349,36 @@ impl Loader {
                 self.key.clear();
                 self.key.extend_from_slice(key.bytes(&mut digits));
                 if !is_supported {
-                    let module_id = is_module_value(number).then(|| cursor.length()).transpose()?;
-                    let what = describe_unsupported(&self.key, number, self.valkey, module_id);
-                    return Err(Reason::UnsupportedKey(what.into()).into());
+                    let module_id = is_module_value(type_code).then(|| cursor.length()).transpose()?;
+                    let description = describe_unsupported(&self.key, type_code, self.valkey, module_id);
+                    return Err(RdbErrorKind::UnsupportedKey(description.into()).into());
                 }
-                self.state = State::Value(number);
+                self.state = State::Value(type_code);
             }
         }
         Ok(())
     }
 
-    fn value<T: Target>(&mut self, cursor: &mut Cursor<'_>, number: u8, target: &mut T) -> Step<()> {
+    fn value<T: LoadTarget>(&mut self, cursor: &mut Cursor<'_>, type_code: u8, target: &mut T) -> Step<()> {
         let Self { records, reader, .. } = self;
         let built = {
             let LoadOptions { limits, expired_before_ms, .. } = &records.options;
-            Room::of(target.keyspace(), limits, *expired_before_ms, |room| {
-                if reader.step(cursor, room)? { Ok(Some(reader.finish(room)?)) } else { Ok::<_, Stop>(None) }
+            BuildContext::with(target.keyspace(), limits, *expired_before_ms, |context| {
+                if reader.step(cursor, context)? {
+                    Ok(Some(reader.finish(context)?))
+                } else {
+                    Ok::<_, Stop>(None)
+                }
             })?
         };
         match built {
             None => {}
-            Some(Built::Value(NewValue::Object(object))) if matches!(*object, Object::Stream(_)) => {
+            Some(BuiltValue::Value(NewValue::Object(object))) if matches!(*object, Object::Stream(_)) => {
                 self.stream = Some(object);
-                self.state = State::StreamExtras(number);
+                self.state = State::StreamExtras(type_code);
             }
             Some(built) => {
-                records.store(target, &self.key, number, built)?;
+                records.store(target, &self.key, type_code, built)?;
                 records.counts.expired_fields += self.reader.take_expired_fields();
                 self.state = State::Record;
             }
@@ -374,7 +388,12 @@ impl Loader {
 
     /// Reads one auxiliary field that extends the preceding stream. If the next record is anything else,
     /// stores the stream and leaves that record unread.
-    fn stream_extras<T: Target>(&mut self, cursor: &mut Cursor<'_>, number: u8, target: &mut T) -> Step<()> {
+    fn stream_extras<T: LoadTarget>(
+        &mut self,
+        cursor: &mut Cursor<'_>,
+        type_code: u8,
+        target: &mut T,
+    ) -> Step<()> {
         let [name_buffer, value_buffer] = &mut self.buffers;
         let (mut digits, mut other_digits) = (itoa::Buffer::new(), itoa::Buffer::new());
         if cursor.byte()? == opcode::OP_AUX
@@ -383,33 +402,36 @@ impl Loader {
             let field = cursor.text(value_buffer)?;
             if let Some(Object::Stream(stream)) = self.stream.as_deref_mut() {
                 stream_extras::apply(stream, field.bytes(&mut other_digits))
-                    .ok_or(Reason::Malformed("invalid extra fields for a stream"))?;
+                    .ok_or(RdbErrorKind::Malformed("invalid extra fields for a stream"))?;
             }
             return Ok(());
         }
         cursor.take_from_start(0)?;
         self.state = State::Record;
         match self.stream.take() {
-            Some(object) => {
-                Ok(self.records.store(target, &self.key, number, Built::Value(NewValue::Object(object)))?)
-            }
+            Some(object) => Ok(self.records.store(
+                target,
+                &self.key,
+                type_code,
+                BuiltValue::Value(NewValue::Object(object)),
+            )?),
             None => Ok(()),
         }
     }
 
-    fn module_data(&mut self, cursor: &mut Cursor<'_>, left: u64) -> Step<()> {
-        if !pass_module_part(cursor, &mut self.buffers[0])? {
-            self.state = State::KeyData { left };
+    fn module_data(&mut self, cursor: &mut Cursor<'_>, remaining: u64) -> Step<()> {
+        if !skip_module_item(cursor, &mut self.buffers[0])? {
+            self.state = State::KeyMetadata { remaining };
         }
         Ok(())
     }
 
-    fn check(&mut self, cursor: &mut Cursor<'_>) -> Step<()> {
+    fn verify_checksum(&mut self, cursor: &mut Cursor<'_>) -> Step<()> {
         let stored = cursor.i64()? as u64;
         let computed = self.checksum.value();
         // A stored checksum of 0 means that checksums were disabled.
         if stored != 0 && stored != computed {
-            return Err(Reason::Checksum { stored, computed }.into());
+            return Err(RdbErrorKind::Checksum { stored, computed }.into());
         }
         self.has_checksum = stored != 0;
         self.state = State::Done;
@@ -431,7 +453,7 @@ impl Loader {
         }
         let pending = if self.envelope.is_some() { 0 } else { self.pending.len() as u64 };
         let offset = self.offset() + pending;
-        Err(RdbError { offset, reason: Reason::Truncated })
+        Err(RdbError { offset, reason: RdbErrorKind::Truncated })
     }
 
     /// Verifies that the finished snapshot occupies the entire file of `total_bytes`.
@@ -442,7 +464,7 @@ impl Loader {
         if self.offset() == total_bytes {
             return Ok(());
         }
-        let reason = Reason::Malformed("unexpected data after the end of the RDB snapshot");
+        let reason = RdbErrorKind::Malformed("unexpected data after the end of the RDB snapshot");
         Err(RdbError { offset: self.offset(), reason })
     }
 
@@ -457,7 +479,7 @@ impl Loader {
     }
 
     /// Returns the counts of the records loaded so far.
-    pub fn counts(&self) -> Counts {
+    pub fn counts(&self) -> LoadCounts {
         self.records.counts
     }
 
@@ -491,7 +513,7 @@ impl Loader {
     /// Frees a partially built value. The loader must not be used afterwards.
     pub fn abandon(&mut self, keyspace: &mut Keyspace) {
         let mut database = keyspace.database_mut(0);
-        self.reader.abandon(database.workshop().0);
+        self.reader.abandon(database.allocator_and_hasher().0);
     }
 }
 
@@ -501,7 +523,7 @@ impl std::fmt::Debug for Loader {
     }
 }
 
-/// Returns true if this RDB version can be loaded. With `later`, unknown newer versions are accepted too.
-pub fn reads_version(version: u32, valkey: bool, later: bool) -> bool {
-    versions::is_known(version, valkey) || later && versions::is_later(version, valkey)
+/// Returns true if this RDB version can be loaded. With `allow_newer`, unknown newer versions are accepted too.
+pub fn supports_version(version: u32, valkey: bool, allow_newer: bool) -> bool {
+    versions::is_known(version, valkey) || allow_newer && versions::is_newer(version, valkey)
 }

@@ -6,8 +6,9 @@
 //! the bytes received, not to declared lengths.
 
 mod check;
+mod context;
 mod cursor;
-mod distinct;
+mod duplicates;
 mod error;
 mod hash;
 mod list;
@@ -16,19 +17,18 @@ mod loader;
 mod module;
 mod payload;
 mod records;
-mod room;
 mod set;
 mod sorted_set;
 mod stream;
 mod stream_block;
-mod text;
+mod string;
 mod value;
 mod ziplist;
 
 pub use check::{Report, TYPES, check};
-pub use error::{RdbError, Reason};
+pub use context::{BuiltValue, LoadLimits};
+pub use error::{RdbError, RdbErrorKind};
 pub use listpack::Listpack;
 pub use loader::Loader;
 pub use payload::{PayloadError, check_footer, read_libraries, read_payload};
-pub use records::{Counts, LoadOptions, Loaded, Target};
-pub use room::{Built, LoadLimits};
+pub use records::{LoadCounts, LoadOptions, LoadTarget, LoadedKey};

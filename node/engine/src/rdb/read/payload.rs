@@ -1,12 +1,12 @@
 //! Parses `DUMP` payloads: one value, a version and a checksum.
 
+use super::context::{BuildContext, BuiltValue};
 use super::cursor::{Cursor, Step};
-use super::error::Reason;
-use super::loader::reads_version;
-use super::module::{KIND_BYTES, pass_module_part};
+use super::error::RdbErrorKind;
+use super::loader::supports_version;
+use super::module::{METADATA_CLASS_BYTES, skip_module_item};
 use super::records::LoadOptions;
-use super::room::{Built, Room};
-use super::text::TextBuffer;
+use super::string::StringBuffer;
 use super::value::{ValueReader, string_value};
 use crate::collections::Object;
 use crate::keyspace::{ITEM_FIELD, Item, Keyspace, NewValue};
@@ -35,34 +35,37 @@ pub fn read_payload<R>(
     payload: &[u8],
     options: &LoadOptions,
     keyspace: &mut Keyspace,
-    store: impl FnOnce(&mut Keyspace, Built<'_>, Item) -> R,
+    store: impl FnOnce(&mut Keyspace, BuiltValue<'_>, Item) -> R,
 ) -> Result<R, PayloadError> {
-    let (value, valkey) = check_footer(payload, options.later_versions).ok_or(PayloadError::Footer)?;
+    let (value, valkey) = check_footer(payload, options.allow_newer_versions).ok_or(PayloadError::Footer)?;
     let mut cursor = Cursor::new(value, options.limits.string_bytes);
-    let mut buffer = TextBuffer::default();
-    let number = type_of(&mut cursor, &mut buffer, valkey).map_err(|_| PayloadError::Format)?;
-    if number == opcode::TYPE_STRING {
+    let mut buffer = StringBuffer::default();
+    let type_code = read_type(&mut cursor, &mut buffer, valkey).map_err(|_| PayloadError::Format)?;
+    if type_code == opcode::TYPE_STRING {
         let text = cursor.text(&mut buffer).map_err(|_| PayloadError::Format)?;
-        let item = read_item(&mut cursor).ok_or(PayloadError::Format)?;
-        return Ok(store(keyspace, Built::Value(string_value(text)), item));
+        let item = read_memcached_metadata(&mut cursor).ok_or(PayloadError::Format)?;
+        return Ok(store(keyspace, BuiltValue::Value(string_value(text)), item));
     }
     let (mut reader, mut extras) = (ValueReader::default(), Vec::new());
-    let built: Step<()> = Room::of(keyspace, &options.limits, options.expired_before_ms, |room| {
-        reader.start(number, valkey)?;
-        while !reader.step(&mut cursor, room)? {}
-        extras = read_extras(&mut cursor, &mut buffer)?;
-        Ok(())
-    });
+    let built: Step<()> =
+        BuildContext::with(keyspace, &options.limits, options.expired_before_ms, |context| {
+            reader.start(type_code, valkey)?;
+            while !reader.step(&mut cursor, context)? {}
+            extras = read_extras(&mut cursor, &mut buffer)?;
+            Ok(())
+        });
     if built.is_err() {
-        reader.abandon(keyspace.database_mut(0).workshop().0);
+        reader.abandon(keyspace.database_mut(0).allocator_and_hasher().0);
         return Err(PayloadError::Format);
     }
-    let finished = Room::of(keyspace, &options.limits, options.expired_before_ms, |room| reader.finish(room));
+    let finished = BuildContext::with(keyspace, &options.limits, options.expired_before_ms, |context| {
+        reader.finish(context)
+    });
     match finished {
         Ok(mut built) => {
-            let is_right = extras.iter().all(|field| add_extras(&mut built, field).is_some());
+            let is_valid = extras.iter().all(|field| add_extras(&mut built, field).is_some());
             match built {
-                Built::Value(value) if !is_right => {
+                BuiltValue::Value(value) if !is_valid => {
                     value.dispose(keyspace);
                     Err(PayloadError::Format)
                 }
@@ -74,51 +77,51 @@ pub fn read_payload<R>(
 }
 
 /// Reads the optional memcached metadata that follows a string value.
-fn read_item(cursor: &mut Cursor<'_>) -> Option<Item> {
+fn read_memcached_metadata(cursor: &mut Cursor<'_>) -> Option<Item> {
     if cursor.is_at_end() {
         return Some(Item::default());
     }
     let (mut name, mut text, mut digits) =
-        (TextBuffer::default(), TextBuffer::default(), itoa::Buffer::new());
+        (StringBuffer::default(), StringBuffer::default(), itoa::Buffer::new());
     if cursor.byte().ok()? != opcode::OP_AUX
         || cursor.text(&mut name).ok()?.bytes(&mut digits) != ITEM_FIELD.as_bytes()
     {
         return None;
     }
-    let item = Item::read_text(cursor.text(&mut text).ok()?.bytes(&mut digits))?.0;
+    let item = Item::parse_text(cursor.text(&mut text).ok()?.bytes(&mut digits))?.0;
     cursor.is_at_end().then_some(item)
 }
 
 /// Reads the optional extra stream fields that follow a non-string value.
-fn read_extras(cursor: &mut Cursor<'_>, buffer: &mut TextBuffer) -> Step<Vec<Vec<u8>>> {
+fn read_extras(cursor: &mut Cursor<'_>, buffer: &mut StringBuffer) -> Step<Vec<Vec<u8>>> {
     let mut extras = Vec::new();
     while !cursor.is_at_end() {
         let mut digits = itoa::Buffer::new();
         let is_known = cursor.byte()? == opcode::OP_AUX
             && cursor.text(buffer)?.bytes(&mut digits) == STREAM_FIELD.as_bytes();
         if !is_known {
-            return Err(Reason::Malformed("unexpected data after the value").into());
+            return Err(RdbErrorKind::Malformed("unexpected data after the value").into());
         }
         extras.push(cursor.text(buffer)?.bytes(&mut digits).to_vec());
     }
     Ok(extras)
 }
 
-fn add_extras(built: &mut Built<'_>, field: &[u8]) -> Option<()> {
-    let Built::Value(NewValue::Object(object)) = built else { return None };
+fn add_extras(built: &mut BuiltValue<'_>, field: &[u8]) -> Option<()> {
+    let BuiltValue::Value(NewValue::Object(object)) = built else { return None };
     let Object::Stream(stream) = &mut **object else { return None };
     stream_extras::apply(stream, field)
 }
 
 /// Reads the type of a payload's value, skipping any module metadata before it.
-fn type_of(cursor: &mut Cursor<'_>, buffer: &mut TextBuffer, valkey: bool) -> Step<u8> {
-    let number = cursor.byte()?;
-    if valkey || number != opcode::OP_REDIS_KEY_META {
-        return Ok(number);
+fn read_type(cursor: &mut Cursor<'_>, buffer: &mut StringBuffer, valkey: bool) -> Step<u8> {
+    let type_code = cursor.byte()?;
+    if valkey || type_code != opcode::OP_REDIS_KEY_META {
+        return Ok(type_code);
     }
     for _ in 0..cursor.length()? {
-        cursor.take(KIND_BYTES)?;
-        while pass_module_part(cursor, buffer)? {}
+        cursor.take(METADATA_CLASS_BYTES)?;
+        while skip_module_item(cursor, buffer)? {}
     }
     cursor.byte()
 }
@@ -127,7 +130,7 @@ fn type_of(cursor: &mut Cursor<'_>, buffer: &mut TextBuffer, valkey: bool) -> St
 /// data.
 pub fn read_libraries(bytes: &[u8]) -> Option<Vec<Vec<u8>>> {
     let mut cursor = Cursor::new(bytes, LIBRARY_BYTES_MAX);
-    let mut buffer = TextBuffer::default();
+    let mut buffer = StringBuffer::default();
     let mut libraries = Vec::new();
     while !cursor.is_at_end() {
         let opcode = cursor.byte().ok()?;
@@ -138,15 +141,15 @@ pub fn read_libraries(bytes: &[u8]) -> Option<Vec<Vec<u8>>> {
 }
 
 /// Validates the footer. Returns the bytes before it, and whether the version uses Valkey's numbering.
-pub fn check_footer(payload: &[u8], later_versions: bool) -> Option<(&[u8], bool)> {
+pub fn check_footer(payload: &[u8], allow_newer_versions: bool) -> Option<(&[u8], bool)> {
     let (body, checksum) = payload.split_last_chunk::<{ opcode::CHECKSUM_BYTES }>()?;
     let (value, version) = body.split_last_chunk::<2>()?;
     let version = u32::from(u16::from_le_bytes(*version));
     let valkey = version >= u32::from(opcode::VALKEY_VERSION);
-    if !reads_version(version, valkey, later_versions) {
+    if !supports_version(version, valkey, allow_newer_versions) {
         return None;
     }
     let checksum = u64::from_le_bytes(*checksum);
-    let is_right = checksum == 0 && may_lack_checksum(version, valkey) || Crc64::of(body) == checksum;
-    is_right.then_some((value, valkey))
+    let is_valid = checksum == 0 && may_lack_checksum(version, valkey) || Crc64::of(body) == checksum;
+    is_valid.then_some((value, valkey))
 }

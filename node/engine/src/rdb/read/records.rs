@@ -1,7 +1,7 @@
 //! Stores the keys of a snapshot in a load target.
 
-use super::error::Reason;
-use super::room::{Built, LoadLimits};
+use super::context::{BuiltValue, LoadLimits};
+use super::error::RdbErrorKind;
 use crate::keyspace::{Item, Keyspace, NewExpiry, NewValue, ValueType};
 
 /// Options for loading a snapshot.
@@ -12,11 +12,11 @@ pub struct LoadOptions {
     /// `i64::MIN`, because its primary decides on expiry.
     pub expired_before_ms: i64,
     /// Accept unknown newer RDB versions, as far as their contents can be parsed.
-    pub later_versions: bool,
+    pub allow_newer_versions: bool,
 }
 
 /// The destination of the loaded keys.
-pub trait Target {
+pub trait LoadTarget {
     /// Returns the keyspace in which values are built and stored.
     fn keyspace(&mut self) -> &mut Keyspace;
 
@@ -27,10 +27,10 @@ pub trait Target {
     }
 
     /// Called after each key is stored.
-    fn loaded(&mut self, _key: &Loaded<'_>) {}
+    fn on_key_loaded(&mut self, _key: &LoadedKey<'_>) {}
 }
 
-impl Target for Keyspace {
+impl LoadTarget for Keyspace {
     fn keyspace(&mut self) -> &mut Keyspace {
         self
     }
@@ -38,19 +38,19 @@ impl Target for Keyspace {
 
 /// A key that was stored.
 #[derive(Clone, Copy, Debug)]
-pub struct Loaded<'a> {
+pub struct LoadedKey<'a> {
     pub db: usize,
     pub key: &'a [u8],
     pub value_type: ValueType,
     /// The RDB type code of the value.
-    pub number: u8,
+    pub type_code: u8,
     /// Unix time in milliseconds.
     pub expiry_ms: Option<i64>,
 }
 
 /// Counts of the records in a snapshot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Counts {
+pub struct LoadCounts {
     /// Keys that were stored.
     pub keys: u64,
     /// Stored keys that have an expiry.
@@ -79,34 +79,34 @@ pub struct Attributes {
 
 /// Stores and counts keys.
 #[derive(Debug)]
-pub struct Records {
+pub struct KeySink {
     pub options: LoadOptions,
     pub db: usize,
     pub attributes: Attributes,
-    pub counts: Counts,
+    pub counts: LoadCounts,
 }
 
-impl Records {
+impl KeySink {
     /// Stores a key, or skips it if it is empty or expired.
     ///
     /// # Errors
     /// Fails if the key already exists.
     #[inline]
-    pub fn store<T: Target>(
+    pub fn store<T: LoadTarget>(
         &mut self,
         target: &mut T,
         key: &[u8],
-        number: u8,
-        built: Built<'_>,
-    ) -> Result<(), Reason> {
+        type_code: u8,
+        built: BuiltValue<'_>,
+    ) -> Result<(), RdbErrorKind> {
         let Attributes { expiry_ms, idle_s, frequency, item } = std::mem::take(&mut self.attributes);
         let value = match built {
-            Built::Value(value) => value,
-            Built::Empty => {
+            BuiltValue::Value(value) => value,
+            BuiltValue::Empty => {
                 self.counts.empty += 1;
                 return Ok(());
             }
-            Built::Expired => {
+            BuiltValue::Expired => {
                 self.counts.expired += 1;
                 return Ok(());
             }
@@ -122,11 +122,11 @@ impl Records {
         let expiry = expiry_ms.map_or(NewExpiry::None, NewExpiry::At);
         let mut database = keyspace.database_mut(self.db);
         if !database.set(&hashed, value, expiry) {
-            return Err(Reason::DuplicateKey(key.into()));
+            return Err(RdbErrorKind::DuplicateKey(key.into()));
         }
-        if !item.is_usual() {
+        if !item.is_default() {
             database.set_item(&hashed, item);
-            keyspace.cas_clock.note(item);
+            keyspace.cas_generator.observe(item);
             database = keyspace.database_mut(self.db);
         }
         if idle_s.is_some() || frequency.is_some() {
@@ -134,7 +134,7 @@ impl Records {
         }
         self.counts.keys += 1;
         self.counts.volatile += u64::from(expiry_ms.is_some());
-        target.loaded(&Loaded { db: self.db, key, value_type, number, expiry_ms });
+        target.on_key_loaded(&LoadedKey { db: self.db, key, value_type, type_code, expiry_ms });
         Ok(())
     }
 }

@@ -1,16 +1,16 @@
 //! Builds sets from RDB data.
 
-use super::distinct::Distinct;
-use super::error::Reason;
-use super::room::{Built, Room};
-use super::text::Text;
+use super::context::{BuildContext, BuiltValue};
+use super::duplicates::DuplicateDetector;
+use super::error::RdbErrorKind;
+use super::string::RdbString;
 use crate::collections::{
     Object, PACKED_BYTES_MAX, SET_MEMBERS, SetEncoding, SetLimits, SetObject, intset, packed,
 };
 use crate::keyspace::{NewValue, ValueType};
 use crate::memory::SlabAllocator;
 
-const DUPLICATE: Reason = Reason::Malformed("duplicate member in set");
+const DUPLICATE: RdbErrorKind = RdbErrorKind::Malformed("duplicate member in set");
 
 /// A set that is being built.
 #[derive(Debug)]
@@ -23,7 +23,7 @@ pub struct SetLoader {
     packed: Vec<u8>,
     count: usize,
     longest: usize,
-    distinct: Distinct,
+    duplicates: DuplicateDetector,
     object: Option<SetObject>,
 }
 
@@ -35,7 +35,7 @@ impl Default for SetLoader {
             packed: Vec::new(),
             count: 0,
             longest: 0,
-            distinct: Distinct::default(),
+            duplicates: DuplicateDetector::default(),
             object: None,
         }
     }
@@ -49,21 +49,21 @@ impl SetLoader {
         self.packed.clear();
         self.packed.push(SET_MEMBERS);
         (self.count, self.longest) = (0, 0);
-        self.distinct.clear();
+        self.duplicates.clear();
         self.object = None;
     }
 
     /// Starts a new set that will have `count` members.
-    pub fn start_for(&mut self, count: u64, limits: &SetLimits) {
-        let is_many = count > limits.intset_entries as u64;
-        self.start(if is_many { SetEncoding::HashTable } else { SetEncoding::IntSet });
+    pub fn start_with_count(&mut self, count: u64, limits: &SetLimits) {
+        let is_large = count > limits.intset_entries as u64;
+        self.start(if is_large { SetEncoding::HashTable } else { SetEncoding::IntSet });
     }
 
     /// Adds a member, and changes the encoding if a limit is exceeded.
     ///
     /// # Errors
     /// Fails on a duplicate member.
-    pub fn add(&mut self, room: &mut Room<'_>, text: Text<'_>) -> Result<(), Reason> {
+    pub fn add(&mut self, context: &mut BuildContext<'_>, text: RdbString<'_>) -> Result<(), RdbErrorKind> {
         let mut digits = itoa::Buffer::new();
         let bytes = text.bytes(&mut digits);
         self.longest = self.longest.max(bytes.len());
@@ -73,15 +73,15 @@ impl SetLoader {
                 return Ok(());
             }
             self.count = self.integers.len();
-            self.encoding = self.text_encoding(&room.limits.set);
+            self.encoding = self.text_encoding(&context.limits.set);
             self.count = 0;
             for value in std::mem::take(&mut self.integers) {
-                self.push(room, itoa::Buffer::new().format(value).as_bytes())?;
+                self.push(context, itoa::Buffer::new().format(value).as_bytes())?;
             }
         } else if self.encoding == SetEncoding::ListPack {
-            self.encoding = self.text_encoding(&room.limits.set);
+            self.encoding = self.text_encoding(&context.limits.set);
         }
-        self.push(room, bytes)
+        self.push(context, bytes)
     }
 
     /// Returns the non-integer encoding for a set of `count + 1` members.
@@ -94,22 +94,23 @@ impl SetLoader {
     ///
     /// # Errors
     /// Fails on a duplicate member.
-    pub fn push(&mut self, room: &mut Room<'_>, member: &[u8]) -> Result<(), Reason> {
+    pub fn push(&mut self, context: &mut BuildContext<'_>, member: &[u8]) -> Result<(), RdbErrorKind> {
         self.count += 1;
         if self.object.is_none() {
             let at = self.packed.len();
             if at + packed::element_bytes(member.len()) <= PACKED_BYTES_MAX {
                 let bytes = &self.packed;
-                let word_at = |place| packed::element_at(bytes, place).map_or(&[][..], |word| word.bytes);
-                if !self.distinct.add(room.hasher, member, at, word_at) {
+                let word_at =
+                    |position| packed::element_at(bytes, position).map_or(&[][..], |element| element.bytes);
+                if !self.duplicates.add(context.hasher, member, at, word_at) {
                     return Err(DUPLICATE);
                 }
                 packed::push(&mut self.packed, member);
                 return Ok(());
             }
         }
-        let object = self.object.get_or_insert_with(|| object_of(&self.packed, room));
-        if object.add(room.slabs, member, &room.limits.set) { Ok(()) } else { Err(DUPLICATE) }
+        let object = self.object.get_or_insert_with(|| packed_to_object(&self.packed, context));
+        if object.add(context.slabs, member, &context.limits.set) { Ok(()) } else { Err(DUPLICATE) }
     }
 
     /// Adds the members of an intset: the integer width and the count (4 bytes each), then the integers in
@@ -117,17 +118,17 @@ impl SetLoader {
     ///
     /// # Errors
     /// Fails if the intset is malformed.
-    pub fn add_intset(&mut self, set: &[u8]) -> Result<(), Reason> {
+    pub fn add_intset(&mut self, set: &[u8]) -> Result<(), RdbErrorKind> {
         let [a, b, c, d, e, f, g, h, values @ ..] = set else {
-            return Err(Reason::Malformed("intset is shorter than its header"));
+            return Err(RdbErrorKind::Malformed("intset is shorter than its header"));
         };
         let width = u32::from_le_bytes([*a, *b, *c, *d]) as usize;
         let count = u32::from_le_bytes([*e, *f, *g, *h]) as usize;
         if !matches!(width, 2 | 4 | 8) {
-            return Err(Reason::Malformed("invalid intset width"));
+            return Err(RdbErrorKind::Malformed("invalid intset width"));
         }
         if Some(values.len()) != count.checked_mul(width) {
-            return Err(Reason::Malformed("intset size does not match its header"));
+            return Err(RdbErrorKind::Malformed("intset size does not match its header"));
         }
         self.integers.extend(values.chunks_exact(width).map(|value| {
             let mut wide = [0; 8];
@@ -135,7 +136,7 @@ impl SetLoader {
             i64::from_le_bytes(wide) >> (64 - 8 * width)
         }));
         if !self.integers.is_sorted_by(|one, next| one < next) {
-            return Err(Reason::Malformed("intset is not sorted"));
+            return Err(RdbErrorKind::Malformed("intset is not sorted"));
         }
         Ok(())
     }
@@ -144,50 +145,50 @@ impl SetLoader {
     ///
     /// # Errors
     /// Fails on a duplicate integer.
-    pub fn finish(&mut self, room: &mut Room<'_>) -> Result<Built<'_>, Reason> {
+    pub fn finish(&mut self, context: &mut BuildContext<'_>) -> Result<BuiltValue<'_>, RdbErrorKind> {
         if self.encoding == SetEncoding::IntSet {
             if self.integers.is_empty() {
-                return Ok(Built::Empty);
+                return Ok(BuiltValue::Empty);
             }
             self.integers.sort_unstable();
             if !self.integers.is_sorted_by(|one, next| one < next) {
                 return Err(DUPLICATE);
             }
-            if self.integers.len() <= room.limits.set.intset_entries {
-                return Ok(self.finish_integers(room));
+            if self.integers.len() <= context.limits.set.intset_entries {
+                return Ok(self.finish_integers(context));
             }
             self.encoding = SetEncoding::HashTable;
             for value in std::mem::take(&mut self.integers) {
-                self.push(room, itoa::Buffer::new().format(value).as_bytes())?;
+                self.push(context, itoa::Buffer::new().format(value).as_bytes())?;
             }
         }
         if self.count == 0 {
-            return Ok(Built::Empty);
+            return Ok(BuiltValue::Empty);
         }
-        if self.count > room.limits.set.listpack_entries {
+        if self.count > context.limits.set.listpack_entries {
             self.encoding = SetEncoding::HashTable;
         }
         if let Some(mut object) = self.object.take() {
             object.set_encoding(self.encoding);
-            return Ok(Built::Value(NewValue::Object(Box::new(Object::Set(object)))));
+            return Ok(BuiltValue::Value(NewValue::Object(Box::new(Object::Set(object)))));
         }
         let flag = self.encoding == SetEncoding::HashTable;
-        Ok(Built::Value(NewValue::Packed { value_type: ValueType::Set, bytes: &self.packed, flag }))
+        Ok(BuiltValue::Value(NewValue::Packed { value_type: ValueType::Set, bytes: &self.packed, flag }))
     }
 
-    fn finish_integers(&mut self, room: &mut Room<'_>) -> Built<'_> {
+    fn finish_integers(&mut self, context: &mut BuildContext<'_>) -> BuiltValue<'_> {
         self.packed.clear();
         intset::extend_sorted(&mut self.packed, &self.integers);
         if self.packed.len() <= PACKED_BYTES_MAX {
             let (value_type, bytes) = (ValueType::Set, self.packed.as_slice());
-            return Built::Value(NewValue::Packed { value_type, bytes, flag: false });
+            return BuiltValue::Value(NewValue::Packed { value_type, bytes, flag: false });
         }
-        let mut object = SetObject::new(room.hasher, SetEncoding::IntSet);
+        let mut object = SetObject::new(context.hasher, SetEncoding::IntSet);
         let mut digits = itoa::Buffer::new();
         for value in &self.integers {
-            object.insert(room.slabs, digits.format(*value).as_bytes());
+            object.insert(context.slabs, digits.format(*value).as_bytes());
         }
-        Built::Value(NewValue::Object(Box::new(Object::Set(object))))
+        BuiltValue::Value(NewValue::Object(Box::new(Object::Set(object))))
     }
 
     /// Frees the partially built set.
@@ -199,8 +200,8 @@ impl SetLoader {
 }
 
 /// Converts a packed set to a hash table.
-fn object_of(bytes: &[u8], room: &mut Room<'_>) -> SetObject {
-    let mut object = SetObject::new(room.hasher, SetEncoding::HashTable);
-    packed::elements(&bytes[1..]).for_each(|word| object.insert(room.slabs, word.bytes));
+fn packed_to_object(bytes: &[u8], context: &mut BuildContext<'_>) -> SetObject {
+    let mut object = SetObject::new(context.hasher, SetEncoding::HashTable);
+    packed::elements(&bytes[1..]).for_each(|element| object.insert(context.slabs, element.bytes));
     object
 }

@@ -1,27 +1,27 @@
 //! Builds sorted sets from RDB data.
 
-use super::distinct::Distinct;
-use super::error::Reason;
-use super::room::{Built, Room};
-use super::text::Text;
+use super::context::{BuildContext, BuiltValue};
+use super::duplicates::DuplicateDetector;
+use super::error::RdbErrorKind;
+use super::string::RdbString;
 use crate::collections::sorted_set::{ScoredMember, SortedSet, packed};
 use crate::collections::{Object, PACKED_BYTES_MAX};
 use crate::keyspace::{NewValue, ValueType};
 use crate::memory::SlabAllocator;
 use crate::resp::parse_double;
 
-const DUPLICATE: Reason = Reason::Malformed("duplicate member in sorted set");
+const DUPLICATE: RdbErrorKind = RdbErrorKind::Malformed("duplicate member in sorted set");
 
 /// A buffered member: its score and its range in the `members` buffer.
 #[derive(Clone, Copy, Debug)]
-struct Gathered {
+struct BufferedMember {
     score: f64,
     start: u32,
     bytes: u32,
 }
 
-impl Gathered {
-    fn of<'m>(self, members: &'m [u8]) -> ScoredMember<'m> {
+impl BufferedMember {
+    fn resolve<'m>(self, members: &'m [u8]) -> ScoredMember<'m> {
         let (start, bytes) = (self.start as usize, self.bytes as usize);
         ScoredMember { score: self.score, member: &members[start..start + bytes] }
     }
@@ -31,9 +31,9 @@ impl Gathered {
 #[derive(Debug, Default)]
 pub struct SortedSetLoader {
     /// The buffered members, until the set is converted to an object.
-    gathered: Vec<Gathered>,
+    buffered: Vec<BufferedMember>,
     members: Vec<u8>,
-    distinct: Distinct,
+    duplicates: DuplicateDetector,
     /// The output buffer for the packed form.
     packed: Vec<u8>,
     set: Option<SortedSet>,
@@ -42,17 +42,17 @@ pub struct SortedSetLoader {
 impl SortedSetLoader {
     /// Starts a new, empty sorted set.
     pub fn start(&mut self) {
-        self.gathered.clear();
+        self.buffered.clear();
         self.members.clear();
-        self.distinct.clear();
+        self.duplicates.clear();
         self.set = None;
     }
 
     /// Starts a new sorted set that will have `count` members.
-    pub fn start_for(&mut self, count: u64, room: &mut Room<'_>) {
+    pub fn start_with_count(&mut self, count: u64, context: &mut BuildContext<'_>) {
         self.start();
-        if count > room.limits.zset_entries as u64 {
-            self.set = Some(SortedSet::new(room.hasher, true));
+        if count > context.limits.zset_entries as u64 {
+            self.set = Some(SortedSet::new(context.hasher, true));
         }
     }
 
@@ -62,51 +62,56 @@ impl SortedSetLoader {
     /// Fails on a duplicate member or a NaN score.
     pub fn add(
         &mut self,
-        room: &mut Room<'_>,
-        member: Text<'_>,
+        context: &mut BuildContext<'_>,
+        member: RdbString<'_>,
         score: f64,
         check_length: bool,
-    ) -> Result<(), Reason> {
+    ) -> Result<(), RdbErrorKind> {
         if score.is_nan() {
-            return Err(Reason::Malformed("sorted set score is not a number"));
+            return Err(RdbErrorKind::Malformed("sorted set score is not a number"));
         }
         let mut digits = itoa::Buffer::new();
         let member = member.bytes(&mut digits);
-        let is_long = check_length && member.len() > room.limits.zset_value_bytes;
-        if self.set.is_none() && (is_long || self.gathered.len() >= room.limits.zset_entries) {
-            self.become_object(room, true);
+        let is_long = check_length && member.len() > context.limits.zset_value_bytes;
+        if self.set.is_none() && (is_long || self.buffered.len() >= context.limits.zset_entries) {
+            self.convert_to_object(context, true);
         } else if self.members.len() + member.len() > PACKED_BYTES_MAX {
-            self.become_object(room, false);
+            self.convert_to_object(context, false);
         }
-        let Some(set) = &mut self.set else { return self.gather(room, member, score) };
-        set.skiplist |= is_long || set.len() >= room.limits.zset_entries;
+        let Some(set) = &mut self.set else { return self.buffer_member(context, member, score) };
+        set.skiplist |= is_long || set.len() >= context.limits.zset_entries;
         let mut is_new = false;
-        set.update(room.slabs, member, |old| {
+        set.update(context.slabs, member, |old| {
             is_new = old.is_none();
             is_new.then_some(score)
         });
         if is_new { Ok(()) } else { Err(DUPLICATE) }
     }
 
-    fn gather(&mut self, room: &Room<'_>, member: &[u8], score: f64) -> Result<(), Reason> {
-        let (gathered, members) = (&self.gathered, &self.members);
-        let word_at = |index: usize| gathered[index].of(members).member;
-        if !self.distinct.add(room.hasher, member, gathered.len(), word_at) {
+    fn buffer_member(
+        &mut self,
+        context: &BuildContext<'_>,
+        member: &[u8],
+        score: f64,
+    ) -> Result<(), RdbErrorKind> {
+        let (buffered, members) = (&self.buffered, &self.members);
+        let element_at = |index: usize| buffered[index].resolve(members).member;
+        if !self.duplicates.add(context.hasher, member, buffered.len(), element_at) {
             return Err(DUPLICATE);
         }
         let start = self.members.len() as u32;
         self.members.extend_from_slice(member);
-        self.gathered.push(Gathered { score, start, bytes: member.len() as u32 });
+        self.buffered.push(BufferedMember { score, start, bytes: member.len() as u32 });
         Ok(())
     }
 
-    fn become_object(&mut self, room: &mut Room<'_>, skiplist: bool) {
+    fn convert_to_object(&mut self, context: &mut BuildContext<'_>, skiplist: bool) {
         if self.set.is_some() {
             return;
         }
-        let mut set = SortedSet::new(room.hasher, skiplist);
-        for gathered in &self.gathered {
-            set.insert(room.slabs, gathered.of(&self.members));
+        let mut set = SortedSet::new(context.hasher, skiplist);
+        for buffered in &self.buffered {
+            set.insert(context.slabs, buffered.resolve(&self.members));
         }
         self.set = Some(set);
     }
@@ -114,43 +119,44 @@ impl SortedSetLoader {
     /// Adds members from alternating members and scores.
     ///
     /// # Errors
-    /// Fails on an error from `words`, a member without a score, a duplicate member or an invalid score.
+    /// Fails on an error from `elements`, a member without a score, a duplicate member or an invalid score.
     pub fn add_all<'t>(
         &mut self,
-        room: &mut Room<'_>,
-        mut words: impl Iterator<Item = Result<Text<'t>, Reason>>,
-    ) -> Result<(), Reason> {
-        while let Some(member) = words.next() {
+        context: &mut BuildContext<'_>,
+        mut elements: impl Iterator<Item = Result<RdbString<'t>, RdbErrorKind>>,
+    ) -> Result<(), RdbErrorKind> {
+        while let Some(member) = elements.next() {
             let member = member?;
-            let score = words.next().ok_or(Reason::Malformed("sorted set member without a score"))??;
-            self.add(room, member, score_of(score)?, false)?;
+            let score =
+                elements.next().ok_or(RdbErrorKind::Malformed("sorted set member without a score"))??;
+            self.add(context, member, parse_score(score)?, false)?;
         }
         Ok(())
     }
 
     /// Returns the finished sorted set.
-    pub fn finish(&mut self, room: &mut Room<'_>) -> Built<'_> {
+    pub fn finish(&mut self, context: &mut BuildContext<'_>) -> BuiltValue<'_> {
         if self.set.is_none() {
-            if self.gathered.is_empty() {
-                return Built::Empty;
+            if self.buffered.is_empty() {
+                return BuiltValue::Empty;
             }
             let members = &self.members;
-            self.gathered.sort_unstable_by(|one, other| one.of(members).order(other.of(members)));
+            self.buffered.sort_unstable_by(|one, other| one.resolve(members).compare(other.resolve(members)));
             self.packed.clear();
-            for gathered in &self.gathered {
-                let ScoredMember { score, member } = gathered.of(members);
+            for buffered in &self.buffered {
+                let ScoredMember { score, member } = buffered.resolve(members);
                 // Normalize negative zero, which a Redis listpack cannot hold.
                 packed::push(&mut self.packed, ScoredMember { score: score + 0.0, member });
             }
             if self.packed.len() <= PACKED_BYTES_MAX {
                 let (value_type, bytes) = (ValueType::SortedSet, self.packed.as_slice());
-                return Built::Value(NewValue::Packed { value_type, bytes, flag: false });
+                return BuiltValue::Value(NewValue::Packed { value_type, bytes, flag: false });
             }
-            self.become_object(room, false);
+            self.convert_to_object(context, false);
         }
         match self.set.take() {
-            Some(set) => Built::Value(NewValue::Object(Box::new(Object::SortedSet(set)))),
-            None => Built::Empty,
+            Some(set) => BuiltValue::Value(NewValue::Object(Box::new(Object::SortedSet(set)))),
+            None => BuiltValue::Empty,
         }
     }
 
@@ -166,11 +172,11 @@ impl SortedSetLoader {
 ///
 /// # Errors
 /// Fails if the string is not a number.
-pub fn score_of(text: Text<'_>) -> Result<f64, Reason> {
+pub fn parse_score(text: RdbString<'_>) -> Result<f64, RdbErrorKind> {
     match text {
-        Text::Int(value) => Ok(value as f64),
-        Text::Bytes(bytes) => {
-            parse_double(bytes).ok_or(Reason::Malformed("sorted set score is not a number"))
+        RdbString::Int(value) => Ok(value as f64),
+        RdbString::Bytes(bytes) => {
+            parse_double(bytes).ok_or(RdbErrorKind::Malformed("sorted set score is not a number"))
         }
     }
 }

@@ -1,12 +1,12 @@
 //! Builds streams from RDB data.
 
+use super::context::BuiltValue;
 use super::cursor::{Cursor, Step};
-use super::error::Reason;
-use super::room::Built;
+use super::error::RdbErrorKind;
 use super::stream_block::{BlockSummary, verify};
-use super::text::{Text, TextBuffer};
+use super::string::{RdbString, StringBuffer};
 use crate::collections::Object;
-use crate::collections::stream::{Claim, ConsumerKey, Group, Memory, Producers, Stream, StreamId};
+use crate::collections::stream::{Claim, ConsumerKey, Group, Producers, Retention, Stream, StreamId};
 use crate::keyspace::NewValue;
 
 /// The revisions of the stream format. Each adds fields to the previous one.
@@ -26,36 +26,36 @@ pub enum StreamVersion {
 
 /// The parser's state: the item that it expects next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Part {
+enum State {
     Blocks {
-        left: u64,
+        remaining: u64,
     },
     Counters,
     Group {
-        left: u64,
+        remaining: u64,
     },
     Pending {
-        left: u64,
+        remaining: u64,
     },
     ConsumerCount,
     Consumer {
-        left: u64,
+        remaining: u64,
     },
     ConsumerPending {
-        left: u64,
+        remaining: u64,
         consumer: ConsumerKey,
     },
     ReleasedCount,
     Released {
-        left: u64,
+        remaining: u64,
     },
     ProducerCount,
     Producer {
-        left: u64,
+        remaining: u64,
     },
     /// The producer's name is in `producer`.
     ProducerEntry {
-        left: u64,
+        remaining: u64,
     },
     ProducerTotals,
     Done,
@@ -73,7 +73,7 @@ struct PendingEntry {
 #[derive(Debug)]
 pub struct StreamLoader {
     version: StreamVersion,
-    part: Part,
+    state: State,
     stream: Box<Stream>,
     last_id: StreamId,
     groups_left: u64,
@@ -91,7 +91,7 @@ impl Default for StreamLoader {
     fn default() -> Self {
         Self {
             version: StreamVersion::First,
-            part: Part::Done,
+            state: State::Done,
             stream: Box::default(),
             last_id: StreamId::MIN,
             groups_left: 0,
@@ -108,108 +108,112 @@ impl Default for StreamLoader {
 impl StreamLoader {
     /// Starts a new stream that has `blocks` listpack nodes.
     pub fn start(&mut self, version: StreamVersion, blocks: u64) {
-        *self = Self { version, part: Part::Blocks { left: blocks }, ..Self::default() };
+        *self = Self { version, state: State::Blocks { remaining: blocks }, ..Self::default() };
     }
 
     /// Reads the next item. Returns true when the stream is complete.
-    pub fn step(&mut self, cursor: &mut Cursor<'_>, buffers: &mut [TextBuffer; 2]) -> Step<bool> {
-        let part = match self.part {
-            Part::Blocks { left: 0 } => Part::Counters,
-            Part::Blocks { left } => {
+    pub fn step(&mut self, cursor: &mut Cursor<'_>, buffers: &mut [StringBuffer; 2]) -> Step<bool> {
+        let state = match self.state {
+            State::Blocks { remaining: 0 } => State::Counters,
+            State::Blocks { remaining } => {
                 self.block(cursor, buffers)?;
-                Part::Blocks { left: left - 1 }
+                State::Blocks { remaining: remaining - 1 }
             }
-            Part::Counters => Part::Group { left: self.counters(cursor)? },
-            Part::Group { left: 0 } if self.version >= StreamVersion::WithProducers => Part::ProducerCount,
-            Part::Group { left: 0 } => Part::Done,
-            Part::Group { left } => {
-                let pending = self.group_head(cursor, &mut buffers[0])?;
-                self.groups_left = left - 1;
-                Part::Pending { left: pending }
+            State::Counters => State::Group { remaining: self.counters(cursor)? },
+            State::Group { remaining: 0 } if self.version >= StreamVersion::WithProducers => {
+                State::ProducerCount
             }
-            Part::Pending { left: 0 } => Part::ConsumerCount,
-            Part::Pending { left } => {
+            State::Group { remaining: 0 } => State::Done,
+            State::Group { remaining } => {
+                let pending = self.group_header(cursor, &mut buffers[0])?;
+                self.groups_left = remaining - 1;
+                State::Pending { remaining: pending }
+            }
+            State::Pending { remaining: 0 } => State::ConsumerCount,
+            State::Pending { remaining } => {
                 self.pending_entry(cursor)?;
-                Part::Pending { left: left - 1 }
+                State::Pending { remaining: remaining - 1 }
             }
-            Part::ConsumerCount => Part::Consumer { left: cursor.length()? },
-            Part::Consumer { left: 0 } if self.version >= StreamVersion::WithReleased => Part::ReleasedCount,
-            Part::ReleasedCount => Part::Released { left: cursor.length()? },
-            Part::Released { left } if left > 0 => {
+            State::ConsumerCount => State::Consumer { remaining: cursor.length()? },
+            State::Consumer { remaining: 0 } if self.version >= StreamVersion::WithReleased => {
+                State::ReleasedCount
+            }
+            State::ReleasedCount => State::Released { remaining: cursor.length()? },
+            State::Released { remaining } if remaining > 0 => {
                 self.released(cursor)?;
-                Part::Released { left: left - 1 }
+                State::Released { remaining: remaining - 1 }
             }
-            Part::Consumer { left: 0 } | Part::Released { .. } => {
+            State::Consumer { remaining: 0 } | State::Released { .. } => {
                 self.finish_group()?;
-                Part::Group { left: self.groups_left }
+                State::Group { remaining: self.groups_left }
             }
-            Part::Consumer { left } => {
+            State::Consumer { remaining } => {
                 let (consumer, pending) = self.consumer(cursor, &mut buffers[0])?;
-                self.consumers_left = left - 1;
-                Part::ConsumerPending { left: pending, consumer }
+                self.consumers_left = remaining - 1;
+                State::ConsumerPending { remaining: pending, consumer }
             }
-            Part::ConsumerPending { left: 0, .. } => Part::Consumer { left: self.consumers_left },
-            Part::ConsumerPending { left, consumer } => {
+            State::ConsumerPending { remaining: 0, .. } => State::Consumer { remaining: self.consumers_left },
+            State::ConsumerPending { remaining, consumer } => {
                 self.claim(cursor, consumer)?;
-                Part::ConsumerPending { left: left - 1, consumer }
+                State::ConsumerPending { remaining: remaining - 1, consumer }
             }
-            Part::ProducerCount => {
-                let memory = Memory { duration_s: cursor.length()?, ids_max: cursor.length()? as usize };
-                let left = cursor.length()?;
-                if left > 0 || memory != Memory::default() {
+            State::ProducerCount => {
+                let memory = Retention { duration_s: cursor.length()?, ids_max: cursor.length()? as usize };
+                let remaining = cursor.length()?;
+                if remaining > 0 || memory != Retention::default() {
                     self.stream.producers = Some(Box::new(Producers::new(memory)));
                 }
-                Part::Producer { left }
+                State::Producer { remaining }
             }
-            Part::Producer { left: 0 } => Part::ProducerTotals,
-            Part::Producer { left } => {
+            State::Producer { remaining: 0 } => State::ProducerTotals,
+            State::Producer { remaining } => {
                 let name = cursor.text(&mut buffers[0])?.bytes(&mut itoa::Buffer::new()).to_vec();
                 let entries = cursor.length()?;
-                (self.producer, self.producers_left) = (name, left - 1);
-                Part::ProducerEntry { left: entries }
+                (self.producer, self.producers_left) = (name, remaining - 1);
+                State::ProducerEntry { remaining: entries }
             }
-            Part::ProducerEntry { left: 0 } => Part::Producer { left: self.producers_left },
-            Part::ProducerEntry { left } => {
+            State::ProducerEntry { remaining: 0 } => State::Producer { remaining: self.producers_left },
+            State::ProducerEntry { remaining } => {
                 let mut digits = itoa::Buffer::new();
-                let own_id = cursor.text(&mut buffers[0])?;
-                let id = id_of_lengths(cursor)?;
+                let idempotent_id = cursor.text(&mut buffers[0])?;
+                let id = length_encoded_id(cursor)?;
                 if let Some(producers) = &mut self.stream.producers {
-                    producers.add(&self.producer, own_id.bytes(&mut digits), id);
+                    producers.add(&self.producer, idempotent_id.bytes(&mut digits), id);
                 }
-                Part::ProducerEntry { left: left - 1 }
+                State::ProducerEntry { remaining: remaining - 1 }
             }
-            Part::ProducerTotals => {
+            State::ProducerTotals => {
                 let (added, duplicates) = (cursor.length()?, cursor.length()?);
                 if added > 0 || duplicates > 0 {
                     let producers = self.stream.producers.get_or_insert_default();
                     (producers.added, producers.duplicates) = (added, duplicates);
                 }
-                Part::Done
+                State::Done
             }
-            Part::Done => return Ok(true),
+            State::Done => return Ok(true),
         };
-        self.part = part;
-        Ok(part == Part::Done)
+        self.state = state;
+        Ok(state == State::Done)
     }
 
-    fn block(&mut self, cursor: &mut Cursor<'_>, buffers: &mut [TextBuffer; 2]) -> Step<()> {
+    fn block(&mut self, cursor: &mut Cursor<'_>, buffers: &mut [StringBuffer; 2]) -> Step<()> {
         let [id_buffer, pack_buffer] = buffers;
-        let Text::Bytes(id) = cursor.text(id_buffer)? else {
-            return Err(Reason::Malformed("stream node ID is encoded as an integer").into());
+        let RdbString::Bytes(id) = cursor.text(id_buffer)? else {
+            return Err(RdbErrorKind::Malformed("stream node ID is encoded as an integer").into());
         };
         let Ok(&id) = <&[u8; 16]>::try_from(id) else {
-            return Err(Reason::Malformed("stream node ID is not 16 bytes long").into());
+            return Err(RdbErrorKind::Malformed("stream node ID is not 16 bytes long").into());
         };
         let bits = u128::from_be_bytes(id);
-        let own_id = StreamId::new((bits >> 64) as u64, bits as u64);
-        let Text::Bytes(pack) = cursor.text(pack_buffer)? else {
-            return Err(Reason::Malformed("stream node is encoded as an integer").into());
+        let master_id = StreamId::new((bits >> 64) as u64, bits as u64);
+        let RdbString::Bytes(pack) = cursor.text(pack_buffer)? else {
+            return Err(RdbErrorKind::Malformed("stream node is encoded as an integer").into());
         };
-        let BlockSummary { live, dead, last_id } = verify(pack, own_id)?;
-        if !self.stream.log.is_empty() && own_id <= self.last_id {
-            return Err(Reason::Malformed("stream nodes are out of order").into());
+        let BlockSummary { live, deleted: dead, last_id } = verify(pack, master_id)?;
+        if !self.stream.log.is_empty() && master_id <= self.last_id {
+            return Err(RdbErrorKind::Malformed("stream nodes are out of order").into());
         }
-        self.stream.log.append_block(own_id, pack, live, dead);
+        self.stream.log.append_block(master_id, pack, live, dead);
         self.last_id = last_id;
         Ok(())
     }
@@ -217,30 +221,30 @@ impl StreamLoader {
     /// Reads the stream's metadata and returns the number of groups.
     fn counters(&mut self, cursor: &mut Cursor<'_>) -> Step<u64> {
         let len = cursor.length()?;
-        let last_id = id_of_lengths(cursor)?;
+        let last_id = length_encoded_id(cursor)?;
         let (mut max_deleted_id, mut entries_added) = (StreamId::MIN, len);
         if self.version >= StreamVersion::WithCounters {
             // Skip the first ID, which is derived from the entries.
-            id_of_lengths(cursor)?;
-            max_deleted_id = id_of_lengths(cursor)?;
+            length_encoded_id(cursor)?;
+            max_deleted_id = length_encoded_id(cursor)?;
             entries_added = cursor.length()?;
         }
         let groups = cursor.length()?;
         let log = &mut self.stream.log;
         if len != log.len() {
-            return Err(Reason::Malformed("stream length does not match its entries").into());
+            return Err(RdbErrorKind::Malformed("stream length does not match its entries").into());
         }
         if !log.is_empty() && last_id < self.last_id {
-            return Err(Reason::Malformed("stream has an entry after its last ID").into());
+            return Err(RdbErrorKind::Malformed("stream has an entry after its last ID").into());
         }
         (log.last_id, log.max_deleted_id, log.entries_added) = (last_id, max_deleted_id, entries_added);
         Ok(groups)
     }
 
     /// Reads a group's header and returns its number of pending entries.
-    fn group_head(&mut self, cursor: &mut Cursor<'_>, buffer: &mut TextBuffer) -> Step<u64> {
+    fn group_header(&mut self, cursor: &mut Cursor<'_>, buffer: &mut StringBuffer) -> Step<u64> {
         let name = cursor.text(buffer)?.bytes(&mut itoa::Buffer::new()).to_vec();
-        let last_id = id_of_lengths(cursor)?;
+        let last_id = length_encoded_id(cursor)?;
         let log = &self.stream.log;
         let entries_read = if self.version >= StreamVersion::WithCounters {
             // -1 means unknown.
@@ -250,7 +254,7 @@ impl StreamLoader {
         };
         let pending = cursor.length()?;
         if self.stream.groups.get(&name).is_some() {
-            return Err(Reason::Malformed("duplicate consumer group name in stream").into());
+            return Err(RdbErrorKind::Malformed("duplicate consumer group name in stream").into());
         }
         self.group = Some((name, Group::new(last_id, entries_read)));
         self.pending.clear();
@@ -263,23 +267,25 @@ impl StreamLoader {
         let delivered_ms = cursor.i64()?;
         let deliveries = cursor.length()?;
         if self.pending.last().is_some_and(|last| last.id >= id) {
-            return Err(Reason::Malformed("pending entries of a consumer group are out of order").into());
+            return Err(
+                RdbErrorKind::Malformed("pending entries of a consumer group are out of order").into()
+            );
         }
         self.pending.push(PendingEntry { id, delivered_ms, deliveries });
         Ok(())
     }
 
     /// Reads a consumer's header. Returns the consumer and its number of pending entries.
-    fn consumer(&mut self, cursor: &mut Cursor<'_>, buffer: &mut TextBuffer) -> Step<(ConsumerKey, u64)> {
+    fn consumer(&mut self, cursor: &mut Cursor<'_>, buffer: &mut StringBuffer) -> Step<(ConsumerKey, u64)> {
         let mut digits = itoa::Buffer::new();
         let name = cursor.text(buffer)?;
         let name = name.bytes(&mut digits);
         let seen_ms = cursor.i64()?;
         let active_ms = if self.version >= StreamVersion::WithActiveTimes { cursor.i64()? } else { seen_ms };
         let pending = cursor.length()?;
-        let group = group_of(&mut self.group);
-        if group.find(name).is_some() {
-            return Err(Reason::Malformed("duplicate consumer name in consumer group").into());
+        let group = current_group(&mut self.group);
+        if group.find_consumer(name).is_some() {
+            return Err(RdbErrorKind::Malformed("duplicate consumer name in consumer group").into());
         }
         let key = group.add_consumer(name, seen_ms);
         group.consumer_mut(key).active_ms = (active_ms != -1).then_some(active_ms);
@@ -290,7 +296,7 @@ impl StreamLoader {
     fn released(&mut self, cursor: &mut Cursor<'_>) -> Step<()> {
         let id = raw_id(cursor)?;
         let deliveries = self.unclaimed(id)?.deliveries;
-        group_of(&mut self.group).release(id, deliveries);
+        current_group(&mut self.group).release(id, deliveries);
         self.claimed += 1;
         Ok(())
     }
@@ -299,28 +305,29 @@ impl StreamLoader {
         let id = raw_id(cursor)?;
         let PendingEntry { delivered_ms, deliveries, .. } = self.unclaimed(id)?;
         let deliveries = Some(deliveries);
-        group_of(&mut self.group).claim(id, Claim { consumer, delivered_ms, deliveries, silent: true });
+        current_group(&mut self.group)
+            .claim(id, Claim { consumer, delivered_ms, deliveries, keep_delivery_count: true });
         self.claimed += 1;
         Ok(())
     }
 
     /// Returns the group's pending entry `id`, which must not have been assigned yet.
-    fn unclaimed(&mut self, id: StreamId) -> Result<PendingEntry, Reason> {
-        let group = group_of(&mut self.group);
+    fn unclaimed(&mut self, id: StreamId) -> Result<PendingEntry, RdbErrorKind> {
+        let group = current_group(&mut self.group);
         let Ok(index) = self.pending.binary_search_by_key(&id, |entry| entry.id) else {
-            return Err(Reason::Malformed(
+            return Err(RdbErrorKind::Malformed(
                 "consumer's pending entry is missing from its group's pending list",
             ));
         };
         if group.pending(id).is_some() {
-            return Err(Reason::Malformed("pending entry belongs to two consumers"));
+            return Err(RdbErrorKind::Malformed("pending entry belongs to two consumers"));
         }
         Ok(self.pending[index])
     }
 
-    fn finish_group(&mut self) -> Result<(), Reason> {
+    fn finish_group(&mut self) -> Result<(), RdbErrorKind> {
         if self.claimed != self.pending.len() {
-            return Err(Reason::Malformed("pending entry belongs to no consumer"));
+            return Err(RdbErrorKind::Malformed("pending entry belongs to no consumer"));
         }
         if let Some((name, group)) = self.group.take() {
             self.stream.groups.add(&name, group);
@@ -329,18 +336,18 @@ impl StreamLoader {
     }
 
     /// Returns the finished stream.
-    pub fn finish(&mut self) -> Built<'static> {
+    pub fn finish(&mut self) -> BuiltValue<'static> {
         self.pending = Vec::new();
-        Built::Value(NewValue::Object(Box::new(Object::Stream(std::mem::take(&mut self.stream)))))
+        BuiltValue::Value(NewValue::Object(Box::new(Object::Stream(std::mem::take(&mut self.stream)))))
     }
 }
 
-fn group_of(group: &mut Option<(Vec<u8>, Group)>) -> &mut Group {
+fn current_group(group: &mut Option<(Vec<u8>, Group)>) -> &mut Group {
     &mut group.as_mut().expect("a group's header is read before its consumers").1
 }
 
 /// Reads an ID as two length-encoded numbers.
-fn id_of_lengths(cursor: &mut Cursor<'_>) -> Step<StreamId> {
+fn length_encoded_id(cursor: &mut Cursor<'_>) -> Step<StreamId> {
     Ok(StreamId::new(cursor.length()?, cursor.length()?))
 }
 

@@ -2,23 +2,23 @@
 
 mod template;
 
+use super::context::{BuildContext, BuiltValue};
 use super::cursor::{Cursor, Step};
-use super::error::Reason;
+use super::error::RdbErrorKind;
 use super::hash::HashLoader;
 use super::list::ListLoader;
 use super::listpack::Listpack;
-use super::room::{Built, Room};
 use super::set::SetLoader;
-use super::sorted_set::{SortedSetLoader, score_of};
+use super::sorted_set::{SortedSetLoader, parse_score};
 use super::stream::{StreamLoader, StreamVersion};
-use super::text::{Text, TextBuffer};
+use super::string::{RdbString, StringBuffer};
 use super::ziplist::{Ziplist, Zipmap};
 use crate::collections::SetEncoding;
 use crate::keyspace::NewValue;
 use crate::memory::SlabAllocator;
 use crate::rdb::opcode;
-use crate::rdb::versions::foreign_type;
-use template::{Names, Templates};
+use crate::rdb::versions::unsupported_type;
+use template::{FieldNames, Templates};
 
 /// In the oldest sorted set format, these length bytes stand for NaN and the infinities.
 const SCORE_NAN: u8 = 253;
@@ -27,7 +27,7 @@ const SCORE_NEGATIVE_INFINITY: u8 = 255;
 
 /// The serialized layout of a value: either a count followed by that many elements, or a single string blob.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Shape {
+enum Layout {
     List,
     ListZiplist,
     /// A node count, then one ziplist per node.
@@ -47,36 +47,36 @@ enum Shape {
     HashZiplist,
     HashListpack,
     /// Valkey's format: an expiry follows each value.
-    HashWithTimes,
-    /// Redis's format: an expiry precedes each name. With `has_least`, it is relative to the minimum expiry
+    HashWithExpiries,
+    /// Redis's format: an expiry precedes each name. With `has_min_expiry`, it is relative to the minimum expiry
     /// in the header.
-    HashWithRelativeTimes {
-        has_least: bool,
+    HashWithRelativeExpiries {
+        has_min_expiry: bool,
     },
     /// A listpack of name, value and expiry triples. The minimum expiry in the header is redundant.
-    HashListpackWithTimes {
-        has_least: bool,
+    HashListpackWithExpiries {
+        has_min_expiry: bool,
     },
-    /// Redis's format: only the values, with the field names in a template. The template is inline (`own`) or
+    /// Redis's format: only the values, with the field names in a template. The template is inline (`inline`) or
     /// defined earlier in the file. The values are separate strings, or a listpack that starts with the
     /// template ID (`packed`).
-    HashOfTemplate {
+    TemplateHash {
         packed: bool,
-        own: bool,
+        inline: bool,
     },
     Stream(StreamVersion),
 }
 
-impl Shape {
-    fn of(number: u8, valkey: bool) -> Result<Self, Reason> {
-        Ok(match number {
+impl Layout {
+    fn of(type_code: u8, valkey: bool) -> Result<Self, RdbErrorKind> {
+        Ok(match type_code {
             opcode::TYPE_LIST => Self::List,
             opcode::TYPE_SET => Self::Set,
             opcode::TYPE_SORTED_SET_TEXT => Self::SortedSetText,
             opcode::TYPE_HASH => Self::Hash,
             opcode::TYPE_SORTED_SET => Self::SortedSet,
             opcode::TYPE_MODULE_PRERELEASE | opcode::TYPE_MODULE => {
-                return Err(Reason::Unsupported("a module value"));
+                return Err(RdbErrorKind::Unsupported("a module value"));
             }
             opcode::TYPE_HASH_ZIPMAP => Self::HashZipmap,
             opcode::TYPE_LIST_ZIPLIST => Self::ListZiplist,
@@ -91,35 +91,35 @@ impl Shape {
             opcode::TYPE_STREAM_2 => Self::Stream(StreamVersion::WithCounters),
             opcode::TYPE_SET_LISTPACK => Self::SetListpack,
             opcode::TYPE_STREAM_3 => Self::Stream(StreamVersion::WithActiveTimes),
-            opcode::TYPE_HASH_FIELD_EXPIRY if valkey => Self::HashWithTimes,
+            opcode::TYPE_HASH_FIELD_EXPIRY if valkey => Self::HashWithExpiries,
             opcode::TYPE_REDIS_HASH_FIELD_EXPIRY_PRERELEASE if !valkey => {
-                Self::HashWithRelativeTimes { has_least: false }
+                Self::HashWithRelativeExpiries { has_min_expiry: false }
             }
             opcode::TYPE_REDIS_HASH_LISTPACK_EXPIRY_PRERELEASE if !valkey => {
-                Self::HashListpackWithTimes { has_least: false }
+                Self::HashListpackWithExpiries { has_min_expiry: false }
             }
             opcode::TYPE_REDIS_HASH_FIELD_EXPIRY if !valkey => {
-                Self::HashWithRelativeTimes { has_least: true }
+                Self::HashWithRelativeExpiries { has_min_expiry: true }
             }
             opcode::TYPE_REDIS_HASH_LISTPACK_EXPIRY if !valkey => {
-                Self::HashListpackWithTimes { has_least: true }
+                Self::HashListpackWithExpiries { has_min_expiry: true }
             }
             opcode::TYPE_REDIS_STREAM_4 if !valkey => Self::Stream(StreamVersion::WithProducers),
             opcode::TYPE_REDIS_STREAM_5 if !valkey => Self::Stream(StreamVersion::WithReleased),
             opcode::TYPE_REDIS_HASH_TEMPLATE_LISTPACK if !valkey => {
-                Self::HashOfTemplate { packed: true, own: true }
+                Self::TemplateHash { packed: true, inline: true }
             }
             opcode::TYPE_REDIS_HASH_TEMPLATE_LISTPACK_REF if !valkey => {
-                Self::HashOfTemplate { packed: true, own: false }
+                Self::TemplateHash { packed: true, inline: false }
             }
-            opcode::TYPE_REDIS_HASH_TEMPLATE if !valkey => Self::HashOfTemplate { packed: false, own: true },
+            opcode::TYPE_REDIS_HASH_TEMPLATE if !valkey => Self::TemplateHash { packed: false, inline: true },
             opcode::TYPE_REDIS_HASH_TEMPLATE_REF if !valkey => {
-                Self::HashOfTemplate { packed: false, own: false }
+                Self::TemplateHash { packed: false, inline: false }
             }
-            number => {
-                return Err(match foreign_type(number, valkey) {
-                    Some(what) => Reason::Unsupported(what),
-                    None => Reason::Type(number),
+            type_code => {
+                return Err(match unsupported_type(type_code, valkey) {
+                    Some(description) => RdbErrorKind::Unsupported(description),
+                    None => RdbErrorKind::Type(type_code),
                 });
             }
         })
@@ -128,11 +128,11 @@ impl Shape {
 
 /// The parser's state: the item that it expects next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Part {
+enum State {
     /// The element count, or the entire value if it is a blob.
-    Head,
+    Header,
     Elements {
-        left: u64,
+        remaining: u64,
     },
     Done,
 }
@@ -140,14 +140,14 @@ enum Part {
 /// Reads non-string values. One reader is reused for consecutive values.
 #[derive(Debug)]
 pub struct ValueReader {
-    shape: Shape,
-    part: Part,
+    layout: Layout,
+    state: State,
     /// The minimum field expiry of the current hash.
-    least_ms: i64,
+    min_expiry_ms: i64,
     /// The snapshot's hash templates, and the field names of the current hash.
     pub templates: Templates,
-    names: Names,
-    buffers: [TextBuffer; 2],
+    names: FieldNames,
+    buffers: [StringBuffer; 2],
     list: ListLoader,
     set: SetLoader,
     sorted_set: SortedSetLoader,
@@ -158,11 +158,11 @@ pub struct ValueReader {
 impl Default for ValueReader {
     fn default() -> Self {
         Self {
-            shape: Shape::List,
-            part: Part::Done,
-            least_ms: 0,
+            layout: Layout::List,
+            state: State::Done,
+            min_expiry_ms: 0,
             templates: Templates::default(),
-            names: Names::default(),
+            names: FieldNames::default(),
             buffers: Default::default(),
             list: ListLoader::default(),
             set: SetLoader::default(),
@@ -174,178 +174,186 @@ impl Default for ValueReader {
 }
 
 impl ValueReader {
-    /// Starts a value with type code `number`. `valkey` selects Valkey's type codes where they differ from
+    /// Starts a value with type code `type_code`. `valkey` selects Valkey's type codes where they differ from
     /// Redis's.
     ///
     /// # Errors
     /// Fails if the type is unknown or unsupported.
-    pub fn start(&mut self, number: u8, valkey: bool) -> Result<(), Reason> {
-        self.shape = Shape::of(number, valkey)?;
-        self.part = Part::Head;
+    pub fn start(&mut self, type_code: u8, valkey: bool) -> Result<(), RdbErrorKind> {
+        self.layout = Layout::of(type_code, valkey)?;
+        self.state = State::Header;
         Ok(())
     }
 
     /// Reads the next item. Returns true when the value is complete. A step that needs more input has no
     /// effect.
-    pub fn step(&mut self, cursor: &mut Cursor<'_>, room: &mut Room<'_>) -> Step<bool> {
-        match self.part {
-            Part::Head => self.head(cursor, room)?,
-            Part::Elements { .. } if matches!(self.shape, Shape::Stream(_)) => {
+    pub fn step(&mut self, cursor: &mut Cursor<'_>, context: &mut BuildContext<'_>) -> Step<bool> {
+        match self.state {
+            State::Header => self.header(cursor, context)?,
+            State::Elements { .. } if matches!(self.layout, Layout::Stream(_)) => {
                 if self.stream.step(cursor, &mut self.buffers)? {
-                    self.part = Part::Done;
+                    self.state = State::Done;
                 }
             }
-            Part::Elements { left } => {
-                self.element(cursor, room, left)?;
-                self.part = if left > 1 { Part::Elements { left: left - 1 } } else { Part::Done };
+            State::Elements { remaining } => {
+                self.element(cursor, context, remaining)?;
+                self.state =
+                    if remaining > 1 { State::Elements { remaining: remaining - 1 } } else { State::Done };
             }
-            Part::Done => {}
+            State::Done => {}
         }
-        Ok(self.part == Part::Done)
+        Ok(self.state == State::Done)
     }
 
     /// Reads the element count, or the blob.
-    fn head(&mut self, cursor: &mut Cursor<'_>, room: &mut Room<'_>) -> Step<()> {
-        if let Shape::HashOfTemplate { packed, own } = self.shape {
-            return self.head_of_template(cursor, room, packed, own);
+    fn header(&mut self, cursor: &mut Cursor<'_>, context: &mut BuildContext<'_>) -> Step<()> {
+        if let Layout::TemplateHash { packed, inline } = self.layout {
+            return self.template_header(cursor, context, packed, inline);
         }
-        let least_ms = match self.shape {
-            Shape::HashWithRelativeTimes { has_least: true }
-            | Shape::HashListpackWithTimes { has_least: true } => cursor.i64()?,
+        let min_expiry_ms = match self.layout {
+            Layout::HashWithRelativeExpiries { has_min_expiry: true }
+            | Layout::HashListpackWithExpiries { has_min_expiry: true } => cursor.i64()?,
             _ => 0,
         };
         let has_count = !matches!(
-            self.shape,
-            Shape::ListZiplist
-                | Shape::SetIntset
-                | Shape::SetListpack
-                | Shape::SortedSetZiplist
-                | Shape::SortedSetListpack
-                | Shape::HashZipmap
-                | Shape::HashZiplist
-                | Shape::HashListpack
-                | Shape::HashListpackWithTimes { .. }
+            self.layout,
+            Layout::ListZiplist
+                | Layout::SetIntset
+                | Layout::SetListpack
+                | Layout::SortedSetZiplist
+                | Layout::SortedSetListpack
+                | Layout::HashZipmap
+                | Layout::HashZiplist
+                | Layout::HashListpack
+                | Layout::HashListpackWithExpiries { .. }
         );
         if !has_count {
-            self.blob(cursor, room)?;
-            self.part = Part::Done;
+            self.blob(cursor, context)?;
+            self.state = State::Done;
             return Ok(());
         }
-        let left = cursor.length()?;
-        self.least_ms = least_ms;
-        match self.shape {
-            Shape::Set => self.set.start_for(left, &room.limits.set),
-            Shape::SortedSetText | Shape::SortedSet => self.sorted_set.start_for(left, room),
-            Shape::Hash => self.hash.start(left > room.limits.hash.entries as u64),
-            Shape::HashWithTimes => self.hash.start(true),
-            Shape::HashWithRelativeTimes { .. } => self.hash.start(false),
-            Shape::Stream(version) => self.stream.start(version, left),
+        let remaining = cursor.length()?;
+        self.min_expiry_ms = min_expiry_ms;
+        match self.layout {
+            Layout::Set => self.set.start_with_count(remaining, &context.limits.set),
+            Layout::SortedSetText | Layout::SortedSet => self.sorted_set.start_with_count(remaining, context),
+            Layout::Hash => self.hash.start(remaining > context.limits.hash.entries as u64),
+            Layout::HashWithExpiries => self.hash.start(true),
+            Layout::HashWithRelativeExpiries { .. } => self.hash.start(false),
+            Layout::Stream(version) => self.stream.start(version, remaining),
             _ => self.list.start(),
         }
-        let is_empty = left == 0 && !matches!(self.shape, Shape::Stream(_));
-        self.part = if is_empty { Part::Done } else { Part::Elements { left } };
+        let is_empty = remaining == 0 && !matches!(self.layout, Layout::Stream(_));
+        self.state = if is_empty { State::Done } else { State::Elements { remaining } };
         Ok(())
     }
 
-    fn blob(&mut self, cursor: &mut Cursor<'_>, room: &mut Room<'_>) -> Step<()> {
-        let Text::Bytes(blob) = cursor.text(&mut self.buffers[0])? else {
-            return Err(Reason::Malformed("packed collection is encoded as an integer").into());
+    fn blob(&mut self, cursor: &mut Cursor<'_>, context: &mut BuildContext<'_>) -> Step<()> {
+        let RdbString::Bytes(blob) = cursor.text(&mut self.buffers[0])? else {
+            return Err(RdbErrorKind::Malformed("packed collection is encoded as an integer").into());
         };
-        match self.shape {
-            Shape::ListZiplist => {
+        match self.layout {
+            Layout::ListZiplist => {
                 self.list.start();
-                self.list.push_node(room, Ziplist::new(blob)?)?;
+                self.list.push_node(context, Ziplist::new(blob)?)?;
             }
-            Shape::SetIntset => {
+            Layout::SetIntset => {
                 self.set.start(SetEncoding::IntSet);
                 self.set.add_intset(blob)?;
             }
-            Shape::SetListpack => {
+            Layout::SetListpack => {
                 self.set.start(SetEncoding::ListPack);
                 let mut digits = itoa::Buffer::new();
                 for member in Listpack::new(blob)? {
-                    self.set.push(room, member?.bytes(&mut digits))?;
+                    self.set.push(context, member?.bytes(&mut digits))?;
                 }
             }
-            Shape::SortedSetZiplist | Shape::SortedSetListpack => {
+            Layout::SortedSetZiplist | Layout::SortedSetListpack => {
                 self.sorted_set.start();
-                if self.shape == Shape::SortedSetZiplist {
-                    self.sorted_set.add_all(room, Ziplist::new(blob)?)?;
+                if self.layout == Layout::SortedSetZiplist {
+                    self.sorted_set.add_all(context, Ziplist::new(blob)?)?;
                 } else {
-                    self.sorted_set.add_all(room, Listpack::new(blob)?)?;
+                    self.sorted_set.add_all(context, Listpack::new(blob)?)?;
                 }
             }
             _ => {
                 self.hash.start(false);
-                match self.shape {
-                    Shape::HashZipmap => self.hash.add_all(room, Zipmap::new(blob)?, true)?,
-                    Shape::HashZiplist => self.hash.add_all(room, Ziplist::new(blob)?, false)?,
-                    Shape::HashListpack => self.hash.add_all(room, Listpack::new(blob)?, false)?,
-                    _ => self.hash.add_all_expiring(room, Listpack::new(blob)?)?,
+                match self.layout {
+                    Layout::HashZipmap => self.hash.add_all(context, Zipmap::new(blob)?, true)?,
+                    Layout::HashZiplist => self.hash.add_all(context, Ziplist::new(blob)?, false)?,
+                    Layout::HashListpack => self.hash.add_all(context, Listpack::new(blob)?, false)?,
+                    _ => self.hash.add_all_expiring(context, Listpack::new(blob)?)?,
                 }
             }
         }
         Ok(())
     }
 
-    /// Reads one element. `left` is the number of remaining elements, including this one.
-    fn element(&mut self, cursor: &mut Cursor<'_>, room: &mut Room<'_>, left: u64) -> Step<()> {
+    /// Reads one element. `remaining` is the number of remaining elements, including this one.
+    fn element(
+        &mut self,
+        cursor: &mut Cursor<'_>,
+        context: &mut BuildContext<'_>,
+        remaining: u64,
+    ) -> Step<()> {
         let [buffer, other_buffer] = &mut self.buffers;
-        match self.shape {
-            Shape::ListOfZiplists => match cursor.text(buffer)? {
-                Text::Bytes(blob) => self.list.push_node(room, Ziplist::new(blob)?)?,
-                Text::Int(_) => {
-                    return Err(Reason::Malformed("quicklist node is encoded as an integer").into());
+        match self.layout {
+            Layout::ListOfZiplists => match cursor.text(buffer)? {
+                RdbString::Bytes(blob) => self.list.push_node(context, Ziplist::new(blob)?)?,
+                RdbString::Int(_) => {
+                    return Err(RdbErrorKind::Malformed("quicklist node is encoded as an integer").into());
                 }
             },
-            Shape::ListOfNodes => {
+            Layout::ListOfNodes => {
                 let container = cursor.length()?;
                 let text = cursor.text(buffer)?;
                 match (container, text) {
-                    (opcode::NODE_PLAIN, text) => self.list.push_alone(room, text),
-                    (opcode::NODE_PACKED, Text::Bytes(blob)) => {
-                        self.list.push_node(room, Listpack::new(blob)?)?;
+                    (opcode::NODE_PLAIN, text) => self.list.push_plain_node(context, text),
+                    (opcode::NODE_PACKED, RdbString::Bytes(blob)) => {
+                        self.list.push_node(context, Listpack::new(blob)?)?;
                     }
-                    _ => return Err(Reason::Malformed("unknown quicklist node container").into()),
+                    _ => return Err(RdbErrorKind::Malformed("unknown quicklist node container").into()),
                 }
             }
-            Shape::Set => self.set.add(room, cursor.text(buffer)?)?,
-            Shape::SortedSet => {
+            Layout::Set => self.set.add(context, cursor.text(buffer)?)?,
+            Layout::SortedSet => {
                 let member = cursor.text(buffer)?;
                 let score = cursor.f64()?;
-                self.sorted_set.add(room, member, score, true)?;
+                self.sorted_set.add(context, member, score, true)?;
             }
-            Shape::SortedSetText => {
+            Layout::SortedSetText => {
                 let member = cursor.text(buffer)?;
                 let score = text_score(cursor)?;
-                self.sorted_set.add(room, member, score, true)?;
+                self.sorted_set.add(context, member, score, true)?;
             }
-            Shape::Hash => {
+            Layout::Hash => {
                 let (name, value) = (cursor.text(buffer)?, cursor.text(other_buffer)?);
-                self.hash.add(room, name, value)?;
+                self.hash.add(context, name, value)?;
             }
-            Shape::HashWithTimes => {
+            Layout::HashWithExpiries => {
                 let (name, value) = (cursor.text(buffer)?, cursor.text(other_buffer)?);
                 let expiry_ms = cursor.i64()?;
                 self.hash.add_expiring(
-                    room,
+                    context,
                     name,
                     value,
                     (expiry_ms != opcode::NO_EXPIRY).then_some(expiry_ms),
                 )?;
             }
-            Shape::HashWithRelativeTimes { has_least } => {
+            Layout::HashWithRelativeExpiries { has_min_expiry } => {
                 let time = cursor.length()?;
                 let (name, value) = (cursor.text(buffer)?, cursor.text(other_buffer)?);
-                let time = i64::try_from(time).map_err(|_| Reason::Malformed("invalid hash field expiry"))?;
-                let expiry_ms = if has_least { self.least_ms.saturating_add(time - 1) } else { time };
-                self.hash.add_expiring(room, name, value, (time != 0).then_some(expiry_ms))?;
+                let time =
+                    i64::try_from(time).map_err(|_| RdbErrorKind::Malformed("invalid hash field expiry"))?;
+                let expiry_ms =
+                    if has_min_expiry { self.min_expiry_ms.saturating_add(time - 1) } else { time };
+                self.hash.add_expiring(context, name, value, (time != 0).then_some(expiry_ms))?;
             }
-            Shape::HashOfTemplate { .. } => {
-                let name = &self.names[self.names.len() - left as usize];
-                self.hash.add(room, Text::Bytes(name), cursor.text(buffer)?)?;
+            Layout::TemplateHash { .. } => {
+                let name = &self.names[self.names.len() - remaining as usize];
+                self.hash.add(context, RdbString::Bytes(name), cursor.text(buffer)?)?;
             }
-            _ => self.list.push(room, cursor.text(buffer)?),
+            _ => self.list.push(context, cursor.text(buffer)?),
         }
         Ok(())
     }
@@ -354,18 +362,19 @@ impl ValueReader {
     ///
     /// # Errors
     /// Fails on a violation that can only be detected at the end, such as duplicate integers in a set.
-    pub fn finish(&mut self, room: &mut Room<'_>) -> Result<Built<'_>, Reason> {
-        self.buffers.iter_mut().for_each(TextBuffer::shrink);
-        match self.shape {
-            Shape::List | Shape::ListZiplist | Shape::ListOfZiplists | Shape::ListOfNodes => {
-                Ok(self.list.finish(room))
+    pub fn finish(&mut self, context: &mut BuildContext<'_>) -> Result<BuiltValue<'_>, RdbErrorKind> {
+        self.buffers.iter_mut().for_each(StringBuffer::shrink);
+        match self.layout {
+            Layout::List | Layout::ListZiplist | Layout::ListOfZiplists | Layout::ListOfNodes => {
+                Ok(self.list.finish(context))
             }
-            Shape::Set | Shape::SetIntset | Shape::SetListpack => self.set.finish(room),
-            Shape::SortedSetText | Shape::SortedSet | Shape::SortedSetZiplist | Shape::SortedSetListpack => {
-                Ok(self.sorted_set.finish(room))
-            }
-            Shape::Stream(_) => Ok(self.stream.finish()),
-            _ => Ok(self.hash.finish(&room.limits.hash)),
+            Layout::Set | Layout::SetIntset | Layout::SetListpack => self.set.finish(context),
+            Layout::SortedSetText
+            | Layout::SortedSet
+            | Layout::SortedSetZiplist
+            | Layout::SortedSetListpack => Ok(self.sorted_set.finish(context)),
+            Layout::Stream(_) => Ok(self.stream.finish()),
+            _ => Ok(self.hash.finish(&context.limits.hash)),
         }
     }
 
@@ -376,7 +385,7 @@ impl ValueReader {
 
     /// Frees a partially built value.
     pub fn abandon(&mut self, slabs: &mut SlabAllocator) {
-        self.part = Part::Done;
+        self.state = State::Done;
         self.list.abandon(slabs);
         self.set.abandon(slabs);
         self.sorted_set.abandon(slabs);
@@ -387,10 +396,10 @@ impl ValueReader {
 
 /// Converts a string to a value, which is an integer if the string is one in canonical form.
 #[inline]
-pub fn string_value<'t>(text: Text<'t>) -> NewValue<'t> {
+pub fn string_value<'t>(text: RdbString<'t>) -> NewValue<'t> {
     match (text.integer(), text) {
-        (Some(value), _) | (None, Text::Int(value)) => NewValue::Int(value),
-        (None, Text::Bytes(bytes)) => NewValue::Bytes(bytes),
+        (Some(value), _) | (None, RdbString::Int(value)) => NewValue::Int(value),
+        (None, RdbString::Bytes(bytes)) => NewValue::Bytes(bytes),
     }
 }
 
@@ -401,6 +410,6 @@ fn text_score(cursor: &mut Cursor<'_>) -> Step<f64> {
         SCORE_NAN => Ok(f64::NAN),
         SCORE_INFINITY => Ok(f64::INFINITY),
         SCORE_NEGATIVE_INFINITY => Ok(f64::NEG_INFINITY),
-        length => Ok(score_of(Text::Bytes(cursor.take(usize::from(length))?))?),
+        length => Ok(parse_score(RdbString::Bytes(cursor.take(usize::from(length))?))?),
     }
 }

@@ -9,16 +9,17 @@
 //! consists of the name's length (1 byte, or `0xfe` and 4 bytes), the name, the value's length, the number of
 //! padding bytes, the value, and the padding.
 
-use super::error::Reason;
-use super::text::Text;
+use super::error::RdbErrorKind;
+use super::string::RdbString;
 
 const HEADER_BYTES: usize = 10;
 const END: u8 = 0xff;
-const LONG: u8 = 0xfe;
+const LONG_LENGTH: u8 = 0xfe;
 const COUNT_UNKNOWN: u16 = u16::MAX;
 
-const CUT: Reason = Reason::Malformed("ziplist entry extends past the end of the ziplist");
-const MAP_CUT: Reason = Reason::Malformed("zipmap entry extends past the end of the zipmap");
+const TRUNCATED: RdbErrorKind = RdbErrorKind::Malformed("ziplist entry extends past the end of the ziplist");
+const ZIPMAP_TRUNCATED: RdbErrorKind =
+    RdbErrorKind::Malformed("zipmap entry extends past the end of the zipmap");
 
 /// An iterator over a ziplist's entries. It yields an error where the ziplist is malformed.
 #[derive(Clone, Debug)]
@@ -29,7 +30,7 @@ pub struct Ziplist<'a> {
     previous_bytes: usize,
     previous_at: usize,
     /// The number of remaining entries, if the header has a count.
-    left: Option<u16>,
+    remaining: Option<u16>,
 }
 
 impl<'a> Ziplist<'a> {
@@ -37,58 +38,60 @@ impl<'a> Ziplist<'a> {
     ///
     /// # Errors
     /// Fails if the header or the terminator is invalid.
-    pub fn new(list: &'a [u8]) -> Result<Self, Reason> {
+    pub fn new(list: &'a [u8]) -> Result<Self, RdbErrorKind> {
         let [a, b, c, d, _, _, _, _, low, high, ..] = *list else {
-            return Err(Reason::Malformed("ziplist is shorter than its header"));
+            return Err(RdbErrorKind::Malformed("ziplist is shorter than its header"));
         };
         if u32::from_le_bytes([a, b, c, d]) as usize != list.len() {
-            return Err(Reason::Malformed("ziplist size does not match its header"));
+            return Err(RdbErrorKind::Malformed("ziplist size does not match its header"));
         }
         if list.len() <= HEADER_BYTES || list[list.len() - 1] != END {
-            return Err(Reason::Malformed("ziplist has no terminator"));
+            return Err(RdbErrorKind::Malformed("ziplist has no terminator"));
         }
         let count = u16::from_le_bytes([low, high]);
-        let left = (count != COUNT_UNKNOWN).then_some(count);
-        Ok(Self { list, at: HEADER_BYTES, previous_bytes: 0, previous_at: HEADER_BYTES, left })
+        let remaining = (count != COUNT_UNKNOWN).then_some(count);
+        Ok(Self { list, at: HEADER_BYTES, previous_bytes: 0, previous_at: HEADER_BYTES, remaining })
     }
 
-    fn entry(&mut self) -> Result<Text<'a>, Reason> {
+    fn entry(&mut self) -> Result<RdbString<'a>, RdbErrorKind> {
         let body = &self.list[self.at..self.list.len() - 1];
-        let (previous_bytes, prefix) = read_length(body).ok_or(CUT)?;
+        let (previous_bytes, prefix) = read_length(body).ok_or(TRUNCATED)?;
         if previous_bytes != self.previous_bytes {
-            return Err(Reason::Malformed("ziplist entry has an invalid previous-entry length"));
+            return Err(RdbErrorKind::Malformed("ziplist entry has an invalid previous-entry length"));
         }
-        let (text, size) = encoded(&body[prefix..]).ok_or(CUT)?;
+        let (text, size) = decode_entry(&body[prefix..]).ok_or(TRUNCATED)?;
         self.previous_at = self.at;
         self.previous_bytes = prefix + size;
         self.at += prefix + size;
         Ok(text)
     }
 
-    fn check_tail(&self) -> Result<(), Reason> {
+    fn check_tail(&self) -> Result<(), RdbErrorKind> {
         let tail = u32::from_le_bytes([self.list[4], self.list[5], self.list[6], self.list[7]]);
         if tail as usize != self.previous_at {
-            return Err(Reason::Malformed("ziplist tail offset does not point to its last entry"));
+            return Err(RdbErrorKind::Malformed("ziplist tail offset does not point to its last entry"));
         }
-        match self.left {
+        match self.remaining {
             None | Some(0) => Ok(()),
-            Some(_) => Err(Reason::Malformed("ziplist has fewer entries than its header declares")),
+            Some(_) => Err(RdbErrorKind::Malformed("ziplist has fewer entries than its header declares")),
         }
     }
 }
 
 impl<'a> Iterator for Ziplist<'a> {
-    type Item = Result<Text<'a>, Reason>;
+    type Item = Result<RdbString<'a>, RdbErrorKind>;
 
     fn next(&mut self) -> Option<Self::Item> {
         if self.at == self.list.len() - 1 {
             return self.check_tail().err().map(Err);
         }
-        if let Some(left) = &mut self.left {
-            match left.checked_sub(1) {
-                Some(fewer) => *left = fewer,
+        if let Some(remaining) = &mut self.remaining {
+            match remaining.checked_sub(1) {
+                Some(decremented) => *remaining = decremented,
                 None => {
-                    return Some(Err(Reason::Malformed("ziplist has more entries than its header declares")));
+                    return Some(Err(RdbErrorKind::Malformed(
+                        "ziplist has more entries than its header declares",
+                    )));
                 }
             }
         }
@@ -100,16 +103,16 @@ impl<'a> Iterator for Ziplist<'a> {
 fn read_length(body: &[u8]) -> Option<(usize, usize)> {
     match *body.first()? {
         END => None,
-        LONG => Some((u32::from_le_bytes(body.get(1..5)?.try_into().ok()?) as usize, 5)),
+        LONG_LENGTH => Some((u32::from_le_bytes(body.get(1..5)?.try_into().ok()?) as usize, 5)),
         length => Some((usize::from(length), 1)),
     }
 }
 
 /// Decodes the value at the start of `body`. Returns it with the size of its encoding and data.
-fn encoded(body: &[u8]) -> Option<(Text<'_>, usize)> {
+fn decode_entry(body: &[u8]) -> Option<(RdbString<'_>, usize)> {
     let head = *body.first()?;
-    let string = |head_bytes, length| Text::string_in(body, head_bytes, length);
-    let signed = |bytes| Text::integer_in(body, bytes);
+    let string = |head_bytes, length| RdbString::decode_string(body, head_bytes, length);
+    let signed = |bytes| RdbString::decode_integer(body, bytes);
     match head {
         0..0x40 => string(1, usize::from(head)),
         0x40..0x80 => string(2, usize::from(head & 0x3f) << 8 | usize::from(*body.get(1)?)),
@@ -119,7 +122,7 @@ fn encoded(body: &[u8]) -> Option<(Text<'_>, usize)> {
         0xe0 => signed(8),
         0xf0 => signed(3),
         0xfe => signed(1),
-        0xf1..=0xfd => Some((Text::Int(i64::from(head & 0x0f) - 1), 1)),
+        0xf1..=0xfd => Some((RdbString::Int(i64::from(head & 0x0f) - 1), 1)),
         _ => None,
     }
 }
@@ -138,14 +141,14 @@ impl<'a> Zipmap<'a> {
     ///
     /// # Errors
     /// Fails if the terminator is missing.
-    pub fn new(map: &'a [u8]) -> Result<Self, Reason> {
+    pub fn new(map: &'a [u8]) -> Result<Self, RdbErrorKind> {
         match map {
             [_, rest @ .., END] => Ok(Self { rest, is_value: false }),
-            _ => Err(Reason::Malformed("zipmap has no terminator")),
+            _ => Err(RdbErrorKind::Malformed("zipmap has no terminator")),
         }
     }
 
-    fn word(&mut self) -> Option<&'a [u8]> {
+    fn element(&mut self) -> Option<&'a [u8]> {
         let (length, mut start) = read_length(self.rest)?;
         let mut unused = 0;
         if self.is_value {
@@ -153,20 +156,20 @@ impl<'a> Zipmap<'a> {
             start += 1;
         }
         let end = start.checked_add(length)?;
-        let word = self.rest.get(start..end)?;
+        let element = self.rest.get(start..end)?;
         self.rest = self.rest.get(end + unused..)?;
         self.is_value = !self.is_value;
-        Some(word)
+        Some(element)
     }
 }
 
 impl<'a> Iterator for Zipmap<'a> {
-    type Item = Result<Text<'a>, Reason>;
+    type Item = Result<RdbString<'a>, RdbErrorKind>;
 
     fn next(&mut self) -> Option<Self::Item> {
         if self.rest.is_empty() {
-            return self.is_value.then_some(Err(MAP_CUT));
+            return self.is_value.then_some(Err(ZIPMAP_TRUNCATED));
         }
-        Some(self.word().map(Text::Bytes).ok_or(MAP_CUT))
+        Some(self.element().map(RdbString::Bytes).ok_or(ZIPMAP_TRUNCATED))
     }
 }

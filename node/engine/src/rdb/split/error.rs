@@ -8,7 +8,7 @@ use crate::rdb::versions::KNOWN_VERSIONS;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SplitError {
     /// The data does not start with an RDB header.
-    NoImage,
+    NoHeader,
     /// The RDB version is not supported.
     Version(u16),
     /// An unknown value type.
@@ -26,11 +26,11 @@ pub enum SplitError {
 impl fmt::Display for SplitError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NoImage => f.write_str("the data is not an RDB snapshot"),
+            Self::NoHeader => f.write_str("the data is not an RDB snapshot"),
             Self::Version(version) => write!(f, "RDB version {version} is not known: {KNOWN_VERSIONS}"),
-            Self::Type(number) => write!(f, "unknown value type {number}"),
-            Self::Unsupported(what) => write!(f, "{what} and can't be imported"),
-            Self::Malformed(what) => write!(f, "malformed: {what}"),
+            Self::Type(type_code) => write!(f, "unknown value type {type_code}"),
+            Self::Unsupported(description) => write!(f, "{description} and can't be imported"),
+            Self::Malformed(description) => write!(f, "malformed: {description}"),
             Self::ValueTooLong { key } => {
                 write!(f, "the value of key {:?} is too long for one command", String::from_utf8_lossy(key))
             }

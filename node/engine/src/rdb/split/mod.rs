@@ -5,8 +5,8 @@
 //! value ends, and holds one value in memory at a time. `RESTORE` validates the values.
 
 mod error;
-mod extent;
-mod shape;
+mod layout;
+mod skipper;
 mod template;
 
 pub use error::SplitError;
@@ -15,8 +15,8 @@ use super::crc64::Crc64;
 use super::modules::{SkippedModuleData, describe_unsupported, is_module_value};
 use super::{lzf, opcode, versions};
 use crate::keyspace::ITEM_FIELD;
-use extent::{Extent, length, text_head};
-use shape::{Shape, shape_of};
+use layout::{Layout, layout_of};
+use skipper::{ValueSkipper, length, string_header};
 use template::Templates;
 
 /// Maximum payload size, which is the longest argument that `RESTORE` accepts.
@@ -40,7 +40,7 @@ enum State {
     Header,
     Opcode,
     /// A non-key record, which is skipped.
-    Aside,
+    Skip,
     /// A hash template.
     Template,
     /// The source code of a function library.
@@ -49,7 +49,7 @@ enum State {
         number: u8,
     },
     /// The template ID of a hash whose values follow.
-    TemplateNumber,
+    TemplateId,
     Value,
     Checksum,
     Done,
@@ -65,14 +65,14 @@ pub struct Splitter {
     crc: Crc,
     version: u16,
     valkey: bool,
-    extent: Extent,
+    skipper: ValueSkipper,
     db: u64,
     expiry_ms: Option<i64>,
     key: Vec<u8>,
     payload: Vec<u8>,
     /// The auxiliary field with the next key's memcached metadata. It precedes the key in a snapshot, but
     /// follows the value in a payload.
-    item: Vec<u8>,
+    memcached_metadata: Vec<u8>,
     templates: Templates,
     functions: u64,
     libraries: Vec<Vec<u8>>,
@@ -101,12 +101,12 @@ impl Default for Splitter {
             crc: Crc::default(),
             version: 0,
             valkey: false,
-            extent: Extent::default(),
+            skipper: ValueSkipper::default(),
             db: 0,
             expiry_ms: None,
             key: Vec::new(),
             payload: Vec::new(),
-            item: Vec::new(),
+            memcached_metadata: Vec::new(),
             templates: Templates::default(),
             functions: 0,
             libraries: Vec::new(),
@@ -156,9 +156,9 @@ impl Splitter {
         match self.state {
             State::Header => self.header(),
             State::Opcode => self.opcode(),
-            State::Aside => {
-                let (passed, done) = self.extent.advance(&self.pending[self.at..])?;
-                self.at += passed;
+            State::Skip => {
+                let (consumed, done) = self.skipper.advance(&self.pending[self.at..])?;
+                self.at += consumed;
                 if done {
                     self.state = State::Opcode;
                 }
@@ -167,7 +167,7 @@ impl Splitter {
             State::Template => self.template(),
             State::Library => self.library(),
             State::Key { number } => self.key(number),
-            State::TemplateNumber => self.template_number(),
+            State::TemplateId => self.template_id(),
             State::Value => self.value(records),
             State::Checksum => self.checksum(),
             State::Done => Ok(false),
@@ -181,8 +181,9 @@ impl Splitter {
         let digits = header.strip_prefix(opcode::VALKEY_MAGIC.as_slice());
         let valkey = digits.is_some();
         let digits = digits.or_else(|| header.strip_prefix(opcode::MAGIC.as_slice()));
-        let digits = digits.and_then(|digits| std::str::from_utf8(digits).ok()).ok_or(SplitError::NoImage)?;
-        let version: u16 = digits.parse().map_err(|_| SplitError::NoImage)?;
+        let digits =
+            digits.and_then(|digits| std::str::from_utf8(digits).ok()).ok_or(SplitError::NoHeader)?;
+        let version: u16 = digits.parse().map_err(|_| SplitError::NoHeader)?;
         if !versions::is_known(version.into(), valkey) {
             return Err(SplitError::Version(version));
         }
@@ -194,7 +195,7 @@ impl Splitter {
         let Some(&number) = self.pending.get(self.at) else {
             return Ok(false);
         };
-        let aside = match number {
+        let skipped_items = match number {
             opcode::OP_SELECT_DB => {
                 let Some((bytes, db)) = length(&self.pending[self.at + 1..])? else {
                     return Ok(false);
@@ -210,26 +211,26 @@ impl Splitter {
                 self.state = if self.version < CHECKSUM_VERSION_MIN { State::Done } else { State::Checksum };
                 return Ok(true);
             }
-            opcode::OP_AUX => match self.item_field() {
-                Some(0) => shape::AUX,
+            opcode::OP_AUX => match self.memcached_metadata_length() {
+                Some(0) => layout::AUX,
                 Some(bytes) => {
-                    self.item = self.pending[self.at..self.at + bytes].to_vec();
+                    self.memcached_metadata = self.pending[self.at..self.at + bytes].to_vec();
                     self.at += bytes;
                     return Ok(true);
                 }
                 None => return Ok(false),
             },
-            opcode::OP_RESIZE_DB => shape::RESIZE_DB,
-            opcode::OP_SLOT_INFO => shape::SLOT_INFO,
-            opcode::OP_SLOT_IMPORT if self.valkey => shape::SLOT_IMPORT,
+            opcode::OP_RESIZE_DB => layout::RESIZE_DB,
+            opcode::OP_SLOT_INFO => layout::SLOT_INFO,
+            opcode::OP_SLOT_IMPORT if self.valkey => layout::SLOT_IMPORT,
             opcode::OP_REDIS_KEY_META if !self.valkey => {
                 self.skipped.add_key_metadata();
-                shape::KEY_META
+                layout::KEY_META
             }
-            opcode::OP_REDIS_NO_EVICTION if !self.valkey => shape::NOTHING,
+            opcode::OP_REDIS_NO_EVICTION if !self.valkey => layout::NOTHING,
             opcode::OP_REDIS_HASH_TEMPLATE if !self.valkey => {
                 self.at += 1;
-                self.extent.start(shape::HASH_TEMPLATE);
+                self.skipper.start(layout::HASH_TEMPLATE);
                 self.state = State::Template;
                 return Ok(true);
             }
@@ -238,14 +239,14 @@ impl Splitter {
                     return Ok(false);
                 };
                 self.skipped.add_aux(id);
-                shape::MODULE_AUX
+                layout::MODULE_AUX
             }
-            opcode::OP_IDLE => shape::IDLE,
-            opcode::OP_FREQUENCY => shape::FREQUENCY,
+            opcode::OP_IDLE => layout::IDLE,
+            opcode::OP_FREQUENCY => layout::FREQUENCY,
             opcode::OP_FUNCTION => {
                 self.functions += 1;
                 self.at += 1;
-                self.extent.start(shape::FUNCTION);
+                self.skipper.start(layout::FUNCTION);
                 self.state = State::Library;
                 return Ok(true);
             }
@@ -253,21 +254,21 @@ impl Splitter {
                 return Err(SplitError::Malformed("function library from a Redis 7 prerelease"));
             }
             number => {
-                shape_of(number, self.valkey).ok_or(SplitError::Type(number))?;
+                layout_of(number, self.valkey).ok_or(SplitError::Type(number))?;
                 self.at += 1;
                 self.state = State::Key { number };
                 return Ok(true);
             }
         };
         self.at += 1;
-        self.extent.start(aside);
-        self.state = State::Aside;
+        self.skipper.start(skipped_items);
+        self.state = State::Skip;
         Ok(true)
     }
 
     /// Returns the length of the next auxiliary field if it holds memcached metadata, 0 for any other field,
     /// or `None` if more input is needed.
-    fn item_field(&self) -> Option<usize> {
+    fn memcached_metadata_length(&self) -> Option<usize> {
         // The opcode, the name's length, the name and the value's length. Both lengths fit in one byte.
         const HEAD_BYTES: usize = 2 + ITEM_FIELD.len() + 1;
         let bytes = &self.pending[self.at..];
@@ -297,7 +298,7 @@ impl Splitter {
 
     fn key(&mut self, number: u8) -> Result<bool, SplitError> {
         let bytes = &self.pending[self.at..];
-        let Some((head, length)) = text_head(bytes)? else {
+        let Some((head, length)) = string_header(bytes)? else {
             return Ok(false);
         };
         let length =
@@ -309,18 +310,18 @@ impl Splitter {
             return Ok(false);
         };
         let module_id = if is_module_value(number) {
-            let Some((_, id)) = extent::length(&bytes[head + length..])? else {
+            let Some((_, id)) = skipper::length(&bytes[head + length..])? else {
                 return Ok(false);
             };
             Some(id)
         } else {
             None
         };
-        self.key = text(&bytes[..head], body)?;
+        self.key = decode_string(&bytes[..head], body)?;
         self.at += head + length;
-        match shape_of(number, self.valkey) {
-            Some(Shape::Items(items)) => self.extent.start(items),
-            Some(Shape::Foreign) => {
+        match layout_of(number, self.valkey) {
+            Some(Layout::Items(items)) => self.skipper.start(items),
+            Some(Layout::Unsupported) => {
                 return Err(SplitError::Unsupported(describe_unsupported(
                     &self.key,
                     number,
@@ -331,24 +332,25 @@ impl Splitter {
             None => return Err(SplitError::Type(number)),
         }
         self.payload.push(number);
-        let is_of_template = number == opcode::TYPE_REDIS_HASH_TEMPLATE_REF && !self.valkey;
-        self.state = if is_of_template { State::TemplateNumber } else { State::Value };
+        let uses_template = number == opcode::TYPE_REDIS_HASH_TEMPLATE_REF && !self.valkey;
+        self.state = if uses_template { State::TemplateId } else { State::Value };
         Ok(true)
     }
 
     fn library(&mut self) -> Result<bool, SplitError> {
-        let done = self.pass_to_payload()?;
+        let done = self.copy_to_payload()?;
         if done {
             let encoded = std::mem::take(&mut self.payload);
-            let (head, _) = text_head(&encoded)?.ok_or(SplitError::Malformed("function library is empty"))?;
-            self.libraries.push(text(&encoded[..head], &encoded[head..])?);
+            let (head, _) =
+                string_header(&encoded)?.ok_or(SplitError::Malformed("function library is empty"))?;
+            self.libraries.push(decode_string(&encoded[..head], &encoded[head..])?);
             self.state = State::Opcode;
         }
         Ok(done)
     }
 
     fn template(&mut self) -> Result<bool, SplitError> {
-        let done = self.pass_to_payload()?;
+        let done = self.copy_to_payload()?;
         if done {
             self.templates.add(&std::mem::take(&mut self.payload))?;
             self.state = State::Opcode;
@@ -356,24 +358,24 @@ impl Splitter {
         Ok(done)
     }
 
-    fn template_number(&mut self) -> Result<bool, SplitError> {
+    fn template_id(&mut self) -> Result<bool, SplitError> {
         let Some((bytes, number)) = length(&self.pending[self.at..])? else {
             return Ok(false);
         };
         self.at += bytes;
-        let (head, fields) = self.templates.head_of_values(number)?;
+        let (head, fields) = self.templates.payload_prefix(number)?;
         self.payload = head;
-        self.extent.start_many(shape::TEXT, fields);
+        self.skipper.start_repeated(layout::TEXT, fields);
         self.state = State::Value;
         Ok(true)
     }
 
     /// Copies the available bytes of the current item to `payload`. Returns true when the item is complete.
-    fn pass_to_payload(&mut self) -> Result<bool, SplitError> {
+    fn copy_to_payload(&mut self) -> Result<bool, SplitError> {
         let bytes = &self.pending[self.at..];
-        let (passed, done) = self.extent.advance(bytes)?;
-        self.payload.extend_from_slice(&bytes[..passed]);
-        self.at += passed;
+        let (consumed, done) = self.skipper.advance(bytes)?;
+        self.payload.extend_from_slice(&bytes[..consumed]);
+        self.at += consumed;
         if self.payload.len() > PAYLOAD_BYTES_MAX - opcode::PAYLOAD_FOOTER_BYTES {
             return Err(SplitError::ValueTooLong { key: std::mem::take(&mut self.key) });
         }
@@ -381,12 +383,12 @@ impl Splitter {
     }
 
     fn value(&mut self, records: &mut Vec<Record>) -> Result<bool, SplitError> {
-        let done = self.pass_to_payload()?;
+        let done = self.copy_to_payload()?;
         if done {
             if self.payload[0] == opcode::TYPE_REDIS_HASH_TEMPLATE_LISTPACK_REF && !self.valkey {
-                self.payload = self.templates.with_names(&self.payload[1..])?;
+                self.payload = self.templates.inline_template(&self.payload[1..])?;
             }
-            self.payload.append(&mut self.item);
+            self.payload.append(&mut self.memcached_metadata);
             self.payload.extend_from_slice(&self.version.to_le_bytes());
             self.payload.extend_from_slice(&Crc64::of(&self.payload).to_le_bytes());
             records.push(Record {
@@ -426,17 +428,17 @@ impl Splitter {
 }
 
 /// Decodes a complete string from its header and data.
-fn text(head: &[u8], body: &[u8]) -> Result<Vec<u8>, SplitError> {
+fn decode_string(head: &[u8], body: &[u8]) -> Result<Vec<u8>, SplitError> {
     let number = match (head[0], body) {
         (opcode::STRING_INT8, &[byte]) => i32::from(byte as i8),
         (opcode::STRING_INT16, &[low, high]) => i32::from(i16::from_le_bytes([low, high])),
         (opcode::STRING_INT32, &[a, b, c, d]) => i32::from_le_bytes([a, b, c, d]),
-        (opcode::STRING_LZF, packed) => {
+        (opcode::STRING_LZF, compressed) => {
             let bytes = length(&head[1..])?.and_then(|(first, _)| length(&head[1 + first..]).ok().flatten());
             let bytes = bytes.and_then(|(_, bytes)| usize::try_from(bytes).ok());
             let bytes = bytes.filter(|bytes| *bytes <= PAYLOAD_BYTES_MAX);
             let bytes = bytes.ok_or(SplitError::Malformed("invalid length of a compressed string"))?;
-            return lzf::decompress(packed, bytes)
+            return lzf::decompress(compressed, bytes)
                 .map_err(|_| SplitError::Malformed("corrupt LZF-compressed string"));
         }
         _ => return Ok(body.to_vec()),

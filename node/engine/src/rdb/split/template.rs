@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
+use super::decode_string;
 use super::error::SplitError;
-use super::extent::{length, text_head};
-use super::text;
+use super::skipper::{length, string_header};
 use crate::rdb::opcode;
 use crate::rdb::read::Listpack;
 
@@ -16,7 +16,7 @@ pub struct Templates {
     names: BTreeMap<u64, (u64, Vec<u8>)>,
 }
 
-const CUT: SplitError = SplitError::Malformed("hash template is incomplete");
+const TRUNCATED: SplitError = SplitError::Malformed("hash template is incomplete");
 
 impl Templates {
     /// Adds a template from its serialized bytes.
@@ -24,13 +24,13 @@ impl Templates {
     /// # Errors
     /// Fails if the template is truncated or has no fields.
     pub fn add(&mut self, bytes: &[u8]) -> Result<(), SplitError> {
-        let (number_bytes, number) = length(bytes)?.ok_or(CUT)?;
-        let names = &bytes[number_bytes..];
-        let (_, count) = length(names)?.ok_or(CUT)?;
+        let (id_bytes, id) = length(bytes)?.ok_or(TRUNCATED)?;
+        let names = &bytes[id_bytes..];
+        let (_, count) = length(names)?.ok_or(TRUNCATED)?;
         if count == 0 {
             return Err(SplitError::Malformed("hash template has no fields"));
         }
-        self.names.insert(number, (count, names.to_vec()));
+        self.names.insert(id, (count, names.to_vec()));
         Ok(())
     }
 
@@ -39,30 +39,30 @@ impl Templates {
     ///
     /// # Errors
     /// Fails if the template is unknown.
-    pub fn head_of_values(&self, number: u64) -> Result<(Vec<u8>, u64), SplitError> {
-        let (count, names) = self.get(number)?;
-        Ok((head(opcode::TYPE_REDIS_HASH_TEMPLATE, names), *count))
+    pub fn payload_prefix(&self, id: u64) -> Result<(Vec<u8>, u64), SplitError> {
+        let (count, names) = self.get(id)?;
+        Ok((inline_header(opcode::TYPE_REDIS_HASH_TEMPLATE, names), *count))
     }
 
     /// Returns the payload for a hash whose serialized listpack is `string`.
     ///
     /// # Errors
     /// Fails if the listpack does not start with a known template ID.
-    pub fn with_names(&self, string: &[u8]) -> Result<Vec<u8>, SplitError> {
-        let (head_bytes, _) = text_head(string)?.ok_or(CUT)?;
-        let pack = text(&string[..head_bytes], &string[head_bytes..])?;
-        let first = Listpack::new(&pack).ok().and_then(|mut words| words.next()?.ok()?.integer());
-        let number = first.and_then(|number| u64::try_from(number).ok()).ok_or(CUT)?;
-        let mut payload = head(opcode::TYPE_REDIS_HASH_TEMPLATE_LISTPACK, &self.get(number)?.1);
+    pub fn inline_template(&self, string: &[u8]) -> Result<Vec<u8>, SplitError> {
+        let (head_bytes, _) = string_header(string)?.ok_or(TRUNCATED)?;
+        let pack = decode_string(&string[..head_bytes], &string[head_bytes..])?;
+        let first = Listpack::new(&pack).ok().and_then(|mut elements| elements.next()?.ok()?.integer());
+        let id = first.and_then(|id| u64::try_from(id).ok()).ok_or(TRUNCATED)?;
+        let mut payload = inline_header(opcode::TYPE_REDIS_HASH_TEMPLATE_LISTPACK, &self.get(id)?.1);
         payload.extend_from_slice(string);
         Ok(payload)
     }
 
-    fn get(&self, number: u64) -> Result<&(u64, Vec<u8>), SplitError> {
-        self.names.get(&number).ok_or(SplitError::Malformed("hash references an unknown template"))
+    fn get(&self, id: u64) -> Result<&(u64, Vec<u8>), SplitError> {
+        self.names.get(&id).ok_or(SplitError::Malformed("hash references an unknown template"))
     }
 }
 
-fn head(number: u8, names: &[u8]) -> Vec<u8> {
-    [&[number, opcode::FIELDS_PLAIN as u8], names].concat()
+fn inline_header(type_code: u8, names: &[u8]) -> Vec<u8> {
+    [&[type_code, opcode::FIELDS_PLAIN as u8], names].concat()
 }

@@ -2,7 +2,7 @@ use super::*;
 use crate::rdb::opcode::*;
 
 /// Wraps records in a header, an EOF opcode and a checksum.
-fn image(magic: &str, records: &[u8]) -> Vec<u8> {
+fn snapshot(magic: &str, records: &[u8]) -> Vec<u8> {
     let mut bytes = magic.as_bytes().to_vec();
     bytes.extend_from_slice(records);
     bytes.push(OP_EOF);
@@ -10,17 +10,17 @@ fn image(magic: &str, records: &[u8]) -> Vec<u8> {
     bytes
 }
 
-fn split(image: &[u8], piece_bytes: usize) -> Result<(Vec<Record>, Vec<u8>), SplitError> {
+fn split(snapshot: &[u8], chunk_bytes: usize) -> Result<(Vec<Record>, Vec<u8>), SplitError> {
     let (mut splitter, mut records, mut done) = (Splitter::default(), Vec::new(), false);
-    for piece in image.chunks(piece_bytes) {
-        done = splitter.feed(piece, &mut records)?;
+    for chunk in snapshot.chunks(chunk_bytes) {
+        done = splitter.feed(chunk, &mut records)?;
     }
     assert!(done);
     Ok((records, splitter.take_rest()))
 }
 
-fn key(number: u8, key: &str, value: &[u8]) -> Vec<u8> {
-    [&[number, key.len() as u8], key.as_bytes(), value].concat()
+fn key(type_code: u8, key: &str, value: &[u8]) -> Vec<u8> {
+    [&[type_code, key.len() as u8], key.as_bytes(), value].concat()
 }
 
 /// Returns the type code and serialized bytes of one value of each layout.
@@ -63,16 +63,16 @@ fn every_value_becomes_a_dump_payload_for_any_chunk_size() {
     let mut records = vec![OP_AUX, 3, b'v', b'e', b'r', STRING_INT8, 1, OP_SELECT_DB, 2, OP_RESIZE_DB, 16, 0];
     records.extend_from_slice(&[OP_FUNCTION, 2, b'f', b'n']);
     records.extend_from_slice(&[OP_MODULE_AUX, 5, 2, 1, 5, 1, b'm', 3, 0, 0, 0, 0, 0]);
-    for (index, (number, value)) in values().into_iter().enumerate() {
-        records.extend(key(number, &index.to_string(), &value));
+    for (index, (type_code, value)) in values().into_iter().enumerate() {
+        records.extend(key(type_code, &index.to_string(), &value));
     }
-    let image = [&image("REDIS0014", &records)[..], b"mark"].concat();
-    for piece_bytes in [1, 2, 3, 7, 64, image.len()] {
-        let (records, rest) = split(&image, piece_bytes).unwrap();
+    let snapshot = [&snapshot("REDIS0014", &records)[..], b"mark"].concat();
+    for chunk_bytes in [1, 2, 3, 7, 64, snapshot.len()] {
+        let (records, rest) = split(&snapshot, chunk_bytes).unwrap();
         assert_eq!(rest, b"mark");
         assert_eq!(records.len(), values().len());
-        for (index, (record, (number, value))) in records.iter().zip(values()).enumerate() {
-            let mut payload = [&[number], &value[..], &14_u16.to_le_bytes()].concat();
+        for (index, (record, (type_code, value))) in records.iter().zip(values()).enumerate() {
+            let mut payload = [&[type_code], &value[..], &14_u16.to_le_bytes()].concat();
             payload.extend_from_slice(&Crc64::of(&payload).to_le_bytes());
             assert_eq!(record.payload, payload);
             assert_eq!((record.db, &record.key), (2, &index.to_string().into_bytes()));
@@ -89,9 +89,9 @@ fn template_field_names_are_inlined_into_hash_payloads() {
     records.extend_from_slice(&[OP_REDIS_NO_EVICTION, OP_REDIS_KEY_META, 1, 1, 2, 3, 4, 2, 9, 0]);
     records.extend(key(TYPE_REDIS_HASH_TEMPLATE_LISTPACK_REF, "k", &[&[14], &pack[..]].concat()));
     records.extend(key(TYPE_REDIS_HASH_TEMPLATE_REF, "l", &[7, 1, b'x', STRING_INT8, 5]));
-    let image = image("REDIS0017", &records);
-    for piece_bytes in [1, 5, image.len()] {
-        let (records, _) = split(&image, piece_bytes).unwrap();
+    let snapshot = snapshot("REDIS0017", &records);
+    for chunk_bytes in [1, 5, snapshot.len()] {
+        let (records, _) = split(&snapshot, chunk_bytes).unwrap();
         let payloads: Vec<_> =
             records.iter().map(|record| &record.payload[..record.payload.len() - 10]).collect();
         let listed = [&[TYPE_REDIS_HASH_TEMPLATE_LISTPACK, 1], &names[..], &[14], &pack].concat();
@@ -109,7 +109,7 @@ fn expiries_and_integer_or_compressed_keys_are_decoded() {
     records.extend_from_slice(&[STRING_LZF, 6, 9, 2, b'a', b'b', b'c', 4 << 5, 2]);
     records.extend_from_slice(b"\x01y");
     records.extend(key(TYPE_STRING, "plain", b"\x01z"));
-    let (records, _) = split(&image("VALKEY080", &records), 5).unwrap();
+    let (records, _) = split(&snapshot("VALKEY080", &records), 5).unwrap();
     let found: Vec<_> =
         records.iter().map(|record| (record.key.as_slice(), record.expiry_ms, record.payload[2])).collect();
     assert_eq!(
@@ -122,32 +122,32 @@ fn expiries_and_integer_or_compressed_keys_are_decoded() {
 fn header_selects_redis_or_valkey_type_codes() {
     let value = [&[1, 1, b'f', 1, b'v'][..], &NO_EXPIRY.to_le_bytes()].concat();
     let records = key(TYPE_HASH_FIELD_EXPIRY, "k", &value);
-    assert_eq!(split(&image("VALKEY080", &records), 4).unwrap().0.len(), 1);
+    assert_eq!(split(&snapshot("VALKEY080", &records), 4).unwrap().0.len(), 1);
     let records = key(TYPE_REDIS_HASH_FIELD_EXPIRY_PRERELEASE, "k", &[1, 0, 1, b'f', 1, b'v']);
-    assert_eq!(split(&image("REDIS0012", &records), 4).unwrap().0.len(), 1);
+    assert_eq!(split(&snapshot("REDIS0012", &records), 4).unwrap().0.len(), 1);
     assert_eq!(
-        split(&image("VALKEY080", &key(TYPE_REDIS_HASH_LISTPACK_EXPIRY, "k", b"")), 4),
+        split(&snapshot("VALKEY080", &key(TYPE_REDIS_HASH_LISTPACK_EXPIRY, "k", b"")), 4),
         Err(SplitError::Type(25))
     );
 }
 
 #[test]
 fn invalid_or_unsupported_snapshots_are_rejected() {
-    let mut wrong = image("REDIS0011", &key(TYPE_STRING, "k", b"\x01x"));
-    wrong[13] ^= 1;
-    assert_eq!(split(&wrong, 8), Err(SplitError::Checksum));
-    assert_eq!(split(b"HTTP/1.1 ", 8), Err(SplitError::NoImage));
+    let mut corrupt = snapshot("REDIS0011", &key(TYPE_STRING, "k", b"\x01x"));
+    corrupt[13] ^= 1;
+    assert_eq!(split(&corrupt, 8), Err(SplitError::Checksum));
+    assert_eq!(split(b"HTTP/1.1 ", 8), Err(SplitError::NoHeader));
     assert_eq!(split(b"REDIS0099", 8), Err(SplitError::Version(99)));
-    for (header, number, part) in [
+    for (header, type_code, part) in [
         ("REDIS0011", TYPE_MODULE, "key 'k' is a value of a module"),
         ("REDIS0014", 28, "key 'k' is an array, a type of Redis 8.8,"),
         ("VALKEY081", 23, "key 'k' is a path hash, a type of Valkey 9.2,"),
     ] {
-        let error = split(&image(header, &[number, 1, b'k', 0]), 8).unwrap_err().to_string();
+        let error = split(&snapshot(header, &[type_code, 1, b'k', 0]), 8).unwrap_err().to_string();
         assert!(error.starts_with(part), "{error}");
     }
     assert!(matches!(
-        split(&image("REDIS0011", &[TYPE_SET, 1, b'k', 0x8f]), 8),
+        split(&snapshot("REDIS0011", &[TYPE_SET, 1, b'k', 0x8f]), 8),
         Err(SplitError::Malformed(_))
     ));
 }

@@ -8,10 +8,10 @@ use crate::rdb::{Encoder, Format, opcode as op};
 use crate::version::RDB_REDIS_VERSION;
 
 /// The auxiliary field that holds the replication position. Other servers ignore it.
-pub const PLACE_FIELD: &str = "pycluster-place";
+pub const POSITION_FIELD: &str = "pycluster-place";
 
 /// Returns true if `text` has the form of a replication ID: 40 alphanumeric characters.
-pub fn is_history_id(text: &str) -> bool {
+pub fn is_replication_id(text: &str) -> bool {
     text.len() == 40 && text.bytes().all(|byte| byte.is_ascii_alphanumeric())
 }
 
@@ -43,29 +43,29 @@ pub struct ReplicationInfo {
     pub offset: i64,
     /// True if replicas may have followed the stream, so a partial resync from here is possible. Otherwise
     /// the position is only used to compare recency.
-    pub is_followed: bool,
+    pub is_resumable: bool,
 }
 
 impl ReplicationInfo {
     /// Creates a position from only a replication ID and an offset, as other servers record it.
-    pub fn of_history(id: String, offset: i64) -> Self {
-        Self { db: None, version: 0, shard: String::new(), id, offset, is_followed: true }
+    pub fn from_id_and_offset(id: String, offset: i64) -> Self {
+        Self { db: None, version: 0, shard: String::new(), id, offset, is_resumable: true }
     }
 
     /// Formats the position for files: `VERSION:HISTORY:OFFSET:SHARD`.
-    pub fn place_text(&self) -> String {
+    pub fn position_text(&self) -> String {
         format!("{}:{}:{}:{}", self.version, self.id, self.offset, self.shard)
     }
 
-    /// Parses the output of [`Self::place_text`] at the start of `text`. Also returns any text after a
+    /// Parses the output of [`Self::position_text`] at the start of `text`. Also returns any text after a
     /// further colon.
-    pub fn read_place(text: &str) -> Option<(Self, Option<&str>)> {
+    pub fn parse_position(text: &str) -> Option<(Self, Option<&str>)> {
         let mut parts = text.splitn(5, ':');
         let version = parts.next()?.parse().ok()?;
-        let id = parts.next().filter(|id| is_history_id(id))?.to_owned();
+        let id = parts.next().filter(|id| is_replication_id(id))?.to_owned();
         let offset = parts.next()?.parse().ok().filter(|offset| *offset >= 0)?;
-        let shard = parts.next().filter(|shard| shard.is_empty() || is_history_id(shard))?.to_owned();
-        Some((Self { db: None, version, shard, id, offset, is_followed: false }, parts.next()))
+        let shard = parts.next().filter(|shard| shard.is_empty() || is_replication_id(shard))?.to_owned();
+        Some((Self { db: None, version, shard, id, offset, is_resumable: false }, parts.next()))
     }
 }
 
@@ -85,14 +85,14 @@ pub fn write_header(info: &FileInfo, out: &mut Encoder) {
     write_aux_number("redis-bits", i64::from(usize::BITS), out);
     write_aux_number("ctime", info.created_s, out);
     write_aux_number("used-mem", info.used_memory_bytes as i64, out);
-    if let Some(replication) = info.replication.as_ref().filter(|replication| replication.is_followed) {
+    if let Some(replication) = info.replication.as_ref().filter(|replication| replication.is_resumable) {
         write_aux_number("repl-stream-db", replication.db.map_or(-1, |db| db as i64), out);
         write_aux("repl-id", replication.id.as_bytes(), out);
         write_aux_number("repl-offset", replication.offset, out);
     }
     write_aux_number("aof-base", i64::from(info.aof_base), out);
     if let Some(replication) = &info.replication {
-        write_aux(PLACE_FIELD, replication.place_text().as_bytes(), out);
+        write_aux(POSITION_FIELD, replication.position_text().as_bytes(), out);
     }
 }
 
@@ -131,17 +131,17 @@ pub fn write_database(index: usize, keys: u64, volatile: u64, out: &mut Encoder)
 ///
 /// The idle time or LFU counter is included if the eviction policy uses it.
 pub fn write_key(entry: EntryRef<'_>, policy: Policy, clock: &AccessClock, out: &mut Encoder) -> ValueWriter {
-    write_item(entry.item(), out);
+    write_memcached_metadata(entry.item(), out);
     if let Some(expiry_ms) = entry.expiry_ms() {
         out.byte(op::OP_EXPIRY_MS);
         out.i64(expiry_ms);
     }
-    if policy.counts_uses() {
+    if policy.tracks_frequency() {
         out.byte(op::OP_FREQUENCY);
-        out.byte(clock.frequency(entry.access()));
-    } else if policy.is_by_time() {
+        out.byte(clock.frequency(entry.access_bits()));
+    } else if policy.is_recency_based() {
         out.byte(op::OP_IDLE);
-        out.length(clock.idle_ms(entry.access()) / 1_000);
+        out.length(clock.idle_ms(entry.access_bits()) / 1_000);
     }
     let writer = ValueWriter::new(Content::of(entry), out.format());
     out.byte(writer.type_code());
@@ -151,8 +151,8 @@ pub fn write_key(entry: EntryRef<'_>, policy: Policy, clock: &AccessClock, out: 
 
 /// Writes memcached metadata unless it is the default. It precedes the key in a snapshot, and follows the
 /// value in a `DUMP` payload.
-pub fn write_item(item: Item, out: &mut Encoder) {
-    if !item.is_usual() {
+pub fn write_memcached_metadata(item: Item, out: &mut Encoder) {
+    if !item.is_default() {
         let mut text = Vec::new();
         item.write_text(&mut text);
         write_aux(ITEM_FIELD, &text, out);

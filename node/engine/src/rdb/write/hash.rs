@@ -14,7 +14,7 @@ const REDIS_EXPIRY_MS_MAX: i64 = (1 << 46) - 1;
 
 /// The encoding of field expiries.
 #[derive(Clone, Copy, Debug)]
-pub enum Expiries {
+pub enum ExpiryEncoding {
     None,
     /// An absolute time follows each value.
     Valkey,
@@ -26,7 +26,7 @@ pub enum Expiries {
 #[derive(Debug)]
 pub enum HashWriter {
     Listpack,
-    Fields { walk: TableWalk, expiries: Expiries },
+    Fields { walk: TableWalk, expiries: ExpiryEncoding },
 }
 
 impl HashWriter {
@@ -37,7 +37,7 @@ impl HashWriter {
             Collection::Object(Object::Hash(hash)) => {
                 let small = hash.memory_bytes() <= PACKED_MEMORY_BYTES_MAX;
                 let expires = hash.volatile_len() > 0;
-                (hash.says_listpack() && small, expires.then(|| hash.earliest_ms()))
+                (hash.reports_listpack() && small, expires.then(|| hash.earliest_ms()))
             }
             Collection::Object(_) => (false, None),
             Collection::Packed { flag: hashtable, .. } => (!hashtable, None),
@@ -46,10 +46,10 @@ impl HashWriter {
             return Self::Listpack;
         }
         let expiries = match (format, earliest_ms) {
-            (Format::Redis10, _) | (_, None) => Expiries::None,
-            (Format::Valkey80, Some(_)) => Expiries::Valkey,
+            (Format::Redis10, _) | (_, None) => ExpiryEncoding::None,
+            (Format::Valkey80, Some(_)) => ExpiryEncoding::Valkey,
             (Format::Redis12, Some(earliest_ms)) => {
-                Expiries::Redis(earliest_ms.clamp(0, REDIS_EXPIRY_MS_MAX))
+                ExpiryEncoding::Redis(earliest_ms.clamp(0, REDIS_EXPIRY_MS_MAX))
             }
         };
         Self::Fields { walk: TableWalk::new(), expiries }
@@ -58,9 +58,9 @@ impl HashWriter {
     pub fn type_code(&self) -> u8 {
         match self {
             Self::Listpack => TYPE_HASH_LISTPACK,
-            Self::Fields { expiries: Expiries::None, .. } => TYPE_HASH,
-            Self::Fields { expiries: Expiries::Valkey, .. } => TYPE_HASH_FIELD_EXPIRY,
-            Self::Fields { expiries: Expiries::Redis(_), .. } => TYPE_REDIS_HASH_FIELD_EXPIRY,
+            Self::Fields { expiries: ExpiryEncoding::None, .. } => TYPE_HASH,
+            Self::Fields { expiries: ExpiryEncoding::Valkey, .. } => TYPE_HASH_FIELD_EXPIRY,
+            Self::Fields { expiries: ExpiryEncoding::Redis(_), .. } => TYPE_REDIS_HASH_FIELD_EXPIRY,
         }
     }
 
@@ -77,14 +77,14 @@ impl HashWriter {
             });
             return true;
         };
-        if walk.begins() {
-            if let Expiries::Redis(earliest_ms) = *expiries {
+        if walk.take_first_step() {
+            if let ExpiryEncoding::Redis(earliest_ms) = *expiries {
                 out.i64(earliest_ms);
             }
             out.length(view.len() as u64);
         }
         let write = |field: Field<'_>, out: &mut Encoder| {
-            if let Expiries::Redis(earliest_ms) = *expiries {
+            if let ExpiryEncoding::Redis(earliest_ms) = *expiries {
                 let expiry_ms = field.expiry_ms.map(|expiry_ms| expiry_ms.min(REDIS_EXPIRY_MS_MAX));
                 // Zero means no expiry.
                 out.length(
@@ -93,7 +93,7 @@ impl HashWriter {
             }
             out.string(field.name);
             out.string(field.value);
-            if matches!(expiries, Expiries::Valkey) {
+            if matches!(expiries, ExpiryEncoding::Valkey) {
                 out.i64(field.expiry_ms.unwrap_or(NO_EXPIRY));
             }
         };

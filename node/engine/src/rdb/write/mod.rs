@@ -17,8 +17,8 @@ mod round_trip_tests;
 mod tests;
 
 pub use file::{
-    FileInfo, PLACE_FIELD, ReplicationInfo, is_history_id, write_aux, write_database, write_eof,
-    write_header, write_item, write_key, write_library, write_select_db,
+    FileInfo, POSITION_FIELD, ReplicationInfo, is_replication_id, write_aux, write_database, write_eof,
+    write_header, write_key, write_library, write_memcached_metadata, write_select_db,
 };
 
 use super::encoder::{Encoder, Format};
@@ -60,11 +60,11 @@ impl<'a> Content<'a> {
 #[derive(Debug)]
 pub struct ValueWriter {
     type_code: u8,
-    plan: Plan,
+    type_writer: TypeWriter,
 }
 
 #[derive(Debug)]
-enum Plan {
+enum TypeWriter {
     String,
     List(list::ListWriter),
     Set(set::SetWriter),
@@ -78,29 +78,29 @@ impl ValueWriter {
     /// Chooses the encoding of a value for `format`. Nothing is written yet.
     pub fn new(content: Content<'_>, format: Format) -> Self {
         let Content::Collection(value_type, collection) = content else {
-            return Self { type_code: TYPE_STRING, plan: Plan::String };
+            return Self { type_code: TYPE_STRING, type_writer: TypeWriter::String };
         };
-        let (type_code, plan) = match value_type {
-            ValueType::String => (TYPE_STRING, Plan::String),
-            ValueType::List => (list::TYPE_CODE, Plan::List(list::ListWriter::new())),
+        let (type_code, type_writer) = match value_type {
+            ValueType::String => (TYPE_STRING, TypeWriter::String),
+            ValueType::List => (list::TYPE_CODE, TypeWriter::List(list::ListWriter::new())),
             ValueType::Set => {
                 let writer = set::SetWriter::new(collection, format);
-                (writer.type_code(), Plan::Set(writer))
+                (writer.type_code(), TypeWriter::Set(writer))
             }
             ValueType::Hash => {
                 let writer = hash::HashWriter::new(collection, format);
-                (writer.type_code(), Plan::Hash(writer))
+                (writer.type_code(), TypeWriter::Hash(writer))
             }
             ValueType::SortedSet => {
                 let writer = sorted_set::SortedSetWriter::new(collection);
-                (writer.type_code(), Plan::SortedSet(writer))
+                (writer.type_code(), TypeWriter::SortedSet(writer))
             }
             ValueType::Stream => {
                 let writer = stream::StreamWriter::new(format);
-                (writer.type_code(), Plan::Stream(Box::new(writer)))
+                (writer.type_code(), TypeWriter::Stream(Box::new(writer)))
             }
         };
-        Self { type_code, plan }
+        Self { type_code, type_writer }
     }
 
     /// Returns the RDB type code, which precedes the key and the value.
@@ -112,21 +112,21 @@ impl ValueWriter {
     /// Returns true when it is complete.
     pub fn step(&mut self, content: Content<'_>, out: &mut Encoder, budget_bytes: usize) -> bool {
         let until = out.bytes_pending().saturating_add(budget_bytes.max(1));
-        let finished = match (&mut self.plan, content) {
-            (Plan::String, Content::String(value)) => {
+        let finished = match (&mut self.type_writer, content) {
+            (TypeWriter::String, Content::String(value)) => {
                 write_string(value, out);
                 true
             }
-            (Plan::List(writer), Content::Collection(_, list)) => writer.step(list, out, until),
-            (Plan::Set(writer), Content::Collection(_, set)) => writer.step(set, out, until),
-            (Plan::Hash(writer), Content::Collection(_, hash)) => writer.step(hash, out, until),
-            (Plan::SortedSet(writer), Content::Collection(_, set)) => writer.step(set, out, until),
-            (Plan::Stream(writer), Content::Collection(_, stream)) => writer.step(stream, out, until),
-            (Plan::Finished, _) => true,
+            (TypeWriter::List(writer), Content::Collection(_, list)) => writer.step(list, out, until),
+            (TypeWriter::Set(writer), Content::Collection(_, set)) => writer.step(set, out, until),
+            (TypeWriter::Hash(writer), Content::Collection(_, hash)) => writer.step(hash, out, until),
+            (TypeWriter::SortedSet(writer), Content::Collection(_, set)) => writer.step(set, out, until),
+            (TypeWriter::Stream(writer), Content::Collection(_, stream)) => writer.step(stream, out, until),
+            (TypeWriter::Finished, _) => true,
             _ => panic!("the value changed type while it was being written"),
         };
         if finished {
-            self.plan = Plan::Finished;
+            self.type_writer = TypeWriter::Finished;
         }
         finished
     }

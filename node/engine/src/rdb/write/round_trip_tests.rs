@@ -7,7 +7,7 @@ use crate::keyspace::{EntryRef, Item, ItemState, Keyspace};
 use crate::observe::Digest;
 use crate::rdb::read::{LoadLimits, LoadOptions, Loader};
 use crate::rdb::split::Splitter;
-use crate::rdb::{Encoder, Finisher, Format, payload};
+use crate::rdb::{Encoder, Finisher, Format, dump_payload};
 use crate::testing::Node;
 
 /// Serializes all of a node's data to an RDB file, in steps of `step_bytes`.
@@ -17,7 +17,7 @@ fn file(node: &Node, format: Format, compress: bool, step_bytes: usize) -> Vec<u
     let mut encoder = Encoder::new(format);
     let mut finisher = Finisher::new(compress, true);
     let mut flush = |encoder: &mut Encoder| {
-        encoder.take_pieces().iter().for_each(|piece| finisher.finish(piece, &mut out).unwrap());
+        encoder.take_pieces().iter().for_each(|chunk| finisher.write_piece(chunk, &mut out).unwrap());
     };
     write_header(&FileInfo::default(), &mut encoder);
     for index in 0..keyspace.database_count() {
@@ -51,9 +51,9 @@ fn for_each_key(keyspace: &Keyspace, db: usize, mut visit: impl FnMut(EntryRef<'
 }
 
 fn load(file: &[u8], settings: &Node) -> Node {
-    let mut node = Node::alone();
-    let limits = LoadLimits::of(&settings.core.server.config);
-    let options = LoadOptions { limits, expired_before_ms: i64::MIN, later_versions: false };
+    let mut node = Node::standalone();
+    let limits = LoadLimits::from_config(&settings.core.server.config);
+    let options = LoadOptions { limits, expired_before_ms: i64::MIN, allow_newer_versions: false };
     let mut loader = Loader::new(options);
     assert_eq!(loader.feed(file, &mut node.core.keyspace), Ok(file.len()));
     assert_eq!(loader.finish(), Ok(()));
@@ -96,13 +96,13 @@ fn rdb_file_round_trips_in_every_format() {
         for db in [0, 5] {
             for_each_key(&node.core.keyspace, db, |entry| {
                 let key = node.core.keyspace.hash_key(entry.key());
-                let again = loaded.core.keyspace.database(db).find(&key).expect("the key was written");
+                let reloaded = loaded.core.keyspace.database(db).find(&key).expect("the key was written");
                 let name = String::from_utf8_lossy(entry.key());
-                assert_eq!(again.expiry_ms(), entry.expiry_ms(), "{name}");
-                assert_eq!(again.encoding_name(), entry.encoding_name(), "{name}");
+                assert_eq!(reloaded.expiry_ms(), entry.expiry_ms(), "{name}");
+                assert_eq!(reloaded.encoding_name(), entry.encoding_name(), "{name}");
                 // Digests omit consumer groups and hash field expiries, so check them separately.
                 if name == "x" && format == Format::Valkey80 {
-                    assert!(payload(again, false) == payload(entry, false));
+                    assert!(dump_payload(reloaded, false) == dump_payload(entry, false));
                 }
             });
         }
@@ -119,7 +119,7 @@ fn rdb_file_round_trips_in_every_format() {
 
 #[test]
 fn stream_extras_survive_save_and_restore() {
-    let mut node = Node::alone();
+    let mut node = Node::standalone();
     for line in [
         "XADD s 1-0 a b",
         "XADD s 2-0 a b",
@@ -136,36 +136,36 @@ fn stream_extras_survive_save_and_restore() {
         "XADD s IDMP me 1 * a b",
         "XADD s IDMP you 1 * a b",
     ] {
-        let words: Vec<&[u8]> =
-            line.split(' ').map(|word| if word == "_" { b"" } else { word.as_bytes() }).collect();
-        assert!(!node.run_words(&words).starts_with(b"-"), "{line}");
+        let args: Vec<&[u8]> =
+            line.split(' ').map(|arg| if arg == "_" { b"" } else { arg.as_bytes() }).collect();
+        assert!(!node.run_binary(&args).starts_with(b"-"), "{line}");
     }
-    let questions = [
+    let queries = [
         "XINFO STREAM s FULL",
         "XINFO STREAM s",
         "XADD s IDMP me 1 * c d",
         "XADD s IDMP you 1 * c d",
         "XREADGROUP GROUP all d CLAIM 100000 COUNT 2 STREAMS s >",
     ];
-    let again = load(&file(&node, Format::Redis10, true, 1), &node);
+    let reloaded = load(&file(&node, Format::Redis10, true, 1), &node);
     let key = node.core.keyspace.hash_key(b"s");
-    let payload = payload(node.core.keyspace.database(0).find(&key).unwrap(), true);
-    let mut restored = Node::alone();
-    restored.run_words(&[b"RESTORE", b"s", b"0", &payload]);
-    for mut copy in [again, restored] {
+    let payload = dump_payload(node.core.keyspace.database(0).find(&key).unwrap(), true);
+    let mut restored = Node::standalone();
+    restored.run_binary(&[b"RESTORE", b"s", b"0", &payload]);
+    for mut copy in [reloaded, restored] {
         let mut original = load(&file(&node, Format::Valkey80, false, usize::MAX), &node);
-        for question in questions {
-            assert_eq!(copy.run(question), original.run(question), "{question}");
+        for query in queries {
+            assert_eq!(copy.run(query), original.run(query), "{query}");
         }
     }
-    for question in &questions[..2] {
-        assert_eq!(load(&file(&node, Format::Redis10, false, 9), &node).run(question), node.run(question));
+    for query in &queries[..2] {
+        assert_eq!(load(&file(&node, Format::Redis10, false, 9), &node).run(query), node.run(query));
     }
 }
 
 #[test]
 fn memcached_metadata_survives_save_and_restore() {
-    let mut node = Node::alone();
+    let mut node = Node::standalone();
     node.run("SET k v PX 100000");
     node.run("SET plain w");
     let item = Item { cas: 1_234, flags: 5, state: ItemState::STALE };
@@ -175,17 +175,17 @@ fn memcached_metadata_survives_save_and_restore() {
         let key = node.core.keyspace.hash_key(name);
         node.core.keyspace.database(0).find(&key).expect("the key was stored").item()
     };
-    let image = file(&node, Format::Redis10, true, 1);
-    let again = load(&image, &node);
-    assert_eq!((item_of(&again, b"k"), item_of(&again, b"plain")), (item, Item::default()));
+    let snapshot = file(&node, Format::Redis10, true, 1);
+    let reloaded = load(&snapshot, &node);
+    assert_eq!((item_of(&reloaded, b"k"), item_of(&reloaded, b"plain")), (item, Item::default()));
     // `RESTORE` keeps the flags and state but drops the CAS token.
-    let (mut splitter, mut records, mut restored) = (Splitter::default(), Vec::new(), Node::alone());
-    for piece in image.chunks(1) {
-        splitter.feed(piece, &mut records).unwrap();
+    let (mut splitter, mut records, mut restored) = (Splitter::default(), Vec::new(), Node::standalone());
+    for chunk in snapshot.chunks(1) {
+        splitter.feed(chunk, &mut records).unwrap();
     }
     for record in records {
-        let words: [&[u8]; 4] = [b"RESTORE", &record.key, b"0", &record.payload];
-        assert_eq!(restored.run_words(&words), b"+OK\r\n");
+        let args: [&[u8]; 4] = [b"RESTORE", &record.key, b"0", &record.payload];
+        assert_eq!(restored.run_binary(&args), b"+OK\r\n");
     }
     assert_eq!(
         (item_of(&restored, b"k"), item_of(&restored, b"plain")),

@@ -27,7 +27,7 @@ impl SetWriter {
         };
         match encoding_of(set) {
             SetEncoding::IntSet if small => Self::Intset,
-            SetEncoding::ListPack if small && format.has_version_11() => Self::Listpack,
+            SetEncoding::ListPack if small && format.supports_version_11() => Self::Listpack,
             _ => Self::Members(TableWalk::new()),
         }
     }
@@ -50,7 +50,7 @@ impl SetWriter {
                 view.members().for_each(|member| pack.string(member.text(&mut digits)));
             }),
             Self::Members(walk) => {
-                if walk.begins() {
+                if walk.take_first_step() {
                     out.length(view.len() as u64);
                 }
                 let SetView::Object(set) = view else {

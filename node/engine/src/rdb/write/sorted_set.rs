@@ -7,15 +7,15 @@ use crate::collections::sorted_set::{Direction, ScoredMember, SortedSet, packed}
 use crate::keyspace::Collection;
 use crate::rdb::Encoder;
 use crate::rdb::opcode::{TYPE_SORTED_SET, TYPE_SORTED_SET_LISTPACK};
-use crate::resp::{push_double, whole_number};
+use crate::resp::{as_integer, push_double};
 
 /// An incremental writer for a sorted set.
 #[derive(Debug)]
 pub enum SortedSetWriter {
     Listpack,
-    /// `left` is the number of lowest-ranked members still to write, or `None` before the first step.
+    /// `remaining` is the number of lowest-ranked members still to write, or `None` before the first step.
     Members {
-        left: Option<usize>,
+        remaining: Option<usize>,
     },
 }
 
@@ -26,7 +26,7 @@ impl SortedSetWriter {
             Collection::Object(Object::SortedSet(set))
                 if set.skiplist || set.memory_bytes() > PACKED_MEMORY_BYTES_MAX =>
             {
-                Self::Members { left: None }
+                Self::Members { remaining: None }
             }
             _ => Self::Listpack,
         }
@@ -42,15 +42,15 @@ impl SortedSetWriter {
     /// Writes until `out` holds `until` bytes. Returns true when the sorted set is complete.
     pub fn step(&mut self, set: Collection<'_>, out: &mut Encoder, until: usize) -> bool {
         match (self, set) {
-            (Self::Members { left }, Collection::Object(Object::SortedSet(set))) => {
-                let left = left.get_or_insert_with(|| {
+            (Self::Members { remaining }, Collection::Object(Object::SortedSet(set))) => {
+                let remaining = remaining.get_or_insert_with(|| {
                     out.length(set.len() as u64);
                     set.len()
                 });
-                return write_members(set, left, out, until);
+                return write_members(set, remaining, out, until);
             }
             (_, Collection::Object(Object::SortedSet(set))) => out.listpack(|pack| {
-                set.iter(0, Direction::Up).for_each(|member| append(pack, member));
+                set.iter(0, Direction::Ascending).for_each(|member| append(pack, member));
             }),
             (_, Collection::Packed { bytes, .. }) => out.listpack(|pack| {
                 packed::members(bytes).for_each(|member| append(pack, member.scored));
@@ -65,23 +65,23 @@ impl SortedSetWriter {
 
 /// Writes members in descending rank order, as Redis does, so that a reader can insert each at the head of
 /// its skiplist.
-fn write_members(set: &SortedSet, left: &mut usize, out: &mut Encoder, until: usize) -> bool {
-    let Some(rank) = left.checked_sub(1) else { return true };
-    for ScoredMember { score, member } in set.iter(rank, Direction::Down) {
+fn write_members(set: &SortedSet, remaining: &mut usize, out: &mut Encoder, until: usize) -> bool {
+    let Some(rank) = remaining.checked_sub(1) else { return true };
+    for ScoredMember { score, member } in set.iter(rank, Direction::Descending) {
         out.string(member);
         out.raw(&score.to_le_bytes());
-        *left -= 1;
+        *remaining -= 1;
         if out.bytes_pending() >= until {
             break;
         }
     }
-    *left == 0
+    *remaining == 0
 }
 
 fn append(pack: &mut Appender<'_>, ScoredMember { score, member }: ScoredMember<'_>) {
     pack.string(member);
-    match whole_number(score) {
-        Some(whole) => pack.int(whole),
+    match as_integer(score) {
+        Some(integer) => pack.int(integer),
         None => {
             let mut text = Vec::new();
             push_double(&mut text, score);

@@ -59,7 +59,7 @@ enum Stage {
 
 impl StreamWriter {
     pub fn new(format: Format) -> Self {
-        Self { active_times: format.has_version_11(), stage: Stage::Blocks(None) }
+        Self { active_times: format.supports_version_11(), stage: Stage::Blocks(None) }
     }
 
     pub fn type_code(&self) -> u8 {
@@ -79,17 +79,17 @@ impl StreamWriter {
                 return false;
             }
             let stage = std::mem::replace(&mut self.stage, Stage::End);
-            self.stage = self.write_some(stage, stream, out, until);
+            self.stage = self.write_stage(stage, stream, out, until);
         }
     }
 
     /// Writes all or part of `stage`, and returns the next stage.
-    fn write_some(&self, stage: Stage, stream: &Stream, out: &mut Encoder, until: usize) -> Stage {
+    fn write_stage(&self, stage: Stage, stream: &Stream, out: &mut Encoder, until: usize) -> Stage {
         match stage {
             Stage::Blocks(after) => match write_blocks(&stream.log, after, out, until) {
                 Some(last) => Stage::Blocks(Some(last)),
                 None => {
-                    write_log_facts(&stream.log, out);
+                    write_metadata(&stream.log, out);
                     out.length(stream.groups.len() as u64);
                     Stage::Group(0)
                 }
@@ -109,14 +109,14 @@ impl StreamWriter {
                 match write_pending(found, after, out, until) {
                     Some(last) => Stage::Pending(group, Some(last)),
                     None => {
-                        let nameless = usize::from(found.find(b"").is_some());
+                        let unnamed = usize::from(found.find_consumer(b"").is_some());
                         if found.released_count() == 0 {
                             out.length(found.consumers().len() as u64);
                             return Stage::Consumer(group, 0);
                         }
-                        out.length((found.consumers().len() + 1 - nameless) as u64);
-                        self.write_nameless(found, out);
-                        Stage::Consumer(group, nameless)
+                        out.length((found.consumers().len() + 1 - unnamed) as u64);
+                        self.write_unnamed_consumer(found, out);
+                        Stage::Consumer(group, unnamed)
                     }
                 }
             }
@@ -132,7 +132,7 @@ impl StreamWriter {
                     .consumers()
                     .nth(consumer)
                     .expect("the consumer existed in the previous step");
-                match write_ids(found.pending(behind(after)), out, until) {
+                match write_ids(found.pending(range_after(after)), out, until) {
                     Some(last) => Stage::ConsumerPending(group, consumer, Some(last)),
                     None => Stage::Consumer(group, consumer + 1),
                 }
@@ -140,20 +140,22 @@ impl StreamWriter {
             Stage::Extras(group) => match stream.groups.iter().nth(group) {
                 Some((name, found)) => {
                     if found.released_count() > 0 {
-                        write_aux(STREAM_FIELD, &stream_extras::released(name, found), out);
+                        write_aux(STREAM_FIELD, &stream_extras::encode_released(name, found), out);
                     }
                     Stage::Extras(group + 1)
                 }
                 None => {
                     if let Some(producers) = &stream.producers {
-                        write_aux(STREAM_FIELD, &stream_extras::memory(producers), out);
+                        write_aux(STREAM_FIELD, &stream_extras::encode_producer_settings(producers), out);
                     }
                     Stage::Producers(None)
                 }
             },
             Stage::Producers(after) => {
                 let producers = stream.producers.as_ref();
-                match producers.and_then(|producers| stream_extras::entries(producers, after.as_ref())) {
+                match producers
+                    .and_then(|producers| stream_extras::encode_producer_entries(producers, after.as_ref()))
+                {
                     Some((entries, last)) => {
                         write_aux(STREAM_FIELD, &entries, out);
                         Stage::Producers(Some(last))
@@ -167,14 +169,14 @@ impl StreamWriter {
 
     /// Writes the consumer with an empty name, which is assigned the released entries. It sorts before all
     /// other consumers.
-    fn write_nameless(&self, group: &Group, out: &mut Encoder) {
-        let known = group.find(b"").map(|consumer| group.consumer(consumer));
+    fn write_unnamed_consumer(&self, group: &Group, out: &mut Encoder) {
+        let existing = group.find_consumer(b"").map(|consumer| group.consumer(consumer));
         out.string(b"");
-        out.i64(known.map_or(0, |consumer| consumer.seen_ms));
+        out.i64(existing.map_or(0, |consumer| consumer.seen_ms));
         if self.active_times {
-            out.i64(known.and_then(|consumer| consumer.active_ms).unwrap_or(NEVER));
+            out.i64(existing.and_then(|consumer| consumer.active_ms).unwrap_or(NEVER));
         }
-        let own = known.into_iter().flat_map(|consumer| consumer.pending(..));
+        let own = existing.into_iter().flat_map(|consumer| consumer.pending(..));
         let mut ids: Vec<StreamId> = own.chain(group.released().into_iter().map(|(id, _)| id)).collect();
         ids.sort_unstable();
         out.length(ids.len() as u64);
@@ -196,7 +198,7 @@ fn nth_group(stream: &Stream, group: usize) -> &Group {
 }
 
 /// Returns the range of IDs after `after`, or of all IDs.
-fn behind(after: Option<StreamId>) -> (Bound<StreamId>, Bound<StreamId>) {
+fn range_after(after: Option<StreamId>) -> (Bound<StreamId>, Bound<StreamId>) {
     (after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded)
 }
 
@@ -205,7 +207,7 @@ fn write_blocks(log: &Log, after: Option<StreamId>, out: &mut Encoder, until: us
     if after.is_none() {
         out.length(log.block_count() as u64);
     }
-    for (id, listpack) in log.blocks(behind(after)) {
+    for (id, listpack) in log.blocks(range_after(after)) {
         out.string(&id.to_bytes());
         out.string(listpack);
         if out.bytes_pending() >= until {
@@ -215,7 +217,7 @@ fn write_blocks(log: &Log, after: Option<StreamId>, out: &mut Encoder, until: us
     None
 }
 
-fn write_log_facts(log: &Log, out: &mut Encoder) {
+fn write_metadata(log: &Log, out: &mut Encoder) {
     out.length(log.len());
     for id in [log.last_id, log.first_id(), log.max_deleted_id] {
         write_id(id, out);
@@ -236,7 +238,7 @@ fn write_pending(
     out: &mut Encoder,
     until: usize,
 ) -> Option<StreamId> {
-    for (id, pending) in group.pending_range(behind(after)) {
+    for (id, pending) in group.pending_range(range_after(after)) {
         out.raw(&id.to_bytes());
         out.i64(pending.delivered_ms());
         out.length(pending.deliveries);

@@ -5,7 +5,7 @@ use crate::rdb::Encoder;
 /// The position of an iteration. The table must not change meanwhile, or a record could be visited twice.
 #[derive(Debug)]
 pub struct TableWalk {
-    begun: bool,
+    started: bool,
     /// The cursor of the next batch, or `None` at the end.
     next: Option<u64>,
 }
@@ -13,12 +13,12 @@ pub struct TableWalk {
 impl TableWalk {
     /// Creates an iteration that has not started.
     pub fn new() -> Self {
-        Self { begun: false, next: Some(0) }
+        Self { started: false, next: Some(0) }
     }
 
     /// Returns true on the first call only, when the caller must write the header that precedes the records.
-    pub fn begins(&mut self) -> bool {
-        !std::mem::replace(&mut self.begun, true)
+    pub fn take_first_step(&mut self) -> bool {
+        !std::mem::replace(&mut self.started, true)
     }
 
     /// Calls `batch` until `out` holds `until` bytes. `batch` receives a cursor and returns the next one, or

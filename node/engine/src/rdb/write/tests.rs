@@ -15,18 +15,18 @@ fn finished(encoder: &mut Encoder) -> Vec<u8> {
     let mut out = Vec::new();
     let mut finisher = Finisher::new(false, false);
     for piece in encoder.take_pieces() {
-        finisher.finish(&piece, &mut out).unwrap();
+        finisher.write_piece(&piece, &mut out).unwrap();
     }
     out
 }
 
-fn with_entry<T>(node: &Node, key: &str, look: impl FnOnce(EntryRef<'_>) -> T) -> T {
+fn with_entry<T>(node: &Node, key: &str, inspect: impl FnOnce(EntryRef<'_>) -> T) -> T {
     let key = node.core.keyspace.hash_key(key.as_bytes());
-    look(node.core.keyspace.database(0).find(&key).expect("the key exists"))
+    inspect(node.core.keyspace.database(0).find(&key).expect("the key exists"))
 }
 
 /// Serializes a key's type and value in steps of `step_bytes`. Returns the bytes and the number of steps.
-fn written(node: &Node, key: &str, format: Format, step_bytes: usize) -> (Vec<u8>, usize) {
+fn serialize_in_steps(node: &Node, key: &str, format: Format, step_bytes: usize) -> (Vec<u8>, usize) {
     with_entry(node, key, |entry| {
         let mut encoder = Encoder::new(format);
         let content = Content::of(entry);
@@ -44,13 +44,13 @@ fn written(node: &Node, key: &str, format: Format, step_bytes: usize) -> (Vec<u8
     })
 }
 
-fn whole(node: &Node, key: &str, format: Format) -> Vec<u8> {
-    written(node, key, format, usize::MAX).0
+fn serialize(node: &Node, key: &str, format: Format) -> Vec<u8> {
+    serialize_in_steps(node, key, format, usize::MAX).0
 }
 
 #[test]
 fn small_values_match_valkey_byte_for_byte() {
-    let mut node = Node::alone();
+    let mut node = Node::standalone();
     for command in [
         "SET s hello",
         "SET i -70000",
@@ -88,45 +88,45 @@ fn small_values_match_valkey_byte_for_byte() {
         ("hz", b"\x05\x02\x01c\0\0\0\0\0\0\xf8?\x01b\0\0\0\0\0\0\0\x80"),
         ("x", &stream),
     ] {
-        assert_eq!(whole(&node, key, Format::Valkey80), bytes, "{key}");
+        assert_eq!(serialize(&node, key, Format::Valkey80), bytes, "{key}");
     }
 }
 
 #[test]
 fn older_formats_use_only_types_that_their_readers_support() {
-    let mut node = Node::alone();
+    let mut node = Node::standalone();
     node.run("SADD s a b");
-    assert_eq!(whole(&node, "s", Format::Redis10), b"\x02\x02\x01a\x01b");
+    assert_eq!(serialize(&node, "s", Format::Redis10), b"\x02\x02\x01a\x01b");
     node.run("HSET h f v g w");
     node.run("HPEXPIREAT h 1700000001000 FIELDS 1 f");
-    let plain = whole(&node, "h", Format::Redis10);
+    let plain = serialize(&node, "h", Format::Redis10);
     assert!(plain == b"\x04\x02\x01f\x01v\x01g\x01w" || plain == b"\x04\x02\x01g\x01w\x01f\x01v");
     let expiry = 1_700_000_001_000i64.to_le_bytes();
     let (f, g) = ([&b"\x01f\x01v"[..], &expiry].concat(), [&b"\x01g\x01w"[..], &[0xff; 8]].concat());
-    let full = whole(&node, "h", Format::Valkey80);
+    let full = serialize(&node, "h", Format::Valkey80);
     assert!(full == [b"\x16\x02", &f[..], &g].concat() || full == [b"\x16\x02", &g[..], &f].concat());
     // The earliest expiry comes first. Each field then has its offset from that expiry, plus one.
     let (f, g) = (b"\x01\x01f\x01v", b"\0\x01g\x01w");
-    let redis = whole(&node, "h", Format::Redis12);
+    let redis = serialize(&node, "h", Format::Redis12);
     let begin = [&b"\x18"[..], &expiry, b"\x02"].concat();
     assert!(redis == [&begin[..], f, g].concat() || redis == [&begin[..], g, f].concat());
 
     node.run("XADD x 1-1 a b");
     node.run("XGROUP CREATE x g 0");
     node.run("XREADGROUP GROUP g c STREAMS x >");
-    let (late, early) = (whole(&node, "x", Format::Valkey80), whole(&node, "x", Format::Redis10));
-    assert_eq!((late[0], early[0]), (21, 19));
+    let (newer, older) = (serialize(&node, "x", Format::Valkey80), serialize(&node, "x", Format::Redis10));
+    assert_eq!((newer[0], older[0]), (21, 19));
     // The difference is the consumer's active time.
-    assert_eq!(late.len(), early.len() + 8);
+    assert_eq!(newer.len(), older.len() + 8);
 }
 
 #[test]
 fn intset_uses_the_smallest_width_that_fits() {
-    let mut node = Node::alone();
+    let mut node = Node::standalone();
     node.run("CONFIG SET set-max-intset-entries 10000");
     let members: Vec<String> = (0..3_000).map(|member| (member * 7).to_string()).collect();
     node.run(&format!("SADD s {}", members.join(" ")));
-    let bytes = whole(&node, "s", Format::Redis10);
+    let bytes = serialize(&node, "s", Format::Redis10);
     assert_eq!(bytes[..10], [&[11, 0x57, 0x78][..], &[2, 0, 0, 0, 0xb8, 0x0b, 0]].concat());
     let integers: Vec<u16> =
         bytes[11..].chunks(2).map(|bytes| u16::from_le_bytes([bytes[0], bytes[1]])).collect();
@@ -135,7 +135,7 @@ fn intset_uses_the_smallest_width_that_fits() {
 
 /// Returns a node with values of all types that are large enough to need many steps.
 pub(super) fn large_values() -> Node {
-    let mut node = Node::alone();
+    let mut node = Node::standalone();
     node.run("CONFIG SET stream-node-max-entries 10 list-max-listpack-size 16");
     for number in 0..1_000 {
         let text = "v".repeat(number % 70);
@@ -161,10 +161,10 @@ fn incremental_output_equals_one_shot_output() {
     let node = large_values();
     for format in [Format::Redis10, Format::Redis12, Format::Valkey80] {
         for key in ["h", "he", "s", "z", "l", "x"] {
-            let at_once = written(&node, key, format, usize::MAX);
+            let at_once = serialize_in_steps(&node, key, format, usize::MAX);
             assert_eq!(at_once.1, 1);
             for step_bytes in [1, 100, 1_000] {
-                let (bytes, steps) = written(&node, key, format, step_bytes);
+                let (bytes, steps) = serialize_in_steps(&node, key, format, step_bytes);
                 assert!(bytes == at_once.0, "{key} in steps of {step_bytes} bytes");
                 assert!(steps > 10, "{key} took {steps} steps");
             }
@@ -180,7 +180,7 @@ proptest! {
     ) {
         thread_local!(static NODE: Node = large_values());
         NODE.with(|node| {
-            let at_once = whole(node, key, Format::Redis10);
+            let at_once = serialize(node, key, Format::Redis10);
             let in_steps = with_entry(node, key, |entry| {
                 let mut encoder = Encoder::new(Format::Redis10);
                 let content = Content::of(entry);
@@ -199,7 +199,7 @@ proptest! {
 
 #[test]
 fn file_header_and_key_attributes_match_redis_format() {
-    let mut node = Node::alone();
+    let mut node = Node::standalone();
     node.run("SET k v PXAT 1700000001000");
     let info = FileInfo {
         created_s: 1_700_000_000,
@@ -211,7 +211,7 @@ fn file_header_and_key_attributes_match_redis_format() {
             shard: String::new(),
             id: "a".repeat(40),
             offset: 70_000,
-            is_followed: true,
+            is_resumable: true,
         }),
     };
     let mut encoder = Encoder::new(Format::Redis10);
@@ -232,7 +232,7 @@ fn file_header_and_key_attributes_match_redis_format() {
     assert_eq!(finished(&mut encoder), b"\xfe\x02\xfb\x01\x01\xff");
 
     let expiry = [&b"\xfc"[..], &1_700_000_001_000i64.to_le_bytes()].concat();
-    for (policy, use_bytes) in [
+    for (policy, access_bytes) in [
         (Policy::NoEviction, &b""[..]),
         (Policy::VolatileLru, b"\xf8\x08"),
         (Policy::AllKeysLfu, b"\xf9\x05"),
@@ -240,16 +240,16 @@ fn file_header_and_key_attributes_match_redis_format() {
     ] {
         let mut clock = node.core.keyspace.access_clock.snapshot();
         clock.configure(policy, 10, 1);
-        let bits = clock.initial(0, &node.core.keyspace.hash_key(b"k"), &NewValue::Int(0), false);
+        let bits = clock.initial_bits(0, &node.core.keyspace.hash_key(b"k"), &NewValue::Int(0), false);
         clock.set_time(8_000);
         with_entry(&node, "k", |entry| {
-            assert!(policy.counts_uses() || bits == entry.access());
+            assert!(policy.tracks_frequency() || bits == entry.access_bits());
             let mut writer = write_key(entry, policy, &clock, &mut encoder);
             assert!(writer.step(Content::of(entry), &mut encoder, 1));
         });
         let key = finished(&mut encoder);
-        if !policy.counts_uses() {
-            assert_eq!(key, [&expiry, use_bytes, b"\x00\x01k\x01v"].concat());
+        if !policy.tracks_frequency() {
+            assert_eq!(key, [&expiry, access_bytes, b"\x00\x01k\x01v"].concat());
         } else {
             assert_eq!((key.len(), key[9]), (expiry.len() + 7, 0xf9));
         }

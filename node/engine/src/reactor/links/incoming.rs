@@ -8,19 +8,19 @@ use rustix::net::{self, RecvFlags};
 
 use crate::clients::Topic;
 use crate::clock::monotonic_us;
-use crate::links::{EndedLink, Frame, parse};
+use crate::links::{ClosedLink, Frame, parse};
 use crate::reactor::poll::Source;
 use crate::reactor::{READ_BYTES, Reactor};
 use crate::server::{Core, Server};
 
 /// The time slice for delivering one link's messages before clients are served again.
-const LINK_SHARE_US: u64 = 300;
+const LINK_TIME_SLICE_US: u64 = 300;
 
 /// The number of messages delivered between clock checks.
 const MESSAGES_PER_CHECK: usize = 8;
 
 /// Input buffer capacity that is retained even if most of it is unused.
-const INPUT_KEPT_BYTES_MAX: usize = 4 * READ_BYTES;
+const INPUT_RETAINED_BYTES_MAX: usize = 4 * READ_BYTES;
 
 #[derive(Debug)]
 pub(super) struct Incoming {
@@ -36,56 +36,56 @@ impl Reactor {
     ///
     /// # Errors
     /// Fails if the socket cannot be made non-blocking or added to epoll.
-    pub fn receive_on(&mut self, socket: OwnedFd) -> io::Result<()> {
+    pub fn add_incoming_link(&mut self, socket: OwnedFd) -> io::Result<()> {
         rustix::io::ioctl_fionbio(&socket, true)?;
-        let number = self.links.next_number();
-        self.poll.add(&socket, Source::Link(number), true, false)?;
-        self.links.incoming.insert(number, Incoming { socket, sender: String::new(), input: Vec::new() });
+        let link_id = self.links.next_id();
+        self.poll.add(&socket, Source::Link(link_id), true, false)?;
+        self.links.incoming.insert(link_id, Incoming { socket, sender: String::new(), input: Vec::new() });
         Ok(())
     }
 
     /// Continues delivery on the links that used up their time slice.
     #[inline]
     pub(in crate::reactor) fn serve_unread_links(&mut self, core: &mut Core) {
-        for number in std::mem::take(&mut self.links.unread) {
-            self.deliver_from_link(core, number);
+        for link_id in std::mem::take(&mut self.links.unread) {
+            self.deliver_from_link(core, link_id);
         }
     }
 
-    pub(super) fn receive_from_link(&mut self, core: &mut Core, number: u32) {
-        if self.links.unread.contains(&number) {
+    pub(super) fn receive_from_link(&mut self, core: &mut Core, link_id: u32) {
+        if self.links.unread.contains(&link_id) {
             return;
         }
-        let Some(incoming) = self.links.incoming.get_mut(&number) else { return };
+        let Some(incoming) = self.links.incoming.get_mut(&link_id) else { return };
         match net::recv(&incoming.socket, &mut self.read_buffer[..], RecvFlags::DONTWAIT) {
-            Ok((0, _)) if incoming.input.is_empty() => self.end_incoming(core, number, ""),
+            Ok((0, _)) if incoming.input.is_empty() => self.end_incoming(core, link_id, ""),
             Ok((0, _)) => {
-                self.end_incoming(core, number, "the peer closed the link in the middle of a frame")
+                self.end_incoming(core, link_id, "the peer closed the link in the middle of a frame")
             }
             Ok((count, _)) => {
                 incoming.input.extend_from_slice(&self.read_buffer[..count]);
-                self.deliver_from_link(core, number);
+                self.deliver_from_link(core, link_id);
             }
             Err(Errno::AGAIN | Errno::INTR) => {}
-            Err(error) => self.end_incoming(core, number, &error.to_string()),
+            Err(error) => self.end_incoming(core, link_id, &error.to_string()),
         }
     }
 
     /// Delivers the link's complete messages until its time slice ends.
-    fn deliver_from_link(&mut self, core: &mut Core, number: u32) {
-        let Some(incoming) = self.links.incoming.get_mut(&number) else { return };
+    fn deliver_from_link(&mut self, core: &mut Core, link_id: u32) {
+        let Some(incoming) = self.links.incoming.get_mut(&link_id) else { return };
         match deliver(&mut core.server, incoming) {
             Ok(Delivered::All) => {}
-            Ok(Delivered::Some) => self.links.unread.push(number),
-            Err(reason) => self.end_incoming(core, number, &reason),
+            Ok(Delivered::Some) => self.links.unread.push(link_id),
+            Err(reason) => self.end_incoming(core, link_id, &reason),
         }
     }
 
-    fn end_incoming(&mut self, core: &mut Core, number: u32, reason: &str) {
-        if let Some(incoming) = self.links.incoming.remove(&number) {
-            self.poll.forget(&incoming.socket);
+    fn end_incoming(&mut self, core: &mut Core, link_id: u32, reason: &str) {
+        if let Some(incoming) = self.links.incoming.remove(&link_id) {
+            self.poll.remove_before_close(&incoming.socket);
             let reason = reason.to_owned();
-            core.server.peers.end(EndedLink { name: incoming.sender, is_outgoing: false, reason });
+            core.server.peers.record_closed(ClosedLink { name: incoming.sender, is_outgoing: false, reason });
         }
     }
 }
@@ -120,13 +120,13 @@ fn deliver(server: &mut Server, incoming: &mut Incoming) -> Result<Delivered, St
         }
         at += length;
         count += 1;
-        if count % MESSAGES_PER_CHECK == 0 && monotonic_us() - start_us >= LINK_SHARE_US {
+        if count % MESSAGES_PER_CHECK == 0 && monotonic_us() - start_us >= LINK_TIME_SLICE_US {
             break Delivered::Some;
         }
     };
     incoming.input.drain(..at);
     if incoming.input.is_empty()
-        || incoming.input.capacity() > INPUT_KEPT_BYTES_MAX.max(2 * incoming.input.len())
+        || incoming.input.capacity() > INPUT_RETAINED_BYTES_MAX.max(2 * incoming.input.len())
     {
         // Free the buffer of an idle link, and shrink it after an unusually long message.
         incoming.input.shrink_to_fit();

@@ -26,28 +26,28 @@ pub(super) struct Links {
     incoming: HashMap<u32, Incoming>,
     /// Incoming links that have received messages which are not delivered yet.
     unread: Vec<u32>,
-    last_number: u32,
+    last_id: u32,
 }
 
 impl Links {
-    fn next_number(&mut self) -> u32 {
-        self.last_number = self.last_number.wrapping_add(1);
-        self.last_number
+    fn next_id(&mut self) -> u32 {
+        self.last_id = self.last_id.wrapping_add(1);
+        self.last_id
     }
 
     /// Returns whether any link has undelivered messages.
     #[inline]
-    pub fn have_unread(&self) -> bool {
+    pub fn has_unread(&self) -> bool {
         !self.unread.is_empty()
     }
 }
 
 impl Reactor {
-    pub(super) fn link_ready(&mut self, core: &mut Core, number: u32, event: Event) {
-        if self.links.incoming.contains_key(&number) {
-            return self.receive_from_link(core, number);
+    pub(super) fn link_ready(&mut self, core: &mut Core, link_id: u32, event: Event) {
+        if self.links.incoming.contains_key(&link_id) {
+            return self.receive_from_link(core, link_id);
         }
-        let Some(outgoing) = self.links.outgoing.get(&number) else { return };
+        let Some(outgoing) = self.links.outgoing.get(&link_id) else { return };
         if event.readable() || event.hung_up() {
             let reason = match net::recv(&outgoing.socket, &mut [0u8; 1][..], RecvFlags::DONTWAIT) {
                 Ok((0, _)) => "the peer closed the link".to_owned(),
@@ -55,8 +55,8 @@ impl Reactor {
                 Err(Errno::AGAIN | Errno::INTR) => return,
                 Err(error) => error.to_string(),
             };
-            return self.end_outgoing(core, number, &reason);
+            return self.end_outgoing(core, link_id, &reason);
         }
-        self.flush_link(core, number);
+        self.flush_link(core, link_id);
     }
 }

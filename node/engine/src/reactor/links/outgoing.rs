@@ -6,7 +6,7 @@ use std::os::fd::OwnedFd;
 use rustix::io::Errno;
 use rustix::net::{self, SendAncillaryBuffer, SendFlags};
 
-use crate::links::{EndedLink, Link, LinkState, hello};
+use crate::links::{ClosedLink, Link, LinkState, hello};
 use crate::reactor::Reactor;
 use crate::reactor::poll::Source;
 use crate::server::Core;
@@ -15,7 +15,7 @@ use crate::server::Core;
 pub(super) struct Outgoing {
     pub socket: OwnedFd,
     /// Whether the socket is registered with epoll for writability.
-    pub awaits_room: bool,
+    pub awaits_writable: bool,
 }
 
 impl Reactor {
@@ -24,39 +24,39 @@ impl Reactor {
     ///
     /// # Errors
     /// Fails if the socket cannot be made non-blocking, written to or added to epoll.
-    pub fn send_on(&mut self, core: &mut Core, socket: OwnedFd, name: &str) -> io::Result<()> {
+    pub fn add_outgoing_link(&mut self, core: &mut Core, socket: OwnedFd, name: &str) -> io::Result<()> {
         rustix::io::ioctl_fionbio(&socket, true)?;
         let Some(link) = core.server.peers.find(name) else {
             // Those nodes have left or have no subscriptions.
             return Ok(());
         };
-        if let LinkState::Up(number) = link.state {
-            self.close_outgoing(number);
+        if let LinkState::Up(link_id) = link.state {
+            self.close_outgoing(link_id);
         }
         let first = hello(&core.server.identity.node_id);
         if net::send(&socket, &first, SendFlags::NOSIGNAL | SendFlags::DONTWAIT)? != first.len() {
             return Err(io::ErrorKind::WriteZero.into());
         }
-        let number = self.links.next_number();
-        self.poll.add(&socket, Source::Link(number), true, false)?;
-        self.links.outgoing.insert(number, Outgoing { socket, awaits_room: false });
-        link.state = LinkState::Up(number);
-        self.flush_link(core, number);
+        let link_id = self.links.next_id();
+        self.poll.add(&socket, Source::Link(link_id), true, false)?;
+        self.links.outgoing.insert(link_id, Outgoing { socket, awaits_writable: false });
+        link.state = LinkState::Up(link_id);
+        self.flush_link(core, link_id);
         Ok(())
     }
 
     /// Removes a node that has left. Returns true if its link was closed because no other node uses it.
-    pub fn forget_peer(&mut self, core: &mut Core, node_id: &str) -> bool {
-        let Some(link) = core.server.peers.forget(node_id) else { return false };
-        if let LinkState::Up(number) = link.state {
-            self.close_outgoing(number);
+    pub fn remove_peer(&mut self, core: &mut Core, node_id: &str) -> bool {
+        let Some(link) = core.server.peers.remove(node_id) else { return false };
+        if let LinkState::Up(link_id) = link.state {
+            self.close_outgoing(link_id);
         }
         true
     }
 
-    fn close_outgoing(&mut self, number: u32) {
-        if let Some(outgoing) = self.links.outgoing.remove(&number) {
-            self.poll.forget(&outgoing.socket);
+    fn close_outgoing(&mut self, link_id: u32) {
+        if let Some(outgoing) = self.links.outgoing.remove(&link_id) {
+            self.poll.remove_before_close(&outgoing.socket);
         }
     }
 
@@ -69,64 +69,67 @@ impl Reactor {
     }
 
     fn flush_all_links(&mut self, core: &mut Core) {
-        let mut numbers = Vec::new();
+        let mut link_ids = Vec::new();
         for link in core.server.peers.iter_mut().filter(|link| !link.queue.is_empty()) {
             match link.state {
-                LinkState::Up(number) => numbers.push(number),
+                LinkState::Up(link_id) => link_ids.push(link_id),
                 // The queue filled up before the link was established.
-                LinkState::Awaited if link.is_full => link.lose(),
-                LinkState::Awaited | LinkState::Lost => {}
+                LinkState::Connecting if link.is_full => link.mark_lost(),
+                LinkState::Connecting | LinkState::Lost => {}
             }
         }
-        for number in numbers {
-            let awaits_room = self.links.outgoing.get(&number).is_some_and(|outgoing| outgoing.awaits_room);
+        for link_id in link_ids {
+            let awaits_writable =
+                self.links.outgoing.get(&link_id).is_some_and(|outgoing| outgoing.awaits_writable);
             // While the socket is full, let the batch grow: a short batch costs the forwarding process as
             // much as a long one.
-            if !awaits_room || core.server.peers.find_by_number(number).is_some_and(|link| link.is_full) {
-                self.flush_link(core, number);
+            if !awaits_writable || core.server.peers.find_by_number(link_id).is_some_and(|link| link.is_full)
+            {
+                self.flush_link(core, link_id);
             }
         }
     }
 
     /// Sends as much of a link's queue as its socket accepts.
-    pub(super) fn flush_link(&mut self, core: &mut Core, number: u32) {
-        let Some(outgoing) = self.links.outgoing.get_mut(&number) else { return };
-        let Some(link) = core.server.peers.find_by_number(number) else { return };
+    pub(super) fn flush_link(&mut self, core: &mut Core, link_id: u32) {
+        let Some(outgoing) = self.links.outgoing.get_mut(&link_id) else { return };
+        let Some(link) = core.server.peers.find_by_number(link_id) else { return };
         let flushed = flush(&outgoing.socket, link);
-        let awaits_room = !link.queue.is_empty();
+        let awaits_writable = !link.queue.is_empty();
         let ended = match flushed {
             Err(error) => Some(error.to_string()),
             Ok(()) if link.is_full => {
                 Some(format!("the send queue is full, with {} bytes unread", link.queue.len()))
             }
-            Ok(()) if awaits_room != outgoing.awaits_room => {
-                outgoing.awaits_room = awaits_room;
-                let changed = self.poll.change(&outgoing.socket, Source::Link(number), true, awaits_room);
+            Ok(()) if awaits_writable != outgoing.awaits_writable => {
+                outgoing.awaits_writable = awaits_writable;
+                let changed =
+                    self.poll.modify(&outgoing.socket, Source::Link(link_id), true, awaits_writable);
                 changed.err().map(|error| error.to_string())
             }
             Ok(()) => None,
         };
         if let Some(reason) = ended {
-            self.end_outgoing(core, number, &reason);
+            self.end_outgoing(core, link_id, &reason);
         }
     }
 
-    pub(super) fn end_outgoing(&mut self, core: &mut Core, number: u32, reason: &str) {
-        self.close_outgoing(number);
+    pub(super) fn end_outgoing(&mut self, core: &mut Core, link_id: u32, reason: &str) {
+        self.close_outgoing(link_id);
         let peers = &mut core.server.peers;
-        let Some(link) = peers.find_by_number(number) else { return };
-        link.lose();
+        let Some(link) = peers.find_by_number(link_id) else { return };
+        link.mark_lost();
         let (name, reason) = (link.name.clone(), reason.to_owned());
-        peers.end(EndedLink { name, is_outgoing: true, reason });
+        peers.record_closed(ClosedLink { name, is_outgoing: true, reason });
     }
 }
 
 fn flush(socket: &OwnedFd, link: &mut Link) -> io::Result<()> {
     link.close_batch();
     while !link.queue.is_empty() {
-        let pieces = link.queue.io_slices();
+        let slices = link.queue.io_slices();
         let flags = SendFlags::NOSIGNAL | SendFlags::DONTWAIT;
-        match net::sendmsg(socket, &pieces, &mut SendAncillaryBuffer::default(), flags) {
+        match net::sendmsg(socket, &slices, &mut SendAncillaryBuffer::default(), flags) {
             Ok(count) => link.queue.advance(count),
             Err(Errno::INTR) => {}
             Err(Errno::AGAIN) => break,

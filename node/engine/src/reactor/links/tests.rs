@@ -1,16 +1,16 @@
 use crate::clients::Topic;
 use crate::links::{Frame, QUEUE_BYTES_MAX, hello, parse};
 use crate::slot::SLOT_COUNT;
-use crate::testing::{Host, Wire};
+use crate::testing::{TestClient, TestServer};
 
 const OTHER: &str = "other";
 
-fn want(host: &mut Host, topic: Topic, name: &str) {
-    host.core.server.peers.change_interest(OTHER, OTHER, topic, &[name.as_bytes()], &[]);
+fn add_peer_interest(host: &mut TestServer, topic: Topic, name: &str) {
+    host.core.server.peers.update_subscriptions(OTHER, OTHER, topic, &[name.as_bytes()], &[]);
 }
 
 /// Returns the messages received on a link, skipping the hello frame.
-fn messages(wire: &mut Wire, received: &mut Vec<u8>) -> Vec<String> {
+fn messages(wire: &mut TestClient, received: &mut Vec<u8>) -> Vec<String> {
     received.extend(wire.received_bytes());
     let (mut at, mut messages) = (0, Vec::new());
     while let Ok(Some((frame, length))) = parse(&received[at..]) {
@@ -24,26 +24,26 @@ fn messages(wire: &mut Wire, received: &mut Vec<u8>) -> Vec<String> {
     messages
 }
 
-fn ends(host: &mut Host) -> Vec<(bool, String)> {
-    let ended = host.core.server.peers.take_ended().into_iter();
+fn closed_links(host: &mut TestServer) -> Vec<(bool, String)> {
+    let ended = host.core.server.peers.take_closed().into_iter();
     ended.map(|link| (link.is_outgoing, link.reason)).collect()
 }
 
 #[test]
 fn messages_published_before_the_link_exists_are_queued_and_sent_in_order() {
-    let mut host = Host::member(SLOT_COUNT);
+    let mut host = TestServer::cluster_member(SLOT_COUNT);
     let mut publisher = host.connect();
-    want(&mut host, Topic::Channel, "news");
-    want(&mut host, Topic::Shard, "s");
+    add_peer_interest(&mut host, Topic::Channel, "news");
+    add_peer_interest(&mut host, Topic::Shard, "s");
     assert_eq!(host.run(&mut publisher, "PUBLISH news 1\nPUBLISH other 2"), ":0\r\n:0\r\n");
-    let mut link = host.link_to(OTHER);
+    let mut link = host.open_outgoing_link(OTHER);
     host.run(&mut publisher, "SPUBLISH s 3\nMULTI\nPUBLISH news 4\nEXEC");
     assert_eq!(messages(&mut link, &mut Vec::new()), ["channel news 1", "shard s 3", "channel news 4"]);
     // A second link replaces the first.
-    let mut newer = host.link_to(OTHER);
+    let mut newer = host.open_outgoing_link(OTHER);
     host.run(&mut publisher, "PUBLISH news 5");
     assert_eq!(messages(&mut newer, &mut Vec::new()), ["channel news 5"]);
-    assert_eq!((link.received(), ends(&mut host)), ("<closed>".to_owned(), vec![]));
+    assert_eq!((link.received(), closed_links(&mut host)), ("<closed>".to_owned(), vec![]));
     host.forget_peer(OTHER);
     host.run(&mut publisher, "PUBLISH news 6");
     assert_eq!(newer.received(), "<closed>");
@@ -51,25 +51,26 @@ fn messages_published_before_the_link_exists_are_queued_and_sent_in_order() {
 
 #[test]
 fn messages_from_other_nodes_reach_local_subscribers() {
-    let (mut host, mut sender) = (Host::member(SLOT_COUNT), Host::member(SLOT_COUNT));
+    let (mut host, mut sender) =
+        (TestServer::cluster_member(SLOT_COUNT), TestServer::cluster_member(SLOT_COUNT));
     let (mut subscriber, mut publisher) = (host.connect(), sender.connect());
     host.run(&mut subscriber, "SUBSCRIBE news\nPSUBSCRIBE n*\nSSUBSCRIBE news");
     for topic in [Topic::Channel, Topic::Shard] {
-        want(&mut sender, topic, "news");
+        add_peer_interest(&mut sender, topic, "news");
     }
-    let (mut there, mut here) = (sender.link_to(OTHER), host.link_from());
+    let (mut outgoing, mut incoming) = (sender.open_outgoing_link(OTHER), host.open_incoming_link());
     sender.run(&mut publisher, "PUBLISH news a\nSPUBLISH news b");
     // Deliver the stream one byte at a time.
-    for byte in there.received_bytes() {
-        here.send_bytes(&[byte]);
+    for byte in outgoing.received_bytes() {
+        incoming.send_bytes(&[byte]);
         host.turn();
     }
     let expected = "*3\r\n$7\r\nmessage\r\n$4\r\nnews\r\n$1\r\na\r\n*4\r\n$8\r\npmessage\r\n$2\r\nn*\r\n$4\r\nnews\r\n\
                     $1\r\na\r\n*3\r\n$8\r\nsmessage\r\n$4\r\nnews\r\n$1\r\nb\r\n";
     assert_eq!(subscriber.received(), expected);
-    drop(here);
+    drop(incoming);
     host.turn();
-    assert_eq!(ends(&mut host), [(false, String::new())]);
+    assert_eq!(closed_links(&mut host), [(false, String::new())]);
 }
 
 #[test]
@@ -83,63 +84,64 @@ fn invalid_or_truncated_frame_closes_the_link_with_a_reason() {
         (&twice, "the peer sent a second hello frame"),
         (&half, "the peer closed the link in the middle of a frame"),
     ] {
-        let mut host = Host::member(SLOT_COUNT);
-        let mut link = host.link_from();
+        let mut host = TestServer::cluster_member(SLOT_COUNT);
+        let mut link = host.open_incoming_link();
         link.send_bytes(bytes);
         host.turn();
         drop(link);
         host.turn();
-        assert_eq!(ends(&mut host), [(false, reason.to_owned())]);
+        assert_eq!(closed_links(&mut host), [(false, reason.to_owned())]);
     }
 }
 
 #[test]
 fn peer_that_does_not_read_loses_its_link_and_queued_messages() {
-    let mut host = Host::member(SLOT_COUNT);
+    let mut host = TestServer::cluster_member(SLOT_COUNT);
     let mut publisher = host.connect();
-    want(&mut host, Topic::Channel, "x");
-    let mut link = host.link_to(OTHER);
+    add_peer_interest(&mut host, Topic::Channel, "x");
+    let mut link = host.open_outgoing_link(OTHER);
     let publish = format!("PUBLISH x {}", "y".repeat(60_000));
     let mut sent = 0;
-    while !host.core.server.peers.have_ended() {
+    while !host.core.server.peers.has_closed_links() {
         host.run(&mut publisher, &publish);
         sent += 1;
     }
     assert!((QUEUE_BYTES_MAX / 60_000..2_000).contains(&sent), "{sent}");
-    assert!(ends(&mut host)[0].1.ends_with("bytes unread"));
+    assert!(closed_links(&mut host)[0].1.ends_with("bytes unread"));
     host.run(&mut publisher, "PUBLISH x lost");
     assert!(link.received().ends_with("<closed>"));
     // The peer has recovered and a new link is created.
-    let mut link = host.link_to(OTHER);
+    let mut link = host.open_outgoing_link(OTHER);
     host.run(&mut publisher, "PUBLISH x heard");
     assert_eq!(messages(&mut link, &mut Vec::new()), ["channel x heard"]);
     link.send_bytes(b"x");
     host.turn();
-    assert_eq!(ends(&mut host), [(true, "the peer sent data on a one-way link".to_owned())]);
+    assert_eq!(closed_links(&mut host), [(true, "the peer sent data on a one-way link".to_owned())]);
 }
 
 #[test]
 fn long_messages_and_bursts_are_delivered_completely() {
-    let (mut host, mut sender) = (Host::member(SLOT_COUNT), Host::member(SLOT_COUNT));
+    let (mut host, mut sender) =
+        (TestServer::cluster_member(SLOT_COUNT), TestServer::cluster_member(SLOT_COUNT));
     let (mut subscriber, mut publisher) = (host.connect(), sender.connect());
     host.run(&mut subscriber, "SUBSCRIBE x");
-    want(&mut sender, Topic::Channel, "x");
-    let (mut there, mut here) = (sender.link_to(OTHER), host.link_from());
+    add_peer_interest(&mut sender, Topic::Channel, "x");
+    let (mut outgoing, mut incoming) = (sender.open_outgoing_link(OTHER), host.open_incoming_link());
     let long = "y".repeat(60_000);
-    let mut heard = 0;
+    let mut delivered = 0;
     for number in 0..200 {
         let message = if number % 50 == 0 { &long } else { "short" };
         sender.run(&mut publisher, &format!("PUBLISH x {message}\nPUBLISH x {number}"));
-        let mut bytes = there.received_bytes();
+        let mut bytes = outgoing.received_bytes();
         while !bytes.is_empty() {
             for piece in bytes.chunks(30_000) {
-                here.send_bytes(piece);
+                incoming.send_bytes(piece);
                 host.turn();
-                heard += subscriber.received().matches("message").count();
+                delivered += subscriber.received().matches("message").count();
             }
             sender.turn();
-            bytes = there.received_bytes();
+            bytes = outgoing.received_bytes();
         }
     }
-    assert_eq!(heard, 400);
+    assert_eq!(delivered, 400);
 }

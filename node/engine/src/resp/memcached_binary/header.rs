@@ -33,7 +33,7 @@ pub enum Operation {
 
 /// A header error that closes the connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fault {
+pub enum HeaderError {
     /// The first byte is not the request magic.
     Magic,
     /// The extras and the key are longer than the body.
@@ -78,14 +78,14 @@ impl Header {
 
     /// Validates the header as memcached does, and returns the error, if any.
     #[inline]
-    pub fn fault(&self) -> Option<Fault> {
+    pub fn fault(&self) -> Option<HeaderError> {
         use Operation as Op;
         if self.magic != REQUEST_MAGIC {
-            return Some(Fault::Magic);
+            return Some(HeaderError::Magic);
         }
         let Some(value_bytes) = (self.body_bytes as usize).checked_sub(self.extras_bytes + self.key_bytes)
         else {
-            return Some(Fault::Lengths);
+            return Some(HeaderError::Lengths);
         };
         let (extras, has_key, has_value) = (self.extras_bytes, self.key_bytes > 0, value_bytes > 0);
         let is_valid = self.operation.is_none_or(|operation| match operation {
@@ -98,7 +98,7 @@ impl Header {
             Op::Stat => extras == 0,
             Op::Noop | Op::Version | Op::Quit | Op::SaslListMechanisms => self.body_bytes == 0,
         });
-        (!is_valid || self.key_bytes > KEY_BYTES_MAX).then_some(Fault::Arguments)
+        (!is_valid || self.key_bytes > KEY_BYTES_MAX).then_some(HeaderError::Arguments)
     }
 }
 

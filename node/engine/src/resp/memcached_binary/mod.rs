@@ -3,7 +3,7 @@
 mod header;
 mod response;
 
-pub use header::{Fault, Header, Operation};
+pub use header::{Header, HeaderError, Operation};
 pub use response::{RequestId, Response, Status};
 
 use super::parser::{Parser, Progress, RequestLimits, UNAUTHENTICATED_BULK_BYTES_MAX};
@@ -25,7 +25,7 @@ pub fn advance(parser: &mut Parser, bytes: &[u8], limits: &RequestLimits) -> Pro
         let body_bytes = u64::from(header.body_bytes);
         if header.fault().is_some() || (limits.unauthenticated && body_bytes > UNAUTHENTICATED_BULK_BYTES_MAX)
         {
-            parser.push_word(0, HEADER_BYTES);
+            parser.push_token(0, HEADER_BYTES);
             return Progress::Complete { consumed: bytes.len() };
         }
         let key_start = HEADER_BYTES + header.extras_bytes;
@@ -33,8 +33,8 @@ pub fn advance(parser: &mut Parser, bytes: &[u8], limits: &RequestLimits) -> Pro
         if bytes.len() < value_start {
             return Progress::Incomplete { keep: bytes.len() };
         }
-        parser.push_word(0, key_start);
-        parser.push_word(key_start, header.key_bytes);
+        parser.push_token(0, key_start);
+        parser.push_token(key_start, header.key_bytes);
         parser.expect_value(value_start, body_bytes - (value_start - HEADER_BYTES) as u64, limits);
     }
     parser.advance_value(bytes)

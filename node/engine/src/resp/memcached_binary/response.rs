@@ -72,7 +72,7 @@ impl<'a> Response<'a> {
     }
 
     /// Creates the response for an engine error. An error without a memcached equivalent keeps its message.
-    pub(in crate::resp) fn of_error(text: &'a [u8]) -> Self {
+    pub(in crate::resp) fn from_error(text: &'a [u8]) -> Self {
         let value = text.strip_prefix(b"ERR ").unwrap_or(text);
         let status = match value.split(|byte| *byte == b' ').next().unwrap_or_default() {
             _ if value == TOO_LARGE.as_bytes() => return Self::of(Status::TooLarge),

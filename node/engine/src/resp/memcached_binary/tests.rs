@@ -35,11 +35,11 @@ pub fn responses(mut bytes: &[u8]) -> Vec<(u8, u16, String)> {
 const VALUE_BYTES_MAX: usize = 100_000;
 
 /// Parses input that arrives in chunks, as the reactor does. Returns the key and value of each request.
-fn parse(pieces: &[&[u8]]) -> Vec<Vec<Vec<u8>>> {
+fn parse(chunks: &[&[u8]]) -> Vec<Vec<Vec<u8>>> {
     let limits = RequestLimits { bulk_bytes_max: VALUE_BYTES_MAX as u64, ..RequestLimits::default() };
     let (mut parser, mut kept, mut found) = (Parser::default(), Vec::new(), Vec::new());
-    for piece in pieces {
-        kept.extend_from_slice(piece);
+    for chunk in chunks {
+        kept.extend_from_slice(chunk);
         loop {
             match advance(&mut parser, &kept, &limits) {
                 Progress::Complete { consumed } => {
@@ -64,7 +64,7 @@ fn oversized_value_is_skipped_in_bounded_memory() {
     for _ in 0..100 {
         assert_eq!(advance(&mut parser, &input, &limits), Progress::Incomplete { keep: head_bytes });
     }
-    assert!(parser.is_cut() && parser.memory_bytes() < 1_000);
+    assert!(parser.is_truncated() && parser.memory_bytes() < 1_000);
 }
 
 proptest! {
@@ -79,8 +79,8 @@ proptest! {
         let mut ends: Vec<usize> = cuts.iter().map(|cut| cut.index(input.len())).collect();
         ends.extend([0, 1, HEADER_BYTES + 9, input.len()]);
         ends.sort_unstable();
-        let pieces: Vec<&[u8]> = ends.windows(2).map(|pair| &input[pair[0]..pair[1]]).collect();
+        let chunks: Vec<&[u8]> = ends.windows(2).map(|pair| &input[pair[0]..pair[1]]).collect();
         let kept = lengths.iter().map(|length| if *length > VALUE_BYTES_MAX { 0 } else { *length });
-        prop_assert_eq!(parse(&pieces), kept.map(|length| vec![b"key".to_vec(), value(length)]).collect::<Vec<_>>());
+        prop_assert_eq!(parse(&chunks), kept.map(|length| vec![b"key".to_vec(), value(length)]).collect::<Vec<_>>());
     }
 }

@@ -15,8 +15,8 @@ impl Parser {
     #[inline]
     pub(in crate::resp) fn advance_value(&mut self, bytes: &[u8]) -> Progress {
         let length = self.bulk_bytes.unwrap_or_default();
-        let value = if let Some(surplus) = &mut self.surplus {
-            let Some(skipped) = surplus.pass_value(&bytes[self.cursor..]) else {
+        let value = if let Some(surplus) = &mut self.discarder {
+            let Some(skipped) = surplus.skip_value(&bytes[self.cursor..]) else {
                 return Progress::Incomplete { keep: self.cursor };
             };
             self.cursor += skipped;

@@ -1,6 +1,6 @@
 //! Parser support for memcached's text protocol: a command line and an optional data block.
 
-use super::{Arg, LARGE_BULK_BYTES, Parser, Progress, RequestLimits, Surplus};
+use super::{Arg, Discarder, LARGE_BULK_BYTES, Parser, Progress, RequestLimits};
 
 impl Parser {
     /// Returns the request's command line, or `None` if it is incomplete. Call this only before the data
@@ -19,19 +19,19 @@ impl Parser {
 
     /// Adds the given range of the input as an argument.
     #[inline]
-    pub(in crate::resp) fn push_word(&mut self, start: usize, length: usize) {
+    pub(in crate::resp) fn push_token(&mut self, start: usize, length: usize) {
         self.args.push(Arg { start: start as u32, length: length as u32, owned: None });
     }
 
     /// Returns argument `index` as a slice of `bytes`, the input that it was parsed from.
     #[inline]
-    pub(in crate::resp) fn word<'b>(&self, bytes: &'b [u8], index: usize) -> &'b [u8] {
+    pub(in crate::resp) fn token<'b>(&self, bytes: &'b [u8], index: usize) -> &'b [u8] {
         self.args.get(index).map_or(&[], |arg| &bytes[arg.start as usize..][..arg.length as usize])
     }
 
     /// Returns the number of arguments so far.
     #[inline]
-    pub(in crate::resp) fn words_len(&self) -> usize {
+    pub(in crate::resp) fn token_count(&self) -> usize {
         self.args.len()
     }
 
@@ -50,20 +50,20 @@ impl Parser {
     /// Prepares to read a data block of `length` bytes. A block that exceeds the limits is discarded.
     pub(in crate::resp) fn expect_block(&mut self, length: u64, limits: &RequestLimits) {
         self.bulk_bytes = Some(length);
-        if length >= LARGE_BULK_BYTES && length > limits.bulk_bytes_max.min(limits.kept_bytes_max) {
-            self.surplus = Some(Box::new(Surplus::new(length, 1)));
+        if length >= LARGE_BULK_BYTES && length > limits.bulk_bytes_max.min(limits.request_bytes_max) {
+            self.discarder = Some(Box::new(Discarder::new(length, 1)));
         }
     }
 
     /// Continues reading the data block, which becomes the third argument (or the last, if there are fewer).
-    /// If no CRLF follows it, the arguments are replaced by the error `unended` and the line's last token.
-    pub(in crate::resp) fn advance_block(&mut self, bytes: &[u8], unended: &[u8]) -> Progress {
+    /// If no CRLF follows it, the arguments are replaced by the error `terminator_error` and the line's last token.
+    pub(in crate::resp) fn advance_block(&mut self, bytes: &[u8], terminator_error: &[u8]) -> Progress {
         let length = self.bulk_bytes.unwrap_or_default();
-        let block = if let Some(surplus) = &mut self.surplus {
-            let Some((behind, is_ended)) = surplus.pass_block(&bytes[self.cursor..]) else {
+        let block = if let Some(surplus) = &mut self.discarder {
+            let Some((end, is_terminated)) = surplus.skip_block(&bytes[self.cursor..]) else {
                 return Progress::Incomplete { keep: self.cursor };
             };
-            return self.end_block(bytes, self.cursor + behind, is_ended, Arg::default(), unended);
+            return self.end_block(bytes, self.cursor + end, is_terminated, Arg::default(), terminator_error);
         } else if length >= LARGE_BULK_BYTES {
             if !self.take_large(bytes, length as usize) {
                 return Progress::Incomplete { keep: self.cursor };
@@ -82,8 +82,8 @@ impl Parser {
             self.cursor += length as usize;
             Arg { start, length: length as u32, owned: None }
         };
-        let is_ended = bytes[self.cursor..self.cursor + 2] == *b"\r\n";
-        self.end_block(bytes, self.cursor + 2, is_ended, block, unended)
+        let is_terminated = bytes[self.cursor..self.cursor + 2] == *b"\r\n";
+        self.end_block(bytes, self.cursor + 2, is_terminated, block, terminator_error)
     }
 
     /// Completes the request once its data block and terminator have arrived.
@@ -92,16 +92,16 @@ impl Parser {
         &mut self,
         bytes: &[u8],
         end: usize,
-        is_ended: bool,
+        is_terminated: bool,
         block: Arg,
-        unended: &[u8],
+        terminator_error: &[u8],
     ) -> Progress {
         self.cursor = end;
         self.bulk_bytes = None;
-        if is_ended {
+        if is_terminated {
             self.args.insert(self.args.len().min(2), block);
         } else {
-            self.refuse(bytes, unended);
+            self.replace_with_error(bytes, terminator_error);
         }
         Progress::Complete { consumed: self.cursor }
     }
@@ -109,8 +109,8 @@ impl Parser {
     /// Replaces the arguments with the error `reason` and the last token, which may be `noreply`. The token
     /// is dropped for `ms`, which has no such option.
     #[cold]
-    pub(in crate::resp) fn refuse(&mut self, bytes: &[u8], reason: &[u8]) {
-        let is_meta = self.word(bytes, 0) == b"ms";
+    pub(in crate::resp) fn replace_with_error(&mut self, bytes: &[u8], reason: &[u8]) {
+        let is_meta = self.token(bytes, 0) == b"ms";
         let last = self.args.pop().filter(|_| !is_meta).unwrap_or_default();
         self.args.clear();
         self.args.extend([Arg::from(reason.to_vec()), last]);

@@ -153,7 +153,7 @@ fn declared_length_alone_reserves_little_memory() {
 
 #[test]
 fn oversized_command_is_truncated() {
-    let limits = RequestLimits { kept_bytes_max: 100_000, ..RequestLimits::default() };
+    let limits = RequestLimits { request_bytes_max: 100_000, ..RequestLimits::default() };
     let command = |sizes: &[usize]| {
         let values = sizes.iter().map(|size| vec![b'a'; *size]);
         std::iter::once(b"MSET".to_vec()).chain(values).collect::<Vec<_>>()
@@ -180,21 +180,21 @@ fn oversized_command_is_truncated() {
 
 #[test]
 fn discarded_input_uses_no_memory() {
-    let limits = RequestLimits { kept_bytes_max: 1_000_000, ..RequestLimits::default() };
+    let limits = RequestLimits { request_bytes_max: 1_000_000, ..RequestLimits::default() };
     let mut parser = Parser::default();
     let value = vec![b'x'; 10 << 20];
     let huge = encode(&[vec![b"SET".to_vec(), b"key".to_vec(), value.clone(), value]]);
-    let mut kept = Vec::new();
+    let mut buffer = Vec::new();
     for piece in huge.chunks(64 << 10) {
-        kept.extend_from_slice(piece);
-        match parser.advance(&kept, &limits) {
-            Ok(Progress::Incomplete { keep }) => kept.truncate(keep),
+        buffer.extend_from_slice(piece);
+        match parser.advance(&buffer, &limits) {
+            Ok(Progress::Incomplete { keep }) => buffer.truncate(keep),
             result => {
-                assert_eq!(result, Ok(Progress::Complete { consumed: kept.len() }));
-                kept.clear();
+                assert_eq!(result, Ok(Progress::Complete { consumed: buffer.len() }));
+                buffer.clear();
             }
         }
-        assert!(parser.memory_bytes() <= 10_000 && kept.len() < 100);
+        assert!(parser.memory_bytes() <= 10_000 && buffer.len() < 100);
     }
-    assert!(parser.is_cut() && kept.is_empty());
+    assert!(parser.is_truncated() && buffer.is_empty());
 }

@@ -2,12 +2,12 @@
 
 mod rewrite;
 
-pub use rewrite::{abandon, image_ended};
+pub use rewrite::{abort_rewrite, on_snapshot_finished};
 
 use std::io;
 
 use super::Server;
-use crate::aof::{Directory, place};
+use crate::aof::{Directory, aof_paths};
 use crate::config::ConfigError;
 use crate::keyspace::Keyspace;
 use crate::log_lines;
@@ -22,10 +22,10 @@ impl Server {
         if !self.config.aof.timestamps {
             self.aof.stop_timestamps();
         }
-        match (self.config.aof.on, self.aof.is_on()) {
-            (true, false) => self.switch_aof_on(keyspace),
+        match (self.config.aof.enabled, self.aof.is_enabled()) {
+            (true, false) => self.enable_aof(keyspace),
             (false, true) => {
-                abandon(keyspace, self);
+                abort_rewrite(keyspace, self);
                 self.aof.end(&self.stream.log, self.replication_info(keyspace));
                 self.replication.release_aof_waits();
                 self.update_stream(keyspace);
@@ -35,31 +35,31 @@ impl Server {
         }
     }
 
-    fn switch_aof_on(&mut self, keyspace: &mut Keyspace) -> Result<(), ConfigError> {
+    fn enable_aof(&mut self, keyspace: &mut Keyspace) -> Result<(), ConfigError> {
         // Abort any rewrite that started while the AOF was off, because its base would miss the changes
         // since.
-        abandon(keyspace, self);
-        let directory = Directory::fresh(place(&self.config));
-        self.pass_unrecorded(keyspace);
+        abort_rewrite(keyspace, self);
+        let directory = Directory::open_unchecked(aof_paths(&self.config));
+        self.skip_streamless_changes(keyspace);
         let (fsync, offset) = (self.config.aof.fsync, self.stream.log.end());
-        let claimed = self.owner.claim_aof(&self.config).map_err(io::Error::other);
-        let begun = claimed.and_then(|()| self.aof.begin(directory, true, fsync, offset));
-        if let Err(error) = begun {
+        let locked = self.file_locks.lock_aof(&self.config).map_err(io::Error::other);
+        let started = locked.and_then(|()| self.aof.start(directory, true, fsync, offset));
+        if let Err(error) = started {
             log_lines::add(&format!("cannot create the append only file: {error}"));
-            self.config.aof.on = false;
+            self.config.aof.enabled = false;
             let reason = "Unable to turn on AOF. Check server logs.".into();
             return Err(ConfigError::Invalid { name: "appendonly", reason });
         }
         self.update_stream(keyspace);
-        self.set_timestamp();
-        self.aof.begin_file(self.replication_info(keyspace), None);
+        self.set_aof_timestamp();
+        self.aof.write_file_header(self.replication_info(keyspace), None);
         self.aof.rewrites.scheduled = true;
         Ok(())
     }
 
     /// Timestamps the next commands in the AOF, if `aof-timestamp-enabled` is on.
     #[inline]
-    pub fn set_timestamp(&mut self) {
+    pub fn set_aof_timestamp(&mut self) {
         if self.config.aof.timestamps {
             self.aof.set_timestamp(&self.stream.log, self.now.unix_us / 1_000_000);
         }
@@ -67,38 +67,38 @@ impl Server {
 
     /// Passes new stream data to the AOF writer if a flush is due.
     #[inline]
-    pub fn append_if_due(&mut self) {
-        if self.aof.is_on() && self.aof.is_hand_over_due(&self.stream.log, self.now.monotonic_us) {
-            self.append();
+    pub fn flush_aof_if_due(&mut self) {
+        if self.aof.is_enabled() && self.aof.is_flush_due(&self.stream.log, self.now.monotonic_us) {
+            self.flush_aof();
         }
     }
 
     /// Passes new stream data to the AOF writer.
     #[inline]
-    pub fn append(&mut self) {
-        if self.aof.is_on() {
-            self.aof.spare_disk(self.config.aof.spare_disk && self.images.running.is_some());
-            self.aof.hand_over(&self.stream.log);
+    pub fn flush_aof(&mut self) {
+        if self.aof.is_enabled() {
+            self.aof.suspend_fsync(self.config.aof.no_fsync_on_rewrite && self.snapshots.running.is_some());
+            self.aof.flush_to_writer(&self.stream.log);
             // If there is a replication backlog, it decides how much of the log is retained.
-            if !self.replication.backlog {
-                self.stream.log.keep_from(self.stream.log.end());
+            if !self.replication.has_backlog {
+                self.stream.log.trim_before(self.stream.log.end());
             }
         }
     }
 
     /// Stops the AOF before a full sync replaces the keyspace, which makes its contents obsolete.
     pub fn pause_aof(&mut self, keyspace: &mut Keyspace) {
-        if self.aof.is_on() {
-            abandon(keyspace, self);
+        if self.aof.is_enabled() {
+            abort_rewrite(keyspace, self);
             self.aof.end(&self.stream.log, self.replication_info(keyspace));
         }
     }
 
     /// Restarts the AOF after a full sync has replaced the keyspace.
     pub fn resume_aof(&mut self, keyspace: &mut Keyspace) {
-        if self.config.aof.on && !self.aof.is_on() {
+        if self.config.aof.enabled && !self.aof.is_enabled() {
             // On error, the cause has been logged and `appendonly` has been reset.
-            let _ = self.switch_aof_on(keyspace);
+            let _ = self.enable_aof(keyspace);
         }
     }
 }

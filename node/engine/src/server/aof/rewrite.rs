@@ -2,21 +2,21 @@
 
 use std::io;
 
-use crate::aof::{BaseFormat, Directory, Event, place};
+use crate::aof::{BaseFormat, Directory, Event, aof_paths};
 use crate::disk::PageCache;
-use crate::image::Purpose;
 use crate::keyspace::Keyspace;
 use crate::log_lines;
 use crate::rdb::read::LoadOptions;
-use crate::server::images;
+use crate::server::snapshots;
 use crate::server::{Core, Server};
+use crate::snapshot::Purpose;
 
 impl Core {
     /// Starts a scheduled rewrite unless a snapshot or script is running. Must be called between commands, so
     /// that the snapshot and the new incremental file start at the same stream offset.
     #[inline]
     pub fn rewrite_if_scheduled(&mut self) {
-        let can_begin = self.server.images.running.is_none() && !self.server.scripts.are_busy();
+        let can_begin = self.server.snapshots.running.is_none() && !self.server.scripts.is_busy();
         if self.server.aof.rewrites.scheduled && can_begin {
             begin(&mut self.keyspace, &mut self.server);
         }
@@ -26,42 +26,43 @@ impl Core {
     /// fsync.
     pub fn schedule_rewrite_if_due(&mut self) {
         let Server { aof, config, now, .. } = &mut self.server;
-        if !aof.is_on() || aof.rewrites.scheduled || aof.rewrites.is_running() || aof.failure().is_some() {
+        if !aof.is_enabled() || aof.rewrites.scheduled || aof.rewrites.is_running() || aof.failure().is_some()
+        {
             return;
         }
-        let sizes = aof.sizes();
+        let sizes = aof.stats();
         let base_bytes = sizes.base_bytes.max(1);
         let growth_percent = u128::from(sizes.current_bytes) * 100 / u128::from(base_bytes);
-        let wanted_percent = 100 + config.aof.rewrite_percentage as u128;
+        let threshold_percent = 100 + config.aof.rewrite_percentage as u128;
         let grown = config.aof.rewrite_percentage > 0
             && sizes.current_bytes > config.aof.rewrite_min_bytes
-            && growth_percent >= wanted_percent;
-        let wanted = grown || aof.rewrites.doubted || aof.is_beginning();
-        aof.rewrites.scheduled = wanted && aof.rewrites.may_try(*now);
+            && growth_percent >= threshold_percent;
+        let wanted = grown || aof.rewrites.needs_repair || aof.awaits_first_rewrite();
+        aof.rewrites.scheduled = wanted && aof.rewrites.backoff_elapsed(*now);
     }
 
     /// Handles events from the AOF writer thread.
-    pub fn aof_reported(&mut self) {
+    pub fn handle_aof_events(&mut self) {
         let Self { keyspace, server, .. } = self;
         // Local clients or the primary may be waiting for the data that has become durable.
-        server.replication.acknowledged = true;
-        server.acknowledge();
+        server.replication.acks_changed = true;
+        server.send_ack();
         for event in server.aof.take_events() {
             match event {
-                Event::Switched(Ok(())) => {}
-                Event::Switched(Err(error)) => {
+                Event::Rotated(Ok(())) => {}
+                Event::Rotated(Err(error)) => {
                     log_lines::add(&format!("cannot create a new incremental append only file: {error}"));
                     // Cancelling the snapshot also fails the rewrite.
-                    images::cancel(keyspace, server, Purpose::Rewrite);
+                    snapshots::cancel(keyspace, server, Purpose::Rewrite);
                 }
-                Event::Translated(result) => {
+                Event::Converted(result) => {
                     let result = result.and_then(|()| install(server, BaseFormat::Aof));
                     if let Err(error) = result {
-                        image_ended(server, Err(error.to_string()));
+                        on_snapshot_finished(server, Err(error.to_string()));
                     }
                 }
-                Event::Installed(result) => installed(server, result),
-                Event::Doubted => server.aof.rewrites.doubt(),
+                Event::Installed(result) => on_base_installed(server, result),
+                Event::RewriteNeeded => server.aof.rewrites.request_repair(),
             }
         }
     }
@@ -71,65 +72,65 @@ fn begin(keyspace: &mut Keyspace, server: &mut Server) {
     let (path, folder) = match server.aof.temporary_base() {
         Some(path) => (path, Ok(())),
         None => {
-            let directory = Directory::fresh(place(&server.config));
+            let directory = Directory::open_unchecked(aof_paths(&server.config));
             (directory.temporary_base(), directory.create_folder())
         }
     };
     let place = server.replication_info(keyspace);
-    server.aof.switch(&server.stream.log, place, server.stream_db());
+    server.aof.rotate(&server.stream.log, place, server.stream_db());
     server.aof.rewrites.begin(server.now);
-    if let Err(error) =
-        folder.and_then(|()| images::begin_file(keyspace, server, Purpose::Rewrite, path, PageCache::Release))
+    if let Err(error) = folder
+        .and_then(|()| snapshots::begin_file(keyspace, server, Purpose::Rewrite, path, PageCache::Release))
     {
-        image_ended(server, Err(error.to_string()));
+        on_snapshot_finished(server, Err(error.to_string()));
     }
 }
 
 /// Continues the rewrite after its snapshot has been written and renamed, or has failed.
-pub fn image_ended(server: &mut Server, result: Result<(), String>) {
-    let begun = result.and_then(|()| {
-        let next = if server.config.aof.image_as_base {
+pub fn on_snapshot_finished(server: &mut Server, result: Result<(), String>) {
+    let started = result.and_then(|()| {
+        let next = if server.config.aof.use_rdb_preamble {
             install(server, BaseFormat::Rdb)
         } else {
-            translate(server)
+            convert_base_to_commands(server)
         };
         next.map_err(|error| error.to_string())
     });
-    if let Err(reason) = begun {
+    if let Err(reason) = started {
         log_lines::add(&format!("rewriting the append only file failed: {reason}"));
-        server.aof.give_up_rewrite(server.now);
+        server.aof.abort_rewrite(server.now);
     }
 }
 
 fn install(server: &mut Server, format: BaseFormat) -> io::Result<()> {
-    server.aof.install(format, || Directory::fresh(place(&server.config)))
+    server.aof.install(format, || Directory::open_unchecked(aof_paths(&server.config)))
 }
 
-fn translate(server: &mut Server) -> io::Result<()> {
-    let fresh = || Directory::fresh(place(&server.config)).temporary_base();
+fn convert_base_to_commands(server: &mut Server) -> io::Result<()> {
+    let fresh = || Directory::open_unchecked(aof_paths(&server.config)).temporary_base();
     let path = server.aof.temporary_base().unwrap_or_else(fresh);
     // The snapshot is a point-in-time view, so keep the keys that have expired since.
-    let options = LoadOptions::of(&server.config, i64::MIN);
-    server.aof.translate(path, options, server.config.databases as usize)
+    let options = LoadOptions::from_config(&server.config, i64::MIN);
+    server.aof.convert_to_commands(path, options, server.config.databases as usize)
 }
 
-fn installed(server: &mut Server, result: io::Result<u64>) {
+fn on_base_installed(server: &mut Server, result: io::Result<u64>) {
     match result {
         Ok(base_bytes) => {
             server.aof.rewrites.base_bytes = base_bytes;
             server.aof.rewrites.end(true, server.now);
-            server.aof.note_begun();
+            server.aof.finish_first_rewrite();
         }
         Err(error) => {
             log_lines::add(&format!("cannot install the rewritten append only file: {error}"));
-            server.aof.give_up_rewrite(server.now);
+            server.aof.abort_rewrite(server.now);
         }
     }
 }
 
 /// Aborts a running rewrite because the AOF is being stopped or restarted.
-pub fn abandon(keyspace: &mut Keyspace, server: &mut Server) {
-    images::cancel(keyspace, server, Purpose::Rewrite);
-    server.aof.stop_task();
-    server.aof.rewrites.give_up();
+pub fn abort_rewrite(keyspace: &mut Keyspace, server: &mut Server) {
+    snapshots::cancel(keyspace, server, Purpose::Rewrite);
+    server.aof.cancel_task();
+    server.aof.rewrites.cancel();
 }

@@ -1,25 +1,25 @@
 //! Protected mode, and logging of failed authentication.
 
-use crate::access::Origin;
-use crate::acl::{Basis, LogNote};
-use crate::clients::{ClientLine, Session};
+use crate::access::DenialContext;
+use crate::acl::{DenialRecord, RuleContext};
+use crate::clients::{ClientInfo, Session};
 use crate::command_table::CommandSpec;
 use crate::resp::{Args, Reply};
 use crate::server::Server;
 
 impl Server {
     /// Returns the context needed to parse ACL rules.
-    pub fn acl_basis(&self) -> Basis {
-        Basis { commands: self.commands, all_channels: self.config.acl_all_channels }
+    pub fn acl_basis(&self) -> RuleContext {
+        RuleContext { commands: self.commands, all_channels: self.config.acl_all_channels }
     }
 
     /// Returns whether protected mode rejects clients from other hosts.
-    pub fn protects_from_others(&self) -> bool {
+    pub fn is_protected_mode_active(&self) -> bool {
         self.config.protected_mode && self.access.users.default_user().needs_no_password()
     }
 
     /// Records a failed authentication as user `name` in the ACL log.
-    pub fn note_refusal(
+    pub fn log_auth_failure(
         &mut self,
         session: &Session,
         reply: &Reply,
@@ -28,12 +28,17 @@ impl Server {
         name: &[u8],
     ) {
         self.access.denied.logins += 1;
-        let note = LogNote {
+        let entry = DenialRecord {
             reason: "auth",
-            context: Origin::of(session).name(),
+            context: DenialContext::of(session).name(),
             object: args.get(0).to_vec(),
             username: name.to_vec(),
         };
-        self.access.note(note, &ClientLine::running(session, spec, args, reply), self.now, &self.config);
+        self.access.log_denial(
+            entry,
+            &ClientInfo::running(session, spec, args, reply),
+            self.now,
+            &self.config,
+        );
     }
 }

@@ -1,12 +1,12 @@
 //! Unblocks clients on request (CLIENT UNBLOCK) or on disconnect.
 
-use crate::changes::Release;
+use crate::changes::UnblockReason;
 use crate::clients::{Client, Waiting};
 use crate::server::Server;
 
 impl Server {
     /// Schedules the client with this id to be unblocked. Returns false if it is not blocked.
-    pub fn release(&mut self, id: u64, release: Release) -> bool {
+    pub fn unblock_client(&mut self, id: u64, release: UnblockReason) -> bool {
         let Some(key) = self.blocking.client(id) else {
             return self.replication.release_wait(&self.clients, id, release);
         };
@@ -14,21 +14,21 @@ impl Server {
         if client.session.waiting != Waiting::Keys {
             return false;
         }
-        let waits = client
+        let is_blocked = client
             .session
             .blocked
             .as_mut()
             .is_some_and(|blocked| !std::mem::replace(&mut blocked.released, true));
-        if waits {
+        if is_blocked {
             self.blocking.release(key, release);
         }
-        waits
+        is_blocked
     }
 
     /// Cancels the wait of a client that has disconnected while blocked.
-    pub fn give_up_wait(&mut self, client: &mut Client) {
+    pub fn cancel_wait(&mut self, client: &mut Client) {
         self.replication.waits.remove(client.key);
-        self.blocking.end(&mut self.changes, &mut client.session);
+        self.blocking.unblock(&mut self.changes, &mut client.session);
         client.session.waiting = Waiting::No;
     }
 }

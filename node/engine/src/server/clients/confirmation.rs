@@ -1,13 +1,13 @@
 //! The rule of acknowledged mode: no reply may reveal an unconfirmed change.
 //!
-//! While a request runs, [`Session::reveals`] collects the highest stream offset that its reply depends on: the request's own
+//! While a request runs, [`Session::revealed_offset`] collects the highest stream offset that its reply depends on: the request's own
 //! writes, and the latest changes to the data that it has read. [`Server::defer_reply`] then holds the reply back until that
 //! offset is confirmed. Offsets belong to one replication history, so everything that refers to one ends with that history.
 
 #[cfg(test)]
 mod tests;
 
-use crate::clients::{DeferredReply, Durability, Session, Until, UnwaitedWrites};
+use crate::clients::{DeferredReply, Durability, ReleaseCondition, Session, UnconfirmedWrites};
 use crate::command_table::{BeginSearch, CommandSpec, FirstKey, Flags, for_each_key};
 use crate::config::Consistency;
 use crate::replication::{ChangeOffsets, NOT_APPENDED};
@@ -39,10 +39,10 @@ impl Server {
         reply: Option<std::ops::Range<usize>>,
         request: RequestId,
     ) {
-        let offset = std::mem::take(&mut session.reveals);
+        let offset = std::mem::take(&mut session.revealed_offset);
         let durability = self.durability_of(session);
         if offset == NOT_APPENDED && (durability.replicas == 0 || reply.is_none()) {
-            session.unwaited_writes.add();
+            session.unconfirmed_writes.add();
         }
         if let Some(reply) = reply.filter(|_| offset > 0 && !durability.is_none()) {
             self.defer_until_confirmed(session, reply, request, offset, durability);
@@ -69,7 +69,7 @@ impl Server {
             start: session.bytes_out + reply.start as u64,
             end: session.bytes_out + reply.end as u64,
             offset,
-            until: Until::Durable(durability),
+            condition: ReleaseCondition::Durable(durability),
             deadline_us: (durability.replicas > 0).then_some(deadline_us),
             is_write,
             is_one_reply: session.partial_reply.is_none() && session.listing.is_none(),
@@ -83,7 +83,7 @@ impl Server {
     #[cold]
     pub fn postpone_reply(&self, session: &mut Session) {
         if self.stream.is_between_commands() {
-            session.reveals = session.reveals.min(self.stream.log.end());
+            session.revealed_offset = session.revealed_offset.min(self.stream.log.end());
         }
     }
 
@@ -111,7 +111,7 @@ impl Server {
                 let known = first_key.filter(|key| key.index == index).map(|key| key.slot);
                 let slot = Some(known.unwrap_or_else(|| key_slot(args.get(index))));
                 has_keys = true;
-                session.reveals = session.reveals.max(offsets.latest(slot));
+                session.revealed_offset = session.revealed_offset.max(offsets.latest(slot));
                 if has_written {
                     offsets.record(slot);
                 }
@@ -119,15 +119,15 @@ impl Server {
             let has_keys = has_keys && found.is_ok();
             if spec.flags.contains(Flags::NO_MANDATORY_KEYS) {
                 // A script's commands record their own keys. The function that it calls may be unconfirmed itself.
-                session.reveals = session.reveals.max(offsets.latest_unkeyed());
+                session.revealed_offset = session.revealed_offset.max(offsets.latest_unkeyed());
             } else if !has_keys || spec.key_specs.iter().any(|keys| keys.begin == BeginSearch::Unknown) {
-                session.reveals = session.reveals.max(offsets.latest(None));
+                session.revealed_offset = session.revealed_offset.max(offsets.latest(None));
             }
             if has_written && !has_keys && spec.flags.contains(Flags::WRITE) {
                 offsets.record(None);
             }
         }
-        self.note_appended();
+        self.assign_change_offsets();
     }
 
     /// Records a change that no command made, such as an expiry, after it was added to the stream. `slot` is
@@ -135,7 +135,7 @@ impl Server {
     pub fn record_change(&mut self, slot: impl FnOnce() -> Option<SlotIndex>) {
         if self.confirms_reads() {
             self.change_offsets.record(slot());
-            self.note_appended();
+            self.assign_change_offsets();
         }
     }
 
@@ -151,12 +151,12 @@ impl Server {
     /// is `None`.
     pub fn reveal(&self, session: &mut Session, slot: Option<SlotIndex>) {
         if self.confirms_reads() {
-            session.reveals = session.reveals.max(self.change_offsets.latest(slot));
+            session.revealed_offset = session.revealed_offset.max(self.change_offsets.latest(slot));
         }
     }
 
     #[inline]
-    fn note_appended(&mut self) {
+    fn assign_change_offsets(&mut self) {
         if self.stream.is_between_commands() {
             self.change_offsets.set_appended(self.stream.log.end());
         }
@@ -164,11 +164,11 @@ impl Server {
 
     /// Applies the `consistency` setting. Changes made before acknowledged mode was enabled are unconfirmed
     /// until replicas have them.
-    pub fn follow_consistency(&mut self) {
+    pub fn apply_consistency_setting(&mut self) {
         let is_acknowledged = self.config.replication.consistency == Consistency::Acknowledged;
         let was_acknowledged = std::mem::replace(&mut self.deferred_clients.is_acknowledged, is_acknowledged);
         if is_acknowledged != was_acknowledged {
-            self.forget_changes();
+            self.reset_change_tracking();
             // A node without a stream has had no replica, so no failover can undo its earlier changes.
             if !self.stream.log.is_empty() {
                 self.record_change(|| None);
@@ -188,7 +188,7 @@ impl Server {
 
     /// Discards the tracking of this node's own changes, because its data is now a prefix of another
     /// primary's history.
-    pub fn forget_changes(&mut self) {
+    pub fn reset_change_tracking(&mut self) {
         self.change_offsets = ChangeOffsets::default();
         self.replication.is_from_files = false;
         self.deferred_clients.confirmed = Default::default();
@@ -198,12 +198,12 @@ impl Server {
     /// one at `offset`.
     pub fn end_history(&mut self, offset: u64) {
         self.fail_deferred(|_| true);
-        self.forget_changes();
+        self.reset_change_tracking();
         for client in self.clients.others_mut() {
             let session = &mut client.session;
-            (session.reveals, session.written_to) = (0, session.written_to.min(offset));
-            if session.unwaited_writes == UnwaitedWrites::Some {
-                session.unwaited_writes = UnwaitedWrites::Lost;
+            (session.revealed_offset, session.write_offset) = (0, session.write_offset.min(offset));
+            if session.unconfirmed_writes == UnconfirmedWrites::Some {
+                session.unconfirmed_writes = UnconfirmedWrites::Lost;
             }
         }
     }

@@ -9,7 +9,7 @@
 mod tests;
 
 use crate::clients::{
-    Client, ClientKey, DeferredReply, Durability, ReachedOffsets, Session, SessionFlags, Until,
+    Client, ClientKey, DeferredReply, Durability, ReachedOffsets, ReleaseCondition, Session, SessionFlags,
 };
 use crate::observe::Stats;
 use crate::pubsub::Announcements;
@@ -18,14 +18,14 @@ use crate::server::Server;
 
 /// How long a subscription's confirmation waits for other nodes to receive it. The limit keeps a hung node
 /// from blocking subscribers.
-const HEARD_WITHIN_US: u64 = 1_000_000;
+const SUBSCRIPTION_TIMEOUT_US: u64 = 1_000_000;
 
 /// How long FLUSHALL waits for a dump without the flushed keys. A hung disk or another running snapshot can
 /// take longer.
-const SAVED_WITHIN_US: u64 = 5_000_000;
+const SAVE_TIMEOUT_US: u64 = 5_000_000;
 
 /// Maximum number of timed-out replies handled before other clients are served again.
-const ENDED_AT_ONCE_MAX: usize = 1_000;
+const TIMEOUTS_PER_STEP_MAX: usize = 1_000;
 
 /// The clients that have deferred replies.
 #[derive(Debug, Default)]
@@ -35,15 +35,15 @@ pub struct DeferredClients {
     /// clock.
     next_deadline_us: Option<u64>,
     /// The durable AOF offset at the last check.
-    on_disk: u64,
+    durable_offset: u64,
     /// The last subscription batch that all other nodes had received at the last check.
-    heard: u64,
+    confirmed_subscriptions: u64,
     /// The number of finished saves at the last check.
-    saved: u64,
+    finished_saves: u64,
     /// The highest offset of this history that has reached the configured durability, and that durability. A confirmed change
     /// stays confirmed when its replicas disconnect: failover never promotes a node that lacks it.
     pub(super) confirmed: (u64, Durability),
-    /// Whether `consistency` was `acknowledged` when the settings were last applied.
+    /// Whether `consistency` was `acks_changed` when the settings were last applied.
     pub(super) is_acknowledged: bool,
 }
 
@@ -55,19 +55,19 @@ impl DeferredClients {
         if self.clients.is_empty() { None } else { self.next_deadline_us }
     }
 
-    fn note_deadline(&mut self, deadline_us: Option<u64>) {
+    fn lower_deadline(&mut self, deadline_us: Option<u64>) {
         self.next_deadline_us = [self.next_deadline_us, deadline_us].into_iter().flatten().min();
     }
 }
 
 impl Client {
-    /// Handles up to `ended_max` timed-out replies, and returns their number. Unconfirmed replies are
+    /// Handles up to `expired_max` timed-out replies, and returns their number. Unconfirmed replies are
     /// replaced by NOACK errors, and replies to subscriptions and FLUSHALL are released.
-    fn end_overdue(
+    fn expire_deferred_replies(
         &mut self,
         now_us: u64,
         reached: &ReachedOffsets,
-        ended_max: usize,
+        expired_max: usize,
         timeout_ms: i64,
         stats: &mut Stats,
         announcements: &mut Announcements,
@@ -75,29 +75,31 @@ impl Client {
         let deferred = &mut self.session.deferred;
         // Translates a mark's position to an index in the queue, as it is before the edits below.
         let before = deferred.shift.wrapping_sub(self.session.bytes_out);
-        let (mut ended, mut edits) = (0, Vec::new());
-        while ended < ended_max
-            && let Some(mark) = deferred.take_overdue(now_us)
+        let (mut expired, mut edits) = (0, Vec::new());
+        while expired < expired_max
+            && let Some(mark) = deferred.pop_expired(now_us)
         {
-            ended += 1;
-            let cause = match mark.until {
-                Until::Durable(Durability { replicas: wanted, .. }) => {
-                    let have = reached.replicas_at(mark.offset);
-                    Some(format!("is confirmed by {have} of {wanted} replicas within {timeout_ms} ms"))
+            expired += 1;
+            let cause = match mark.condition {
+                ReleaseCondition::Durable(Durability { replicas: wanted, .. }) => {
+                    let acknowledged_count = reached.replicas_at(mark.offset);
+                    Some(format!(
+                        "is confirmed by {acknowledged_count} of {wanted} replicas within {timeout_ms} ms"
+                    ))
                 }
-                Until::Never => {
+                ReleaseCondition::Never => {
                     Some("was not confirmed before this node stopped being the primary".to_owned())
                 }
-                Until::Heard => {
-                    announcements.wait_for_nobody();
+                ReleaseCondition::Announced => {
+                    announcements.stop_waiting_for_acks();
                     None
                 }
-                Until::Saved => None,
+                ReleaseCondition::Saved => None,
             };
             if let Some(cause) = cause {
-                let mut error = Reply::to_request(self.reply.protocol, mark.request);
+                let mut error = Reply::for_request(self.reply.protocol, mark.request);
                 error.error(&if mark.is_write {
-                    self.session.unwaited_writes.add();
+                    self.session.unconfirmed_writes.add();
                     format!("NOACK the write {cause}; it may still happen")
                 } else {
                     format!("NOACK the reply depends on a write that {cause}; try again")
@@ -112,40 +114,45 @@ impl Client {
                     self.session.flags.insert(SessionFlags::KILLED | SessionFlags::REPLY_OFF);
                     break;
                 }
-                let place = start..mark.end.wrapping_add(before) as usize;
+                let range = start..mark.end.wrapping_add(before) as usize;
                 deferred.shift =
-                    deferred.shift.wrapping_add(error.len() as u64).wrapping_sub(place.len() as u64);
-                edits.push((place, error));
+                    deferred.shift.wrapping_add(error.len() as u64).wrapping_sub(range.len() as u64);
+                edits.push((range, error));
             }
             deferred.release(reached);
         }
         if !edits.is_empty() {
             self.reply.queue.replace(&edits);
         }
-        ended
+        expired
     }
 }
 
 impl Server {
     /// Returns whether the stream has reached `durability` up to `offset`.
     pub(super) fn is_confirmed(&mut self, offset: u64, durability: Durability) -> bool {
-        let (confirmed, how) = self.deferred_clients.confirmed;
-        if offset <= confirmed && durability.replicas <= how.replicas && durability.on_disk <= how.on_disk {
+        let (confirmed, confirmed_durability) = self.deferred_clients.confirmed;
+        if offset <= confirmed
+            && durability.replicas <= confirmed_durability.replicas
+            && durability.on_disk <= confirmed_durability.on_disk
+        {
             return true;
         }
-        self.reached_offsets().cover(offset, Until::Durable(durability))
+        self.reached_offsets().satisfies(offset, ReleaseCondition::Durable(durability))
     }
 
     /// Collects the progress of replicas, the AOF, subscriptions and saves, and advances the confirmed
     /// offset.
     fn reached_offsets(&mut self) -> ReachedOffsets {
-        let acknowledged = self.replication.acknowledged_by_copies(&self.clients);
-        let (on_disk, heard) = (self.aof.durable_offset(), self.pubsub.announcements.heard());
-        let reached = ReachedOffsets::new(acknowledged, on_disk, heard).with_saved(self.saves.ended_count);
+        let acknowledged = self.replication.in_sync_offsets(&self.clients);
+        let (on_disk, confirmed_subscriptions) =
+            (self.aof.durable_offset(), self.pubsub.announcements.acknowledged());
+        let reached = ReachedOffsets::new(acknowledged, on_disk, confirmed_subscriptions)
+            .with_saved(self.saves.ended_count);
         if self.confirms_reads() {
             let durability = self.configured_durability();
-            let (before, how) = self.deferred_clients.confirmed;
-            let before = if how.replicas >= durability.replicas { before } else { 0 };
+            let (before, confirmed_durability) = self.deferred_clients.confirmed;
+            let before = if confirmed_durability.replicas >= durability.replicas { before } else { 0 };
             let now = reached.durable(durability).unwrap_or(0).min(self.stream.log.end());
             self.deferred_clients.confirmed = (before.max(now), durability);
         }
@@ -163,29 +170,36 @@ impl Server {
             }
             let Some(client) = self.clients.get_mut(*key) else { continue };
             for mark in &mut client.session.deferred.marks {
-                if matches!(mark.until, Until::Durable(durability) if is_unreachable(durability)) {
-                    (mark.until, mark.deadline_us) = (Until::Never, Some(now_us));
+                if matches!(mark.condition, ReleaseCondition::Durable(durability) if is_unreachable(durability))
+                {
+                    (mark.condition, mark.deadline_us) = (ReleaseCondition::Never, Some(now_us));
                 }
             }
         }
-        self.deferred_clients.note_deadline(Some(now_us));
+        self.deferred_clients.lower_deadline(Some(now_us));
     }
 
     /// Defers the client's output after the first `from_bytes` pending bytes until all other nodes know this
     /// node's subscriptions. The subscriber then receives everything published after the confirmation.
-    pub fn defer_confirmation(&mut self, session: &mut Session, from_bytes: usize) {
-        let Some(offset) = self.pubsub.announcements.unheard() else { return };
+    pub fn defer_subscribe_reply(&mut self, session: &mut Session, from_bytes: usize) {
+        let Some(offset) = self.pubsub.announcements.unacknowledged() else { return };
         let start = session.bytes_out + from_bytes as u64;
-        let deadline_us = self.now.monotonic_us + HEARD_WITHIN_US;
-        self.push_deferred(session, DeferredReply::delay(start, offset, Until::Heard, deadline_us));
+        let deadline_us = self.now.monotonic_us + SUBSCRIPTION_TIMEOUT_US;
+        self.push_deferred(
+            session,
+            DeferredReply::delay(start, offset, ReleaseCondition::Announced, deadline_us),
+        );
     }
 
     /// Defers the client's output after the first `from_bytes` pending bytes until the next save has
     /// finished.
     pub fn defer_until_saved(&mut self, session: &mut Session, from_bytes: usize) {
         let (start, offset) = (session.bytes_out + from_bytes as u64, self.saves.count + 1);
-        let deadline_us = self.now.monotonic_us + SAVED_WITHIN_US;
-        self.push_deferred(session, DeferredReply::delay(start, offset, Until::Saved, deadline_us));
+        let deadline_us = self.now.monotonic_us + SAVE_TIMEOUT_US;
+        self.push_deferred(
+            session,
+            DeferredReply::delay(start, offset, ReleaseCondition::Saved, deadline_us),
+        );
     }
 
     pub(super) fn push_deferred(&mut self, session: &mut Session, mark: DeferredReply) {
@@ -194,52 +208,54 @@ impl Server {
             session.deferred.listed = true;
             self.deferred_clients.clients.push(session.key);
         }
-        self.deferred_clients.note_deadline(mark.deadline_us);
+        self.deferred_clients.lower_deadline(mark.deadline_us);
     }
 
     /// Releases the confirmed replies and handles those that have timed out.
     pub fn release_deferred(&mut self) {
         // An acknowledgement also confirms changes that no reply waits for yet, such as expiries.
         if self.deferred_clients.clients.is_empty()
-            && !(self.replication.acknowledged && self.confirms_reads())
+            && !(self.replication.acks_changed && self.confirms_reads())
         {
             return;
         }
         let now_us = self.now.monotonic_us;
         let is_due = self.deferred_clients.next_deadline_us.is_some_and(|next_us| next_us <= now_us);
-        let (on_disk, heard, saved) =
-            (self.aof.durable_offset(), self.pubsub.announcements.heard(), self.saves.ended_count);
+        let (on_disk, confirmed_subscriptions, finished_saves) =
+            (self.aof.durable_offset(), self.pubsub.announcements.acknowledged(), self.saves.ended_count);
         let before = &self.deferred_clients;
-        let is_same = (on_disk, heard, saved) == (before.on_disk, before.heard, before.saved);
-        if is_same && !self.replication.acknowledged && !is_due {
+        let is_same = (on_disk, confirmed_subscriptions, finished_saves)
+            == (before.durable_offset, before.confirmed_subscriptions, before.finished_saves);
+        if is_same && !self.replication.acks_changed && !is_due {
             return;
         }
         let before = &mut self.deferred_clients;
-        (before.on_disk, before.heard, before.saved) = (on_disk, heard, saved);
+        (before.durable_offset, before.confirmed_subscriptions, before.finished_saves) =
+            (on_disk, confirmed_subscriptions, finished_saves);
         let reached = self.reached_offsets();
         let timeout_ms = self.config.replication.ack_timeout_ms;
-        let mut ended_max = ENDED_AT_ONCE_MAX;
+        let mut expired_max = TIMEOUTS_PER_STEP_MAX;
         self.deferred_clients.next_deadline_us = None;
         for key in std::mem::take(&mut self.deferred_clients.clients) {
             let Some(client) = self.clients.get_mut(key) else { continue };
             let mut changed = client.session.deferred.release(&reached);
             // An earlier deferred reply may have held the next one past its deadline.
-            let ended = client.end_overdue(
+            let expired = client.expire_deferred_replies(
                 now_us,
                 &reached,
-                ended_max,
+                expired_max,
                 timeout_ms,
                 &mut self.stats,
                 &mut self.pubsub.announcements,
             );
-            ended_max -= ended;
-            changed |= ended > 0;
+            expired_max -= expired;
+            changed |= expired > 0;
             let deferred = &mut client.session.deferred;
             deferred.listed = !deferred.is_empty();
             if deferred.listed {
                 let next_us = deferred.next_deadline_us();
                 self.deferred_clients.clients.push(key);
-                self.deferred_clients.note_deadline(next_us);
+                self.deferred_clients.lower_deadline(next_us);
             }
             if changed {
                 self.clients.touch(key);

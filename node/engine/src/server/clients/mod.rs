@@ -16,4 +16,4 @@ mod transactions;
 
 pub use confirmation::Executed;
 pub use deferred::DeferredClients;
-pub use permission::{Asked, is_guarded};
+pub use permission::{AclRequest, needs_replication_check};

@@ -5,7 +5,7 @@ use crate::server::Server;
 
 impl Server {
     /// Sends an unsolicited message to a client, and disconnects the client if that exceeds its output limit.
-    pub fn send_unasked(&mut self, key: ClientKey, message: &[u8]) {
+    pub fn send_unsolicited(&mut self, key: ClientKey, message: &[u8]) {
         let now_us = self.now.monotonic_us;
         let Some(client) = self.clients.get_mut(key) else {
             return;
@@ -16,31 +16,31 @@ impl Server {
         }
         client.reply.raw(message);
         if client.is_over_output_limit(&self.config, now_us) {
-            self.kill_for_output(key);
+            self.kill_for_output_limit(key);
         } else {
             self.clients.touch(key);
         }
     }
 
     /// Disconnects the clients that have exceeded their output limit for too long.
-    pub fn kill_overdue_readers(&mut self) {
+    pub fn enforce_output_limits(&mut self) {
         let now_us = self.now.monotonic_us;
         let config = &self.config;
-        let waiting = self
+        let with_output = self
             .clients
             .others_mut()
             .filter(|client| !client.reply.queue.is_empty() || client.session.replica.is_some());
-        let over =
-            waiting.filter_map(|client| client.is_over_output_limit(config, now_us).then_some(client.key));
-        for key in over.collect::<Vec<_>>() {
-            self.kill_for_output(key);
+        let over_limit = with_output
+            .filter_map(|client| client.is_over_output_limit(config, now_us).then_some(client.key));
+        for key in over_limit.collect::<Vec<_>>() {
+            self.kill_for_output_limit(key);
         }
     }
 
     /// Disconnects a client and frees its output buffer immediately.
-    pub(super) fn kill_for_output(&mut self, key: ClientKey) {
+    pub(super) fn kill_for_output_limit(&mut self, key: ClientKey) {
         if let Some(mut client) = self.clients.take(key) {
-            self.give_up_reader(&client);
+            self.record_output_limit_disconnect(&client);
             client.reply.queue.clear();
             self.clients.put(client);
         }
@@ -49,10 +49,10 @@ impl Server {
 
     /// Records a disconnect for exceeding the output limit. A replica must then do a full sync, because a
     /// partial resync would exceed the limit again.
-    pub fn give_up_reader(&mut self, client: &Client) {
+    pub fn record_output_limit_disconnect(&mut self, client: &Client) {
         self.stats.output_buffer_limit_disconnections += 1;
         if let Some(link) = client.session.replica.as_deref().filter(|link| link.reads_log()) {
-            self.stream.log.give_up(link.position);
+            self.stream.log.forbid_resume_through(link.position);
         }
     }
 }
@@ -64,15 +64,15 @@ mod tests {
 
     #[test]
     fn soft_limit_may_be_exceeded_for_its_grace_period() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         let _sockets = node.connect_others(1);
         let server = &mut node.core.server;
-        server.config.output_limits = server.config.output_limits.changed_by("normal 0 10 5").unwrap();
+        server.config.output_limits = server.config.output_limits.updated_from("normal 0 10 5").unwrap();
         let key = server.clients.keys()[0];
-        server.send_unasked(key, &[b'x'; 11]);
+        server.send_unsolicited(key, &[b'x'; 11]);
         let mut is_killed_after = |seconds: u64| {
             server.now.monotonic_us += seconds * 1_000_000;
-            server.kill_overdue_readers();
+            server.enforce_output_limits();
             server.clients.get_mut(key).unwrap().session.flags.contains(SessionFlags::KILLED)
         };
         assert!(!is_killed_after(0));
@@ -82,10 +82,10 @@ mod tests {
 
     #[test]
     fn dropping_below_the_soft_limit_resets_its_timer() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         let _sockets = node.connect_others(1);
         let server = &mut node.core.server;
-        server.config.output_limits = server.config.output_limits.changed_by("normal 0 10 5").unwrap();
+        server.config.output_limits = server.config.output_limits.updated_from("normal 0 10 5").unwrap();
         let config = &server.config;
         let client = server.clients.others_mut().next().unwrap();
         client.reply.raw(&[b'x'; 11]);
@@ -100,7 +100,7 @@ mod tests {
 
     #[test]
     fn unauthenticated_client_has_a_small_output_limit() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         let _sockets = node.connect_others(1);
         let server = &mut node.core.server;
         let config = &server.config;

@@ -10,7 +10,7 @@ use crate::slot::key_slot;
 impl Server {
     /// Unsubscribes clients from shard channels whose slots have moved to another shard, and notifies them.
     pub fn unsubscribe_lost_shards(&mut self) {
-        let lost = |name: &&Arc<[u8]>| !self.topology.is_of_shard(key_slot(name));
+        let lost = |name: &&Arc<[u8]>| !self.topology.is_owned_by_shard(key_slot(name));
         let lost: Vec<Arc<[u8]>> = self.pubsub.names(Topic::Shard).filter(lost).cloned().collect();
         for name in lost {
             let clients: Vec<ClientKey> =
@@ -19,8 +19,8 @@ impl Server {
                 let Some(mut client) = self.clients.take(key) else { continue };
                 self.pubsub.unsubscribe(&mut client.session, Topic::Shard, &name);
                 let count = client.session.subscriptions_len(Topic::Shard);
-                let word = Topic::Shard.words().1;
-                let push = Push::of_subscription(word, Some(&name), count, client.reply.protocol);
+                let kind = Topic::Shard.confirmation_types().1;
+                let push = Push::subscription(kind, Some(&name), count, client.reply.protocol);
                 self.clients.put(client);
                 self.send_push(key, &push);
             }
@@ -30,17 +30,17 @@ impl Server {
     /// Sends a message to the subscribers of a channel and of matching patterns. Returns the number of
     /// receivers.
     pub fn publish(&mut self, channel: &[u8], message: &[u8]) -> usize {
-        if !self.pubsub.has_listeners() {
+        if !self.pubsub.has_subscribers() {
             return 0;
         }
         let mut count = 0;
         if let Some(clients) = self.pubsub.subscribers(Topic::Channel, channel) {
-            let push = Push::of_bulks(&[b"message", channel, message]);
+            let push = Push::from_bulks(&[b"message", channel, message]);
             let clients: Vec<ClientKey> = clients.iter().copied().collect();
             count += self.send_to_all(&clients, &push);
         }
         for (pattern, clients) in self.pubsub.matching(channel) {
-            let push = Push::of_bulks(&[b"pmessage", &pattern, channel, message]);
+            let push = Push::from_bulks(&[b"pmessage", &pattern, channel, message]);
             count += self.send_to_all(&clients, &push);
         }
         count
@@ -48,7 +48,7 @@ impl Server {
 
     /// Publishes a message that originates from the node itself. Outside cluster mode, it is also replicated
     /// to the replicas' subscribers.
-    pub fn announce(&mut self, channel: &[u8], message: &[u8]) {
+    pub fn publish_and_replicate(&mut self, channel: &[u8], message: &[u8]) {
         self.publish(channel, message);
         if self.stream.are_messages_wanted() && !self.identity.cluster && !self.replication.is_replica() {
             self.stream.begin();
@@ -60,7 +60,7 @@ impl Server {
     /// Sends a message to the subscribers of a shard channel. Returns the number of receivers.
     pub fn publish_in_shard(&mut self, channel: &[u8], message: &[u8]) -> usize {
         let Some(clients) = self.pubsub.subscribers(Topic::Shard, channel) else { return 0 };
-        let push = Push::of_bulks(&[b"smessage", channel, message]);
+        let push = Push::from_bulks(&[b"smessage", channel, message]);
         let clients: Vec<ClientKey> = clients.iter().copied().collect();
         self.send_to_all(&clients, &push)
     }
@@ -85,7 +85,7 @@ impl Server {
         }
         push.write(&mut client.reply);
         if client.is_over_output_limit(&self.config, now_us) {
-            self.kill_for_output(key);
+            self.kill_for_output_limit(key);
         } else {
             self.clients.touch(key);
         }

@@ -19,7 +19,7 @@ impl Server {
             .clients
             .others()
             .filter(|client| now_us.saturating_sub(client.session.last_used_us) > timeout_us)
-            .filter(|client| client.may_be_evicted() && is_awaited(client))
+            .filter(|client| client.is_evictable() && is_waiting_on_client(client))
             .map(|client| (client.memory_bytes() as u64, client.key))
             .collect();
         let mut total_bytes: u64 = stalled.iter().map(|(bytes, _)| bytes).sum();
@@ -47,7 +47,7 @@ impl Server {
 
 /// Returns whether the node is waiting for the client to read its replies or to send the rest of a request or
 /// transaction.
-fn is_awaited(client: &Client) -> bool {
+fn is_waiting_on_client(client: &Client) -> bool {
     let has_partial_request = client.input_bytes() + client.parser.received_bytes() > 0
         || client.session.flags.contains(SessionFlags::MULTI);
     client.sendable_bytes() > 0 || (client.session.waiting == Waiting::No && has_partial_request)

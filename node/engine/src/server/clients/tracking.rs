@@ -6,24 +6,29 @@ use crate::ownership::Topology;
 use crate::resp::Push;
 use crate::server::Server;
 use crate::slot::SlotIndex;
-use crate::tracking::{FORGOTTEN_AT_ONCE_MAX, Message, News, Readers, Recipient};
+use crate::tracking::{EVICTIONS_PER_STEP_MAX, InvalidationMessage, PrefixInvalidation, Readers, Recipient};
 
 impl Server {
     /// Enables tracking for a client, or updates its options.
-    pub fn track(&mut self, session: &mut Session, asked: ClientTracking, keyspace: &mut Keyspace) {
-        let redirection = asked.redirection;
-        self.tracking.begin(session, asked);
+    pub fn enable_tracking(
+        &mut self,
+        session: &mut Session,
+        options: ClientTracking,
+        keyspace: &mut Keyspace,
+    ) {
+        let redirection = options.redirection;
+        self.tracking.enable(session, options);
         if let Some(target) = redirection.and_then(|redirection| self.clients.get_mut(redirection.client)) {
             target.session.flags.insert(SessionFlags::TRACKING_TARGET);
         }
-        self.changes.want_tracked(true);
-        self.set_effects_recorded(keyspace);
+        self.changes.set_tracking_enabled(true);
+        self.update_effect_recording(keyspace);
     }
 
     /// Disables tracking for a client.
-    pub fn end_tracking(&mut self, session: &mut Session) {
-        self.tracking.end(session);
-        self.changes.want_tracked(self.tracking.is_on());
+    pub fn disable_tracking(&mut self, session: &mut Session) {
+        self.tracking.disable(session);
+        self.changes.set_tracking_enabled(self.tracking.is_active());
     }
 
     /// Invalidates random keys while the tracking table exceeds `tracking-table-max-keys`.
@@ -33,50 +38,51 @@ impl Server {
         if max == 0 || count <= max {
             return;
         }
-        for _ in 0..FORGOTTEN_AT_ONCE_MAX.min(count - max) {
-            let Some((name, readers)) = self.tracking.forget_any(self.rng.next_u64()) else { return };
+        for _ in 0..EVICTIONS_PER_STEP_MAX.min(count - max) {
+            let Some((name, readers)) = self.tracking.evict_random(self.rng.next_u64()) else { return };
             // The running client must be notified too, even with NOLOOP.
-            self.tell_readers(&name, &readers, None);
+            self.invalidate_for_readers(&name, &readers, None);
         }
     }
 
     /// Invalidates a key for the clients that have read it or track a matching prefix.
     #[inline]
     pub fn invalidate(&mut self, key: &HashedKey<'_>) {
-        if self.tracking.is_on() {
+        if self.tracking.is_active() {
             self.invalidate_tracked(key);
         }
     }
 
-    fn tell_readers(&mut self, key: &[u8], readers: &Readers, author: Option<TrackingId>) {
-        let mut message = Message::new(Some(vec![key]));
+    fn invalidate_for_readers(&mut self, key: &[u8], readers: &Readers, author: Option<TrackingId>) {
+        let mut message = InvalidationMessage::new(Some(vec![key]));
         for id in readers.iter() {
-            self.tell(id, &mut message, author);
+            self.send_invalidation(id, &mut message, author);
         }
     }
 
     /// Sends the pending invalidations to BCAST clients.
     #[inline]
     pub fn broadcast_invalidations(&mut self) {
-        if self.tracking.prefixes.has_news {
+        if self.tracking.prefixes.has_pending {
             self.broadcast_all();
         }
     }
 
     #[cold]
     fn broadcast_all(&mut self) {
-        for News { clients, changed } in self.tracking.prefixes.take_news() {
-            let mut all = Message::new(Some(changed.keys().map(|key| &**key).collect()));
+        for PrefixInvalidation { clients, changed } in self.tracking.prefixes.take_pending() {
+            let mut all = InvalidationMessage::new(Some(changed.keys().map(|key| &**key).collect()));
             for id in clients {
-                let omits = self.tracking.omits_own(id) && changed.values().any(|author| *author == Some(id));
-                if !omits {
-                    self.tell(id, &mut all, None);
+                let skips_own_changes =
+                    self.tracking.has_no_loop(id) && changed.values().any(|author| *author == Some(id));
+                if !skips_own_changes {
+                    self.send_invalidation(id, &mut all, None);
                     continue;
                 }
                 let others = changed.iter().filter(|(_, author)| **author != Some(id));
                 let others: Vec<&[u8]> = others.map(|(key, _)| &**key).collect();
                 if !others.is_empty() {
-                    self.tell(id, &mut Message::new(Some(others)), None);
+                    self.send_invalidation(id, &mut InvalidationMessage::new(Some(others)), None);
                 }
             }
         }
@@ -84,41 +90,46 @@ impl Server {
 
     /// Invalidates all keys for all tracking clients.
     pub fn invalidate_all(&mut self) {
-        if !self.tracking.is_on() {
+        if !self.tracking.is_active() {
             return;
         }
-        self.tracking.forget_all();
-        let mut message = Message::new(None);
+        self.tracking.clear_keys();
+        let mut message = InvalidationMessage::new(None);
         for id in self.tracking.ids() {
-            self.tell(id, &mut message, None);
+            self.send_invalidation(id, &mut message, None);
         }
     }
 
     /// Installs a new topology. If the node loses a slot or is demoted, all keys are invalidated, because
     /// clients could miss later changes.
-    pub fn take_topology(&mut self, topology: Topology) {
+    pub fn set_topology(&mut self, topology: Topology) {
         let old = std::mem::replace(&mut self.topology, topology);
-        let is_lost = |slot| old.is_of_shard(slot) && !self.topology.is_of_shard(slot);
+        let is_lost = |slot| old.is_owned_by_shard(slot) && !self.topology.is_owned_by_shard(slot);
         let is_demoted = !old.is_replica() && self.topology.is_replica();
-        if self.tracking.is_on() && (is_demoted || SlotIndex::all().any(is_lost)) {
+        if self.tracking.is_active() && (is_demoted || SlotIndex::all().any(is_lost)) {
             self.invalidate_all();
         }
     }
 
     fn invalidate_tracked(&mut self, key: &HashedKey<'_>) {
-        let author = self.tracking.author();
-        if let Some(readers) = self.tracking.changed(key) {
-            self.tell_readers(key.bytes, &readers, author);
+        let author = self.tracking.writer();
+        if let Some(readers) = self.tracking.invalidate(key) {
+            self.invalidate_for_readers(key.bytes, &readers, author);
         }
     }
 
     /// Sends an invalidation to a client, or to its REDIRECT target.
-    fn tell(&mut self, id: TrackingId, message: &mut Message<'_>, author: Option<TrackingId>) {
+    fn send_invalidation(
+        &mut self,
+        id: TrackingId,
+        message: &mut InvalidationMessage<'_>,
+        author: Option<TrackingId>,
+    ) {
         match self.tracking.recipient(&mut self.clients, id, author) {
-            Recipient::Nobody => {}
+            Recipient::Skip => {}
             Recipient::Client(client, protocol) => self.send_push(client, message.push(protocol)),
-            Recipient::Lost { target_id, client } => {
-                self.send_push(client, &Push::of_broken_redirection(target_id));
+            Recipient::BrokenRedirect { target_id, client } => {
+                self.send_push(client, &Push::broken_redirection(target_id));
             }
         }
     }

@@ -14,21 +14,21 @@ impl Server {
     pub fn watch(&mut self, session: &mut Session, db: usize, key: &HashedKey<'_>, existed: bool) {
         let transaction = session.transaction.get_or_insert_with(|| self.spare_transaction.take());
         if transaction.watch(db, key, || self.watches.add(db, key, existed)) {
-            self.changes.want_key(key.hash);
+            self.changes.register_key(key.hash);
             self.watches.clients_count += usize::from(transaction.watches_len() == 1);
         }
     }
 
-    /// Watches an existing key on behalf of the node itself, until [`Server::end_watch`].
-    pub fn watch_for_node(&mut self, db: usize, key: &HashedKey<'_>) -> Watch {
-        self.changes.want_key(key.hash);
+    /// Watches an existing key on behalf of the node itself, until [`Server::remove_internal_watch`].
+    pub fn add_internal_watch(&mut self, db: usize, key: &HashedKey<'_>) -> Watch {
+        self.changes.register_key(key.hash);
         self.watches.add(db, key, true)
     }
 
-    /// Removes a watch created by [`Server::watch_for_node`].
-    pub fn end_watch(&mut self, watch: &Watch) {
+    /// Removes a watch created by [`Server::add_internal_watch`].
+    pub fn remove_internal_watch(&mut self, watch: &Watch) {
         self.watches.remove(watch);
-        self.changes.unwant_key(watch.name.hash);
+        self.changes.unregister_key(watch.name.hash);
     }
 
     /// Removes all watches of a transaction.
@@ -44,7 +44,7 @@ impl Server {
         {
             count += 1;
             self.watches.remove(&watch);
-            self.changes.unwant_key(watch.name.hash);
+            self.changes.unregister_key(watch.name.hash);
         }
         self.watches.clients_count -= usize::from(count > 0 && transaction.watches_len() == 0);
         count

@@ -34,7 +34,7 @@ impl MemoryUse {
         let used = keyspace.used_bytes();
         // Without a backlog, only the AOF reads the stream.
         let replication = &server.replication;
-        let stream = if replication.backlog { server.stream.log.memory_bytes() as u64 } else { 0 };
+        let stream = if replication.has_backlog { server.stream.log.memory_bytes() as u64 } else { 0 };
         let is_shared = !replication.replicas.is_empty();
         let backlog = if is_shared { stream.min(server.config.backlog_bytes()) } else { stream };
         let databases = keyspace.database_numbers().map(|index| keyspace.database(index));
@@ -46,7 +46,7 @@ impl MemoryUse {
             backlog,
             replicas: stream - backlog,
             tables: databases.map(|database| database.table_bytes()).sum(),
-            active: used + keyspace.slab_use().1,
+            active: used + keyspace.slab_usage().1,
             resident: process::resident_bytes(),
         }
     }

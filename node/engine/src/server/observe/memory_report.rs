@@ -21,7 +21,7 @@ pub fn advice(memory: &MemoryUse, server: &Server) -> String {
     if memory.dataset() < DATASET_BYTES_MIN {
         return "This node holds too little data for a meaningful memory analysis.\n".to_owned();
     }
-    let ratio = |part: u64, whole: u64| part as f64 / whole.max(1) as f64;
+    let ratio = |part: u64, total: u64| part as f64 / total.max(1) as f64;
     let mut text = String::new();
     // Writing to a String can't fail.
     if ratio(memory.peak, memory.used) > PEAK_RATIO_MAX {
@@ -65,12 +65,12 @@ pub fn advice(memory: &MemoryUse, server: &Server) -> String {
 /// Builds the MEMORY MALLOC-STATS report.
 pub fn allocator(keyspace: &Keyspace) -> String {
     let mut text = String::new();
-    for (what, bytes) in [
+    for (label, bytes) in [
         ("slabs: allocated blocks", keyspace.slab_bytes()),
         ("slabs: non-empty slabs", keyspace.slab_resident_bytes()),
         ("heap: in use", heap_bytes()),
     ] {
-        let _ = writeln!(text, "{what}: {bytes} bytes ({})", format_memory(bytes));
+        let _ = writeln!(text, "{label}: {bytes} bytes ({})", format_memory(bytes));
     }
     text
 }
@@ -82,7 +82,7 @@ mod tests {
 
     #[test]
     fn doctor_reports_only_actual_problems() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         let mut memory = MemoryUse { used: 1 << 20, ..MemoryUse::default() };
         assert!(advice(&memory, &node.core.server).contains("too little data"));
         memory = MemoryUse { used: 100 << 20, peak: 101 << 20, active: 105 << 20, ..memory };

@@ -5,7 +5,7 @@ use std::io::Write;
 use crate::clients::{Session, SessionFlags};
 use crate::clock::Now;
 use crate::command_table::{CommandSpec, Flags};
-use crate::observe::secrets;
+use crate::observe::redaction;
 use crate::resp::{Args, Reply};
 use crate::server::Server;
 
@@ -20,7 +20,7 @@ pub fn feed_monitors_before(
     args: Args<'_>,
 ) {
     // A suspended script that resumes was already reported when it started.
-    if spec.flags.contains(Flags::SKIP_MONITOR) && !server.scripts.are_busy() {
+    if spec.flags.contains(Flags::SKIP_MONITOR) && !server.scripts.is_busy() {
         feed(server, session, reply, spec, args);
     }
 }
@@ -45,7 +45,7 @@ fn feed(server: &mut Server, session: &Session, reply: &mut Reply, spec: &Comman
     }
     let monitors = std::mem::take(&mut server.monitors);
     for key in &monitors {
-        server.send_unasked(*key, &line);
+        server.send_unsolicited(*key, &line);
     }
     server.monitors = monitors;
 }
@@ -56,20 +56,20 @@ fn line(now: Now, session: &Session, spec: &CommandSpec, args: Args<'_>) -> Vec<
     let (seconds, microseconds) = (now.unix_us / 1_000_000, now.unix_us % 1_000_000);
     let mut line = Vec::with_capacity(128);
     // Writing to a Vec can't fail.
-    let address = if session.is_of_script { "lua" } else { &session.address };
+    let address = if session.is_script { "lua" } else { &session.address };
     let _ = write!(line, "+{seconds}.{microseconds:06} [{} {address}]", session.db);
-    for word in secrets::shown(spec, args) {
+    for arg in redaction::redacted(spec, args) {
         line.push(b' ');
-        quote(&mut line, word);
+        quote(&mut line, arg);
     }
     line.extend_from_slice(b"\r\n");
     line
 }
 
 /// Appends an argument in quotes, escaping everything except printable ASCII.
-fn quote(out: &mut Vec<u8>, word: &[u8]) {
+fn quote(out: &mut Vec<u8>, arg: &[u8]) {
     out.push(b'"');
-    for byte in word {
+    for byte in arg {
         match byte {
             b'"' | b'\\' => out.extend_from_slice(&[b'\\', *byte]),
             b'\n' => out.extend_from_slice(b"\\n"),
@@ -92,47 +92,47 @@ mod tests {
     use crate::testing::Node;
 
     /// Returns a node whose second client is a monitor, and a function that drains the monitor's output.
-    fn watched() -> (Node, Vec<std::os::unix::net::UnixStream>, impl Fn(&mut Node) -> String) {
-        let mut node = Node::alone();
+    fn monitored_node() -> (Node, Vec<std::os::unix::net::UnixStream>, impl Fn(&mut Node) -> String) {
+        let mut node = Node::standalone();
         let sockets = node.connect_others(1);
         let key = node.core.server.clients.keys()[0];
         node.core.server.monitors.push(key);
         node.core.server.clients.get_mut(key).expect("the monitor should be connected").session.flags =
             SessionFlags::MONITOR;
-        let seen = move |node: &mut Node| {
+        let drain_output = move |node: &mut Node| {
             let reply =
                 &mut node.core.server.clients.get_mut(key).expect("the monitor should be connected").reply;
-            let bytes: Vec<u8> = reply.queue.io_slices().iter().flat_map(|piece| piece.to_vec()).collect();
+            let bytes: Vec<u8> = reply.queue.io_slices().iter().flat_map(|slice| slice.to_vec()).collect();
             reply.queue.clear();
             String::from_utf8(bytes).unwrap()
         };
-        (node, sockets, seen)
+        (node, sockets, drain_output)
     }
 
     #[test]
     fn executed_commands_are_reported_with_quoted_arguments() {
-        let (mut node, _sockets, seen) = watched();
-        node.run_words(&[b"set", b"k", b"a \"b\"\\\r\n\t\x07\x08\x00\xff~"]);
+        let (mut node, _sockets, drain_output) = monitored_node();
+        node.run_binary(&[b"set", b"k", b"a \"b\"\\\r\n\t\x07\x08\x00\xff~"]);
         assert_eq!(
-            seen(&mut node),
+            drain_output(&mut node),
             "+1700000000.000000 [0 127.0.0.1:5000] \"set\" \"k\" \"a \\\"b\\\"\\\\\\r\\n\\t\\a\\b\\x00\\xff~\"\r\n"
         );
         node.run("SELECT 1");
-        assert_eq!(seen(&mut node), "+1700000000.000000 [1 127.0.0.1:5000] \"SELECT\" \"1\"\r\n");
-        for words in ["NOSUCH", "GET", "CLIENT LIST", "MONITOR"] {
-            node.run(words);
+        assert_eq!(drain_output(&mut node), "+1700000000.000000 [1 127.0.0.1:5000] \"SELECT\" \"1\"\r\n");
+        for command in ["NOSUCH", "GET", "CLIENT LIST", "MONITOR"] {
+            node.run(command);
         }
-        assert_eq!(seen(&mut node), "");
+        assert_eq!(drain_output(&mut node), "");
     }
 
     #[test]
     fn passwords_are_redacted() {
-        let (mut node, _sockets, seen) = watched();
-        for words in
+        let (mut node, _sockets, drain_output) = monitored_node();
+        for command in
             ["AUTH secret", "AUTH user secret", "HELLO 2 SETNAME auth AUTH user secret", "HELLO 2 auth a"]
         {
-            node.run(words);
-            let line = seen(&mut node);
+            node.run(command);
+            let line = drain_output(&mut node);
             assert!(
                 line.contains("(redacted)") && !line.contains("secret") && !line.contains("user"),
                 "{line}"
@@ -140,14 +140,14 @@ mod tests {
         }
         node.run("HELLO 2 AUTH user secret SETNAME me");
         assert!(
-            seen(&mut node)
+            drain_output(&mut node)
                 .ends_with("\"HELLO\" \"2\" \"AUTH\" \"(redacted)\" \"(redacted)\" \"SETNAME\" \"me\"\r\n")
         );
     }
 
     #[test]
     fn monitor_sees_its_own_commands_and_cannot_access_keys() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.expect(&[
             ("MONITOR", "+OK\r\n"),
             ("PING", "+PONG\r\n+1700000000.000000 [0 127.0.0.1:5000] \"PING\"\r\n"),
@@ -160,7 +160,7 @@ mod tests {
 
     #[test]
     fn monitor_that_never_reads_is_disconnected_at_its_output_limit() {
-        let (mut node, _sockets, _) = watched();
+        let (mut node, _sockets, _) = monitored_node();
         let limit_bytes = node.core.server.config.output_limits.pubsub.hard_bytes as usize;
         let mut sent_bytes = 0;
         while node
@@ -170,7 +170,7 @@ mod tests {
             .others()
             .all(|client| !client.session.flags.contains(SessionFlags::KILLED))
         {
-            node.run_words(&[b"ECHO", &[b'x'; 1 << 20]]);
+            node.run_binary(&[b"ECHO", &[b'x'; 1 << 20]]);
             sent_bytes += 1 << 20;
             assert!(sent_bytes <= limit_bytes + (2 << 20));
         }

@@ -8,10 +8,10 @@ impl Server {
     /// Enables or disables writing changes to the replication stream.
     pub fn set_stream_wanted(&mut self, keyspace: &mut Keyspace, wanted: bool) {
         // Dispatch the pending changes under the old setting first.
-        self.settle(keyspace);
-        self.note_recording(keyspace, wanted);
+        self.dispatch_changes(keyspace);
+        self.update_offset_counting(keyspace, wanted);
         self.stream.set_wanted(wanted);
-        self.set_effects_recorded(keyspace);
+        self.update_effect_recording(keyspace);
     }
 
     /// Replicates the keys and fields removed by expiry or eviction since the last call. Must be called
@@ -29,15 +29,16 @@ impl Server {
             self.stream.begin();
             match effect {
                 Effect::Expired { db, key } => {
-                    self.stream.add(*db, [self.removal_of_expired(), key].into_iter());
+                    self.stream.add(*db, [self.expiry_delete_command(), key].into_iter());
                 }
                 Effect::Evicted { db, key } => {
-                    self.stream.add(*db, [removal(self.config.lazyfree_lazy_eviction), key].into_iter());
+                    self.stream
+                        .add(*db, [delete_command(self.config.lazyfree_lazy_eviction), key].into_iter());
                 }
                 Effect::FieldsExpired { db, key, fields, .. } => {
-                    let words: Vec<&[u8]> =
+                    let args: Vec<&[u8]> =
                         [b"HDEL", &**key].into_iter().chain(fields.iter().map(|field| &**field)).collect();
-                    self.stream.add(*db, words.into_iter());
+                    self.stream.add(*db, args.into_iter());
                 }
                 Effect::Missed { .. } | Effect::Created { .. } => {}
             }
@@ -53,35 +54,35 @@ impl Server {
     }
 
     /// Returns the command (DEL or UNLINK) that replicates a key's deletion by some other command.
-    pub fn removal_by_server(&self) -> &'static [u8] {
-        removal(self.config.lazyfree_lazy_server_del)
+    pub fn server_delete_command(&self) -> &'static [u8] {
+        delete_command(self.config.lazyfree_lazy_server_del)
     }
 
     /// Returns the command (DEL or UNLINK) that replicates a key's expiry.
-    pub fn removal_of_expired(&self) -> &'static [u8] {
-        removal(self.config.lazyfree_lazy_expire)
+    pub fn expiry_delete_command(&self) -> &'static [u8] {
+        delete_command(self.config.lazyfree_lazy_expire)
     }
 }
 
 /// Returns UNLINK for lazy freeing, and DEL otherwise.
-fn removal(lazily: bool) -> &'static [u8] {
+fn delete_command(lazily: bool) -> &'static [u8] {
     if lazily { b"UNLINK" } else { b"DEL" }
 }
 
 #[cfg(test)]
 mod tests {
     use crate::clients::SessionFlags;
-    use crate::testing::{Host, Node, replicated_by};
+    use crate::testing::{Node, TestServer, take_replicated};
 
-    fn followed() -> Node {
-        let mut node = Node::alone();
-        node.follow();
+    fn replicating_node() -> Node {
+        let mut node = Node::standalone();
+        node.enable_replication();
         node
     }
 
     #[test]
     fn only_writes_that_change_data_are_replicated_verbatim() {
-        followed().expect_replicated(&[
+        replicating_node().expect_replicated(&[
             ("set k v", "SELECT 0; set k v"),
             ("GET k", ""),
             ("DEL nosuchkey", ""),
@@ -92,9 +93,9 @@ mod tests {
             ("SWAPDB 0 3", "SWAPDB 0 3"),
             ("FLUSHALL ASYNC", "FLUSHALL ASYNC"),
         ]);
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.expect_replicated(&[("SET k v", "")]);
-        node.follow();
+        node.enable_replication();
         node.expect_replicated(&[("SET k w", "SELECT 0; SET k w")]);
         let crate::server::Core { keyspace, server, .. } = &mut node.core;
         server.set_stream_wanted(keyspace, false);
@@ -103,7 +104,7 @@ mod tests {
 
     #[test]
     fn transaction_with_several_writes_is_wrapped_in_multi_exec() {
-        let mut node = followed();
+        let mut node = replicating_node();
         node.expect_replicated(&[
             ("MULTI", ""),
             ("SET a 1", ""),
@@ -120,12 +121,12 @@ mod tests {
 
     #[test]
     fn expiry_is_replicated_before_the_command_that_triggered_it() {
-        let mut node = followed();
+        let mut node = replicating_node();
         for line in ["SET a v PX 10", "SET b v PX 10", "HSETEX h PX 10 FIELDS 2 f 1 g 2", "SET c v PX 10"] {
             node.run(line);
         }
         node.replicated();
-        node.wait_ms(10);
+        node.advance_ms(10);
         node.expect_replicated(&[("GET a", "UNLINK a"), ("SET d v", "SET d v")]);
         node.run("CONFIG SET lazyfree-lazy-expire no");
         node.expect_replicated(&[("APPEND b x", "MULTI; DEL b; APPEND b x; EXEC")]);
@@ -136,7 +137,7 @@ mod tests {
 
     #[test]
     fn eviction_is_replicated_before_the_write_that_caused_it() {
-        let mut node = followed();
+        let mut node = replicating_node();
         node.run("SET k v");
         node.run("CONFIG SET maxmemory-policy allkeys-lru maxmemory 1");
         node.replicated();
@@ -145,7 +146,7 @@ mod tests {
 
     #[test]
     fn unblocked_commands_are_replicated_after_the_write_that_woke_them() {
-        let mut host = Host::alone();
+        let mut host = TestServer::standalone();
         host.core.server.set_stream_wanted(&mut host.core.keyspace, true);
         let (mut first, mut second, mut reader, mut writer) =
             (host.connect(), host.connect(), host.connect(), host.connect());
@@ -154,7 +155,7 @@ mod tests {
         host.run(&mut second, "BLMOVE k j LEFT RIGHT 0");
         host.run(&mut reader, "XREADGROUP GROUP g c BLOCK 0 STREAMS s >");
         assert_eq!(
-            replicated_by(&mut host.core),
+            take_replicated(&mut host.core),
             "SELECT 0; XGROUP CREATE s g 0 MKSTREAM; XGROUP CREATECONSUMER s g c"
         );
         host.run(&mut writer, "MULTI\nRPUSH k a\nRPUSH k b\nEXEC\nXADD s 1-0 f v");
@@ -163,30 +164,30 @@ mod tests {
             "MULTI; RPUSH k a; RPUSH k b; EXEC; LPOP k; LMOVE k j LEFT RIGHT; XADD s 1-0 f v; MULTI; XCLAIM s g c 0 1-0 \
              TIME {time} RETRYCOUNT 1 FORCE JUSTID LASTID 1-0; XGROUP SETID s g 1-0 ENTRIESREAD 1; EXEC"
         );
-        assert_eq!(replicated_by(&mut host.core), expected);
+        assert_eq!(take_replicated(&mut host.core), expected);
     }
 
     #[test]
     fn commands_from_the_primary_are_not_replicated_again() {
-        let mut node = followed();
+        let mut node = replicating_node();
         node.session.flags.insert(SessionFlags::PRIMARY);
         node.expect_replicated(&[("SET k v", ""), ("MULTI", ""), ("SET k v", ""), ("EXEC", "")]);
     }
 
     #[test]
     fn publish_is_replicated_only_on_a_standalone_node() {
-        let mut node = followed();
+        let mut node = replicating_node();
         node.expect_replicated(&[("PUBLISH c m", "SELECT 0; PUBLISH c m"), ("SPUBLISH c m", "SPUBLISH c m")]);
         node.core.server.stream.set_messages_wanted(false);
         node.expect_replicated(&[("PUBLISH c m", "")]);
-        let mut member = Node::member();
-        member.follow();
+        let mut member = Node::cluster_member();
+        member.enable_replication();
         member.expect_replicated(&[("PUBLISH c m", "")]);
     }
 
     #[test]
     fn inline_and_multibulk_requests_are_replicated_identically() {
-        let mut host = Host::alone();
+        let mut host = TestServer::standalone();
         let mut wire = host.connect();
         let server = &mut host.core.server;
         server.set_stream_wanted(&mut host.core.keyspace, true);
@@ -205,7 +206,7 @@ mod tests {
             let start = host.core.server.stream.log.end();
             wire.send_bytes(sent.as_bytes());
             host.turn();
-            let bytes = host.core.server.stream.log.pieces_from(start).collect::<Vec<_>>().concat();
+            let bytes = host.core.server.stream.log.chunks_from(start).collect::<Vec<_>>().concat();
             assert_eq!(String::from_utf8_lossy(&bytes), replicated, "{sent}");
         }
     }

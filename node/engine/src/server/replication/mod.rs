@@ -2,9 +2,9 @@
 //! position.
 
 mod effects;
-mod not_run;
-mod place;
+mod position;
 mod primary;
 mod resume;
 mod role;
 mod tick;
+mod unapplied_command;

@@ -2,7 +2,7 @@
 
 use crate::clients::{ReplicaState, WritePause};
 use crate::keyspace::Keyspace;
-use crate::replication::{History, measure_unsent, new_history_id};
+use crate::replication::{History, measure_unsent, new_replication_id};
 use crate::server::Server;
 
 impl Server {
@@ -14,28 +14,28 @@ impl Server {
 
     /// Starts keeping a replication backlog.
     pub fn begin_backlog(&mut self, keyspace: &mut Keyspace) {
-        if self.replication.backlog {
+        if self.replication.has_backlog {
             return;
         }
-        self.replication.backlog = true;
-        self.replication.alone_since_us = self.now.monotonic_us;
+        self.replication.has_backlog = true;
+        self.replication.no_replicas_since_us = self.now.monotonic_us;
         if !self.replication.is_replica() && !self.stream.is_wanted() {
             // Changes made without a stream can't be replayed, so earlier offsets are invalid. Start a new
             // history.
-            self.replication.history = History::new(new_history_id(&mut self.rng));
+            self.replication.history = History::new(new_replication_id(&mut self.rng));
         }
         self.update_stream(keyspace);
-        self.place_changed(keyspace);
+        self.on_position_changed(keyspace);
     }
 
     /// Enables the stream if there is a backlog, an AOF or a slot export. A replica does not generate one,
     /// because it copies its primary's.
     pub fn update_stream(&mut self, keyspace: &mut Keyspace) {
-        let replicas = self.replication.backlog && !self.replication.is_replica();
-        let others = self.aof.is_on() || self.stream.tap().is_some();
+        let replicas = self.replication.has_backlog && !self.replication.is_replica();
+        let others = self.aof.is_enabled() || self.stream.tap().is_some();
         let wanted = replicas || (others && !self.replication.is_replica());
         if wanted && !self.stream.is_wanted() {
-            self.stream.forget_selected();
+            self.stream.force_select();
         }
         self.set_stream_wanted(keyspace, wanted);
         self.stream.set_messages_wanted(replicas);
@@ -44,17 +44,17 @@ impl Server {
     /// Schedules new stream data for sending and trims the log. Returns whether there was anything new. Call
     /// at the end of each event-loop iteration.
     #[inline]
-    pub fn stream_turn(&mut self) -> bool {
-        let grew =
-            self.replication.sent_to != self.stream.log.end() || self.replication.acknowledgement_wanted;
+    pub fn flush_stream(&mut self) -> bool {
+        let grew = self.replication.notified_offset != self.stream.log.end()
+            || self.replication.acknowledgement_wanted;
         if grew {
-            self.stream_grew();
+            self.notify_replicas();
         }
         grew
     }
 
     #[inline(never)]
-    fn stream_grew(&mut self) {
+    fn notify_replicas(&mut self) {
         if self.replication.port_settings.is_unsent() {
             self.send_port_settings();
         }
@@ -64,14 +64,14 @@ impl Server {
             self.send_to_replicas(&[b"REPLCONF", b"GETACK", b"*"]);
         }
         let end = self.stream.log.end();
-        self.replication.sent_to = end;
-        let mut needed = end.saturating_sub(self.config.backlog_bytes());
+        self.replication.notified_offset = end;
+        let mut retain_from = end.saturating_sub(self.config.backlog_bytes());
         for index in 0..self.replication.replicas.len() {
             let key = self.replication.replicas[index];
             let Some(client) = self.clients.get_mut(key) else { continue };
             let Some(link) = &mut client.session.replica else { continue };
             if link.reads_log() {
-                needed = needed.min(link.position);
+                retain_from = retain_from.min(link.position);
             }
             // A replica with unsent data is woken when its socket becomes writable.
             if link.unsent_bytes > 0 || link.state != ReplicaState::Online {
@@ -80,32 +80,32 @@ impl Server {
                 self.clients.touch(key);
             }
         }
-        self.keep_backlog_from(needed);
+        self.trim_backlog(retain_from);
     }
 
     /// Trims the log before `offset`, except for data that the AOF still needs.
-    fn keep_backlog_from(&mut self, offset: u64) {
-        if self.replication.backlog {
-            let needed = self.aof.position().map_or(offset, |position| offset.min(position));
-            self.stream.log.keep_from(needed);
-        } else if self.stream.tap().is_some() && !self.aof.is_on() {
+    fn trim_backlog(&mut self, offset: u64) {
+        if self.replication.has_backlog {
+            let retain_from = self.aof.position().map_or(offset, |position| offset.min(position));
+            self.stream.log.trim_before(retain_from);
+        } else if self.stream.tap().is_some() && !self.aof.is_enabled() {
             // The tap is the only consumer, and it has already copied what it needs.
-            self.stream.log.keep_from(self.stream.log.end());
+            self.stream.log.trim_before(self.stream.log.end());
         }
     }
 
     /// Appends a command that carries no data, such as a heartbeat, to the stream.
-    pub fn send_to_replicas(&mut self, words: &[&[u8]]) {
+    pub fn send_to_replicas(&mut self, args: &[&[u8]]) {
         if self.may_extend_stream() {
-            self.replication.progress.append_idle(&mut self.stream.log, words);
+            self.replication.progress.append_non_data(&mut self.stream.log, args);
         }
     }
 
     fn may_extend_stream(&self) -> bool {
         // A replica's stream must match its primary's. During a switchover the stream is frozen, because the
         // new primary stops reading once it has caught up and would then appear to be behind.
-        let stands_still = self.replication.ended || self.pauses.writes.contains(WritePause::HANDOVER);
-        !self.replication.is_replica() && !stands_still
+        let is_frozen = self.replication.is_stream_ended || self.pauses.writes.contains(WritePause::HANDOVER);
+        !self.replication.is_replica() && !is_frozen
     }
 
     /// Schedules the plain port's settings to be sent at the end of this iteration, if they are due.
@@ -122,24 +122,25 @@ impl Server {
     }
 
     /// Runs once per second: sends heartbeats, disconnects timed-out replicas and expires the backlog.
-    pub(super) fn replicas_second(&mut self, keyspace: &mut Keyspace) {
+    pub(super) fn check_replicas(&mut self, keyspace: &mut Keyspace) {
         let now_us = self.now.monotonic_us;
         let settings = self.config.replication;
         if self.replication.replicas.is_empty() {
             // Free what the last replica left unread, even if there are no new writes.
-            self.keep_backlog_from(self.stream.log.end().saturating_sub(self.config.backlog_bytes()));
+            self.trim_backlog(self.stream.log.end().saturating_sub(self.config.backlog_bytes()));
             // The first heartbeat is due one period after the first replica connects.
-            self.replication.pinged_us = now_us;
-            let alone_us = now_us.saturating_sub(self.replication.alone_since_us);
+            self.replication.last_ping_us = now_us;
+            let without_replicas_us = now_us.saturating_sub(self.replication.no_replicas_since_us);
             let ttl_s = settings.backlog_ttl_s as u64;
-            let over = ttl_s > 0 && alone_us > ttl_s * 1_000_000 && !self.replication.stream_kept;
-            if over && self.replication.backlog && !self.replication.is_replica() {
+            let is_backlog_expired =
+                ttl_s > 0 && without_replicas_us > ttl_s * 1_000_000 && !self.replication.keeps_stream;
+            if is_backlog_expired && self.replication.has_backlog && !self.replication.is_replica() {
                 self.end_backlog(keyspace);
             }
             return;
         }
-        if now_us.saturating_sub(self.replication.pinged_us) >= settings.ping_period_s as u64 * 1_000_000 {
-            self.replication.pinged_us = now_us;
+        if now_us.saturating_sub(self.replication.last_ping_us) >= settings.ping_period_s as u64 * 1_000_000 {
+            self.replication.last_ping_us = now_us;
             self.send_to_replicas(&[b"PING"]);
         }
         let timeout_us = settings.timeout_s as u64 * 1_000_000;
@@ -147,17 +148,17 @@ impl Server {
             let Some(client) = self.clients.get_mut(key) else { continue };
             let Some(link) = &client.session.replica else { continue };
             let silent_us = match link.state {
-                ReplicaState::Introduced | ReplicaState::Waiting => 0,
+                ReplicaState::Handshake | ReplicaState::Waiting => 0,
                 ReplicaState::Receiving => now_us.saturating_sub(client.session.last_used_us),
                 // A replica that connected with SYNC never sends acknowledgements.
                 ReplicaState::Loading | ReplicaState::Online if !link.uses_psync => 0,
-                ReplicaState::Loading | ReplicaState::Online => now_us.saturating_sub(link.heard_us),
+                ReplicaState::Loading | ReplicaState::Online => now_us.saturating_sub(link.last_seen_us),
             };
             // A length-prefixed snapshot is not sent until it is complete, so send keepalives until then.
-            let counts = link.state == ReplicaState::Receiving && !link.reads_to_mark;
+            let is_buffering = link.state == ReplicaState::Receiving && !link.supports_eof_marker;
             if silent_us > timeout_us {
                 self.clients.kill(key);
-            } else if counts || link.state == ReplicaState::Waiting {
+            } else if is_buffering || link.state == ReplicaState::Waiting {
                 client.reply.raw(b"\n");
                 self.clients.touch(key);
             }
@@ -165,12 +166,12 @@ impl Server {
     }
 
     fn end_backlog(&mut self, keyspace: &mut Keyspace) {
-        self.replication.backlog = false;
-        self.replication.history = History::new(new_history_id(&mut self.rng));
+        self.replication.has_backlog = false;
+        self.replication.history = History::new(new_replication_id(&mut self.rng));
         // Keep the data that has not been passed to the AOF writer yet.
-        let needed = self.aof.position().unwrap_or(self.stream.log.end());
-        self.stream.log.keep_from(needed);
+        let retain_from = self.aof.position().unwrap_or(self.stream.log.end());
+        self.stream.log.trim_before(retain_from);
         self.update_stream(keyspace);
-        self.place_changed(keyspace);
+        self.on_position_changed(keyspace);
     }
 }

@@ -1,48 +1,49 @@
 //! Restores the replication state from the loaded files after a restart.
 
 use crate::rdb::write::ReplicationInfo;
-use crate::replication::{DataVersion, History, Log, new_history_id};
+use crate::replication::{DataVersion, History, Log, new_replication_id};
 use crate::server::Core;
 
 /// The tail is appended in chunks of this size, because the log only frees whole blocks.
-const PIECE_BYTES: usize = 64 << 10;
+const CHUNK_BYTES: usize = 64 << 10;
 
 impl Core {
     /// Adopts the replication history of the loaded data, so that nodes that share it can use a partial
     /// resync.
     ///
-    /// `place` is the exact position of the data, and `tail` is the known end of the stream up to that
+    /// `position` is the exact position of the data, and `tail` is the known end of the stream up to that
     /// position. A replica requests the rest from its primary. A primary switches to a new replication id,
     /// because other nodes may have more of the old history than the files had and must not continue from
     /// there. If the data never had a replica, no backlog is kept.
-    pub fn resume(&mut self, place: ReplicationInfo, tail: &[u8]) {
+    pub fn resume(&mut self, position: ReplicationInfo, tail: &[u8]) {
         let Self { keyspace, server, .. } = self;
-        let Ok(offset) = u64::try_from(place.offset) else { return };
+        let Ok(offset) = u64::try_from(position.offset) else { return };
         server.stream.log = Log::at(offset.saturating_sub(tail.len() as u64));
-        tail.chunks(PIECE_BYTES).for_each(|piece| server.stream.log.append(piece));
-        server.stream.log.records.pass(tail, offset);
+        tail.chunks(CHUNK_BYTES).for_each(|chunk| server.stream.log.append(chunk));
+        server.stream.log.extended_commands.scan_unparsed(tail, offset);
         server.replication.is_from_files = true;
         server.record_loaded_data();
         let replication = &mut server.replication;
-        replication.sent_to = server.stream.log.end();
-        replication.progress.restart();
-        replication.history = History::new(place.id);
-        let begins_anew = !server.is_member && !replication.is_replica();
-        replication.version = DataVersion::new(place.version + u64::from(begins_anew));
-        replication.data_shard = place.shard;
-        replication.unrecorded_since = replication.unrecorded_since.map(|_| keyspace.stats.dirty);
+        replication.notified_offset = server.stream.log.end();
+        replication.progress.reset();
+        replication.history = History::new(position.id);
+        let increments_version = !server.is_member && !replication.is_replica();
+        replication.version = DataVersion::new(position.version + u64::from(increments_version));
+        replication.data_shard = position.shard;
+        replication.streamless_since_changes =
+            replication.streamless_since_changes.map(|_| keyspace.stats.dirty);
         // The stream can't be resumed if its selected database no longer exists.
-        let is_lost = place.db.is_some_and(|db| db >= keyspace.database_count());
-        if is_lost || (!place.is_followed && !replication.is_replica()) {
-            replication.history = History::new(new_history_id(&mut server.rng));
+        let is_db_missing = position.db.is_some_and(|db| db >= keyspace.database_count());
+        if is_db_missing || (!position.is_resumable && !replication.is_replica()) {
+            replication.history = History::new(new_replication_id(&mut server.rng));
             return;
         }
-        replication.backlog = true;
-        replication.alone_since_us = server.now.monotonic_us;
+        replication.has_backlog = true;
+        replication.no_replicas_since_us = server.now.monotonic_us;
         if replication.is_replica() {
-            replication.upstream_db = place.db.unwrap_or(0);
+            replication.upstream_db = position.db.unwrap_or(0);
         } else {
-            replication.history.shift(new_history_id(&mut server.rng), offset);
+            replication.history.shift(new_replication_id(&mut server.rng), offset);
         }
         server.update_stream(keyspace);
     }
@@ -53,52 +54,53 @@ mod tests {
     use super::*;
     use crate::testing::Node;
 
-    fn place(db: Option<usize>) -> ReplicationInfo {
-        ReplicationInfo { db, version: 7, ..ReplicationInfo::of_history("a".repeat(40), 1_000) }
+    fn position(db: Option<usize>) -> ReplicationInfo {
+        ReplicationInfo { db, version: 7, ..ReplicationInfo::from_id_and_offset("a".repeat(40), 1_000) }
     }
 
     #[test]
     fn restarted_primary_allows_partial_resync_only_up_to_its_loaded_offset() {
-        let mut node = Node::alone();
-        node.core.resume(place(None), b"0123456789");
+        let mut node = Node::standalone();
+        node.core.resume(position(None), b"0123456789");
         let replication = &node.core.server.replication;
         let (old, id) = ("a".repeat(40), replication.history.id.clone());
         assert_ne!(id, old);
-        for (client, next, goes_on) in [(2, 991, true), (3, 1_001, true), (4, 1_002, false), (5, 990, false)]
+        for (client, next, can_continue) in
+            [(2, 991, true), (3, 1_001, true), (4, 1_002, false), (5, 990, false)]
         {
             node.run_as(client, "REPLCONF capa eof capa psync2");
-            let answer = node.run_as(client, &format!("PSYNC {old} {next}"));
-            let expected = if goes_on { format!("+CONTINUE {id}\r\n") } else { String::new() };
-            assert_eq!(answer, expected, "{next}");
+            let reply = node.run_as(client, &format!("PSYNC {old} {next}"));
+            let expected = if can_continue { format!("+CONTINUE {id}\r\n") } else { String::new() };
+            assert_eq!(reply, expected, "{next}");
         }
     }
 
     #[test]
     fn restarted_replica_resumes_from_its_loaded_position() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.core.set_primary("", 0);
-        node.core.resume(place(Some(3)), b"");
+        node.core.resume(position(Some(3)), b"");
         let server = &node.core.server;
         assert_eq!(server.replication.history, History::new("a".repeat(40)));
         assert_eq!((server.stream.log.end(), server.replication.upstream_db), (1_000, 3));
-        assert_eq!(server.replication_info(&node.core.keyspace), place(Some(3)));
+        assert_eq!(server.replication_info(&node.core.keyspace), position(Some(3)));
     }
 
     #[test]
     fn node_without_replicas_keeps_no_stream_and_counts_changes_as_offset() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.run("SET a 1");
         let before = node.core.server.replication_info(&node.core.keyspace);
-        assert_eq!((before.offset, before.is_followed), (1, false));
-        node.core.resume(ReplicationInfo { is_followed: false, ..place(None) }, b"");
-        assert!(!node.core.server.replication.backlog && !node.core.server.stream.is_wanted());
+        assert_eq!((before.offset, before.is_resumable), (1, false));
+        node.core.resume(ReplicationInfo { is_resumable: false, ..position(None) }, b"");
+        assert!(!node.core.server.replication.has_backlog && !node.core.server.stream.is_wanted());
         node.run("MSET a 2 b 3");
-        let place = node.core.server.replication_info(&node.core.keyspace);
-        assert_eq!((place.version, place.offset > 1_000), (8, true));
+        let position = node.core.server.replication_info(&node.core.keyspace);
+        assert_eq!((position.version, position.offset > 1_000), (8, true));
         // The stream for a new replica starts at that offset.
         node.run("SYNC");
-        assert_eq!(node.core.server.stream.log.end(), place.offset as u64);
+        assert_eq!(node.core.server.stream.log.end(), position.offset as u64);
         let followed = node.core.server.replication_info(&node.core.keyspace);
-        assert!(followed.is_followed && followed.offset == place.offset && followed.id != place.id);
+        assert!(followed.is_resumable && followed.offset == position.offset && followed.id != position.id);
     }
 }

@@ -1,13 +1,13 @@
 //! Role changes between primary and replica, and the replica's handling of its link.
 
 use crate::acl::superuser;
-use crate::changes::Release;
+use crate::changes::UnblockReason;
 use crate::clients::{ClientKey, Session, SessionFlags, Waiting};
 use crate::keyspace::{ExpiryMode, Keyspace};
 use crate::rdb::read::LoadOptions;
 use crate::replication::{
-    DataVersion, FullSync, Handshake, History, LinkState, Log, ReplicationEvent, Upstream, free_elsewhere,
-    new_history_id, write_command,
+    DataVersion, FullSync, Handshake, History, LinkState, Log, ReplicationEvent, Upstream,
+    free_in_background, new_replication_id, write_command,
 };
 use crate::server::{Core, Server};
 
@@ -33,70 +33,70 @@ impl Core {
         });
         server.replication.close_upstream(&mut server.clients);
         server.fail_export(&mut self.keyspace, "this node is no longer the primary of its shard");
-        server.imports.end(&mut server.clients);
+        server.imports.abort_all(&mut server.clients);
         if !server.replication.is_replica() {
-            server.settle(&mut self.keyspace);
+            server.dispatch_changes(&mut self.keyspace);
             server.replication.upstream_db = 0;
-            if !server.replication.backlog {
+            if !server.replication.has_backlog {
                 // Changes were made without a stream, so the old replication id no longer identifies this
                 // data.
-                server.replication.history = History::new(new_history_id(&mut server.rng));
+                server.replication.history = History::new(new_replication_id(&mut server.rng));
             }
-            server.end_waits_of_primary();
+            server.unblock_clients_on_demotion();
             // A reply that waits only for the fsync can still succeed: the append-only file continues until a full sync.
             server.fail_deferred(|durability| durability.replicas > 0);
         }
         let mut upstream = Upstream::new(host.to_owned(), port, server.now.monotonic_us);
         upstream.down_since_us = down_since_us;
         server.replication.upstream = Some(upstream);
-        server.replication.backlog = true;
+        server.replication.has_backlog = true;
         // Only the primary deletes expired keys. A replica with a fast clock would otherwise lose keys that
         // other nodes still have.
         self.keyspace.expiry_mode = ExpiryMode::Hide;
         server.update_stream(&mut self.keyspace);
-        server.place_changed(&mut self.keyspace);
+        server.on_position_changed(&mut self.keyspace);
     }
 
     /// Promotes this node to primary. It switches to a new replication id, and its own replicas and those of
     /// the old primary can continue with a partial resync.
     pub fn become_primary(&mut self) {
-        self.server.lead(&mut self.keyspace);
+        self.server.promote(&mut self.keyspace);
     }
 
     /// Turns this client's connection into the link to the primary.
-    pub fn begin_following(&mut self, session: &mut Session, handshake: Handshake) {
+    pub fn attach_primary_session(&mut self, session: &mut Session, handshake: Handshake) {
         let Handshake { replication_id, offset, full, data_version, version_since } = handshake;
-        let options = LoadOptions::of(&self.server.config, i64::MIN);
+        let options = LoadOptions::from_config(&self.server.config, i64::MIN);
         let sync =
             full.then(|| FullSync::new(options, self.keyspace.empty_like(), replication_id.clone(), offset));
         let server = &mut self.server;
         session.flags.remove(SessionFlags::UNAUTHENTICATED);
-        session.become_user(superuser());
+        session.set_user(superuser());
         // The primary is sent acknowledgements only, never replies.
         session.flags.insert(SessionFlags::PRIMARY | SessionFlags::REPLY_OFF);
         session.db = server.replication.upstream_db;
         if !full {
-            server.forget_changes();
-            let is_another = !replication_id.is_empty() && replication_id != server.replication.history.id;
-            if is_another {
+            server.reset_change_tracking();
+            let is_new_id = !replication_id.is_empty() && replication_id != server.replication.history.id;
+            if is_new_id {
                 server.replication.history.shift(replication_id, server.stream.log.end());
                 server.replication.close_replicas(&mut server.clients);
             }
-            let (known, end) = (server.replication.version, server.stream.log.end());
+            let (previous_version, end) = (server.replication.version, server.stream.log.end());
             if let Some(version) = data_version {
                 server.replication.version.follow(version, version_since, end);
             }
-            if is_another || known != server.replication.version {
-                server.place_changed(&mut self.keyspace);
+            if is_new_id || previous_version != server.replication.version {
+                server.on_position_changed(&mut self.keyspace);
             }
         }
         let now_us = server.now.monotonic_us;
         if let Some(upstream) = &mut server.replication.upstream {
             upstream.client = Some(session.key);
             upstream.link = if full { LinkState::Loading } else { LinkState::Up };
-            upstream.heard_us = now_us;
-            upstream.is_asked = !full;
-            upstream.ran.clear();
+            upstream.last_received_us = now_us;
+            upstream.ack_requested = !full;
+            upstream.executed_bytes.clear();
             upstream.sync = sync.map(Box::new);
         }
     }
@@ -104,25 +104,25 @@ impl Core {
     /// Replaces the keyspace with the data received in a full sync.
     pub fn complete_sync(&mut self, session: &mut Session, mut sync: FullSync) {
         self.server.libraries = sync.take_libraries();
-        let FullSync { keyspace, history, offset, .. } = sync;
+        let FullSync { keyspace, replication_id, offset, .. } = sync;
         let (stream_db, version, shard) = (sync.stream_db, sync.version, sync.shard);
         self.server.end_history(offset);
         self.server.pause_aof(&mut self.keyspace);
         let old = std::mem::replace(&mut self.keyspace, keyspace);
-        free_elsewhere(old);
+        free_in_background(old);
         self.keyspace.expiry_mode = ExpiryMode::Hide;
         let server = &mut self.server;
         session.db = stream_db.unwrap_or(0);
         server.replication.close_replicas(&mut server.clients);
-        server.replication.history = History::new(history);
+        server.replication.history = History::new(replication_id);
         (server.replication.version, server.replication.data_shard) = (DataVersion::new(version), shard);
-        server.replication.sent_to = offset;
+        server.replication.notified_offset = offset;
         server.stream.log = Log::at(offset);
-        server.replication.progress.restart();
-        server.all_changed(&mut self.keyspace);
+        server.replication.progress.reset();
+        server.on_keyspace_replaced(&mut self.keyspace);
         if let Some(upstream) = &mut server.replication.upstream {
             upstream.link = LinkState::Up;
-            upstream.is_asked = true;
+            upstream.ack_requested = true;
         }
         server.resume_aof(&mut self.keyspace);
         server.replication.report(ReplicationEvent::Synced);
@@ -131,22 +131,22 @@ impl Core {
 
 impl Server {
     /// Implements [`Core::become_primary`].
-    pub fn lead(&mut self, keyspace: &mut Keyspace) {
+    pub fn promote(&mut self, keyspace: &mut Keyspace) {
         if !self.replication.is_replica() {
             return;
         }
         self.replication.close_upstream(&mut self.clients);
         self.replication.upstream = None;
-        let (id, end) = (new_history_id(&mut self.rng), self.stream.log.end());
+        let (id, end) = (new_replication_id(&mut self.rng), self.stream.log.end());
         self.replication.history.shift(id, end);
         self.replication.version = DataVersion::new(self.replication.version.at(end));
         // Disconnect the replicas, so that they learn the new id in a partial resync.
         self.replication.close_replicas(&mut self.clients);
-        self.replication.alone_since_us = self.now.monotonic_us;
+        self.replication.no_replicas_since_us = self.now.monotonic_us;
         self.record_loaded_data();
         keyspace.expiry_mode = self.expiry_mode();
         self.update_stream(keyspace);
-        self.place_changed(keyspace);
+        self.on_position_changed(keyspace);
     }
 
     /// Returns the address of this node's primary, or `None` if this node is a primary.
@@ -167,17 +167,18 @@ impl Server {
     }
 
     /// Runs once per second: acknowledges the offset to the primary, and closes the link if it has timed out.
-    pub(super) fn upstream_second(&mut self) {
+    pub(super) fn check_upstream(&mut self) {
         let now_us = self.now.monotonic_us;
         let timeout_us = self.config.replication.timeout_s as u64 * 1_000_000;
         let Some(upstream) = &mut self.replication.upstream else { return };
         let Some(key) = upstream.client else { return };
-        if now_us.saturating_sub(upstream.heard_us) > timeout_us {
-            upstream.reason = Some("no data was received from the primary within repl-timeout".to_owned());
+        if now_us.saturating_sub(upstream.last_received_us) > timeout_us {
+            upstream.close_reason =
+                Some("no data was received from the primary within repl-timeout".to_owned());
             return self.clients.kill(key);
         }
         if upstream.link == LinkState::Up {
-            self.acknowledge();
+            self.send_ack();
         } else if let Some(client) = self.clients.get_mut(key) {
             // During a full sync, the primary expects only newlines as keepalives.
             client.reply.raw(b"\n");
@@ -186,7 +187,7 @@ impl Server {
     }
 
     /// Unblocks all blocked clients with an error, because only a primary can serve them.
-    fn end_waits_of_primary(&mut self) {
+    fn unblock_clients_on_demotion(&mut self) {
         for key in self.replication.take_waits() {
             if let Some(client) = self.clients.get_mut(key) {
                 client.reply.error(
@@ -198,31 +199,31 @@ impl Server {
         }
         let waiting: Vec<ClientKey> = self.blocking.clients().collect();
         for key in waiting {
-            self.blocking.release(key, Release::RoleChanged);
+            self.blocking.release(key, UnblockReason::RoleChanged);
         }
     }
 }
 
 impl Server {
     /// Encodes `REPLCONF ACK` with this replica's offset and, if it has a loadable AOF, its fsynced offset.
-    pub fn acknowledgement(&self) -> Vec<u8> {
+    pub fn encode_ack(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
         let (mut digits, mut synced_digits) = Default::default();
         let offset = itoa::Buffer::format(&mut digits, self.stream.log.end());
         let synced = itoa::Buffer::format(&mut synced_digits, self.aof.synced_offset());
-        let words: [&[u8]; 5] = [b"REPLCONF", b"ACK", offset.as_bytes(), b"FACK", synced.as_bytes()];
-        let count = if self.aof.can_be_loaded() { 5 } else { 3 };
-        write_command(&mut bytes, words.into_iter().take(count));
+        let args: [&[u8]; 5] = [b"REPLCONF", b"ACK", offset.as_bytes(), b"FACK", synced.as_bytes()];
+        let count = if self.aof.is_loadable() { 5 } else { 3 };
+        write_command(&mut bytes, args.into_iter().take(count));
         bytes
     }
 
     /// Sends an acknowledgement to the primary, if the link is up.
-    pub fn acknowledge(&mut self) {
+    pub fn send_ack(&mut self) {
         let upstream = self.replication.upstream.as_ref().filter(|upstream| upstream.link == LinkState::Up);
         let Some(key) = upstream.and_then(|upstream| upstream.client) else { return };
-        let acknowledgement = self.acknowledgement();
+        let encode_ack = self.encode_ack();
         if let Some(client) = self.clients.get_mut(key) {
-            client.reply.raw(&acknowledgement);
+            client.reply.raw(&encode_ack);
             self.clients.touch(key);
         }
     }

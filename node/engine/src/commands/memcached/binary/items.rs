@@ -2,14 +2,14 @@
 
 use super::{Request, respond};
 use crate::commands::call::{Call, CommandResult};
-use crate::commands::memcached::arithmetic::{add, outcomes};
-use crate::commands::memcached::fetch::{find_for_touch, is_string, live_for, write_data};
-use crate::commands::memcached::lifetime::expiry;
-use crate::commands::memcached::number::{item_of, number};
+use crate::commands::memcached::arithmetic::{apply_delta, hit_counters};
+use crate::commands::memcached::cas_token::{ensure_cas_token, item_of};
+use crate::commands::memcached::exptime::expiry;
+use crate::commands::memcached::fetch::{find_for_touch, is_string, set_exptime, write_data};
 use crate::commands::memcached::remove::remove;
-use crate::commands::memcached::store::{Mode, Stored, count_cas, put_text, store};
-use crate::commands::text::length_of;
-use crate::keyspace::{CasClock, EntryRef, HashedKey, Item, NewExpiry};
+use crate::commands::memcached::store::{Mode, StoreResult, count_cas, put_text, store};
+use crate::commands::string_value::length_of;
+use crate::keyspace::{CasGenerator, EntryRef, HashedKey, Item, NewExpiry};
 use crate::resp::memcached_binary::{Operation, Response, Status};
 use crate::resp::{Args, Reply};
 
@@ -22,8 +22,9 @@ const DO_NOT_CREATE: i64 = u32::MAX as i64;
 /// a lease, or out of memory. It then gets a token that never matches. A token of 0 would make the client's
 /// next compare-and-swap unconditional.
 fn token(call: &mut Call<'_>, key: &HashedKey<'_>) -> u64 {
-    let assigned = if call.keys.glance(key).is_some() { number(call, key).ok() } else { None };
-    assigned.filter(|token| *token != 0).unwrap_or(CasClock::NEVER_ASSIGNED)
+    let assigned =
+        if call.keys.find_unexpired(key).is_some() { ensure_cas_token(call, key).ok() } else { None };
+    assigned.filter(|token| *token != 0).unwrap_or(CasGenerator::NEVER_ASSIGNED)
 }
 
 impl Request<'_> {
@@ -42,7 +43,7 @@ impl Request<'_> {
     }
 
     /// Returns the key to include in the response to a read: empty except for GETK and GATK.
-    fn echoed<'k>(&self, key: &'k [u8]) -> &'k [u8] {
+    fn echoed_key<'k>(&self, key: &'k [u8]) -> &'k [u8] {
         if matches!(self.header.operation, Some(Operation::GetKey | Operation::GetKeyAndTouch)) {
             key
         } else {
@@ -52,20 +53,20 @@ impl Request<'_> {
 }
 
 /// GET, GETQ, GETK and GETKQ
-pub(super) fn get(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
+pub(super) fn get(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandResult {
     let key = call.key(1);
-    fetch(call, &Request::of(words), &key);
+    fetch(call, &Request::decode(extra_args), &key);
     Ok(())
 }
 
 /// GAT, GATQ, GATK and GATKQ
-pub(super) fn get_and_touch(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
-    let (request, key) = (Request::of(words), call.key(1));
-    call.replicate_nothing();
+pub(super) fn get_and_touch(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandResult {
+    let (request, key) = (Request::decode(extra_args), call.key(1));
+    call.suppress_verbatim_replication();
     let is_found = fetch(call, &request, &key);
-    call.server.stats.memcached.count_got_touch(is_found);
+    call.server.stats.memcached.count_get_and_touch(is_found);
     if is_found {
-        live_for(call, &key, request.seconds(0));
+        set_exptime(call, &key, request.seconds(0));
     }
     Ok(())
 }
@@ -73,9 +74,9 @@ pub(super) fn get_and_touch(call: &mut Call<'_>, words: Args<'_>) -> CommandResu
 /// Responds with the item or a miss. Returns whether the item exists.
 #[inline]
 fn fetch(call: &mut Call<'_>, request: &Request<'_>, key: &HashedKey<'_>) -> bool {
-    let (clock, echoed) = (call.keys.keyspace.cas_clock, request.echoed(key.bytes));
+    let (clock, echoed_key) = (call.keys.keyspace.cas_generator, request.echoed_key(key.bytes));
     let Some(entry) = call.keys.fetch(key).filter(is_string) else {
-        match (request.header.is_quiet, echoed) {
+        match (request.header.is_quiet, echoed_key) {
             (true, _) => {}
             (false, b"") => Response::of(Status::NotFound).write(call.reply),
             (false, key) => {
@@ -84,14 +85,14 @@ fn fetch(call: &mut Call<'_>, request: &Request<'_>, key: &HashedKey<'_>) -> boo
         }
         return false;
     };
-    let cas = clock.counting(entry.item()).cas;
+    let cas = clock.clear_invalid_cas(entry.item()).cas;
     if cas != 0 {
-        write_item(call.reply, &entry, echoed, cas);
+        write_item(call.reply, &entry, echoed_key, cas);
         return true;
     }
     // Assigning a token moves the entry, so look it up again.
     let cas = token(call, key);
-    call.keys.glance(key).map(|entry| write_item(call.reply, &entry, echoed, cas)).is_some()
+    call.keys.find_unexpired(key).map(|entry| write_item(call.reply, &entry, echoed_key, cas)).is_some()
 }
 
 #[inline]
@@ -102,19 +103,19 @@ fn write_item(reply: &mut Reply, entry: &EntryRef<'_>, key: &[u8], cas: u64) {
 }
 
 /// TOUCH
-pub(super) fn touch(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
+pub(super) fn touch(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandResult {
     let key = call.key(1);
     let Some(item) = find_for_touch(call, &key)? else {
         return respond(call, Response::of(Status::NotFound));
     };
     let cas = token(call, &key);
-    live_for(call, &key, Request::of(words).seconds(0));
+    set_exptime(call, &key, Request::decode(extra_args).seconds(0));
     respond(call, Response { cas, extras: &item.flags.to_be_bytes(), ..Response::default() })
 }
 
 /// SET, ADD, REPLACE and their quiet variants. With a CAS token, each of them is a compare-and-swap.
-pub(super) fn set(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
-    let (request, key) = (Request::of(words), call.key(1));
+pub(super) fn set(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandResult {
+    let (request, key) = (Request::decode(extra_args), call.key(1));
     let mode = match (request.header.cas, request.header.operation) {
         (0, Some(Operation::Add)) => Mode::Add,
         (0, Some(Operation::Replace)) => Mode::Replace,
@@ -122,35 +123,38 @@ pub(super) fn set(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
         (cas, _) => Mode::Cas(cas),
     };
     // The token is stored with the value: adding it afterwards would allocate the entry twice.
-    let cas = if request.header.is_quiet { 0 } else { call.keys.keyspace.cas_clock.next(call.now.unix_ms()) };
-    let item = Item::with_flags(u32::from_be_bytes(request.field(0))).with_number(cas);
+    let cas =
+        if request.header.is_quiet { 0 } else { call.keys.keyspace.cas_generator.next(call.now.unix_ms()) };
+    let item = Item::with_flags(u32::from_be_bytes(request.field(0))).with_cas(cas);
     let expiry = expiry(call, request.seconds(4));
     let stored = store(call, &key, mode, expiry, item)?;
     count_cas(call, mode, stored);
     match (stored, mode) {
-        (Stored::Yes, _) if request.header.is_quiet => Ok(()),
-        (Stored::Yes, _) => respond(call, Response { cas, ..Response::default() }),
-        (Stored::Changed, _) | (Stored::No, Mode::Add) => respond(call, Response::of(Status::Exists)),
-        (Stored::Missing | Stored::No, _) => respond(call, Response::of(Status::NotFound)),
+        (StoreResult::Stored, _) if request.header.is_quiet => Ok(()),
+        (StoreResult::Stored, _) => respond(call, Response { cas, ..Response::default() }),
+        (StoreResult::CasMismatch, _) | (StoreResult::NotStored, Mode::Add) => {
+            respond(call, Response::of(Status::Exists))
+        }
+        (StoreResult::NotFound | StoreResult::NotStored, _) => respond(call, Response::of(Status::NotFound)),
     }
 }
 
 /// APPEND, PREPEND and their quiet variants
-pub(super) fn concatenate(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
-    let (request, key) = (Request::of(words), call.key(1));
+pub(super) fn concatenate(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandResult {
+    let (request, key) = (Request::decode(extra_args), call.key(1));
     if request.conflicts(call, &key) {
         return respond(call, Response::of(Status::Exists));
     }
     let mode = if request.header.operation == Some(Operation::Append) { Mode::Append } else { Mode::Prepend };
     match store(call, &key, mode, NewExpiry::Keep, Item::default())? {
-        Stored::Yes => request.report_write(call, &key, b""),
+        StoreResult::Stored => request.report_write(call, &key, b""),
         _ => respond(call, Response::of(Status::NotStored)),
     }
 }
 
 /// DELETE and DELETEQ
-pub(super) fn delete(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
-    let (request, key) = (Request::of(words), call.key(1));
+pub(super) fn delete(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandResult {
+    let (request, key) = (Request::decode(extra_args), call.key(1));
     if request.conflicts(call, &key) {
         return respond(call, Response::of(Status::Exists));
     }
@@ -160,16 +164,19 @@ pub(super) fn delete(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
 }
 
 /// INCREMENT, DECREMENT and their quiet variants. The extras are the delta, the initial value and its expiration time.
-pub(super) fn count(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
-    let (request, key) = (Request::of(words), call.key(1));
+pub(super) fn incr_or_decr(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandResult {
+    let (request, key) = (Request::decode(extra_args), call.key(1));
     if request.conflicts(call, &key) {
         return respond(call, Response::of(Status::Exists));
     }
-    let up = request.header.operation == Some(Operation::Increment);
-    let value = match (add(call, &key, u64::from_be_bytes(request.field(0)), up)?, request.seconds(16)) {
+    let is_increment = request.header.operation == Some(Operation::Increment);
+    let value = match (
+        apply_delta(call, &key, u64::from_be_bytes(request.field(0)), is_increment)?,
+        request.seconds(16),
+    ) {
         (Some(value), _) => value,
         (None, DO_NOT_CREATE) => {
-            outcomes(call, up).count(false);
+            hit_counters(call, is_increment).count(false);
             return respond(call, Response::of(Status::NotFound));
         }
         (None, seconds) => {

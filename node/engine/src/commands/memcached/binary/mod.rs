@@ -6,7 +6,7 @@ mod items;
 use std::sync::LazyLock;
 
 use super::remove::flush_after;
-use super::{ANY, Kind, Run, Verb, connection, stats};
+use super::{ANY, Kind, Verb, VerbHandler, connection, stats};
 use crate::commands::call::{Call, CommandResult};
 use crate::resp::memcached_binary::{HEADER_BYTES, Header, Operation, Response, Status};
 use crate::resp::{Arg, Args};
@@ -34,11 +34,12 @@ pub fn command(operation: Operation) -> Option<&'static Command> {
 }
 
 fn verbs() -> Vec<(Operation, Verb)> {
-    let keyed = |name, like, run: Run| Verb::new(name, like, (0, ANY), run);
-    let plain = |name, like, run: Run| keyed(name, like, run).args(1).kind(Kind::Plain);
+    let keyed = |name, equivalent, run: VerbHandler| Verb::new(name, equivalent, (0, ANY), run);
+    let keyless =
+        |name, equivalent, run: VerbHandler| keyed(name, equivalent, run).args(1).kind(Kind::Keyless);
     vec![
-        (Operation::Get, keyed("get", "get", items::get).numbers()),
-        (Operation::GetKey, keyed("get", "get", items::get).numbers()),
+        (Operation::Get, keyed("get", "get", items::get).assigns_cas()),
+        (Operation::GetKey, keyed("get", "get", items::get).assigns_cas()),
         (Operation::GetAndTouch, keyed("gat", "getex", items::get_and_touch)),
         (Operation::GetKeyAndTouch, keyed("gat", "getex", items::get_and_touch)),
         (Operation::Touch, keyed("touch", "expire", items::touch)),
@@ -48,14 +49,14 @@ fn verbs() -> Vec<(Operation, Verb)> {
         (Operation::Append, keyed("append", "append", items::concatenate).args(3)),
         (Operation::Prepend, keyed("prepend", "set", items::concatenate).args(3)),
         (Operation::Delete, keyed("delete", "del", items::delete)),
-        (Operation::Increment, keyed("incr", "incrby", items::count)),
-        (Operation::Decrement, keyed("decr", "decrby", items::count)),
-        (Operation::Flush, plain("flush_all", "flushdb", flush)),
-        (Operation::Stat, plain("stats", "info", stat)),
-        (Operation::Noop, plain("noop", "hello", noop)),
-        (Operation::Version, plain("version", "hello", version)),
-        (Operation::Quit, plain("quit", "quit", quit)),
-        (Operation::SaslListMechanisms, plain("sasl_list_mechs", "hello", list_mechanisms)),
+        (Operation::Increment, keyed("incr", "incrby", items::incr_or_decr)),
+        (Operation::Decrement, keyed("decr", "decrby", items::incr_or_decr)),
+        (Operation::Flush, keyless("flush_all", "flushdb", flush)),
+        (Operation::Stat, keyless("stats", "info", stat)),
+        (Operation::Noop, keyless("noop", "hello", noop)),
+        (Operation::Version, keyless("version", "hello", version)),
+        (Operation::Quit, keyless("quit", "quit", quit)),
+        (Operation::SaslListMechanisms, keyless("sasl_list_mechs", "hello", list_mechanisms)),
     ]
 }
 
@@ -68,8 +69,8 @@ struct Request<'a> {
 impl<'a> Request<'a> {
     /// Decodes the arguments produced by the parser.
     #[inline]
-    fn of(words: Args<'a>) -> Self {
-        let head = words.get(0);
+    fn decode(extra_args: Args<'a>) -> Self {
+        let head = extra_args.get(0);
         Self {
             header: Header::read(head).unwrap_or_default(),
             extras: head.get(HEADER_BYTES..).unwrap_or_default(),
@@ -99,15 +100,15 @@ fn respond(call: &mut Call<'_>, response: Response<'_>) -> CommandResult {
     Ok(())
 }
 
-fn flush(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
-    let request = Request::of(words);
+fn flush(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandResult {
+    let request = Request::decode(extra_args);
     flush_after(call, request.seconds(0))?;
     request.succeed(call)
 }
 
 /// Writes one response for each statistic in the group named by the key, followed by an empty response.
-fn stat(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
-    match words.get(1) {
+fn stat(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandResult {
+    match extra_args.get(1) {
         b"reset" => stats::reset(call),
         b"detail on" | b"detail off" | b"detail dump" => {}
         group => {
@@ -119,20 +120,20 @@ fn stat(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
     respond(call, Response::default())
 }
 
-fn noop(call: &mut Call<'_>, _words: Args<'_>) -> CommandResult {
+fn noop(call: &mut Call<'_>, _extra_args: Args<'_>) -> CommandResult {
     respond(call, Response::default())
 }
 
-fn version(call: &mut Call<'_>, _words: Args<'_>) -> CommandResult {
+fn version(call: &mut Call<'_>, _extra_args: Args<'_>) -> CommandResult {
     respond(call, Response::with_value(MEMCACHED_VERSION.as_bytes()))
 }
 
-fn quit(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
-    connection::quit(call, words)?;
-    Request::of(words).succeed(call)
+fn quit(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandResult {
+    connection::quit(call, extra_args)?;
+    Request::decode(extra_args).succeed(call)
 }
 
-fn list_mechanisms(call: &mut Call<'_>, _words: Args<'_>) -> CommandResult {
+fn list_mechanisms(call: &mut Call<'_>, _extra_args: Args<'_>) -> CommandResult {
     respond(call, Response::with_value(b"PLAIN"))
 }
 

@@ -1,9 +1,9 @@
 //! Tests of behaviour that memcached lacks. `tests/differential/test_memcached_binary.py` compares the rest
 //! with memcached.
 
-use crate::keyspace::CasClock;
+use crate::keyspace::CasGenerator;
 use crate::resp::memcached_binary::tests::{request, responses};
-use crate::testing::{Host, Wire, replicated_by};
+use crate::testing::{TestClient, TestServer, take_replicated};
 
 const GET: u8 = 0x00;
 const SET: u8 = 0x01;
@@ -15,14 +15,14 @@ const SASL_LIST: u8 = 0x20;
 const SASL_AUTH: u8 = 0x21;
 const SASL_STEP: u8 = 0x22;
 
-fn exchange(host: &mut Host, wire: &mut Wire, sent: &[u8]) -> Vec<u8> {
+fn exchange(host: &mut TestServer, wire: &mut TestClient, sent: &[u8]) -> Vec<u8> {
     wire.send_bytes(sent);
     host.turn();
     wire.received_bytes()
 }
 
 /// Sends a request and returns the status and body of its single response.
-fn ask(host: &mut Host, wire: &mut Wire, sent: &[u8]) -> (u16, String) {
+fn round_trip(host: &mut TestServer, wire: &mut TestClient, sent: &[u8]) -> (u16, String) {
     let [(opcode, status, body)] = responses(&exchange(host, wire, sent)).try_into().expect("one response");
     assert_eq!(opcode, sent[1]);
     (status, body)
@@ -41,8 +41,8 @@ fn login(message: &[u8]) -> Vec<u8> {
 }
 
 /// Returns a node that requires a login, and an admin connection to it.
-fn protected() -> (Host, Wire) {
-    let mut host = Host::alone();
+fn password_protected_host() -> (TestServer, TestClient) {
+    let mut host = TestServer::standalone();
     let mut admin = host.connect();
     host.run(&mut admin, "ACL SETUSER app on >pw ~app:* +get +set +info\nCONFIG SET requirepass secret");
     (host, admin)
@@ -50,10 +50,10 @@ fn protected() -> (Host, Wire) {
 
 #[test]
 fn unauthenticated_client_is_disconnected_by_a_data_request_or_a_large_frame() {
-    let (mut host, _admin) = protected();
+    let (mut host, _admin) = password_protected_host();
     for sent in [get(b"k"), set(b"k"), login(&[b'x'; 17_000])[..24].to_vec()] {
         let mut wire = host.connect_memcached(0);
-        assert_eq!(ask(&mut host, &mut wire, &request(VERSION, b"", b"", b"")).0, 0);
+        assert_eq!(round_trip(&mut host, &mut wire, &request(VERSION, b"", b"", b"")).0, 0);
         let received = exchange(&mut host, &mut wire, &sent);
         let received = received.strip_suffix(b"<closed>").expect("a closed connection");
         assert_eq!(responses(received), [(sent[1], 0x20, "Auth failure.".to_owned())]);
@@ -62,20 +62,23 @@ fn unauthenticated_client_is_disconnected_by_a_data_request_or_a_large_frame() {
 
 #[test]
 fn sasl_plain_applies_the_permissions_of_the_user() {
-    let (mut host, mut admin) = protected();
+    let (mut host, mut admin) = password_protected_host();
     let mut wire = host.connect_memcached(0);
-    assert_eq!(ask(&mut host, &mut wire, &request(SASL_LIST, b"", b"", b"")), (0, "PLAIN".to_owned()));
+    assert_eq!(round_trip(&mut host, &mut wire, &request(SASL_LIST, b"", b"", b"")), (0, "PLAIN".to_owned()));
     let other_mechanism = request(SASL_AUTH, b"", b"CRAM-MD5", b"\0app\0pw");
     for wrong in [login(b"\0app\0mistyped"), login(b"app pw"), other_mechanism] {
-        assert_eq!(ask(&mut host, &mut wire, &wrong), (0x20, "Auth failure.".to_owned()));
+        assert_eq!(round_trip(&mut host, &mut wire, &wrong), (0x20, "Auth failure.".to_owned()));
     }
     // The authorization identity grants nothing.
-    assert_eq!(ask(&mut host, &mut wire, &login(b"default\0app\0pw")), (0, "Authenticated".to_owned()));
-    assert_eq!(ask(&mut host, &mut wire, &set(b"app:1")).0, 0);
+    assert_eq!(
+        round_trip(&mut host, &mut wire, &login(b"default\0app\0pw")),
+        (0, "Authenticated".to_owned())
+    );
+    assert_eq!(round_trip(&mut host, &mut wire, &set(b"app:1")).0, 0);
     let reset = request(STAT, b"", b"reset", b"");
     for denied in [get(b"other"), request(SETQ, &[0; 8], b"other", b""), request(FLUSH, b"", b"", b""), reset]
     {
-        let (status, message) = ask(&mut host, &mut wire, &denied);
+        let (status, message) = round_trip(&mut host, &mut wire, &denied);
         assert!(status == 0x20 && message.starts_with("NOPERM"), "{message}");
     }
     let log = host.run(&mut admin, "ACL LOG");
@@ -87,46 +90,49 @@ fn sasl_plain_applies_the_permissions_of_the_user() {
 
 #[test]
 fn sasl_credentials_may_follow_in_a_step() {
-    let (mut host, _admin) = protected();
+    let (mut host, _admin) = password_protected_host();
     let mut wire = host.connect_memcached(0);
-    assert_eq!(ask(&mut host, &mut wire, &login(b"")).0, 0x21);
-    assert_eq!(ask(&mut host, &mut wire, &request(SASL_STEP, b"", b"PLAIN", b"\0default\0secret")).0, 0);
-    assert_eq!(ask(&mut host, &mut wire, &get(b"k")).0, 0x01);
+    assert_eq!(round_trip(&mut host, &mut wire, &login(b"")).0, 0x21);
+    assert_eq!(
+        round_trip(&mut host, &mut wire, &request(SASL_STEP, b"", b"PLAIN", b"\0default\0secret")).0,
+        0
+    );
+    assert_eq!(round_trip(&mut host, &mut wire, &get(b"k")).0, 0x01);
 }
 
 #[test]
 fn server_errors_are_binary_responses() {
-    let mut host = Host::alone();
+    let mut host = TestServer::standalone();
     let (mut wire, mut redis) = (host.connect_memcached(0), host.connect());
     host.run(&mut redis, "RPUSH list a");
-    assert_eq!(ask(&mut host, &mut wire, &get(b"list")).0, 0x01);
-    assert_eq!(ask(&mut host, &mut wire, &set(b"list")).0, 0x04);
+    assert_eq!(round_trip(&mut host, &mut wire, &get(b"list")).0, 0x01);
+    assert_eq!(round_trip(&mut host, &mut wire, &set(b"list")).0, 0x04);
     host.run(&mut redis, "CONFIG SET maxmemory 1");
-    assert_eq!(ask(&mut host, &mut wire, &request(SETQ, &[0; 8], b"k", b"v")).0, 0x82);
+    assert_eq!(round_trip(&mut host, &mut wire, &request(SETQ, &[0; 8], b"k", b"v")).0, 0x82);
     host.run(&mut redis, "CONFIG SET maxmemory 0");
     host.core.set_primary("there", 1);
-    let (status, message) = ask(&mut host, &mut wire, &set(b"k"));
+    let (status, message) = round_trip(&mut host, &mut wire, &set(b"k"));
     assert!(status == 0x86 && message.starts_with("READONLY"), "{message}");
 }
 
 #[test]
 fn read_that_cannot_assign_a_token_returns_one_that_never_matches() {
-    let mut host = Host::alone();
+    let mut host = TestServer::standalone();
     let (mut wire, mut redis) = (host.connect_memcached(0), host.connect());
     host.run(&mut redis, "SET k v\nCONFIG SET maxmemory 1");
     let received = exchange(&mut host, &mut wire, &get(b"k"));
-    assert_eq!(received[16..24], CasClock::NEVER_ASSIGNED.to_be_bytes());
+    assert_eq!(received[16..24], CasGenerator::NEVER_ASSIGNED.to_be_bytes());
     host.run(&mut redis, "CONFIG SET maxmemory 0");
     let mut swap = set(b"k");
     swap[16..24].copy_from_slice(&received[16..24]);
-    assert_eq!(ask(&mut host, &mut wire, &swap).0, 0x02);
+    assert_eq!(round_trip(&mut host, &mut wire, &swap).0, 0x02);
     host.core.set_primary("there", 1);
     assert_eq!(exchange(&mut host, &mut wire, &get(b"k")), received);
 }
 
 #[test]
 fn writes_are_replicated_as_redis_commands_with_their_tokens() {
-    let mut host = Host::alone();
+    let mut host = TestServer::standalone();
     host.core.server.set_stream_wanted(&mut host.core.keyspace, true);
     let mut wire = host.connect_memcached(0);
     let touch = request(0x1c, &[0; 4], b"k", b"");
@@ -144,7 +150,7 @@ fn writes_are_replicated_as_redis_commands_with_their_tokens() {
         let received = exchange(&mut host, &mut wire, &sent);
         let token =
             received.get(16..).and_then(<[u8]>::first_chunk).map_or(0, |token| u64::from_be_bytes(*token));
-        let replicated = replicated_by(&mut host.core);
+        let replicated = take_replicated(&mut host.core);
         assert_eq!(replicated.replace("SELECT 0; ", ""), expected.replace("TOKEN", &token.to_string()));
     }
 }

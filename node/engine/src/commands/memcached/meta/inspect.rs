@@ -2,19 +2,22 @@
 
 use super::{idle_s, seconds_left};
 use crate::commands::call::{Call, CommandResult};
-use crate::commands::memcached::{answer, checked_key};
+use crate::commands::memcached::{checked_key, reply_line};
 use crate::resp::Args;
 
 /// mn
-pub(in crate::commands::memcached) fn no_operation(call: &mut Call<'_>, _words: Args<'_>) -> CommandResult {
-    answer(call, b"MN")
+pub(in crate::commands::memcached) fn no_operation(
+    call: &mut Call<'_>,
+    _extra_args: Args<'_>,
+) -> CommandResult {
+    reply_line(call, b"MN")
 }
 
 /// me key [b]
-pub(in crate::commands::memcached) fn inspect(call: &mut Call<'_>, words: Args<'_>) -> CommandResult {
+pub(in crate::commands::memcached) fn inspect(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandResult {
     let key = checked_key(call, 1)?;
-    call.server.stats.memcached.inspections += 1;
-    let Some(entry) = call.keys.glance(&key) else { return answer(call, b"EN") };
+    call.server.stats.memcached.meta_debugs += 1;
+    let Some(entry) = call.keys.find_unexpired(&key) else { return reply_line(call, b"EN") };
     let line = format!(
         " exp={} la={} cas={} fetch={} cls=1 size={}",
         seconds_left(entry.expiry_ms(), call.now),
@@ -23,5 +26,5 @@ pub(in crate::commands::memcached) fn inspect(call: &mut Call<'_>, words: Args<'
         if entry.is_fetched() { "yes" } else { "no" },
         entry.memory_bytes(),
     );
-    answer(call, &[b"ME ", words.get(0), line.as_bytes()].concat())
+    reply_line(call, &[b"ME ", extra_args.get(0), line.as_bytes()].concat())
 }

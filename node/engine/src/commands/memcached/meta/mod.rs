@@ -4,20 +4,20 @@
 //! Leases prevent cache stampedes. Of all clients that read a missing, stale or nearly expired value, one
 //! gets `W` and recomputes it. The others get `Z`, which means that a recomputation is under way.
 
-mod count;
+mod arithmetic;
 mod delete;
 mod get;
 mod inspect;
 mod options;
 mod set;
 
-pub(super) use count::count;
+pub(super) use arithmetic::arithmetic;
 pub(super) use delete::delete;
 pub(super) use get::get;
 pub(super) use inspect::{inspect, no_operation};
 pub(super) use set::set;
 
-use super::number::number;
+use super::cas_token::ensure_cas_token;
 use crate::clock::Now;
 use crate::command_table::CommandError;
 use crate::commands::call::Call;
@@ -36,11 +36,11 @@ fn seconds_left(expiry_ms: Option<i64>, now: Now) -> i64 {
 
 /// Returns the seconds since the last access, or 0 if the eviction policy does not track that.
 fn idle_s(clock: &AccessClock, entry: &EntryRef<'_>) -> u64 {
-    if clock.counts_uses() { 0 } else { clock.idle_ms(entry.access()) / 1_000 }
+    if clock.tracks_frequency() { 0 } else { clock.idle_ms(entry.access_bits()) / 1_000 }
 }
 
 /// Appends a flag letter and its numeric value to the response line.
-fn add(reply: &mut Reply, letter: u8, value: impl itoa::Integer) {
+fn append_flag(reply: &mut Reply, letter: u8, value: impl itoa::Integer) {
     let out = reply.text();
     out.extend_from_slice(&[b' ', letter]);
     out.extend_from_slice(itoa::Buffer::new().format(value).as_bytes());
@@ -50,19 +50,24 @@ fn add(reply: &mut Reply, letter: u8, value: impl itoa::Integer) {
 ///
 /// # Errors
 /// The opaque token is too long.
-fn echo(reply: &mut Reply, words: Args<'_>, options: &Options, word: &[u8]) -> Result<(), CommandError> {
-    match word.first() {
-        Some(b'O') if word.len() > OPAQUE_BYTES_MAX => return Err(OPAQUE_TOO_LONG),
+fn echo_flag(
+    reply: &mut Reply,
+    extra_args: Args<'_>,
+    options: &Options,
+    flag: &[u8],
+) -> Result<(), CommandError> {
+    match flag.first() {
+        Some(b'O') if flag.len() > OPAQUE_BYTES_MAX => return Err(OPAQUE_TOO_LONG),
         Some(b'O') => {
             let out = reply.text();
             out.push(b' ');
-            out.extend_from_slice(word);
+            out.extend_from_slice(flag);
         }
         Some(b'k') => {
             let out = reply.text();
             out.extend_from_slice(b" k");
-            out.extend_from_slice(words.get(0));
-            if options.is_in_base64 {
+            out.extend_from_slice(extra_args.get(0));
+            if options.is_base64_key {
                 out.extend_from_slice(b" b");
             }
         }
@@ -72,21 +77,21 @@ fn echo(reply: &mut Reply, words: Args<'_>, options: &Options, word: &[u8]) -> R
 }
 
 /// Writes a response line with only the status code and the echoed flags.
-fn answer_status(
+fn reply_status(
     call: &mut Call<'_>,
-    words: Args<'_>,
+    extra_args: Args<'_>,
     options: &Options,
     status: &[u8],
 ) -> Result<(), CommandError> {
     call.reply.raw(status);
-    words.iter_from(1).try_for_each(|word| echo(call.reply, words, options, word))?;
+    extra_args.iter_from(1).try_for_each(|flag| echo_flag(call.reply, extra_args, options, flag))?;
     call.reply.raw(b"\r\n");
     Ok(())
 }
 
 /// Appends the `c` flag with the key's CAS token.
-fn add_number(call: &mut Call<'_>, key: &HashedKey<'_>) -> Result<(), CommandError> {
-    let number = number(call, key)?;
-    add(call.reply, b'c', number);
+fn append_cas_flag(call: &mut Call<'_>, key: &HashedKey<'_>) -> Result<(), CommandError> {
+    let cas = ensure_cas_token(call, key)?;
+    append_flag(call.reply, b'c', cas);
     Ok(())
 }

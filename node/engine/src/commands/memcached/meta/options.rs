@@ -1,22 +1,23 @@
 //! Parses the flags of meta commands.
 
 use crate::command_table::CommandError;
-use crate::commands::memcached::lifetime::parse_seconds;
+use crate::commands::memcached::exptime::parse_exptime;
 use crate::resp::{Args, parse_u64};
 
 /// Maximum number of arguments in a request, including the key.
-const WORDS_MAX: usize = 18;
+const ARGS_MAX: usize = 18;
 
-const TOO_MANY: CommandError = CommandError::text("CLIENT_ERROR options flags are too long");
-const DUPLICATE: CommandError = CommandError::text("CLIENT_ERROR duplicate flag");
-const UNKNOWN: CommandError = CommandError::text("CLIENT_ERROR invalid flag");
-const BAD_TOKEN: CommandError = CommandError::text("CLIENT_ERROR bad token in command line format");
-const BAD_FORMAT: CommandError = CommandError::text("CLIENT_ERROR bad command line format");
-const NO_INITIAL: CommandError = CommandError::text("CLIENT_ERROR invalid numeric initial value");
-const NO_DELTA: CommandError = CommandError::text("CLIENT_ERROR invalid numeric delta value");
+const TOO_MANY: CommandError = CommandError::from_static("CLIENT_ERROR options flags are too long");
+const DUPLICATE: CommandError = CommandError::from_static("CLIENT_ERROR duplicate flag");
+const UNKNOWN: CommandError = CommandError::from_static("CLIENT_ERROR invalid flag");
+const BAD_TOKEN: CommandError = CommandError::from_static("CLIENT_ERROR bad token in command line format");
+const BAD_FORMAT: CommandError = CommandError::from_static("CLIENT_ERROR bad command line format");
+const INVALID_INITIAL: CommandError = CommandError::from_static("CLIENT_ERROR invalid numeric initial value");
+const INVALID_DELTA: CommandError = CommandError::from_static("CLIENT_ERROR invalid numeric delta value");
 /// The only error that memcached returns for an invalid flag of `md` or `ma`.
-pub(super) const BAD_FLAG: CommandError = CommandError::text("CLIENT_ERROR invalid or duplicate flag");
-pub(super) const OPAQUE_TOO_LONG: CommandError = CommandError::text("CLIENT_ERROR opaque token too long");
+pub(super) const BAD_FLAG: CommandError = CommandError::from_static("CLIENT_ERROR invalid or duplicate flag");
+pub(super) const OPAQUE_TOO_LONG: CommandError =
+    CommandError::from_static("CLIENT_ERROR opaque token too long");
 
 /// The parsed flags of a meta request. Flags that only add a response field are handled when the response is
 /// written.
@@ -29,9 +30,9 @@ pub(super) struct Options {
     /// `R`: win the right to recompute the value if its remaining TTL is below this.
     pub recache: Option<i64>,
     /// `C`: compare with this CAS token.
-    pub number: Option<u64>,
+    pub compare_cas: Option<u64>,
     /// `E`: the CAS token to assign to the new value.
-    pub new_number: Option<u64>,
+    pub new_cas: Option<u64>,
     /// `F`: the client flags to store.
     pub client_flags: u32,
     /// `M`: the mode of `ms` or `ma`.
@@ -41,21 +42,21 @@ pub(super) struct Options {
     /// `D`: the amount to add or subtract.
     pub delta: Option<u64>,
     /// `h` or `l`: return whether or when the item was last accessed.
-    pub asks_for_use: bool,
+    pub wants_access_info: bool,
     /// `c`: return the CAS token.
-    pub asks_for_number: bool,
+    pub wants_cas: bool,
     /// `b`: the key is base64-encoded.
-    pub is_in_base64: bool,
+    pub is_base64_key: bool,
     /// `v`: return the value.
-    pub value: bool,
+    pub wants_value: bool,
     /// `q`: quiet mode, which suppresses the response in the common case.
     pub quiet: bool,
     /// `I`: mark the item as stale (`md`), or store it as stale if the CAS token is outdated (`ms`).
     pub stale: bool,
     /// `u`: do not count this request as an access.
-    pub untouched: bool,
+    pub no_touch: bool,
     /// `x`: remove the value but keep the key.
-    pub without_value: bool,
+    pub remove_value: bool,
 }
 
 impl Options {
@@ -63,48 +64,48 @@ impl Options {
     ///
     /// # Errors
     /// A flag is unknown or repeated, or its numeric argument is invalid.
-    pub fn parse(words: Args<'_>, first: usize) -> Result<Self, CommandError> {
-        if words.len() > WORDS_MAX {
+    pub fn parse(extra_args: Args<'_>, first: usize) -> Result<Self, CommandError> {
+        if extra_args.len() > ARGS_MAX {
             return Err(TOO_MANY);
         }
         let (mut options, mut seen) = (Self::default(), 0u128);
-        for word in words.iter_from(first) {
-            let Some((letter, value)) = word.split_first() else { continue };
+        for flag in extra_args.iter_from(first) {
+            let Some((letter, value)) = flag.split_first() else { continue };
             if *letter >= 127 || seen >> letter & 1 == 1 {
                 return Err(DUPLICATE);
             }
             seen |= 1 << letter;
-            options.take(*letter, value)?;
+            options.apply_flag(*letter, value)?;
         }
         Ok(options)
     }
 
     #[inline]
-    fn take(&mut self, letter: u8, value: &[u8]) -> Result<(), CommandError> {
-        let seconds = || parse_seconds(value).map(Some).ok_or(BAD_TOKEN);
+    fn apply_flag(&mut self, letter: u8, value: &[u8]) -> Result<(), CommandError> {
+        let seconds = || parse_exptime(value).map(Some).ok_or(BAD_TOKEN);
         let number = || parse_u64(value).map(Some).ok_or(BAD_TOKEN);
         match letter {
-            b'v' => self.value = true,
+            b'v' => self.wants_value = true,
             b'q' => self.quiet = true,
-            b'b' => self.is_in_base64 = true,
+            b'b' => self.is_base64_key = true,
             b'O' | b'k' | b's' | b't' | b'f' | b'P' | b'L' => {}
-            b'h' | b'l' => self.asks_for_use = true,
-            b'c' => self.asks_for_number = true,
+            b'h' | b'l' => self.wants_access_info = true,
+            b'c' => self.wants_cas = true,
             b'T' => self.ttl = seconds()?,
             b'N' => self.vivify = seconds()?,
             b'R' => self.recache = seconds()?,
-            b'C' => self.number = number()?,
-            b'E' => self.new_number = number()?,
+            b'C' => self.compare_cas = number()?,
+            b'E' => self.new_cas = number()?,
             b'F' => {
                 let flags = parse_u64(value).and_then(|flags| u32::try_from(flags).ok());
                 self.client_flags = flags.ok_or(BAD_FORMAT)?;
             }
             b'M' => self.mode = Some(value.first().copied().unwrap_or_default()),
-            b'J' => self.initial = parse_u64(value).ok_or(NO_INITIAL)?,
-            b'D' => self.delta = Some(parse_u64(value).ok_or(NO_DELTA)?),
+            b'J' => self.initial = parse_u64(value).ok_or(INVALID_INITIAL)?,
+            b'D' => self.delta = Some(parse_u64(value).ok_or(INVALID_DELTA)?),
             b'I' => self.stale = true,
-            b'u' => self.untouched = true,
-            b'x' => self.without_value = true,
+            b'u' => self.no_touch = true,
+            b'x' => self.remove_value = true,
             _ => return Err(UNKNOWN),
         }
         Ok(())

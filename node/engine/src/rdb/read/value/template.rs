@@ -4,45 +4,45 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{Part, ValueReader};
+use super::{State, ValueReader};
 use crate::rdb::opcode;
+use crate::rdb::read::context::BuildContext;
 use crate::rdb::read::cursor::{Cursor, Step};
-use crate::rdb::read::error::Reason;
+use crate::rdb::read::error::RdbErrorKind;
 use crate::rdb::read::listpack::Listpack;
-use crate::rdb::read::room::Room;
-use crate::rdb::read::text::{Text, TextBuffer};
+use crate::rdb::read::string::{RdbString, StringBuffer};
 
-const UNEVEN: Reason = Reason::Malformed("hash value count does not match its template");
+const COUNT_MISMATCH: RdbErrorKind = RdbErrorKind::Malformed("hash value count does not match its template");
 
 /// A hash's field names, in the order of its values.
-pub type Names = Arc<[Box<[u8]>]>;
+pub type FieldNames = Arc<[Box<[u8]>]>;
 
 /// A snapshot's templates, by ID.
 #[derive(Debug, Default)]
 pub struct Templates {
-    complete: BTreeMap<u64, Names>,
+    complete: BTreeMap<u64, FieldNames>,
     /// The template that is being read: its ID and the names so far.
-    begun: (u64, Vec<Box<[u8]>>),
+    current: (u64, Vec<Box<[u8]>>),
 }
 
 impl Templates {
     /// Reads a template's ID and field count, and returns the count.
     pub fn begin(&mut self, cursor: &mut Cursor<'_>) -> Step<u64> {
-        let (number, count) = (cursor.length()?, cursor.length()?);
-        if count == 0 || self.complete.contains_key(&number) {
-            return Err(Reason::Malformed("hash template is empty or has a duplicate ID").into());
+        let (id, count) = (cursor.length()?, cursor.length()?);
+        if count == 0 || self.complete.contains_key(&id) {
+            return Err(RdbErrorKind::Malformed("hash template is empty or has a duplicate ID").into());
         }
-        self.begun = (number, Vec::new());
+        self.current = (id, Vec::new());
         Ok(count)
     }
 
     /// Reads the next field name. `last` completes the template.
-    pub fn name(&mut self, cursor: &mut Cursor<'_>, buffer: &mut TextBuffer, last: bool) -> Step<()> {
+    pub fn name(&mut self, cursor: &mut Cursor<'_>, buffer: &mut StringBuffer, last: bool) -> Step<()> {
         let name = owned(cursor.text(buffer)?);
-        self.begun.1.push(name);
+        self.current.1.push(name);
         if last {
-            let (number, names) = std::mem::take(&mut self.begun);
-            self.complete.insert(number, names.into());
+            let (id, names) = std::mem::take(&mut self.current);
+            self.complete.insert(id, names.into());
         }
         Ok(())
     }
@@ -51,57 +51,59 @@ impl Templates {
     ///
     /// # Errors
     /// Fails if the snapshot has no template with this ID.
-    pub fn get(&self, number: u64) -> Result<Names, Reason> {
-        self.complete.get(&number).cloned().ok_or(Reason::Malformed("hash references an unknown template"))
+    pub fn get(&self, id: u64) -> Result<FieldNames, RdbErrorKind> {
+        self.complete.get(&id).cloned().ok_or(RdbErrorKind::Malformed("hash references an unknown template"))
     }
 }
 
 impl ValueReader {
     /// Reads the inline field names or the template ID. If the values are packed, reads them too.
-    pub(super) fn head_of_template(
+    pub(super) fn template_header(
         &mut self,
         cursor: &mut Cursor<'_>,
-        room: &mut Room<'_>,
+        context: &mut BuildContext<'_>,
         packed: bool,
-        own: bool,
+        inline: bool,
     ) -> Step<()> {
-        let own_names = if own { Some(own_names(cursor, &mut self.buffers[0])?) } else { None };
+        let inline_names = if inline { Some(inline_names(cursor, &mut self.buffers[0])?) } else { None };
         if !packed {
-            self.names = match own_names {
+            self.names = match inline_names {
                 Some(names) => names,
                 None => self.templates.get(cursor.length()?)?,
             };
-            self.hash.start(self.names.len() > room.limits.hash.entries);
-            self.part = Part::Elements { left: self.names.len() as u64 };
+            self.hash.start(self.names.len() > context.limits.hash.entries);
+            self.state = State::Elements { remaining: self.names.len() as u64 };
             return Ok(());
         }
-        let Text::Bytes(blob) = cursor.text(&mut self.buffers[0])? else {
-            return Err(Reason::Malformed("packed collection is encoded as an integer").into());
+        let RdbString::Bytes(blob) = cursor.text(&mut self.buffers[0])? else {
+            return Err(RdbErrorKind::Malformed("packed collection is encoded as an integer").into());
         };
         let mut values = Listpack::new(blob)?;
-        let number = values.next().transpose()?.and_then(|number| u64::try_from(number.integer()?).ok());
-        let number = number.ok_or(Reason::Malformed("hash has no valid template ID"))?;
-        let names = own_names.map_or_else(|| self.templates.get(number), Ok)?;
+        let id = values.next().transpose()?.and_then(|id| u64::try_from(id.integer()?).ok());
+        let id = id.ok_or(RdbErrorKind::Malformed("hash has no valid template ID"))?;
+        let names = inline_names.map_or_else(|| self.templates.get(id), Ok)?;
         self.hash.start(false);
         let mut names = names.iter();
         for value in values {
-            let name = names.next().ok_or(UNEVEN)?;
-            self.hash.add(room, Text::Bytes(name), value?)?;
+            let name = names.next().ok_or(COUNT_MISMATCH)?;
+            self.hash.add(context, RdbString::Bytes(name), value?)?;
         }
         if names.next().is_some() {
-            return Err(UNEVEN.into());
+            return Err(COUNT_MISMATCH.into());
         }
-        self.part = Part::Done;
+        self.state = State::Done;
         Ok(())
     }
 }
 
 /// Reads an inline template: the field names that precede the hash's values.
-fn own_names(cursor: &mut Cursor<'_>, buffer: &mut TextBuffer) -> Step<Names> {
+fn inline_names(cursor: &mut Cursor<'_>, buffer: &mut StringBuffer) -> Step<FieldNames> {
     let names: Vec<_> = match cursor.length()? {
         opcode::FIELDS_PACKED => {
-            let Text::Bytes(blob) = cursor.text(buffer)? else {
-                return Err(Reason::Malformed("hash template's field names are encoded as an integer").into());
+            let RdbString::Bytes(blob) = cursor.text(buffer)? else {
+                return Err(
+                    RdbErrorKind::Malformed("hash template's field names are encoded as an integer").into()
+                );
             };
             Listpack::new(blob)?.map(|name| name.map(owned)).collect::<Result<_, _>>()?
         }
@@ -113,14 +115,14 @@ fn own_names(cursor: &mut Cursor<'_>, buffer: &mut TextBuffer) -> Step<Names> {
             }
             names
         }
-        _ => return Err(Reason::Malformed("unknown encoding of a hash template's field names").into()),
+        _ => return Err(RdbErrorKind::Malformed("unknown encoding of a hash template's field names").into()),
     };
     if names.is_empty() {
-        return Err(Reason::Malformed("hash template has no fields").into());
+        return Err(RdbErrorKind::Malformed("hash template has no fields").into());
     }
     Ok(names.into())
 }
 
-fn owned(text: Text<'_>) -> Box<[u8]> {
+fn owned(text: RdbString<'_>) -> Box<[u8]> {
     text.bytes(&mut itoa::Buffer::new()).into()
 }

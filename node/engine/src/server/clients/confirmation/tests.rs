@@ -6,7 +6,7 @@ use crate::rdb::write::ReplicationInfo;
 use crate::replication::Handshake;
 use crate::resp::memcached_binary::tests::{request, responses};
 use crate::server::Core;
-use crate::testing::{Host, Scratch, Wire};
+use crate::testing::{TempDir, TestClient, TestServer};
 
 const WRITE_LOST: &str =
     "-NOACK the write was not confirmed before this node stopped being the primary; it may still happen\r\n";
@@ -15,12 +15,12 @@ const READ_LOST: &str = "-NOACK the reply depends on a write that was not confir
 
 /// A primary in acknowledged mode, with a replica link that acknowledges only when the test calls `confirm`.
 struct Primary {
-    host: Host,
-    replica: Wire,
+    host: TestServer,
+    replica: TestClient,
 }
 
 impl Primary {
-    fn of(mut host: Host) -> Self {
+    fn of(mut host: TestServer) -> Self {
         let (mut client, mut replica) = (host.connect(), host.connect());
         assert_eq!(host.run(&mut client, "CONFIG SET consistency acknowledged ack-timeout 60000"), "+OK\r\n");
         let id = host.core.server.replication.history.id.clone();
@@ -29,11 +29,11 @@ impl Primary {
     }
 
     fn new() -> Self {
-        Self::of(Host::alone())
+        Self::of(TestServer::standalone())
     }
 
     /// Sends commands on a new connection, and asserts which replies arrive immediately.
-    fn send(&mut self, lines: &str, immediately: &str) -> Wire {
+    fn send(&mut self, lines: &str, immediately: &str) -> TestClient {
         let mut wire = self.host.connect();
         assert_eq!(self.host.run(&mut wire, lines), immediately, "{lines}");
         wire
@@ -69,7 +69,7 @@ fn former_primary_with_unconfirmed_writes_serves_no_data_until_it_has_synced() {
     }
     let (replication_id, offset) = ("b".repeat(40), primary.host.core.server.stream.log.end());
     let handshake = Handshake { replication_id, offset, full: false, data_version: None, version_since: 0 };
-    let _link = primary.host.follow(handshake, b"");
+    let _link = primary.host.attach_primary(handshake, b"");
     assert_eq!(primary.host.run(&mut client, "GET k"), "$1\r\nv\r\n");
 }
 
@@ -85,13 +85,13 @@ fn unconfirmed_write_stays_hidden_when_its_node_is_promoted_again_without_a_sync
 #[test]
 fn data_from_files_is_hidden_until_a_replica_has_it() {
     for starts_as_replica in [false, true] {
-        let mut host = Host::alone();
+        let mut host = TestServer::standalone();
         let (mut client, mut replica) = (host.connect(), host.connect());
         host.run(&mut client, "CONFIG SET consistency acknowledged ack-timeout 60000");
         if starts_as_replica {
             host.core.set_primary("", 0);
         }
-        host.core.resume(ReplicationInfo::of_history("c".repeat(40), 1_000), b"");
+        host.core.resume(ReplicationInfo::from_id_and_offset("c".repeat(40), 1_000), b"");
         if starts_as_replica {
             assert_eq!(host.run(&mut client, "GET k"), "$-1\r\n");
             host.core.become_primary();
@@ -119,7 +119,7 @@ fn confirmed_data_stays_readable_after_the_replica_disconnects() {
     let mut primary = Primary::new();
     primary.send("CLIENT CONSISTENCY EVENTUAL\nSET k v", "+OK\r\n+OK\r\n");
     primary.confirm();
-    primary.replica.end();
+    primary.replica.shutdown_write();
     primary.host.turn();
     assert!(primary.host.core.server.replication.replicas.is_empty());
     let mut client = primary.send("GET k\nDBSIZE", "$1\r\nv\r\n:1\r\n");
@@ -174,7 +174,7 @@ fn failed_watch_waits_for_the_write_that_made_it_fail() {
 
 #[test]
 fn exec_fails_if_the_slot_of_a_watched_key_has_moved() {
-    let mut host = Host::member(16_384);
+    let mut host = TestServer::cluster_member(16_384);
     let mut client = host.connect();
     // The key `a` is in slot 15495, and `b` in slot 3300.
     assert_eq!(host.run(&mut client, "WATCH a\nMULTI\nSET b 1"), "+OK\r\n+OK\r\n+QUEUED\r\n");
@@ -189,7 +189,7 @@ fn background_expiry_is_hidden_until_confirmed_and_delays_no_other_slot() {
     primary.confirm();
     let Core { keyspace, server, .. } = &mut primary.host.core;
     keyspace.expire_step(server.now.unix_ms() + 200_000, || true);
-    server.settle(keyspace);
+    server.dispatch_changes(keyspace);
     let mut client = primary.send("EXISTS other\nEXISTS k", ":0\r\n");
     primary.confirm();
     assert_eq!(client.received(), ":0\r\n");
@@ -278,7 +278,7 @@ fn quiet_binary_write_waits_for_confirmation() {
 
 #[test]
 fn connection_is_closed_if_a_failed_reply_is_incomplete() {
-    let mut primary = Primary::of(Host::member(16_384));
+    let mut primary = Primary::of(TestServer::cluster_member(16_384));
     // Python answers CLUSTER MYID, and the rest of the reply to EXEC follows that answer.
     let mut client = primary.send("MULTI\nINCR k\nCLUSTER MYID\nEXEC", "+OK\r\n+QUEUED\r\n+QUEUED\r\n");
     primary.demote();
@@ -287,7 +287,7 @@ fn connection_is_closed_if_a_failed_reply_is_incomplete() {
 
 #[test]
 fn full_sync_fails_replies_that_wait_for_the_fsync() {
-    let (mut host, directory) = (Host::alone(), Scratch::new());
+    let (mut host, directory) = (TestServer::standalone(), TempDir::new());
     let mut client = host.connect();
     host.core.server.config.dir = directory.path().to_string_lossy().into_owned();
     assert_eq!(host.run(&mut client, "CONFIG SET appendonly yes appendfsync always"), "+OK\r\n");
@@ -295,8 +295,8 @@ fn full_sync_fails_replies_that_wait_for_the_fsync() {
     let key = host.core.server.clients.keys()[0];
     let mut taken = host.core.server.clients.take(key).unwrap();
     for _ in 0..2 {
-        let words = [b"INCR".to_vec(), b"n".to_vec()].map(crate::resp::Arg::from);
-        let args = crate::resp::Args::owned(&words);
+        let argv = [b"INCR".to_vec(), b"n".to_vec()].map(crate::resp::Arg::from);
+        let args = crate::resp::Args::owned(&argv);
         let prepared = crate::dispatch::prepare(&host.core, &taken.session, args);
         crate::dispatch::run(&mut host.core, &mut taken.session, &mut taken.reply, args, &prepared);
     }

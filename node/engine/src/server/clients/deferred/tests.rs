@@ -1,15 +1,15 @@
 use super::*;
 use crate::clients::DeferredReplies;
-use crate::testing::Host;
+use crate::testing::TestServer;
 
-const ONE: Until = Until::Durable(Durability { replicas: 1, on_disk: false });
+const ONE: ReleaseCondition = ReleaseCondition::Durable(Durability { replicas: 1, on_disk: false });
 
 fn mark(start: u64, end: u64, offset: u64, deadline_us: Option<u64>) -> DeferredReply {
     DeferredReply {
         start,
         end,
         offset,
-        until: ONE,
+        condition: ONE,
         deadline_us,
         is_write: true,
         is_one_reply: true,
@@ -39,15 +39,15 @@ fn adjacent_marks_without_a_deadline_are_merged() {
     deferred.push(mark(5, 10, 60, None));
     deferred.push(mark(12, 20, 70, None));
     assert_eq!(deferred.marks.len(), 2);
-    assert_eq!(deferred.take_overdue(u64::MAX - 1).map(|mark| mark.start), None);
+    assert_eq!(deferred.pop_expired(u64::MAX - 1).map(|mark| mark.start), None);
 }
 
 #[test]
 fn reply_of_a_writing_transaction_is_deferred_from_its_start() {
     let mut deferred = DeferredReplies::default();
-    let heard = DeferredReply::delay(20, 1, Until::Heard, 9);
-    deferred.push(heard);
-    deferred.push(heard);
+    let subscription = DeferredReply::delay(20, 1, ReleaseCondition::Announced, 9);
+    deferred.push(subscription);
+    deferred.push(subscription);
     deferred.push(mark(10, 30, 50, Some(9)));
     assert_eq!((deferred.marks.len(), deferred.sendable(0, 100)), (2, 10));
     assert!(!deferred.release(&ReachedOffsets::new(vec![50], 0, 0)));
@@ -58,7 +58,7 @@ fn reply_of_a_writing_transaction_is_deferred_from_its_start() {
 
 #[test]
 fn unconfirmed_write_times_out_with_noack_and_keeps_reply_order() {
-    let mut host = Host::alone();
+    let mut host = TestServer::standalone();
     let mut wire = host.connect();
     host.core.server.config.replication.ack_timeout_ms = 5;
     assert_eq!(host.run(&mut wire, "CLIENT CONSISTENCY ACKNOWLEDGED 2\nPING"), "+OK\r\n+PONG\r\n");
@@ -76,7 +76,7 @@ fn unconfirmed_write_times_out_with_noack_and_keeps_reply_order() {
 
 #[test]
 fn mass_timeouts_are_handled_in_bounded_steps() {
-    let mut host = Host::alone();
+    let mut host = TestServer::standalone();
     let (mut wire, mut other) = (host.connect(), host.connect());
     host.run(&mut other, "SETRANGE large 40000 x");
     host.core.server.config.replication.ack_timeout_ms = 60_000;
@@ -86,8 +86,8 @@ fn mass_timeouts_are_handled_in_bounded_steps() {
     let server = &mut host.core.server;
     server.now.monotonic_us += 60_001_000;
     server.release_deferred();
-    let left = server.clients.others().next().map(|client| client.session.deferred.marks.len());
-    assert_eq!(left, Some(2_001 - ENDED_AT_ONCE_MAX));
+    let remaining = server.clients.others().next().map(|client| client.session.deferred.marks.len());
+    assert_eq!(remaining, Some(2_001 - TIMEOUTS_PER_STEP_MAX));
     server.release_deferred();
     server.release_deferred();
     let mut received = host.wait_for(&mut wire);

@@ -1,11 +1,11 @@
 //! The checks that can reject a command, in Redis's order: first the client's identity, then the state of the
 //! node.
 
+mod acl;
 mod replication;
-mod user;
 
-pub use replication::is_guarded;
-pub use user::Asked;
+pub use acl::AclRequest;
+pub use replication::needs_replication_check;
 
 use crate::clients::{Session, SessionFlags};
 use crate::command_table::{CommandError, CommandSpec, Entry, Flags};
@@ -19,10 +19,10 @@ impl Server {
     /// # Errors
     /// NOAUTH if the client must authenticate first.
     #[inline]
-    pub fn permit_client(&self, session: &Session, entry: Option<Entry>) -> Result<(), CommandError> {
+    pub fn check_authenticated(&self, session: &Session, entry: Option<Entry>) -> Result<(), CommandError> {
         if session.flags.contains(SessionFlags::UNAUTHENTICATED) {
-            let served = entry.is_some_and(|entry| entry.spec.flags.contains(Flags::NO_AUTH));
-            if !served && self.access.is_unauthenticated(session) {
+            let is_exempt = entry.is_some_and(|entry| entry.spec.flags.contains(Flags::NO_AUTH));
+            if !is_exempt && self.access.is_unauthenticated(session) {
                 return Err(CommandError::NO_AUTH);
             }
         }
@@ -35,33 +35,33 @@ impl Server {
     /// # Errors
     /// The error to send to the client.
     #[inline]
-    pub fn permit_now<const SPECIAL: bool>(
+    pub fn check_node_state<const SPECIAL: bool>(
         &self,
         session: &Session,
         protocol: Protocol,
         spec: &CommandSpec,
         flags: Flags,
     ) -> Result<(), CommandError> {
-        if !self.saves.last_succeeded && self.refuses_to_change(flags, spec) {
-            return Err(CommandError::NOT_SAVED);
+        if !self.saves.last_succeeded && self.is_blocked_by_failed_save(flags, spec) {
+            return Err(CommandError::SAVE_FAILED);
         }
-        if self.aof.is_on() {
-            self.check_disk(spec, flags)?;
+        if self.aof.is_enabled() {
+            self.check_aof_writable(spec, flags)?;
         }
-        if is_guarded(self) {
+        if needs_replication_check(self) {
             replication::check(self, session, flags)?;
         }
         if SPECIAL
             && session.flags.contains(SessionFlags::SUBSCRIBED)
             && protocol == Protocol::Resp2
-            && !is_for_subscribers(spec)
+            && !is_allowed_while_subscribed(spec)
         {
             return Err(cannot_run_while_subscribed(spec));
         }
         if self.loading.is_active() && !spec.flags.contains(Flags::LOADING) {
             return Err(CommandError::LOADING);
         }
-        if self.scripts.are_busy() && !spec.flags.contains(Flags::ALLOW_BUSY) {
+        if self.scripts.is_busy() && !spec.flags.contains(Flags::ALLOW_BUSY) {
             return Err(self.scripts.busy_error());
         }
         Ok(())
@@ -69,9 +69,9 @@ impl Server {
 
     /// Returns whether `stop-writes-on-bgsave-error` rejects this command after a failed save.
     #[cold]
-    fn refuses_to_change(&self, flags: Flags, spec: &CommandSpec) -> bool {
+    fn is_blocked_by_failed_save(&self, flags: Flags, spec: &CommandSpec) -> bool {
         let config = &self.config;
-        may_change(flags, spec)
+        is_write_or_ping(flags, spec)
             && config.stop_writes_on_bgsave_error
             && !config.save.is_empty()
             && !self.topology.is_replica()
@@ -79,8 +79,8 @@ impl Server {
 
     /// Rejects writes while the AOF can't be written.
     #[inline]
-    fn check_disk(&self, spec: &CommandSpec, flags: Flags) -> Result<(), CommandError> {
-        if !may_change(flags, spec) {
+    fn check_aof_writable(&self, spec: &CommandSpec, flags: Flags) -> Result<(), CommandError> {
+        if !is_write_or_ping(flags, spec) {
             return Ok(());
         }
         match self.aof.failure() {
@@ -94,13 +94,13 @@ impl Server {
 
 /// As in Redis, PING is rejected along with writes, so that monitoring notices the problem.
 #[inline]
-fn may_change(flags: Flags, spec: &CommandSpec) -> bool {
+fn is_write_or_ping(flags: Flags, spec: &CommandSpec) -> bool {
     flags.contains(Flags::WRITE) || spec.name == "ping"
 }
 
 /// Returns whether a RESP2 client may run this command while subscribed. It could not distinguish other
 /// replies from messages.
-fn is_for_subscribers(spec: &CommandSpec) -> bool {
+fn is_allowed_while_subscribed(spec: &CommandSpec) -> bool {
     const NAMES: [&str; 9] = [
         "ping",
         "subscribe",

@@ -5,16 +5,16 @@ use crate::command_table::{CommandError, Flags};
 use crate::replication::LinkState;
 use crate::server::Server;
 
-const UNCONFIRMED_DATA: CommandError = CommandError::text(
+const UNCONFIRMED_DATA: CommandError = CommandError::from_static(
     "MASTERDOWN this former primary has unconfirmed writes, and serves no data until it has synced with the new primary",
 );
 
 /// Returns whether [`check`] could reject any command.
 #[inline]
-pub fn is_guarded(server: &Server) -> bool {
+pub fn needs_replication_check(server: &Server) -> bool {
     server.replication.is_replica()
         || server.config.replication.min_replicas_to_write > 0
-        || server.lease.is_over()
+        || server.lease.is_expired()
 }
 
 /// Checks that the replication state allows a command with these flags.
@@ -28,14 +28,14 @@ pub(super) fn check(server: &Server, session: &Session, flags: Flags) -> Result<
     let writes = flags.contains(Flags::WRITE);
     let Some(upstream) = &server.replication.upstream else {
         // In acknowledged mode, reads need the lease too, because a new primary may have changed the data.
-        let shows_old = server.confirms_reads()
+        let may_read_stale = server.confirms_reads()
             && flags.intersects(Flags::USES_DATA)
             && !session.flags.contains(SessionFlags::READONLY);
-        if server.lease.is_over() && (writes || shows_old) {
+        if server.lease.is_expired() && (writes || may_read_stale) {
             return Err(server.lease.error());
         }
-        let wanted = usize::try_from(settings.min_replicas_to_write).unwrap_or(usize::MAX);
-        if writes && server.good_replicas() < wanted {
+        let required_replicas = usize::try_from(settings.min_replicas_to_write).unwrap_or(usize::MAX);
+        if writes && server.good_replicas() < required_replicas {
             return Err(CommandError::NO_REPLICAS);
         }
         return Ok(());
@@ -58,7 +58,7 @@ mod tests {
 
     #[test]
     fn replica_rejects_writes_and_serves_stale_data_only_if_configured() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.run("SET k v");
         node.core.set_primary("there", 1);
         let read_only = "-READONLY You can't write against a read only replica.\r\n";
@@ -77,7 +77,7 @@ mod tests {
 
     #[test]
     fn transaction_runs_on_stale_data_only_if_all_its_commands_may() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.run("CONFIG SET replica-serve-stale-data no");
         node.expect(&[("MULTI", "+OK\r\n"), ("PING", "+QUEUED\r\n")]);
         node.core.set_primary("there", 1);
@@ -95,7 +95,7 @@ mod tests {
 
     #[test]
     fn writes_are_rejected_below_min_replicas_to_write() {
-        let mut node = Node::alone();
+        let mut node = Node::standalone();
         node.expect(&[
             ("CONFIG SET min-replicas-to-write 1", "+OK\r\n"),
             ("SET k w", "-NOREPLICAS Not enough good replicas to write.\r\n"),

@@ -1,10 +1,10 @@
 //! INFO clients.
 
-use super::Subject;
+use super::InfoContext;
 use super::fields::Fields;
 use crate::clients::Waiting;
 
-pub(super) fn write(subject: &Subject<'_>, fields: &mut Fields) {
+pub(super) fn write(subject: &InfoContext<'_>, fields: &mut Fields) {
     let server = subject.server;
     let largest = |bytes: fn(&crate::clients::Client) -> usize| {
         server.clients.others().map(bytes).max().unwrap_or_default()
@@ -29,9 +29,9 @@ pub(super) fn write(subject: &Subject<'_>, fields: &mut Fields) {
     fields.add("clients_in_timeout_table", deadlines);
     fields.add("total_watched_keys", server.watches.len());
     fields.add("total_blocking_keys", server.blocking.keys_len());
-    fields.add("total_blocking_keys_on_nokey", server.blocking.or_gone_keys_len());
+    fields.add("total_blocking_keys_on_nokey", server.blocking.wake_on_delete_keys_len());
     fields.add("paused_reason", pause.map_or("none", |_| "client_pause"));
     fields.add("paused_actions", pause.map_or("none", |pause| if pause.all { "all" } else { "write" }));
-    let left_us = pause.map_or(0, |pause| pause.until_us - server.now.monotonic_us);
-    fields.add("paused_timeout_milliseconds", left_us / 1_000);
+    let remaining_us = pause.map_or(0, |pause| pause.until_us - server.now.monotonic_us);
+    fields.add("paused_timeout_milliseconds", remaining_us / 1_000);
 }

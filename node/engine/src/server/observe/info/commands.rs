@@ -1,10 +1,10 @@
 //! INFO commandstats, errorstats and latencystats.
 
-use super::Subject;
+use super::InfoContext;
 use super::fields::Fields;
 use crate::clock::ticks_to_us;
 
-pub(super) fn write_calls(subject: &Subject<'_>, fields: &mut Fields) {
+pub(super) fn write_calls(subject: &InfoContext<'_>, fields: &mut Fields) {
     for (spec, stats) in subject.server.command_stats() {
         if stats.calls == 0 && stats.rejected == 0 {
             continue;
@@ -21,22 +21,24 @@ pub(super) fn write_calls(subject: &Subject<'_>, fields: &mut Fields) {
     }
 }
 
-pub(super) fn write_errors(subject: &Subject<'_>, fields: &mut Fields) {
+pub(super) fn write_errors(subject: &InfoContext<'_>, fields: &mut Fields) {
     for (code, count) in &subject.server.stats.errors_by_code {
         // As in Valkey, replace characters that would break the INFO format.
-        let shown =
+        let formatted =
             code.iter().map(|byte| if matches!(byte, b'#' | b':' | b'\n' | b'\r') { b'_' } else { *byte });
-        fields.add_raw(b"errorstat_".iter().copied().chain(shown).collect(), format_args!("count={count}"));
+        fields
+            .add_raw(b"errorstat_".iter().copied().chain(formatted).collect(), format_args!("count={count}"));
     }
 }
 
-pub(super) fn write_latency(subject: &Subject<'_>, fields: &mut Fields) {
+pub(super) fn write_latency(subject: &InfoContext<'_>, fields: &mut Fields) {
     let percentiles = &subject.server.config.latency_percentiles;
     for (spec, stats) in subject.server.command_stats() {
         let Some(latency) = &stats.latency else { continue };
-        let shown = percentiles.0.iter().map(|percentile| {
+        let formatted = percentiles.0.iter().map(|percentile| {
             format!("p{percentile}={:.3}", latency.percentile_ns(*percentile) as f64 / 1_000.0)
         });
-        fields.add(format!("latency_percentiles_usec_{}", spec.name), shown.collect::<Vec<_>>().join(","));
+        fields
+            .add(format!("latency_percentiles_usec_{}", spec.name), formatted.collect::<Vec<_>>().join(","));
     }
 }

@@ -1,12 +1,12 @@
 //! INFO cpu.
 
-use super::Subject;
+use super::InfoContext;
 use super::fields::Fields;
-use crate::observe::process::{CpuOf, CpuTimes};
+use crate::observe::process::{CpuScope, CpuTimes};
 
-pub(super) fn write(_subject: &Subject<'_>, fields: &mut Fields) {
+pub(super) fn write(_subject: &InfoContext<'_>, fields: &mut Fields) {
     for (of, suffix) in
-        [(CpuOf::Process, ""), (CpuOf::Children, "_children"), (CpuOf::Thread, "_main_thread")]
+        [(CpuScope::Process, ""), (CpuScope::Children, "_children"), (CpuScope::Thread, "_main_thread")]
     {
         let times = CpuTimes::read(of);
         fields.add(format!("used_cpu_sys{suffix}"), format_args!("{:.6}", times.system_s));

@@ -45,9 +45,9 @@ impl Fields {
         self.add(name, format_args!("{ratio:.2}"));
     }
 
-    /// Adds `part` as a percentage of `whole`.
-    pub fn add_percent(&mut self, name: &str, part: u64, whole: u64) {
-        self.add(name, format_args!("{:.2}%", 100.0 * part as f64 / whole.max(1) as f64));
+    /// Adds `part` as a percentage of `total`.
+    pub fn add_percent(&mut self, name: &str, part: u64, total: u64) {
+        self.add(name, format_args!("{:.2}%", 100.0 * part as f64 / total.max(1) as f64));
     }
 
     /// Returns the fields as pairs of name and value.

@@ -1,10 +1,10 @@
 //! INFO keyspace.
 
-use super::Subject;
+use super::InfoContext;
 use super::fields::Fields;
 
 /// INFO databases: the number of commands per database. This section is specific to pycluster.
-pub(super) fn write_load(subject: &Subject<'_>, fields: &mut Fields) {
+pub(super) fn write_database_commands(subject: &InfoContext<'_>, fields: &mut Fields) {
     for (index, count) in subject.server.stats.commands_by_database.iter().enumerate() {
         if *count > 0 {
             fields.add(format!("db{index}_commands"), count);
@@ -12,7 +12,7 @@ pub(super) fn write_load(subject: &Subject<'_>, fields: &mut Fields) {
     }
 }
 
-pub(super) fn write(subject: &Subject<'_>, fields: &mut Fields) {
+pub(super) fn write(subject: &InfoContext<'_>, fields: &mut Fields) {
     for index in subject.keyspace.database_numbers() {
         let database = subject.keyspace.database(index);
         if database.is_empty() {

@@ -1,6 +1,6 @@
 //! INFO memory.
 
-use super::Subject;
+use super::InfoContext;
 use super::fields::Fields;
 use crate::config::format_memory;
 use crate::memory_limit::uncounted_bytes;
@@ -8,11 +8,11 @@ use crate::observe::process;
 use crate::server::Server;
 use crate::server::observe::MemoryUse;
 
-pub(super) fn write(subject: &Subject<'_>, fields: &mut Fields) {
+pub(super) fn write(subject: &InfoContext<'_>, fields: &mut Fields) {
     let server = subject.server;
     let memory = MemoryUse::read(subject.keyspace, server);
-    let ratio = |part: u64, whole: u64| part as f64 / whole.max(1) as f64;
-    let difference = |part: u64, whole: u64| part as i64 - whole as i64;
+    let ratio = |part: u64, total: u64| part as f64 / total.max(1) as f64;
+    let difference = |part: u64, total: u64| part as i64 - total as i64;
     fields.add_bytes("used_memory", memory.used);
     fields.add_bytes("used_memory_rss", memory.resident);
     fields.add_bytes("used_memory_peak", memory.peak);
@@ -50,23 +50,23 @@ pub(super) fn write(subject: &Subject<'_>, fields: &mut Fields) {
     fields.add("mem_allocator", "slabs+libc");
     fields.add("mem_overhead_db_hashtable_rehashing", 0);
     fields.add("active_defrag_running", server.defragmentation.percent);
-    fields.add("lazyfree_pending_objects", subject.keyspace.garbage_len());
+    fields.add("lazyfree_pending_objects", subject.keyspace.lazy_free_pending());
     fields.add("lazyfreed_objects", subject.keyspace.stats.freed_lazily);
 }
 
 /// Adds the memory used by scripts and functions: their Lua VMs and their source code.
 fn add_scripts(fields: &mut Fields, server: &Server) {
     let (scripts, functions) = (&server.scripts, &server.functions);
-    let machines = [scripts.machine_bytes() as u64, functions.machine_bytes() as u64];
-    let texts = [scripts.cached_bytes() as u64, server.libraries.code_bytes() as u64];
-    fields.add_all(&["used_memory_lua", "used_memory_vm_eval"], machines[0]);
-    fields.add("used_memory_lua_human", format_memory(machines[0]));
-    fields.add("used_memory_scripts_eval", texts[0]);
+    let vm_bytes = [scripts.machine_bytes() as u64, functions.machine_bytes() as u64];
+    let source_bytes = [scripts.cached_bytes() as u64, server.libraries.code_bytes() as u64];
+    fields.add_all(&["used_memory_lua", "used_memory_vm_eval"], vm_bytes[0]);
+    fields.add("used_memory_lua_human", format_memory(vm_bytes[0]));
+    fields.add("used_memory_scripts_eval", source_bytes[0]);
     fields.add("number_of_cached_scripts", scripts.count());
     fields.add("number_of_functions", functions.count());
     fields.add("number_of_libraries", server.libraries.len());
-    fields.add("used_memory_vm_functions", machines[1]);
-    fields.add_bytes("used_memory_vm_total", machines[0] + machines[1]);
-    fields.add("used_memory_functions", texts[1]);
-    fields.add_bytes("used_memory_scripts", texts[0] + texts[1]);
+    fields.add("used_memory_vm_functions", vm_bytes[1]);
+    fields.add_bytes("used_memory_vm_total", vm_bytes[0] + vm_bytes[1]);
+    fields.add("used_memory_functions", source_bytes[1]);
+    fields.add_bytes("used_memory_scripts", source_bytes[0] + source_bytes[1]);
 }

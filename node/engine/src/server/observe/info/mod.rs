@@ -18,7 +18,7 @@ use crate::server::Server;
 use fields::Fields;
 
 /// The state from which INFO fields are read.
-pub struct Subject<'a> {
+pub struct InfoContext<'a> {
     pub keyspace: &'a Keyspace,
     pub server: &'a Server,
     /// The client that sent INFO. It is checked out of the client table while its command runs.
@@ -27,57 +27,57 @@ pub struct Subject<'a> {
 
 /// Which INFO arguments select a section, in addition to its own name.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Asked {
+enum Inclusion {
     /// No arguments, `default` and `all`.
-    Always,
+    ByDefault,
     /// Only `all`.
-    All,
+    WithAll,
     /// None: the section must be named.
-    Named,
+    OnlyByName,
 }
 
 struct Section {
     /// The lowercase name that selects the section.
     name: &'static str,
     title: &'static str,
-    asked: Asked,
-    write: fn(&Subject<'_>, &mut Fields),
+    inclusion: Inclusion,
+    write: fn(&InfoContext<'_>, &mut Fields),
 }
 
 const fn section(
     title: &'static str,
     name: &'static str,
-    asked: Asked,
-    write: fn(&Subject<'_>, &mut Fields),
+    inclusion: Inclusion,
+    write: fn(&InfoContext<'_>, &mut Fields),
 ) -> Section {
-    Section { name, title, asked, write }
+    Section { name, title, inclusion, write }
 }
 
 /// All sections in Valkey's order, which is used regardless of the order of the arguments.
 const SECTIONS: &[Section] = &[
-    section("Server", "server", Asked::Always, server::write),
-    section("Clients", "clients", Asked::Always, clients::write),
-    section("Memory", "memory", Asked::Always, memory::write),
-    section("Persistence", "persistence", Asked::Always, persistence::write),
-    section("Stats", "stats", Asked::Always, stats::write),
-    section("Replication", "replication", Asked::Always, replication::write),
-    section("CPU", "cpu", Asked::Always, cpu::write),
-    section("Modules", "modules", Asked::Always, |_, _| {}),
-    section("Commandstats", "commandstats", Asked::All, commands::write_calls),
-    section("Errorstats", "errorstats", Asked::Always, commands::write_errors),
-    section("Latencystats", "latencystats", Asked::All, commands::write_latency),
-    section("Cluster", "cluster", Asked::Always, |subject, fields| {
-        fields.add("cluster_enabled", u8::from(subject.server.identity.cluster));
+    section("Server", "server", Inclusion::ByDefault, server::write),
+    section("Clients", "clients", Inclusion::ByDefault, clients::write),
+    section("Memory", "memory", Inclusion::ByDefault, memory::write),
+    section("Persistence", "persistence", Inclusion::ByDefault, persistence::write),
+    section("Stats", "stats", Inclusion::ByDefault, stats::write),
+    section("Replication", "replication", Inclusion::ByDefault, replication::write),
+    section("CPU", "cpu", Inclusion::ByDefault, cpu::write),
+    section("Modules", "modules", Inclusion::ByDefault, |_, _| {}),
+    section("Commandstats", "commandstats", Inclusion::WithAll, commands::write_calls),
+    section("Errorstats", "errorstats", Inclusion::ByDefault, commands::write_errors),
+    section("Latencystats", "latencystats", Inclusion::WithAll, commands::write_latency),
+    section("Cluster", "cluster", Inclusion::ByDefault, |context, fields| {
+        fields.add("cluster_enabled", u8::from(context.server.identity.cluster));
     }),
-    section("Keyspace", "keyspace", Asked::Always, keyspace::write),
-    section("Advice", "advice", Asked::All, advice::write),
-    section("Databases", "databases", Asked::Named, keyspace::write_load),
-    section("Debug", "debug", Asked::Named, stats::write_debug),
+    section("Keyspace", "keyspace", Inclusion::ByDefault, keyspace::write),
+    section("Advice", "advice", Inclusion::WithAll, advice::write),
+    section("Databases", "databases", Inclusion::OnlyByName, keyspace::write_database_commands),
+    section("Debug", "debug", Inclusion::OnlyByName, stats::write_debug),
 ];
 
 /// Returns the sections selected by the case-insensitive `names`, or the default ones if there are none.
 /// Unknown names are ignored.
-fn chosen(names: &[&str]) -> impl Iterator<Item = &'static Section> {
+fn selected_sections(names: &[&str]) -> impl Iterator<Item = &'static Section> {
     let named = |name: &str| names.iter().any(|given| given.eq_ignore_ascii_case(name));
     let default = names.is_empty() || named("default");
     let all = named("all") || named("everything");
@@ -85,35 +85,35 @@ fn chosen(names: &[&str]) -> impl Iterator<Item = &'static Section> {
         .iter()
         .map(|section| {
             let as_modules = section.name == "modules" && named("module_list");
-            (all && section.asked != Asked::Named)
+            (all && section.inclusion != Inclusion::OnlyByName)
                 || named(section.name)
                 || as_modules
-                || (default && section.asked == Asked::Always)
+                || (default && section.inclusion == Inclusion::ByDefault)
         })
         .collect();
     SECTIONS.iter().zip(wanted).filter(|(_, wanted)| *wanted).map(|(section, _)| section)
 }
 
 /// Returns the fields of the named sections, or of the default ones.
-pub fn fields(subject: &Subject<'_>, names: &[&str]) -> Vec<(String, String)> {
+pub fn fields(context: &InfoContext<'_>, names: &[&str]) -> Vec<(String, String)> {
     let mut fields = Fields::default();
-    for section in chosen(names) {
-        (section.write)(subject, &mut fields);
+    for section in selected_sections(names) {
+        (section.write)(context, &mut fields);
     }
     let pairs = fields.into_pairs().into_iter();
     pairs.map(|(name, value)| (String::from_utf8_lossy(&name).into_owned(), value)).collect()
 }
 
 /// Like [`fields`], but formatted as the reply to INFO.
-pub fn text(subject: &Subject<'_>, names: &[&str]) -> Vec<u8> {
+pub fn text(context: &InfoContext<'_>, names: &[&str]) -> Vec<u8> {
     let mut text = Vec::new();
-    for section in chosen(names) {
+    for section in selected_sections(names) {
         if !text.is_empty() {
             text.extend_from_slice(b"\r\n");
         }
         text.extend_from_slice(format!("# {}\r\n", section.title).as_bytes());
         let mut fields = Fields::default();
-        (section.write)(subject, &mut fields);
+        (section.write)(context, &mut fields);
         for (name, value) in fields.into_pairs() {
             text.extend_from_slice(&name);
             text.extend_from_slice(format!(":{value}\r\n").as_bytes());

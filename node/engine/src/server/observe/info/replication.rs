@@ -1,6 +1,6 @@
 //! INFO replication.
 
-use super::Subject;
+use super::InfoContext;
 use super::fields::Fields;
 use crate::clients::ReplicaState;
 use crate::replication::{LinkState, Upstream};
@@ -9,7 +9,7 @@ use crate::server::Server;
 /// The value of `master_replid2` if there is no previous replication id.
 const NO_REPLICATION_ID: &str = "0000000000000000000000000000000000000000";
 
-pub(super) fn write(subject: &Subject<'_>, fields: &mut Fields) {
+pub(super) fn write(subject: &InfoContext<'_>, fields: &mut Fields) {
     let server = subject.server;
     let replication = &server.replication;
     let log = &server.stream.log;
@@ -53,10 +53,10 @@ pub(super) fn write(subject: &Subject<'_>, fields: &mut Fields) {
         fields.add("confirmed_repl_offset", server.confirmed_offset());
     }
     fields.add("second_repl_offset", second.map_or(-1, |second| second.end as i64));
-    fields.add("repl_backlog_active", u8::from(replication.backlog));
+    fields.add("repl_backlog_active", u8::from(replication.has_backlog));
     fields.add("repl_backlog_size", server.config.backlog_bytes());
-    fields.add("repl_backlog_first_byte_offset", if replication.backlog { log.start() + 1 } else { 0 });
-    fields.add("repl_backlog_histlen", if replication.backlog { log.len() } else { 0 });
+    fields.add("repl_backlog_first_byte_offset", if replication.has_backlog { log.start() + 1 } else { 0 });
+    fields.add("repl_backlog_histlen", if replication.has_backlog { log.len() } else { 0 });
 }
 
 /// Adds a replica's fields about the link to its primary.
@@ -68,27 +68,30 @@ fn write_link(server: &Server, fields: &mut Fields) {
     let seconds_since = |us: u64| (now_us.saturating_sub(us) / 1_000_000) as i64;
     let heard = upstream.filter(|_| link == LinkState::Up);
     fields.add("master_link_status", if link == LinkState::Up { "up" } else { "down" });
-    fields.add("master_last_io_seconds_ago", heard.map_or(-1, |upstream| seconds_since(upstream.heard_us)));
+    fields.add(
+        "master_last_io_seconds_ago",
+        heard.map_or(-1, |upstream| seconds_since(upstream.last_received_us)),
+    );
     fields.add("master_sync_in_progress", u8::from(link == LinkState::Loading));
     fields.add_all(&["slave_read_repl_offset", "slave_repl_offset"], offset);
     fields.add_all(&["replicas_repl_buffer_size", "replicas_repl_buffer_peak"], 0);
     if let Some(sync) = upstream.and_then(|upstream: &Upstream| upstream.sync.as_ref()) {
         let total = sync.total_bytes.unwrap_or(0);
-        let left = total as i64 - sync.received_bytes as i64;
+        let remaining_bytes = total as i64 - sync.received_bytes as i64;
         let percent = 100.0 * sync.received_bytes as f64 / sync.total_bytes.unwrap_or(u64::MAX).max(1) as f64;
         fields.add("master_sync_total_bytes", total);
         fields.add("master_sync_read_bytes", sync.received_bytes);
-        fields.add("master_sync_left_bytes", left);
+        fields.add("master_sync_left_bytes", remaining_bytes);
         fields.add_ratio("master_sync_perc", percent);
-        let heard = upstream.map_or(0, |upstream| seconds_since(upstream.heard_us));
+        let heard = upstream.map_or(0, |upstream| seconds_since(upstream.last_received_us));
         fields.add("master_sync_last_io_seconds_ago", heard);
     }
-    if server.stats.commands_not_run > 0 {
-        fields.add("master_commands_not_run", server.stats.commands_not_run);
+    if server.stats.unapplied_commands > 0 {
+        fields.add("master_commands_not_run", server.stats.unapplied_commands);
     }
-    if let Some(problem) = &server.replication.link_problem {
-        fields.add("master_link_problem", &problem.text);
-        fields.add("master_link_problem_since_seconds", seconds_since(problem.since_us));
+    if let Some(error) = &server.replication.link_error {
+        fields.add("master_link_problem", &error.text);
+        fields.add("master_link_problem_since_seconds", seconds_since(error.since_us));
     }
     if link != LinkState::Up {
         let since_us = upstream.and_then(|upstream| upstream.down_since_us);

@@ -1,6 +1,6 @@
 //! INFO server.
 
-use super::Subject;
+use super::InfoContext;
 use super::fields::Fields;
 use crate::observe::process;
 use crate::version::{SERVER_NAME, VALKEY_VERSION};
@@ -9,7 +9,7 @@ const DAY_S: u64 = 86_400;
 /// The 24 bits of Redis's LRU clock.
 const LRU_CLOCK_MASK: i64 = 0xff_ffff;
 
-pub(super) fn write(subject: &Subject<'_>, fields: &mut Fields) {
+pub(super) fn write(subject: &InfoContext<'_>, fields: &mut Fields) {
     let server = subject.server;
     let mode = if server.identity.cluster { "cluster" } else { "standalone" };
     let uptime_s = (server.now.monotonic_us - server.started.monotonic_us) / 1_000_000;
@@ -46,9 +46,9 @@ pub(super) fn write(subject: &Subject<'_>, fields: &mut Fields) {
     fields.add("config_file", &server.config_file);
     fields.add("io_threads_active", 0);
     fields.add("availability_zone", server.config.get("availability-zone").unwrap_or_default());
-    if let Some(ends_at_us) = server.ends_at_us {
-        let left_us = ends_at_us.saturating_sub(server.now.monotonic_us);
-        fields.add("shutdown_in_milliseconds", left_us / 1_000);
+    if let Some(deadline_us) = server.shutdown_deadline_us {
+        let remaining_us = deadline_us.saturating_sub(server.now.monotonic_us);
+        fields.add("shutdown_in_milliseconds", remaining_us / 1_000);
     }
     let (config, mut listeners) = (&server.config, Vec::new());
     if config.port > 0 {

@@ -1,11 +1,11 @@
 //! INFO stats.
 
-use super::Subject;
+use super::InfoContext;
 use super::fields::Fields;
 use crate::clients::Topic;
 use crate::clock::ticks_to_us;
 
-pub(super) fn write(subject: &Subject<'_>, fields: &mut Fields) {
+pub(super) fn write(subject: &InfoContext<'_>, fields: &mut Fields) {
     let stats = &subject.server.stats;
     let keys = &subject.keyspace.stats;
     let [commands_rate, in_rate, out_rate, repl_in_rate, repl_out_rate, batch_rate, batch_us_rate] =
@@ -34,7 +34,7 @@ pub(super) fn write(subject: &Subject<'_>, fields: &mut Fields) {
     fields.add("expired_keys_lag_ms", keys.expiry_lag);
     fields.add_ratio("expired_stale_perc", 100.0 * stale_share(subject));
     fields.add_ratio("expired_keys_with_volatile_items_stale_perc", 0.0);
-    fields.add("expired_time_cap_reached_count", stats.expiry.time_ran_out);
+    fields.add("expired_time_cap_reached_count", stats.expiry.time_cap_reached);
     fields.add("expire_cycle_cpu_milliseconds", stats.expiry.used_us / 1_000);
     fields.add("evicted_keys", keys.evicted);
     fields.add("evicted_clients", stats.clients_evicted);
@@ -58,13 +58,13 @@ pub(super) fn write(subject: &Subject<'_>, fields: &mut Fields) {
     fields.add_all(&["active_defrag_misses", "active_defrag_key_misses"], moved.key_misses);
     fields.add("active_defrag_key_hits", moved.key_hits);
     fields.add("total_active_defrag_time", pace.used_us / 1_000);
-    let begun_us = pace.begun_us.unwrap_or(now_us);
+    let begun_us = pace.started_us.unwrap_or(now_us);
     fields.add("current_active_defrag_time", now_us.saturating_sub(begun_us) / 1_000);
     let tracking = &subject.server.tracking;
     fields.add("tracking_total_keys", tracking.keys_len());
     fields.add("tracking_total_items", tracking.items_len());
     fields.add("tracking_total_prefixes", tracking.prefixes_len());
-    fields.add("unexpected_error_replies", stats.commands_not_run);
+    fields.add("unexpected_error_replies", stats.unapplied_commands);
     fields.add("total_error_replies", stats.errors);
     fields.add("dump_payload_sanitizations", 0);
     fields.add("total_reads_processed", stats.reads);
@@ -107,7 +107,7 @@ pub(super) fn write(subject: &Subject<'_>, fields: &mut Fields) {
 }
 
 /// Estimates by sampling which fraction (0.0 to 1.0) of the keys with a TTL have already expired.
-fn stale_share(subject: &Subject<'_>) -> f64 {
+fn stale_share(subject: &InfoContext<'_>) -> f64 {
     let now_ms = subject.server.now.unix_ms();
     let databases = subject.keyspace.database_numbers().map(|index| subject.keyspace.database(index));
     let samples = databases.map(|database| database.sample_ttls(now_ms));
@@ -116,7 +116,7 @@ fn stale_share(subject: &Subject<'_>) -> f64 {
 }
 
 /// INFO debug, which is only reported when requested by name.
-pub(super) fn write_debug(subject: &Subject<'_>, fields: &mut Fields) {
+pub(super) fn write_debug(subject: &InfoContext<'_>, fields: &mut Fields) {
     let times = &subject.server.stats.batch_times;
     // The AOF is written by a separate thread, so it takes no event-loop time.
     fields.add("eventloop_duration_aof_sum", 0);

@@ -1,0 +1,72 @@
+//! Redis and Valkey commands that are deliberately unsupported. docs/compatibility.md lists the same
+//! commands.
+
+/// Each unsupported feature with its commands. A container command also covers its subcommands.
+const COMMANDS: [(&str, &str); 6] = [
+    (
+        "vector sets",
+        "vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim",
+    ),
+    (
+        "arrays",
+        "arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget armset arnext arop \
+         arring arscan arseek arset",
+    ),
+    ("modules", "module|load module|loadex module|unload"),
+    ("script debugger", "script|debug"),
+    ("support for Redis's slot migration protocol", "cluster|migration cluster|syncslots trimslots"),
+    (
+        "Sentinel administration",
+        "sentinel|config sentinel|debug sentinel|failover sentinel|flushconfig sentinel|info-cache \
+         sentinel|is-master-down-by-addr sentinel|is-primary-down-by-addr sentinel|monitor sentinel|pending-scripts \
+         sentinel|remove sentinel|reset sentinel|set sentinel|simulate-failure",
+    ),
+];
+
+/// ACL categories of unsupported commands: arrays, and the modules bundled with Redis 8 and Valkey.
+const CATEGORIES: [&str; 9] =
+    ["array", "bloom", "cms", "cuckoo", "json", "search", "tdigest", "timeseries", "topk"];
+
+/// Returns the unsupported feature that a command belongs to, if any. Subcommands are named `container|name`.
+pub fn unsupported_feature(name: &[u8]) -> Option<&'static str> {
+    let container = name.split(|byte| *byte == b'|').next().unwrap_or_default();
+    let matches_name =
+        |known: &str| [name, container].iter().any(|name| known.as_bytes().eq_ignore_ascii_case(name));
+    let found = COMMANDS.iter().find(|(_, names)| names.split(' ').any(matches_name));
+    found.map(|(what, _)| *what).or_else(|| name.contains(&b'.').then_some("data types of modules"))
+}
+
+/// Returns whether an ACL category (without its `@`) contains only unsupported commands.
+pub fn is_category_unsupported(name: &[u8]) -> bool {
+    CATEGORIES.iter().any(|known| known.as_bytes().eq_ignore_ascii_case(name))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::command_table::CATEGORY_NAMES;
+    use crate::commands::registry;
+
+    #[test]
+    fn unsupported_commands_and_categories_are_not_registered() {
+        for spec in registry().all() {
+            assert_eq!(unsupported_feature(spec.name.as_bytes()), None, "{}", spec.name);
+        }
+        assert!(!CATEGORY_NAMES.iter().any(|(_, name)| is_category_unsupported(name.as_bytes())));
+    }
+
+    #[test]
+    fn subcommand_is_unsupported_by_its_own_or_its_container_name() {
+        for (name, expected) in [
+            ("TRIMSLOTS", true),
+            ("Cluster|Migration", true),
+            ("module|load", true),
+            ("module", false),
+            ("module|list", false),
+            ("FT.SEARCH", true),
+            ("nosuch", false),
+        ] {
+            assert_eq!(unsupported_feature(name.as_bytes()).is_some(), expected, "{name}");
+        }
+    }
+}

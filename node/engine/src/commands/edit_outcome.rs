@@ -1,0 +1,30 @@
+//! Cleanup after a collection has been modified.
+
+use super::call::Call;
+use crate::config::EventClass;
+use crate::keyspace::HashedKey;
+
+/// The state of a collection after an edit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum EditOutcome {
+    /// The collection is empty, so its key must be removed.
+    Emptied,
+    NonEmpty,
+    /// A hash whose field expiries need tracking: it has expiring fields, or has just lost its last one.
+    WithExpiries,
+}
+
+/// Finishes an edit. Removes an emptied collection and records the `del` event, or updates active expiry for
+/// a hash's fields.
+#[inline]
+pub(super) fn finish_edit(call: &mut Call<'_>, key: &HashedKey<'_>, outcome: EditOutcome) {
+    match outcome {
+        EditOutcome::NonEmpty => {}
+        EditOutcome::WithExpiries => call.keys.database_mut().track_field_expiry(key),
+        EditOutcome::Emptied => {
+            if call.keys.remove(key) {
+                call.record_extra_event(EventClass::GENERIC, "del", key);
+            }
+        }
+    }
+}

@@ -1,0 +1,143 @@
+//! Rejects requests with an error before they run.
+
+use crate::clients::{Session, SessionFlags};
+use crate::command_table::{CommandError, Entry, FirstKey};
+use crate::commands::{Outcome, resolve_subcommand};
+use crate::ownership::cluster_slot;
+use crate::resp::{Args, Reply, until_nul};
+use crate::server::Core;
+
+/// Rejects a command without running it. `id` is its command table id, if it is known.
+///
+/// Inside MULTI this marks the transaction as aborted. A rejected EXEC discards the transaction immediately.
+#[cold]
+pub(super) fn reject(
+    core: &mut Core,
+    session: &mut Session,
+    reply: &mut Reply,
+    name: &str,
+    id: Option<usize>,
+    mut error: CommandError,
+) {
+    if name == "exec" {
+        core.server.discard_transaction(session);
+        error = error.aborting_transaction();
+    } else if session.flags.contains(SessionFlags::MULTI) {
+        core.server.transaction(session).abort();
+    }
+    // ASK and TRYAGAIN reveal that keys of a migrating slot are missing. No other rejection depends on the
+    // data.
+    session.revealed_offset = 0;
+    if matches!(error.code(), b"ASK" | b"TRYAGAIN") {
+        core.server.reveal(session, None);
+    }
+    core.server.stats.count_error(error.code());
+    if let Some(id) = id {
+        core.server.stats.command(id).rejected += 1;
+    }
+    reply.error_bytes(error.as_bytes());
+}
+
+/// Rejects a request that could not be resolved to a command. HTTP requests are disconnected instead, to
+/// prevent cross-protocol attacks from a browser.
+#[cold]
+pub(super) fn reject_unresolved(
+    core: &mut Core,
+    session: &mut Session,
+    reply: &mut Reply,
+    args: Args<'_>,
+    entry: Option<Entry>,
+    error: CommandError,
+) {
+    let is_http = [&b"POST"[..], b"Host:"].iter().any(|arg| args.get(0).eq_ignore_ascii_case(arg));
+    if is_http {
+        session.flags.insert(SessionFlags::KILLED);
+        reply.queue.clear();
+    } else {
+        core.server.record_unapplied(session, args, &error);
+        let name = entry.map_or("", |entry| entry.spec.name);
+        // Statistics are kept per subcommand; an unknown subcommand is not counted.
+        let counted = entry.and_then(|entry| resolve_subcommand(entry, args));
+        reject(core, session, reply, name, counted.map(|entry| entry.id), error);
+    }
+}
+
+/// Rejects a request that was too large to buffer, with the redirect or OOM error that running it would have
+/// produced. Only its first key may be known.
+#[cold]
+pub(super) fn reject_oversized(
+    core: &mut Core,
+    session: &mut Session,
+    reply: &mut Reply,
+    args: Args<'_>,
+    entry: Entry,
+    first_key: Option<FirstKey>,
+) -> Outcome {
+    if core.server.identity.cluster
+        && let Some(key) = first_key.filter(|key| !args.get(key.index).is_empty())
+        && let Err(error) = cluster_slot(
+            &core.server.topology,
+            core.server.now,
+            &core.keyspace,
+            session,
+            entry.spec,
+            args.first(key.index + 1),
+            first_key,
+        )
+    {
+        return redirect(core, session, reply, entry, error);
+    }
+    reject(core, session, reply, entry.spec.name, Some(entry.id), CommandError::OUT_OF_MEMORY);
+    Outcome::Done
+}
+
+/// Replies with a cluster routing error: the keys are served elsewhere or are in different slots.
+#[cold]
+pub(super) fn redirect(
+    core: &mut Core,
+    session: &mut Session,
+    reply: &mut Reply,
+    entry: Entry,
+    error: CommandError,
+) -> Outcome {
+    // Without a lease the cluster map may be stale, and the redirect target may no longer exist.
+    let error = if core.server.lease.is_expired() && matches!(error.code(), b"MOVED" | b"ASK") {
+        core.server.lease.error()
+    } else {
+        error
+    };
+    if entry.spec.name == "exec" {
+        core.server.discard_transaction(session);
+    }
+    // Do not pass the name "exec": the client must see the error itself rather than EXECABORT.
+    reject(core, session, reply, "", Some(entry.id), error);
+    Outcome::Done
+}
+
+/// Maximum number of argument bytes quoted in an error message.
+const QUOTED_BYTES_MAX: usize = 128;
+
+/// Truncates an argument for an error message, at its first NUL or at `bytes_max`.
+pub(super) fn quoted(arg: &[u8], bytes_max: usize) -> &[u8] {
+    let arg = until_nul(arg);
+    &arg[..arg.len().min(bytes_max)]
+}
+
+#[cold]
+pub(super) fn unknown_command(args: Args<'_>) -> CommandError {
+    let mut list: Vec<u8> = Vec::new();
+    for arg in args.iter_from(1) {
+        if list.len() >= QUOTED_BYTES_MAX {
+            break;
+        }
+        let remaining = QUOTED_BYTES_MAX - list.len();
+        list.push(b'\'');
+        list.extend_from_slice(quoted(arg, remaining));
+        list.extend_from_slice(b"' ");
+    }
+    let mut text = b"ERR unknown command '".to_vec();
+    text.extend_from_slice(quoted(args.get(0), QUOTED_BYTES_MAX));
+    text.extend_from_slice(b"', with args beginning with: ");
+    text.extend(list);
+    CommandError::new(text)
+}

@@ -1,0 +1,85 @@
+//! Counts the keys of sampled requests for hot-key detection.
+
+use super::prepared::Prepared;
+use super::resolve::resolve_and_check_arity;
+use crate::clients::{Session, SessionFlags};
+use crate::command_table::{FirstKey, Flags, KeyFlags, for_each_key};
+use crate::commands::memcached::{Kind, find};
+use crate::hot_keys::AccessType;
+use crate::keyspace::HashedKey;
+use crate::resp::Args;
+use crate::server::Core;
+
+/// Counts the keys that a sampled request is about to access. The sample represents `weight` requests.
+#[cold]
+pub fn count_keys(core: &mut Core, session: &Session, args: Args<'_>, prepared: &Prepared, weight: f64) {
+    let Ok(entry) = resolve_and_check_arity(prepared.entry, args) else { return };
+    let mut keys: Vec<(AccessType, usize)> = Vec::new();
+    let found = for_each_key(entry.spec, args, |flags, index| {
+        if !flags.contains(KeyFlags::NOT_KEY) {
+            keys.push((
+                if flags.contains(KeyFlags::RO) { AccessType::Read } else { AccessType::Write },
+                index,
+            ));
+        }
+    });
+    if found.is_ok() {
+        count(core, session, args, prepared, &keys, weight);
+    }
+}
+
+/// Like [`count_keys`], for a memcached request. Base64 keys are rare and are skipped.
+#[cold]
+pub fn count_memcached_keys(
+    core: &mut Core,
+    session: &Session,
+    args: Args<'_>,
+    prepared: &Prepared,
+    weight: f64,
+) {
+    let (Some(entry), Some(_)) = (prepared.entry, prepared.first_key) else { return };
+    let end = if find(args.get(0)).is_some_and(|verb| verb.kind == Kind::MultiKey) { args.len() } else { 2 };
+    let key_use = if entry.spec.flags.contains(Flags::WRITE) { AccessType::Write } else { AccessType::Read };
+    let keys: Vec<(AccessType, usize)> = (1..end).map(|index| (key_use, index)).collect();
+    count(core, session, args, prepared, &keys, weight);
+}
+
+fn count(
+    core: &mut Core,
+    session: &Session,
+    args: Args<'_>,
+    prepared: &Prepared,
+    keys: &[(AccessType, usize)],
+    weight: f64,
+) {
+    let Core { keyspace, server, .. } = core;
+    if keys.is_empty()
+        || session.flags.intersects(SessionFlags::PRIMARY | SessionFlags::SLOT_IMPORT)
+        || server.access.is_unauthenticated(session)
+    {
+        return;
+    }
+    let sample_count = server.hot_keys.keys_to_sample(keys.len(), server.now.monotonic_us);
+    let first = if keys.len() > sample_count { server.hot_keys.sampler.random_below(keys.len()) } else { 0 };
+    let weight = weight * keys.len() as f64 / sample_count as f64;
+    for number in 0..sample_count {
+        let (key_use, index) = keys[(first + number * keys.len() / sample_count) % keys.len()];
+        let key = match prepared.first_key {
+            Some(FirstKey { index: at, slot, hash }) if at == index => {
+                HashedKey { bytes: args.get(index), slot, hash }
+            }
+            _ => keyspace.hash_key(args.get(index)),
+        };
+        if server.identity.cluster && !server.topology.is_owned_by_shard(key.slot) {
+            // The request will be redirected to another node.
+            continue;
+        }
+        server.hot_keys.count(session.db, key.bytes, key_use, weight, server.now.monotonic_us);
+        if key_use == AccessType::Write
+            && let Some(entry) = keyspace.database(session.db).find(&key)
+        {
+            // A growing value is written repeatedly, so sampling writes also finds big keys.
+            server.hot_keys.big_keys.offer(session.db, key.bytes, entry.memory_bytes() as u64);
+        }
+    }
+}

@@ -1,0 +1,165 @@
+//! Finds the end of a serialized value incrementally, without decoding it.
+
+use super::error::SplitError;
+use super::layout::Item;
+use crate::rdb::opcode;
+
+/// In the oldest sorted set format, a length byte of this value or more stands for NaN or an infinity, and no
+/// digits follow.
+const SCORE_WITHOUT_DIGITS: u8 = 253;
+
+/// The opcodes within module data.
+const MODULE_OP_EOF: u64 = 0;
+const MODULE_OP_SIGNED: u64 = 1;
+const MODULE_OP_UNSIGNED: u64 = 2;
+const MODULE_OP_FLOAT: u64 = 3;
+const MODULE_OP_DOUBLE: u64 = 4;
+const MODULE_OP_STRING: u64 = 5;
+
+/// A stack frame: a sequence of items, the index of the next one, and the number of remaining repetitions.
+#[derive(Debug)]
+struct Frame {
+    items: &'static [Item],
+    next: usize,
+    repetitions: u64,
+}
+
+/// Skips over a value whose bytes arrive in chunks of any size.
+#[derive(Debug, Default)]
+pub struct ValueSkipper {
+    frames: Vec<Frame>,
+    /// The number of bytes to skip before the next item.
+    skip: u64,
+}
+
+/// The result of decoding a prefix: its size in bytes and its numeric value, or `None` if more input is
+/// needed.
+type Decoded = Result<Option<(usize, u64)>, SplitError>;
+
+impl ValueSkipper {
+    /// Starts skipping a value that consists of `items`.
+    pub fn start(&mut self, items: &'static [Item]) {
+        self.start_repeated(items, 1);
+    }
+
+    /// Starts skipping `repetitions` repetitions of `items`. There must be at least one.
+    pub fn start_repeated(&mut self, items: &'static [Item], repetitions: u64) {
+        self.frames.clear();
+        self.frames.push(Frame { items, next: 0, repetitions });
+        self.skip = 0;
+    }
+
+    /// Continues at the start of `bytes`. Returns the number of bytes consumed, and whether the value has
+    /// ended. If it has not, fewer than 20 bytes remain unconsumed, and they must be passed again with the
+    /// next chunk.
+    ///
+    /// # Errors
+    /// Fails if the data is malformed.
+    pub fn advance(&mut self, bytes: &[u8]) -> Result<(usize, bool), SplitError> {
+        let mut at = 0;
+        loop {
+            let skipped = usize::try_from(self.skip).unwrap_or(usize::MAX).min(bytes.len() - at);
+            at += skipped;
+            self.skip -= skipped as u64;
+            if self.skip > 0 {
+                return Ok((at, false));
+            }
+            let Some(frame) = self.frames.last_mut() else {
+                return Ok((at, true));
+            };
+            let Some(item) = frame.items.get(frame.next) else {
+                frame.repetitions -= 1;
+                frame.next = 0;
+                if frame.repetitions == 0 {
+                    self.frames.pop();
+                }
+                continue;
+            };
+            let rest = &bytes[at..];
+            let found = match item {
+                Item::Text => string_header(rest)?,
+                Item::Length | Item::Counted(_) | Item::ModuleParts => length(rest)?,
+                Item::Bytes(count) => Some((0, *count)),
+                Item::Sequence(_) => Some((0, 1)),
+                Item::ScoreText => rest
+                    .first()
+                    .map(|&count| (1, if count >= SCORE_WITHOUT_DIGITS { 0 } else { u64::from(count) })),
+            };
+            let Some((head, number)) = found else {
+                return Ok((at, false));
+            };
+            at += head;
+            frame.next += 1;
+            match item {
+                Item::Length => {}
+                Item::Counted(items) | Item::Sequence(items) => {
+                    if number > 0 {
+                        self.frames.push(Frame { items, next: 0, repetitions: number });
+                    }
+                }
+                Item::ModuleParts => {
+                    if let Some(part) = module_part(number)? {
+                        // Repeat this item: the next module opcode, or the end marker, follows.
+                        frame.next -= 1;
+                        self.frames.push(Frame { items: part, next: 0, repetitions: 1 });
+                    }
+                }
+                Item::Text | Item::Bytes(_) | Item::ScoreText => self.skip = number,
+            }
+        }
+    }
+}
+
+fn module_part(kind: u64) -> Result<Option<&'static [Item]>, SplitError> {
+    Ok(Some(match kind {
+        MODULE_OP_EOF => return Ok(None),
+        MODULE_OP_SIGNED | MODULE_OP_UNSIGNED => &[Item::Length],
+        MODULE_OP_FLOAT => &[Item::Bytes(4)],
+        MODULE_OP_DOUBLE => &[Item::Bytes(8)],
+        MODULE_OP_STRING => &[Item::Text],
+        _ => return Err(SplitError::Malformed("unknown opcode in module data")),
+    }))
+}
+
+/// Decodes a number in the RDB length encoding.
+///
+/// # Errors
+/// Fails if the encoding is invalid.
+pub fn length(bytes: &[u8]) -> Decoded {
+    let Some(&first) = bytes.first() else {
+        return Ok(None);
+    };
+    match first >> 6 {
+        0 => Ok(Some((1, u64::from(first)))),
+        1 => Ok(bytes.get(1).map(|&second| (2, u64::from(first & 0x3f) << 8 | u64::from(second)))),
+        2 => match first {
+            opcode::LENGTH_32_BITS => Ok(bytes.get(1..5).map(|bytes| (5, big_endian(bytes)))),
+            opcode::LENGTH_64_BITS => Ok(bytes.get(1..9).map(|bytes| (9, big_endian(bytes)))),
+            _ => Err(SplitError::Malformed("unknown length encoding")),
+        },
+        _ => Err(SplitError::Malformed("expected a length but found an encoded string")),
+    }
+}
+
+/// Decodes a string's header. Returns the size of the header and of the data that follows it.
+///
+/// # Errors
+/// Fails if the encoding is invalid.
+pub fn string_header(bytes: &[u8]) -> Decoded {
+    match bytes.first() {
+        Some(&opcode::STRING_INT8) => Ok(Some((1, 1))),
+        Some(&opcode::STRING_INT16) => Ok(Some((1, 2))),
+        Some(&opcode::STRING_INT32) => Ok(Some((1, 4))),
+        Some(&opcode::STRING_LZF) => {
+            let Some((first, compressed_bytes)) = length(&bytes[1..])? else {
+                return Ok(None);
+            };
+            Ok(length(&bytes[1 + first..])?.map(|(second, _)| (1 + first + second, compressed_bytes)))
+        }
+        _ => length(bytes),
+    }
+}
+
+fn big_endian(bytes: &[u8]) -> u64 {
+    bytes.iter().fold(0, |number, &byte| number << 8 | u64::from(byte))
+}

@@ -1,0 +1,93 @@
+//! The work after each batch of requests: answering other clients, and flushing to links, replicas and the
+//! AOF.
+
+use std::io;
+
+use super::Reactor;
+use super::poll::Source;
+use crate::clients::SessionFlags;
+use crate::log_lines;
+use crate::server::Core;
+
+impl Reactor {
+    /// Runs [`Reactor::finish_batch`] when no other batch follows immediately.
+    pub(crate) fn run_post_batch(&mut self, core: &mut Core) -> io::Result<()> {
+        self.finish_batch(core)?;
+        core.server.flush_aof();
+        self.wake_if_pending(self.has_pending_work(core));
+        Ok(())
+    }
+
+    /// Finishes a batch: answers clients whose wait has ended, sends the output produced for other clients,
+    /// and arms the timer for the next deadline.
+    pub(super) fn finish_batch(&mut self, core: &mut Core) -> io::Result<()> {
+        core.server.dispatch_changes(&mut core.keyspace);
+        core.server.release_deferred();
+        self.handle_timeouts(core);
+        self.serve_blocked(core);
+        core.server.broadcast_invalidations();
+        core.server.deliver_all_pending();
+        self.process_acknowledgements(core);
+        loop {
+            self.flush_touched(core);
+            self.wake_sleepers(core);
+            if core.server.aof_reload.is_some() {
+                self.reload_aof(core);
+            }
+            // Resumed clients may have run commands, which must reach the replicas in this iteration.
+            if !core.server.flush_stream() {
+                break;
+            }
+        }
+        self.flush_links(core);
+        self.close_killed(core);
+        self.append_to_aof(core)?;
+        self.deadline_timer.arm(core.server.blocking.next_deadline_us())?;
+        self.deadline_timer.arm(core.server.deferred_clients.next_deadline_us())?;
+        self.deadline_timer.arm(core.server.replication.waits.next_deadline_us())?;
+        self.deadline_timer.arm(core.server.sleepers.next_due_us())?;
+        self.deadline_timer.arm(core.next_expiry_us())
+    }
+
+    /// Passes the batch's writes to the AOF writer if a flush is due.
+    fn append_to_aof(&mut self, core: &mut Core) -> io::Result<()> {
+        core.rewrite_if_scheduled();
+        core.server.flush_aof_if_due();
+        if !self.watches_aof
+            && let Some(fd) = core.server.aof.fd()
+        {
+            self.poll.add(&fd, Source::Aof, true, false)?;
+            self.watches_aof = true;
+        }
+        Ok(())
+    }
+
+    /// Replies to the sleeping clients whose wake-up time has passed.
+    fn wake_sleepers(&mut self, core: &mut Core) {
+        while let Some(key) = core.server.sleepers.pop_due(core.server.now.monotonic_us) {
+            let Some(client) = core.server.clients.get_mut(key) else { continue };
+            let flags = &mut client.session.flags;
+            if !flags.intersects(SessionFlags::REPLY_OFF | SessionFlags::REPLY_SKIP_CONTROL) {
+                client.reply.ok();
+            }
+            flags.remove(SessionFlags::REPLY_SKIP_CONTROL);
+            self.resume_client(core, key);
+        }
+    }
+
+    /// Reloads the AOF and replies to the client that requested it.
+    #[cold]
+    fn reload_aof(&mut self, core: &mut Core) {
+        let Some(key) = core.server.aof_reload.take() else { return };
+        let result = core.reload_aof();
+        let Some(client) = core.server.clients.get_mut(key) else { return };
+        match result {
+            Ok(()) => client.reply.ok(),
+            Err(error) => {
+                log_lines::add(&error.to_string());
+                client.reply.error("ERR Error trying to load the AOF files, check server logs");
+            }
+        }
+        self.resume_client(core, key);
+    }
+}

@@ -1,0 +1,41 @@
+//! Delayed database flushes (memcached's `flush_all <delay>`).
+
+use super::Core;
+use crate::changes::Change;
+use crate::keyspace::flush_record;
+
+impl Core {
+    /// Runs the delayed flushes that are due. Must be called before clients are served, so that their later
+    /// writes survive even if the flush fell due while the shard had no primary.
+    #[inline]
+    pub fn run_due_flushes(&mut self) {
+        while let Some(db) = self.keyspace.scheduled_flushes.due(self.server.now.unix_ms()) {
+            let server = &self.server;
+            let owns_data = !server.is_member || server.serves_plain_port;
+            if !owns_data || !self.may_expire() || server.lease.is_expired() {
+                return;
+            }
+            self.run_delayed_flush(db);
+        }
+    }
+
+    #[cold]
+    fn run_delayed_flush(&mut self, db: usize) {
+        let Self { keyspace, server, .. } = self;
+        server.dispatch_changes(keyspace);
+        keyspace.scheduled_flushes.schedule(db, None);
+        keyspace.stats.dirty += keyspace.database(db).len() + 1;
+        keyspace.clear_lazily(db);
+        if server.changes.are_wanted() {
+            server.changes.record_database_event(Change::Flushed { db });
+        }
+        if server.stream.is_wanted() {
+            server.stream.begin();
+            server.stream.add(db, [&b"FLUSHDB"[..]].into_iter());
+            server.stream.add(db, [b"ECHO".as_slice(), &flush_record(db, None)].into_iter());
+            server.stream.end();
+            server.record_change(|| None);
+        }
+        server.dispatch_changes(keyspace);
+    }
+}

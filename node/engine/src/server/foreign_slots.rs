@@ -1,0 +1,71 @@
+//! Hides and incrementally deletes the keys of slots that belong to another shard.
+
+use super::{Core, Server};
+use crate::clock::monotonic_us;
+use crate::keyspace::Keyspace;
+use crate::slot::SlotIndex;
+
+/// The length of a deletion slice, after which clients are served again.
+const REMOVE_SLICE_US: u64 = 250;
+
+/// Keys deleted between clock checks. They are replicated as one UNLINK.
+const REMOVE_BATCH_KEYS: usize = 64;
+
+impl Server {
+    /// Applies the topology to the slots of other shards. See [`crate::ownership::Imports::apply_topology`].
+    pub(crate) fn reconcile_foreign_slots(&mut self, keyspace: &mut Keyspace) {
+        self.imports.apply_topology(&mut self.clients, &self.topology, keyspace);
+        self.snapshots.release_waiting(&mut self.clients);
+    }
+}
+
+impl Core {
+    /// Deletes keys of foreign slots for one time slice. Returns true if more remain.
+    pub(crate) fn remove_foreign_slice(&mut self) -> bool {
+        let server = &self.server;
+        if !server.imports.has_slots_to_purge()
+            || server.replication.is_replica()
+            || !server.topology.is_serving_primary()
+            || server.pauses.is_active()
+        {
+            return false;
+        }
+        let start_us = monotonic_us();
+        while let Some(slot) = self.server.imports.slots_to_purge.first() {
+            if self.remove_batch(slot) {
+                self.server.imports.slots_to_purge.remove(slot);
+            }
+            if monotonic_us() - start_us >= REMOVE_SLICE_US {
+                break;
+            }
+        }
+        if self.server.imports.has_slots_to_purge() {
+            return true;
+        }
+        // Wake the import links that were waiting for these slots to be empty.
+        self.server.snapshots.release_waiting(&mut self.server.clients);
+        false
+    }
+
+    /// Deletes one batch of a slot's keys, and returns whether the slot is now empty. The keys have moved, so
+    /// as in Valkey, WATCH is triggered but no keyspace event is published.
+    fn remove_batch(&mut self, slot: SlotIndex) -> bool {
+        let Self { keyspace, server, .. } = self;
+        let mut keys: Vec<Box<[u8]>> = Vec::new();
+        keyspace.database(0).keys_in_slot(slot, REMOVE_BATCH_KEYS, |entry| keys.push(entry.key().into()));
+        if server.stream.is_wanted() && !keys.is_empty() {
+            let args: Vec<&[u8]> =
+                std::iter::once(b"UNLINK".as_slice()).chain(keys.iter().map(|key| &**key)).collect();
+            server.stream.begin();
+            server.stream.add(0, args.into_iter());
+            server.stream.end();
+        }
+        for key in &keys {
+            let key = keyspace.hash_key(key);
+            keyspace.database_mut(0).remove(&key);
+            server.watches.touch(0, &key);
+        }
+        keyspace.stats.dirty += keys.len() as u64;
+        keyspace.database(0).slot_len(slot) == 0
+    }
+}

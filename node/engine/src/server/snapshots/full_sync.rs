@@ -1,0 +1,215 @@
+//! The primary's side of a full sync: sends a snapshot to replicas.
+
+use super::save;
+use crate::clients::{Client, ClientKey, ReplicaLink, ReplicaState};
+use crate::keyspace::Keyspace;
+use crate::rdb::Format;
+use crate::rdb::write::write_eof;
+use crate::replication::new_replication_id;
+use crate::server::{Core, Server};
+use crate::snapshot::{BufferedSnapshot, Framing, Purpose, ReplicaSink, RunningSnapshot, Sink};
+
+impl Core {
+    /// Starts a snapshot for the waiting replicas, once the diskless sync delay allows it. Only an automatic
+    /// save is preempted for that.
+    #[inline]
+    pub fn sync_if_due(&mut self) {
+        if self.server.replication.has_waiting_replicas
+            && !self.server.scripts.is_busy()
+            && (self.server.snapshots.running.is_none() || self.server.saves.is_preemptible())
+        {
+            begin_if_due(&mut self.keyspace, &mut self.server);
+        }
+    }
+}
+
+#[cold]
+fn begin_if_due(keyspace: &mut Keyspace, server: &mut Server) {
+    let settings = server.config.replication;
+    let now_us = server.now.monotonic_us;
+    let without_keys = waiting_replicas(server).filter(|(_, link)| link.without_keys);
+    let requests =
+        without_keys.map(|(client, link)| (client.key, link.supports_eof_marker, link.without_functions));
+    for (key, reads_to_mark, without_functions) in requests.collect::<Vec<_>>() {
+        // A replica that supports EOF markers acknowledges only a snapshot that ends with one, and the stream
+        // waits for that acknowledgement.
+        let framing = if reads_to_mark {
+            Framing::EofMarker(new_replication_id(&mut server.rng))
+        } else {
+            Framing::Length(BufferedSnapshot::default())
+        };
+        send_without_keys(keyspace, server, key, framing, !without_functions);
+    }
+    // Tools without EOF marker support are served immediately, without waiting for more replicas.
+    let length_prefixed = waiting_replicas(server).filter(|(_, link)| !link.supports_eof_marker);
+    let keys: Vec<ClientKey> = length_prefixed.map(|(client, _)| client.key).collect();
+    if !keys.is_empty() {
+        begin(keyspace, server, keys, Framing::Length(BufferedSnapshot::default()));
+        return;
+    }
+    let waiting = waiting_replicas(server).map(|(client, link)| (client.key, link.waiting_since_us));
+    let (keys, since): (Vec<ClientKey>, Vec<u64>) = waiting.unzip();
+    let Some(first_us) = since.into_iter().min() else {
+        // Some replicas may still be in backoff.
+        let any =
+            server.replication.replicas(&server.clients).any(|(_, link)| link.state == ReplicaState::Waiting);
+        server.replication.has_waiting_replicas = any;
+        return;
+    };
+    let waited_us = now_us.saturating_sub(first_us);
+    let enough = settings.sync_replicas_max > 0 && keys.len() as i64 >= settings.sync_replicas_max;
+    if enough || waited_us >= settings.sync_delay_s as u64 * 1_000_000 {
+        let mark = new_replication_id(&mut server.rng);
+        begin(keyspace, server, keys, Framing::EofMarker(mark));
+    }
+}
+
+/// Iterates over the replicas that wait for a snapshot and are not in backoff.
+fn waiting_replicas(server: &Server) -> impl Iterator<Item = (&Client, &ReplicaLink)> {
+    let now_us = server.now.monotonic_us;
+    let replicas = server.replication.replicas(&server.clients);
+    replicas.filter(move |(_, link)| link.state == ReplicaState::Waiting && link.sync_not_before_us <= now_us)
+}
+
+/// Sends a complete snapshot without keys in one step.
+fn send_without_keys(
+    keyspace: &mut Keyspace,
+    server: &mut Server,
+    replica: ClientKey,
+    framing: Framing,
+    functions: bool,
+) {
+    let mut sink = ReplicaSink { replicas: vec![replica], framing };
+    announce(keyspace, server, &sink);
+    let mut encoder = super::start::bare_header(keyspace, server, Purpose::Sync, Format::Redis10);
+    if functions {
+        super::start::write_libraries(server, &mut encoder);
+    }
+    write_eof(&mut encoder);
+    if sink.end(&mut server.clients, encoder.take_pieces(), server.now.monotonic_us).is_err() {
+        sink.abandon(&mut server.clients);
+    }
+}
+
+fn begin(keyspace: &mut Keyspace, server: &mut Server, mut replicas: Vec<ClientKey>, framing: Framing) {
+    save::preempt_automatic_save(keyspace, server);
+    let mut format = Format::Redis10;
+    if super::has_field_expiries(keyspace) {
+        // Redis and Valkey encode field TTLs differently. Replicas that need the other format wait for the
+        // next snapshot.
+        let format_of = |key: &ClientKey| {
+            let link = server.clients.get(*key).and_then(|client| client.session.replica.as_ref());
+            link.map_or(Format::Valkey80, |link| link.expiries_format())
+        };
+        format = replicas.first().map_or(format, format_of);
+        replicas.retain(|key| format_of(key) == format);
+    }
+    let sink = ReplicaSink { replicas, framing };
+    announce(keyspace, server, &sink);
+    let header = super::start::header(keyspace, server, Purpose::Sync, format);
+    keyspace.begin_image(header, server.config.maxmemory_policy);
+    server.snapshots.running = Some(RunningSnapshot::new(Purpose::Sync, Sink::Replicas(sink)));
+    server.snapshots.pacer.restart(server.now.monotonic_us);
+}
+
+/// Announces a snapshot at the current offset to the replicas (`+FULLRESYNC`).
+fn announce(keyspace: &mut Keyspace, server: &mut Server, sink: &ReplicaSink) {
+    // The snapshot includes all changes so far, and the stream continues from this offset.
+    server.dispatch_changes(keyspace);
+    if !server.replication.is_replica() {
+        server.stream.force_select();
+    }
+    let offset = server.stream.log.end();
+    let reply = format!("+FULLRESYNC {} {offset}\r\n", server.replication.history.id);
+    for key in &sink.replicas {
+        let Some(client) = server.clients.get_mut(*key) else { continue };
+        let Some(link) = &mut client.session.replica else { continue };
+        link.state = ReplicaState::Receiving;
+        link.position = offset;
+        if link.uses_psync {
+            client.reply.raw(reply.as_bytes());
+        }
+        if let Framing::EofMarker(mark) = &sink.framing {
+            client.reply.raw(format!("$EOF:{mark}\r\n").as_bytes());
+        }
+        server.clients.touch(*key);
+    }
+    let others =
+        server.replication.replicas(&server.clients).any(|(_, link)| link.state == ReplicaState::Waiting);
+    server.replication.has_waiting_replicas = others;
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::clients::ReplicaState;
+    use crate::rdb::opcode::CHECKSUM_BYTES;
+    use crate::testing::TestServer;
+
+    #[test]
+    fn client_without_eof_capability_gets_a_length_prefixed_snapshot_then_the_stream() {
+        let mut host = TestServer::standalone();
+        let [mut client, mut tool, mut replica] = [(); 3].map(|()| host.connect());
+        host.run(&mut client, "CONFIG SET repl-diskless-sync-delay 60\nSET key value");
+        // A replica waits for others to join the sync, but a tool does not.
+        assert_eq!(host.run(&mut replica, "REPLCONF capa eof"), "+OK\r\n");
+        assert_eq!(host.run(&mut replica, "PSYNC ? -1"), "");
+        let mut sent = Vec::new();
+        tool.send("SYNC");
+        while sent.is_empty() {
+            host.turn();
+            sent = tool.received_bytes();
+        }
+        let line = sent
+            .iter()
+            .position(|byte| *byte == b'\n')
+            .expect("the snapshot header should end with a newline")
+            + 1;
+        let length: usize = std::str::from_utf8(&sent[1..line - 2]).unwrap().parse().unwrap();
+        assert_eq!((sent[0], sent.len()), (b'$', line + length));
+        assert!(sent[line..].starts_with(b"REDIS0") && sent.ends_with(&[0; CHECKSUM_BYTES]));
+        assert_eq!(replica.received(), "");
+        host.run(&mut client, "SET key other");
+        let received = tool.received();
+        assert!(received.ends_with("*3\r\n$3\r\nSET\r\n$3\r\nkey\r\n$5\r\nother\r\n"), "{received}");
+        let states: Vec<_> = host
+            .core
+            .server
+            .replication
+            .replicas(&host.core.server.clients)
+            .map(|(_, link)| link.state)
+            .collect();
+        assert_eq!(states, [ReplicaState::Waiting, ReplicaState::Online]);
+    }
+
+    #[test]
+    fn empty_rdb_filter_gets_a_keyless_snapshot_then_the_stream() {
+        let mut host = TestServer::standalone();
+        let (mut client, mut tool) = (host.connect(), host.connect());
+        // This is the handshake of `redis-cli --replica`.
+        host.run(&mut client, "SET somekey value");
+        assert_eq!(host.run(&mut tool, "REPLCONF capa eof\nREPLCONF rdb-filter-only \"\""), "+OK\r\n+OK\r\n");
+        tool.send("SYNC");
+        let snapshot = host.wait_for(&mut tool);
+        assert!(snapshot.starts_with("$EOF:") && !snapshot.contains("somekey"), "{snapshot}");
+        tool.send("REPLCONF ACK 0");
+        host.run(&mut client, "SET other value");
+        let streamed = host.wait_for(&mut tool);
+        assert!(streamed.contains("*3\r\n$3\r\nSET\r\n$5\r\nother\r\n$5\r\nvalue\r\n"), "{streamed}");
+    }
+
+    #[test]
+    fn functions_filter_gets_a_snapshot_without_keys() {
+        let mut host = TestServer::standalone();
+        let mut tool = host.connect();
+        host.run(&mut tool, "SET somekey value\nREPLCONF rdb-only 1 rdb-filter-only functions");
+        tool.send("SYNC");
+        let mut sent = Vec::new();
+        while !sent.ends_with(b"<closed>") {
+            host.turn();
+            sent.extend(tool.received_bytes());
+        }
+        let contains = |needle: &[u8]| sent.windows(needle.len()).any(|bytes| bytes == needle);
+        assert!(contains(b"REDIS0") && !contains(b"somekey"));
+        assert!(sent.ends_with(&[&[0xff][..], &[0; CHECKSUM_BYTES], b"<closed>"].concat()));
+    }
+}

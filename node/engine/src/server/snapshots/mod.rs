@@ -1,0 +1,14 @@
+//! Schedules snapshots of the keyspace and sends their output to files and replicas.
+
+mod driver;
+mod full_sync;
+mod reload;
+mod save;
+mod start;
+#[cfg(test)]
+mod tests;
+
+pub use driver::cancel;
+pub use reload::{load_now, save_now};
+pub use save::{begin, begin_as};
+pub use start::{begin_file, has_field_expiries};

@@ -1,0 +1,80 @@
+//! Synchronous save and load for DEBUG RELOAD, which block all clients.
+
+use std::fs::File;
+use std::io::{self, Read};
+
+use super::save;
+use crate::disk::{Disk, FileId, Job, Outcome};
+use crate::keyspace::Keyspace;
+use crate::rdb::read::{LoadOptions, Loader};
+use crate::server::Server;
+use crate::snapshot::{FileSink, Sink};
+
+/// The chunk size for reading, and for writing between fsyncs.
+const CHUNK_BYTES: usize = 4 << 20;
+
+/// Saves the keyspace synchronously.
+///
+/// # Errors
+/// A message that describes the failure.
+pub fn save_now(keyspace: &mut Keyspace, server: &mut Server) -> Result<(), String> {
+    super::begin(keyspace, server).map_err(|error| error.to_string())?;
+    let Some(running) = server.snapshots.running.take() else { return Ok(()) };
+    // A save always writes to a file.
+    let Sink::File(file) = &running.sink else { return Ok(()) };
+    let result = write_snapshot_blocking(keyspace, &mut server.snapshots.disk, file)
+        .map_err(|error| error.to_string());
+    if result.is_err() {
+        super::driver::abort(keyspace, server, &running);
+    }
+    save::on_finished(server, result.clone());
+    result
+}
+
+fn write_snapshot_blocking(keyspace: &mut Keyspace, disk: &mut Disk, file: &FileSink) -> io::Result<()> {
+    while !keyspace.snapshot_step(CHUNK_BYTES).complete {
+        file.write(disk, keyspace.take_snapshot_output())?;
+        disk.submit(Job::Sync(file.file, 0))?;
+        wait_for(disk, file.file)?;
+    }
+    file.write(disk, keyspace.finish_snapshot())?;
+    file.publish(disk)?;
+    wait_for(disk, file.file)
+}
+
+/// Waits for the disk thread's next report about `file`.
+fn wait_for(disk: &mut Disk, file: FileId) -> io::Result<()> {
+    while let Some(report) = disk.wait() {
+        if report.file == file {
+            return match report.outcome {
+                Outcome::Failed(error) => Err(io::Error::other(error)),
+                Outcome::Published(_) | Outcome::Synced(_) => Ok(()),
+            };
+        }
+    }
+    Err(io::Error::other("the disk writer thread has exited"))
+}
+
+/// Loads the dump file into the keyspace synchronously.
+///
+/// # Errors
+/// A message that describes the failure. Keys loaded before it are kept.
+pub fn load_now(keyspace: &mut Keyspace, server: &mut Server) -> Result<(), String> {
+    let path = server.config.directory().join(&server.config.dbfilename);
+    let mut file = File::open(&path).map_err(|error| format!("{}: {error}", path.display()))?;
+    let mut loader = Loader::new(LoadOptions::from_config(&server.config, server.now.unix_ms()));
+    let mut buffer = vec![0; CHUNK_BYTES];
+    while !loader.is_finished() {
+        let count = file.read(&mut buffer).map_err(|error| format!("{}: {error}", path.display()))?;
+        if count == 0 {
+            break;
+        }
+        loader.feed(&buffer[..count], keyspace).map_err(|error| error.to_string())?;
+    }
+    let result = loader.finish().map_err(|error| error.to_string());
+    if result.is_err() {
+        loader.abandon(keyspace);
+    }
+    server.saves.mark_clean(keyspace.stats.dirty);
+    result
+}

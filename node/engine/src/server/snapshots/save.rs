@@ -1,0 +1,87 @@
+//! Starts saves to the dump file and records their results.
+
+use std::{fmt, io};
+
+use super::{begin_file, cancel};
+use crate::disk::PageCache;
+use crate::keyspace::Keyspace;
+use crate::log_lines;
+use crate::server::Server;
+use crate::snapshot::{Purpose, SaveError};
+
+/// Starts a background save to the dump file.
+///
+/// # Errors
+/// See [`SaveError`]. Nothing has changed, except that an I/O error counts as a failed save.
+pub fn begin(keyspace: &mut Keyspace, server: &mut Server) -> Result<(), SaveError> {
+    let name = server.config.dbfilename.clone();
+    begin_as(keyspace, server, &name, PageCache::Release)
+}
+
+/// Like [`begin`], but saves to the file `name` in the node's directory.
+///
+/// # Errors
+/// Same as [`begin`].
+pub fn begin_as(
+    keyspace: &mut Keyspace,
+    server: &mut Server,
+    name: &str,
+    cache: PageCache,
+) -> Result<(), SaveError> {
+    if let Some(running) = &server.snapshots.running {
+        return Err(SaveError::Busy(running.purpose));
+    }
+    let now = server.now;
+    server.saves.record_attempt(now);
+    let path = server.config.directory().join(name);
+    let locked = server.file_locks.lock_rdb(&server.config).map_err(io::Error::other);
+    locked.and_then(|()| begin_file(keyspace, server, Purpose::Save, path, cache)).map_err(|error| {
+        server.saves.record_start_failure();
+        SaveError::Io(error)
+    })?;
+    server.saves.begin(now, keyspace.stats.dirty);
+    Ok(())
+}
+
+/// Starts a save if one is scheduled or a save point has been reached.
+pub(super) fn begin_if_due(keyspace: &mut Keyspace, server: &mut Server) {
+    let saves = &server.saves;
+    if server.snapshots.running.is_some() || !saves.backoff_elapsed(server.now) {
+        return;
+    }
+    let is_scheduled = saves.scheduled;
+    let changes = saves.unsaved_changes(keyspace.stats.dirty);
+    let elapsed_us = server.now.monotonic_us.saturating_sub(saves.last_saved_at.monotonic_us);
+    let is_reached = || server.config.save.are_reached(elapsed_us, changes, server.stagger_phase());
+    if !is_scheduled && !is_reached() {
+        return;
+    }
+    match begin(keyspace, server) {
+        Ok(()) if is_scheduled => {}
+        Ok(()) => server.saves.allow_preemption(),
+        Err(SaveError::Io(error)) => log_failure(&error),
+        Err(SaveError::Busy(_)) => {}
+    }
+}
+
+/// Cancels a running automatic save, so that a full sync can start.
+pub(super) fn preempt_automatic_save(keyspace: &mut Keyspace, server: &mut Server) {
+    if server.saves.is_preemptible() {
+        cancel(keyspace, server, Purpose::Save);
+        server.saves.record_preemption();
+    }
+}
+
+/// Records the result of a save and replies to the clients that wait for it.
+pub(super) fn on_finished(server: &mut Server, result: Result<(), String>) {
+    if let Err(error) = &result
+        && server.saves.is_running()
+    {
+        log_failure(error);
+    }
+    server.saves.end(&mut server.clients, result.is_ok(), server.now);
+}
+
+fn log_failure(error: &dyn fmt::Display) {
+    log_lines::add(&format!("saving failed: {error}"));
+}

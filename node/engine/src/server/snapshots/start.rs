@@ -1,0 +1,72 @@
+//! Starts a snapshot that is written to a file.
+
+use std::io;
+use std::path::PathBuf;
+
+use crate::disk::{PageCache, RdbOptions};
+use crate::keyspace::Keyspace;
+use crate::rdb::write::{FileInfo, write_aux, write_header, write_library};
+use crate::rdb::{Encoder, Format};
+use crate::server::Server;
+use crate::snapshot::{FileSettings, FileSink, Purpose, RunningSnapshot, Sink};
+
+/// Starts a snapshot of the keyspace, which appears at `path` once complete. No other snapshot may be
+/// running.
+///
+/// # Errors
+/// The disk thread can't be spawned. Later I/O errors are reported when the snapshot ends.
+pub fn begin_file(
+    keyspace: &mut Keyspace,
+    server: &mut Server,
+    purpose: Purpose,
+    path: PathBuf,
+    cache: PageCache,
+) -> io::Result<()> {
+    let config = &server.config;
+    let settings = FileSettings {
+        path,
+        rdb: RdbOptions { compress: config.rdb_compression, checksum: config.rdb_checksum },
+        incremental_fsync: config.rdb_save_incremental_fsync,
+        cache,
+    };
+    let sink = FileSink::open(&mut server.snapshots.disk, settings)?;
+    let format = if has_field_expiries(keyspace) { Format::Valkey80 } else { Format::Redis10 };
+    keyspace.begin_image(header(keyspace, server, purpose, format), server.config.maxmemory_policy);
+    server.snapshots.running = Some(RunningSnapshot::new(purpose, Sink::File(sink)));
+    server.snapshots.pacer.restart(server.now.monotonic_us);
+    Ok(())
+}
+
+/// Returns whether any hash has fields with a TTL. Older servers can't read that RDB format, so it is used
+/// only when needed.
+pub fn has_field_expiries(keyspace: &Keyspace) -> bool {
+    keyspace.database_numbers().any(|index| keyspace.database(index).field_expiries_len() > 0)
+}
+
+/// Encodes the header of a full snapshot, including memcached state and function libraries.
+pub(super) fn header(keyspace: &Keyspace, server: &Server, purpose: Purpose, format: Format) -> Encoder {
+    let mut encoder = bare_header(keyspace, server, purpose, format);
+    for (name, text) in keyspace.memcached_state_fields() {
+        write_aux(name, text.as_bytes(), &mut encoder);
+    }
+    write_libraries(server, &mut encoder);
+    encoder
+}
+
+/// Encodes the RDB header that every snapshot starts with.
+pub(super) fn bare_header(keyspace: &Keyspace, server: &Server, purpose: Purpose, format: Format) -> Encoder {
+    let mut encoder = Encoder::new(format);
+    let info = FileInfo {
+        created_s: server.now.unix_ms() / 1_000,
+        used_memory_bytes: keyspace.used_bytes(),
+        aof_base: purpose == Purpose::Rewrite,
+        replication: Some(server.replication_info(keyspace)),
+    };
+    write_header(&info, &mut encoder);
+    encoder
+}
+
+/// Encodes the function libraries, which precede the keys.
+pub(super) fn write_libraries(server: &Server, encoder: &mut Encoder) {
+    server.libraries.iter().for_each(|library| write_library(&library.code, encoder));
+}

@@ -1,0 +1,97 @@
+//! Limits the share of the data thread's time that a snapshot may use.
+
+/// The longest slice while the node is idle. A request that arrives during a slice waits for it to end.
+const IDLE_SLICE_US: u64 = 400;
+/// The shorter slice that applies within `RECENT_TRAFFIC_US` of the last request, when more requests are likely.
+const RECENT_TRAFFIC_SLICE_US: u64 = 200;
+const RECENT_TRAFFIC_US: u64 = 1_000;
+/// The longest slice under client traffic, and the shortest slice that is worth running.
+const BUSY_SLICE_US: u64 = 300;
+const BUSY_SLICE_US_MIN: u64 = 20;
+/// The maximum credit and the maximum debt. The unit is a hundredth of a microsecond, so that percentages of
+/// short intervals are not rounded away.
+const CREDIT_MAX: i64 = 60_000;
+
+/// Grants time slices from a token bucket: a share of the time under client traffic, and all of it when the
+/// node is idle.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Pacer {
+    /// When a client was last served, on the monotonic clock.
+    served_us: u64,
+    /// When the credit was last updated.
+    updated_us: u64,
+    /// The available time, in hundredths of a microsecond.
+    credit: i64,
+}
+
+impl Pacer {
+    /// Resets the credit to zero.
+    pub fn restart(&mut self, now_us: u64) {
+        (self.updated_us, self.credit) = (now_us, 0);
+    }
+
+    /// Returns how many microseconds the snapshot may run now. If `traffic` is true, clients were just served
+    /// and the snapshot is limited to `share` percent of the time. Otherwise it needs no credit.
+    pub fn slice_us(&mut self, now_us: u64, share: i64, traffic: bool) -> u64 {
+        let elapsed_us = now_us.saturating_sub(self.updated_us);
+        self.updated_us = now_us;
+        let earned = (elapsed_us.min(1_000_000) as i64) * share.clamp(1, 100);
+        self.credit = (self.credit + earned).min(CREDIT_MAX);
+        if !traffic {
+            let had_recent_traffic = now_us.saturating_sub(self.served_us) < RECENT_TRAFFIC_US;
+            return if had_recent_traffic { RECENT_TRAFFIC_SLICE_US } else { IDLE_SLICE_US };
+        }
+        self.served_us = now_us;
+        let credit_us = u64::try_from(self.credit / 100).unwrap_or_default();
+        if credit_us < BUSY_SLICE_US_MIN { 0 } else { credit_us.min(BUSY_SLICE_US) }
+    }
+
+    /// Charges `used_us` microseconds against the credit.
+    pub fn charge(&mut self, used_us: u64) {
+        // Cap the debt, so that time used while idle does not have to be repaid later.
+        self.credit = (self.credit - 100 * used_us as i64).max(-CREDIT_MAX);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Simulates one second and returns the microseconds granted to the snapshot. Each iteration serves
+    /// clients for `served_us`. With `idle`, an idle iteration follows each busy one.
+    fn simulate_second(served_us: u64, idle: bool, share: i64) -> u64 {
+        let mut pacer = Pacer::default();
+        pacer.restart(10_000_000);
+        let (mut now_us, mut granted_us) = (10_000_000, 0);
+        while now_us < 11_000_000 {
+            for traffic in [true, false] {
+                if !traffic && !idle {
+                    continue;
+                }
+                now_us += if traffic { served_us } else { 1 };
+                let slice_us = pacer.slice_us(now_us, share, traffic);
+                pacer.charge(slice_us);
+                granted_us += slice_us;
+                now_us += slice_us;
+            }
+        }
+        granted_us
+    }
+
+    #[test]
+    fn snapshot_gets_its_configured_share_under_traffic() {
+        for share in [5, 25, 50] {
+            let granted_us = simulate_second(100, false, share);
+            let expected_us = share as u64 * 10_000;
+            assert!(
+                granted_us.abs_diff(expected_us) < 20_000,
+                "{granted_us} us for a share of {share} percent"
+            );
+        }
+    }
+
+    #[test]
+    fn snapshot_uses_idle_time_between_requests() {
+        assert!(simulate_second(40, true, 5) > 800_000);
+    }
+}
