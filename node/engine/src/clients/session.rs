@@ -318,6 +318,7 @@ impl Session {
             | SessionFlags::INPUT_CLOSED
             | SessionFlags::REPLY_SKIP
             | SessionFlags::PLAIN_PORT
+            | SessionFlags::UNIX_SOCKET
             | SessionFlags::DRAINING
             | SessionFlags::TRACKING_TARGET
             | SessionFlags::CAPA_REDIRECT

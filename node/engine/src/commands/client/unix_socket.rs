@@ -68,6 +68,8 @@ mod tests {
         node.session.local_address = "/tmp/a.sock:0".to_owned();
         node.session.flags.insert(SessionFlags::UNIX_SOCKET);
         assert_eq!(node.session.local_host(), "");
+        node.run("RESET");
+        assert_eq!(node.session.local_host(), "", "RESET does not change the transport");
     }
 
     #[test]

@@ -83,12 +83,12 @@ fn decimal_bytes(text: &[u8]) -> Option<usize> {
 
 /// Parses hexadecimal digits with an optional fraction and an optional binary exponent.
 fn read_hexadecimal(text: &[u8]) -> Option<(f64, usize)> {
-    let (mut value, mut scale, mut at, mut digits, mut in_fraction) = (0.0, 0, 0, 0, false);
+    let (mut value, mut scale, mut at, mut digits, mut in_fraction) = (0.0, 0.0, 0, 0, false);
     while let Some(byte) = text.get(at) {
         match char::from(*byte).to_digit(16) {
             Some(digit) => {
                 value = value * 16.0 + f64::from(digit);
-                scale -= if in_fraction { 4 } else { 0 };
+                scale -= if in_fraction { 4.0 } else { 0.0 };
                 digits += 1;
             }
             None if *byte == b'.' && !in_fraction => in_fraction = true,
@@ -106,11 +106,11 @@ fn read_hexadecimal(text: &[u8]) -> Option<(f64, usize)> {
         if length > 0 {
             let exponent: i32 =
                 std::str::from_utf8(&text[from..from + length]).ok()?.parse().unwrap_or(9_999);
-            scale += if text[at + 1] == b'-' { -exponent } else { exponent };
+            scale += f64::from(if text[at + 1] == b'-' { -exponent } else { exponent });
             at = from + length;
         }
     }
-    Some((value * f64::from(scale).exp2(), at))
+    Some((value * f64::exp2(scale), at))
 }
 
 #[cfg(test)]
@@ -145,6 +145,7 @@ mod tests {
             ("1.", Some((1.0, 2))),
             ("0x1F", Some((31.0, 4))),
             ("0x1.8p1", Some((3.0, 7))),
+            ("0x1.8p-2147483647", Some((0.0, 17))),
             ("0x", Some((0.0, 1))),
             ("-inf", Some((f64::NEG_INFINITY, 4))),
             ("-", None),
