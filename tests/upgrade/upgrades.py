@@ -1,6 +1,6 @@
-"""A running cluster of an earlier commit gets this one, and the earlier one again, while clients write.
+"""Upgrades a running cluster from an older commit to this one and rolls it back, while clients write.
 
-``scripts/upgrade`` runs this file; by its name it is no part of the other tests.
+`scripts/upgrade` runs this file. It has no `test_` prefix, so the normal test run does not collect it.
 """
 
 import subprocess
@@ -29,6 +29,8 @@ NODES, REPLICAS = 4, 1
 PASSWORD = "a password"
 ROLLING_TIMEOUT_S = 600
 HERE = Path(__file__).resolve().parents[2]
+CLUSTER_SETTINGS_MODULES = ("cluster/charter/common_settings.py", "cluster/map/cluster_settings.py")
+"""The module that implements cluster-wide settings: its path in release 36cf50a3, and in later versions."""
 
 
 @pytest.mark.parametrize("process", ["supervisor", "bus"])
@@ -45,11 +47,11 @@ def test_running_process_can_import_the_new_modules_after_an_in_place_upgrade(
 
 @pytest.mark.timeout(0)
 @pytest.mark.parametrize("settings", ["nosave", "always", "ack"])
-def test_one_host_changes_its_version_and_back(before: Path, tmp_path: Path, settings: str) -> None:
+def test_single_host_upgrade_and_rollback_lose_no_writes(before: Path, tmp_path: Path, settings: str) -> None:
     old, new, writer = start(before, tmp_path, *SETTINGS[settings])
     try:
         if incompatible_nodes(new.directory, new.config):
-            pytest.skip("nodes of that version cannot be taken over")
+            pytest.skip("nodes of the old version cannot be upgraded online")
         with writer.running():
             for line, build in ((new, HERE), (old, before), (new, HERE)):
                 line.succeed("restart", "--rolling", timeout_s=ROLLING_TIMEOUT_S)
@@ -60,17 +62,17 @@ def test_one_host_changes_its_version_and_back(before: Path, tmp_path: Path, set
 
 
 @pytest.mark.timeout(0)
-def test_nodes_that_cannot_be_taken_over_are_not_and_their_data_is_kept(before: Path, tmp_path: Path) -> None:
+def test_incompatible_nodes_refuse_online_upgrade_and_keep_their_data(before: Path, tmp_path: Path) -> None:
     _old, new, writer = start(before, tmp_path)
     try:
         if not incompatible_nodes(new.directory, new.config):
-            pytest.skip("nodes of that version can be taken over")
+            pytest.skip("nodes of the old version can be upgraded online")
         with writer.running():
             with writer.paused():
                 new.kill_supervisor()
                 for command in (("up", "--detach"), ("restart", "--rolling"), ("doctor",)):
                     refused = new.run(*command)
-                    assert "cannot take over from" in refused.stderr + refused.stdout
+                    assert "cannot be upgraded online" in refused.stderr + refused.stdout
                     assert refused.returncode != 0
                 new.succeed("down")
                 new.succeed("up", "--detach")
@@ -80,7 +82,7 @@ def test_nodes_that_cannot_be_taken_over_are_not_and_their_data_is_kept(before: 
 
 
 @pytest.mark.timeout(0)
-def test_nodes_that_were_started_alone_get_other_secrets_when_all_have_changed(
+def test_individually_started_nodes_rotate_secrets_once_all_are_upgraded(
     before: Path, tmp_path: Path
 ) -> None:
     port = free_port_range(4)
@@ -96,18 +98,18 @@ def test_nodes_that_were_started_alone_get_other_secrets_when_all_have_changed(
         replica = second.enter_context(node(1, program=old, options=ada))
         replica.execute_command("CLUSTER", "MEET", "127.0.0.1", port, port + 2)
         primary.execute_command("CLUSTER", "ADDSLOTSRANGE", 0, 16_383)
-        wait_until(lambda: len(replica.execute_command("CLUSTER NODES")) == 2, "its view")
+        wait_until(lambda: len(replica.execute_command("CLUSTER NODES")) == 2, "both nodes in CLUSTER NODES")
         replica.execute_command("CLUSTER", "REPLICATE", primary.execute_command("CLUSTER", "MYID"))
-        wait_until(lambda: follows(replica), "a replica")
+        wait_until(lambda: follows(replica), "the replication link")
         primary.set("key", "value")
         assert primary.wait(1, 10_000) == 1
         second.close()
         replica = second.enter_context(node(1))
-        wait_until(lambda: follows(replica), "the replica of another version")
+        wait_until(lambda: follows(replica), "the upgraded replica's link")
         first.close()
         first.enter_context(node(0))
         wait_until(lambda: not any(opens(port + at, guessed("node", PASSWORD)) for at in range(2)), "secrets")
-        # Which of them leads is no matter here.
+        # Either node may be the primary now.
         both = [redis.Redis(port=port + at, password=PASSWORD) for at in range(2)]
         wait_until(lambda: any(map(follows, both)), "a shard with a replica")
         for at in range(2):
@@ -118,12 +120,12 @@ def test_nodes_that_were_started_alone_get_other_secrets_when_all_have_changed(
 
 
 def follows(node: Any) -> bool:
-    """Whether it is a replica that has its primary."""
+    """Return whether the node is a replica whose link to its primary is up."""
     return bool(node.info("replication").get("master_link_status") == "up")
 
 
 def start(before: Path, folder: Path, *settings: str) -> tuple[BuiltLine, BuiltLine, Writer]:
-    """A cluster of the version before; that one's command line, this one's, and a client."""
+    """Start a cluster of the old version. Return the old CLI, the new CLI and a writer."""
     old = BuiltLine(folder / "data", environment=before / ".venv")
     port = free_port_range(NODES)
     shape = ("--nodes", str(NODES), "--replicas", str(REPLICAS), "--port", str(port))
@@ -134,7 +136,7 @@ def start(before: Path, folder: Path, *settings: str) -> tuple[BuiltLine, BuiltL
 
 @pytest.mark.timeout(0)
 @pytest.mark.parametrize("settings", ["nosave", "ack"])
-def test_hosts_change_their_version_one_by_one_and_back(
+def test_rolling_upgrade_and_rollback_of_several_hosts_lose_no_writes(
     before: Path, lan: Lan, hosts: tuple[Host, ...], tmp_path: Path, settings: str
 ) -> None:
     installed = [tmp_path / f"installed-{number}" for number in range(len(hosts))]
@@ -152,7 +154,7 @@ def test_hosts_change_their_version_one_by_one_and_back(
     wait_for_copies(first, 2)
     seeds = [(host.machine.address, PORT) for host in hosts]
     with lan.machines[3].entered(), (writer := Writer(connector(seeds), seed=1)).running():
-        # Two hosts of three, and the third later: they may go on for long like that.
+        # Upgrade two of the three hosts first, because a cluster may run mixed versions for a long time.
         for changed, environment in ((installed[:2], HERE), (installed, HERE), (installed, before)):
             for place in changed:
                 install(place, environment / ".venv")
@@ -163,7 +165,7 @@ def test_hosts_change_their_version_one_by_one_and_back(
 
 
 @pytest.mark.timeout(0)
-def test_settings_of_all_hosts_wait_for_the_last_one_and_let_no_earlier_version_in(
+def test_cluster_wide_settings_require_a_supporting_version_on_all_hosts(
     before: Path, hosts: tuple[Host, ...], tmp_path: Path
 ) -> None:
     installed = [tmp_path / f"installed-{number}" for number in range(2)]
@@ -179,8 +181,8 @@ def test_settings_of_all_hosts_wait_for_the_last_one_and_let_no_earlier_version_
     change = ("config", "set", "hz", "20")
     install(installed[0], HERE / ".venv")
     first.line.succeed("restart", "--rolling", timeout_s=ROLLING_TIMEOUT_S)
-    if (before / "cluster/map/cluster_settings.py").exists():
-        # The earlier version has cluster-wide settings, so it must follow them, and can be installed again.
+    if any((before / module).exists() for module in CLUSTER_SETTINGS_MODULES):
+        # The old version supports cluster-wide settings, so it must apply them, and a rollback is allowed.
         first.line.succeed(*change)
         assert second.node().config_get("hz") == {"hz": "20"}
         install(installed[0], before / ".venv")
@@ -189,28 +191,31 @@ def test_settings_of_all_hosts_wait_for_the_last_one_and_let_no_earlier_version_
         assert first.node().config_get("hz") == {"hz": "20"}
         return
     refused = first.line.run(*change)
-    assert (refused.returncode, "earlier version" in refused.stderr) == (2, True), refused.stderr
+    assert refused.returncode == 2, refused.stderr
+    # The reason may come from a process of either version.
+    assert "older version" in refused.stderr or "earlier version" in refused.stderr, refused.stderr
     install(installed[1], HERE / ".venv")
     second.line.succeed("restart", "--rolling", timeout_s=ROLLING_TIMEOUT_S)
     first.line.succeed(*change)
     assert second.node().config_get("hz") == {"hz": "20"}
     install(installed[1], before / ".venv")
     refused = second.line.run("restart", "--rolling", timeout_s=ROLLING_TIMEOUT_S)
+    # This message comes from the old version.
     assert (refused.returncode, "only a later version knows" in refused.stderr) == (2, True), refused.stderr
     assert builds_of_nodes(BuiltLine(second.line.path, environment=HERE / ".venv")) == {HERE}
 
 
 def install(place: Path, environment: Path) -> None:
-    """Have another version there; processes that run keep what they have."""
+    """Point the symlink `place` at another environment. Running processes keep their version."""
     new = place.with_suffix(".new")
     new.symlink_to(environment)
     new.replace(place)
 
 
 def check(line: CommandLine, writer: Writer) -> None:
-    """Clients have met no error and lost nothing, and each slot has one primary."""
+    """Check that clients saw no errors and lost no writes, and that each slot has exactly one primary."""
     writer.wait_served()
-    wait_until(lambda: line.run("status").returncode == 0, "a whole cluster")
+    wait_until(lambda: line.run("status").returncode == 0, "a healthy cluster")
     with writer.paused():
         assert (writer.errors, writer.lost()) == ([], "")
     status = line.status()
