@@ -1,4 +1,4 @@
-"""What holds for all tests."""
+"""Configuration and fixtures shared by all tests."""
 
 import gc
 import logging
@@ -11,7 +11,8 @@ import pytest
 from hypothesis import HealthCheck, settings
 from support.ports import keep_to_own_ports
 
-# Each run has the same examples. How long they take is up to the machine and whatever else it does.
+# Hypothesis generates the same examples in every run. Deadlines are off because timing depends on the machine
+# and its load.
 settings.register_profile(
     "any machine",
     deadline=None,
@@ -23,22 +24,22 @@ settings.load_profile("any machine")
 
 keep_to_own_ports()
 
-# A run that a shell has put into the background ignores it, and so would all that it starts.
+# A shell starts background jobs with SIGINT ignored, and child processes would inherit that.
 signal.signal(signal.SIGINT, signal.default_int_handler)
 
-# What servers set for their process, and a test that runs one in its own process gets too.
+# Signals for which servers install handlers. A test that runs a server in-process inherits these handlers.
 SIGNALS = (signal.SIGHUP, signal.SIGINT, signal.SIGTERM, signal.SIGCHLD)
 
 
 def pytest_collection_finish() -> None:
-    """Thousands of tests and all that they import stay: going through them would hold up a test at random."""
+    """Freeze the collected tests and their imports, so that a full GC pass over them cannot stall a test."""
     gc.collect()
     gc.freeze()
 
 
 @pytest.fixture(autouse=True)
 def _next_test_finds_the_process_as_it_was() -> Iterator[None]:
-    """Signals, logs and the folder belong to the whole process: no program that ran in it may change them."""
+    """Restore the signal mask and handlers, the logging setup and the working directory after each test."""
     folder = Path.cwd()
     blocked = signal.pthread_sigmask(signal.SIG_BLOCK, ())
     handlers = {number: signal.getsignal(number) for number in SIGNALS}

@@ -1,4 +1,4 @@
-"""Clients that work without end on a machine of their own, while a test does something to the hosts."""
+"""Background clients that run on a separate machine while a test disrupts the hosts."""
 
 import threading
 import time
@@ -20,11 +20,11 @@ Address = tuple[str, int]
 
 ANSWER_S = 0.3
 PATIENT = Settings(timeout_s=60, connect_timeout_s=10, retries_max=1_000)
-"""For a busy machine, where nothing is about how long it takes."""
+"""Generous timeouts for a loaded machine, for tests that do not measure latency."""
 
 
 class BackgroundClient(ABC):
-    """Works on a machine for the length of a block."""
+    """A client that runs on a machine for the duration of a `with` block."""
 
     def __init__(self, machine: Machine) -> None:
         self._machine = machine
@@ -32,7 +32,7 @@ class BackgroundClient(ABC):
 
     @contextmanager
     def running(self) -> Iterator[Self]:
-        """Work in a thread until the end of the block."""
+        """Run the client in a thread until the block exits."""
         thread = threading.Thread(target=self._machine.run, args=(self._work,))
         thread.start()
         try:
@@ -43,11 +43,11 @@ class BackgroundClient(ABC):
 
     @abstractmethod
     def _work(self) -> None:
-        """Return soon after ``_is_over`` is true."""
+        """Run the workload, and return soon after `_is_over` becomes true."""
 
 
 class Counter(BackgroundClient):
-    """Counts up in a key, and handles no error."""
+    """Increments a key and reads it back. Stops at the first error."""
 
     def __init__(self, machine: Machine, address: Address) -> None:
         super().__init__(machine)
@@ -67,13 +67,13 @@ class Counter(BackgroundClient):
 
 
 class Writer(BackgroundClient):
-    """Sets one key after the other to growing numbers, wherever the cluster takes them.
+    """Writes increasing numbers to each key in turn, following redirects and failovers.
 
     Args:
-        machine: Where it runs.
-        addresses: Nodes that it knows at first.
-        keys: One for each shard.
-        options: Of its clients.
+        machine: The machine to run on.
+        addresses: The seed nodes.
+        keys: One key per shard.
+        options: Extra arguments for `redis.Redis`.
     """
 
     def __init__(
@@ -88,7 +88,7 @@ class Writer(BackgroundClient):
         self._confirmed_s = dict.fromkeys(keys, 0.0)
 
     def wait_for_all(self) -> None:
-        """Wait until every shard has confirmed a write from now on."""
+        """Wait until every shard has acknowledged a new write."""
         since_s = time.monotonic()
         wait_until(lambda: min(self._confirmed_s.values()) > since_s, "writes to all shards")
 
@@ -124,7 +124,7 @@ class Writer(BackgroundClient):
             pass
         else:
             return True
-        # Somebody else may know where it is by now.
+        # Try the next seed node, which may know the new primary.
         index = self._addresses.index(place) if place in self._addresses else -1
         self._places[key] = self._addresses[(index + 1) % len(self._addresses)]
         return False

@@ -1,4 +1,4 @@
-"""Clusters whose hosts have nothing in common but a network."""
+"""Fixtures for clusters whose hosts share only a network."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -23,7 +23,7 @@ def lan() -> Iterator[Lan]:
 
 @pytest.fixture
 def hosts(lan: Lan, tmp_path: Path) -> Iterator[tuple[Host, ...]]:
-    """Three hosts that are yet to be started; what they leave running is killed."""
+    """Three hosts that have not been started. Their remaining processes are killed after the test."""
     yield tuple(
         Host(machine, CommandLine(tmp_path / f"host-{number}", tuple(machine.command_prefix)))
         for number, machine in enumerate(lan.machines[:3])

@@ -1,4 +1,4 @@
-"""Hosts of a cluster, each on a machine of its own."""
+"""Cluster hosts, each on a separate simulated machine."""
 
 import signal
 import subprocess
@@ -20,41 +20,41 @@ PORT, BUS_PORT = 7000, 17000
 
 @attrs.frozen
 class Host:
-    """A machine with its part of the cluster."""
+    """A machine and the CLI for its part of the cluster."""
 
     machine: Machine
     line: CommandLine
 
     def up(self, *words: str) -> None:
-        """Start its part in the background."""
+        """Start the host in the background."""
         place = ("--bind", self.machine.address, "--port", str(PORT), "--bus-port", str(BUS_PORT))
         self.line.succeed("up", "--detach", *place, *words)
 
     def join(self, other: "Host", *words: str) -> None:
-        """Become part of another's cluster."""
+        """Start the host and join the cluster of `other`."""
         secret = str(other.line.path / "secret")
         self.up("--join", f"{other.machine.address}:{BUS_PORT}", "--secret-file", secret, *words)
 
     @property
     def cluster_map(self) -> ClusterMap:
-        """What its bus has on disk."""
+        """The committed cluster map that this host's bus has persisted."""
         return load_persistent_state(self.line.path).committed_map
 
     @property
     def host_id(self) -> str:
-        """Who it is in the charter."""
+        """The host's ID in the cluster map."""
         return load_persistent_state(self.line.path).host_id
 
     def node(self, index: int = 0) -> Any:
-        """A client of one of its nodes, from its own machine."""
+        """Return a client for one of the host's nodes, connected from the same machine."""
         return self.machine.run(lambda: connect(self.machine.address, PORT + index))
 
     def set(self, key: str, value: str) -> str:
-        """Set a key on the node that has it; returns an empty text, or what the nodes have against it."""
+        """Set a key on the local node that serves it. Return "" on success, or else the nodes' errors."""
         return self._ask(lambda node: node.set(key, value))[1]
 
     def get(self, key: str) -> str | None:
-        """What this host's copy of a key says, though it may be a replica's."""
+        """Read a key from this host, from a replica if necessary."""
         value, problem = self._ask(lambda node: node.readonly() and node.get(key))
         assert not problem, problem
         return None if value is None else str(value)
@@ -65,14 +65,14 @@ class Host:
             try:
                 return ask(self.node(index)), ""
             except redis.ResponseError as exc:
-                # Another one has it.
+                # The key belongs to another node.
                 problems.append(str(exc))
         return None, "; ".join(problems)
 
 
 @contextmanager
 def running_witness(host: Host, other: Host) -> Iterator[subprocess.Popen[bytes]]:
-    """A host that joins another's cluster as a witness, in the foreground, until the end of the block."""
+    """Run `host` in the foreground as a witness in the cluster of `other`, until the block exits."""
     join = ("--join", f"{other.machine.address}:{BUS_PORT}", "--secret-file", str(other.line.path / "secret"))
     place = ("--dir", str(host.line.path), "--bind", host.machine.address)
     with subprocess.Popen([*host.line.enter, *pycluster(), "witness", *place, *join]) as process:
@@ -95,19 +95,19 @@ def blocked_replication(clients: Iterable[Host], server: Host) -> Iterator[None]
 
 
 def connect(address: str, port: int, **options: Any) -> Any:
-    """A connected client of one node."""
+    """Return a client that is connected to one node."""
     client = redis.Redis(address, port, decode_responses=True, socket_timeout=5, **options)
     client.ping()
     return client
 
 
 def wait_for_voters(host: Host, count: int) -> None:
-    """Wait until so many hosts vote."""
+    """Wait until the cluster has `count` voters."""
     wait_until(lambda: len(host.cluster_map.previous_voters) == count, f"{count} voters")
 
 
 def wait_for_copies(host: Host, count: int) -> None:
-    """Wait until each shard has so many copies that count."""
+    """Wait until each shard has a primary and at least `count` in-sync replicas."""
     wait_until(
         lambda: all(
             shard.primary_run_id and len(shard.in_sync_set) >= count for shard in host.cluster_map.shards

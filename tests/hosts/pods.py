@@ -1,4 +1,4 @@
-"""Pods of the chart, whose containers run as processes on machines of their own."""
+"""Simulates the chart's pods by running their containers as processes in network namespaces."""
 
 import base64
 import os
@@ -17,15 +17,15 @@ from support.waiting import wait_until
 from pycluster.chaos.namespaces import Machine
 
 STOP_S = 120
-"""More than a pod takes on any machine, and less than Kubernetes allows."""
+"""Longer than a pod takes to stop on any machine, and shorter than its termination grace period."""
 MEMORY_MIB = 1024
 
 
 @attrs.frozen
 class Container:
-    """A container of a rendered object, and what Kubernetes makes of it on some machine.
+    """A container of a rendered Kubernetes object, simulated on a machine.
 
-    The folders of its volumes are elsewhere on this machine, so their paths are replaced wherever they stand.
+    Volumes are local folders, so their mount paths are rewritten wherever they occur.
     """
 
     name: str
@@ -37,9 +37,9 @@ class Container:
 
     @classmethod
     def make(cls, name: str, pod: Mapping[str, Any], objects: Objects, place: Path, machine: Machine) -> Self:
-        """The only container of a pod that is called ``name``, with volumes below ``place``."""
+        """Create the single container of the pod `name`, with its volumes under `place`."""
         [spec] = pod["containers"]
-        # The names are short, as Unix sockets need short paths.
+        # Keep the names short because Unix socket paths are limited in length.
         own, shared = place / name.rpartition("-")[2], place / "shared"
         folders = {
             each["mountPath"]: (shared if each["name"] == "backups" else own) / each["name"]
@@ -57,7 +57,9 @@ class Container:
         return attrs.evolve(container, environment=environment)
 
     def fill(self, pod: Mapping[str, Any], objects: Objects) -> None:
-        """Write what its volumes have; those with data stay as they are, and a file that exists does too."""
+        """Create the volume folders and write the ConfigMap and Secret files. Other files are left
+        unchanged.
+        """
         volumes = {each["name"]: each for each in pod["volumes"]}
         mounts = {each["name"]: self.folders[each["mountPath"]] for each in self.spec["volumeMounts"]}
         for name, folder in mounts.items():
@@ -81,12 +83,12 @@ class Container:
 
     @property
     def is_ready(self) -> bool:
-        """What the readiness probe says."""
+        """Whether the readiness probe succeeds."""
         words = self._there(self.spec["readinessProbe"]["exec"]["command"])
         return subprocess.run(words, env=self.environment, capture_output=True, check=False).returncode == 0
 
     def translate(self, text: str) -> str:
-        """A text with the paths that its folders have on this machine."""
+        """Replace the mount paths in `text` with the local volume folders."""
         paths = "|".join(map(re.escape, self.folders))
         return re.sub(rf"(?<![\w/.-])({paths})(?![\w-])", lambda match: str(self.folders[match[1]]), text)
 
@@ -106,21 +108,23 @@ class Container:
         return found
 
     def _there(self, words: Sequence[str]) -> list[str]:
-        """Words that run others on its machine, where pods are found by their names."""
+        """Wrap a command to run on the container's machine, with an /etc/hosts that resolves the pod
+        names.
+        """
         with_names = 'mount --bind "$0" /etc/hosts && exec "$@"'
         inside = ["unshare", "--mount", "sh", "-c", with_names, str(self.names_file)]
         return [*self.machine.command_prefix, *inside, *map(self.translate, words)]
 
 
 def values_of(objects: Objects, secret: str) -> dict[str, str]:
-    """What a rendered secret has."""
+    """Return the decoded values of a rendered Secret."""
     found = objects["Secret", secret]
     encoded = {key: base64.b64decode(value).decode() for key, value in found.get("data", {}).items()}
     return {**encoded, **found.get("stringData", {})}
 
 
 def make_pods(objects: Objects, place: Path, machines: Sequence[Machine]) -> tuple[Container, ...]:
-    """The pods of the only stateful set, each on one of the machines; the service is at the last one's."""
+    """Create the pods of the only StatefulSet, one per machine. The Service resolves to the last pod."""
     [(name, spec)] = [(name, each["spec"]) for (kind, name), each in objects.items() if kind == "StatefulSet"]
     pod, service = spec["template"]["spec"], spec["serviceName"]
     chosen = machines[: spec["replicas"]]
@@ -136,7 +140,7 @@ def make_pods(objects: Objects, place: Path, machines: Sequence[Machine]) -> tup
 
 
 def start(pods: Sequence[Container]) -> list[subprocess.Popen[bytes]]:
-    """Start pods at the same time; returns when they are ready."""
+    """Start pods concurrently and wait until they are ready."""
     processes = [pod.run() for pod in pods]
     for pod in pods:
         wait_until(lambda pod=pod: pod.is_ready, f"{pod.name} is ready")  # type: ignore[misc]
@@ -144,7 +148,7 @@ def start(pods: Sequence[Container]) -> list[subprocess.Popen[bytes]]:
 
 
 def stop(*processes: subprocess.Popen[bytes]) -> None:
-    """End containers as Kubernetes does, at the same time."""
+    """Stop containers concurrently with SIGTERM, as Kubernetes does."""
     for process in processes:
         process.send_signal(signal.SIGTERM)
     for process in processes:

@@ -122,7 +122,7 @@ def test_no_tool_reads_from_a_partitioned_host_in_eventual_mode(
             (lost, ["restore", str(folder / "healthy"), "--dry-run"]),
         )
         assert [path.name for path in folder.iterdir()] == ["healthy"]
-        # The partitioned host misses this shard, and never gets a node of it.
+        # The partitioned host misses the creation of this shard, and never gets a node for it.
         survivor.line.succeed("up", "--plain-port", str(NEW_PORT))
         survivor.machine.run(lambda: connect(survivor.machine.address, NEW_PORT).set("key", "after-the-cut"))
     wait_until(lambda: len(lost.cluster_map.shards) == 3, "the new shard in the cluster map")

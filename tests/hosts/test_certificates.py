@@ -1,4 +1,4 @@
-"""Hosts with certificates: nothing crosses the network in the clear, and all goes on as without."""
+"""Hosts with TLS certificates send no plaintext over the network, and otherwise work as usual."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -17,7 +17,7 @@ from pycluster.chaos.namespaces import Lan, Machine
 from pycluster.chaos.slow_link import SlowLink
 
 KEYS = ("one", "two")
-"""In different halves of the slots."""
+"""One key in each half of the slot range."""
 TEXT = "what users have stored"
 
 
@@ -26,7 +26,7 @@ def words(settings: dict[str, str]) -> list[str]:
 
 
 def client_options(settings: dict[str, str]) -> dict[str, Any]:
-    """What a client needs that shows this certificate."""
+    """Return the redis-py options for a client that presents this certificate."""
     return {
         "ssl": True,
         "ssl_ca_certs": settings["tls-ca-cert-file"],
@@ -38,7 +38,7 @@ def client_options(settings: dict[str, str]) -> dict[str, Any]:
 
 @contextmanager
 def recorded(lan: Lan, machine: Machine, monkeypatch: pytest.MonkeyPatch) -> Iterator[bytearray]:
-    """All that a machine sends and is sent."""
+    """Capture all frames that a machine sends and receives."""
     wire = bytearray()
 
     class Recorder(SlowLink):
@@ -116,6 +116,6 @@ def test_a_cluster_that_runs_gets_certificates_host_by_host(
 
 
 def _leading_hosts(host: Host) -> set[str]:
-    """The hosts that have primaries."""
+    """Return the IDs of the hosts that run primaries."""
     cluster_map = host.cluster_map
     return {cluster_map.members_by_id[shard.primary_id].host_id for shard in cluster_map.shards}

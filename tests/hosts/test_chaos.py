@@ -1,4 +1,6 @@
-"""``pycluster chaos --hosts``: a cluster of several hosts that is made, harmed, judged and removed."""
+"""`pycluster chaos --hosts` creates a multi-host cluster, injects faults, checks the results and cleans
+up.
+"""
 
 import os
 import shutil
@@ -20,13 +22,13 @@ UNPRIVILEGED = ("setpriv", "--bounding-set=-sys_admin") if os.geteuid() == 0 els
 
 @pytest.fixture
 def place() -> Iterator[Path]:
-    """A folder for temporary files, with a name that is short enough for sockets in it."""
+    """A temporary folder whose path is short enough for Unix sockets."""
     with tempfile.TemporaryDirectory() as folder:
         yield Path(folder)
 
 
 def _start(place: Path, *words: str, before: tuple[str, ...] = ()) -> subprocess.Popen[str]:
-    """Begin a run that has its files in a place."""
+    """Start a chaos run that keeps its temporary files in the given folder."""
     return subprocess.Popen(
         [*before, *pycluster(), "chaos", "--hosts", "3", *words],
         env={**os.environ, "TMPDIR": str(place)},
@@ -37,7 +39,7 @@ def _start(place: Path, *words: str, before: tuple[str, ...] = ()) -> subprocess
 
 
 def _is_used(place: Path) -> bool:
-    """Whether there are files, or processes that were started for some."""
+    """Return whether the folder contains files, or any process has it in its command line."""
     lines = (process.info["cmdline"] or () for process in psutil.process_iter(["cmdline"]))
     return any(place.iterdir()) or any(str(place) in word for line in lines for word in line)
 

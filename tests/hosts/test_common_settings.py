@@ -1,4 +1,4 @@
-"""Settings and users of all hosts: one that is off follows when it is back, and one that joins has them."""
+"""Cluster-wide settings and users also reach hosts that were down or that join later."""
 
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -29,7 +29,7 @@ def test_all_hosts_have_the_same_settings_whoever_was_away(lan: Lan, hosts: tupl
     assert refused.stderr.count("the system would end some of them") == 1
     assert all(f"{host.machine.address}:17000" in refused.stderr for host in hosts)
     third.line.succeed("down")
-    # One that has just ended may have to be missed first.
+    # The change may fail until the stopped host has been detected as down.
     wait_until(
         lambda: first.line.run("config", "set", "maxmemory", "70mb").returncode == 0, "it counts as off"
     )
@@ -74,7 +74,7 @@ def test_a_later_up_changes_all_hosts_but_those_that_somebody_has_set_apart(
     first.line.succeed("acl", "delete", "ada")
     assert "users restored: ada" in second.line.succeed("restore", str(tmp_path / "backup"))
     assert [host.node().acl_users() for host in (first, second)] == [["ada", "default", "eve"]] * 2
-    # Each host has again what it was given itself, and keeps it.
+    # After `unset`, each host reverts to its own value, and `up` on another host does not change it.
     first.line.succeed("config", "unset", "maxmemory")
     assert [_maxmemory(host) for host in (first, second)] == [70 * MIB, 75 * MIB]
     first.line.succeed("up", "--maxmemory", "60mb")

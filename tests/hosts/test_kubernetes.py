@@ -1,4 +1,4 @@
-"""What the pods of the Helm chart run, with a network namespace for each of them."""
+"""Runs the Helm chart's pods, each in its own network namespace."""
 
 import shutil
 from collections.abc import Callable, Iterator, Sequence
@@ -22,7 +22,7 @@ PORT, NODE_PORT = 6379, 7000
 
 @pytest.fixture
 def machines(lan: Lan) -> Iterator[Sequence[Machine]]:
-    """Four of them; what is left running there is killed."""
+    """Four machines. Their remaining processes are killed after the test."""
     yield lan.machines
     for machine in lan.machines:
         machine.kill_all()
@@ -30,12 +30,12 @@ def machines(lan: Lan) -> Iterator[Sequence[Machine]]:
 
 @pytest.fixture
 def place(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A folder for the volumes: one that is named for its test is too long for their Unix sockets."""
+    """A folder for the volumes. `tmp_path` contains the test name and is too long for Unix sockets."""
     return tmp_path_factory.mktemp("pods")
 
 
 def client(pod: Container, password: str, port: int = PORT, **options: Any) -> Any:
-    """A client that has come by a pod's plain port."""
+    """Return a client that is connected to a pod, by default through its plain port."""
     return pod.machine.run(lambda: connect(pod.machine.address, port, password=password, **options))
 
 
@@ -48,7 +48,7 @@ def test_any_client_is_served_while_a_pod_stops_and_starts(machines: Sequence[Ma
         client(pods[1], "")
     assert client(pods[1], password).set("key", "value")
     assert client(pods[1], "hunter2", username="ada").get("key") == "value"
-    # The first pod has begun the cluster, so it has the data.
+    # The first pod created the cluster, so it runs the primary.
     stop(processes[0])
     assert not pods[0].is_ready
     assert client(pods[2], password).get("key") == "value"
@@ -97,7 +97,7 @@ def test_pods_with_certificates_go_on_when_all_have_moved_and_the_first_has_lost
 
 
 def back_up_and_restore(objects: Callable[..., Objects], place: Path, machine: Machine, server: Any) -> None:
-    """Run the job of each night, delete the key, and run the one that restores."""
+    """Run the nightly backup job, delete the key, and run the restore job."""
     found = objects()
     template = found["CronJob", "pycluster-backup"]["spec"]["jobTemplate"]["spec"]["template"]
     job = Container.make("backup", template["spec"], found, place, machine)
@@ -112,7 +112,7 @@ def back_up_and_restore(objects: Callable[..., Objects], place: Path, machine: M
 
 
 def directory(pod: Container) -> Path:
-    """Where a pod has its part of the cluster."""
+    """Return a pod's cluster directory."""
     return Path(pod.environment["DIRECTORY"])
 
 
@@ -130,7 +130,7 @@ def test_the_volume_of_the_manifest_before_the_chart_goes_on_with_another_passwo
     command = ["sh", "-c", f"exec pycluster up {where} {settings}"]
     before = attrs.evolve(pod, spec={**pod.spec, "command": command}).run()
     wait_until(lambda: is_served(pod, "old"), "the slots are served")
-    # Its slot is the first node's.
+    # This key's slot belongs to the first node.
     client(pod, "old", NODE_PORT).set("b", "value")
     stop(before)
     start([pod])
@@ -140,7 +140,7 @@ def test_the_volume_of_the_manifest_before_the_chart_goes_on_with_another_passwo
 
 
 def is_served(pod: Container, password: str) -> bool:
-    """Whether a pod's first node has connected, and all slots have an owner."""
+    """Return whether the pod's first node accepts connections and reports `cluster_state:ok`."""
     try:
         return bool(client(pod, password, NODE_PORT).cluster("info")["cluster_state"] == "ok")
     except redis.ConnectionError:

@@ -1,4 +1,4 @@
-"""The links between machines that chaos and the tests of several hosts cut and delay."""
+"""The simulated network links that chaos runs and multi-host tests cut and delay."""
 
 import socket
 import time
@@ -14,7 +14,7 @@ ATTEMPTS_MAX = 40
 
 @pytest.fixture
 def ends(lan: Lan) -> Iterator[tuple[socket.socket, socket.socket]]:
-    """Sockets of the first two machines; each sends to the other."""
+    """A pair of connected UDP sockets on the first two machines."""
     first, second = lan.machines[:2]
     with (
         first.run(lambda: socket.socket(type=socket.SOCK_DGRAM)) as one,
@@ -28,7 +28,7 @@ def ends(lan: Lan) -> Iterator[tuple[socket.socket, socket.socket]]:
 
 
 def _hear(sender: socket.socket, receiver: socket.socket) -> float:
-    """Wait until what one sends reaches the other; returns how many seconds that took."""
+    """Send datagrams until one arrives, and return its latency in seconds."""
     for _ in range(ATTEMPTS_MAX):
         begin = time.monotonic()
         message = str(begin).encode()
@@ -39,7 +39,7 @@ def _hear(sender: socket.socket, receiver: socket.socket) -> float:
 
 
 def _receives(receiver: socket.socket, message: bytes) -> bool:
-    """Whether this arrives, maybe behind others that took longer."""
+    """Return whether `message` arrives, skipping earlier datagrams that were delayed."""
     receiver.settimeout(0.5)
     try:
         while receiver.recv(100) != message:
@@ -50,7 +50,7 @@ def _receives(receiver: socket.socket, message: bytes) -> bool:
 
 
 def _is_cut(sender: socket.socket, receiver: socket.socket) -> bool:
-    """Whether nothing that one sends reaches the other."""
+    """Return whether datagrams from `sender` to `receiver` are dropped."""
     sender.send(b"lost")
     return not _receives(receiver, b"lost")
 

@@ -1,4 +1,6 @@
-"""Three hosts, one of which is cut off, mute or dead: writes go on, and no confirmed one is lost."""
+"""One of three hosts is partitioned, unable to send, or killed. Writes resume and no acknowledged write is
+lost.
+"""
 
 import signal
 from collections.abc import Callable, Iterator, Mapping
@@ -15,13 +17,13 @@ from pycluster.chaos.namespaces import Lan
 from pycluster.supervisor.directory import adoption
 
 KEYS = ("one", "two")
-"""In different halves of the slots."""
+"""One key in each half of the slot range."""
 SHARDS = 2
 
 
 @pytest.fixture
 def spread(hosts: tuple[Host, ...]) -> tuple[Host, ...]:
-    """Two shards, of which each host has a copy; a write is confirmed when another host has it."""
+    """Two shards with a node on each host. A write is acknowledged once a second host has it."""
     first, *others = hosts
     first.up("--nodes", str(SHARDS), "--replicas", "0", "--consistency", "acknowledged")
     for host in others:

@@ -1,4 +1,4 @@
-"""Slots that move from a primary on one host to a primary on another."""
+"""Slot migration between primaries on different hosts."""
 
 import subprocess
 from typing import Any
@@ -12,11 +12,11 @@ from pycluster.chaos.namespaces import Lan
 
 KEYS = 2_000
 SLOT = 8_338
-"""That of the tag ``tag``."""
+"""The slot of the hash tag `tag`."""
 
 
 def owner_of(hosts: tuple[Host, ...], slot: int) -> tuple[str, int]:
-    """Where the primary of a slot is, as these hosts know it."""
+    """Return the address of a slot's primary, according to the newest cluster map among `hosts`."""
     cluster_map = max((host.cluster_map for host in hosts), key=lambda cluster_map: cluster_map.version)
     shard = next(each for each in cluster_map.shards if any(slot in slots for slots in each.slots))
     owner = cluster_map.members_by_id[shard.primary_id]
@@ -24,18 +24,18 @@ def owner_of(hosts: tuple[Host, ...], slot: int) -> tuple[str, int]:
 
 
 def primary_of(hosts: tuple[Host, ...], slot: int) -> Any:
-    """A client of it, from one of these hosts' machines."""
+    """Return a client for a slot's primary, connected from the machine of the first host."""
     address, port = owner_of(hosts, slot)
     return hosts[0].machine.run(lambda: connect(address, port))
 
 
 def count(hosts: tuple[Host, ...]) -> int:
-    """How many keys of the slot its present primary has."""
+    """Return the number of keys in `SLOT` on its current primary."""
     return int(primary_of(hosts, SLOT).execute_command("CLUSTER", "COUNTKEYSINSLOT", SLOT))
 
 
 def is_whole(hosts: tuple[Host, ...]) -> bool:
-    """Whether all of them are served."""
+    """Return whether the slot's primary is reachable and has all keys."""
     try:
         return count(hosts) == KEYS
     except redis.RedisError:
@@ -63,7 +63,7 @@ def test_slots_move_to_another_host_and_stay_whole_when_that_is_lost_meanwhile(
     target, node = owner_of(hosts, other), primary_of(hosts, SLOT)
     for number in range(KEYS):
         node.set(f"{{tag}}{number}", "x" * 1_000)
-    # Its host doesn't make the changes, and asks the one that does.
+    # This host is not the coordinator, so it forwards the request.
     third.line.succeed("move-slots", str(SLOT), "--to", f"{target[0]}:{target[1]}")
     assert (owner_of(hosts, SLOT), count(hosts)) == (target, KEYS)
     words = ("move-slots", str(SLOT), "--to", f"{source[0]}:{source[1]}", "--dir", str(third.line.path))

@@ -1,4 +1,4 @@
-"""Users and passwords of a host that was away while they changed."""
+"""A host that was down or partitioned catches up on changes to users and passwords."""
 
 import socket
 
@@ -11,7 +11,7 @@ USERS = ("--user", "bob on >b ~* +@all", "--user", "cy on >c ~* +@all")
 
 
 class Session:
-    """One connection with a host's node, which is not made again."""
+    """A single connection to a host's node that never reconnects."""
 
     def __init__(self, host: Host, login: str) -> None:
         address = (host.machine.address, PORT)
@@ -22,7 +22,7 @@ class Session:
         self._socket.close()
 
     def ask(self, command: str) -> str:
-        """The last line of the answer; empty if the connection is closed."""
+        """Send a command and return the last line of the reply, or "" if the connection is closed."""
         try:
             self._socket.sendall(f"{command}\r\n".encode())
             return self._socket.recv(4_096).decode().strip().rpartition("\n")[2]
@@ -30,7 +30,7 @@ class Session:
             return ""
 
     def read(self, key: str) -> str:
-        """What the node's copy of a key says, or the error."""
+        """Return the node's value for a key, even on a replica, or the error reply."""
         self.ask("READONLY")
         return self.ask(f"GET {key}")
 
@@ -42,7 +42,7 @@ def test_what_was_revoked_opens_no_later_data_on_a_host_that_was_away(
     first.up("--nodes", "1", "--replicas", "0", "--requirepass", "one", *USERS)
     second.join(first)
     wait_for_copies(first, 1)
-    # On hosts that are there, sessions outlive a password.
+    # On connected hosts, existing sessions survive a password change.
     earlier = [Session(host, "one") for host in (first, second)]
     first.line.succeed("up", "--requirepass", "two")
     assert [each.ask("PING") for each in earlier] == ["+PONG"] * 2

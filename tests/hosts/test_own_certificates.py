@@ -1,4 +1,4 @@
-"""Hosts that make their certificates: `up --tls` on the first, and those that join need nothing else."""
+"""Generated certificates: the first host runs `up --tls`, and joining hosts need no TLS options."""
 
 import ssl
 from pathlib import Path

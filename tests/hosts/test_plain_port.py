@@ -1,4 +1,6 @@
-"""A plain port on three hosts: each serves it, and no confirmed write is lost with its owner's host."""
+"""A plain port on three hosts: every host serves it, and losing the primary's host loses no acknowledged
+write.
+"""
 
 import signal
 from collections.abc import Iterator
@@ -20,9 +22,9 @@ MEMCACHED_PORT = 11211
 
 @pytest.fixture
 def spread(hosts: tuple[Host, ...]) -> tuple[Host, ...]:
-    """A shard with slots and one behind a plain port, of which each host has a copy.
+    """One shard with slots and one behind a plain port, each with a node on every host.
 
-    Two hosts get the port when they are a cluster already, and the third one with the rest.
+    Two hosts add the port after they have formed a cluster. The third receives it when it joins.
     """
     first, second, third = hosts
     first.up("--nodes", "1", "--replicas", "0", "--consistency", "acknowledged")
@@ -40,18 +42,18 @@ def spread(hosts: tuple[Host, ...]) -> tuple[Host, ...]:
 
 @pytest.fixture
 def outside(lan: Lan) -> Iterator[None]:
-    """The test runs on a machine of its own: whatever connects anew does so there."""
+    """Run the test on the client machine, so that reconnects also originate there."""
     with lan.machines[3].entered():
         yield
 
 
 def plain(host: Host) -> Any:
-    """A client that is connected with a host's plain port."""
+    """Return a client that is connected to a host's plain port."""
     return connect(host.machine.address, PLAIN_PORT)
 
 
 def owner_of(spread: tuple[Host, ...], asked: Host) -> Host:
-    """The host that has the data, as another one knows it."""
+    """Return the host that runs the plain port's primary, according to the cluster map of `asked`."""
     cluster_map = asked.cluster_map
     [shard] = [shard for shard in cluster_map.shards if shard.plain_port]
     host_id = cluster_map.members_by_id[shard.primary_id].host_id
@@ -71,7 +73,7 @@ def test_each_host_serves_the_plain_port_and_one_may_be_lost(lan: Lan, spread: t
     relay = adoption.running_relay(others[0].line.directory)
     assert relay is not None
     relay.send_signal(signal.SIGKILL)
-    # It comes anew, and waits for the next relay.
+    # The client reconnects and waits for the restarted relay.
     assert clients[1].get("by") == "2"
     addresses = [(host.machine.address, PLAIN_PORT) for host in others]
     with Writer(lan.machines[3], addresses, ("plain",)).running() as writer:
@@ -79,7 +81,8 @@ def test_each_host_serves_the_plain_port_and_one_may_be_lost(lan: Lan, spread: t
         with lan.cut_off(lost.machine):
             wait_until(lambda: owner_of(spread, others[0]) in others, "another host has the data")
             writer.wait_for_all()
-            # Who was connected by way of another host hears that the owner is gone, and tries again.
+            # A client that was relayed through another host is notified that the primary is gone, and
+            # retries.
             assert clients[1].get("by") == "2"
             assert clients[1].config_get("maxmemory") == {"maxmemory": str(200 << 20)}
         wait_for_copies(others[0], 2)

@@ -1,4 +1,4 @@
-"""Published messages reach subscribers on all hosts, and cross the network once for each."""
+"""Published messages reach subscribers on all hosts, and cross the network once per host."""
 
 import json
 import subprocess
@@ -40,7 +40,7 @@ def test_a_message_crosses_to_another_host_once_however_many_of_its_nodes_want_i
     subscribers = [second.node(index).pubsub() for index in range(3)]
     for subscriber in subscribers:
         _subscribe(second.machine, subscriber.subscribe)
-    # All are replicas of the one shard, and one of them wants its channel too.
+    # All three nodes are replicas of the only shard. One of them also subscribes to the shard channel.
     _subscribe(second.machine, subscribers[-1].ssubscribe)
     publisher, connections_count = first.node(), _connections_to_buses(first.machine)
     sent_before = _sent_bytes(first.machine)
@@ -54,18 +54,18 @@ def test_a_message_crosses_to_another_host_once_however_many_of_its_nodes_want_i
     assert [_next(subscribers[-1])["data"] for _ in both] == both
     sent = _sent_bytes(first.machine) - sent_before
     assert len(texts) * MESSAGE_BYTES < sent < 1.5 * len(texts) * MESSAGE_BYTES
-    # One for what the buses say to each other, and one for pub/sub.
+    # One connection for bus messages and one for pub/sub.
     assert connections_count == _connections_to_buses(first.machine) == 2
 
 
 def _subscribe(machine: Machine, subscribe: Any) -> None:
-    """Returns when it is confirmed: all nodes know of it then."""
+    """Subscribe and wait for the confirmation, after which all nodes know of the subscription."""
     machine.run(partial(subscribe, "news"))
     assert _next(subscribe.__self__)["type"] == subscribe.__name__
 
 
 def _sent_bytes(machine: Machine) -> int:
-    """What has left a machine."""
+    """Return the number of bytes that a machine has transmitted."""
     shown = subprocess.run(
         [*machine.command_prefix, "ip", "-s", "-j", "link", "show", "dev", "eth0"],
         capture_output=True,
@@ -75,7 +75,7 @@ def _sent_bytes(machine: Machine) -> int:
 
 
 def _connections_to_buses(machine: Machine) -> int:
-    """How many connections it has made to other machines' bus ports."""
+    """Return the number of established connections from a machine to other machines' bus ports."""
     filters = ("state", "established", f"( dport = :{BUS_PORT} )")
     shown = subprocess.run([*machine.command_prefix, "ss", "-Htn", *filters], capture_output=True, check=True)
     return len(shown.stdout.splitlines())

@@ -1,4 +1,4 @@
-"""Hosts that come back from a backup or all at once, and one that goes on alone: the best copy leads."""
+"""Hosts restart with stale state, all at once, or alone. The most up-to-date node becomes the primary."""
 
 import signal
 from concurrent.futures import ThreadPoolExecutor
@@ -12,10 +12,10 @@ from pycluster.files.initial_state import STATE_NAME
 from pycluster.supervisor.directory import adoption
 
 MANY_KEYS, AT_ONCE = 200_000, 20_000
-"""So many that their loading takes a moment."""
+"""Enough keys for loading to take noticeable time."""
 FILL = "for i = ARGV[1], ARGV[2] do server.call('SET', KEYS[1] .. i, i) end"
 VALUE_BYTES, VALUES = 1_000_000, 40
-"""More than the system keeps for a replica that does not read."""
+"""More data than the socket buffers hold for a replica that is not reading."""
 
 
 def test_a_host_with_an_old_state_is_heard_and_a_power_cut_of_all_is_survived(
@@ -31,7 +31,7 @@ def test_a_host_with_an_old_state_is_heard_and_a_power_cut_of_all_is_survived(
     state = second.line.path / STATE_NAME
     old = state.read_bytes()
     for _ in range(2):
-        # Each start has higher numbers for what it reports, which the others remember.
+        # Each bus start raises the sequence numbers of its reports, and the other hosts remember them.
         _kill_bus(second)
         wait_until(lambda: second.line.run("status").returncode == 0, "the next bus is heard")
     second.machine.kill_all()
@@ -40,7 +40,7 @@ def test_a_host_with_an_old_state_is_heard_and_a_power_cut_of_all_is_survived(
     wait_until(lambda: second.line.run("status").returncode == 0, "all hosts and copies")
     assert second.node().execute_command("CLUSTER", "FAILOVER")
     wait_until(lambda: second.set("key", "value") == "", "it accepts writes")
-    # Its word is needed: nobody else sees how its node ends.
+    # The failover depends on this host's report, because no other host can see its node exit.
     (leader,) = adoption.running_nodes(second.line.directory, second.line.config).values()
     leader.identity.send_signal(signal.SIGKILL)
     wait_until(lambda: "" in [host.set("key", "other") for host in hosts if _is_up(host)], "an owner")
@@ -70,7 +70,7 @@ def test_who_goes_on_alone_does_so_with_the_best_copy(hosts: tuple[Host, ...]) -
     first.up("--nodes", "1", "--replicas", "0")
     second.join(first, "--nodes", "2")
     wait_for_copies(first, 2)
-    # Whoever is named first is behind.
+    # Make the first node in the configuration lag.
     behind = second.line.config.nodes[0]
     living = adoption.running_nodes(second.line.directory, second.line.config)
     living[behind.node_id].identity.send_signal(signal.SIGSTOP)
@@ -86,12 +86,12 @@ def test_who_goes_on_alone_does_so_with_the_best_copy(hosts: tuple[Host, ...]) -
     assert int(late.get("key") or 0) < VALUES - 1
     second.line.succeed("recover", "--lost", first.machine.address, "--yes")
     wait_until(lambda: second.set("later", "value") == "", "it accepts writes")
-    # The first node is asked, which may have yet to follow.
+    # `get` reads from the first node, which may not have caught up yet.
     wait_until(lambda: second.get("key") == str(VALUES - 1), "the best copy")
 
 
 def _kill_bus(host: Host) -> None:
-    """Its supervisor starts another."""
+    """Kill the host's bus and wait for the supervisor to restart it."""
     wait_until(lambda: adoption.running_bus(host.line.directory) is not None, "a bus")
     bus = adoption.running_bus(host.line.directory)
     assert bus is not None

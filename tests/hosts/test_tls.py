@@ -1,4 +1,4 @@
-"""Hosts with certificates: text is for each one's own programs, and all others speak TLS."""
+"""Hosts with certificates accept plaintext only from local programs, and require TLS from everyone else."""
 
 import ssl
 from pathlib import Path
@@ -27,7 +27,7 @@ def test_hosts_follow_each_other_and_serve_clients_by_tls_alone(
 
     first.up("--nodes", "2", "--replicas", "0", "--tls-auth-clients", "no", *certified(first))
     second.join(first, *certified(second))
-    # Nodes are refused text as well, so these copies have come by TLS.
+    # Plaintext is refused for remote nodes too, so these replicas must have synced over TLS.
     wait_for_copies(first, 1)
     assert first.node().ping()
     for host in (first, second):
@@ -40,7 +40,7 @@ def test_hosts_follow_each_other_and_serve_clients_by_tls_alone(
             with connect(host.machine.address, 7000, **options) as client:
                 assert client.info("cluster")["cluster_enabled"] == 1
         context = ssl.create_default_context(cafile=authority.certificate)
-        # Behind one of the two is the other's node, with its certificate.
+        # One of the two ports relays to the other host's node, which presents that host's certificate.
         context.check_hostname = False
         for host in (first, second):
             address = (host.machine.address, MEMCACHED_PORT)

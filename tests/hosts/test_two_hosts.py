@@ -1,4 +1,4 @@
-"""Two hosts, one of which decides: what is said when it is lost, and how the other goes on."""
+"""Two hosts with a single voter: the errors when the voter is lost, and how the other host recovers."""
 
 import signal
 import subprocess
@@ -48,7 +48,7 @@ def test_a_witness_makes_either_host_dispensable(lan: Lan, hosts: tuple[Host, ..
     first, second, third = hosts
     first.up("--nodes", "2", "--replicas", "0")
     second.join(first)
-    # A mistake leaves nothing that the next attempt would stumble over.
+    # A failed start leaves no state that would break the next attempt.
     assert "Cannot assign" in third.line.run(*_first_start(third, first), "--bind", "192.0.2.1").stderr
     with _witness(third, *_first_start(third, first)):
         wait_for_voters(first, 3)
@@ -69,7 +69,7 @@ def test_a_witness_makes_either_host_dispensable(lan: Lan, hosts: tuple[Host, ..
 
 
 def _first_start(host: Host, other: Host) -> tuple[str, ...]:
-    """What a new witness has to be told."""
+    """Return the arguments for the first start of a witness."""
     secret = str(other.line.path / "secret")
     join = f"{other.machine.address}:{BUS_PORT}"
     return ("witness", "--join", join, "--secret-file", secret, "--bind", host.machine.address)
@@ -77,7 +77,7 @@ def _first_start(host: Host, other: Host) -> tuple[str, ...]:
 
 @contextmanager
 def _witness(host: Host, *words: str) -> Iterator[subprocess.Popen[bytes]]:
-    """A witness on a machine, until the end of the block."""
+    """Run a witness on a host's machine until the block exits."""
     command, *options = words or ("witness",)
     place = ("--dir", str(host.line.path))
     with subprocess.Popen([*host.machine.command_prefix, *pycluster(), command, *place, *options]) as process:

@@ -1,4 +1,4 @@
-"""Hosts get the next version one by one, and the one before again, while clients go on."""
+"""Hosts are upgraded to the next version one at a time and rolled back, while clients keep running."""
 
 import os
 import re
@@ -18,7 +18,7 @@ ROLLING_TIMEOUT_S = 240
 
 
 class Installation:
-    """What is installed on a host: the version under test, or the next one in its place."""
+    """The pycluster installation of a host: either the version under test or the simulated next version."""
 
     def __init__(self, host: Host, folder: Path) -> None:
         self._place = folder / f"installed-{host.machine.address}"
@@ -28,7 +28,7 @@ class Installation:
         self.host = attrs.evolve(host, line=attrs.evolve(host.line, enter=enter))
 
     def change(self, folder: Path) -> None:
-        """Install what is in a folder; processes that run keep what they have."""
+        """Install the version in `folder`. Running processes keep their version."""
         new = self._place.with_suffix(".new")
         new.symlink_to(folder)
         new.replace(self._place)
@@ -49,7 +49,7 @@ def test_one_command_upgrades_all_hosts_and_takes_them_back_while_clients_go_on(
         wait_for_voters(first, 3)
         wait_for_copies(first, 1)
         with Counter(lan.machines[3], (first.machine.address, PORT)).running() as counter:
-            # One of them keeps its version: two neighbouring ones may go on together.
+            # One host keeps its version, because adjacent versions can run together.
             for each in installations[:2]:
                 each.change(following)
             assert _versions_after_restart(first) == [NEXT, NEXT, VERSION]
@@ -63,6 +63,6 @@ def test_one_command_upgrades_all_hosts_and_takes_them_back_while_clients_go_on(
 
 
 def _versions_after_restart(host: Host) -> list[str]:
-    """Restart all hosts; returns what each of them says that it runs, in their order."""
+    """Restart all hosts and return the version that each one reports, in order."""
     output = host.line.succeed("restart", "--rolling", "--all-hosts", timeout_s=ROLLING_TIMEOUT_S)
     return re.findall(r"this host runs pycluster (\S+)", output)

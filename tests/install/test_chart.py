@@ -1,4 +1,4 @@
-"""The Helm chart: what it makes of values, and which ones it refuses. Its pods run in tests/hosts."""
+"""The Helm chart: the objects it renders and the values it rejects. tests/hosts runs its pods."""
 
 import base64
 import itertools
@@ -19,7 +19,7 @@ EVERYTHING = (
 
 @pytest.fixture(scope="module")
 def everything() -> Objects:
-    """A release with all that can be chosen."""
+    """A release with all optional features enabled."""
     return render("--set", EVERYTHING)
 
 
@@ -44,7 +44,7 @@ def test_objects_refer_to_each_other_by_the_names_they_have(everything: Objects)
 
 
 def references(found: Any) -> list[tuple[str, str]]:
-    """The secrets, configuration maps and claims that are named somewhere in an object."""
+    """Return the Secrets, ConfigMaps and PersistentVolumeClaims that an object refers to."""
     if isinstance(found, list):
         return list(itertools.chain.from_iterable(map(references, found)))
     if not isinstance(found, dict):
@@ -206,7 +206,7 @@ def test_name_that_fits_is_not_shortened() -> None:
 
 
 def emptied(values: Any, depth: int, kept: dict[str, Any]) -> Any:
-    """`values` with null for every key at this depth, except for the values in `kept`."""
+    """Return `values` with every key at this depth set to null, except for the values in `kept`."""
     result = {}
     for key, value in values.items():
         if key in kept:
@@ -233,7 +233,7 @@ def test_empty_values_keep_their_defaults(tmp_path: Path, depth: int, features: 
     def rendered(values: dict[str, Any]) -> str:
         (tmp_path / "values.yaml").write_text(yaml.safe_dump(values))
         objects = render("--values", str(tmp_path / "values.yaml"))
-        # Random passwords, and their checksum.
+        # Remove the random passwords and their checksum.
         return re.sub(r"[A-Za-z0-9=]{32,}", "", str(objects))
 
     defaults = yaml.safe_load((CHART / "values.yaml").read_text())

@@ -20,7 +20,7 @@ def private_discovery_cache(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> 
 
 
 def upgrade_error(folder: Path, *words: str, pods: str = "ready ready ready", size: str = "8Gi") -> str:
-    """The error of an upgrade with these options; empty if it is accepted."""
+    """Return the error of an upgrade with these options, or "" if it is accepted."""
     spec = {
         "replicas": 3,
         "template": {"spec": {"volumes": []}},

@@ -1,4 +1,4 @@
-"""The package with the client alone: what is in it, and that it stands beside the whole package."""
+"""The client-only package: its contents, and its coexistence with the full package."""
 
 import subprocess
 import sys
@@ -14,9 +14,9 @@ CHECKOUT = Path(__file__).resolve().parents[2]
 CLIENT = CHECKOUT / "deploy" / "client"
 PIP_TIMEOUT_S = 120
 WHOLE = ("pycluster/__init__.py", "pycluster/client/__init__.py")
-"""Stands for the whole package, which takes minutes to compile."""
+"""A stand-in for the full package, which takes minutes to compile."""
 NEEDED = ("anyio", "attr", "attrs", "hiredis", "idna", "typing_extensions.py")
-"""What pip installs with the client: its dependencies, and theirs."""
+"""The client's direct and transitive dependencies."""
 
 
 def _run(*words: str | Path, cwd: Path) -> str:
@@ -45,7 +45,7 @@ def wheel(tmp_path_factory: pytest.TempPathFactory) -> zipfile.ZipFile:
 
 @pytest.fixture
 def packages(tmp_path: Path) -> Path:
-    """A folder that has what the client needs, and nothing else."""
+    """A folder that contains only the client's dependencies."""
     folder = tmp_path / "packages"
     folder.mkdir()
     for name in NEEDED:
@@ -54,7 +54,7 @@ def packages(tmp_path: Path) -> Path:
 
 
 def _found(packages: Path) -> str:
-    """Where a program finds the client, and what it loads with it."""
+    """Import the client in a fresh interpreter, and return its path followed by all loaded modules."""
     program = (
         f"import sys; sys.path.append({str(packages)!r}); import pycluster.client; "
         "print(pycluster.client.__file__, *sys.modules)"
@@ -97,7 +97,7 @@ def test_it_needs_what_it_names_and_no_trio(wheel: zipfile.ZipFile, packages: Pa
 
 
 def test_each_package_works_when_the_other_has_gone(wheel: zipfile.ZipFile, packages: Path) -> None:
-    """pip puts a package's files over those of the same names, and takes them away with the package."""
+    """The packages must share no files: pip overwrites them on install and deletes them on uninstall."""
     assert not [name for name in wheel.namelist() if name.startswith("pycluster/")]
     wheel.extractall(packages)
     (packages / "pycluster" / "client").mkdir(parents=True)

@@ -1,4 +1,4 @@
-"""What pip installs from a source distribution, a wheel or a git URL: whole, and able to run a cluster."""
+"""Installations from a source distribution, a wheel or a git URL are complete and can run a cluster."""
 
 import os
 import shutil
@@ -15,16 +15,16 @@ import redis
 from pycluster.supervisor.provisioning.ports import free_port_range
 
 CHECKOUT = Path(__file__).resolve().parents[2]
-# On a machine where cargo has something left to compile, that takes minutes.
+# A command takes minutes if cargo has anything left to compile.
 COMMAND_TIMEOUT_S = 600
 pytestmark = pytest.mark.timeout(2 * COMMAND_TIMEOUT_S)
-# Cargo takes a file for the one it has compiled if it is older than the result. The files of a source
-# distribution keep their times, those of a clone get old ones from this hook: nothing is compiled twice here.
+# Cargo does not recompile sources that are older than the build output. A source distribution keeps its
+# mtimes, and this hook backdates the files of a clone, so that nothing is compiled twice.
 AGE_CLONED_FILES = "#!/bin/sh\nfind . -path ./.git -prune -o -type f -exec touch -d 2000-01-01 {} +\n"
 
 
 def _environment() -> dict[str, str]:
-    """That of the checkout's own build, for the same result from the same cargo folder."""
+    """Return the environment of the checkout's own build, so that cargo reuses its target folder."""
     variables = {**os.environ, "CARGO_TARGET_DIR": str(CHECKOUT / "target"), "PYO3_PYTHON": sys.executable}
     stamp = CHECKOUT / ".venv" / "pycluster.stamp"
     if "\nquick build\n" in stamp.read_text():
@@ -33,7 +33,7 @@ def _environment() -> dict[str, str]:
 
 
 def _run(*words: str | Path, cwd: Path, **variables: str) -> str:
-    """What a command prints; fails the test with it if the command fails."""
+    """Run a command and return its output. Fail the test with that output if the command fails."""
     done = subprocess.run(
         [str(word) for word in words],
         cwd=cwd,
@@ -51,20 +51,20 @@ def _run(*words: str | Path, cwd: Path, **variables: str) -> str:
 
 
 def _latest_python() -> tuple[str, str]:
-    """The highest version of Python on this machine, or that pyenv keeps: interpreter, version."""
+    """Return the interpreter and version of the newest Python on PATH or in pyenv."""
     folders = [Path(folder) for folder in os.get_exec_path()]
     folders += (Path(os.environ.get("PYENV_ROOT", Path.home() / ".pyenv")) / "versions").glob("*/bin")
     for minor in range(20, sys.version_info.minor, -1):
         for folder in folders:
             python = folder / f"python3.{minor}"
-            # A file of that name may be pyenv's, which then says that no such version is chosen.
+            # The file may be a pyenv shim, which fails if that version is not selected.
             if python.exists() and not subprocess.call([python, "-c", ""], stderr=subprocess.DEVNULL):
                 return str(python), f"3.{minor}"
     return sys.executable, f"3.{sys.version_info.minor}"
 
 
 def _use_cluster(*program: str | Path, cwd: Path, **variables: str) -> None:
-    """The main job: a cluster comes up, keeps a value over a stop, and goes down."""
+    """Start and stop a cluster twice, and check that a value survives the restart."""
     port = free_port_range(1)
     options = ("--detach", "--nodes", "1", "--replicas", "0", "--port", str(port), "--appendonly", "yes")
     with redis.Redis(port=port, decode_responses=True) as client:
@@ -78,21 +78,22 @@ def _use_cluster(*program: str | Path, cwd: Path, **variables: str) -> None:
 
 
 def _made_from_sources(folder: str, names: list[str]) -> set[str]:
-    """What of a folder of the checkout is no source, or not a part of the distribution."""
+    """Return the names in a checkout folder that are build artifacts or not part of the distribution."""
     made = shutil.ignore_patterns(".*", "__pycache__", "target", "*.so", "*.egg-info")(folder, names)
     return made | {"build"} if Path(folder) == CHECKOUT else made
 
 
 @pytest.fixture(scope="module")
 def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Where the distributions are."""
+    """The output folder for the distributions."""
     return tmp_path_factory.mktemp("distributions")
 
 
 @pytest.fixture(scope="module")
 def source(folder: Path) -> Path:
     """A source distribution of the checkout."""
-    # Setuptools writes beside the sources, where other tests find the version that is installed.
+    # Build from a copy: setuptools writes metadata next to the sources, where other tests read the installed
+    # version.
     copy = folder / "checkout"
     shutil.copytree(CHECKOUT, copy, ignore=_made_from_sources)
     script = f"from setuptools.build_meta import build_sdist; build_sdist({str(folder)!r})"
@@ -103,7 +104,7 @@ def source(folder: Path) -> Path:
 
 @pytest.fixture(scope="module")
 def wheel(folder: Path, source: Path) -> Path:
-    """A wheel made from the source distribution."""
+    """A wheel built from the source distribution."""
     words = ("wheel", "--no-deps", "--no-build-isolation", "--wheel-dir", folder, source)
     _run(sys.executable, "-m", "pip", *words, cwd=folder)
     (path,) = folder.glob("*.whl")
@@ -157,7 +158,7 @@ def test_a_git_url_installs_the_commands(repository: str, tmp_path: Path) -> Non
     (hooks / "post-checkout").write_text(AGE_CLONED_FILES)
     (hooks / "post-checkout").chmod(0o755)
 
-    # A new environment which sees the dependencies of ours.
+    # Create a new environment that can import the test environment's dependencies.
     _run(sys.executable, "-m", "venv", "--without-pip", tmp_path / "env", cwd=tmp_path)
     (packages,) = (tmp_path / "env" / "lib").glob("*/site-packages")
     (packages / "dependencies.pth").write_text(sysconfig.get_path("purelib") + "\n")

@@ -1,4 +1,6 @@
-"""The part of ``scripts/storm`` about planned steps: runs that a seed makes up, or that lines of text say."""
+"""The planned-operations mode of `scripts/storm`. Runs plans that are given as text or generated from a
+seed.
+"""
 
 import argparse
 import random
@@ -15,11 +17,11 @@ from planned.states import STATES
 from planned.steps import STEPS, fits
 
 JOBS = 3
-"""Runs side by side; most of the time they wait."""
+"""The number of concurrent runs. They spend most of their time waiting."""
 
 
 def main() -> int:
-    """Play plans; 1 if one of them failed."""
+    """Run the plans. Return 1 if any of them failed."""
     parser = argparse.ArgumentParser(prog="scripts/storm")
     parser.add_argument("plans", nargs="*", type=_plan)
     parser.add_argument("--seconds", type=float, default=0)
@@ -48,14 +50,14 @@ def _plan(text: str) -> Plan:
 
 
 def _made_up(seed: str, end_s: float) -> Iterator[Plan]:
-    """One after the other until the time is over; a seed makes up the same ones."""
+    """Yield random plans until the deadline. The same seed yields the same plans."""
     rng = random.Random(seed)
     while time.monotonic() < end_s:
         yield random_plan(rng, fits, (list(STATES), list(STEPS)))
 
 
 def _play_all(plans: Iterable[Plan]) -> bool:
-    """Whether one has failed; each that does is shortened."""
+    """Run the plans, shrink each one that fails, and return whether any failed."""
     failed = False
     for plan in plans:
         if _fails(plan):
@@ -65,7 +67,7 @@ def _play_all(plans: Iterable[Plan]) -> bool:
 
 
 def _fails(plan: Plan) -> bool:
-    """Play it, and print how it went."""
+    """Run a plan, print the result, and return whether it failed."""
     begin_s = time.monotonic()
     with tempfile.TemporaryDirectory(prefix="pycluster-storm-") as folder:
         try:

@@ -1,4 +1,4 @@
-"""Nodes that are killed at the worst moment: what others have by then is all that is left."""
+"""Steps that kill nodes at the worst moment, so that only already replicated data survives."""
 
 import signal
 import time
@@ -18,7 +18,7 @@ SLOW_SAVE_US = 10_000
 
 
 def kill_primary(trial: Trial) -> None:
-    """As the kernel does when memory is short; what the replica is said to have is kept."""
+    """Kill the primary as the OOM killer would. Writes that `WAIT` reports as replicated must survive."""
     with trial.writer.paused():
         primary = trial.primary
         trial.accepts_loss = trial.redis(primary, "WAIT", 1, WAIT_MS) == 0
@@ -26,7 +26,7 @@ def kill_primary(trial: Trial) -> None:
 
 
 def kill_who_confirmed(trial: Trial) -> None:
-    """A replica is behind; the primary and the other one are killed, and come back with their files."""
+    """While one replica lags, kill the primary and the other replica. Both restart from their files."""
     primary = trial.primary
     other, late = [node for node in trial.nodes() if node.primary == primary.name][:2]
     trial.leave_behind(late)
@@ -37,12 +37,12 @@ def kill_who_confirmed(trial: Trial) -> None:
 
 
 def move_and_kill(trial: Trial) -> None:
-    """Slots move to a primary whose replica is behind, and it is killed as soon as they are there."""
+    """Move slots to a primary whose replica lags, and kill that primary as soon as it owns them."""
     target, replica, slots = trial.primary, trial.replica, some_slots(trial.other_primary)
     trial.leave_behind(replica)
     with ThreadPoolExecutor(max_workers=1) as threads:
         moving = threads.submit(trial.command, "move-slots", slots, "--to", str(target.port))
-        # It may well wait for the replica.
+        # The migration may wait for the replica.
         is_done = bool(wait([moving], STANDSTILL_S).done)
         if not is_done:
             trial.send_signal(replica, signal.SIGCONT)
@@ -53,9 +53,9 @@ def move_and_kill(trial: Trial) -> None:
 
 
 def cut_power_in_rewrite(trial: Trial) -> None:
-    """A replica has been sent all data anew, and is still making the base of its append-only file of it.
+    """Cut the power while a replica is writing its new AOF base after a full sync.
 
-    Its primary was not written to for a while: its files are older than those of the replica, and have more.
+    The primary has been idle for a while, so its files are older than the replica's but contain more data.
     """
     primary, replica = trial.primary, trial.replica
     trial.redis(primary, "CONFIG", "SET", "repl-backlog-size", BACKLOG_BYTES)
@@ -68,7 +68,7 @@ def cut_power_in_rewrite(trial: Trial) -> None:
     with trial.writer.paused():
         wait_until(lambda: "slave0" in trial.info(primary), "a replica that asks for data")
         trial.redis(replica, "CONFIG", "SET", "rdb-key-save-delay", SLOW_SAVE_US)
-        time.sleep(QUIET_S)  # by so much, the times of the files are wrong
+        time.sleep(QUIET_S)  # skews the files' mtimes by this much
         trial.redis(primary, "CONFIG", "SET", "repl-diskless-sync-delay", 0)
         wait_until(
             lambda: trial.info(replica).get("aof_rewrite_in_progress") == 1, "a base that is being made"

@@ -1,4 +1,4 @@
-"""A Redis server that is copied into the cluster."""
+"""A step that imports a Redis server's data into the cluster."""
 
 import subprocess
 from collections.abc import Iterator
@@ -13,7 +13,7 @@ KEYS = 2_000
 
 
 def copy_a_server(trial: Trial) -> None:
-    """`import`, which has copied everything if it says so."""
+    """Run `import`. If it reports success, all keys must have been copied."""
     with _source(trial.spare_port, trial.line.path.parent) as source:
         data = {f"copied:{number}": str(number) for number in range(KEYS)}
         source.mset(data)

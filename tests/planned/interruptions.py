@@ -1,4 +1,4 @@
-"""Planned steps into which something else comes: another command, or the end of whoever does them."""
+"""Planned steps that are interrupted by another command, or by a crash of the process that performs them."""
 
 import signal
 import time
@@ -15,12 +15,12 @@ Step = Callable[[Trial], object]
 
 
 def meanwhile(first: Step, second: Step) -> Callable[[Trial], None]:
-    """Two steps, of which the second begins while the first is at work."""
+    """Combine two steps so that the second starts while the first is still running."""
 
     def step(trial: Trial) -> None:
         with ThreadPoolExecutor(max_workers=1) as threads:
             working = threads.submit(first, trial)
-            time.sleep(INTERRUPTED_AFTER_S)  # somewhere in its middle
+            time.sleep(INTERRUPTED_AFTER_S)  # roughly in the middle of the first step
             second(trial)
             working.result()
 
@@ -28,18 +28,18 @@ def meanwhile(first: Step, second: Step) -> Callable[[Trial], None]:
 
 
 def ask_restart(trial: Trial) -> None:
-    """`restart` of the primary, which may fail when another command comes."""
+    """Run `restart` on the primary. It may fail if another command interferes."""
     trial.command("restart", str(trial.primary.port))
 
 
 def supervisor_dies(trial: Trial) -> None:
-    """kill -9, and another `up`."""
+    """Kill the supervisor with SIGKILL and run `up` again."""
     trial.line.supervisor.send_signal(signal.SIGKILL)
     trial.line.succeed("up", "--detach")
 
 
 def bus_dies(trial: Trial) -> None:
-    """kill -9; the supervisor starts another."""
+    """Kill the bus with SIGKILL. The supervisor restarts it."""
     bus = adoption.running_bus(trial.line.directory)
     assert bus is not None
     bus.send_signal(signal.SIGKILL)

@@ -1,4 +1,4 @@
-"""Planned steps that concern one node, or the nodes one after the other."""
+"""Planned steps that affect one node, or each node in turn."""
 
 import signal
 from collections.abc import Callable
@@ -9,23 +9,23 @@ from support.waiting import wait_until
 
 
 def restart_primary(trial: Trial) -> None:
-    """As its administrator does."""
+    """Restart the primary with `pycluster restart`."""
     restart(trial, trial.primary)
 
 
 def restart_replica(trial: Trial) -> None:
-    """The same with the replica."""
+    """Restart the replica with `pycluster restart`."""
     restart(trial, trial.replica)
 
 
 def restart_each(trial: Trial) -> None:
-    """What a script does that knows of no `--rolling`."""
+    """Restart each node in turn, like a script that does not use `--rolling`."""
     for node in trial.nodes():
         restart(trial, node)
 
 
 def restart_both(trial: Trial) -> None:
-    """Primary and replica at the same moment."""
+    """Restart the primary and its replica concurrently."""
     threads = [Thread(target=restart, args=(trial, node)) for node in (trial.primary, trial.replica)]
     for thread in threads:
         thread.start()
@@ -34,19 +34,19 @@ def restart_both(trial: Trial) -> None:
 
 
 def restart(trial: Trial, node: Node) -> None:
-    """`restart` has another process there if it says that it is done, and the same one otherwise."""
+    """Run `restart`, and check that the node's pid changed if and only if the command reported success."""
     is_done = trial.command("restart", str(node.port))
     now = next(each for each in trial.nodes() if each.port == node.port)
     assert is_done == (now.pid != node.pid), f"`restart {node.port}` did not do what it said"
 
 
 def rolling(trial: Trial) -> None:
-    """All of them, and the bus and the supervisor."""
+    """Do a rolling restart of all nodes, the bus and the supervisor."""
     trial.command("restart", "--rolling")
 
 
 def change_restarting(trial: Trial) -> None:
-    """A setting that is read at the start only."""
+    """Change a setting that requires a node restart."""
     value = str(600 + len(trial.log))
     if trial.command("up", "--tcp-backlog", value):
         for node in trial.nodes():
@@ -54,19 +54,19 @@ def change_restarting(trial: Trial) -> None:
 
 
 def change_live(trial: Trial) -> None:
-    """A setting that nodes take over as they run."""
+    """Change a setting that nodes apply at runtime."""
     value = str(10 + len(trial.log))
     if trial.command("up", "--hz", value):
         assert {trial.setting(node, "hz") for node in trial.nodes()} == {value}, "not changed"
 
 
 def change_bus(trial: Trial) -> None:
-    """A setting that the bus is started with."""
+    """Change a setting that the bus reads at startup."""
     assert trial.command("up", "--cluster-node-timeout", str(2_000 + len(trial.log)))
 
 
 def fail_over(trial: Trial) -> None:
-    """The replica is asked to lead."""
+    """Request a switchover to the replica."""
     if trial.plan.is_plain:
         trial.redis(trial.primary, "FAILOVER")
     else:
@@ -74,20 +74,20 @@ def fail_over(trial: Trial) -> None:
 
 
 def fail_over_and_restart(trial: Trial) -> None:
-    """Roles are swapped, and at once the new primary ends."""
+    """Request a switchover and immediately restart the new primary."""
     replica = trial.replica
     fail_over(trial)
     restart(trial, replica)
 
 
 def force_over(trial: Trial) -> None:
-    """The replica leads, whatever it has."""
+    """Force a failover to the replica, even if it lags."""
     trial.accepts_loss = True
     trial.redis(trial.replica, "CLUSTER", "FAILOVER", "FORCE")
 
 
 def terminate(find: Callable[[Trial], Node]) -> Callable[[Trial], None]:
-    """SIGTERM to one node's process, which the supervisor starts again."""
+    """Return a step that sends SIGTERM to one node and waits for the supervisor to restart it."""
 
     def step(trial: Trial) -> None:
         node = find(trial)
@@ -98,7 +98,7 @@ def terminate(find: Callable[[Trial], Node]) -> Callable[[Trial], None]:
 
 
 def terminate_both(trial: Trial) -> None:
-    """SIGTERM to primary and replica, and to nobody else."""
+    """Send SIGTERM to only the primary and its replica."""
     nodes = (trial.primary, trial.replica)
     for node in nodes:
         trial.send_signal(node, signal.SIGTERM)
@@ -107,7 +107,7 @@ def terminate_both(trial: Trial) -> None:
 
 
 def shut_down(*words: str) -> Callable[[Trial], None]:
-    """SHUTDOWN of the primary; with some words, what only it has may be lost."""
+    """Return a step that sends SHUTDOWN to the primary. NOSAVE and FORCE may lose unreplicated writes."""
 
     def step(trial: Trial) -> None:
         node = trial.primary
@@ -120,7 +120,7 @@ def shut_down(*words: str) -> Callable[[Trial], None]:
 
 
 def _wait_for_another(trial: Trial, node: Node) -> None:
-    """Until the node has another process, or has said that it serves on."""
+    """Wait until the node runs in a new process."""
 
     def has_changed() -> bool:
         now = next(each for each in trial.nodes() if each.port == node.port)

@@ -1,4 +1,4 @@
-"""What a run does, as a line of text: ``1x1/nosave/syncing+restart-primary``."""
+"""Test plans and their text form, such as `1x1/nosave/syncing+restart-primary`."""
 
 import random
 from collections.abc import Callable, Iterator
@@ -24,16 +24,16 @@ SETTINGS = {
         "",
     ),
 }
-"""What clusters are started with, by name."""
+"""Named sets of options for `up`."""
 
 SHAPES = ("1x0", "1x1", "1x2", "2x1", "plain")
-"""Shards by replicas of each; or a shard with a replica behind a plain port."""
+"""`SHARDSxREPLICAS`, or `plain` for a shard with one replica behind a plain port."""
 EVENTS_MAX = 3
 
 
 @attrs.frozen
 class Event:
-    """A planned step, and how the cluster is when it begins."""
+    """A planned step and the state of the cluster when it starts."""
 
     state: str
     step: str
@@ -44,7 +44,7 @@ class Event:
 
 @attrs.frozen(kw_only=True)
 class Plan:
-    """A cluster and what happens to it, one thing after the other."""
+    """A cluster configuration and a sequence of events."""
 
     shape: str
     settings: str
@@ -52,7 +52,7 @@ class Plan:
 
     @classmethod
     def parse(cls, text: str) -> Self:
-        """Read what :meth:`__str__` writes; raises ValueError."""
+        """Parse the output of `__str__`. Raises `ValueError` for an unknown shape or settings name."""
         shape, settings, *events = text.split("/")
         if shape not in SHAPES or settings not in SETTINGS:
             raise ValueError(f"{text} begins with none of {', '.join(SHAPES)} and {', '.join(SETTINGS)}")
@@ -68,36 +68,36 @@ class Plan:
 
     @property
     def is_plain(self) -> bool:
-        """Whether it is about the shard behind a plain port."""
+        """Whether the plan targets the shard behind a plain port."""
         return self.shape == "plain"
 
     @property
     def shards(self) -> int:
-        """How many have slots."""
+        """The number of shards that own slots."""
         return 1 if self.is_plain else int(self.shape[0])
 
     @property
     def replicas(self) -> int:
-        """How many each shard has."""
+        """The number of replicas per shard."""
         return 1 if self.is_plain else int(self.shape[-1])
 
     @property
     def keeps_over_a_stop(self) -> bool:
-        """Whether nodes that all end in order have their data afterwards."""
+        """Whether the data survives a clean shutdown of all nodes."""
         return self.settings not in ("nosave", "ack")
 
     @property
     def keeps_over_a_crash(self) -> bool:
-        """Whether they have it when all are killed at once, as in a power cut."""
+        """Whether the data survives all nodes being killed at once, as in a power loss."""
         return "--appendonly" in SETTINGS[self.settings]
 
     @property
     def has_dumps_alone(self) -> bool:
-        """Whether nodes have save points, and no append-only files."""
+        """Whether nodes have RDB save points and no AOF."""
         return "--save" not in SETTINGS[self.settings] and not self.keeps_over_a_crash
 
     def shorter(self) -> Iterator[Self]:
-        """The same with an event less, or with one in the best of states."""
+        """Yield simpler plans: with one event removed, or with one event starting from a healthy cluster."""
         for index, event in enumerate(self.events):
             before, after = self.events[:index], self.events[index + 1 :]
             if before or after:
@@ -107,7 +107,7 @@ class Plan:
 
 
 def random_plan(rng: random.Random, fits: Callable[[Plan], bool], pairs: tuple[list[str], list[str]]) -> Plan:
-    """Any of those that fit; ``pairs`` are the names of all states and of all steps."""
+    """Return a random plan that satisfies `fits`. `pairs` holds the names of all states and all steps."""
     states, steps = pairs
     while True:
         count = rng.randint(1, EVENTS_MAX)
@@ -121,7 +121,7 @@ def random_plan(rng: random.Random, fits: Callable[[Plan], bool], pairs: tuple[l
 
 
 def shorten(plan: Plan, fails: Callable[[Plan], bool]) -> Plan:
-    """The shortest plan found that fails as this one does, by leaving out one thing at a time."""
+    """Shrink a failing plan one simplification at a time, and return the shortest one that still fails."""
     for shorter in plan.shorter():
         if fails(shorter):
             return shorten(shorter, fails)

@@ -1,4 +1,4 @@
-"""Playing a plan, and what has to be true after each of its steps."""
+"""Runs a plan and checks the invariants after each step."""
 
 from pathlib import Path
 
@@ -12,10 +12,11 @@ LOG_LINES = 30
 
 
 def play(plan: Plan, folder: Path, *, seed: int = 1) -> list[str]:
-    """Do all of it; returns what happened.
+    """Run a plan and return its log.
 
     Raises:
-        AssertionError: something was not kept, or was not as a command said; what happened is in its notes.
+        AssertionError: Data was lost, or a command misreported its result. The exception's notes hold the
+            log.
     """
     trial = Trial(folder, plan, seed)
     try:
@@ -29,7 +30,9 @@ def play(plan: Plan, folder: Path, *, seed: int = 1) -> list[str]:
 
 
 def happen(trial: Trial, event: Event) -> None:
-    """One event; afterwards all shards serve, the cluster is whole, and what was confirmed is so."""
+    """Run one event, then check that all shards serve, the cluster is healthy and no acknowledged write is
+    lost.
+    """
     trial.log.append(f"--- {event}")
     trial.accepts_loss = False
     state = STATES[event.state]
@@ -39,7 +42,7 @@ def happen(trial: Trial, event: Event) -> None:
             if state.is_writable:
                 trial.writer.wait_served()
     except NotHereError as exc:
-        # An earlier event may have left nobody whom this could happen to.
+        # An earlier event may have removed the node that this one needs.
         trial.log.append(str(exc))
     trial.writer.wait_served()
     wait_until(lambda: trial.line.run("status").returncode == 0, f"a whole cluster after {event}")

@@ -9,46 +9,46 @@ RESHARD_SLOTS = "300"
 
 
 def add_and_rebalance(trial: Trial) -> None:
-    """A shard more, which gets its share."""
+    """Add a shard and rebalance the slots."""
     if trial.command("add-node"):
         trial.command("rebalance")
 
 
 def add_replica_and_restart(trial: Trial) -> None:
-    """Another replica, and at once the primary is restarted."""
+    """Add a replica and immediately restart the primary."""
     primary = trial.primary
     trial.command("add-node", "--replica-of", str(primary.port))
     restart(trial, primary)
 
 
 def remove_primary(trial: Trial) -> None:
-    """Its slots go to the other shard."""
+    """Remove the primary, which migrates its slots to the other shard."""
     trial.command("remove-node", str(trial.primary.port))
 
 
 def remove_replica(trial: Trial) -> None:
-    """Although it is the only one."""
+    """Remove the replica, even if it is the only one."""
     trial.command("remove-node", str(trial.replica.port), "--force")
 
 
 def move_away(trial: Trial) -> None:
-    """Slots of the shard whose state is a bad one go to the other."""
+    """Move slots from the degraded shard to the other shard."""
     trial.command("move-slots", some_slots(trial.primary), "--to", str(trial.other_primary.port))
 
 
 def move_here(trial: Trial) -> None:
-    """Slots of the other shard come to the one whose state is a bad one."""
+    """Move slots from the other shard to the degraded shard."""
     trial.command("move-slots", some_slots(trial.other_primary), "--to", str(trial.primary.port))
 
 
 def move_here_and_restart(trial: Trial) -> None:
-    """The same, and at once the primary that has them now is restarted."""
+    """Move slots to the degraded shard and immediately restart its primary."""
     move_here(trial)
     restart(trial, trial.primary)
 
 
 def reshard(trial: Trial) -> None:
-    """With redis-cli, key by key."""
+    """Reshard with redis-cli, which migrates key by key."""
     ends = ("--cluster-from", trial.primary.node_id, "--cluster-to", trial.other_primary.node_id)
     words = ("reshard", f"127.0.0.1:{trial.port}", *ends, "--cluster-slots", RESHARD_SLOTS, "--cluster-yes")
     done = subprocess.run(["redis-cli", "--cluster", *words], capture_output=True, text=True, check=False)
@@ -56,13 +56,13 @@ def reshard(trial: Trial) -> None:
 
 
 def replicate_another(trial: Trial) -> None:
-    """The only replica goes to the other shard, and at once the primary that it has left is restarted."""
+    """Move the only replica to the other shard and immediately restart its former primary."""
     primary = trial.primary
     trial.redis(trial.replica, "CLUSTER", "REPLICATE", trial.other_primary.node_id)
     restart(trial, primary)
 
 
 def some_slots(node: Node) -> str:
-    """Half of a node's, as the command line takes them."""
+    """Return half of a node's first slot range, in CLI syntax."""
     first, last = node.slots[0]
     return f"{first}-{(first + last) // 2}"

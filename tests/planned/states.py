@@ -1,6 +1,6 @@
-"""How a cluster is when a planned step begins: not at its best.
+"""Degraded cluster states in which a planned step can start.
 
-Each state is a block. At its end, what was done to the cluster is undone; it becomes whole by itself.
+Each state is a context manager. On exit it removes the fault, and the cluster recovers by itself.
 """
 
 import signal
@@ -14,7 +14,7 @@ from planned.trial import Node, NotHereError, Trial
 from support.waiting import wait_until
 
 SYNC_DELAY_S = 3
-"""Long enough for any step to begin meanwhile."""
+"""Long enough for any step to start before the sync does."""
 BEHIND_S = 0.6
 LARGE_BYTES = 12_000_000
 SMALL_BUFFER = "replica 2mb 2mb 1"
@@ -27,13 +27,13 @@ BUSY_SCRIPT = "local x = 0 for i = 1, 2e8 do x = x + i end return server.call('S
 
 @contextmanager
 def whole(trial: Trial) -> Iterator[None]:
-    """All is well."""
+    """The cluster is healthy."""
     yield
 
 
 @contextmanager
 def syncing(trial: Trial) -> Iterator[None]:
-    """The replica was killed, and its primary will send it all data after some seconds."""
+    """The replica was killed and is waiting for a full sync, which is delayed by a few seconds."""
     primary, replica = trial.primary, trial.replica
     with _setting(trial, [primary], "repl-diskless-sync-delay", SYNC_DELAY_S):
         trial.send_signal(replica, signal.SIGKILL)
@@ -43,7 +43,7 @@ def syncing(trial: Trial) -> Iterator[None]:
 
 @contextmanager
 def behind(trial: Trial) -> Iterator[None]:
-    """The replica stands still for a moment, which is too short for anybody to care."""
+    """The replica is paused and lags, but too briefly for failure detection."""
     replica = trial.replica
     trial.leave_behind(replica)
     go_on = Thread(target=_go_on, args=(trial, replica))
@@ -56,14 +56,14 @@ def behind(trial: Trial) -> Iterator[None]:
 
 @contextmanager
 def stopped(trial: Trial) -> Iterator[None]:
-    """The replica stands still until somebody ends it for that."""
+    """The replica is paused until it is killed as a hung node."""
     trial.send_signal(trial.replica, signal.SIGSTOP)
     yield
 
 
 @contextmanager
 def cut(trial: Trial) -> Iterator[None]:
-    """The replica has just been sent a value that is larger than its buffer at the primary may be."""
+    """The replica was just sent a value that exceeds its output buffer limit on the primary."""
     for node in trial.nodes():
         trial.redis(node, "CONFIG", "SET", "client-output-buffer-limit", SMALL_BUFFER)
     primary = trial.primary
@@ -73,7 +73,7 @@ def cut(trial: Trial) -> Iterator[None]:
 
 @contextmanager
 def saving(trial: Trial) -> Iterator[None]:
-    """All nodes write their dumps, slowly."""
+    """All nodes are running a slow BGSAVE."""
     with _setting(trial, trial.nodes(), "rdb-key-save-delay", SLOW_SAVE_US):
         for node in trial.nodes():
             trial.redis(node, "BGSAVE")
@@ -82,20 +82,20 @@ def saving(trial: Trial) -> Iterator[None]:
 
 @contextmanager
 def loading(trial: Trial) -> Iterator[None]:
-    """The replica was killed after a save, and reads a dump of many keys."""
+    """The replica was killed after a save and is loading a large RDB file."""
     primary, replica = trial.primary, trial.replica
     trial.redis(primary, "EVAL", FILL_SCRIPT, 1, f"{{{trial.key_at(primary)}}}", MANY_KEYS)
     trial.redis(primary, "WAIT", 1, 0)
     trial.redis(replica, "SAVE")
     trial.send_signal(replica, signal.SIGKILL)
-    # It may be through by the time that we see it.
+    # Loading may already have finished by the time INFO responds.
     wait_until(lambda: "loading" in trial.info(replica), "another process of the replica")
     yield
 
 
 @contextmanager
 def full(trial: Trial) -> Iterator[None]:
-    """Nothing more can be written to the disk."""
+    """The disk is full."""
     ballast = trial.line.path / "ballast"
     with ballast.open("wb", buffering=0) as file, suppress(OSError):
         while file.write(bytes(BALLAST_BYTES)):
@@ -104,14 +104,14 @@ def full(trial: Trial) -> Iterator[None]:
         yield
     finally:
         ballast.unlink()
-        # Until a save succeeds, `status` names the one that did not.
+        # `status` reports the failed save until a save succeeds.
         for node in trial.nodes():
             trial.redis(node, "BGSAVE")
 
 
 @contextmanager
 def script(trial: Trial) -> Iterator[None]:
-    """The primary is in a script that takes seconds."""
+    """The primary is running a script that takes seconds."""
     primary = trial.primary
     key = trial.key_at(primary)
     busy = Thread(target=trial.redis, args=(primary, "EVAL", BUSY_SCRIPT, 1, key))
@@ -124,7 +124,7 @@ def script(trial: Trial) -> Iterator[None]:
 
 @attrs.frozen
 class State:
-    """A state, whether it is one of a replica, whether making it takes root, and whether writes go on."""
+    """A state, the number of replicas it needs, whether it needs root, and whether it allows writes."""
 
     enter: Callable[[Trial], AbstractContextManager[None]]
     replicas: int = 0
@@ -147,7 +147,9 @@ STATES: Mapping[str, State] = {
 
 @contextmanager
 def _setting(trial: Trial, nodes: list[Node], name: str, value: object) -> Iterator[None]:
-    """Change a setting of nodes, and back on all that live then: others may have taken their places."""
+    """Temporarily change a setting on `nodes`. It is restored on all current nodes, since they may have
+    changed.
+    """
     before = trial.setting(nodes[0], name)
     for node in nodes:
         trial.redis(node, "CONFIG", "SET", name, value)

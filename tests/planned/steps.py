@@ -1,4 +1,4 @@
-"""All planned steps by name, with the cluster that each needs."""
+"""All planned steps by name, with their requirements."""
 
 import os
 import signal
@@ -14,7 +14,7 @@ from planned.trial import Trial
 
 @attrs.frozen
 class Step:
-    """What is done, and what that takes: shards, replicas of each, and whether slots or append-only files."""
+    """An action and its requirements: shards, replicas per shard, slots and AOF."""
 
     act: Callable[[Trial], None]
     shards: int = 1
@@ -83,7 +83,7 @@ STEPS: Mapping[str, Step] = {
 
 
 def fits(plan: Plan) -> bool:
-    """Whether the cluster is large enough for all that is to happen."""
+    """Return whether the plan's cluster meets the requirements of all its states and steps."""
     if any(STATES[event.state].takes_root for event in plan.events) and os.geteuid():
         return False
     steps = [STEPS[event.step] for event in plan.events]

@@ -1,4 +1,4 @@
-"""Planned steps that stop the whole cluster, power cuts, and starts after either."""
+"""Steps that stop the whole cluster or simulate a power loss, and then restart it."""
 
 import signal
 from collections.abc import Callable
@@ -11,7 +11,7 @@ END_S = 60
 
 
 def down_and_up(trial: Trial) -> None:
-    """`save` decides what is kept, and `down` says if that could not be done."""
+    """Run `down` and `up`. The data must survive if persistence is on and `down` reported success."""
     with trial.writer.paused():
         if not trial.command("down") or not trial.plan.keeps_over_a_stop:
             trial.writer.forget()
@@ -19,7 +19,9 @@ def down_and_up(trial: Trial) -> None:
 
 
 def end_supervisor(number: signal.Signals) -> Callable[[Trial], None]:
-    """SIGTERM as from a service manager, or SIGINT as by Ctrl-C."""
+    """Return a step that stops the supervisor with SIGTERM (service manager) or SIGINT (Ctrl-C), then runs
+    `up`.
+    """
 
     def step(trial: Trial) -> None:
         supervisor = trial.line.supervisor
@@ -36,7 +38,7 @@ def end_supervisor(number: signal.Signals) -> Callable[[Trial], None]:
 
 
 def terminate_all(trial: Trial) -> None:
-    """SIGTERM to all processes at once, as a machine sends it that is shut down."""
+    """Send SIGTERM to all processes at once, as a system shutdown does."""
     directory = trial.line.directory
     with trial.writer.paused():
         processes = trial.processes()
@@ -51,13 +53,13 @@ def terminate_all(trial: Trial) -> None:
 
 
 def power_cut(trial: Trial) -> None:
-    """All are killed once their append-only files are on the disk."""
+    """Kill all processes once the primaries' AOFs are fsynced."""
     with trial.writer.paused():
         cut_power(trial)
 
 
 def flush_and_power_cut(trial: Trial) -> None:
-    """What was deleted before a power cut stays so, also when there is nothing else."""
+    """Run FLUSHALL before a power loss. The keys must stay deleted, even though the dataset is empty."""
     with trial.writer.paused():
         nodes = trial.nodes()
         for node in nodes:
@@ -65,14 +67,14 @@ def flush_and_power_cut(trial: Trial) -> None:
         primaries = [node for node in nodes if node.leads]
         trial.writer.flush(lambda: [trial.redis(node, "FLUSHALL") for node in primaries])
         if trial.plan.has_dumps_alone:
-            # They have no keys any more when FLUSHALL is answered.
+            # The RDB files are already empty when FLUSHALL replies.
             start_after_kill(trial)
         else:
             cut_power(trial)
 
 
 def then_power_cut(step: Callable[[Trial], None]) -> Callable[[Trial], None]:
-    """A planned step, and at once a power cut: files have to be right at every moment."""
+    """Return a step that runs `step` and then cuts the power. The files must be consistent at all times."""
 
     def both(trial: Trial) -> None:
         step(trial)
@@ -82,7 +84,7 @@ def then_power_cut(step: Callable[[Trial], None]) -> Callable[[Trial], None]:
 
 
 def cut_power(trial: Trial) -> None:
-    """Kill all processes, and start all again. The caller has paused the client."""
+    """Kill all processes and restart the cluster. The caller must have paused the writer."""
     if trial.plan.keeps_over_a_crash:
         for node in trial.nodes():
             if node.leads:
@@ -93,6 +95,6 @@ def cut_power(trial: Trial) -> None:
 
 
 def start_after_kill(trial: Trial) -> None:
-    """Kill all processes, whatever they have on the disk, and start all again."""
+    """Kill all processes without waiting for an fsync, and restart the cluster."""
     trial.kill_all()
     trial.line.succeed("up", "--detach")

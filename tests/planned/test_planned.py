@@ -1,4 +1,4 @@
-"""What planned steps keep while a cluster is not at its best; ``scripts/storm`` goes through many more."""
+"""Planned operations on a degraded cluster lose no data. `scripts/storm` runs many more plans."""
 
 from pathlib import Path
 

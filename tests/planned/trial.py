@@ -1,4 +1,4 @@
-"""A cluster of its own, on which a planned step is tried while a client writes."""
+"""A dedicated cluster on which planned steps run while a client writes."""
 
 import itertools
 import signal
@@ -30,12 +30,12 @@ DISK_BYTES = 64_000_000
 SAID_MAX, WORD_MAX = 300, 60
 BEHIND_BYTES, VALUE_BYTES = 24_000_000, 1_000_000
 NODE_TIMEOUT = ("--cluster-node-timeout", "30000")
-"""Long enough for a replica to stand still for seconds, and not be ended for that."""
+"""Long enough that a replica can be paused for seconds without being killed as hung."""
 
 
 @attrs.frozen(kw_only=True)
 class Node:
-    """A node as `status` shows it."""
+    """A node as reported by `status`."""
 
     name: str
     node_id: str
@@ -49,13 +49,13 @@ class Node:
 
     @property
     def leads(self) -> bool:
-        """Whether clients write to it."""
+        """Whether the node is a primary that serves slots or a plain port."""
         return self.role == "primary" and bool(self.slots or self.plain_port)
 
 
 @contextmanager
 def small_disk(place: Path) -> Iterator[None]:
-    """A file system of its own for a cluster, which takes root."""
+    """Mount a small tmpfs for the cluster. Requires root."""
     place.mkdir()
     subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={DISK_BYTES}", "tmpfs", str(place)], check=True)
     try:
@@ -65,16 +65,16 @@ def small_disk(place: Path) -> Iterator[None]:
 
 
 class NotHereError(Exception):
-    """The cluster has nobody that a step could be about."""
+    """The cluster has no node that the step could apply to."""
 
 
 class Trial:
-    """What steps and states act on.
+    """The cluster and writer that steps and states act on.
 
     Args:
-        folder: Where the cluster's directory is made.
-        plan: Its shape and settings.
-        seed: Of the client that writes.
+        folder: The parent of the cluster directory.
+        plan: The cluster's shape and settings.
+        seed: The writer's random seed.
     """
 
     def __init__(self, folder: Path, plan: Plan, seed: int) -> None:
@@ -88,11 +88,11 @@ class Trial:
         ports = [self.plain_port] if plan.is_plain else range(self.port, self.port + self._nodes_count)
         self.writer = Writer(connector([("127.0.0.1", port) for port in ports]), seed)
         self.accepts_loss = False
-        """Whether the present step is one that says that it may lose what no other node has."""
+        """Whether the current step is allowed to lose unreplicated writes."""
 
     @contextmanager
     def running(self) -> Iterator[None]:
-        """Start the cluster and the client; whatever is left of the cluster is killed at the end."""
+        """Start the cluster and the writer. Remaining cluster processes are killed on exit."""
         replicas, nodes = str(self.plan.replicas), str(self._nodes_count)
         shape = ["--nodes", nodes, "--replicas", replicas, "--port", str(self.port)]
         if self.plan.is_plain:
@@ -105,10 +105,10 @@ class Trial:
             rests.enter_context(self.writer.running())
             yield
 
-    # What steps do.
+    # Actions for steps.
 
     def command(self, *words: str) -> bool:
-        """Run a command of pycluster; whether it says that all is done."""
+        """Run a pycluster command, log it, and return whether it succeeded."""
         begin_s = time.monotonic()
         done = self.line.run(*words)
         took = f"{done.returncode}, {time.monotonic() - begin_s:.1f} s"
@@ -116,7 +116,9 @@ class Trial:
         return done.returncode == 0
 
     def redis(self, node: Node, *words: object) -> Any:
-        """The reply to a command of Redis, which may be an error; ConnectionError if the node has ended."""
+        """Run a Redis command and return its reply or exception, such as `ConnectionError` if the node
+        exited.
+        """
         client = redis.Redis(port=node.port, socket_timeout=ANSWER_S, retry=Retry(NoBackoff(), 0))
         with client:
             try:
@@ -129,12 +131,12 @@ class Trial:
         return reply
 
     def setting(self, node: Node, name: str) -> str:
-        """What a node's CONFIG GET says of one."""
+        """Return a node's value for one setting, using CONFIG GET."""
         (value,) = self.redis(node, "CONFIG", "GET", name).values()
         return str(value.decode())
 
     def info(self, node: Node) -> dict[str, Any]:
-        """All that INFO says; nothing while the node does not answer."""
+        """Return a node's INFO fields, or an empty dict if it does not respond."""
         client = redis.Redis(port=node.port, socket_timeout=1, retry=Retry(NoBackoff(), 0))
         with client:
             try:
@@ -143,14 +145,14 @@ class Trial:
                 return {}
 
     def send_signal(self, node: Node, number: signal.Signals) -> None:
-        """To a node's process."""
+        """Send a signal to a node's process. Raises `NotHereError` if it has exited."""
         process = ProcessIdentity.of(node.pid) if node.pid is not None else None
         if process is None or not process.send_signal(number):
             raise NotHereError(f"{node.name} has ended")
         self.log.append(f"{number.name} to {node.name}")
 
     def leave_behind(self, replica: Node) -> None:
-        """Stop a replica, and write more to its primary than the system keeps for it between the two."""
+        """Pause a replica, and write more to its primary than the socket buffers between them can hold."""
         self.send_signal(replica, signal.SIGSTOP)
         primary = next(node for node in self.nodes() if node.name == replica.primary)
         key = self.key_at(primary)
@@ -158,7 +160,7 @@ class Trial:
             self.redis(primary, "SET", key, bytes(VALUE_BYTES))
 
     def processes(self) -> list[ProcessIdentity]:
-        """Supervisor, bus and nodes, as far as they live."""
+        """Return the running supervisor, bus and node processes."""
         directory, config = self.line.directory, self.line.directory.load()
         if config is None:
             return []
@@ -167,28 +169,28 @@ class Trial:
         return [process for process in (*others, *(node.identity for node in nodes)) if process]
 
     def kill_all(self) -> None:
-        """As a power cut does."""
+        """Kill all processes, as a power loss would."""
         processes = self.processes()
         for process in processes:
             process.send_signal(signal.SIGKILL)
         assert wait_for_exit(processes, timeout_ms=1_000 * ANSWER_S) == []
 
-    # Whom they do it to.
+    # Node selection.
 
     def nodes(self) -> list[Node]:
-        """All of them as they are now."""
+        """Return the current state of the nodes that the plan targets."""
         fields = attrs.fields_dict(Node)
         nodes = [Node(**{name: node[name] for name in fields}) for node in self.line.status()["nodes"]]
         return [node for node in nodes if bool(node.plain_port) == self.plan.is_plain]
 
     @property
     def primary(self) -> Node:
-        """The first that clients write to."""
+        """The first primary that serves clients."""
         return self._first([node for node in self.nodes() if node.leads])
 
     @property
     def replica(self) -> Node:
-        """The first that follows it."""
+        """The first replica of `primary`."""
         nodes = self.nodes()
         primary = self._first([node for node in nodes if node.leads])
         return self._first([node for node in nodes if node.primary == primary.name])
@@ -199,7 +201,7 @@ class Trial:
         return self._first([node for node in self.nodes() if node.leads][1:])
 
     def key_at(self, node: Node) -> str:
-        """A key that the node has the slot of; behind a plain port, any."""
+        """Return a key in one of the node's slots, or any key if the node is behind a plain port."""
         if node.plain_port:
             return "at:0"
         names = (f"at:{number}" for number in itertools.count())

@@ -1,4 +1,4 @@
-"""A client that writes all the while, and remembers what was confirmed."""
+"""A client that writes continuously and records which writes were acknowledged."""
 
 import random
 import threading
@@ -18,15 +18,15 @@ READ_AT_ONCE = 500
 OLD_KEYS = 3_000
 OLD_VALUE = "." * 200
 SERVED_AFTER = 40
-"""So many writes in a row show that all shards are served."""
+"""This many consecutive successful writes show that all shards are available."""
 
 
 class Writer:
-    """Sets new keys and deletes some of them, on a thread of its own.
+    """Sets new keys and deletes some of them, in a background thread.
 
     Args:
-        connect: Makes a client of the cluster.
-        seed: Decides which are deleted.
+        connect: Creates a cluster client.
+        seed: Determines which keys are deleted.
     """
 
     def __init__(self, connect: Callable[[], Cluster[str]], seed: int) -> None:
@@ -39,11 +39,11 @@ class Writer:
         self._is_over = threading.Event()
         self._lock = threading.Lock()
         self._confirmed: dict[str, str | None] = {}
-        """Each key's value, None for one that was deleted."""
+        """The acknowledged value of each key, or None if it was deleted."""
 
     @contextmanager
     def running(self) -> Iterator[None]:
-        """Store some old data, and write until the end of the block."""
+        """Store some initial data, then keep writing until the block exits."""
         with self._connect() as cluster:
             for first in range(0, OLD_KEYS, READ_AT_ONCE):
                 with cluster.pipeline() as pipeline:
@@ -63,33 +63,37 @@ class Writer:
 
     @contextmanager
     def paused(self) -> Iterator[None]:
-        """Write nothing meanwhile."""
+        """Suspend writing for the duration of the block."""
         self._may_write.clear()
         with self._lock:
             yield
         self._may_write.set()
 
     def wait_served(self) -> None:
-        """Return when all shards take writes, from now on."""
+        """Wait until all shards accept new writes."""
         self._in_a_row = 0
         wait_until(lambda: self._in_a_row >= SERVED_AFTER, "writes to all shards")
 
     def forget(self) -> None:
-        """What was confirmed until now may be lost; the caller has paused this client."""
+        """Stop tracking the writes acknowledged so far, so they may be lost. The caller must have paused the
+        writer.
+        """
         self._confirmed.clear()
 
     def expect(self, data: Mapping[str, str]) -> None:
-        """Others have been told that these keys are there."""
+        """Also track `data`, whose writes were acknowledged to another client."""
         with self._lock:
             self._confirmed.update(data)
 
     def flush(self, flush: Callable[[], object]) -> None:
-        """Delete everything by ``flush``: it must not come back. The caller has paused this client."""
+        """Call `flush` and expect all keys to stay deleted. The caller must have paused the writer."""
         self._confirmed = dict.fromkeys(self._confirmed)
         flush()
 
     def lost(self) -> str:
-        """What of all that was confirmed is not so now, in words. The caller has paused this client."""
+        """Describe the acknowledged writes that were lost, or return "". The caller must have paused the
+        writer.
+        """
         with self._connect() as cluster:
             found = dict(self._found(cluster))
         wrong = [key for key, value in self._confirmed.items() if found[key] != value]
@@ -124,7 +128,7 @@ class Writer:
         if deleted:
             key = f"new:{self._rng.randrange(1, self._number)}"
             words = ("DEL", key)
-        # Until there is an answer, it may be so or not.
+        # The key's state is unknown until the reply arrives.
         self._confirmed.pop(key, None)
         try:
             cluster.execute(*words)

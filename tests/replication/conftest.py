@@ -1,4 +1,4 @@
-"""Servers for the length of a test."""
+"""Fixtures that run servers for the duration of a test."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -11,7 +11,7 @@ from replication.servers import start as start_peer
 
 @pytest.fixture
 def start(tmp_path: Path) -> Iterator[StartPeer]:
-    """Starts a server of a kind: ``ours``, ``valkey`` or ``redis``; it is stopped when the test is over."""
+    """A factory that starts an `ours`, `valkey` or `redis` server and stops it after the test."""
     started: list[Peer] = []
 
     def begin(kind: str = "ours", **options: str) -> Peer:

@@ -1,4 +1,4 @@
-"""A TCP proxy between two servers, to cut the link between them and to hold it up."""
+"""A TCP proxy between two servers that can cut their link or delay acknowledgements."""
 
 import socket
 import threading
@@ -10,25 +10,25 @@ RECEIVE_BYTES = 1 << 16
 
 
 class Proxy:
-    """Carries connections to ``target`` until they are cut."""
+    """Forwards connections to `target` until they are cut."""
 
     def __init__(self) -> None:
         self.target = 0
-        """Port that new connections are carried to; 0: they are closed at once."""
+        """The port to which new connections are forwarded. If 0, they are closed immediately."""
         self._listener = socket.create_server(("127.0.0.1", 0))
         self._sockets: list[socket.socket] = []
         self._lock = threading.Lock()
         self.bytes_to_client = 0
         self.bytes_to_client_max: int | None = None
-        """Connections are cut when so many bytes have come from the target; None: never."""
+        """Cut connections once this many bytes have arrived from the target. None means no limit."""
         self._cuts_once = False
         self.acknowledges = threading.Event()
-        """While it is not set, the client's REPLCONF ACK waits."""
+        """While this event is clear, the client's REPLCONF ACK is held back."""
         self.acknowledges.set()
 
     @property
     def port(self) -> int:
-        """Where it listens."""
+        """The listening port."""
         port: int = self._listener.getsockname()[1]
         return port
 
@@ -44,7 +44,7 @@ class Proxy:
         self.cut()
 
     def cut(self) -> None:
-        """End all connections; new ones are carried as before."""
+        """Close all connections. New connections are still forwarded."""
         with self._lock:
             sockets, self._sockets = self._sockets, []
         for each in sockets:
@@ -53,7 +53,9 @@ class Proxy:
             each.close()
 
     def cut_after(self, count: int) -> None:
-        """End a connection when so many more bytes have come from the target; new ones are carried on."""
+        """Close one connection after `count` more bytes from the target. New connections are still
+        forwarded.
+        """
         self._cuts_once = True
         self.bytes_to_client, self.bytes_to_client_max = 0, count
 

@@ -1,4 +1,4 @@
-"""A bare engine, served by a thread of its own, for tests of what one node does with another."""
+"""A bare engine that runs in its own thread, for tests of node-to-node interaction."""
 
 import select
 import socket
@@ -21,7 +21,7 @@ T = TypeVar("T")
 
 
 class ServedEngine:
-    """A member of a cluster without a bus; the test says who serves which slot."""
+    """A cluster node without a bus. The test assigns the slots."""
 
     def __init__(self, digit: str, **settings: str) -> None:
         self._engine = Engine(
@@ -53,7 +53,7 @@ class ServedEngine:
         self._theirs.close()
 
     def call(self, work: Callable[[Engine], T]) -> T:
-        """Have the engine's thread do something with it between two turns."""
+        """Run `work` on the engine's thread between two event-loop iterations, and return its result."""
         result: Future[T] = Future()
 
         def run() -> None:
@@ -67,7 +67,7 @@ class ServedEngine:
         return result.result(timeout=30)
 
     def client(self, **options: Any) -> redis.Redis:
-        """A client of this node alone."""
+        """Return a non-cluster client for this node."""
         return redis.Redis(port=self.port, socket_timeout=30, **options)
 
     def _serve(self) -> None:

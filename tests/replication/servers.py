@@ -1,4 +1,4 @@
-"""Servers that replicate from each other: nodes of ours, Valkey and Redis."""
+"""pycluster, Valkey and Redis servers that replicate from each other."""
 
 import signal
 from collections.abc import Callable
@@ -17,7 +17,7 @@ DEBUG = {"enable_debug_command": "yes"}
 
 @attrs.define
 class Peer:
-    """A running server and a client of it."""
+    """A running server and a client for it."""
 
     process: processes.Server
     client: redis.Redis
@@ -27,18 +27,18 @@ class Peer:
 
     @property
     def port(self) -> int:
-        """Where it listens."""
+        """The listening port."""
         return self.process.port
 
     @property
     def info(self) -> dict[str, Any]:
-        """INFO replication."""
+        """The fields of `INFO replication`."""
         info: dict[str, Any] = self.client.info("replication")
         return info
 
     @property
     def is_linked(self) -> bool:
-        """Whether it follows a primary."""
+        """Whether the server is a replica whose link to its primary is up."""
         return self.info.get("master_link_status") == "up"
 
     def command(self, *words: str | bytes | int) -> Any:
@@ -46,25 +46,25 @@ class Peer:
         return run(self.client, *words)
 
     def follow(self, port: int) -> None:
-        """Have it follow the server at this port, and wait until it does."""
+        """Replicate from the server at `port`, and wait until the link is up."""
         self.command("REPLICAOF", "127.0.0.1", port)
         self.wait_linked()
 
     def wait_linked(self) -> None:
-        """Wait until the link to its primary is up."""
+        """Wait until the link to the primary is up."""
         wait_until(lambda: self.is_linked, f"the link of {self.process.name}")
 
     def lead(self) -> None:
-        """Have it follow nobody."""
+        """Promote the server with `REPLICAOF NO ONE`."""
         self.command("REPLICAOF", "NO", "ONE")
 
     def kill(self) -> None:
-        """End it at once."""
+        """Kill the server with SIGKILL."""
         self.process.process.send_signal(signal.SIGKILL)
         self.process.process.wait()
 
     def restart(self) -> None:
-        """Start it again on the files it has, at another port, after stopping it if it still runs."""
+        """Stop the server if it is running, and restart it from its files on a new port."""
         self.process.stop()
         self.client.close()
         again = start(self.kind, self.folder, **self.options)
@@ -72,7 +72,7 @@ class Peer:
 
 
 def start(kind: str, folder: Path, **options: str) -> Peer:
-    """Start a server: ``ours``, ``valkey``, ``redis`` or ``redis 8.8``; skips the test without that."""
+    """Start an `ours`, `valkey`, `redis` or `redis 8.8` server. Skip the test if it is not installed."""
     options = DEBUG | options
     match kind:
         case "ours":
@@ -93,12 +93,12 @@ StartPeer = Callable[..., Peer]
 
 
 def run(client: redis.Redis, *words: str | bytes | int) -> Any:
-    """Run a command for which the library has no method."""
+    """Run a command for which redis-py has no method."""
     return client.execute_command(*words)
 
 
 def wait_in_sync(primary: Peer, *replicas: Peer) -> None:
-    """Wait until replicas have all that the primary has, and check that it is the same."""
+    """Wait until the replicas reach the primary's offset, and assert that their data is identical."""
 
     def reached() -> bool:
         offset = primary.info["master_repl_offset"]
@@ -110,9 +110,9 @@ def wait_in_sync(primary: Peer, *replicas: Peer) -> None:
 
 
 def contents(peer: Peer) -> dict[int, str]:
-    """The number of keys and what DEBUG DIGEST-VALUE says of all of them, by database.
+    """Return each key's `DEBUG DIGEST-VALUE` and expiry time, by database.
 
-    DEBUG DIGEST itself would be shorter, but where two differ this says in which key.
+    `DEBUG DIGEST` would be simpler, but it does not show which key differs.
     """
     found: dict[int, str] = {}
     for name, counts in sorted(peer.client.info("keyspace").items()):
@@ -126,7 +126,7 @@ def contents(peer: Peer) -> dict[int, str]:
 
 
 def fill(peer: Peer, count: int = 200) -> None:
-    """Keys of every type, small and large, in three databases, some with an expiry."""
+    """Write small and large keys of every type to three databases, some with a TTL."""
     for db in (0, 3, 9):
         with redis.Redis(port=peer.port, db=db) as client, client.pipeline(transaction=False) as pipe:
             for number in range(count):
@@ -146,7 +146,7 @@ def fill(peer: Peer, count: int = 200) -> None:
 
 
 def change(peer: Peer, rounds: int = 3) -> None:
-    """Changes of every kind: some replicated as they came, others in other words."""
+    """Run varied writes. Some are replicated verbatim, and others are rewritten for replication."""
     client = peer.client
     for number in range(rounds):
         client.incrbyfloat("float", 0.1)

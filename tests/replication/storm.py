@@ -1,4 +1,4 @@
-"""Servers that replicate from each other while links are cut and processes stop and die, as a seed says."""
+"""Seeded fault injection for replicating servers: links are cut, and processes are paused and killed."""
 
 import os
 import random
@@ -15,7 +15,7 @@ from replication.servers import Peer, StartPeer, change, contents, fill
 from support.waiting import wait_until
 
 CALM_ACTIONS = 6
-"""So many things happen between two comparisons."""
+"""The number of actions between two comparisons."""
 PAUSE_MAX_S = 0.3
 FILES: tuple[dict[str, str], ...] = (
     {},
@@ -27,16 +27,16 @@ FILES: tuple[dict[str, str], ...] = (
 
 @attrs.define
 class Member:
-    """A server, the way others follow it, and whom it follows."""
+    """A server, the proxy through which its replicas connect, and its primary."""
 
     name: str
     peer: Peer
     door: Proxy
-    """Leads to the server, wherever it listens just now."""
+    """Forwards to the server's current port."""
     primary: "Member | None" = None
 
     def follow(self, primary: "Member | None") -> None:
-        """Follow another member, or nobody."""
+        """Replicate from another member, or become a primary if `primary` is None."""
         self.primary = primary
         if primary is None:
             self.peer.options.pop("replicaof", None)
@@ -46,18 +46,18 @@ class Member:
             self.peer.command("REPLICAOF", "127.0.0.1", primary.door.port)
 
     def restart(self) -> None:
-        """Start it again, after stopping it if it still runs."""
+        """Stop the server if it is running, and start it again."""
         self.door.target = 0
         self.peer.restart()
         self.door.target = self.peer.port
 
 
 class Storm:
-    """One primary, two replicas, and a replica of a replica; the roles change.
+    """One primary, two replicas and a chained replica, whose roles change over time.
 
     Args:
         start: Starts a server.
-        seed: The same seed does the same things in the same order; what the servers make of it is up to time.
+        seed: Determines the sequence of actions. Their effect still depends on timing.
     """
 
     def __init__(self, start: StartPeer, seed: int) -> None:
@@ -81,11 +81,11 @@ class Storm:
 
     @property
     def primary(self) -> Member:
-        """Who takes writes."""
+        """The member that accepts writes."""
         return next(member for member in self.members if member.primary is None)
 
     def run(self, seconds: float) -> None:
-        """Let things happen for so long, and compare all servers after every few."""
+        """Run random actions for `seconds`, and compare all servers after each batch."""
         actions: list[Callable[[], None]] = [
             self._cut_a_link,
             self._cut_a_link_later,
@@ -111,12 +111,12 @@ class Storm:
 
     @contextmanager
     def _writes(self) -> Iterator[None]:
-        """Have a client write to whoever is the primary meanwhile."""
+        """Keep writing to the current primary for the duration of the block."""
         done = threading.Event()
 
         def write() -> None:
             while not done.is_set():
-                # It may be gone, or no primary any more.
+                # The server may have exited or been demoted.
                 with suppress(redis.RedisError, OSError):
                     change(self.primary.peer, rounds=1)
 
@@ -129,7 +129,7 @@ class Storm:
             writer.join()
 
     def _compare(self) -> None:
-        """All have the same data once nobody writes."""
+        """Check that all servers converge to the same data once writes have stopped."""
         primary = self.primary.peer
         others = [member.peer for member in self.members if member.peer is not primary]
 
@@ -160,7 +160,7 @@ class Storm:
         member.door.cut()
 
     def _cut_a_link_later(self) -> None:
-        """In the middle of whatever comes."""
+        """Cut a link after a random number of bytes, wherever that falls in the stream."""
         member = self._any()
         count = self._rng.randrange(200_000)
         self._note(f"links to be cut after {count} bytes", member)
@@ -187,7 +187,7 @@ class Storm:
         member.restart()
 
     def _promote_one(self) -> None:
-        """A replica of the primary takes its place, and the primary follows it."""
+        """Promote a direct replica, and make the old primary and its other replicas replicate from it."""
         old = self.primary
         new = self._rng.choice([member for member in self.members if member.primary is old])
         self._note("promoted", new)
@@ -198,7 +198,7 @@ class Storm:
                 member.follow(new)
 
     def _follow_another(self) -> None:
-        """A replica that nobody follows goes to another server."""
+        """Move a replica that has no replicas of its own to another primary."""
         followed = {id(member.primary) for member in self.members}
         member = self._rng.choice(
             [each for each in self.members if each.primary and id(each) not in followed]

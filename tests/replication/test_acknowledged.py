@@ -1,4 +1,4 @@
-"""Writes that are confirmed when replicas have them, and clients that wait for that."""
+"""Acknowledged writes and WAIT: replies that are held until replicas have the write."""
 
 import os
 import signal
@@ -13,7 +13,7 @@ from replication.servers import Peer, StartPeer, wait_in_sync
 
 @contextmanager
 def stopped(peer: Peer) -> Iterator[None]:
-    """A server does nothing for the length of a block."""
+    """Pause a server with SIGSTOP for the duration of the block."""
     os.kill(peer.process.pid, signal.SIGSTOP)
     try:
         yield
@@ -69,7 +69,7 @@ def test_a_write_that_is_not_confirmed_in_time_is_answered_so(start: StartPeer) 
             redis.ResponseError, match="the write is confirmed by 0 of 1 replicas within 100 ms"
         ):
             primary.client.set("k", "w")
-        # Others are not held up, and see it.
+        # Other clients are not blocked, and see the write.
         with redis.Redis(port=primary.port, decode_responses=True) as other:
             assert other.get("k") == "w"
             assert other.set("k", "x")
@@ -98,7 +98,7 @@ def test_replies_keep_their_order_behind_a_held_one(start: StartPeer) -> None:
     with stopped(replica):
         thread = threading.Thread(target=talk)
         thread.start()
-        # It has been run, as others see, and is not confirmed.
+        # The write has been executed and is visible to other clients, but is not acknowledged yet.
         while primary.client.get("a") is None:
             pass
         assert received == []

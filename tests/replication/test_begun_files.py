@@ -1,11 +1,11 @@
-"""An append-only file that was only just begun: whoever stops the node then finds everything in it."""
+"""Stopping a node just after the AOF was enabled loses no data."""
 
 import pytest
 import redis
 from replication.servers import StartPeer
 from support.waiting import wait_until
 
-# So many that a base takes longer than a turn.
+# Enough keys that writing the base takes more than one event-loop iteration.
 KEYS = 200_000
 SAVES = {"without save points": "", "with save points": "3600 1"}
 
@@ -34,7 +34,7 @@ def test_a_node_that_stops_right_after_appending_was_switched_on(
 def test_a_node_that_cannot_complete_the_file_serves_on(start: StartPeer) -> None:
     peer = start(save="")
     peer.client.set("key", "value")
-    # Nothing can be written where a folder is.
+    # A directory at this path makes the write fail.
     obstacle = peer.folder / "appendonlydir" / "temp-appendonly.aof.base"
     obstacle.mkdir(parents=True)
     peer.client.config_set("appendonly", "yes")

@@ -1,4 +1,4 @@
-"""Slots go from one engine to another while clients write, and arrive as they were."""
+"""Slots migrate intact from one engine to another while clients write."""
 
 import random
 import socket
@@ -20,7 +20,7 @@ ALL_SLOTS = frozenset(range(SLOT_COUNT))
 
 
 def bitmap(slots: frozenset[int]) -> bytes:
-    """Slots as the engine takes them."""
+    """Encode slots as the bitmap that the engine expects."""
     return sum(1 << slot for slot in slots).to_bytes(SLOT_COUNT // 8, "little")
 
 
@@ -37,7 +37,7 @@ def target() -> Iterator[ServedEngine]:
 
 
 def share_out(source: ServedEngine, target: ServedEngine, *, moved: bool, importing: bool) -> None:
-    """Tell both engines who serves which slot; the target hears first, as writes wait at the source."""
+    """Set the slot owners on both engines. The target goes first because writes are paused on the source."""
     owners = array("H", (int(moved and slot in MOVED) for slot in range(SLOT_COUNT))).tobytes()
     endpoints = [(HOST, source.port), (HOST, target.port)]
     for index, node in ((1, target), (0, source)):
@@ -57,13 +57,13 @@ def share_out(source: ServedEngine, target: ServedEngine, *, moved: bool, import
 
 
 def frame(*words: str) -> bytes:
-    """A command on the wire."""
+    """Encode a command as RESP."""
     bulks = (f"${len(word)}\r\n{word}\r\n" for word in words)
     return f"*{len(words)}\r\n{''.join(bulks)}".encode()
 
 
 def export(source: ServedEngine, target: ServedEngine) -> None:
-    """Begin to send the slots."""
+    """Start exporting the slots to the target."""
     login = frame("AUTH", INTERNAL_USER, SECRET)
     with socket.create_connection((HOST, target.port)) as link, link.makefile("rb") as answers:
         link.sendall(login + frame("CLUSTER", "IMPORTLINK", "1"))
@@ -72,7 +72,7 @@ def export(source: ServedEngine, target: ServedEngine) -> None:
 
 
 def change(client: redis.Redis, rng: random.Random) -> None:
-    """Change something of one slot."""
+    """Run one random write on a migrating slot."""
     tag, number = rng.choice(TAGS), rng.randrange(50)
     member, value = f"m{rng.randrange(30)}", "v" * rng.randrange(200)
     name = f"{tag}{number}"
@@ -115,7 +115,7 @@ def change(client: redis.Redis, rng: random.Random) -> None:
 
 
 class Writer(threading.Thread):
-    """Changes keys at the source until it is sent to the target."""
+    """Writes to the source until it is redirected to the target."""
 
     def __init__(self, node: ServedEngine, seed: int) -> None:
         super().__init__(name=f"writer {seed}")
@@ -135,7 +135,7 @@ class Writer(threading.Thread):
 
 
 def digests(node: ServedEngine) -> dict[bytes, tuple[str, bool]]:
-    """What each key holds, and whether it expires."""
+    """Return each key's value digest and whether it has a TTL."""
     with node.client() as client:
         keys = sorted(client.scan_iter(count=10_000))
         values = client.execute_command("DEBUG", "DIGEST-VALUE", *keys)

@@ -1,4 +1,4 @@
-"""A primary and a replica change their roles by FAILOVER, with ours and Valkey on either side."""
+"""FAILOVER swaps the roles of a primary and a replica, with pycluster or Valkey on either side."""
 
 import os
 import signal

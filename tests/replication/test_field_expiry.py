@@ -1,11 +1,11 @@
-"""Hash fields that expire, on replicas that write them in forms of their own."""
+"""Hash field expiry reaches replicas that use different encodings for it."""
 
 import pytest
 from replication.servers import Peer, StartPeer
 from support.waiting import wait_until
 
 FAR_MS = 4_000_000_000_123
-"""A Unix time that the tests do not reach."""
+"""A Unix time far in the future."""
 
 
 def _times(peer: Peer, key: str, *fields: str) -> object:
@@ -25,7 +25,7 @@ def test_a_replica_has_the_fields_that_expire(start: StartPeer, kind: str) -> No
     primary.command("HPEXPIREAT", "small", FAR_MS, "FIELDS", 1, "f2")
     primary.command("HPERSIST", "small", "FIELDS", 1, "f0")
     primary.command("HSETEX", "small", "PXAT", FAR_MS, "FIELDS", 1, "new", "v")
-    # Redis's digests have the expiries in them, so the contents are compared.
+    # Compare the contents directly, because Redis's digests include the expiry times.
     wait_until(lambda: replica.client.hexists("small", "new"), "the last command")
     for key in ("small", "large"):
         assert replica.client.hgetall(key) == primary.client.hgetall(key)

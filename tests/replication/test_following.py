@@ -1,4 +1,4 @@
-"""Servers of any kind follow each other and have the same data."""
+"""Basic replication between pycluster, Valkey and Redis in any combination."""
 
 import subprocess
 from pathlib import Path
@@ -31,7 +31,7 @@ def test_a_chain_of_replicas_counts_the_same_offsets(start: StartPeer) -> None:
     first, second, third = start(), start(), start()
     fill(first, 20)
     second.follow(first.port)
-    # The stream has another database selected when the third one comes.
+    # The replication stream has a non-default database selected when the third server connects.
     first.command("SELECT", 9)
     first.client.set("in nine", "1")
     wait_in_sync(first, second)
@@ -89,7 +89,7 @@ def test_keys_expire_on_the_replica_when_the_primary_says_so(start: StartPeer) -
     replica.follow(primary.port)
     primary.command("DEBUG", "SET-ACTIVE-EXPIRE", 0)
     primary.client.set("k", "v", px=1)
-    # Nobody may look at the key on the primary: that would remove it.
+    # Do not access the key on the primary yet, because that would expire it.
     wait_until(lambda: replica.client.dbsize() == 1, "the key")
     wait_until(lambda: replica.client.get("k") is None, "the key's time")
     assert replica.client.dbsize() == 1

@@ -1,4 +1,4 @@
-"""Libraries of functions on their way from one Valkey to another through a node of ours."""
+"""Function libraries pass from one Valkey server to another through a pycluster node."""
 
 import pytest
 from replication.servers import StartPeer, wait_in_sync

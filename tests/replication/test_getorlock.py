@@ -1,4 +1,4 @@
-"""GETORLOCK is a read, and stores its lock only where the client's SET would be run and answered at once."""
+"""GETORLOCK is a read. It stores its lock only if the client's SET would succeed without waiting."""
 
 from pathlib import Path
 from typing import Any
@@ -90,7 +90,7 @@ def test_where_a_write_would_wait_or_fail_a_miss_is_plain(node: Peer, start: Sta
 def test_after_a_save_has_failed_a_miss_is_plain(node: Peer) -> None:
     folder = str(node.client.config_get("dir")["dir"])
     node.command("CONFIG", "SET", "save", "3600 1")
-    (Path(folder) / "dump.rdb").mkdir()  # no file can take its place
+    (Path(folder) / "dump.rdb").mkdir()  # makes the save fail
     node.command("BGSAVE")
     wait_until(lambda: node.client.info()["rdb_last_bgsave_status"] == "err", "the failure")
     _only_reads(node.client)

@@ -1,4 +1,4 @@
-"""What lets a cluster's own processes in: both ends know its secret, and neither says it."""
+"""Internal cluster login: both sides prove that they know the secret without sending it."""
 
 import socket
 
@@ -9,7 +9,7 @@ from pycluster.supervisor.connections.node_login import log_in_blocking
 
 
 class Recorded(socket.socket):
-    """A connection that keeps what is sent."""
+    """A socket that records the data it sends."""
 
     def __init__(self, port: int) -> None:
         super().__init__()

@@ -1,4 +1,4 @@
-"""Of the files in a node's directory the start loads those with the latest data, whatever their times say."""
+"""At startup, a node loads the persistence files with the newest data, regardless of their mtimes."""
 
 import shutil
 from pathlib import Path
@@ -13,7 +13,7 @@ MANIFEST = "appendonlydir/appendonly.aof.manifest"
 
 
 def log_of(peer_folder: Path) -> str:
-    """What the node that was started last has logged."""
+    """Return the log of the most recently started node."""
     newest = max(peer_folder.glob("*.log"), key=lambda path: path.stat().st_mtime_ns)
     return newest.read_text()
 
@@ -25,13 +25,13 @@ def test_an_append_only_file_that_was_switched_off_is_older_than_the_dump(start:
     peer.client.delete("old")
     peer.client.set("new", 2)
     peer.client.save()
-    # Its time says the opposite.
+    # Make the mtimes suggest that the AOF is newer.
     for path in (peer.folder / "appendonlydir").iterdir():
         path.touch()
     peer.kill()
     peer.restart()
     assert peer.client.keys() == ["new"]
-    # It is the base from now on, and appended to.
+    # The RDB file has become the AOF base, and new writes are appended.
     peer.client.config_set("appendfsync", "always")
     peer.client.set("newer", 3)
     peer.kill()
@@ -62,7 +62,7 @@ def test_a_dump_that_somebody_puts_there_is_loaded_or_spoken_of(start: StartPeer
     other.client.set("from", "elsewhere")
     other.client.save()
     dump = other.folder / "dump.rdb"
-    # Nothing was ever appended.
+    # The AOF is still empty.
     peer.process.stop()
     shutil.copy(dump, peer.folder)
     peer.restart()
@@ -81,7 +81,7 @@ def test_a_power_cut_within_the_first_base_after_a_full_sync_leaves_the_old_data
     replica.client.set("old", 1)
     for number in range(50):
         primary.client.set(f"k{number}", "v")
-    # So slow that it is not whole before the power goes.
+    # Slow down the rewrite so that it is incomplete at the simulated power loss.
     replica.client.config_set("rdb-key-save-delay", 1_000_000)
     replica.follow(primary.port)
     wait_in_sync(primary, replica)
@@ -121,7 +121,7 @@ def test_other_servers_pass_over_what_files_say_of_the_place(start: StartPeer, k
         if appendonly == "yes":
             peer.client.set("other", 1)
             peer.process.stop()
-            # What they append has no place.
+            # Other servers append no replication position.
             assert check_aof(peer.folder / MANIFEST, False)[-1]["place"] is None
             peer.client.close()
     peer.kind, peer.options["appendonly"] = "ours", "yes"

@@ -1,4 +1,4 @@
-"""What one server has and another has not, between primaries and replicas: nothing is missing in silence."""
+"""Replication between servers with different features never loses data silently."""
 
 from pathlib import Path
 
@@ -50,7 +50,7 @@ def test_a_link_stands_still_when_a_full_sync_does_not_help(start: StartPeer) ->
     assert replica.command("REPLICAOF", "127.0.0.1", primary.port) == "OK"
     replica.wait_linked()
     wait_in_sync(primary, replica)
-    # Nobody has asked for all data in between.
+    # The replica requested no full sync while replication was stopped.
     assert _stats(primary, "sync_full") == syncs + 1
 
 
@@ -59,7 +59,7 @@ def test_others_follow_though_they_lack_commands_of_redis_8(start: StartPeer, ki
     primary, replica, ours = start(), start(kind), start()
     fill(primary, 20)
     ours.follow(primary.port)
-    # What it is sent was its own primary's before.
+    # A chained replica receives the stream that the middle server got from its own primary.
     replica.follow(ours.port)
     client = primary.client
     for number in range(30):
@@ -75,7 +75,7 @@ def test_others_follow_though_they_lack_commands_of_redis_8(start: StartPeer, ki
     wait_in_sync(primary, ours, replica)
     assert (replica.client.xlen("jobs"), replica.client.zscore("counted", "one")) == (30, 2)
     assert _stats(replica, "unexpected_error_replies") == 0
-    # XCFGSET has both forget what producers had added.
+    # XCFGSET cleared the producers' idempotency records on both servers.
     again = primary.command("XADD", "jobs", "IDMP", "worker", "1", "*", "n", 0)
     wait_in_sync(primary, ours)
     ours.lead()
@@ -92,7 +92,7 @@ def test_databases_have_high_numbers_on_both_sides(start: StartPeer) -> None:
     wait_in_sync(primary, replica)
     assert replica.client.info("keyspace")["db20000"]["keys"] == 1
     wait_until(lambda: "stands still" in str(few.info.get("master_link_problem")), "the link's end")
-    # Nothing has come into another database.
+    # The write was not applied to a different database.
     assert few.client.info("keyspace") == {}
     assert "16 databases here" in _said(few)
 
@@ -109,5 +109,5 @@ def test_a_replica_that_cannot_load_the_data_is_named_and_waits_longer_each_time
     primary.command("HPERSIST", "h", "FIELDS", 1, "f")
     replica.wait_linked()
     wait_in_sync(primary, replica)
-    # Without a wait there would be hundreds.
+    # Without the backoff there would be hundreds of full syncs.
     assert _stats(primary, "sync_full") < 10

@@ -1,4 +1,4 @@
-"""A replica that was away goes on where it was, if that is possible."""
+"""A reconnecting replica uses a partial resync whenever possible."""
 
 import os
 import signal
@@ -10,7 +10,7 @@ from support.waiting import wait_until
 
 
 def syncs(peer: Peer) -> tuple[int, int]:
-    """Full and partial resynchronisations that a server has given."""
+    """Return the number of full and partial resyncs that a server has served."""
     stats = peer.client.info("stats")
     return stats["sync_full"], stats["sync_partial_ok"]
 

@@ -1,4 +1,6 @@
-"""In a hand-over the stream stands still: the next owner takes no more once it has reached the end."""
+"""The replication offset must not advance during a switchover: the new primary stops reading at the final
+offset.
+"""
 
 import socket
 

@@ -1,4 +1,4 @@
-"""A node that starts again goes on where its files end, and so do those who follow it."""
+"""A restarted node resumes replication from the position in its files, and so do its replicas."""
 
 import os
 import signal
@@ -16,8 +16,8 @@ files = pytest.mark.parametrize("options", FILES.values(), ids=FILES)
 
 
 def restart(peer: Peer, proxy: Proxy) -> None:
-    """Restart the server that the proxy leads to."""
-    # Its port is anybody's afterwards.
+    """Restart the server behind the proxy."""
+    # Another process may take the old port.
     proxy.target = 0
     peer.restart()
     proxy.target = peer.port
@@ -30,7 +30,7 @@ def restart(peer: Peer, proxy: Proxy) -> None:
 def test_a_restarted_replica_gets_what_it_has_missed(
     start: StartPeer, options: dict[str, str], primary_kind: str, replica_kind: str
 ) -> None:
-    # Valkey's append-only file does not say where in the stream it ends.
+    # Valkey's AOF does not record the replication position.
     needs_everything = replica_kind == "valkey" and "appendonly" in options
     primary, replica = start(primary_kind), start(replica_kind, **options)
     fill(primary, 20)
@@ -86,7 +86,7 @@ def test_a_replica_that_was_behind_gets_the_rest_from_the_append_only_file(
 
 
 def cut_before(folder: Path, word: bytes) -> None:
-    """Leave of an append-only file what a power cut would leave that came before a command."""
+    """Truncate the AOF before the last command that contains `word`, as a power loss would."""
     [path] = (folder / "appendonlydir").glob("*.incr.aof")
     content = path.read_bytes()
     path.write_bytes(content[: content.rindex(b"*3", 0, content.rindex(word))])
@@ -111,7 +111,7 @@ def test_a_replica_gets_everything_from_a_primary_that_has_lost_writes(
     if "appendonly" in options:
         cut_before(primary.folder, b"lost")
     restart(primary, proxy)
-    # As many bytes as the old primary had sent behind the save, and other ones.
+    # Write as many bytes as the lost write had, so that the offsets match but the data differs.
     primary.client.set("else", "by the files")
     wait_in_sync(primary, replica)
     assert syncs(primary)[0] == 1

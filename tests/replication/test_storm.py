@@ -1,4 +1,4 @@
-"""Whatever happens to servers that replicate from each other, they are equal when it is over."""
+"""Replicating servers converge to the same data after random faults."""
 
 import os
 
@@ -7,7 +7,7 @@ from replication.servers import StartPeer
 from replication.storm import Storm
 
 SECONDS = float(os.environ.get("PYCLUSTER_STORM_SECONDS", "8"))
-"""For each seed; ``scripts/storm`` sets it."""
+"""The duration per seed. `scripts/storm` sets it."""
 SEEDS = [int(seed) for seed in os.environ.get("PYCLUSTER_STORM_SEEDS", "1 2").split()]
 
 

@@ -1,4 +1,4 @@
-"""Servers follow each other, and keys and slots move, by TLS."""
+"""Replication, MIGRATE and slot migration over TLS."""
 
 import socket
 
@@ -17,7 +17,7 @@ def authority(tmp_path_factory: pytest.TempPathFactory) -> Authority:
 
 
 def secured(authority: Authority, name: str) -> dict[str, str]:
-    """Options of a server that takes TLS at a port of its own, and speaks it with others."""
+    """Return the options for a server with a separate TLS port that also uses TLS for outgoing links."""
     files = {setting.replace("-", "_"): path for setting, path in authority.certify(name).items()}
     return {**files, "tls_port": str(free_port()), "tls_replication": "yes", "tls_cluster": "yes"}
 

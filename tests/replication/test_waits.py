@@ -1,4 +1,4 @@
-"""Clients that wait for replicas and disks, on a node of ours and on Valkey."""
+"""WAIT and WAITAOF on pycluster and on Valkey."""
 
 import threading
 from collections.abc import Callable, Iterator
@@ -15,7 +15,9 @@ kinds = pytest.mark.parametrize("kind", ["ours", "valkey"])
 
 @contextmanager
 def waiting(peer: Peer, *words: str | int) -> Iterator[tuple[int, Callable[[], Any]]]:
-    """A client that has written and now waits with this command: its id, and what returns its answer."""
+    """Write a key, then block a client in this command. Yield its ID and a function that returns the
+    reply.
+    """
     with redis.Redis(port=peer.port, decode_responses=True, single_connection_client=True) as client:
         client.set("written", "just now")
         client_id, answers = int(client.client_id()), list[Any]()

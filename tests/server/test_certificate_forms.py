@@ -1,4 +1,4 @@
-"""Certificates and keys are read in the forms in which OpenSSL, authorities and editors write them."""
+"""Certificates and keys load in the formats that OpenSSL, CAs and text editors produce."""
 
 import socket
 import ssl
@@ -16,13 +16,13 @@ from pycluster.runtime.certificates import TlsFiles
 HOST = "127.0.0.1"
 PASSWORD = ("-passout", "pass:secret")
 
-# What `openssl pkcs8 -topk8` takes: how keys were encrypted by it and others since 1998.
+# Options for `openssl pkcs8 -topk8`: the key encryption schemes in use since 1998.
 PKCS8_FORMS = """
     -v2 aes-128-cbc -v2prf hmacWithSHA1|-v2 aes-192-cbc -v2prf hmacWithSHA512|-v2 aes-256-cbc|-v2 des3
     -v2 camellia-256-cbc|-v2 aria-192-cbc|-v2prf hmacWithMD5|-v2prf hmacWithSHA512-256|-scrypt
     -v1 PBE-SHA1-3DES|-v1 PBE-SHA1-2DES|-v1 PBE-MD5-DES|-v1 PBE-SHA1-RC2-40
 """
-# What `openssl ec` takes: the form with `Proc-Type: 4,ENCRYPTED`.
+# Options for `openssl ec`: the traditional format with `Proc-Type: 4,ENCRYPTED`.
 OLD_FORMS = "-aes128|-aes256|-des3|-camellia192|-aria256|-des"
 LEGACY = ("-provider", "legacy", "-provider", "default")
 
@@ -52,7 +52,7 @@ def configure(node: ServedEngine, settings: dict[str, str]) -> None:
 
 
 def ping(port: int, files: dict[str, str], trusted: Path | str) -> bytes:
-    """The answer to a client with this certificate that believes this authority alone."""
+    """Send PING with this client certificate, trusting only the CA `trusted`, and return the reply."""
     context = ssl.create_default_context(cafile=str(trusted))
     context.load_cert_chain(files["tls-cert-file"], files["tls-key-file"])
     with context.wrap_socket(socket.create_connection((HOST, port)), server_hostname=HOST) as client:
@@ -126,7 +126,7 @@ def test_no_authority_and_no_key_is_lost_in_a_file_that_others_have_written(
     configure(node, {**settings, "tls-key-file-pass": ""})
     for each in (authority, *others):
         assert ping(node.port, each.certify("client"), authority.certificate) == b"+PONG\r\n"
-    # Between hosts OpenSSL reads the same files.
+    # OpenSSL reads the same files for connections between hosts.
     between = TlsFiles.between_hosts(settings)
     assert between is not None
     between.examine(between_hosts=True)
@@ -173,7 +173,7 @@ def test_the_key_of_another_certificate_is_refused_also_between_the_copying_of_t
 
 
 def _pair(authority: Authority, stem: Path, version: int) -> tuple[Path, Path]:
-    """A new key, and its certificate of this version of X.509."""
+    """Create a key and a certificate of the given X.509 version."""
     certificate, key, request = (stem.with_suffix(suffix) for suffix in (".crt", ".key", ".csr"))
     new = ("-newkey", "rsa:2048", "-nodes", "-subj", "/CN=node", "-keyout", str(key), "-out", str(request))
     openssl("req", *new)

@@ -1,4 +1,4 @@
-"""Clients are the users whom their certificates name, as ``tls-auth-clients-user`` says."""
+"""`tls-auth-clients-user` authenticates a client as the user named in its certificate."""
 
 import socket
 import ssl
@@ -25,7 +25,7 @@ def authority(tmp_path_factory: pytest.TempPathFactory) -> Authority:
 
 @pytest.fixture(scope="module")
 def node(authority: Authority) -> Iterator[ServedEngine]:
-    """A cluster's node with users: two who may log in, and one who may not."""
+    """A cluster node with two enabled users and one disabled user."""
     with ServedEngine("a", **authority.certify("node")) as served:
         with served.client() as client:
             for name, state in (("reader", "on"), ("spiffe://test/writer", "on"), ("retired", "off")):
@@ -34,7 +34,9 @@ def node(authority: Authority) -> Iterator[ServedEngine]:
 
 
 def who_is(node: ServedEngine, files: dict[str, str], *commands: str) -> list[str]:
-    """What a client with this certificate is answered that sends everything with its handshake."""
+    """Send the commands and ACL WHOAMI right after the handshake with this certificate, and return the
+    replies.
+    """
     with socket.create_connection((HOST, node.port)) as plain:
         return ask(plain, files, *commands, "ACL WHOAMI")
 
@@ -79,7 +81,7 @@ def test_a_certificates_user_has_no_other_rights_by_any_way(node: ServedEngine, 
     refused, reset, again, user = who_is(node, files, "FLUSHALL", "RESET", "FLUSHALL")
     assert refused == again == "-NOPERM User reader has no permissions to run the 'flushall' command"
     assert (reset, user) == ("+RESET", "reader")
-    # A relay's client speaks TLS with the node itself.
+    # A relayed client's TLS session terminates at the node.
     node.call(lambda engine: engine.open_plain_port())
     words = ("AUTH", INTERNAL_USER, "RELAY", "10.0.0.1:5", relay_token(SECRET, "a" * 40))
     with socket.create_connection((HOST, node.port)) as plain:

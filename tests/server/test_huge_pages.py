@@ -1,4 +1,4 @@
-"""`huge-pages`: which memory a node asks the system to keep in huge pages."""
+"""The `huge-pages` setting controls which memory a node advises the kernel to back with huge pages."""
 
 import re
 from pathlib import Path
@@ -12,7 +12,7 @@ REGION_KB = 32 << 10
 
 
 def advised_kb(pid: int) -> int:
-    """The size of a process's mappings that are to be in huge pages."""
+    """Return the total size of a process's mappings that are marked `MADV_HUGEPAGE`."""
     mappings = re.findall(
         r"^Size: +(\d+) kB.*?^VmFlags:(.*?)$", Path(f"/proc/{pid}/smaps").read_text(), re.M | re.S
     )

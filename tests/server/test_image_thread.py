@@ -1,4 +1,4 @@
-"""What the writing of images leaves behind, and how it shares a core."""
+"""The snapshot thread: cleanup of its temporary files, and its scheduling priority."""
 
 import os
 from pathlib import Path
@@ -11,7 +11,7 @@ from support.server_program import serving
 
 def test_a_start_removes_the_image_of_a_rewrite_that_was_killed(tmp_path):
     (tmp_path / "appendonlydir").mkdir()
-    # Numbers of processes end far below.
+    # This number is far above any real pid.
     left = tmp_path / "appendonlydir" / "temp-4000000000.rdb"
     left.write_bytes(b"half")
     with serving("--port", str(free_port()), "--dir", str(tmp_path), "--appendonly", "yes"):
@@ -23,7 +23,8 @@ def test_the_thread_that_writes_is_nicer_than_the_one_that_serves(tmp_path):
     with serving("--port", str(port), "--dir", str(tmp_path)) as node, redis.Redis(port=port) as client:
         niceness = max(10, os.getpriority(os.PRIO_PROCESS, node.pid))
         os.setpriority(os.PRIO_PROCESS, node.pid, niceness)
-        # Python answers this one, when the main thread has taken over from that which serves at first.
+        # Python handles this command, so its reply shows that the main thread has taken over from the startup
+        # thread.
         with pytest.raises(redis.ResponseError, match="config file"):
             client.config_rewrite()
         client.save()

@@ -1,4 +1,4 @@
-"""LocalServer and its fixtures: a single node for other people's tests."""
+"""`LocalServer` and its pytest fixtures: a standalone node for users' tests."""
 
 import subprocess
 import sys

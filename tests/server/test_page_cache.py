@@ -1,4 +1,4 @@
-"""Files that a node writes while it serves do not stay in memory beside its keys."""
+"""Snapshots that a node writes while serving do not stay in the page cache."""
 
 import random
 

@@ -1,4 +1,4 @@
-"""`pycluster-server` in redis-server's place: test suites, init scripts and clients notice no difference."""
+"""`pycluster-server` is a drop-in replacement for redis-server in test suites, init scripts and clients."""
 
 import os
 import re
@@ -21,7 +21,7 @@ pytest_plugins = ["pytester"]
 
 
 def near(path: Path) -> redis.Redis:
-    """A client over a Unix socket."""
+    """Return a client that connects over a Unix socket."""
     return redis.Redis(unix_socket_path=str(path), decode_responses=True)
 
 
@@ -39,7 +39,7 @@ def test_pytest_redis_starts_it_as_its_redis_server(pytester: pytest.Pytester, t
             assert redisdb.dbsize() == 0
         """
     )
-    # In a folder of this test's, the Unix socket's name would be too long.
+    # The Unix socket path would be too long inside `tmp_path`.
     with tempfile.TemporaryDirectory() as folder:
         done = pytester.runpytest_subprocess("-p", "no:cacheprovider", f"--basetemp={folder}/base")
     done.assert_outcomes(passed=2)
@@ -120,7 +120,7 @@ def test_sigint_saves_and_what_was_saved_is_there_again(tmp_path: Path) -> None:
 
 def test_in_a_folder_that_is_closed_to_it_it_saves_nothing_and_ends_when_asked(tmp_path: Path) -> None:
     (tmp_path / "closed").mkdir(mode=0o555)
-    # What is closed to others is open to root but for this.
+    # Root ignores file permissions unless this capability is dropped.
     before = [] if os.geteuid() else ["setpriv", "--bounding-set=-dac_override"]
     with tempfile.TemporaryDirectory() as folder:
         words = ("--port", "0", "--unixsocket", f"{folder}/redis.sock", "--dir", str(tmp_path / "closed"))

@@ -1,4 +1,4 @@
-"""Clients that speak TLS with our server, and with Redis's where both have to do the same."""
+"""TLS clients against pycluster's server, and against Redis where both must behave the same."""
 
 import os
 import socket
@@ -32,7 +32,7 @@ def authority(tmp_path_factory: pytest.TempPathFactory) -> Authority:
 
 @pytest.fixture(scope="module")
 def files(authority: Authority) -> dict[str, str]:
-    """The server's, and its clients' as well."""
+    """The certificate files, shared by the server and its clients."""
     return authority.certify("server")
 
 
@@ -40,7 +40,7 @@ def files(authority: Authority) -> dict[str, str]:
 def server(
     request: pytest.FixtureRequest, files: dict[str, str], tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[Peer]:
-    """A server with two ports, one of which takes TLS only."""
+    """A server with a plaintext port and a TLS-only port."""
     options = {name.replace("-", "_"): path for name, path in files.items()}
     peer = start(request.param, tmp_path_factory.mktemp("server"), tls_port=str(free_port()), **options)
     yield peer
@@ -49,7 +49,7 @@ def server(
 
 
 def secured(port: int | str, files: dict[str, str], **options: Any) -> redis.Redis:
-    """A client that speaks TLS, with a certificate."""
+    """Return a TLS client that presents a certificate."""
     return redis.Redis(
         port=int(port),
         socket_timeout=30,
@@ -62,7 +62,7 @@ def secured(port: int | str, files: dict[str, str], **options: Any) -> redis.Red
 
 
 def context(files: dict[str, str]) -> ssl.SSLContext:
-    """The same for a bare connection."""
+    """Return an SSL context with a client certificate, for raw sockets."""
     made = ssl.create_default_context(cafile=files["tls-ca-cert-file"])
     made.load_cert_chain(files["tls-cert-file"], files["tls-key-file"])
     return made
@@ -98,7 +98,7 @@ def test_long_values_and_pipelines_arrive_whole(server: Peer, files: dict[str, s
                 pipeline.set(f"key:{number % 100}", b"x" * (number % 300))
                 pipeline.strlen(f"key:{number % 100}")
             assert pipeline.execute()[1::2] == [number % 300 for number in range(20_000)]
-        # More than a socket takes, while nobody reads yet.
+        # These replies overflow the socket buffer before the client starts reading.
         with client.pipeline(transaction=False) as pipeline:
             for _ in range(10):
                 pipeline.get("long")
@@ -136,13 +136,13 @@ def test_who_shows_no_certificate_or_speaks_no_tls_is_not_served(server: Peer, f
     stranger = ssl.create_default_context(cafile=files["tls-ca-cert-file"])
     with (
         socket.create_connection((HOST, port)) as plain,
-        # With TLS 1.3 the client is told when it reads for the first time.
+        # With TLS 1.3, the client sees the rejection on its first read.
         stranger.wrap_socket(plain, server_hostname=HOST) as connection,
         pytest.raises(OSError, match="certificate"),
     ):
         connection.recv(1_000)
     if server.kind == "ours":
-        # Redis closes the connection without a word.
+        # Redis closes the connection without an error reply.
         with socket.create_connection((HOST, port)) as plain:
             plain.sendall(b"PING\r\n")
             assert plain.makefile("rb").read().startswith(b"-ERR this port takes TLS connections only")
@@ -159,7 +159,7 @@ def test_redis_cli_speaks_tls(server: Peer, files: dict[str, str]) -> None:
 
 @pytest.fixture
 def node(authority: Authority) -> Iterator[ServedEngine]:
-    """A cluster's node, with a certificate of its own and clients that need none."""
+    """A cluster node that has its own certificate and does not require client certificates."""
     with ServedEngine("a", **authority.certify("node"), **{"tls-auth-clients": "no"}) as served:
         yield served
 
@@ -190,7 +190,7 @@ def test_who_has_sent_all_gets_all_replies(node: ServedEngine, files: dict[str, 
         received = b""
         while data := plain.recv(65_536):
             received += data
-    # What is in the records cannot be read any more, but there is as much as the replies have.
+    # The records can no longer be decrypted, but they must be at least as large as the replies.
     assert len(received) > 7 * 1_000
 
 
@@ -199,7 +199,7 @@ def test_a_record_may_say_more_than_was_waited_for(node: ServedEngine, files: di
     plain = socket.create_connection((HOST, node.port))
     with context(files).wrap_socket(plain, server_hostname=HOST) as connection:
         connection.sendall(b"*2\r\n$4\r\nECHO\r\n$%d\r\n%b" % (len(value), value[10:]))
-        # The end of the value has commands behind it in the same record, and short records follow.
+        # The record with the end of the value also contains commands, and small records follow it.
         connection.sendall(value[:10] + b"\r\n" + pings)
         for _ in range(300):
             connection.sendall(b"PING\r\n")

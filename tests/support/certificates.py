@@ -1,4 +1,4 @@
-"""Certificates for tests, made on the spot."""
+"""Generates TLS certificates for tests."""
 
 import subprocess
 from pathlib import Path
@@ -12,24 +12,24 @@ ANY_HOST = "IP:127.0.0.1,DNS:localhost"
 
 @attrs.frozen
 class Authority:
-    """Signs certificates; its own is ``ca.crt`` in its folder."""
+    """A certificate authority (CA). Its own certificate is `ca.crt` in its folder."""
 
     folder: Path
 
     @classmethod
     def make(cls, folder: Path) -> Self:
-        """A new one, which nobody knows yet."""
+        """Create a new self-signed root CA."""
         folder.mkdir(parents=True)
         _openssl(folder, "req", "-x509", *NEW_KEY, *_subject(folder.name), *_files("ca"), "-days", "30")
         return cls(folder)
 
     @property
     def certificate(self) -> Path:
-        """What those need that are to believe it."""
+        """The path of the CA certificate, which peers need in order to trust this CA."""
         return self.folder / "ca.crt"
 
     def vouch_for(self, folder: Path) -> Self:
-        """Another authority, below this one."""
+        """Create an intermediate CA that is signed by this one."""
         folder.mkdir(parents=True)
         _openssl(folder, "req", *NEW_KEY, *_subject(folder.name), *_files("ca", "csr"))
         (folder / "ca.ext").write_text("basicConstraints=critical,CA:TRUE\n")
@@ -38,7 +38,10 @@ class Authority:
         return type(self)(folder)
 
     def certify(self, name: str, *, days: int = 30, hosts: str = ANY_HOST, usage: str = "") -> dict[str, str]:
-        """A new certificate and its key, as Redis's settings name them; after no ``days`` it has expired."""
+        """Issue a certificate and key, and return their paths keyed by Redis setting name.
+
+        With `days=0`, the certificate is already expired.
+        """
         extensions = f"subjectAltName={hosts}\n" + (f"extendedKeyUsage={usage}\n" if usage else "")
         (self.folder / f"{name}.ext").write_text(extensions)
         _openssl(self.folder, "req", *NEW_KEY, *_subject(name), *_files(name, "csr"))

@@ -1,4 +1,4 @@
-"""The Helm chart in deploy/chart, as Kubernetes gets it."""
+"""Renders the Helm chart in deploy/chart into Kubernetes objects."""
 
 import shutil
 import subprocess
@@ -12,14 +12,14 @@ import yaml
 ROOT = Path(__file__).parents[2]
 CHART = ROOT / "deploy" / "chart"
 INSTALLED = ROOT / "build" / "helm" / "bin" / "helm"
-"""Where ``scripts/lib/conda_forge.sh`` puts it."""
+"""The path at which `scripts/lib/conda_forge.sh` installs helm."""
 
 Objects: TypeAlias = Mapping[tuple[str, str], Any]
-"""By kind and name."""
+"""Kubernetes objects by kind and name."""
 
 
 def helm(*words: str) -> subprocess.CompletedProcess[str]:
-    """Run it; skips the test where it is missing."""
+    """Run helm, or skip the test if it is not installed."""
     program = shutil.which("helm") or shutil.which(INSTALLED)
     if program is None:
         pytest.skip("helm is missing; `scripts/test --only pytest` installs it with micromamba")
@@ -27,7 +27,7 @@ def helm(*words: str) -> subprocess.CompletedProcess[str]:
 
 
 def render(*words: str, release: str = "pycluster") -> Objects:
-    """The objects of a release with these options, such as ``--set replicas=1``."""
+    """Render a release with these helm options, such as `--set replicas=1`, and return its objects."""
     done = helm("template", release, str(CHART), *words)
     assert done.returncode == 0, done.stderr
     return {
@@ -36,7 +36,7 @@ def render(*words: str, release: str = "pycluster") -> Objects:
 
 
 def refusal(*words: str) -> str:
-    """What helm has against these options."""
+    """Assert that helm rejects these options, and return its error output."""
     done = helm("template", "pycluster", str(CHART), *words)
     assert done.returncode != 0, "they are accepted"
     return done.stderr

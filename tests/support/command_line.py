@@ -1,4 +1,4 @@
-"""The command line, run as a user runs it."""
+"""Runs the pycluster CLI as a user would."""
 
 import json
 import signal
@@ -16,22 +16,22 @@ from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.processes.process import wait_for_exit
 
-# More than any command takes that goes wrong by itself.
+# Longer than any command's own timeout.
 COMMAND_TIMEOUT_S = 150
 
 
 @attrs.frozen
 class CommandLine:
-    """The command line as a user has it, on one cluster directory.
+    """The CLI, bound to one cluster directory.
 
-    ``enter`` are words that bring a command to where it is to run.
+    `enter` is a command prefix, such as `nsenter`, that sets up the environment in which commands run.
     """
 
     path: Path
     enter: tuple[str, ...] = ()
 
     def run(self, *words: str, timeout_s: int = COMMAND_TIMEOUT_S) -> subprocess.CompletedProcess[str]:
-        """Run ``pycluster COMMAND --dir PATH ...`` and wait for its end."""
+        """Run `pycluster COMMAND --dir PATH ...` and wait for it to exit."""
         command = [words[0], "--dir", str(self.path), *words[1:]]
         match self.enter:
             case ():
@@ -47,18 +47,18 @@ class CommandLine:
         )
 
     def succeed(self, *words: str, timeout_s: int = COMMAND_TIMEOUT_S) -> str:
-        """The same, for a command that has to work; returns what it printed."""
+        """Run a command, assert that it succeeds, and return its standard output."""
         done = self.run(*words, timeout_s=timeout_s)
         assert done.returncode == 0, done.stderr + done.stdout
         return done.stdout
 
     def status(self) -> dict[str, Any]:
-        """What ``status --json`` prints, whether all is well or not."""
+        """Return the parsed output of `status --json`, even if the cluster is unhealthy."""
         fields: dict[str, Any] = json.loads(self.run("status", "--json").stdout)
         return fields
 
     def pids(self) -> dict[str, int]:
-        """The pid of every node, by name."""
+        """Return the pid of every node, by name."""
         return {node["name"]: node["pid"] for node in self.status()["nodes"]}
 
     @property
@@ -68,25 +68,25 @@ class CommandLine:
 
     @property
     def config(self) -> ClusterConfig:
-        """What the cluster was made as."""
+        """The cluster's stored configuration."""
         config = self.directory.load()
         assert config is not None
         return config
 
     def kill_supervisor(self) -> None:
-        """End the supervisor as a crash would, and nobody else."""
+        """Kill the supervisor with SIGKILL and leave all other processes running."""
         supervisor = self.supervisor
         assert supervisor.send_signal(signal.SIGKILL)
         assert wait_for_exit([supervisor], timeout_ms=1_000 * COMMAND_TIMEOUT_S) == []
 
     @property
     def supervisor(self) -> ProcessIdentity:
-        """The living supervisor."""
+        """The running supervisor process."""
         identity = adoption.running_supervisor(self.directory)
         assert identity is not None
         return identity
 
 
 def pycluster() -> list[str]:
-    """The words that start the command line of the environment that runs the tests."""
+    """Return the command that runs the CLI in the test environment."""
     return [sys.executable, "-m", "pycluster.supervisor"]

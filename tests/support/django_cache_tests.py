@@ -1,4 +1,4 @@
-"""Django's own tests of its memcached backends, as ``scripts/django-cache`` runs them, and their settings."""
+"""The runner and the settings module for Django's memcached backend tests. Used by `scripts/django-cache`."""
 
 import os
 import subprocess
@@ -38,7 +38,7 @@ def _server(name: str) -> Iterator[int]:
 
 
 def main(suite: str, name: str = "pycluster") -> int:
-    """Run the tests of a source distribution; returns the exit status."""
+    """Run the tests of a Django source distribution and return the exit status."""
     command = [sys.executable, str(Path(suite) / "tests/runtests.py"), "--settings", __spec__.name]
     command += ["--parallel", "1", *(f"cache.tests.{backend}Tests" for backend in BACKENDS)]
     with _server(name) as port:

@@ -1,11 +1,11 @@
-"""Keys of every type, to be copied, and a comparison of where they were with where they are."""
+"""Fills a server with keys of every type, and compares the data of two servers."""
 
 from collections.abc import Callable
 from typing import Any
 
 
 def fill(client: Any) -> None:
-    """Values of every type, small and large, some with expiries."""
+    """Write small and large values of every type, some with a TTL."""
     pipeline = client.pipeline(transaction=False)
     for number in range(500):
         pipeline.set(f"string:{number}", f"value {number}" * (number % 50))

@@ -1,4 +1,4 @@
-"""The command line without the time that Python takes to load it, which is most of a short command's."""
+"""Runs CLI commands from a fork server to avoid the import time, which dominates short commands."""
 
 import multiprocessing
 import os
@@ -14,7 +14,7 @@ from pathlib import Path
 from pycluster.chaos.namespaces import enter_network
 from pycluster.supervisor.cli import COMMANDS, main
 
-# One process has loaded all commands, with what `up` and `node` load later, and is forked for each.
+# The fork server preloads all command modules, and these modules that `up` and `node` import lazily.
 LATER = (
     "pycluster.supervisor.supervision.run",
     "pycluster.supervisor.supervision.display",
@@ -22,18 +22,18 @@ LATER = (
 )
 _loaded = multiprocessing.get_context("forkserver")
 _loaded.set_forkserver_preload([*(module for module, _ in COMMANDS.values()), *LATER])
-# The status of a process can be read once, and whoever starts another one reads it as well.
+# A process's exit status can be read only once, and starting another process also polls for it.
 _lock = threading.Lock()
 
 
 class LoadedCommand:
-    """A command in a process of its own, with what tests use of :class:`subprocess.Popen`.
+    """A command in a forked process. Provides the subset of `subprocess.Popen` that the tests use.
 
     Args:
-        words: Those behind ``pycluster``.
-        outputs: The files for its standard output and standard error, which may be the same.
-        cwd: Where it runs.
-        network: The file of its network namespace; without one, it is this thread's.
+        words: The arguments after `pycluster`.
+        outputs: The files for standard output and standard error, which may be the same.
+        cwd: The working directory.
+        network: The network namespace file. Defaults to the namespace of the calling thread.
     """
 
     def __init__(
@@ -45,7 +45,7 @@ class LoadedCommand:
         limits = resource.getrlimit(resource.RLIMIT_NOFILE)
         network = network or Path(f"/proc/{os.getpid()}/task/{threading.get_native_id()}/ns/net")
         place = (dict(os.environ), limits, cwd.absolute(), [output.absolute() for output in outputs], network)
-        # Otherwise the end of the tests would wait for one that a test has left.
+        # Without `daemon=True`, the test run would wait at exit for commands that a test left running.
         self._process = _loaded.Process(target=_run, args=(list(words), *place), daemon=True)
         with _lock:
             self._process.start()
@@ -53,12 +53,12 @@ class LoadedCommand:
         self.pid = self._process.pid
 
     def poll(self) -> int | None:
-        """How it has ended, as a status or a negative signal; None if it still runs."""
+        """Return the exit status, the negated signal number, or None if the command is still running."""
         with _lock:
             return self._process.exitcode
 
     def wait(self, timeout: float | None = None) -> int:
-        """How it has ended; raises TimeoutExpired if that takes longer."""
+        """Wait for the command and return its exit status. Raises `TimeoutExpired` on timeout."""
         while (status := self.poll()) is None:
             if not wait([self._process.sentinel], timeout):
                 assert timeout is not None
@@ -66,26 +66,26 @@ class LoadedCommand:
         return status
 
     def send_signal(self, number: int) -> None:
-        """Send it a signal, unless it has ended."""
+        """Send a signal, unless the command has exited."""
         if self.poll() is None:
             os.kill(self.pid, number)
 
     def terminate(self) -> None:
-        """Ask it to end."""
+        """Send SIGTERM."""
         self.send_signal(signal.SIGTERM)
 
     def kill(self) -> None:
-        """End it at once."""
+        """Send SIGKILL."""
         self.send_signal(signal.SIGKILL)
 
 
 def run_command(
     words: Sequence[str], *, timeout_s: float, network: Path | None = None
 ) -> subprocess.CompletedProcess[str]:
-    """As ``subprocess.run(["pycluster", *words], ...)``, with what it has printed.
+    """Run a command and capture its output, like `subprocess.run(["pycluster", *words], ...)`.
 
     Raises:
-        TimeoutExpired: it took longer, and was killed.
+        TimeoutExpired: The command timed out and was killed.
     """
     with tempfile.TemporaryDirectory() as folder:
         outputs = Path(folder) / "stdout", Path(folder) / "stderr"
@@ -105,8 +105,8 @@ def _run(
     outputs: Sequence[Path],
     network: Path,
 ) -> None:
-    """Be the command."""
-    # To enter the one where it is already would take rights as well.
+    """Run the command in the forked child."""
+    # Even entering the current namespace would require privileges.
     if not network.samefile("/proc/self/ns/net"):
         with network.open() as namespace:
             enter_network(namespace.fileno())

@@ -1,4 +1,4 @@
-"""Nodes that are started one by one, and are clusters of their own until they meet others."""
+"""Individually started nodes, each of which forms a single-node cluster until `CLUSTER MEET`."""
 
 import signal
 import socket
@@ -26,7 +26,7 @@ def lone_node(
     options: Sequence[str] = (),
     program: Sequence[str] = (),
 ) -> Iterator[Any]:
-    """A client of a node that is a cluster of its own; ``program`` runs it, if not this pycluster."""
+    """Start a single-node cluster and yield a client. `program` selects another pycluster version."""
     place = ("--dir", str(directory), "--port", str(port), "--cluster-port", str(bus_port))
     words = [*(program or pycluster()), "node", "--cluster-enabled", "yes", *place, *options]
     words += ["--requirepass", password] if password else []
@@ -47,12 +47,12 @@ def _answers(client: Any) -> bool:
 
 
 def guessed(purpose: str, password: str) -> str:
-    """What earlier versions made of a password."""
+    """Return the secret that older versions derived from a password."""
     return sha256(f"pycluster {purpose} {password}".encode()).hexdigest()
 
 
 def opens(port: int, secret: str) -> bool:
-    """Whether a node takes who knows this for one of its cluster's processes."""
+    """Return whether the node accepts `secret` for an internal cluster login."""
     with socket.create_connection(("127.0.0.1", port), timeout=30) as connection:
         try:
             log_in_blocking(connection, secret)

@@ -1,4 +1,4 @@
-"""A version of pycluster after this one, in a folder of its own that Python finds it in."""
+"""Builds a simulated next version of pycluster in an importable folder."""
 
 import shutil
 from pathlib import Path
@@ -20,7 +20,7 @@ class Greeting:
 
 
 def make_next_version(folder: Path) -> None:
-    """Put it there: this one, with a field more in a record and a message more between hosts."""
+    """Copy this version to `folder`, adding a field to the host record and a new host-to-host message."""
     sources = Path(release.__file__).parents[1]
     package = folder / "pycluster"
     for name in PACKAGES:
@@ -45,7 +45,7 @@ def make_next_version(folder: Path) -> None:
 
 
 def _edit(file: Path, behind: str, added: str) -> None:
-    """Add a text to a file, behind another one that is there once."""
+    """Insert `added` into a file after the text `behind`, which must occur exactly once."""
     before, found, after = file.read_text().partition(behind)
     assert found, f"{file.name} has no {behind!r} any more"
     assert behind not in after, f"{file.name} has {behind!r} twice"

@@ -1,4 +1,4 @@
-"""Whether the kernel has a file in memory."""
+"""Checks whether a file is in the kernel's page cache."""
 
 import ctypes
 import mmap
@@ -9,7 +9,7 @@ import pytest
 
 
 def begins_in_memory(path: Path) -> bool:
-    """Whether the file's first page is in the page cache; asking does not bring it there."""
+    """Return whether the file's first page is in the page cache, without loading it."""
     with path.open("rb") as file, mmap.mmap(file.fileno(), mmap.PAGESIZE, access=mmap.ACCESS_COPY) as mapped:
         state, start = ctypes.c_ubyte(), ctypes.addressof(ctypes.c_char.from_buffer(mapped))
         answer = ctypes.CDLL(None).mincore(ctypes.c_void_p(start), ctypes.c_size_t(1), ctypes.byref(state))
@@ -18,7 +18,7 @@ def begins_in_memory(path: Path) -> bool:
 
 
 def skip_unless_files_leave_memory(folder: Path) -> None:
-    """For file systems such as tmpfs, which have nothing else."""
+    """Skip the test on file systems such as tmpfs, whose pages cannot be evicted from the page cache."""
     path = folder / "tried"
     with path.open("wb", buffering=0) as file:
         file.write(bytes(mmap.PAGESIZE))

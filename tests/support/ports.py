@@ -6,12 +6,12 @@ from pycluster.supervisor.provisioning import ports
 
 
 def free_port() -> int:
-    """A loopback port that nobody listens on, and that no outgoing connection is given by the system."""
+    """Return a free loopback port outside the kernel's ephemeral port range."""
     return ports.free_port_range(1)
 
 
 def keep_to_own_ports() -> None:
-    """Where tests run side by side, each process takes its servers' ports from a part of its own."""
+    """Give each pytest-xdist worker a separate range of server ports."""
     worker, workers = os.environ.get("PYTEST_XDIST_WORKER"), os.environ.get("PYTEST_XDIST_WORKER_COUNT")
     if worker is not None and workers is not None:
         size = len(ports.FREE_PORTS) // int(workers)

@@ -1,4 +1,4 @@
-"""Programs that run beside a test, and never outlive it."""
+"""Subprocesses that never outlive their test."""
 
 import subprocess
 from collections.abc import Iterator, Sequence
@@ -8,9 +8,9 @@ from typing import Any
 
 @contextmanager
 def running(words: Sequence[str], **settings: Any) -> Iterator[subprocess.Popen[str]]:
-    """A program for the length of a block; it is killed at the end of it if it still runs.
+    """Run a program for the duration of the block, and kill it on exit if it is still running.
 
-    ``Popen`` as a context manager waits instead: a failed assertion would hang until the test's timeout.
+    The `Popen` context manager waits instead, so a failed assertion would hang until the test times out.
     """
     with subprocess.Popen(words, text=True, **settings) as process:
         try:

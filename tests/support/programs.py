@@ -1,4 +1,4 @@
-"""Programs of the system that some tests drive; ``.ci/run`` installs them."""
+"""Locates system programs that some tests need. `.ci/run` installs them."""
 
 import shutil
 
@@ -6,7 +6,7 @@ import pytest
 
 
 def installed(name: str) -> str:
-    """The path of a program of Redis's; skips the test where it is not installed."""
+    """Return the path of a Redis program, or skip the test if it is not installed."""
     program = shutil.which(name)
     if program is None:
         pytest.skip(f"{name} is not installed (Debian: apt install redis-tools redis-server)")

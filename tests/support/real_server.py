@@ -1,4 +1,4 @@
-"""A Redis or Valkey beside the cluster that is tested."""
+"""Runs a real Redis or Valkey server in addition to the cluster under test."""
 
 import subprocess
 from collections.abc import Iterator
@@ -14,9 +14,9 @@ from support.waiting import wait_until
 
 @contextmanager
 def server(binary: str, folder: Path, *options: str, password: str = "") -> Iterator[Any]:
-    """A real server without persistence, and a client of it."""
+    """Start a server without persistence and yield a client for it."""
     port = free_port()
-    # A cluster's own port is by default ten thousand higher, and has to be one.
+    # The cluster bus port defaults to the port plus 10000, which may not be a valid port.
     bus = ("--cluster-port", str(free_port())) if "--cluster-enabled" in options else ()
     command = [binary, *bus, "--port", str(port), "--bind", "127.0.0.1", "--save", "", "--dir", str(folder)]
     # Otherwise Valkey waits five seconds for more replicas before it sends anything.

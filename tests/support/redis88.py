@@ -1,4 +1,4 @@
-"""Redis 8.8, the yardstick for what Valkey doesn't have; ``scripts/test`` installs it where it can."""
+"""Locates Redis 8.8, the reference for features that Valkey lacks. `scripts/test` installs it if possible."""
 
 import os
 from pathlib import Path
@@ -6,14 +6,14 @@ from pathlib import Path
 import pytest
 
 VARIABLE = "PYCLUSTER_REDIS_88"
-"""Environment variable with the path of its ``redis-server``."""
+"""The environment variable that holds the path of `redis-server`."""
 
 INSTALLED = Path(__file__).parents[2] / "build" / "redis-8.8" / "bin" / "redis-server"
-"""Where ``scripts/lib/conda_forge.sh`` puts it."""
+"""The path at which `scripts/lib/conda_forge.sh` installs the server."""
 
 
 def redis_88_program() -> Path:
-    """The path of its ``redis-server``; skips the test where there is none."""
+    """Return the path of Redis 8.8's `redis-server`, or skip the test if it is missing."""
     program = Path(os.environ.get(VARIABLE) or INSTALLED)
     if not os.access(program, os.X_OK):
         pytest.skip(

@@ -1,4 +1,4 @@
-"""redis-py's own tests at several servers, one after the other: what ``scripts/redis-py`` runs."""
+"""Runs redis-py's test suite against several servers in turn. Used by `scripts/redis-py`."""
 
 import contextlib
 import subprocess
@@ -17,18 +17,20 @@ from support.processes import running
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
 PORT = 6379
-"""Where the tests look for a server."""
+"""The port on which the suite expects a server."""
 SETTINGS = {"enable-debug-command": "yes"}
 
 FILES = """
     cache client command_parser commands connection connection_pool encoding function hash hello_fallback
     himport_integration keyspace_notifications legacy_responses_arg lock max_connections_error monitor
     multiprocessing pipeline pubsub response_callbacks_cache scripting"""
-"""Those that talk to one server. Others are about clusters, Sentinel, modules or TLS, or need no server."""
+"""The test files that use one server. The rest cover clusters, Sentinel, modules or TLS, or need no
+server.
+"""
 MARKS = "not onlycluster and not redismod and not ssl and not cp_integration and not replica"
 TEST_TIMEOUT_S = 60
 START_TRIES_MAX = 100
-"""A tenth of a second apart."""
+"""Connection attempts are 100 ms apart."""
 
 
 @contextlib.contextmanager
@@ -60,7 +62,7 @@ SERVERS: dict[str, Callable[[], contextlib.AbstractContextManager[None]]] = {
 @click.argument("names", nargs=-1, type=click.Choice([*SERVERS]))
 @click.option("--only", default="", help="Only files with this in their names.")
 def main(suite: Path, names: tuple[str, ...], only: str) -> None:
-    """Run the tests of SUITE at each server, the first two by default, and compare."""
+    """Run SUITE against each named server (default: plain and alone) and compare the failures."""
     suite = suite.absolute()
     names = names or ("plain", "alone")
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
@@ -81,7 +83,7 @@ def main(suite: Path, names: tuple[str, ...], only: str) -> None:
 
 
 def _run(suite: Path, only: str) -> tuple[int, set[str]]:
-    """How many tests ran, and which of them failed."""
+    """Run the suite. Return the number of tests that ran and the names of those that failed."""
     names = [f"test_{name}.py" for name in FILES.split() if only in name]
     files = [
         path

@@ -1,4 +1,4 @@
-"""`pycluster-server` as a program."""
+"""Runs `pycluster-server` as a subprocess."""
 
 import subprocess
 import sys
@@ -15,9 +15,9 @@ END_TIMEOUT_S = 50
 
 @contextmanager
 def serving(*words: str, before: Sequence[str] = ()) -> Iterator[subprocess.Popen[str]]:
-    """A server for the length of a block, which begins when it says that it is ready.
+    """Run a server for the duration of the block, which is entered once the server logs that it is ready.
 
-    ``before`` is what stands in front of the command.
+    `before` is a prefix for the command.
     """
     with running([*before, *COMMAND, *words], stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as process:
         assert process.stdout is not None
@@ -30,7 +30,7 @@ def serving(*words: str, before: Sequence[str] = ()) -> Iterator[subprocess.Pope
 
 
 def executable(folder: Path) -> Path:
-    """`pycluster-server` as one executable file, which is what other test suites ask for."""
+    """Write an executable wrapper script for `pycluster-server`, which third-party test suites require."""
     path = folder / "redis-server"
     path.write_text(f'#!/bin/sh\nexec {" ".join(COMMAND)} "$@"\n')
     path.chmod(0o755)

@@ -1,4 +1,4 @@
-"""Commands as documents have them, typed in their order by somebody who has just opened the checkout."""
+"""Runs the shell commands of a document in order, as a user with a fresh checkout would."""
 
 import re
 import subprocess
@@ -9,11 +9,11 @@ import pytest
 CHECKOUT = Path(__file__).parents[2]
 
 _BLOCK = re.compile(r"^(<!-- not run: .+ -->\n)?```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
-"""A mark that readers don't see keeps a block from being run, and says why."""
+"""Matches a code block. A preceding `not run:` HTML comment excludes the block and gives the reason."""
 
 
 def typed_lines(document: Path, *, samples: bool = False) -> list[str]:
-    """The lines of all blocks marked as shell commands, and of ``samples`` those behind a prompt."""
+    """Return the lines of all `sh` blocks. With `samples`, also include `$ ` lines from unlabelled blocks."""
     lines: list[str] = []
     for mark, kind, text in _BLOCK.findall(document.read_text()):
         if kind == "sh" and not mark:
@@ -24,16 +24,16 @@ def typed_lines(document: Path, *, samples: bool = False) -> list[str]:
 
 
 def type_in(lines: list[str], folder: Path, *, timeout_s: float) -> str:
-    """Run the lines there until one fails; returns what they print.
+    """Run the lines in `folder`, stopping at the first failure, and return their output.
 
-    They have a network of their own, as they use the ports that everybody's cluster has.
+    They run in a separate network namespace because they use the default ports.
     """
     try:
         subprocess.run(["unshare", "--net", "true"], check=True, capture_output=True)
     except (OSError, subprocess.CalledProcessError):
         pytest.skip("no network namespaces here")
     (folder / "scripts").symlink_to(CHECKOUT / "scripts")
-    # Whatever the lines come to, also when their time is over, the cluster that they have started ends.
+    # Always stop the cluster that the commands started, even after a failure or timeout.
     script = (
         "ip link set lo up; "
         f'timeout --kill-after=5 {timeout_s} bash -exo pipefail -c "$1"; status=$?; '

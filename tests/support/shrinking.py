@@ -1,4 +1,4 @@
-"""An end to the search for a smaller example that fails."""
+"""A time limit for Hypothesis's shrinking phase."""
 
 import time
 from collections.abc import Callable, Hashable
@@ -10,10 +10,10 @@ SHRINKING_S_MAX = 20.0
 
 @attrs.define
 class ShrinkingLimit:
-    """Some seconds after the first failure, only examples that have failed before are run.
+    """Runs only known failing examples once a time limit after the first failure has passed.
 
-    Hypothesis looks for a smaller example for up to five minutes. With servers on the other side it needs
-    them, and a test's time limit ends it first: then nobody sees what failed.
+    Hypothesis shrinks for up to five minutes. Tests against real servers use all of that time, so the test
+    timeout would fire first and hide the failure.
     """
 
     _max_s: float = SHRINKING_S_MAX
@@ -21,7 +21,7 @@ class ShrinkingLimit:
     _end_s: float | None = attrs.field(default=None, init=False)
 
     def run(self, example: Hashable, check: Callable[[], None]) -> None:
-        """Check an example, which ``example`` stands for; one that is not checked any more has not failed."""
+        """Run `check` for the example identified by `example`. Skipped examples count as passed."""
         if self._end_s is not None and time.monotonic() > self._end_s and example not in self._failed:
             return
         try:

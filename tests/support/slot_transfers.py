@@ -1,4 +1,4 @@
-"""Has slots of a running cluster move, as the command line does: by its bus."""
+"""Migrates slots in a running cluster through its bus, as the CLI does."""
 
 import socket
 from collections.abc import Iterator
@@ -17,7 +17,7 @@ ANSWER_S = 60.0
 
 
 class SlotTransfer:
-    """Slots on their way; closing it cancels what has not moved."""
+    """A running slot migration. Closing it cancels the migration of the slots that have not moved yet."""
 
     def __init__(self, directory: Path, transfers: tuple[Transfer, ...]) -> None:
         self._decoder = FrameDecoder()
@@ -27,19 +27,19 @@ class SlotTransfer:
         self._socket.sendall(encode_frame(encode(TransferSlots(request_id=1, transfers=transfers))))
 
     def progress(self) -> Iterator[TransferProgress]:
-        """What the bus says, until all is over; raises AssertionError if something went wrong."""
+        """Yield the bus's progress reports until the migration ends. Raises `AssertionError` if it fails."""
         while isinstance(message := self._receive(), TransferProgress):
             yield message
         assert isinstance(message, RequestDone)
         assert not message.problem, message
 
     def wait(self) -> None:
-        """Return when all has moved."""
+        """Wait until all slots have moved."""
         for _ in self.progress():
             pass
 
     def wait_begun(self) -> None:
-        """Return when the first keys are on their way."""
+        """Wait until the first keys have been sent."""
         for progress in self.progress():
             if any(each.keys_sent or each.has_moved for each in progress.states):
                 return
@@ -59,7 +59,7 @@ class SlotTransfer:
 
 
 def transfer_between(client: Cluster[str], source: int, target: int, slots: SlotRange) -> Transfer:
-    """Slots that are to move between the shards of the nodes at two ports."""
+    """Describe a transfer of `slots` between the shards of the nodes at two ports."""
     shard_ids = {
         port: client.execute("CLUSTER", "MYSHARDID", node=("127.0.0.1", port)) for port in (source, target)
     }

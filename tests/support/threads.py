@@ -1,4 +1,4 @@
-"""Calls made at the same time."""
+"""Runs calls concurrently."""
 
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -8,6 +8,6 @@ T = TypeVar("T")
 
 
 def side_by_side(*calls: Callable[[], T]) -> list[T]:
-    """Make each call in a thread of its own; what they return, in order. Raises what one of them raised."""
+    """Run each call in its own thread and return the results in order. Exceptions propagate."""
     with ThreadPoolExecutor(len(calls)) as pool:
         return [future.result() for future in [pool.submit(call) for call in calls]]

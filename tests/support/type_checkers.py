@@ -1,4 +1,4 @@
-"""Type checkers on examples of the documentation."""
+"""Runs type checkers on the examples in the documentation."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ CHECKERS = ("mypy", "pyright")
 
 
 def check_types(checker: str, examples: Sequence[str], folder: Path) -> None:
-    """Fail if a checker finds fault with an example; skip if it is not installed."""
+    """Fail if the checker reports an error in an example. Skip if the checker is not installed."""
     pytest.importorskip(checker)
     types = CHECKOUT / "build/types"
     types.mkdir(parents=True, exist_ok=True)

@@ -1,4 +1,4 @@
-"""Waiting for what other processes do, with a bound."""
+"""Polling with a timeout, for conditions that depend on other processes."""
 
 import time
 from collections.abc import Callable, Iterator
@@ -8,9 +8,9 @@ PAUSE_S_MAX = 0.2
 
 
 def wait_until(condition: Callable[[], bool], what: str) -> None:
-    """Look again and again until it is true; an OSError means not yet. Fails when it takes too long.
+    """Poll until `condition` is true, and fail on timeout. An `OSError` counts as false.
 
-    What takes long is looked at less often: the processes that are waited for need the machine.
+    The polling interval grows over time, to leave the CPU to the processes being waited for.
     """
     begin_s = time.monotonic()
     while not _holds(condition):
@@ -20,7 +20,7 @@ def wait_until(condition: Callable[[], bool], what: str) -> None:
 
 
 def in_time(what: str) -> Iterator[None]:
-    """Turns of a loop, as many as fit into the time; fails when it is over and the loop has not been left."""
+    """Yield until the timeout expires, then fail. The caller must break out of the loop before then."""
     end_s = time.monotonic() + WAIT_TIMEOUT_S
     while time.monotonic() < end_s:
         yield

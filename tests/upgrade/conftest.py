@@ -1,15 +1,15 @@
-"""The build that clusters come from; ``scripts/upgrade`` names it."""
+"""Fixtures for the upgrade tests. `scripts/upgrade` selects the old build."""
 
 import os
 from pathlib import Path
 
 import pytest
 
-# Of hosts on machines of their own.
+# Reuse the multi-host fixtures.
 from hosts.conftest import hosts, lan  # noqa: F401
 
 
 @pytest.fixture(scope="session")
 def before() -> Path:
-    """The checkout of the version before, which has been built."""
+    """The built checkout of the old version."""
     return Path(os.environ["PYCLUSTER_UPGRADE_FROM"])
