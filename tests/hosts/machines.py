@@ -112,5 +112,5 @@ def wait_for_copies(host: Host, count: int) -> None:
         lambda: all(
             shard.primary_run_id and len(shard.in_sync_set) >= count for shard in host.cluster_map.shards
         ),
-        f"{count} whole copies of each shard",
+        f"{count} in-sync replicas of each shard",
     )

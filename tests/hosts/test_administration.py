@@ -1,6 +1,7 @@
 """Every administrative command works on three hosts, also from a host that is not the coordinator."""
 
 import json
+import re
 
 import pytest
 from hosts.machines import PORT, Host, wait_for_copies, wait_for_voters
@@ -33,7 +34,9 @@ def test_administrative_commands_succeed_and_keep_the_data(hosts: tuple[Host, ..
     assert len(first.line.status()["elsewhere"]) == 4
 
     first.line.succeed("down")
-    wait_until(lambda: any(host.is_fenced for host in second.cluster_map.hosts), "the first host is missed")
+    wait_until(
+        lambda: any(host.is_fenced for host in second.cluster_map.hosts), "the first host to be fenced"
+    )
     third.line.succeed("recover", "--lost", first.machine.address, "--yes")
     with second.machine.entered(), Cluster(second.machine.address, PORT) as client:
         assert {key: client.get(key) for key in VALUES} == VALUES
@@ -55,7 +58,7 @@ def _add_shard(host: Host, other: Host, *, is_acknowledged: bool) -> None:
     other.line.succeed("add-node", "--replica-of", address)
     wait_for_copies(other, 1)
     other.line.succeed("move-slots", "0-99", "--to", address)
-    assert "slots have moved" in other.line.succeed("rebalance")
+    assert re.search(r"moved \d+ slots", other.line.succeed("rebalance"))
     assert other.node(1).execute_command("CLUSTER FAILOVER")
     wait_until(lambda: _has_primary(other, host), "the switchover")
 

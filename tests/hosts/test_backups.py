@@ -80,7 +80,7 @@ def assert_all_refused(*commands: tuple[Host, list[str]]) -> None:
         for done in pool.map(lambda each: each[0].line.run(*each[1]), commands):
             assert (done.returncode, done.stdout) == (1, ""), done
             assert "may have stale data" in done.stderr
-            assert "this host hears fewer than 2 of the 3 hosts" in done.stderr
+            assert "reaches fewer than 2 of the 3 voting hosts" in done.stderr
 
 
 def backups_of(lost: Host, outside: Host, folder: Path) -> list[tuple[Host, list[str]]]:

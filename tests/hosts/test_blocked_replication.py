@@ -37,7 +37,7 @@ def test_blocked_replication_is_reported_everywhere_and_fails_over_when_that_hel
             )
             status = third.line.run("status")
             assert status.returncode == 1
-            assert f"port {PLAIN_PORT} cannot be written to" in status.stdout
+            assert f"port {PLAIN_PORT} cannot accept writes" in status.stdout
             assert f"allow connections to {first.machine.address}:{PORT}" in status.stdout
             assert {shard.primary_id for shard in first.cluster_map.shards} == primaries
 
@@ -70,4 +70,4 @@ def test_doctor_reports_blocked_replication_in_eventual_mode(hosts: tuple[Host, 
         assert first.set("key", "unreplicated") == ""
         wait_until(lambda: bool(second.line.status()["replication_stalls"]), "the stall")
         allow = f"remedy: allow connections from {second.machine.address} to {first.machine.address}:{PORT}"
-        wait_until(lambda: allow in first.line.run("doctor").stdout, "the finding")
+        wait_until(lambda: allow in first.line.run("doctor").stdout, "doctor to report the blocked link")

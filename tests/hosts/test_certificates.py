@@ -53,7 +53,7 @@ def recorded(lan: Lan, machine: Machine, monkeypatch: pytest.MonkeyPatch) -> Ite
             yield wire
 
 
-def test_nothing_crosses_in_the_clear_and_writes_go_on_without_a_host(
+def test_tls_cluster_sends_no_plaintext_and_survives_a_lost_host(
     lan: Lan, hosts: tuple[Host, ...], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     authority = Authority.make(tmp_path / "authority")
@@ -74,22 +74,22 @@ def test_nothing_crosses_in_the_clear_and_writes_go_on_without_a_host(
         assert first.set(KEYS[0], TEXT * 100) == ""
         first.node().publish("news", TEXT * 100)
         assert subscriber.get_message(timeout=20)["data"] == TEXT * 100
-        wait_until(lambda: second.get(KEYS[0]) == TEXT * 100, "the replica has it")
+        wait_until(lambda: second.get(KEYS[0]) == TEXT * 100, "the value on the replica")
         first.line.succeed("move-slots", "0-100", "--to", "7001")
     assert len(wire) > 2 * len(TEXT * 100)
     assert TEXT.encode() not in wire
-    wait_until(lambda: third.line.run("doctor").returncode == 0, "all hosts say that all is well")
+    wait_until(lambda: third.line.run("doctor").returncode == 0, "doctor to find no problems")
     addresses = [(host.machine.address, PORT + index) for host in hosts for index in range(2)]
     with Writer(client, addresses, KEYS, **options).running() as writer:
         writer.wait_for_all()
         with lan.cut_off(first.machine):
             writer.wait_for_all()
             wait_until(
-                lambda: second.cluster_map.hosts_by_id[first.host_id].is_fenced, "others lead in its place"
+                lambda: second.cluster_map.hosts_by_id[first.host_id].is_fenced, "the first host to be fenced"
             )
 
 
-def test_a_cluster_that_runs_gets_certificates_host_by_host(
+def test_running_cluster_enables_tls_one_host_at_a_time(
     lan: Lan, hosts: tuple[Host, ...], tmp_path: Path
 ) -> None:
     authority = Authority.make(tmp_path / "authority")
@@ -98,7 +98,7 @@ def test_a_cluster_that_runs_gets_certificates_host_by_host(
     second.join(first)
     wait_for_copies(first, 1)
     second.node().execute_command("CLUSTER FAILOVER")
-    wait_until(lambda: len(_leading_hosts(first)) == 2, "each host has a primary")
+    wait_until(lambda: len(_leading_hosts(first)) == 2, "a primary on each host")
     client = lan.machines[3]
     addresses = [(host.machine.address, PORT + index) for host in hosts[:2] for index in range(2)]
     with Writer(client, addresses, KEYS).running() as writer:

@@ -21,61 +21,61 @@ UNPRIVILEGED = ("setpriv", "--bounding-set=-sys_admin") if os.geteuid() == 0 els
 
 
 @pytest.fixture
-def place() -> Iterator[Path]:
+def temp_dir() -> Iterator[Path]:
     """A temporary folder whose path is short enough for Unix sockets."""
     with tempfile.TemporaryDirectory() as folder:
         yield Path(folder)
 
 
-def _start(place: Path, *words: str, before: tuple[str, ...] = ()) -> subprocess.Popen[str]:
+def _start(temp_dir: Path, *words: str, before: tuple[str, ...] = ()) -> subprocess.Popen[str]:
     """Start a chaos run that keeps its temporary files in the given folder."""
     return subprocess.Popen(
         [*before, *pycluster(), "chaos", "--hosts", "3", *words],
-        env={**os.environ, "TMPDIR": str(place)},
+        env={**os.environ, "TMPDIR": str(temp_dir)},
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
         text=True,
     )
 
 
-def _is_used(place: Path) -> bool:
+def _is_used(temp_dir: Path) -> bool:
     """Return whether the folder contains files, or any process has it in its command line."""
     lines = (process.info["cmdline"] or () for process in psutil.process_iter(["cmdline"]))
-    return any(place.iterdir()) or any(str(place) in word for line in lines for word in line)
+    return any(temp_dir.iterdir()) or any(str(temp_dir) in word for line in lines for word in line)
 
 
-def test_no_confirmed_write_is_lost_with_clients_on_both_sides_of_a_cut(lan: Lan, place: Path) -> None:
-    told, problem = _start(place, "--scenario", "clients_on_both_sides").communicate()
+def test_partition_with_clients_on_both_sides_loses_no_acknowledged_write(lan: Lan, temp_dir: Path) -> None:
+    told, problem = _start(temp_dir, "--scenario", "clients_on_both_sides").communicate()
     assert problem == ""
-    assert "others lead in its place" in told
-    assert "0 keys have lost a confirmed write, 0 histories are not linearizable" in told
-    assert not _is_used(place)
+    assert "failover complete" in told
+    assert "0 keys lost an acknowledged write, 0 histories are not linearizable" in told
+    assert not _is_used(temp_dir)
 
 
-def test_plain_and_memcached_ports_show_no_unacknowledged_write(lan: Lan, place: Path) -> None:
-    output, errors = _start(place, "--scenario", "dirty_read_at_plain_port").communicate()
+def test_plain_and_memcached_ports_show_no_unacknowledged_write(lan: Lan, temp_dir: Path) -> None:
+    output, errors = _start(temp_dir, "--scenario", "dirty_read_at_plain_port").communicate()
     assert errors == "", output
     assert "read during an unacknowledged SET" in output
     assert all(f" at {kind} ports" in output for kind in ("cluster", "plain", "memcached"))
 
 
-def test_a_run_that_is_ended_early_leaves_nothing_behind(lan: Lan, place: Path) -> None:
-    with _start(place) as run:
+def test_interrupted_run_leaves_no_files_or_processes(lan: Lan, temp_dir: Path) -> None:
+    with _start(temp_dir) as run:
         assert run.stdout is not None
         assert run.stdout.readline().startswith("seed")
-        wait_until(lambda: any(place.glob("*/1")), "the first host starts")
+        wait_until(lambda: any(temp_dir.glob("*/1")), "the first host's startup")
         run.send_signal(signal.SIGTERM)
         assert run.communicate()[1].strip() == ""
     assert run.returncode == 130
-    assert not _is_used(place)
+    assert not _is_used(temp_dir)
 
 
-def test_who_may_not_make_networks_is_told_so_in_one_line(place: Path) -> None:
+def test_missing_namespace_privileges_give_a_one_line_error(temp_dir: Path) -> None:
     if UNPRIVILEGED and shutil.which(UNPRIVILEGED[0]) is None:
-        pytest.skip("nothing takes root's rights away")
-    with _start(place, before=UNPRIVILEGED) as run:
+        pytest.skip("setpriv is needed to drop root's privileges")
+    with _start(temp_dir, before=UNPRIVILEGED) as run:
         problem = run.communicate()[1]
-    assert problem.startswith("pycluster: several hosts need networks of their own, and these need root")
+    assert problem.startswith("pycluster: a multi-host cluster needs network namespaces, which require root")
     assert problem.count("\n") == 1
     assert run.returncode == 1
-    assert not _is_used(place)
+    assert not _is_used(temp_dir)

@@ -15,43 +15,45 @@ def _maxmemory(host: Host) -> int:
     return int(host.node().config_get("maxmemory")["maxmemory"])
 
 
-def test_all_hosts_have_the_same_settings_whoever_was_away(lan: Lan, hosts: tuple[Host, ...]) -> None:
+def test_cluster_wide_settings_reach_joining_and_returning_hosts(lan: Lan, hosts: tuple[Host, ...]) -> None:
     first, second, third = hosts
     first.up("--nodes", "1", "--replicas", "0", "--maxmemory", "90mb")
     second.join(first)
     wait_for_copies(first, 1)
-    assert second.line.succeed("config", "set", "maxmemory", "80mb") == "maxmemory is 80mb on all hosts now\n"
+    assert second.line.succeed("config", "set", "maxmemory", "80mb") == "set maxmemory to 80mb on all hosts\n"
     third.join(first)
     assert [_maxmemory(host) for host in hosts] == [80 * MIB] * 3
     wait_for_voters(first, 3)
     wait_for_copies(first, 2)
     refused = first.line.run("config", "set", "maxmemory", "10000gb")
-    assert refused.stderr.count("the system would end some of them") == 1
+    assert refused.stderr.count("OOM killer") == 1
     assert all(f"{host.machine.address}:17000" in refused.stderr for host in hosts)
     third.line.succeed("down")
     # The change may fail until the stopped host has been detected as down.
     wait_until(
-        lambda: first.line.run("config", "set", "maxmemory", "70mb").returncode == 0, "it counts as off"
+        lambda: first.line.run("config", "set", "maxmemory", "70mb").returncode == 0,
+        "the stopped host to be detected as down",
     )
     second.line.succeed("acl", "set", "ada", "on", ">word", "~*", "+@all")
     first.line.succeed("down")
     first.line.succeed("up", "--detach")
     assert _maxmemory(first) == 70 * MIB
     third.line.succeed("up", "--detach")
-    wait_until(lambda: _maxmemory(third) == 70 * MIB, "it has heard of the settings")
-    wait_until(lambda: third.node().acl_users() == ["ada", "default"], "it has heard of the users")
+    wait_until(lambda: _maxmemory(third) == 70 * MIB, "the settings on the restarted host")
+    wait_until(lambda: third.node().acl_users() == ["ada", "default"], "the users on the restarted host")
     with lan.cut_off(third.machine):
         cut = third.line.run("config", "set", "maxmemory", "60mb")
         assert (cut.returncode, cut.stdout) == (1, "")
-        assert "too few of the hosts that decide are there: no answer from host" in cut.stderr
+        assert "no quorum of voting hosts: no response from host" in cut.stderr
     wait_until(
-        lambda: first.line.run("config", "set", "maxmemory", "50mb").returncode == 0, "all is well again"
+        lambda: first.line.run("config", "set", "maxmemory", "50mb").returncode == 0,
+        "recovery from the partition",
     )
-    wait_until(lambda: [_maxmemory(host) for host in hosts] == [50 * MIB] * 3, "the last one is back")
-    assert "(set for all hosts)" in third.line.succeed("config", "get", "maxmemory")
+    wait_until(lambda: [_maxmemory(host) for host in hosts] == [50 * MIB] * 3, "the new setting on all hosts")
+    assert "(set cluster-wide)" in third.line.succeed("config", "get", "maxmemory")
 
 
-def test_a_later_up_changes_all_hosts_but_those_that_somebody_has_set_apart(
+def test_later_up_changes_all_hosts_unless_their_settings_differ(
     hosts: tuple[Host, ...], tmp_path: Path
 ) -> None:
     first, second, _third = hosts
@@ -60,7 +62,7 @@ def test_a_later_up_changes_all_hosts_but_those_that_somebody_has_set_apart(
     wait_for_copies(first, 1)
     changed = second.line.run("up", "--maxmemory", "80mb", "--user", "ada on >word ~* +@all")
     assert changed.returncode == 0, changed.stderr
-    assert changed.stderr.startswith("maxmemory is 80mb on all hosts now\n")
+    assert changed.stderr.startswith("maxmemory is now 80mb on all hosts\n")
     assert [_maxmemory(host) for host in (first, second)] == [80 * MIB] * 2
     with ThreadPoolExecutor(2) as pool:
         words = {first: "70mb", second: "75mb"}

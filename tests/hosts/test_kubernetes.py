@@ -29,7 +29,7 @@ def machines(lan: Lan) -> Iterator[Sequence[Machine]]:
 
 
 @pytest.fixture
-def place(tmp_path_factory: pytest.TempPathFactory) -> Path:
+def volumes_dir(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A folder for the volumes. `tmp_path` contains the test name and is too long for Unix sockets."""
     return tmp_path_factory.mktemp("pods")
 
@@ -39,10 +39,10 @@ def client(pod: Container, password: str, port: int = PORT, **options: Any) -> A
     return pod.machine.run(lambda: connect(pod.machine.address, port, password=password, **options))
 
 
-def test_any_client_is_served_while_a_pod_stops_and_starts(machines: Sequence[Machine], place: Path) -> None:
+def test_clients_are_served_while_a_pod_restarts(machines: Sequence[Machine], volumes_dir: Path) -> None:
     objects = render("--set", "auth.aclConfig=user ada on >hunter2 ~* +@all")
     password = values_of(objects, "pycluster")["default"]
-    pods = make_pods(objects, place, machines)
+    pods = make_pods(objects, volumes_dir, machines)
     processes = start(pods)
     with pytest.raises(redis.AuthenticationError):
         client(pods[1], "")
@@ -59,11 +59,11 @@ def test_any_client_is_served_while_a_pod_stops_and_starts(machines: Sequence[Ma
     assert client(pods[0], "hunter2", NODE_PORT, username="ada").acl_whoami() == "ada"
 
 
-def test_pods_with_certificates_go_on_when_all_have_moved_and_the_first_has_lost_its_volume(
-    machines: Sequence[Machine], place: Path
+def test_tls_pods_recover_after_all_are_rescheduled_and_one_loses_its_volume(
+    machines: Sequence[Machine], volumes_dir: Path
 ) -> None:
     names = "DNS:pycluster.default.svc,DNS:*.pycluster-pods.default.svc"
-    files = Authority.make(place / "ca").certify("tls", hosts=names)
+    files = Authority.make(volumes_dir / "ca").certify("tls", hosts=names)
     keys = {"tls.crt": "tls-cert-file", "tls.key": "tls-key-file", "ca.crt": "tls-ca-cert-file"}
     secret = {key: Path(files[setting]).read_text() for key, setting in keys.items()}
     values = (
@@ -79,34 +79,36 @@ def test_pods_with_certificates_go_on_when_all_have_moved_and_the_first_has_lost
         "ssl_check_hostname": False,
     }
     release = objects()
-    pods = make_pods(release, place / "pods", machines)
+    pods = make_pods(release, volumes_dir / "pods", machines)
     processes = start(pods)
     assert client(pods[2], "secret", **tls).set("key", "value")
     with pytest.raises(redis.ResponseError, match="TLS connections only"):
         pods[2].machine.run(lambda: connect(pods[0].machine.address, NODE_PORT))
-    back_up_and_restore(objects, place / "pods", machines[3], client(pods[1], "secret", **tls))
+    back_up_and_restore(objects, volumes_dir / "pods", machines[3], client(pods[1], "secret", **tls))
     wait_until(
         lambda: len(load_persistent_state(directory(pods[1])).committed_map.previous_voters) == 3,
-        "all of them vote",
+        "three voters",
     )
     stop(*processes)
     shutil.rmtree(directory(pods[0]))
-    moved = make_pods(release, place / "pods", machines[1:])
+    moved = make_pods(release, volumes_dir / "pods", machines[1:])
     start(moved)
     assert client(moved[0], "secret", **tls).get("key") == "value"
 
 
-def back_up_and_restore(objects: Callable[..., Objects], place: Path, machine: Machine, server: Any) -> None:
+def back_up_and_restore(
+    objects: Callable[..., Objects], volumes_dir: Path, machine: Machine, server: Any
+) -> None:
     """Run the nightly backup job, delete the key, and run the restore job."""
     found = objects()
     template = found["CronJob", "pycluster-backup"]["spec"]["jobTemplate"]["spec"]["template"]
-    job = Container.make("backup", template["spec"], found, place, machine)
+    job = Container.make("backup", template["spec"], found, volumes_dir, machine)
     assert job.run().wait(60) == 0
     [backup] = job.folders["/backups"].iterdir()
     assert machine.run(lambda: server.delete("key")) == 1
     found = objects("--set", f"backup.restore={backup.name}")
     [restoration] = [each for (kind, _), each in found.items() if kind == "Job"]
-    job = Container.make("restore", restoration["spec"]["template"]["spec"], found, place, machine)
+    job = Container.make("restore", restoration["spec"]["template"]["spec"], found, volumes_dir, machine)
     assert job.run().wait(60) == 0
     assert machine.run(lambda: server.get("key")) == "value"
 
@@ -116,15 +118,15 @@ def directory(pod: Container) -> Path:
     return Path(pod.environment["DIRECTORY"])
 
 
-def test_the_volume_of_the_manifest_before_the_chart_goes_on_with_another_password(
-    machines: Sequence[Machine], place: Path
+def test_volume_from_the_pre_chart_manifest_is_reused_with_a_new_password(
+    machines: Sequence[Machine], volumes_dir: Path
 ) -> None:
     own = "auth.usersExistingSecret=old,hosts.existingSecret=old,auth.aclUsers.default.passwordKey=password"
     objects = {
         **render("--set", f"replicas=1,cluster.enabled=true,{own}"),
         ("Secret", "old"): {"stringData": {"password": "new", "secret": "that of the buses"}},
     }
-    [pod] = make_pods(objects, place, machines)
+    [pod] = make_pods(objects, volumes_dir, machines)
     where = '--dir /data/pycluster --bind "*" --announce-host $POD_HOST --bus-port 17000'
     settings = "--nodes 3 --replicas 0 --maxmemory 590mb --requirepass old --secret-file $SECRET_FILE"
     command = ["sh", "-c", f"exec pycluster up {where} {settings}"]

@@ -13,7 +13,7 @@ ATTEMPTS_MAX = 40
 
 
 @pytest.fixture
-def ends(lan: Lan) -> Iterator[tuple[socket.socket, socket.socket]]:
+def socket_pair(lan: Lan) -> Iterator[tuple[socket.socket, socket.socket]]:
     """A pair of connected UDP sockets on the first two machines."""
     first, second = lan.machines[:2]
     with (
@@ -35,7 +35,7 @@ def _hear(sender: socket.socket, receiver: socket.socket) -> float:
         sender.send(message)
         if _receives(receiver, message):
             return time.monotonic() - begin
-    pytest.fail("nothing arrives")
+    pytest.fail("no datagram arrived")
 
 
 def _receives(receiver: socket.socket, message: bytes) -> bool:
@@ -55,8 +55,10 @@ def _is_cut(sender: socket.socket, receiver: socket.socket) -> bool:
     return not _receives(receiver, b"lost")
 
 
-def test_a_link_is_cut_in_one_direction_or_both(lan: Lan, ends: tuple[socket.socket, socket.socket]) -> None:
-    one, other = ends
+def test_a_link_is_cut_in_one_direction_or_both(
+    lan: Lan, socket_pair: tuple[socket.socket, socket.socket]
+) -> None:
+    one, other = socket_pair
     _hear(one, other)
     with lan.outbound_dropped(lan.machines[0]):
         assert _is_cut(one, other)
@@ -89,10 +91,10 @@ def test_all_tcp_ports_but_one_are_cut(lan: Lan) -> None:
         connect(cut)
 
 
-def test_a_machine_that_is_further_away_is_heard_later(
-    lan: Lan, ends: tuple[socket.socket, socket.socket]
+def test_delayed_link_adds_latency_in_both_directions(
+    lan: Lan, socket_pair: tuple[socket.socket, socket.socket]
 ) -> None:
-    one, other = ends
+    one, other = socket_pair
     with lan.delayed(lan.machines[1], DELAY_MS):
         assert _hear(one, other) >= DELAY_MS / 1_000
         assert _hear(other, one) >= DELAY_MS / 1_000

@@ -22,7 +22,7 @@ SHARDS = 2
 
 
 @pytest.fixture
-def spread(hosts: tuple[Host, ...]) -> tuple[Host, ...]:
+def cluster_hosts(hosts: tuple[Host, ...]) -> tuple[Host, ...]:
     """Two shards with a node on each host. A write is acknowledged once a second host has it."""
     first, *others = hosts
     first.up("--nodes", str(SHARDS), "--replicas", "0", "--consistency", "acknowledged")
@@ -54,23 +54,25 @@ def _killed(_lan: Lan, host: Host) -> Iterator[None]:
 
 
 @pytest.mark.parametrize("fault", [_cut_off, _mute, _killed])
-def test_writes_go_on_elsewhere_when_a_host_is_lost(
-    lan: Lan, spread: tuple[Host, ...], fault: Callable[[Lan, Host], AbstractContextManager[None]]
+def test_writes_resume_on_other_hosts_when_a_host_is_lost(
+    lan: Lan, cluster_hosts: tuple[Host, ...], fault: Callable[[Lan, Host], AbstractContextManager[None]]
 ) -> None:
-    lost, *others = spread
-    addresses = [(host.machine.address, PORT + index) for host in spread for index in range(SHARDS)]
+    lost, *others = cluster_hosts
+    addresses = [(host.machine.address, PORT + index) for host in cluster_hosts for index in range(SHARDS)]
     with Writer(lan.machines[3], addresses, KEYS).running() as writer:
         writer.wait_for_all()
         with fault(lan, lost):
-            wait_until(lambda: lost.host_id not in primary_host_ids(others[0].cluster_map), "others lead")
+            wait_until(lambda: lost.host_id not in primary_host_ids(others[0].cluster_map), "the failover")
             writer.wait_for_all()
             if fault is not _killed:
-                assert "hears fewer than 2 of the 3 hosts" in lost.set(KEYS[0], "lost")
-            wait_until(lambda: others[0].cluster_map.hosts_by_id[lost.host_id].is_fenced, "it is out")
+                assert "reaches fewer than 2 of the 3 voting hosts" in lost.set(KEYS[0], "lost")
+            wait_until(
+                lambda: others[0].cluster_map.hosts_by_id[lost.host_id].is_fenced, "the host to be fenced"
+            )
         wait_for_copies(others[0], 2)
         writer.wait_for_all()
-    for host in spread:
-        wait_until(partial(_has_all, host, writer.confirmed), "all confirmed writes")
+    for host in cluster_hosts:
+        wait_until(partial(_has_all, host, writer.confirmed), "all acknowledged writes")
 
 
 def _has_all(host: Host, confirmed: Mapping[str, int]) -> bool:

@@ -42,7 +42,7 @@ def is_whole(hosts: tuple[Host, ...]) -> bool:
         return False
 
 
-def test_slots_move_to_another_host_and_stay_whole_when_that_is_lost_meanwhile(
+def test_cross_host_migration_keeps_all_keys_when_the_target_host_is_lost(
     lan: Lan, hosts: tuple[Host, ...]
 ) -> None:
     first, second, third = hosts
@@ -59,7 +59,7 @@ def test_slots_move_to_another_host_and_stay_whole_when_that_is_lost_meanwhile(
         if node.execute_command("ROLE")[2] == port
     )
     replica.execute_command("CLUSTER", "FAILOVER")
-    wait_until(lambda: owner_of(hosts, other)[0] == second.machine.address, "the hand-over")
+    wait_until(lambda: owner_of(hosts, other)[0] == second.machine.address, "the switchover")
     target, node = owner_of(hosts, other), primary_of(hosts, SLOT)
     for number in range(KEYS):
         node.set(f"{{tag}}{number}", "x" * 1_000)
@@ -71,6 +71,6 @@ def test_slots_move_to_another_host_and_stay_whole_when_that_is_lost_meanwhile(
         [*third.machine.command_prefix, *pycluster(), *words], stderr=subprocess.DEVNULL
     ) as moving:
         with lan.cut_off(first.machine):
-            wait_until(lambda: is_whole((second, third)), "those who are left serve the slot")
+            wait_until(lambda: is_whole((second, third)), "the remaining hosts to serve the slot")
         moving.terminate()
-    wait_until(lambda: is_whole(hosts), "the host that is back knows of it")
+    wait_until(lambda: is_whole(hosts), "the slot to be served after the host returns")

@@ -35,7 +35,7 @@ class Session:
         return self.ask(f"GET {key}")
 
 
-def test_what_was_revoked_opens_no_later_data_on_a_host_that_was_away(
+def test_revoked_credentials_cannot_read_newer_data_on_a_returning_host(
     lan: Lan, hosts: tuple[Host, ...]
 ) -> None:
     first, second, _third = hosts
@@ -48,18 +48,22 @@ def test_what_was_revoked_opens_no_later_data_on_a_host_that_was_away(
     assert [each.ask("PING") for each in earlier] == ["+PONG"] * 2
 
     second.line.succeed("down")
-    wait_until(lambda: first.line.run("acl", "delete", "bob").returncode == 0, "it counts as off")
+    wait_until(
+        lambda: first.line.run("acl", "delete", "bob").returncode == 0, "the host to be detected as down"
+    )
     first.line.succeed("acl", "set", "default", "resetpass", ">three")
     assert Session(first, "three").ask("SET key later") == "+OK"
     with lan.cut_off(second.machine):
         started = second.line.run("up", "--detach", *USERS[:2])
         assert (started.returncode, "cy stays until" in started.stderr) == (0, True), started.stderr
         revoked, unchanged = [Session(second, "two"), Session(second, "bob b")], Session(second, "cy c")
-        assert all(each.is_let_in for each in revoked), "it cannot know"
+        assert all(each.is_let_in for each in revoked), (
+            "the partitioned host cannot know of the revocation yet"
+        )
         # The nodes need no supervisor to catch up.
         second.line.kill_supervisor()
-    wait_until(lambda: _has_caught_up(unchanged, revoked), "it has the data")
-    wait_until(lambda: Session(second, "three").is_let_in, "the present password counts")
+    wait_until(lambda: _has_caught_up(unchanged, revoked), "the host to catch up")
+    wait_until(lambda: Session(second, "three").is_let_in, "the new password to be accepted")
     assert [each.ask("PING") for each in revoked] == ["", ""]
     assert not any(Session(second, login).is_let_in for login in ("two", "bob b"))
     assert earlier[0].ask("PING") == "+PONG"
@@ -71,7 +75,7 @@ def _has_caught_up(unchanged: Session, revoked: list[Session]) -> bool:
     return has_data
 
 
-def test_a_host_that_was_cut_off_closes_the_sessions_of_users_that_have_changed(
+def test_partitioned_host_closes_sessions_of_changed_users_when_it_reconnects(
     lan: Lan, hosts: tuple[Host, ...]
 ) -> None:
     first, second, _third = hosts
@@ -79,11 +83,11 @@ def test_a_host_that_was_cut_off_closes_the_sessions_of_users_that_have_changed(
     second.join(first)
     wait_for_copies(first, 1)
     with lan.cut_off(second.machine):
-        wait_until(lambda: first.cluster_map.hosts_by_id[second.host_id].is_fenced, "it is missed")
+        wait_until(lambda: first.cluster_map.hosts_by_id[second.host_id].is_fenced, "the host to be fenced")
         first.line.succeed("acl", "set", "bob", "resetpass", ">other")
         assert first.set("key", "later") == ""
         revoked, unchanged = Session(second, "bob b"), Session(second, "cy c")
         assert revoked.is_let_in
-    wait_until(lambda: _has_caught_up(unchanged, [revoked]), "it has the data")
+    wait_until(lambda: _has_caught_up(unchanged, [revoked]), "the host to catch up")
     assert revoked.ask("PING") == ""
     assert Session(second, "bob other").is_let_in

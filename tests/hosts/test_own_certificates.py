@@ -11,7 +11,7 @@ from hosts.machines import PORT, Host, connect, running_witness, wait_for_copies
 from pycluster.chaos.namespaces import Lan
 
 
-def test_hosts_that_join_have_a_certificate_of_the_same_authority(
+def test_joining_hosts_get_a_certificate_from_the_cluster_ca(
     lan: Lan, hosts: tuple[Host, ...], tmp_path: Path
 ) -> None:
     first, second, third = hosts

@@ -21,7 +21,7 @@ MEMCACHED_PORT = 11211
 
 
 @pytest.fixture
-def spread(hosts: tuple[Host, ...]) -> tuple[Host, ...]:
+def cluster_hosts(hosts: tuple[Host, ...]) -> tuple[Host, ...]:
     """One shard with slots and one behind a plain port, each with a node on every host.
 
     Two hosts add the port after they have formed a cluster. The third receives it when it joins.
@@ -52,22 +52,24 @@ def plain(host: Host) -> Any:
     return connect(host.machine.address, PLAIN_PORT)
 
 
-def owner_of(spread: tuple[Host, ...], asked: Host) -> Host:
+def owner_of(cluster_hosts: tuple[Host, ...], asked: Host) -> Host:
     """Return the host that runs the plain port's primary, according to the cluster map of `asked`."""
     cluster_map = asked.cluster_map
     [shard] = [shard for shard in cluster_map.shards if shard.plain_port]
     host_id = cluster_map.members_by_id[shard.primary_id].host_id
-    return next(host for host in spread if host.host_id == host_id)
+    return next(host for host in cluster_hosts if host.host_id == host_id)
 
 
 @pytest.mark.usefixtures("outside")
-def test_each_host_serves_the_plain_port_and_one_may_be_lost(lan: Lan, spread: tuple[Host, ...]) -> None:
-    lost, *others = spread
-    clients = [plain(host) for host in spread]
+def test_every_host_serves_the_plain_port_and_survives_losing_the_primary(
+    lan: Lan, cluster_hosts: tuple[Host, ...]
+) -> None:
+    lost, *others = cluster_hosts
+    clients = [plain(host) for host in cluster_hosts]
     for index, client in enumerate(clients):
         client.set("by", index)
         assert clients[0].get("by") == str(index)
-        by_memcached = pymemcache.Client((spread[index].machine.address, MEMCACHED_PORT), timeout=30)
+        by_memcached = pymemcache.Client((cluster_hosts[index].machine.address, MEMCACHED_PORT), timeout=30)
         assert by_memcached.get("by") == (str(index - 1).encode() if index else None)
         assert by_memcached.set("by", str(index), noreply=False)
     relay = adoption.running_relay(others[0].line.directory)
@@ -79,7 +81,7 @@ def test_each_host_serves_the_plain_port_and_one_may_be_lost(lan: Lan, spread: t
     with Writer(lan.machines[3], addresses, ("plain",)).running() as writer:
         writer.wait_for_all()
         with lan.cut_off(lost.machine):
-            wait_until(lambda: owner_of(spread, others[0]) in others, "another host has the data")
+            wait_until(lambda: owner_of(cluster_hosts, others[0]) in others, "the failover to another host")
             writer.wait_for_all()
             # A client that was relayed through another host is notified that the primary is gone, and
             # retries.
@@ -87,14 +89,14 @@ def test_each_host_serves_the_plain_port_and_one_may_be_lost(lan: Lan, spread: t
             assert clients[1].config_get("maxmemory") == {"maxmemory": str(200 << 20)}
         wait_for_copies(others[0], 2)
         writer.wait_for_all()
-    for host in spread:
+    for host in cluster_hosts:
         assert int(plain(host).get("plain")) >= writer.confirmed["plain"]
 
 
 @pytest.mark.usefixtures("outside")
-def test_each_host_answers_programs_that_ask_sentinels(spread: tuple[Host, ...]) -> None:
-    addresses = {host.machine.address for host in spread}
-    for host in spread:
+def test_every_host_answers_sentinel_queries(cluster_hosts: tuple[Host, ...]) -> None:
+    addresses = {host.machine.address for host in cluster_hosts}
+    for host in cluster_hosts:
         with Sentinel([(host.machine.address, PLAIN_PORT)]) as sentinel:
             found = sentinel.discover_master("mymaster")
             assert found in [(address, PLAIN_PORT) for address in addresses]

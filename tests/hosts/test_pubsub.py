@@ -13,7 +13,7 @@ from pycluster.chaos.namespaces import Machine
 MESSAGE_BYTES = 200_000
 
 
-def test_subscribers_on_another_host_receive_what_is_published(hosts: tuple[Host, ...]) -> None:
+def test_published_messages_reach_subscribers_on_all_hosts(hosts: tuple[Host, ...]) -> None:
     first, second, third = hosts
     first.up("--nodes", "1", "--replicas", "0")
     for host in (second, third):
@@ -30,7 +30,7 @@ def test_subscribers_on_another_host_receive_what_is_published(hosts: tuple[Host
         assert received == {f"from {number}" for number in range(3)}
 
 
-def test_a_message_crosses_to_another_host_once_however_many_of_its_nodes_want_it(
+def test_message_is_sent_once_per_host_regardless_of_subscribing_nodes(
     hosts: tuple[Host, ...],
 ) -> None:
     first, second, _ = hosts
@@ -83,5 +83,5 @@ def _connections_to_buses(machine: Machine) -> int:
 
 def _next(subscriber: Any) -> dict[str, Any]:
     message: dict[str, Any] | None = subscriber.get_message(timeout=WAIT_TIMEOUT_S)
-    assert message is not None, "nothing has come"
+    assert message is not None, "no message arrived"
     return message

@@ -18,7 +18,7 @@ VALUE_BYTES, VALUES = 1_000_000, 40
 """More data than the socket buffers hold for a replica that is not reading."""
 
 
-def test_a_host_with_an_old_state_is_heard_and_a_power_cut_of_all_is_survived(
+def test_cluster_accepts_a_host_with_stale_state_and_survives_a_full_power_loss(
     hosts: tuple[Host, ...],
 ) -> None:
     first, second, third = hosts
@@ -33,17 +33,17 @@ def test_a_host_with_an_old_state_is_heard_and_a_power_cut_of_all_is_survived(
     for _ in range(2):
         # Each bus start raises the sequence numbers of its reports, and the other hosts remember them.
         _kill_bus(second)
-        wait_until(lambda: second.line.run("status").returncode == 0, "the next bus is heard")
+        wait_until(lambda: second.line.run("status").returncode == 0, "the restarted bus to be accepted")
     second.machine.kill_all()
     state.write_bytes(old)
     second.line.succeed("up", "--detach")
-    wait_until(lambda: second.line.run("status").returncode == 0, "all hosts and copies")
+    wait_until(lambda: second.line.run("status").returncode == 0, "a healthy cluster")
     assert second.node().execute_command("CLUSTER", "FAILOVER")
-    wait_until(lambda: second.set("key", "value") == "", "it accepts writes")
+    wait_until(lambda: second.set("key", "value") == "", "writes to be accepted")
     # The failover depends on this host's report, because no other host can see its node exit.
     (leader,) = adoption.running_nodes(second.line.directory, second.line.config).values()
     leader.identity.send_signal(signal.SIGKILL)
-    wait_until(lambda: "" in [host.set("key", "other") for host in hosts if _is_up(host)], "an owner")
+    wait_until(lambda: "" in [host.set("key", "other") for host in hosts if _is_up(host)], "a new primary")
 
     leading = next(host for host in hosts if host.host_id == _owner(first))
     wait_for_copies(first, 2)
@@ -56,7 +56,7 @@ def test_a_host_with_an_old_state_is_heard_and_a_power_cut_of_all_is_survived(
         host.machine.kill_all()
     with ThreadPoolExecutor() as threads:
         starts = [threads.submit(host.line.succeed, "up", "--detach") for host in hosts]
-        wait_until(lambda: any(map(_is_loading, hosts)), "a node loads its files")
+        wait_until(lambda: any(map(_is_loading, hosts)), "a node to start loading")
         coordinator = load_persistent_state(first.line.path).acceptor_state.promised.host_id
         _kill_bus(next(host for host in hosts if host.host_id == coordinator))
         for started in starts:
@@ -65,7 +65,7 @@ def test_a_host_with_an_old_state_is_heard_and_a_power_cut_of_all_is_survived(
         wait_until(partial(_has_all, host, count), "all keys")
 
 
-def test_who_goes_on_alone_does_so_with_the_best_copy(hosts: tuple[Host, ...]) -> None:
+def test_recover_on_the_surviving_host_promotes_the_most_up_to_date_replica(hosts: tuple[Host, ...]) -> None:
     first, second, _ = hosts
     first.up("--nodes", "1", "--replicas", "0")
     second.join(first, "--nodes", "2")
@@ -80,23 +80,23 @@ def test_who_goes_on_alone_does_so_with_the_best_copy(hosts: tuple[Host, ...]) -
         node.set("key", number)
     first.machine.kill_all()
     living[behind.node_id].identity.send_signal(signal.SIGCONT)
-    wait_until(lambda: "run `pycluster recover --lost" in second.set("key", "lost"), "the lease is over")
+    wait_until(lambda: "run `pycluster recover --lost" in second.set("key", "lost"), "the lease to expire")
     late = second.node()
     late.readonly()
     assert int(late.get("key") or 0) < VALUES - 1
     second.line.succeed("recover", "--lost", first.machine.address, "--yes")
-    wait_until(lambda: second.set("later", "value") == "", "it accepts writes")
+    wait_until(lambda: second.set("later", "value") == "", "writes to be accepted")
     # `get` reads from the first node, which may not have caught up yet.
-    wait_until(lambda: second.get("key") == str(VALUES - 1), "the best copy")
+    wait_until(lambda: second.get("key") == str(VALUES - 1), "the newest value")
 
 
 def _kill_bus(host: Host) -> None:
     """Kill the host's bus and wait for the supervisor to restart it."""
-    wait_until(lambda: adoption.running_bus(host.line.directory) is not None, "a bus")
+    wait_until(lambda: adoption.running_bus(host.line.directory) is not None, "a running bus")
     bus = adoption.running_bus(host.line.directory)
     assert bus is not None
     bus.send_signal(signal.SIGKILL)
-    wait_until(lambda: adoption.running_bus(host.line.directory) not in (None, bus), "the next bus")
+    wait_until(lambda: adoption.running_bus(host.line.directory) not in (None, bus), "the restarted bus")
 
 
 def _is_up(host: Host) -> bool:

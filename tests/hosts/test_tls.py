@@ -14,7 +14,7 @@ from pycluster.chaos.namespaces import Lan
 MEMCACHED_PORT = 11211
 
 
-def test_hosts_follow_each_other_and_serve_clients_by_tls_alone(
+def test_replication_and_remote_clients_require_tls(
     lan: Lan, hosts: tuple[Host, ...], tmp_path: Path
 ) -> None:
     first, second, _ = hosts

@@ -15,36 +15,39 @@ from pycluster.chaos.namespaces import Lan
 WITNESS_MIB_MAX = 40
 
 
-def test_without_its_voter_a_cluster_reads_on_and_says_how_to_recover(
-    lan: Lan, hosts: tuple[Host, ...]
-) -> None:
+def test_losing_the_only_voter_allows_reads_and_explains_recovery(lan: Lan, hosts: tuple[Host, ...]) -> None:
     first, second, _ = hosts
     first.up("--nodes", "2", "--replicas", "0")
     second.join(first)
     wait_for_copies(first, 1)
     assert first.set("key", "before") == ""
-    wait_until(lambda: second.line.run("status").returncode == 0, "it knows how all nodes are")
+    wait_until(lambda: second.line.run("status").returncode == 0, "a healthy cluster")
     status = second.line.succeed("status")
     assert f"{first.machine.address}:7000" in status
-    assert "it alone decides" in status
-    exposed = f"whoever reaches {second.machine.address} needs no password"
+    assert "is the only voter" in status
+    exposed = f"anyone who can reach {second.machine.address} can connect without a password"
     assert exposed in status
     assert exposed in second.line.run("doctor").stderr
     assert exposed in (second.line.path / "supervisor.log").read_text()
     with lan.cut_off(first.machine):
         assert second.get("key") == "before"
-        wait_until(lambda: "run `pycluster recover --lost" in second.set("key", "lost"), "the lease is over")
-        assert "does not hear host" in second.line.run("status").stdout
+        wait_until(
+            lambda: "run `pycluster recover --lost" in second.set("key", "lost"), "the lease to expire"
+        )
+        assert "cannot reach host" in second.line.run("status").stdout
         refused = second.line.run("recover", "--lost", first.machine.address)
         assert refused.returncode != 0
-        assert "Are they off, and stay so?" in refused.stderr
+        assert "will they stay off?" in refused.stderr
         second.line.succeed("recover", "--lost", first.machine.address, "--yes")
-        wait_until(lambda: second.set("key", "after") == "", "it accepts writes")
-    wait_until(lambda: "belongs to the cluster no more" in first.set("key", "late"), "the lost one is told")
+        wait_until(lambda: second.set("key", "after") == "", "writes to be accepted")
+    wait_until(
+        lambda: "no longer part of the cluster" in first.set("key", "late"),
+        "the lost host to learn of its removal",
+    )
     assert second.get("key") == "after"
 
 
-def test_a_witness_makes_either_host_dispensable(lan: Lan, hosts: tuple[Host, ...]) -> None:
+def test_witness_lets_the_cluster_survive_losing_a_data_host(lan: Lan, hosts: tuple[Host, ...]) -> None:
     first, second, third = hosts
     first.up("--nodes", "2", "--replicas", "0")
     second.join(first)
@@ -52,18 +55,22 @@ def test_a_witness_makes_either_host_dispensable(lan: Lan, hosts: tuple[Host, ..
     assert "Cannot assign" in third.line.run(*_first_start(third, first), "--bind", "192.0.2.1").stderr
     with _witness(third, *_first_start(third, first)):
         wait_for_voters(first, 3)
-    wait_until(lambda: first.line.run("status").returncode == 1, "the witness is missed")
-    assert f"at {third.machine.address}:17000: the others do not hear it" in first.line.run("doctor").stdout
+    wait_until(lambda: first.line.run("status").returncode == 1, "the witness to be detected as down")
+    assert (
+        f"at {third.machine.address}:17000: unreachable from the other hosts"
+        in first.line.run("doctor").stdout
+    )
     with _witness(third) as witness:
         wait_for_copies(first, 1)
-        wait_until(lambda: third.line.run("status").returncode == 0, "the witness runs again")
+        wait_until(lambda: third.line.run("status").returncode == 0, "the witness's restart")
         with lan.cut_off(first.machine):
-            wait_until(lambda: second.set("key", "value") == "", "the other one has taken over")
+            wait_until(lambda: second.set("key", "value") == "", "the failover to the second host")
             second.line.succeed("recover", "--lost", first.machine.address, "--yes")
             assert first.host_id not in second.cluster_map.hosts_by_id
             assert second.set("key", "later") == ""
         wait_until(
-            lambda: "belongs to the cluster no more" in first.set("key", "late"), "the lost one is told"
+            lambda: "no longer part of the cluster" in first.set("key", "late"),
+            "the lost host to learn of its removal",
         )
         assert psutil.Process(witness.pid).memory_info().rss < WITNESS_MIB_MAX * 2**20
 

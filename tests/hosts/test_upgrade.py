@@ -35,7 +35,7 @@ class Installation:
 
 
 @pytest.mark.timeout(2 * ROLLING_TIMEOUT_S)
-def test_one_command_upgrades_all_hosts_and_takes_them_back_while_clients_go_on(
+def test_rolling_restart_upgrades_and_rolls_back_all_hosts_without_client_errors(
     lan: Lan, hosts: tuple[Host, ...], tmp_path: Path
 ) -> None:
     nothing, following = tmp_path / "nothing", tmp_path / "next"

@@ -23,17 +23,17 @@ def everything() -> Objects:
     return render("--set", EVERYTHING)
 
 
-def test_helm_finds_no_fault_with_it() -> None:
+def test_helm_lint_passes() -> None:
     done = helm("lint", "--strict", str(CHART), "--set", EVERYTHING)
     assert done.returncode == 0, done.stdout
 
 
-def test_objects_refer_to_each_other_by_the_names_they_have(everything: Objects) -> None:
+def test_references_between_objects_resolve(everything: Objects) -> None:
     made_by_others = {("Secret", "pycluster-tls"), ("Secret", "pycluster-authority")}
     there = {*everything, *made_by_others}
     for found in everything.values():
         for kind, name in references(found):
-            assert (kind, name) in there, f"{found['kind']} names {kind} {name}"
+            assert (kind, name) in there, f"{found['kind']} refers to missing {kind} {name}"
     spec = everything["StatefulSet", "pycluster"]["spec"]
     labels = spec["template"]["metadata"]["labels"]
     for kind, name in (("Service", "pycluster"), ("Service", spec["serviceName"])):
@@ -65,19 +65,19 @@ def references(found: Any) -> list[tuple[str, str]]:
         ("maxmemoryPolicy=allkeys-lur", "maxmemoryPolicy"),
         ("resources.limits.memory=4GB", "/resources/limits/memory"),
         ("backup.resources.requests.cpu=1core", "/backup/resources/requests/cpu"),
-        ("maxmemory=20gb", "maxmemory: 20gb do not fit into resources.limits.memory, which is 1Gi"),
-        ("maxmemory=2GiB,resources.limits.memory=2.1G", "maxmemory: 2GiB do not fit"),
-        ("maxmemory=2GB,resources.limits.memory=2.1G", "maxmemory: 2GB do not fit"),
+        ("maxmemory=20gb", "maxmemory: 20gb does not fit into resources.limits.memory, which is 1Gi"),
+        ("maxmemory=2GiB,resources.limits.memory=2.1G", "maxmemory: 2GiB does not fit"),
+        ("maxmemory=2GB,resources.limits.memory=2.1G", "maxmemory: 2GB does not fit"),
         ("persistence.enabled=false", "persistence: a pod needs a volume"),
         (
             "extraConfig=maxmemory-policy allkeys-lru",
-            "maxmemory-policy has a value of its own here: maxmemoryPolicy",
+            "maxmemory-policy cannot be set here: use the chart value maxmemoryPolicy",
         ),
         ("auth.aclUsers.default=null", "auth: without a user `default`"),
         ("tls.enabled=true", "tls: the certificate is missing"),
     ],
 )
-def test_wrong_values_are_refused_with_the_reason(values: str, reason: str) -> None:
+def test_invalid_values_are_rejected_with_the_reason(values: str, reason: str) -> None:
     assert reason in refusal("--set", values)
 
 
@@ -86,23 +86,25 @@ def test_a_maxmemory_below_the_limit_is_accepted(limit: str) -> None:
     assert render("--set", f"maxmemory=2gb,resources.limits.memory={limit}")
 
 
-def test_the_policies_of_the_schema_are_those_of_the_engine() -> None:
+def test_schema_lists_the_same_eviction_policies_as_the_engine() -> None:
     settings = (ROOT / "docs/reference/settings.md").read_text().splitlines()
     row = next(line for line in settings if line.startswith("| `maxmemory-policy` |"))
     schema = yaml.safe_load((CHART / "values.schema.json").read_text())
     assert set(schema["properties"]["maxmemoryPolicy"]["enum"]) == set(row.split("|")[4].strip().split(", "))
 
 
-def test_alert_rules_and_versions_are_those_of_the_project(everything: Objects) -> None:
+def test_alert_rules_and_versions_match_the_project(everything: Objects) -> None:
     rules = (ROOT / "deploy" / "grafana" / "alerts.yml").read_text()
-    assert (CHART / "files" / "alerts.yml").read_text() == rules, "copy deploy/grafana/alerts.yml there"
+    assert (CHART / "files" / "alerts.yml").read_text() == rules, (
+        "copy deploy/grafana/alerts.yml to the chart"
+    )
     assert everything["PrometheusRule", "pycluster"]["spec"] == yaml.safe_load(rules)
     version = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]
     chart = yaml.safe_load((CHART / "Chart.yaml").read_text())
     assert (chart["version"], chart["appVersion"]) == (version, version)
 
 
-def test_users_have_the_passwords_that_are_given_and_random_ones_otherwise() -> None:
+def test_users_get_the_given_password_or_a_random_one() -> None:
     users = "auth.aclUsers.default.password=a b/c,auth.aclUsers.reader.permissions=+@read ~*"
     secret = render("--set", users)["Secret", "pycluster"]["stringData"]
     assert secret["REDIS_URL"] == "redis://:a%20b%2Fc@pycluster.default.svc:6379"
@@ -129,7 +131,7 @@ def test_passwords_reach_the_pods_only_through_a_secret(values: str, file: str) 
     assert {"name": "config", "projected": {"sources": sources}} in volumes
 
 
-def test_values_that_valkeys_chart_has_too_are_understood(tmp_path: Path) -> None:
+def test_values_from_the_valkey_chart_are_accepted(tmp_path: Path) -> None:
     values = {
         "auth": {
             "enabled": True,

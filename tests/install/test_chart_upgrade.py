@@ -70,6 +70,6 @@ def test_volume_size_in_another_notation_is_not_a_change(tmp_path: Path, given: 
 
 
 def test_changed_volume_size_is_refused(tmp_path: Path) -> None:
-    assert "the volumes have 1536Mi" in upgrade_error(
+    assert "the volumes are 1536Mi" in upgrade_error(
         tmp_path, "--set", "persistence.size=1.5G", size="1536Mi"
     )

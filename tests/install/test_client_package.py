@@ -62,7 +62,7 @@ def _found(packages: Path) -> str:
     return _run(sys.executable, "-I", "-S", "-c", program, cwd=packages)
 
 
-def test_both_packages_agree_on_what_they_share() -> None:
+def test_client_and_full_package_metadata_agree() -> None:
     whole, client = (
         tomllib.loads((folder / "pyproject.toml").read_text())["project"] for folder in (CHECKOUT, CLIENT)
     )
@@ -73,7 +73,7 @@ def test_both_packages_agree_on_what_they_share() -> None:
     assert (CLIENT / "LICENSE").read_text() == (CHECKOUT / "LICENSE").read_text()
 
 
-def test_the_client_is_whole_and_has_little_beside_it(wheel: zipfile.ZipFile) -> None:
+def test_wheel_contains_the_complete_client_and_only_its_support_files(wheel: zipfile.ZipFile) -> None:
     place = "pycluster_client/pycluster/client/"
     names = {name for name in wheel.namelist() if "dist-info" not in name}
     sources = (path for path in (CHECKOUT / "client").rglob("*") if path.suffix in (".py", ".pyi"))
@@ -89,14 +89,16 @@ def test_the_client_is_whole_and_has_little_beside_it(wheel: zipfile.ZipFile) ->
     }
 
 
-def test_it_needs_what_it_names_and_no_trio(wheel: zipfile.ZipFile, packages: Path) -> None:
+def test_client_imports_with_only_declared_dependencies_and_without_trio(
+    wheel: zipfile.ZipFile, packages: Path
+) -> None:
     wheel.extractall(packages)
     path, *modules = _found(packages).split()
     assert path == f"{packages}/pycluster_client/pycluster/client/__init__.py"
     assert "trio" not in modules
 
 
-def test_each_package_works_when_the_other_has_gone(wheel: zipfile.ZipFile, packages: Path) -> None:
+def test_each_package_works_after_the_other_is_uninstalled(wheel: zipfile.ZipFile, packages: Path) -> None:
     """The packages must share no files: pip overwrites them on install and deletes them on uninstall."""
     assert not [name for name in wheel.namelist() if name.startswith("pycluster/")]
     wheel.extractall(packages)

@@ -124,7 +124,7 @@ def repository(folder: Path, source: Path) -> str:
     return f"git+file://{root}"
 
 
-def test_a_wheel_has_the_packages_and_nothing_else(wheel: Path) -> None:
+def test_wheel_contains_only_the_packages(wheel: Path) -> None:
     names = zipfile.ZipFile(wheel).namelist()
     others = {
         "pycluster/node/_engine.abi3.so",

@@ -43,7 +43,7 @@ def _plan(text: str) -> Plan:
     for event in plan.events:
         if event.state not in STATES or event.step not in STEPS:
             known = f"states {', '.join(STATES)}; steps {', '.join(STEPS)}"
-            raise argparse.ArgumentTypeError(f"{event} is not STATE+STEP; there are {known}")
+            raise argparse.ArgumentTypeError(f"{event} is not a valid STATE+STEP; choose from {known}")
     if not fits(plan):
         raise argparse.ArgumentTypeError(f"{text} needs more shards or replicas")
     return plan
@@ -62,7 +62,7 @@ def _play_all(plans: Iterable[Plan]) -> bool:
     for plan in plans:
         if _fails(plan):
             failed = True
-            print(f"the shortest that fails: scripts/storm {shorten(plan, _fails)}", flush=True)
+            print(f"shortest failing plan: scripts/storm {shorten(plan, _fails)}", flush=True)
     return failed
 
 

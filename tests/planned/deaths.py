@@ -66,11 +66,11 @@ def cut_power_in_rewrite(trial: Trial) -> None:
         trial.redis(primary, "SET", trial.key_at(primary), bytes(BACKLOG_BYTES))
     trial.writer.wait_served()
     with trial.writer.paused():
-        wait_until(lambda: "slave0" in trial.info(primary), "a replica that asks for data")
+        wait_until(lambda: "slave0" in trial.info(primary), "the replica's sync request")
         trial.redis(replica, "CONFIG", "SET", "rdb-key-save-delay", SLOW_SAVE_US)
         time.sleep(QUIET_S)  # skews the files' mtimes by this much
         trial.redis(primary, "CONFIG", "SET", "repl-diskless-sync-delay", 0)
         wait_until(
-            lambda: trial.info(replica).get("aof_rewrite_in_progress") == 1, "a base that is being made"
+            lambda: trial.info(replica).get("aof_rewrite_in_progress") == 1, "the AOF rewrite to start"
         )
         cut_power(trial)

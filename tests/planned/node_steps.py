@@ -37,7 +37,9 @@ def restart(trial: Trial, node: Node) -> None:
     """Run `restart`, and check that the node's pid changed if and only if the command reported success."""
     is_done = trial.command("restart", str(node.port))
     now = next(each for each in trial.nodes() if each.port == node.port)
-    assert is_done == (now.pid != node.pid), f"`restart {node.port}` did not do what it said"
+    assert is_done == (now.pid != node.pid), (
+        f"the exit status of `restart {node.port}` does not match its effect"
+    )
 
 
 def rolling(trial: Trial) -> None:
@@ -50,14 +52,14 @@ def change_restarting(trial: Trial) -> None:
     value = str(600 + len(trial.log))
     if trial.command("up", "--tcp-backlog", value):
         for node in trial.nodes():
-            assert trial.setting(node, "tcp-backlog") == value, "not changed"
+            assert trial.setting(node, "tcp-backlog") == value, "tcp-backlog was not changed"
 
 
 def change_live(trial: Trial) -> None:
     """Change a setting that nodes apply at runtime."""
     value = str(10 + len(trial.log))
     if trial.command("up", "--hz", value):
-        assert {trial.setting(node, "hz") for node in trial.nodes()} == {value}, "not changed"
+        assert {trial.setting(node, "hz") for node in trial.nodes()} == {value}, "hz was not changed"
 
 
 def change_bus(trial: Trial) -> None:
@@ -126,4 +128,4 @@ def _wait_for_another(trial: Trial, node: Node) -> None:
         now = next(each for each in trial.nodes() if each.port == node.port)
         return now.pid not in (None, node.pid)
 
-    wait_until(has_changed, f"another process of {node.name}")
+    wait_until(has_changed, f"the restart of {node.name}")

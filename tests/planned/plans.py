@@ -55,7 +55,9 @@ class Plan:
         """Parse the output of `__str__`. Raises `ValueError` for an unknown shape or settings name."""
         shape, settings, *events = text.split("/")
         if shape not in SHAPES or settings not in SETTINGS:
-            raise ValueError(f"{text} begins with none of {', '.join(SHAPES)} and {', '.join(SETTINGS)}")
+            raise ValueError(
+                f"{text} must start with a shape ({', '.join(SHAPES)}) and settings ({', '.join(SETTINGS)})"
+            )
         pairs = (event.partition("+") for event in events)
         return cls(
             shape=shape,

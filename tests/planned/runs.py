@@ -24,7 +24,7 @@ def play(plan: Plan, folder: Path, *, seed: int = 1) -> list[str]:
             for event in plan.events:
                 happen(trial, event)
     except Exception as exc:
-        exc.add_note("\n".join((*trial.log[-LOG_LINES:], f"again: scripts/storm {plan}")))
+        exc.add_note("\n".join((*trial.log[-LOG_LINES:], f"to reproduce: scripts/storm {plan}")))
         raise
     return trial.log
 
@@ -45,13 +45,15 @@ def happen(trial: Trial, event: Event) -> None:
         # An earlier event may have removed the node that this one needs.
         trial.log.append(str(exc))
     trial.writer.wait_served()
-    wait_until(lambda: trial.line.run("status").returncode == 0, f"a whole cluster after {event}")
+    wait_until(lambda: trial.line.run("status").returncode == 0, f"a healthy cluster after {event}")
     with trial.writer.paused():
         lost = trial.writer.lost()
         assert not lost or trial.accepts_loss, f"{event}: {lost}"
         if lost:
             trial.writer.forget()
-        wait_until(lambda: _are_equal(trial), f"equal copies after {event}, which `status` says there are,")
+        wait_until(
+            lambda: _are_equal(trial), f"replicas to match their primaries after {event}, as `status` claims"
+        )
 
 
 def _are_equal(trial: Trial) -> bool:

@@ -37,7 +37,7 @@ def syncing(trial: Trial) -> Iterator[None]:
     primary, replica = trial.primary, trial.replica
     with _setting(trial, [primary], "repl-diskless-sync-delay", SYNC_DELAY_S):
         trial.send_signal(replica, signal.SIGKILL)
-        wait_until(lambda: "slave0" in trial.info(primary), "a replica that asks for data")
+        wait_until(lambda: "slave0" in trial.info(primary), "the replica's sync request")
         yield
 
 
@@ -89,7 +89,7 @@ def loading(trial: Trial) -> Iterator[None]:
     trial.redis(replica, "SAVE")
     trial.send_signal(replica, signal.SIGKILL)
     # Loading may already have finished by the time INFO responds.
-    wait_until(lambda: "loading" in trial.info(replica), "another process of the replica")
+    wait_until(lambda: "loading" in trial.info(replica), "the replica's restart")
     yield
 
 

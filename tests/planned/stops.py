@@ -28,7 +28,7 @@ def end_supervisor(number: signal.Signals) -> Callable[[Trial], None]:
         with trial.writer.paused():
             supervisor.send_signal(number)
             assert wait_for_exit([supervisor], timeout_ms=1_000 * END_S) == [], (
-                f"it goes on after {number.name}"
+                f"the supervisor is still running after {number.name}"
             )
             if not trial.plan.keeps_over_a_stop:
                 trial.writer.forget()
@@ -45,7 +45,7 @@ def terminate_all(trial: Trial) -> None:
         for process in processes:
             process.send_signal(signal.SIGTERM)
         assert wait_for_exit(processes, timeout_ms=1_000 * END_S) == [], (
-            f"{directory.path} goes on after SIGTERM"
+            f"processes of {directory.path} are still running after SIGTERM"
         )
         if not trial.plan.keeps_over_a_stop:
             trial.writer.forget()

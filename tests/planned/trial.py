@@ -148,7 +148,7 @@ class Trial:
         """Send a signal to a node's process. Raises `NotHereError` if it has exited."""
         process = ProcessIdentity.of(node.pid) if node.pid is not None else None
         if process is None or not process.send_signal(number):
-            raise NotHereError(f"{node.name} has ended")
+            raise NotHereError(f"{node.name} has exited")
         self.log.append(f"{number.name} to {node.name}")
 
     def leave_behind(self, replica: Node) -> None:
@@ -209,5 +209,5 @@ class Trial:
 
     def _first(self, nodes: list[Node]) -> Node:
         if not nodes:
-            raise NotHereError("there is no such node")
+            raise NotHereError("the cluster has no matching node")
         return nodes[0]

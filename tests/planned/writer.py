@@ -100,9 +100,11 @@ class Writer:
         gone = [key for key in wrong if found[key] is None]
         back = [key for key in wrong if self._confirmed[key] is None]
         parts = {
-            f"{len(gone)} of {len(found)} confirmed keys are lost": gone,
-            f"{len(back)} deleted keys are back": back,
-            f"{len(wrong) - len(gone) - len(back)} keys have old values": len(wrong) - len(gone) - len(back),
+            f"{len(gone)} of {len(found)} acknowledged keys are lost": gone,
+            f"{len(back)} deleted keys have reappeared": back,
+            f"{len(wrong) - len(gone) - len(back)} keys have stale values": len(wrong)
+            - len(gone)
+            - len(back),
         }
         return ", ".join(text for text, keys in parts.items() if keys)
 

@@ -52,7 +52,7 @@ class Peer:
 
     def wait_linked(self) -> None:
         """Wait until the link to the primary is up."""
-        wait_until(lambda: self.is_linked, f"the link of {self.process.name}")
+        wait_until(lambda: self.is_linked, f"the replication link of {self.process.name}")
 
     def lead(self) -> None:
         """Promote the server with `REPLICAOF NO ONE`."""
@@ -104,7 +104,7 @@ def wait_in_sync(primary: Peer, *replicas: Peer) -> None:
         offset = primary.info["master_repl_offset"]
         return all(replica.is_linked and replica.info["master_repl_offset"] >= offset for replica in replicas)
 
-    wait_until(reached, "replicas' catching up")
+    wait_until(reached, "the replicas to catch up")
     for replica in replicas:
         assert contents(replica) == contents(primary)
 

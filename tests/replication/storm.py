@@ -143,7 +143,7 @@ class Storm:
             )
 
         try:
-            wait_until(are_equal, "all servers' being equal")
+            wait_until(are_equal, "all servers to converge")
         except BaseException:
             print("\n".join(self._log))
             for member in self.members:
@@ -168,7 +168,7 @@ class Storm:
 
     def _stop_a_replica(self) -> None:
         member = self._any(replica=True)
-        self._note("stopped for a while", member)
+        self._note("paused", member)
         os.kill(member.peer.process.pid, signal.SIGSTOP)
         try:
             time.sleep(self._rng.random())
@@ -204,12 +204,12 @@ class Storm:
             [each for each in self.members if each.primary and id(each) not in followed]
         )
         primary = self._rng.choice([each for each in self.members if each is not member])
-        self._note(f"follows {primary.name} from now on", member)
+        self._note(f"now replicates from {primary.name}", member)
         member.follow(primary)
 
     def _write_files(self) -> None:
         member = self._any()
-        self._note("writes its files", member)
+        self._note("BGSAVE and BGREWRITEAOF", member)
         with suppress(redis.ResponseError):
             member.peer.client.bgsave()
         with suppress(redis.ResponseError):

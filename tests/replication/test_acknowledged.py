@@ -41,7 +41,7 @@ def test_wait_returns_how_many_replicas_have_the_writes(start: StartPeer, replic
 
 
 @pytest.mark.parametrize("replica_kind", ["ours", "valkey", "redis"])
-def test_a_confirmed_write_is_on_the_replica(start: StartPeer, replica_kind: str) -> None:
+def test_acknowledged_write_is_already_on_the_replica(start: StartPeer, replica_kind: str) -> None:
     primary, replica = start(consistency="acknowledged", ack_timeout="30000"), start(replica_kind)
     replica.follow(primary.port)
     wait_in_sync(primary, replica)
@@ -57,7 +57,7 @@ def test_a_confirmed_write_is_on_the_replica(start: StartPeer, replica_kind: str
     assert replica.client.get("n") == "500"
 
 
-def test_a_write_that_is_not_confirmed_in_time_is_answered_so(start: StartPeer) -> None:
+def test_unacknowledged_write_returns_an_error_after_ack_timeout(start: StartPeer) -> None:
     primary, replica = start(ack_timeout="30000"), start()
     replica.follow(primary.port)
     wait_in_sync(primary, replica)
@@ -78,7 +78,7 @@ def test_a_write_that_is_not_confirmed_in_time_is_answered_so(start: StartPeer) 
     assert primary.client.set("k", "y")
 
 
-def test_replies_keep_their_order_behind_a_held_one(start: StartPeer) -> None:
+def test_replies_after_a_held_reply_stay_in_order(start: StartPeer) -> None:
     primary, replica = start(ack_timeout="30000"), start()
     replica.follow(primary.port)
     wait_in_sync(primary, replica)
@@ -106,7 +106,7 @@ def test_replies_keep_their_order_behind_a_held_one(start: StartPeer) -> None:
     assert received[1:] == [True, "1", True]
 
 
-def test_blocked_clients_get_what_is_safe(start: StartPeer) -> None:
+def test_blocking_pop_is_replicated_before_its_reply(start: StartPeer) -> None:
     primary, replica = start(consistency="acknowledged", ack_timeout="30000"), start()
     replica.follow(primary.port)
     wait_in_sync(primary, replica)
@@ -126,7 +126,7 @@ def test_blocked_clients_get_what_is_safe(start: StartPeer) -> None:
     assert replica.client.exists("list") == 0
 
 
-def test_too_few_replicas_are_an_error_before_the_write(start: StartPeer) -> None:
+def test_min_replicas_to_write_rejects_writes_until_a_replica_is_online(start: StartPeer) -> None:
     primary, replica = start(min_replicas_to_write="1"), start()
     with pytest.raises(redis.ResponseError, match="Not enough good replicas to write"):
         primary.client.set("k", "v")

@@ -11,9 +11,9 @@ SAVES = {"without save points": "", "with save points": "3600 1"}
 
 
 @pytest.mark.parametrize("save", SAVES.values(), ids=SAVES)
-@pytest.mark.parametrize("words", [(b"SHUTDOWN",), (b"SHUTDOWN", b"NOSAVE")], ids=["save", "nosave"])
-def test_a_node_that_stops_right_after_appending_was_switched_on(
-    start: StartPeer, save: str, words: tuple[bytes, ...]
+@pytest.mark.parametrize("args", [(b"SHUTDOWN",), (b"SHUTDOWN", b"NOSAVE")], ids=["save", "nosave"])
+def test_shutdown_right_after_enabling_aof_keeps_all_data(
+    start: StartPeer, save: str, args: tuple[bytes, ...]
 ) -> None:
     peer = start(appendonly="yes", save=save)
     peer.client.set("old", "gone")
@@ -24,14 +24,14 @@ def test_a_node_that_stops_right_after_appending_was_switched_on(
         "FUNCTION", "LOAD", "#!lua name=lib\nserver.register_function('f', function() return 42 end)"
     )
     with peer.process.connect() as wire:
-        wire.exchange([(b"CONFIG", b"SET", b"appendonly", b"yes"), words])
+        wire.exchange([(b"CONFIG", b"SET", b"appendonly", b"yes"), args])
     peer.process.process.wait(30)
     peer.restart()
     assert (peer.client.dbsize(), peer.client.exists("old")) == (KEYS, 0)
     assert peer.command("FCALL", "f", 0) == 42
 
 
-def test_a_node_that_cannot_complete_the_file_serves_on(start: StartPeer) -> None:
+def test_shutdown_is_refused_when_the_initial_aof_cannot_be_written(start: StartPeer) -> None:
     peer = start(save="")
     peer.client.set("key", "value")
     # A directory at this path makes the write fail.

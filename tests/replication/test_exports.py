@@ -143,7 +143,7 @@ def digests(node: ServedEngine) -> dict[bytes, tuple[str, bool]]:
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_slots_arrive_as_they_are_while_clients_write(
+def test_slots_migrate_intact_while_clients_write(
     source: ServedEngine, target: ServedEngine, seed: int
 ) -> None:
     share_out(source, target, moved=False, importing=True)
@@ -155,7 +155,7 @@ def test_slots_arrive_as_they_are_while_clients_write(
     writers = [Writer(source, 100 * seed + index) for index in range(3)]
     for writer in writers:
         writer.start()
-    wait_until(lambda: all(writer.changes for writer in writers), "a change by each client")
+    wait_until(lambda: all(writer.changes for writer in writers), "a write by each client")
     export(source, target)
 
     def state() -> dict[str, object]:
@@ -164,9 +164,9 @@ def test_slots_arrive_as_they_are_while_clients_write(
         assert found["problem"] is None
         return dict(found)
 
-    wait_until(lambda: state()["keys_sent"] == state()["keys_total"], "the walk's end")
+    wait_until(lambda: state()["keys_sent"] == state()["keys_total"], "all keys to be sent")
     source.call(lambda engine: engine.pause_slots())
-    wait_until(lambda: state()["is_level"] is True, "the target's being level")
+    wait_until(lambda: state()["is_level"] is True, "the target to catch up")
     expected = digests(source)
     share_out(source, target, moved=True, importing=False)
     for writer in writers:
@@ -175,11 +175,14 @@ def test_slots_arrive_as_they_are_while_clients_write(
     source.call(lambda engine: engine.end_export())
     assert digests(target) == expected
     wait_until(
-        lambda: source.call(lambda engine: engine.count_keys_in_slot(key_slot(b"{a}"))) == 0, "the removal"
+        lambda: source.call(lambda engine: engine.count_keys_in_slot(key_slot(b"{a}"))) == 0,
+        "the source to delete the migrated keys",
     )
 
 
-def test_what_can_t_be_exported_is_refused(source: ServedEngine, target: ServedEngine) -> None:
+def test_export_of_unowned_slots_or_a_malformed_bitmap_is_refused(
+    source: ServedEngine, target: ServedEngine
+) -> None:
     share_out(source, target, moved=True, importing=False)
     with pytest.raises(EngineError, match="does not serve slot"):
         source.call(lambda engine: engine.export_slots(0, slots=bitmap(ALL_SLOTS), received=b""))

@@ -13,13 +13,13 @@ from support.waiting import wait_until
 
 
 def wait_over(peer: Peer) -> None:
-    wait_until(lambda: peer.info["master_failover_state"] == "no-failover", "the failover's end")
+    wait_until(lambda: peer.info["master_failover_state"] == "no-failover", "the failover to finish")
 
 
 @pytest.mark.parametrize(
     ("primary_kind", "replica_kind"), [("ours", "ours"), ("valkey", "ours"), ("ours", "valkey")]
 )
-def test_no_write_is_lost_when_roles_change(start: StartPeer, primary_kind: str, replica_kind: str) -> None:
+def test_failover_loses_no_writes(start: StartPeer, primary_kind: str, replica_kind: str) -> None:
     primary, replica, other = start(primary_kind), start(replica_kind), start()
     fill(primary, 20)
     for each in (replica, other):
@@ -46,7 +46,7 @@ def test_no_write_is_lost_when_roles_change(start: StartPeer, primary_kind: str,
     assert syncs(replica) == (0, 2)
 
 
-def test_a_failover_ends_when_no_replica_catches_up_or_somebody_says_so(start: StartPeer) -> None:
+def test_failover_validates_arguments_and_ends_on_timeout_or_abort(start: StartPeer) -> None:
     primary, replica = start(), start()
     for words, error in [
         ((), "requires connected replicas"),
@@ -80,7 +80,7 @@ def test_a_failover_ends_when_no_replica_catches_up_or_somebody_says_so(start: S
     assert syncs(primary) == (1, 0)
 
 
-def test_a_forced_failover_waits_for_its_replica_to_come_back(start: StartPeer) -> None:
+def test_forced_failover_waits_for_a_paused_replica(start: StartPeer) -> None:
     primary, replica = start(), start()
     replica.follow(primary.port)
     wait_in_sync(primary, replica)

@@ -13,7 +13,7 @@ def _times(peer: Peer, key: str, *fields: str) -> object:
 
 
 @pytest.mark.parametrize("kind", ["redis 8.8", "valkey", "ours"])
-def test_a_replica_has_the_fields_that_expire(start: StartPeer, kind: str) -> None:
+def test_hash_field_expiry_is_replicated(start: StartPeer, kind: str) -> None:
     primary, replica = start(), start(kind)
     fields = [f"f{number}" for number in range(600)]
     for key, count in (("small", 3), ("large", 600)):
@@ -35,7 +35,7 @@ def test_a_replica_has_the_fields_that_expire(start: StartPeer, kind: str) -> No
     assert primary.client.info("stats")["sync_full"] == 1
 
 
-def test_replicas_of_both_kinds_that_come_together_get_what_each_can_read(start: StartPeer) -> None:
+def test_redis_and_valkey_syncing_together_each_get_a_readable_snapshot(start: StartPeer) -> None:
     primary, replicas = start(), [start("redis 8.8"), start("valkey")]
     primary.client.hset("h", "f", "v")
     primary.command("HPEXPIREAT", "h", FAR_MS, "FIELDS", 1, "f")

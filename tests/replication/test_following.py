@@ -13,7 +13,9 @@ from support.waiting import wait_until
     ("primary_kind", "replica_kind"),
     [("ours", "ours"), ("ours", "valkey"), ("ours", "redis"), ("valkey", "ours"), ("redis", "ours")],
 )
-def test_a_replica_has_what_its_primary_has(start: StartPeer, primary_kind: str, replica_kind: str) -> None:
+def test_replica_has_the_same_data_as_its_primary(
+    start: StartPeer, primary_kind: str, replica_kind: str
+) -> None:
     primary, replica = start(primary_kind), start(replica_kind)
     replica.client.set("of its own", "is gone afterwards")
     fill(primary)
@@ -27,7 +29,7 @@ def test_a_replica_has_what_its_primary_has(start: StartPeer, primary_kind: str,
     wait_in_sync(primary, replica)
 
 
-def test_a_chain_of_replicas_counts_the_same_offsets(start: StartPeer) -> None:
+def test_chained_replicas_share_the_replication_id_and_offset(start: StartPeer) -> None:
     first, second, third = start(), start(), start()
     fill(first, 20)
     second.follow(first.port)
@@ -45,7 +47,7 @@ def test_a_chain_of_replicas_counts_the_same_offsets(start: StartPeer) -> None:
     assert (len(ids), len(offsets)) == (1, 1)
 
 
-def test_replicas_that_come_together_share_an_image(start: StartPeer) -> None:
+def test_replicas_that_connect_together_share_a_snapshot(start: StartPeer) -> None:
     primary = start(repl_diskless_sync_delay="3600", repl_diskless_sync_max_replicas="3")
     replicas = [start() for _ in range(3)]
     fill(primary, 50)
@@ -58,7 +60,7 @@ def test_replicas_that_come_together_share_an_image(start: StartPeer) -> None:
     assert primary.client.info("stats")["sync_full"] == 3
 
 
-def test_writes_during_a_full_sync_arrive(start: StartPeer) -> None:
+def test_writes_during_a_full_sync_are_replicated(start: StartPeer) -> None:
     primary, replica = start(), start()
     primary.command("DEBUG", "POPULATE", 100_000, "key", 300)
     replica.command("REPLICAOF", "127.0.0.1", primary.port)
@@ -70,13 +72,13 @@ def test_writes_during_a_full_sync_arrive(start: StartPeer) -> None:
     wait_in_sync(primary, replica)
 
 
-def test_a_replica_takes_no_writes_and_says_whose_it_is(start: StartPeer) -> None:
+def test_replica_is_read_only_and_reports_its_primary(start: StartPeer) -> None:
     primary, replica = start(), start()
     replica.follow(primary.port)
     with pytest.raises(redis.ReadOnlyError):
         replica.client.set("k", "v")
     assert replica.command("ROLE")[:4] == ["slave", "127.0.0.1", primary.port, "connected"]
-    wait_until(lambda: len(primary.command("ROLE")[2]) == 1, "the replica's being online")
+    wait_until(lambda: len(primary.command("ROLE")[2]) == 1, "the replica to be online")
     assert primary.command("ROLE")[2][0][:2] == ["127.0.0.1", str(replica.port)]
     assert primary.info["slave0"]["state"] == "online"
     flags = {client["flags"] for client in primary.client.client_list()}
@@ -84,20 +86,20 @@ def test_a_replica_takes_no_writes_and_says_whose_it_is(start: StartPeer) -> Non
     assert "M" in {client["flags"] for client in replica.client.client_list()}
 
 
-def test_keys_expire_on_the_replica_when_the_primary_says_so(start: StartPeer) -> None:
+def test_replica_deletes_expired_keys_only_when_the_primary_does(start: StartPeer) -> None:
     primary, replica = start(), start()
     replica.follow(primary.port)
     primary.command("DEBUG", "SET-ACTIVE-EXPIRE", 0)
     primary.client.set("k", "v", px=1)
     # Do not access the key on the primary yet, because that would expire it.
-    wait_until(lambda: replica.client.dbsize() == 1, "the key")
-    wait_until(lambda: replica.client.get("k") is None, "the key's time")
+    wait_until(lambda: replica.client.dbsize() == 1, "the key to be replicated")
+    wait_until(lambda: replica.client.get("k") is None, "the key to expire")
     assert replica.client.dbsize() == 1
     assert primary.client.get("k") is None
-    wait_until(lambda: replica.client.dbsize() == 0, "its removal")
+    wait_until(lambda: replica.client.dbsize() == 0, "the key to be deleted")
 
 
-def test_redis_cli_reads_an_image_and_the_stream(start: StartPeer, tmp_path: Path) -> None:
+def test_redis_cli_rdb_downloads_a_valid_snapshot(start: StartPeer, tmp_path: Path) -> None:
     primary = start()
     fill(primary, 20)
     target = tmp_path / "image.rdb"

@@ -27,7 +27,7 @@ def node(start: StartPeer) -> Peer:
 
 
 @pytest.mark.parametrize("replica_kind", ["ours", "valkey"])
-def test_the_first_to_miss_is_told_to_load_and_replicas_get_a_set(
+def test_first_miss_takes_the_lock_and_is_replicated_as_set(
     node: Peer, start: StartPeer, replica_kind: str
 ) -> None:
     replica = start(replica_kind)
@@ -40,14 +40,14 @@ def test_the_first_to_miss_is_told_to_load_and_replicas_get_a_set(
     assert "cmdstat_getorlock" not in replica.client.info("commandstats")
 
 
-def test_a_key_whose_time_is_over_is_missing(node: Peer) -> None:
+def test_expired_key_counts_as_a_miss(node: Peer) -> None:
     node.command("DEBUG", "SET-ACTIVE-EXPIRE", 0)
     assert node.command("GETORLOCK", "k", "first", 1) == 1
-    wait_until(lambda: node.command("GETORLOCK", "k", "second", LONG_MS) == 1, "the end of the first lock")
+    wait_until(lambda: node.command("GETORLOCK", "k", "second", LONG_MS) == 1, "the first lock to expire")
     assert node.client.get("k") == "second"
 
 
-def test_a_hit_is_counted_and_tracked_as_a_read_and_changes_nothing(node: Peer) -> None:
+def test_hit_is_counted_and_tracked_as_a_read_and_changes_nothing(node: Peer) -> None:
     def counts() -> list[Any]:
         info = node.client.info()
         return [info[name] for name in ("keyspace_hits", "keyspace_misses", "rdb_changes_since_last_save")]
@@ -74,7 +74,9 @@ def test_a_hit_is_counted_and_tracked_as_a_read_and_changes_nothing(node: Peer) 
         "REPLICAOF 127.0.0.1 {other}",
     ],
 )
-def test_where_a_write_would_wait_or_fail_a_miss_is_plain(node: Peer, start: StartPeer, command: str) -> None:
+def test_miss_takes_no_lock_when_a_write_would_block_or_fail(
+    node: Peer, start: StartPeer, command: str
+) -> None:
     if "{other}" in command:
         other = start()
         other.client.set("there", "value")
@@ -87,18 +89,18 @@ def test_where_a_write_would_wait_or_fail_a_miss_is_plain(node: Peer, start: Sta
     node.command("CLIENT", "UNPAUSE")
 
 
-def test_after_a_save_has_failed_a_miss_is_plain(node: Peer) -> None:
+def test_miss_takes_no_lock_after_a_failed_save(node: Peer) -> None:
     folder = str(node.client.config_get("dir")["dir"])
     node.command("CONFIG", "SET", "save", "3600 1")
     (Path(folder) / "dump.rdb").mkdir()  # makes the save fail
     node.command("BGSAVE")
-    wait_until(lambda: node.client.info()["rdb_last_bgsave_status"] == "err", "the failure")
+    wait_until(lambda: node.client.info()["rdb_last_bgsave_status"] == "err", "the save to fail")
     _only_reads(node.client)
     node.command("CONFIG", "SET", "save", "")
 
 
 @pytest.mark.parametrize("rules", ["~* +@read", "%R~* +@all", "~* +@all -set", "~* +@read (~other +set)"])
-def test_a_user_who_may_not_set_the_key_only_reads_and_is_refused_nothing(node: Peer, rules: str) -> None:
+def test_user_without_set_permission_only_reads_and_gets_no_acl_error(node: Peer, rules: str) -> None:
     node.command("ACL", "SETUSER", "ada", "on", ">secret", *rules.split())
     with redis.Redis(port=node.port, username="ada", password="secret", decode_responses=True) as client:
         client.exists("there")
@@ -107,14 +109,14 @@ def test_a_user_who_may_not_set_the_key_only_reads_and_is_refused_nothing(node: 
     assert not node.client.acl_log()
 
 
-def test_a_user_who_may_set_the_key_by_another_selector_gets_the_lock(node: Peer) -> None:
+def test_user_with_set_permission_from_a_selector_gets_the_lock(node: Peer) -> None:
     node.command("ACL", "SETUSER", "ada", "on", ">secret", "%R~*", "+@read", "(%W~k +set)")
     with redis.Redis(port=node.port, username="ada", password="secret") as client:
         assert run(client, "GETORLOCK", "k", "lock", LONG_MS) == 1
 
 
 @pytest.mark.parametrize(
-    ("words", "error"),
+    ("args", "error"),
     [
         (("GETORLOCK", "k", "lock"), "wrong number of arguments"),
         (("GETORLOCK", "k", "lock", "soon"), "not an integer"),
@@ -124,19 +126,19 @@ def test_a_user_who_may_set_the_key_by_another_selector_gets_the_lock(node: Peer
         (("EVAL", "return redis.call('GETORLOCK', 'k', 'lock', 5000)", 0), "not allowed from script"),
     ],
 )
-def test_what_is_refused_stores_nothing(node: Peer, words: tuple[str | int, ...], error: str) -> None:
+def test_rejected_call_stores_nothing(node: Peer, args: tuple[str | int, ...], error: str) -> None:
     node.client.rpush("list", "a")
     with pytest.raises(redis.ResponseError, match=error):
-        node.command(*words)
+        node.command(*args)
     assert not node.client.exists("k")
 
 
-def test_it_is_in_the_categories_of_get(node: Peer) -> None:
+def test_getorlock_has_the_acl_categories_of_get(node: Peer) -> None:
     categories = {name: node.client.acl_cat(str(name)) for name in node.client.acl_cat()}
     assert {name for name, has in categories.items() if "getorlock" in has} == {"read", "string", "fast"}
 
 
-def test_it_is_no_part_of_a_transaction(node: Peer) -> None:
+def test_getorlock_is_not_allowed_in_a_transaction(node: Peer) -> None:
     with Wire(node.port) as wire:
         wire.call(b"MULTI")
         assert b"not allowed inside a transaction" in wire.call(b"GETORLOCK", b"k", b"lock", b"5000").raw

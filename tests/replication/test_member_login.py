@@ -22,7 +22,7 @@ class Recorded(socket.socket):
         super().sendall(data, flags)
 
 
-def test_a_proof_lets_in_once_and_who_recorded_it_is_refused() -> None:
+def test_login_does_not_send_the_secret_and_cannot_be_replayed() -> None:
     with ServedEngine("a", requirepass="password") as node:
         with Recorded(node.port) as member, Recorded(node.port) as other, Recorded(node.port) as thief:
             log_in_blocking(member, SECRET)

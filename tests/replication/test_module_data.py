@@ -25,7 +25,7 @@ def test_start_logs_skipped_index_definitions(start: StartPeer, tmp_path: Path, 
     (data / name).write_bytes(dump_with_index())
     node = start(dir=str(data), appendonly="yes" if name.endswith(".aof") else "no")
     wait_logged(node, f"{name}: {SKIPPED_INDEXES}")
-    wait_until(lambda: not node.client.info("persistence")["loading"], "the end of loading")
+    wait_until(lambda: not node.client.info("persistence")["loading"], "loading to finish")
     assert node.client.get("k") == "v"
 
 

@@ -1,5 +1,6 @@
 """At startup, a node loads the persistence files with the newest data, regardless of their mtimes."""
 
+import re
 import shutil
 from pathlib import Path
 
@@ -18,7 +19,7 @@ def log_of(peer_folder: Path) -> str:
     return newest.read_text()
 
 
-def test_an_append_only_file_that_was_switched_off_is_older_than_the_dump(start: StartPeer) -> None:
+def test_newer_rdb_is_preferred_over_a_stale_aof(start: StartPeer) -> None:
     peer = start(appendonly="yes")
     peer.client.set("old", 1)
     peer.client.config_set("appendonly", "no")
@@ -39,7 +40,7 @@ def test_an_append_only_file_that_was_switched_off_is_older_than_the_dump(start:
     assert sorted(peer.client.keys()) == ["new", "newer"]
 
 
-def test_what_was_appended_last_is_there_also_without_appending(start: StartPeer) -> None:
+def test_newer_aof_is_loaded_even_with_appendonly_off(start: StartPeer) -> None:
     peer = start(appendonly="yes", appendfsync="always", save="3600 1")
     peer.client.set("old", 1)
     peer.client.save()
@@ -57,7 +58,7 @@ def test_what_was_appended_last_is_there_also_without_appending(start: StartPeer
 
 
 @pytest.mark.parametrize("kind", ["ours", "valkey"])
-def test_a_dump_that_somebody_puts_there_is_loaded_or_spoken_of(start: StartPeer, kind: str) -> None:
+def test_copied_rdb_is_loaded_if_the_aof_is_empty_and_logged_otherwise(start: StartPeer, kind: str) -> None:
     other, peer = start(kind), start(appendonly="yes")
     other.client.set("from", "elsewhere")
     other.client.save()
@@ -73,10 +74,10 @@ def test_a_dump_that_somebody_puts_there_is_loaded_or_spoken_of(start: StartPeer
     shutil.copy(dump, peer.folder)
     peer.restart()
     assert peer.client.keys() == ["own"]
-    assert "dump.rdb is not loaded" in log_of(peer.folder)
+    assert re.search(r"not loading \S*dump\.rdb", log_of(peer.folder))
 
 
-def test_a_power_cut_within_the_first_base_after_a_full_sync_leaves_the_old_data(start: StartPeer) -> None:
+def test_power_loss_during_the_aof_rewrite_after_a_full_sync_keeps_the_old_data(start: StartPeer) -> None:
     primary, replica = start(), start(appendonly="yes")
     replica.client.set("old", 1)
     for number in range(50):
@@ -101,14 +102,16 @@ def test_a_power_cut_within_the_first_base_after_a_full_sync_leaves_the_old_data
     after.restart()
     assert after.client.keys() == ["old"]
     replica.client.config_set("rdb-key-save-delay", 0)
-    wait_until(lambda: not replica.client.info("persistence")["aof_rewrite_in_progress"], "the base")
+    wait_until(
+        lambda: not replica.client.info("persistence")["aof_rewrite_in_progress"], "the AOF rewrite to finish"
+    )
     place = check_aof(replica.folder / MANIFEST, False)[-1]["place"]
     assert place is not None
     assert place[1] == synced[1]
 
 
 @pytest.mark.parametrize("kind", ["valkey", "redis"])
-def test_other_servers_pass_over_what_files_say_of_the_place(start: StartPeer, kind: str) -> None:
+def test_valkey_and_redis_ignore_replication_position_markers(start: StartPeer, kind: str) -> None:
     peer = start(appendonly="yes", save="3600 1")
     peer.client.set("key", 1)
     peer.process.stop()

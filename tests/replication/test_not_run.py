@@ -20,7 +20,7 @@ def _add_vector(primary: Peer) -> None:
     primary.command("VADD", "vector", "VALUES", 2, 1, 1, "element")
 
 
-def test_a_command_that_is_not_known_here_leaves_nothing_missing(start: StartPeer) -> None:
+def test_unsupported_replicated_command_triggers_a_full_resync(start: StartPeer) -> None:
     primary, replica = start("redis 8.8"), start()
     replica.follow(primary.port)
     with primary.client.pipeline(transaction=True) as pipe:
@@ -34,15 +34,15 @@ def test_a_command_that_is_not_known_here_leaves_nothing_missing(start: StartPee
     assert replica.client.get("counter") == "1"
     assert _stats(replica, "unexpected_error_replies") == 1
     assert replica.info["master_commands_not_run"] == 1
-    assert "VADD of the key vector can't be run: pycluster has no vector sets" in _said(replica)
+    assert "VADD on key vector can't be run: pycluster has no vector sets" in _said(replica)
 
 
-def test_a_link_stands_still_when_a_full_sync_does_not_help(start: StartPeer) -> None:
+def test_replication_stops_when_a_full_resync_does_not_help(start: StartPeer) -> None:
     primary, replica = start("redis 8.8"), start()
     replica.follow(primary.port)
     primary.client.set("before", "1")
     _add_vector(primary)
-    wait_until(lambda: "stands still" in str(replica.info.get("master_link_problem")), "the link's end")
+    wait_until(lambda: "has stopped" in str(replica.info.get("master_link_problem")), "replication to stop")
     assert (replica.info["master_link_status"], replica.client.get("before")) == ("down", "1")
     syncs = _stats(primary, "sync_full")
     assert syncs <= 3
@@ -55,7 +55,7 @@ def test_a_link_stands_still_when_a_full_sync_does_not_help(start: StartPeer) ->
 
 
 @pytest.mark.parametrize("kind", ["valkey", "redis"])
-def test_others_follow_though_they_lack_commands_of_redis_8(start: StartPeer, kind: str) -> None:
+def test_replicas_without_redis_8_commands_stay_in_sync(start: StartPeer, kind: str) -> None:
     primary, replica, ours = start(), start(kind), start()
     fill(primary, 20)
     ours.follow(primary.port)
@@ -82,7 +82,7 @@ def test_others_follow_though_they_lack_commands_of_redis_8(start: StartPeer, ki
     assert ours.command("XADD", "jobs", "IDMP", "worker", "1", "*", "n", 0) == again
 
 
-def test_databases_have_high_numbers_on_both_sides(start: StartPeer) -> None:
+def test_high_database_numbers_replicate_or_stop_a_replica_with_too_few(start: StartPeer) -> None:
     primary, replica, few = start(databases="65536"), start("valkey", databases="65536"), start()
     replica.follow(primary.port)
     few.follow(primary.port)
@@ -91,21 +91,21 @@ def test_databases_have_high_numbers_on_both_sides(start: StartPeer) -> None:
         client.move("k", 20_000)
     wait_in_sync(primary, replica)
     assert replica.client.info("keyspace")["db20000"]["keys"] == 1
-    wait_until(lambda: "stands still" in str(few.info.get("master_link_problem")), "the link's end")
+    wait_until(lambda: "has stopped" in str(few.info.get("master_link_problem")), "replication to stop")
     # The write was not applied to a different database.
     assert few.client.info("keyspace") == {}
     assert "16 databases here" in _said(few)
 
 
-def test_a_replica_that_cannot_load_the_data_is_named_and_waits_longer_each_time(start: StartPeer) -> None:
+def test_replica_that_cannot_load_the_snapshot_is_logged_and_backed_off(start: StartPeer) -> None:
     primary, replica = start(), start("redis")
     primary.client.hset("h", "f", "v")
     primary.command("HEXPIRE", "h", 1_000, "FIELDS", 1, "f")
     replica.command("REPLICAOF", "127.0.0.1", primary.port)
     wait_until(lambda: _stats(primary, "sync_full") == 4, "the fourth full sync")
-    said = f"the replica 127.0.0.1:{replica.port} has hung up 2 times in a row before it had loaded all data"
-    wait_until(lambda: said in _said(primary), "a word of it")
-    assert (_said(primary).count("in a row"), "hash fields that expire" in _said(primary)) == (1, True)
+    said = f"replica 127.0.0.1:{replica.port} disconnected 2 times in a row before completing a full sync"
+    wait_until(lambda: said in _said(primary), "the warning in the log")
+    assert (_said(primary).count("in a row"), "hash field expiry" in _said(primary)) == (1, True)
     primary.command("HPERSIST", "h", "FIELDS", 1, "f")
     replica.wait_linked()
     wait_in_sync(primary, replica)

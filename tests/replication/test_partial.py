@@ -18,7 +18,7 @@ def syncs(peer: Peer) -> tuple[int, int]:
 @pytest.mark.parametrize(
     ("primary_kind", "replica_kind"), [("ours", "ours"), ("ours", "valkey"), ("valkey", "ours")]
 )
-def test_a_short_cut_costs_what_was_missed(
+def test_brief_disconnect_uses_partial_resync(
     start: StartPeer, proxy: Proxy, primary_kind: str, replica_kind: str
 ) -> None:
     primary, replica = start(primary_kind), start(replica_kind)
@@ -29,7 +29,7 @@ def test_a_short_cut_costs_what_was_missed(
     for number in range(3):
         proxy.target = 0
         proxy.cut()
-        wait_until(lambda: not replica.is_linked, "the replica's noticing the cut")
+        wait_until(lambda: not replica.is_linked, "the replica to detect the disconnect")
         change(primary)
         proxy.target = primary.port
         replica.wait_linked()
@@ -38,7 +38,7 @@ def test_a_short_cut_costs_what_was_missed(
         assert syncs(primary) == (1, number + 1)
 
 
-def test_a_cut_within_a_transaction_leaves_nothing_half_done(start: StartPeer, proxy: Proxy) -> None:
+def test_disconnect_inside_a_transaction_keeps_it_atomic(start: StartPeer, proxy: Proxy) -> None:
     primary, replica = start(), start()
     proxy.target = primary.port
     replica.follow(proxy.port)
@@ -56,7 +56,7 @@ def test_a_cut_within_a_transaction_leaves_nothing_half_done(start: StartPeer, p
     assert syncs(primary)[0] == 1
 
 
-def test_who_was_away_for_too_long_gets_everything_again(start: StartPeer, proxy: Proxy) -> None:
+def test_backlog_overrun_forces_full_resync(start: StartPeer, proxy: Proxy) -> None:
     primary, replica = start(repl_backlog_size="16kb"), start()
     proxy.target = primary.port
     replica.follow(proxy.port)
@@ -71,7 +71,7 @@ def test_who_was_away_for_too_long_gets_everything_again(start: StartPeer, proxy
     assert syncs(primary) == (2, 0)
 
 
-def test_after_a_promotion_the_others_go_on(start: StartPeer) -> None:
+def test_other_servers_use_partial_resync_after_a_promotion(start: StartPeer) -> None:
     primary, promoted, other = start(), start(), start()
     fill(primary, 20)
     for replica in (promoted, other):
@@ -89,7 +89,7 @@ def test_after_a_promotion_the_others_go_on(start: StartPeer) -> None:
     assert other.info["master_replid"] == promoted.info["master_replid"]
 
 
-def test_a_primary_with_writes_of_its_own_gets_everything_when_it_follows(start: StartPeer) -> None:
+def test_diverged_primary_gets_a_full_resync_when_demoted(start: StartPeer) -> None:
     primary, promoted = start(), start()
     promoted.follow(primary.port)
     change(primary)
@@ -103,7 +103,7 @@ def test_a_primary_with_writes_of_its_own_gets_everything_when_it_follows(start:
     assert not primary.client.exists("lost")
 
 
-def test_replicas_of_a_promoted_replica_stay_with_it(start: StartPeer) -> None:
+def test_chained_replica_uses_partial_resync_after_its_primary_is_promoted(start: StartPeer) -> None:
     first, second, third = start(), start(), start()
     fill(first, 10)
     second.follow(first.port)
@@ -115,7 +115,7 @@ def test_replicas_of_a_promoted_replica_stay_with_it(start: StartPeer) -> None:
     assert syncs(second) == (1, 1)
 
 
-def test_a_full_sync_of_a_replica_goes_on_to_its_own_replicas(start: StartPeer) -> None:
+def test_full_resync_propagates_to_chained_replicas(start: StartPeer) -> None:
     first, other, second, third = start(), start(), start(), start()
     fill(first, 10)
     fill(other, 30)
@@ -127,33 +127,33 @@ def test_a_full_sync_of_a_replica_goes_on_to_its_own_replicas(start: StartPeer) 
     wait_in_sync(other, second, third)
 
 
-def test_a_primary_that_is_killed_in_the_middle_of_a_sync_leaves_no_half_data(start: StartPeer) -> None:
+def test_primary_crash_during_full_sync_leaves_no_partial_data(start: StartPeer) -> None:
     old, primary, replica = start(), start(), start()
     fill(old, 10)
     replica.follow(old.port)
     wait_in_sync(old, replica)
     primary.command("DEBUG", "POPULATE", 200_000, "key", 500)
     replica.command("REPLICAOF", "127.0.0.1", primary.port)
-    wait_until(lambda: replica.info["master_sync_in_progress"] == 1, "the sync's beginning")
+    wait_until(lambda: replica.info["master_sync_in_progress"] == 1, "the sync to start")
     primary.kill()
-    wait_until(lambda: replica.info["master_sync_in_progress"] == 0, "the sync's end")
+    wait_until(lambda: replica.info["master_sync_in_progress"] == 0, "the sync to end")
     assert not replica.is_linked
     size = replica.client.dbsize()
     assert size in (old.client.dbsize(), 200_000)
 
 
-def test_a_replica_that_is_killed_in_the_middle_of_a_sync_is_forgotten(start: StartPeer) -> None:
+def test_replica_that_crashes_during_full_sync_is_dropped(start: StartPeer) -> None:
     primary, replica, other = start(), start(), start()
     primary.command("DEBUG", "POPULATE", 200_000, "key", 500)
     replica.command("REPLICAOF", "127.0.0.1", primary.port)
-    wait_until(lambda: primary.info["connected_slaves"] == 1, "the sync's beginning")
+    wait_until(lambda: primary.info["connected_slaves"] == 1, "the sync to start")
     replica.kill()
-    wait_until(lambda: primary.info["connected_slaves"] == 0, "its being forgotten")
+    wait_until(lambda: primary.info["connected_slaves"] == 0, "the replica to be dropped")
     other.follow(primary.port)
     wait_in_sync(primary, other)
 
 
-def test_a_stopped_replica_is_closed_at_its_limit_and_comes_back(start: StartPeer) -> None:
+def test_paused_replica_is_disconnected_at_its_buffer_limit_and_resyncs(start: StartPeer) -> None:
     primary = start(client_output_buffer_limit="replica 4mb 0 0", repl_backlog_size="1mb")
     replica = start()
     replica.follow(primary.port)
@@ -171,7 +171,7 @@ def test_a_stopped_replica_is_closed_at_its_limit_and_comes_back(start: StartPee
     wait_in_sync(primary, replica)
 
 
-def test_a_replica_is_sent_more_data_than_its_limit(start: StartPeer) -> None:
+def test_snapshot_may_exceed_the_replica_output_buffer_limit(start: StartPeer) -> None:
     primary, replica = start(client_output_buffer_limit="replica 1mb 0 0"), start()
     primary.command("DEBUG", "POPULATE", 100, "key", 500_000)
     replica.follow(primary.port)
@@ -179,7 +179,7 @@ def test_a_replica_is_sent_more_data_than_its_limit(start: StartPeer) -> None:
     assert primary.client.info("stats")["client_output_buffer_limit_disconnections"] == 0
 
 
-def test_a_command_above_the_limit_reaches_a_replica_and_is_no_reason_for_another_sync(
+def test_command_above_the_output_buffer_limit_replicates_without_a_resync(
     start: StartPeer,
 ) -> None:
     primary, replica = start(client_output_buffer_limit="replica 1mb 0 0", repl_backlog_size="16kb"), start()

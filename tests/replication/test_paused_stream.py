@@ -10,7 +10,7 @@ from support.waiting import wait_until
 from pycluster.cluster.slots import SLOT_COUNT
 
 
-def test_no_question_moves_the_offset_of_a_paused_owner():
+def test_wait_does_not_advance_the_offset_of_a_paused_primary():
     with ServedEngine("a", **{"repl-diskless-sync-delay": "0"}) as node, node.client() as client:
         node.call(
             lambda engine: engine.set_topology(

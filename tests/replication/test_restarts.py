@@ -27,7 +27,7 @@ def restart(peer: Peer, proxy: Proxy) -> None:
 @pytest.mark.parametrize(
     ("primary_kind", "replica_kind"), [("ours", "ours"), ("valkey", "ours"), ("ours", "valkey")]
 )
-def test_a_restarted_replica_gets_what_it_has_missed(
+def test_restarted_replica_resumes_from_its_saved_position(
     start: StartPeer, options: dict[str, str], primary_kind: str, replica_kind: str
 ) -> None:
     # Valkey's AOF does not record the replication position.
@@ -50,7 +50,7 @@ def test_a_restarted_replica_gets_what_it_has_missed(
 
 @files
 @pytest.mark.parametrize("replica_kind", ["ours", "valkey"])
-def test_replicas_go_on_with_a_primary_that_was_restarted(
+def test_replicas_use_partial_resync_after_a_primary_restart(
     start: StartPeer, proxy: Proxy, options: dict[str, str], replica_kind: str
 ) -> None:
     primary, replica, chained = start(**options), start(replica_kind), start()
@@ -69,9 +69,7 @@ def test_replicas_go_on_with_a_primary_that_was_restarted(
         assert syncs(primary) == (0, 1)
 
 
-def test_a_replica_that_was_behind_gets_the_rest_from_the_append_only_file(
-    start: StartPeer, proxy: Proxy
-) -> None:
+def test_lagging_replica_catches_up_from_a_restarted_primarys_aof(start: StartPeer, proxy: Proxy) -> None:
     primary, replica = start(appendonly="yes"), start()
     fill(primary, 20)
     proxy.target = primary.port
@@ -93,7 +91,7 @@ def cut_before(folder: Path, word: bytes) -> None:
 
 
 @files
-def test_a_replica_gets_everything_from_a_primary_that_has_lost_writes(
+def test_primary_that_lost_writes_forces_a_full_resync(
     start: StartPeer, proxy: Proxy, options: dict[str, str]
 ) -> None:
     primary, replica = start(**options), start()
@@ -117,7 +115,7 @@ def test_a_replica_gets_everything_from_a_primary_that_has_lost_writes(
     assert syncs(primary)[0] == 1
 
 
-def test_an_append_only_file_says_how_far_a_killed_node_was(start: StartPeer, proxy: Proxy) -> None:
+def test_aof_restores_the_replication_position_after_a_crash(start: StartPeer, proxy: Proxy) -> None:
     primary, replica = start(appendonly="yes"), start(appendonly="yes")
     proxy.target = primary.port
     replica.follow(proxy.port)
@@ -137,9 +135,7 @@ def test_an_append_only_file_says_how_far_a_killed_node_was(start: StartPeer, pr
     assert syncs(primary) == (0, 2)
 
 
-def test_a_file_that_another_server_has_appended_to_is_of_no_known_history(
-    start: StartPeer, proxy: Proxy
-) -> None:
+def test_aof_extended_by_another_server_forces_a_full_resync(start: StartPeer, proxy: Proxy) -> None:
     primary, replica = start(appendonly="yes"), start()
     proxy.target = primary.port
     replica.follow(proxy.port)
@@ -158,7 +154,7 @@ def test_a_file_that_another_server_has_appended_to_is_of_no_known_history(
     assert syncs(primary)[0] == 1
 
 
-def test_a_replica_appends_in_the_database_that_its_primary_is_in(start: StartPeer) -> None:
+def test_replica_aof_keeps_the_selected_database_across_a_rewrite(start: StartPeer) -> None:
     primary, replica = start(), start(appendonly="yes")
     replica.follow(primary.port)
     primary.command("SELECT", 5)
@@ -168,7 +164,7 @@ def test_a_replica_appends_in_the_database_that_its_primary_is_in(start: StartPe
     def rewrites_nothing() -> bool:
         return not replica.client.info("persistence")["aof_rewrite_in_progress"]
 
-    wait_until(rewrites_nothing, "the rewrite after the first copy")
+    wait_until(rewrites_nothing, "the AOF rewrite after the full sync")
     replica.client.bgrewriteaof()
     wait_until(rewrites_nothing, "the rewrite")
     primary.client.set("behind", "the rewrite")
@@ -178,7 +174,7 @@ def test_a_replica_appends_in_the_database_that_its_primary_is_in(start: StartPe
     assert replica.client.info("keyspace") == primary.client.info("keyspace")
 
 
-def test_a_stopping_primary_waits_for_its_replicas(start: StartPeer, proxy: Proxy) -> None:
+def test_primary_waits_for_replicas_on_shutdown(start: StartPeer, proxy: Proxy) -> None:
     primary, replica = start(save="3600 1"), start()
     proxy.target = primary.port
     replica.follow(proxy.port)
@@ -190,7 +186,7 @@ def test_a_stopping_primary_waits_for_its_replicas(start: StartPeer, proxy: Prox
 
 
 @pytest.mark.parametrize("replica_kind", ["ours", "valkey"])
-def test_a_stopping_primary_waits_for_a_replica_that_has_not_yet_said_that_it_has_its_copy(
+def test_shutdown_waits_for_a_replica_that_has_not_acknowledged_its_full_sync(
     start: StartPeer, proxy: Proxy, replica_kind: str
 ) -> None:
     primary, replica = start(), start(replica_kind)
@@ -199,20 +195,22 @@ def test_a_stopping_primary_waits_for_a_replica_that_has_not_yet_said_that_it_ha
     replica.follow(proxy.port)
     primary.client.set("behind", "the copy")
     primary.process.process.terminate()
-    wait_until(lambda: "waiting for replicas" in primary.process.log.read_text(), "the end's beginning")
+    wait_until(lambda: "for replicas to catch up" in primary.process.log.read_text(), "the shutdown to start")
     proxy.acknowledges.set()
     assert primary.process.process.wait(30) == 0
     assert replica.client.get("behind") == "the copy"
 
 
-def test_an_end_that_waits_for_a_replica_can_be_called_off(start: StartPeer) -> None:
+def test_shutdown_that_waits_for_a_replica_can_be_aborted(start: StartPeer) -> None:
     primary, replica = start(), start()
     replica.follow(primary.port)
     os.kill(replica.process.pid, signal.SIGSTOP)
     try:
         primary.client.set("not", "acknowledged")
         primary.process.process.terminate()
-        wait_until(lambda: "waiting for replicas" in primary.process.log.read_text(), "the end's beginning")
+        wait_until(
+            lambda: "for replicas to catch up" in primary.process.log.read_text(), "the shutdown to start"
+        )
         primary.command("SHUTDOWN", "ABORT")
         assert primary.client.set("k", "v")
         with pytest.raises(redis.ResponseError, match="No shutdown in progress"):

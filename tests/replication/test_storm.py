@@ -13,5 +13,5 @@ SEEDS = [int(seed) for seed in os.environ.get("PYCLUSTER_STORM_SEEDS", "1 2").sp
 
 @pytest.mark.timeout(SECONDS + 120)
 @pytest.mark.parametrize("seed", SEEDS)
-def test_all_servers_are_equal_after_a_storm(start: StartPeer, seed: int) -> None:
+def test_all_servers_converge_after_random_faults(start: StartPeer, seed: int) -> None:
     Storm(start, seed).run(SECONDS)

@@ -23,7 +23,7 @@ def secured(authority: Authority, name: str) -> dict[str, str]:
 
 
 @pytest.mark.parametrize(("primary_kind", "replica_kind"), [("ours", "redis"), ("redis", "ours")])
-def test_a_replica_follows_and_sends_keys_by_tls(
+def test_replication_and_migrate_work_over_tls(
     start: StartPeer, authority: Authority, primary_kind: str, replica_kind: str
 ) -> None:
     primary = start(primary_kind, **secured(authority, f"{primary_kind}-primary"))
@@ -39,7 +39,7 @@ def test_a_replica_follows_and_sends_keys_by_tls(
     assert (primary.client.strlen("moved"), replica.client.exists("moved")) == (1_000_000, 0)
 
 
-def test_slots_move_by_tls(authority: Authority) -> None:
+def test_slot_migration_works_over_tls(authority: Authority) -> None:
     with (
         ServedEngine("a", **authority.certify("source")) as source,
         ServedEngine("b", **authority.certify("target")) as target,
@@ -73,7 +73,7 @@ def test_slots_move_by_tls(authority: Authority) -> None:
             assert state["problem"] is None
             return state["is_level"]
 
-        wait_until(is_level, "the target's being level")
+        wait_until(is_level, "the target to catch up")
         share_out(source, target, moved=True, importing=False)
         source.call(lambda engine: engine.end_export())
         assert digests(target) == expected

@@ -14,7 +14,7 @@ kinds = pytest.mark.parametrize("kind", ["ours", "valkey"])
 
 
 @contextmanager
-def waiting(peer: Peer, *words: str | int) -> Iterator[tuple[int, Callable[[], Any]]]:
+def waiting(peer: Peer, *args: str | int) -> Iterator[tuple[int, Callable[[], Any]]]:
     """Write a key, then block a client in this command. Yield its ID and a function that returns the
     reply.
     """
@@ -24,7 +24,7 @@ def waiting(peer: Peer, *words: str | int) -> Iterator[tuple[int, Callable[[], A
 
         def wait() -> None:
             try:
-                answers.append(run(client, *words))
+                answers.append(run(client, *args))
             except redis.ResponseError as exc:
                 answers.append(str(exc))
 
@@ -35,28 +35,28 @@ def waiting(peer: Peer, *words: str | int) -> Iterator[tuple[int, Callable[[], A
             thread.join(WAIT_TIMEOUT_S)
             return answers[0]
 
-        wait_until(lambda: peer.client.info("clients")["blocked_clients"] == 1, "a client's waiting")
+        wait_until(lambda: peer.client.info("clients")["blocked_clients"] == 1, "the client to block")
         yield client_id, answer
 
 
 @kinds
-@pytest.mark.parametrize(("words", "answer"), [(("WAIT", 1, 0), 0), (("WAITAOF", 0, 1, 0), [0, 0])])
-def test_a_wait_for_replicas_can_be_ended_by_others(
-    start: StartPeer, kind: str, words: tuple[str | int, ...], answer: Any
+@pytest.mark.parametrize(("args", "reply"), [(("WAIT", 1, 0), 0), (("WAITAOF", 0, 1, 0), [0, 0])])
+def test_client_unblock_ends_wait_and_waitaof(
+    start: StartPeer, kind: str, args: tuple[str | int, ...], reply: Any
 ) -> None:
     peer = start(kind)
     for how, expected in [
-        ((), answer),
-        (("TIMEOUT",), answer),
+        ((), reply),
+        (("TIMEOUT",), reply),
         (("ERROR",), "UNBLOCKED client unblocked via CLIENT UNBLOCK"),
     ]:
-        with waiting(peer, *words) as (client_id, answered):
+        with waiting(peer, *args) as (client_id, answered):
             assert peer.command("CLIENT", "UNBLOCK", client_id, *how) == 1
             assert answered() == expected
 
 
 @kinds
-def test_a_wait_for_a_file_ends_when_there_is_none_any_more(start: StartPeer, kind: str) -> None:
+def test_waitaof_fails_when_appendonly_is_turned_off(start: StartPeer, kind: str) -> None:
     peer = start(kind, appendonly="yes", appendfsync="no")
     with waiting(peer, "WAITAOF", 1, 0, 0) as (_, answered):
         peer.client.config_set("appendonly", "no")
@@ -67,7 +67,7 @@ def test_a_wait_for_a_file_ends_when_there_is_none_any_more(start: StartPeer, ki
     ("primary_kind", "replica_kind"), [("ours", "ours"), ("ours", "valkey"), ("valkey", "ours")]
 )
 @pytest.mark.parametrize("appendfsync", ["everysec", "always"])
-def test_writes_last_on_the_disks_of_replicas(
+def test_waitaof_counts_the_fsync_of_a_replica(
     start: StartPeer, primary_kind: str, replica_kind: str, appendfsync: str
 ) -> None:
     primary = start(primary_kind, appendonly="yes", appendfsync="always")

@@ -60,7 +60,7 @@ def ping(port: int, files: dict[str, str], trusted: Path | str) -> bytes:
         return client.recv(100)
 
 
-def test_keys_are_decrypted_however_openssl_has_encrypted_them(
+def test_keys_load_with_every_openssl_encryption_scheme(
     node: ServedEngine, files: dict[str, str], tmp_path: Path
 ) -> None:
     new = [("pkcs8", "-topk8", *form.split()) for form in _forms(PKCS8_FORMS)]
@@ -70,7 +70,7 @@ def test_keys_are_decrypted_however_openssl_has_encrypted_them(
         key = str(tmp_path / f"{number}.key")
         openssl(*words, *LEGACY, "-in", files["tls-key-file"], "-out", key, *PASSWORD)
         assert "ENCRYPTED" in Path(key).read_text()
-        with pytest.raises(EngineError, match="tls-key-file-pass does not decrypt it"):
+        with pytest.raises(EngineError, match="tls-key-file-pass does not decrypt"):
             configure(node, {"tls-key-file": key, "tls-key-file-pass": "wrong"})
         try:
             configure(node, {"tls-key-file": key, "tls-key-file-pass": "secret"})
@@ -84,7 +84,7 @@ def _forms(text: str) -> list[str]:
     return [form.strip() for form in text.replace("\n", "|").split("|") if form.strip()]
 
 
-def test_clients_that_know_the_root_alone_are_shown_the_authorities_below_it(
+def test_server_sends_intermediate_cas_to_clients_that_trust_only_the_root(
     node: ServedEngine, authority: Authority, files: dict[str, str], tmp_path: Path
 ) -> None:
     region = authority.vouch_for(tmp_path / "region")
@@ -108,9 +108,9 @@ MARK = "\ufeff"
         lambda text: text.replace(" CERTIFICATE", " X509 CERTIFICATE"),
         lambda text: (MARK + text).encode("utf-16-le"),
     ],
-    ids=["marks", "marks for ends of lines", "CRLF", "X509", "UTF-16"],
+    ids=["marks", "BOM instead of newline", "CRLF", "X509", "UTF-16"],
 )
-def test_no_authority_and_no_key_is_lost_in_a_file_that_others_have_written(
+def test_pem_files_with_bom_crlf_or_utf16_load_completely(
     node: ServedEngine, authority: Authority, tmp_path: Path, change: Callable[[str], str | bytes]
 ) -> None:
     def rewritten(name: str, text: str) -> str:
@@ -133,7 +133,7 @@ def test_no_authority_and_no_key_is_lost_in_a_file_that_others_have_written(
     assert len(between.context(server_side=True).get_ca_certs()) == 3
 
 
-def test_a_trusted_certificate_of_openssl_is_read(
+def test_openssl_trusted_certificate_format_is_accepted(
     node: ServedEngine, authority: Authority, files: dict[str, str], tmp_path: Path
 ) -> None:
     trusted = str(tmp_path / "trusted.crt")
@@ -144,7 +144,7 @@ def test_a_trusted_certificate_of_openssl_is_read(
 
 
 @pytest.mark.parametrize("version", [1, 3])
-def test_the_key_of_another_certificate_is_refused_also_between_the_copying_of_two_files(
+def test_mismatched_key_during_rotation_is_refused_and_keeps_the_old_certificate(
     authority: Authority, tmp_path: Path, version: int
 ) -> None:
     pairs = [_pair(authority, tmp_path / name, version) for name in ("old", "new")]
@@ -164,7 +164,7 @@ def test_the_key_of_another_certificate_is_refused_also_between_the_copying_of_t
     client = authority.certify("client")
     with ServedEngine("b", **settings) as node:
         copy(pairs[1][0], live[0])
-        with pytest.raises(EngineError, match="it is not the key of the certificate in"):
+        with pytest.raises(EngineError, match="the key does not match the certificate in"):
             configure(node, settings)
         assert _shown(node.port, client) == _der(pairs[0][0])
         copy(pairs[1][1], live[1])

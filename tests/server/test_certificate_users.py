@@ -62,7 +62,7 @@ def ask(plain: socket.socket, files: dict[str, str], *commands: str) -> list[str
         ("URI", "nameless", "default"),
     ],
 )
-def test_a_client_is_the_user_whom_its_certificate_names_if_that_one_may_log_in(
+def test_certificate_authenticates_the_named_user_if_enabled(
     node: ServedEngine, authority: Authority, setting: str, name: str, user: str
 ) -> None:
     node.call(lambda engine: engine.config_set({"tls-auth-clients-user": setting}))
@@ -75,7 +75,9 @@ def test_a_client_is_the_user_whom_its_certificate_names_if_that_one_may_log_in(
     assert refused == ([("tls-cert", name)] if is_refused else [])
 
 
-def test_a_certificates_user_has_no_other_rights_by_any_way(node: ServedEngine, authority: Authority) -> None:
+def test_certificate_user_gains_no_permissions_through_reset_or_the_relay(
+    node: ServedEngine, authority: Authority
+) -> None:
     node.call(lambda engine: engine.config_set({"tls-auth-clients-user": "CN"}))
     files = authority.certify("reader")
     refused, reset, again, user = who_is(node, files, "FLUSHALL", "RESET", "FLUSHALL")
@@ -90,7 +92,9 @@ def test_a_certificates_user_has_no_other_rights_by_any_way(node: ServedEngine, 
         assert ask(plain, files, "FLUSHALL") == [refused]
 
 
-def test_no_user_is_promised_to_certificates_that_nobody_asks_for(node: ServedEngine, tmp_path: Path) -> None:
+def test_tls_auth_clients_user_requires_client_certificates_and_a_valid_field(
+    node: ServedEngine, tmp_path: Path
+) -> None:
     for settings in (
         {"tls-auth-clients-user": "CN", "tls-auth-clients": "no"},
         {"tls-auth-clients-user": "O"},

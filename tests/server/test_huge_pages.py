@@ -24,8 +24,10 @@ def add_a_region_of_keys(client: redis.Redis, prefix: str) -> None:
         client.mset({f"{prefix}:{thousand}:{number}": b"v" * 1_000 for number in range(1_000)})
 
 
-@pytest.mark.skipif(not Path("/sys/kernel/mm/transparent_hugepage").exists(), reason="the kernel has none")
-def test_what_a_node_takes_while_they_are_not_wanted_is_in_small_pages() -> None:
+@pytest.mark.skipif(
+    not Path("/sys/kernel/mm/transparent_hugepage").exists(), reason="no kernel support for THP"
+)
+def test_only_memory_allocated_while_enabled_uses_huge_pages() -> None:
     port = free_port()
     with (
         serving("--port", str(port), "--save", "", "--huge-pages", "no") as node,

@@ -9,7 +9,7 @@ from support.ports import free_port
 from support.server_program import serving
 
 
-def test_a_start_removes_the_image_of_a_rewrite_that_was_killed(tmp_path):
+def test_startup_removes_the_temporary_snapshot_of_a_killed_rewrite(tmp_path):
     (tmp_path / "appendonlydir").mkdir()
     # This number is far above any real pid.
     left = tmp_path / "appendonlydir" / "temp-4000000000.rdb"
@@ -18,7 +18,7 @@ def test_a_start_removes_the_image_of_a_rewrite_that_was_killed(tmp_path):
         assert not left.exists()
 
 
-def test_the_thread_that_writes_is_nicer_than_the_one_that_serves(tmp_path):
+def test_snapshot_thread_has_lower_priority_than_the_serving_thread(tmp_path):
     port = free_port()
     with serving("--port", str(port), "--dir", str(tmp_path)) as node, redis.Redis(port=port) as client:
         niceness = max(10, os.getpriority(os.PRIO_PROCESS, node.pid))

@@ -17,7 +17,7 @@ from pycluster.supervisor.errors import InputError, SupervisorError
 pytest_plugins = ["pytester"]
 
 
-def test_a_block_has_a_server_and_leaves_nothing() -> None:
+def test_context_manager_starts_a_server_and_cleans_up() -> None:
     with LocalServer(settings={"maxmemory": "20mb", "requirepass": "a/b c"}) as server:
         with redis.Redis.from_url(server.url) as client:
             assert client.set("key", "value")
@@ -33,7 +33,7 @@ def test_a_block_has_a_server_and_leaves_nothing() -> None:
         assert server.url
 
 
-def test_memcacheds_clients_find_the_same_data_at_a_port_of_their_own() -> None:
+def test_memcached_port_serves_the_same_data() -> None:
     port = free_port()
     with LocalServer(settings={"memcached-port": str(port)}) as server:
         pymemcache.Client(("127.0.0.1", port), timeout=30).set("key", b"value", noreply=False)
@@ -43,14 +43,14 @@ def test_memcacheds_clients_find_the_same_data_at_a_port_of_their_own() -> None:
             LocalServer(port=free_port(), settings={"memcached-port": str(port)}).start()
 
 
-def test_what_is_wrong_is_said_and_leaves_nothing() -> None:
+def test_invalid_setting_or_busy_port_raises_input_error() -> None:
     with pytest.raises(InputError, match="argument must be a memory value"):
         LocalServer(settings={"maxmemory": "lots"}).start()
     with LocalServer() as server, pytest.raises(InputError, match="in use"):
         LocalServer(port=server.address[1]).start()
 
 
-def test_the_server_ends_when_its_user_is_killed(tmp_path: Path) -> None:
+def test_server_exits_when_its_parent_is_killed(tmp_path: Path) -> None:
     code = (
         "import sys; from pycluster.supervisor import LocalServer\n"
         "print(LocalServer().start().unix_socket, flush=True); sys.stdin.read()"
@@ -60,11 +60,11 @@ def test_the_server_ends_when_its_user_is_killed(tmp_path: Path) -> None:
         path = Path(user.stdout.readline().strip())
         assert path.exists()
         user.kill()
-    wait_until(lambda: not path.exists(), "the server's end")
+    wait_until(lambda: not path.exists(), "the server to exit")
     path.parent.rmdir()
 
 
-def test_each_test_has_an_empty_database_on_one_server(pytester: pytest.Pytester) -> None:
+def test_fixtures_share_one_server_and_empty_it_for_each_test(pytester: pytest.Pytester) -> None:
     pytester.makeini('[pytest]\npycluster_settings =\n    maxmemory 30mb\n    requirepass "secret"\n')
     pytester.makepyfile(
         """

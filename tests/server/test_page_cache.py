@@ -13,7 +13,7 @@ from support.waiting import wait_until
 @pytest.mark.parametrize(
     ("command", "pattern"), [("BGSAVE", "dump.rdb"), ("BGREWRITEAOF", "appendonlydir/*.base.rdb")]
 )
-def test_an_image_leaves_the_page_cache_and_is_whole(tmp_path, command, pattern):
+def test_snapshot_is_evicted_from_the_page_cache_and_is_complete(tmp_path, command, pattern):
     skip_unless_files_leave_memory(tmp_path)
     port, rng = free_port(), random.Random(0)
     options = ("--port", str(port), "--dir", str(tmp_path), "--save", "")
@@ -22,10 +22,11 @@ def test_an_image_leaves_the_page_cache_and_is_whole(tmp_path, command, pattern)
         client.mset(values)
         client.execute_command(command)
         wait_until(
-            lambda: any(tmp_path.glob(pattern)) and not client.info()["aof_rewrite_in_progress"], "its end"
+            lambda: any(tmp_path.glob(pattern)) and not client.info()["aof_rewrite_in_progress"],
+            "the snapshot",
         )
         assert not begins_in_memory(next(tmp_path.glob(pattern)))
     appends = "yes" if command == "BGREWRITEAOF" else "no"
     with serving(*options, "--appendonly", appends), redis.Redis(port=port) as client:
-        wait_until(lambda: not client.info()["loading"], "the data")
+        wait_until(lambda: not client.info()["loading"], "loading to finish")
         assert client.mget(values) == list(values.values())

@@ -25,7 +25,7 @@ def near(path: Path) -> redis.Redis:
     return redis.Redis(unix_socket_path=str(path), decode_responses=True)
 
 
-def test_pytest_redis_starts_it_as_its_redis_server(pytester: pytest.Pytester, tmp_path: Path) -> None:
+def test_pytest_redis_can_use_it_as_redis_server(pytester: pytest.Pytester, tmp_path: Path) -> None:
     pytester.makeini(f"[pytest]\nredis_exec = {executable(tmp_path)}\nredis_save = 900 1 300 10\n")
     pytester.makepyfile(
         """
@@ -45,7 +45,7 @@ def test_pytest_redis_starts_it_as_its_redis_server(pytester: pytest.Pytester, t
     done.assert_outcomes(passed=2)
 
 
-def test_a_daemon_is_there_when_its_starter_returns_and_ends_by_its_pid_file(tmp_path: Path) -> None:
+def test_daemon_is_ready_when_its_parent_exits_and_stops_via_its_pid_file(tmp_path: Path) -> None:
     (tmp_path / "data").mkdir()
     config = tmp_path / "redis.conf"
     config.write_text(
@@ -74,7 +74,7 @@ proc-title-template "{{title}} {{listen-addr}} {{server-mode}}"
             assert (found["process_id"], found["tcp_port"], found["config_file"]) == (pid, 0, str(config))
             assert client.config_get("daemonize") == {"daemonize": "yes"}
         os.kill(pid, signal.SIGTERM)
-        wait_until(lambda: not daemon.is_alive(), "the daemon's end")
+        wait_until(lambda: not daemon.is_alive(), "the daemon to exit")
     finally:
         daemon.send_signal(signal.SIGKILL)
     assert {path.name for path in (tmp_path / "data").iterdir()} == {"mine.rdb", "mine.rdb.lock", "redis.log"}
@@ -82,35 +82,35 @@ proc-title-template "{{title}} {{listen-addr}} {{server-mode}}"
     assert re.search(rf"^{pid}:M \d+ \w+ \d+ \d\d:\d\d:\d\d\.\d+ \* {READY} unix$", log, re.MULTILINE)
 
 
-def test_a_daemon_that_cannot_start_says_so(tmp_path: Path) -> None:
+def test_daemon_startup_failure_is_reported(tmp_path: Path) -> None:
     with serving("--port", "0", "--unixsocket", str(tmp_path / "a.sock"), "--dir", str(tmp_path)):
-        words = ["--port", "0", "--unixsocket", str(tmp_path / "a.sock"), "--daemonize", "yes"]
-        words += ["--pidfile", str(tmp_path / "a.pid")]
+        args = ["--port", "0", "--unixsocket", str(tmp_path / "a.sock"), "--daemonize", "yes"]
+        args += ["--pidfile", str(tmp_path / "a.pid")]
         done = subprocess.run(
-            [*COMMAND, *words], capture_output=True, text=True, timeout=END_TIMEOUT_S, check=False
+            [*COMMAND, *args], capture_output=True, text=True, timeout=END_TIMEOUT_S, check=False
         )
     assert done.returncode == 1
     assert "in use" in done.stdout
 
 
-def test_redis_cli_talks_to_it_over_its_unix_socket(tmp_path: Path) -> None:
+def test_redis_cli_connects_over_the_unix_socket(tmp_path: Path) -> None:
     path = tmp_path / "a.sock"
     with serving("--port", "0", "--unixsocket", str(path), "--save", ""):
-        words = [installed("redis-cli"), "-s", str(path)]
+        args = [installed("redis-cli"), "-s", str(path)]
         for command, answer in (
             ("SET key value", "OK"),
             ("GET key", "value"),
             ("CONFIG GET port", "port\n0"),
         ):
-            done = subprocess.run([*words, *command.split()], capture_output=True, text=True, check=True)
+            done = subprocess.run([*args, *command.split()], capture_output=True, text=True, check=True)
             assert done.stdout.strip() == answer
 
 
-def test_sigint_saves_and_what_was_saved_is_there_again(tmp_path: Path) -> None:
+def test_sigint_saves_the_data_for_the_next_start(tmp_path: Path) -> None:
     port = str(free_port_range(1))
-    words = ["--dir", str(tmp_path), "--port", port, "--bind", "127.0.0.1", "-::1", "--save 900 1"]
+    args = ["--dir", str(tmp_path), "--port", port, "--bind", "127.0.0.1", "-::1", "--save 900 1"]
     for _ in range(2):
-        with serving(*words) as process, redis.Redis(port=int(port), decode_responses=True) as client:
+        with serving(*args) as process, redis.Redis(port=int(port), decode_responses=True) as client:
             assert client.get("key") in (None, "value")
             client.set("key", "value")
             process.send_signal(signal.SIGINT)
@@ -118,13 +118,13 @@ def test_sigint_saves_and_what_was_saved_is_there_again(tmp_path: Path) -> None:
             assert (tmp_path / "dump.rdb").exists()
 
 
-def test_in_a_folder_that_is_closed_to_it_it_saves_nothing_and_ends_when_asked(tmp_path: Path) -> None:
+def test_read_only_directory_disables_saving_and_allows_a_clean_exit(tmp_path: Path) -> None:
     (tmp_path / "closed").mkdir(mode=0o555)
     # Root ignores file permissions unless this capability is dropped.
     before = [] if os.geteuid() else ["setpriv", "--bounding-set=-dac_override"]
     with tempfile.TemporaryDirectory() as folder:
-        words = ("--port", "0", "--unixsocket", f"{folder}/redis.sock", "--dir", str(tmp_path / "closed"))
-        with serving(*words, before=before) as server:
+        args = ("--port", "0", "--unixsocket", f"{folder}/redis.sock", "--dir", str(tmp_path / "closed"))
+        with serving(*args, before=before) as server:
             with near(Path(folder) / "redis.sock") as client:
                 client.set("key", "value")
                 assert client.config_get("save") == {"save": ""}
@@ -132,10 +132,10 @@ def test_in_a_folder_that_is_closed_to_it_it_saves_nothing_and_ends_when_asked(t
             assert server.wait(END_TIMEOUT_S) == 0
 
 
-def test_who_interrupts_twice_waits_for_no_save(tmp_path: Path) -> None:
+def test_second_sigint_exits_without_waiting_for_the_save(tmp_path: Path) -> None:
     path = tmp_path / "a.sock"
-    words = ["--port", "0", "--unixsocket", str(path), "--dir", str(tmp_path), "--save", "900", "1"]
-    with serving(*words, "--rdb-key-save-delay", "10000000") as process, near(path) as client:
+    args = ["--port", "0", "--unixsocket", str(path), "--dir", str(tmp_path), "--save", "900", "1"]
+    with serving(*args, "--rdb-key-save-delay", "10000000") as process, near(path) as client:
         for key in range(9):
             client.set(str(key), "value")
         process.send_signal(signal.SIGINT)
@@ -146,7 +146,7 @@ def test_who_interrupts_twice_waits_for_no_save(tmp_path: Path) -> None:
         assert not (tmp_path / "dump.rdb").exists()
 
 
-def test_commands_have_the_names_that_the_configuration_gives_them(tmp_path: Path) -> None:
+def test_rename_command_renames_and_disables_commands(tmp_path: Path) -> None:
     config, path = tmp_path / "redis.conf", tmp_path / "a.sock"
     config.write_text(f"port 0\nunixsocket {path}\ndir {tmp_path}\nappendonly yes\nrename-command SET put\n")
     for _ in range(2):
@@ -158,7 +158,7 @@ def test_commands_have_the_names_that_the_configuration_gives_them(tmp_path: Pat
                     client.execute_command(name, "a", "b")
 
 
-def test_commands_about_the_server_may_have_other_names(tmp_path: Path) -> None:
+def test_admin_commands_can_be_renamed(tmp_path: Path) -> None:
     config, path = tmp_path / "redis.conf", tmp_path / "a.sock"
     names = {"CONFIG": "cfg", "REPLICAOF": "follow", "SLAVEOF": "obey", "FAILOVER": "swap", "ACL": "users"}
     lines = "".join(f"rename-command {name} {new}\n" for name, new in (names | {"SHUTDOWN": "halt"}).items())
@@ -175,7 +175,7 @@ def test_commands_about_the_server_may_have_other_names(tmp_path: Path) -> None:
     assert lines in config.read_text()
 
 
-def test_users_of_the_configuration_are_let_in_and_kept(tmp_path: Path) -> None:
+def test_users_from_the_config_file_can_log_in_and_survive_config_rewrite(tmp_path: Path) -> None:
     config, path = tmp_path / "redis.conf", tmp_path / "a.sock"
     config.write_text(f'port 0\nunixsocket {path}\nsave ""\nuser alice on >secret ~a* +@read\n')
     for _ in range(2):
@@ -188,7 +188,7 @@ def test_users_of_the_configuration_are_let_in_and_kept(tmp_path: Path) -> None:
         assert "user alice on #" in config.read_text()
 
 
-def test_rewriting_keeps_what_still_holds_and_comments(tmp_path: Path) -> None:
+def test_config_rewrite_keeps_comments_and_unchanged_lines(tmp_path: Path) -> None:
     config, path = tmp_path / "redis.conf", tmp_path / "a.sock"
     (tmp_path / "more.inc").write_text("hz 20\n")
     config.write_text(
@@ -239,28 +239,28 @@ timeout 0
         assert "replicaof" not in config.read_text()
 
 
-def test_what_the_first_client_waits_for_is_little() -> None:
+def test_startup_does_not_import_heavy_modules() -> None:
     code = "import sys, pycluster.server.start; print({'attr', 'trio', 'pycluster.cluster'} & {*sys.modules})"
     assert subprocess.check_output([sys.executable, "-c", code], text=True) == "set()\n"
 
 
 @pytest.mark.parametrize(
-    ("words", "said"),
+    ("args", "expected"),
     [
         (["--version"], r"Redis server v=8\.6\.2 sha=\d+:0 malloc=\S+ bits=64 build=\S+\n"),
         (["-v"], r"Redis server v=8.*\n"),
         (["--help"], r"Usage: pycluster-server (?s:.*)"),
     ],
 )
-def test_questions_are_answered_without_a_server(words: list[str], said: str) -> None:
+def test_version_and_help_do_not_start_a_server(args: list[str], expected: str) -> None:
     done = subprocess.run(
-        [*COMMAND, *words], capture_output=True, text=True, timeout=END_TIMEOUT_S, check=True
+        [*COMMAND, *args], capture_output=True, text=True, timeout=END_TIMEOUT_S, check=True
     )
-    assert re.fullmatch(said, done.stdout)
+    assert re.fullmatch(expected, done.stdout)
 
 
 @pytest.mark.parametrize(
-    ("words", "said"),
+    ("args", "expected"),
     [
         (["--port", "0"], "# Configured to not listen anywhere, exiting."),
         (["/nonexistent.conf"], "can't open config file '/nonexistent.conf': No such file or directory"),
@@ -268,9 +268,9 @@ def test_questions_are_answered_without_a_server(words: list[str], said: str) ->
         (["--hz", "abc"], "*** FATAL CONFIG FILE ERROR (Redis 8.6.2) ***"),
     ],
 )
-def test_who_cannot_start_says_why(words: list[str], said: str) -> None:
+def test_startup_errors_are_reported(args: list[str], expected: str) -> None:
     done = subprocess.run(
-        [*COMMAND, *words],
+        [*COMMAND, *args],
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
         text=True,
@@ -278,4 +278,4 @@ def test_who_cannot_start_says_why(words: list[str], said: str) -> None:
         check=False,
     )
     assert done.returncode == 1
-    assert said in done.stdout
+    assert expected in done.stdout

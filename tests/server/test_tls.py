@@ -68,7 +68,7 @@ def context(files: dict[str, str]) -> ssl.SSLContext:
     return made
 
 
-def test_tls_1_2_uses_the_ciphers_that_are_allowed(server: Peer, files: dict[str, str]) -> None:
+def test_tls_1_2_uses_only_the_configured_ciphers(server: Peer, files: dict[str, str]) -> None:
     def cipher(offered: str) -> str:
         made = context(files)
         made.maximum_version = ssl.TLSVersion.TLSv1_2
@@ -88,7 +88,7 @@ def test_tls_1_2_uses_the_ciphers_that_are_allowed(server: Peer, files: dict[str
             run(client, "CONFIG", "SET", "tls-ciphers", "")
 
 
-def test_long_values_and_pipelines_arrive_whole(server: Peer, files: dict[str, str]) -> None:
+def test_large_values_and_pipelines_arrive_intact(server: Peer, files: dict[str, str]) -> None:
     value = os.urandom(3_000_000)
     with secured(server.options["tls_port"], files) as client:
         client.set("long", value)
@@ -105,7 +105,9 @@ def test_long_values_and_pipelines_arrive_whole(server: Peer, files: dict[str, s
             assert pipeline.execute() == [value] * 10
 
 
-def test_what_others_do_reaches_clients_that_wait(server: Peer, files: dict[str, str]) -> None:
+def test_pubsub_monitor_blocking_commands_and_client_kill_work_over_tls(
+    server: Peer, files: dict[str, str]
+) -> None:
     with ExitStack() as stack:
         first, second = (
             stack.enter_context(secured(server.options["tls_port"], files, decode_responses=True))
@@ -131,7 +133,9 @@ def test_what_others_do_reaches_clients_that_wait(server: Peer, files: dict[str,
         blocked.disconnect()
 
 
-def test_who_shows_no_certificate_or_speaks_no_tls_is_not_served(server: Peer, files: dict[str, str]) -> None:
+def test_clients_without_a_certificate_or_without_tls_are_rejected(
+    server: Peer, files: dict[str, str]
+) -> None:
     port = int(server.options["tls_port"])
     stranger = ssl.create_default_context(cafile=files["tls-ca-cert-file"])
     with (
@@ -164,7 +168,7 @@ def node(authority: Authority) -> Iterator[ServedEngine]:
         yield served
 
 
-def test_the_port_of_a_clusters_node_takes_tls_and_text(node: ServedEngine, files: dict[str, str]) -> None:
+def test_cluster_node_port_accepts_tls_and_local_plaintext(node: ServedEngine, files: dict[str, str]) -> None:
     with node.client() as plain, secured(node.port, files) as client:
         assert plain.ping()
         assert client.ping()
@@ -172,7 +176,9 @@ def test_the_port_of_a_clusters_node_takes_tls_and_text(node: ServedEngine, file
         assert (settings["tls-cluster"], settings["tls-required"]) == ("yes", "yes")
 
 
-def test_who_has_sent_all_gets_all_replies(node: ServedEngine, files: dict[str, str]) -> None:
+def test_client_gets_all_replies_after_sending_close_notify(
+    node: ServedEngine, files: dict[str, str]
+) -> None:
     incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
     tls = context(files).wrap_bio(incoming, outgoing, server_hostname=HOST)
     with socket.create_connection((HOST, node.port)) as plain:
@@ -194,7 +200,9 @@ def test_who_has_sent_all_gets_all_replies(node: ServedEngine, files: dict[str, 
     assert len(received) > 7 * 1_000
 
 
-def test_a_record_may_say_more_than_was_waited_for(node: ServedEngine, files: dict[str, str]) -> None:
+def test_commands_after_a_large_value_in_the_same_tls_record_are_executed(
+    node: ServedEngine, files: dict[str, str]
+) -> None:
     value, pings = b"x" * 100_000, b"PING\r\n" * 2_700
     plain = socket.create_connection((HOST, node.port))
     with context(files).wrap_socket(plain, server_hostname=HOST) as connection:
@@ -209,9 +217,7 @@ def test_a_record_may_say_more_than_was_waited_for(node: ServedEngine, files: di
         assert answers.read(7 * 3_000) == b"+PONG\r\n" * 3_000
 
 
-def test_clients_that_a_relay_brings_speak_tls_with_the_node(
-    node: ServedEngine, files: dict[str, str]
-) -> None:
+def test_relayed_clients_must_use_tls_with_the_node(node: ServedEngine, files: dict[str, str]) -> None:
     node.call(lambda engine: engine.open_plain_port())
     words = ("AUTH", INTERNAL_USER, "RELAY", "10.0.0.1:5", relay_token(SECRET, "a" * 40))
     introduction = encode(word.encode() for word in words)
@@ -228,9 +234,7 @@ def test_clients_that_a_relay_brings_speak_tls_with_the_node(
                 assert plain.recv(1_000).startswith(b"-ERR this port takes TLS connections only")
 
 
-def test_clients_are_served_while_others_take_long_to_connect(
-    node: ServedEngine, files: dict[str, str]
-) -> None:
+def test_stalled_handshakes_do_not_block_other_clients(node: ServedEngine, files: dict[str, str]) -> None:
     with ExitStack() as stack:
         for _ in range(100):
             silent = stack.enter_context(socket.create_connection((HOST, node.port)))
@@ -239,7 +243,7 @@ def test_clients_are_served_while_others_take_long_to_connect(
         assert all(client.ping() for client in clients)
 
 
-def test_a_new_certificate_is_taken_in_while_connections_go_on(
+def test_certificate_reload_keeps_existing_connections(
     node: ServedEngine, authority: Authority, files: dict[str, str]
 ) -> None:
     def shown() -> bytes | None:
@@ -255,7 +259,7 @@ def test_a_new_certificate_is_taken_in_while_connections_go_on(
         assert client.client_id() == number
 
 
-def test_wrong_files_are_named_and_change_nothing(
+def test_invalid_tls_settings_are_reported_and_change_nothing(
     node: ServedEngine, authority: Authority, tmp_path: Path
 ) -> None:
     other, encrypted, empty = authority.certify("other"), tmp_path / "encrypted.key", tmp_path / "empty"
@@ -277,11 +281,11 @@ def test_wrong_files_are_named_and_change_nothing(
     own = node.call(lambda engine: engine.config_get("tls-*"))
     wrong = {
         "No such file or directory": {"tls-cert-file": "/nowhere/server.crt"},
-        "there is no certificate in it": {"tls-cert-file": str(empty)},
-        "it is not the key of the certificate": {"tls-key-file": other["tls-key-file"]},
-        "there is no private key in it": {"tls-key-file": str(empty)},
-        "it is encrypted, and tls-key-file-pass is not set": {"tls-key-file": str(encrypted)},
-        "tls-key-file-pass does not decrypt it": {"tls-key-file": str(encrypted), "tls-key-file-pass": "w"},
+        "contains no certificate": {"tls-cert-file": str(empty)},
+        "the key does not match the certificate": {"tls-key-file": other["tls-key-file"]},
+        "contains no private key": {"tls-key-file": str(empty)},
+        "encrypted, but tls-key-file-pass is not set": {"tls-key-file": str(encrypted)},
+        "tls-key-file-pass does not decrypt": {"tls-key-file": str(encrypted), "tls-key-file-pass": "w"},
         "tls-ca-cert-file or tls-ca-cert-dir must be specified": {
             "tls-auth-clients": "yes",
             "tls-ca-cert-file": "",
@@ -298,7 +302,7 @@ def test_wrong_files_are_named_and_change_nothing(
 
 
 @pytest.mark.parametrize("form", ["version-1", "self-signed"])
-def test_certificates_that_openssl_makes_without_options_are_trusted(
+def test_certificates_made_with_openssl_defaults_are_trusted(
     authority: Authority, tmp_path: Path, form: str
 ) -> None:
     key, request, shown = (str(tmp_path / name) for name in ("server.key", "server.csr", "server.crt"))
@@ -328,6 +332,6 @@ def test_certificates_that_openssl_makes_without_options_are_trusted(
         assert (answer == b"+PONG\r\n") == is_trusted
 
 
-def test_a_node_does_not_start_with_wrong_files() -> None:
+def test_node_with_a_tls_port_but_no_certificate_fails_to_start() -> None:
     with pytest.raises(EngineError, match=r"Failed to configure TLS. No tls-cert-file configured!"):
         Engine(config={"tls-port": "7000", "tls-auth-clients": "no"}).listen(HOST, 0)

@@ -38,5 +38,5 @@ def render(*words: str, release: str = "pycluster") -> Objects:
 def refusal(*words: str) -> str:
     """Assert that helm rejects these options, and return its error output."""
     done = helm("template", "pycluster", str(CHART), *words)
-    assert done.returncode != 0, "they are accepted"
+    assert done.returncode != 0, "helm accepted the options"
     return done.stderr

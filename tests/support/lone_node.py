@@ -33,7 +33,7 @@ def lone_node(
     with subprocess.Popen(words, stdout=subprocess.DEVNULL) as process:
         client = redis.Redis(port=port, password=password or None, decode_responses=True)
         try:
-            wait_until(lambda: _answers(client), "a node alone")
+            wait_until(lambda: _answers(client), "the node's startup")
             yield client
         finally:
             process.send_signal(signal.SIGTERM)

@@ -47,6 +47,6 @@ def make_next_version(folder: Path) -> None:
 def _edit(file: Path, behind: str, added: str) -> None:
     """Insert `added` into a file after the text `behind`, which must occur exactly once."""
     before, found, after = file.read_text().partition(behind)
-    assert found, f"{file.name} has no {behind!r} any more"
-    assert behind not in after, f"{file.name} has {behind!r} twice"
+    assert found, f"{file.name} no longer contains {behind!r}"
+    assert behind not in after, f"{file.name} contains {behind!r} more than once"
     file.write_text(before + behind + added + after)

@@ -27,4 +27,4 @@ def skip_unless_files_leave_memory(folder: Path) -> None:
     stays = begins_in_memory(path)
     path.unlink()
     if stays:
-        pytest.skip("this file system keeps its files in memory")
+        pytest.skip("this file system cannot evict files from the page cache")

@@ -26,7 +26,7 @@ def server(binary: str, folder: Path, *options: str, password: str = "") -> Iter
         running(command, stdout=subprocess.DEVNULL),
         redis.Redis(port=port, password=password or None) as client,
     ):
-        wait_until(lambda: _answers(client), "the start of a server")
+        wait_until(lambda: _answers(client), "the server's startup")
         yield client
 
 

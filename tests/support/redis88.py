@@ -17,7 +17,7 @@ def redis_88_program() -> Path:
     program = Path(os.environ.get(VARIABLE) or INSTALLED)
     if not os.access(program, os.X_OK):
         pytest.skip(
-            f"no Redis 8.8: {program} can't be run. `scripts/test --only pytest` installs it with "
-            f"micromamba, and {VARIABLE} can name another redis-server"
+            f"Redis 8.8 is missing: cannot execute {program}. Install it with `scripts/test --only "
+            f"pytest` (uses micromamba), or set {VARIABLE} to another redis-server"
         )
     return program

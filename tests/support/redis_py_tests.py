@@ -60,7 +60,7 @@ SERVERS: dict[str, Callable[[], contextlib.AbstractContextManager[None]]] = {
 @click.command()
 @click.argument("suite", type=click.Path(exists=True, path_type=Path))
 @click.argument("names", nargs=-1, type=click.Choice([*SERVERS]))
-@click.option("--only", default="", help="Only files with this in their names.")
+@click.option("--only", default="", help="Run only the test files whose names contain this text.")
 def main(suite: Path, names: tuple[str, ...], only: str) -> None:
     """Run SUITE against each named server (default: plain and alone) and compare the failures."""
     suite = suite.absolute()

@@ -24,7 +24,7 @@ def serving(*words: str, before: Sequence[str] = ()) -> Iterator[subprocess.Pope
         said = ""
         while READY not in said:
             line = process.stdout.readline()
-            assert line, f"the server has ended: {said}"
+            assert line, f"the server exited during startup: {said}"
             said += line
         yield process
 

@@ -31,7 +31,7 @@ def type_in(lines: list[str], folder: Path, *, timeout_s: float) -> str:
     try:
         subprocess.run(["unshare", "--net", "true"], check=True, capture_output=True)
     except (OSError, subprocess.CalledProcessError):
-        pytest.skip("no network namespaces here")
+        pytest.skip("network namespaces are not available")
     (folder / "scripts").symlink_to(CHECKOUT / "scripts")
     # Always stop the cluster that the commands started, even after a failure or timeout.
     script = (

@@ -53,7 +53,7 @@ class SlotTransfer:
     def _receive(self) -> object:
         while (frame := self._decoder.next_frame()) is None:
             data = self._socket.recv(65_536)
-            assert data, "the bus hung up"
+            assert data, "the bus closed the connection"
             self._decoder.feed(data)
         return decode(frame)
 

@@ -15,7 +15,7 @@ def wait_until(condition: Callable[[], bool], what: str) -> None:
     begin_s = time.monotonic()
     while not _holds(condition):
         waited_s = time.monotonic() - begin_s
-        assert waited_s < WAIT_TIMEOUT_S, f"{what} took more than {WAIT_TIMEOUT_S} s"
+        assert waited_s < WAIT_TIMEOUT_S, f"timed out after {WAIT_TIMEOUT_S} s waiting for: {what}"
         time.sleep(min(0.01 + waited_s / 20, PAUSE_S_MAX))
 
 
@@ -24,7 +24,7 @@ def in_time(what: str) -> Iterator[None]:
     end_s = time.monotonic() + WAIT_TIMEOUT_S
     while time.monotonic() < end_s:
         yield
-    raise AssertionError(f"{what} took more than {WAIT_TIMEOUT_S} s")
+    raise AssertionError(f"timed out after {WAIT_TIMEOUT_S} s waiting for: {what}")
 
 
 def _holds(condition: Callable[[], bool]) -> bool:
