@@ -1,4 +1,4 @@
-"""Charters of new clusters on several hosts."""
+"""Initial cluster maps for simulated multi-host clusters."""
 
 from pycluster.cluster.map.cluster_map import ClusterMap, HostRecord, MemberRecord, ShardRecord
 from pycluster.cluster.slots import split_evenly
@@ -8,14 +8,14 @@ PLAIN_PORT = 6379
 
 
 def identifier(kind: str, number: int) -> str:
-    """Forty digits that tell what they stand for."""
+    """Return a 40-digit hex id whose first digit, `kind`, shows the type of object that it identifies."""
     return f"{kind}{number:039x}"
 
 
 def new_cluster_map(hosts: int, shards: int, replicas: int, *, has_witness: bool = False) -> ClusterMap:
-    """The first charter: nodes dealt over hosts, the copies of a shard on different ones if possible.
+    """Return the initial cluster map, with the nodes of each shard on different hosts where possible.
 
-    The last of several shards is behind a plain port, and has no slots.
+    If there are several shards, the last one is served through a plain port and has no slots.
     """
     host_ids = [identifier("a", number) for number in range(1, hosts + 1)]
     places = host_ids[:-1] if has_witness else host_ids

@@ -1,4 +1,4 @@
-"""What ``scripts/simulate`` runs."""
+"""The command line of `scripts/simulate`."""
 
 import argparse
 import random
@@ -14,7 +14,7 @@ from simulation.world import NODE_TIMEOUT_MS
 
 
 def main() -> int:
-    """Run the plan of the command line; 1 if a rule breaks."""
+    """Run the simulation that the command line describes; return 1 if an invariant is violated."""
     options = _options()
     if options.traffic:
         print(measure(options.seed or 0, hosts=options.hosts, nodes=options.nodes))

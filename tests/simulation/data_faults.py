@@ -1,4 +1,4 @@
-"""What goes wrong on the way of data: between an owner and its copies, to disk and back."""
+"""Faults in the data path: replication, loading files, and restoring disks from backups."""
 
 import random
 from collections.abc import Callable
@@ -16,7 +16,7 @@ BACKUP_MS = 4_000
 
 @attrs.define(eq=False)
 class Backups:
-    """What the disks of all hosts had a while ago."""
+    """The most recent periodic backup of every host's disk."""
 
     world: World
     memories: dict[str, PersistentState] = attrs.field(factory=dict)
@@ -24,13 +24,15 @@ class Backups:
     made: float = 0.0
 
     def make(self) -> None:
-        """Now, and again and again."""
+        """Take a backup now and schedule the next one."""
         self.memories = {host_id: host.disk for host_id, host in self.world.hosts.items()}
         self.files, self.made = dict(self.world.files), self.world.timeline.now
         self.world.timeline.after(BACKUP_MS, self.make)
 
     def restore(self, host: SimulatedHost) -> None:
-        """A host has what it had then, if all others are there and remember what it has forgotten."""
+        """Restore `host` from the backup, but only if all other hosts are healthy and have been up since it
+        was taken.
+        """
         others = [other for other in self.world.hosts.values() if other is not host]
         if not all(other.is_well and other.began < self.made for other in others):
             return
@@ -41,13 +43,13 @@ class Backups:
 
 
 class DataFaults:
-    """One method a kind, each undone by what it returns."""
+    """One method per fault kind. Each returns a function that undoes the fault."""
 
     def __init__(self, world: World) -> None:
         self._world = world
 
     def flap(self, process: Process, rng: random.Random) -> Callable[[], None]:
-        """The link of a copy breaks again and again, and brings nothing."""
+        """Make a replica's link disconnect repeatedly without transferring any data."""
         process.flaps_ms = rng.uniform(30, 600)
 
         def mend() -> None:
@@ -56,7 +58,7 @@ class DataFaults:
         return mend
 
     def refuse(self, process: Process) -> Callable[[], None]:
-        """A node refuses writes, since its disk is full."""
+        """Make a node reject writes because its disk is full."""
         process.refuses = True
 
         def mend() -> None:
@@ -65,7 +67,7 @@ class DataFaults:
         return mend
 
     def delay(self, node_id: NodeId, rng: random.Random) -> Callable[[], None]:
-        """A node takes long to load its files, and to get data; perhaps longer than anybody waits."""
+        """Slow down a node's file loading and full sync, possibly beyond every timeout."""
         self._world.load_ms[node_id] = rng.uniform(200, 8_000)
         self._world.sync_ms[node_id] = rng.choice((2_000, 10_000, 1e9))
 
@@ -75,7 +77,7 @@ class DataFaults:
         return mend
 
     def hurry(self, node_ids: list[NodeId]) -> None:
-        """These nodes load and get data as usual."""
+        """Restore the normal loading and sync speed of these nodes."""
         for node_id in node_ids:
             self._world.load_ms.pop(node_id, None)
             self._world.sync_ms.pop(node_id, None)

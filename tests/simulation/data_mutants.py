@@ -1,4 +1,4 @@
-"""The rules about who has what, with one left out each."""
+"""Mutants of the rules that decide which node has the newest data. Each disables one rule."""
 
 from collections.abc import Iterator
 from typing import Any

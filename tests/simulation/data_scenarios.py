@@ -1,4 +1,6 @@
-"""Copies that don't get on, files that are old, nodes that load: whoever leads has what others have."""
+"""Scenarios with lagging replicas, stale files and slow loading: the new primary must have the newest
+data.
+"""
 
 from simulation.exports import SLOTS, Removed, contents
 from simulation.processes import Process
@@ -20,7 +22,9 @@ from pycluster.cluster.slots import compress
 
 
 def link_flaps(seed: int) -> None:
-    """A value above the output limit of replicas: the link is made for ever, and brings nothing."""
+    """A value exceeds the replica output buffer limit, so the link reconnects forever and transfers
+    nothing.
+    """
     world = started(seed)
     owner, copy = _first(world)
     copy.flaps_ms = 40.0
@@ -33,7 +37,7 @@ def link_flaps(seed: int) -> None:
 
 
 def host_is_lost_while_link_flaps(seed: int) -> None:
-    """The same, and the owner's host is away for a while: the copy has counted no more for long."""
+    """Like `link_flaps`, but the primary's host goes down long after the replica has fallen out of sync."""
     world = started(seed)
     owner, copy = _first(world)
     copy.flaps_ms = 40.0
@@ -47,7 +51,7 @@ def host_is_lost_while_link_flaps(seed: int) -> None:
 
 
 def files_lie(seed: int) -> None:
-    """A replica was getting all data anew when the power failed: its old file was written last."""
+    """Power fails while a replica is in a full sync, so its stale file has the newest timestamp."""
     world = started(seed, replicas=2)
     first, copy, other = _first(world, copies=2)
     world.sync_ms[other.run.node_id] = 1e9
@@ -69,7 +73,7 @@ def files_lie(seed: int) -> None:
 
 
 def late_copy_meets_the_next_owner(seed: int) -> None:
-    """A copy that lags begins to follow the next owner, which ends before it has sent what is missing."""
+    """A lagging replica connects to the new primary, which dies before it has sent the missing writes."""
     world = started(seed, replicas=2)
     first, copy, late = _first(world, copies=2)
     late.is_slow = True
@@ -85,7 +89,7 @@ def late_copy_meets_the_next_owner(seed: int) -> None:
 
 
 def deleted_keys_stay_deleted(seed: int) -> None:
-    """A replica is off, all keys are deleted, and the power fails."""
+    """All keys are deleted while a replica is down, and then the power fails."""
     world = started(seed)
     owner, copy = _first(world)
     world.save_files(copy)
@@ -101,7 +105,7 @@ def deleted_keys_stay_deleted(seed: int) -> None:
 
 
 def confirmed_on_two_disks(seed: int) -> None:
-    """Who confirmed a write is killed together with the primary, and both have it on disk."""
+    """The primary and the replica that acknowledged a write are killed together; both have it on disk."""
     world = started(seed, replicas=2, copies=1, fsync_always=True)
     owner, quick, slow = _first(world, copies=2)
     slow.is_slow = True
@@ -114,7 +118,7 @@ def confirmed_on_two_disks(seed: int) -> None:
 
 
 def owner_ends_without_a_copy(seed: int) -> None:
-    """`restart` of a primary whose replica has lost its link, or is a moment behind and has no disk space."""
+    """`restart` of a primary whose replica has lost its link, or lags slightly and has a full disk."""
     world = started(seed)
     owner, copy = _first(world)
     if seed % 2:
@@ -132,7 +136,7 @@ def owner_ends_without_a_copy(seed: int) -> None:
 
 
 def coordinator_restarts_while_a_node_loads(seed: int) -> None:
-    """A power cut; the host that decides has heard of two whole copies, forgets them, and decides again."""
+    """After a power failure, the coordinator restarts and forgets the reports of the two up-to-date nodes."""
     world = started(seed, replicas=2)
     shard_id = world.cluster_map.shards[0].shard_id
     copies = {each.host_id: each for each in world.copies_of(shard_id)}
@@ -160,7 +164,7 @@ def coordinator_restarts_while_a_node_loads(seed: int) -> None:
 
 
 def host_is_restored(seed: int) -> None:
-    """A host comes back with an old state file: its reports have numbers that others have heard before."""
+    """A host restarts from an old state file, so its reports reuse sequence numbers."""
     world = started(seed)
     coordinator = coordinator_of(world)
     host = next(each for each in world.hosts.values() if each is not coordinator)
@@ -181,7 +185,7 @@ def host_is_restored(seed: int) -> None:
 
 
 def target_dies_after_migration(seed: int) -> None:
-    """Slots have moved while the target's replica was behind, or had just ended; then the target dies."""
+    """Slots migrate while the target's replica is lagging or has just exited; then the target dies."""
     world = started(seed)
     source, target = (owner_of(world, shard.shard_id) for shard in world.cluster_map.shards[:2])
     copy = _copies(world, target)[0]
@@ -216,7 +220,7 @@ def target_dies_after_migration(seed: int) -> None:
 
 
 def full_disk(seed: int) -> None:
-    """One copy's disk is full, so it would refuse all writes; another one could take them."""
+    """One replica has a full disk and would reject all writes, so the other one must be promoted."""
     world = started(seed, replicas=2)
     owner, copy, other = _first(world, copies=2)
     for process in (copy, other):
@@ -230,7 +234,9 @@ def full_disk(seed: int) -> None:
 
 
 def replica_may_not_lead(seed: int) -> None:
-    """`cluster-replica-no-failover` in the only replica: the primary's next run leads, however late it is."""
+    """The only replica has `cluster-replica-no-failover`: the shard waits for its primary, however long it
+    takes.
+    """
     world = started(seed)
     owner, copy = _first(world)
     copy.no_failover = True
@@ -252,7 +258,7 @@ def _copies(world: World, owner: Process) -> list[Process]:
 
 
 def _first(world: World, copies: int = 1) -> tuple[Process, ...]:
-    """The owner of the first shard, and so many copies."""
+    """Return the primary of the first shard, followed by `copies` of its replicas."""
     owner = owner_of(world, world.cluster_map.shards[0].shard_id)
     return owner, *_copies(world, owner)[:copies]
 
@@ -263,7 +269,7 @@ def _owner_after(world: World, before: Process) -> Process:
 
 
 def _next_owner(world: World, before: Process) -> Process:
-    """Who leads the shard next, once it has written."""
+    """Wait until another process has replaced `before` and accepted writes; return that process."""
     assert before.shard is not None
     shard_id = before.shard.shard_id
     is_replaced = lambda: world.owner(shard_id) not in (None, before)  # noqa: E731

@@ -1,4 +1,4 @@
-"""Slots on their way between simulated nodes: the rules of ``node/`` and the engine for them."""
+"""Slot migration between simulated nodes, modelled on the rules of `node/` and the engine."""
 
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
@@ -15,15 +15,15 @@ if TYPE_CHECKING:
     from simulation.world import World
 
 SLOTS = tuple(range(0, 16_384, 1_366))
-"""Where clients write: twelve slots, spread over all."""
+"""The slots that clients write to: twelve, spread evenly over the slot space."""
 
 TIDY_CHANCE = 0.1
-"""How likely a node gets to removing what it has no business with, each time that it could."""
+"""Probability, per replication tick, that a primary deletes the keys of slots that it does not own."""
 
 
 @attrs.frozen
 class Removed:
-    """A stretch of a node's log in which it removes all keys of some slots."""
+    """A log entry that deletes all keys of the given slots."""
 
     slots: frozenset[int | None]
 
@@ -32,7 +32,7 @@ Entry = int | Removed
 
 
 def contents(log: Iterable[Entry], slot_of: dict[int, int | None]) -> dict[int | None, set[int]]:
-    """The writes that a node has after its log, by slot; None: behind a plain port."""
+    """Replay a log and return the surviving writes by slot. Writes through a plain port are under None."""
     found: dict[int | None, set[int]] = {}
     for entry in log:
         if isinstance(entry, Removed):
@@ -44,13 +44,13 @@ def contents(log: Iterable[Entry], slot_of: dict[int, int | None]) -> dict[int |
 
 
 def written(ranges: Iterable[SlotRange]) -> frozenset[int]:
-    """Those of some slots that clients write to."""
+    """Return the slots in `ranges` that clients write to."""
     return frozenset(slot for slots in ranges for slot in SLOTS if slot in slots)
 
 
 @attrs.define(eq=False)
 class Export:
-    """What a run sends to another; ``reached`` is how long the other log has to be."""
+    """An outgoing migration. `reached` is the length of the target's log after the last transfer."""
 
     number: int
     slots: frozenset[int]
@@ -62,7 +62,9 @@ class Export:
 
 
 def find_import(cluster_map: ClusterMap | None, number: int) -> tuple[ShardRecord, SlotImport] | None:
-    """An import that a charter has, and the shard that it goes to."""
+    """Return the target shard and the import with id `number`, or None if the cluster map has no such
+    import.
+    """
     for shard in () if cluster_map is None else cluster_map.shards:
         for each in shard.imports:
             if each.import_id == number:
@@ -71,13 +73,13 @@ def find_import(cluster_map: ClusterMap | None, number: int) -> tuple[ShardRecor
 
 
 class Exports:
-    """All that is on its way; looked at as often as replication goes on."""
+    """All migrations in progress. They advance on every replication tick."""
 
     def __init__(self, world: "World") -> None:
         self._world = world
 
     def flow(self, process: "Process") -> None:
-        """Let a node that leads do what it should about slots."""
+        """Advance a primary's export and its cleanup of unowned slots."""
         if process.is_untidy and self._world.rng.random() < TIDY_CHANCE:
             self._tidy(process)
         directive = process.export_directive
@@ -96,7 +98,7 @@ class Exports:
             host.act()
 
     def report(self, process: "Process") -> ExportReport | None:
-        """How far a node's export is."""
+        """Return the progress of a node's export, or None if it has none."""
         export = process.export
         if export is None:
             return None
@@ -132,7 +134,7 @@ class Exports:
         export.reached = len(export.target.log)
 
     def _connect(self, process: "Process", directive: ExportDirective) -> Export | None:
-        """Begin, if the other node knows of the import and is there."""
+        """Start an export if the target is reachable and knows about the import."""
         found = find_import(process.cluster_map, directive.import_id)
         target = None if found is None else self._world.process(found[0].primary)
         if target is None or not self._is_linked(process, target) or target.has_paused:
@@ -148,12 +150,14 @@ class Exports:
         return Export(directive.import_id, slots, target, waiting, len(waiting), len(target.log))
 
     def clear(self, target: "Process", slots: frozenset[int]) -> None:
-        """What a node has of slots that come is of an earlier try, or of earlier times."""
+        """Delete the target's keys in incoming slots, left over from an earlier attempt or an earlier
+        ownership.
+        """
         if not slots.isdisjoint(contents(target.log, self._world.slot_of)):
             target.log.append(Removed(slots))
 
     def _tidy(self, process: "Process") -> None:
-        """Remove what is neither the shard's nor on its way there."""
+        """Delete the keys of slots that the shard neither owns nor imports."""
         shard = process.shard
         if shard is None or shard.plain_port or process.has_paused:
             return

@@ -1,4 +1,6 @@
-"""What goes wrong, and what people do meanwhile: any kind at any time, each undone after a while."""
+"""Random injection of faults and operator actions. Any kind can occur at any time; faults are undone after a
+while.
+"""
 
 import random
 from collections.abc import Callable
@@ -11,11 +13,11 @@ from simulation.world import World
 KINDS = frozenset(
     name for part in (NodeFaults, HostFaults, UpOptions) for name in vars(part) if not name.startswith("_")
 )
-"""By their names, as people ask for them."""
+"""The fault names that `--only` accepts."""
 
 
 class Faults:
-    """Does harm to a world, and undoes it; ``only`` names the kinds, if not all."""
+    """Injects faults into a world and undoes them. If `only` is not empty, it restricts the fault kinds."""
 
     def __init__(self, world: World, only: tuple[str, ...] = ()) -> None:
         self.world = world
@@ -43,7 +45,7 @@ class Faults:
         if sum(not shard.plain_port for shard in world.cluster_map.shards) > 1:
             self._kinds += [wishes.move_slots, wishes.move_slots]
         if len(world.hosts) > 1:
-            # Who has no other host has no network.
+            # Network faults need more than one host.
             self._kinds += [
                 hosts.suspend_host,
                 hosts.cut_link,
@@ -58,11 +60,11 @@ class Faults:
             self._kinds = [getattr(part, name) for name in only for part in parts if hasattr(part, name)]
 
     def happen(self, rng: random.Random) -> str:
-        """Let something happen; returns what."""
+        """Inject one random fault and return its description."""
         return rng.choice(self._kinds)(rng)
 
     def end(self) -> None:
-        """Undo all that is not undone yet."""
+        """Undo all faults that are still active."""
         world = self.world
         world.network.cuts.clear()
         world.network.blocked.clear()

@@ -1,4 +1,6 @@
-"""The last copies of a shard hang, each on a host of its own: whichever goes on has the data."""
+"""Scenarios in which the last nodes with a shard's data hang on different hosts. The first to resume becomes
+primary.
+"""
 
 from simulation.processes import Process
 from simulation.runs import check_healed
@@ -7,7 +9,7 @@ from simulation.world import NODE_TIMEOUT_MS, World
 
 
 def all_copies_hang(seed: int) -> None:
-    """`kill -STOP` of a primary and its replica at nearly the same time; one of them goes on."""
+    """`kill -STOP` of a primary and its replica at nearly the same time; then one of them resumes."""
     world, shard_id, owner, copy = _shard(seed)
     owner.is_stopped = True
     world.pass_time(world.rng.uniform(0, NODE_TIMEOUT_MS / 2))
@@ -18,7 +20,7 @@ def all_copies_hang(seed: int) -> None:
 
 
 def copy_hangs_when_its_owner_dies(seed: int) -> None:
-    """The owner's next run has only old files, and waits."""
+    """The primary dies while its replica hangs. The restarted primary has no current data and must wait."""
     world, shard_id, owner, copy = _shard(seed)
     copy.is_stopped = True
     world.files.pop(owner.run.node_id, None)

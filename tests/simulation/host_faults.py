@@ -1,4 +1,4 @@
-"""What goes wrong with hosts, their disks and the network."""
+"""Host, disk and network faults."""
 
 import random
 from collections.abc import Callable
@@ -11,7 +11,7 @@ from simulation.world import World
 
 
 class HostFaults(Undoing):
-    """One method a kind."""
+    """One method per fault kind. Each returns a description for the log."""
 
     def __init__(self, world: World) -> None:
         super().__init__(world)
@@ -19,32 +19,32 @@ class HostFaults(Undoing):
         self._backups.make()
 
     def kill_bus(self, rng: random.Random) -> str:
-        """A bus is killed, and started again."""
+        """Kill a host's bus and restart it later."""
         host = self._host(rng)
         host.core = None
         self.later(rng, partial(self._start, host), 500)
         return f"kill the bus of {host.host_id[-2:]}"
 
     def stop_host(self, rng: random.Random) -> str:
-        """A machine stands still, but for its clock."""
+        """Freeze a host while its clock keeps running."""
         host = self._host(rng)
         self._stop(rng, host, lambda: None)
         return f"stop host {host.host_id[-2:]}"
 
     def suspend_host(self, rng: random.Random) -> str:
-        """A virtual machine is paused: its clock knows nothing of it."""
+        """Suspend a host like a virtual machine: its clock stops too."""
         host, since = self._host(rng), self.world.timeline.now
         self._stop(rng, host, lambda: host.set_clock_back(self.world.timeline.now - since))
         return f"suspend host {host.host_id[-2:]}"
 
     def crash_host(self, rng: random.Random) -> str:
-        """A machine loses its power, and comes back."""
+        """Cut a host's power and boot it again later."""
         host = self._host(rng)
         self._crash(rng, host, lambda: None)
         return f"crash host {host.host_id[-2:]}"
 
     def restore_host(self, rng: random.Random) -> str:
-        """A machine loses its disk, and comes back with what that had a while ago."""
+        """Crash a host and restore its disk from a backup."""
         host = self._host(rng)
         if host.core is None or len(host.core.cluster_map.voters) < 3:
             return "nobody would remember what this host has forgotten"
@@ -52,20 +52,22 @@ class HostFaults(Undoing):
         return f"restore host {host.host_id[-2:]}"
 
     def cut_link(self, rng: random.Random) -> str:
-        """One host doesn't hear another."""
+        """Drop all messages from one host to another, in one direction."""
         sender, receiver = rng.sample(sorted(self.world.hosts), 2)
         self._cut(rng, {(sender, receiver)})
         return f"cut {sender[-2:]} -> {receiver[-2:]}"
 
     def cut_off_host(self, rng: random.Random) -> str:
-        """A host and all others don't hear each other."""
+        """Partition a host from all other hosts."""
         host = self._host(rng).host_id
         others = [other for other in self.world.hosts if other != host]
         self._cut(rng, {pair for other in others for pair in ((host, other), (other, host))})
         return f"cut off {host[-2:]}"
 
     def block_replication(self, rng: random.Random) -> str:
-        """A firewall drops the traffic to a host's node ports, and perhaps from them; its bus still works."""
+        """Drop the traffic to a host's node ports, and sometimes also from them, as a firewall would. Its bus
+        still works.
+        """
         host, network = self._host(rng).host_id, self.world.network
         pairs = {(other, host) for other in self.world.hosts if other != host}
         is_both_ways = rng.random() < 0.5
@@ -76,7 +78,7 @@ class HostFaults(Undoing):
         return f"block replication {'with' if is_both_ways else 'from'} {host[-2:]}"
 
     def slow_disk(self, rng: random.Random) -> str:
-        """A disk takes its time."""
+        """Make a host's disk slow."""
         host = self._host(rng)
         host.disk_ms = 400.0
 
@@ -87,7 +89,7 @@ class HostFaults(Undoing):
         return f"slow disk of {host.host_id[-2:]}"
 
     def fill_disk(self, rng: random.Random) -> str:
-        """A disk is full."""
+        """Fill a host's disk."""
         host = self._host(rng)
         host.is_disk_full = True
 
@@ -98,7 +100,7 @@ class HostFaults(Undoing):
         return f"full disk of {host.host_id[-2:]}"
 
     def bad_network(self, rng: random.Random) -> str:
-        """Messages get lost, come twice and late."""
+        """Drop, duplicate and delay messages."""
         network = self.world.network
         network.loss, network.repeats, network.delay_ms = 0.2, 0.1, 20.0
 
@@ -133,7 +135,7 @@ class HostFaults(Undoing):
 
     def _stop(self, rng: random.Random, host: SimulatedHost, wake_up: Callable[[], None]) -> None:
         if host.is_stopped:
-            # Waking up twice would set its clock back by more than it stood still.
+            # Resuming twice would set its clock back by more than the time that it was suspended.
             return
         host.is_stopped = True
 

@@ -1,4 +1,4 @@
-"""A machine as the simulator has it: a real core, on a disk and a clock of its own."""
+"""A simulated host: the real bus state machine with a simulated disk and clock."""
 
 import random
 from functools import partial
@@ -24,9 +24,10 @@ if TYPE_CHECKING:
 
 @attrs.define(eq=False)
 class SimulatedHost:
-    """One machine: a bus that may be away, a disk, and a clock that runs at a rate of its own.
+    """One machine: a bus that may be down, a disk, and a drifting clock.
 
-    ``wrong_until``: its clock stood still with it; until then its nodes may believe in a lease that is over.
+    `wrong_until` is set after the clock was suspended: until then, the host's nodes may rely on an expired
+    lease.
     """
 
     world: "World"
@@ -47,34 +48,36 @@ class SimulatedHost:
 
     @property
     def now_ms(self) -> int:
-        """What its clock says."""
+        """The time on this host's clock."""
         return int(self.world.timeline.now * self.clock_rate + self.clock_offset)
 
     @property
     def lease_lasts(self) -> bool:
-        """What its nodes read in the shared page: the last that the bus has written there."""
+        """Whether the lease that the bus last wrote to the shared page is still valid."""
         return self.lease_until_ms is None or self.now_ms < self.lease_until_ms
 
     @property
     def leads(self) -> bool:
-        """Whether it makes the changes."""
+        """Whether this host is the acting coordinator."""
         return self.core is not None and self.core.is_coordinator and not self.is_stopped
 
     @property
     def is_well(self) -> bool:
-        """Whether others can hear of its nodes: a fault may last for many node timeouts."""
+        """Whether other hosts can receive reports about this host's nodes. A fault may last for many node
+        timeouts.
+        """
         network = self.world.network
-        # What is lost in a row may be all that it says within a short node timeout.
+        # With a short node timeout, consecutive losses can drop everything that the host sends in that time.
         is_cut = network.loss > 0 or any(self.host_id in pair for pair in network.cuts)
         return self.core is not None and not (self.is_stopped or self.is_disk_full or is_cut)
 
     def set_clock_back(self, milliseconds: float) -> None:
-        """Its clock stood still for so long."""
+        """Set the clock back by the time that the host was suspended."""
         self.clock_offset -= milliseconds * self.clock_rate
         self.wrong_until = self.world.timeline.now + 1.1 * LEASE_MS
 
     def start(self) -> None:
-        """The bus starts from what is on disk."""
+        """Start the bus from the state on disk."""
         self.steady_since = self.began = self.world.timeline.now
         rng = random.Random(self.world.rng.random())
         self._deposed = DeposedPrimaries()
@@ -82,23 +85,23 @@ class SimulatedHost:
         self.act()
         self.world.timeline.after(0, partial(self._look, self.core))
         for process in self.world.living(self.host_id):
-            # The supervisor names those that it finds alive; they say hello by themselves.
+            # The supervisor reports the processes that it finds alive; they send their hello themselves.
             self.core.nodes.handle_started(process.run, 1, unix_ms=0)
             self.world.timeline.after(5 + rng.random() * 20, partial(self.greet, process))
 
     def receive(self, sender: HostId, message: object) -> None:
-        """Another bus says something."""
+        """Deliver a message from another bus."""
         if self.core is None:
             return
         if self.is_stopped:
-            # Its socket keeps what comes; it is read later.
+            # The socket buffers the message until the host resumes.
             self.world.timeline.after(100, partial(self.receive, sender, message))
             return
         self.core.handle_message(sender, message, now_ms=self.now_ms)
         self.act()
 
     def greet(self, process: Process) -> None:
-        """A node says hello."""
+        """Deliver a node's hello to the bus."""
         if self.core is None or not process.is_alive:
             return
         if self.is_stopped or not process.is_running:
@@ -112,7 +115,7 @@ class SimulatedHost:
         self.act()
 
     def tell(self, process: Process) -> None:
-        """A node says what its copy is worth."""
+        """Deliver a node's replication state to the bus."""
         data = process.data()
         if self.core is not None and data is not None:
             if self.host_id in self.world.older:
@@ -120,13 +123,13 @@ class SimulatedHost:
             self.core.nodes.handle_data(process.run, data)
 
     def hear_loaded(self, process: Process) -> None:
-        """A node has loaded its files."""
+        """Report that a node has finished loading its files."""
         if process.is_alive:
             self.tell(process)
             self.act()
 
     def see_end(self, run: Incarnation) -> None:
-        """A process of this machine has ended."""
+        """Report that a process on this host has exited."""
         if self.is_stopped:
             self.world.timeline.after(100, partial(self.see_end, run))
         elif self.core is not None:
@@ -134,7 +137,9 @@ class SimulatedHost:
             self.act()
 
     def _end_of(self, run: Incarnation) -> FinalPosition | None:
-        """What the page of a process says that has ended; hosts of an earlier release don't look."""
+        """Return the final position from an exited process's heartbeat page. Hosts of an older release do not
+        read it.
+        """
         process = self.world.process(run)
         if process is None or self.host_id in self.world.older:
             return None
@@ -144,7 +149,7 @@ class SimulatedHost:
         )
 
     def act(self) -> None:
-        """Do what the core wants."""
+        """Execute the core's pending steps and pass the resulting cluster map to the nodes."""
         core = self.core
         if core is None or self.is_stopped:
             return
@@ -157,7 +162,7 @@ class SimulatedHost:
         for process in self.world.living(self.host_id):
             shard = core.cluster_map.shard_of(process.run.node_id)
             if shard is None and process.is_running:
-                # It has left, or is yet to join: either way it owns nothing.
+                # The node has left or not yet joined; either way it is not a primary.
                 process.leads = False
             elif shard is not None and process.shard is not shard and process.is_running:
                 process.handle_shard(shard)
@@ -169,7 +174,7 @@ class SimulatedHost:
             self._wake((deadline_ms + 1 - self.clock_offset) / self.clock_rate)
 
     def _wake(self, when: float) -> None:
-        """Act again when the core's next deadline has come."""
+        """Schedule `act` for the core's next deadline."""
         when = max(when, self.world.timeline.now + 0.5)
         if self._wake_at <= when:
             return
@@ -201,7 +206,7 @@ class SimulatedHost:
         self.world.send(self, envelope.to, message)
 
     def end(self, run: Incarnation) -> None:
-        """A process shows no sign of life: it must not come back."""
+        """Kill a hung process, so that it cannot resume after it has been replaced."""
         self.world.kill(run)
 
     def _deliver(self, directive: NodeDirective | ExportDirective) -> None:

@@ -1,4 +1,4 @@
-"""What has to be true after every step, whatever fails."""
+"""Safety invariants that must hold after every step, under any faults."""
 
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
@@ -22,23 +22,22 @@ if TYPE_CHECKING:
     from simulation.world import World
 
 WAITING_MAX = 2_000
-"""Messages on their way from one host to another, or in the socket of one that doesn't read."""
+"""Limit on the messages in flight from one host to another."""
 
 WEIGHED_EVERY = 250
-"""Of so many messages, one is encoded to see how large it is."""
+"""One message in this many is encoded to sample its size."""
 
 
 @attrs.define
 class Invariants:
-    """Watches a world.
+    """Checks the invariants of a world as events occur.
 
     Attributes:
-        counted: Every charter that a majority had on disk, or a host followed.
-        writers: Who wrote under which version of a shard's entry.
-        replies: Writes that were confirmed to clients, in acknowledged mode: by slot, or by the shard that is
-            behind a plain port.
-        settled: What all copies that counted had: a log, and how much of it.
-        settings: The version in which each setting was confirmed last that all nodes have.
+        counted: Every cluster map that a quorum stored or a host adopted, by version.
+        writers: The run id that wrote under each version of a shard's entry.
+        replies: Writes acknowledged to clients in acknowledged mode, by slot, or by shard for a plain port.
+        settled: For each shard, a log and the length of its prefix that all in-sync replicas had.
+        settings: For each cluster-wide setting, the version in which its last change was confirmed.
     """
 
     world: "World"
@@ -61,11 +60,11 @@ class Invariants:
 
     @property
     def bytes_sent(self) -> int:
-        """About how many bytes all messages had, by those that were weighed."""
+        """Estimated total size of all messages, extrapolated from the sampled ones."""
         return self.bytes_weighed * WEIGHED_EVERY
 
     def handle_cluster_map(self, cluster_map: ClusterMap) -> None:
-        """S1: of any two charters that count, one is a later version of the other."""
+        """S1: at most one cluster map is committed for each version."""
         if not self.counted or cluster_map.version > self.newest.version:
             self.newest = cluster_map
         known = self.counted.setdefault(cluster_map.version, cluster_map)
@@ -75,19 +74,21 @@ class Invariants:
             self._check_settings(cluster_map)
 
     def handle_setting(self, name: str, version: int) -> None:
-        """S9: whoever wanted a setting was told that all nodes have it from a version on."""
+        """S9: record that a change of a cluster-wide setting was confirmed as of `version`."""
         self.settings[name] = max(version, self.settings.get(name, 0))
         self._check_settings(self.newest)
 
     def _check_settings(self, cluster_map: ClusterMap) -> None:
-        """S9: no later version lacks a setting that was confirmed."""
+        """S9: no later version loses a confirmed setting."""
         versions = {each.name: each.version for each in cluster_map.settings.entries}
         for name, version in self.settings.items():
             if cluster_map.version >= version > versions.get(name, 0):
                 raise BrokenRuleError(f"S9: version {cluster_map.version} lacks {name} of version {version}")
 
     def handle_disk(self, host_id: HostId, memory: PersistentState) -> None:
-        """What a majority has on disk counts, whether anybody has noticed or not."""
+        """Record a saved state. A cluster map is committed once a quorum has stored it, even if no host knows
+        that yet.
+        """
         vote = memory.acceptor_state
         hosts = self.accepted_by.setdefault((vote.accepted_ballot, vote.accepted.version), set())
         if host_id not in hosts:
@@ -96,7 +97,7 @@ class Invariants:
                 self.handle_cluster_map(vote.accepted)
 
     def handle_message(self, sender: HostId, receiver: HostId, message: object) -> None:
-        """S6: no voter accepts what it has promised not to. S7: nothing grows without end."""
+        """S6: no voter breaks a promise. S7: message queues and message sizes are bounded."""
         if isinstance(message, Promise | Accepted):
             known = self.promised.get(sender)
             if known is not None and message.ballot < known:
@@ -112,9 +113,9 @@ class Invariants:
                 raise BrokenRuleError(f"S7: a {type(message).__name__} has {size} bytes")
 
     def handle_write(self, process: "Process", slot: int | None, number: int) -> None:
-        """S2 and S3: one writer, which a charter that counted names."""
+        """S2: a shard has one writer at a time. S3: a committed cluster map names that writer as primary."""
         if self.world.hosts[process.host_id].wrong_until > self.world.timeline.now:
-            # Its clock stood still: nobody can promise anything, but for confirmed writes.
+            # The host's clock was suspended, so only acknowledged writes have any guarantee.
             self.slots.unwatched.add(number)
             return
         shard = process.shard
@@ -142,7 +143,7 @@ class Invariants:
         self._settle(process)
 
     def handle_accept(self, process: "Process") -> None:
-        """S8: of the processes of a host, the owner alone accepts at a plain port, as long as it serves."""
+        """S8: on each host, only the unpaused primary accepts connections on a plain port."""
         shard = process.shard
         assert shard is not None
         if process.has_paused or shard.primary != process.run:
@@ -159,7 +160,9 @@ class Invariants:
                 raise BrokenRuleError(f"S8: two runs of {process.host_id[-2:]} accept at one port")
 
     def handle_reply(self, process: "Process", number: int) -> None:
-        """S4: a write is confirmed, which the owner has though it may be another one by now."""
+        """S4: when a write is acknowledged, the current primary has it, even if a failover has happened
+        since.
+        """
         shard = process.shard
         assert shard is not None
         slot = self.world.slot_of[number]
@@ -175,7 +178,7 @@ class Invariants:
                 raise BrokenRuleError(f"S4: {process.run.run_id[-3:]} confirms what its successor lacks")
 
     def _check_kept(self, process: "Process", shard_id: ShardId) -> None:
-        """S4: a new owner has every confirmed write that anybody has."""
+        """S4: a new primary has every acknowledged write that any available node has."""
         shard = process.shard
         assert shard is not None
         places = [shard_id] if shard.plain_port else sorted(written(shard.slots))
@@ -189,16 +192,16 @@ class Invariants:
                 for other in self.world.copies_of(shard_id)
                 if other is not process and (other.has_taken_part or other.is_steady)
             ]
-            # Files of a process that has only just started, or is about to, are waited for.
+            # Failover also waits for the files of a process that has just started or is about to.
             for log in (*logs, *self.forward.heard(shard_id, but=process)):
                 if list(log) == process.log[: len(log)]:
-                    # It is still being sent what the owner had, and has yet to hear what was removed since.
+                    # This log is a prefix of the new primary's, so it only lacks later slot deletions.
                     continue
                 if missing & self._writes(log):
                     raise BrokenRuleError(
                         f"S4: {process.run.run_id[-3:]} leads without {len(missing)} writes"
                     )
-            # Nobody who lives has them any more: more has failed than there are copies.
+            # No surviving node has these writes: there were more failures than replicas.
             for place in places:
                 self.replies[place] = [number for number in self.replies.get(place, ()) if number in here]
 
@@ -206,7 +209,7 @@ class Invariants:
         return {number for each in contents(log, self.world.slot_of).values() for number in each}
 
     def _settle(self, owner: "Process") -> None:
-        """Note what the owner and all copies that count have."""
+        """Record the log prefix that the primary and all in-sync replicas have."""
         assert owner.shard is not None
         copies = [self.world.process(run) for run in owner.shard.in_sync_set]
         follow = [copy for copy in copies if copy is not None and copy.follows == owner.run.run_id]
@@ -215,7 +218,7 @@ class Invariants:
             self.settled[owner.shard.shard_id] = (owner.log, min(count, len(owner.log)))
 
     def _check_forward(self, process: "Process", shard_id: ShardId) -> None:
-        """S5: what all copies had is not given up while somebody who was there in time has it."""
+        """S5: writes that all in-sync replicas had are not lost while a stable node still has them."""
         log, count = self.settled.pop(shard_id, (process.log, 0))
         if process.log[:count] == log[:count]:
             return

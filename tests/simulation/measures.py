@@ -1,4 +1,4 @@
-"""What an owner says of its copies, and whoever leads next has to have."""
+"""Replica lag as a primary tracks it, and the limit on how much data a failover may lose."""
 
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
@@ -16,16 +16,18 @@ if TYPE_CHECKING:
     from simulation.world import World
 
 LOOK_MS = 100.0
-"""How often an owner looks at its copies."""
+"""How often a primary checks its replicas."""
 SILENT_MS = 3_000.0
 """After this long without an acknowledgement, a replica is out of sync even if there are no writes."""
 MARGIN_MS = 300.0
-"""How exactly is known when whoever waits for a node gives up."""
+"""Tolerance for the moment at which a failover stops waiting for a node."""
 
 
 @attrs.define(eq=False)
 class Counting:
-    """An owner's view of those that follow it: which of them have what it had a second ago."""
+    """A primary's record of which replicas are up to date, that is, have everything that it had a
+    second ago.
+    """
 
     runs: tuple[str, ...] = ()
     _followers: dict[str, "Process"] = attrs.field(factory=dict)
@@ -33,11 +35,11 @@ class Counting:
     _next: float = 0.0
 
     def handle_follower(self, copy: "Process") -> None:
-        """A replica has a link with it."""
+        """Register a replica that has connected."""
         self._followers[copy.run.run_id] = copy
 
     def look(self, owner: "Process", now: float) -> bool:
-        """Look again, if it is time to; whether there is something new to say."""
+        """Recompute the up-to-date replicas if a check is due; return whether they changed."""
         if now < self._next:
             return False
         self._next = now + LOOK_MS
@@ -56,7 +58,7 @@ class Counting:
 
 @attrs.define
 class Forward:
-    """S5: who lacks writes older than the node timeout never leads while a node that is heard has them.
+    """S5: a new primary never lacks writes older than the node timeout that an available node has.
 
     The exception is the unacknowledged writes of a primary that its replicas could not reach.
     """
@@ -67,13 +69,13 @@ class Forward:
     _times: dict[int, float] = attrs.field(factory=dict)
 
     def handle_write(self, owner: "Process", shard_id: ShardId, number: int) -> None:
-        """The owner of a shard is about to add this to its log."""
+        """Record a write that the primary is about to append to its log."""
         now = self._times[number] = self.world.timeline.now
         self._last[shard_id] = (owner.log, len(owner.log) + 1, now)
         self._writers[shard_id] = owner
 
     def check(self, owner: "Process", shard_id: ShardId) -> None:
-        """Another run writes for the first time."""
+        """Check the log of a new primary at its first write."""
         log, length, last = self._last.get(shard_id, (owner.log, 0, 0.0))
         before = self._writers.get(shard_id)
         if before is not None and before.was_unreachable:
@@ -92,11 +94,13 @@ class Forward:
 
     def _time(self, log: list[Entry], length: int) -> float:
         entry = log[length - 1]
-        # What was removed went with a write that came after it.
+        # A slot deletion has no timestamp; it is dated by the write that follows it.
         return self._times.get(entry, 0.0) if isinstance(entry, int) else float("inf")
 
     def heard(self, shard_id: ShardId, *, but: "Process") -> Iterator[Sequence[Entry]]:
-        """What nodes have that are there, or whose next process begins in time to be waited for."""
+        """Yield the logs of nodes that are available, or that restart early enough for the failover to wait
+        for them.
+        """
         world = self.world
         _log, _length, last = self._last.get(shard_id, ([], 0, 0.0))
         begun_by = last + world.rules.node_timeout_ms - MARGIN_MS
@@ -117,7 +121,7 @@ class Forward:
 
 
 def _common(log: Sequence[Entry], official: list[Entry], length: int) -> int:
-    """How much of the beginning of one log is that of another."""
+    """Return the length of the common prefix of two logs, at most `length`."""
     low, high = 0, min(length, len(log))
     while low < high:
         middle = (low + high + 1) // 2

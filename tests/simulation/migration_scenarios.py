@@ -1,4 +1,4 @@
-"""Slots that are on their way while something else happens."""
+"""Scenarios in which a fault interrupts a slot migration."""
 
 from collections.abc import Callable, Sequence
 
@@ -14,7 +14,9 @@ from pycluster.cluster.slots import compress
 
 
 def migration_meets_promotion(seed: int) -> None:
-    """Valkey, issue 2724: a replica takes over while slots move, and claims what was removed already."""
+    """Valkey issue 2724: a replica is promoted during a migration and claims slots whose keys were already
+    deleted.
+    """
     for name in HARMS:
         world = started(seed)
         first, second = (shard.shard_id for shard in world.cluster_map.shards[:2])
@@ -28,7 +30,7 @@ def migration_meets_promotion(seed: int) -> None:
         world.pass_time(world.rng.uniform(0, 1_000))
         faults.end()
         check_healed(world)
-        # By then, clients have written to every slot.
+        # Long enough for clients to write to every slot.
         world.pass_time(2_000)
 
 
@@ -60,7 +62,7 @@ HARMS: dict[str, Callable[[World, Process], None]] = {
     "without a coordinator": _replace_coordinator,
     "handing over": _hand_over,
 }
-"""What happens to one of the two primaries while slots are on their way."""
+"""Faults to inject at the source or the target primary during the migration."""
 
 
 def _move(world: World, source: str, target: str, slots: Sequence[int]) -> None:

@@ -1,4 +1,4 @@
-"""What a rule that is left out looks like."""
+"""A mutant: the cluster protocol with one safety rule disabled."""
 
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
@@ -10,10 +10,10 @@ from simulation.runs import Plan, play
 
 @attrs.frozen(kw_only=True)
 class Mutant:
-    """A rule that is left out, and what shows that: a scenario, or runs of this kind.
+    """A disabled rule, and the scenario or random plan that exposes it.
 
-    ``patches`` are what replaces it: an object, the name of its attribute, and the new value. ``seed`` is the
-    first one to try: it shows it, as the simulator is now.
+    Each of `patches` is an object, an attribute name and the replacement value. `seed` is the first seed to
+    try; with the current simulator, it exposes the mutant.
     """
 
     name: str
@@ -22,7 +22,7 @@ class Mutant:
     seed: int = 0
 
     def run(self, seed: int) -> None:
-        """One try to see it; raises BrokenRuleError."""
+        """Run one seed with the patches applied; raise `BrokenRuleError` if the mutant is caught."""
         with self.at_work():
             if isinstance(self.shown_by, Plan):
                 play(attrs.evolve(self.shown_by, seed=seed))
@@ -31,7 +31,7 @@ class Mutant:
 
     @contextmanager
     def at_work(self) -> Iterator[None]:
-        """Leave the rule out meanwhile."""
+        """Apply the patches for the duration of the block."""
         with ExitStack() as stack:
             for target, name, value in self.patches:
                 stack.enter_context(patch.object(target, name, value))

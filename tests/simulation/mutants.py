@@ -1,4 +1,4 @@
-"""The rules with one left out each: whoever can't find that isn't watching."""
+"""Mutants that each disable one rule of the protocol. The simulator must catch every one of them."""
 
 from collections.abc import Callable, Iterable
 from typing import Any
@@ -170,7 +170,7 @@ MUTANTS = (
         name="a voter promises before that is on disk",
         patches=(
             (Outbox, "send_after_save", _send_promises_at_once),
-            # Otherwise others remind it of most of what it has forgotten.
+            # Otherwise the other hosts remind the voter of most of its lost promises.
             (StaleStateCheck, "handle_reply", _believe_oneself),
             (StaleStateCheck, "_has_enough_replies", lambda *_args: True),
         ),

@@ -1,4 +1,4 @@
-"""Virtual time, and a network that loses, repeats, delays and cuts."""
+"""Virtual time, and a network that drops, duplicates, delays and partitions."""
 
 import heapq
 import itertools
@@ -9,24 +9,24 @@ import attrs
 
 
 class Timeline:
-    """What happens when; nothing takes time but by waiting."""
+    """A discrete-event queue. Actions take no time; the clock advances only between them."""
 
     def __init__(self) -> None:
         self.now = 0.0
-        """Milliseconds of true time, which no host knows exactly."""
+        """True time in milliseconds, which no host knows exactly."""
         self._events: list[tuple[float, int, Callable[[], None]]] = []
         self._numbers = itertools.count()
 
     def at(self, when: float, action: Callable[[], None]) -> None:
-        """Do something at a time; now, if that is past."""
+        """Schedule `action` for the time `when`, or for now if that has passed."""
         heapq.heappush(self._events, (max(when, self.now), next(self._numbers), action))
 
     def after(self, delay: float, action: Callable[[], None]) -> None:
-        """Do something later."""
+        """Schedule `action` to run after `delay` milliseconds."""
         self.at(self.now + delay, action)
 
     def step(self) -> bool:
-        """Let the next thing happen; False if nothing is left."""
+        """Run the next event; return False if there is none."""
         if not self._events:
             return False
         self.now, _, action = heapq.heappop(self._events)
@@ -36,7 +36,7 @@ class Timeline:
 
 @attrs.define
 class Network:
-    """Links between hosts; within a host nothing is lost."""
+    """The links between hosts. Traffic within a host is never partitioned."""
 
     timeline: Timeline
     rng: random.Random
@@ -49,10 +49,10 @@ class Network:
     The buses are not affected."""
     messages: int = 0
     waiting: dict[tuple[str, str], int] = attrs.field(factory=dict)
-    """How many are on their way from one host to another."""
+    """The number of messages in flight for each pair of sender and receiver."""
 
     def reaches(self, sender: str, receiver: str) -> bool:
-        """Whether anything gets from one host to another."""
+        """Whether the link from `sender` to `receiver` is up."""
         return sender == receiver or (sender, receiver) not in self.cuts
 
     def connects(self, client: str, server: str) -> bool:
@@ -61,7 +61,7 @@ class Network:
         return is_routed and (client, server) not in self.blocked
 
     def send(self, sender: str, receiver: str, deliver: Callable[[], None]) -> None:
-        """Deliver something later, perhaps twice or never, and not in order."""
+        """Schedule a delivery, which may be dropped, duplicated or reordered."""
         self.messages += 1
         if not self.reaches(sender, receiver) or self.rng.random() < self.loss:
             return

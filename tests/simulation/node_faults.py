@@ -1,4 +1,4 @@
-"""What goes wrong with processes of nodes, and with what they copy."""
+"""Faults of node processes and their replication links."""
 
 import random
 from functools import partial
@@ -10,14 +10,14 @@ from simulation.world import World
 
 
 class NodeFaults(Undoing):
-    """One method a kind."""
+    """One method per fault kind. Each returns a description for the log."""
 
     def __init__(self, world: World) -> None:
         super().__init__(world)
         self.data = DataFaults(world)
 
     def kill_node(self, rng: random.Random) -> str:
-        """A process is killed, and started again."""
+        """Kill a process; the supervisor restarts it."""
         process = _any(rng, self.world.living())
         if process is None:
             return "nobody is left to be killed"
@@ -26,7 +26,7 @@ class NodeFaults(Undoing):
         return f"kill {process.run.node_id[-2:]}{', which owns its slots' if leads else ''}"
 
     def stop_node(self, rng: random.Random) -> str:
-        """A process gets no further, and goes on later."""
+        """Stop a process, as SIGSTOP does, and resume it later."""
         process = _any(rng, [process for process in self.world.living() if process.is_running])
         if process is None:
             return "nobody is left to be stopped"
@@ -35,7 +35,7 @@ class NodeFaults(Undoing):
         return f"stop {process.run.node_id[-2:]}"
 
     def slow_copy(self, rng: random.Random) -> str:
-        """A copy keeps its link, and gets no further."""
+        """Stall a replica while its link stays up."""
         process = _any(rng, self.world.living())
         if process is None:
             return "nobody is left to be slow"
@@ -48,7 +48,7 @@ class NodeFaults(Undoing):
         return f"let {process.run.node_id[-2:]} copy slowly"
 
     def end_node(self, rng: random.Random) -> str:
-        """Somebody restarts a node."""
+        """Restart a node gracefully."""
         process = _any(rng, [process for process in self.world.living() if process.is_running])
         if process is None:
             return "nobody is left to be restarted"
@@ -56,7 +56,7 @@ class NodeFaults(Undoing):
         return f"restart {process.run.node_id[-2:]}"
 
     def flap_link(self, rng: random.Random) -> str:
-        """A copy's link breaks again and again."""
+        """Make a replica's link disconnect repeatedly."""
         process = _any(rng, self.world.living())
         if process is None:
             return "nobody is left to follow"
@@ -64,13 +64,13 @@ class NodeFaults(Undoing):
         return f"let the link of {process.run.node_id[-2:]} flap"
 
     def delay_node(self, rng: random.Random) -> str:
-        """A node's next run takes long to load its files, and to get all data."""
+        """Slow down file loading and full sync for a node's next incarnation."""
         node_id = rng.choice(sorted(self.world.members))
         self.later(rng, self.data.delay(node_id, rng), 2 * LONG_MS)
         return f"let {node_id[-2:]} load slowly"
 
     def refuse_writes(self, rng: random.Random) -> str:
-        """A node can't save, and refuses writes for that reason."""
+        """Make a node reject writes because it cannot save."""
         process = _any(rng, self.world.living())
         if process is None:
             return "nobody is left to refuse writes"

@@ -1,4 +1,4 @@
-"""What a host of an earlier release makes of messages."""
+"""How a host of an older release decodes messages."""
 
 from typing import Any
 
@@ -11,7 +11,9 @@ VERSION_KNOWN_MAX = 2
 
 
 def as_heard(message: Any) -> Any:
-    """The message as such a host reads it: without fields that it does not know. None: it passes over it."""
+    """Return the message without the fields that an older host does not know, or None if that host ignores
+    it.
+    """
     if getattr(message, "protocol_version", 1) > VERSION_KNOWN_MAX:
         return None
     for name in ("charter", "accepted"):

@@ -1,4 +1,4 @@
-"""Primaries that die, hang or are cut off, and who takes over."""
+"""Failover scenarios: primaries that die, hang or are partitioned."""
 
 from collections.abc import Iterable
 
@@ -24,7 +24,9 @@ from pycluster.cluster.messages.peers import CommittedMap
 
 
 def plain_port_loses_its_host(seed: int) -> None:
-    """All copies behind a plain port were on one host. Now others lead, and all hosts send clients there."""
+    """The host of a plain port's primary is partitioned. After the failover, all hosts route clients to the
+    new primary.
+    """
     world = started(seed, replicas=2, copies=1)
     shard_id = next(shard.shard_id for shard in world.cluster_map.shards if shard.plain_port)
     old = replace_owner(world, shard_id)
@@ -44,7 +46,7 @@ def plain_port_loses_its_host(seed: int) -> None:
 
 
 def half_of_the_primaries(seed: int, shards: int = 50) -> None:
-    """Valkey, issues 2181 and 1018: after many primaries died at once, votes collided, shards stayed away."""
+    """Valkey issues 2181 and 1018: after many primaries died at once, split votes left shards unavailable."""
     world = started(seed, hosts=5, shards=shards, pace=30.0)
     for shard in world.cluster_map.shards[::2]:
         world.kill(owner_of(world, shard.shard_id).run)
@@ -53,7 +55,7 @@ def half_of_the_primaries(seed: int, shards: int = 50) -> None:
 
 
 def old_owner_returns(seed: int) -> None:
-    """Valkey, issue 974: a primary that was cut off came back with an equal epoch, and both led."""
+    """Valkey issue 974: a partitioned primary returned with an equal epoch, which caused a split brain."""
     world = started(seed)
     shard_id = world.cluster_map.shards[0].shard_id
     old = replace_owner(world, shard_id)
@@ -64,7 +66,9 @@ def old_owner_returns(seed: int) -> None:
 
 
 def stale_news(seed: int) -> None:
-    """Valkey, issues 3468 and 753: old news sent replicas to a dead primary, or into a circle."""
+    """Valkey issues 3468 and 753: stale messages pointed replicas at a dead primary or formed a replication
+    cycle.
+    """
     world = started(seed)
     old = world.cluster_map.shards[0]
     news = CommittedMap(cluster_map=next(iter(world.hosts.values())).core.cluster_map)  # type: ignore[union-attr]
@@ -79,7 +83,7 @@ def stale_news(seed: int) -> None:
 
 
 def last_copy_restarts(seed: int) -> None:
-    """Kafka, KIP-966; Redis's manual on primaries without persistence: the empty one led."""
+    """Kafka KIP-966, and the Redis manual on primaries without persistence: the empty node became primary."""
     world = started(seed)
     shard_id = world.cluster_map.shards[0].shard_id
     owner = owner_of(world, shard_id)
@@ -95,7 +99,7 @@ def last_copy_restarts(seed: int) -> None:
 
 
 def owner_dies_while_loading(seed: int) -> None:
-    """All ends, as in a power cut, and the owner's next processes cannot read its damaged files."""
+    """All nodes of a shard die, as in a power failure, and the primary crash-loops on its damaged files."""
     world = started(seed)
     shard_id = world.cluster_map.shards[0].shard_id
     owner = owner_of(world, shard_id)
@@ -104,7 +108,7 @@ def owner_dies_while_loading(seed: int) -> None:
     for process in world.copies_of(shard_id):
         world.save_files(process)
         world.kill(process.run, restart=process is not owner)
-    # Nobody has seen the end of that process: its bus was gone.
+    # The primary's exit went unobserved, because its bus was down.
     world.pass_time(10)
     host.start()
     assert host.core is not None
@@ -119,18 +123,20 @@ def owner_dies_while_loading(seed: int) -> None:
 
 
 def late_acknowledgement(seed: int) -> None:
-    """BookKeeper's reason to fence; Jepsen, 2013: without voters it confirmed on."""
+    """The reason for fencing in BookKeeper, and Jepsen in 2013: a primary without a quorum kept acknowledging
+    writes.
+    """
     world = started(seed, replicas=2, copies=1)
     shard_id = world.cluster_map.shards[0].shard_id
     owner = owner_of(world, shard_id)
     copies = [each for each in world.copies_of(shard_id) if each is not owner]
     host = world.hosts[owner.host_id]
-    # Its clock stands still and its bus is gone, so it believes in its lease for ever.
+    # Its clock is frozen and its bus is down, so its lease never appears to expire.
     host.core, host.clock_offset, host.clock_rate, host.wrong_until = None, host.now_ms, 0.0, float("inf")
     wait(world, lambda: any(copy.sealed for copy in copies), 3 * NODE_TIMEOUT_MS, "a host was silent")
     late = next(copy for copy in copies if copy.sealed)
     world.pass_time(1)
-    # Of what is decided now, one copy hears nothing for a while.
+    # For a while, one replica does not learn the outcome of the failover.
     others = [other for other in world.hosts if other not in (owner.host_id, late.host_id)]
     world.network.cuts |= {(other, late.host_id) for other in others}
     world.pass_time(3 * NODE_TIMEOUT_MS)
@@ -140,7 +146,7 @@ def late_acknowledgement(seed: int) -> None:
 
 
 def slow_observer(seed: int) -> None:
-    """Hashicorp's Lifeguard: who is late itself accuses the healthy. L2: no owner changes."""
+    """HashiCorp's Lifeguard: a slow host accuses healthy ones. L2: no primary changes."""
     world = started(seed, hosts=5, has_witness=True)
     observer = list(world.hosts.values())[-1]
     owners = {shard.shard_id: world.owner(shard.shard_id) for shard in world.cluster_map.shards}
@@ -157,7 +163,7 @@ def slow_observer(seed: int) -> None:
 
 
 def full_restart(seed: int) -> None:
-    """A power cut: nobody may wait for somebody who waits for him."""
+    """A power failure of the whole cluster: startup must not deadlock on circular waits."""
     world = started(seed)
     for process in world.living():
         world.save_files(process)
@@ -174,7 +180,9 @@ def full_restart(seed: int) -> None:
 
 
 def newest_copy_is_away(seed: int) -> None:
-    """Who has more than the files of a node is waited for until the node timeout, however long it is away."""
+    """A primary restarts from old files while the replica with newer data is partitioned. Failover waits for
+    the replica until the node timeout, however long it has been unreachable.
+    """
     world = started(seed, hosts=2, node_timeout_ms=400)
     here = coordinator_of(world)
     owners = {shard.shard_id: owner_of(world, shard.shard_id) for shard in world.cluster_map.shards}
@@ -187,21 +195,23 @@ def newest_copy_is_away(seed: int) -> None:
     world.files[owner.run.node_id] = files
     world.kill(owner.run)
     wait(world, lambda: world.owner(shard_id) is not None, 3_000, "an owner died and its copy was cut off")
-    # It writes, which is when the rules look at what it has.
+    # Let the new primary write, because that is when the invariants check its data.
     world.pass_time(500)
     world.network.cuts.clear()
     check_healed(world)
 
 
 def pause_outlasts_hand_over(seed: int) -> None:
-    """Redis's CLUSTER FAILOVER pauses for a time: a primary that hears nothing goes on when that is over."""
+    """Redis's CLUSTER FAILOVER pauses writes with a timeout, so an isolated primary resumes when it
+    expires.
+    """
     world = started(seed)
     shard_id = world.cluster_map.shards[0].shard_id
     owner = owner_of(world, shard_id)
     hand_over(world, shard_id)
-    # It is over within milliseconds.
+    # A switchover completes within milliseconds.
     wait(world, lambda: owner.paused > 0, 1_000, "a hand-over was asked for", step_ms=0.5)
-    # Its bus says no more, and its lease lasts for a while.
+    # The primary's bus goes down, but its lease remains valid for a while.
     world.pass_time(2)
     world.hosts[owner.host_id].core = None
     world.pass_time(900)
@@ -210,7 +220,9 @@ def pause_outlasts_hand_over(seed: int) -> None:
 
 
 def deadly_command(seed: int) -> None:
-    """A command that kills every server it meets: clients send it again, and all copies die in a moment."""
+    """A command crashes every server that runs it, and clients retry it. Failover must back off, or all nodes
+    die in quick succession.
+    """
     world = started(seed, replicas=2)
     shard_id = world.cluster_map.shards[0].shard_id
     killed: list[float] = []
@@ -224,7 +236,9 @@ def deadly_command(seed: int) -> None:
 
 
 def owner_hangs_on_return(seed: int) -> None:
-    """A host comes back, and one of its primaries hangs just then: it hears last that it was replaced."""
+    """A partitioned host returns while its old primary hangs, so that node learns late that it was
+    replaced.
+    """
     world = started(seed)
     shard_id = world.cluster_map.shards[0].shard_id
     old = replace_owner(world, shard_id)
@@ -237,7 +251,7 @@ def owner_hangs_on_return(seed: int) -> None:
 
 
 def owner_hangs_while_its_bus_restarts(seed: int) -> None:
-    """The same, and the bus that knew which of its nodes had yet to hear of it has a successor."""
+    """Like `owner_hangs_on_return`, but the bus restarts and forgets which nodes have yet to step down."""
     world = started(seed)
     shard_id = world.cluster_map.shards[0].shard_id
     old = replace_owner(world, shard_id)
@@ -257,7 +271,7 @@ def owner_hangs_while_its_bus_restarts(seed: int) -> None:
 
 
 def lease_before_news(seed: int) -> None:
-    """A host comes back, and is let in again before it has heard that its primaries were replaced."""
+    """A partitioned host returns and is unfenced before it learns that its primaries were replaced."""
     world = started(seed)
     shard_id = world.cluster_map.shards[0].shard_id
     old = replace_owner(world, shard_id)
@@ -269,7 +283,9 @@ def lease_before_news(seed: int) -> None:
 
 
 def slow_copy_is_left(seed: int) -> None:
-    """Kafka's unclean election: who confirmed the writes is gone for a while, and who is left is behind."""
+    """Kafka's unclean leader election: the replica that acknowledged the writes is unreachable, and the other
+    one lags.
+    """
     world = started(seed, replicas=2, copies=1)
     shard_id = world.cluster_map.shards[0].shard_id
     owner = owner_of(world, shard_id)

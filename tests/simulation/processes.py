@@ -1,5 +1,4 @@
-"""A node as the simulator has it: a log of writes instead of an engine, and the rules of ``node/`` around
-it."""
+"""A simulated node: a log of writes in place of the engine, with the rules of `node/` around it."""
 
 from typing import TYPE_CHECKING
 
@@ -24,17 +23,21 @@ if TYPE_CHECKING:
 
 @attrs.define(eq=False)
 class Process:
-    """One run of a node.
+    """One incarnation of a node.
 
-    ``log`` is its data: the numbers of the writes it has run. ``acked`` is what it has heard of others' logs.
-    ``accepts``: clients that come to its shard's plain port are its own. ``is_foreign``: its data is that of
-    the shard that it has come from. ``slots_paused`` is the version in which it was asked to pause writes to
-    ``paused_slots``. ``version`` is the newest of its shard's entry in which its data was the owner's, and
-    ``began_at`` how much it had when it began to lead.
-    Its link with the owner breaks every ``flaps_ms`` and brings nothing. ``sync``: from whom it gets all data
-    anew, and until when. ``has_parted``: it ends, and accepts nothing more. ``blocked_since``: when the
-    packets between it and its primary began to be dropped. ``was_unreachable``: as a primary, it failed a
-    probe and has acknowledged no write since.
+    Attributes:
+        log: The node's data: the ids of the writes that it has applied.
+        acked: The log length that each replica has acknowledged, by run id.
+        accepts: Whether it accepts the clients of its shard's plain port.
+        is_foreign: Whether its data still belongs to the shard that it was moved from.
+        slots_paused: The version in which it was told to pause writes to `paused_slots`.
+        version: The newest version of its shard's entry in which its data matched the primary's.
+        began_at: The length of its log when it became primary.
+        flaps_ms: If not 0, its replication link breaks at this interval and transfers nothing.
+        sync: The run id of the source of its full sync, and the time at which the sync completes.
+        has_parted: Whether it is shutting down and accepts no more writes.
+        blocked_since: When the packets between it and its primary began to be dropped.
+        was_unreachable: Whether, as a primary, it failed a probe and has acknowledged no write since.
     """
 
     world: "World"
@@ -83,12 +86,12 @@ class Process:
 
     @property
     def is_running(self) -> bool:
-        """Whether it gets on at all: a machine that stands still has all its processes stand still."""
+        """Whether it makes progress. Freezing a host freezes all of its processes."""
         return self.is_alive and not self.is_stopped and not self.world.hosts[self.host_id].is_stopped
 
     @property
     def is_steady(self) -> bool:
-        """Whether it and its host are well, and have been for long enough that others must know of it."""
+        """Whether it and its host have been healthy for so long that the other hosts must know about it."""
         host = self.world.hosts[self.host_id]
         since = max(self.steady_since, host.steady_since)
         return (
@@ -98,7 +101,7 @@ class Process:
         )
 
     def data(self) -> ReplicationState | None:
-        """What it says of its copy; nothing while it loads its files."""
+        """Return the replication state that it reports, or None while it loads its files."""
         if self.is_loading:
             return None
         shard = self.shard
@@ -112,7 +115,7 @@ class Process:
             upstream_run_id=self.follows,
             replication_id=self.history,
             offset=len(self.log),
-            # All is removed at once only while clients write nothing.
+            # All keys are deleted at once only while clients are idle.
             keys_count=0 if self.log and isinstance(self.log[-1], Removed) else len(self.log),
             written_unix_ms=self.written_ms,
             fence_version=self.sealed,
@@ -130,11 +133,11 @@ class Process:
 
     @property
     def is_loading(self) -> bool:
-        """Whether it has yet to load its files."""
+        """Whether it is still loading its files."""
         return self.world.timeline.now < self.loads_until
 
     def handle_cluster_map(self, cluster_map: ClusterMap) -> None:
-        """The bus says what counts; what it has of this shard comes first."""
+        """Adopt a committed cluster map. The bus calls `handle_shard` first."""
         self.cluster_map = cluster_map
         found = find_import(cluster_map, self.export.number) if self.export is not None else None
         if self.slots_paused and self.may_resume(None if found is None else found[1]):
@@ -143,11 +146,11 @@ class Process:
             self.export = None
 
     def may_resume(self, known: SlotImport | None) -> bool:
-        """Whether the charter lets it write again to slots that it has paused for an import."""
+        """Whether the cluster map allows writes again to the slots that were paused for a migration."""
         return known is None or known.pause_version > self.slots_paused
 
     def handle_shard(self, shard: ShardRecord) -> None:
-        """The bus says what the charter has of its shard."""
+        """Adopt its shard's entry from the cluster map."""
         if self.shard is not None and shard.entry_version < self.shard.entry_version:
             return
         is_new = self.shard is None or shard.entry_version > self.shard.entry_version
@@ -159,7 +162,7 @@ class Process:
             self.history, self.follows, self.has_taken_part = self.run.run_id, None, True
             self.is_foreign = False
             self.began_at = len(self.log)
-            # Owners before may have confirmed all of it.
+            # Earlier primaries may have acknowledged all of these writes.
             self.confirmed = len(self.log)
         self.leads = leads
         if leads:
@@ -176,15 +179,17 @@ class Process:
             self.close_port()
 
     def is_named(self, shard: ShardRecord) -> bool:
-        """Whether the charter has this very run as the owner."""
+        """Whether the shard's entry names this exact incarnation as primary."""
         return shard.primary == self.run
 
     def may_follow(self, owner: "Process") -> bool:
-        """Both say which version they have of their shard's entry when they connect."""
+        """Whether it may replicate from `owner`. Both must have an entry for the shard, and its own must name
+        `owner`.
+        """
         return self.shard is not None and owner.shard is not None and owner.run == self.shard.primary
 
     def handle_directive(self, directive: NodeDirective | ExportDirective) -> None:
-        """The coordinator wants something."""
+        """Carry out a directive from the coordinator."""
         if isinstance(directive, ExportDirective):
             self.export_directive = directive
             return
@@ -206,33 +211,35 @@ class Process:
                 self.let_go()
 
     def close_port(self) -> None:
-        """Leave the clients of the plain port to another node."""
+        """Stop accepting clients on the plain port."""
         self.accepts = False
 
     def let_go(self) -> None:
-        """Its link with the owner ends; until now its data was current."""
+        """Drop the link to the primary, and record that the data was current until now."""
         if self.follows is not None:
             self.follows, self.written_ms = None, int(self.world.timeline.now)
 
     @property
     def takes_nothing(self) -> bool:
-        """Whether it has shown its offset, and waits for the next version of its shard's entry."""
+        """Whether it is fenced: it has reported its offset and waits for the next version of its shard's
+        entry.
+        """
         return bool(self.sealed)
 
     @property
     def has_paused(self) -> bool:
-        """Whether it has handed over, or is about to."""
+        """Whether it has paused writes for a switchover."""
         return bool(self.paused)
 
     @property
     def may_write(self) -> bool:
-        """Whether it accepts a write now: it leads, has not paused, and its host's lease lasts."""
+        """Whether it accepts writes now: it is an unpaused primary and its host's lease is valid."""
         host = self.world.hosts[self.host_id]
         is_open = self.leads and not self.has_paused and not self.has_parted
         return is_open and self.is_running and host.lease_lasts
 
     def places(self) -> list[int | None]:
-        """The slots that it accepts a write to now; None: the plain port."""
+        """Return the slots that it accepts writes to now. None stands for the plain port."""
         if not self.may_write or self.shard is None or self.refuses:
             return []
         if self.shard.plain_port:
@@ -240,7 +247,9 @@ class Process:
         return [slot for slot in sorted(written(self.shard.slots)) if not self.is_paused_for(slot)]
 
     def is_paused_for(self, slot: int) -> bool:
-        """Whether writes to a slot wait until another shard has it, or the charter says otherwise."""
+        """Whether writes to `slot` are paused until its migration completes or the cluster map resumes
+        them.
+        """
         return slot in self.paused_slots
 
     def write(self, number: int) -> None:
@@ -251,13 +260,13 @@ class Process:
         self._confirm()
 
     def hear_acknowledgement(self, run_id: str, length: int) -> None:
-        """A copy says how far it is."""
+        """Record the log length that a replica has acknowledged."""
         if self.is_running and self.leads:
             self.acked[run_id] = max(self.acked.get(run_id, 0), length)
             self._confirm()
 
     def _confirm(self) -> None:
-        """Let replies leave for what enough copies have."""
+        """Reply to the writes that enough replicas have acknowledged."""
         copies = self.world.copies
         shard = self.shard
         if not copies or shard is None or not self.world.hosts[self.host_id].lease_lasts:
@@ -269,12 +278,14 @@ class Process:
             self.confirmed += 1
             self.was_unreachable = False
             entry = self.log[self.confirmed - 1]
-            # What came from another shard is answered there.
+            # The source shard replies to imported writes.
             if isinstance(entry, int) and self.world.accepted_by[entry] == self.run:
                 self.world.invariants.handle_reply(self, entry)
 
     def has_confirmed(self, length: int) -> bool:
-        """Whether enough copies that count have so much of its log: one in any mode, if there is one."""
+        """Whether enough in-sync replicas have `length` entries of its log. In eventual mode, one is needed
+        if there is any.
+        """
         runs = set() if self.shard is None else {run.run_id for run in self.shard.in_sync_set}
         if not self.world.copies:
             return not runs or any(self.acked.get(run_id, 0) >= length for run_id in runs)

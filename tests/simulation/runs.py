@@ -1,4 +1,6 @@
-"""Whole runs: all starts, faults happen, faults end, and all has to be well again."""
+"""Complete simulation runs: start a cluster, inject faults, undo them, and check that the cluster
+recovers.
+"""
 
 import random
 
@@ -14,23 +16,25 @@ from pycluster.cluster.messages.peers import NodeGossip
 
 BEGIN_MS = 3_000
 HEAL_MS = 2 * NODE_TIMEOUT_MS
-"""When faults have ended, all has to be served again after so long."""
+"""Time allowed for every shard to be served again after the faults end, in addition to the failover
+backoff.
+"""
 
 FAULTS_SHOWN = 15
 PAUSE_MS = 1_500
 MIXED_EVERY = 4
-"""Of so many seeds, one has hosts of two versions."""
+"""One seed in this many runs a mixed-version cluster."""
 
 
 @attrs.frozen(kw_only=True)
 class Plan:
-    """All that a run depends on.
+    """The parameters that determine a run.
 
     Attributes:
-        steps: How many faults happen.
-        pause_ms: How long it takes from one to the next, on average.
-        kept: The numbers of those that do happen; None: all.
-        only: Their kinds, by the names in ``KINDS``; empty: all.
+        steps: The number of faults.
+        pause_ms: The mean time between faults.
+        kept: The numbers of the faults to inject, or None for all.
+        only: The fault kinds to choose from, by their names in `KINDS`. Empty means all.
     """
 
     seed: int
@@ -46,7 +50,7 @@ class Plan:
 
     @property
     def command(self) -> str:
-        """What replays it."""
+        """The command that replays this plan."""
         options = f"--seed {self.seed} --hosts {self.hosts} --nodes {self.nodes} --steps {self.steps}"
         if self.pause_ms != PAUSE_MS:
             options += f" --pause {self.pause_ms}"
@@ -63,19 +67,19 @@ class Plan:
 
 @attrs.define
 class Run:
-    """One run of a plan; ``log`` tells what happened when."""
+    """One execution of a plan. `log` lists the faults with their times."""
 
     plan: Plan
     world: World
     log: list[str] = attrs.field(factory=list)
 
     def happen(self) -> None:
-        """All of it; raises BrokenRuleError."""
+        """Inject the faults and check recovery; raise `BrokenRuleError` if an invariant is violated."""
         plan, world = self.plan, self.world
         faults, when = Faults(world, plan.only), float(BEGIN_MS)
         try:
             for number in range(plan.steps):
-                # Each has its own randomness, so that it is the same one when others are left out.
+                # Each fault has its own generator, so that omitting other faults does not change it.
                 rng = random.Random(f"{plan.seed}/{number}")
                 when += rng.expovariate(1 / plan.pause_ms)
                 if plan.kept is None or number in plan.kept:
@@ -91,7 +95,7 @@ class Run:
             raise
 
     def summary(self) -> str:
-        """What it took."""
+        """Return one line of statistics about the run."""
         world = self.world
         seconds, hosts = world.timeline.now / 1_000, len(world.hosts)
         return (
@@ -102,8 +106,10 @@ class Run:
 
 
 def play(plan: Plan) -> Run:
-    """A whole run; raises BrokenRuleError, with the command that replays it."""
-    # In acknowledged mode one more than a write needs, where there are enough nodes.
+    """Execute a plan. If an invariant is violated, raise `BrokenRuleError` with the command that replays the
+    run.
+    """
+    # In acknowledged mode, use at least two replicas if there are enough nodes.
     replicas = max(plan.copies, 2 if plan.copies and plan.nodes >= 9 else 1)
     shards = max(plan.nodes // (replicas + 1), 1)
     world = World(
@@ -122,7 +128,9 @@ def play(plan: Plan) -> Run:
 
 
 def shorten(plan: Plan) -> tuple[Plan, BrokenRuleError] | None:
-    """The same plan with as few faults as still break a rule; None if it breaks none."""
+    """Shrink a failing plan by removing faults while it still fails. Return None if the plan does not
+    fail.
+    """
     found = _fails(plan)
     if found is None:
         return None
@@ -144,8 +152,8 @@ def shorten(plan: Plan) -> tuple[Plan, BrokenRuleError] | None:
 
 
 def check_healed(world: World) -> None:
-    """L1: every shard is served, and all hosts agree."""
-    # An owner that died soon after it began may have to be waited for.
+    """L1: every shard is eventually served, and all hosts converge."""
+    # If a primary died soon after its promotion, the next failover is delayed by a backoff.
     end_ms = world.timeline.now + HEAL_MS + BACKOFF_MAX_MS
     while missing := _missing(world):
         if world.timeline.now >= end_ms:
@@ -154,7 +162,7 @@ def check_healed(world: World) -> None:
 
 
 def _missing(world: World) -> str:
-    """What is not as it should be; nothing if all is."""
+    """Describe why the cluster has not recovered yet, or return an empty string if it has."""
     for shard in world.cluster_map.shards:
         owner = world.owner(shard.shard_id)
         if owner is not None and owner.accepts != bool(shard.plain_port):

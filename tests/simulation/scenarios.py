@@ -1,4 +1,6 @@
-"""Failures that others have had, as short stories; each raises BrokenRuleError if it goes wrong here."""
+"""All scripted scenarios, many of them known failures of other systems. Each raises `BrokenRuleError` if it
+fails.
+"""
 
 from collections.abc import Callable
 

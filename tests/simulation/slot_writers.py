@@ -1,4 +1,4 @@
-"""What has to be true of each slot, wherever it moves."""
+"""Per-slot invariants, which must hold across migrations."""
 
 from typing import TYPE_CHECKING
 
@@ -11,18 +11,19 @@ if TYPE_CHECKING:
 
 
 class BrokenRuleError(AssertionError):
-    """An invariant does not hold; the text says which, and what was seen."""
+    """An invariant is violated. The message names it and describes the violation."""
 
 
 @attrs.define
 class SlotWriters:
-    """Watches who writes to slots.
+    """Tracks which process writes to each slot.
 
     Attributes:
-        newest: Who wrote last to a slot, and under which version of its shard's entry.
-        accepted: What was written there, but for what was lost with a process that ended.
-        lost: That; whoever has it may lead again while the slot stays in its shard, and then it is back.
-        unwatched: Writes that somebody accepted whose clock had stood still: they may be lost, or not.
+        newest: For each slot, the shard entry version of the last write and the process that made it.
+        accepted: For each slot, the accepted writes, except those lost when a process exited.
+        lost: For each slot, the lost writes. They may reappear if a node that has them becomes primary while
+            the slot stays in its shard.
+        unwatched: Writes accepted on a host whose clock had been suspended. They may or may not survive.
     """
 
     world: "World"
@@ -33,7 +34,7 @@ class SlotWriters:
     moves: int = 0
 
     def handle_write(self, process: "Process", slot: int, number: int) -> None:
-        """S2: no two runs write to a slot at the same time."""
+        """S2: no two incarnations write to a slot at the same time."""
         assert process.shard is not None
         version = process.shard.entry_version
         known_version, writer = self.newest.get(slot, (0, process))
@@ -47,7 +48,7 @@ class SlotWriters:
         self.accepted.setdefault(slot, set()).add(number)
 
     def lacks(self, process: "Process", slot: int, number: int) -> bool:
-        """Whether a slot has another owner that doesn't know a write of this process."""
+        """Whether the slot now has another primary that lacks this write of `process`."""
         assert process.shard is not None
         version, writer = self.newest.get(slot, (0, process))
         if writer is process or version <= process.shard.entry_version:
@@ -58,7 +59,7 @@ class SlotWriters:
         return is_owner and number not in self._here(writer, slot)
 
     def _check_moved(self, writer: "Process", process: "Process", slot: int, since: int) -> None:
-        """S4: a run that a slot was moved to has all that was written to it."""
+        """S4: the target of a migration has every write to the slot."""
         here = self._here(process, slot)
         accepted, lost = self.accepted[slot], self.lost.setdefault(slot, set())
         missing = accepted - here

@@ -1,4 +1,4 @@
-"""What scenarios have in common: a cluster that has started, and what is waited for and demanded."""
+"""Helpers for scenarios: start a cluster, inject faults, wait for conditions and check them."""
 
 from collections.abc import Callable
 
@@ -15,7 +15,7 @@ NEWS_OF_CLUSTER_MAPS = (Accept, AcceptDelta, CommittedDelta, CommittedMap, Prepa
 
 
 def started(seed: int, **options: object) -> World:
-    """A cluster in which all slots are served; options are those of :class:`World`."""
+    """Return a started cluster in which all slots are served. `options` are passed to :class:`World`."""
     world = World(seed, **options)  # type: ignore[arg-type]
     world.run(3_000)
     demand(is_served(world), "L1: the cluster has not started")
@@ -23,12 +23,12 @@ def started(seed: int, **options: object) -> World:
 
 
 def is_served(world: World) -> bool:
-    """Whether each shard has an owner."""
+    """Whether every shard has a primary that accepts writes."""
     return all(world.owner(shard.shard_id) is not None for shard in world.cluster_map.shards)
 
 
 def has_copies(world: World) -> bool:
-    """Whether a copy counts for each node of a shard but its owner."""
+    """Whether every replica is in its shard's in-sync set."""
     cluster_map = newest_cluster_map(world)
     return all(
         len(shard.in_sync_set) == len(cluster_map.members_by_shard[shard.shard_id]) - 1
@@ -37,21 +37,21 @@ def has_copies(world: World) -> bool:
 
 
 def newest_cluster_map(world: World) -> ClusterMap:
-    """The newest version that a host follows."""
+    """Return the newest cluster map that any host has adopted."""
     return max(
         (host.core.cluster_map for host in world.hosts.values() if host.core), key=lambda each: each.version
     )
 
 
 def coordinator_of(world: World) -> SimulatedHost:
-    """The host that decides."""
+    """Return the current coordinator, which must exist."""
     host = world.coordinator()
     assert host is not None
     return host
 
 
 def have_coordinator(world: World, do: Callable[[Host, int], object]) -> None:
-    """Have the host that decides do something; it gets its core and the time."""
+    """Call `do` with the coordinator's core and its current time, then execute the resulting steps."""
     host = coordinator_of(world)
     assert host.core is not None
     do(host.core, host.now_ms)
@@ -59,12 +59,12 @@ def have_coordinator(world: World, do: Callable[[Host, int], object]) -> None:
 
 
 def hand_over(world: World, shard_id: str) -> None:
-    """Ask for a planned change of a shard's owner."""
+    """Request a switchover of a shard."""
     have_coordinator(world, lambda core, now_ms: core.begin_handover(shard_id, None, now_ms=now_ms))
 
 
 def replace_owner(world: World, shard_id: str) -> Process:
-    """Cut a shard's owner off with its host until another process leads; returns the old one."""
+    """Partition the host of a shard's primary and wait for the failover; return the old primary."""
     old = owner_of(world, shard_id)
     cut_off(world, world.hosts[old.host_id])
     wait(world, lambda: world.owner(shard_id) not in (None, old), 3 * NODE_TIMEOUT_MS, "an owner was cut off")
@@ -72,21 +72,23 @@ def replace_owner(world: World, shard_id: str) -> Process:
 
 
 def owner_of(world: World, shard_id: str) -> Process:
-    """The process that leads a shard."""
+    """Return a shard's primary, which must exist."""
     owner = world.owner(shard_id)
     assert owner is not None
     return owner
 
 
 def cut_off(world: World, host: SimulatedHost) -> None:
-    """Nothing gets from this host to the others, nor back."""
+    """Partition `host` from all other hosts, in both directions."""
     for other in world.hosts:
         if other != host.host_id:
             world.network.cuts |= {(other, host.host_id), (host.host_id, other)}
 
 
 def wait(world: World, is_so: Callable[[], bool], most_ms: float, after: str, *, step_ms: float = 5) -> None:
-    """Let time pass until something is so; raises BrokenRuleError if that takes longer than ``most_ms``."""
+    """Advance time until `is_so` returns true; raise `BrokenRuleError` if that takes longer than
+    `most_ms`.
+    """
     end_ms = world.timeline.now + most_ms
     while not is_so():
         demand(world.timeline.now < end_ms, f"L1: nothing has happened {most_ms} ms after {after}")
@@ -94,6 +96,6 @@ def wait(world: World, is_so: Callable[[], bool], most_ms: float, after: str, *,
 
 
 def demand(is_so: bool, otherwise: str) -> None:
-    """Raise BrokenRuleError with this text if it is not so."""
+    """Raise `BrokenRuleError` with the message `otherwise` unless `is_so` is true."""
     if not is_so:
         raise BrokenRuleError(otherwise)

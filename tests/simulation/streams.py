@@ -1,4 +1,4 @@
-"""Replication between simulated nodes: each copies its owner's log, at the pace of its host's network."""
+"""Replication between simulated nodes: on each tick, a replica copies part of its primary's log."""
 
 from functools import partial
 from typing import TYPE_CHECKING
@@ -13,11 +13,11 @@ if TYPE_CHECKING:
 REPLICATE_MS = 10.0
 PROBE_TIMEOUT_MS = 1_200.0
 SYNC_MS = 50.0
-"""A full sync takes so long at most, unless something is wrong."""
+"""The maximum duration of a full sync, unless a fault delays it."""
 
 
 class Streams:
-    """All links between owners and their copies."""
+    """All replication links between primaries and replicas."""
 
     def __init__(self, world: "World") -> None:
         self._world = world
@@ -35,7 +35,7 @@ class Streams:
         world.timeline.after(REPLICATE_MS * world.pace, self._flow)
 
     def _follow(self, process: Process) -> None:
-        """Take a part of what the owner has more."""
+        """Copy a random part of the primary's log that the replica lacks."""
         owner = self._owner(process)
         if owner is None:
             if process.follows is not None:
@@ -57,7 +57,7 @@ class Streams:
             owner.counting.handle_follower(process)
             self._tell(process)
         elif is_off:
-            # The owner closes the link again: what it has to send is above its output limit.
+            # The primary closes the link again, because the pending data exceeds its output buffer limit.
             process.let_go()
             self._tell(process)
             return
@@ -71,7 +71,9 @@ class Streams:
             self._world.timeline.after(self._world.rng.random() * 2, acknowledge)
 
     def _has_synced(self, process: Process, owner: Process) -> bool:
-        """Whether it can go on with the owner's stream: without a common history, all data comes anew."""
+        """Whether the replica can continue from the primary's stream. Without a common history, it needs a
+        full sync first.
+        """
         if process.history and owner.log[: len(process.log)] == process.log:
             return True
         now, (run_id, until) = self._world.timeline.now, process.sync
@@ -85,7 +87,9 @@ class Streams:
         return True
 
     def drain(self, process: Process) -> None:
-        """A copy runs what its socket has received: up to the end, from a process that ended on its host."""
+        """Apply what a replica's socket has buffered: the rest of the log, if the primary ran on the same
+        host.
+        """
         shard = process.shard
         owner = None if shard is None else self._world.process(shard.primary)
         is_linked = owner is not None and process.follows == owner.run.run_id and not process.flaps_ms
@@ -122,7 +126,7 @@ class Streams:
         world.timeline.after(1 if reachable == peers else PROBE_TIMEOUT_MS, report)
 
     def _owner(self, process: Process) -> Process | None:
-        """Whom a copy has a link with."""
+        """Return the replica's primary if it is running and reachable in both directions."""
         owner = None if process.shard is None else self._world.process(process.shard.primary)
         if owner is None or not owner.is_running or not owner.leads:
             return None

@@ -1,4 +1,4 @@
-"""A large cluster for minutes of virtual time: its hosts have little to say when little happens."""
+"""Large clusters over minutes of virtual time: bus traffic stays low while little changes."""
 
 from simulation.runs import Plan, play
 from simulation.traffic import MeteredWorld, measure
@@ -17,7 +17,7 @@ def test_many_hosts_say_little_at_rest_and_soon_know_of_a_crash():
     traffic = measure(1, hosts=25, nodes=100)
     assert traffic.most_mbit < 1
     assert max(traffic.crash_ms) < 1_000
-    # Their charter has 30 KB, and would go to each host several times.
+    # The full cluster map is 30 KB, and without deltas it would be sent to each host several times.
     assert traffic.crash_mbytes < 0.1
 
 

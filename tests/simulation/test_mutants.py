@@ -1,4 +1,4 @@
-"""The invariants are tested too: each rule is left out once, and that has to be seen."""
+"""Mutation tests of the invariants: disabling any one rule of the protocol must cause a violation."""
 
 import pytest
 from simulation.invariants import BrokenRuleError

@@ -1,6 +1,7 @@
-"""Random faults on one host and on several, in both modes: no rule breaks, and all is well afterwards.
+"""Random faults on one and several hosts, in both consistency modes: invariants hold and the cluster
+recovers.
 
-One that fails comes with the command that replays it. ``scripts/simulate`` has fresh seeds.
+A failure prints the command that replays it. `scripts/simulate` runs fresh seeds.
 """
 
 import os
@@ -30,14 +31,14 @@ def names(plan):
 
 @pytest.mark.parametrize("kind", KINDS, ids=names)
 def test_no_rule_breaks_whatever_fails(kind):
-    # Others come before the cluster has got over the last one.
+    # With the short pause, faults arrive before the cluster has recovered from the previous one.
     for seed, pause_ms in ((1, PAUSE_MS), (2, PAUSE_MS), (3, 400), (4, 400), (5, 400)):
         run = play(attrs.evolve(kind, seed=seed, pause_ms=pause_ms))
         assert run.world.invariants.counted
 
 
 def test_a_seed_replays_a_run_exactly():
-    """Also in another process, where strings have other hashes."""
+    """The replay is identical across processes with different string hash seeds."""
     code = (
         "from simulation.runs import *; run = play(Plan(seed=7, steps=10)); "
         "print(run.world.timeline.now, run.world.network.messages, run.world.rng.random())"

@@ -1,4 +1,4 @@
-"""Failures that others have had, by name; :mod:`simulation.scenarios` tells the stories."""
+"""Runs every scripted scenario of :mod:`simulation.scenarios`."""
 
 import pytest
 from simulation.scenarios import SCENARIOS

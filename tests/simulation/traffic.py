@@ -1,4 +1,4 @@
-"""What the buses of a cluster say to each other at rest, and how soon all of them know of a crash."""
+"""Measures the traffic between idle buses, and how fast all hosts learn of a crash."""
 
 import statistics
 from collections import Counter
@@ -13,7 +13,7 @@ from pycluster.cluster.map.cluster_map import HostId, Incarnation
 from pycluster.cluster.view import Health
 
 START_MS = 5_000
-"""So much time until the cluster is at rest."""
+"""Time allowed for the cluster to become idle."""
 REST_MS = 5_000
 CRASHES = 5
 KINDS_SHOWN = 5
@@ -21,22 +21,22 @@ LOOK_MS = 10
 KNOWN_WITHIN_MS = 30_000
 BETWEEN_CRASHES_MS = 2_000
 PACKET_BYTES = 2 * 66
-"""Headers of Ethernet, IP and TCP for a message, and as much for the packet that confirms it."""
+"""Ethernet, IP and TCP headers of a message, and the same again for its TCP ACK."""
 
 
 class MeteredWorld(World):
-    """A world that notes how many bytes each host sends and receives, and in which messages."""
+    """A world that counts the bytes sent and received per host and per message type."""
 
     def __init__(self, seed: int, *, hosts: int, nodes: int) -> None:
         self.sent: Counter[HostId] = Counter()
         self.received: Counter[HostId] = Counter()
         self.kinds: Counter[str] = Counter()
         self._frames = CachingEncoder()
-        # Clients' writes are no matter here.
+        # Client writes are irrelevant here.
         super().__init__(seed, hosts=hosts, shards=max(nodes // 2, 1), replicas=1, pace=1e6)
 
     def send(self, sender: SimulatedHost, receiver: HostId, message: object) -> None:
-        """A message between buses."""
+        """Count a message between buses and send it."""
         size = len(self._frames.encode_message(message)) + MAC_BYTES + PACKET_BYTES
         self.sent[sender.host_id] += size
         self.received[receiver] += size
@@ -44,21 +44,21 @@ class MeteredWorld(World):
         super().send(sender, receiver, message)
 
     def forget_traffic(self) -> None:
-        """Count from now on."""
+        """Reset the counters."""
         for counts in (self.sent, self.received, self.kinds):
             counts.clear()
 
 
 @attrs.frozen(kw_only=True)
 class Traffic:
-    """What was measured.
+    """The results of a measurement.
 
     Attributes:
-        mean_mbit: Sent by a host in a second at rest, on average; as much is received.
-        most_mbit: Sent or received by the busiest one.
-        kinds: The share of each kind of message in the bytes at rest, largest first.
-        crash_ms: Until all hosts knew of a primary's crash and its successor; each time.
-        crash_mbytes: Sent by the busiest host from a crash until then, at most.
+        mean_mbit: Mean Mbit/s that an idle host sends. It receives the same amount.
+        most_mbit: Mbit/s that the busiest idle host sends or receives.
+        kinds: Each message type's share of the idle traffic, largest first.
+        crash_ms: For each crash of a primary, the time until all hosts knew of it and of the new primary.
+        crash_mbytes: The most megabytes that any host sent during one such interval.
     """
 
     mean_mbit: float
@@ -79,7 +79,7 @@ class Traffic:
 
 
 def measure(seed: int, *, hosts: int, nodes: int) -> Traffic:
-    """Let a cluster start and rest, then end primaries one after the other."""
+    """Start a cluster, measure its idle traffic, then kill primaries one at a time."""
     world = MeteredWorld(seed, hosts=hosts, nodes=nodes)
     world.run(START_MS)
     world.forget_traffic()
@@ -104,7 +104,7 @@ def measure(seed: int, *, hosts: int, nodes: int) -> Traffic:
 
 
 def _crash(world: World) -> float:
-    """End a primary; how long it takes until all hosts know, in milliseconds."""
+    """Kill a primary and return the milliseconds until all hosts know of the failover."""
     run = world.rng.choice([process.run for process in world.living() if process.leads])
     began = world.timeline.now
     world.kill(run)
@@ -116,7 +116,7 @@ def _crash(world: World) -> float:
 
 
 def _knows(host: SimulatedHost, run: Incarnation) -> bool:
-    """Whether a host shows a run as over, and follows who took its place."""
+    """Whether a host knows that the incarnation has exited and that the shard has a new primary."""
     core = host.core
     if core is None:
         return False

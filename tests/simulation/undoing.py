@@ -1,4 +1,4 @@
-"""What goes wrong in a world is undone after a while."""
+"""The base class of faults that are undone after a random delay."""
 
 import random
 from collections.abc import Callable
@@ -10,13 +10,13 @@ LONG_MS = 6_000
 
 
 class Undoing:
-    """Has a kind of event undone later; who was disturbed is not steady before."""
+    """Schedules the undoing of faults, and tracks since when each host has been stable."""
 
     def __init__(self, world: World) -> None:
         self.world = world
 
     def later(self, rng: random.Random, undo: Callable[[], None], most_ms: float) -> None:
-        """Undo something after a random time."""
+        """Call `undo` after a random delay of at most `most_ms`."""
 
         def mend() -> None:
             undo()
@@ -25,6 +25,6 @@ class Undoing:
         self.world.timeline.after(rng.uniform(50, most_ms), mend)
 
     def disturb(self, *hosts: SimulatedHost) -> None:
-        """These are not steady from now on."""
+        """Restart the stability period of these hosts."""
         for host in hosts:
             host.steady_since = self.world.timeline.now

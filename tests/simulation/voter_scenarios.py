@@ -1,4 +1,4 @@
-"""Hosts that vote, forget, miss what was decided, or join."""
+"""Consensus scenarios: hosts that vote, lose state, miss commits or join."""
 
 import attrs
 from simulation.charters import identifier
@@ -27,7 +27,7 @@ from pycluster.cluster.messages.peers import Accept, AcceptDelta
 
 
 def missed_version(seed: int) -> None:
-    """A host doesn't hear of a version, and next hears what the one behind it has changed."""
+    """A host misses one version of the cluster map and then receives the delta for the next."""
     world = started(seed)
     host = next(each for each in world.hosts.values() if not each.leads)
     first, second = (owner_of(world, shard.shard_id).run for shard in world.cluster_map.shards[:2])
@@ -46,7 +46,7 @@ def missed_version(seed: int) -> None:
 
 
 def voters_change_twice(seed: int) -> None:
-    """Raft's change of single servers, 2015: two changes in a row leave majorities that don't meet."""
+    """Raft's single-server membership bug of 2015: two changes in a row produce disjoint majorities."""
     world = started(seed, hosts=5, replicas=1)
     changed: list[float] = []
     host = coordinator_of(world)
@@ -67,7 +67,7 @@ def voters_change_twice(seed: int) -> None:
 
 
 def deaf_host(seed: int) -> None:
-    """TigerBeetle's livelock: a leader that can send and not hear keeps all others from replacing it."""
+    """TigerBeetle's livelock: a leader that can send but not receive prevents its own replacement."""
     world = started(seed)
     deaf = coordinator_of(world)
     world.network.cuts |= {(other, deaf.host_id) for other in world.hosts if other != deaf.host_id}
@@ -81,7 +81,9 @@ def deaf_host(seed: int) -> None:
 
 
 def voter_restarts(seed: int) -> None:
-    """A voter that starts has forgotten what it promised, and may replace who still has a lease."""
+    """A restarted voter has forgotten the leases that it granted, and could help replace a host that still
+    holds one.
+    """
     world = started(seed, shards=6, node_timeout_ms=400)
     coordinator = coordinator_of(world)
     host, voter = (each for each in world.hosts.values() if each is not coordinator)
@@ -89,7 +91,7 @@ def voter_restarts(seed: int) -> None:
     world.pass_time(400)
     voter.core = None
     voter.start()
-    # Others have answered it by then.
+    # By then the other hosts have replied to the voter.
     world.pass_time(30)
     cut_off(world, host)
     world.pass_time(3_000)
@@ -98,7 +100,9 @@ def voter_restarts(seed: int) -> None:
 
 
 def found_version_is_lost(seed: int) -> None:
-    """Raft's paper, figure 8: what one voter has may be followed by nobody, or by something else."""
+    """Figure 8 of the Raft paper: a version that only one voter has accepted may still be replaced by
+    another.
+    """
     world = started(seed)
     first = coordinator_of(world)
     others = [host for host in world.hosts.values() if host is not first]
@@ -118,7 +122,9 @@ def found_version_is_lost(seed: int) -> None:
 
 
 def forgotten_promise(seed: int) -> None:
-    """Raft's paper, figure 2: a voter is killed before its promise is on disk, and is asked again."""
+    """Figure 2 of the Raft paper: a voter is killed before its promise is durable, and then receives another
+    prepare.
+    """
     world = started(seed)
     first = coordinator_of(world)
     voter, second = (host for host in world.hosts.values() if host is not first)
@@ -140,7 +146,7 @@ def forgotten_promise(seed: int) -> None:
 
 
 def yesterdays_memory(seed: int) -> None:
-    """Redis, issues 13353 and 14137: a host starts from an older state file, and votes by that."""
+    """Redis issues 13353 and 14137: a host starts from an old state file and votes based on it."""
     world = started(seed)
     first = coordinator_of(world)
     voter, third = (host for host in world.hosts.values() if host is not first)
@@ -151,7 +157,8 @@ def yesterdays_memory(seed: int) -> None:
     voter.core, voter.disk = None, old
     voter.start()
     world.pass_time(200)
-    # Who could have told what has happened is gone. The other one knows nothing of it, and asks for a lease.
+    # The only host with current state goes down. The old coordinator has missed everything and requests a
+    # lease.
     third.core = None
     world.lost = {(first.host_id, kind) for kind in NEWS_OF_CLUSTER_MAPS}
     world.network.cuts.clear()
@@ -163,7 +170,9 @@ def yesterdays_memory(seed: int) -> None:
 
 
 def older_host_stays(seed: int) -> None:
-    """A host that knows no settings decides with one that has not heard of the newest."""
+    """A host of a release without cluster-wide settings forms a quorum with a host that missed the newest
+    setting.
+    """
     world = started(seed)
     first = coordinator_of(world)
     older, third = (host for host in world.hosts.values() if host is not first)
@@ -179,12 +188,12 @@ def older_host_stays(seed: int) -> None:
     first.core = None
     world.lost.clear()
     wait(world, lambda: world.coordinator() is not None, 9_000, "the coordinator has ended")
-    # It puts the first host out, which is another version.
+    # The new coordinator fences the first host, which commits another version.
     world.pass_time(3 * NODE_TIMEOUT_MS)
 
 
 def hosts_join(seed: int) -> None:
-    """One host becomes three, each with a copy of all; then the first one is lost."""
+    """A cluster grows from one host to three, each with a node of every shard; then the first host fails."""
     world = started(seed, hosts=1, replicas=0)
     for number in (2, 3):
         _join(world, identifier("a", number))
@@ -207,7 +216,7 @@ def hosts_join(seed: int) -> None:
 
 
 def _join(world: World, host_id: str) -> None:
-    """A host joins with a replica of each shard."""
+    """Add a host with one replica of each shard."""
     cluster_map = newest_cluster_map(world)
     members = (
         attrs.evolve(

@@ -1,4 +1,4 @@
-"""What people want of a cluster while other things go wrong."""
+"""Operator actions that run concurrently with the faults."""
 
 import random
 from functools import partial
@@ -18,14 +18,14 @@ from pycluster.cluster.view import ShardId
 
 
 class UpOptions:
-    """One method a kind."""
+    """One method per kind of action. Each returns a description for the log."""
 
     def __init__(self, world: World) -> None:
         self.world = world
         self._joined = 0
 
     def hand_over(self, rng: random.Random) -> str:
-        """Somebody wants another owner for a shard."""
+        """Request a switchover of a random shard."""
         host = self.world.coordinator()
         shard = rng.choice(self.world.cluster_map.shards)
         if host is None or host.core is None:
@@ -35,7 +35,7 @@ class UpOptions:
         return f"hand over shard {shard.shard_id[-2:]}"
 
     def join_node(self, rng: random.Random) -> str:
-        """A node joins as a replica of a shard, and starts."""
+        """Add a replica to a random shard and start it."""
         host, shard = self.world.coordinator(), rng.choice(self.world.cluster_map.shards)
         if (
             host is None
@@ -53,16 +53,16 @@ class UpOptions:
         return f"let a node join shard {shard.shard_id[-2:]}"
 
     def leave_node(self, rng: random.Random) -> str:
-        """A replica is to leave the cluster, and its process ends."""
+        """Remove a replica from the cluster and stop its process."""
         return self._send_away(rng, None)
 
     def move_node(self, rng: random.Random) -> str:
-        """A replica is to belong to another shard."""
+        """Move a replica to another shard."""
         shards = [shard.shard_id for shard in self.world.cluster_map.shards if not shard.plain_port]
         return self._send_away(rng, rng.choice(shards) if shards else None)
 
     def move_slots(self, rng: random.Random) -> str:
-        """Somebody wants slots to belong to another shard."""
+        """Migrate random slots between two shards."""
         host = self.world.coordinator()
         if host is None or host.core is None:
             return "nobody could move slots"
@@ -76,7 +76,7 @@ class UpOptions:
         return f"move {len(slots)} slots from shard {source.shard_id[-2:]} to {target.shard_id[-2:]}"
 
     def change_voters(self, rng: random.Random) -> str:
-        """Somebody wants other voters: twice, as fast as it goes."""
+        """Propose two voter changes in quick succession."""
         coordinator = self.world.coordinator()
         if coordinator is None or coordinator.core is None:
             return "nobody could change voters"
@@ -102,10 +102,10 @@ class UpOptions:
         return len(voters) >= 2 and 2 * restored < len(voters)
 
     def change_settings(self, rng: random.Random) -> str:
-        """All nodes are to have another value of a setting."""
+        """Change a cluster-wide setting."""
         host = self.world.coordinator()
         if host is None or host.core is None or self.world.older:
-            # Nobody is asked as long as there is a host that knows nothing of it.
+            # Settings cannot be changed while any host runs a release that does not support them.
             return "nobody could change settings"
         name, value = rng.choice(("hz", "maxmemory", "timeout")), str(rng.randrange(1_000))
         change = ChangeSettings(since=host.core.cluster_map.settings.version, given={name: value})
@@ -116,7 +116,7 @@ class UpOptions:
         return f"set {name} to {value}"
 
     def _await_setting(self, proposal: Proposal, name: str, value: str) -> None:
-        """Hear what comes of a change of settings."""
+        """Poll a proposed settings change, and record it in the invariants once it is confirmed."""
         if not proposal.is_done:
             self.world.timeline.after(5, partial(self._await_setting, proposal, name, value))
         elif not proposal.problem:
@@ -125,7 +125,7 @@ class UpOptions:
             self.world.invariants.handle_setting(name, max(versions, default=0))
 
     def _send_away(self, rng: random.Random, shard_id: ShardId | None) -> str:
-        """Have a replica leave a shard that has others, for another one or for good."""
+        """Move a spare replica to the shard `shard_id`, or remove it from the cluster if that is None."""
         host = self.world.coordinator()
         if host is None or host.core is None:
             return "nobody could leave"

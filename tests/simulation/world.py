@@ -1,4 +1,4 @@
-"""Hosts with their nodes on a fake network and disk, under virtual time; a seed replays a run exactly."""
+"""Hosts and nodes on a simulated network and disks, in virtual time. A seed replays a run exactly."""
 
 import random
 from collections.abc import Mapping
@@ -29,7 +29,7 @@ START_MS = 150.0
 
 @attrs.frozen
 class Files:
-    """What a node's files hold: the beginning of its shard's log, as it was at a time."""
+    """The contents of a node's data files: its log at the time of the last save."""
 
     shard_id: ShardId = ""
     log: tuple[Entry, ...] = ()
@@ -39,19 +39,20 @@ class Files:
 
 
 class World:
-    """All of it.
+    """A complete simulated cluster with its clients.
 
     Args:
-        seed: Replays a run exactly.
-        hosts: How many there are; up to five of them vote, an odd number.
-        shards: How many; each has a primary and its replicas on different hosts where that is possible.
-        replicas: Of each primary.
-        copies: Copies that a confirmed write needs; 0 in eventual mode.
-        pace: How many times rarer clients write than usual; large worlds are cheaper so.
-        has_witness: The last host votes and has no nodes.
-        node_timeout_ms: How long a process or host may be away until it is given up.
-        is_mixed: Some hosts know no messages but those of the first release.
-        files_first: Every write is on disk before its reply.
+        seed: Determines the run exactly.
+        hosts: The number of hosts. An odd number of them, at most five, are voters.
+        shards: The number of shards. The nodes of a shard are on different hosts where possible.
+        replicas: The number of replicas per primary.
+        copies: The number of replicas that must acknowledge a write; 0 in eventual mode.
+        pace: Multiplies the intervals between writes and between replication ticks, to make large worlds
+            cheaper.
+        has_witness: Whether the last host is a witness: a voter without nodes.
+        node_timeout_ms: How long a process or host may be unresponsive before it is considered failed.
+        is_mixed: Whether some hosts understand only the messages of the first release.
+        files_first: Whether every write is on disk before its reply.
     """
 
     def __init__(
@@ -78,21 +79,21 @@ class World:
         )
         self.invariants = Invariants(self)
         self.lost: set[tuple[HostId, type]] = set()
-        """Hosts that messages of a kind don't reach."""
+        """Pairs of a receiving host and a message type that is dropped on the way to it."""
         self.files: dict[NodeId, Files] = {}
         self.is_quiet = False
-        """Clients write nothing."""
+        """While true, clients do not write."""
         self.returns_at: dict[NodeId, float] = {}
-        """When nodes that have no process get their next one, if that is certain."""
+        """When each exited node will be restarted, if a restart is scheduled."""
         self.load_ms: dict[NodeId, float] = {}
-        """How long nodes take to load their files, if not no time at all."""
+        """How long each node takes to load its files. The default is no time."""
         self.sync_ms: dict[NodeId, float] = {}
-        """How much longer than usual they take to get all data from an owner."""
+        """Extra time that each node needs for a full sync."""
         self._living: dict[HostId, dict[Incarnation, Process]] = {}
         self._by_run: dict[Incarnation, Process] = {}
         self._runs = self._writes = 0
         self.cluster_map = cluster_map = new_cluster_map(hosts, shards, replicas, has_witness=has_witness)
-        """The first one: the shards stay, and nodes come and go."""
+        """The initial cluster map. Its shards never change, but nodes join and leave."""
         self.invariants.handle_cluster_map(cluster_map)
         versions = random.Random(f"{seed}/versions")
         self.older = {host.host_id for host in cluster_map.hosts if is_mixed and versions.random() < 0.5}
@@ -101,12 +102,12 @@ class World:
             for host in cluster_map.hosts
         }
         self.slot_of: dict[int, int | None] = {}
-        """Of each write; None: it came by a plain port."""
+        """The slot of each write, or None for a write through a plain port."""
         self.accepted_by: dict[int, Incarnation] = {}
         self.exports = Exports(self)
         self.streams = Streams(self)
         for host in self.hosts.values():
-            # A clock may be off by any time, and goes wrong by two in a hundred at most.
+            # Clocks have an arbitrary offset and drift by at most 2%.
             host.clock_offset = self.rng.randrange(1_000_000)
             host.clock_rate = 1 + self.rng.uniform(-0.02, 0.02)
             host.start()
@@ -115,19 +116,19 @@ class World:
         self.timeline.after(WRITE_MS, self._write)
         self.timeline.after(SAVE_MS, self._save_files)
 
-    # What happens by itself
+    # Background activity
 
     def run(self, until: float) -> None:
-        """Let time pass."""
+        """Run events until the virtual time reaches `until`."""
         while self.timeline.now < until and self.timeline.step():
             pass
 
     def pass_time(self, milliseconds: float) -> None:
-        """Let so much time pass."""
+        """Advance the virtual time by `milliseconds`."""
         self.run(self.timeline.now + milliseconds)
 
     def send(self, sender: SimulatedHost, receiver: HostId, message: object) -> None:
-        """A message between buses."""
+        """Send a message from one bus to another."""
         self.invariants.handle_message(sender.host_id, receiver, message)
         if receiver in self.older:
             message = as_heard(message)
@@ -137,7 +138,7 @@ class World:
         self.network.send(sender.host_id, receiver, partial(host.receive, sender.host_id, message))
 
     def _write(self) -> None:
-        """Clients write to whoever accepts it."""
+        """Send one client write to every process that accepts writes, and schedule the next round."""
         for process in [] if self.is_quiet else self.living():
             if process.accepts and process.is_running:
                 self.invariants.handle_accept(process)
@@ -150,7 +151,7 @@ class World:
         self.timeline.after(WRITE_MS * self.pace * self.rng.uniform(0.5, 1.5), self._write)
 
     def _save_files(self) -> None:
-        """Now and then a node saves what it has."""
+        """Save the files of a random node, and schedule the next save."""
         processes = self.living()
         if processes:
             process = self.rng.choice(processes)
@@ -158,10 +159,10 @@ class World:
                 self.save_files(process)
         self.timeline.after(SAVE_MS * self.rng.uniform(0.5, 1.5), self._save_files)
 
-    # What somebody does
+    # Actions for faults and scenarios
 
     def join(self, cluster_map: ClusterMap, host_id: HostId) -> None:
-        """A machine starts that a charter has taken in, with its nodes."""
+        """Start a host that was added to the cluster map, and its nodes."""
         members = [member for member in cluster_map.members if member.host_id == host_id]
         self.hosts[host_id] = host = SimulatedHost(self, host_id, initial_state(cluster_map, host_id))
         host.clock_offset = self.rng.randrange(1_000_000)
@@ -170,17 +171,17 @@ class World:
             self.start_node(member.node_id)
 
     def save_files(self, process: Process) -> None:
-        """A node's files hold what it has now."""
+        """Save a node's current log to its files."""
         now_ms = int(self.timeline.now)
         if process.shard is not None and not process.is_foreign:
             shard_id = process.shard.shard_id
-            # A replica that still gets its data has the old, whatever the time of the file.
+            # A replica in a full sync saves its old data, although the file gets a new timestamp.
             self.files[process.run.node_id] = Files(
                 shard_id, tuple(process.log), process.history, now_ms, process.version
             )
 
     def start_node(self, node_id: NodeId) -> Process:
-        """Start a process for a node, with what its files hold."""
+        """Start a new incarnation of a node from its files."""
         self._runs += 1
         run = Incarnation(node_id=node_id, run_id=identifier("f", self._runs))
         host = self.hosts[self.members[node_id].host_id]
@@ -199,7 +200,9 @@ class World:
         return process
 
     def kill(self, run: Incarnation, *, restart: bool = True) -> None:
-        """A process ends; its host's bus sees that, and the supervisor starts the next."""
+        """Kill a process. Its bus observes the exit and, if `restart` is true, the supervisor starts a new
+        one.
+        """
         process = self.process(run)
         if process is None or not process.is_alive:
             return
@@ -215,7 +218,9 @@ class World:
             self.timeline.after(start_ms, partial(self.restart, run.node_id))
 
     def end_in_order(self, process: Process) -> None:
-        """A node ends as commands have it: another one takes over, or its next run loads all from a file."""
+        """Restart a node gracefully: a primary switches over, or else saves everything for its next
+        incarnation.
+        """
         shard, coordinator = process.shard, self.coordinator()
         if process.leads and shard is not None and coordinator is not None and coordinator.core is not None:
             now_ms = coordinator.now_ms
@@ -240,30 +245,30 @@ class World:
         self.kill(process.run)
 
     def restart(self, node_id: NodeId) -> None:
-        """Start a node that has no process, if it has not left."""
+        """Start a node unless it already has a process or has left the cluster."""
         if node_id in self.members and not any(
             run.node_id == node_id for run in self._living[self.members[node_id].host_id]
         ):
             self.start_node(node_id)
 
-    # What is asked
+    # Queries
 
     @property
     def members(self) -> Mapping[NodeId, MemberRecord]:
-        """Who belongs to the cluster now."""
+        """The current members of the cluster."""
         return self.invariants.newest.members_by_id
 
     def process(self, run: Incarnation | None) -> Process | None:
-        """The process of a run, though it may have ended."""
+        """Return the process of an incarnation, even if it has exited."""
         return None if run is None else self._by_run.get(run)
 
     def living(self, host_id: HostId | None = None) -> list[Process]:
-        """Processes that have not ended, of a host or of all."""
+        """Return the live processes of one host, or of all hosts."""
         hosts = self._living if host_id is None else [host_id]
         return [process for host in hosts for process in self._living.get(host, {}).values()]
 
     def copies_of(self, shard_id: ShardId) -> list[Process]:
-        """All living processes that have a shard's data."""
+        """Return the live processes that hold a shard's data, including the primary."""
         members = self.members
         return [
             each
@@ -274,9 +279,9 @@ class World:
         ]
 
     def owner(self, shard_id: ShardId) -> Process | None:
-        """The process that accepts writes to a shard."""
+        """Return the process that accepts writes to a shard, if any."""
         return next((each for each in self.copies_of(shard_id) if each.may_write), None)
 
     def coordinator(self) -> SimulatedHost | None:
-        """The host that makes the changes now, or believes that it does."""
+        """Return a host that considers itself the coordinator, if any."""
         return next((host for host in self.hosts.values() if host.leads), None)

@@ -1,4 +1,4 @@
-"""Nodes and supervisors as the bus sees them: ends of its connections, in the hands of a test."""
+"""Test clients that connect to the bus in the role of nodes and supervisors."""
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -31,7 +31,7 @@ M = TypeVar("M")
 
 PROCESS: list[int] = []
 KNOWN: WeakKeyDictionary[FrameStream, CachedView] = WeakKeyDictionary()
-"""What the nodes at the tests' ends of connections have been told."""
+"""The view that each fake node has received, by connection."""
 
 FIGURES = NodeStats(keys_count=1, memory_used_bytes=2, clients_count=3)
 
@@ -57,7 +57,7 @@ async def receive(frames: FrameStream) -> object:
 async def join(
     spec: BusSpec, index: int, run: int = 1, port: int | None = None
 ) -> tuple[FrameStream, ClusterView]:
-    """Say hello as a node; returns its connection and the view it was welcomed with."""
+    """Connect and send a node's hello; return the connection and the view from the welcome."""
     frames = await connect(spec)
     said = hello(index, run, PROCESS[0])
     await frames.send(encode(said if port is None else attrs.evolve(said, port=port)))
@@ -68,7 +68,7 @@ async def join(
 
 
 async def next_of(frames: FrameStream, kind: type[M]) -> M:
-    """The next message of a class; of the others, only changes of the view have a consequence."""
+    """Return the next message of type `kind`. Other messages are skipped, but view updates are applied."""
     while True:
         message = await receive(frames)
         assert message is not None

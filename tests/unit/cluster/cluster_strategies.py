@@ -1,4 +1,4 @@
-"""Hypothesis strategies for the cluster's records and messages, made from the classes' own annotations."""
+"""Hypothesis strategies for the cluster's records and messages, derived from their type annotations."""
 
 import enum
 import types
@@ -44,7 +44,7 @@ _BY_NAME: dict[str, st.SearchStrategy[Any]] = {
 
 
 def records(**fixed: st.SearchStrategy[Any]) -> st.SearchStrategy[NodeRecord]:
-    """Any node, some fields chosen by the caller; a replica owns no slots."""
+    """Generate node records, with the strategies in `fixed` for some fields. A replica owns no slots."""
     anything = {field.name: for_field(NodeRecord, field.name) for field in attrs.fields(NodeRecord)}
     return st.fixed_dictionaries({**anything, **fixed}).map(_record)
 
@@ -55,7 +55,7 @@ def _record(fields: dict[str, Any]) -> NodeRecord:
 
 @st.composite
 def views(draw: st.DrawFn) -> ClusterView:
-    """Views of up to five shards, with every slot owned at most once."""
+    """Generate views of up to five shards in which no slot has two owners."""
     shard_ids = draw(st.lists(hex_ids, max_size=5, unique=True))
     nodes: list[NodeRecord] = []
     owned: set[int] = set()
@@ -76,7 +76,7 @@ def views(draw: st.DrawFn) -> ClusterView:
 
 
 def instances(kind: type[Any]) -> st.SearchStrategy[Any]:
-    """Any valid object of an attrs class that messages may contain."""
+    """Generate valid instances of an attrs class that can occur in messages."""
     if kind is ClusterView:
         return views()
     if kind is NodeRecord:
@@ -93,7 +93,7 @@ def instances(kind: type[Any]) -> st.SearchStrategy[Any]:
 
 
 def for_field(kind: type[Any], name: str) -> st.SearchStrategy[Any]:
-    """Any valid value of one field."""
+    """Generate valid values of one field."""
     hint = typing.get_type_hints(kind)[name]
     if name == "run_id":
         return hex_ids if hint is str else st.none() | hex_ids
@@ -132,5 +132,5 @@ MESSAGE_CLASSES: list[type[Any]] = [
 
 
 def any_message() -> st.SearchStrategy[Any]:
-    """Any message of any class."""
+    """Generate messages of any class."""
     return st.sampled_from(MESSAGE_CLASSES).flatmap(instances)

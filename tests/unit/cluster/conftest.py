@@ -1,4 +1,4 @@
-"""What the tests of the bus start with."""
+"""Fixtures for the bus tests."""
 
 import subprocess
 from collections.abc import Iterator
@@ -14,14 +14,14 @@ from pycluster.files.initial_state import create_state
 
 @pytest.fixture
 def spec(tmp_path: Path) -> BusSpec:
-    """A bus that is yet to be started, of three primaries with a replica each."""
+    """The spec of a bus that is not started yet, with three primaries and one replica each."""
     create_state(tmp_path, CLUSTER_ID, plan())
     return BusSpec(cluster_id=CLUSTER_ID, directory=tmp_path, node_timeout_ms=60_000)
 
 
 @pytest.fixture(scope="module")
 def some_process() -> Iterator[None]:
-    """Stands for the nodes' processes: the bus looks after those."""
+    """Run a dummy process for the fake nodes to report as theirs, because the bus watches node processes."""
     with subprocess.Popen(["sleep", "600"]) as process:
         PROCESS[:] = [process.pid]
         yield

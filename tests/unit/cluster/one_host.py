@@ -1,4 +1,4 @@
-"""One host's core with six nodes, whose disk answers at once; for the tests of several modules."""
+"""A test harness for one host's state machine, with six nodes and a disk that saves instantly."""
 
 import random
 
@@ -19,7 +19,7 @@ TIMEOUT_MS = 2_000
 
 
 class OneHost:
-    """The core, and what it wanted of runs and of the disk."""
+    """Drives a `Host` and records its directives, kills and saved state."""
 
     def __init__(
         self, *, copies: int = 0, files_first: bool = False, cluster_map: ClusterMap | None = None
@@ -34,7 +34,7 @@ class OneHost:
         self.settle()
 
     def settle(self) -> None:
-        """Do all that the core wants."""
+        """Execute all pending steps of the host."""
         self.host.handle_time(now_ms=self.now_ms)
         while (step := self.host.poll_step()) is not None:
             self.directives += (each for each in step.directives if isinstance(each, NodeDirective))
@@ -45,7 +45,7 @@ class OneHost:
                 self.host.handle_saved(now_ms=self.now_ms)
 
     def pass_time(self, milliseconds: int) -> None:
-        """Let time pass, with all deadlines in it."""
+        """Advance the clock, stopping at every deadline on the way."""
         end_ms = self.now_ms + milliseconds
         while (deadline_ms := self.host.next_deadline_ms()) is not None and deadline_ms <= end_ms:
             self.now_ms = max(self.now_ms + 1, deadline_ms)
@@ -54,18 +54,18 @@ class OneHost:
         self.settle()
 
     def start(self, index: int, run: int = 1, **data: object) -> None:
-        """A run says hello, and what its files hold."""
+        """Send an incarnation's hello and its initial replication state."""
         self.host.nodes.handle_hello(run_of(index, run), 1, "127.0.0.1", 7000 + index, unix_ms=0)
         self.settle()
         self.say(index, run, **data)
 
     def say(self, index: int, run: int = 1, **data: object) -> None:
-        """A run says what its copy is worth."""
+        """Report an incarnation's replication state."""
         self.host.nodes.handle_data(run_of(index, run), ReplicationState(**data))  # type: ignore[arg-type]
         self.settle()
 
     def confirm(self, index: int) -> None:
-        """An owner says that the copies it was asked about have all that was confirmed."""
+        """Report, as a primary, that the last proposed in-sync set has all acknowledged writes."""
         asked = [
             directive.proposed_in_sync_set
             for directive in self.directives
@@ -74,7 +74,9 @@ class OneHost:
         self.say(index, copies=asked[-1])
 
     def end(self, index: int, run: int = 1, *, offset: int | None = None, counted: int = 0) -> None:
-        """A run's process ends; its stream at ``offset``, a second after it was at ``counted``."""
+        """Report that an incarnation has exited. `offset` is its final offset, and `counted` its offset a
+        second earlier.
+        """
         run_id = run_of(index, run)
         end = (
             None
@@ -85,13 +87,13 @@ class OneHost:
         self.settle()
 
     def shard(self, index: int = 0) -> ShardRecord:
-        """The shard of a node."""
+        """Return the shard of the node at `index`."""
         shard = self.host.cluster_map.shard_of(node_id(index))
         assert shard is not None
         return shard
 
     def serve(self) -> None:
-        """Six nodes start, and replicas follow their primaries for long enough."""
+        """Start all six nodes and let the replicas get in sync."""
         for index in range(6):
             self.start(index)
         for index in range(3, 6):

@@ -1,4 +1,4 @@
-"""Small clusters for the tests of several modules."""
+"""Small cluster plans and ids, shared by several test modules."""
 
 import itertools
 from collections.abc import Callable
@@ -15,22 +15,22 @@ HOST_ID = "a" * 40
 
 
 def node_id(index: int) -> str:
-    """The id of the node at an index of the plan."""
+    """Return the id of the node at `index` in the plan."""
     return f"{index:040x}"
 
 
 def run_id(index: int, run: int = 1) -> str:
-    """The id of a node's first, second, ... run."""
+    """Return the run id of a node's incarnation number `run`, counted from 1."""
     return f"{run:020x}{index:020x}"
 
 
 def run_of(index: int, run: int = 1) -> Incarnation:
-    """A node's first, second, ... run."""
+    """Return a node's incarnation number `run`, counted from 1."""
     return Incarnation(node_id=node_id(index), run_id=run_id(index, run))
 
 
 def plan(node_count: int = 6, replica_count: int = 1) -> tuple[PlannedNode, ...]:
-    """Nodes 0, 1, ... on ports 7000, 7001, ...; primaries first."""
+    """Return a plan with nodes 0, 1, ... on ports 7000, 7001, ..., primaries first."""
     return tuple(
         PlannedNode(
             node_id=node_id(index),
@@ -45,23 +45,23 @@ def plan(node_count: int = 6, replica_count: int = 1) -> tuple[PlannedNode, ...]
 
 
 def shard_ids() -> Callable[[], str]:
-    """Makes shard ids that tell their order."""
+    """Return a factory of sequential shard ids."""
     numbers = itertools.count(1)
     return lambda: f"{next(numbers):039x}5"
 
 
 def planned_cluster_map(node_count: int = 6, replica_count: int = 1) -> ClusterMap:
-    """The first charter of a plan on one host."""
+    """Return the initial cluster map of a plan on one host."""
     return initial_cluster_map(CLUSTER_ID, plan(node_count, replica_count), HOST_ID, new_id=shard_ids())
 
 
 def planned_view(node_count: int = 6, replica_count: int = 1) -> ClusterView:
-    """The first view of a plan: nobody has said hello."""
+    """Return the initial view of a plan, before any node has connected."""
     return build_view(planned_cluster_map(node_count, replica_count), {}, version=0)
 
 
 def hello(index: int, run: int = 1, pid: int = 1) -> NodeHello:
-    """What a run of a node says first."""
+    """Return the hello message of a node's incarnation."""
     return NodeHello(
         node_id=node_id(index),
         run_id=run_id(index, run),

@@ -1,4 +1,4 @@
-"""The bus over real sockets: which node is sent what, and when."""
+"""The bus over real sockets: which messages each node receives, and when."""
 
 import os
 import signal
@@ -100,11 +100,11 @@ async def test_nodes_may_not_write_for_ever_where_other_hosts_decide(spec: BusSp
         cluster_map, hosts=(*cluster_map.hosts, other), voters=voters, previous_voters=voters
     )
     state_file.save(attrs.evolve(memory, acceptor_state=attrs.evolve(memory.acceptor_state, accepted=shared)))
-    # It has no port for them, as when an old cluster.json was put back.
+    # The bus has no port for other hosts, as if an old cluster.json had been restored.
     async with running(spec):
         assert read_page(spec.directory)[0] is not None
         await join(spec, 0)
-        # Without this file, a node would take its host for one that is alone.
+        # Without the lease page, a node would assume a single-host cluster that needs no lease.
         (spec.directory / PAGE_NAME).unlink()
         node = await connect(spec)
         await node.send(encode(hello(1, 1, PROCESS[0])))
@@ -205,7 +205,7 @@ async def test_until_clients_are_sent_on_only_the_two_owners_hear_that_slots_hav
             )
 
         def owner_of_moved(frames: FrameStream) -> str:
-            """As the node at this connection knows it."""
+            """Return the owner of the moved slots in this connection's view."""
             owner = KNOWN[frames].view.owner_of(0)
             return "" if owner is None else owner.node_id
 
@@ -219,7 +219,7 @@ async def test_until_clients_are_sent_on_only_the_two_owners_hear_that_slots_hav
         transfer = Transfer(source=shards[0], target=shards[1], slots=moved)
         await asking.send(encode(TransferSlots(request_id=1, transfers=(transfer,))))
         number = (await next_of(source, ExportDirective)).import_id
-        # Nobody sends such a message: it hears all views until the end.
+        # This message type is never sent, so the task keeps applying view updates until the test ends.
         tasks.start_soon(next_of, other, ClusterView)
         await say(source, number=number)
         pause = (await next_of(source, ExportDirective)).pause_version

@@ -1,4 +1,4 @@
-"""Strangers, nonsense and later versions at the socket of the bus."""
+"""Unknown nodes, malformed input and newer protocol versions on the bus socket."""
 
 import socket
 

@@ -1,4 +1,4 @@
-"""Plans: who replicates whom."""
+"""Role assignment in plans, and the bus spec."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""What the bus has on disk, and how it starts and ends with that."""
+"""The bus's state file, startup and shutdown."""
 
 import os
 import signal

@@ -1,4 +1,4 @@
-"""The bus tells nodes what the others have subscribers for."""
+"""The bus forwards each node's pub/sub subscriptions to the other nodes."""
 
 import pytest
 from unit.cluster.bus_clients import join, next_of, running, status
@@ -28,7 +28,7 @@ pytestmark = pytest.mark.usefixtures("some_process")
 async def test_nodes_hear_what_the_others_have_subscribers_for(
     spec: BusSpec, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    # The plan has more nodes, which do not connect.
+    # The other nodes of the plan never connect.
     monkeypatch.setattr(pubsub_hub, "RECONNECT_GRACE_MS", 1)
     async with running(spec):
         publisher, _ = await join(spec, 0)

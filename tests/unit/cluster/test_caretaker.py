@@ -1,4 +1,4 @@
-"""The coordinator's care for shards whose hosts have other rules than its own."""
+"""Failover of shards whose hosts use different consistency settings from the coordinator."""
 
 import attrs
 import pytest

@@ -1,4 +1,4 @@
-"""The bus renews the certificate that its host makes itself."""
+"""The bus renews the certificate that its host generates."""
 
 from pathlib import Path
 

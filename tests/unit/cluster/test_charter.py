@@ -1,4 +1,4 @@
-"""The first charter of a plan, and what changes make of it."""
+"""The initial cluster map of a plan, and how changes are applied to it."""
 
 import attrs
 import pytest
@@ -22,7 +22,7 @@ FIRST = CLUSTER_MAP.shards[0]
 
 
 def enter(cluster_map: ClusterMap, index: int, run: int = 1) -> PromotePrimary:
-    """The node at an index becomes the owner of its shard."""
+    """Return a change that promotes the node at `index` to primary of its shard."""
     shard = cluster_map.shard_of(node_id(index))
     assert shard is not None
     return PromotePrimary(
@@ -64,7 +64,7 @@ def test_many_changes_are_one_version():
     assert not refused
     assert cluster_map.version == CLUSTER_MAP.version + 1
     assert [shard.primary_id for shard in cluster_map.shards] == [node_id(0), node_id(1), node_id(5)]
-    # The owner is another node in the last one alone.
+    # Only the last shard gets a different primary node, and therefore a new epoch.
     assert [shard.config_epoch for shard in cluster_map.shards] == [1, 2, cluster_map.version]
 
 
@@ -126,7 +126,7 @@ def test_voters_change_one_at_a_time():
     cluster_map, refused = apply_changes(cluster_map, changes)
     assert cluster_map.voters == (HOST_ID, "b" * 40)
     assert refused[0][1] == "voters change one at a time"
-    # A majority of the old and of the new is needed: here both, and both.
+    # A joint quorum needs a majority of both the old and the new voters, which here means both hosts.
     assert not cluster_map.has_quorum({HOST_ID})
     assert cluster_map.has_quorum({HOST_ID, "b" * 40})
 

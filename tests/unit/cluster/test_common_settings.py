@@ -1,4 +1,4 @@
-"""Settings that a cluster gives all nodes: their place in the charter, and what the bus says of them."""
+"""Cluster-wide settings: how the cluster map stores them and how the bus publishes them."""
 
 import attrs
 import pytest
@@ -29,7 +29,7 @@ BALLOT = Ballot(number=1, host_id="a" * 40)
 
 
 def given(cluster_map: ClusterMap, **settings: str) -> ClusterMap:
-    """The next version, with these settings."""
+    """Return the next version of the cluster map, with these settings applied."""
     change = ChangeSettings(since=cluster_map.settings.version, given=settings)
     changed, refused = apply_changes(cluster_map, [change])
     assert not refused
@@ -37,7 +37,7 @@ def given(cluster_map: ClusterMap, **settings: str) -> ClusterMap:
 
 
 def values(cluster_map: ClusterMap) -> dict[str, str]:
-    """What the charter gives all nodes."""
+    """Return the cluster-wide settings as a dict."""
     return {each.name: each.value for each in cluster_map.settings.entries}
 
 

@@ -1,4 +1,4 @@
-"""Which of two copies a shard is better continued from, and which counts."""
+"""Comparison of replication positions, and when a replica is up to date."""
 
 import attrs
 import pytest

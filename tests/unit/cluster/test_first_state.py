@@ -1,4 +1,4 @@
-"""The state of a new cluster, and what becomes of one that is lost."""
+"""The initial state of a new cluster, and rebuilding a lost state file."""
 
 import attrs
 import pytest
@@ -21,7 +21,7 @@ from pycluster.files.view_file import VIEW_NAME, load_view, save_view
 
 
 def promoted_view():
-    """Node 3 has taken over from node 0."""
+    """Return a view in which node 3 has replaced node 0 as primary."""
     view = planned_view()
     old, new = view.nodes[0], view.nodes[3]
     nodes = (
@@ -34,7 +34,7 @@ def promoted_view():
 
 
 def cluster_map_in(directory):
-    """What the state says."""
+    """Return the committed cluster map from the state file in `directory`."""
     memory = load(directory / STATE_NAME)[1]
     assert isinstance(memory, PersistentState)
     return memory.committed_map
@@ -51,7 +51,7 @@ def test_a_lost_state_is_made_from_the_newest_view_that_a_node_has(tmp_path):
     assert rebuild_state(tmp_path, CLUSTER_ID, folders) == 9
     shard = cluster_map_in(tmp_path).shard_of(node_id(0))
     assert (shard.primary_id, shard.config_epoch) == (node_id(3), 9)
-    # Whose copy was whole is not known, so all have to show what they hold.
+    # It is unknown which node was up to date, so all of them must report their data.
     assert (shard.primary, [run.node_id for run in shard.in_sync_set]) == (None, [node_id(0)])
 
 
@@ -75,7 +75,7 @@ def test_a_host_of_several_does_not_decide_alone_what_was(tmp_path):
 
 
 def behind_port(first, plain_port=6379):
-    """A primary and its replica behind a plain port, as nodes of these numbers."""
+    """Return a primary and a replica for a plain port, with the indexes `first` and `first + 1`."""
     return tuple(
         PlannedNode(
             node_id=node_id(index),

@@ -13,7 +13,7 @@ HOSTS = [f"{number:040x}" for number in range(1, 4)]
 
 
 class Member:
-    """A host with one node, which is called as it is."""
+    """A host with one node, which has the same id as the host."""
 
     def __init__(self, host_id, *, incarnation=1, began_ms=0):
         self.host_id, self.node_id = host_id, host_id
@@ -29,14 +29,16 @@ class Member:
         return self.outbox.take_ready()
 
     def knows(self, other):
-        """The health that this host knows of another one's node, and its run; None if nothing."""
+        """Return the health and run id of `other`'s node as this host knows them, or None if it is
+        unknown.
+        """
         news = self.gossip._known.get(other.host_id)
         node = news and news.nodes.get(other.node_id)
         return node and (node.health, node.run_id)
 
 
 def exchange(members, now_ms, *, is_lost=lambda message: False):
-    """Deliver until nobody has anything to say; the number of messages."""
+    """Deliver messages until none are pending; return how many were sent."""
     by_id, count = {member.host_id: member for member in members}, 0
     while sent := [(member.host_id, each) for member in members for each in member.take(now_ms)]:
         for sender, envelope in sent:

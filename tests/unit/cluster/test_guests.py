@@ -1,4 +1,6 @@
-"""Nodes that have no secret in common, only a password: they prove that they know it, and tell nobody."""
+"""Hosts without a shared cluster secret authenticate by proving that they know a password, without revealing
+it.
+"""
 
 import random
 
@@ -18,7 +20,7 @@ GUEST, HOST = PeerIdentity(host_id="b" * 40), PeerIdentity(host_id="a" * 40, clu
 
 
 def meet(ours: str, theirs: str) -> tuple[ClientHandshake, ServerHandshake, bytes]:
-    """Both ends after the caller has proved itself, and all that was sent."""
+    """Run a password handshake; return both ends and all bytes that were sent."""
     rng = random.Random(1)
     caller = ClientHandshake(GUEST, "", rng.randbytes(NONCE_BYTES), PasswordExchange(ours))
     callee = ServerHandshake(HOST, "the cluster's secret", rng.randbytes(NONCE_BYTES))

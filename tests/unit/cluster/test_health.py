@@ -1,4 +1,4 @@
-"""What hellos, ends, silence and late looks do to the health of a host's nodes."""
+"""How hellos, exits, missed heartbeats and delayed checks affect the health of a host's nodes."""
 
 import pytest
 from unit.cluster.plans import node_id, run_of
@@ -20,7 +20,7 @@ def health(nodes: NodeHealth, index: int) -> Health:
 
 
 def look_for(nodes: NodeHealth, awake: set[str], *, since_ms: int, until_ms: int) -> list[object]:
-    """Look at the nodes as often as it has to be; returns who was found to hang."""
+    """Run the health check at its regular interval; return the incarnations that were found to be hung."""
     return [
         run
         for now_ms in range(since_ms, until_ms, LOOK_MS)

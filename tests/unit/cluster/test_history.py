@@ -1,4 +1,4 @@
-"""The file of changes of owner, and the line that people read."""
+"""The failover history file and its human-readable format."""
 
 import json
 from typing import Any
@@ -30,7 +30,7 @@ SEEN: dict[str, Any] = {
 
 
 def promoted():
-    """A primary dies and its replica leads; returns the change, and the charter."""
+    """Kill a primary and let its replica be promoted; return the primary change and the cluster map."""
     world = OneHost()
     world.serve()
     world.host.take_primary_changes()

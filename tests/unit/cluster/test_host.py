@@ -1,4 +1,4 @@
-"""One host on its own: who owns a shard after starts, ends, stops and planned changes."""
+"""A single host: which node is primary after starts, exits, hangs and planned changes."""
 
 import attrs
 import pytest
@@ -98,7 +98,7 @@ def test_a_copy_that_is_late_is_not_waited_for_long_in_eventual_mode(three_copie
     assert three_copies.shard().primary == run_of(0)
     three_copies.pass_time(50)
     assert three_copies.shard().primary == run_of(1)
-    # It may have more than the new owner: what it has is not a part of the shard's history any more.
+    # The late replica may be ahead of the new primary, so its history may have diverged.
     assert three_copies.shard().in_sync_set == ()
 
 
@@ -114,7 +114,7 @@ def three_copies():
 
 
 def test_an_owner_that_dies_at_once_is_replaced_ever_later(world):
-    """A command that kills its server must not reach every copy in a moment."""
+    """A command that crashes its server must not reach all replicas in quick succession."""
     version = world.shard().entry_version
     world.end(0)
     world.say(3, fence_version=version)
@@ -157,7 +157,7 @@ def test_a_stopped_process_is_ended_before_its_replica_leads(world):
 
 
 def test_a_copy_counts_while_its_owner_hangs(world):
-    """Its link is down because of that: without it, nobody could take over."""
+    """The replica's link is down only because the primary hangs, and the failover needs that replica."""
     awake = {node_id(index) for index in range(1, 6)}
     world.say(3)
     for _ in range(2 * TIMEOUT_MS // 200):
@@ -189,7 +189,7 @@ def test_in_acknowledged_mode_a_copy_that_may_have_more_is_waited_for():
     assert world.shard().primary == run_of(0)
     world.say(2, fence_version=version, offset=7)
     assert world.shard().primary == run_of(2)
-    # It lacks confirmed writes, so it doesn't count until it has them.
+    # The other replica lacks acknowledged writes, so it is not in sync until it has caught up.
     assert world.shard().in_sync_set == ()
 
 
@@ -358,7 +358,7 @@ def test_a_shard_without_a_copy_gets_one_from_a_shard_that_has_two():
         world.end(index)
     world.pass_time(ORPHAN_TIMEOUT_MS - 100)
     assert world.shard(2).shard_id == world.shard(0).shard_id
-    # Whoever comes back in time is waited for.
+    # A replica that restarts in time prevents the reassignment.
     world.start(3, run=2)
     world.pass_time(ORPHAN_TIMEOUT_MS)
     assert world.shard(2).shard_id == world.shard(0).shard_id
@@ -392,7 +392,7 @@ def test_a_replica_that_confirms_writes_stays_until_the_others_can_do_without_it
     assert not move.is_done
     world.say(0, copies=(run_id(4),))
     assert (move.has_moved, world.shard(0).in_sync_set) == (True, (run_of(4),))
-    # The last one is needed.
+    # The last replica is still needed.
     move = world.host.begin_move(node_id(4), world.shard(1).shard_id, now_ms=world.now_ms)
     assert move is not None
     world.pass_time(MOVE_TIMEOUT_MS)

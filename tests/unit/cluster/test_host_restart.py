@@ -1,4 +1,4 @@
-"""A restart that another host has asked for goes on beside the bus, and says how far it is."""
+"""A restart requested by another host runs outside the bus and reports its progress."""
 
 import os
 import sys

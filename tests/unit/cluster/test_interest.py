@@ -1,4 +1,4 @@
-"""What nodes have subscribers for, and what each hears of the others."""
+"""The table of each node's subscriptions, and the updates that the other nodes receive."""
 
 import pytest
 
@@ -27,7 +27,7 @@ A, B, C = "a" * 40, "b" * 40, "c" * 40
 
 
 def told(state: SubscriptionTable, node_id: str) -> list[object]:
-    """Everything that a node has yet to hear, as the bus sends it."""
+    """Take and decode all pending messages for a node, in the order in which the bus sends them."""
     frames = FrameDecoder()
     while (listed := state.next_listing_frame(node_id)) is not None:
         frames.feed(listed)
@@ -40,7 +40,7 @@ def told(state: SubscriptionTable, node_id: str) -> list[object]:
 
 
 def names_known(messages: list[object], node_id: str) -> set[bytes]:
-    """What a node that has heard these messages takes another to want."""
+    """Replay `messages` and return the names that they show `node_id` to be subscribed to."""
     names: set[bytes] = set()
     for message in messages:
         if isinstance(message, PeerSubscriptions) and message.node_id == node_id:
@@ -62,7 +62,7 @@ def subscribe(
 
 @pytest.fixture
 def state() -> SubscriptionTable:
-    """Three nodes that have heard of each other: two of one shard, one of another."""
+    """Three connected nodes with no pending messages: A and B in one shard, C in another."""
     state = SubscriptionTable()
     for node_id, shard in [(A, "one"), (B, "one"), (C, "two")]:
         state.handle_connected(node_id, shard)
@@ -115,7 +115,7 @@ def test_what_changes_while_a_long_list_is_told_is_right_in_the_end(state: Subsc
     for step in range(100):
         if (listed := state.next_listing_frame(B)) is not None:
             decoder.feed(listed)
-        # Some of these have been told, others have not.
+        # Some of these names have already been listed, and others have not.
         subscribe(state, A, b"new:%d" % step, removed=tuple(names[step * 10 : step * 10 + 10]))
         subscribe(state, A, names[step * 10])
         for change in state.take_changes(B):
@@ -213,7 +213,7 @@ def test_hosts_tell_each_other_of_their_own_nodes_alone(state: SubscriptionTable
         C: {b"news"},
         host: set(),
     }
-    # Every shard may have a copy there.
+    # A host also receives shard channels, because it may have a node of any shard.
     state.handle_connected(host, "", PeerKind.HOST)
     assert names_known(told(state, host), A) == {b"sports", b"inner"}
     assert told(state, far) == []

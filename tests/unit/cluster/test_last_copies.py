@@ -1,4 +1,4 @@
-"""Runs that hang are spared while they may be the last with their shard's data, and not for ever."""
+"""Hung nodes are spared for a limited time while they may hold the only current data of their shard."""
 
 import pytest
 from unit.cluster.one_host import TIMEOUT_MS, OneHost
@@ -18,7 +18,7 @@ def world(request: pytest.FixtureRequest) -> OneHost:
 def serving(world: OneHost) -> OneHost:
     world.serve()
     if not world.shard().in_sync_set:
-        # In acknowledged mode, the owner is asked first.
+        # In acknowledged mode, the primary must confirm the in-sync set first.
         world.pass_time(TIMEOUT_MS)
         world.confirm(OWNER)
     assert world.shard().in_sync_set == (run_of(COPY),)
@@ -27,7 +27,7 @@ def serving(world: OneHost) -> OneHost:
 
 
 def hang(world: OneHost, *indexes: int, for_ms: int = 2 * TIMEOUT_MS) -> None:
-    """Time passes in which these nodes show no sign of life."""
+    """Advance time while the nodes at `indexes` send no heartbeats."""
     awake = {node_id(index) for index in range(6) if index not in indexes}
     for _ in range(for_ms // LOOK_MS):
         world.pass_time(LOOK_MS)

@@ -1,4 +1,4 @@
-"""What a host may believe of its lease, and what voters say of hosts."""
+"""Lease expiry as the holder computes it, and the voters' reports about hosts."""
 
 import attrs
 from unit.cluster.plans import HOST_ID, planned_cluster_map

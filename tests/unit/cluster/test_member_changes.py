@@ -1,4 +1,4 @@
-"""Nodes that join a cluster and leave it, and shards that begin and end with them."""
+"""Adding and removing nodes, and the shards that are created and removed with them."""
 
 import attrs
 import pytest
@@ -14,21 +14,21 @@ NEW_SHARD = "5" * 40
 
 
 def newcomer(index: int = 6, shard_id: str = NEW_SHARD) -> MemberRecord:
-    """A node that is yet to join."""
+    """Return the record of a node that has not joined yet."""
     return attrs.evolve(
         CLUSTER_MAP.members[0], node_id=node_id(index), shard_id=shard_id, name=str(index), port=7000 + index
     )
 
 
 def amended(cluster_map: ClusterMap, *changes: object) -> ClusterMap:
-    """The charter with changes that fit."""
+    """Apply changes that must all be accepted."""
     changed, refused = apply_changes(cluster_map, changes)  # type: ignore[arg-type]
     assert not refused
     return changed
 
 
 def refusal(cluster_map: ClusterMap, change: object) -> str:
-    """Why a change does not fit."""
+    """Return the reason why `change` is rejected."""
     same, refused = apply_changes(cluster_map, [change])  # type: ignore[list-item]
     assert same is cluster_map
     return refused[0][1]

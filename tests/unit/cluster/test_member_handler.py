@@ -1,4 +1,4 @@
-"""Nodes join a bus that runs, and leave it, as the supervisor asks."""
+"""The supervisor adds nodes to a running bus and removes them."""
 
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -26,7 +26,7 @@ NEWCOMERS = (
 
 @pytest.fixture
 async def spec(tmp_path: Path) -> AsyncIterator[BusSpec]:
-    """A bus of six nodes that runs."""
+    """A running bus with six nodes."""
     create_state(tmp_path, CLUSTER_ID, plan())
     spec = BusSpec(cluster_id=CLUSTER_ID, directory=tmp_path, node_timeout_ms=60_000)
     async with running(spec):
@@ -34,7 +34,7 @@ async def spec(tmp_path: Path) -> AsyncIterator[BusSpec]:
 
 
 async def ask(spec: BusSpec, message: object) -> str:
-    """What the bus answers to the supervisor."""
+    """Send a membership request as the supervisor; return its error, or an empty string on success."""
     async with FrameStream(await trio.open_unix_socket(spec.directory / "bus.sock")) as frames:
         await frames.send(encode(message))
         answer = await receive(frames)

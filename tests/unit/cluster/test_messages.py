@@ -1,4 +1,4 @@
-"""Messages survive the way to plain CBOR and back, and nothing else is taken for a message."""
+"""Messages round-trip through CBOR, and malformed messages are rejected."""
 
 from typing import Any
 
@@ -90,7 +90,7 @@ def test_anything_in_the_place_of_a_field_is_either_valid_or_a_message_error(
     except MessageError:
         return
     heard = {name: value for name, value in frame.items() if name in encode(message)} | {"v": 1}
-    # A later field with its default value is left out again.
+    # A field added in a later release is omitted on encoding if it has its default value.
     assert encode(decoded).keys() <= heard.keys()
     assert decode(encode(decoded)) == decoded
 

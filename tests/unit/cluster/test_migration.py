@@ -1,4 +1,4 @@
-"""Slots that move to another shard: what the coordinator wants step by step, and what if a step fails."""
+"""Slot migration in the coordinator: the directives of each step, and the handling of failures."""
 
 import attrs
 import pytest
@@ -24,7 +24,7 @@ MOVED = (SlotRange(0, 99),)
 
 
 class Moving(OneHost):
-    """Three shards with an owner each, and slots that are to move from one to another."""
+    """Three shards with a primary each, and a requested migration from the first to the second."""
 
     def __init__(self) -> None:
         super().__init__(cluster_map=planned_cluster_map(3, 0))
@@ -33,7 +33,7 @@ class Moving(OneHost):
         self.wishes = [self.wish(0, 1)]
 
     def wish(self, source: int, target: int, slots: tuple[SlotRange, ...] = MOVED) -> Migration:
-        """Have slots move between the shards of two nodes."""
+        """Request a migration between the shards of two nodes."""
         transfer = Transfer(
             source=self.shard(source).shard_id, target=self.shard(target).shard_id, slots=slots
         )
@@ -44,15 +44,15 @@ class Moving(OneHost):
 
     @property
     def wanted(self) -> ExportDirective:
-        """The newest errand about slots."""
+        """The latest export directive."""
         return self.exports[-1]
 
     def imports(self, index: int = 1) -> tuple[SlotImport, ...]:
-        """What is on its way to a node's shard."""
+        """Return the imports of a node's shard."""
         return self.shard(index).imports
 
     def tell(self, index: int = 0, run: int = 1, **report: object) -> None:
-        """The source says how far it is with what it was asked for last."""
+        """Report the source's progress on the latest export directive."""
         said = ExportReport(import_id=self.wanted.import_id, **report)  # type: ignore[arg-type]
         self.say(index, run, supports_migration=True, export=said)
 
@@ -81,7 +81,7 @@ def test_slots_move_when_the_other_run_has_everything():
 
 
 class MovingToReplica(OneHost):
-    """Two shards with a replica each; all keys of some slots have been sent from the first to the second."""
+    """Two shards with a replica each, and a migration whose keys have all been sent to the second shard."""
 
     def __init__(self) -> None:
         super().__init__(cluster_map=planned_cluster_map(4, 1))
@@ -96,11 +96,11 @@ class MovingToReplica(OneHost):
 
     @property
     def pause(self) -> int:
-        """Since which version writes are to pause; 0: they are not."""
+        """The pause version of the latest export directive; 0 if writes are not to be paused."""
         return self.exports[-1].pause_version
 
     def tell(self, **report: object) -> None:
-        """The source says that all is sent."""
+        """Report that the source has sent all keys."""
         said = ExportReport(import_id=self.exports[-1].import_id, keys_total=9, keys_sent=9, **report)  # type: ignore[arg-type]
         self.say(0, supports_migration=True, export=said)
 
@@ -165,7 +165,7 @@ def test_writes_go_on_when_the_other_run_is_not_level_in_time():
     world.pass_time(PAUSE_TIMEOUT_MS + 10)
     (renewed,) = world.imports()
     assert (renewed.import_id, renewed.pause_version > begun.pause_version) == (begun.import_id, True)
-    # What was said of the pause before does not count any more.
+    # A report about the previous pause is ignored.
     world.tell(pause_version=begun.pause_version, is_caught_up=True)
     assert not world.wishes[0].is_done
     world.pass_time(PAUSE_TIMEOUT_MS)

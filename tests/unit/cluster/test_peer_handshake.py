@@ -1,4 +1,4 @@
-"""Hosts let each other in by the cluster's secret alone, and take no frame but the next one."""
+"""Hosts authenticate each other with the cluster secret, and accept frames only in sequence."""
 
 import random
 
@@ -30,7 +30,7 @@ def ends(caller_secret: str = SECRET, seed: int = 1) -> tuple[ClientHandshake, S
 
 
 def introduce(caller: ClientHandshake, callee: ServerHandshake) -> list[bytes]:
-    """Let them talk until both know each other; returns what the caller has said."""
+    """Complete the handshake; return the bytes that the client sent."""
     said = [caller.begin()]
     said.append(caller.feed(callee.feed(said[0])))
     assert callee.feed(said[1]) == b""
@@ -126,7 +126,8 @@ def test_whatever_comes_it_is_an_error_of_the_peer_or_waits_for_more(data: bytes
             other.feed(said[start : start + 7])
     except PeerError:
         return
-    # Either it is what the caller has said, or not yet whole: a stranger's frame is short.
+    # Either the input was unchanged, or it is incomplete; an unauthenticated peer's frame has a small size
+    # limit.
     assert other.client == CALLER or other.buffered_bytes <= UNAUTHENTICATED_FRAME_BYTES_MAX + 4
 
 

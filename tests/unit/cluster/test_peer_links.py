@@ -1,4 +1,4 @@
-"""What is sent to other hosts, as frames."""
+"""Encoding of the frames that are sent to other hosts."""
 
 from unit.cluster.plans import planned_cluster_map
 

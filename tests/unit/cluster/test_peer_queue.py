@@ -1,4 +1,4 @@
-"""What waits for a host that is away is little, and still true when it comes back."""
+"""The send queue for a disconnected host is bounded and drops outdated messages."""
 
 from unit.cluster.plans import HOST_ID, run_of
 

@@ -1,4 +1,4 @@
-"""Hosts with certificates speak TLS with each other, and say why if one does not accept the other."""
+"""TLS between hosts, and the errors reported when one side rejects the other."""
 
 import os
 from collections.abc import AsyncIterator
@@ -24,19 +24,19 @@ WORDS = "what users have stored"
 
 @pytest.fixture(scope="module")
 def authority(tmp_path_factory: pytest.TempPathFactory) -> Authority:
-    """Of this cluster."""
+    """The cluster's certificate authority."""
     return Authority.make(tmp_path_factory.mktemp("tls") / "ours")
 
 
 @pytest.fixture(scope="module")
 def settings(authority: Authority) -> dict[str, str]:
-    """One host's."""
+    """The TLS settings of one host."""
     return authority.certify("host")
 
 
 @asynccontextmanager
 async def host(settings: dict[str, str], secret: str = SECRET) -> AsyncIterator[tuple[int, list[str]]]:
-    """A port that lets hosts in and repeats what they say, and why it did not let others in."""
+    """Run an echo server for peers; yield its port and a list that collects its rejection reasons."""
     refused: list[str] = []
     tls = HostTls(settings)
 
@@ -61,7 +61,7 @@ async def reach(port: int, settings: dict[str, str], secret: str = SECRET) -> Pe
 
 
 async def talk(peer: PeerStream, frame: dict[str, Any]) -> None:
-    """Send something and hear it again."""
+    """Send a frame and check that it is echoed."""
     async with peer, trio.open_nursery() as tasks:
         tasks.start_soon(peer.send, frame)
         assert await peer.receive() == frame
@@ -133,7 +133,7 @@ async def test_a_host_without_tls_and_one_that_wants_it_say_so(settings: dict[st
 
 async def test_while_hosts_get_their_certificates_each_reaches_each(settings: dict[str, str]) -> None:
     steps = [{}, {**settings, "tls-cluster": "no"}, {**settings, "tls-required": "no"}, settings]
-    # A host is one step ahead of others, at most.
+    # During the rollout, hosts are at most one step apart.
     for before, after in pairwise(steps):
         for ours, theirs in ((before, after), (after, before)):
             async with host(ours) as (port, _):

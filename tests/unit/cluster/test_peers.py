@@ -1,4 +1,4 @@
-"""Buses of several hosts over real sockets: they agree, and nobody else is heard."""
+"""Buses of several hosts over real sockets: they reach consensus and reject outsiders."""
 
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
@@ -34,7 +34,7 @@ HOSTS = tuple(digit * 40 for digit in "abc")
 
 @pytest.fixture
 def specs(tmp_path: Path) -> tuple[BusSpec, ...]:
-    """Three hosts that vote; all know where the first one is, and nobody where the others are."""
+    """Three voting hosts. Only the address of the first is in the initial cluster map."""
     port = free_port_range(len(HOSTS))
     records = [HostRecord(host_id=host_id) for host_id in HOSTS]
     records[0] = attrs.evolve(records[0], bus_host="127.0.0.1", bus_port=port)
@@ -70,7 +70,7 @@ async def running(spec: BusSpec) -> AsyncIterator[None]:
 
 
 def cluster_map_in(spec: BusSpec) -> ClusterMap:
-    """What a host has on disk."""
+    """Return the committed cluster map from a host's state file."""
     return to_persistent_state(load(spec.directory / STATE_NAME)[1], lambda: "").committed_map
 
 
@@ -81,7 +81,7 @@ async def until(is_so: Callable[[], bool]) -> None:
 
 
 def are_placed(specs: tuple[BusSpec, ...]) -> bool:
-    """Whether these hosts have one charter, in which all hosts have their addresses."""
+    """Whether these hosts have the same cluster map, and it has an address for every host."""
     cluster_maps = [cluster_map_in(spec) for spec in specs]
     ports = {host.bus_port for host in cluster_maps[0].hosts}
     return all(each == cluster_maps[0] for each in cluster_maps) and 0 not in ports
@@ -125,7 +125,7 @@ async def test_a_lost_host_leaves_for_good(specs: tuple[BusSpec, ...]) -> None:
         await until(lambda: {host.host_id for host in cluster_map_in(specs[1]).hosts} == {*HOSTS[:2]})
         assert await release() == ""
         async with running(specs[2]):
-            # It hears what became of it.
+            # The removed host learns of its removal.
             await until(lambda: HOSTS[2] not in cluster_map_in(specs[2]).hosts_by_id)
 
 

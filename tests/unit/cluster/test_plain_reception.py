@@ -1,4 +1,4 @@
-"""Who is told what at a plain port while nobody owns the data behind it."""
+"""The replies that clients get on a plain port while its shard has no primary."""
 
 import socket
 
@@ -13,7 +13,7 @@ from pycluster.bus.plain.loading_responder import LOADING_REPLY, MEMCACHED_LOADI
 
 
 class Cluster:
-    """A view that changes: the last primary is behind the port."""
+    """A changeable view in which the last primary serves the plain port."""
 
     def __init__(self, port):
         self.port, self.changed = port, trio.Event()
@@ -28,7 +28,7 @@ class Cluster:
 
 
 async def talk(port, words=b"PING\r\n"):
-    """Connect, say something, and hear all of the answer."""
+    """Connect, send a request and return everything received until EOF."""
     async with await trio.open_tcp_stream("127.0.0.1", port) as stream:
         await stream.send_all(words)
         return b"".join([piece async for piece in stream])
@@ -43,7 +43,7 @@ async def test_clients_are_told_while_there_is_no_owner_and_left_to_it_afterward
         reception = LoadingResponder([server.dup().detach()], lambda: cluster.view, lambda: cluster.changed)
         nursery.start_soon(reception.run)
         with trio.fail_after(WAIT_TIMEOUT_S):
-            # Who says nothing holds nobody up.
+            # An idle client does not block the others.
             async with await trio.open_tcp_stream("127.0.0.1", port):
                 assert await talk(port) == LOADING_REPLY
                 assert await talk(port, b"SET k " + b"v" * 100_000) == LOADING_REPLY

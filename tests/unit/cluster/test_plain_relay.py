@@ -1,4 +1,4 @@
-"""What the relay of a host is told about the owner of a plain port."""
+"""The routes to a plain port's primary that the bus sends to its host's relay."""
 
 import socket
 from pathlib import Path
@@ -13,11 +13,11 @@ from pycluster.cluster.map.cluster_map import HostRecord
 
 ELSEWHERE, RUN = "c" * 40, "f" * 40
 TOKEN = "db92b269731f6e3cba5b571194274fef9ba098b66809092b8ed1e7fe821eb746"
-"""As in node/engine/src/clients/challenge.rs."""
+"""The same test vector as in node/engine/src/clients/challenge.rs."""
 
 
 class Cluster:
-    """A charter and a view that change: the last primary is behind the port."""
+    """A changeable cluster map and view in which the last primary serves the plain port."""
 
     def __init__(self) -> None:
         self.cluster_map, self.view, self.changed = (
@@ -27,7 +27,7 @@ class Cluster:
         )
 
     def set_owner(self, host_id: str, waits_for: str = "") -> None:
-        """Have the owner on this host."""
+        """Place the primary on the host `host_id`."""
         other, owner = self.view.nodes
         owner = attrs.evolve(
             owner, host="127.0.0.1", slots=(), plain_port=6379, run_id=RUN, waits_for=waits_for
@@ -64,7 +64,7 @@ async def test_the_relay_hears_at_once_where_the_owner_is(tmp_path: Path, nurser
             (ELSEWHERE, "", f"away 127.0.0.1 7001 {TOKEN}"),
         ):
             cluster.set_owner(host_id, waits_for)
-            # What was said before is repeated now and then.
+            # Skip periodic repeats of the previous route.
             while await relay.recv(1024) != f"6379 {expected}\n11211 {expected} memcached\n".encode():
                 pass
         nursery.cancel_scope.cancel()

@@ -1,4 +1,4 @@
-"""Which nodes hear of a change before the others."""
+"""Which nodes are notified of a change before the others."""
 
 import attrs
 import pytest
@@ -9,7 +9,9 @@ from pycluster.cluster.view import Health, Role
 
 
 def views(**of_the_old_primary):
-    """Three shards with two replicas each, before and after a replica has become the primary of the first."""
+    """Return views of three shards with two replicas each, before and after a promotion in the first
+    shard.
+    """
     planned = planned_view(9, 2)
     nodes = [
         attrs.evolve(node, run_id=run_id(index), health=Health.ONLINE)

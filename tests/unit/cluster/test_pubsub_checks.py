@@ -1,4 +1,4 @@
-"""A subscription is known once all other nodes have answered, or are gone."""
+"""A subscription barrier completes once all other nodes have acknowledged it or disconnected."""
 
 import pytest
 
@@ -81,7 +81,7 @@ def test_nodes_that_live_are_waited_for_until_they_have_connected_to_a_new_bus()
     question = checks.take_barrier(B)
     assert question is not None
     assert checks.handle_ack(B, question) == frozenset()
-    # C is not there.
+    # C never connects.
     assert checks.stop_expecting() == {A}
     assert checks.take_ack(A) == 7
     checks.handle_connected(C)
@@ -103,7 +103,7 @@ def test_other_hosts_are_waited_for_until_they_have_connected_to_a_new_bus() -> 
     checks.handle_connected(B, is_host=True)
     question = checks.take_barrier(B)
     assert question is not None
-    # It asks for its own nodes, and does not wait for the third host.
+    # B's barrier on behalf of its own nodes does not wait for the third host.
     assert checks.handle_barrier(B, 3) == {A}
     own = checks.take_barrier(A)
     assert own is not None
@@ -121,7 +121,7 @@ def test_a_host_that_asks_before_it_has_connected_is_answered_when_it_has() -> N
     assert checks.handle_ack(A, question) == frozenset()
     checks.handle_connected(B, is_host=True)
     assert checks.take_ack(B) == 5
-    # But not if it may be another process by then.
+    # The ack is dropped if the host may have restarted in the meantime.
     checks.handle_lost(B)
     checks.handle_barrier(B, 6)
     checks.drop_barriers(B)

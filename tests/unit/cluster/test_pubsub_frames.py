@@ -1,4 +1,4 @@
-"""What nodes send on their links, as the bus reads it."""
+"""How the bus parses the frames on the nodes' pub/sub links."""
 
 import struct
 
@@ -13,7 +13,7 @@ HELLO = hello("c" * 40)
 
 
 def batch(node_ids: bytes, messages: bytes) -> bytes:
-    """As an engine writes it."""
+    """Encode a batch frame as the engine does."""
     return struct.pack("<BII", 4, len(node_ids), len(messages)) + node_ids + messages
 
 

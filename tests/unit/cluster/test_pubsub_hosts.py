@@ -1,4 +1,4 @@
-"""Connections between hosts for pub/sub, with a network that is not there."""
+"""Pub/sub connections between hosts, over a fake network."""
 
 import random
 from collections.abc import Callable
@@ -21,7 +21,7 @@ OLD_NODE, NEW_NODE = "c" * 40, "d" * 40
 
 
 class Runner:
-    """Knows a charter with nodes of the far host."""
+    """A fake runner whose cluster map has nodes on the remote host."""
 
     def __init__(self, *node_ids: str) -> None:
         self.host = SimpleNamespace(host_id=HERE, charter=None)
@@ -29,7 +29,7 @@ class Runner:
         self.name(*node_ids)
 
     def name(self, *node_ids: str) -> None:
-        """Another charter has come."""
+        """Install a new cluster map with these nodes."""
         members = {node_id: SimpleNamespace(host_id=FAR, shard_id="shard") for node_id in node_ids}
         self.host.cluster_map = SimpleNamespace(members=tuple(members.values()), members_by_id=members)
         self._changed.set()
@@ -41,7 +41,7 @@ class Runner:
 
 
 class FarHost:
-    """A connection with the far host, which says what it is told to."""
+    """A fake connection to the remote host that delivers the messages that the test injects."""
 
     peer = SimpleNamespace(host_id=FAR)
 
@@ -52,10 +52,10 @@ class FarHost:
         return self
 
     async def __aexit__(self, *_: object) -> None:
-        """There is nothing to close."""
+        """Do nothing."""
 
     async def send(self, message: object) -> None:
-        """Hear what this host wants, and say nothing."""
+        """Discard the message."""
 
     async def receive(self) -> Any:
         return await self._said.receive()

@@ -1,4 +1,6 @@
-"""Messages that wait for one receiver: in order, in large portions, and not without end."""
+"""The bounded queue of pub/sub messages for one receiver, which keeps their order and merges them into
+chunks.
+"""
 
 import pytest
 import trio

@@ -1,4 +1,4 @@
-"""Messages between the nodes of a host and its bus, over real sockets."""
+"""Pub/sub messages between a host's nodes and its bus, over real sockets."""
 
 from collections.abc import Sequence
 from pathlib import Path
@@ -18,7 +18,9 @@ HELLO = hello("host")
 
 
 class Relay:
-    """A relay with one node, whose socket is here, and what it has sent away."""
+    """A relay with the listening socket of one local node, and a record of the messages forwarded to other
+    hosts.
+    """
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
@@ -34,7 +36,7 @@ class Relay:
         self.something.set()
 
     async def received(self, length: int) -> tuple[trio.SocketStream, bytes]:
-        """The next link to the node, and the first bytes on it."""
+        """Accept the next link to the node; return it with its first `length` bytes."""
         stream, data = await self.node.accept(), b""
         while len(data) < length:
             data += await stream.receive_some(length - len(data))

@@ -1,4 +1,6 @@
-"""Who may vote after a start: a voter that remembers all that others have heard from it."""
+"""After a start, a voter may vote only if its state includes every promise that other hosts have seen from
+it.
+"""
 
 from unit.cluster.plans import HOST_ID, planned_cluster_map
 

@@ -1,4 +1,6 @@
-"""What is left of a cluster decides alone, above all that the lost hosts can have decided."""
+"""Recovery after the permanent loss of hosts: the survivors' cluster map supersedes anything that the lost
+hosts committed.
+"""
 
 import random
 
@@ -19,7 +21,9 @@ LOST = "b" * 40
 
 
 def spread_cluster_map() -> ClusterMap:
-    """Primaries 0 and 1, and replica 5 of primary 2, are on the host that will be lost; it alone decides."""
+    """Return a map in which primaries 0 and 1 and replica 4 are on the host that will be lost, which is the
+    only voter.
+    """
     cluster_map = planned_cluster_map()
     elsewhere = {node_id(index) for index in (0, 1, 4)}
     members = (
@@ -49,7 +53,7 @@ def test_who_is_left_owns_what_it_has_a_copy_of() -> None:
     left = memory.committed_map
     assert [shard.slots for shard in lost_shards(cluster_map, {LOST})] == [cluster_map.shards[1].slots]
     assert [shard.primary_id for shard in left.shards] == [node_id(3), node_id(2)]
-    # The first has to be decided; the other's owner is there, and goes on.
+    # The first shard needs a failover; the other keeps its surviving primary.
     assert [shard.primary for shard in left.shards] == [None, run_of(2)]
     one = OneHost(cluster_map=left)
     one.memory = memory
@@ -122,5 +126,5 @@ def test_a_host_does_not_leave_while_it_is_needed() -> None:
 
 
 def refusal(cluster_map: ClusterMap, change: Change) -> str:
-    """Why a change is refused."""
+    """Return the reason why `change` is rejected."""
     return apply_changes(cluster_map, [change])[1][0][1]

@@ -1,4 +1,4 @@
-"""A primary that refuses writes hands over to a copy that accepts them, and to no other."""
+"""A primary that rejects writes switches over, but only to a replica that accepts them."""
 
 import attrs
 import pytest
@@ -22,7 +22,7 @@ def served_shard() -> ClusterMap:
 
 
 def look(controller: Controller, number: int, *, now_ms: int, primary: str, replica: str, **more) -> bool:
-    """Whether the primary is asked to pause when both nodes have these reasons to refuse writes."""
+    """Report these write errors for both nodes; return whether the primary is told to pause."""
     (owner, copy) = run_of(0), run_of(1)
     runs = (
         IncarnationReport(
@@ -79,7 +79,7 @@ def test_nobody_is_relieved_by_who_is_no_better(caretaker, state):
 def test_copies_that_all_fill_up_do_not_pass_the_shard_around(caretaker):
     look(caretaker, 1, now_ms=0, primary=FULL, replica="")
     assert look(caretaker, 2, now_ms=SETTLE_MS, primary=FULL, replica="")
-    # The replica that was to lead fails as well, so the old primary is entered anew, and so is its disk.
+    # The target replica fails too, so the old primary is reinstated, still with its full disk.
     (care,) = caretaker._shard_controllers.values()
     care.switchover = None
     assert not look(caretaker, 3, now_ms=2 * SETTLE_MS, primary=FULL, replica=FULL)

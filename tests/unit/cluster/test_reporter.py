@@ -1,4 +1,4 @@
-"""When a host says how its runs are, and that it does so again."""
+"""When a host sends and resends the report on its nodes."""
 
 from unit.cluster.plans import HOST_ID, planned_cluster_map
 
@@ -10,7 +10,7 @@ from pycluster.cluster.rules import FailoverRules
 
 
 class Reports:
-    """What one host's reporter sends to a coordinator."""
+    """Captures the reports that one host sends to the coordinator."""
 
     def __init__(self) -> None:
         self.outbox, self.nodes = Outbox(), NodeHealth([], node_timeout_ms=1_000, now_ms=0)
@@ -19,7 +19,7 @@ class Reports:
         )
 
     def at(self, now_ms: int, ballot: int = 1) -> list[int]:
-        """The numbers of what is sent now."""
+        """Return the sequence numbers of the reports sent at `now_ms`."""
         coordinator = Ballot(number=ballot, host_id=HOST_ID)
         self.reporter.handle_time(self.nodes, planned_cluster_map(), coordinator, now_ms=now_ms)
         sent = [each.message for each in self.outbox.take_ready()]
@@ -32,7 +32,7 @@ def test_each_coordinator_gets_a_report_though_the_same_host_was_it_before() -> 
     reports.reporter.handle_ack(first)
     assert reports.at(10_000) == []
     (second,) = reports.at(10_001, ballot=2)
-    # An answer to an earlier one is none of this.
+    # An ack for an earlier report does not cover this one.
     reports.reporter.handle_ack(first)
     assert reports.at(20_000, ballot=2) == [second]
     reports.reporter.handle_ack(second)

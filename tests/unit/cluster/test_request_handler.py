@@ -1,4 +1,4 @@
-"""What the bus is asked for, by nodes and by the command line, and what it answers."""
+"""Requests to the bus from nodes and the command line, and their replies."""
 
 import errno
 from collections.abc import AsyncIterator
@@ -40,7 +40,7 @@ TRANSFER = TransferSlots(request_id=7, transfers=(Transfer(source=FIRST, target=
 
 @pytest.fixture
 async def spec(tmp_path: Path) -> AsyncIterator[BusSpec]:
-    """A bus of three primaries that runs."""
+    """A running bus with three primaries."""
     StateFile(tmp_path / STATE_NAME).save(initial_state(CLUSTER_MAP, "a" * 40))
     spec = BusSpec(cluster_id=CLUSTER_ID, directory=tmp_path, node_timeout_ms=60_000)
     async with running(spec):
@@ -48,7 +48,7 @@ async def spec(tmp_path: Path) -> AsyncIterator[BusSpec]:
 
 
 async def ask(frames: FrameStream, request: Request) -> str:
-    """What comes of a request."""
+    """Send a request; return its error, or an empty string on success."""
     await frames.send(encode(request))
     ended = await next_of(frames, RequestDone)
     assert ended.request_id == request.request_id
@@ -56,7 +56,7 @@ async def ask(frames: FrameStream, request: Request) -> str:
 
 
 async def owners(spec: BusSpec) -> list[FrameStream]:
-    """All nodes are there, and own their shards."""
+    """Connect all nodes and wait until each is the primary of its shard."""
     nodes = [(await join(spec, index))[0] for index in range(3)]
     for frames in nodes:
         await frames.send(encode(ReplicationStateUpdate(data=ReplicationState(supports_migration=True))))

@@ -1,4 +1,4 @@
-"""Nodes that begin a shard of their own, and primaries without slots that become replicas."""
+"""Replicas that create their own shard, and primaries without slots that become replicas."""
 
 import attrs
 from unit.cluster.plans import node_id, planned_cluster_map
@@ -11,14 +11,14 @@ NEW = "e" * 40
 
 
 def make(cluster_map: ClusterMap, change: Change) -> ClusterMap:
-    """The next version with a change."""
+    """Apply a change that must be accepted."""
     changed, refused = apply_changes(cluster_map, [change])
     assert not refused
     return changed
 
 
 def refusal(cluster_map: ClusterMap, change: Change) -> str:
-    """Why a change is refused."""
+    """Return the reason why `change` is rejected."""
     same, refused = apply_changes(cluster_map, [change])
     assert same is cluster_map
     return refused[0][1]

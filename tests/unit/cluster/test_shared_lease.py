@@ -1,4 +1,4 @@
-"""What the bus writes for its nodes: until when they may accept writes, and why not any more."""
+"""The lease page that the bus shares with its nodes: the write deadline, and the error to return after it."""
 
 import random
 from pathlib import Path
@@ -126,7 +126,7 @@ def test_a_new_bus_renews_no_lease_before_older_processes_have_said_what_they_kn
     nodes.handle_hello(run_of(0), 1, "127.0.0.1", 7000, unix_ms=0)
     nodes.handle_data(run_of(0), ReplicationState(entry_version=cluster_map.version))
     assert update(1_200) == 1_200
-    # A process that is started from now on has never owned anything.
+    # A process started after the bus cannot be a deposed primary.
     nodes.handle_exited(run_of(0), unix_ms=0)
     nodes.handle_started(run_of(0, run=2), 2, unix_ms=0)
     assert update(1_300) == 1_300

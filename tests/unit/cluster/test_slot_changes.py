@@ -1,4 +1,4 @@
-"""What changes about slots make of a charter, and what nodes see of it."""
+"""How slot changes affect the cluster map and the nodes' topology."""
 
 import attrs
 import pytest
@@ -26,21 +26,21 @@ MOVED = (SlotRange(100, 199),)
 
 
 def make(cluster_map: ClusterMap, *changes: Change) -> ClusterMap:
-    """The next version, in which all changes are."""
+    """Apply changes that must all be accepted."""
     changed, refused = apply_changes(cluster_map, changes)
     assert not refused
     return changed
 
 
 def refusal(cluster_map: ClusterMap, change: Change) -> str:
-    """Why a change is refused."""
+    """Return the reason why `change` is rejected."""
     same, refused = apply_changes(cluster_map, [change])
     assert same is cluster_map
     return refused[0][1]
 
 
 def entered(index: int, cluster_map: ClusterMap, run: int = 1) -> PromotePrimary:
-    """A run of a node owns its shard."""
+    """Return a change that promotes an incarnation of the node at `index`."""
     shard = cluster_map.shard_of(node_id(index))
     assert shard is not None
     return PromotePrimary(
@@ -49,20 +49,20 @@ def entered(index: int, cluster_map: ClusterMap, run: int = 1) -> PromotePrimary
 
 
 def served() -> ClusterMap:
-    """Three shards with an owner each."""
+    """Return a map of three shards, each with a primary."""
     cluster_map = planned_cluster_map()
     return make(cluster_map, *(entered(index, cluster_map) for index in range(3)))
 
 
 def importing() -> ClusterMap:
-    """Slots of the first shard are on their way to the second."""
+    """Return a map in which the second shard imports slots from the first."""
     cluster_map = served()
     first, second, _ = cluster_map.shards
     return make(cluster_map, BeginImport(shard_id=second.shard_id, source=first.shard_id, slots=MOVED))
 
 
 def slots_of(shard: ShardRecord) -> str:
-    """As people read them."""
+    """Format a shard's slot ranges."""
     return " ".join(map(str, shard.slots))
 
 
@@ -176,7 +176,7 @@ def test_slots_without_an_owner_can_be_assigned():
 
 
 def opened_on_both_sides() -> ClusterMap:
-    """A tool moves the keys of two slots from the first shard to the second."""
+    """Return a map with two slots open for key-by-key migration from the first shard to the second."""
     cluster_map = served()
     return make(
         cluster_map,

@@ -1,4 +1,4 @@
-"""A host that joins gets the copies that are needed most."""
+"""A joining host replicates the shards that need a replica most."""
 
 import attrs
 from unit.cluster.plans import HOST_ID, node_id, planned_cluster_map

@@ -1,4 +1,4 @@
-"""The state file comes back as it was written, and no damage is taken for a state."""
+"""The state file round-trips, and corruption is always detected."""
 
 from pathlib import Path
 
@@ -18,12 +18,12 @@ FIRST = initial_state(planned_cluster_map(), HOST_ID)
 
 @pytest.fixture
 def version_1_state():
-    """Written by the first release."""
+    """A state file written by the first release."""
     return (Path(__file__).parents[2] / "data" / "bus-version-1.state").read_bytes()
 
 
 def memory(number: int) -> PersistentState:
-    """The memory of a bus that has started so often."""
+    """Return the state of a bus that has started `number` times."""
     return attrs.evolve(FIRST, incarnation=number)
 
 

@@ -1,4 +1,4 @@
-"""Who owns a shard after its owner's end, by what it had then and what others have."""
+"""Which node is promoted after a primary exits, given its final offset and the data of the other nodes."""
 
 import attrs
 import pytest
@@ -12,7 +12,7 @@ LONG_MS = 60_000
 
 
 def served(nodes: int = 2, **options: object) -> OneHost:
-    """One shard: node 0 owns it, and the copies of the others count."""
+    """Return a harness with one shard, in which node 0 is primary and all other nodes are in sync."""
     world = OneHost(cluster_map=planned_cluster_map(nodes, nodes - 1), **options)  # type: ignore[arg-type]
     for index in range(nodes):
         world.start(index, replication_id="a", offset=100, data_version=1)
@@ -27,7 +27,7 @@ def served(nodes: int = 2, **options: object) -> OneHost:
 
 
 def seal(world: OneHost, index: int, offset: int, **data: object) -> None:
-    """A copy shows what it has."""
+    """Report a replica's offset in reply to the fence."""
     shown = {"seal": world.shard().entry_version, "history": "a", "offset": offset, **data}
     world.say(index, **shown)  # type: ignore[arg-type]
 
@@ -64,7 +64,7 @@ def test_such_a_copy_leads_if_the_owners_files_have_less_or_nothing() -> None:
 def test_copies_are_heard_also_after_a_pause_that_is_longer_than_the_node_timeout() -> None:
     world, owner, copy = served(), (0, 1), (1, 1)
     for deaths in range(4):
-        # Who has died so soon after it began that its successor has to wait comes back with nothing.
+        # The primary dies soon enough after its promotion to trigger the backoff, and restarts empty.
         world.end(*owner, offset=200, counted=180)
         back = (owner[0], owner[1] + 1)
         world.start(*back, replication_id=f"new {deaths}")
@@ -195,7 +195,7 @@ def test_an_owner_goes_on_if_its_only_copy_says_in_the_end_that_it_would_refuse_
 
 
 def test_in_acknowledged_mode_one_of_the_killed_nodes_that_have_a_write_is_waited_for() -> None:
-    """Both are back within a moment, and have it on their disks."""
+    """Both killed nodes have the writes on disk and restart quickly."""
     world = served(3, copies=1, files_first=True)
     world.end(0, offset=200, counted=200)
     world.end(1, offset=200, counted=200)
@@ -216,7 +216,7 @@ def test_in_acknowledged_mode_a_copy_that_has_all_leads_though_others_are_gone()
 
 
 def test_in_acknowledged_mode_files_with_more_than_a_whole_copy_lead() -> None:
-    """The writes between were confirmed to clients who asked for no copy, or to nobody."""
+    """The extra writes were either unacknowledged or acknowledged to clients that required no replica."""
     world = served(3, copies=1)
     world.end(0, offset=200, counted=200)
     world.start(0, run=2, replication_id="a", offset=180, data_version=1)
@@ -236,7 +236,7 @@ def test_files_of_a_later_owner_lead_though_they_are_empty_and_their_times_lie()
 
 
 def test_who_counted_no_more_leads_if_the_owners_files_are_older_than_its_own() -> None:
-    """A replica that was just syncing when the power failed has more than the owner's last dump."""
+    """A replica that was resyncing when the power failed has more data than the primary's last snapshot."""
     world = served()
     cluster_map = world.host.cluster_map
     alone = attrs.evolve(world.shard(), in_sync_set=())

@@ -1,4 +1,6 @@
-"""Whose copies confirm writes where a shard has some on its owner's host and some on others."""
+"""Which replicas acknowledge writes when a shard has replicas both on its primary's host and on other
+hosts.
+"""
 
 import attrs
 from unit.cluster.plans import HOST_ID, planned_cluster_map, run_id, run_of
@@ -15,7 +17,7 @@ FAR = "f" * 40
 
 
 def spread(*in_sync_set: Incarnation) -> ClusterMap:
-    """Nodes 0, the owner, and 1 are on one host, node 2 on another."""
+    """Return a map with node 0 (the primary) and node 1 on one host, and node 2 on another."""
     cluster_map = planned_cluster_map(3, 2)
     owner, beside, far = cluster_map.members
     (shard,) = cluster_map.shards
@@ -30,7 +32,7 @@ def spread(*in_sync_set: Incarnation) -> ClusterMap:
 def decide(
     cluster_map: ClusterMap, copies: int, *, ended: bool = False
 ) -> ChangeInSyncSet | NodeDirective | None:
-    """What is to be done while the owner says that all copies have everything."""
+    """Return the tracker's decision when all live replicas are up to date. If `ended`, node 2 has exited."""
     (shard,), runs = cluster_map.shards, IncarnationTable()
     there = [run_of(1)] if ended else [run_of(1), run_of(2)]
     following = {run: ReplicationState(upstream_run_id=run_id(0)) for run in there}

@@ -1,4 +1,4 @@
-"""The topology that a node's engine gets of a view."""
+"""The topology that a node derives from a view for its engine."""
 
 import struct
 

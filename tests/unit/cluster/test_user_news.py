@@ -1,4 +1,4 @@
-"""What the bus tells nodes of users."""
+"""The ACL user updates that the bus sends to nodes."""
 
 from unit.cluster.plans import node_id, planned_cluster_map
 

@@ -1,4 +1,4 @@
-"""How versions of the charter get from host to host."""
+"""How new versions of the cluster map are distributed to other hosts."""
 
 import attrs
 import pytest
@@ -28,7 +28,7 @@ FIRST = CLUSTER_MAP.shards[0]
 
 
 def entered(cluster_map: ClusterMap, run: int) -> ClusterMap:
-    """The next version, with another run of node 0 as the owner of its shard."""
+    """Return the next version, in which incarnation `run` of node 0 is the primary of its shard."""
     shard = cluster_map.shards[0]
     change = PromotePrimary(
         shard_id=shard.shard_id, entry_version=shard.entry_version, incarnation=run_of(0, run)
@@ -39,7 +39,7 @@ def entered(cluster_map: ClusterMap, run: int) -> ClusterMap:
 
 
 class Host:
-    """A host that knows its version of the charter, and tells others."""
+    """A host with a cluster map and its distributor."""
 
     def __init__(self, host_id: str, cluster_map: ClusterMap) -> None:
         self.cluster_map, self.outbox = cluster_map, Outbox()

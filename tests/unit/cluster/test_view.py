@@ -1,4 +1,4 @@
-"""Views: what cannot be built, and what can be looked up."""
+"""Validation of cluster views, and lookups in them."""
 
 import attrs
 import pytest

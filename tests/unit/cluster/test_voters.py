@@ -1,4 +1,4 @@
-"""One, three or five hosts vote, and who is away for long is replaced."""
+"""One, three or five hosts are voters, and a voter that is unreachable for long is replaced."""
 
 import attrs
 import pytest

@@ -1,4 +1,4 @@
-"""Which processes get on, by their state and the page that they share."""
+"""Whether a process is responsive, judged by its scheduler state and its heartbeat page."""
 
 import os
 import signal
@@ -17,7 +17,7 @@ NAMES = b"get\nset\ndebug\n"
 
 
 class Node:
-    """A process that does nothing, with a page of ours."""
+    """A dummy process with a heartbeat page that the test writes."""
 
     def __init__(self, words):
         self.process = subprocess.Popen(words)
@@ -28,12 +28,12 @@ class Node:
         self.watched = WatchedProcess(identity, HeartbeatPage(os.getpid(), self.page))
 
     def sign(self, turns, command, stream_end=0, counted_end=0):
-        """Leave these signs."""
+        """Write these values to the heartbeat page."""
         numbers = (turns, command, stream_end, counted_end)
         os.pwrite(self.page, b"".join(number.to_bytes(8, sys.byteorder) for number in numbers), 0)
 
     def close(self):
-        """End it."""
+        """Kill the process and release the page."""
         self.process.kill()
         self.process.wait()
         self.watched.close()

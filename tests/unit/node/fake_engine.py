@@ -1,4 +1,4 @@
-"""An engine for tests of Python's side alone: remembers what it was told."""
+"""A fake engine that records its calls, for tests of the Python side alone."""
 
 import os
 from collections.abc import Sequence
@@ -11,11 +11,11 @@ from pycluster.cluster.topology import Topology
 
 @attrs.define
 class FakeEngine:
-    """The part of ``Engine`` that a member uses."""
+    """The subset of `Engine` that a `Member` uses."""
 
     topologies: list[Topology] = attrs.field(factory=list)
     leases: list[bytes | None] = attrs.field(factory=list)
-    """Until when the files said that were followed; None: there was none."""
+    """The expiry bytes of each lease file passed to `set_lease_file`, or None where no file was passed."""
     settings: dict[str, str] = attrs.field(
         factory=lambda: {
             "cluster-announce-hostname": "",

@@ -9,7 +9,7 @@ from pycluster.node.spec import NodeSpec
 
 
 def node_spec(index: int = 0, directory: Path = Path("/nowhere"), **changes: Any) -> NodeSpec:
-    """The specification of a node of ``plans.plan()``."""
+    """Return the spec of the node at `index` in `plans.plan()`."""
     fields: dict[str, Any] = {
         "node_id": node_id(index),
         "run_id": run_id(index),

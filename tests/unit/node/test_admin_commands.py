@@ -13,7 +13,7 @@ from pycluster.node.replies import NO_REPLY, OK, CommandError, CommandReply
 
 
 class Stops:
-    """Notes how stops were asked for, and answers whether the keys could be saved."""
+    """Records shutdown requests, and reports whether the keys could be saved."""
 
     def __init__(self) -> None:
         self.asked: list[ShutdownRequest] = []
@@ -39,7 +39,7 @@ def shutdown(stops: Stops) -> Handler:
 
 
 def run(handler: Handler, *words: bytes) -> CommandReply:
-    """What the handler answers."""
+    """Call the handler with these arguments and return its reply."""
 
     async def answer() -> CommandReply:
         return await cast(Awaitable[CommandReply], handler(CommandCall(arguments=words)))

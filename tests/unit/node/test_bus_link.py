@@ -1,4 +1,4 @@
-"""The link with the bus, over a real socket: the first words, the views, and coming back after every loss."""
+"""A node's link to the bus over a real socket: the handshake, view updates and reconnection."""
 
 import random
 from collections.abc import Awaitable, Callable
@@ -64,7 +64,7 @@ Talk = Callable[[FrameStream], Awaitable[None]]
 
 
 class RecordingMember:
-    """A member that keeps the views it is given for the test to receive."""
+    """A fake member that passes each view that it receives to the test."""
 
     def __init__(self) -> None:
         self.hello: NodeHello = hello(0)
@@ -86,7 +86,7 @@ async def receive(frames: FrameStream) -> object:
 
 
 async def listen(path: Path, nursery: trio.Nursery, talk: Talk) -> None:
-    """A bus that talks as the test says, and hangs up when the talk is over."""
+    """Start a fake bus that runs `talk` for each connection and then closes it."""
     server = trio.socket.socket(trio.socket.AF_UNIX, trio.socket.SOCK_STREAM)
     await server.bind(str(path))
     server.listen()
@@ -113,7 +113,7 @@ def member() -> RecordingMember:
 
 
 class SilentPubSub:
-    """Has nothing to say, and keeps what it hears."""
+    """A fake pub/sub link that sends nothing and records the messages that it receives."""
 
     def __init__(self) -> None:
         self.heard: list[object] = []
@@ -126,7 +126,7 @@ class SilentPubSub:
 
 
 class LoadedCopy:
-    """Is worth always the same, and keeps what is wanted of it."""
+    """A fake shard state that reports a constant replication state and passes directives to the test."""
 
     def __init__(self) -> None:
         self.changed = trio.Event()
@@ -249,7 +249,7 @@ async def test_the_link_waits_for_a_bus_that_is_not_there_yet(
 
 
 async def end_at_once(frames: FrameStream) -> None:
-    """A bus that is killed."""
+    """Close the connection immediately, like a bus that is killed."""
 
 
 async def refuse(frames: FrameStream) -> None:

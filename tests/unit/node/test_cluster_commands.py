@@ -1,4 +1,4 @@
-"""The CLUSTER table: which answer each subcommand gives, and which error."""
+"""The replies and errors of the CLUSTER subcommands."""
 
 from collections.abc import Awaitable
 from typing import cast
@@ -19,7 +19,7 @@ UNHEARD = ClusterState(replies=SHOWN, has_view=False, serving=False, counters=Li
 
 
 PROBLEMS: list[str] = []
-"""What the bus answers to the next requests for a hand-over; afterwards it does as it is asked."""
+"""Errors that the fake bus returns for the next switchover requests. When the list is empty, they succeed."""
 
 
 async def hand_over(*, promote_self: bool, is_forced: bool = False) -> str:

@@ -1,4 +1,4 @@
-"""What CLUSTER commands show of a view, in the shapes that Valkey 9.1 was seen to answer."""
+"""How CLUSTER commands render a view, in the formats observed from Valkey 9.1."""
 
 from typing import Any, cast
 
@@ -16,7 +16,7 @@ COUNTERS = LinkCounters(sent_count=5, received_count=7)
 
 
 def online_view() -> ClusterView:
-    """Three primaries with a replica each, all online since 1234."""
+    """Return a view of three primaries with a replica each, all online since Unix time 1234 ms."""
     view = planned_view()
     for index, node in enumerate(view.nodes):
         online = attrs.evolve(node, health=Health.ONLINE, link=LinkState.CONNECTED, run_id=run_id(index))

@@ -1,4 +1,4 @@
-"""What a node makes of the bus's news of users."""
+"""How a node applies ACL user updates from the bus."""
 
 import socket
 from collections.abc import Iterator
@@ -32,7 +32,7 @@ def test_only_changes_that_were_missed_are_made_by_the_node(engine: Engine) -> N
     users, before = ClusterUsers(engine, {"user ada": 5}), _users(engine)
     users.handle(_news(5, ada="off"))
     users.handle(_news(6, is_late=False, ada="off"))
-    # As from a bus that has started again.
+    # A restarted bus resends the same version.
     users.handle(_news(6, ada="off"))
     assert _users(engine) == before
     users.handle(_news(7, ada="", eve='on nopass "~it\'s" (~a* +get)'))
@@ -42,7 +42,7 @@ def test_only_changes_that_were_missed_are_made_by_the_node(engine: Engine) -> N
 
 
 def _answer(engine: Engine, client: socket.socket, line: bytes = b"") -> bytes:
-    """What a client is sent next; empty if its connection is closed."""
+    """Send `line` and return the next bytes received, or empty bytes if the connection is closed."""
     client.sendall(line)
     client.setblocking(False)
     while True:

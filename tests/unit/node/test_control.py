@@ -1,4 +1,4 @@
-"""Dispatch of control requests: which handler is called how, and what becomes of its answer."""
+"""Dispatch of control requests to Python handlers, and conversion of their results to replies."""
 
 from collections.abc import Callable
 from typing import Any, cast
@@ -18,7 +18,7 @@ from pycluster.node.replies import NO_REPLY, OK, CommandError, CommandReply, Ver
 
 @attrs.frozen
 class VisibleReply:
-    """Stands for ``Reply``, whose content Python cannot see."""
+    """A stand-in for `Reply`, whose content is not accessible from Python."""
 
     kind: str
     text: str
@@ -37,7 +37,7 @@ class VisibleReply:
 
 
 class Replies:
-    """Takes the answers in place of an engine."""
+    """A fake engine that records replies."""
 
     def __init__(self) -> None:
         self.sent: list[tuple[int, Any]] = []
@@ -50,7 +50,7 @@ class Replies:
 
 @attrs.frozen
 class Request:
-    """Stands for ``ControlRequest``, which only the engine can make."""
+    """A stand-in for `ControlRequest`, which only the engine can construct."""
 
     argv: list[bytes]
     id: int = 1

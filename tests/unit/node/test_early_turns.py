@@ -1,4 +1,4 @@
-"""Clients are served before a node's loop is there."""
+"""Clients are served before the node's main event loop has started."""
 
 import socket
 import threading

@@ -1,4 +1,4 @@
-"""What has to hold a node's data before it ends."""
+"""Where a node's data must be stored before it may shut down."""
 
 from collections.abc import Callable
 from typing import Any
@@ -14,7 +14,7 @@ from pycluster.node.process.turns import TurnNotifier
 
 @attrs.define
 class Engine:
-    """One whose saves are made at once; `is_full`: the disk takes nothing."""
+    """A fake engine whose saves complete immediately. With `is_full`, they fail as on a full disk."""
 
     role: str = "primary"
     link: str = "up"
@@ -25,7 +25,7 @@ class Engine:
     is_aof_base_missing: bool = False
     is_rewriting: bool = False
     saved: list[str | None] = attrs.field(factory=list)
-    """The names of files; None: the dump."""
+    """The names of the saved files; None stands for the regular snapshot file."""
     paused: list[str] = attrs.field(factory=list)
 
     def config_get(self, pattern: str) -> dict[str, str]:
@@ -59,7 +59,7 @@ class Engine:
 
 @attrs.define
 class Cluster:
-    """One in which a replica takes over, or none does."""
+    """A fake cluster in which a switchover succeeds unless `problem` is set."""
 
     engine: Engine
     problem: str = "no replica of this shard has all data and is connected"
@@ -87,7 +87,7 @@ def end(
     request: ShutdownRequest | None = None,
     clock: MockClock | None = None,
 ) -> bool:
-    """Whether the node ends."""
+    """Request a shutdown and return whether it proceeds."""
     ending = Shutdown(engine, TurnNotifier(), cluster)
     return trio.run(ending.begin, request or ShutdownRequest(), clock=clock)
 

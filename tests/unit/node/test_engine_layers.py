@@ -1,4 +1,4 @@
-"""The engine's modules import what lies below them, and nothing from above."""
+"""The engine's modules import only from their own layer and the layers below."""
 
 import re
 from collections.abc import Iterator
@@ -8,32 +8,32 @@ import pytest
 
 SOURCE = Path(__file__).parents[3] / "node" / "engine" / "src"
 
-# From below. Modules of one layer may import each other.
+# Bottom layer first. Modules of one layer may import each other.
 LAYERS = (
-    # What knows nothing of Redis's data.
+    # Utilities that are independent of the Redis data model.
     "bits clock descriptors glob log_lines long_double memory scheduling slot text tls version",
     "geo hyperloglog resp",
     "collections evict keyspace lua rdb",
     "segmented",
-    # What commands are, without what runs them.
+    # Command metadata, without the implementations.
     "command_table",
-    # Who may run them.
+    # Access control.
     "acl",
     "config",
-    # What is kept of each client, and of all together.
+    # Per-client and shared client state.
     "clients disk",
-    # What a node holds beside its keys, each by itself.
+    # Independent components of a node's state other than its keys.
     "access changes hot_keys links observe ownership scripts tracking",
     "pubsub replication",
     "aof image migration",
     "export",
-    # The node that has all of these.
+    # The server state that combines all of these.
     "memory_limit server",
-    # What runs a command.
+    # Command implementations.
     "commands",
-    # What a client's command passes before it is run.
+    # The checks that a client's command passes before it is executed.
     "dispatch",
-    # Files whose commands are run again.
+    # Replay of commands from files.
     "loading",
     "reactor",
     "engine",
@@ -41,14 +41,14 @@ LAYERS = (
 )
 HEIGHTS = {module: height for height, modules in enumerate(LAYERS) for module in modules.split()}
 
-# Files that reach up, and why they have to.
+# Files that may import from a higher layer, with the reason.
 EXCEPTIONS = {
     ("observe/secrets.rs", "commands"): "commands ask about others, whose secrets are no less secret there",
 }
 
 
 def imports(file: Path) -> Iterator[str]:
-    """The top-level modules that a file's code names, its tests left out."""
+    """Yield the top-level modules that a file references, excluding its tests."""
     code = re.split(r"#\[cfg\(test\)\]\n(?:pub\(super\) )?mod \w+ \{", file.read_text())[0]
     yield from re.findall(r"\bcrate::(\w+)", re.sub(r"//.*", "", code))
 

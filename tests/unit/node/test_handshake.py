@@ -1,4 +1,4 @@
-"""The words between a replica and its primary, cut into pieces of any size."""
+"""The replication handshake between a replica and its primary, with input split at any point."""
 
 import pytest
 from hypothesis import given
@@ -19,18 +19,18 @@ ID = "0123456789abcdef0123456789abcdef01234567"
 OTHER_ID = "f" * 40
 INTRODUCTION = ReplicaInfo(listening_port=7000, password="secret")
 ANSWERS = b"+PONG\r\n+OK\r\n+OK\r\n+OK\r\n+OK\r\n"
-"""To PING, AUTH and three times REPLCONF: all that comes before PSYNC."""
+"""The replies to everything before PSYNC: PING, AUTH and three REPLCONFs."""
 
 
 def converse(introduction: ReplicaInfo, answers: bytes) -> tuple[bytes, Handshake]:
-    """What the replica has sent after these answers."""
+    """Feed these replies to a new handshake; return the bytes that it sent, and the handshake."""
     handshake = Handshake(introduction, "9.0.0")
     sent = handshake.begin()
     return sent + handshake.feed(answers), handshake
 
 
 def words(raw: bytes) -> list[list[str]]:
-    """The commands in what was sent."""
+    """Parse the sent bytes into commands."""
     commands: list[list[str]] = []
     for line in raw.decode().split("\r\n"):
         if line.startswith("*"):
@@ -145,7 +145,9 @@ ANSWER = b"6789a7d511ac8555634eb6b38ccd84f392144ff1a76c8b9d3667857793ddad5f"
 
 
 def log_in(answers: bytes, *, password: str = "") -> tuple[list[list[str]], Handshake]:
-    """What a node sends to another of its cluster that answers so, line by line."""
+    """Feed these replies line by line to a cluster member's handshake; return its commands, and the
+    handshake.
+    """
     handshake = Handshake(ReplicaInfo(password=password), "9.0.0", MemberLogin("secret", OURS))
     sent = handshake.begin()
     for line in answers.splitlines(keepends=True):

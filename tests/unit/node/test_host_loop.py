@@ -1,4 +1,4 @@
-"""Trio as the guest of a loop that gives an engine its turns."""
+"""Trio in guest mode, on a host loop that drives the engine."""
 
 import os
 import signal
@@ -10,7 +10,7 @@ from pycluster.node.process.host_loop import HostLoop
 
 
 class PipeEngine:
-    """Has something to do while there are bytes in a pipe."""
+    """A fake engine that has work while its pipe contains bytes."""
 
     def __init__(self) -> None:
         self._reading, self.writing = os.pipe()

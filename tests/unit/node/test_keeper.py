@@ -1,4 +1,4 @@
-"""The keeper of a node's memory: it holds nothing else, hears no signals, and ends after the node."""
+"""A node's memory holder process keeps no other resources open, ignores signals, and exits after the node."""
 
 import os
 import select
@@ -33,10 +33,10 @@ def test_a_killed_nodes_memory_is_left_to_a_process_that_has_nothing_else() -> N
             os.kill(keeper, signal.SIGTERM)
             assert end.poll(0) == []
             node.kill()
-            # The keeper has no copy of the pipe, so this ends.
+            # The memory holder does not keep the pipe open, so this read reaches EOF.
             assert node.stdout.read() == ""
             assert end.poll(1_000 * WAIT_TIMEOUT_S)
         finally:
             os.close(descriptor)
-            # It is a child of the node's parent, which is this process.
+            # The memory holder is a child of the node's parent, which is this process.
             os.waitpid(keeper, 0)

@@ -1,4 +1,6 @@
-"""CONFIG REWRITE of a cluster's node: what is kept, and what a later word of the cluster does to it."""
+"""CONFIG REWRITE on a cluster node: which settings are persisted, and how later cluster-wide changes affect
+them.
+"""
 
 from hashlib import sha256
 from pathlib import Path

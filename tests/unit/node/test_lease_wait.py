@@ -1,4 +1,4 @@
-"""When a replica may begin to follow a primary on another host."""
+"""When a replica may start to replicate from a primary on another host."""
 
 from contextlib import closing
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""Listening on several addresses, some of which this host lacks."""
+"""Listening on several addresses, some of which may not exist on this host."""
 
 import errno
 import logging
@@ -13,7 +13,7 @@ from pycluster.node.process.listening import ListenError, listen
 
 @attrs.define
 class Listener:
-    """The part of the engine that listens, on a host with the addresses of ``problems`` missing or taken."""
+    """A fake of the engine's listening API. `problems` maps addresses to the errno with which they fail."""
 
     problems: Mapping[str, int] = attrs.field(factory=dict)
     maxclients: int = 10_000

@@ -19,7 +19,7 @@ DUMP = "dump.rdb"
 
 @attrs.define
 class Engine:
-    """Its settings, and an append-only file that is there or not."""
+    """A fake engine with settings and an optional AOF."""
 
     appendonly: str = "no"
     stored: "StoredAof | None" = None
@@ -32,7 +32,7 @@ class Engine:
 
 
 def image(path: Path, place: "ReplicationPosition | None") -> None:
-    """An RDB file without keys."""
+    """Write an empty RDB file with this replication position."""
     text = b"" if place is None else ":".join(map(str, place)).encode()
     field = b"\xfa\x0fpycluster-place\x40%c%b" % (len(text), text) if text else b""
     path.write_bytes(b"REDIS0010" + field + b"\xff" + bytes(8))
@@ -41,16 +41,16 @@ def image(path: Path, place: "ReplicationPosition | None") -> None:
 @pytest.mark.parametrize(
     ("dump", "appended", "with_appending", "without"),
     [
-        # The same history: further is later, whatever the settings say.
+        # With the same replication id, the higher offset wins regardless of the settings.
         ((3, FIRST, 9, HERE), (3, FIRST, 8, HERE), DUMP, DUMP),
         ((3, FIRST, 8, HERE), (3, FIRST, 9, HERE), loading.APPEND_ONLY, loading.APPEND_ONLY),
-        # A later owner's data is later, though it has less.
+        # A newer data version wins even with a lower offset.
         ((4, SECOND, 1, HERE), (3, FIRST, 9, HERE), DUMP, DUMP),
-        # What can't be compared goes by the settings.
+        # If the positions are not comparable, `appendonly` decides.
         ((0, SECOND, 9, ""), (3, FIRST, 1, HERE), loading.APPEND_ONLY, DUMP),
         (None, (3, FIRST, 1, HERE), loading.APPEND_ONLY, DUMP),
         ((3, FIRST, 1, HERE), None, loading.APPEND_ONLY, DUMP),
-        # The node was in that shard before.
+        # The snapshot is from a shard that the node has left.
         ((9, SECOND, 9, THERE), (3, FIRST, 1, HERE), loading.APPEND_ONLY, loading.APPEND_ONLY),
     ],
 )
@@ -75,7 +75,7 @@ def test_a_member_finds_what_its_last_run_has_left_and_nobody_else_does(tmp_path
     image(tmp_path / RESTART_NAME, (3, FIRST, 9, HERE))
     found = [loading.find(Engine(), tmp_path, is_member=is_member) for is_member in (True, False)]
     assert [each and each.name for each in found] == [RESTART_NAME, DUMP]
-    # One that could not be removed.
+    # A stale restart file that could not be deleted loses to a newer snapshot.
     image(tmp_path / DUMP, (3, FIRST, 10, HERE))
     last = loading.find(Engine(), tmp_path, is_member=True)
     assert last is not None

@@ -1,4 +1,4 @@
-"""What a node hears of its supervisor when it asks for something."""
+"""The errors that a node gets for a request to its supervisor."""
 
 import socket
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""A member: what its engine is told of each view, and where the node says it stands."""
+"""`Member`: how each view is applied to the engine, and the cluster state that the node reports."""
 
 import sys
 from collections.abc import Sequence
@@ -26,7 +26,7 @@ NOBODY = PrimaryAddress("", 0)
 
 
 class FakeReplication:
-    """Remembers whom it was told to follow; None: nobody."""
+    """Records each primary that it is told to replicate from; None means that it became primary."""
 
     def __init__(self) -> None:
         self.primaries: list[PrimaryAddress | None] = []
@@ -42,7 +42,7 @@ class FakeReplication:
 
 
 class FakeCopy:
-    """Remembers what the charter said, in order with what was done before."""
+    """A fake shard state that records the calls that it receives, in order."""
 
     def __init__(self, *, is_sealed: bool = False) -> None:
         self.is_fenced = is_sealed
@@ -65,7 +65,7 @@ class FakeCopy:
 
 
 def served_view() -> ClusterView:
-    """The planned cluster, with the first run of each primary as its owner."""
+    """Return the planned view with the first incarnation of each primary promoted."""
     view = planned_view()
     for index in range(3):
         view = view.with_node(attrs.evolve(view.nodes[index], run_id=run_id(index)))
@@ -110,7 +110,7 @@ def test_changes_alone_bring_a_member_where_the_whole_view_would() -> None:
     ]
     for member in members:
         member.apply(before)
-    # A node is down, then this one, a replica, takes over from its primary.
+    # A primary fails, and then this node, its replica, is promoted.
     failed = attrs.evolve(before.nodes[0], health=Health.FAIL, link=LinkState.DISCONNECTED)
     demoted = attrs.evolve(failed, role=Role.REPLICA, slots=(), run_id=None, config_epoch=0)
     promoted = attrs.evolve(before.nodes[3], role=Role.PRIMARY, slots=failed.slots, run_id=run_id(3))

@@ -1,4 +1,6 @@
-"""FORGET, REPLICATE, RESET and their kin: what they ask of the bus, and refuse in Valkey's words."""
+"""CLUSTER FORGET, REPLICATE, RESET and related commands: their requests to the bus and their
+Valkey-compatible errors.
+"""
 
 from inspect import isawaitable
 
@@ -19,7 +21,9 @@ VIEW = planned_view()
 
 @attrs.define
 class Node:
-    """One of three primaries with a replica each; ``asked`` is what the bus has been asked for."""
+    """A fake node in a cluster of three shards with one replica each. `asked` records its requests to the bus
+    and the supervisor.
+    """
 
     index: int = 0
     slots: bool = True
@@ -29,7 +33,7 @@ class Node:
     asked: list[tuple[str, str]] = attrs.field(factory=list)
 
     def standing(self) -> ClusterState:
-        """Where it stands."""
+        """Return the node's cluster state."""
         me = VIEW.node(node_id(self.index))
         view = VIEW if self.slots else VIEW.with_node(attrs.evolve(me, slots=()))
         return ClusterState(
@@ -42,23 +46,19 @@ class Node:
         )
 
     async def move(self, shard_id: str) -> str:
-        """As the bus."""
         return self._note("move", shard_id)
 
     async def create_shard(self, shard_id: str) -> str:
-        """As the bus."""
         return self._note("begin", shard_id)
 
     async def demote_into_shard(self, shard_id: str) -> str:
-        """As the bus."""
         return self._note("give up", shard_id)
 
     async def forget(self, node_id: str) -> str:
-        """As the bus."""
         return self._note("forget", node_id)
 
     async def end(self) -> str:
-        """As the supervisor."""
+        """Record the request to the supervisor to stop this node."""
         return self._note("end", "")
 
     def _note(self, wish: str, about: str) -> str:
@@ -66,12 +66,11 @@ class Node:
         return self.problem
 
     def commands(self) -> MemberCommands:
-        """The handlers."""
         return MemberCommands(self.standing, lambda: self.keys_count, self, self.end)
 
 
 async def run(node: Node | MemberCommands, line: str) -> CommandReply:
-    """Run a command; node numbers stand for ids."""
+    """Run a CLUSTER subcommand. An argument `@N` stands for the id of node N."""
     commands = node.commands() if isinstance(node, Node) else node
     name, *words = line.split()
     arguments = tuple(
@@ -82,7 +81,7 @@ async def run(node: Node | MemberCommands, line: str) -> CommandReply:
 
 
 def shard(index: int) -> str:
-    """The shard of a node."""
+    """Return the shard id of the node at `index`."""
     return VIEW.node(node_id(index)).shard_id
 
 

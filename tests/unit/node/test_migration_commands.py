@@ -1,4 +1,6 @@
-"""MIGRATESLOTS and its kin: what they begin, list, end, and refuse in Valkey's words."""
+"""CLUSTER MIGRATESLOTS and related commands: starting, listing and cancelling migrations, and
+Valkey-compatible errors.
+"""
 
 from collections.abc import Callable
 from functools import partial
@@ -25,14 +27,16 @@ VIEW = planned_view()
 
 
 def standing(index: int = 0, **changes: Any) -> ClusterState:
-    """A node of three shards; ``changes`` are of its record."""
+    """Return the cluster state of a node in a cluster of three shards, with `changes` applied to its
+    record.
+    """
     view = VIEW.with_node(attrs.evolve(VIEW.node(node_id(index)), **changes)) if changes else VIEW
     replies = ClusterReplies(view, node_id(index))
     return ClusterState(replies=replies, has_view=True, serving=True, counters=LinkCounters(), offsets=dict)
 
 
 class Bus:
-    """Moves slots when the test says so."""
+    """A fake bus whose transfers finish when the test sets `ended`."""
 
     def __init__(self) -> None:
         self.begun: list[Transfer] = []
@@ -43,7 +47,7 @@ class Bus:
     async def transfer(
         self, transfers: tuple[Transfer, ...], on_progress: Callable[[TransferProgress], None]
     ) -> str:
-        """As ``BusLink.transfer_slots``."""
+        """Stand in for `BusLink.transfer_slots`."""
         self.begun += transfers
         self.on_progress = on_progress
         await self.ended.wait()
@@ -51,7 +55,7 @@ class Bus:
 
 
 def run(commands: MigrationCommands, line: str) -> CommandReply:
-    """Run a command; node numbers stand for ids."""
+    """Run a CLUSTER subcommand. An argument `@N` stands for the id of node N."""
     name, *words = line.split()
     arguments = tuple(
         node_id(int(word[1:])).encode() if word.startswith("@") else word.encode() for word in words
@@ -60,7 +64,7 @@ def run(commands: MigrationCommands, line: str) -> CommandReply:
 
 
 def states(commands: MigrationCommands) -> list[tuple[str, str]]:
-    """Slots and state of each migration."""
+    """Return the slot ranges and the state of each migration."""
     jobs = cast(list[dict[str, str]], run(commands, "GETSLOTMIGRATIONS"))
     return [(job["slot_ranges"], job["state"]) for job in jobs]
 

@@ -1,4 +1,4 @@
-"""What a primary sends that can't be run here, and how often all data is asked for again."""
+"""Replicated commands that cannot be applied, and the limit on the full syncs that they trigger."""
 
 from pycluster.node.replication.apply_failures import FULL_SYNCS_MAX, ApplyFailures
 

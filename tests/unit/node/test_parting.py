@@ -1,4 +1,4 @@
-"""A node that is to end serves on while a replica gets its data, and hands over then."""
+"""A primary that is shutting down keeps serving while a replica syncs, and then switches over."""
 
 from pathlib import Path
 from typing import Any
@@ -22,7 +22,9 @@ LOADING, NO_COPY = SwitchoverOutcome.LOADING.value, SwitchoverOutcome.NO_REPLICA
 
 @attrs.define
 class Shard:
-    """The node's engine, its link and its copy: a replica loads, is sent data, and is whole then."""
+    """A fake engine, bus link and shard state, in which a replica loads its files, syncs, and then is in
+    sync.
+    """
 
     loads_s: float = 0
     is_sent_s: float = 0
@@ -49,7 +51,7 @@ class Shard:
         return "" if self.is_whole and self.now_s >= self.loads_s + self.is_sent_s else NO_COPY
 
     async def leave(self, exit_notice: CleanShutdown) -> None:
-        """Nobody asks for it here."""
+        """Not called in these tests."""
 
 
 def parting(shard: Shard, path: Path) -> ShutdownCoordinator:
@@ -70,7 +72,7 @@ async def test_a_replica_that_loads_and_is_sent_data_is_waited_for(
     [
         ({"loads_s": 1_000}, REPLICA_SYNC_TIMEOUT_S),
         ({"is_sent_s": 1_000}, REPLICA_SYNC_TIMEOUT_S),
-        # It has loaded its files, and does not come.
+        # The replica has loaded its files but never connects.
         ({"loads_s": 5, "is_whole": False}, 5 + CATCH_UP_TIMEOUT_S),
         ({"is_whole": False}, 0),
     ],

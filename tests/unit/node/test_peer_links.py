@@ -1,4 +1,4 @@
-"""Links to other nodes: when they are made, and when they come back."""
+"""Pub/sub links to other nodes: when they are opened and reopened."""
 
 import random
 import socket
@@ -20,7 +20,7 @@ NAME = "node-2.sock"
 
 
 class RecordingEngine:
-    """Remembers which streams it was given, and forgets nodes when it is told to."""
+    """A fake engine that records attached links and forgotten peers."""
 
     def __init__(self) -> None:
         self.ended: list[tuple[str, bool, str]] = []
@@ -29,7 +29,7 @@ class RecordingEngine:
         self.incoming_count = 0
         self.forgotten: list[str] = []
         self.last: set[str] = set()
-        """Nodes that nobody else wants anything beside, where they are."""
+        """Nodes that are the last subscribers on their link, so that forgetting them closes it."""
 
     def take_closed_links(self) -> list[tuple[str, bool, str]]:
         ended, self.ended = self.ended, []
@@ -113,7 +113,7 @@ async def test_a_link_that_ends_is_made_again_ever_later(
     assert 0 < delays_s[0] <= 0.01
     assert 0.5 <= delays_s[-1] <= 1
     assert len(engine.outgoing) == 11
-    # One that was good for a while comes back at once.
+    # A link that was stable for a while is reopened immediately.
     await trio.sleep(peer_links.STABLE_LINK_MS / 1_000 + 1)
     engine.ended = [(NAME, True, "it has closed the link")]
     links.handle_closed_links()
@@ -140,7 +140,7 @@ async def test_a_node_that_is_not_there_is_tried_again_while_the_bus_knows_it(
     with listen_privately(tmp_path / NAME):
         await trio.sleep(2)
         assert engine.outgoing == [NAME]
-    # The bus has gone, and then the node.
+    # The bus connection is lost, and then the node goes away.
     links.handle_bus_lost()
     engine.ended = [(NAME, True, "it has closed the link")]
     links.handle_closed_links()
@@ -157,7 +157,7 @@ async def test_others_reach_this_node_as_the_same_user_only(
     with trio.fail_after(WAIT_TIMEOUT_S):
         nursery.start_soon(links.run)
         async with await trio.open_unix_socket(path) as stream:
-            # Ours is closed once the engine has its own.
+            # Python closes its descriptor once it has passed the connection to the engine.
             assert await stream.receive_some() == b""
         assert engine.incoming_count == 1
         nursery.cancel_scope.cancel()

@@ -1,4 +1,6 @@
-"""Subscriptions between engine and bus: what is said in which order, and what the engine is told."""
+"""Subscription messages between the engine and the bus: their order, and the resulting calls to the
+engine.
+"""
 
 from collections.abc import Sequence
 
@@ -23,7 +25,7 @@ OTHER = "b" * 40
 
 
 class RecordingEngine:
-    """Gives the portions that the test has put in, and remembers what it was told."""
+    """A fake engine that returns the batches queued by the test and records its calls."""
 
     def __init__(self) -> None:
         self.portions: list[SubscriptionBatch] = []
@@ -55,7 +57,7 @@ class RecordingEngine:
 
 
 class RecordingLinks:
-    """Remembers what it was told."""
+    """A fake `PeerLinks` that records its calls."""
 
     name = "node-7000.sock"
 
@@ -94,7 +96,7 @@ async def test_a_bus_is_told_everything_first_and_then_what_is_new(nursery: trio
             SubscriptionsComplete(),
             SubscriptionBarrier(number=1),
         ]
-        # Nobody waits to hear that something is not wanted any more.
+        # Unsubscribing needs no barrier.
         engine.portions = [(False, [("shard", [], [b"s"])], False, 2)]
         link.handle_engine_changes()
         assert await said.receive() == NodeSubscriptions(topic=SubscriptionKind.SHARD, removed=(b"s",))
@@ -132,7 +134,7 @@ async def test_without_a_bus_nobody_is_told() -> None:
 def test_what_the_bus_says_goes_to_the_engine_and_makes_links() -> None:
     engine, links = RecordingEngine(), RecordingLinks()
     link = PubSubLink(engine, links)
-    # A change may come before the list that has it too.
+    # A change may arrive before the listing that also contains it.
     link.handle(PeerSubscriptions(node_id=OTHER, topic=SubscriptionKind.CHANNEL, added=(b"early",)))
     link.handle(PeerListingBegin(node_id=OTHER, link="node-7001.sock"))
     link.handle(

@@ -1,4 +1,4 @@
-"""The link with a primary, over real sockets, with an engine and a primary that do as the test says."""
+"""A replica's link to its primary over real sockets, with a fake engine and a scripted primary."""
 
 import os
 import random
@@ -32,7 +32,7 @@ Talk = Callable[[trio.SocketStream], Awaitable[None]]
 
 @attrs.define
 class FollowingEngine:
-    """Remembers what it was told; events are what the test puts there."""
+    """A fake engine that records its calls and returns the events queued by the test."""
 
     told: list[tuple[object, ...]] = attrs.field(factory=list)
     events: list[tuple[str, ...]] = attrs.field(factory=list)
@@ -97,7 +97,7 @@ class FollowingEngine:
 
 @attrs.define
 class Primary:
-    """Listens, and talks with each replica as the test says, in turn; the last talk is for all later ones."""
+    """A fake primary that runs the next of `talks` for each connection, and repeats the last one."""
 
     nursery: trio.Nursery
     talks: list[Talk]
@@ -121,7 +121,7 @@ class Primary:
 
 
 def answering(last: bytes) -> Talk:
-    """Answers every command with OK, PSYNC with these bytes, and then waits."""
+    """Return a script that replies `last` to PSYNC and OK to every other command, and then waits."""
 
     async def talk(stream: trio.SocketStream) -> None:
         commands = 0
@@ -140,12 +140,12 @@ def answering(last: bytes) -> Talk:
 
 FULL = b"+FULLRESYNC " + ID.encode() + b" 10\r\n$EOF:"
 COMMANDS = 5
-"""PING, three times REPLCONF, PSYNC."""
+"""The commands of the handshake: PING, three REPLCONFs and PSYNC."""
 LATER = b"-LOADING later\r\n"
 
 
 async def hang_up(stream: trio.SocketStream) -> None:
-    """A primary that is killed."""
+    """Close the connection immediately, like a primary that is killed."""
 
 
 async def say_nothing(stream: trio.SocketStream) -> None:
@@ -239,7 +239,7 @@ async def test_a_link_that_is_lost_again_and_again_is_in_the_log_once_and_in_inf
         while engine.problems[-1]:
             await trio.lowlevel.checkpoint()
     problem = f"lost the primary {address}: it was closed"
-    # Of a link that was lost once and made again nothing is said.
+    # The error is cleared when the link reconnects after a single loss.
     assert engine.problems == [problem, "", *[problem] * 4, ""]
     assert caplog.text.count("lost the primary") == 1
     nursery.cancel_scope.cancel()

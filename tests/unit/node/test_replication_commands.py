@@ -1,4 +1,4 @@
-"""REPLICAOF, on a node alone and in a cluster."""
+"""REPLICAOF on a standalone node and in a cluster."""
 
 import random
 

@@ -1,4 +1,4 @@
-"""When the file is gone that a node leaves to its next run."""
+"""When the restart file, which a node saves for its next incarnation, is deleted."""
 
 from pathlib import Path
 from typing import Any
@@ -14,7 +14,7 @@ from pycluster.node.process.turns import TurnNotifier
 
 @attrs.define
 class Engine:
-    """A node that has just loaded its files."""
+    """A fake engine that has just loaded its files."""
 
     settings: dict[str, str] = attrs.field(factory=dict)
     state: dict[str, Any] = attrs.field(factory=lambda: {"role": "replica", "link": "down"})
@@ -28,14 +28,14 @@ class Engine:
 
 
 class Copy:
-    """Its place in the shard."""
+    """A fake shard state."""
 
     def __init__(self) -> None:
         self.changed = trio.Event()
 
 
 def names(directory: Path) -> list[str]:
-    """The files there."""
+    """Return the names of the files in `directory`."""
     return [path.name for path in directory.iterdir()]
 
 

@@ -1,4 +1,4 @@
-"""SENTINEL behind a plain port, and the news of a new primary."""
+"""SENTINEL commands on a plain port, and the +switch-master notification."""
 
 from typing import Any, cast
 

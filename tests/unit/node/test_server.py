@@ -1,4 +1,4 @@
-"""Whole nodes on the real engine, with a real bus where they need one: serving, losing the bus, stopping."""
+"""Complete nodes on the real engine, with a real bus where needed: serving, losing the bus, and stopping."""
 
 import os
 import signal
@@ -31,7 +31,7 @@ HOST = "127.0.0.1"
 
 
 class Client:
-    """A connection that sends commands and hands out replies, errors as values."""
+    """A minimal client that returns error replies as values."""
 
     def __init__(self, stream: trio.SocketStream) -> None:
         self.stream = stream
@@ -45,7 +45,7 @@ class Client:
         await self.stream.send_all(encode(word.encode() for word in words))
 
     async def receive(self) -> object:
-        """The next reply; raises EOFError when the node has closed the connection."""
+        """Return the next reply; raise `EOFError` if the node has closed the connection."""
         while (reply := self._reader.gets()) is False:
             data = await self.stream.receive_some()
             if not data:
@@ -70,7 +70,7 @@ def ports() -> list[int]:
 
 @pytest.fixture
 def specs(tmp_path: Path, ports: list[int]) -> Iterator[list[NodeSpec]]:
-    """Nodes 0 and 1, primaries, and 2, a replica of 0."""
+    """Specs of the primaries 0 and 1, and of node 2, a replica of node 0."""
     yield [node_spec(index, tmp_path, port=port) for index, port in enumerate(ports)]
     remove_stale_sockets(tmp_path)
 
@@ -87,13 +87,15 @@ def bus_spec(tmp_path: Path, ports: list[int]) -> BusSpec:
 
 
 def node_alone(settings: Mapping[str, str] | None = None) -> ListeningNode:
-    """A node without a cluster, at a port of its own."""
+    """Open a standalone node on a free port."""
     return open_standalone(StandaloneSpec(settings=settings or {}, bind=HOST, port=0))
 
 
 @asynccontextmanager
 async def background() -> AsyncIterator[trio.Nursery]:
-    """Tasks that end with the block; the block itself has ten seconds."""
+    """Yield a nursery that is cancelled at the end of the block. The block times out after
+    `WAIT_TIMEOUT_S`.
+    """
     async with trio.open_nursery() as nursery:
         with trio.fail_after(WAIT_TIMEOUT_S):
             yield nursery
@@ -116,7 +118,7 @@ async def info(client: Client) -> bytes:
 
 
 def key_of(low: bool) -> str:
-    """A key in the lower half of the slots, node 0's, or in the upper, node 1's."""
+    """Return a key in the lower half of the slots (node 0) if `low`, otherwise in the upper half (node 1)."""
     return next(name for name in map(str, range(100)) if (key_slot(name.encode()) < 8192) is low)
 
 
@@ -143,7 +145,7 @@ async def test_members_serve_their_slots_and_point_to_the_others(
         assert str(moved) == f"MOVED {key_slot(low.encode())} {HOST}:{specs[0].port}"
         assert str(await replica.ask("GET", low)) == str(moved)
         assert await replica.ask("READONLY") == b"OK"
-        # It follows the first node, and has the key as soon as that has been sent.
+        # The replica gets the key asynchronously from node 0.
         while await replica.ask("GET", low) != b"1":
             await trio.lowlevel.checkpoint()
         assert str(await replica.ask("SET", low, "3")) == str(moved)

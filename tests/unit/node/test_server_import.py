@@ -1,4 +1,4 @@
-"""An owner behind a plain port may follow a server outside; the charter's word counts more."""
+"""The primary of a plain port may replicate from an external server, but the cluster map takes precedence."""
 
 import pytest
 
@@ -11,7 +11,7 @@ SOURCE, OTHER = PrimaryAddress("old", 6379), PrimaryAddress("127.0.0.1", 7007)
 
 
 class Link:
-    """Notes what it is told."""
+    """A fake link that records its calls."""
 
     def __init__(self):
         self.told = []
@@ -35,7 +35,7 @@ def test_an_owner_follows_a_source_until_told_to_lead():
     owner = ImportCapableLink(link)
     owner.become_primary()
     assert owner.replicaof(call("old", "6379")) is OK
-    # A new version of the shard's entry changes nothing about that.
+    # A new version of the shard's entry does not interrupt the import.
     owner.become_primary()
     assert owner.replicaof(call("no", "one")) is OK
     assert link.told == ["lead", SOURCE, "lead"]

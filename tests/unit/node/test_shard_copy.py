@@ -1,4 +1,4 @@
-"""What a node says of its copy, above all when it has come from another shard."""
+"""The replication state that a node reports, especially after it has moved from another shard."""
 
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -23,7 +23,7 @@ OWNER, FOLLOWER = "f" * 40, "a" * 40
 
 
 class CopyingEngine:
-    """A replica whose link the test puts up and down."""
+    """A fake replica engine whose link state the test controls."""
 
     def __init__(self) -> None:
         self.link = "down"
@@ -76,7 +76,7 @@ class Link:
 
 
 class Node:
-    """One run of a node, whose files were written at a time, and may say which shard they are of."""
+    """One incarnation of a node, with files written at `written_ms` that may record their `shard_id`."""
 
     def __init__(
         self, directory: Path, written_ms: int | None, kept: str | None = None, shard_id: str = ""
@@ -97,13 +97,13 @@ class Node:
         return data
 
     def belong(self, shard_id: str, *, leads: bool = False) -> None:
-        """The charter has the node in this shard; its link with the owner before is cut by then."""
+        """Assign the node to a shard. Its link to the previous primary is already down at that point."""
         self.copy.handle_entry(1, OWNER, ())
         self.engine.link, self.link.linked_run_id = "down", None
         self.copy.handle_role(shard_id, is_primary=leads)
 
     def sync(self, run: str = OWNER) -> None:
-        """It gets all data of the owner."""
+        """Complete a sync with the primary."""
         self.engine.link, self.link.linked_run_id = "up", run
         self.copy.handle_change()
 
@@ -139,10 +139,10 @@ def test_files_say_which_shard_they_are_of(tmp_path: Path) -> None:
     node.sync()
     assert node.engine.shard_id == THERE
     late_ms = 1 << 50
-    # Whenever they were written.
+    # The time at which the files were written is irrelevant.
     assert Node(tmp_path, late_ms, shard_id=HERE).say() == ReplicationState()
     assert Node(tmp_path, 1, shard_id=THERE).say().keys_count == 3
-    # Somebody has put the dump of another cluster there.
+    # An operator has copied in a snapshot from another cluster.
     other = Node(tmp_path, 1, kept=THERE, shard_id="7" * 40)
     other.belong(THERE)
     assert other.say().keys_count == 3
@@ -216,11 +216,11 @@ def test_the_place_has_the_version_in_which_the_data_was_the_owners(tmp_path: Pa
     assert node.say().position == ReplicationPosition(version=0, replication_id="history", offset=7)
     node.sync()
     assert node.say().position.version == 1
-    # The owner goes on under a later version.
+    # The same primary continues under a later version.
     node.copy.handle_entry(2, OWNER, ())
     node.copy.handle_role(HERE, is_primary=False)
     assert node.say().position.version == 2
-    # Another one owns the data, and the link is still with the first.
+    # Another node becomes primary while the link is still to the previous one.
     node.copy.handle_entry(3, "e" * 40, ())
     node.copy.handle_role(HERE, is_primary=False)
     assert node.say().position.version == 2

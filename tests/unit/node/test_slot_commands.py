@@ -1,4 +1,6 @@
-"""ADDSLOTS, SETSLOT and their kin: what they ask of the bus, and what they refuse in Valkey's words."""
+"""CLUSTER ADDSLOTS, SETSLOT and related commands: their requests to the bus and their Valkey-compatible
+errors.
+"""
 
 from collections.abc import Awaitable, Callable
 from typing import cast
@@ -20,29 +22,29 @@ from pycluster.node.replies import OK, CommandError, CommandReply
 
 @attrs.define
 class Node:
-    """A node of three shards with a replica each, whose bus makes changes at once."""
+    """A fake node in a cluster of three shards with one replica each, whose bus commits changes
+    immediately.
+    """
 
     index: int = 0
     cluster_map: ClusterMap = attrs.field(factory=planned_cluster_map)
     keys: dict[int, int] = attrs.field(factory=dict)
 
     def standing(self) -> ClusterState:
-        """As the node has it."""
+        """Return the node's cluster state."""
         replies = ClusterReplies(build_view(self.cluster_map, {}, version=1), node_id(self.index))
         return ClusterState(
             replies=replies, has_view=True, serving=True, counters=LinkCounters(), offsets=dict
         )
 
     def count_keys_in_slot(self, slot: int) -> int:
-        """As the engine."""
         return self.keys.get(slot, 0)
 
     def dbsize(self) -> int:
-        """As the engine."""
         return sum(self.keys.values())
 
     async def change(self, request_of: Callable[[int], ChangeSlots]) -> str:
-        """As the bus."""
+        """Apply a slot change as the bus would; return its error, or an empty string."""
         changed, refused = apply_changes(self.cluster_map, [AtomicChanges(request_of(1).changes)])
         if refused:
             return refused[0][1]
@@ -50,7 +52,7 @@ class Node:
         return ""
 
     async def run(self, command: str) -> CommandReply:
-        """Run a command; node numbers stand for ids."""
+        """Run a CLUSTER subcommand. An argument `@N` stands for the id of node N."""
         name, *words = command.split()
         arguments = tuple(
             node_id(int(word[1:])).encode() if word.startswith("@") else word.encode() for word in words
@@ -59,7 +61,7 @@ class Node:
         return await cast(Awaitable[CommandReply], handler(CommandCall(arguments=arguments)))
 
     def slots(self, index: int) -> str:
-        """Slots of a node, with those that are open."""
+        """Format a node's slots, including its open slots."""
         node = self.standing().replies.view.node(node_id(index))
         opened = [f"[{each.slot}{'<' if each.is_import else '>'}]" for each in node.open_slots]
         return " ".join([*map(str, node.slots), *opened])
@@ -83,7 +85,7 @@ async def test_a_slot_is_opened_on_both_sides_and_given_away():
     assert await node.run("SETSLOT 7 IMPORTING @0 TIMEOUT 100") == OK
     assert (node.slots(0), node.slots(1)) == ("0-5460 [7>]", "5461-10922 [7<]")
     node.keys = {}
-    # As redis-cli does it: one node after the other.
+    # Send it to one node after another, as redis-cli does.
     for node.index in (1, 0, 2):
         assert await node.run("SETSLOT 7 NODE @1") == OK
     assert (node.slots(0), node.slots(1)) == ("0-6 8-5460", "7 5461-10922")

@@ -1,4 +1,6 @@
-"""Slots that a node sends to another: when it begins, pauses and ends, whatever becomes of the connection."""
+"""The source side of a slot migration: when the export starts, pauses and ends, including on connection
+failures.
+"""
 
 import hmac
 from collections.abc import AsyncIterator
@@ -31,7 +33,7 @@ STATE: dict[str, Any] = {
 
 
 class ExportingEngine:
-    """Remembers what it was told."""
+    """A fake engine that records its calls."""
 
     secret = "the secret"
 
@@ -80,11 +82,13 @@ class ExportingEngine:
 SECRET = "the secret"
 NUMBER = "1" * 64
 LET_IN = (b"+%b\r\n" % NUMBER.encode(), b"the proof")
-"""What a node says to the question for a challenge, and then to the answer; its proof depends on both."""
+"""The target's replies to CHALLENGE and PROOF. The second is a placeholder, because the proof depends on both
+nonces.
+"""
 
 
 class Taker:
-    """The other node: answers what the test says, command by command."""
+    """A fake target node that sends scripted replies, one per command."""
 
     def __init__(self) -> None:
         self.answers: list[tuple[bytes, ...]] = [(*LET_IN, b"+OK\r\n:1\r\n")]
@@ -92,7 +96,7 @@ class Taker:
         self.port = 0
 
     async def serve(self, stream: trio.SocketStream) -> None:
-        """One connection."""
+        """Serve one connection."""
         heard: list[bytes] = []
         self.heard.append(heard)
         for answer in self.answers.pop(0) if len(self.answers) > 1 else self.answers[0]:
@@ -123,7 +127,7 @@ def directive(number: int = 1, pause: int = 0) -> ExportDirective:
 
 
 class Sending:
-    """An export under way, and what the test waits for."""
+    """A running `SlotExport`, with helpers that wait for its effects."""
 
     def __init__(self, taker: Taker, nursery: trio.Nursery) -> None:
         self.engine = ExportingEngine()
@@ -134,21 +138,21 @@ class Sending:
         nursery.start_soon(self.export.run)
 
     def place(self, *imports: tuple[int, int]) -> None:
-        """The charter has these imports, by number and since when."""
+        """Announce these imports from the cluster map, as pairs of import id and pause version."""
         node = PrimaryAddress("127.0.0.1", self._taker.port)
         self.export.handle_imports(
             {number: MigrationTarget(node=node, since=since) for number, since in imports}
         )
 
     async def report(self) -> ExportReport:
-        """The next report that there is."""
+        """Wait until the export has a report, and return it."""
         with trio.fail_after(WAIT_TIMEOUT_S):
             while (report := self.export.report()) is None:
                 await self.engine.changed.wait()
         return report
 
     async def until_told(self, *words: str) -> None:
-        """Return when the engine has heard all of this."""
+        """Wait until the engine has received exactly these calls."""
         with trio.fail_after(WAIT_TIMEOUT_S):
             while self.engine.told != list(words):
                 await self.engine.changed.wait()
@@ -178,7 +182,7 @@ async def test_writes_go_on_when_the_charter_says_so_and_not_before(
     await sending.report()
     sending.export.handle_directive(directive(pause=7))
     assert sending.engine.told == ["export", "pause"]
-    # The connection is lost, the coordinator wants something else: neither is a reason.
+    # Neither a lost connection nor a new directive resumes the writes.
     sending.engine.state = {**STATE, "is_level": True, "problem": "it closed the connection"}
     sending.export.handle_directive(directive(number=2))
     await trio.testing.wait_all_tasks_blocked()
@@ -214,7 +218,7 @@ async def test_clients_are_sent_on_when_the_next_owner_knows_that_it_is(
         applied.set()
 
     with trio.fail_after(WAIT_TIMEOUT_S):
-        # That of another node, or of other slots, is applied at once.
+        # An update about other nodes or other slots is applied immediately.
         await sending.export.wait_for_target(attrs.evolve(update, nodes=planned_view().nodes[1:]))
         nursery.start_soon(apply)
         await trio.testing.wait_all_tasks_blocked()

@@ -1,4 +1,4 @@
-"""The newest view in a node's directory."""
+"""A node saves the newest view in its directory."""
 
 import attrs
 import trio
