@@ -48,7 +48,7 @@ def main() -> int:
 
 
 def _shorten(plan: Plan) -> None:
-    print("\nlooking for a shorter run", flush=True)
+    print("\nshrinking the fault sequence", flush=True)
     found = shorten(plan)
     if found is not None:
         print(f"\n{found[1]}\n{_notes(found[1])}")
@@ -61,36 +61,47 @@ def _notes(error: BrokenRuleError) -> str:
 def _options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(
         prog="scripts/simulate",
-        description="Run the cluster's rules on simulated hosts; a seed replays a run exactly.",
+        description="Simulate the cluster protocol under injected faults. A seed replays a run exactly.",
     )
-    parser.add_argument("--seed", type=_count, help="which run; a new one if not given")
-    parser.add_argument(
-        "--runs", type=_count, default=1, help="so many, with this seed and those that follow"
-    )
+    parser.add_argument("--seed", type=_count, help="seed of the run (default: random)")
+    parser.add_argument("--runs", type=_count, default=1, help="number of runs, with consecutive seeds")
     parser.add_argument("--hosts", type=_count, default=3)
     parser.add_argument("--nodes", type=_count, default=6)
-    parser.add_argument("--steps", type=_count, default=30, help="how many faults happen")
-    parser.add_argument("--pause", type=_count, default=PAUSE_MS, help="milliseconds between two, on average")
+    parser.add_argument("--steps", type=_count, default=30, help="number of faults to inject")
     parser.add_argument(
-        "--copies", type=_count, default=0, help="acknowledged mode: copies that a write needs"
+        "--pause", type=_count, default=PAUSE_MS, help="mean time between faults, in milliseconds"
     )
-    parser.add_argument("--only", type=_names, default=(), help="kinds of faults, such as kill_node,cut_link")
-    parser.add_argument("--node-timeout", type=_count, default=NODE_TIMEOUT_MS, help="in milliseconds")
-    parser.add_argument("--keep", type=_numbers, help="only these of the faults, as --shrink prints them")
     parser.add_argument(
-        "--shrink", action="store_true", help="if a rule breaks, look for fewer faults that do it"
+        "--copies",
+        type=_count,
+        default=0,
+        help="use acknowledged mode: replicas that must acknowledge a write",
+    )
+    parser.add_argument(
+        "--only", type=_names, default=(), help="inject only these fault kinds, such as kill_node,cut_link"
+    )
+    parser.add_argument(
+        "--node-timeout", type=_count, default=NODE_TIMEOUT_MS, help="node timeout in milliseconds"
+    )
+    parser.add_argument(
+        "--keep", type=_numbers, help="inject only the faults with these numbers, as printed by --shrink"
+    )
+    parser.add_argument(
+        "--shrink",
+        action="store_true",
+        help="if an invariant is violated, search for a shorter fault sequence that violates one",
     )
     parser.add_argument(
         "--traffic",
         action="store_true",
-        help="no faults: print what the buses send at rest, and how soon all hosts know of a crash",
+        help="inject no faults: measure idle bus traffic and how fast all hosts learn of a crash",
     )
-    parser.add_argument("--verbose", action="store_true", help="show what happened")
+    parser.add_argument("--verbose", action="store_true", help="print the injected faults")
     options = parser.parse_args()
     if not options.hosts or options.nodes < options.copies + 1:
-        parser.error("there have to be a host, and a node more than copies")
+        parser.error("--hosts must be at least 1, and --nodes must be greater than --copies")
     if options.traffic and options.nodes < 2:
-        parser.error("--traffic needs two nodes, a primary and its replica")
+        parser.error("--traffic needs at least two nodes: a primary and its replica")
     return options
 
 

@@ -44,7 +44,7 @@ def host_is_lost_while_link_flaps(seed: int) -> None:
     world.pass_time(3 * NODE_TIMEOUT_MS)
     _cut_power(world, [owner.host_id])
     world.pass_time(4 * NODE_TIMEOUT_MS)
-    demand(not copy.leads, "S5: a copy leads that counted no more")
+    demand(not copy.leads, "S5: an out-of-sync replica was promoted")
     copy.flaps_ms = 0.0
     _have_power(world)
     check_healed(world)
@@ -60,16 +60,19 @@ def files_lie(seed: int) -> None:
     world.kill(first.run)
     owner = _next_owner(world, first)
     world.pass_time(2 * NODE_TIMEOUT_MS)
-    demand(owner is copy, "S5: a copy without a common history leads")
+    demand(owner is copy, "S5: a replica with a diverged history was promoted")
     world.save_files(owner)
     world.pass_time(2 * NODE_TIMEOUT_MS)
     world.save_files(other)
     _cut_power(world, list(world.hosts))
     world.sync_ms.clear()
     _have_power(world)
-    wait(world, lambda: is_served(world), 4 * NODE_TIMEOUT_MS, "the power is back")
+    wait(world, lambda: is_served(world), 4 * NODE_TIMEOUT_MS, "power was restored")
     after = _owner_after(world, owner)
-    demand(after.log[: len(owner.log) // 2] == owner.log[: len(owner.log) // 2], "S5: the oldest files lead")
+    demand(
+        after.log[: len(owner.log) // 2] == owner.log[: len(owner.log) // 2],
+        "S5: the node with the oldest data was promoted",
+    )
 
 
 def late_copy_meets_the_next_owner(seed: int) -> None:
@@ -81,7 +84,7 @@ def late_copy_meets_the_next_owner(seed: int) -> None:
     world.save_files(first)
     world.load_ms[first.run.node_id] = NODE_TIMEOUT_MS / 2
     world.kill(first.run)
-    wait(world, lambda: late.follows == copy.run.run_id, NODE_TIMEOUT_MS / 2, "an owner ended")
+    wait(world, lambda: late.follows == copy.run.run_id, NODE_TIMEOUT_MS / 2, "the primary was killed")
     world.files.pop(copy.run.node_id, None)
     world.kill(copy.run)
     _next_owner(world, copy)
@@ -100,8 +103,8 @@ def deleted_keys_stay_deleted(seed: int) -> None:
     world.save_files(owner)
     _cut_power(world, list(world.hosts))
     _have_power(world)
-    wait(world, lambda: is_served(world), 4 * NODE_TIMEOUT_MS, "the power is back")
-    demand(not contents(_owner_after(world, owner).log, world.slot_of), "S5: deleted keys are back")
+    wait(world, lambda: is_served(world), 4 * NODE_TIMEOUT_MS, "power was restored")
+    demand(not contents(_owner_after(world, owner).log, world.slot_of), "S5: deleted keys reappeared")
 
 
 def confirmed_on_two_disks(seed: int) -> None:
@@ -129,7 +132,7 @@ def owner_ends_without_a_copy(seed: int) -> None:
     world.pass_time(world.rng.uniform(400, 800))
     world.end_in_order(owner)
     after = _next_owner(world, owner)
-    demand(after.log[: len(owner.log)] == owner.log, "S5: what an owner had that ended in order is gone")
+    demand(after.log[: len(owner.log)] == owner.log, "S5: writes of a cleanly shut down primary were lost")
     copy.is_slow = copy.refuses = False
     copy.flaps_ms = 0.0
     check_healed(world)
@@ -149,7 +152,7 @@ def coordinator_restarts_while_a_node_loads(seed: int) -> None:
     _cut_power(world, list(world.hosts))
     for host in world.hosts.values():
         host.start()
-    wait(world, lambda: world.coordinator() is not None, 9_000, "the power is back")
+    wait(world, lambda: world.coordinator() is not None, 9_000, "power was restored")
     first = coordinator_of(world)
     late = copies[first.host_id].run.node_id
     world.files[late], world.load_ms[late] = old[late], 6_000.0
@@ -157,9 +160,10 @@ def coordinator_restarts_while_a_node_loads(seed: int) -> None:
     world.pass_time(3_000)
     first.core = None
     first.start()
-    wait(world, lambda: is_served(world), 5 * NODE_TIMEOUT_MS, "a bus has started again")
+    wait(world, lambda: is_served(world), 5 * NODE_TIMEOUT_MS, "the coordinator restarted")
     demand(
-        len(owner_of(world, shard_id).log) > len(old[late].log) + 50, "S5: the oldest of three copies leads"
+        len(owner_of(world, shard_id).log) > len(old[late].log) + 50,
+        "S5: the most outdated of the three nodes was promoted",
     )
 
 
@@ -190,7 +194,7 @@ def target_dies_after_migration(seed: int) -> None:
     source, target = (owner_of(world, shard.shard_id) for shard in world.cluster_map.shards[:2])
     copy = _copies(world, target)[0]
     slot = SLOTS[1]
-    wait(world, lambda: slot in contents(source.log, world.slot_of), 9_000, "clients write")
+    wait(world, lambda: slot in contents(source.log, world.slot_of), 9_000, "clients started writing")
     if seed % 2:
         copy.is_slow = True
     else:
@@ -212,11 +216,11 @@ def target_dies_after_migration(seed: int) -> None:
     copy.is_slow = copy.is_slow and has_moved()
     if not has_moved():
         world.restart(copy.run.node_id)
-    wait(world, has_moved, 9_000, "slots are to move")
+    wait(world, has_moved, 9_000, "the migration was requested")
     known = contents(target.log, world.slot_of)[slot]
     world.kill(target.run)
     after = _next_owner(world, target)
-    demand(bool(known & contents(after.log, world.slot_of).get(slot, set())), "S4: keys are gone that moved")
+    demand(bool(known & contents(after.log, world.slot_of).get(slot, set())), "S4: migrated keys were lost")
 
 
 def full_disk(seed: int) -> None:
@@ -229,8 +233,8 @@ def full_disk(seed: int) -> None:
     world.kill(owner.run)
     assert owner.shard is not None
     shard_id = owner.shard.shard_id
-    wait(world, lambda: world.owner(shard_id) not in (None, owner), NODE_TIMEOUT_MS, "an owner died")
-    demand(not owner_of(world, shard_id).refuses, "L1: who leads refuses all writes")
+    wait(world, lambda: world.owner(shard_id) not in (None, owner), NODE_TIMEOUT_MS, "the primary was killed")
+    demand(not owner_of(world, shard_id).refuses, "L1: the new primary rejects all writes")
 
 
 def replica_may_not_lead(seed: int) -> None:
@@ -245,10 +249,10 @@ def replica_may_not_lead(seed: int) -> None:
     world.save_files(owner)
     world.kill(owner.run, restart=False)
     world.pass_time(world.rng.uniform(0, 3 * NODE_TIMEOUT_MS))
-    demand(not copy.leads, "a replica leads that may not")
+    demand(not copy.leads, "a replica with cluster-replica-no-failover was promoted")
     world.restart(owner.run.node_id)
     after = _next_owner(world, owner)
-    demand(after.run.node_id == owner.run.node_id, "a replica leads that may not")
+    demand(after.run.node_id == owner.run.node_id, "a replica with cluster-replica-no-failover was promoted")
     check_healed(world)
 
 
@@ -273,7 +277,7 @@ def _next_owner(world: World, before: Process) -> Process:
     assert before.shard is not None
     shard_id = before.shard.shard_id
     is_replaced = lambda: world.owner(shard_id) not in (None, before)  # noqa: E731
-    wait(world, is_replaced, 8 * NODE_TIMEOUT_MS, "an owner has ended")
+    wait(world, is_replaced, 8 * NODE_TIMEOUT_MS, "the primary exited")
     world.pass_time(300)
     return owner_of(world, shard_id)
 

@@ -125,7 +125,7 @@ class Exports:
         if directive.pause_version == known.pause_version:
             process.slots_paused, process.paused_slots = directive.pause_version, export.slots
         if not self._is_linked(process, export.target):
-            export.problem = "the connection is lost"
+            export.problem = "connection lost"
         if export.problem or export.target.has_paused:
             return
         count = self._world.rng.randrange(len(export.waiting) + 1)

@@ -15,7 +15,7 @@ def all_copies_hang(seed: int) -> None:
     world.pass_time(world.rng.uniform(0, NODE_TIMEOUT_MS / 2))
     copy.is_stopped = True
     world.pass_time(2 * NODE_TIMEOUT_MS)
-    demand(owner.is_alive and copy.is_alive, "S5: one of the last copies is killed")
+    demand(owner.is_alive and copy.is_alive, "S5: one of the last nodes with the data was killed")
     _goes_on(world, shard_id, owner if seed % 2 else copy)
 
 
@@ -26,13 +26,13 @@ def copy_hangs_when_its_owner_dies(seed: int) -> None:
     world.files.pop(owner.run.node_id, None)
     world.kill(owner.run)
     world.pass_time(2 * NODE_TIMEOUT_MS)
-    demand(copy.is_alive and world.owner(shard_id) is None, "S5: the last copy is given up")
+    demand(copy.is_alive and world.owner(shard_id) is None, "S5: the last node with the data was abandoned")
     _goes_on(world, shard_id, copy)
 
 
 def _shard(seed: int) -> tuple[World, str, Process, Process]:
     world = started(seed, shards=1)
-    wait(world, lambda: has_copies(world), NODE_TIMEOUT_MS, "the start")
+    wait(world, lambda: has_copies(world), NODE_TIMEOUT_MS, "the cluster started")
     shard_id = world.cluster_map.shards[0].shard_id
     owner = owner_of(world, shard_id)
     return world, shard_id, owner, next(each for each in world.copies_of(shard_id) if each is not owner)
@@ -41,5 +41,5 @@ def _shard(seed: int) -> tuple[World, str, Process, Process]:
 def _goes_on(world: World, shard_id: str, process: Process) -> None:
     process.is_stopped = False
     world.pass_time(NODE_TIMEOUT_MS)
-    demand(world.owner(shard_id) is process, "L1: the copy that goes on does not lead")
+    demand(world.owner(shard_id) is process, "L1: the node that resumed did not become primary")
     check_healed(world)

@@ -47,7 +47,7 @@ class HostFaults(Undoing):
         """Crash a host and restore its disk from a backup."""
         host = self._host(rng)
         if host.core is None or len(host.core.cluster_map.voters) < 3:
-            return "nobody would remember what this host has forgotten"
+            return "skip restore_host: the host is down or there are fewer than 3 voters"
         self._crash(rng, host, partial(self._backups.restore, host))
         return f"restore host {host.host_id[-2:]}"
 

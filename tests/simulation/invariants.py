@@ -69,7 +69,9 @@ class Invariants:
             self.newest = cluster_map
         known = self.counted.setdefault(cluster_map.version, cluster_map)
         if known is not cluster_map and known != cluster_map:
-            raise BrokenRuleError(f"S1: two charters of version {cluster_map.version} count")
+            raise BrokenRuleError(
+                f"S1: two different cluster maps were committed as version {cluster_map.version}"
+            )
         if known is cluster_map:
             self._check_settings(cluster_map)
 
@@ -83,7 +85,10 @@ class Invariants:
         versions = {each.name: each.version for each in cluster_map.settings.entries}
         for name, version in self.settings.items():
             if cluster_map.version >= version > versions.get(name, 0):
-                raise BrokenRuleError(f"S9: version {cluster_map.version} lacks {name} of version {version}")
+                raise BrokenRuleError(
+                    f"S9: version {cluster_map.version} lost the setting {name}, confirmed in version "
+                    f"{version}"
+                )
 
     def handle_disk(self, host_id: HostId, memory: PersistentState) -> None:
         """Record a saved state. A cluster map is committed once a quorum has stored it, even if no host knows
@@ -101,16 +106,16 @@ class Invariants:
         if isinstance(message, Promise | Accepted):
             known = self.promised.get(sender)
             if known is not None and message.ballot < known:
-                raise BrokenRuleError(f"S6: {sender[-2:]} goes back from ballot {known.number}")
+                raise BrokenRuleError(f"S6: voter {sender[-2:]} broke its promise for ballot {known.number}")
             self.promised[sender] = message.ballot
         self.messages += 1
         if self.world.network.waiting.get((sender, receiver), 0) > WAITING_MAX:
-            raise BrokenRuleError(f"S7: {WAITING_MAX} messages wait between two hosts")
+            raise BrokenRuleError(f"S7: more than {WAITING_MAX} messages are queued between two hosts")
         if self.messages % WEIGHED_EVERY == 0:
             size = len(cbor2.dumps(encode(message)))
             self.bytes_weighed += size
             if size > FRAME_BYTES_MAX:
-                raise BrokenRuleError(f"S7: a {type(message).__name__} has {size} bytes")
+                raise BrokenRuleError(f"S7: a {type(message).__name__} message is too large: {size} bytes")
 
     def handle_write(self, process: "Process", slot: int | None, number: int) -> None:
         """S2: a shard has one writer at a time. S3: a committed cluster map names that writer as primary."""
@@ -123,13 +128,15 @@ class Invariants:
         key = (shard.shard_id, shard.entry_version)
         writer = self.writers.setdefault(key, process.run.run_id)
         if writer != process.run.run_id:
-            raise BrokenRuleError(f"S2: two runs write under entry {shard.entry_version}")
+            raise BrokenRuleError(f"S2: two incarnations wrote under entry version {shard.entry_version}")
         named = self.counted.get(shard.entry_version)
         if named is None or named.shards_by_id[shard.shard_id].primary != process.run:
-            raise BrokenRuleError(f"S3: no charter that counted names {process.run.run_id[-3:]}")
+            raise BrokenRuleError(f"S3: no committed cluster map names {process.run.run_id[-3:]} as primary")
         newest = self.newest_writer.get(shard.shard_id, 0)
         if shard.entry_version < newest and self.writers[shard.shard_id, newest] != process.run.run_id:
-            raise BrokenRuleError(f"S2: a write under entry {shard.entry_version} after one under {newest}")
+            raise BrokenRuleError(
+                f"S2: a write under entry version {shard.entry_version} followed one under {newest}"
+            )
         if shard.entry_version > newest:
             self.newest_writer[shard.shard_id] = shard.entry_version
             if process.run.run_id != self.writers.get((shard.shard_id, newest)):
@@ -148,7 +155,7 @@ class Invariants:
         assert shard is not None
         if process.has_paused or shard.primary != process.run:
             raise BrokenRuleError(
-                f"S8: {process.run.run_id[-3:]} accepts clients of data that it does not own"
+                f"S8: {process.run.run_id[-3:]} accepts plain port clients, but is paused or not the primary"
             )
         for other in self.world.copies_of(shard.shard_id):
             if (
@@ -157,7 +164,9 @@ class Invariants:
                 and other.accepts
                 and other.is_running
             ):
-                raise BrokenRuleError(f"S8: two runs of {process.host_id[-2:]} accept at one port")
+                raise BrokenRuleError(
+                    f"S8: two processes on host {process.host_id[-2:]} accept on the same plain port"
+                )
 
     def handle_reply(self, process: "Process", number: int) -> None:
         """S4: when a write is acknowledged, the current primary has it, even if a failover has happened
@@ -169,13 +178,17 @@ class Invariants:
         self.replies.setdefault(shard.shard_id if slot is None else slot, []).append(number)
         if slot is not None:
             if self.slots.lacks(process, slot, number):
-                raise BrokenRuleError(f"S4: {process.run.run_id[-3:]} confirms what its successor lacks")
+                raise BrokenRuleError(
+                    f"S4: {process.run.run_id[-3:]} acknowledged a write that the new primary lacks"
+                )
             return
         newest = self.newest_writer.get(shard.shard_id, 0)
         if newest > shard.entry_version and self.writers[shard.shard_id, newest] != process.run.run_id:
             owner = self.world.process(self.counted[newest].shards_by_id[shard.shard_id].primary)
             if owner is not None and number not in owner.log:
-                raise BrokenRuleError(f"S4: {process.run.run_id[-3:]} confirms what its successor lacks")
+                raise BrokenRuleError(
+                    f"S4: {process.run.run_id[-3:]} acknowledged a write that the new primary lacks"
+                )
 
     def _check_kept(self, process: "Process", shard_id: ShardId) -> None:
         """S4: a new primary has every acknowledged write that any available node has."""
@@ -199,7 +212,8 @@ class Invariants:
                     continue
                 if missing & self._writes(log):
                     raise BrokenRuleError(
-                        f"S4: {process.run.run_id[-3:]} leads without {len(missing)} writes"
+                        f"S4: {process.run.run_id[-3:]} became primary without {len(missing)} "
+                        "acknowledged writes"
                     )
             # No surviving node has these writes: there were more failures than replicas.
             for place in places:
@@ -224,4 +238,6 @@ class Invariants:
             return
         for other in self.world.copies_of(shard_id):
             if other is not process and other.log[:count] == log[:count] and other.is_steady:
-                raise BrokenRuleError(f"S5: {process.run.run_id[-3:]} leads with older data than others have")
+                raise BrokenRuleError(
+                    f"S5: {process.run.run_id[-3:]} became primary with older data than another node has"
+                )

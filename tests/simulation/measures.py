@@ -89,7 +89,7 @@ class Forward:
         for other in self.heard(shard_id, but=owner):
             if _common(other, log, length) > here:
                 raise BrokenRuleError(
-                    f"S5: {owner.run.run_id[-3:]} leads without old writes that others have"
+                    f"S5: {owner.run.run_id[-3:]} became primary without old writes that another node has"
                 )
 
     def _time(self, log: list[Entry], length: int) -> float:

@@ -59,8 +59,8 @@ HARMS: dict[str, Callable[[World, Process], None]] = {
     "killed": _kill,
     "stopped": _stop,
     "cut off": _cut_host_off,
-    "without a coordinator": _replace_coordinator,
-    "handing over": _hand_over,
+    "coordinator killed": _replace_coordinator,
+    "switchover": _hand_over,
 }
 """Faults to inject at the source or the target primary during the migration."""
 

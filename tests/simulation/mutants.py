@@ -131,12 +131,12 @@ QUICK = attrs.evolve(EVENTUAL, steps=40, pause_ms=700, node_timeout_ms=400)
 
 MUTANTS = (
     Mutant(
-        name="a voter goes by a state file that was restored",
+        name="voter trusts a restored state file",
         patches=((StaleStateCheck, "handle_reply", _believe_oneself),),
         shown_by=yesterdays_memory,
     ),
     Mutant(
-        name="a voter that has forgotten who is out gives leases",
+        name="voter with stale state grants leases to fenced hosts",
         patches=(
             (StaleStateCheck, "may_grant_leases", lambda _self, **_kwargs: True),
             (Host, "_latest_map", property(lambda self: self._consensus.acceptor.vote.accepted)),
@@ -144,30 +144,30 @@ MUTANTS = (
         shown_by=yesterdays_memory,
     ),
     Mutant(
-        name="a voter that starts has promised nothing",
+        name="restarted voter ignores the leases that it granted before",
         patches=((leases.LeaseGrantor, "__init__", _promise_from_the_start),),
         shown_by=voter_restarts,
     ),
     Mutant(
-        name="a copy leaves the sync set though others lack what it has confirmed",
+        name="replica leaves the in-sync set while only it has acknowledged writes",
         patches=((InSyncSetTracker, "decide", _leave_at_once),),
         shown_by=slow_copy_is_left,
         seed=24,
     ),
     Mutant(
-        name="a coordinator changes something before the version that it found counts",
+        name="coordinator proposes before the recovered version is committed",
         patches=((proposer.Coordinator, "handle_promise", _change_at_once),),
         shown_by=found_version_is_lost,
         seed=45,
     ),
     Mutant(
-        name="a copy goes on taking from the old owner after it has shown its offset",
+        name="fenced replica keeps replicating from the old primary",
         patches=((Process, "takes_nothing", property(NEVER)),),
         shown_by=late_acknowledgement,
         seed=8,
     ),
     Mutant(
-        name="a voter promises before that is on disk",
+        name="voter sends a promise before it is durable",
         patches=(
             (Outbox, "send_after_save", _send_promises_at_once),
             # Otherwise the other hosts remind the voter of most of its lost promises.
@@ -178,44 +178,44 @@ MUTANTS = (
         seed=1,
     ),
     Mutant(
-        name="nobody looks at the lease",
+        name="primary writes without checking the lease",
         patches=((SimulatedHost, "lease_lasts", True),),
         shown_by=attrs.evolve(EVENTUAL, only=("cut_off_host",)),
     ),
     Mutant(
-        name="a silent host's primaries are replaced before its lease is over",
+        name="primaries of an unreachable host are replaced before its lease expires",
         patches=((leases.LeaseGrantor, "report", _report_all_over),),
         shown_by=attrs.evolve(QUICK, only=("cut_link", "cut_off_host", "bad_network")),
     ),
     Mutant(
-        name="a host that follows an older charter gets a lease",
+        name="host with an outdated cluster map is granted a lease",
         patches=((leases.LeaseGrantor, "handle_request", _give_to_anybody),),
         shown_by=lease_before_news,
     ),
     Mutant(
-        name="a host has a lease though a node has not heard that it was replaced",
+        name="host renews its lease before a deposed primary has stepped down",
         patches=((DeposedPrimaries, "has_any", lambda _self, _host: False),),
         shown_by=owner_hangs_on_return,
         seed=1,
     ),
     Mutant(
-        name="a new bus renews the lease before older processes have said what they know",
+        name="restarted bus renews the lease before running nodes have reported",
         patches=((DeposedPrimaries, "_any_may_be_stale", lambda _self, _host: False),),
         shown_by=owner_hangs_while_its_bus_restarts,
         seed=1,
     ),
     Mutant(
-        name="a restarted process owns what its node did",
+        name="restarted process inherits the primary role of its node",
         patches=((Process, "is_named", lambda self, shard: shard.primary_id == self.run.node_id),),
         shown_by=attrs.evolve(EVENTUAL, only=("kill_node",)),
     ),
     Mutant(
-        name="an owner that restarts leads from its files though a copy lives",
+        name="restarted primary is promoted from its files despite a live replica",
         patches=((failover, "collect_candidates", _hear_the_owner_alone),),
         shown_by=attrs.evolve(EVENTUAL, only=("kill_node",)),
     ),
     Mutant(
-        name="one copy's offset is enough in acknowledged mode",
+        name="failover in acknowledged mode needs only one replica offset",
         patches=((candidates, "reports_needed", lambda _shard, _rules: 1),),
         shown_by=attrs.evolve(
             ACKNOWLEDGED, nodes=9, pause_ms=2_000, only=("slow_copy", "kill_node", "cut_off_host")
@@ -223,60 +223,60 @@ MUTANTS = (
         seed=6,
     ),
     Mutant(
-        name="a former owner goes on accepting at the plain port",
+        name="former primary keeps accepting on the plain port",
         patches=((Process, "close_port", lambda _self: None),),
         shown_by=attrs.evolve(EVENTUAL, hosts=1, only=("hand_over",)),
     ),
     Mutant(
-        name="half of the voters are enough",
+        name="half of the voters form a quorum",
         patches=((ClusterMap, "has_quorum", _half_is_enough),),
         shown_by=attrs.evolve(EVENTUAL, only=("change_voters", "cut_off_host")),
         seed=1,
     ),
     Mutant(
-        name="a process that hangs is replaced and not ended",
+        name="hung process is replaced without being killed",
         patches=((SimulatedHost, "end", _call_it_ended),),
         shown_by=attrs.evolve(EVENTUAL, only=("stop_node",)),
         seed=10,
     ),
     Mutant(
-        name="who has paused goes on after a while",
+        name="paused primary resumes after a timeout",
         patches=((Process, "has_paused", property(_has_paused_lately)),),
         shown_by=pause_outlasts_hand_over,
     ),
     Mutant(
-        name="voters change twice within a lease",
+        name="voters change twice within one lease",
         patches=((proposer, "GRANT_MS", 0),),
         shown_by=voters_change_twice,
     ),
     Mutant(
-        name="a host that sends and doesn't hear counts as there",
+        name="host that can send but not receive is considered reachable",
         patches=((leases, "PENDING_ROUNDS_MAX", 10**9),),
         shown_by=deaf_host,
     ),
     Mutant(
-        name="slots move before the other node has everything",
+        name="migration completes before the target has all keys",
         patches=((Exports, "report", _call_it_level),),
         shown_by=attrs.evolve(EVENTUAL, only=("move_slots",)),
     ),
     Mutant(
-        name="writes go on while slots change hands",
+        name="writes continue during the migration cutover",
         patches=((Process, "is_paused_for", lambda _self, _slot: False),),
         shown_by=attrs.evolve(EVENTUAL, only=("move_slots",)),
         seed=5,
     ),
     Mutant(
-        name="what has changed is entered whatever was there before",
+        name="delta is applied without checking its digest",
         patches=((delta, "_digest_matches", lambda *_args: True),),
         shown_by=missed_version,
     ),
     Mutant(
-        name="a host is told of settings as if it knew what they are",
+        name="cluster-wide settings are sent to hosts of an older release",
         patches=((peers, "protocol_version_for", lambda _cluster_map: 1),),
         shown_by=older_host_stays,
     ),
     Mutant(
-        name="what one host lacks of another's news is never found",
+        name="lost gossip updates are never repaired",
         patches=((Gossip, "handle_version_vector", lambda *_args: None),),
         shown_by=attrs.evolve(EVENTUAL, only=("kill_node", "cut_off_host")),
     ),

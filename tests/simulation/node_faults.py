@@ -20,7 +20,7 @@ class NodeFaults(Undoing):
         """Kill a process; the supervisor restarts it."""
         process = _any(rng, self.world.living())
         if process is None:
-            return "nobody is left to be killed"
+            return "skip kill_node: no live process"
         self.world.kill(process.run)
         leads = process.shard is not None and process.shard.primary == process.run
         return f"kill {process.run.node_id[-2:]}{', which owns its slots' if leads else ''}"
@@ -29,7 +29,7 @@ class NodeFaults(Undoing):
         """Stop a process, as SIGSTOP does, and resume it later."""
         process = _any(rng, [process for process in self.world.living() if process.is_running])
         if process is None:
-            return "nobody is left to be stopped"
+            return "skip stop_node: no running process"
         process.is_stopped = True
         self.later(rng, partial(self._go_on, process), LONG_MS)
         return f"stop {process.run.node_id[-2:]}"
@@ -38,20 +38,20 @@ class NodeFaults(Undoing):
         """Stall a replica while its link stays up."""
         process = _any(rng, self.world.living())
         if process is None:
-            return "nobody is left to be slow"
+            return "skip slow_copy: no live process"
         process.is_slow = True
 
         def hurry() -> None:
             process.is_slow = False
 
         self.later(rng, hurry, LONG_MS)
-        return f"let {process.run.node_id[-2:]} copy slowly"
+        return f"stall replication on {process.run.node_id[-2:]}"
 
     def end_node(self, rng: random.Random) -> str:
         """Restart a node gracefully."""
         process = _any(rng, [process for process in self.world.living() if process.is_running])
         if process is None:
-            return "nobody is left to be restarted"
+            return "skip end_node: no running process"
         self.world.end_in_order(process)
         return f"restart {process.run.node_id[-2:]}"
 
@@ -59,23 +59,23 @@ class NodeFaults(Undoing):
         """Make a replica's link disconnect repeatedly."""
         process = _any(rng, self.world.living())
         if process is None:
-            return "nobody is left to follow"
+            return "skip flap_link: no live process"
         self.later(rng, self.data.flap(process, rng), 2 * LONG_MS)
-        return f"let the link of {process.run.node_id[-2:]} flap"
+        return f"flap the link of {process.run.node_id[-2:]}"
 
     def delay_node(self, rng: random.Random) -> str:
         """Slow down file loading and full sync for a node's next incarnation."""
         node_id = rng.choice(sorted(self.world.members))
         self.later(rng, self.data.delay(node_id, rng), 2 * LONG_MS)
-        return f"let {node_id[-2:]} load slowly"
+        return f"slow down loading on {node_id[-2:]}"
 
     def refuse_writes(self, rng: random.Random) -> str:
         """Make a node reject writes because it cannot save."""
         process = _any(rng, self.world.living())
         if process is None:
-            return "nobody is left to refuse writes"
+            return "skip refuse_writes: no live process"
         self.later(rng, self.data.refuse(process), LONG_MS)
-        return f"have {process.run.node_id[-2:]} refuse writes"
+        return f"reject writes on {process.run.node_id[-2:]}"
 
     def _go_on(self, process: Process) -> None:
         process.is_stopped, process.steady_since = False, self.world.timeline.now

@@ -31,17 +31,17 @@ def plain_port_loses_its_host(seed: int) -> None:
     shard_id = next(shard.shard_id for shard in world.cluster_map.shards if shard.plain_port)
     old = replace_owner(world, shard_id)
     new = owner_of(world, shard_id)
-    demand(new.accepts and new.host_id != old.host_id, "L1: nobody is accepted at the plain port")
+    demand(new.accepts and new.host_id != old.host_id, "L1: no other host accepts clients on the plain port")
 
     def lead_there(hosts: Iterable[SimulatedHost]) -> bool:
         cluster_maps = [host.core.cluster_map for host in hosts if host.core is not None]
         return all(cluster_map.shards_by_id[shard_id].primary == new.run for cluster_map in cluster_maps)
 
     others = [host for host in world.hosts.values() if host.host_id != old.host_id]
-    wait(world, lambda: lead_there(others), 500, "another host leads")
+    wait(world, lambda: lead_there(others), 500, "the failover")
     world.network.cuts.clear()
-    wait(world, lambda: lead_there(world.hosts.values()), NODE_TIMEOUT_MS, "the host is back")
-    demand(not old.accepts, "S8: clients are accepted on the host that was lost")
+    wait(world, lambda: lead_there(world.hosts.values()), NODE_TIMEOUT_MS, "the partition healed")
+    demand(not old.accepts, "S8: the old primary still accepts clients on the plain port")
     check_healed(world)
 
 
@@ -62,7 +62,7 @@ def old_owner_returns(seed: int) -> None:
     new = world.owner(shard_id)
     world.network.cuts.clear()
     world.pass_time(3_000)
-    demand(world.owner(shard_id) is new and not old.leads, "S3: the old owner leads again")
+    demand(world.owner(shard_id) is new and not old.leads, "S3: the old primary became primary again")
 
 
 def stale_news(seed: int) -> None:
@@ -79,7 +79,10 @@ def stale_news(seed: int) -> None:
         host.receive(world.coordinator().host_id, news)  # type: ignore[union-attr]
     world.pass_time(1_000)
     copies = [each for each in world.copies_of(old.shard_id) if each is not new]
-    demand(all(copy.follows == new.run.run_id for copy in copies), "L1: a copy follows somebody else")
+    demand(
+        all(copy.follows == new.run.run_id for copy in copies),
+        "L1: a replica does not replicate from the new primary",
+    )
 
 
 def last_copy_restarts(seed: int) -> None:
@@ -94,8 +97,8 @@ def last_copy_restarts(seed: int) -> None:
     known = len(copy.log)
     for process in (copy, owner):
         world.kill(process.run)
-    wait(world, lambda: world.owner(shard_id) is not None, 3 * NODE_TIMEOUT_MS, "all copies died")
-    demand(len(owner_of(world, shard_id).log) >= known, "S5: who has nothing leads")
+    wait(world, lambda: world.owner(shard_id) is not None, 3 * NODE_TIMEOUT_MS, "all nodes of the shard died")
+    demand(len(owner_of(world, shard_id).log) >= known, "S5: the empty node became primary")
 
 
 def owner_dies_while_loading(seed: int) -> None:
@@ -119,7 +122,10 @@ def owner_dies_while_loading(seed: int) -> None:
         world.pass_time(20)
         host.see_end(run)
         world.pass_time(180)
-    demand(world.owner(shard_id) is not None, "L1: a whole copy waits for an owner that does not come back")
+    demand(
+        world.owner(shard_id) is not None,
+        "L1: an up-to-date replica keeps waiting for a crash-looping primary",
+    )
 
 
 def late_acknowledgement(seed: int) -> None:
@@ -133,7 +139,9 @@ def late_acknowledgement(seed: int) -> None:
     host = world.hosts[owner.host_id]
     # Its clock is frozen and its bus is down, so its lease never appears to expire.
     host.core, host.clock_offset, host.clock_rate, host.wrong_until = None, host.now_ms, 0.0, float("inf")
-    wait(world, lambda: any(copy.sealed for copy in copies), 3 * NODE_TIMEOUT_MS, "a host was silent")
+    wait(
+        world, lambda: any(copy.sealed for copy in copies), 3 * NODE_TIMEOUT_MS, "the primary's bus went down"
+    )
     late = next(copy for copy in copies if copy.sealed)
     world.pass_time(1)
     # For a while, one replica does not learn the outcome of the failover.
@@ -141,7 +149,7 @@ def late_acknowledgement(seed: int) -> None:
     world.network.cuts |= {(other, late.host_id) for other in others}
     world.pass_time(3 * NODE_TIMEOUT_MS)
     world.network.cuts.clear()
-    wait(world, lambda: any(copy.may_write for copy in copies), 3 * NODE_TIMEOUT_MS, "links are back")
+    wait(world, lambda: any(copy.may_write for copy in copies), 3 * NODE_TIMEOUT_MS, "the partition healed")
     world.pass_time(1_000)
 
 
@@ -159,7 +167,7 @@ def slow_observer(seed: int) -> None:
         observer.is_stopped = False
         observer.act()
         now = {shard.shard_id: world.owner(shard.shard_id) for shard in world.cluster_map.shards}
-        demand(now == owners, "L2: an owner has changed though nothing was wrong with it")
+        demand(now == owners, "L2: a healthy primary was replaced")
 
 
 def full_restart(seed: int) -> None:
@@ -176,7 +184,7 @@ def full_restart(seed: int) -> None:
         host.start()
     for member in world.cluster_map.members:
         world.restart(member.node_id)
-    wait(world, lambda: is_served(world), 4 * NODE_TIMEOUT_MS, "all starts again")
+    wait(world, lambda: is_served(world), 4 * NODE_TIMEOUT_MS, "all hosts restarted")
 
 
 def newest_copy_is_away(seed: int) -> None:
@@ -194,7 +202,12 @@ def newest_copy_is_away(seed: int) -> None:
     world.pass_time(2_000)
     world.files[owner.run.node_id] = files
     world.kill(owner.run)
-    wait(world, lambda: world.owner(shard_id) is not None, 3_000, "an owner died and its copy was cut off")
+    wait(
+        world,
+        lambda: world.owner(shard_id) is not None,
+        3_000,
+        "the primary died while its replica was partitioned",
+    )
     # Let the new primary write, because that is when the invariants check its data.
     world.pass_time(500)
     world.network.cuts.clear()
@@ -210,7 +223,7 @@ def pause_outlasts_hand_over(seed: int) -> None:
     owner = owner_of(world, shard_id)
     hand_over(world, shard_id)
     # A switchover completes within milliseconds.
-    wait(world, lambda: owner.paused > 0, 1_000, "a hand-over was asked for", step_ms=0.5)
+    wait(world, lambda: owner.paused > 0, 1_000, "a switchover was requested", step_ms=0.5)
     # The primary's bus goes down, but its lease remains valid for a while.
     world.pass_time(2)
     world.hosts[owner.host_id].core = None
@@ -262,7 +275,7 @@ def owner_hangs_while_its_bus_restarts(seed: int) -> None:
     def has_learned() -> bool:
         return host.disk.acceptor_state.accepted.shards_by_id[shard_id].primary != old.run
 
-    wait(world, has_learned, NODE_TIMEOUT_MS / 2, "its host was heard again")
+    wait(world, has_learned, NODE_TIMEOUT_MS / 2, "the partition healed")
     host.start()
     world.pass_time(NODE_TIMEOUT_MS / 2)
     old.is_stopped = False

@@ -126,7 +126,7 @@ class Process:
             entry_version=version,
             data_version=self.version,
             up_to_date_replicas=self.counting.runs if self.leads else None,
-            write_error="its disk is full" if self.refuses else "",
+            write_error="disk full" if self.refuses else "",
             no_failover=self.no_failover,
             probe=self.probe,
         )

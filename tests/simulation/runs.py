@@ -91,7 +91,7 @@ class Run:
             check_healed(world)
         except BrokenRuleError as exc:
             exc.add_note("\n".join(self.log[-FAULTS_SHOWN:]))
-            exc.add_note(f"{world.timeline.now:9.0f} ms      {exc}\n\nagain: {plan.command}")
+            exc.add_note(f"{world.timeline.now:9.0f} ms      {exc}\n\nto replay: {plan.command}")
             raise
 
     def summary(self) -> str:
@@ -99,9 +99,9 @@ class Run:
         world = self.world
         seconds, hosts = world.timeline.now / 1_000, len(world.hosts)
         return (
-            f"{seconds:.0f} s of virtual time, {world.invariants.changes_of_owner} changes of owner, "
+            f"{seconds:.0f} s of virtual time, {world.invariants.changes_of_owner} primary changes, "
             f"{world.network.messages / hosts / seconds:.1f} messages and "
-            f"{world.invariants.bytes_sent / hosts / seconds:.0f} bytes a second from each host"
+            f"{world.invariants.bytes_sent / hosts / seconds:.0f} bytes per second per host"
         )
 
 
@@ -166,7 +166,7 @@ def _missing(world: World) -> str:
     for shard in world.cluster_map.shards:
         owner = world.owner(shard.shard_id)
         if owner is not None and owner.accepts != bool(shard.plain_port):
-            return f"nobody is accepted at port {shard.plain_port}"
+            return f"no node accepts clients on plain port {shard.plain_port}"
         if owner is None:
             waits = [host.core.waits for host in world.hosts.values() if host.core and host.leads]
             return f"shard {shard.shard_id[-3:]} is not served: {waits}"
@@ -179,10 +179,10 @@ def _missing(world: World) -> str:
         return f"{faulty[0].node_id[-3:]} is reported as unable to acknowledge writes"
     versions = {core.cluster_map.version for core in cores}
     if len(versions) > 1:
-        return f"hosts follow different versions: {sorted(versions)}"
+        return f"hosts have different cluster map versions: {sorted(versions)}"
     views = [build_view(core.cluster_map, core.node_states, version=0) for core in cores]
     different = {node.name for view in views for node in view.nodes if node != views[0].node(node.node_id)}
-    return f"hosts see different things of {sorted(different)}" if different else ""
+    return f"hosts disagree about the state of nodes {sorted(different)}" if different else ""
 
 
 def _blocks_writes(world: World, life: LocalNodeState | NodeGossip) -> bool:

@@ -41,7 +41,7 @@ class SlotWriters:
         if writer is not process:
             if version <= known_version:
                 raise BrokenRuleError(
-                    f"S2: slot {slot} is written under entry {version} after entry {known_version}"
+                    f"S2: slot {slot} was written under entry version {version} after version {known_version}"
                 )
             self._check_moved(writer, process, slot, known_version)
         self.newest[slot] = (max(version, known_version), process)
@@ -78,9 +78,11 @@ class SlotWriters:
             if (giver.primary, taker.primary) != (writer.run, process.run):
                 continue
             if missing:
-                raise BrokenRuleError(f"S4: slot {slot} has moved without {len(missing)} writes")
+                raise BrokenRuleError(f"S4: the migration of slot {slot} lost {len(missing)} writes")
             if more := here - accepted - self.unwatched:
-                raise BrokenRuleError(f"S5: slot {slot} has moved, and {len(more)} lost writes are back")
+                raise BrokenRuleError(
+                    f"S5: {len(more)} lost writes reappeared after the migration of slot {slot}"
+                )
             lost.clear()
         self.accepted[slot] = here & (accepted | lost)
         lost |= missing

@@ -18,7 +18,7 @@ def started(seed: int, **options: object) -> World:
     """Return a started cluster in which all slots are served. `options` are passed to :class:`World`."""
     world = World(seed, **options)  # type: ignore[arg-type]
     world.run(3_000)
-    demand(is_served(world), "L1: the cluster has not started")
+    demand(is_served(world), "L1: the cluster did not start")
     return world
 
 
@@ -67,7 +67,12 @@ def replace_owner(world: World, shard_id: str) -> Process:
     """Partition the host of a shard's primary and wait for the failover; return the old primary."""
     old = owner_of(world, shard_id)
     cut_off(world, world.hosts[old.host_id])
-    wait(world, lambda: world.owner(shard_id) not in (None, old), 3 * NODE_TIMEOUT_MS, "an owner was cut off")
+    wait(
+        world,
+        lambda: world.owner(shard_id) not in (None, old),
+        3 * NODE_TIMEOUT_MS,
+        "the primary was partitioned",
+    )
     return old
 
 
@@ -91,7 +96,7 @@ def wait(world: World, is_so: Callable[[], bool], most_ms: float, after: str, *,
     """
     end_ms = world.timeline.now + most_ms
     while not is_so():
-        demand(world.timeline.now < end_ms, f"L1: nothing has happened {most_ms} ms after {after}")
+        demand(world.timeline.now < end_ms, f"L1: timed out {most_ms} ms after {after}")
         world.pass_time(step_ms)
 
 

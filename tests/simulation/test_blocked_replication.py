@@ -38,7 +38,12 @@ def block(world, host_id, *, both_ways=False):
 
 
 def wait_for_failover(world, old, most_ms=FAILOVER_MS):
-    wait(world, lambda: world.owner(shard(world).shard_id) not in (None, old), most_ms, "the block")
+    wait(
+        world,
+        lambda: world.owner(shard(world).shard_id) not in (None, old),
+        most_ms,
+        "replication was blocked",
+    )
 
 
 def wait_for_acknowledged_write(world):
@@ -110,7 +115,7 @@ def test_every_host_reports_noack_and_nothing_changes_if_no_placement_can_work()
         assert "(NOACK): replication from 1.0 to 1.1, 1.2 is blocked" in text
         assert not stalls
     world.network.blocked.clear()
-    wait(world, lambda: reports(world) == [([], [])] * 3, 1_000, "the block has ended")
+    wait(world, lambda: reports(world) == [([], [])] * 3, 1_000, "replication was unblocked")
 
 
 def test_eventual_mode_reports_the_stall_on_every_host_without_failover():
@@ -192,7 +197,7 @@ def test_repeated_failovers_back_off_exponentially():
     for _ in range(3):
         old = primary(world)
         world.network.blocked.clear()
-        wait(world, lambda: len(shard(world).in_sync_set) == 2, 2_000, "the block has ended")
+        wait(world, lambda: len(shard(world).in_sync_set) == 2, 2_000, "replication was unblocked")
         block(world, old.host_id)
         wait_for_failover(world, old, 25_000)
         times.append(world.timeline.now)
@@ -219,7 +224,7 @@ def _block_while_the_primary_ignores_directives(world):
         lambda node, directive: node is old or handle_directive(node, directive),
     ):
         block(world, old.host_id)
-        wait(world, lambda: shard(world).entry_version > version, 15_000, "the block")
+        wait(world, lambda: shard(world).entry_version > version, 15_000, "replication was blocked")
     return old
 
 
@@ -235,7 +240,7 @@ def test_new_coordinator_completes_an_interrupted_failover():
     world = cluster(hosts=5)
     old = primary(world)
     block(world, old.host_id)
-    wait(world, lambda: old.has_paused, FAILOVER_MS, "the block", step_ms=0.1)
+    wait(world, lambda: old.has_paused, FAILOVER_MS, "replication was blocked", step_ms=0.1)
     coordinator_of(world).start()
     wait_for_failover(world, old, 15_000)
     wait_for_acknowledged_write(world)

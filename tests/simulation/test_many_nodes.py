@@ -6,14 +6,14 @@ from simulation.traffic import MeteredWorld, measure
 from pycluster.cluster.messages.peers import HeartbeatReply, VoterReport
 
 
-def test_a_hundred_nodes_are_well_for_minutes_of_faults():
+def test_hundred_nodes_survive_minutes_of_faults_with_little_traffic():
     run = play(Plan(seed=1, hosts=5, nodes=100, steps=20, pause_ms=6_000, pace=40.0))
     world = run.world
     assert world.timeline.now > 100_000
     assert world.network.messages / len(world.hosts) / world.timeline.now * 1_000 < 100
 
 
-def test_many_hosts_say_little_at_rest_and_soon_know_of_a_crash():
+def test_many_hosts_have_low_idle_traffic_and_learn_of_a_crash_quickly():
     traffic = measure(1, hosts=25, nodes=100)
     assert traffic.most_mbit < 1
     assert max(traffic.crash_ms) < 1_000
@@ -21,7 +21,7 @@ def test_many_hosts_say_little_at_rest_and_soon_know_of_a_crash():
     assert traffic.crash_mbytes < 0.1
 
 
-def test_hosts_without_a_vote_report_nothing_of_the_others():
+def test_non_voters_send_empty_voter_reports():
     reports = {}
 
     class Listening(MeteredWorld):

@@ -8,7 +8,7 @@ TRIES = 100
 
 
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.name.replace(" ", "-"))
-def test_a_rule_that_is_left_out_is_missed(mutant):
+def test_mutant_violates_an_invariant(mutant):
     assert any(breaks(mutant, seed) for seed in range(mutant.seed, mutant.seed + TRIES))
 
 

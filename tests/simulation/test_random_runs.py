@@ -30,14 +30,14 @@ def names(plan):
 
 
 @pytest.mark.parametrize("kind", KINDS, ids=names)
-def test_no_rule_breaks_whatever_fails(kind):
+def test_invariants_hold_under_random_faults(kind):
     # With the short pause, faults arrive before the cluster has recovered from the previous one.
     for seed, pause_ms in ((1, PAUSE_MS), (2, PAUSE_MS), (3, 400), (4, 400), (5, 400)):
         run = play(attrs.evolve(kind, seed=seed, pause_ms=pause_ms))
         assert run.world.invariants.counted
 
 
-def test_a_seed_replays_a_run_exactly():
+def test_seed_replays_a_run_exactly():
     """The replay is identical across processes with different string hash seeds."""
     code = (
         "from simulation.runs import *; run = play(Plan(seed=7, steps=10)); "
@@ -58,5 +58,5 @@ def test_a_seed_replays_a_run_exactly():
     assert len(outputs) == 1
 
 
-def test_without_a_broken_rule_there_is_nothing_to_shorten():
+def test_shrinking_a_passing_plan_returns_none():
     assert shorten(Plan(seed=1, steps=3)) is None

@@ -5,6 +5,6 @@ from simulation.scenarios import SCENARIOS
 
 
 @pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda scenario: scenario.__name__)
-def test_what_others_have_met_goes_well_here(scenario):
+def test_invariants_hold_in_scenario(scenario):
     for seed in (1, 2):
         scenario(seed)

@@ -70,11 +70,10 @@ class Traffic:
     def __str__(self) -> str:
         kinds = ", ".join(f"{kind} {share:.0%}" for kind, share in self.kinds[:KINDS_SHOWN])
         return (
-            f"at rest: {self.mean_mbit:.2f} Mbit/s from each host, {self.most_mbit:.2f} at the busiest\n"
-            f"    {kinds}\n"
-            f"a primary crashes: all hosts know after {max(self.crash_ms):.0f} ms at most, "
-            f"{statistics.median(self.crash_ms):.0f} ms in the middle\n"
-            f"    the busiest host sends {self.crash_mbytes:.1f} MB for it"
+            f"idle: {self.mean_mbit:.2f} Mbit/s per host, {self.most_mbit:.2f} on the busiest\n    "
+            f"{kinds}\nprimary crash: all hosts know after at most {max(self.crash_ms):.0f} ms, "
+            f"median {statistics.median(self.crash_ms):.0f} ms\n    the busiest host sends "
+            f"{self.crash_mbytes:.1f} MB in that time"
         )
 
 
@@ -110,7 +109,7 @@ def _crash(world: World) -> float:
     world.kill(run)
     while not all(_knows(host, run) for host in world.hosts.values()):
         if world.timeline.now - began > KNOWN_WITHIN_MS:
-            raise TimeoutError(f"not all hosts know of a crash after {KNOWN_WITHIN_MS / 1_000:.0f} s")
+            raise TimeoutError(f"some hosts did not learn of a crash within {KNOWN_WITHIN_MS / 1_000:.0f} s")
         world.pass_time(LOOK_MS)
     return world.timeline.now - began
 

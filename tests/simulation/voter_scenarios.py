@@ -34,13 +34,13 @@ def missed_version(seed: int) -> None:
     known = newest_cluster_map(world).version
     world.lost = {(host.host_id, kind) for kind in NEWS_OF_CLUSTER_MAPS}
     world.kill(first)
-    wait(world, lambda: newest_cluster_map(world).version > known, NODE_TIMEOUT_MS, "an owner died")
+    wait(world, lambda: newest_cluster_map(world).version > known, NODE_TIMEOUT_MS, "a primary was killed")
     world.lost.clear()
     world.kill(second)
     world.pass_time(1_000)
     demand(
         host.core is not None and host.core.cluster_map == newest_cluster_map(world),
-        "L1: a host lacks a version",
+        "L1: a host did not catch up with the newest cluster map",
     )
     check_healed(world)
 
@@ -59,11 +59,11 @@ def voters_change_twice(seed: int) -> None:
         world.pass_time(5)
         now = host.core.cluster_map.voters
         if now != voters:
-            demand(len({*now} ^ {*voters}) == 1, "S1: two voters change at a time")
+            demand(len({*now} ^ {*voters}) == 1, "S1: two voters changed in one version")
             voters = now
             changed.append(world.timeline.now)
-    demand(len(changed) == 2, "L1: voters don't change")
-    demand(changed[1] - changed[0] >= 0.95 * GRANT_MS, "S2: voters change twice within a lease")
+    demand(len(changed) == 2, "L1: the voter changes did not complete")
+    demand(changed[1] - changed[0] >= 0.95 * GRANT_MS, "S2: voters changed twice within one lease")
 
 
 def deaf_host(seed: int) -> None:
@@ -75,9 +75,9 @@ def deaf_host(seed: int) -> None:
         world,
         lambda: any(host.leads and host is not deaf for host in world.hosts.values()),
         3 * NODE_TIMEOUT_MS,
-        "the coordinator is deaf",
+        "the coordinator stopped receiving",
     )
-    wait(world, lambda: is_served(world), 4 * NODE_TIMEOUT_MS, "the coordinator is deaf")
+    wait(world, lambda: is_served(world), 4 * NODE_TIMEOUT_MS, "the coordinator stopped receiving")
 
 
 def voter_restarts(seed: int) -> None:
@@ -111,7 +111,7 @@ def found_version_is_lost(seed: int) -> None:
     world.pass_time(300)
     first.core = None
     first.start()
-    wait(world, lambda: world.coordinator() is not None, 9_000, "a bus has started again")
+    wait(world, lambda: world.coordinator() is not None, 9_000, "the coordinator restarted")
     world.pass_time(5)
     first.core = None
     world.lost.clear()
@@ -152,7 +152,7 @@ def yesterdays_memory(seed: int) -> None:
     voter, third = (host for host in world.hosts.values() if host is not first)
     old = voter.disk
     cut_off(world, first)
-    wait(world, lambda: voter.leads or third.leads, 9_000, "the coordinator was cut off")
+    wait(world, lambda: voter.leads or third.leads, 9_000, "the coordinator was partitioned")
     world.pass_time(3 * NODE_TIMEOUT_MS)
     voter.core, voter.disk = None, old
     voter.start()
@@ -187,7 +187,7 @@ def older_host_stays(seed: int) -> None:
         world.invariants.handle_setting("hz", newest_cluster_map(world).settings.version)
     first.core = None
     world.lost.clear()
-    wait(world, lambda: world.coordinator() is not None, 9_000, "the coordinator has ended")
+    wait(world, lambda: world.coordinator() is not None, 9_000, "the coordinator was killed")
     # The new coordinator fences the first host, which commits another version.
     world.pass_time(3 * NODE_TIMEOUT_MS)
 
@@ -197,18 +197,18 @@ def hosts_join(seed: int) -> None:
     world = started(seed, hosts=1, replicas=0)
     for number in (2, 3):
         _join(world, identifier("a", number))
-        wait(world, lambda: has_copies(world), 3 * NODE_TIMEOUT_MS, "a host has joined")
+        wait(world, lambda: has_copies(world), 3 * NODE_TIMEOUT_MS, "a host joined")
     first = coordinator_of(world)
     wait(
         world,
         lambda: len(newest_cluster_map(world).previous_voters) == 3,
         3 * NODE_TIMEOUT_MS,
-        "all hosts are there",
+        "all hosts joined",
     )
     first.core = None
     for process in world.living(first.host_id):
         world.kill(process.run, restart=False)
-    wait(world, lambda: is_served(world), 3 * NODE_TIMEOUT_MS, "the first host is lost")
+    wait(world, lambda: is_served(world), 3 * NODE_TIMEOUT_MS, "the first host failed")
     first.start()
     for member in world.cluster_map.members:
         world.restart(member.node_id)
@@ -233,6 +233,6 @@ def _join(world: World, host_id: str) -> None:
         world,
         lambda: host_id in newest_cluster_map(world).hosts_by_id,
         NODE_TIMEOUT_MS,
-        "a host wants to join",
+        "adding a host was proposed",
     )
     world.join(newest_cluster_map(world), host_id)

@@ -29,10 +29,10 @@ class UpOptions:
         host = self.world.coordinator()
         shard = rng.choice(self.world.cluster_map.shards)
         if host is None or host.core is None:
-            return "nobody could hand over"
+            return "skip hand_over: no coordinator"
         host.core.begin_handover(shard.shard_id, None, now_ms=host.now_ms)
         host.act()
-        return f"hand over shard {shard.shard_id[-2:]}"
+        return f"switch over shard {shard.shard_id[-2:]}"
 
     def join_node(self, rng: random.Random) -> str:
         """Add a replica to a random shard and start it."""
@@ -42,7 +42,7 @@ class UpOptions:
             or host.core is None
             or len(self.world.members) >= 2 * len(self.world.cluster_map.members)
         ):
-            return "nobody could join"
+            return "skip join_node: no coordinator, or too many nodes"
         place = rng.choice(self.world.cluster_map.members)
         self._joined += 1
         node_id = identifier("d", self._joined)
@@ -50,7 +50,7 @@ class UpOptions:
         host.core.propose(AddMember(member=member), now_ms=host.now_ms)
         host.act()
         self.world.timeline.after(100, partial(self.world.restart, node_id))
-        return f"let a node join shard {shard.shard_id[-2:]}"
+        return f"add a node to shard {shard.shard_id[-2:]}"
 
     def leave_node(self, rng: random.Random) -> str:
         """Remove a replica from the cluster and stop its process."""
@@ -65,7 +65,7 @@ class UpOptions:
         """Migrate random slots between two shards."""
         host = self.world.coordinator()
         if host is None or host.core is None:
-            return "nobody could move slots"
+            return "skip move_slots: no coordinator"
         shards = [shard for shard in host.core.cluster_map.shards if not shard.plain_port]
         source, target = rng.sample(shards, 2)
         owned = sorted(written(source.slots))
@@ -79,7 +79,7 @@ class UpOptions:
         """Propose two voter changes in quick succession."""
         coordinator = self.world.coordinator()
         if coordinator is None or coordinator.core is None:
-            return "nobody could change voters"
+            return "skip change_voters: no coordinator"
         wanted = []
         for _ in range(2):
             core = coordinator.core
@@ -93,7 +93,7 @@ class UpOptions:
             coordinator.act()
             wanted.append(host_id[-2:])
             self.world.pass_time(rng.uniform(0, 50))
-        return f"let others vote: {' '.join(wanted)}"
+        return f"toggle voters: {' '.join(wanted)}"
 
     def _keeps_majority(self, voters: set[str]) -> bool:
         """Whether at least two `voters` remain, and most of them can vote: a restored voter cannot."""
@@ -106,7 +106,7 @@ class UpOptions:
         host = self.world.coordinator()
         if host is None or host.core is None or self.world.older:
             # Settings cannot be changed while any host runs a release that does not support them.
-            return "nobody could change settings"
+            return "skip change_settings: no coordinator, or a host runs an older release"
         name, value = rng.choice(("hz", "maxmemory", "timeout")), str(rng.randrange(1_000))
         change = ChangeSettings(since=host.core.cluster_map.settings.version, given={name: value})
         proposal = host.core.propose(change, now_ms=host.now_ms)
@@ -128,7 +128,7 @@ class UpOptions:
         """Move a spare replica to the shard `shard_id`, or remove it from the cluster if that is None."""
         host = self.world.coordinator()
         if host is None or host.core is None:
-            return "nobody could leave"
+            return "skip moving or removing a replica: no coordinator"
         cluster_map = host.core.cluster_map
         replicas = [
             member.node_id
@@ -139,7 +139,7 @@ class UpOptions:
             and (shard_id is None or (shard_id != shard.shard_id and not shard.plain_port))
         ]
         if not replicas:
-            return "nobody can be spared"
+            return "skip moving or removing a replica: no shard has a spare one"
         node_id = rng.choice(replicas)
         host.core.begin_move(node_id, shard_id, now_ms=host.now_ms)
         host.act()

@@ -49,14 +49,14 @@ from pycluster.runtime.frames import FrameStream
 pytestmark = pytest.mark.usefixtures("some_process")
 
 
-async def test_a_node_is_welcomed_with_a_view_in_which_it_is_online(spec: BusSpec) -> None:
+async def test_welcome_contains_a_view_in_which_the_node_is_online(spec: BusSpec) -> None:
     async with running(spec):
         _, view = await join(spec, 0)
         assert view.node(node_id(0)).health is Health.ONLINE
         assert view.slots_assigned_count == 16_384
 
 
-async def test_every_node_hears_of_every_change(spec: BusSpec) -> None:
+async def test_view_changes_are_broadcast_to_connected_nodes(spec: BusSpec) -> None:
     async with running(spec):
         first, view = await join(spec, 0)
         await join(spec, 1)
@@ -65,7 +65,7 @@ async def test_every_node_hears_of_every_change(spec: BusSpec) -> None:
         assert later.node(node_id(1)).health is Health.ONLINE
 
 
-async def test_a_death_the_supervisor_reports_reaches_the_nodes_at_once(spec: BusSpec) -> None:
+async def test_exit_reported_by_the_supervisor_is_broadcast_immediately(spec: BusSpec) -> None:
     async with running(spec):
         node, _ = await join(spec, 0)
         supervisor = await connect(spec)
@@ -73,7 +73,7 @@ async def test_a_death_the_supervisor_reports_reaches_the_nodes_at_once(spec: Bu
         assert (await next_view(node)).node(node_id(1)).health is Health.FAIL
 
 
-async def test_a_lost_connection_shows_in_the_view(spec: BusSpec) -> None:
+async def test_lost_connection_marks_the_link_disconnected(spec: BusSpec) -> None:
     async with running(spec):
         node, _ = await join(spec, 0)
         other, _ = await join(spec, 1)
@@ -83,7 +83,7 @@ async def test_a_lost_connection_shows_in_the_view(spec: BusSpec) -> None:
         assert (record.link, record.health) == (LinkState.DISCONNECTED, Health.ONLINE)
 
 
-async def test_silence_becomes_a_suspicion_after_the_node_timeout(spec: BusSpec) -> None:
+async def test_silent_node_becomes_pfail_after_the_node_timeout(spec: BusSpec) -> None:
     async with running(attrs.evolve(spec, node_timeout_ms=50)):
         node, view = await join(spec, 0)
         while view.node(node_id(1)).health is not Health.PFAIL:
@@ -91,7 +91,7 @@ async def test_silence_becomes_a_suspicion_after_the_node_timeout(spec: BusSpec)
         assert view.node(node_id(0)).health is Health.ONLINE
 
 
-async def test_nodes_may_not_write_for_ever_where_other_hosts_decide(spec: BusSpec) -> None:
+async def test_nodes_require_a_lease_when_other_hosts_vote(spec: BusSpec) -> None:
     state_file, memory = load(spec.directory / STATE_NAME)
     assert isinstance(memory, PersistentState)
     cluster_map, other = memory.committed_map, HostRecord(host_id="b" * 40)
@@ -118,7 +118,7 @@ def other_process() -> Iterator[subprocess.Popen[bytes]]:
         process.kill()
 
 
-async def test_a_stopped_primary_is_killed_and_its_replica_is_asked_to_lead(
+async def test_stopped_primary_is_killed_and_its_replica_is_promoted(
     spec: BusSpec, other_process: subprocess.Popen[bytes]
 ) -> None:
     async with running(attrs.evolve(spec, node_timeout_ms=50)):
@@ -144,7 +144,7 @@ async def test_a_stopped_primary_is_killed_and_its_replica_is_asked_to_lead(
         assert record.run_id == run_id(3)
 
 
-async def test_of_two_replicas_that_ask_to_lead_at_once_one_does_and_the_other_is_told(spec: BusSpec) -> None:
+async def test_only_one_of_two_concurrent_switchover_requests_succeeds(spec: BusSpec) -> None:
     create_state(spec.directory, CLUSTER_ID, plan(3, 2))
     async with running(spec):
         primary, _ = await join(spec, 0)
@@ -170,7 +170,7 @@ async def test_of_two_replicas_that_ask_to_lead_at_once_one_does_and_the_other_i
         assert [answer.problem for answer in answers] == ["", "another replica has taken over"]
 
 
-async def test_a_newer_run_takes_the_place_of_an_older_connection(spec: BusSpec) -> None:
+async def test_new_incarnation_replaces_the_old_connection(spec: BusSpec) -> None:
     async with running(spec):
         older, _ = await join(spec, 0)
         newer, _ = await join(spec, 0, run=2)
@@ -180,7 +180,7 @@ async def test_a_newer_run_takes_the_place_of_an_older_connection(spec: BusSpec)
         assert (await status(spec)).nodes[0].record.link is LinkState.CONNECTED
 
 
-async def test_the_status_has_what_the_nodes_say_of_themselves(spec: BusSpec) -> None:
+async def test_bus_status_includes_the_stats_reported_by_nodes(spec: BusSpec) -> None:
     async with running(spec):
         frames, _ = await join(spec, 2)
         await frames.send(encode(FIGURES))
@@ -190,7 +190,7 @@ async def test_the_status_has_what_the_nodes_say_of_themselves(spec: BusSpec) ->
         assert (await status(spec)).pid == os.getpid()
 
 
-async def test_until_clients_are_sent_on_only_the_two_owners_hear_that_slots_have_moved(
+async def test_only_source_and_target_learn_of_moved_slots_until_clients_are_redirected(
     spec: BusSpec, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(host_runner, "BROADCAST_DELAY_MAX_S", 60)

@@ -18,7 +18,7 @@ from pycluster.runtime.frames import FRAME_BYTES_MAX, encode_frame
 pytestmark = pytest.mark.usefixtures("some_process")
 
 
-async def test_a_stranger_gets_a_reason_and_is_disconnected(spec: BusSpec) -> None:
+async def test_unknown_node_is_refused_with_a_reason_and_disconnected(spec: BusSpec) -> None:
     async with running(spec), await connect(spec) as frames:
         await frames.send(encode(attrs.evolve(hello(0), node_id="f" * 40)))
         refusal = await receive(frames)
@@ -37,7 +37,7 @@ async def test_a_stranger_gets_a_reason_and_is_disconnected(spec: BusSpec) -> No
         encode(NodeExited(node_id="f" * 40, run_id=run_id(1))),
     ],
 )
-async def test_who_says_something_wrong_is_hung_up_on_and_the_others_are_served(
+async def test_invalid_message_closes_only_its_own_connection(
     spec: BusSpec, frame: dict[str, object]
 ) -> None:
     async with running(spec):
@@ -56,7 +56,7 @@ async def test_who_says_something_wrong_is_hung_up_on_and_the_others_are_served(
     ],
     ids=["cut", "too long", "too deep"],
 )
-async def test_bytes_that_are_no_frame_cost_one_line_and_disturb_nobody(
+async def test_malformed_frame_logs_one_line_and_the_bus_keeps_serving(
     spec: BusSpec, data: bytes, caplog: pytest.LogCaptureFixture
 ) -> None:
     async with running(spec):
@@ -68,14 +68,14 @@ async def test_bytes_that_are_no_frame_cost_one_line_and_disturb_nobody(
     assert [text.split(":")[0] for text in caplog.messages if "closed" in text] == ["closed a connection"]
 
 
-async def test_a_node_that_says_something_else_than_its_status_is_hung_up_on(spec: BusSpec) -> None:
+async def test_node_that_sends_a_non_node_message_is_disconnected(spec: BusSpec) -> None:
     async with running(spec):
         frames, _ = await join(spec, 0)
         await frames.send(encode(BusStatusRequest()))
         assert await receive(frames) is None
 
 
-async def test_what_a_node_of_a_later_version_says_besides_is_passed_over_or_refused(spec: BusSpec) -> None:
+async def test_unknown_notifications_are_ignored_and_unknown_requests_are_rejected(spec: BusSpec) -> None:
     async with running(spec):
         frames, _ = await join(spec, 0)
         await frames.send({"v": 2, "t": "NodeMood", "mood": "good"})

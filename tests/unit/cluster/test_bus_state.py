@@ -25,7 +25,7 @@ from pycluster.runtime.private_socket import listen_privately
 pytestmark = pytest.mark.usefixtures("some_process")
 
 
-async def test_a_restarted_bus_knows_its_cluster_and_numbers_its_views_above(spec: BusSpec) -> None:
+async def test_restarted_bus_keeps_its_shards_and_uses_higher_view_versions(spec: BusSpec) -> None:
     async with running(spec):
         _, before = await join(spec, 0)
     async with running(spec):
@@ -35,7 +35,7 @@ async def test_a_restarted_bus_knows_its_cluster_and_numbers_its_views_above(spe
     assert after.slot_owners[1].slots == before.slot_owners[1].slots
 
 
-async def test_a_node_on_another_port_is_on_disk_before_anyone_hears_of_it(spec: BusSpec) -> None:
+async def test_port_change_is_saved_before_it_is_broadcast(spec: BusSpec) -> None:
     async with running(spec):
         node, view = await join(spec, 0, port=7999)
         while view.node(node_id(0)).port != 7999:
@@ -43,7 +43,7 @@ async def test_a_node_on_another_port_is_on_disk_before_anyone_hears_of_it(spec:
         assert _saved_port(spec) == 7999
 
 
-async def test_a_change_that_cannot_be_saved_is_not_shown_until_it_can(
+async def test_change_is_not_broadcast_until_saving_succeeds(
     spec: BusSpec, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(host_runner, "SAVE_RETRY_MS", 1)
@@ -71,7 +71,7 @@ def _saved_port(spec: BusSpec) -> int:
     return memory.committed_map.members_by_id[node_id(0)].port
 
 
-async def test_a_state_of_the_first_release_opens_with_its_owners(spec: BusSpec) -> None:
+async def test_state_file_of_the_first_release_loads_with_its_slot_owners(spec: BusSpec) -> None:
     data = Path(__file__).parents[2] / "data" / "bus-version-1.state"
     (spec.directory / STATE_NAME).write_bytes(data.read_bytes())
     async with running(spec):
@@ -80,39 +80,39 @@ async def test_a_state_of_the_first_release_opens_with_its_owners(spec: BusSpec)
     assert [owner.config_epoch for owner in view.slot_owners] == [1, 2, 3]
 
 
-async def test_the_state_of_another_cluster_is_refused(spec: BusSpec) -> None:
+async def test_state_file_of_another_cluster_is_rejected(spec: BusSpec) -> None:
     async with running(spec):
         pass
     with pytest.raises(BusError, match=f"belongs to cluster {CLUSTER_ID}"):
         await serve(attrs.evolve(spec, cluster_id="d" * 40))
 
 
-async def test_a_damaged_state_is_refused_by_name(spec: BusSpec) -> None:
+async def test_damaged_state_file_is_rejected_and_named_in_the_error(spec: BusSpec) -> None:
     (spec.directory / STATE_NAME).write_bytes(b"PYCLBUS\n")
     with pytest.raises(BusError, match=r"bus\.state: 8 bytes are too few"):
         await serve(spec)
 
 
-async def test_a_lost_state_is_refused_and_no_plan_takes_its_place(spec: BusSpec) -> None:
+async def test_missing_state_file_is_an_error(spec: BusSpec) -> None:
     (spec.directory / STATE_NAME).unlink()
     with pytest.raises(BusError, match=r"bus\.state is missing"):
         await serve(spec)
 
 
-async def test_a_second_bus_in_the_same_directory_is_refused(spec: BusSpec) -> None:
+async def test_second_bus_in_the_same_directory_is_rejected(spec: BusSpec) -> None:
     async with running(spec):
         with pytest.raises(BusError, match="another bus listens"):
             await serve(spec)
 
 
-async def test_the_socket_of_a_killed_bus_is_no_obstacle(spec: BusSpec) -> None:
+async def test_stale_socket_does_not_prevent_startup(spec: BusSpec) -> None:
     dead = listen_privately(spec.directory / "bus.sock")
     dead.close()
     async with running(spec):
         await join(spec, 0)
 
 
-async def test_sigterm_ends_the_bus_and_takes_its_socket_away(spec: BusSpec) -> None:
+async def test_sigterm_stops_the_bus_and_removes_its_socket(spec: BusSpec) -> None:
     with trio.fail_after(WAIT_TIMEOUT_S):
         async with trio.open_nursery() as nursery:
             await nursery.start(partial(serve, spec))
@@ -120,7 +120,7 @@ async def test_sigterm_ends_the_bus_and_takes_its_socket_away(spec: BusSpec) -> 
     assert not (spec.directory / "bus.sock").exists()
 
 
-def test_a_bus_that_cannot_start_leaves_one_line(spec: BusSpec, capsys: pytest.CaptureFixture[str]) -> None:
+def test_startup_failure_prints_one_line(spec: BusSpec, capsys: pytest.CaptureFixture[str]) -> None:
     (spec.directory / STATE_NAME).unlink()
     with pytest.raises(SystemExit, match="1"):
         bus.run(spec)

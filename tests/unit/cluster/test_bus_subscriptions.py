@@ -25,7 +25,7 @@ from pycluster.cluster.view import LinkState
 pytestmark = pytest.mark.usefixtures("some_process")
 
 
-async def test_nodes_hear_what_the_others_have_subscribers_for(
+async def test_subscriptions_are_forwarded_to_other_nodes(
     spec: BusSpec, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     # The other nodes of the plan never connect.
@@ -50,7 +50,7 @@ async def test_nodes_hear_what_the_others_have_subscribers_for(
         assert await next_of(publisher, PeerDisconnected) == PeerDisconnected(node_id=node_id(1))
 
 
-async def test_a_node_that_leaves_too_much_unread_has_to_begin_anew(
+async def test_slow_reader_is_disconnected_and_gets_a_full_listing_on_reconnect(
     spec: BusSpec, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(subscription_table, "PENDING_BYTES_MAX", 100_000)

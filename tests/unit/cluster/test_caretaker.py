@@ -19,7 +19,7 @@ LATER_MS = 60_000
     [(1, None), (0, run_of(1)), (None, run_of(1))],
     ids=["acknowledged", "eventual", "earlier version"],
 )
-def test_copies_are_waited_for_as_the_owners_host_wants_it(copies, leader):
+def test_failover_waits_for_replicas_according_to_the_settings_of_the_primary_host(copies, leader):
     cluster_map = planned_cluster_map(3, 2)
     (shard,) = cluster_map.shards
     owner_run = run_of(0).run_id

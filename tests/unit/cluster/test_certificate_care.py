@@ -8,7 +8,7 @@ from support.waiting import wait_until
 from pycluster.bus.certificate_care import keep_new
 
 
-async def test_files_that_are_missing_are_made_again(tmp_path: Path) -> None:
+async def test_missing_certificate_files_are_regenerated(tmp_path: Path) -> None:
     with trio.fail_after(60):
         async with trio.open_nursery() as tasks:
             tasks.start_soon(keep_new, tmp_path, "0123456789abcdef", ("one",))

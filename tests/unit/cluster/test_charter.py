@@ -30,7 +30,7 @@ def enter(cluster_map: ClusterMap, index: int, run: int = 1) -> PromotePrimary:
     )
 
 
-def test_a_plan_becomes_shards_with_slots_and_an_epoch_each():
+def test_initial_map_gives_each_shard_slots_and_an_epoch():
     assert [str(shard.slots[0]) for shard in CLUSTER_MAP.shards] == ["0-5460", "5461-10922", "10923-16383"]
     assert [shard.config_epoch for shard in CLUSTER_MAP.shards] == [1, 2, 3]
     assert (CLUSTER_MAP.version, CLUSTER_MAP.voters) == (3, (HOST_ID,))
@@ -54,12 +54,12 @@ def test_a_plan_becomes_shards_with_slots_and_an_epoch_each():
         ((*plan(), plan()[3]), "node is in the charter twice"),
     ],
 )
-def test_a_plan_of_no_cluster_is_refused(broken, complaint):
+def test_invalid_plan_is_rejected(broken, complaint):
     with pytest.raises(PlanError, match=complaint):
         initial_cluster_map(CLUSTER_ID, broken, HOST_ID, new_id=shard_ids())
 
 
-def test_many_changes_are_one_version():
+def test_batch_of_changes_increments_the_version_once():
     cluster_map, refused = apply_changes(CLUSTER_MAP, [enter(CLUSTER_MAP, index) for index in (0, 1, 5)])
     assert not refused
     assert cluster_map.version == CLUSTER_MAP.version + 1
@@ -68,7 +68,7 @@ def test_many_changes_are_one_version():
     assert [shard.config_epoch for shard in cluster_map.shards] == [1, 2, cluster_map.version]
 
 
-def test_a_change_that_was_thought_out_for_an_older_entry_is_refused():
+def test_change_based_on_an_older_entry_version_is_rejected():
     late = enter(CLUSTER_MAP, 3)
     cluster_map, _ = apply_changes(CLUSTER_MAP, [enter(CLUSTER_MAP, 0)])
     same, refused = apply_changes(cluster_map, [late])
@@ -76,13 +76,13 @@ def test_a_change_that_was_thought_out_for_an_older_entry_is_refused():
     assert [reason for _, reason in refused] == [f"shard {FIRST.shard_id} has changed in version 4"]
 
 
-def test_of_two_changes_of_one_shard_the_first_counts():
+def test_first_of_two_conflicting_changes_wins():
     cluster_map, refused = apply_changes(CLUSTER_MAP, [enter(CLUSTER_MAP, 3), enter(CLUSTER_MAP, 0)])
     assert cluster_map.shards[0].primary_id == node_id(3)
     assert len(refused) == 1
 
 
-def test_an_owner_that_is_entered_anew_has_a_new_entry_and_its_old_epoch():
+def test_promoting_the_same_primary_again_bumps_the_entry_version_but_not_the_epoch():
     once, _ = apply_changes(CLUSTER_MAP, [enter(CLUSTER_MAP, 0)])
     twice, _ = apply_changes(once, [enter(once, 0)])
     assert twice.shards[0].entry_version == once.shards[0].entry_version + 1
@@ -112,7 +112,7 @@ def test_an_owner_that_is_entered_anew_has_a_new_entry_and_its_old_epoch():
         ),
     ],
 )
-def test_a_change_that_does_not_fit_is_refused_with_its_reason(change, reason):
+def test_invalid_change_is_rejected_with_a_reason(change, reason):
     same, refused = apply_changes(CLUSTER_MAP, [change])
     assert same is CLUSTER_MAP
     assert reason in refused[0][1]
@@ -131,7 +131,7 @@ def test_voters_change_one_at_a_time():
     assert cluster_map.has_quorum({HOST_ID, "b" * 40})
 
 
-def test_a_charter_with_two_owners_of_a_slot_cannot_be_made():
+def test_map_with_two_owners_of_a_slot_is_invalid():
     twice = attrs.evolve(CLUSTER_MAP.shards[1], slots=CLUSTER_MAP.shards[0].slots)
     with pytest.raises(ValueError, match="slot 0 has two owners"):
         attrs.evolve(CLUSTER_MAP, shards=(CLUSTER_MAP.shards[0], twice, CLUSTER_MAP.shards[2]))

@@ -41,7 +41,7 @@ def values(cluster_map: ClusterMap) -> dict[str, str]:
     return {each.name: each.value for each in cluster_map.settings.entries}
 
 
-def test_settings_are_kept_by_all_later_versions() -> None:
+def test_settings_persist_in_later_versions() -> None:
     first = given(CLUSTER_MAP, maxmemory="1gb", hz="20")
     second = given(first, hz="30")
     assert values(second) == {"hz": "30", "maxmemory": "1gb"}
@@ -52,12 +52,12 @@ def test_settings_are_kept_by_all_later_versions() -> None:
     assert alone.settings == second.settings
 
 
-def test_the_same_value_again_is_a_change() -> None:
+def test_setting_the_same_value_bumps_the_version() -> None:
     first = given(CLUSTER_MAP, hz="20")
     assert given(first, hz="20").settings.version > first.settings.version
 
 
-def test_who_has_not_seen_the_newest_settings_changes_none() -> None:
+def test_change_based_on_outdated_settings_is_rejected() -> None:
     late = ChangeSettings(since=0, given={"hz": "20"})
     same, [(_, reason)] = apply_changes(given(CLUSTER_MAP, hz="10"), [late])
     assert values(same) == {"hz": "10"}
@@ -71,20 +71,20 @@ def test_who_has_not_seen_the_newest_settings_changes_none() -> None:
         (ChangeSettings(since=0, given={"eviction-protect": "x" * CHARS_MAX}), "characters at most"),
     ],
 )
-def test_a_change_that_does_not_fit_is_refused(change: ChangeSettings, reason: str) -> None:
+def test_invalid_settings_change_is_rejected(change: ChangeSettings, reason: str) -> None:
     same, refused = apply_changes(CLUSTER_MAP, [change])
     assert same is CLUSTER_MAP
     assert reason in refused[0][1]
 
 
-def test_settings_that_are_taken_back_are_gone_and_their_version_stays() -> None:
+def test_removing_all_settings_keeps_the_settings_version() -> None:
     first = given(CLUSTER_MAP, hz="20", maxmemory="1gb")
     change = ChangeSettings(since=first.settings.version, taken_back=("hz", "maxmemory"))
     second, _ = apply_changes(first, [change])
     assert (values(second), second.settings.version) == ({}, second.version)
 
 
-def test_an_amendment_has_settings_only_if_they_changed() -> None:
+def test_delta_includes_settings_only_if_they_changed() -> None:
     first = given(CLUSTER_MAP, hz="20")
     news = compute_delta(CLUSTER_MAP, first)
     assert news.settings == first.settings
@@ -95,7 +95,7 @@ def test_an_amendment_has_settings_only_if_they_changed() -> None:
     assert apply_delta(first, news) == with_host
 
 
-def test_a_host_that_drops_settings_notices_that_it_lacks_something() -> None:
+def test_delta_stripped_of_its_settings_does_not_apply() -> None:
     with_settings = given(CLUSTER_MAP, hz="20")
     assert (
         apply_delta(CLUSTER_MAP, attrs.evolve(compute_delta(CLUSTER_MAP, with_settings), settings=None))
@@ -103,7 +103,7 @@ def test_a_host_that_drops_settings_notices_that_it_lacks_something() -> None:
     )
 
 
-def test_hosts_that_know_no_settings_pass_over_a_charter_that_has_some() -> None:
+def test_messages_with_settings_use_a_protocol_version_that_older_hosts_ignore() -> None:
     for cluster_map, version in ((CLUSTER_MAP, 1), (given(CLUSTER_MAP, hz="20"), VERSION_WITH_SETTINGS)):
         for message in (
             CommittedMap(cluster_map=cluster_map),
@@ -114,7 +114,7 @@ def test_hosts_that_know_no_settings_pass_over_a_charter_that_has_some() -> None
             assert decode(encode(message)) == message
 
 
-async def test_the_bus_tells_the_supervisor_of_each_change(spec: BusSpec) -> None:
+async def test_bus_notifies_the_supervisor_of_settings_changes(spec: BusSpec) -> None:
     async with running(spec):
         supervisor, asking = await connect(spec), await connect(spec)
         await supervisor.send(encode(BusStatusRequest(with_nodes=False)))

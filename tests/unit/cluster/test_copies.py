@@ -12,19 +12,19 @@ def place(version: int, history: str, offset: int) -> ReplicationPosition:
     return ReplicationPosition(version=version, replication_id=history, offset=offset)
 
 
-def test_in_one_history_the_offset_decides() -> None:
+def test_offset_decides_within_one_replication_id() -> None:
     late_to_hear = place(3, "a", 200)
     assert late_to_hear.is_ahead_of(place(5, "a", 100))
     assert not place(5, "a", 100).is_ahead_of(late_to_hear)
 
 
-def test_a_later_owner_has_more_than_an_earlier_one_however_much_that_wrote() -> None:
+def test_newer_version_is_ahead_regardless_of_offset_across_replication_ids() -> None:
     emptied = place(7, "b", 10)
     assert emptied.is_ahead_of(place(5, "a", 1_000_000))
     assert not place(5, "a", 1_000_000).is_ahead_of(emptied)
 
 
-def test_equal_places_have_no_more_than_each_other() -> None:
+def test_equal_positions_are_not_ahead_of_each_other() -> None:
     assert not place(5, "a", 7).is_ahead_of(place(5, "a", 7))
 
 
@@ -41,15 +41,15 @@ def owner(counting: tuple[str, ...] | None) -> IncarnationReport:
 @pytest.mark.parametrize(
     ("said_by_owner", "is_copy"),
     [(owner((run_id(1),)), True), (owner(()), False), (owner(None), True), (None, True)],
-    ids=["gets on", "does not get on", "earlier release", "away"],
+    ids=["listed by primary", "not listed by primary", "earlier release", "away"],
 )
-def test_a_copy_counts_that_follows_the_owner_and_gets_on(said_by_owner, is_copy) -> None:
+def test_replica_is_up_to_date_if_it_replicates_from_the_primary_without_lag(said_by_owner, is_copy) -> None:
     assert is_up_to_date(replica(upstream_run_id=run_id(0)), run_of(0), said_by_owner) is is_copy
     assert not is_up_to_date(replica(), run_of(0), said_by_owner)
     assert not is_up_to_date(replica(upstream_run_id=run_id(2)), run_of(0), said_by_owner)
 
 
-def test_nobody_has_a_copy_of_what_nobody_owns_or_of_what_is_away() -> None:
+def test_replica_is_not_up_to_date_without_a_primary_or_when_disconnected() -> None:
     following = replica(upstream_run_id=run_id(0))
     assert not is_up_to_date(following, None, owner(None))
     assert not is_up_to_date(attrs.evolve(following, is_connected=False), run_of(0), owner(None))

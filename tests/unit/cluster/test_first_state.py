@@ -40,7 +40,7 @@ def cluster_map_in(directory):
     return memory.committed_map
 
 
-def test_a_lost_state_is_made_from_the_newest_view_that_a_node_has(tmp_path):
+def test_lost_state_is_rebuilt_from_the_newest_saved_view(tmp_path):
     create_state(tmp_path, CLUSTER_ID, plan())
     folders = {node_id(index): tmp_path / str(index) for index in range(6)}
     for folder in folders.values():
@@ -55,7 +55,7 @@ def test_a_lost_state_is_made_from_the_newest_view_that_a_node_has(tmp_path):
     assert (shard.primary, [run.node_id for run in shard.in_sync_set]) == (None, [node_id(0)])
 
 
-def test_views_of_other_clusters_and_damaged_ones_are_no_help(tmp_path):
+def test_rebuild_ignores_damaged_views_and_views_of_other_clusters(tmp_path):
     save_view(tmp_path, planned_view())
     with pytest.raises(NoSavedViewError):
         rebuild_state(tmp_path, "d" * 40, {node_id(0): tmp_path})
@@ -67,7 +67,7 @@ def test_views_of_other_clusters_and_damaged_ones_are_no_help(tmp_path):
         rebuild_state(tmp_path, CLUSTER_ID, {node_id(0): tmp_path, node_id(1): tmp_path / "nowhere"})
 
 
-def test_a_host_of_several_does_not_decide_alone_what_was(tmp_path):
+def test_rebuild_is_refused_in_a_multi_host_cluster(tmp_path):
     save_view(tmp_path, planned_view())
     with pytest.raises(OtherHostsError, match="nodes on other hosts, such as"):
         rebuild_state(tmp_path, CLUSTER_ID, dict.fromkeys(map(node_id, range(5)), tmp_path))
@@ -89,7 +89,7 @@ def behind_port(first, plain_port=6379):
     )
 
 
-def test_a_shard_behind_a_plain_port_is_added_once_and_owned_like_any_other(tmp_path):
+def test_adding_a_plain_port_shard_is_idempotent(tmp_path):
     create_state(tmp_path, CLUSTER_ID, plan())
     before = cluster_map_in(tmp_path)
     for _ in range(2):
@@ -104,7 +104,7 @@ def test_a_shard_behind_a_plain_port_is_added_once_and_owned_like_any_other(tmp_
         add_members(tmp_path, (*plan(), *behind_port(8)))
 
 
-def test_a_new_cluster_deals_its_slots_to_the_others(tmp_path):
+def test_plain_port_shard_gets_no_slots(tmp_path):
     create_state(tmp_path, CLUSTER_ID, (*plan(), *behind_port(6)))
     cluster_map = cluster_map_in(tmp_path)
     assert [shard.title for shard in cluster_map.shards] == [
@@ -115,7 +115,7 @@ def test_a_new_cluster_deals_its_slots_to_the_others(tmp_path):
     ]
 
 
-def test_a_state_that_is_rebuilt_knows_the_plain_port(tmp_path):
+def test_rebuilt_state_keeps_the_plain_port(tmp_path):
     cluster_map = initial_cluster_map(CLUSTER_ID, (*plan(), *behind_port(6)), HOST_ID, new_id=shard_ids())
     save_view(tmp_path, build_view(cluster_map, {}, version=1))
     rebuild_state(tmp_path, CLUSTER_ID, dict.fromkeys(map(node_id, range(8)), tmp_path))

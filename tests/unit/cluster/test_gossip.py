@@ -57,7 +57,7 @@ def exchange(members, now_ms, *, is_lost=lambda message: False):
     return count
 
 
-def test_a_change_reaches_everybody_at_once():
+def test_change_reaches_all_hosts_immediately():
     members = [Member(host_id) for host_id in HOSTS]
     exchange(members, 0)
     members[0].begin("a")
@@ -65,7 +65,7 @@ def test_a_change_reaches_everybody_at_once():
     assert [each.knows(members[0]) for each in members] == [(Health.ONLINE, "a" * 40)] * 3
 
 
-def test_nothing_is_told_again_where_nothing_changes():
+def test_idle_hosts_send_only_periodic_digests():
     members = [Member(host_id) for host_id in HOSTS]
     exchange(members, 0)
     assert exchange(members, ANTI_ENTROPY_INTERVAL_MS - 1) == 0
@@ -75,7 +75,7 @@ def test_nothing_is_told_again_where_nothing_changes():
     assert all(isinstance(each.fallback, GossipVersionVector) for each in sent)
 
 
-def test_what_was_lost_is_found_by_comparing():
+def test_anti_entropy_repairs_a_lost_update():
     members = [Member(host_id) for host_id in HOSTS]
     exchange(members, 0)
     members[0].begin("a")
@@ -86,7 +86,7 @@ def test_what_was_lost_is_found_by_comparing():
     assert [each.knows(members[0]) for each in members[1:]] == [(Health.ONLINE, "a" * 40)] * 2
 
 
-def test_a_change_after_one_that_got_lost_brings_both():
+def test_update_after_a_lost_one_delivers_both_changes():
     sender, receiver = Member(HOSTS[0]), Member(HOSTS[1])
     exchange([sender, receiver], 0)
     sender.begin("a")
@@ -96,7 +96,7 @@ def test_a_change_after_one_that_got_lost_brings_both():
     assert receiver.knows(sender) == (Health.FAIL, None)
 
 
-def test_a_host_with_an_older_memory_is_believed_again():
+def test_gossip_of_a_host_restored_to_an_older_incarnation_is_accepted():
     others = [Member(host_id) for host_id in HOSTS[1:]]
     exchange([Member(HOSTS[0], incarnation=7), *others], 0)
     restored = Member(HOSTS[0], incarnation=2)
@@ -107,7 +107,7 @@ def test_a_host_with_an_older_memory_is_believed_again():
 
 
 @pytest.mark.parametrize("began_ms", [1, 400])
-def test_a_host_that_was_restored_and_has_begun_as_often_as_before_is_believed(began_ms):
+def test_gossip_of_a_restored_host_with_a_reused_incarnation_is_accepted(began_ms):
     before, others = Member(HOSTS[0]), [Member(host_id) for host_id in HOSTS[1:]]
     before.begin("a")
     exchange([before, *others], 0)
@@ -118,7 +118,7 @@ def test_a_host_that_was_restored_and_has_begun_as_often_as_before_is_believed(b
     assert [each.knows(restored) for each in others] == [(Health.ONLINE, "b" * 40)] * 2
 
 
-def test_news_of_a_host_that_is_no_member_are_dropped():
+def test_update_about_an_unknown_host_is_dropped():
     member = Member(HOSTS[0])
     member.take(0)
     member.gossip.handle_update(HOSTS[1], GossipUpdate(host_id="f" * 40, since_seq=0, seq=9, nodes=()))

@@ -41,7 +41,7 @@ def meet(ours: str, theirs: str) -> tuple[ClientHandshake, ServerHandshake, byte
 
 
 @pytest.mark.parametrize("password", ["", "a password"])
-def test_who_knows_the_password_is_a_guest_and_is_told_what_nobody_else_can_read(password: str) -> None:
+def test_correct_password_authenticates_and_yields_a_private_session_key(password: str) -> None:
     caller, callee, sent = meet(password, password)
     assert callee.uses_password
     assert caller.peer == HOST
@@ -53,12 +53,12 @@ def test_who_knows_the_password_is_a_guest_and_is_told_what_nobody_else_can_read
         other.decrypt(hidden)
 
 
-def test_who_knows_another_password_is_no_guest() -> None:
+def test_wrong_password_is_rejected() -> None:
     with pytest.raises(PeerError, match=WRONG_SECRET):
         meet("a password", "another")
 
 
-def test_a_guest_does_not_believe_who_sends_its_own_share_back() -> None:
+def test_reflected_key_share_is_rejected() -> None:
     exchange = PasswordExchange("a password")
     with pytest.raises(PeerError):
         exchange.derive_secret(exchange.share)

@@ -28,7 +28,7 @@ def look_for(nodes: NodeHealth, awake: set[str], *, since_ms: int, until_ms: int
     ]
 
 
-def test_a_member_is_loading_until_it_says_hello():
+def test_member_is_loading_until_its_hello():
     nodes = new_health()
     assert health(nodes, 0) is Health.LOADING
     nodes.handle_hello(run_of(0), 1, "127.0.0.1", 7000, unix_ms=77)
@@ -41,12 +41,12 @@ def test_a_member_is_loading_until_it_says_hello():
     )
 
 
-def test_a_strangers_hello_is_refused():
+def test_hello_from_an_unknown_node_is_refused():
     with pytest.raises(HelloRefusedError, match="not a member"):
         new_health().handle_hello(run_of(7), 1, "127.0.0.1", 7000, unix_ms=0)
 
 
-def test_an_end_is_a_failure_at_once_and_a_new_run_heals_it():
+def test_exit_fails_the_node_until_a_new_incarnation_connects():
     nodes = new_health()
     nodes.handle_hello(run_of(1), 1, "127.0.0.1", 7000, unix_ms=0)
     nodes.handle_exited(run_of(1), unix_ms=5)
@@ -57,7 +57,7 @@ def test_an_end_is_a_failure_at_once_and_a_new_run_heals_it():
     assert health(nodes, 1) is Health.ONLINE
 
 
-def test_a_run_that_another_bus_knew_is_over_when_the_next_one_has_begun_and_ended():
+def test_incarnation_known_to_a_previous_bus_has_exited_once_the_next_one_starts():
     nodes = new_health()
     assert not nodes.has_exited(run_of(1))
     nodes.handle_started(run_of(1, 2), 2, unix_ms=0)
@@ -67,14 +67,14 @@ def test_a_run_that_another_bus_knew_is_over_when_the_next_one_has_begun_and_end
     assert not nodes.has_exited(run_of(0))
 
 
-def test_a_run_that_ended_says_hello_in_vain():
+def test_hello_from_an_exited_incarnation_is_refused():
     nodes = new_health()
     nodes.handle_exited(run_of(1), unix_ms=0)
     with pytest.raises(HelloRefusedError, match="over"):
         nodes.handle_hello(run_of(1), 1, "127.0.0.1", 7000, unix_ms=0)
 
 
-def test_late_notices_of_an_earlier_run_do_not_touch_the_present_one():
+def test_late_events_of_an_old_incarnation_do_not_affect_the_current_one():
     nodes = new_health()
     nodes.handle_hello(run_of(1, 2), 2, "127.0.0.1", 7000, unix_ms=0)
     nodes.handle_started(run_of(1), 1, unix_ms=0)
@@ -84,7 +84,7 @@ def test_late_notices_of_an_earlier_run_do_not_touch_the_present_one():
     assert health(nodes, 1) is Health.ONLINE
 
 
-def test_a_hello_ends_the_run_before_it():
+def test_hello_marks_the_previous_incarnation_as_exited():
     nodes = new_health()
     nodes.handle_hello(run_of(1), 1, "127.0.0.1", 7000, unix_ms=0)
     nodes.handle_hello(run_of(1, 2), 2, "127.0.0.1", 7000, unix_ms=0)
@@ -93,7 +93,7 @@ def test_a_hello_ends_the_run_before_it():
         nodes.handle_hello(run_of(1), 1, "127.0.0.1", 7000, unix_ms=0)
 
 
-def test_a_node_whose_process_is_stopped_is_suspected_after_the_node_timeout_and_ended():
+def test_stopped_node_becomes_pfail_and_is_killed_after_the_node_timeout():
     nodes = new_health()
     nodes.handle_hello(run_of(0), 1, "127.0.0.1", 7000, unix_ms=0)
     nodes.handle_hello(run_of(1), 1, "127.0.0.1", 7000, unix_ms=0)
@@ -103,7 +103,7 @@ def test_a_node_whose_process_is_stopped_is_suspected_after_the_node_timeout_and
     assert (health(nodes, 0), health(nodes, 1)) == (Health.ONLINE, Health.PFAIL)
 
 
-def test_a_node_that_goes_on_in_time_is_not_suspected():
+def test_node_that_resumes_within_the_timeout_is_not_suspected():
     nodes = new_health()
     nodes.handle_hello(run_of(1), 1, "127.0.0.1", 7000, unix_ms=0)
     look_for(nodes, set(), since_ms=0, until_ms=TIMEOUT_MS)
@@ -111,14 +111,14 @@ def test_a_node_that_goes_on_in_time_is_not_suspected():
     assert look_for(nodes, set(), since_ms=TIMEOUT_MS + LOOK_MS, until_ms=2 * TIMEOUT_MS) == []
 
 
-def test_who_looks_an_hour_late_accuses_nobody():
+def test_check_delayed_by_an_hour_suspects_no_node():
     nodes = new_health()
     nodes.handle_hello(run_of(1), 1, "127.0.0.1", 7000, unix_ms=0)
     assert nodes.check(set(), now_ms=3_600_000, unix_ms=0) == []
     assert health(nodes, 1) is Health.ONLINE
 
 
-def test_a_member_without_a_connection_is_suspected_and_left_alone_while_its_process_gets_on():
+def test_disconnected_node_with_heartbeats_becomes_pfail_but_is_not_killed():
     nodes = new_health()
     nodes.handle_started(run_of(1), 1, unix_ms=0)
     assert look_for(nodes, {node_id(1)}, since_ms=0, until_ms=2 * TIMEOUT_MS) == []
@@ -127,7 +127,7 @@ def test_a_member_without_a_connection_is_suspected_and_left_alone_while_its_pro
     assert health(nodes, 1) is Health.ONLINE
 
 
-def test_what_a_run_said_is_forgotten_with_its_connection():
+def test_replication_state_is_dropped_when_the_connection_is_lost():
     nodes = new_health()
     nodes.handle_hello(run_of(0), 1, "127.0.0.1", 7000, unix_ms=0)
     nodes.handle_data(run_of(0), ReplicationState(offset=5))
@@ -136,7 +136,7 @@ def test_what_a_run_said_is_forgotten_with_its_connection():
     assert [(report.is_connected, report.data) for report in nodes.reports()] == [(False, None)]
 
 
-def test_the_memory_of_ended_runs_is_bounded():
+def test_list_of_exited_incarnations_is_bounded():
     nodes = new_health()
     for run in range(1, EXITED_INCARNATIONS_MAX + 10):
         nodes.handle_exited(run_of(1, run), unix_ms=0)

@@ -42,7 +42,7 @@ def promoted():
     return change, world.host.cluster_map
 
 
-def test_a_promotion_is_told_with_its_reason_and_steps():
+def test_failover_record_has_the_reason_offsets_and_timings():
     change, cluster_map = promoted()
     assert (change.before.run_id, change.run.run_id, change.is_planned) == (run_id(0), run_id(3), False)
     line = failover_record(change, cluster_map, **SEEN)
@@ -59,7 +59,7 @@ def test_a_promotion_is_told_with_its_reason_and_steps():
     )
 
 
-def test_nodes_of_several_hosts_are_told_apart():
+def test_nodes_with_the_same_name_on_different_hosts_are_shown_by_address():
     change, cluster_map = promoted()
     other = HostRecord(host_id="b" * 40)
     moved = attrs.evolve(
@@ -74,7 +74,7 @@ def test_nodes_of_several_hosts_are_told_apart():
     assert line.offsets == {"10.0.0.2:7000": 12}
 
 
-def test_a_cluster_that_was_stopped_as_a_whole_has_started():
+def test_reason_after_a_full_cluster_restart_is_started():
     world = OneHost()
     world.serve()
     again = OneHost(cluster_map=world.host.cluster_map)
@@ -89,20 +89,20 @@ def test_a_cluster_that_was_stopped_as_a_whole_has_started():
         assert primary_change_reason(other, None, again.host.cluster_map) == "stopped"
 
 
-def test_an_owner_whose_host_is_silent_is_not_said_to_have_exited():
+def test_reason_is_not_exited_if_the_primary_host_is_fenced():
     change, cluster_map = promoted()
     assert primary_change_reason(change, None, cluster_map) == "exited"
     silent = attrs.evolve(cluster_map, hosts=(attrs.evolve(cluster_map.hosts[0], is_fenced=True),))
     assert primary_change_reason(change, None, silent) == "not heard"
 
 
-def test_one_host_writes_what_the_first_version_reads(tmp_path):
+def test_single_host_writes_records_that_the_first_release_can_read(tmp_path):
     HistoryFile(tmp_path / HISTORY_NAME).append(failover_record(*promoted(), **SEEN))
     fields = json.loads((tmp_path / HISTORY_NAME).read_text())
     assert not fields.keys() & {"before_id", "after_id", "before_at", "after_at"}
 
 
-def test_what_was_written_comes_back_without_what_a_crash_cut(tmp_path):
+def test_truncated_last_record_is_skipped(tmp_path):
     line = failover_record(*promoted(), **SEEN)
     file = HistoryFile(tmp_path / HISTORY_NAME)
     file.append(line)
@@ -112,7 +112,7 @@ def test_what_was_written_comes_back_without_what_a_crash_cut(tmp_path):
     assert read_history(file.path) == [line, line]
 
 
-def test_what_the_version_before_has_written_is_read_too(tmp_path):
+def test_legacy_history_file_is_read_too(tmp_path):
     line = failover_record(*promoted(), **SEEN)
     earlier, later = attrs.evolve(line, unix_ms=1), attrs.evolve(line, unix_ms=2)
     HistoryFile(tmp_path / LEGACY_HISTORY_NAME).append(earlier)

@@ -25,7 +25,7 @@ def world():
     return world
 
 
-def test_a_new_shard_belongs_to_its_first_primarys_run_once_that_has_loaded():
+def test_first_primary_of_a_new_shard_is_promoted_once_it_has_loaded():
     world = OneHost()
     world.host.nodes.handle_hello(run_of(0), 1, "", 7000, unix_ms=0)
     world.settle()
@@ -34,7 +34,7 @@ def test_a_new_shard_belongs_to_its_first_primarys_run_once_that_has_loaded():
     assert world.shard().primary == run_of(0)
 
 
-def test_a_replica_counts_when_its_data_is_whole():
+def test_replica_joins_the_in_sync_set_once_it_has_synced():
     world = OneHost()
     world.start(0)
     world.start(3)
@@ -43,7 +43,7 @@ def test_a_replica_counts_when_its_data_is_whole():
     assert world.shard().in_sync_set == (run_of(3),)
 
 
-def test_a_killed_primarys_replica_leads_after_it_has_shown_its_offset(world):
+def test_replica_of_a_killed_primary_is_promoted_after_reporting_its_offset(world):
     version = world.shard().entry_version
     world.end(0)
     assert world.shard().primary == run_of(0)
@@ -54,7 +54,7 @@ def test_a_killed_primarys_replica_leads_after_it_has_shown_its_offset(world):
     assert world.memory.committed_map.shard_of(node_id(0)).primary == run_of(3)
 
 
-def test_a_restarted_process_owns_nothing_after_its_replica_was_promoted(world):
+def test_restarted_primary_does_not_regain_the_shard_after_a_failover(world):
     version = world.shard().entry_version
     world.end(0)
     world.say(3, fence_version=version)
@@ -63,7 +63,7 @@ def test_a_restarted_process_owns_nothing_after_its_replica_was_promoted(world):
     assert world.shard().primary == run_of(3)
 
 
-def test_without_a_copy_the_primarys_next_run_leads():
+def test_restarted_primary_is_promoted_if_there_is_no_replica():
     world = OneHost()
     world.start(0)
     world.end(0)
@@ -73,7 +73,7 @@ def test_without_a_copy_the_primarys_next_run_leads():
     assert world.shard().primary == run_of(0, 2)
 
 
-def test_a_replica_that_has_not_got_its_data_yet_does_not_lead():
+def test_replica_that_has_not_synced_is_not_promoted():
     world = OneHost()
     world.start(0)
     world.start(3)
@@ -83,7 +83,7 @@ def test_a_replica_that_has_not_got_its_data_yet_does_not_lead():
     assert "files" in world.host.waits[world.shard().shard_id]
 
 
-def test_of_several_copies_the_freshest_leads(three_copies):
+def test_replica_with_the_highest_offset_is_promoted(three_copies):
     three_copies.end(0)
     version = three_copies.shard().entry_version
     three_copies.say(2, fence_version=version, offset=7)
@@ -92,7 +92,7 @@ def test_of_several_copies_the_freshest_leads(three_copies):
     assert three_copies.shard().in_sync_set == (run_of(1),)
 
 
-def test_a_copy_that_is_late_is_not_waited_for_long_in_eventual_mode(three_copies):
+def test_eventual_mode_waits_only_briefly_for_a_late_replica(three_copies):
     three_copies.end(0)
     three_copies.say(1, fence_version=three_copies.shard().entry_version, offset=5)
     assert three_copies.shard().primary == run_of(0)
@@ -113,7 +113,7 @@ def three_copies():
     return world
 
 
-def test_an_owner_that_dies_at_once_is_replaced_ever_later(world):
+def test_failover_backs_off_if_the_new_primary_dies_immediately(world):
     """A command that crashes its server must not reach all replicas in quick succession."""
     version = world.shard().entry_version
     world.end(0)
@@ -129,7 +129,7 @@ def test_an_owner_that_dies_at_once_is_replaced_ever_later(world):
     assert world.shard().primary == run_of(0, 2)
 
 
-def test_who_led_before_this_bus_began_is_replaced_at_once(world):
+def test_primary_promoted_before_the_bus_started_is_replaced_without_backoff(world):
     again = OneHost(cluster_map=world.host.cluster_map)
     for index in range(6):
         again.start(index, upstream_run_id=run_id(index - 3) if index > 2 else None)
@@ -139,7 +139,7 @@ def test_who_led_before_this_bus_began_is_replaced_at_once(world):
     assert again.shard().primary == run_of(3)
 
 
-def test_a_stopped_process_is_ended_before_its_replica_leads(world):
+def test_stopped_primary_is_killed_before_its_replica_is_promoted(world):
     version = world.shard().entry_version
     awake = {node_id(index) for index in range(6)}
     world.host.check_nodes(awake, now_ms=world.now_ms, unix_ms=0)
@@ -156,7 +156,7 @@ def test_a_stopped_process_is_ended_before_its_replica_leads(world):
     assert world.shard().primary == run_of(3)
 
 
-def test_a_copy_counts_while_its_owner_hangs(world):
+def test_replica_stays_in_sync_while_its_primary_hangs(world):
     """The replica's link is down only because the primary hangs, and the failover needs that replica."""
     awake = {node_id(index) for index in range(1, 6)}
     world.say(3)
@@ -167,13 +167,13 @@ def test_a_copy_counts_while_its_owner_hangs(world):
     assert world.shard().in_sync_set == (run_of(3),)
 
 
-def test_a_copy_counts_no_more_when_its_link_was_down_for_long(world):
+def test_replica_leaves_the_in_sync_set_after_a_long_disconnect(world):
     world.say(3)
     world.pass_time(2 * TIMEOUT_MS)
     assert world.shard().in_sync_set == ()
 
 
-def test_in_acknowledged_mode_a_copy_that_may_have_more_is_waited_for():
+def test_acknowledged_mode_waits_for_a_replica_that_may_be_ahead():
     world = OneHost(copies=1, cluster_map=planned_cluster_map(3, 2))
     for index in range(3):
         world.start(index)
@@ -193,7 +193,7 @@ def test_in_acknowledged_mode_a_copy_that_may_have_more_is_waited_for():
     assert world.shard().in_sync_set == ()
 
 
-def test_after_a_full_stop_the_one_with_the_most_of_the_history_leads(world):
+def test_node_with_the_highest_offset_is_promoted_after_a_full_restart(world):
     again = OneHost(cluster_map=world.host.cluster_map)
     again.start(0, run=2, replication_id="first", offset=10, keys_count=5)
     assert again.shard().primary == run_of(0)
@@ -201,7 +201,7 @@ def test_after_a_full_stop_the_one_with_the_most_of_the_history_leads(world):
     assert again.shard().primary == run_of(3, 2)
 
 
-def test_after_a_full_stop_who_is_missing_is_waited_for_until_the_node_timeout(world):
+def test_full_restart_waits_for_a_missing_node_until_the_node_timeout(world):
     again = OneHost(cluster_map=world.host.cluster_map)
     again.start(0, run=2, replication_id="first", offset=10, keys_count=5)
     again.pass_time(TIMEOUT_MS - 100)
@@ -210,14 +210,14 @@ def test_after_a_full_stop_who_is_missing_is_waited_for_until_the_node_timeout(w
     assert again.shard().primary == run_of(0, 2)
 
 
-def test_who_has_nothing_does_not_lead_while_somebody_has_something(world):
+def test_empty_node_is_not_promoted_if_another_node_has_data(world):
     again = OneHost(cluster_map=world.host.cluster_map)
     again.start(0, run=2)
     again.start(3, run=2, replication_id="first", offset=10, keys_count=5, written_unix_ms=1)
     assert again.shard().primary == run_of(3, 2)
 
 
-def test_where_each_write_is_synced_the_old_owners_files_are_waited_for():
+def test_fsync_always_waits_for_the_old_primary_to_reload_its_files():
     world = OneHost(files_first=True)
     world.serve()
     version = world.shard().entry_version
@@ -228,7 +228,7 @@ def test_where_each_write_is_synced_the_old_owners_files_are_waited_for():
     assert world.shard().primary == run_of(0, 2)
 
 
-def test_a_hand_over_loses_nothing(world):
+def test_switchover_loses_no_writes(world):
     version = world.shard().entry_version
     switchover = world.host.begin_handover(world.shard().shard_id, None, now_ms=world.now_ms)
     world.settle()
@@ -244,7 +244,7 @@ def test_a_hand_over_loses_nothing(world):
     assert switchover.outcome is SwitchoverOutcome.DONE
 
 
-def test_a_hand_over_that_nobody_can_take_ends_with_the_old_owner_entered_anew(world):
+def test_timed_out_switchover_reinstates_the_old_primary(world):
     version = world.shard().entry_version
     switchover = world.host.begin_handover(world.shard().shard_id, None, now_ms=world.now_ms)
     world.settle()
@@ -255,20 +255,20 @@ def test_a_hand_over_that_nobody_can_take_ends_with_the_old_owner_entered_anew(w
     assert world.shard().entry_version > version
 
 
-def test_who_asks_for_a_hand_over_that_is_on_its_way_joins_it(world):
+def test_second_switchover_request_joins_the_one_in_progress(world):
     shard_id = world.shard().shard_id
     first = world.host.begin_handover(shard_id, None, now_ms=world.now_ms)
     assert world.host.begin_handover(shard_id, node_id(3), now_ms=world.now_ms) is first
 
 
-def test_who_has_paused_for_a_coordinator_that_is_gone_goes_on(world):
+def test_primary_paused_by_a_previous_coordinator_is_resumed(world):
     version = world.shard().entry_version
     world.say(0, pause_version=version, offset=20)
     assert world.shard().primary == run_of(0)
     assert world.shard().entry_version > version
 
 
-def test_a_restarted_bus_knows_who_owns_what(world):
+def test_restarted_bus_remembers_the_primaries(world):
     version = world.shard().entry_version
     world.end(0)
     world.say(3, fence_version=version)
@@ -276,7 +276,7 @@ def test_a_restarted_bus_knows_who_owns_what(world):
     assert again.shard().primary == run_of(3)
 
 
-def test_a_copy_that_has_nothing_is_not_handed_anything(world):
+def test_switchover_to_a_disconnected_replica_is_refused(world):
     version = world.shard().entry_version
     world.host.nodes.handle_link_lost(run_of(3), unix_ms=0)
     world.settle()
@@ -286,7 +286,7 @@ def test_a_copy_that_has_nothing_is_not_handed_anything(world):
     assert world.directives == []
 
 
-def test_writes_do_not_pause_for_a_copy_that_does_not_get_on(world):
+def test_switchover_does_not_pause_writes_for_a_lagging_replica(world):
     world.say(0, up_to_date_replicas=())
     switchover = world.host.begin_handover(world.shard().shard_id, node_id(3), now_ms=world.now_ms)
     world.pass_time(1_000)
@@ -298,7 +298,7 @@ def test_writes_do_not_pause_for_a_copy_that_does_not_get_on(world):
     ]
 
 
-def test_a_shard_without_an_owner_holds_up_no_hand_over_of_another(world):
+def test_shard_without_a_primary_does_not_block_the_switchover_of_another(world):
     world.end(4)
     world.end(1)
     version = world.shard().entry_version
@@ -309,7 +309,7 @@ def test_a_shard_without_an_owner_holds_up_no_hand_over_of_another(world):
     assert world.host.waits == {world.shard(1).shard_id: "what the files of node-1, node-4 hold"}
 
 
-def test_what_a_run_says_that_is_over_changes_nothing(world):
+def test_reports_from_an_exited_incarnation_are_ignored(world):
     version = world.shard().entry_version
     world.end(0)
     world.say(3, fence_version=version)
@@ -320,7 +320,7 @@ def test_what_a_run_says_that_is_over_changes_nothing(world):
 
 
 @pytest.mark.parametrize("unix_ms", [0, 4_000_000_000_000])
-def test_a_clock_that_is_set_ends_nobody(world, unix_ms):
+def test_wall_clock_jump_kills_no_node(world, unix_ms):
     cluster_map, awake = world.host.cluster_map, {node_id(index) for index in range(6)}
     for now_unix_ms in (1_700_000_000_000, unix_ms):
         world.now_ms += 200
@@ -329,7 +329,7 @@ def test_a_clock_that_is_set_ends_nobody(world, unix_ms):
     assert (world.host.cluster_map, world.ended) == (cluster_map, [])
 
 
-def test_a_replica_moves_to_another_shard_and_counts_there_when_it_has_that_data(world):
+def test_moved_replica_joins_the_in_sync_set_of_its_new_shard_after_syncing(world):
     here, there = world.shard(0).shard_id, world.shard(1).shard_id
     move = world.host.begin_move(node_id(3), there, now_ms=world.now_ms)
     world.settle()
@@ -341,14 +341,14 @@ def test_a_replica_moves_to_another_shard_and_counts_there_when_it_has_that_data
     assert world.host.cluster_map.members_by_shard[here][0].node_id == node_id(0)
 
 
-def test_a_replica_leaves_the_cluster_when_its_copy_counts_no_more(world):
+def test_removed_replica_leaves_the_in_sync_set_and_the_cluster(world):
     move = world.host.begin_move(node_id(3), None, now_ms=world.now_ms)
     world.settle()
     assert (move.has_moved, world.shard(0).in_sync_set) == (True, ())
     assert node_id(3) not in world.host.cluster_map.members_by_id
 
 
-def test_a_shard_without_a_copy_gets_one_from_a_shard_that_has_two():
+def test_orphaned_primary_gets_a_replica_from_a_shard_that_has_two():
     world = OneHost(cluster_map=planned_cluster_map(6, 2))
     for index in range(6):
         world.start(index)
@@ -368,14 +368,14 @@ def test_a_shard_without_a_copy_gets_one_from_a_shard_that_has_two():
     assert world.shard(4).shard_id == world.shard(0).shard_id
 
 
-def test_no_shard_gives_its_only_copy_away(world):
+def test_shard_never_donates_its_only_replica(world):
     world.end(3)
     world.pass_time(10 * ORPHAN_TIMEOUT_MS)
     assert world.shard(4).shard_id == world.shard(1).shard_id
     assert world.shard(0).shard_id != world.shard(1).shard_id
 
 
-def test_a_replica_that_confirms_writes_stays_until_the_others_can_do_without_it():
+def test_replica_needed_for_acknowledgements_is_not_moved():
     world = OneHost(copies=1, cluster_map=planned_cluster_map(6, 2))
     for index in range(6):
         world.start(index)
@@ -399,7 +399,7 @@ def test_a_replica_that_confirms_writes_stays_until_the_others_can_do_without_it
     assert (move.problem, world.shard(0).in_sync_set) == (STILL_NEEDED, (run_of(4),))
 
 
-def test_a_copy_that_joins_a_new_owner_counts_when_it_has_what_was_confirmed_before():
+def test_replica_joins_the_in_sync_set_only_with_all_acknowledged_writes():
     world = OneHost(copies=1)
     world.start(0)
     world.start(3, upstream_run_id=run_id(0))
@@ -409,7 +409,7 @@ def test_a_copy_that_joins_a_new_owner_counts_when_it_has_what_was_confirmed_bef
     assert world.shard().in_sync_set == (run_of(3),)
 
 
-def test_a_node_that_joins_leads_its_new_shard_and_one_that_has_left_is_refused(world):
+def test_added_node_becomes_primary_of_its_new_shard_and_a_removed_node_is_refused(world):
     first = world.host.cluster_map.members[0]
     joined = attrs.evolve(first, node_id=node_id(6), shard_id="5" * 40, port=7006)
     with pytest.raises(HelloRefusedError):
@@ -425,7 +425,7 @@ def test_a_node_that_joins_leads_its_new_shard_and_one_that_has_left_is_refused(
         world.start(6)
 
 
-def test_whoever_waits_for_a_coordinator_that_is_replaced_hears_of_it():
+def test_pending_requests_fail_when_the_coordinator_is_replaced():
     controller = Controller(FailoverRules(node_timeout_ms=TIMEOUT_MS))
     cluster_map = planned_cluster_map()
     controller.handle_cluster_map(cluster_map)
@@ -438,7 +438,7 @@ def test_whoever_waits_for_a_coordinator_that_is_replaced_hears_of_it():
     assert move.problem == migration.problem == "another host makes the changes now"
 
 
-def test_a_coordinator_knows_which_hosts_have_yet_to_hear_of_its_last_change():
+def test_coordinator_tracks_hosts_with_an_outdated_cluster_map():
     other = HostRecord(host_id="b" * 40, bus_host="10.0.0.2", bus_port=17000)
     cluster_map = planned_cluster_map()
     world = OneHost(cluster_map=attrs.evolve(cluster_map, hosts=(*cluster_map.hosts, other)))
@@ -449,7 +449,7 @@ def test_a_coordinator_knows_which_hosts_have_yet_to_hear_of_its_last_change():
     assert not host.outdated_hosts
 
 
-def test_a_replica_moves_to_another_shard_though_it_is_away(world):
+def test_replica_can_be_moved_while_it_is_down(world):
     world.end(3)
     move = world.host.begin_move(node_id(3), world.shard(1).shard_id, now_ms=world.now_ms)
     world.pass_time(1_000)
@@ -457,7 +457,7 @@ def test_a_replica_moves_to_another_shard_though_it_is_away(world):
     assert world.shard(3) == world.shard(1)
 
 
-def test_a_whole_replica_stays_while_the_only_other_one_still_gets_its_data():
+def test_in_sync_replica_is_not_removed_while_the_only_other_one_is_syncing():
     world = OneHost(cluster_map=planned_cluster_map(3, 2))
     for index in range(3):
         world.start(index)

@@ -73,7 +73,7 @@ def state() -> SubscriptionTable:
     return state
 
 
-def test_the_others_hear_what_a_node_has_subscribers_for(state: SubscriptionTable) -> None:
+def test_subscription_changes_are_sent_to_all_other_nodes(state: SubscriptionTable) -> None:
     subscribe(state, A, b"x", b"y")
     subscribe(state, A, removed=(b"x",))
     heard = [
@@ -84,7 +84,7 @@ def test_the_others_hear_what_a_node_has_subscribers_for(state: SubscriptionTabl
     assert told(state, A) == []
 
 
-def test_shard_channels_are_heard_of_within_the_shard(state: SubscriptionTable) -> None:
+def test_shard_channel_subscriptions_are_sent_only_within_the_shard(state: SubscriptionTable) -> None:
     subscribe(state, A, b"x", topic=SubscriptionKind.SHARD)
     assert told(state, B) == [PeerSubscriptions(node_id=A, topic=SubscriptionKind.SHARD, added=(b"x",))]
     assert told(state, C) == []
@@ -92,7 +92,7 @@ def test_shard_channels_are_heard_of_within_the_shard(state: SubscriptionTable) 
     assert names_known(told(state, C), A) == set()
 
 
-def test_a_node_that_connects_hears_everything_that_there_is(state: SubscriptionTable) -> None:
+def test_connecting_node_receives_a_full_listing(state: SubscriptionTable) -> None:
     subscribe(state, A, b"x", b"y")
     subscribe(state, A, removed=(b"x",))
     state.handle_connected(B, "one")
@@ -106,7 +106,7 @@ def test_a_node_that_connects_hears_everything_that_there_is(state: Subscription
     assert told(state, A) == [PeerDisconnected(node_id=B)]
 
 
-def test_what_changes_while_a_long_list_is_told_is_right_in_the_end(state: SubscriptionTable) -> None:
+def test_changes_during_a_long_listing_converge(state: SubscriptionTable) -> None:
     names = [b"%d" % number for number in range(5 * CHUNK_NAMES_MAX)]
     for portion in chunk_names(names):
         subscribe(state, A, *portion)
@@ -128,7 +128,7 @@ def test_what_changes_while_a_long_list_is_told_is_right_in_the_end(state: Subsc
     assert messages.count(PeerListingComplete(node_id=A)) == 1
 
 
-def test_a_node_that_is_lost_wants_nothing_and_its_names_are_dropped_in_portions(
+def test_subscriptions_of_a_lost_node_are_withdrawn_and_freed_incrementally(
     state: SubscriptionTable,
 ) -> None:
     for portion in chunk_names(b"%d" % number for number in range(10_000)):
@@ -144,7 +144,7 @@ def test_a_node_that_is_lost_wants_nothing_and_its_names_are_dropped_in_portions
     assert told(state, B) == []
 
 
-def test_a_node_that_begins_anew_is_complete_when_it_says_so(state: SubscriptionTable) -> None:
+def test_new_listing_replaces_the_old_one_and_completes_on_request(state: SubscriptionTable) -> None:
     subscribe(state, A, b"old")
     told(state, B)
     state.handle_begin(A, SubscriptionsBegin(link="elsewhere.sock"))
@@ -156,7 +156,7 @@ def test_a_node_that_begins_anew_is_complete_when_it_says_so(state: Subscription
     assert names_known(told(state, C), A) == {b"new"}
 
 
-def test_names_beyond_the_limit_are_left_out(
+def test_names_beyond_the_limit_are_rejected(
     state: SubscriptionTable, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(subscription_table, "NAMES_PER_NODE_MAX", 1)
@@ -165,7 +165,7 @@ def test_names_beyond_the_limit_are_left_out(
     assert names_known(told(state, B), A) == {b"x"}
 
 
-def test_a_node_that_does_not_read_is_behind_at_a_bound(
+def test_node_is_backlogged_once_its_pending_bytes_exceed_the_limit(
     state: SubscriptionTable, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(subscription_table, "PENDING_BYTES_MAX", 1_000)
@@ -178,7 +178,7 @@ def test_a_node_that_does_not_read_is_behind_at_a_bound(
     assert not state.is_backlogged(B)
 
 
-def test_subscriptions_of_a_node_that_nobody_reaches_are_refused() -> None:
+def test_subscriptions_before_the_begin_message_are_rejected() -> None:
     state = SubscriptionTable()
     state.handle_connected(A, "one")
     with pytest.raises(MessageError, match="behind SubscriptionsBegin"):
@@ -186,12 +186,12 @@ def test_subscriptions_of_a_node_that_nobody_reaches_are_refused() -> None:
 
 
 @pytest.mark.parametrize("name", ["", "../bus.sock", "/tmp/x", ".hidden", "a" * 101])
-def test_a_link_is_a_socket_of_the_clusters_directory(name: str) -> None:
+def test_link_name_must_be_a_socket_in_the_cluster_directory(name: str) -> None:
     with pytest.raises(ValueError, match="match"):
         SubscriptionsBegin(link=name)
 
 
-def test_portions_keep_the_order_and_fit_into_frames() -> None:
+def test_chunks_keep_the_order_and_fit_into_frames() -> None:
     names = [b"%d" % number for number in range(CHUNK_NAMES_MAX + 1)]
     assert [len(portion) for portion in chunk_names(names)] == [CHUNK_NAMES_MAX, 1]
     long = b"x" * (CHUNK_BYTES_MAX + 1)
@@ -199,7 +199,7 @@ def test_portions_keep_the_order_and_fit_into_frames() -> None:
     assert list(chunk_names(())) == []
 
 
-def test_hosts_tell_each_other_of_their_own_nodes_alone(state: SubscriptionTable) -> None:
+def test_hosts_receive_only_the_subscriptions_of_local_nodes(state: SubscriptionTable) -> None:
     host, far = "d" * 40, "e" * 40
     state.handle_connected(host, "", PeerKind.HOST)
     state.handle_connected(far, "one", PeerKind.REMOTE_NODE)

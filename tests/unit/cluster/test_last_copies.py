@@ -35,7 +35,7 @@ def hang(world: OneHost, *indexes: int, for_ms: int = 2 * TIMEOUT_MS) -> None:
         world.settle()
 
 
-def test_copies_that_all_hang_are_waited_for_and_go_on_as_they_were(world: OneHost) -> None:
+def test_shard_whose_nodes_all_hang_waits_and_resumes_unchanged(world: OneHost) -> None:
     before = world.shard()
     hang(world, OWNER, COPY)
     assert list(world.host.waits.values()) == [
@@ -47,13 +47,13 @@ def test_copies_that_all_hang_are_waited_for_and_go_on_as_they_were(world: OneHo
 
 
 @pytest.mark.parametrize("left", [OWNER, COPY])
-def test_when_one_goes_on_the_other_is_ended_at_once(world: OneHost, left: int) -> None:
+def test_hung_node_is_killed_as_soon_as_the_other_one_resumes(world: OneHost, left: int) -> None:
     hang(world, OWNER, COPY)
     hang(world, left, for_ms=LOOK_MS)
     assert world.ended == [run_of(left)]
 
 
-def test_patience_ends_with_the_owner_first_though_the_copy_has_hung_for_longer(world: OneHost) -> None:
+def test_primary_is_killed_first_even_if_the_replica_has_hung_longer(world: OneHost) -> None:
     hang(world, COPY, for_ms=TIMEOUT_MS - LOOK_MS)
     hang(world, OWNER, COPY, for_ms=PRIMARY_SPARE_TIMEOUTS * TIMEOUT_MS - LOOK_MS)
     assert world.ended == []
@@ -64,7 +64,7 @@ def test_patience_ends_with_the_owner_first_though_the_copy_has_hung_for_longer(
     assert set(world.ended) == {run_of(OWNER), run_of(COPY)}
 
 
-def test_an_owner_stays_spared_when_its_copy_is_killed(world: OneHost) -> None:
+def test_hung_primary_is_still_spared_after_its_replica_is_killed(world: OneHost) -> None:
     hang(world, OWNER, COPY)
     world.end(COPY)
     world.start(COPY, 2)
@@ -72,7 +72,7 @@ def test_an_owner_stays_spared_when_its_copy_is_killed(world: OneHost) -> None:
     assert world.ended == []
 
 
-def test_an_owner_stays_spared_when_a_copy_goes_on_that_does_not_count() -> None:
+def test_hung_primary_is_still_spared_if_a_lagging_replica_resumes() -> None:
     world = serving(OneHost())
     world.say(OWNER, up_to_date_replicas=())
     hang(world, OWNER, COPY)
@@ -80,7 +80,7 @@ def test_an_owner_stays_spared_when_a_copy_goes_on_that_does_not_count() -> None
     assert world.ended == []
 
 
-def test_the_next_run_of_a_dead_owner_waits_for_the_copy_that_hangs(world: OneHost) -> None:
+def test_restarted_primary_waits_for_a_hung_replica(world: OneHost) -> None:
     version = world.shard().entry_version
     world.end(OWNER)
     world.start(OWNER, 2)
@@ -92,7 +92,7 @@ def test_the_next_run_of_a_dead_owner_waits_for_the_copy_that_hangs(world: OneHo
     assert world.shard().primary == run_of(COPY)
 
 
-def test_the_files_of_a_copy_that_was_given_up_are_compared_too(world: OneHost) -> None:
+def test_files_of_a_killed_hung_replica_are_considered_in_the_failover(world: OneHost) -> None:
     world.end(OWNER)
     world.start(OWNER, 2, replication_id="first", offset=1)
     hang(world, COPY, for_ms=REPLICA_SPARE_TIMEOUTS * TIMEOUT_MS)
@@ -102,13 +102,13 @@ def test_the_files_of_a_copy_that_was_given_up_are_compared_too(world: OneHost) 
     assert world.shard().primary == run_of(COPY, 2)
 
 
-def test_an_owner_without_a_copy_is_ended_after_the_node_timeout(world: OneHost) -> None:
+def test_hung_primary_without_a_replica_is_killed_after_the_node_timeout(world: OneHost) -> None:
     world.end(COPY)
     hang(world, OWNER, for_ms=TIMEOUT_MS)
     assert world.ended == [run_of(OWNER)]
 
 
-def test_nobody_is_spared_whose_files_have_every_write() -> None:
+def test_no_hung_node_is_spared_with_fsync_always() -> None:
     world = serving(OneHost(files_first=True))
     hang(world, OWNER, COPY, for_ms=TIMEOUT_MS)
     assert world.ended == [run_of(OWNER), run_of(COPY)]

@@ -25,7 +25,7 @@ def ask(giver, cluster_map, now_ms, **fields):
     giver.handle_request(OTHER, request, cluster_map, now_ms=now_ms)
 
 
-def test_a_lease_is_counted_from_before_the_question_left():
+def test_lease_is_measured_from_when_the_request_was_sent():
     cluster_map = two_hosts()
     holder = LeaseHolder(OTHER, Outbox(), now_ms=0)
     holder.handle_time(cluster_map, BALLOT, now_ms=0)
@@ -33,7 +33,7 @@ def test_a_lease_is_counted_from_before_the_question_left():
     assert holder.until_ms(cluster_map, cluster_map) == LEASE_MS
 
 
-def test_a_host_that_does_not_hear_the_answers_is_silent():
+def test_host_that_receives_no_replies_is_reported_unreachable():
     cluster_map, giver = two_hosts(), LeaseGrantor(Outbox(), now_ms=0)
     for now_ms in range(0, 3_000, 250):
         ask(giver, cluster_map, now_ms, got_recent_reply=now_ms < 500)
@@ -41,7 +41,7 @@ def test_a_host_that_does_not_hear_the_answers_is_silent():
     assert OTHER in report.unreachable
 
 
-def test_a_new_voter_has_to_be_asked_before_it_calls_anybody_silent():
+def test_new_voter_waits_a_node_timeout_before_reporting_hosts_unreachable():
     cluster_map, giver = two_hosts(), LeaseGrantor(Outbox(), now_ms=0)
     assert giver.report(cluster_map, node_timeout_ms=2_000, now_ms=1_000).unreachable == ()
     changed = attrs.evolve(cluster_map, voters_version=cluster_map.version)
@@ -49,7 +49,7 @@ def test_a_new_voter_has_to_be_asked_before_it_calls_anybody_silent():
     assert OTHER in giver.report(changed, node_timeout_ms=2_000, now_ms=11_000).unreachable
 
 
-def test_a_host_that_is_out_stays_so_until_a_majority_hears_it():
+def test_fenced_host_is_unfenced_only_when_a_majority_reaches_it():
     cluster_map = attrs.evolve(two_hosts(), voters=(HOST_ID, OTHER), previous_voters=(HOST_ID, OTHER))
     out, _ = apply_changes(cluster_map, [SetHostFenced(host_id=OTHER, is_fenced=True)])
     health, givers = HostHealth(), {voter: LeaseGrantor(Outbox(), now_ms=0) for voter in out.voters}
@@ -63,7 +63,7 @@ def test_a_host_that_is_out_stays_so_until_a_majority_hears_it():
         assert health.verdict(out).changes == (SetHostFenced(host_id=OTHER, is_fenced=False),) * is_in
 
 
-def test_a_host_is_over_only_when_what_was_promised_has_passed():
+def test_lease_is_reported_expired_only_after_the_last_grant_has_run_out():
     cluster_map, giver = two_hosts(), LeaseGrantor(Outbox(), now_ms=0)
     ask(giver, cluster_map, 5_000)
     out, _ = apply_changes(cluster_map, [SetHostFenced(host_id=OTHER, is_fenced=True)])

@@ -34,7 +34,7 @@ def refusal(cluster_map: ClusterMap, change: object) -> str:
     return refused[0][1]
 
 
-def test_a_node_begins_a_shard_without_slots_and_another_one_replicates_it() -> None:
+def test_first_node_creates_a_shard_without_slots_and_the_second_is_its_replica() -> None:
     cluster_map = amended(CLUSTER_MAP, AddMember(member=newcomer()), AddMember(member=newcomer(7)))
     shard = cluster_map.shards_by_id[NEW_SHARD]
     assert (shard.primary_id, shard.slots, shard.plain_port, shard.is_new) == (node_id(6), (), 0, True)
@@ -43,16 +43,16 @@ def test_a_node_begins_a_shard_without_slots_and_another_one_replicates_it() -> 
     assert cluster_map.shards[:-1] == CLUSTER_MAP.shards
 
 
-def test_a_new_replica_counts_only_when_its_copy_is_whole() -> None:
+def test_new_replica_is_not_added_to_the_in_sync_set() -> None:
     cluster_map = amended(CLUSTER_MAP, AddMember(member=newcomer(6, FIRST.shard_id)))
     assert cluster_map.shard_of(node_id(6)) == FIRST
 
 
-def test_a_member_joins_once() -> None:
+def test_adding_an_existing_member_is_rejected() -> None:
     assert refusal(CLUSTER_MAP, AddMember(member=CLUSTER_MAP.members[0])).endswith("is a member already")
 
 
-def test_a_replica_leaves_when_its_copy_counts_no_more() -> None:
+def test_only_a_replica_outside_the_in_sync_set_can_be_removed() -> None:
     counts = ChangeInSyncSet(
         shard_id=FIRST.shard_id, entry_version=FIRST.entry_version, in_sync_set=(run_of(3),)
     )
@@ -68,7 +68,7 @@ def test_a_replica_leaves_when_its_copy_counts_no_more() -> None:
     assert refusal(without, RemoveMember(node_id=node_id(3))).endswith("is no member")
 
 
-def test_a_shard_ends_with_its_nodes_once_it_has_no_slots() -> None:
+def test_shard_is_removed_with_its_nodes_only_if_it_has_no_slots() -> None:
     assert refusal(CLUSTER_MAP, RemoveShard(shard_id=FIRST.shard_id)).endswith("still holds 0-5460")
     grown = amended(CLUSTER_MAP, AddMember(member=newcomer()), AddMember(member=newcomer(7)))
     shrunk = amended(grown, RemoveShard(shard_id=NEW_SHARD))
@@ -76,7 +76,7 @@ def test_a_shard_ends_with_its_nodes_once_it_has_no_slots() -> None:
     assert refusal(shrunk, RemoveShard(shard_id=NEW_SHARD)) == f"there is no shard {NEW_SHARD}"
 
 
-def test_data_behind_a_plain_port_is_removed_with_its_shard_only_if_that_is_said() -> None:
+def test_removing_a_plain_port_shard_requires_drops_data() -> None:
     cluster_map = amended(CLUSTER_MAP, AddMember(member=newcomer(), plain_port=6379))
     assert refusal(cluster_map, RemoveShard(shard_id=NEW_SHARD)).endswith("still holds port 6379")
     shrunk = amended(cluster_map, RemoveShard(shard_id=NEW_SHARD, drops_data=True))
@@ -87,11 +87,11 @@ def test_data_behind_a_plain_port_is_removed_with_its_shard_only_if_that_is_said
 
 
 @pytest.mark.parametrize("port", [-1, 65_536])
-def test_a_plain_port_is_a_port(port: int) -> None:
+def test_plain_port_out_of_range_is_rejected(port: int) -> None:
     with pytest.raises(ValueError, match="plain_port"):
         AddMember(member=newcomer(), plain_port=port)
 
 
-def test_the_host_of_a_new_member_has_to_be_known() -> None:
+def test_member_on_an_unknown_host_is_rejected() -> None:
     stranger = attrs.evolve(newcomer(), host_id="b" * 40)
     assert "on a host" in refusal(CLUSTER_MAP, AddMember(member=stranger))

@@ -42,7 +42,7 @@ async def ask(spec: BusSpec, message: object) -> str:
     return answer.problem
 
 
-async def test_others_hear_of_a_node_that_joins_and_of_its_end(spec: BusSpec) -> None:
+async def test_added_and_removed_nodes_appear_in_view_updates(spec: BusSpec) -> None:
     old, before = await join(spec, 0)
     assert await ask(spec, AddNodesRequest(nodes=NEWCOMERS)) == ""
     view = await next_view(old)
@@ -60,14 +60,14 @@ async def test_others_hear_of_a_node_that_joins_and_of_its_end(spec: BusSpec) ->
     assert await receive(new) is None
 
 
-async def test_who_has_joined_or_left_already_is_passed_over(spec: BusSpec) -> None:
+async def test_adding_and_removing_nodes_is_idempotent(spec: BusSpec) -> None:
     for _ in range(2):
         assert await ask(spec, AddNodesRequest(nodes=NEWCOMERS)) == ""
     for _ in range(2):
         assert await ask(spec, RemoveNodesRequest(nodes=(node_id(6), node_id(7)))) == ""
 
 
-async def test_a_primary_with_slots_or_with_replicas_that_stay_remains(spec: BusSpec) -> None:
+async def test_primary_with_slots_or_remaining_replicas_cannot_be_removed(spec: BusSpec) -> None:
     assert (
         await ask(spec, RemoveNodesRequest(nodes=(node_id(0),))) == "node-3 would be left without a primary"
     )

@@ -20,12 +20,12 @@ HELLO = encode(NodeHello(node_id=ID, run_id="b" * 40, pid=7, host="127.0.0.1", p
 @pytest.mark.parametrize("kind", MESSAGE_CLASSES, ids=lambda kind: kind.__name__)
 @settings(max_examples=20, deadline=None)
 @given(data=st.data())
-def test_every_message_comes_back_as_it_was_sent(kind: type[Any], data: st.DataObject) -> None:
+def test_every_message_round_trips(kind: type[Any], data: st.DataObject) -> None:
     message = data.draw(instances(kind))
     assert decode(decode_body(cbor2.dumps(encode(message)))) == message
 
 
-def test_a_message_is_a_map_of_version_class_and_fields() -> None:
+def test_message_is_encoded_as_a_map_of_version_type_and_fields() -> None:
     assert encode(NodeExited(node_id=ID, run_id=ID, exit_status=-9)) == {
         "v": 1,
         "t": "NodeExited",
@@ -52,22 +52,24 @@ def test_a_message_is_a_map_of_version_class_and_fields() -> None:
         ({"pid": 2**63}, "64 bits"),
     ],
 )
-def test_a_message_with_something_wrong_is_refused_by_name(change: dict[str, Any], complaint: str) -> None:
+def test_invalid_message_is_rejected_with_an_error_that_names_the_field(
+    change: dict[str, Any], complaint: str
+) -> None:
     with pytest.raises(MessageError, match=complaint):
         decode({**HELLO, **change})
 
 
-def test_what_a_later_version_says_besides_is_passed_over() -> None:
+def test_unknown_fields_of_a_later_version_are_ignored() -> None:
     assert decode({**HELLO, "v": 2, "colour": "red"}) == decode(HELLO)
 
 
 @pytest.mark.parametrize("field", sorted(HELLO))
-def test_a_message_with_a_field_missing_is_refused(field: str) -> None:
+def test_message_with_a_missing_field_is_rejected(field: str) -> None:
     with pytest.raises(MessageError, match=r"lacks|version|unknown message"):
         decode({key: value for key, value in HELLO.items() if key != field})
 
 
-def test_what_is_no_message_is_not_sent() -> None:
+def test_encoding_a_non_message_raises_type_error() -> None:
     with pytest.raises(TypeError, match="no message"):
         encode(attrs.make_class("Stray", ["field"])(field=1))
 
@@ -80,9 +82,7 @@ plain_values = st.recursive(
 
 @settings(deadline=None)
 @given(message=any_message(), data=st.data())
-def test_anything_in_the_place_of_a_field_is_either_valid_or_a_message_error(
-    message: Any, data: st.DataObject
-) -> None:
+def test_arbitrary_field_value_decodes_or_raises_message_error(message: Any, data: st.DataObject) -> None:
     frame = encode(message)
     frame[data.draw(st.sampled_from(sorted(frame)))] = data.draw(plain_values)
     try:
@@ -95,7 +95,7 @@ def test_anything_in_the_place_of_a_field_is_either_valid_or_a_message_error(
     assert decode(encode(decoded)) == decoded
 
 
-def test_an_error_deep_inside_says_where() -> None:
+def test_error_in_a_nested_field_includes_its_path() -> None:
     frame = encode(NodeWelcome(view=planned_view()))
     frame["view"]["nodes"][3]["slots"] = [[1, 2], [5, "x"]]
     with pytest.raises(

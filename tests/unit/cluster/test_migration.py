@@ -57,7 +57,7 @@ class Moving(OneHost):
         self.say(index, run, supports_migration=True, export=said)
 
 
-def test_slots_move_when_the_other_run_has_everything():
+def test_migration_completes_when_the_target_has_caught_up():
     world = Moving()
     (begun,) = world.imports()
     assert (world.wanted.import_id, world.wanted.target, world.wanted.pause_version) == (
@@ -105,7 +105,7 @@ class MovingToReplica(OneHost):
         self.say(0, supports_migration=True, export=said)
 
 
-def test_slots_stay_where_they_are_until_a_replica_of_the_other_shard_has_its_data():
+def test_cutover_waits_until_the_target_has_an_in_sync_replica():
     world = MovingToReplica()
     world.pass_time(5_000)
     assert world.pause == 0
@@ -115,7 +115,7 @@ def test_slots_stay_where_they_are_until_a_replica_of_the_other_shard_has_its_da
     assert not world.wish.is_done
 
 
-def test_a_replica_that_has_ended_is_waited_for_unless_it_stays_away():
+def test_cutover_waits_for_an_exited_replica_until_the_orphan_timeout():
     world = MovingToReplica()
     world.end(3)
     world.pass_time(ORPHAN_TIMEOUT_MS - 500)
@@ -128,7 +128,7 @@ def test_a_replica_that_has_ended_is_waited_for_unless_it_stays_away():
     assert world.pause > 0
 
 
-def test_slots_stay_where_they_are_when_the_last_copy_goes_while_writes_pause():
+def test_cutover_is_held_if_the_last_in_sync_replica_exits_during_the_pause():
     world = MovingToReplica()
     world.say(3, upstream_run_id=run_id(1))
     world.pass_time(500)
@@ -144,7 +144,7 @@ def test_slots_stay_where_they_are_when_the_last_copy_goes_while_writes_pause():
     assert world.wish.has_succeeded
 
 
-def test_under_heavy_load_writes_pause_though_more_is_left():
+def test_cutover_threshold_is_raised_under_heavy_load():
     world = Moving()
     (begun,) = world.imports()
     world.tell(keys_total=10, keys_sent=10, bytes_behind=migration.CUTOVER_BYTES_MAX)
@@ -157,7 +157,7 @@ def test_under_heavy_load_writes_pause_though_more_is_left():
     assert world.wanted.pause_version == begun.pause_version
 
 
-def test_writes_go_on_when_the_other_run_is_not_level_in_time():
+def test_writes_resume_if_the_target_does_not_catch_up_in_time():
     world = Moving()
     (begun,) = world.imports()
     world.tell(bytes_behind=5)
@@ -174,7 +174,7 @@ def test_writes_go_on_when_the_other_run_is_not_level_in_time():
     assert world.wishes[0].has_succeeded
 
 
-def test_slots_stay_where_they_are_after_several_pauses_in_vain():
+def test_migration_fails_after_repeated_pause_timeouts():
     world = Moving()
     for _ in range(400):
         (begun,) = world.imports() or (None,)
@@ -187,7 +187,7 @@ def test_slots_stay_where_they_are_after_several_pauses_in_vain():
     assert world.shard(0).slots == (SlotRange(0, 5460),)
 
 
-def test_all_is_sent_anew_after_a_lost_connection():
+def test_migration_restarts_after_a_lost_connection():
     world = Moving()
     (begun,) = world.imports()
     world.tell(keys_total=10, keys_sent=5, problem="it closed the connection")
@@ -201,7 +201,7 @@ def test_all_is_sent_anew_after_a_lost_connection():
 @pytest.mark.parametrize(
     ("problem", "tries"), [("it closed the connection", 5), ("OOM command not allowed", 1)]
 )
-def test_what_fails_again_and_again_is_given_up(problem, tries):
+def test_migration_fails_after_a_limited_number_of_attempts(problem, tries):
     world = Moving()
     numbers = set()
     while not world.wishes[0].is_done:
@@ -213,7 +213,7 @@ def test_what_fails_again_and_again_is_given_up(problem, tries):
 
 
 @pytest.mark.parametrize("index", [0, 1])
-def test_all_is_sent_anew_between_new_owners(index):
+def test_migration_restarts_after_a_failover_on_either_side(index):
     world = Moving()
     (begun,) = world.imports()
     world.tell(keys_total=10, keys_sent=10)
@@ -226,7 +226,7 @@ def test_all_is_sent_anew_between_new_owners(index):
     assert world.wanted.incarnation == world.shard(0).primary
 
 
-def test_a_primary_that_stays_away_is_waited_for_as_long_as_is_reasonable():
+def test_migration_fails_if_a_primary_is_down_beyond_the_stall_timeout():
     world = Moving()
     world.end(1)
     world.pass_time(STALL_TIMEOUT_MS - 1_000)
@@ -235,7 +235,7 @@ def test_a_primary_that_stays_away_is_waited_for_as_long_as_is_reasonable():
     assert world.wishes[0].problem == "one of the two shards is without a primary"
 
 
-def test_slots_stay_where_they_are_when_the_other_shard_ends():
+def test_migration_fails_if_the_target_shard_is_removed():
     world = Moving()
     world.wishes[0].cancel()
     world.pass_time(500)
@@ -250,7 +250,7 @@ def test_slots_stay_where_they_are_when_the_other_shard_ends():
     assert wish.problem == "one of the two shards is gone"
 
 
-def test_a_cancelled_migration_leaves_nothing_half_done():
+def test_cancelled_migration_leaves_no_import():
     world = Moving()
     world.wishes[0].cancel()
     world.pass_time(500)
@@ -258,7 +258,7 @@ def test_a_cancelled_migration_leaves_nothing_half_done():
     assert world.imports() == ()
 
 
-def test_what_was_begun_by_a_coordinator_that_has_gone_is_dropped():
+def test_new_coordinator_aborts_the_imports_of_its_predecessor():
     world = Moving()
     assert world.imports()
     successor = OneHost(cluster_map=world.host.cluster_map)
@@ -266,7 +266,7 @@ def test_what_was_begun_by_a_coordinator_that_has_gone_is_dropped():
     assert successor.shard(1).imports == ()
 
 
-def test_one_source_sends_to_one_shard_after_the_other_and_others_beside_it():
+def test_migrations_from_one_source_are_serialized_and_others_run_concurrently():
     world = Moving()
     next_in_line = world.wish(0, 2, (SlotRange(200, 299),))
     beside = world.wish(2, 1, (SlotRange(16_000, 16_000),))
@@ -287,17 +287,17 @@ def test_one_source_sends_to_one_shard_after_the_other_and_others_beside_it():
         (2, 1, (), "there are no slots to be moved"),
     ],
 )
-def test_what_makes_no_sense_is_refused_at_once(source, target, slots, problem):
+def test_invalid_migration_is_rejected_immediately(source, target, slots, problem):
     assert Moving().wish(source, target, slots).problem == problem
 
 
-def test_a_node_of_an_older_version_takes_no_part():
+def test_migration_involving_a_node_of_an_older_release_is_rejected():
     world = Moving()
     world.say(2, supports_migration=False)
     assert "older version" in world.wish(2, 1, (SlotRange(16_000, 16_000),)).problem
 
 
-def test_slots_do_not_move_while_their_owner_hands_over():
+def test_migration_waits_for_a_switchover_of_the_source():
     world = OneHost()
     world.serve()
     for index in range(6):

@@ -38,13 +38,13 @@ def introduce(caller: ClientHandshake, callee: ServerHandshake) -> list[bytes]:
     return said
 
 
-def test_both_know_who_the_other_is_once_both_have_proved_themselves() -> None:
+def test_handshake_gives_each_side_the_identity_of_the_other() -> None:
     caller, callee = ends()
     introduce(caller, callee)
     assert (caller.peer, callee.peer) == (CALLEE, CALLER)
 
 
-def test_frames_go_both_ways_in_pieces_of_any_size() -> None:
+def test_frames_are_decoded_in_both_directions_from_single_bytes() -> None:
     caller, callee = ends()
     introduce(caller, callee)
     for sender, receiver in ((caller, callee), (callee, caller)):
@@ -55,7 +55,7 @@ def test_frames_go_both_ways_in_pieces_of_any_size() -> None:
         assert receiver.next_frame() is None
 
 
-def test_who_does_not_know_the_secret_is_told_nothing_but_a_number() -> None:
+def test_client_with_the_wrong_secret_learns_only_a_nonce() -> None:
     caller, callee = ends("another")
     challenge = callee.feed(caller.begin())
     assert CALLEE.host_id.encode() not in challenge
@@ -63,7 +63,7 @@ def test_who_does_not_know_the_secret_is_told_nothing_but_a_number() -> None:
         callee.feed(caller.feed(challenge))
 
 
-def test_a_caller_takes_nobody_for_its_peer_who_does_not_know_the_secret() -> None:
+def test_client_rejects_a_server_with_the_wrong_secret() -> None:
     caller, _ = ends()
     impostor = ServerHandshake(CALLEE, "another", b"n" * 32)
     caller.feed(impostor.feed(caller.begin()))
@@ -72,7 +72,7 @@ def test_a_caller_takes_nobody_for_its_peer_who_does_not_know_the_secret() -> No
         caller.feed(impostor.welcome())
 
 
-def test_a_recorded_conversation_opens_no_second_one() -> None:
+def test_replayed_handshake_is_rejected() -> None:
     recorded = introduce(*ends())
     _, callee = ends(seed=2)
     callee.feed(recorded[0])
@@ -80,7 +80,7 @@ def test_a_recorded_conversation_opens_no_second_one() -> None:
         callee.feed(recorded[1])
 
 
-def test_a_frame_counts_once_and_in_its_place() -> None:
+def test_replayed_or_reordered_frame_is_rejected() -> None:
     caller, callee = ends()
     introduce(caller, callee)
     first, second = (caller.sign(encode_frame({"number": number})) for number in (1, 2))
@@ -96,7 +96,7 @@ def test_a_frame_counts_once_and_in_its_place() -> None:
         callee.next_frame()
 
 
-def test_a_caller_is_told_why_it_is_not_let_in() -> None:
+def test_refused_client_receives_the_reason() -> None:
     caller, callee = ends()
     callee.feed(caller.feed(callee.feed(caller.begin())))
     with pytest.raises(PeerError, match="two hosts are the same"):
@@ -106,14 +106,16 @@ def test_a_caller_is_told_why_it_is_not_let_in() -> None:
 @pytest.mark.parametrize(
     "data", [b"PING\r\n", b"*1\r\n$4\r\nPING\r\n", b"GET / HTTP/1.1\r\n\r\n", b"\0\0\0\1x"]
 )
-def test_what_other_programs_say_ends_the_conversation_at_once(data: bytes) -> None:
+def test_other_protocols_are_rejected_immediately(data: bytes) -> None:
     _, callee = ends()
     with pytest.raises(PeerError, match="does not speak as a bus does"):
         callee.feed(data)
 
 
 @given(data=st.binary(max_size=200), seed=st.integers(0, 9), at=st.integers(0, 400))
-def test_whatever_comes_it_is_an_error_of_the_peer_or_waits_for_more(data: bytes, seed: int, at: int) -> None:
+def test_corrupted_handshake_raises_peer_error_or_waits_for_more_input(
+    data: bytes, seed: int, at: int
+) -> None:
     caller, callee = ends(seed=seed)
     call = caller.begin()
     challenge = callee.feed(call)
@@ -132,7 +134,7 @@ def test_whatever_comes_it_is_an_error_of_the_peer_or_waits_for_more(data: bytes
 
 
 @given(data=st.binary(min_size=1, max_size=64), at=st.integers(0, 60))
-def test_no_changed_frame_is_taken_for_one_of_the_peer(data: bytes, at: int) -> None:
+def test_tampered_frame_is_never_accepted(data: bytes, at: int) -> None:
     caller, callee = ends()
     introduce(caller, callee)
     sealed = caller.sign(encode_frame({"text": "x" * 40}))

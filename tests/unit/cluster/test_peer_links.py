@@ -8,7 +8,7 @@ from pycluster.cluster.messages.peers import CommittedMap, PromiseQuery
 from pycluster.runtime.frames import encode_frame
 
 
-def test_a_charter_that_goes_to_all_hosts_is_encoded_once():
+def test_broadcast_cluster_map_is_encoded_only_once():
     frames, news = CachingEncoder(), CommittedMap(cluster_map=planned_cluster_map())
     first = frames.encode_message(news)
     assert first == encode_frame(encode(news))

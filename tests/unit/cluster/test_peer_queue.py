@@ -24,7 +24,7 @@ def taken(queue: PeerQueue, *, now_ms: int = 0) -> list[object]:
     return messages
 
 
-def test_of_messages_on_one_subject_the_newest_is_sent() -> None:
+def test_newer_message_supersedes_an_older_one_on_the_same_subject() -> None:
     queue = PeerQueue()
     heard = HostReportAck(seq=1)
     for message in (beat(1), heard, beat(2)):
@@ -32,7 +32,7 @@ def test_of_messages_on_one_subject_the_newest_is_sent() -> None:
     assert taken(queue) == [heard, beat(2)]
 
 
-def test_errands_of_several_runs_news_and_answers_do_not_supersede_each_other() -> None:
+def test_directives_gossip_updates_and_replies_do_not_supersede_each_other() -> None:
     queue = PeerQueue()
     messages = [
         *(NodeDirective(incarnation=run_of(index), fence_version=1) for index in range(2)),
@@ -44,14 +44,14 @@ def test_errands_of_several_runs_news_and_answers_do_not_supersede_each_other() 
     assert taken(queue) == messages
 
 
-def test_what_has_waited_too_long_is_not_sent() -> None:
+def test_stale_messages_are_dropped() -> None:
     queue = PeerQueue()
     queue.put(beat(1), now_ms=0)
     queue.put(HostReportAck(seq=1), now_ms=STALE_MS)
     assert taken(queue, now_ms=STALE_MS + 1) == [HostReportAck(seq=1)]
 
 
-def test_the_oldest_go_when_there_are_too_many() -> None:
+def test_oldest_messages_are_dropped_when_the_queue_is_full() -> None:
     queue = PeerQueue()
     news = [
         GossipUpdate(host_id=HOST_ID, since_seq=0, seq=number, nodes=())

@@ -74,7 +74,7 @@ async def until_refused(refused: list[str]) -> str:
     return refused.pop()
 
 
-async def test_frames_of_any_size_go_both_ways_and_the_wire_shows_nothing_of_them(
+async def test_large_frames_are_encrypted_in_both_directions(
     settings: dict[str, str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     wire = bytearray()
@@ -97,13 +97,13 @@ async def test_frames_of_any_size_go_both_ways_and_the_wire_shows_nothing_of_the
     assert CALLER.host_id.encode() not in wire
 
 
-async def test_a_certificate_does_not_replace_the_secret(settings: dict[str, str]) -> None:
+async def test_valid_certificate_does_not_replace_the_cluster_secret(settings: dict[str, str]) -> None:
     async with host(settings) as (port, _):
         with pytest.raises(PeerError, match=WRONG_SECRET):
             await reach(port, settings, "another")
 
 
-async def test_hosts_hear_why_their_certificates_are_not_accepted(
+async def test_both_sides_report_why_a_certificate_is_rejected(
     authority: Authority, settings: dict[str, str], tmp_path: Path
 ) -> None:
     foreign = Authority.make(tmp_path / "theirs").certify("foreign")
@@ -120,7 +120,7 @@ async def test_hosts_hear_why_their_certificates_are_not_accepted(
             assert ours_say in await until_refused(refused)
 
 
-async def test_a_host_without_tls_and_one_that_wants_it_say_so(settings: dict[str, str]) -> None:
+async def test_both_sides_report_a_mismatch_between_tls_and_plaintext(settings: dict[str, str]) -> None:
     async with host(settings) as (port, refused):
         with pytest.raises(PeerError, match=ONLY_TLS):
             await reach(port, {})
@@ -131,7 +131,7 @@ async def test_a_host_without_tls_and_one_that_wants_it_say_so(settings: dict[st
         assert await until_refused(refused) == UNEXPECTED_TLS
 
 
-async def test_while_hosts_get_their_certificates_each_reaches_each(settings: dict[str, str]) -> None:
+async def test_hosts_stay_connectable_during_a_rolling_switch_to_tls(settings: dict[str, str]) -> None:
     steps = [{}, {**settings, "tls-cluster": "no"}, {**settings, "tls-required": "no"}, settings]
     # During the rollout, hosts are at most one step apart.
     for before, after in pairwise(steps):
@@ -140,7 +140,7 @@ async def test_while_hosts_get_their_certificates_each_reaches_each(settings: di
                 await talk(await reach(port, theirs), {"said": WORDS})
 
 
-async def test_a_new_certificate_counts_from_the_next_connection_on(
+async def test_renewed_certificate_is_used_for_new_connections(
     authority: Authority, settings: dict[str, str]
 ) -> None:
     renewed = authority.certify("renewed", days=0)
@@ -154,7 +154,7 @@ async def test_a_new_certificate_counts_from_the_next_connection_on(
         await talk(await reach(port, settings), {"said": WORDS})
 
 
-async def test_who_is_silent_within_tls_is_given_up(
+async def test_stalled_tls_handshake_times_out(
     settings: dict[str, str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(peer_stream, "HANDSHAKE_TIMEOUT_S", 0.1)

@@ -87,7 +87,7 @@ def are_placed(specs: tuple[BusSpec, ...]) -> bool:
     return all(each == cluster_maps[0] for each in cluster_maps) and 0 not in ports
 
 
-async def test_buses_agree_on_a_charter_and_go_on_without_one_of_them(specs: tuple[BusSpec, ...]) -> None:
+async def test_buses_reach_consensus_and_tolerate_the_loss_of_one_host(specs: tuple[BusSpec, ...]) -> None:
     async with running(specs[1]), running(specs[2]):
         async with running(specs[0]):
             await until(lambda: are_placed(specs))
@@ -98,7 +98,7 @@ async def test_buses_agree_on_a_charter_and_go_on_without_one_of_them(specs: tup
             )
 
 
-async def test_a_bus_knows_which_versions_the_other_hosts_run(specs: tuple[BusSpec, ...]) -> None:
+async def test_bus_reports_the_versions_of_the_other_hosts(specs: tuple[BusSpec, ...]) -> None:
     async with running(specs[0]), running(specs[1]):
         versions = Versions(hosts={}, is_led=False)
         with trio.fail_after(WAIT_TIMEOUT_S):
@@ -109,7 +109,7 @@ async def test_a_bus_knows_which_versions_the_other_hosts_run(specs: tuple[BusSp
         assert versions.hosts == {HOSTS[1]: VERSION}
 
 
-async def test_a_lost_host_leaves_for_good(specs: tuple[BusSpec, ...]) -> None:
+async def test_lost_host_can_be_removed_permanently(specs: tuple[BusSpec, ...]) -> None:
     async def release() -> str:
         socket = specs[1].directory / "bus.sock"
         return (
@@ -129,7 +129,7 @@ async def test_a_lost_host_leaves_for_good(specs: tuple[BusSpec, ...]) -> None:
             await until(lambda: HOSTS[2] not in cluster_map_in(specs[2]).hosts_by_id)
 
 
-async def test_a_host_with_another_address_is_the_same_host(specs: tuple[BusSpec, ...]) -> None:
+async def test_host_keeps_its_identity_when_its_address_changes(specs: tuple[BusSpec, ...]) -> None:
     async with running(specs[0]), running(specs[1]):
         async with running(specs[2]):
             await until(lambda: are_placed(specs))
@@ -150,7 +150,7 @@ async def test_a_host_with_another_address_is_the_same_host(specs: tuple[BusSpec
         (PeerIdentity(host_id=HOSTS[0], cluster_id=CLUSTER_ID), SECRET, "the same identity"),
     ],
 )
-async def test_who_is_no_host_of_the_cluster_hears_why(
+async def test_rejected_peer_receives_the_reason(
     specs: tuple[BusSpec, ...], me: PeerIdentity, secret: str, complaint: str
 ) -> None:
     async with running(specs[0]):
@@ -158,7 +158,7 @@ async def test_who_is_no_host_of_the_cluster_hears_why(
             await call("127.0.0.1", specs[0].bus_port, me, secret, NO_TLS)
 
 
-async def test_strangers_who_say_nothing_or_nonsense_hold_nobody_up(
+async def test_idle_or_invalid_connections_do_not_block_other_peers(
     specs: tuple[BusSpec, ...], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("pycluster.bus.peers.listener.UNAUTHENTICATED_MAX", 4)

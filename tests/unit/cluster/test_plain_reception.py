@@ -34,7 +34,7 @@ async def talk(port, words=b"PING\r\n"):
         return b"".join([piece async for piece in stream])
 
 
-async def test_clients_are_told_while_there_is_no_owner_and_left_to_it_afterwards(monkeypatch, nursery):
+async def test_clients_get_loading_errors_only_while_there_is_no_primary(monkeypatch, nursery):
     monkeypatch.setattr(plain_reception, "GRACE_PERIOD_S", 0.01)
     with socket.create_server(("127.0.0.1", 0)) as server:
         server.setblocking(False)
@@ -56,7 +56,7 @@ async def test_clients_are_told_while_there_is_no_owner_and_left_to_it_afterward
         nursery.cancel_scope.cancel()
 
 
-async def test_memcacheds_clients_are_told_in_their_own_words(monkeypatch, nursery):
+async def test_memcached_clients_get_the_error_in_their_own_protocol(monkeypatch, nursery):
     monkeypatch.setattr(plain_reception, "GRACE_PERIOD_S", 0.01)
     with socket.create_server(("127.0.0.1", 0)) as server:
         server.setblocking(False)

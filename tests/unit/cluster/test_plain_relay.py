@@ -40,11 +40,13 @@ class Cluster:
         self.changed = trio.Event()
 
 
-def test_a_relay_says_to_each_run_what_only_the_cluster_knows() -> None:
+def test_relay_token_matches_the_engine_test_vector() -> None:
     assert relay_token("secret", RUN) == TOKEN
 
 
-async def test_the_relay_hears_at_once_where_the_owner_is(tmp_path: Path, nursery: trio.Nursery) -> None:
+async def test_relay_receives_a_new_route_as_soon_as_the_primary_changes(
+    tmp_path: Path, nursery: trio.Nursery
+) -> None:
     cluster = Cluster()
     cluster.set_owner(HOST_ID)
     guide = RelayRouteSender(

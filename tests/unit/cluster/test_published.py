@@ -26,7 +26,7 @@ def views(**of_the_old_primary):
     return before, attrs.evolve(before, nodes=tuple(changed.values()))
 
 
-def test_all_nodes_of_a_shard_that_was_handed_over_hear_first():
+def test_nodes_of_a_shard_are_notified_first_after_a_switchover():
     before, after = views()
     old = before.node(node_id(0))
     shard = {old.node_id, *(replica.node_id for replica in before.replicas_of(old))}
@@ -35,6 +35,6 @@ def test_all_nodes_of_a_shard_that_was_handed_over_hear_first():
 
 
 @pytest.mark.parametrize("facts", [{"health": Health.FAIL}, {"run_id": run_id(0, 2)}])
-def test_nobody_waits_for_the_news_of_a_crash(facts):
+def test_no_node_is_notified_first_after_a_crash(facts):
     before, after = views(**facts)
     assert not switchover_participants(changed_nodes(before, after), after)

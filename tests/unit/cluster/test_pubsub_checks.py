@@ -15,7 +15,7 @@ def connected(*node_ids: str) -> SubscriptionBarriers:
     return checks
 
 
-def test_all_others_are_asked_and_then_the_node_is_answered() -> None:
+def test_barrier_completes_after_all_other_nodes_acknowledge_it() -> None:
     checks = connected(A, B, C)
     assert checks.handle_barrier(A, 7) == {B, C}
     assert checks.take_barrier(A) is None
@@ -30,7 +30,7 @@ def test_all_others_are_asked_and_then_the_node_is_answered() -> None:
     assert checks.take_ack(A) is None
 
 
-def test_one_answer_counts_for_all_questions_up_to_it_and_for_none_behind() -> None:
+def test_ack_covers_earlier_barriers_but_not_later_ones() -> None:
     checks = connected(A, B)
     checks.handle_barrier(A, 1)
     checks.handle_barrier(A, 2)
@@ -41,7 +41,7 @@ def test_one_answer_counts_for_all_questions_up_to_it_and_for_none_behind() -> N
     assert checks.take_ack(A) == 2
 
 
-def test_nobody_waits_for_a_node_that_is_gone_or_alone() -> None:
+def test_barrier_completes_when_no_other_node_is_connected() -> None:
     checks = connected(A, B)
     checks.handle_barrier(A, 1)
     assert checks.handle_lost(B) == {A}
@@ -50,7 +50,7 @@ def test_nobody_waits_for_a_node_that_is_gone_or_alone() -> None:
     assert checks.take_ack(A) == 2
 
 
-def test_a_node_that_comes_back_is_not_answered_what_it_asked_before() -> None:
+def test_reconnected_node_gets_no_ack_for_its_old_barrier() -> None:
     checks = connected(A, B)
     checks.handle_barrier(A, 9)
     question = checks.take_barrier(B)
@@ -61,7 +61,7 @@ def test_a_node_that_comes_back_is_not_answered_what_it_asked_before() -> None:
     assert checks.take_ack(A) is None
 
 
-def test_checks_that_a_hanging_node_leaves_open_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_pending_barriers_are_bounded_when_a_node_hangs(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(pubsub_checks, "PENDING_BARRIERS_MAX", 2)
     checks = connected(A, B, C)
     for node_id in (A, C, C):
@@ -73,7 +73,7 @@ def test_checks_that_a_hanging_node_leaves_open_are_bounded(monkeypatch: pytest.
     assert checks.take_ack(A) is None
 
 
-def test_nodes_that_live_are_waited_for_until_they_have_connected_to_a_new_bus() -> None:
+def test_new_bus_waits_for_expected_nodes_to_connect() -> None:
     checks = SubscriptionBarriers(expected=(A, B, C))
     checks.handle_connected(A)
     assert checks.handle_barrier(A, 7) == frozenset()
@@ -88,7 +88,7 @@ def test_nodes_that_live_are_waited_for_until_they_have_connected_to_a_new_bus()
     assert checks.take_barrier(C) is None
 
 
-def test_a_host_is_asked_for_its_nodes_and_asks_no_other_host() -> None:
+def test_barrier_from_a_host_is_not_forwarded_to_other_hosts() -> None:
     checks = connected(A, B)
     for host in (C, "d" * 40):
         checks.handle_connected(host, is_host=True)
@@ -96,7 +96,7 @@ def test_a_host_is_asked_for_its_nodes_and_asks_no_other_host() -> None:
     assert checks.handle_barrier(C, 1) == {A, B}
 
 
-def test_other_hosts_are_waited_for_until_they_have_connected_to_a_new_bus() -> None:
+def test_new_bus_waits_for_expected_hosts_to_connect() -> None:
     checks = SubscriptionBarriers(expected_hosts=(B, C))
     checks.handle_connected(A)
     assert checks.handle_barrier(A, 7) == frozenset()
@@ -113,7 +113,7 @@ def test_other_hosts_are_waited_for_until_they_have_connected_to_a_new_bus() -> 
     assert checks.take_ack(A) == 7
 
 
-def test_a_host_that_asks_before_it_has_connected_is_answered_when_it_has() -> None:
+def test_barrier_from_a_host_that_is_not_connected_yet_is_acked_on_connect() -> None:
     checks = connected(A)
     assert checks.handle_barrier(B, 5) == {A}
     question = checks.take_barrier(A)

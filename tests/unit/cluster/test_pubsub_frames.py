@@ -18,7 +18,7 @@ def batch(node_ids: bytes, messages: bytes) -> bytes:
 
 
 @given(cuts=st.lists(st.integers(1, 60), max_size=20))
-def test_batches_are_read_as_they_were_written_however_they_are_cut(cuts: list[int]) -> None:
+def test_batches_are_parsed_regardless_of_how_the_stream_is_split(cuts: list[int]) -> None:
     data = HELLO + b"".join(batch(A + b" " + B, b"%d" % number * 9) for number in range(3)) + batch(B, b"")
     reader, found = BatchReader(), []
     for cut in cuts:
@@ -30,7 +30,7 @@ def test_batches_are_read_as_they_were_written_however_they_are_cut(cuts: list[i
     assert found[-1] == (B, b"")
 
 
-def test_batches_for_the_same_nodes_become_one() -> None:
+def test_consecutive_batches_for_the_same_nodes_are_merged() -> None:
     data = HELLO + batch(A, b"1") + batch(A, b"2") + batch(B, b"3") + batch(A, b"4")
     assert BatchReader().feed(data) == [(A, b"12"), (B, b"3"), (A, b"4")]
 
@@ -47,6 +47,6 @@ def test_batches_for_the_same_nodes_become_one() -> None:
     ],
     ids=["nonsense", "nameless", "twice", "other protocol", "long names", "long batch"],
 )
-def test_what_no_node_sends_ends_a_link(data: bytes) -> None:
+def test_invalid_frame_raises_link_error(data: bytes) -> None:
     with pytest.raises(LinkError):
         BatchReader().feed(data)

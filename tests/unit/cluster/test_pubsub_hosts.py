@@ -65,7 +65,7 @@ class FarHost:
         await trio.testing.wait_all_tasks_blocked()
 
 
-async def test_a_host_that_could_not_be_reached_is_called_at_once_when_it_connects(
+async def test_reconnect_backoff_resets_when_the_remote_host_connects(
     tmp_path: Path, nursery: trio.Nursery, autojump_clock: trio.testing.MockClock
 ) -> None:
     calls, called = trio.open_memory_channel[float](0)
@@ -85,7 +85,7 @@ async def test_a_host_that_could_not_be_reached_is_called_at_once_when_it_connec
     nursery.cancel_scope.cancel()
 
 
-async def test_a_connection_lasts_while_nodes_come_before_the_charter_and_go_after_it(
+async def test_connection_survives_nodes_that_are_not_in_the_cluster_map(
     tmp_path: Path, nursery: trio.Nursery
 ) -> None:
     calls: list[str] = []

@@ -11,7 +11,7 @@ from pycluster.bus.pubsub.queue import CHUNK_BYTES, QUEUE_BYTES_MAX, MessageQueu
 A, B = ("a",), ("b",)
 
 
-async def test_what_waits_for_the_same_nodes_is_taken_together_up_to_a_portion() -> None:
+async def test_messages_for_the_same_nodes_are_merged_up_to_the_chunk_size() -> None:
     queue = MessageQueue("host a")
     half = b"x" * (CHUNK_BYTES // 2)
     for node_ids, messages in ((A, b"1"), (A, b"2"), (B, b"3"), (A, half), (A, half), (A, b"4")):
@@ -20,7 +20,7 @@ async def test_what_waits_for_the_same_nodes_is_taken_together_up_to_a_portion()
     assert taken == [(A, b"12"), (B, b"3"), (A, half + half), (A, b"4")]
 
 
-async def test_who_takes_waits_for_the_next_messages(nursery: trio.Nursery) -> None:
+async def test_take_blocks_until_a_message_is_queued(nursery: trio.Nursery) -> None:
     queue = MessageQueue("host a")
     taken: list[tuple[tuple[str, ...], bytes]] = []
 
@@ -35,7 +35,7 @@ async def test_who_takes_waits_for_the_next_messages(nursery: trio.Nursery) -> N
     assert taken == [(A, b"1")]
 
 
-async def test_beyond_a_bound_messages_are_lost_until_something_is_read(
+async def test_full_queue_drops_messages_until_it_is_drained(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     queue = MessageQueue("host a")

@@ -48,7 +48,7 @@ def relay(tmp_path: Path) -> Relay:
     return Relay(tmp_path)
 
 
-async def test_what_a_node_sends_for_others_is_sent_away(relay: Relay, nursery: trio.Nursery) -> None:
+async def test_messages_for_remote_nodes_are_forwarded(relay: Relay, nursery: trio.Nursery) -> None:
     with trio.fail_after(WAIT_TIMEOUT_S):
         await nursery.start(relay.relay.run)
         async with await trio.open_unix_socket(relay.directory / RELAY_NAME) as stream:
@@ -58,7 +58,7 @@ async def test_what_a_node_sends_for_others_is_sent_away(relay: Relay, nursery: 
         nursery.cancel_scope.cancel()
 
 
-async def test_a_node_that_sends_nonsense_loses_its_link_alone(
+async def test_invalid_frame_closes_only_that_link(
     relay: Relay, nursery: trio.Nursery, caplog: pytest.LogCaptureFixture
 ) -> None:
     with trio.fail_after(WAIT_TIMEOUT_S):
@@ -73,7 +73,7 @@ async def test_a_node_that_sends_nonsense_loses_its_link_alone(
         nursery.cancel_scope.cancel()
 
 
-async def test_a_node_is_sent_what_comes_for_it_and_so_is_its_next_process(
+async def test_messages_are_delivered_to_a_local_node_also_after_it_restarts(
     relay: Relay, nursery: trio.Nursery
 ) -> None:
     with trio.fail_after(WAIT_TIMEOUT_S):

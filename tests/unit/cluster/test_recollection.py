@@ -27,11 +27,11 @@ def started(cluster_map):
     return StaleStateCheck(vote, HOST_ID, Outbox(), now_ms=0)
 
 
-def test_the_only_voter_has_nobody_to_ask():
+def test_sole_voter_may_vote_immediately():
     assert started(planned_cluster_map()).may_vote
 
 
-def test_a_voter_votes_when_the_others_have_heard_no_more_than_it_remembers():
+def test_voter_may_vote_once_the_others_know_no_newer_promise():
     cluster_map = two_voters()
     voter = started(cluster_map)
     voter.handle_time(cluster_map, now_ms=0)
@@ -41,7 +41,7 @@ def test_a_voter_votes_when_the_others_have_heard_no_more_than_it_remembers():
     assert voter.may_vote
 
 
-def test_a_voter_that_has_forgotten_a_promise_votes_no_more_until_it_is_added_anew():
+def test_voter_that_lost_a_promise_may_not_vote():
     cluster_map = two_voters()
     voter = started(cluster_map)
     voter.handle_reply(OTHER, PromiseQueryReply(promised=Ballot(number=6, host_id=OTHER)))
@@ -50,7 +50,7 @@ def test_a_voter_that_has_forgotten_a_promise_votes_no_more_until_it_is_added_an
     assert not voter.may_vote
 
 
-def test_others_get_leases_soon_after_a_start_but_none_from_who_has_forgotten():
+def test_leases_are_granted_after_the_holdoff_unless_the_state_is_stale():
     voter = started(two_voters())
     assert not voter.may_grant_leases(now_ms=LEASE_HOLDOFF_MS - 1)
     assert voter.may_grant_leases(now_ms=LEASE_HOLDOFF_MS)

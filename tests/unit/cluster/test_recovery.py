@@ -47,7 +47,7 @@ def spread_cluster_map() -> ClusterMap:
     )
 
 
-def test_who_is_left_owns_what_it_has_a_copy_of() -> None:
+def test_surviving_replicas_take_over_their_shards() -> None:
     cluster_map = spread_cluster_map()
     memory = without_hosts(initial_state(cluster_map, HOST_ID), {LOST})
     left = memory.committed_map
@@ -62,7 +62,7 @@ def test_who_is_left_owns_what_it_has_a_copy_of() -> None:
     assert one.shard(3).primary == run_of(3)
 
 
-def test_of_several_copies_that_are_left_the_best_leads_and_not_the_first() -> None:
+def test_surviving_replica_with_the_highest_offset_is_promoted() -> None:
     cluster_map = planned_cluster_map(3, 2)
     first, *others = cluster_map.members
     (shard,) = cluster_map.shards
@@ -82,7 +82,7 @@ def test_of_several_copies_that_are_left_the_best_leads_and_not_the_first() -> N
     assert one.shard(1).primary == run_of(2)
 
 
-def test_a_lost_host_that_comes_back_decides_nothing_any_more() -> None:
+def test_returning_lost_host_is_neither_coordinator_nor_lease_holder() -> None:
     cluster_map = spread_cluster_map()
     rules = FailoverRules(node_timeout_ms=2_000)
     back = Host(initial_state(cluster_map, LOST), rules, random.Random(1), now_ms=0)
@@ -104,7 +104,7 @@ def test_a_lost_host_that_comes_back_decides_nothing_any_more() -> None:
     assert lease_until_ms <= now_ms
 
 
-def test_a_host_does_not_leave_while_it_is_needed() -> None:
+def test_host_cannot_be_removed_while_it_is_needed() -> None:
     cluster_map = spread_cluster_map()
     leave = RemoveHost(host_id=LOST)
     assert "is not lost" in refusal(cluster_map, leave)

@@ -50,7 +50,7 @@ def caretaker() -> Controller:
     return controller
 
 
-def test_it_hands_over_once_its_neighbours_have_had_time_to_find_out_too(caretaker):
+def test_switchover_starts_after_replicas_have_had_time_to_report_errors_too(caretaker):
     assert not look(caretaker, 1, now_ms=0, primary=FULL, replica="")
     assert caretaker.next_deadline_ms() == SETTLE_MS
     _changes, directives = caretaker.reconcile(now_ms=SETTLE_MS)
@@ -69,14 +69,14 @@ def test_it_hands_over_once_its_neighbours_have_had_time_to_find_out_too(caretak
         {"primary": FULL, "replica": FULL},
         {"primary": FULL, "replica": "", "no_failover": True},
     ],
-    ids=["nobody refuses", "the replica does", "both do", "the replica leads only by request"],
+    ids=["no errors", "replica has an error", "both have errors", "replica has no-failover"],
 )
-def test_nobody_is_relieved_by_who_is_no_better(caretaker, state):
+def test_no_switchover_unless_only_the_primary_has_an_error_and_the_replica_is_eligible(caretaker, state):
     assert not look(caretaker, 1, now_ms=0, **state)
     assert not look(caretaker, 2, now_ms=SETTLE_MS, **state)
 
 
-def test_copies_that_all_fill_up_do_not_pass_the_shard_around(caretaker):
+def test_cooldown_prevents_repeated_switchovers_when_all_disks_fill_up(caretaker):
     look(caretaker, 1, now_ms=0, primary=FULL, replica="")
     assert look(caretaker, 2, now_ms=SETTLE_MS, primary=FULL, replica="")
     # The target replica fails too, so the old primary is reinstated, still with its full disk.

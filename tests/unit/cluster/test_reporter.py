@@ -26,7 +26,7 @@ class Reports:
         return [each.seq for each in sent if isinstance(each, HostReport)]
 
 
-def test_each_coordinator_gets_a_report_though_the_same_host_was_it_before() -> None:
+def test_report_is_resent_for_a_new_ballot_even_from_the_same_host() -> None:
     reports = Reports()
     (first,) = reports.at(0)
     reports.reporter.handle_ack(first)
@@ -39,7 +39,7 @@ def test_each_coordinator_gets_a_report_though_the_same_host_was_it_before() -> 
     assert reports.at(30_000, ballot=2) == []
 
 
-def test_a_host_whose_numbers_are_too_low_goes_on_above_those_that_are_known() -> None:
+def test_sequence_number_jumps_past_a_higher_acknowledged_one() -> None:
     reports = Reports()
     reports.at(0)
     reports.reporter.handle_ack(700)

@@ -65,7 +65,7 @@ async def owners(spec: BusSpec) -> list[FrameStream]:
     return nodes
 
 
-async def test_slots_change_their_owner_in_one_version(spec: BusSpec) -> None:
+async def test_slots_are_reassigned_in_one_version(spec: BusSpec) -> None:
     node, _ = await join(spec, 0)
     given = ChangeSlots(
         request_id=1,
@@ -79,7 +79,7 @@ async def test_slots_change_their_owner_in_one_version(spec: BusSpec) -> None:
     assert [str(each.slots[0]) for each in view.nodes[:2]] == ["10-5460", "0-9"]
 
 
-async def test_of_a_change_that_does_not_fit_nothing_is_made(spec: BusSpec) -> None:
+async def test_partly_invalid_slot_change_has_no_effect(spec: BusSpec) -> None:
     node, before = await join(spec, 0)
     half = ChangeSlots(
         request_id=2,
@@ -90,7 +90,7 @@ async def test_of_a_change_that_does_not_fit_nothing_is_made(spec: BusSpec) -> N
     assert (await join(spec, 1))[1].nodes[0].slots == before.nodes[0].slots
 
 
-async def test_a_full_disk_is_named_where_it_keeps_a_change_from_counting(
+async def test_commit_timeout_error_names_the_full_disk(
     spec: BusSpec, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def save(_file: StateFile, _memory: object) -> None:
@@ -104,7 +104,7 @@ async def test_a_full_disk_is_named_where_it_keeps_a_change_from_counting(
     assert problem == f"the cluster could not decide: cannot write {path}: No space left on device"
 
 
-async def test_who_asks_for_slots_to_move_hears_how_far_they_are_and_may_cancel(spec: BusSpec) -> None:
+async def test_migration_request_reports_progress_and_can_be_cancelled(spec: BusSpec) -> None:
     source, *_others = await owners(spec)
     asking = await connect(spec)
     await asking.send(encode(TRANSFER))
@@ -117,7 +117,7 @@ async def test_who_asks_for_slots_to_move_hears_how_far_they_are_and_may_cancel(
         pass
 
 
-async def test_slots_stay_when_whoever_wished_for_them_to_move_has_gone(spec: BusSpec) -> None:
+async def test_migration_is_cancelled_when_the_requester_disconnects(spec: BusSpec) -> None:
     source, *_others = await owners(spec)
     async with await connect(spec) as asking:
         await asking.send(encode(TRANSFER))
@@ -128,7 +128,7 @@ async def test_slots_stay_when_whoever_wished_for_them_to_move_has_gone(spec: Bu
     assert view.nodes[0].slots == (SlotRange(0, 5460),)
 
 
-async def test_a_number_that_is_in_use_ends_the_conversation(spec: BusSpec) -> None:
+async def test_duplicate_request_id_closes_the_connection(spec: BusSpec) -> None:
     _nodes = await owners(spec)
     asking = await connect(spec)
     with trio.fail_after(WAIT_TIMEOUT_S):

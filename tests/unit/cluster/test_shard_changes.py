@@ -24,7 +24,7 @@ def refusal(cluster_map: ClusterMap, change: Change) -> str:
     return refused[0][1]
 
 
-def test_a_replica_begins_a_shard_without_slots_and_gives_it_up_again():
+def test_replica_can_create_an_empty_shard_and_dissolve_it():
     cluster_map = planned_cluster_map()
     begun = make(cluster_map, CreateShard(node_id=node_id(3), shard_id=NEW))
     shard = begun.shard_of(node_id(3))
@@ -38,7 +38,7 @@ def test_a_replica_begins_a_shard_without_slots_and_gives_it_up_again():
     assert joined.shards_by_id[second].entry_version == joined.version
 
 
-def test_a_shard_that_holds_something_or_has_replicas_is_not_given_up():
+def test_shard_with_slots_or_replicas_cannot_be_dissolved():
     cluster_map = planned_cluster_map()
     first, second, _ = cluster_map.shards
     give_up = DissolveShard(node_id=first.primary_id, shard_id=second.shard_id)

@@ -31,16 +31,14 @@ def cluster_map_of(*voters: str) -> ClusterMap:
 
 
 @pytest.mark.parametrize(("voter", "until_ms"), [(HOST_ID, None), (VOTER, 0)])
-def test_only_a_host_that_decides_alone_may_write_without_end(
-    tmp_path: Path, voter: str, until_ms: int | None
-) -> None:
+def test_only_the_sole_voter_has_an_unlimited_lease(tmp_path: Path, voter: str, until_ms: int | None) -> None:
     rules = FailoverRules(node_timeout_ms=TIMEOUT_MS)
     host = Host(initial_state(cluster_map_of(voter), HOST_ID), rules, random.Random(1), now_ms=5)
     SharedLease(LeasePage(tmp_path / PAGE_NAME)).update(host, now_ms=5, unix_ms=0)
     assert read_page(tmp_path)[0] == until_ms
 
 
-def test_nodes_hear_what_was_decided_before_they_write_under_a_new_lease(tmp_path: Path) -> None:
+def test_new_lease_after_expiry_is_delayed_until_nodes_have_the_latest_map(tmp_path: Path) -> None:
     nodes = NodeHealth([node_id(0)], node_timeout_ms=TIMEOUT_MS, now_ms=0)
 
     def update(until_ms: int, *, now_ms: int) -> int | None:
@@ -60,7 +58,7 @@ def test_nodes_hear_what_was_decided_before_they_write_under_a_new_lease(tmp_pat
     assert update(6_500, now_ms=5_500) == 6_500
 
 
-def test_a_lease_lasts_no_longer_while_one_may_write_on_that_has_lost_its_shard(tmp_path: Path) -> None:
+def test_lease_is_not_extended_until_a_deposed_primary_has_stepped_down(tmp_path: Path) -> None:
     nodes = NodeHealth([node_id(0)], node_timeout_ms=TIMEOUT_MS, now_ms=0)
     nodes.handle_hello(run_of(0), 1, "127.0.0.1", 7000, unix_ms=0)
 
@@ -88,7 +86,7 @@ def test_a_lease_lasts_no_longer_while_one_may_write_on_that_has_lost_its_shard(
     assert update(lost, 1_300) == 1_300
 
 
-def test_a_page_stays_as_it_was_when_another_bus_opens_it(tmp_path: Path) -> None:
+def test_reopening_the_page_preserves_its_contents(tmp_path: Path) -> None:
     page = LeasePage(tmp_path / PAGE_NAME)
     page.write(LEASE_MS)
     for text in ("first", "second"):
@@ -97,7 +95,7 @@ def test_a_page_stays_as_it_was_when_another_bus_opens_it(tmp_path: Path) -> Non
     assert read_page(tmp_path) == (LEASE_MS, "second")
 
 
-def test_who_is_cut_off_says_from_whom_since_when_and_what_would_help() -> None:
+def test_lease_expired_message_names_the_voters_the_time_and_the_fix() -> None:
     assert lease_expired_message(cluster_map_of(VOTER), HOST_ID, 3_600_000) == (
         "The cluster is down since 01:00:00 UTC: this host does not hear host bbbbbbbb at 10.0.0.b:17000, "
         "which decides who may write. Writes go on when it does. If it is lost for good, "
@@ -108,7 +106,7 @@ def test_who_is_cut_off_says_from_whom_since_when_and_what_would_help() -> None:
     assert "hears fewer than 2 of the 3 hosts that decide who may write (the others are bbbbbbbb at" in text
 
 
-def test_a_new_bus_renews_no_lease_before_older_processes_have_said_what_they_know(tmp_path: Path) -> None:
+def test_new_bus_does_not_renew_the_lease_until_running_nodes_have_reported(tmp_path: Path) -> None:
     nodes = NodeHealth([node_id(0), node_id(1)], node_timeout_ms=TIMEOUT_MS, now_ms=0)
     cluster_map = cluster_map_of(VOTER)
     host = SimpleNamespace(charter=cluster_map, host_id=HOST_ID, nodes=nodes)

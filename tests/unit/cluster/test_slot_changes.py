@@ -66,7 +66,7 @@ def slots_of(shard: ShardRecord) -> str:
     return " ".join(map(str, shard.slots))
 
 
-def test_slots_on_their_way_belong_to_their_source_until_one_change_moves_them():
+def test_source_owns_migrating_slots_until_the_import_completes():
     cluster_map = importing()
     (begun,) = cluster_map.shards[1].imports
     assert slots_of(cluster_map.shards[0]) == "0-5460"
@@ -83,7 +83,7 @@ def test_slots_on_their_way_belong_to_their_source_until_one_change_moves_them()
     assert [shard.config_epoch for shard in moved.shards] == [moved.version, moved.version, 3]
 
 
-def test_a_dropped_import_leaves_the_slots_where_they_are():
+def test_aborted_import_leaves_slot_ownership_unchanged():
     cluster_map = importing()
     drop = AbortImport(
         shard_id=cluster_map.shards[1].shard_id, import_id=cluster_map.shards[1].imports[0].import_id
@@ -94,7 +94,7 @@ def test_a_dropped_import_leaves_the_slots_where_they_are():
     assert "is over" in refusal(dropped, drop)
 
 
-def test_slots_do_not_move_by_a_pause_that_has_ended():
+def test_import_cannot_complete_with_an_outdated_pause_version():
     cluster_map = importing()
     target, (begun,) = cluster_map.shards[1], cluster_map.shards[1].imports
     resumed = make(cluster_map, ResumeImportSource(shard_id=target.shard_id, import_id=begun.import_id))
@@ -106,20 +106,20 @@ def test_slots_do_not_move_by_a_pause_that_has_ended():
 
 
 @pytest.mark.parametrize("index", [0, 3, 1, 4])
-def test_an_import_ends_with_the_run_at_either_end(index):
+def test_import_is_aborted_when_either_primary_changes(index):
     cluster_map = importing()
     changed = make(cluster_map, entered(index, cluster_map, run=2))
     assert all(shard.imports == () for shard in changed.shards)
 
 
 @pytest.mark.parametrize("index", [0, 1, 2, 5])
-def test_an_import_goes_on_when_its_owners_are_entered_anew_or_others_change(index):
+def test_import_survives_reinstated_primaries_and_failovers_of_other_shards(index):
     cluster_map = importing()
     changed = make(cluster_map, entered(index, cluster_map))
     assert changed.shards[1].imports == cluster_map.shards[1].imports
 
 
-def test_numbers_of_imports_are_never_used_again():
+def test_import_ids_are_never_reused():
     cluster_map, numbers = served(), set()
     first, second, third = cluster_map.shards
     begin = (
@@ -136,7 +136,7 @@ def test_numbers_of_imports_are_never_used_again():
     assert len(numbers) == 6
 
 
-def test_slots_that_are_on_their_way_go_nowhere_else():
+def test_migrating_slots_cannot_be_part_of_another_change():
     cluster_map = importing()
     first, second, third = cluster_map.shards
     assert "slot 150 is on its way twice" in refusal(
@@ -152,7 +152,7 @@ def test_slots_that_are_on_their_way_go_nowhere_else():
     assert "slot 150 is on its way twice" in refusal(cluster_map, opened)
 
 
-def test_only_a_shard_with_an_owner_takes_part():
+def test_import_requires_primaries_and_slots_owned_by_the_source():
     cluster_map = planned_cluster_map()
     first, second, _ = cluster_map.shards
     begin = BeginImport(shard_id=second.shard_id, source=first.shard_id, slots=MOVED)
@@ -162,7 +162,7 @@ def test_only_a_shard_with_an_owner_takes_part():
     assert "there is no shard" in refusal(served(), attrs.evolve(begin, source="f" * 40))
 
 
-def test_slots_without_an_owner_can_be_assigned():
+def test_only_unassigned_slots_can_be_assigned():
     cluster_map = served()
     freed = make(cluster_map, UnassignSlots(slots=(SlotRange(5460, 5461),)))
     assert [slots_of(shard) for shard in freed.shards[:2]] == ["0-5459", "5462-10922"]
@@ -192,7 +192,7 @@ def opened_on_both_sides() -> ClusterMap:
     )
 
 
-def test_a_slot_whose_keys_were_moved_one_by_one_is_assigned_and_closed_on_both_sides():
+def test_assigning_an_open_slot_closes_it_on_both_sides():
     cluster_map = opened_on_both_sides()
     second = cluster_map.shards[1].shard_id
     assert (
@@ -204,7 +204,7 @@ def test_a_slot_whose_keys_were_moved_one_by_one_is_assigned_and_closed_on_both_
     assert [[each.slot for each in shard.open_slots] for shard in moved.shards] == [[8], [8], []]
 
 
-def test_a_slot_that_is_closed_stays_with_its_owner():
+def test_closing_a_slot_keeps_its_owner():
     cluster_map = opened_on_both_sides()
     closed = make(
         cluster_map,
@@ -214,7 +214,7 @@ def test_a_slot_that_is_closed_stays_with_its_owner():
     assert not any(shard.open_slots for shard in closed.shards)
 
 
-def test_a_slot_is_open_as_an_import_only_where_it_is_not_owned():
+def test_owner_cannot_open_its_slot_for_import():
     cluster_map = served()
     wrong = OpenSlots(
         shard_id=cluster_map.shards[0].shard_id, slots=(OpenSlot(slot=7, peer_id=node_id(1), is_import=True),)
@@ -222,7 +222,7 @@ def test_a_slot_is_open_as_an_import_only_where_it_is_not_owned():
     assert "open the wrong way" in refusal(cluster_map, wrong)
 
 
-def test_a_shard_may_give_all_its_slots_away():
+def test_shard_can_migrate_all_of_its_slots():
     cluster_map = served()
     first, second, _ = cluster_map.shards
     cluster_map = make(
@@ -240,7 +240,7 @@ def test_a_shard_may_give_all_its_slots_away():
     assert (build_topology(view, node_id(0)).mine, build_topology(view, node_id(1)).mine) == (None, 0)
 
 
-def test_nobody_misses_a_shard_without_slots():
+def test_shard_without_slots_is_never_reported_unavailable():
     cluster_map = served()
     without, served_by_nobody, _ = cluster_map.shards
     cluster_map = make(cluster_map, UnassignSlots(slots=without.slots))
@@ -248,7 +248,7 @@ def test_nobody_misses_a_shard_without_slots():
     assert [each.slots for each in unavailable_shards(cluster_map, waits)] == [served_by_nobody.slots]
 
 
-def test_both_nodes_of_a_shard_know_which_slots_are_on_their_way_to_it():
+def test_primary_and_replica_both_know_the_importing_slots():
     view = build_view(importing(), {}, version=1)
     for index in (1, 4):
         bitmap = build_topology(view, node_id(index)).importing
@@ -258,7 +258,7 @@ def test_both_nodes_of_a_shard_know_which_slots_are_on_their_way_to_it():
     assert build_topology(view, node_id(0)).importing == bytes(2048)
 
 
-def test_an_open_slot_names_the_endpoint_of_whoever_owns_the_other_shard_now():
+def test_open_slot_points_to_the_current_primary_of_the_other_shard():
     cluster_map = opened_on_both_sides()
     cluster_map = make(cluster_map, entered(3, cluster_map))
     topology = build_topology(build_view(cluster_map, {}, version=1), node_id(1))
@@ -266,7 +266,7 @@ def test_an_open_slot_names_the_endpoint_of_whoever_owns_the_other_shard_now():
     assert (slot, topology.endpoints[index], is_import) == (7, ("127.0.0.1", 7003), True)
 
 
-def test_a_charter_of_the_first_release_has_the_same_bytes_as_before():
+def test_empty_migration_fields_are_omitted_for_first_release_compatibility():
     assert not {"imports", "open_slots"} & to_plain(served().shards[0]).keys()
     cluster_map = importing()
     assert from_plain(ClusterMap, to_plain(cluster_map), "charter") == cluster_map

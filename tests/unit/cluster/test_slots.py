@@ -24,7 +24,7 @@ def test_key_slot_agrees_with_the_cluster_specification(key: bytes, slot: int) -
     assert key_slot(key) == slot
 
 
-def test_an_empty_hash_tag_hashes_the_whole_key() -> None:
+def test_empty_hash_tag_hashes_the_entire_key() -> None:
     assert key_slot(b"foo{}{bar}") == 8363
     assert key_slot(b"{}a") != key_slot(b"{}b")
 
@@ -34,7 +34,7 @@ def test_the_tag_ends_at_the_first_closing_brace() -> None:
 
 
 @given(tag=st.binary(min_size=1).filter(lambda tag: b"}" not in tag), before=st.binary(), after=st.binary())
-def test_keys_of_one_tag_share_a_slot(tag: bytes, before: bytes, after: bytes) -> None:
+def test_keys_with_the_same_tag_share_a_slot(tag: bytes, before: bytes, after: bytes) -> None:
     before = before.replace(b"{", b"")
     assert key_slot(before + b"{" + tag + b"}" + after) == key_slot(tag) or b"{" in tag
     assert 0 <= key_slot(before + after) < SLOT_COUNT
@@ -47,19 +47,19 @@ def test_compressed_ranges_hold_exactly_the_slots(slots: set[int]) -> None:
     assert are_normalized(ranges)
 
 
-def test_touching_or_overlapping_ranges_are_not_normal() -> None:
+def test_adjacent_overlapping_or_unsorted_ranges_are_not_normalized() -> None:
     assert not are_normalized((SlotRange(0, 1), SlotRange(2, 3)))
     assert not are_normalized((SlotRange(0, 5), SlotRange(5, 9)))
     assert not are_normalized((SlotRange(8, 9), SlotRange(0, 1)))
 
 
 @pytest.mark.parametrize(("start", "end"), [(-1, 0), (0, SLOT_COUNT), (5, 4)])
-def test_a_range_outside_the_slots_or_backwards_is_refused(start: int, end: int) -> None:
+def test_out_of_bounds_or_reversed_range_is_rejected(start: int, end: int) -> None:
     with pytest.raises(ValueError, match=r"start|end|before"):
         SlotRange(start, end)
 
 
-def test_three_primaries_get_the_ranges_redis_cli_gives_them() -> None:
+def test_even_split_matches_redis_cli() -> None:
     assert [str(run) for run in split_evenly(3)] == ["0-5460", "5461-10922", "10923-16383"]
     assert [str(run) for run in split_evenly(5)] == [
         "0-3276",
@@ -81,6 +81,6 @@ def test_a_split_covers_every_slot_once_and_evenly(primary_count: int) -> None:
 
 
 @pytest.mark.parametrize("primary_count", [0, -1, SLOT_COUNT + 1])
-def test_slots_are_not_split_over_no_or_too_many_primaries(primary_count: int) -> None:
+def test_split_rejects_an_invalid_primary_count(primary_count: int) -> None:
     with pytest.raises(ValueError, match="primaries"):
         split_evenly(primary_count)

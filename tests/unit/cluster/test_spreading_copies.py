@@ -9,14 +9,14 @@ from pycluster.cluster.map.cluster_map import HostRecord
 NEW, OTHER = "b" * 40, "c" * 40
 
 
-def test_each_shard_is_copied_before_one_is_copied_twice() -> None:
+def test_every_shard_gets_one_replica_before_any_gets_two() -> None:
     cluster_map = planned_cluster_map()
     assert replicable_shard_count(cluster_map) == 3
     assert sorted(primaries_to_replicate(cluster_map, NEW, 3)) == [node_id(index) for index in range(3)]
     assert sorted(primaries_to_replicate(cluster_map, NEW, 4))[:2] == [node_id(0), node_id(0)]
 
 
-def test_a_shard_that_is_on_one_host_alone_comes_first() -> None:
+def test_shard_confined_to_one_host_is_replicated_first() -> None:
     cluster_map = planned_cluster_map()
     hosts = tuple(HostRecord(host_id=host_id) for host_id in (HOST_ID, OTHER))
     members = tuple(
@@ -27,7 +27,7 @@ def test_a_shard_that_is_on_one_host_alone_comes_first() -> None:
     assert primaries_to_replicate(spread, NEW, 1) == [node_id(2)]
 
 
-def test_what_is_behind_a_plain_port_is_copied_like_slots() -> None:
+def test_plain_port_shard_is_replicated_like_any_other() -> None:
     cluster_map = planned_cluster_map()
     *sharded, last = cluster_map.shards
     plain = attrs.evolve(cluster_map, shards=(*sharded, attrs.evolve(last, slots=(), plain_port=6379)))
@@ -35,7 +35,7 @@ def test_what_is_behind_a_plain_port_is_copied_like_slots() -> None:
     assert sorted(primaries_to_replicate(plain, NEW, 3)) == [node_id(index) for index in range(3)]
 
 
-def test_no_slots_no_copies() -> None:
+def test_shards_without_slots_get_no_replicas() -> None:
     cluster_map = planned_cluster_map()
     empty = attrs.evolve(
         cluster_map, shards=tuple(attrs.evolve(each, slots=()) for each in cluster_map.shards)

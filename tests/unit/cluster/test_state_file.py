@@ -32,7 +32,7 @@ def path(tmp_path):
     return tmp_path / "bus.state"
 
 
-def test_the_newest_memory_comes_back_and_saving_goes_on_from_it(path):
+def test_load_returns_the_latest_state_and_saving_continues_from_it(path):
     file = StateFile(path)
     for number in range(5):
         file.save(memory(number))
@@ -43,7 +43,7 @@ def test_the_newest_memory_comes_back_and_saving_goes_on_from_it(path):
     assert load(path)[1] == memory(5)
 
 
-def test_a_change_takes_no_space(path):
+def test_saving_allocates_no_disk_space(path):
     file = StateFile(path)
     file.save(memory(0))
     before = path.stat()
@@ -53,7 +53,7 @@ def test_a_change_takes_no_space(path):
     assert (after.st_size, after.st_blocks, after.st_ino) == (before.st_size, before.st_blocks, before.st_ino)
 
 
-def test_a_memory_that_has_grown_gets_a_larger_file(path):
+def test_file_grows_for_a_larger_state(path):
     file = StateFile(path)
     file.save(memory(0))
     small = path.stat().st_size
@@ -63,7 +63,7 @@ def test_a_memory_that_has_grown_gets_a_larger_file(path):
     assert load(path)[1] == large
 
 
-def test_what_was_half_written_leaves_the_state_before(path):
+def test_torn_write_leaves_the_previous_or_the_new_state(path):
     file = StateFile(path)
     file.save(memory(1))
     whole = path.read_bytes()
@@ -75,7 +75,7 @@ def test_what_was_half_written_leaves_the_state_before(path):
         assert load(path)[1] in (memory(1), memory(2))
 
 
-def test_every_truncation_is_noticed(path):
+def test_truncation_is_detected(path):
     StateFile(path).save(memory(1))
     content = path.read_bytes()
     for length in [*range(200), *range(200, len(content), 911), len(content) - 1]:
@@ -85,7 +85,7 @@ def test_every_truncation_is_noticed(path):
 
 @settings(deadline=None, max_examples=200)
 @given(position=st.integers(0, 40_000), flip=st.integers(1, 255))
-def test_a_changed_byte_of_the_only_state_is_noticed(position, flip):
+def test_corrupted_byte_in_the_only_state_is_detected(position, flip):
     body = state_format.encode_body(memory(1))
     good = (
         state_format.encode_header(65_536)
@@ -101,12 +101,12 @@ def test_a_changed_byte_of_the_only_state_is_noticed(position, flip):
 
 @settings(deadline=None)
 @given(st.binary(max_size=200))
-def test_anything_else_is_no_state_file(data):
+def test_random_bytes_are_rejected(data):
     with pytest.raises(StateFileError):
         parse(data)
 
 
-def test_a_file_of_a_later_version_is_refused_by_its_number(path):
+def test_newer_format_version_is_rejected_and_named_in_the_error(path):
     StateFile(path).save(memory(1))
     content = bytearray(path.read_bytes())
     content[11] = 9
@@ -114,14 +114,14 @@ def test_a_file_of_a_later_version_is_refused_by_its_number(path):
         parse(bytes(content))
 
 
-def test_a_state_of_version_1_is_read(version_1_state):
+def test_format_version_1_is_readable(version_1_state):
     state = parse(version_1_state)
     assert isinstance(state, LegacyState)
     assert state.incarnation == 3
     assert [node.node_id for node in state.view.nodes] == [node.node_id for node in planned_view().nodes]
 
 
-def test_a_damaged_state_of_version_1_is_refused(version_1_state):
+def test_corrupted_format_version_1_is_rejected(version_1_state):
     for length in range(len(version_1_state)):
         with pytest.raises(StateFileError):
             parse(version_1_state[:length])

@@ -32,14 +32,14 @@ def seal(world: OneHost, index: int, offset: int, **data: object) -> None:
     world.say(index, **shown)  # type: ignore[arg-type]
 
 
-def test_a_copy_that_had_what_the_owner_had_a_second_before_its_end_leads_at_once() -> None:
+def test_replica_within_a_second_of_the_final_offset_is_promoted_immediately() -> None:
     world = served()
     world.end(0, offset=200, counted=150)
     seal(world, 1, 150)
     assert world.shard().primary == run_of(1)
 
 
-def test_for_a_copy_that_did_not_get_on_the_owners_next_run_is_waited_for_while_it_loads() -> None:
+def test_failover_waits_for_the_loading_primary_if_the_replica_lags() -> None:
     world = served()
     world.end(0, offset=200, counted=150)
     seal(world, 1, 149)
@@ -53,7 +53,7 @@ def test_for_a_copy_that_did_not_get_on_the_owners_next_run_is_waited_for_while_
     assert world.shard().primary == run_of(0, 2)
 
 
-def test_such_a_copy_leads_if_the_owners_files_have_less_or_nothing() -> None:
+def test_lagging_replica_is_promoted_if_the_restarted_primary_has_less_data() -> None:
     world = served()
     world.end(0, offset=200, counted=150)
     seal(world, 1, 149, data_version=5)
@@ -61,7 +61,7 @@ def test_such_a_copy_leads_if_the_owners_files_have_less_or_nothing() -> None:
     assert world.shard().primary == run_of(1)
 
 
-def test_copies_are_heard_also_after_a_pause_that_is_longer_than_the_node_timeout() -> None:
+def test_replica_offsets_are_awaited_even_after_a_backoff_longer_than_the_node_timeout() -> None:
     world, owner, copy = served(), (0, 1), (1, 1)
     for deaths in range(4):
         # The primary dies soon enough after its promotion to trigger the backoff, and restarts empty.
@@ -83,7 +83,7 @@ def test_copies_are_heard_also_after_a_pause_that_is_longer_than_the_node_timeou
         owner, copy = copy, back
 
 
-def test_such_a_copy_leads_if_the_owner_does_not_come_back_in_time() -> None:
+def test_lagging_replica_is_promoted_if_the_primary_does_not_return_in_time() -> None:
     world = served()
     world.end(0, offset=200, counted=150)
     seal(world, 1, 149)
@@ -93,7 +93,7 @@ def test_such_a_copy_leads_if_the_owner_does_not_come_back_in_time() -> None:
     assert world.shard().primary == run_of(1)
 
 
-def test_who_has_all_its_data_in_a_file_is_waited_for_unless_a_copy_has_it_too() -> None:
+def test_cleanly_shut_down_primary_is_awaited_unless_a_replica_has_all_its_data() -> None:
     for offset, leader in ((199, run_of(0)), (200, run_of(1))):
         world = served()
         world.host.nodes.handle_clean_shutdown(run_of(0), CleanShutdown(offset=200, is_persisted=True))
@@ -103,7 +103,7 @@ def test_who_has_all_its_data_in_a_file_is_waited_for_unless_a_copy_has_it_too()
         assert world.shard().primary == leader
 
 
-def test_a_person_can_have_a_copy_lead_that_has_less() -> None:
+def test_forced_failover_promotes_a_lagging_replica() -> None:
     world = served()
     world.host.nodes.handle_clean_shutdown(run_of(0), CleanShutdown(offset=200, is_persisted=True))
     world.end(0, offset=200, counted=100)
@@ -115,7 +115,7 @@ def test_a_person_can_have_a_copy_lead_that_has_less() -> None:
     assert (world.shard().primary, switchover.outcome) == (run_of(1), SwitchoverOutcome.DONE)
 
 
-def test_who_refuses_writes_leads_only_if_no_other_copy_counts() -> None:
+def test_replica_with_a_write_error_is_promoted_only_if_no_other_is_up_to_date() -> None:
     for other, leader in ((150, run_of(2)), (149, run_of(1))):
         world = served(3)
         world.end(0, offset=200, counted=150)
@@ -125,7 +125,7 @@ def test_who_refuses_writes_leads_only_if_no_other_copy_counts() -> None:
         assert world.shard().primary == leader
 
 
-def test_a_replica_with_no_failover_leaves_the_shard_to_another_copy_or_to_the_owners_next_run() -> None:
+def test_no_failover_replica_yields_to_another_replica_or_the_restarted_primary() -> None:
     world = served(3)
     world.end(0, offset=200, counted=150)
     seal(world, 1, 200, no_failover=True)
@@ -142,7 +142,7 @@ def test_a_replica_with_no_failover_leaves_the_shard_to_another_copy_or_to_the_o
     assert world.shard().primary == run_of(0, 2)
 
 
-def test_it_leads_when_it_is_let_or_a_person_wants_it_to() -> None:
+def test_no_failover_replica_is_promoted_when_forced_or_when_the_setting_is_cleared() -> None:
     for is_wanted in (True, False):
         world = served()
         world.end(0, offset=200, counted=150)
@@ -157,7 +157,7 @@ def test_it_leads_when_it_is_let_or_a_person_wants_it_to() -> None:
         assert world.shard().primary == run_of(1)
 
 
-def test_an_owner_without_confirmed_writes_does_not_replace_a_replica_that_may_not_lead() -> None:
+def test_primary_lacking_acknowledged_writes_does_not_displace_a_no_failover_replica() -> None:
     world = served(copies=1)
     world.end(0, offset=200, counted=200)
     seal(world, 1, 200, no_failover=True, data_version=1)
@@ -168,7 +168,7 @@ def test_an_owner_without_confirmed_writes_does_not_replace_a_replica_that_may_n
     assert world.shard().primary == run_of(1)
 
 
-def test_only_a_person_has_an_owner_hand_over_to_a_replica_with_no_failover() -> None:
+def test_switchover_to_a_no_failover_replica_requires_an_explicit_target() -> None:
     for target, leader, outcome in (
         (None, 0, SwitchoverOutcome.BARRED),
         (run_of(1).node_id, 1, SwitchoverOutcome.DONE),
@@ -184,7 +184,7 @@ def test_only_a_person_has_an_owner_hand_over_to_a_replica_with_no_failover() ->
         assert (world.shard().primary, switchover.outcome) == (run_of(leader), outcome)
 
 
-def test_an_owner_goes_on_if_its_only_copy_says_in_the_end_that_it_would_refuse_writes() -> None:
+def test_switchover_is_aborted_if_the_only_replica_reports_a_write_error() -> None:
     world = served()
     switchover = world.host.begin_handover(world.shard().shard_id, None, now_ms=world.now_ms)
     world.pass_time(10)
@@ -194,7 +194,7 @@ def test_an_owner_goes_on_if_its_only_copy_says_in_the_end_that_it_would_refuse_
     assert (world.shard().primary, switchover.outcome) == (run_of(0), SwitchoverOutcome.REFUSES_WRITES)
 
 
-def test_in_acknowledged_mode_one_of_the_killed_nodes_that_have_a_write_is_waited_for() -> None:
+def test_acknowledged_mode_waits_for_a_killed_node_that_has_the_acknowledged_writes() -> None:
     """Both killed nodes have the writes on disk and restart quickly."""
     world = served(3, copies=1, files_first=True)
     world.end(0, offset=200, counted=200)
@@ -207,7 +207,7 @@ def test_in_acknowledged_mode_one_of_the_killed_nodes_that_have_a_write_is_waite
     assert world.shard().in_sync_set == ()
 
 
-def test_in_acknowledged_mode_a_copy_that_has_all_leads_though_others_are_gone() -> None:
+def test_acknowledged_mode_promotes_a_complete_replica_without_waiting_for_others() -> None:
     world = served(3, copies=1)
     world.end(0, offset=200, counted=200)
     world.end(1)
@@ -215,7 +215,7 @@ def test_in_acknowledged_mode_a_copy_that_has_all_leads_though_others_are_gone()
     assert world.shard().primary == run_of(2)
 
 
-def test_in_acknowledged_mode_files_with_more_than_a_whole_copy_lead() -> None:
+def test_acknowledged_mode_prefers_files_that_are_ahead_of_an_in_sync_replica() -> None:
     """The extra writes were either unacknowledged or acknowledged to clients that required no replica."""
     world = served(3, copies=1)
     world.end(0, offset=200, counted=200)
@@ -225,7 +225,7 @@ def test_in_acknowledged_mode_files_with_more_than_a_whole_copy_lead() -> None:
     assert world.shard().primary == run_of(0, 2)
 
 
-def test_files_of_a_later_owner_lead_though_they_are_empty_and_their_times_lie() -> None:
+def test_higher_data_version_wins_over_key_count_and_file_time() -> None:
     world = served()
     again = OneHost(cluster_map=world.host.cluster_map)
     again.start(
@@ -235,7 +235,7 @@ def test_files_of_a_later_owner_lead_though_they_are_empty_and_their_times_lie()
     assert again.shard().primary == run_of(0, 2)
 
 
-def test_who_counted_no_more_leads_if_the_owners_files_are_older_than_its_own() -> None:
+def test_out_of_sync_replica_is_promoted_if_its_files_are_newer_than_the_primary_files() -> None:
     """A replica that was resyncing when the power failed has more data than the primary's last snapshot."""
     world = served()
     cluster_map = world.host.cluster_map
@@ -248,7 +248,7 @@ def test_who_counted_no_more_leads_if_the_owners_files_are_older_than_its_own() 
 
 
 @pytest.mark.parametrize("is_flapping", [False, True])
-def test_a_link_that_flaps_without_getting_on_counts_no_more_after_a_while(is_flapping) -> None:
+def test_lagging_replica_leaves_the_in_sync_set_even_if_its_link_flaps(is_flapping) -> None:
     world = served()
     world.say(0, replication_id="a", offset=500, up_to_date_replicas=())
     for number in range(2 * TIMEOUT_MS // 100):

@@ -49,7 +49,7 @@ def decide(
     )
 
 
-def test_those_on_other_hosts_confirm_alone_while_there_are_enough() -> None:
+def test_only_remote_replicas_acknowledge_while_there_are_enough_of_them() -> None:
     assert decide(spread(run_of(1), run_of(2)), 1) == NodeDirective(
         incarnation=run_of(0), proposed_in_sync_set=(run_id(2),)
     )
@@ -57,17 +57,17 @@ def test_those_on_other_hosts_confirm_alone_while_there_are_enough() -> None:
     assert decide(spread(run_of(1), run_of(2)), 2) is None
 
 
-def test_the_one_beside_the_owner_takes_the_place_of_one_that_has_ended() -> None:
+def test_colocated_replica_replaces_an_exited_remote_one() -> None:
     assert decide(spread(run_of(2)), 1, ended=True) == NodeDirective(
         incarnation=run_of(0), proposed_in_sync_set=(run_id(1),)
     )
 
 
-def test_in_eventual_mode_all_count() -> None:
+def test_eventual_mode_keeps_all_replicas_in_the_set() -> None:
     assert decide(spread(run_of(1), run_of(2)), 0) is None
 
 
-def test_status_says_when_a_primarys_own_host_confirms_alone() -> None:
+def test_status_warns_if_only_the_primary_host_acknowledges_writes() -> None:
     assert single_host_ack_warnings(spread(run_of(2))) == single_host_ack_warnings(spread()) == []
     (line,) = single_host_ack_warnings(spread(run_of(1)))
     assert line == "0-16383: only the primary's own host confirms writes, as no other has all data"

@@ -11,13 +11,13 @@ CHANGE = ChangeSettings(since=0, given={"user ada": "off"})
 AFTER, _ = apply_changes(BEFORE, [CHANGE])
 
 
-def test_other_settings_are_no_news_of_users() -> None:
+def test_other_settings_cause_no_user_update() -> None:
     later, _ = apply_changes(AFTER, [ChangeSettings(since=AFTER.settings.version, given={"hz": "20"})])
     assert ValidatedChanges().user_update(None, BEFORE, node_id(0), now_ms=0) is None
     assert ValidatedChanges().user_update(AFTER.settings, later, node_id(0), now_ms=0) is None
 
 
-def test_news_are_late_unless_the_host_was_asked_about_this_change_just_now() -> None:
+def test_update_is_marked_missed_unless_the_host_recently_validated_that_change() -> None:
     def is_late(change: ChangeSettings, *, now_ms: int = 0, is_new_node: bool = False) -> bool:
         tried = ValidatedChanges()
         tried.record(change, now_ms=0)

@@ -67,7 +67,7 @@ class Host:
     ],
     ids=lambda change: type(change).__name__,
 )
-def test_what_has_changed_makes_the_same_version_on_another_host(change: Change) -> None:
+def test_delta_reproduces_the_new_map_on_another_host(change: Change) -> None:
     newer, refused = apply_changes(CLUSTER_MAP, [change])
     assert not refused
     message = CommittedDelta(delta=compute_delta(CLUSTER_MAP, newer))
@@ -75,12 +75,12 @@ def test_what_has_changed_makes_the_same_version_on_another_host(change: Change)
     assert apply_delta(CLUSTER_MAP, message.delta) == newer
 
 
-def test_a_charter_that_is_not_the_one_before_is_not_changed() -> None:
+def test_delta_does_not_apply_to_a_different_base_map() -> None:
     with_another_host, _ = apply_changes(CLUSTER_MAP, [AddHost(host=HostRecord(host_id="d" * 40))])
     assert apply_delta(CLUSTER_MAP, compute_delta(with_another_host, entered(with_another_host, 1))) is None
 
 
-def test_hosts_hear_what_a_version_changes() -> None:
+def test_new_version_is_broadcast_as_a_delta() -> None:
     teller, listener = Host(HOST_ID, CLUSTER_MAP), Host(OTHER, CLUSTER_MAP)
     teller.follow(entered(CLUSTER_MAP, 1))
     teller.versions.broadcast()
@@ -90,7 +90,7 @@ def test_hosts_hear_what_a_version_changes() -> None:
     assert listener.said() == []
 
 
-def test_who_has_missed_a_version_asks_for_what_it_lacks() -> None:
+def test_host_that_missed_a_version_requests_and_receives_a_catch_up_delta() -> None:
     teller, listener = Host(HOST_ID, CLUSTER_MAP), Host(OTHER, CLUSTER_MAP)
     teller.follow(entered(CLUSTER_MAP, 1))
     joined = apply_changes(teller.cluster_map, [AddHost(host=HostRecord(host_id="d" * 40))])[0]
@@ -106,7 +106,7 @@ def test_who_has_missed_a_version_asks_for_what_it_lacks() -> None:
     assert listener.versions.handle_delta(HOST_ID, news.delta) == joined
 
 
-def test_who_has_had_another_version_or_is_far_behind_is_told_the_whole() -> None:
+def test_diverged_or_far_behind_host_receives_the_full_map() -> None:
     teller = Host(HOST_ID, CLUSTER_MAP)
     astray = Host(OTHER, attrs.evolve(CLUSTER_MAP, members=CLUSTER_MAP.members[::-1]))
     for run in range(1, RETAINED_VERSIONS_MAX + 1):
@@ -120,7 +120,7 @@ def test_who_has_had_another_version_or_is_far_behind_is_told_the_whole() -> Non
     assert teller.said() == [CommittedMap(cluster_map=teller.cluster_map)] * 2
 
 
-def test_a_host_of_the_first_release_is_told_the_whole() -> None:
+def test_fallback_for_the_first_release_is_the_full_map() -> None:
     teller = Host(HOST_ID, CLUSTER_MAP)
     teller.follow(entered(CLUSTER_MAP, 1))
     teller.versions.broadcast()

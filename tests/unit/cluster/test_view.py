@@ -12,7 +12,7 @@ from pycluster.cluster.view import ClusterView, Health, Role, UnknownNodeError
 from pycluster.runtime.frames import FrameDecoder
 
 
-def test_a_view_with_two_owners_of_a_slot_cannot_be_built() -> None:
+def test_view_with_two_owners_of_a_slot_is_invalid() -> None:
     view = planned_view()
     greedy = attrs.evolve(view.nodes[1], slots=(SlotRange(5460, 10922),))
     with pytest.raises(ValueError, match="slot 5460 has two owners"):
@@ -30,25 +30,25 @@ def test_a_shard_has_one_primary() -> None:
         view.with_node(attrs.evolve(view.nodes[3], role=Role.PRIMARY))
 
 
-def test_a_config_epoch_beyond_the_current_one_is_refused() -> None:
+def test_config_epoch_above_the_current_epoch_is_invalid() -> None:
     view = planned_view()
     with pytest.raises(ValueError, match="in epoch 4, beyond 3"):
         view.with_node(attrs.evolve(view.nodes[0], config_epoch=4))
 
 
-def test_an_id_is_there_once() -> None:
+def test_duplicate_node_id_is_invalid() -> None:
     view = planned_view()
     with pytest.raises(ValueError, match="same id"):
         attrs.evolve(view, nodes=(*view.nodes, view.nodes[5]))
 
 
 @pytest.mark.parametrize("slots", [(SlotRange(0, 1), SlotRange(2, 3)), (SlotRange(4, 5), SlotRange(0, 1))])
-def test_slots_of_a_node_are_normal(slots: tuple[SlotRange, ...]) -> None:
+def test_slot_ranges_of_a_node_must_be_normalized(slots: tuple[SlotRange, ...]) -> None:
     with pytest.raises(ValueError, match="overlap, touch or do not ascend"):
         attrs.evolve(planned_view().nodes[0], slots=slots)
 
 
-def test_a_changed_node_makes_the_next_version() -> None:
+def test_changing_a_node_increments_the_view_version() -> None:
     view = planned_view()
     changed = view.with_node(attrs.evolve(view.nodes[2], health=Health.ONLINE))
     assert changed.version == view.version + 1
@@ -57,7 +57,7 @@ def test_a_changed_node_makes_the_next_version() -> None:
     assert [node.node_id for node in changed.nodes] == [node.node_id for node in view.nodes]
 
 
-def test_lookups_follow_the_shards() -> None:
+def test_lookups_find_the_primary_and_replicas_of_a_shard() -> None:
     view = planned_view()
     primary, replica = view.nodes[1], view.nodes[4]
     assert view.primary_of(replica) == view.primary_of(primary) == primary
@@ -67,13 +67,13 @@ def test_lookups_follow_the_shards() -> None:
     assert view.slots_assigned_count == 16_384
 
 
-def test_a_shard_without_primary_has_none() -> None:
+def test_primary_of_returns_none_for_a_shard_without_a_primary() -> None:
     view = planned_view()
     orphan = attrs.evolve(view.nodes[3], shard_id="f" * 40)
     assert view.with_node(orphan).primary_of(orphan) is None
 
 
-def test_owners_are_in_the_order_of_their_slots() -> None:
+def test_slot_owners_are_sorted_by_slot() -> None:
     view = planned_view(3, 0)
     first, last = view.nodes[0], view.nodes[2]
     emptied = view.with_node(attrs.evolve(first, slots=())).with_node(attrs.evolve(last, slots=()))
@@ -82,7 +82,7 @@ def test_owners_are_in_the_order_of_their_slots() -> None:
     assert [owner.node_id for owner in swapped.slot_owners] == [node_id(2), node_id(1), node_id(0)]
 
 
-def test_coverage_is_lost_with_a_failed_owner_but_not_with_a_suspected_one() -> None:
+def test_full_coverage_is_lost_on_fail_but_not_on_pfail() -> None:
     view = planned_view()
     assert view.has_full_coverage
     assert view.with_node(attrs.evolve(view.nodes[0], health=Health.PFAIL)).has_full_coverage
@@ -90,14 +90,14 @@ def test_coverage_is_lost_with_a_failed_owner_but_not_with_a_suspected_one() -> 
     assert not view.with_node(attrs.evolve(view.nodes[0], slots=())).has_full_coverage
 
 
-def test_an_unknown_node_is_named() -> None:
+def test_unknown_node_error_includes_the_id() -> None:
     view: ClusterView = planned_view()
     assert view.get("f" * 40) is None
     with pytest.raises(UnknownNodeError, match="ffff"):
         view.node("f" * 40)
 
 
-def test_a_large_view_comes_in_parts_that_are_the_whole_together() -> None:
+def test_large_view_is_split_into_parts_that_reassemble() -> None:
     view = planned_view(100, 1)
     decoder = FrameDecoder()
     decoder.feed(PublishedView(view).welcome_frames)
@@ -109,7 +109,7 @@ def test_a_large_view_comes_in_parts_that_are_the_whole_together() -> None:
     assert max(len(nodes) / len(parts), len(welcome.view.nodes)) <= NODES_PER_FRAME
 
 
-def test_who_knows_an_older_view_hears_who_has_joined_and_who_has_left() -> None:
+def test_update_lists_added_and_removed_nodes() -> None:
     before = planned_view()
     newcomer = attrs.evolve(before.nodes[3], node_id=node_id(6), port=7006)
     nodes = (*before.nodes[:4], before.nodes[5], newcomer)

@@ -29,30 +29,30 @@ def decide(cluster_map: ClusterMap, *present: HostId, now_ms: int = 10_000) -> C
 
 
 @pytest.mark.parametrize(("hosts", "voters"), [(1, 1), (2, 1), (3, 3), (4, 3), (5, 5), (6, 5), (125, 5)])
-def test_an_odd_number_of_hosts_votes(hosts: int, voters: int) -> None:
+def test_voter_count_is_odd_and_at_most_five(hosts: int, voters: int) -> None:
     assert desired_voter_count(hosts) == voters
 
 
-def test_the_second_of_three_voters_is_added_when_the_third_is_at_hand() -> None:
+def test_second_voter_is_added_only_if_a_third_is_available() -> None:
     cluster_map = cluster_map_of(3, HOST_ID)
     assert decide(cluster_map) is None
     assert decide(cluster_map, OTHERS[0]) is None
     assert decide(cluster_map, OTHERS[0], OTHERS[1]) == ChangeVoter(host_id=OTHERS[0], is_voter=True)
 
 
-def test_a_host_that_is_out_is_not_asked_to_vote() -> None:
+def test_fenced_host_is_not_made_a_voter() -> None:
     cluster_map = cluster_map_of(3, HOST_ID, OTHERS[0])
     hosts = (*cluster_map.hosts[:2], attrs.evolve(cluster_map.hosts[2], is_fenced=True))
     assert decide(cluster_map, OTHERS[0], OTHERS[1]) == ChangeVoter(host_id=OTHERS[1], is_voter=True)
     assert decide(attrs.evolve(cluster_map, hosts=hosts), OTHERS[0], OTHERS[1]) is None
 
 
-def test_of_too_many_voters_the_coordinator_stays() -> None:
+def test_coordinator_stays_a_voter_when_there_are_too_many() -> None:
     leaving = ChangeVoter(host_id=OTHERS[0], is_voter=False)
     assert decide(cluster_map_of(2, HOST_ID, OTHERS[0]), OTHERS[0]) == leaving
 
 
-def test_who_is_away_for_long_votes_no_more_if_another_can() -> None:
+def test_long_unreachable_voter_is_removed_only_if_a_replacement_exists() -> None:
     for hosts, wanted in ((4, ChangeVoter(host_id=OTHERS[1], is_voter=False)), (3, None)):
         cluster_map = cluster_map_of(hosts, HOST_ID, *OTHERS[:2])
         keeper, now_ms = VoterSelector(), 0

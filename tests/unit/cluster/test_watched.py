@@ -45,7 +45,7 @@ def sleeping():
     node = Node(["sleep", "600"])
     # While it starts, the process uses the CPU and may wait for the disk, so it counts as busy.
     stat = Path(f"/proc/{node.process.pid}/stat")
-    wait_until(lambda: stat.read_text().split()[1:3] == ["(sleep)", "S"], "the process sleeps")
+    wait_until(lambda: stat.read_text().split()[1:3] == ["(sleep)", "S"], "the process to sleep")
     yield node
     node.close()
 
@@ -57,18 +57,18 @@ def computing():
     node.close()
 
 
-def test_who_sleeps_because_nothing_is_to_be_done_gets_on(sleeping):
+def test_idle_process_is_responsive(sleeping):
     sleeping.sign(4, 0)
     assert [sleeping.watched.is_responsive() for _ in range(3)] == [True] * 3
 
 
-def test_a_stopped_process_does_not_get_on(sleeping):
+def test_stopped_process_is_unresponsive(sleeping):
     sleeping.process.send_signal(signal.SIGSTOP)
     os.waitpid(sleeping.process.pid, os.WUNTRACED)
     assert not sleeping.watched.is_responsive()
 
 
-def test_who_hangs_in_a_turn_does_not_get_on(sleeping):
+def test_process_stuck_in_an_event_loop_iteration_is_unresponsive(sleeping):
     sleeping.sign(5, 1)
     assert sleeping.watched.is_responsive()
     sleeping.watched.is_responsive()
@@ -77,7 +77,7 @@ def test_who_hangs_in_a_turn_does_not_get_on(sleeping):
     assert sleeping.watched.is_responsive()
 
 
-def test_a_slow_command_that_uses_the_processor_is_no_hang(computing):
+def test_slow_command_that_uses_cpu_is_responsive(computing):
     computing.sign(5, 3)
     for _ in range(3):
         ticks = computing.watched.process.cpu_ticks()
@@ -85,7 +85,7 @@ def test_a_slow_command_that_uses_the_processor_is_no_hang(computing):
         assert computing.watched.is_responsive()
 
 
-def test_the_command_and_the_stream_can_be_read_when_the_process_has_ended(sleeping):
+def test_heartbeat_page_is_readable_after_the_process_has_exited(sleeping):
     sleeping.sign(5, 3, 99, 90)
     sleeping.process.kill()
     sleeping.process.wait()
@@ -93,7 +93,7 @@ def test_the_command_and_the_stream_can_be_read_when_the_process_has_ended(sleep
     assert (signs.command, signs.replication_offset, signs.up_to_date_offset) == ("debug", 99, 90)
 
 
-def test_a_page_that_was_given_back_is_read_no_more(sleeping):
+def test_closed_page_returns_no_heartbeat(sleeping):
     sleeping.sign(turns=2, command=0)
     assert sleeping.watched.read_heartbeat() is not None
     sleeping.watched.close()

@@ -58,7 +58,7 @@ def run(handler: Handler, *words: bytes) -> CommandReply:
         ((b"SAVE", b"FORCE"), ShutdownRequest(save=True, force=True)),
     ],
 )
-def test_shutdown_stops_without_an_answer(
+def test_shutdown_passes_on_its_options_and_sends_no_reply(
     words: tuple[bytes, ...], asked: ShutdownRequest, shutdown: Handler, stops: Stops
 ) -> None:
     assert run(shutdown, *words) == NO_REPLY
@@ -75,7 +75,7 @@ def test_shutdown_stops_without_an_answer(
         ((b"ABORT",), "ERR No shutdown in progress."),
     ],
 )
-def test_a_shutdown_that_is_refused_stops_nothing(
+def test_invalid_shutdown_returns_an_error_and_stops_nothing(
     words: tuple[bytes, ...], error: str, shutdown: Handler, stops: Stops
 ) -> None:
     with pytest.raises(CommandError) as raised:
@@ -83,9 +83,7 @@ def test_a_shutdown_that_is_refused_stops_nothing(
     assert (str(raised.value), stops.asked) == (error, [])
 
 
-def test_keys_that_cannot_be_saved_keep_the_node_running_unless_forced(
-    shutdown: Handler, stops: Stops
-) -> None:
+def test_failed_save_prevents_the_shutdown_unless_forced(shutdown: Handler, stops: Stops) -> None:
     stops.can_save = False
     with pytest.raises(CommandError, match="Errors trying to SHUTDOWN"):
         run(shutdown, b"SAVE")

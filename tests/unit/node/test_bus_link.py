@@ -151,7 +151,7 @@ def start(
     return link
 
 
-async def test_a_hello_is_answered_by_a_welcome_and_then_by_updates(
+async def test_link_sends_hello_and_applies_the_welcome_and_updates(
     socket_path: Path, member: RecordingMember, nursery: trio.Nursery
 ) -> None:
     async def bus(frames: FrameStream) -> None:
@@ -169,7 +169,7 @@ async def test_a_hello_is_answered_by_a_welcome_and_then_by_updates(
         nursery.cancel_scope.cancel()
 
 
-async def test_a_copy_is_reported_and_hears_what_is_wanted_of_it(
+async def test_link_reports_the_replication_state_and_delivers_directives(
     socket_path: Path, member: RecordingMember, nursery: trio.Nursery
 ) -> None:
     reported = trio.Event()
@@ -193,7 +193,7 @@ async def test_a_copy_is_reported_and_hears_what_is_wanted_of_it(
         nursery.cancel_scope.cancel()
 
 
-async def test_what_a_bus_of_a_later_version_says_besides_is_passed_over(
+async def test_unknown_messages_from_a_newer_bus_are_ignored(
     socket_path: Path, member: RecordingMember, nursery: trio.Nursery
 ) -> None:
     async def bus(frames: FrameStream) -> None:
@@ -211,7 +211,7 @@ async def test_what_a_bus_of_a_later_version_says_besides_is_passed_over(
         nursery.cancel_scope.cancel()
 
 
-async def test_a_node_tells_how_it_is_doing_again_and_again(
+async def test_node_sends_its_stats_periodically(
     socket_path: Path, member: RecordingMember, nursery: trio.Nursery
 ) -> None:
     told, statuses = trio.open_memory_channel[object](0)
@@ -230,7 +230,7 @@ async def test_a_node_tells_how_it_is_doing_again_and_again(
         nursery.cancel_scope.cancel()
 
 
-async def test_the_link_waits_for_a_bus_that_is_not_there_yet(
+async def test_link_waits_for_the_bus_to_start(
     socket_path: Path, member: RecordingMember, nursery: trio.Nursery, caplog: pytest.LogCaptureFixture
 ) -> None:
     async def bus(frames: FrameStream) -> None:
@@ -296,7 +296,7 @@ async def welcome_and_talk_nonsense(frames: FrameStream) -> None:
         send_parts_that_do_not_fit,
     ],
 )
-async def test_the_link_comes_back_after_every_kind_of_loss(
+async def test_link_reconnects_after_every_kind_of_failure(
     fault: Talk, socket_path: Path, member: RecordingMember, nursery: trio.Nursery
 ) -> None:
     faults_left = 3
@@ -320,7 +320,7 @@ async def test_the_link_comes_back_after_every_kind_of_loss(
         nursery.cancel_scope.cancel()
 
 
-async def test_only_the_first_of_many_losses_is_worth_a_line(
+async def test_repeated_connection_failures_are_logged_once(
     socket_path: Path, member: RecordingMember, nursery: trio.Nursery, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level("INFO")
@@ -341,7 +341,7 @@ async def test_only_the_first_of_many_losses_is_worth_a_line(
     assert sum("waiting for the bus" in record.message for record in caplog.records) == 1
 
 
-async def test_what_the_bus_says_of_pub_sub_is_handed_on(
+async def test_pubsub_messages_are_passed_to_the_pubsub_link(
     socket_path: Path, member: RecordingMember, nursery: trio.Nursery
 ) -> None:
     said = [
@@ -368,7 +368,7 @@ async def test_what_the_bus_says_of_pub_sub_is_handed_on(
         nursery.cancel_scope.cancel()
 
 
-async def test_slots_are_asked_for_with_progress_and_an_end(
+async def test_slot_transfer_reports_progress_and_result_and_can_be_cancelled(
     socket_path: Path, member: RecordingMember, nursery: trio.Nursery
 ) -> None:
     transfer = Transfer(source="5" * 40, target="6" * 40, slots=(SlotRange(1, 2),))

@@ -32,7 +32,7 @@ def ask(subcommand: str, *arguments: bytes, standing: ClusterState = STANDING) -
     return cast(CommandReply, handler(CommandCall(arguments=arguments, local_address="127.0.0.1")))
 
 
-def test_each_question_gets_its_rendering() -> None:
+def test_each_subcommand_returns_its_rendered_reply() -> None:
     assert ask("SLOTS") == SHOWN.slots("127.0.0.1")
     assert ask("SHARDS") == SHOWN.shards("127.0.0.1", {})
     assert ask("NODES") == VerbatimString(SHOWN.nodes("127.0.0.1"))
@@ -48,25 +48,25 @@ def test_replicas_of_a_primary_are_listed(subcommand: str) -> None:
     assert ask(subcommand, node_id(0).encode()) == listed != []
 
 
-def test_a_replica_has_no_replicas() -> None:
+def test_replicas_of_a_replica_is_an_error() -> None:
     with pytest.raises(CommandError, match=r"^ERR The specified node is not a master$"):
         ask("REPLICAS", node_id(3).encode())
 
 
 @pytest.mark.parametrize("subcommand", ["REPLICAS", "SLAVES", "COUNT-FAILURE-REPORTS"])
-def test_an_unknown_node_is_named(subcommand: str) -> None:
+def test_unknown_node_error_includes_the_id(subcommand: str) -> None:
     with pytest.raises(CommandError, match=r"^ERR Unknown node x\ufffdy$"):
         ask(subcommand, b"x\xffy")
 
 
-def test_one_bus_has_one_failure_report_at_most() -> None:
+def test_failure_report_count_is_one_for_a_failed_node_and_zero_otherwise() -> None:
     view = SHOWN.view.with_node(attrs.evolve(SHOWN.view.nodes[1], health=Health.FAIL))
     standing = attrs.evolve(STANDING, replies=ClusterReplies(view, node_id(0)))
     reports = [ask("COUNT-FAILURE-REPORTS", node_id(index).encode(), standing=standing) for index in (1, 2)]
     assert reports == [1, 0]
 
 
-def test_before_the_first_topology_the_shard_is_not_known() -> None:
+def test_myshardid_returns_clusterdown_before_the_first_view() -> None:
     assert ask("MYID", standing=UNHEARD) == node_id(0)
     with pytest.raises(CommandError, match=r"^CLUSTERDOWN The cluster is down"):
         ask("MYSHARDID", standing=UNHEARD)
@@ -82,11 +82,11 @@ async def fail_over(*words: bytes, standing: ClusterState = AS_REPLICA) -> Comma
 
 
 @pytest.mark.parametrize("words", [(), (b"force",), (b"TAKEOVER",)])
-async def test_a_replica_takes_over_when_it_is_asked_to(words):
+async def test_failover_on_a_replica_returns_ok(words):
     assert await fail_over(*words) == OK
 
 
-async def test_a_failover_that_is_not_possible_says_why_in_redis_words():
+async def test_failover_errors_match_redis():
     with pytest.raises(CommandError, match="You should send CLUSTER FAILOVER to a replica"):
         await fail_over(standing=STANDING)
     with pytest.raises(CommandError, match="syntax error"):

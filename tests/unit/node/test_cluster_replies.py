@@ -48,7 +48,7 @@ def test_slots_lists_ranges_with_primary_and_replicas() -> None:
     ]
 
 
-def test_slots_ascends_over_scattered_ranges() -> None:
+def test_slots_sorts_scattered_ranges() -> None:
     view = with_change(online_view(), 0, slots=())
     view = with_change(view, 1, slots=compress([5, 6, 9]))
     view = with_change(view, 2, slots=compress([0, 7, 16383]))
@@ -61,7 +61,7 @@ def test_slots_ascends_over_scattered_ranges() -> None:
     ]
 
 
-def test_slots_leaves_out_a_failing_replica_but_not_a_failing_primary() -> None:
+def test_slots_omits_a_failing_replica_but_not_a_failing_primary() -> None:
     view = with_change(with_change(online_view(), 3, health=Health.FAIL), 4, health=Health.PFAIL)
     view = with_change(view, 1, health=Health.FAIL)
     ports = [[port for _, port, *_ in members] for _, _, *members in slots(view)]
@@ -69,7 +69,7 @@ def test_slots_leaves_out_a_failing_replica_but_not_a_failing_primary() -> None:
 
 
 @pytest.mark.parametrize("wildcard", ["", "0.0.0.0", "::"])
-def test_a_wildcard_host_is_named_as_the_client_came(wildcard: str) -> None:
+def test_wildcard_host_is_replaced_by_the_address_that_the_client_connected_to(wildcard: str) -> None:
     view = with_change(online_view(), 0, host=wildcard)
     assert slots(view, "10.0.0.8")[0][2][0] == "10.0.0.8"
     assert slots(view, HERE)[0][2][0] == HERE
@@ -88,7 +88,7 @@ def test_a_wildcard_host_is_named_as_the_client_came(wildcard: str) -> None:
         ),
     ],
 )
-def test_nodes_are_shown_as_they_are_announced(
+def test_nodes_are_shown_with_their_announced_addresses(
     endpoint_type: EndpointType, endpoints: tuple[Any, Any], others: tuple[Any, Any]
 ) -> None:
     announced = AnnouncedAddress(ip="10.9.9.9", port=777, hostname="one.example")
@@ -104,7 +104,7 @@ def test_nodes_are_shown_as_they_are_announced(
     assert build_topology(view, node_id(1), endpoint_type=endpoint_type).endpoints[0] == (endpoints[0], 777)
 
 
-def test_one_rendering_serves_all_clients() -> None:
+def test_rendered_replies_are_cached_and_the_cache_is_bounded() -> None:
     shown = replies()
     assert shown.slots("10.0.0.1") is shown.slots("10.0.0.2")
     wild = replies(with_change(online_view(), 0, host=""))
@@ -132,12 +132,12 @@ def test_shards_lists_every_member_with_its_health() -> None:
     assert shards(view)[1]["nodes"][0]["health"] == "fail"
 
 
-def test_a_shard_of_several_ranges_lists_all_their_ends() -> None:
+def test_shards_lists_the_bounds_of_every_slot_range() -> None:
     view = with_change(online_view(), 2, slots=(SlotRange(10923, 16000), SlotRange(16002, 16002)))
     assert shards(view)[2]["slots"] == [10923, 16000, 16002, 16002]
 
 
-def test_a_shard_without_slots_or_primary_is_listed_too() -> None:
+def test_shards_includes_shards_without_slots_or_primary() -> None:
     view = with_change(with_change(online_view(), 2, slots=()), 5, shard_id="e" * 40)
     assert [(shard["slots"], len(shard["nodes"])) for shard in shards(view)] == [
         ([0, 5460], 2),
@@ -147,7 +147,7 @@ def test_a_shard_without_slots_or_primary_is_listed_too() -> None:
     ]
 
 
-def test_nodes_has_a_line_for_each_in_rediss_format() -> None:
+def test_nodes_has_one_line_per_node_in_redis_format() -> None:
     lines = replies().nodes(HERE).split("\n")
     assert lines[0] == f"{node_id(0)} 127.0.0.1:7000@17000 myself,master - 0 0 1 connected 0-5460"
     assert lines[1] == f"{node_id(1)} 127.0.0.1:7001@17000 master - 0 1234 2 connected 5461-10922"
@@ -155,7 +155,7 @@ def test_nodes_has_a_line_for_each_in_rediss_format() -> None:
     assert lines[6:] == [""]
 
 
-def test_nodes_shows_a_node_its_own_open_slots_alone() -> None:
+def test_nodes_shows_open_slots_only_for_myself() -> None:
     opened = (
         OpenSlot(slot=7, peer_id=node_id(1), is_import=False),
         OpenSlot(slot=9000, peer_id=node_id(2), is_import=True),
@@ -166,7 +166,7 @@ def test_nodes_shows_a_node_its_own_open_slots_alone() -> None:
     assert marks not in replies(view, me=1).nodes(HERE)
 
 
-def test_nodes_flags_who_fails() -> None:
+def test_nodes_flags_failing_nodes() -> None:
     view = with_change(online_view(), 1, health=Health.PFAIL, link=LinkState.DISCONNECTED)
     view = with_change(view, 4, health=Health.FAIL, link=LinkState.DISCONNECTED)
     lines = replies(view).nodes(HERE).split("\n")
@@ -174,23 +174,23 @@ def test_nodes_flags_who_fails() -> None:
     assert lines[4].endswith(f"7004@17000 slave,fail {node_id(1)} 1234 1234 2 disconnected")
 
 
-def test_a_node_is_never_failing_in_its_own_eyes() -> None:
+def test_nodes_never_flags_myself_as_failing() -> None:
     view = with_change(online_view(), 1, health=Health.FAIL, link=LinkState.DISCONNECTED)
     assert " myself,master - 0 0 2 connected " in replies(view, me=1).nodes(HERE)
 
 
-def test_nodes_names_single_slots_alone() -> None:
+def test_nodes_shows_a_single_slot_without_a_range() -> None:
     view = with_change(online_view(), 2, slots=compress([10923, 10924, 16002]))
     assert replies(view).nodes(HERE).split("\n")[2].endswith(" connected 10923-10924 16002")
 
 
-def test_replicas_are_lines_without_line_feed() -> None:
+def test_replicas_returns_node_lines_without_line_feeds() -> None:
     view = online_view()
     line = f"{node_id(4)} 127.0.0.1:7004@17000 slave {node_id(1)} 0 1234 2 connected"
     assert replies(view).replicas(view.nodes[1], HERE) == [line]
 
 
-def test_links_are_the_connected_others_both_ways() -> None:
+def test_links_lists_both_directions_for_each_connected_node() -> None:
     links: Any = replies(with_change(online_view(), 1, link=LinkState.DISCONNECTED)).links()
     assert [(link["direction"], link["node"]) for link in links] == [
         (direction, node_id(index)) for index in (2, 3, 4, 5) for direction in ("to", "from")
@@ -226,7 +226,7 @@ def test_info_counts_slots_and_nodes() -> None:
     }
 
 
-def test_info_counts_what_fails() -> None:
+def test_info_counts_failing_slots_and_nodes() -> None:
     view = with_change(online_view(), 1, health=Health.FAIL)
     view = with_change(with_change(view, 2, health=Health.PFAIL), 4, health=Health.FAIL)
     info = info_of(view, me=3, serving=False)

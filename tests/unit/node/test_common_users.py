@@ -28,7 +28,7 @@ def _users(engine: Engine) -> dict[str, str]:
     return {line.split(" ")[1]: line for line in engine.users_text().decode().splitlines()}
 
 
-def test_only_changes_that_were_missed_are_made_by_the_node(engine: Engine) -> None:
+def test_node_applies_only_the_changes_that_it_missed(engine: Engine) -> None:
     users, before = ClusterUsers(engine, {"user ada": 5}), _users(engine)
     users.handle(_news(5, ada="off"))
     users.handle(_news(6, is_late=False, ada="off"))
@@ -51,7 +51,7 @@ def _answer(engine: Engine, client: socket.socket, line: bytes = b"") -> bytes:
             return client.recv(1_000)
 
 
-def test_sessions_of_the_default_user_end_with_a_change_that_was_missed(engine: Engine) -> None:
+def test_missed_change_of_the_default_user_closes_its_connections(engine: Engine) -> None:
     address = ("127.0.0.1", engine.listen("127.0.0.1", 0))
     with socket.create_connection(address) as nameless, socket.create_connection(address) as ada:
         assert _answer(engine, nameless, b"PING\r\n") == b"+PONG\r\n"
@@ -62,7 +62,7 @@ def test_sessions_of_the_default_user_end_with_a_change_that_was_missed(engine: 
     assert _users(engine)["default"].endswith("+ping")
 
 
-def test_replicas_connect_again_when_users_change_while_one_is_on_an_absent_host(engine: Engine) -> None:
+def test_user_change_disconnects_replicas_if_one_is_on_a_fenced_host(engine: Engine) -> None:
     with socket.create_connection(("127.0.0.1", engine.listen("127.0.0.1", 0))) as replica:
         assert _answer(engine, replica, b"PSYNC ? -1\r\n")
         ClusterUsers(engine, {}).handle(_news(1, is_late=False, has_absent_copy=True, ada="off"))

@@ -105,19 +105,19 @@ async def test_a_command_without_subcommands_gets_all_its_arguments(
         ({"a": [None, b"x"]}, {"a": [None, b"x"]}),
     ],
 )
-async def test_answers_become_replies(
+async def test_handler_results_are_converted_to_replies(
     answer: CommandReply, sent: object, make: MakeControl, replies: Replies
 ) -> None:
     make({"ASK": lambda _call: answer}).handle(request(b"ASK"))
     assert replies.sent == [(1, sent)]
 
 
-async def test_silence_is_kept(make: MakeControl, replies: Replies) -> None:
+async def test_no_reply_sends_nothing(make: MakeControl, replies: Replies) -> None:
     make({"SHUTDOWN": lambda _call: NO_REPLY}).handle(request(b"SHUTDOWN"))
     assert replies.sent == []
 
 
-async def test_a_command_error_is_the_answer(make: MakeControl, replies: Replies) -> None:
+async def test_command_error_becomes_an_error_reply(make: MakeControl, replies: Replies) -> None:
     def handler(_call: CommandCall) -> CommandReply:
         raise CommandError("ERR not so")
 
@@ -125,7 +125,7 @@ async def test_a_command_error_is_the_answer(make: MakeControl, replies: Replies
     assert replies.sent == [(1, VisibleReply("error", "ERR not so"))]
 
 
-async def test_a_broken_handler_is_logged_and_answered(
+async def test_handler_exception_is_logged_and_returns_an_error(
     make: MakeControl, replies: Replies, caplog: pytest.LogCaptureFixture
 ) -> None:
     def handler(call: CommandCall) -> CommandReply:
@@ -138,14 +138,14 @@ async def test_a_broken_handler_is_logged_and_answered(
     assert "could not answer UNHANDLED" in caplog.text
 
 
-async def test_an_answer_that_nobody_waits_for_is_logged(
+async def test_reply_to_an_unknown_request_is_logged(
     make: MakeControl, caplog: pytest.LogCaptureFixture
 ) -> None:
     make({"ASK": lambda _call: 1}).handle(request(b"ASK", id=-1))
     assert "unknown request" in caplog.text
 
 
-async def test_a_handler_that_waits_holds_up_nobody(make: MakeControl, replies: Replies) -> None:
+async def test_async_handler_does_not_block_other_requests(make: MakeControl, replies: Replies) -> None:
     gate = trio.Event()
 
     async def wait(call: CommandCall) -> CommandReply:
@@ -166,7 +166,7 @@ async def test_a_handler_that_waits_holds_up_nobody(make: MakeControl, replies: 
     assert sorted(replies.sent[1:]) == [(1, "waited"), (2, VisibleReply("error", "ERR waited in vain"))]
 
 
-async def test_waiting_handlers_are_bounded(
+async def test_pending_async_handlers_are_bounded(
     make: MakeControl, replies: Replies, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(control, "PENDING_MAX", 2)
@@ -190,9 +190,9 @@ async def test_waiting_handlers_are_bounded(
     assert replies.sent[-1] == (4, "waited")
 
 
-async def test_a_script_gets_what_is_known_and_waits_for_nothing(make: MakeControl, replies: Replies) -> None:
+async def test_script_can_call_sync_handlers_but_not_async_ones(make: MakeControl, replies: Replies) -> None:
     async def wait(_call: CommandCall) -> CommandReply:
-        raise AssertionError("it is not begun")
+        raise AssertionError("the handler must not be started")
 
     running = make({"CLUSTER FAILOVER": wait, "CLUSTER MYID": lambda _call: "me"})
     for number, name in enumerate((b"MYID", b"FAILOVER")):
@@ -202,7 +202,7 @@ async def test_a_script_gets_what_is_known_and_waits_for_nothing(make: MakeContr
     assert replies.sent == [(0, "me"), (1, VisibleReply("error", refusal))]
 
 
-async def test_what_a_transaction_asks_for_is_done_in_its_order(make: MakeControl, replies: Replies) -> None:
+async def test_async_handlers_of_one_client_run_in_order(make: MakeControl, replies: Replies) -> None:
     done: list[bytes] = []
 
     async def handler(call: CommandCall) -> CommandReply:

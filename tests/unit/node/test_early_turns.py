@@ -13,7 +13,7 @@ from pycluster.node.process.startup_loop import StartupLoop
 HOST = "127.0.0.1"
 
 
-def test_clients_are_served_and_commands_for_python_wait() -> None:
+def test_engine_commands_are_served_and_python_commands_are_deferred() -> None:
     engine, told = Engine(), []
     with socket.create_connection((HOST, engine.listen(HOST, 0))) as client:
         with StartupLoop(engine, lambda: told.append("loaded")) as early:
@@ -27,12 +27,15 @@ def test_clients_are_served_and_commands_for_python_wait() -> None:
     engine.close()
 
 
-def test_what_a_turn_raises_is_raised_at_the_end_of_the_block(tmp_path: Path) -> None:
+def test_engine_error_is_raised_when_the_block_exits(tmp_path: Path) -> None:
     damaged = tmp_path / "dump.rdb"
     damaged.write_bytes(b"REDIS0010" + b"\xff" * 100)
     engine, told = Engine(), []
     engine.load_rdb(damaged)
     with pytest.raises(EngineError), StartupLoop(engine, lambda: told.append("loaded")):
-        wait_until(lambda: "early turns" not in {each.name for each in threading.enumerate()}, "the failure")
+        wait_until(
+            lambda: "early turns" not in {each.name for each in threading.enumerate()},
+            "the startup loop to fail",
+        )
     assert told == []
     engine.close()

@@ -48,7 +48,7 @@ class Engine:
         return True
 
     def begin_final_rewrite(self) -> None:
-        raise AssertionError("no append-only file begins here")
+        raise AssertionError("no AOF rewrite is expected in these tests")
 
     def begin_final_save(self, *, name: str | None = None) -> None:
         self.saved.append(name)
@@ -92,61 +92,61 @@ def end(
     return trio.run(ending.begin, request or ShutdownRequest(), clock=clock)
 
 
-def test_an_owner_whose_data_nobody_else_has_leaves_it_in_a_file_whatever_save_says() -> None:
+def test_primary_without_a_replica_saves_a_restart_file_even_without_save_points() -> None:
     engine = Engine()
     cluster = Cluster(engine)
     assert end(engine, cluster)
     assert (engine.saved, engine.paused, cluster.heard) == (["restart.rdb"], ["shutdown"], [(42, True)])
 
 
-def test_who_has_handed_over_writes_nothing() -> None:
+def test_nothing_is_saved_after_a_switchover() -> None:
     engine = Engine()
     cluster = Cluster(engine, problem="")
     assert end(engine, cluster)
     assert (engine.saved, cluster.heard) == ([], [(42, False)])
 
 
-def test_an_append_only_file_that_has_everything_is_enough() -> None:
+def test_complete_aof_needs_no_restart_file() -> None:
     engine = Engine(settings={"appendonly": "yes"})
     cluster = Cluster(engine)
     assert end(engine, cluster)
     assert (engine.saved, cluster.heard) == ([], [(42, True)])
 
 
-def test_save_points_have_the_dump_written_instead() -> None:
+def test_save_points_cause_a_regular_snapshot_instead_of_a_restart_file() -> None:
     engine = Engine(settings={"save": "3600 1"})
     cluster = Cluster(engine)
     assert end(engine, cluster)
     assert (engine.saved, cluster.heard) == ([None], [(42, True)])
 
 
-def test_where_all_end_save_decides() -> None:
+def test_cluster_wide_stop_saves_nothing_without_save_points() -> None:
     engine = Engine()
     assert end(engine, Cluster(engine, is_cluster_stopping=True))
     assert engine.saved == []
 
 
-def test_a_node_alone_keeps_what_save_says() -> None:
+def test_standalone_node_saves_nothing_without_save_points() -> None:
     engine = Engine()
     assert end(engine, None)
     assert engine.saved == []
 
 
-def test_an_append_only_file_that_lacks_something_is_no_end_in_order() -> None:
+def test_aof_write_error_prevents_the_shutdown_unless_nosave() -> None:
     engine = Engine(settings={"appendonly": "yes"}, is_full=True)
     assert not end(engine, None)
     assert not end(engine, Cluster(engine, is_cluster_stopping=True))
     assert end(engine, None, ShutdownRequest(save=False))
 
 
-def test_nosave_means_what_it_says() -> None:
+def test_nosave_skips_the_restart_file() -> None:
     engine = Engine()
     cluster = Cluster(engine)
     assert end(engine, cluster, ShutdownRequest(save=False))
     assert (engine.saved, cluster.heard) == ([], [(42, False)])
 
 
-def test_now_waits_for_no_replica_and_loses_nothing() -> None:
+def test_now_skips_the_switchover_and_saves_a_restart_file() -> None:
     engine = Engine()
     cluster = Cluster(engine, problem="")
     assert end(engine, cluster, ShutdownRequest(now=True))
@@ -154,7 +154,7 @@ def test_now_waits_for_no_replica_and_loses_nothing() -> None:
 
 
 @pytest.mark.parametrize("settings", [{}, {"appendonly": "yes"}, {"save": "3600 1"}])
-def test_who_can_neither_hand_over_nor_write_serves_on_unless_forced(settings: dict[str, str]) -> None:
+def test_shutdown_is_refused_unless_forced_if_both_switchover_and_save_fail(settings: dict[str, str]) -> None:
     engine = Engine(settings=settings, is_full=True)
     cluster = Cluster(engine)
     assert not end(engine, cluster)
@@ -164,7 +164,7 @@ def test_who_can_neither_hand_over_nor_write_serves_on_unless_forced(settings: d
 
 
 @pytest.mark.parametrize("role", ["primary", "replica"])
-def test_who_cannot_write_ends_if_the_node_that_leads_has_all(role: str) -> None:
+def test_failed_save_is_tolerated_if_the_current_primary_has_all_data(role: str) -> None:
     engine = Engine(role=role, settings={"save": "3600 1"}, is_full=True)
     cluster = Cluster(engine, problem="")
     assert end(engine, cluster, clock=MockClock(autojump_threshold=0))
@@ -177,7 +177,7 @@ def test_who_cannot_write_ends_if_the_node_that_leads_has_all(role: str) -> None
     assert not end(engine, cluster, clock=MockClock(autojump_threshold=0))
 
 
-def test_a_replica_that_is_chosen_while_it_ends_keeps_what_it_leads_with() -> None:
+def test_replica_promoted_during_its_shutdown_saves_a_restart_file() -> None:
     engine = Engine(role="replica")
     chosen = iter([lambda: None, lambda: setattr(engine, "role", "primary")])
     cluster = Cluster(engine, settled=lambda: next(chosen, lambda: None)())
@@ -185,13 +185,13 @@ def test_a_replica_that_is_chosen_while_it_ends_keeps_what_it_leads_with() -> No
     assert (engine.saved, cluster.heard) == (["restart.rdb"], [(42, True)])
 
 
-def test_a_replica_of_a_shard_that_nobody_leads_may_have_the_only_copy() -> None:
+def test_replica_of_a_shard_without_a_primary_saves_a_restart_file() -> None:
     engine = Engine(role="replica")
     assert end(engine, Cluster(engine, has_primary=False))
     assert engine.saved == ["restart.rdb"]
 
 
-def test_who_still_loads_leaves_its_files_alone() -> None:
+def test_loading_node_does_not_overwrite_its_files() -> None:
     engine = Engine(is_loading=True, settings={"save": "3600 1"})
     assert end(engine, Cluster(engine))
     assert engine.saved == []

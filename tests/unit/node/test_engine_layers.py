@@ -43,7 +43,10 @@ HEIGHTS = {module: height for height, modules in enumerate(LAYERS) for module in
 
 # Files that may import from a higher layer, with the reason.
 EXCEPTIONS = {
-    ("observe/secrets.rs", "commands"): "commands ask about others, whose secrets are no less secret there",
+    (
+        "observe/secrets.rs",
+        "commands",
+    ): "some commands take other commands as arguments, whose secrets must be redacted too",
 }
 
 

@@ -40,7 +40,7 @@ def words(raw: bytes) -> list[list[str]]:
     return commands
 
 
-def test_a_replica_says_who_it_is_and_asks_for_everything_when_it_has_nothing() -> None:
+def test_empty_replica_identifies_itself_and_requests_a_full_sync() -> None:
     introduction = ReplicaInfo(listening_port=7000, announced_host="10.0.0.1", user="ada", password="secret")
     sent, _ = converse(introduction, ANSWERS + b"+OK\r\n")
     assert words(sent) == [
@@ -54,7 +54,7 @@ def test_a_replica_says_who_it_is_and_asks_for_everything_when_it_has_nothing() 
     ]
 
 
-def test_a_replica_with_data_asks_for_the_byte_after_its_last_one() -> None:
+def test_replica_with_data_requests_the_next_offset() -> None:
     sent, handshake = converse(
         ReplicaInfo(replication_id=ID, offset=41), b"+PONG\r\n+OK\r\n+OK\r\n+CONTINUE\r\n*1\r\n"
     )
@@ -62,7 +62,7 @@ def test_a_replica_with_data_asks_for_the_byte_after_its_last_one() -> None:
     assert handshake.start == SyncStart(full=False, replication_id=ID, offset=41, received=b"*1\r\n")
 
 
-def test_a_primary_may_have_a_new_name_for_a_stream_that_goes_on() -> None:
+def test_continue_may_carry_a_new_replication_id() -> None:
     _, handshake = converse(
         ReplicaInfo(replication_id=ID, offset=41),
         b"+PONG\r\n+OK\r\n+OK\r\n+CONTINUE %b\r\n" % OTHER_ID.encode(),
@@ -70,7 +70,7 @@ def test_a_primary_may_have_a_new_name_for_a_stream_that_goes_on() -> None:
     assert handshake.start == SyncStart(full=False, replication_id=OTHER_ID, offset=41, received=b"")
 
 
-def test_a_primary_of_the_cluster_says_which_run_it_is_and_whose_data_it_has() -> None:
+def test_cluster_primary_reports_its_run_id_and_data_version() -> None:
     introduction = ReplicaInfo(replication_id=ID, offset=41, run_id=OTHER_ID)
     unknown = b"-ERR Unrecognized REPLCONF option: pycluster-since"
     for run, since, told in [
@@ -85,20 +85,20 @@ def test_a_primary_of_the_cluster_says_which_run_it_is_and_whose_data_it_has() -
         assert (start.run_id, start.data_version, start.version_since) == told
 
 
-def test_line_breaks_while_the_primary_is_busy_mean_nothing() -> None:
+def test_keepalive_newlines_are_ignored() -> None:
     _, handshake = converse(
         INTRODUCTION, ANSWERS[:-5] + b"\n\n+OK\r\n\n\n+FULLRESYNC %b 7\r\n\n" % ID.encode()
     )
     assert handshake.start == SyncStart(full=True, replication_id=ID, offset=7, received=b"\n")
 
 
-def test_older_servers_need_not_know_every_word() -> None:
+def test_unrecognized_replconf_option_is_tolerated() -> None:
     unknown = b"-ERR Unrecognized REPLCONF option: version\r\n"
     _, handshake = converse(INTRODUCTION, ANSWERS[:-5] + unknown + b"+FULLRESYNC %b 7\r\n" % ID.encode())
     assert handshake.start is not None
 
 
-def test_a_ping_may_be_answered_by_a_question_for_the_password() -> None:
+def test_noauth_reply_to_ping_is_tolerated_if_there_is_a_password() -> None:
     _, handshake = converse(
         INTRODUCTION,
         b"-NOAUTH Authentication required.\r\n+OK\r\n+OK\r\n+OK\r\n+OK\r\n+FULLRESYNC %b 0\r\n" % ID.encode(),
@@ -121,19 +121,19 @@ def test_a_ping_may_be_answered_by_a_question_for_the_password() -> None:
         (b"+" * (LINE_BYTES_MAX + 1), HandshakeError, "endless line"),
     ],
 )
-def test_what_a_primary_refuses_is_reported_in_its_words(
+def test_error_or_invalid_reply_raises_the_matching_exception(
     answers: bytes, kind: type[HandshakeError], text: str
 ) -> None:
     with pytest.raises(kind, match=text):
         converse(INTRODUCTION, answers)
 
 
-def test_a_password_that_is_asked_for_and_missing_is_an_access_error() -> None:
+def test_noauth_without_a_password_raises_access_refused() -> None:
     with pytest.raises(AccessRefusedError, match="NOAUTH"):
         converse(ReplicaInfo(), b"-NOAUTH Authentication required.\r\n")
 
 
-def test_a_primary_that_cannot_save_can_be_followed() -> None:
+def test_misconf_reply_to_ping_is_tolerated() -> None:
     answers = b"-MISCONF Errors writing to the AOF file\r\n+OK\r\n+OK\r\n+FULLRESYNC %b 0\r\n" % ID.encode()
     _sent, handshake = converse(ReplicaInfo(), answers)
     assert handshake.start is not None
@@ -155,7 +155,7 @@ def log_in(answers: bytes, *, password: str = "") -> tuple[list[list[str]], Hand
     return words(sent), handshake
 
 
-def test_a_node_proves_that_it_is_of_the_cluster_and_believes_who_does_so_too() -> None:
+def test_cluster_members_authenticate_each_other_by_challenge_and_proof() -> None:
     noauth, challenge = b"-NOAUTH Authentication required.\r\n", b"+%b\r\n" % THEIRS.encode()
     start = b"+FULLRESYNC %b 0\r\n" % ID.encode()
     sent, handshake = log_in(
@@ -173,7 +173,7 @@ def test_a_node_proves_that_it_is_of_the_cluster_and_believes_who_does_so_too() 
 
 
 @pytest.mark.parametrize("answer", [b"-ERR syntax error\r\n", b"+OK\r\n"])
-def test_who_answers_at_a_members_port_and_proves_nothing_hears_no_password(answer: bytes) -> None:
+def test_password_is_not_sent_to_a_server_that_fails_the_challenge(answer: bytes) -> None:
     handshake = Handshake(ReplicaInfo(password="a password"), "9.0.0", MemberLogin("secret", OURS))
     sent = handshake.begin() + handshake.feed(b"-NOAUTH no\r\n")
     with pytest.raises(AccessRefusedError):
@@ -182,7 +182,7 @@ def test_who_answers_at_a_members_port_and_proves_nothing_hears_no_password(answ
 
 
 @given(cuts=st.lists(st.integers(0, 60), max_size=20), stream=st.binary(max_size=50))
-def test_no_byte_behind_the_answer_is_lost_however_the_answers_are_cut(
+def test_bytes_after_the_psync_reply_are_preserved_however_input_is_split(
     cuts: list[int], stream: bytes
 ) -> None:
     answers = ANSWERS + b"+FULLRESYNC %b 5\r\n" % ID.encode()

@@ -39,7 +39,7 @@ def engine() -> PipeEngine:
     return PipeEngine()
 
 
-def test_turns_and_tasks_go_on_beside_each_other(engine: PipeEngine) -> None:
+def test_engine_turns_and_trio_tasks_run_concurrently(engine: PipeEngine) -> None:
     loop = HostLoop()
     turned = trio.Event()
 
@@ -66,7 +66,7 @@ def test_turns_and_tasks_go_on_beside_each_other(engine: PipeEngine) -> None:
     engine.close()
 
 
-def test_turns_end_when_they_are_to_go_on_no_longer(engine: PipeEngine) -> None:
+def test_serving_stops_when_should_continue_returns_false(engine: PipeEngine) -> None:
     loop = HostLoop()
 
     async def main() -> None:
@@ -78,7 +78,7 @@ def test_turns_end_when_they_are_to_go_on_no_longer(engine: PipeEngine) -> None:
     engine.close()
 
 
-def test_what_a_turn_raises_ends_the_task(engine: PipeEngine) -> None:
+def test_exception_in_a_turn_propagates_to_the_task(engine: PipeEngine) -> None:
     loop = HostLoop()
 
     def fail() -> None:
@@ -94,7 +94,7 @@ def test_what_a_turn_raises_ends_the_task(engine: PipeEngine) -> None:
     engine.close()
 
 
-def test_signals_reach_tasks_while_nothing_happens() -> None:
+def test_signals_reach_tasks_while_the_loop_is_idle() -> None:
     async def main() -> int:
         with trio.open_signal_receiver(signal.SIGTERM) as signals:
             os.kill(os.getpid(), signal.SIGTERM)

@@ -20,7 +20,7 @@ signal.pause()
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="a node needs Linux")
-def test_a_killed_nodes_memory_is_left_to_a_process_that_has_nothing_else() -> None:
+def test_memory_holder_keeps_only_a_pidfd_and_exits_after_the_node_is_killed() -> None:
     with subprocess.Popen([sys.executable, "-c", NODE], stdout=subprocess.PIPE, text=True) as node:
         assert node.stdout is not None
         keeper = int(node.stdout.readline())

@@ -13,7 +13,7 @@ from pycluster.node.kept_settings import drop_kept, follow_password, read_kept, 
 from pycluster.runtime.redis_conf import KEPT_NAME, ConfigFileError
 
 
-def test_what_clients_have_changed_is_kept_and_nothing_else() -> None:
+def test_only_settings_changed_by_clients_differ_from_the_baseline() -> None:
     engine = Engine(config={"maxmemory": "1mb", "hz": "20"})
     given = engine.config_get("*")
     baseline = Baseline(given, given)
@@ -26,7 +26,7 @@ def test_what_clients_have_changed_is_kept_and_nothing_else() -> None:
     assert baseline.differences(engine.config_get("*")) == {"hz": "10", "maxclients": "9"}
 
 
-def test_a_file_is_kept_changed_and_dropped_from_by_any_name(tmp_path: Path) -> None:
+def test_settings_file_is_saved_updated_and_pruned_by_name_or_alias(tmp_path: Path) -> None:
     path = tmp_path / KEPT_NAME
     assert read_kept(tmp_path) == {}
     save(tmp_path, {})
@@ -41,7 +41,7 @@ def test_a_file_is_kept_changed_and_dropped_from_by_any_name(tmp_path: Path) -> 
     assert path.read_text().startswith("# mine\n")
 
 
-def test_a_default_user_that_is_kept_follows_a_newer_password_and_keeps_its_rules(
+def test_persisted_default_user_takes_a_new_password_and_keeps_its_rules(
     tmp_path: Path,
 ) -> None:
     assert not follow_password(tmp_path, "new")
@@ -67,7 +67,7 @@ def test_a_default_user_that_is_kept_follows_a_newer_password_and_keeps_its_rule
         ("maxmemory 1 2", "wrong number of arguments"),
     ],
 )
-def test_a_wrong_line_is_named_as_redis_names_it(tmp_path: Path, line: str, reason: str) -> None:
+def test_invalid_line_is_reported_in_redis_format(tmp_path: Path, line: str, reason: str) -> None:
     (tmp_path / KEPT_NAME).write_text(f"hz 10\n{line}\n")
     with pytest.raises(ConfigFileError) as caught:
         read_kept(tmp_path)

@@ -12,7 +12,7 @@ GUARDED = b"user default on #0123 ~* &* +@all\n"
 
 
 def test_only_a_node_with_users_or_a_password_needs_a_lease(tmp_path: Path) -> None:
-    assert has_lease(tmp_path, lambda: GUARDED), "a cluster's only host has no page"
+    assert has_lease(tmp_path, lambda: GUARDED), "a single-host cluster has no lease page and needs no lease"
     with closing(LeasePage(tmp_path / PAGE_NAME)) as page:
         assert has_lease(tmp_path, lambda: OPEN)
         assert not has_lease(tmp_path, lambda: GUARDED)

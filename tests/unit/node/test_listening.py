@@ -46,12 +46,12 @@ def test_an_optional_address_may_be_missing_but_not_in_use() -> None:
 
 
 @pytest.mark.parametrize("bind", ["127.0.0.1 ::1", "-::1"])
-def test_the_only_address_and_one_that_is_not_optional_must_be_there(bind: str) -> None:
+def test_required_or_sole_address_must_be_available(bind: str) -> None:
     with pytest.raises(ListenError, match="::1: Cannot assign requested address"):
         listen(Listener({"::1": errno.EADDRNOTAVAIL}), bind, 7000)  # type: ignore[arg-type]
 
 
-def test_fewer_clients_than_wanted_are_reported(caplog: pytest.LogCaptureFixture) -> None:
+def test_reduced_maxclients_is_logged(caplog: pytest.LogCaptureFixture) -> None:
     with caplog.at_level(logging.WARNING):
         listen(Listener(), "127.0.0.1", 7000)  # type: ignore[arg-type]
         assert not caplog.records

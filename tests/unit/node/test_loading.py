@@ -69,7 +69,7 @@ def test_the_latest_data_is_loaded(
         assert found.name == expected
 
 
-def test_a_member_finds_what_its_last_run_has_left_and_nobody_else_does(tmp_path: Path) -> None:
+def test_only_a_cluster_member_loads_the_restart_file(tmp_path: Path) -> None:
     assert loading.find(Engine(), tmp_path) is None
     image(tmp_path / DUMP, (3, FIRST, 9, HERE))
     image(tmp_path / RESTART_NAME, (3, FIRST, 9, HERE))
@@ -82,7 +82,7 @@ def test_a_member_finds_what_its_last_run_has_left_and_nobody_else_does(tmp_path
     assert last.name == DUMP
 
 
-def test_data_of_another_shard_is_better_than_none(tmp_path: Path) -> None:
+def test_data_of_a_former_shard_is_loaded_if_there_is_nothing_else(tmp_path: Path) -> None:
     image(tmp_path / DUMP, (3, FIRST, 9, THERE))
     found = loading.find(Engine(), tmp_path, is_member=True, former_shards={THERE})
     assert found is not None

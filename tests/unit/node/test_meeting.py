@@ -9,7 +9,7 @@ from pycluster.node.commands.meet import request_from_supervisor
 from pycluster.runtime.supervisor_request import SUPERVISOR_SOCKET
 
 
-async def test_a_supervisor_that_hangs_is_not_waited_for(
+async def test_request_to_a_hung_or_missing_supervisor_returns_an_error(
     tmp_path: Path, autojump_clock: trio.testing.MockClock
 ) -> None:
     with socket.socket(socket.AF_UNIX) as server:

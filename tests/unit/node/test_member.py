@@ -72,7 +72,7 @@ def served_view() -> ClusterView:
     return view
 
 
-def test_a_member_that_has_heard_nothing_serves_nothing_and_shows_itself() -> None:
+def test_member_without_a_view_serves_nothing_and_lists_only_itself() -> None:
     engine = FakeEngine()
     standing = Member(node_spec(), 1, engine, FakeReplication(), FakeCopy()).cluster_state(COUNTERS)
     assert engine.topologies == [EMPTY_TOPOLOGY]
@@ -81,7 +81,7 @@ def test_a_member_that_has_heard_nothing_serves_nothing_and_shows_itself() -> No
     assert standing.replies.slots("") == []
 
 
-def test_the_first_view_makes_it_serve() -> None:
+def test_member_serves_after_its_first_view() -> None:
     engine = FakeEngine()
     member = Member(node_spec(), 1, engine, FakeReplication(), FakeCopy())
     member.apply(served_view())
@@ -91,7 +91,7 @@ def test_the_first_view_makes_it_serve() -> None:
     assert standing.replies.view == served_view()
 
 
-def test_a_view_that_changes_nobodys_slots_does_not_touch_the_engine() -> None:
+def test_view_without_routing_changes_does_not_update_the_engine() -> None:
     engine = FakeEngine()
     member = Member(node_spec(), 1, engine, FakeReplication(), FakeCopy())
     member.apply(served_view())
@@ -101,7 +101,7 @@ def test_a_view_that_changes_nobodys_slots_does_not_touch_the_engine() -> None:
     assert ",fail " in member.cluster_state(COUNTERS).replies.nodes("")
 
 
-def test_changes_alone_bring_a_member_where_the_whole_view_would() -> None:
+def test_incremental_updates_have_the_same_effect_as_full_views() -> None:
     before, after = served_view(), served_view()
     engines, replications = [FakeEngine(), FakeEngine()], [FakeReplication(), FakeReplication()]
     members = [
@@ -145,7 +145,7 @@ def test_changes_alone_bring_a_member_where_the_whole_view_would() -> None:
         {"nodes": (attrs.evolve(served_view().nodes[0], slots=served_view().nodes[1].slots),)},
     ],
 )
-def test_changes_that_do_not_fit_change_nothing(change: dict[str, Any]) -> None:
+def test_inconsistent_update_is_rejected_without_effect(change: dict[str, Any]) -> None:
     view = served_view()
     member = Member(node_spec(3), 1, FakeEngine(), FakeReplication(), FakeCopy())
     member.apply(view)
@@ -161,7 +161,9 @@ def test_changes_that_do_not_fit_change_nothing(change: dict[str, Any]) -> None:
     ("settings", "serving"),
     [({}, True), ({FULL_COVERAGE_SETTING: "no"}, True), ({FULL_COVERAGE_SETTING: "yes"}, False)],
 )
-def test_full_coverage_is_the_settings_choice(settings: dict[str, str], serving: bool) -> None:
+def test_full_coverage_setting_decides_whether_the_node_serves(
+    settings: dict[str, str], serving: bool
+) -> None:
     engine = FakeEngine()
     member = Member(node_spec(settings=settings), 1, engine, FakeReplication(), FakeCopy())
     view = served_view()
@@ -170,7 +172,7 @@ def test_full_coverage_is_the_settings_choice(settings: dict[str, str], serving:
     assert (engine.topologies[-1].down_reason is None) is serving
 
 
-def test_a_node_that_has_left_sends_clients_to_those_who_serve() -> None:
+def test_removed_node_redirects_clients_to_the_remaining_nodes() -> None:
     whole = served_view()
     rest = attrs.evolve(whole, version=whole.version + 1, nodes=whole.nodes[:3])
     for is_update in (False, True):
@@ -190,7 +192,7 @@ def test_a_node_that_has_left_sends_clients_to_those_who_serve() -> None:
         assert [line.split()[2] for line in lines] == ["master", "master", "master", "myself,master"]
 
 
-def test_a_node_looks_at_the_lease_of_the_bus_that_welcomes_it(tmp_path: Path) -> None:
+def test_lease_page_is_reopened_with_each_welcome(tmp_path: Path) -> None:
     engine = FakeEngine()
     member = Member(node_spec(0, tmp_path), 1, engine, FakeReplication(), FakeCopy())
     member.apply(served_view())
@@ -201,7 +203,7 @@ def test_a_node_looks_at_the_lease_of_the_bus_that_welcomes_it(tmp_path: Path) -
     assert engine.leases == [None, (7).to_bytes(8, sys.byteorder)]
 
 
-def test_a_replica_follows_its_primary_wherever_that_is() -> None:
+def test_replica_follows_address_changes_of_its_primary() -> None:
     replication = FakeReplication()
     member = Member(node_spec(3), 1, FakeEngine(), replication, FakeCopy())
     view = served_view()
@@ -217,13 +219,13 @@ def test_a_replica_follows_its_primary_wherever_that_is() -> None:
     ]
 
 
-def test_a_primary_follows_nobody() -> None:
+def test_primary_does_not_replicate() -> None:
     replication = FakeReplication()
     Member(node_spec(0), 1, FakeEngine(), replication, FakeCopy()).apply(served_view())
     assert replication.primaries == [None]
 
 
-def test_a_process_leads_only_when_the_charter_names_its_run() -> None:
+def test_node_becomes_primary_only_when_the_view_names_its_run_id() -> None:
     engine, replication, copy = FakeEngine(), FakeReplication(), FakeCopy()
     member = Member(node_spec(0), 1, engine, replication, copy)
     member.apply(planned_view())
@@ -234,33 +236,33 @@ def test_a_process_leads_only_when_the_charter_names_its_run() -> None:
     assert copy.entries == [(1, None), (1, run_id(0))]
 
 
-def test_a_replica_stands_by_while_its_shard_has_no_owner() -> None:
+def test_replica_stands_by_while_its_shard_has_no_primary() -> None:
     replication = FakeReplication()
     Member(node_spec(3), 1, FakeEngine(), replication, FakeCopy()).apply(planned_view())
     assert replication.primaries == [NOBODY]
 
 
-def test_a_copy_that_has_shown_its_offset_follows_nobody() -> None:
+def test_fenced_replica_does_not_resume_replication() -> None:
     replication, copy = FakeReplication(), FakeCopy(is_sealed=True)
     Member(node_spec(3), 1, FakeEngine(), replication, copy).apply(served_view())
     assert replication.primaries == []
     assert copy.pauses_ended == [1]
 
 
-def test_a_primary_knows_how_far_its_replicas_are() -> None:
+def test_primary_reports_the_offsets_of_its_replicas() -> None:
     member = Member(node_spec(0), 1, FakeEngine(), FakeReplication(), FakeCopy())
     member.apply(served_view())
     assert member.cluster_state(COUNTERS).offsets() == {node_id(0): 42, node_id(3): 40}
 
 
-def test_hello_and_status_tell_of_this_process() -> None:
+def test_hello_and_stats_describe_this_process() -> None:
     member = Member(node_spec(1), 1001, FakeEngine(), FakeReplication(), FakeCopy())
     assert member.hello == attrs.evolve(hello(1, pid=1001), heartbeat_page_fd=3)
     status = member.status
     assert (status.keys_count, status.memory_used_bytes, status.clients_count) == (7, 1000, 3)
 
 
-def test_a_shard_without_an_owner_says_what_it_waits_for() -> None:
+def test_down_reason_says_what_the_shard_is_waiting_for() -> None:
     engine, view = FakeEngine(), planned_view()
     member = Member(node_spec(0), 1, engine, FakeReplication(), FakeCopy())
     member.apply(view.with_node(attrs.evolve(view.nodes[0], waits_for="the offsets of 7003")))

@@ -85,7 +85,7 @@ def shard(index: int) -> str:
     return VIEW.node(node_id(index)).shard_id
 
 
-async def test_a_replica_follows_another_primary_or_none():
+async def test_replicate_moves_a_replica_to_another_shard_or_to_a_new_one():
     node = Node(index=3)
     assert await run(node, "REPLICATE @0") == await run(node, "REPLICATE @1") == OK
     assert await run(node, "REPLICATE no one") == OK
@@ -96,20 +96,20 @@ async def test_a_replica_follows_another_primary_or_none():
         await run(node, "REPLICATE @2")
 
 
-async def test_a_primary_that_holds_nothing_becomes_a_replica():
+async def test_replicate_demotes_an_empty_primary():
     node = Node(slots=False)
     assert await run(node, "REPLICATE @1") == OK
     assert node.asked == [("give up", shard(1))]
 
 
-async def test_a_node_is_forgotten():
+async def test_forget_asks_the_bus_to_remove_the_node():
     node = Node()
     assert await run(node, "FORGET @5") == OK
     assert node.asked == [("forget", node_id(5))]
 
 
 @pytest.mark.parametrize("has_left", [False, True])
-async def test_a_node_that_is_reset_leaves_its_cluster_and_ends(
+async def test_reset_removes_the_node_from_the_cluster_and_stops_it(
     has_left: bool, nursery: trio.Nursery
 ) -> None:
     node = Node(index=3, keys_count=5, has_left=has_left)
@@ -120,7 +120,7 @@ async def test_a_node_that_is_reset_leaves_its_cluster_and_ends(
     assert node.asked == [*([] if has_left else [("forget", node_id(3))]), ("end", "")]
 
 
-async def test_epochs_are_the_charters():
+async def test_bumpepoch_and_saveconfig_change_nothing():
     epoch = VIEW.node(node_id(0)).config_epoch
     assert await run(Node(), "BUMPEPOCH") == SimpleString(f"STILL {epoch}")
     assert await run(Node(), "SAVECONFIG") == OK
@@ -151,7 +151,7 @@ MISTAKES = {
 
 
 @pytest.mark.parametrize("line", MISTAKES)
-async def test_mistakes_are_answered_in_valkeys_words(line):
+async def test_errors_match_valkey(line):
     node, words = MISTAKES[line]
     with pytest.raises(CommandError) as raised:
         await run(node, line)

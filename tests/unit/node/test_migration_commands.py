@@ -69,7 +69,7 @@ def states(commands: MigrationCommands) -> list[tuple[str, str]]:
     return [(job["slot_ranges"], job["state"]) for job in jobs]
 
 
-async def test_migrations_are_begun_and_listed_until_they_are_over(nursery: trio.Nursery) -> None:
+async def test_migration_is_listed_with_its_state_from_start_to_success(nursery: trio.Nursery) -> None:
     bus = Bus()
     commands = MigrationCommands(standing, bus.transfer)
     nursery.start_soon(commands.run)
@@ -101,7 +101,7 @@ async def test_a_cancelled_migration_stays_in_the_list(nursery: trio.Nursery) ->
         run(commands, "CANCELSLOTMIGRATIONS")
 
 
-async def test_more_migrations_than_are_remembered_are_refused(
+async def test_migrations_beyond_the_job_limit_are_rejected(
     nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(migration_commands, "JOBS_MAX", 1)
@@ -132,14 +132,14 @@ MISTAKES = {
 
 
 @pytest.mark.parametrize("arguments", MISTAKES)
-def test_mistakes_are_answered_in_valkeys_words(arguments: str) -> None:
+def test_errors_match_valkey(arguments: str) -> None:
     commands = MigrationCommands(standing, Bus().transfer)
     with pytest.raises(CommandError) as raised:
         run(commands, f"MIGRATESLOTS {arguments}")
     assert str(raised.value) == f"ERR {MISTAKES[arguments]}"
 
 
-def test_slots_that_a_tool_moves_by_hand_do_not_mix_with_migrations() -> None:
+def test_migrateslots_is_rejected_with_open_slots_or_on_a_replica() -> None:
     opened = (OpenSlot(slot=7, peer_id=node_id(1), is_import=False),)
     for stands, words in (
         (partial(standing, open_slots=opened), "Slots are being manually migrated"),

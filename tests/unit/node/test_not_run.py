@@ -3,7 +3,7 @@
 from pycluster.node.replication.apply_failures import FULL_SYNCS_MAX, ApplyFailures
 
 
-def test_the_same_thing_is_asked_for_again_once() -> None:
+def test_same_command_triggers_only_one_full_sync() -> None:
     not_run = ApplyFailures()
     not_run.record("VADD")
     assert (not_run.needs_full_sync, not_run.has_given_up) == (True, False)
@@ -15,7 +15,7 @@ def test_the_same_thing_is_asked_for_again_once() -> None:
     assert (not_run.needs_full_sync, not_run.has_given_up) == (True, True)
 
 
-def test_many_different_things_do_not_cost_as_many_full_syncs() -> None:
+def test_full_syncs_for_different_commands_are_bounded() -> None:
     not_run = ApplyFailures()
     syncs = 0
     while not not_run.has_given_up:

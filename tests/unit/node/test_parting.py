@@ -58,7 +58,7 @@ def parting(shard: Shard, path: Path) -> ShutdownCoordinator:
     return ShutdownCoordinator(shard, shard, shard, path)
 
 
-async def test_a_replica_that_loads_and_is_sent_data_is_waited_for(
+async def test_shutdown_waits_for_a_replica_that_loads_and_syncs(
     tmp_path: Path, autojump_clock: trio.testing.MockClock
 ) -> None:
     shard = Shard(loads_s=15, is_sent_s=10)
@@ -77,7 +77,7 @@ async def test_a_replica_that_loads_and_is_sent_data_is_waited_for(
         ({"is_whole": False}, 0),
     ],
 )
-async def test_a_replica_is_not_waited_for_longer_than_it_is_worth(
+async def test_wait_for_a_replica_is_bounded(
     shard: dict[str, Any], lasts_s: float, tmp_path: Path, autojump_clock: trio.testing.MockClock
 ) -> None:
     here = Shard(**shard)
@@ -85,7 +85,7 @@ async def test_a_replica_is_not_waited_for_longer_than_it_is_worth(
     assert lasts_s <= here.now_s < lasts_s + 0.5
 
 
-async def test_nobody_is_waited_for_where_that_is_not_wanted_or_all_nodes_end(
+async def test_no_wait_if_not_requested_or_if_the_cluster_is_stopping(
     tmp_path: Path, autojump_clock: trio.testing.MockClock
 ) -> None:
     shard = Shard(loads_s=15)
@@ -95,7 +95,7 @@ async def test_nobody_is_waited_for_where_that_is_not_wanted_or_all_nodes_end(
     assert (shard.now_s, shard.states) == (0, [])
 
 
-async def test_without_a_bus_nobody_takes_over(
+async def test_switchover_fails_quickly_without_a_bus(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, autojump_clock: trio.testing.MockClock
 ) -> None:
     async def away(*, to_me: bool) -> str:

@@ -64,7 +64,7 @@ def other(tmp_path: Path) -> socket.socket:
     return listen_privately(tmp_path / NAME)
 
 
-async def test_a_node_is_connected_to_once_when_it_wants_something(
+async def test_link_is_opened_once_and_only_on_demand(
     engine: RecordingEngine, links: PeerLinks, other: socket.socket
 ) -> None:
     links.add_node(OTHER, NAME)
@@ -77,7 +77,7 @@ async def test_a_node_is_connected_to_once_when_it_wants_something(
     other.close()
 
 
-async def test_nodes_at_one_socket_share_a_link_for_as_long_as_any_of_them_wants_something(
+async def test_nodes_on_one_socket_share_a_link_until_the_last_is_forgotten(
     engine: RecordingEngine, links: PeerLinks, other: socket.socket
 ) -> None:
     for node_id in "abc":
@@ -93,7 +93,7 @@ async def test_nodes_at_one_socket_share_a_link_for_as_long_as_any_of_them_wants
     other.close()
 
 
-async def test_a_link_that_ends_is_made_again_ever_later(
+async def test_closed_link_is_reopened_with_exponential_backoff(
     engine: RecordingEngine,
     links: PeerLinks,
     other: socket.socket,
@@ -123,7 +123,7 @@ async def test_a_link_that_ends_is_made_again_ever_later(
     nursery.cancel_scope.cancel()
 
 
-async def test_a_node_that_is_not_there_is_tried_again_while_the_bus_knows_it(
+async def test_unreachable_node_is_retried_while_the_bus_lists_it(
     engine: RecordingEngine,
     links: PeerLinks,
     tmp_path: Path,
@@ -149,7 +149,7 @@ async def test_a_node_that_is_not_there_is_tried_again_while_the_bus_knows_it(
     nursery.cancel_scope.cancel()
 
 
-async def test_others_reach_this_node_as_the_same_user_only(
+async def test_link_socket_is_private_and_hands_connections_to_the_engine(
     engine: RecordingEngine, links: PeerLinks, tmp_path: Path, nursery: trio.Nursery
 ) -> None:
     path = tmp_path / links.name
@@ -165,7 +165,7 @@ async def test_others_reach_this_node_as_the_same_user_only(
         await trio.lowlevel.checkpoint()
 
 
-def test_the_engine_says_why_a_link_has_ended(
+def test_close_reason_from_the_engine_is_logged(
     engine: RecordingEngine, links: PeerLinks, caplog: pytest.LogCaptureFixture
 ) -> None:
     engine.ended = [(OTHER, False, ""), (OTHER, False, "it has said hello twice"), ("", False, "nonsense")]
@@ -176,6 +176,6 @@ def test_the_engine_says_why_a_link_has_ended(
     ]
 
 
-def test_the_longest_name_fits_where_the_supervisors_socket_does(tmp_path: Path) -> None:
+def test_link_socket_path_is_no_longer_than_the_supervisor_socket_path(tmp_path: Path) -> None:
     supervisor = ClusterDirectory(tmp_path).control_socket
     assert len(str(link_path(tmp_path, 65_535))) <= len(str(supervisor))

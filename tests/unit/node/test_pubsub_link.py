@@ -83,7 +83,7 @@ class RecordingLinks:
         self.told.append(("ended",))
 
 
-async def test_a_bus_is_told_everything_first_and_then_what_is_new(nursery: trio.Nursery) -> None:
+async def test_bus_receives_a_full_listing_and_then_incremental_changes(nursery: trio.Nursery) -> None:
     engine, links = RecordingEngine(), RecordingLinks()
     link = PubSubLink(engine, links)
     outgoing, said = trio.open_memory_channel[object](100)
@@ -113,7 +113,7 @@ async def test_a_bus_is_told_everything_first_and_then_what_is_new(nursery: trio
     nursery.cancel_scope.cancel()
 
 
-async def test_a_bus_that_asks_before_it_is_told_anything_is_answered(nursery: trio.Nursery) -> None:
+async def test_barrier_received_before_the_listing_is_acknowledged(nursery: trio.Nursery) -> None:
     link = PubSubLink(RecordingEngine(), RecordingLinks())
     outgoing, said = trio.open_memory_channel[object](100)
     link.handle(SubscriptionBarrier(number=3))
@@ -123,7 +123,7 @@ async def test_a_bus_that_asks_before_it_is_told_anything_is_answered(nursery: t
     nursery.cancel_scope.cancel()
 
 
-async def test_without_a_bus_nobody_is_told() -> None:
+async def test_lost_bus_is_reported_to_the_engine_and_the_links() -> None:
     engine, links = RecordingEngine(), RecordingLinks()
     outgoing, _said = trio.open_memory_channel[object](100)
     with trio.move_on_after(0):
@@ -131,7 +131,7 @@ async def test_without_a_bus_nobody_is_told() -> None:
     assert (engine.told, links.told) == (["nobody"], [("nobody",)])
 
 
-def test_what_the_bus_says_goes_to_the_engine_and_makes_links() -> None:
+def test_peer_subscriptions_update_the_engine_and_open_links() -> None:
     engine, links = RecordingEngine(), RecordingLinks()
     link = PubSubLink(engine, links)
     # A change may arrive before the listing that also contains it.

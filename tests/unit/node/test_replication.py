@@ -84,10 +84,10 @@ class FollowingEngine:
         return {pattern: self.settings[pattern]}
 
     def connect_tls(self, host: str) -> NoReturn:
-        raise AssertionError("the settings want no TLS")
+        raise AssertionError("TLS is disabled in the settings")
 
     def attach_tls(self, fd: int, tls: object) -> None:
-        raise AssertionError("the settings want no TLS")
+        raise AssertionError("TLS is disabled in the settings")
 
     def close(self) -> None:
         if self.connection is not None:
@@ -168,7 +168,7 @@ def link(engine: FollowingEngine, nursery: trio.Nursery) -> PrimaryLink:
     return link
 
 
-async def test_the_socket_is_handed_over_with_what_was_read_behind_the_answer(
+async def test_socket_is_passed_to_the_engine_with_the_bytes_after_the_psync_reply(
     engine: FollowingEngine, link: PrimaryLink, nursery: trio.Nursery
 ) -> None:
     address = await Primary(nursery, [answering(FULL)]).start()
@@ -186,7 +186,7 @@ async def test_the_socket_is_handed_over_with_what_was_read_behind_the_answer(
 @pytest.mark.parametrize(
     "fault", [hang_up, answering(LATER), answering(b"-ERR no\r\n"), answering(b"+WHAT\r\n")]
 )
-async def test_a_primary_that_does_not_let_us_follow_is_asked_again(
+async def test_failed_handshake_is_retried(
     fault: Talk, engine: FollowingEngine, link: PrimaryLink, nursery: trio.Nursery
 ) -> None:
     primary = Primary(nursery, [fault, fault, fault, answering(FULL)])
@@ -199,7 +199,7 @@ async def test_a_primary_that_does_not_let_us_follow_is_asked_again(
     nursery.cancel_scope.cancel()
 
 
-async def test_a_link_that_the_engine_lost_is_made_anew_from_where_the_data_is(
+async def test_lost_link_reconnects_from_the_current_offset(
     engine: FollowingEngine, link: PrimaryLink, nursery: trio.Nursery
 ) -> None:
     address = await Primary(nursery, [answering(FULL), answering(b"+CONTINUE\r\n")]).start()
@@ -216,7 +216,7 @@ async def test_a_link_that_the_engine_lost_is_made_anew_from_where_the_data_is(
     nursery.cancel_scope.cancel()
 
 
-async def test_a_link_that_is_lost_again_and_again_is_in_the_log_once_and_in_info(
+async def test_flapping_link_is_logged_once_and_shown_in_info(
     engine: FollowingEngine,
     link: PrimaryLink,
     nursery: trio.Nursery,
@@ -245,7 +245,7 @@ async def test_a_link_that_is_lost_again_and_again_is_in_the_log_once_and_in_inf
     nursery.cancel_scope.cancel()
 
 
-async def test_what_cannot_be_run_costs_one_full_sync_and_then_the_link_stands_still(
+async def test_unappliable_command_triggers_one_full_sync_and_then_stops_replication(
     engine: FollowingEngine, link: PrimaryLink, nursery: trio.Nursery
 ) -> None:
     asked: list[bytes] = []
@@ -283,7 +283,7 @@ async def test_what_cannot_be_run_costs_one_full_sync_and_then_the_link_stands_s
     nursery.cancel_scope.cancel()
 
 
-async def test_another_primary_ends_what_is_under_way_with_the_one_before(
+async def test_new_primary_cancels_the_handshake_with_the_previous_one(
     engine: FollowingEngine, link: PrimaryLink, nursery: trio.Nursery
 ) -> None:
     mute = await Primary(nursery, [say_nothing]).start()
@@ -300,7 +300,7 @@ async def test_another_primary_ends_what_is_under_way_with_the_one_before(
     nursery.cancel_scope.cancel()
 
 
-async def test_who_leads_follows_nobody_any_more(
+async def test_becoming_primary_stops_reconnection_attempts(
     engine: FollowingEngine, link: PrimaryLink, nursery: trio.Nursery
 ) -> None:
     primary = Primary(nursery, [answering(LATER)])
@@ -319,7 +319,7 @@ async def test_who_leads_follows_nobody_any_more(
     nursery.cancel_scope.cancel()
 
 
-async def test_a_mute_primary_is_given_up_after_repl_timeout(
+async def test_silent_primary_times_out_after_repl_timeout(
     engine: FollowingEngine, link: PrimaryLink, nursery: trio.Nursery, caplog: pytest.LogCaptureFixture
 ) -> None:
     engine.settings["repl-timeout"] = "0"

@@ -15,7 +15,7 @@ def call(*words: bytes) -> CommandCall:
     return CommandCall(arguments=words)
 
 
-def test_a_node_alone_follows_whom_it_is_told_to_and_then_nobody() -> None:
+def test_standalone_node_starts_and_stops_replicating() -> None:
     engine = FollowingEngine()
     replicaof = ReplicationCommands(PrimaryLink(engine, 1, random.Random(1))).table()["SLAVEOF"]
     assert replicaof(call(b"no", b"ONE")) == OK
@@ -26,12 +26,12 @@ def test_a_node_alone_follows_whom_it_is_told_to_and_then_nobody() -> None:
 
 
 @pytest.mark.parametrize("port", [b"x", b"", b"65536", b"-1", b"07", b" 7"])
-def test_a_port_that_is_none_is_refused(port: bytes) -> None:
+def test_invalid_port_is_rejected(port: bytes) -> None:
     commands = ReplicationCommands(PrimaryLink(FollowingEngine(), 1, random.Random(1)))
     with pytest.raises(CommandError, match=r"^ERR Invalid master port$"):
         commands.replicaof(call(b"there", port))
 
 
-def test_in_a_cluster_the_view_says_who_follows_whom() -> None:
+def test_replicaof_is_rejected_in_cluster_mode() -> None:
     with pytest.raises(CommandError, match=r"^ERR REPLICAOF not allowed in cluster mode\.$"):
         ReplicationCommands(None).replicaof(call(b"there", b"7000"))

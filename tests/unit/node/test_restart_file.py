@@ -49,7 +49,7 @@ def names(directory: Path) -> list[str]:
         ({"appendonly": "yes"}, {"role": "primary"}, ["restart.rdb"]),
     ],
 )
-async def test_it_stays_until_the_data_is_held_elsewhere(
+async def test_restart_file_is_kept_until_the_data_is_stored_elsewhere(
     settings: dict[str, str], state: dict[str, Any], left: list[str], tmp_path: Path
 ) -> None:
     (tmp_path / "restart.rdb").write_bytes(b"")

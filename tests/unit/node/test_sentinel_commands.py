@@ -76,24 +76,24 @@ def answer_of(words: str, standing: ClusterState, came_to: str = "192.0.2.1") ->
 
 
 @pytest.mark.parametrize("asked", [0, 1])
-def test_any_name_is_the_plain_port_at_the_address_that_the_client_has_used(asked: int) -> None:
+def test_any_master_name_resolves_to_the_plain_port_at_the_address_the_client_used(asked: int) -> None:
     assert ask("GET-MASTER-ADDR-BY-NAME any", asked=asked) == ["192.0.2.1", "6379"]
     primary = ask("MASTER any", asked=asked)
     assert (primary["name"], primary["ip"], primary["port"]) == (b"any", "192.0.2.1", "6379")
     assert (primary["runid"], primary["flags"], primary["num-slaves"]) == (run_id(0), "master", "2")
 
 
-def test_an_announced_address_counts_more() -> None:
+def test_announced_address_takes_precedence() -> None:
     announced = view(record(0, leads=True, announced=AnnouncedAddress(ip="198.51.100.7")))
     assert ask("GET-MASTER-ADDR-BY-NAME any", announced) == ["198.51.100.7", "6379"]
 
 
-def test_the_list_has_the_names_of_the_setting() -> None:
+def test_masters_lists_the_configured_names() -> None:
     assert [each["name"] for each in ask("MASTERS")] == ["mymaster", "jobs"]
 
 
 @pytest.mark.parametrize("word", ["REPLICAS", "SLAVES"])
-def test_replicas_have_ports_of_their_own_and_say_if_they_are_down(word: str) -> None:
+def test_replicas_are_listed_with_their_own_ports_and_down_flags(word: str) -> None:
     fields = ("name", "port", "flags", "slave-repl-offset")
     assert [[each[field] for field in fields] for each in ask(f"{word} any")] == [
         ["192.0.2.1:7001", "7001", "slave", "70"],
@@ -101,12 +101,12 @@ def test_replicas_have_ports_of_their_own_and_say_if_they_are_down(word: str) ->
     ]
 
 
-def test_a_replica_is_down_for_readers_until_its_copy_counts() -> None:
+def test_replica_is_flagged_down_until_it_is_in_sync() -> None:
     (empty,) = ask("REPLICAS any", view(record(0, leads=True), record(1, is_in_sync=False)))
     assert (empty["flags"], empty["master-link-status"]) == ("s_down,slave", "err")
 
 
-def test_the_other_hosts_are_the_other_sentinels() -> None:
+def test_other_hosts_are_listed_as_sentinels() -> None:
     assert ask("SENTINELS any") == []
     found = ask("SENTINELS any", HOSTS)
     assert {each["ip"]: each["flags"] for each in found} == {
@@ -125,7 +125,7 @@ def test_without_a_primary_the_master_is_down() -> None:
     assert (vacant["flags"], vacant["runid"], vacant["num-slaves"]) == ("s_down,o_down,master", "", "1")
 
 
-def test_a_node_that_has_heard_nothing_says_so() -> None:
+def test_node_without_a_view_returns_clusterdown() -> None:
     replies = ClusterReplies(HERE, node_id(0))
     unheard = ClusterState(
         replies=replies, has_view=False, serving=False, counters=LinkCounters(), offsets=dict
@@ -156,9 +156,9 @@ AFTER = view(record(0), record(1, host="10.0.0.2", leads=True))
         (1, [BEFORE, AFTER, BEFORE], []),
         (0, [view(record(0, host="", leads=True), record(1, host="")), view(record(0, host=""))], []),
     ],
-    ids=["new primary", "old primary", "start", "changed back", "nobody leads"],
+    ids=["new primary", "old primary", "start", "changed back", "no primary"],
 )
-async def test_a_new_primary_publishes_the_change(
+async def test_new_primary_publishes_switch_master(
     mock_clock: trio.testing.MockClock, node: int, views: list[ClusterView], news: list[bytes]
 ) -> None:
     published = Published()
@@ -175,7 +175,7 @@ async def test_a_new_primary_publishes_the_change(
         tasks.cancel_scope.cancel()
 
 
-async def test_an_address_that_does_not_suit_all_clients_is_not_published(
+async def test_switch_master_is_not_published_for_a_wildcard_address(
     mock_clock: trio.testing.MockClock,
 ) -> None:
     published = Published()
@@ -198,7 +198,7 @@ async def test_an_address_that_does_not_suit_all_clients_is_not_published(
 @pytest.mark.parametrize(
     ("host", "told"), [("0.0.0.0", "127.0.0.1"), ("::", "::1"), ("10.0.0.1", "10.0.0.1")]
 )
-def test_a_client_of_a_unix_socket_is_told_an_address_of_this_host(host: str, told: str) -> None:
+def test_unix_socket_client_gets_an_address_of_this_host(host: str, told: str) -> None:
     shown = view(attrs.evolve(record(0, leads=True), host=host))
     assert ask("GET-MASTER-ADDR-BY-NAME any", shown, came_to="") == [told, "6379"]
     assert {primary["ip"] for primary in ask("MASTERS", shown, came_to="")} == {told}

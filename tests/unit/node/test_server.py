@@ -122,7 +122,7 @@ def key_of(low: bool) -> str:
     return next(name for name in map(str, range(100)) if (key_slot(name.encode()) < 8192) is low)
 
 
-async def test_a_member_that_has_not_heard_from_a_bus_is_down_and_says_why(specs: list[NodeSpec]) -> None:
+async def test_member_without_a_view_returns_clusterdown_with_the_reason(specs: list[NodeSpec]) -> None:
     async with background() as nursery:
         await nursery.start(serve_member, specs[0])
         client = await Client.connect(specs[0].port)
@@ -132,7 +132,7 @@ async def test_a_member_that_has_not_heard_from_a_bus_is_down_and_says_why(specs
         assert await client.ask("CLUSTER", "MYID") == node_id(0).encode()
 
 
-async def test_members_serve_their_slots_and_point_to_the_others(
+async def test_members_serve_their_slots_and_redirect_other_keys(
     specs: list[NodeSpec], bus_spec: BusSpec
 ) -> None:
     async with background() as nursery:
@@ -151,7 +151,7 @@ async def test_members_serve_their_slots_and_point_to_the_others(
         assert str(await replica.ask("SET", low, "3")) == str(moved)
 
 
-async def test_a_member_serves_on_while_the_bus_is_away(specs: list[NodeSpec], bus_spec: BusSpec) -> None:
+async def test_member_keeps_serving_while_the_bus_is_down(specs: list[NodeSpec], bus_spec: BusSpec) -> None:
     async with background() as nursery:
         async with background() as buses:
             await buses.start(bus.serve, bus_spec)
@@ -164,7 +164,7 @@ async def test_a_member_serves_on_while_the_bus_is_away(specs: list[NodeSpec], b
             await trio.lowlevel.checkpoint()
 
 
-async def test_shutdown_answers_what_came_before_it_and_closes(specs: list[NodeSpec]) -> None:
+async def test_shutdown_replies_to_earlier_commands_and_closes_connections(specs: list[NodeSpec]) -> None:
     with trio.fail_after(WAIT_TIMEOUT_S):
         async with trio.open_nursery() as nursery:
             port = await nursery.start(serve_standalone, node_alone())
@@ -195,7 +195,7 @@ async def test_a_signal_stops_a_node_gracefully(signum: signal.Signals) -> None:
                 await client.receive()
 
 
-async def test_a_client_that_never_stops_sending_does_not_hold_up_the_stop() -> None:
+async def test_flooding_client_does_not_delay_the_shutdown() -> None:
     with trio.fail_after(WAIT_TIMEOUT_S):
         async with trio.open_nursery() as nursery:
             port = await nursery.start(serve_standalone, node_alone())
@@ -217,7 +217,7 @@ async def test_a_client_that_never_stops_sending_does_not_hold_up_the_stop() -> 
             os.kill(os.getpid(), signal.SIGTERM)
 
 
-async def test_a_node_alone_has_no_cluster() -> None:
+async def test_standalone_node_has_cluster_support_disabled() -> None:
     async with background() as nursery:
         port = await nursery.start(serve_standalone, node_alone())
         client = await Client.connect(port)
@@ -225,12 +225,12 @@ async def test_a_node_alone_has_no_cluster() -> None:
         assert str(refusal) == "ERR This instance has cluster support disabled"
 
 
-def test_a_node_alone_with_a_bad_setting_does_not_start() -> None:
+def test_standalone_node_with_an_unknown_setting_does_not_start() -> None:
     with pytest.raises(EngineError, match="no-such-option"):
         node_alone({"no-such-option": "1"})
 
 
-def test_a_member_that_cannot_start_leaves_one_line(
+def test_member_startup_failure_prints_one_line(
     specs: list[NodeSpec], capsys: pytest.CaptureFixture[str]
 ) -> None:
     with closing(socket.socket()) as other:

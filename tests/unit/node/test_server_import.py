@@ -30,7 +30,7 @@ def call(*words):
     return CommandCall(arguments=tuple(word.encode() for word in words), local_address="")
 
 
-def test_an_owner_follows_a_source_until_told_to_lead():
+def test_primary_replicates_from_an_external_server_until_replicaof_no_one():
     link = Link()
     owner = ImportCapableLink(link)
     owner.become_primary()
@@ -41,7 +41,7 @@ def test_an_owner_follows_a_source_until_told_to_lead():
     assert link.told == ["lead", SOURCE, "lead"]
 
 
-def test_another_owner_ends_it():
+def test_failover_ends_the_import():
     link = Link()
     owner = ImportCapableLink(link)
     owner.become_primary()
@@ -51,7 +51,7 @@ def test_another_owner_ends_it():
     assert link.told == ["lead", SOURCE, OTHER, "lead"]
 
 
-def test_a_replica_follows_nobody_else():
+def test_replicaof_is_rejected_on_a_replica():
     owner = ImportCapableLink(Link())
     owner.replicate_from(OTHER)
     with pytest.raises(CommandError, match="not allowed in cluster mode"):

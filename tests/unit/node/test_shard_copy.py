@@ -108,7 +108,7 @@ class Node:
         self.copy.handle_change()
 
 
-def test_another_shards_data_is_no_copy_until_the_nodes_own_has_come(tmp_path: Path) -> None:
+def test_data_of_a_previous_shard_is_not_reported_until_the_node_has_synced(tmp_path: Path) -> None:
     node = Node(tmp_path, None)
     node.belong(HERE)
     node.sync()
@@ -119,7 +119,7 @@ def test_another_shards_data_is_no_copy_until_the_nodes_own_has_come(tmp_path: P
     assert (node.say().keys_count, node.say().upstream_run_id) == (3, OWNER)
 
 
-def test_files_from_before_a_move_do_not_count_after_a_restart(
+def test_files_written_before_a_move_are_not_reported_after_a_restart(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(clock, "unix_ms", lambda: 1_000)
@@ -132,7 +132,7 @@ def test_files_from_before_a_move_do_not_count_after_a_restart(
     assert Node(tmp_path, 1_100).say().keys_count == 3
 
 
-def test_files_say_which_shard_they_are_of(tmp_path: Path) -> None:
+def test_shard_id_in_the_files_decides_whether_they_are_reported(tmp_path: Path) -> None:
     node = Node(tmp_path, 1, shard_id=HERE)
     for shard_id in (HERE, THERE):
         node.belong(shard_id)
@@ -152,7 +152,7 @@ def test_files_say_which_shard_they_are_of(tmp_path: Path) -> None:
     assert Node(tmp_path, 1, shard_id=HERE).say().keys_count == 3
 
 
-def test_a_node_that_was_moved_while_it_was_away_has_no_copy_of_its_new_shard(tmp_path: Path) -> None:
+def test_node_moved_while_down_reports_no_data_for_its_new_shard(tmp_path: Path) -> None:
     node = Node(tmp_path, 1, kept=HERE)
     node.belong(THERE)
     assert node.say() == ReplicationState(entry_version=1)
@@ -160,7 +160,7 @@ def test_a_node_that_was_moved_while_it_was_away_has_no_copy_of_its_new_shard(tm
     assert node.say().keys_count == 3
 
 
-def test_a_node_that_never_moved_keeps_no_record_and_whoever_leads_has_the_shards_data(
+def test_unmoved_node_writes_no_origin_file_and_a_primary_always_reports_its_data(
     tmp_path: Path,
 ) -> None:
     node = Node(tmp_path, None)
@@ -171,18 +171,18 @@ def test_a_node_that_never_moved_keeps_no_record_and_whoever_leads_has_the_shard
     assert node.say().keys_count == 3
 
 
-def test_an_owner_names_the_copies_that_count_and_a_replica_none(tmp_path: Path) -> None:
+def test_only_a_primary_reports_up_to_date_replicas(tmp_path: Path) -> None:
     node = Node(tmp_path, None)
     assert node.say().up_to_date_replicas == ()
     node.engine.role = "primary"
     assert node.say().up_to_date_replicas == (FOLLOWER,)
 
 
-def test_the_engine_counts_copies_by_the_same_measure() -> None:
+def test_engine_and_controller_use_the_same_lag_limit() -> None:
     assert _engine.IN_SYNC_LAG_MAX_MS == MAX_REPLICA_LAG_MS
 
 
-def test_only_an_entry_that_is_another_has_the_copy_reported_anew(tmp_path: Path) -> None:
+def test_only_a_changed_entry_triggers_a_new_report(tmp_path: Path) -> None:
     copy = Node(tmp_path, None).copy
     copy.handle_entry(1, OWNER, [OWNER])
     before = copy.changed
@@ -192,7 +192,7 @@ def test_only_an_entry_that_is_another_has_the_copy_reported_anew(tmp_path: Path
     assert before.is_set()
 
 
-def test_a_node_says_why_it_would_refuse_writes_if_it_led(tmp_path: Path) -> None:
+def test_persistence_failures_are_reported_as_write_errors(tmp_path: Path) -> None:
     node = Node(tmp_path, None)
     assert node.say().write_error == ""
     node.engine.written["rdb_last_bgsave_status"] = "err"
@@ -203,14 +203,14 @@ def test_a_node_says_why_it_would_refuse_writes_if_it_led(tmp_path: Path) -> Non
     assert node.say().write_error == "it cannot write its append-only file"
 
 
-def test_a_node_says_whether_it_leads_by_itself(tmp_path: Path) -> None:
+def test_no_failover_setting_is_reported(tmp_path: Path) -> None:
     node = Node(tmp_path, None)
     assert not node.say().no_failover
     node.engine.settings[NO_FAILOVER] = "yes"
     assert node.say().no_failover
 
 
-def test_the_place_has_the_version_in_which_the_data_was_the_owners(tmp_path: Path) -> None:
+def test_position_has_the_last_version_in_which_the_data_matched_the_primary(tmp_path: Path) -> None:
     node = Node(tmp_path, None)
     node.belong(HERE)
     assert node.say().position == ReplicationPosition(version=0, replication_id="history", offset=7)
@@ -228,14 +228,14 @@ def test_the_place_has_the_version_in_which_the_data_was_the_owners(tmp_path: Pa
     assert node.say().position.version == 3
 
 
-def test_a_primary_of_an_earlier_version_is_the_one_at_the_owners_address(tmp_path: Path) -> None:
+def test_primary_of_an_older_release_without_a_run_id_is_identified_by_address(tmp_path: Path) -> None:
     node = Node(tmp_path, None)
     node.belong(HERE)
     node.sync(run="")
     assert node.say().position.version == 1
 
 
-async def test_a_copy_whose_link_breaks_in_a_hand_over_goes_on_following_until_it_has_everything(tmp_path):
+async def test_replica_is_not_fenced_in_a_switchover_until_it_reaches_the_target_offset(tmp_path):
     node = Node(tmp_path, None)
     node.belong(HERE)
     directive = NodeDirective(

@@ -67,7 +67,7 @@ class Node:
         return " ".join([*map(str, node.slots), *opened])
 
 
-async def test_slots_are_taken_from_a_node_and_given_to_it():
+async def test_slots_can_be_deleted_added_and_flushed():
     node = Node()
     assert await node.run("DELSLOTSRANGE 1 5460") == OK
     assert node.slots(0) == "0"
@@ -78,7 +78,7 @@ async def test_slots_are_taken_from_a_node_and_given_to_it():
     assert node.slots(0) == ""
 
 
-async def test_a_slot_is_opened_on_both_sides_and_given_away():
+async def test_setslot_opens_a_slot_on_both_sides_and_reassigns_it():
     node = Node(keys={7: 2})
     assert await node.run("SETSLOT 7 MIGRATING @1") == OK
     node.index = 1
@@ -91,7 +91,7 @@ async def test_a_slot_is_opened_on_both_sides_and_given_away():
     assert (node.slots(0), node.slots(1)) == ("0-6 8-5460", "7 5461-10922")
 
 
-async def test_an_open_slot_is_closed_on_one_side():
+async def test_setslot_stable_or_node_closes_an_open_slot():
     node = Node()
     await node.run("SETSLOT 7 MIGRATING @1")
     assert await node.run("SETSLOT 7 STABLE") == OK
@@ -100,7 +100,7 @@ async def test_an_open_slot_is_closed_on_one_side():
     assert node.slots(0) == "0-5460"
 
 
-async def test_an_empty_slot_can_be_given_away_without_further_ado():
+async def test_empty_slot_can_be_reassigned_without_opening_it():
     node = Node()
     assert await node.run("SETSLOT 7 NODE @1") == OK
     assert (node.slots(0), node.slots(1)) == ("0-6 8-5460", "7 5461-10922")
@@ -135,7 +135,7 @@ MISTAKES = {
 
 
 @pytest.mark.parametrize("command", MISTAKES)
-async def test_mistakes_change_nothing_and_are_answered_in_valkeys_words(command):
+async def test_errors_match_valkey_and_change_nothing(command):
     node = Node()
     await node.run("DELSLOTS 0")
     node.keys = {2: 1}
@@ -146,7 +146,7 @@ async def test_mistakes_change_nothing_and_are_answered_in_valkeys_words(command
     assert node.cluster_map is before
 
 
-async def test_a_replica_is_no_place_for_slots():
+async def test_setslot_is_rejected_on_a_replica():
     node = Node(index=3)
     with pytest.raises(CommandError, match=r"^ERR Please use SETSLOT only with masters\.$"):
         await node.run("SETSLOT 1 STABLE")

@@ -55,10 +55,10 @@ class ExportingEngine:
         return {pattern: "no"}
 
     def connect_tls(self, host: str) -> NoReturn:
-        raise AssertionError("the settings want no TLS")
+        raise AssertionError("TLS is disabled in the settings")
 
     def attach_tls(self, fd: int, tls: object) -> None:
-        raise AssertionError("the settings want no TLS")
+        raise AssertionError("TLS is disabled in the settings")
 
     def export_slots(self, fd: int, *, slots: bytes, received: bytes) -> None:
         assert (slots, received) == (bitmap(SLOTS), b":1\r\n")
@@ -158,7 +158,7 @@ class Sending:
                 await self.engine.changed.wait()
 
 
-async def test_slots_are_sent_when_both_the_coordinator_and_the_charter_say_so(
+async def test_export_starts_only_with_both_a_directive_and_an_import_in_the_map(
     taker: Taker, nursery: trio.Nursery
 ) -> None:
     sending = Sending(taker, nursery)
@@ -173,7 +173,7 @@ async def test_slots_are_sent_when_both_the_coordinator_and_the_charter_say_so(
     assert command == b"$7 CLUSTER $10 IMPORTLINK $1 1".split()
 
 
-async def test_writes_go_on_when_the_charter_says_so_and_not_before(
+async def test_paused_writes_resume_only_when_the_cluster_map_allows_it(
     taker: Taker, nursery: trio.Nursery
 ) -> None:
     sending = Sending(taker, nursery)
@@ -201,7 +201,7 @@ async def test_writes_go_on_when_the_charter_says_so_and_not_before(
     await sending.until_told("export", "pause", "resume", "end", "export")
 
 
-async def test_clients_are_sent_on_when_the_next_owner_knows_that_it_is(
+async def test_redirects_start_only_after_the_target_knows_that_it_owns_the_slots(
     taker: Taker, nursery: trio.Nursery
 ) -> None:
     sending = Sending(taker, nursery)
@@ -228,7 +228,7 @@ async def test_clients_are_sent_on_when_the_next_owner_knows_that_it_is(
         await applied.wait()
 
 
-async def test_what_has_paused_stays_so_when_the_node_ends(taker: Taker) -> None:
+async def test_slots_stay_paused_when_the_node_shuts_down(taker: Taker) -> None:
     async with trio.open_nursery() as tasks:
         sending = Sending(taker, tasks)
         sending.place((1, 7))
@@ -239,9 +239,7 @@ async def test_what_has_paused_stays_so_when_the_node_ends(taker: Taker) -> None
     assert sending.engine.told == ["export", "pause"]
 
 
-async def test_a_node_that_has_not_heard_of_the_import_is_asked_again(
-    taker: Taker, nursery: trio.Nursery
-) -> None:
+async def test_tryagain_from_the_target_is_retried(taker: Taker, nursery: trio.Nursery) -> None:
     taker.answers.insert(0, (*LET_IN, b"-TRYAGAIN No slots are on their way to this node\r\n"))
     sending = Sending(taker, nursery)
     sending.place((1, 7))
@@ -260,7 +258,7 @@ async def test_a_node_that_has_not_heard_of_the_import_is_asked_again(
     ],
     ids=["secret refused", "secret not known", "command refused", "endless line"],
 )
-async def test_a_refusal_is_reported(
+async def test_refusal_by_the_target_is_reported(
     taker: Taker, nursery: trio.Nursery, answers: tuple[bytes, ...], problem: str
 ) -> None:
     taker.answers = [answers]

@@ -10,7 +10,7 @@ from pycluster.files.view_file import load_view
 from pycluster.node.member.view_saver import ViewSaver
 
 
-async def test_the_newest_view_is_kept_when_the_node_ends(tmp_path, mock_clock):
+async def test_newest_view_is_saved_on_shutdown(tmp_path, mock_clock):
     keeper, view = ViewSaver(tmp_path), planned_view()
     newest = attrs.evolve(view, current_epoch=view.current_epoch + 1)
     async with trio.open_nursery() as tasks:
