@@ -1,4 +1,4 @@
-"""Who may import whom in Python: nobody reaches upwards, and `cluster/` does no I/O."""
+"""Python import layering: no package imports a higher layer, and `cluster/` does no I/O."""
 
 import ast
 import graphlib
@@ -24,7 +24,9 @@ MAY_IMPORT = {
     "bench": ("client", "supervisor", "bus", "runtime"),
 }
 MADE_LATE = {("cluster", "patterns"), ("async_cluster", "patterns")}
-"""A client's ``lock()`` makes a pattern, which is made of clients itself: it is imported by the call."""
+"""Allowed cycles. A client's `lock()` creates a pattern, which itself uses clients, so the call imports it
+lazily.
+"""
 DOES_IO = {"asyncio", "mmap", "os", "pathlib", "signal", "socket", "ssl", "subprocess", "time", "trio"}
 
 
@@ -45,7 +47,9 @@ def test_every_package_is_known_here():
 
 @pytest.mark.parametrize("package", ["cluster", "bus", "node", "supervisor", "client", "client.patterns"])
 def test_no_two_folders_need_each_other(package: str):
-    """A file that stands beside the folders counts as one of its own: it is below them, or joins them."""
+    """A top-level module counts as a subpackage of its own: it is either below the others or combines
+    them.
+    """
     rooms: dict[str, set[str]] = {}
     depth = package.count(".") + 1
     for path in files(package):
@@ -70,7 +74,9 @@ def files(package: str) -> Iterator[Path]:
 
 
 def room_of(parts: tuple[str, ...], depth: int) -> str:
-    """The folder in a package that a module is in, or the module itself; a package has ``depth`` parts."""
+    """Return the subpackage that contains a module, or the module itself if it is top-level. `depth` is the
+    number of components in the parent package's name.
+    """
     return parts[depth]
 
 
@@ -79,7 +85,7 @@ def is_ours(module: str, package: str = "") -> bool:
 
 
 def imported(path: Path) -> Iterator[str]:
-    """The modules that a file needs when it runs; what only type checkers see does not count."""
+    """Yield the modules that a file imports at runtime, excluding `TYPE_CHECKING` blocks."""
     tree = ast.parse(path.read_text(encoding="utf-8"))
     for_types = {
         id(inner)

@@ -12,7 +12,7 @@ from pycluster.bench.servers import Server, running_server, server_kind
 
 @pytest.fixture(scope="module")
 def valkey() -> Iterator[Server]:
-    """A Valkey that the tests of this module share."""
+    """A Valkey server shared by the tests in this module."""
     with running_server(server_kind("valkey"), core=None) as server:
         yield server
 

@@ -17,7 +17,7 @@ def test_cpu_time_agrees_with_what_the_process_says_of_itself() -> None:
 
 def test_resident_memory_grows_by_what_is_touched() -> None:
     before_bytes = memory_use(os.getpid()).rss_bytes
-    # Not from the heap, which may have as much at hand.
+    # Use mmap, because the heap may already have this much free resident memory.
     with mmap.mmap(-1, 32_000_000) as block:
         block.write(b"x" * len(block))
         assert memory_use(os.getpid()).rss_bytes - before_bytes > 0.9 * len(block)

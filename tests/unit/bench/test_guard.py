@@ -13,7 +13,7 @@ def test_all_rows_of_the_guard_exist() -> None:
 def test_a_change_is_the_median_between_ranks() -> None:
     few = median_change([1.05, 1.01, 1.02, 1.03, 1.04, 1.00])
     assert (few.percent, few.low, few.high) == pytest.approx((2.5, 0, 5))
-    # One that is far off on either side no longer matters.
+    # With more samples, one outlier on each side no longer affects the interval.
     more = median_change([0.5, 1.01, 1.02, 1.03, 1.04, 1.05, 1.06, 1.07, 2.0])
     assert (more.percent, more.low, more.high) == pytest.approx((4, 1, 7))
 

@@ -1,4 +1,4 @@
-"""How hit rates are shown."""
+"""Presentation of hit rate results."""
 
 from pathlib import Path
 

@@ -15,7 +15,7 @@ from pycluster.bench.servers import Server, info, running_server, send_inline, s
 
 @pytest.fixture(scope="module")
 def valkey() -> Iterator[Server]:
-    """A Valkey that the tests of this module share."""
+    """A Valkey server shared by the tests in this module."""
     with running_server(server_kind("valkey"), core=None) as server:
         yield server
 
@@ -65,7 +65,7 @@ def test_connections_are_as_many_as_asked_for(valkey: Server) -> None:
     before = int(info(valkey.port, "stats")["total_connections_received"])
     _loadgen.run("127.0.0.1", valkey.port, ops=100, connections=7, cluster=False)
     after = int(info(valkey.port, "stats")["total_connections_received"])
-    # One connection finds out whether there is a server, and one asks for this number.
+    # One extra connection probes the server, and another fetches this counter.
     assert after - before == 7 + 1 + 1
 
 
@@ -95,7 +95,7 @@ def test_an_interrupt_ends_a_run(valkey: Server) -> None:
     process = subprocess.Popen(
         [sys.executable, "-c", program, str(valkey.port)], stdout=subprocess.PIPE, text=True
     )
-    # Only a run that has begun has so many connections.
+    # The run has started once this many clients are connected.
     while int(info(valkey.port, "clients")["connected_clients"]) < 50:
         assert process.poll() is None
     process.send_signal(signal.SIGINT)

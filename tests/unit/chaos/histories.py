@@ -14,10 +14,10 @@ KEYS = ("a", "b", "c")
 def valid_history(
     rng: random.Random, *, length: int, overlap: int, indeterminate: float
 ) -> list[Transaction]:
-    """Execute random transactions in sequence, and stretch each to an interval around its instant.
+    """Execute random transactions serially, then widen each to an interval around its execution time.
 
-    Half of the histories have unique values; the others repeat values and delete keys. Times are whole
-    numbers, so intervals often touch. An operation is ``indeterminate`` with that probability.
+    Half of the histories have unique values; the others repeat values and delete keys. Times are integers, so
+    intervals often touch. `indeterminate` is the probability that an operation gets no reply.
     """
     keys = KEYS[: rng.randint(1, len(KEYS))]
     is_unique, numbers = rng.random() < 0.5, itertools.count()

@@ -1,4 +1,4 @@
-"""The checker of histories, against examples and a search through all orders."""
+"""The linearizability checker, tested against examples and a brute-force search."""
 
 from itertools import permutations
 
@@ -9,12 +9,12 @@ from pycluster.chaos.linearizability import NEVER, Operation, is_linearizable
 
 
 def write(begin, end, value):
-    """A write of one key."""
+    """Build a write to the single test key."""
     return Operation(begin=begin, end=end, is_write=True, value=value)
 
 
 def read(begin, end, value):
-    """A read of the same key."""
+    """Build a read of the single test key."""
     return Operation(begin=begin, end=end, is_write=False, value=value)
 
 
@@ -68,7 +68,7 @@ def test_many_writes_without_a_reply_take_no_time():
 
 
 def explains(order):
-    """Whether this very order explains all replies, and no operation comes before one that had ended."""
+    """Return whether `order` is consistent with all replies and with real-time order."""
     value = None
     for index, each in enumerate(order):
         if any(later.end < each.begin for later in order[index + 1 :]):
@@ -81,7 +81,7 @@ def explains(order):
 
 
 def by_trying_all_orders(history):
-    """The slow twin."""
+    """Check linearizability by trying every permutation (the reference implementation)."""
     answered = [each for each in history if each.end != NEVER]
     open_writes = [each for each in history if each.end == NEVER and each.is_write]
     for count in range(2 ** len(open_writes)):

@@ -1,4 +1,4 @@
-"""The picture of a run."""
+"""The HTML report of a chaos run."""
 
 from pycluster.chaos.html_report import to_html
 from pycluster.chaos.run import Outcome

@@ -1,4 +1,4 @@
-"""What scenarios expect of a cluster, and where they are not played."""
+"""Expectations and skip conditions of chaos scenarios."""
 
 import signal
 import time
@@ -17,7 +17,7 @@ from pycluster.supervisor.provisioning.up_options import UpOptions
 
 
 class FakeClient:
-    """A client whose writes after the first fail a few times, each after a moment."""
+    """A client whose writes after the fault fail `failures` times, each after a short delay."""
 
     def __init__(self, failures: int) -> None:
         self._failures = failures
@@ -38,7 +38,7 @@ class FakeClient:
 
 
 class FakeFaults:
-    """Keeps what is said."""
+    """Records the notes that a scenario logs."""
 
     def __init__(self) -> None:
         self.texts: list[str] = []
@@ -48,7 +48,7 @@ class FakeFaults:
 
 
 class FakeProcess:
-    """Takes any signal."""
+    """Accepts and ignores any signal."""
 
     def send_signal(self, _number: signal.Signals) -> bool:
         return True

@@ -1,4 +1,4 @@
-"""Which lost writes a fault explains in eventual mode."""
+"""Which lost writes are tolerated after a fault, by consistency mode."""
 
 import pytest
 
@@ -9,7 +9,7 @@ FAULT_S = 100.0
 
 
 def _judge_lost(begin: float, end: float, *, acknowledged: bool) -> Verdict:
-    """The verdict on a run in which one write was confirmed and is gone."""
+    """Return the verdict for a run in which one acknowledged write was lost."""
     write = Operation(begin=begin, end=end, is_write=True, value="1")
     return check_run({"key": [write]}, {"key": None}, [], [FAULT_S], acknowledged=acknowledged)
 

@@ -1,4 +1,4 @@
-"""The addresses of ``--bind``."""
+"""Parsing of `--bind` addresses."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""The files that Redis's settings for TLS name are looked at before anything runs with them."""
+"""Validation of the files in the TLS settings before they are used."""
 
 from pathlib import Path
 
@@ -13,13 +13,13 @@ DAY_S = 86_400
 
 @pytest.fixture(scope="module")
 def settings(tmp_path_factory: pytest.TempPathFactory) -> dict[str, str]:
-    """A host's certificate, and whom it believes."""
+    """TLS settings with a host certificate and the CA that it trusts."""
     return Authority.make(tmp_path_factory.mktemp("authority") / "ours").certify("host")
 
 
 @pytest.fixture(scope="module")
 def stranger(tmp_path_factory: pytest.TempPathFactory) -> dict[str, str]:
-    """The same from an authority that nobody here believes."""
+    """TLS settings issued by an untrusted CA."""
     return Authority.make(tmp_path_factory.mktemp("authority") / "theirs").certify("stranger")
 
 

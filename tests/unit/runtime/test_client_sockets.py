@@ -17,7 +17,7 @@ from pycluster.runtime.client_sockets import (
 
 @pytest.fixture(autouse=True)
 def parent(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """Where the folders are, in place of /tmp."""
+    """Create the socket folders in `tmp_path` instead of /tmp."""
     monkeypatch.setattr(client_sockets, "PARENT", tmp_path)
     return tmp_path
 

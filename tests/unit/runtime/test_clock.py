@@ -1,4 +1,4 @@
-"""Where time and randomness come from."""
+"""Sources of time and randomness."""
 
 import multiprocessing
 from collections.abc import Callable

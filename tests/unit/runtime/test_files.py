@@ -1,4 +1,4 @@
-"""Replacing files, on file systems that can do more or less."""
+"""Atomic file replacement, including on file systems where fsync fails."""
 
 import errno
 import os
@@ -34,7 +34,7 @@ def test_what_cannot_be_replaced_stays_and_nothing_is_left_beside_it(
 def test_a_directory_that_can_never_be_synced_is_no_failure(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    # Those of /proc answer EINVAL.
+    # Fsync on a directory in /proc fails with EINVAL.
     sync_directory(Path("/proc/self"))
     monkeypatch.setattr(os, "fsync", refuse(errno.EIO))
     with pytest.raises(OSError, match="Input"):

@@ -1,4 +1,4 @@
-"""Frames: however they are cut they mean the same, and nothing but plain CBOR maps gets through."""
+"""Framing: decoding is independent of chunk boundaries, and only plain CBOR maps are accepted."""
 
 import datetime
 from typing import Any

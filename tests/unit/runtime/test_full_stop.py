@@ -1,4 +1,4 @@
-"""The sign that a cluster's processes are all being stopped."""
+"""The marker indicating that all of a cluster's processes are being stopped."""
 
 from pathlib import Path
 

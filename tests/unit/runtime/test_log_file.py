@@ -1,4 +1,4 @@
-"""A log file that others rename."""
+"""Reopening the log file after external rotation."""
 
 import logging
 import os

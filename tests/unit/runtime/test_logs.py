@@ -1,4 +1,4 @@
-"""Log lines: one an event, for people or for machines."""
+"""Log formats: one entry per event, as text or JSON."""
 
 import io
 import json

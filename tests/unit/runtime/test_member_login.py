@@ -1,4 +1,4 @@
-"""What a process of the cluster says to a node to be let in; the engine's tests have the same digits."""
+"""Challenge-response login of a cluster process to a node. The engine's tests use the same test vectors."""
 
 import pytest
 

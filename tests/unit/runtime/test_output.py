@@ -1,4 +1,4 @@
-"""Output that nobody reads."""
+"""Output is dropped, without blocking or raising, when it has no reader."""
 
 import os
 import pty

@@ -1,4 +1,4 @@
-"""A host that makes its certificate has one that clients and other hosts accept, whatever the clock says."""
+"""Auto-generated host certificates are accepted by clients and other hosts, even after clock jumps."""
 
 import ssl
 from pathlib import Path
@@ -25,7 +25,9 @@ def validity_of(folder: Path) -> Validity:
 
 
 def calls(folder: Path, name: str, authority: Path) -> None:
-    """Connect to a server with these files by this name, as strictly as Python's newest clients do."""
+    """Complete a TLS handshake with a server that uses the files in `folder`, verifying host `name` as
+    strictly as recent Python clients do.
+    """
     client = ssl.create_default_context(cafile=authority)
     client.verify_flags |= ssl.VERIFY_X509_STRICT
     server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)

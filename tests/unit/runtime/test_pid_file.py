@@ -1,4 +1,4 @@
-"""The file with a process's pid."""
+"""The pid file of a process."""
 
 import logging
 import os

@@ -1,4 +1,4 @@
-"""Sockets at which only the same user reaches a process."""
+"""Unix sockets that only their owner can connect to."""
 
 import socket
 import stat

@@ -1,4 +1,4 @@
-"""Redis's configuration syntax. Errors and files are those of redis-server 7.0."""
+"""The redis.conf syntax. Expected errors and file contents match redis-server 7.0."""
 
 import pytest
 from hypothesis import given

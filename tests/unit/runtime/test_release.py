@@ -1,4 +1,4 @@
-"""The version that a process says it runs."""
+"""Detection of the installed pycluster version."""
 
 import importlib.metadata
 import runpy

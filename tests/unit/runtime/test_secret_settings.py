@@ -1,4 +1,4 @@
-"""Passwords that stand on a command line, in a file or in the environment."""
+"""Passwords passed on the command line, in a file or in the environment."""
 
 import os
 import shlex

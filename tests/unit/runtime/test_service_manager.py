@@ -1,4 +1,4 @@
-"""What a service manager hears."""
+"""Notifications to the service manager (`sd_notify`)."""
 
 import logging
 import socket

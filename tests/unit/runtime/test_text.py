@@ -1,4 +1,4 @@
-"""Users' text is cut only where servers cut it."""
+"""User-supplied text is split only on the separators that servers use, not on Unicode whitespace."""
 
 from pathlib import Path
 

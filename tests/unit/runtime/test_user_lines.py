@@ -1,4 +1,4 @@
-"""Users among the settings are words again after they were a line."""
+"""ACL user definitions round-trip between argument lists and setting lines."""
 
 import pytest
 from hypothesis import given

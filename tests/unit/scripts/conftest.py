@@ -1,4 +1,4 @@
-"""Checkouts that have never been built, on machines that have only some programs."""
+"""Fixtures for running the scripts in an unbuilt checkout with a minimal PATH."""
 
 import shutil
 import subprocess
@@ -9,7 +9,7 @@ import pytest
 from support.waiting import WAIT_TIMEOUT_S
 
 CHECKOUT = Path(__file__).resolve().parents[3]
-# What the scripts themselves call.
+# Programs that the scripts themselves call.
 BASICS = (
     "bash",
     "dirname",
@@ -31,7 +31,7 @@ Run = Callable[..., subprocess.CompletedProcess[str]]
 
 @pytest.fixture
 def checkout(tmp_path: Path) -> Path:
-    """A checkout as far as the scripts look at it."""
+    """A minimal checkout with only the files that the scripts read."""
     root = tmp_path / "checkout"
     shutil.copytree(CHECKOUT / "scripts", root / "scripts")
     for name in ("pyproject.toml", "setup.py", "Cargo.toml"):
@@ -41,7 +41,7 @@ def checkout(tmp_path: Path) -> Path:
 
 @pytest.fixture
 def tools(tmp_path: Path) -> Path:
-    """A folder that is all of PATH, with the basics in it."""
+    """The only directory on PATH, containing links to `BASICS`."""
     folder = tmp_path / "bin"
     folder.mkdir()
     for name in BASICS:
@@ -53,10 +53,10 @@ def tools(tmp_path: Path) -> Path:
 
 @pytest.fixture
 def run(checkout: Path, tools: Path) -> Run:
-    """Runs a script of the checkout: ``run("pycluster", "status", VARIABLE="value")``."""
+    """A function that runs a script in the checkout: `run("pycluster", "status", VARIABLE="value")`."""
 
     def run_script(script: str, *words: str, **variables: str) -> subprocess.CompletedProcess[str]:
-        # Cargo is also looked for in the home directory, where rustup puts it.
+        # The scripts also search for Cargo in the home directory, where rustup installs it.
         environment = {"PATH": str(tools), "HOME": str(tools.parent), **variables}
         return subprocess.run(
             [str(checkout / "scripts" / script), *words],
@@ -73,7 +73,9 @@ def run(checkout: Path, tools: Path) -> Run:
 
 @pytest.fixture
 def program(tools: Path) -> Callable[..., Path]:
-    """Puts a shell script into PATH, or anywhere: ``program("rustc", "echo rustc 1.90.0")``."""
+    """A function that creates a shell script on PATH or at an absolute path:
+    `program("rustc", "echo rustc 1.90.0")`.
+    """
 
     def write(name: str | Path, text: str) -> Path:
         path = tools / name

@@ -1,4 +1,4 @@
-"""How the client's blocking side is made from its async one."""
+"""Generation of the blocking client from the async client."""
 
 import runpy
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""When the start scripts build, what they show of it, and what they say when it fails."""
+"""Builds by the launcher scripts: when they run, their progress output and their error messages."""
 
 import fcntl
 import os
@@ -14,7 +14,7 @@ from pycluster.supervisor.cli import COMMANDS
 
 Run = Callable[..., subprocess.CompletedProcess[str]]
 
-# pip and cargo as they talk, shortened.
+# Abridged output of pip and cargo.
 SUCCESS = """
 Collecting trio>=0.27 (from pycluster==0.1.0)
   Running command Building editable for pycluster (pyproject.toml)
@@ -41,7 +41,7 @@ ERROR: Could not build wheels for pycluster, which is required to install pyproj
 
 @pytest.fixture
 def builder(checkout: Path, program: Callable[..., Path]) -> Callable[..., None]:
-    """Makes a machine where all tools are there, and pip prints a text and ends with a status."""
+    """A function that installs fake build tools, with a pip that prints `output` and exits with `status`."""
 
     def prepare(output: str, status: int = 0) -> None:
         (checkout / "pip-output").write_text(output)
@@ -50,7 +50,7 @@ def builder(checkout: Path, program: Callable[..., Path]) -> Callable[..., None]
         program("rustc", "echo rustc 1.99.0")
         pip = f"while IFS= read -r line; do echo \"$line\"; done <'{checkout}/pip-output'; exit {status}"
         environment = program(checkout / "python", f'case "$*" in *--editable*) {pip};; esac; echo "ran $*"')
-        # `python3 -m venv FOLDER` is all that matters here of what it is asked.
+        # The fake `python3` only needs to handle `python3 -m venv FOLDER`.
         make = f'mkdir -p "$3/bin"; {shutil.which("ln")} -s "{environment}" "$3/bin/python"'
         program("python3", f'if [[ "$2" == venv ]]; then {make}; fi')
 
@@ -114,7 +114,7 @@ def test_an_environment_for_tests_stays_one_when_a_build_fails(
     assert "with what the tests need" in run("pycluster", "up").stderr
 
 
-# Whether a command runs the engine of the sources as they are, so that an outdated one has to be built first.
+# Whether each command runs the engine from the current sources, and so must rebuild an outdated engine first.
 USES_ENGINE = {
     "up": True,
     "down": False,
@@ -206,7 +206,7 @@ def test_an_interrupted_build_is_no_failed_one(
     checkout: Path, tools: Path, builder: Callable[..., None], program: Callable[..., Path]
 ) -> None:
     builder(SUCCESS)
-    # As pip does: it ends by itself, with a status of its own.
+    # Like pip, catch SIGINT and exit with an ordinary error status.
     pip = f"trap 'exit 1' INT; echo '  Compiling libc v1'; {shutil.which('sleep')} 30"
     program(checkout / "python", pip)
     with _start_up(checkout, tools) as building:

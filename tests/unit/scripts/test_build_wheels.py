@@ -1,4 +1,4 @@
-"""What wheels say of themselves, and slips on the command line of what makes them."""
+"""Wheel metadata, and argument errors in the packaging scripts."""
 
 import runpy
 import subprocess

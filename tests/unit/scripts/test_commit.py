@@ -1,4 +1,4 @@
-"""Builds of other commits, which scripts compare this one with."""
+"""Building other commits for comparison with the current checkout."""
 
 import shutil
 import subprocess
@@ -19,7 +19,7 @@ def git(folder: Path, *words: str) -> str:
 
 @pytest.fixture
 def checkout(tmp_path: Path) -> Path:
-    """A repository whose build is a line in a file."""
+    """A git repository whose fake build appends a line to a file."""
     root = tmp_path / "checkout"
     (root / "scripts" / "lib").mkdir(parents=True)
     (root / "scripts" / "lib" / "venv.sh").write_text(VENV)

@@ -1,4 +1,4 @@
-"""The start scripts on a machine that lacks something: one line that says what to install."""
+"""When a build tool is missing, the launcher scripts print one line naming what to install."""
 
 import os
 import subprocess

@@ -1,4 +1,4 @@
-"""What the scripts need of the environment before they run pycluster."""
+"""The scripts' check of the virtual environment before they run pycluster."""
 
 import re
 import subprocess

@@ -1,4 +1,4 @@
-"""redis-server's command line and configuration files. What is wrong with a line, Valkey says as well."""
+"""The redis-server command line and configuration files. Error messages are compared with Valkey's."""
 
 import codecs
 import subprocess
@@ -14,7 +14,7 @@ from pycluster.server.start import read_configuration
 
 
 def read(directory: Path, data: bytes, *words: str) -> Configuration:
-    """The configuration of a file in a directory, and of options."""
+    """Write `data` to a redis.conf in `directory` and parse it together with the command-line options."""
     file = directory / "redis.conf"
     file.write_bytes(data)
     return read_configuration(parse_arguments([str(file), *words]))
@@ -210,7 +210,7 @@ def test_what_is_wrong_is_said_as_valkey_says_it(
         check=False,
     )
     assert done.returncode == 1
-    # Redis's word for a primary is the older one.
+    # Redis says "master" where Valkey says "primary".
     assert str(caught.value).replace("master port", "primary port") == done.stderr.split("***\n")[1].rstrip()
 
 
@@ -227,7 +227,7 @@ def test_a_password_may_come_from_a_file_or_the_environment(
         "primaryauth": "a primary's",
         "user": "ada on >secret",
     }
-    # CONFIG REWRITE does not write them into the file.
+    # CONFIG REWRITE does not write these passwords to the file.
     assert found.included.keys() == {"requirepass", "primaryauth"}
     with pytest.raises(ConfigFileError, match="No such file"):
         read(tmp_path, b"masterauth-file none\n")

@@ -1,4 +1,4 @@
-"""Records of processes are worth something in the directory they were written for."""
+"""Process records are valid only in the directory that they were written for."""
 
 import os
 import shutil
@@ -19,7 +19,7 @@ CONFIG = UpOptions(nodes=1, replicas=0).new_config()
 
 @pytest.fixture
 def directory(tmp_path: Path) -> Iterator[ClusterDirectory]:
-    """A cluster whose supervisor, bus and only node are this process."""
+    """A cluster directory that records this process as its supervisor, bus and only node."""
     directory, myself = ClusterDirectory(tmp_path / "data"), ProcessIdentity.of(os.getpid())
     assert myself is not None
     directory.make()

@@ -1,4 +1,4 @@
-"""Hosts restart one after the other, and the first that cannot ends it."""
+"""A rolling restart handles one host at a time and stops at the first failure."""
 
 from collections.abc import Iterable
 
@@ -22,7 +22,7 @@ def _no_waiting(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 class _Hosts:
-    """Answer what they are told to, in turn."""
+    """Fake hosts that return scripted replies in order."""
 
     def __init__(self, answers: Iterable[RestartStatus]) -> None:
         self._answers = iter(answers)

@@ -1,4 +1,4 @@
-"""Backoff: the first death costs nothing, a series of them ever more."""
+"""Restart backoff: no delay after the first crash, then exponentially growing delays."""
 
 from pycluster.supervisor.processes.backoff import DELAY_FIRST_MS, DELAY_MAX_MS, STABLE_AFTER_MS, Backoff
 

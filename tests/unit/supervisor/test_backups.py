@@ -1,4 +1,4 @@
-"""Backups by schedule: when they are taken, what stays, and what is said of those that failed."""
+"""Scheduled backups: timing, retention and failure reporting."""
 
 import os
 from collections.abc import Callable
@@ -25,7 +25,7 @@ async def run_here(function: Callable[..., Any], *arguments: Any) -> Any:
 
 
 class World:
-    """A cluster's directory and its backups, while time passes as trio's does."""
+    """A cluster directory and its backup folder, with the wall clock driven by trio's clock."""
 
     def __init__(self, path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         self.directory, self.folder = path / "cluster", path / "backups"
@@ -33,7 +33,7 @@ class World:
         self.problem = ""
         self.tried_s: list[int] = []
         monkeypatch.setattr(clock, "unix_ms", lambda: NOW_MS + round(1_000 * trio.current_time()))
-        # The clock would jump while a thread works.
+        # Run inline, because the mock clock would jump while a worker thread runs.
         monkeypatch.setattr(trio.to_thread, "run_sync", run_here)
 
     async def take(self, place: Path) -> str:
@@ -43,7 +43,7 @@ class World:
         return self.problem
 
     async def run(self, seconds: float) -> None:
-        """Have a supervisor take backups for so long."""
+        """Run the backup scheduler for `seconds`."""
         keeper = BackupScheduler(self.directory, lambda: CLUSTER, self.take)
         with trio.move_on_after(seconds):
             await keeper.run()

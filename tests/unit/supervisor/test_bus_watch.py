@@ -1,4 +1,4 @@
-"""A bus that hangs is replaced, and one that is only busy, or whose supervisor slept, is not."""
+"""A hung bus is restarted, but not a CPU-starved bus or one whose supervisor was suspended."""
 
 import signal
 import subprocess
@@ -33,7 +33,7 @@ from pycluster.supervisor.directory.records import FileLock
 
 
 def _first_problem(silence: BusHangDetector, *, is_stopped: bool, begin_ms: int) -> tuple[int, str]:
-    """When a bus that says nothing from now on is given up, and why."""
+    """Return how many ms it takes to declare an unresponsive bus hung, and the reason."""
     now_ms = begin_ms
     while True:
         now_ms += CHECK_INTERVAL_MS
@@ -68,7 +68,7 @@ def test_a_bus_that_gets_no_processor_is_not_blamed() -> None:
 
 @attrs.define
 class _Process:
-    """What the system says of a process."""
+    """Fake scheduler statistics of a process."""
 
     processor_times: tuple[int, int] = (50, 10)
     state: str = "S"

@@ -1,4 +1,4 @@
-"""One `up` at a time changes a cluster."""
+"""Only one `up` at a time can change a cluster."""
 
 import threading
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""`pycluster check`: what it says of a file, and how it ends."""
+"""Output and exit status of `pycluster check`."""
 
 import json
 from pathlib import Path
@@ -9,7 +9,7 @@ from click.testing import CliRunner
 from pycluster.supervisor.commands.check import check
 from pycluster.supervisor.errors import InputError
 
-# One of the words about the file, one key that expires and one that does not; no checksum was computed.
+# An RDB file with one AUX field, one key with a TTL, one key without, and no checksum.
 WHOLE = (
     b"REDIS0011"
     b"\xfa\x09redis-ver\x057.2.4"

@@ -1,4 +1,4 @@
-"""Settings of all hosts: what is said when they can't be changed, or when nodes have others."""
+"""Cluster-wide settings: errors when a change fails, and detection of nodes with different values."""
 
 import errno
 import os
@@ -31,7 +31,7 @@ WRONG = SettingsReply(problem="no.")
 
 
 def _cluster_map(count: int) -> ClusterMap:
-    """A cluster of so many hosts that all vote."""
+    """Return a cluster map with `count` hosts, all of them voters."""
     ids = [f"{number:040x}" for number in range(count)]
     hosts = [HostRecord(host_id=each, bus_host=f"h{each[-1]}", bus_port=17000) for each in ids]
     config = UpOptions(nodes=1, replicas=0).new_config()
@@ -76,7 +76,7 @@ def test_a_node_without_what_all_hosts_were_given_is_found() -> None:
         "7001: its hz is 10, and all hosts were given 30; "
         "remedy: apply the cluster-wide value again: `config set hz 30`"
     )
-    # Somebody may have given it another value on purpose.
+    # The value may have been overridden on purpose, so this is only a note.
     [note] = check_setting_drift(seen, ["7002"], [], str)
     assert note.is_note
     assert note.command == "config set hz 30"

@@ -1,4 +1,4 @@
-"""What a later `up` gives all hosts, and what stays with its own."""
+"""Which options of a repeated `up` apply cluster-wide, and which remain per-host."""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -23,7 +23,7 @@ from pycluster.supervisor.provisioning.up_options import UpOptions
 
 @pytest.fixture
 def asked(monkeypatch: pytest.MonkeyPatch) -> list[dict[str, str]]:
-    """What the hosts are asked for; there are two, without nodes that anybody could ask."""
+    """Records the changes requested of a fake cluster that has two hosts and no nodes."""
     changes: list[dict[str, str]] = []
 
     def change_all(_directory: object, change_of: Callable[[ClusterSettings], ChangeSettings]) -> list[str]:
@@ -91,7 +91,7 @@ def test_a_host_that_cannot_follow_leaves_a_change_to_this_one(
     monkeypatch.setattr(cluster_wide_options, "change_cluster_wide", refused)
     [said] = give(config_with(), hz="20")
     assert said == "only this host gets hz, as not all can: host two is of an earlier version"
-    # What all hosts have in common is the same on all, or stays.
+    # A setting that is already cluster-wide changes on all hosts or on none.
     with pytest.raises(SupervisorError):
         give(config_with({"hz": "10"}), hz="20")
 

@@ -1,4 +1,4 @@
-"""What a host's nodes run with where all hosts have settings in common."""
+"""Effective node settings on a host when the cluster has cluster-wide settings."""
 
 from pycluster.cluster.map.cluster_settings import ClusterSetting, ClusterSettings
 from pycluster.runtime.user_lines import USERS

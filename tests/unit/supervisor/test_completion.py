@@ -1,4 +1,4 @@
-"""Words that shells complete, asked for as their scripts ask."""
+"""Shell completion, invoked the way the shells' completion scripts do."""
 
 import os
 import subprocess
@@ -16,7 +16,7 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
 
 @pytest.fixture
 def complete(monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]):
-    """What bash is told of a line that ends where Tab was pressed."""
+    """A function that returns the bash completions for a line, with the cursor at its end."""
 
     def ask(line: str) -> list[str]:
         monkeypatch.setenv(COMPLETE_VARIABLE, "bash_complete")
@@ -69,7 +69,7 @@ def test_the_list_of_commands_describes_each_as_its_own_help_does() -> None:
         command = cli.get_command(context, name)
         assert command is not None
         assert listed[name] == command.get_short_help_str()
-        # Tools that document or call commands find their options.
+        # Tools that document or invoke commands must be able to introspect their options.
         assert command.params
 
 

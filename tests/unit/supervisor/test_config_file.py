@@ -1,4 +1,4 @@
-"""`up --config FILE`: files as people save them, and what is said of wrong lines."""
+"""`up --config FILE`: file encodings, includes and errors for invalid lines."""
 
 from pathlib import Path
 
@@ -32,7 +32,7 @@ def _command(**options: object) -> object:
 
 @pytest.fixture
 def file(tmp_path: Path) -> Path:
-    """A configuration file that is yet to be written."""
+    """The path of a configuration file that does not exist yet."""
     return tmp_path / "cluster.conf"
 
 

@@ -1,4 +1,4 @@
-"""What the console shows, and to whom."""
+"""The web console: its data and its access checks."""
 
 import re
 from importlib import resources
@@ -145,7 +145,7 @@ def test_events_do_not_quote_logs(kind: str, reason: str, shown: str) -> None:
 def test_the_page_is_small_and_runs_only_its_own_script() -> None:
     page = resources.files("pycluster.supervisor.console").joinpath("page.html").read_text(encoding="utf-8")
     assert len(page.encode()) < PAGE_BYTES_MAX
-    # Text is never made to HTML, and nothing comes from elsewhere.
+    # The page never interprets text as HTML and loads no external resources.
     assert not re.search(r"innerHTML|outerHTML|insertAdjacent|document\.write|\bon\w+=|style=|@import", page)
     assert re.findall(r"https?://[^\"'\s]+", page) == ["http://www.w3.org/2000/svg"]
     policy = content_security_policy(page)

@@ -1,4 +1,4 @@
-"""What the command line says of a supervisor that does not answer."""
+"""CLI errors when the supervisor does not respond."""
 
 import socket
 import threading

@@ -1,4 +1,4 @@
-"""What a node says of its databases, and their load since the last look."""
+"""Per-database statistics of a node, and command rates between samples."""
 
 import pytest
 
@@ -28,6 +28,6 @@ def test_a_load_is_that_since_the_last_look(monkeypatch: pytest.MonkeyPatch) -> 
     now_ms += 2_000
     [second] = meter.read("a", {0: DatabaseState(keys_count=1, commands_count=900)}, uptime_s=52)
     assert describe_database(6379, second) == "port 6379, database 0: 1 key, 200 commands/s"
-    # Another process of the node has begun to count anew.
+    # A new incarnation of the node counts from zero again.
     [other] = meter.read("b", {0: DatabaseState(commands_count=10)}, uptime_s=1)
     assert other.commands_per_s == 10

@@ -1,4 +1,4 @@
-"""What is said of a node that ended, and may do so again."""
+"""Diagnosis of nodes that crash and may crash again."""
 
 from pathlib import Path
 

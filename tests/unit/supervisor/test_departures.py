@@ -1,4 +1,4 @@
-"""Who goes when a node is removed, and what the cluster cannot do without."""
+"""Planning a node removal: which nodes leave, and which removals are refused."""
 
 import attrs
 import pytest
@@ -13,7 +13,7 @@ from pycluster.supervisor.provisioning.node_removal import names, plan_removal
 
 
 def cluster(*, primaries: int = 3, replicas: int = 1, more: str = "", **settings: str) -> ClusterConfig:
-    """A cluster on ports from 7000 on; ``more`` names primaries that have a replica more than the others."""
+    """Return a cluster with ports from 7000. `more` names the primaries that get an extra replica."""
     count = primaries * (1 + replicas)
     config = ClusterConfig.new(
         host="127.0.0.1", port=7000, nodes=count, replicas=replicas, settings=settings, log_format="text"
@@ -26,7 +26,7 @@ def cluster(*, primaries: int = 3, replicas: int = 1, more: str = "", **settings
 
 
 def cluster_map_of(config: ClusterConfig) -> ClusterMap:
-    """All as it was planned; the other nodes of the cluster are on another host."""
+    """Return the initial cluster map for `config`, with all nodes on one host."""
     return initial_cluster_map(
         config.cluster_id, to_planned_nodes(config, config.nodes), "a" * 40, new_id=shard_ids()
     )
@@ -62,7 +62,7 @@ def test_the_last_copy_stays_unless_it_is_said_that_it_may_go() -> None:
     )
     cluster_map = cluster_map_of(config)
     assert names(plan_removal(config, cluster_map, config.node("7003"), is_forced=True).leaving) == ["7003"]
-    # Where there are no slots, nothing could be lost.
+    # A shard without slots has no data to lose.
     shards = tuple(attrs.evolve(shard, slots=()) for shard in cluster_map.shards)
     emptied = attrs.evolve(cluster_map, shards=shards)
     assert names(plan_removal(config, emptied, config.node("7003")).leaving) == ["7003"]
@@ -86,7 +86,7 @@ def test_replicas_on_other_hosts_stay_and_a_node_that_was_taken_out_just_goes() 
     departure = plan_removal(here, cluster_map, here.node("7000"))
     assert names(departure.leaving) == ["7000"]
     assert [[node.name for node in move] for move in departure.moves] == [["7003", "7001"]]
-    # A name is also a port, which others may have on their hosts.
+    # Node names are ports, which can repeat across hosts, so a remote node is named by its address.
     there = config.without_nodes([config.node("7000").node_id])
     with pytest.raises(InputError, match=r"`add-node --replica-of 127\.0\.0\.1:7000` makes"):
         plan_removal(there, cluster_map, there.node("7003"))

@@ -1,4 +1,4 @@
-"""What `up` prints where there is no terminal."""
+"""Output of `up` when stdout is not a terminal."""
 
 from pathlib import Path
 

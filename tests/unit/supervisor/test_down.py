@@ -1,4 +1,4 @@
-"""What `down` waits for."""
+"""Concurrent `down` commands."""
 
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path

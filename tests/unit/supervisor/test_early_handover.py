@@ -1,4 +1,4 @@
-"""A primary of an earlier version has a successor before it is told to end."""
+"""A primary that runs an older version is switched over before it is stopped."""
 
 import json
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""Which failures are wrong input, and which are the machine's."""
+"""Classification of OS errors as input errors or system failures."""
 
 import errno
 import os

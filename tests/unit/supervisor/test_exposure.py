@@ -1,4 +1,4 @@
-"""Whether `up` says that anybody on the network could use a cluster."""
+"""Warnings from `up` when the cluster is reachable over the network without authentication."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""The process of `/metrics`, `/ready` and the console outlives whatever a node says."""
+"""The process that serves `/metrics`, `/ready` and the console survives any node reply."""
 
 from pathlib import Path
 

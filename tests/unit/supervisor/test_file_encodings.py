@@ -1,4 +1,4 @@
-"""Files that users supply are read like clean UTF-8, or the error names the cause."""
+"""User-supplied files in other encodings are read like UTF-8, or the error names the cause."""
 
 import codecs
 from collections.abc import Callable

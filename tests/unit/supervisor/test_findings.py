@@ -1,4 +1,4 @@
-"""What `doctor` finds in files, and that it leaves well ones alone."""
+"""`doctor`'s checks of the files in a cluster directory."""
 
 from pathlib import Path
 from typing import Any
@@ -20,13 +20,13 @@ CONFIG = UpOptions(nodes=4, replicas=1, port=7000).new_config()
 
 
 def words(command: str) -> str:
-    """Commands as they are typed where no folder has to be named."""
+    """Format a command line as it is shown when `--dir` is not needed."""
     return f"pycluster {command}"
 
 
 @pytest.fixture
 def directory(tmp_path: Path) -> ClusterDirectory:
-    """The directory of a cluster that has been up."""
+    """The directory of a cluster that has run before."""
     directory = ClusterDirectory(tmp_path)
     write_initial_state(directory, CONFIG)
     directory.write(CONFIG)
@@ -35,7 +35,7 @@ def directory(tmp_path: Path) -> ClusterDirectory:
 
 
 def found(files: ClusterFiles) -> list[tuple[str, str]]:
-    """Where something is wrong, and what it is a case of."""
+    """Return the kind and location of each finding."""
     return [(finding.kind, finding.where) for finding in check_files(files, words)]
 
 

@@ -1,4 +1,4 @@
-"""Nodes join and leave the process tree of a cluster that is up, and a crash in between is made good."""
+"""Adding and removing nodes in a running cluster's process tree, including recovery from a crash midway."""
 
 import errno
 import os
@@ -35,7 +35,7 @@ from pycluster.supervisor.supervision.membership import Membership, RefusedError
 
 
 class SleepingForker:
-    """Starts processes that do nothing but live."""
+    """A fake forker that starts `sleep` processes."""
 
     def __init__(self) -> None:
         self.processes: dict[int, subprocess.Popen[bytes]] = {}
@@ -58,7 +58,7 @@ class SleepingForker:
 
 @attrs.define
 class Host:
-    """A cluster's directory, a bus that runs, and stand-ins for the nodes."""
+    """A cluster directory with a real bus and fake nodes."""
 
     directory: ClusterDirectory
     config: ClusterConfig
@@ -66,7 +66,7 @@ class Host:
 
     @asynccontextmanager
     async def supervised(self) -> AsyncIterator[tuple[Membership, process_tree.ProcessTree]]:
-        """A supervisor at work."""
+        """Run a supervisor's process tree for the duration of the block."""
         config = self.directory.load()
         assert config is not None
         sockets = PlainSockets()
@@ -86,11 +86,11 @@ class Host:
             tasks.cancel_scope.cancel()
 
     async def share_anew(self, _before: ClusterConfig) -> None:
-        """The nodes have no memory to share."""
+        """Do nothing: these nodes have no cache budget to redistribute."""
 
     @property
     def members(self) -> set[str]:
-        """Who is in the charter, by the bus's file."""
+        """The node names in the cluster map, read from the bus's state file."""
         known = to_persistent_state(
             load(self.directory.path / STATE_NAME)[1], clock.new_node_id
         ).committed_map
@@ -98,7 +98,7 @@ class Host:
 
     @property
     def listed(self) -> list[str]:
-        """Who is in ``cluster.json``."""
+        """The node names in `cluster.json`."""
         config = self.directory.load()
         assert config is not None
         return [plan.name for plan in config.nodes]
@@ -117,7 +117,7 @@ async def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator
     forker = SleepingForker()
 
     async def ask(target: Target) -> NodeReply:
-        """All nodes serve."""
+        """Report every node as serving."""
         loaded = directory.load()
         assert loaded is not None
         node_id = loaded.node(str(target.port)).node_id
@@ -178,7 +178,7 @@ async def test_a_full_disk_changes_nothing_and_is_no_wrong_input(
         assert not isinstance(refused.value, InputError)
         assert (host.directory.load(), len(processes.nodes)) == (host.config, 2)
         assert not host.directory.node_directory(plain).exists()
-        # Nobody waits at a port that nobody serves.
+        # The plain port's listener was closed, so clients cannot hang on it.
         assert bind_errno(host.config.bind, plain.plain_port) is None
 
 

@@ -1,4 +1,4 @@
-"""By which password a node lets others join, and asks to."""
+"""The password that a node requires from joining hosts, and uses when it joins."""
 
 from hashlib import sha256
 
@@ -22,7 +22,7 @@ OPEN = user(flags=("on", "nopass"))
         ({}, OPEN, ""),
         ({"requirepass": "a"}, user("a"), "a"),
         ({"requirepass": "a", "primaryauth": "b"}, user("a"), "a"),
-        # The password was changed for the user alone.
+        # Only the ACL user's password was changed, not `requirepass`.
         ({"requirepass": "a", "primaryauth": "b"}, user("b"), "b"),
         ({"requirepass": "a", "primaryauth": "b"}, user("a", commands="-@all +get"), "b"),
         ({"primaryauth": "b"}, user(flags=("off",)), "b"),

@@ -1,4 +1,4 @@
-"""What two versions of the charter say has happened."""
+"""Events derived from the difference between two versions of the cluster map."""
 
 import attrs
 from unit.cluster.plans import HOST_ID, planned_cluster_map
@@ -34,7 +34,7 @@ def test_a_lost_host_and_who_votes_without_it():
 
 
 async def test_a_change_of_primary_is_told_though_no_history_has_it(tmp_path, monkeypatch):
-    """Who has made it may have died at once."""
+    """The coordinator may have crashed before it wrote the record."""
     before = planned_cluster_map()
     shard = before.shards[0]
     replica = next(

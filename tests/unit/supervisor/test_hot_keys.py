@@ -1,4 +1,4 @@
-"""What `hotkeys` makes of the nodes' answers."""
+"""How `hotkeys` merges and formats the nodes' replies."""
 
 from typing import Any
 

@@ -1,4 +1,6 @@
-"""Another program at the port of a node that has died: whoever asks it, it learns nothing."""
+"""A foreign program listening on a dead node's port never receives credentials, whichever component
+connects.
+"""
 
 import socket
 import threading
@@ -25,7 +27,7 @@ PASSWORD = "the password of all"
 
 
 class Impostor:
-    """Says the same to everything, and keeps what it hears."""
+    """A server that sends the same reply to every command and records what it receives."""
 
     def __init__(self, answer: bytes) -> None:
         self._answer = answer

@@ -1,4 +1,4 @@
-"""What a host that joins brings, and what it takes over from the cluster."""
+"""Joining a cluster: which settings the new host provides, and which it inherits."""
 
 from pathlib import Path
 from typing import Any

@@ -1,4 +1,4 @@
-"""The directory of a cluster and the records in it."""
+"""The cluster directory and its files."""
 
 import json
 from hashlib import sha256

@@ -1,4 +1,4 @@
-"""What `doctor` finds between hosts, nodes and slots."""
+"""`doctor`'s checks of hosts, nodes and slots in a running cluster."""
 
 from typing import Any
 
@@ -34,23 +34,23 @@ CLUSTER_MAP = initial_cluster_map(
 VIEW = build_view(CLUSTER_MAP, {}, version=1)
 FIRST, SECOND = VIEW.nodes[:2]
 SLOT = 5
-"""One of the first node's."""
+"""A slot owned by the first node."""
 
 
 def words(command: str) -> str:
-    """Commands as they are typed where no folder has to be named."""
+    """Format a command line as it is shown when `--dir` is not needed."""
     return f"pycluster {command}"
 
 
 def cluster_of(view: ClusterView = VIEW) -> CheckContext:
-    """A cluster whose nodes are all on this host."""
+    """Return the check context for a cluster whose nodes are all on this host."""
     return CheckContext(
         view=view, names={plan.node_id: plan.name for plan in CONFIG.nodes}, wants_replicas=True
     )
 
 
 def changed(place: int, **fields: Any) -> ClusterView:
-    """The view with one node changed."""
+    """Return the view with the given fields of one node changed."""
     return attrs.evolve(VIEW.with_node(attrs.evolve(VIEW.nodes[place], **fields)), version=1)
 
 
@@ -58,14 +58,14 @@ WELL = NodeProbe(version=VIEW.current_epoch, slots={node.node_id: node.slots for
 
 
 def answers_with(place: int | None = None, answer: NodeProbe | None = None, **fields: Any) -> ClusterProbe:
-    """What is said in a cluster that is well, but for one node."""
+    """Return the probe results of a healthy cluster, optionally replacing one node's result."""
     nodes = {node.node_id: WELL for node in VIEW.nodes}
     others = {} if place is None else {VIEW.nodes[place].node_id: answer}
     return ClusterProbe(**{"bus_version": VIEW.current_epoch, "nodes": {**nodes, **others}, **fields})
 
 
 def kinds(findings: list[Finding]) -> list[tuple[str, str]]:
-    """Where something is wrong, and what it is a case of."""
+    """Return the kind and location of each finding."""
     return [(finding.kind, finding.where) for finding in findings]
 
 
@@ -186,7 +186,7 @@ def test_a_node_with_another_password_than_the_others_is_found() -> None:
     ],
 )
 def test_a_restart_is_no_advice_where_it_brings_the_other_users_back(line: str, command: str) -> None:
-    """Most nodes were changed, and the settings that a node starts with were not."""
+    """Most nodes were changed at runtime, but the stored startup settings were not."""
     usual, stored = frozenset({"user default on #a ~* +@all"}), frozenset({line})
     nodes = {node.node_id: attrs.evolve(WELL, users=usual) for node in VIEW.nodes}
     nodes[SECOND.node_id] = attrs.evolve(WELL, users=stored)
@@ -216,7 +216,7 @@ def test_an_import_stands_still_when_one_side_does_not_answer() -> None:
     [finding] = check_open_slots(cluster_of(view), answers_with(0, None), words)
     assert (finding.kind, finding.where) == ("import", "slots 0-9")
     assert "to 7001, and stand still: 7000 does not answer" in finding.problem
-    # What has arrived by then is where it should be.
+    # Keys that have already been imported are not stray.
     answers = answers_with(1, attrs.evolve(WELL, stray=frozenset({SLOT})))
     assert list(check_replies(cluster_of(view), answers, words)) == []
 

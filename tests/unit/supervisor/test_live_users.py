@@ -1,4 +1,4 @@
-"""What nodes that run are told when a cluster is given users."""
+"""Commands sent to running nodes when the cluster's users or settings change."""
 
 from pathlib import Path
 from typing import Any

@@ -1,4 +1,4 @@
-"""Finding ports for a cluster while others look for some too."""
+"""Port selection by `LocalCluster` while other processes compete for ports."""
 
 import pytest
 from unit.supervisor.test_display import REPORT
@@ -21,7 +21,7 @@ def test_ports_that_others_take_meanwhile_are_replaced(monkeypatch: pytest.Monke
     monkeypatch.setattr(LocalCluster, "_launch", launch)
     with LocalCluster(nodes=1, replicas=0):
         first, second, third = directories
-        # What has been laid out for a port cannot be started on another one.
+        # A directory initialized for one port cannot be reused with another.
         assert first == second != third
         assert not first.exists()
         assert third.exists()

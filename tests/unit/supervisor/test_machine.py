@@ -1,4 +1,4 @@
-"""How much memory there is, and what is said where that is too little."""
+"""Checks of the machine: memory, open file limit and directory ownership."""
 
 import os
 import resource

@@ -1,4 +1,4 @@
-"""Ports for memcached's clients: how they are given, what they add to a cluster, and how they go."""
+"""Memcached ports: option parsing, their effect on the cluster config, and closing them."""
 
 import json
 
@@ -17,13 +17,13 @@ DOOR = MemcachedPort(port=11212, plain_port=6379, database=1)
 
 
 def options(*words: str, **more: object) -> UpOptions:
-    """The options of `up` with these words behind `--memcached-port`."""
+    """Return the `up` options for these `--memcached-port` values."""
     given = parse_memcached_ports(words)
     return UpOptions(memcached_ports=given.ports, port_settings=given.settings, **more)  # type: ignore[arg-type]
 
 
 def make(*words: str, **more: object) -> ClusterConfig:
-    """A new cluster of a primary and a replica, and a plain port."""
+    """Return a new cluster with one primary, one replica and a plain port."""
     return options(*words, nodes=2, replicas=1, plain_ports=(6379,), **more).new_config()
 
 

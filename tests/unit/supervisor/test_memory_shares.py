@@ -1,4 +1,4 @@
-"""What each node may take of a host's memory: `--cache`, and settings that a plain port has of its own."""
+"""Per-node memory limits: the `--cache` budget and per-port settings."""
 
 from pathlib import Path
 from types import SimpleNamespace
@@ -19,7 +19,7 @@ from pycluster.supervisor.settings.memory import cache_bytes, parse_cache, parse
 
 
 def make(*, cache: str | None = None, ports: str = "", **settings: str) -> ClusterConfig:
-    """A cluster of four nodes, and two behind each plain port."""
+    """Return a cluster with four sharded nodes, plus two for each plain port."""
     port_settings = parse_plain_ports(ports.split())
     return UpOptions(
         nodes=4,
@@ -32,7 +32,7 @@ def make(*, cache: str | None = None, ports: str = "", **settings: str) -> Clust
 
 
 def limits(config: ClusterConfig) -> dict[int, tuple[str | None, str | None]]:
-    """Limit and policy by plain port; 0: of the nodes with slots."""
+    """Return maxmemory and eviction policy by plain port. Key 0 stands for the sharded nodes."""
     settings = {plan.plain_port: node_settings.effective_settings(config, plan) for plan in config.nodes}
     return {port: (own.get("maxmemory"), own.get("maxmemory-policy")) for port, own in settings.items()}
 
@@ -91,7 +91,7 @@ def test_a_file_without_these_is_one_that_earlier_versions_read() -> None:
     assert not {"cache", "port_settings"} & to_plain(make(ports="6379")).keys()
     config = make(cache="60%", ports="6380,maxmemory=100mb")
     plain = to_plain(config)
-    # As JSON has it.
+    # JSON object keys are strings.
     plain["port_settings"] = {str(port): own for port, own in plain["port_settings"].items()}
     assert from_plain(plain) == config
 
@@ -168,7 +168,7 @@ def test_a_share_too_small_for_what_a_node_must_keep_is_refused(
             settings_validation.check_shares(directory, before, after)
     after = before.with_cache("540mb")
     settings_validation.check_shares(directory, before, after)
-    # Who is full already may get more, however little.
+    # A node that is already full may get any increase, however small.
     settings_validation.check_shares(directory, before.with_cache("300mb"), before.with_cache("360mb"))
     assert node_settings.describe_share(before, after) == [
         "each node's share of the cache is 90mb now, was 100mb"

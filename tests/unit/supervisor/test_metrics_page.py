@@ -1,4 +1,4 @@
-"""The text of `/metrics`, whatever is in it."""
+"""The Prometheus text format of `/metrics`, including unusual input."""
 
 import socket
 

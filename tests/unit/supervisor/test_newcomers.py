@@ -1,4 +1,4 @@
-"""Nodes that `add-node` plans."""
+"""Planning of new nodes by `add-node`."""
 
 import socket
 

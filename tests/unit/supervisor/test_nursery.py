@@ -1,4 +1,4 @@
-"""What the nursery loads, which every node carries."""
+"""Modules that the fork server preloads, and that every node therefore inherits."""
 
 import subprocess
 import sys
@@ -31,7 +31,7 @@ print(idna.encode("b\\xfccher.example").decode(), bool(gettempdir()), is_same)
 
 @pytest.fixture(scope="module")
 def said() -> list[str]:
-    """The lines of a new process that has loaded what the nursery does."""
+    """The output lines of a new process that has run the fork server's preload."""
     done = subprocess.run([sys.executable, "-c", PROGRAM], stdout=subprocess.PIPE, text=True, check=True)
     return done.stdout.splitlines()
 

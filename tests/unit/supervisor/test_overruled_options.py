@@ -1,4 +1,4 @@
-"""What `up` says of options that all hosts have another value for."""
+"""Messages from `up` about options that a cluster-wide value overrides."""
 
 import attrs
 

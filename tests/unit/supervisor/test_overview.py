@@ -1,4 +1,4 @@
-"""What `top` makes of two looks at a cluster."""
+"""The overview that `top` computes from two samples of a cluster."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""What `status` says of a cluster's past, and of writes that wait."""
+"""`status` output about past failovers and blocked writes, and related warnings from `up`."""
 
 import attrs
 from unit.supervisor.test_table import PRIMARY, REPLICA

@@ -1,4 +1,4 @@
-"""Placement: nodes of all clusters keep out of each other's way."""
+"""CPU affinity: nodes are pinned to distinct cores, even across clusters."""
 
 import os
 from pathlib import Path
@@ -38,7 +38,7 @@ def test_in_a_container_the_system_chooses(
 
 
 def test_no_two_nodes_claim_the_same_core_until_one_has_ended() -> None:
-    # Numbers that no machine has, so that no cluster claims them.
+    # Use core numbers that no machine has, to avoid conflicts with real clusters.
     cores = [os.getpid() * 100_000 + number for number in range(2)]
     first, second = claim_core(cores), claim_core(cores)
     assert first is not None

@@ -1,4 +1,4 @@
-"""Who may connect to the Unix sockets beside plain ports."""
+"""Permissions of the Unix sockets that accompany plain ports."""
 
 import os
 import socket

@@ -1,4 +1,4 @@
-"""A plain port that refuses writes never begins to evict as a side effect, and no policy changes unsaid."""
+"""A `noeviction` plain port never starts evicting as a side effect, and every policy change is reported."""
 
 from pathlib import Path
 

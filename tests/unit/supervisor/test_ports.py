@@ -1,4 +1,4 @@
-"""Ports that are free: who asks for several gets different ones, though nobody listens on them yet."""
+"""Free port allocation: successive calls return different ports, even before they are bound."""
 
 import os
 import socket

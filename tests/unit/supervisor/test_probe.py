@@ -1,4 +1,4 @@
-"""The conversation with a node: CLUSTER INFO and CLUSTER NODES, however their bytes arrive."""
+"""The status probe of a node: parsing of CLUSTER INFO, CLUSTER NODES and INFO replies."""
 
 import pytest
 
@@ -160,7 +160,7 @@ def test_a_node_behind_a_plain_port_is_known_by_info_alone() -> None:
         "replica",
         7006,
     )
-    # One that has just started follows nobody.
+    # A replica that has just started has no primary yet.
     assert not parse_plain(replica.replace("7006", "0")).state_ok
     assert parse_plain(f"node_id:{A}\r\nrole:master\r\nmaster_repl_offset:4\r\n").state_ok
     with pytest.raises(ProbeError):
@@ -176,7 +176,7 @@ def test_another_eviction_policy_is_named_only_where_it_finds_clearly_more() -> 
     assert memory_advice({}) == memory_advice(advice) == ""
     said = memory_advice({**advice, "advice_hit_rate_memory_125": "74.4"})
     assert said == "would find 74 % of the requested keys with a quarter more memory, not 70 %"
-    # A policy costs nothing, so it goes first.
+    # Changing the policy costs nothing, so it is preferred over more memory.
     said = memory_advice(
         {**advice, "advice_hit_rate_memory_125": "80", "advice_hit_rate_allkeys-s3fifo": "75"}
     )

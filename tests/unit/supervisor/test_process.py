@@ -1,4 +1,4 @@
-"""Processes by pid and start time."""
+"""Identifying processes by pid and start time, and stopping them."""
 
 import os
 import signal
@@ -16,7 +16,7 @@ from pycluster.supervisor.processes.process import (
     wait_for_exit,
 )
 
-# What a process may take that ends at once, on a machine that is busy with other things.
+# Upper bound for an immediate process exit on a heavily loaded machine.
 WAIT_TIMEOUT_MS = 30_000
 SLEEPER = "import signal, sys; print(flush=True); signal.pause()"
 STUBBORN = "import signal; signal.signal(signal.SIGTERM, signal.SIG_IGN); print(flush=True); signal.pause()"

@@ -1,4 +1,4 @@
-"""When a host says that it can be given clients."""
+"""Conditions under which a host reports that it is ready for clients."""
 
 import attrs
 from unit.cluster.plans import node_id, planned_view, run_id

@@ -1,4 +1,4 @@
-"""`recover` tells a lease that is renewed from one that has only outlived its voters."""
+"""`recover` distinguishes a lease that is being renewed from an unexpired one whose voters are gone."""
 
 import pytest
 
@@ -9,7 +9,7 @@ from pycluster.supervisor.commands import recover
 
 
 class Time:
-    """A clock that goes on when somebody sleeps, and voters who renew a lease until a given moment."""
+    """A fake clock that advances on `sleep`, with voters that renew the lease until `voters_until_ms`."""
 
     def __init__(self, page, voters_until_ms):
         self.page, self.voters_until_ms, self.now_ms = page, voters_until_ms, 0

@@ -1,4 +1,4 @@
-"""The command line goes on taking what it took in earlier releases."""
+"""The CLI still accepts the options of all earlier releases."""
 
 import json
 from pathlib import Path
@@ -9,7 +9,7 @@ import pytest
 from pycluster.supervisor.cli import cli
 
 RELEASED = json.loads((Path(__file__).parents[2] / "data/released_options.json").read_text())
-"""Command to its options and the names of its arguments, of all releases together."""
+"""Maps each command to the union of its options and argument names across all releases."""
 
 
 @pytest.mark.parametrize("name", RELEASED)

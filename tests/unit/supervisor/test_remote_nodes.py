@@ -1,4 +1,4 @@
-"""How `status` reports the nodes of other hosts that only the bus knows, and the state that results."""
+"""How `status` reports remote nodes that only the bus knows, and the resulting cluster state."""
 
 import attrs
 from unit.cluster.plans import node_id, planned_cluster_map
@@ -52,7 +52,7 @@ WITNESS = attrs.evolve(HOST, nodes=(), supervisor_pid=None)
 
 
 def _records(*failed: int) -> tuple[NodeRecord, ...]:
-    """The bus's view: nodes 0 and 2 have all slots, and nodes 1 and 3 are behind a plain port."""
+    """Return the bus's view: nodes 0 and 2 own all slots, and nodes 1 and 3 serve a plain port."""
     cluster_map = planned_cluster_map(4, 1)
     sharded, plain = cluster_map.shards
     cluster_map = attrs.evolve(

@@ -1,4 +1,4 @@
-"""One `restart --rolling` at a time, and who waits for it."""
+"""The lock that allows one `restart --rolling` at a time, and commands that wait on it."""
 
 import os
 import threading
@@ -19,7 +19,7 @@ def test_a_second_restart_is_refused_and_says_by_whom(tmp_path: Path) -> None:
             rolling_restart_lock.rolling_restart_lock(directory),
         ):
             pass
-        # Nobody waits for the nodes.
+        # Other commands do not wait while only nodes are being restarted.
         rolling_restart_lock.wait_for_new_supervisor(directory)
     with rolling_restart_lock.rolling_restart_lock(directory):
         pass

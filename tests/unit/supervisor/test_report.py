@@ -1,4 +1,4 @@
-"""Reports: what `status` says of a cluster."""
+"""The cluster report that `status` prints."""
 
 import json
 import os
@@ -196,11 +196,11 @@ def test_a_primary_whose_data_is_nowhere_else_is_named(tmp_path: Path) -> None:
     for roles, notes in ((ROLES, 0), (alone, 1)):
         report = _report(dict.fromkeys(roles, SERVING), {PRIMARY: _node_reply(PRIMARY, roles)})
         assert len(missing_replica_warnings(report, CONFIG, tmp_path)) == notes
-    # The other one has no slots, and so nothing to lose.
+    # The other primary has no slots, and therefore no data to lose.
     (note,) = missing_replica_warnings(report, CONFIG, tmp_path)
     assert note.startswith("7000: no replica; `")
     assert missing_replica_warnings(report, attrs.evolve(CONFIG, replicas=0), tmp_path) == []
-    # A node of unknown role may be its replica.
+    # A node with an unknown role may be the primary's replica.
     nodes = (report.nodes[0], attrs.evolve(report.nodes[1], role=None))
     assert missing_replica_warnings(attrs.evolve(report, nodes=nodes), CONFIG, tmp_path) == []
 

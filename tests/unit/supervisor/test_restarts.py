@@ -1,4 +1,4 @@
-"""Which node is restarted when, and what is waited for."""
+"""Order of node restarts, and what each restart waits for."""
 
 from pathlib import Path
 from types import SimpleNamespace
@@ -27,7 +27,7 @@ LONE = attrs.evolve(CLUSTER_MAP, members=LOCAL, shards=(attrs.evolve(CLUSTER_MAP
 
 
 class Tree:
-    """Notes who was restarted, and whether nobody could take over."""
+    """A fake process tree that records each restarted node and whether it had no replica to promote."""
 
     def __init__(self) -> None:
         self.nodes = [Child(name=plan.name, plan=plan) for plan in PLANS]
@@ -43,7 +43,7 @@ class Tree:
 
 @pytest.fixture
 def looks(monkeypatch: pytest.MonkeyPatch) -> list[ClusterState]:
-    """How the cluster is when it is looked at; the last one stays."""
+    """The cluster states that successive polls return. The last one repeats."""
     found: list[ClusterState] = []
 
     def look_around(*_where: object) -> ClusterState:

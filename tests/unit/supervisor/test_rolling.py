@@ -11,7 +11,7 @@ from pycluster.supervisor.rolling_restart import nodes as rolling
 
 
 def look(*nodes: NodeReport) -> ClusterState:
-    """A cluster of these."""
+    """Return a cluster state with the given nodes."""
     return ClusterState(report=attrs.evolve(LOOK.report, nodes=nodes))
 
 

@@ -1,4 +1,4 @@
-"""Hosts whose secrets anybody could make agree on others, whoever of them begins, and shut nobody out."""
+"""Hosts with guessable secrets converge on new ones, whichever host starts, without locking any host out."""
 
 from hypothesis import given
 from hypothesis import strategies as st
@@ -9,7 +9,7 @@ BEFORE = Secrets("before", "before")
 
 
 class Host:
-    """What one host follows, and lets in."""
+    """A model of one host's current and accepted secrets."""
 
     def __init__(self, number: int) -> None:
         self.new = Secrets(f"{number}", f"node {number}")
@@ -17,7 +17,7 @@ class Host:
         self.is_over = False
 
     def lets_in(self, other: "Host") -> bool:
-        """Whether the other one has a secret by which it can prove that it belongs to the cluster."""
+        """Return whether `other` shares a secret with this host and can therefore authenticate."""
         ours, theirs = ({host.own} | (set() if host.is_over else {BEFORE}) for host in (self, other))
         return bool(ours & theirs)
 
@@ -25,7 +25,7 @@ class Host:
 @given(st.integers(1, 5), st.data())
 def test_hosts_agree_on_new_secrets_in_whatever_order_they_look(count: int, data: st.DataObject) -> None:
     hosts = [Host(number) for number in range(count)]
-    # A host looks at one after the other, and all of them may get on meanwhile.
+    # A host polls its peers one at a time, and any of them may advance in between.
     seen: list[list[Secrets]] = [[] for _ in hosts]
     turns = data.draw(st.lists(st.integers(0, count - 1), max_size=40))
     for at in [*turns, *(list(range(count)) * count * 4)]:

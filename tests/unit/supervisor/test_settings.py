@@ -1,4 +1,4 @@
-"""Redis's options on the command line."""
+"""Redis settings given as command-line options."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Own options and settings on one command line."""
+"""Parsing a command line that mixes the command's own options with Redis settings."""
 
 from pathlib import Path
 

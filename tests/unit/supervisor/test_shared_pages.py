@@ -1,4 +1,4 @@
-"""The holes that imports have left are plugged before children are forked."""
+"""Heap holes left by imports are filled before forking, so that copy-on-write pages stay shared."""
 
 import itertools
 import subprocess
@@ -30,5 +30,5 @@ new = [bytes(100) for _ in range(500)]
 print(len({id(each) // 4_096 for each in new}))
 """
     pages_count = int(subprocess.run([sys.executable, "-c", code], capture_output=True, check=True).stdout)
-    # They fill 18 pages, and would be on some 500.
+    # The new objects fill 18 pages. Without hole filling they would be spread over about 500.
     assert pages_count < 50

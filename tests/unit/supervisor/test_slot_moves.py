@@ -1,4 +1,4 @@
-"""A conversation with the bus about slots that move, to its end, to Ctrl-C, and to the end of the bus."""
+"""Driving a slot migration through the bus: completion, Ctrl-C and loss of the bus."""
 
 import os
 import signal
@@ -31,7 +31,7 @@ TWO_PORTIONS = (Transfer(source=A, target=C, slots=(SlotRange(0, 2 * BATCH_SLOTS
 
 
 class Shown(Progress):
-    """What was shown."""
+    """Records the progress lines."""
 
     def __init__(self) -> None:
         super().__init__("moving")
@@ -42,7 +42,7 @@ class Shown(Progress):
 
 
 class Peer:
-    """The bus's end of the conversation."""
+    """The bus side of the connection."""
 
     def __init__(self, server: socket.socket) -> None:
         self.connection, _ = server.accept()
@@ -62,7 +62,7 @@ Talk = Callable[[Callable[[Peer], None]], Path]
 
 @pytest.fixture
 def bus(tmp_path: Path) -> Iterator[Talk]:
-    """Has a thread say what the bus says; returns where it listens."""
+    """A function that runs a fake bus handler in a thread and returns the socket path."""
     path = tmp_path / "bus.sock"
     with socket.socket(socket.AF_UNIX) as server, ThreadPoolExecutor(1) as pool:
         server.bind(str(path))

@@ -1,4 +1,4 @@
-"""Which slots move by which command, and whether there is room for them."""
+"""Planning slot migrations and switchovers, and checking that the target has enough memory."""
 
 import attrs
 import pytest
@@ -17,7 +17,7 @@ A, B, C = (letter * 40 for letter in "abc")
 
 
 def shard(shard_id: str, port: int, *slots: SlotRange, hosts: str = "xx") -> Shard:
-    """A shard with a primary on this port, and a replica on the next."""
+    """Return a shard with its primary on `port` and a replica on the next port."""
     nodes = tuple(
         ShardNode(
             node_id=f"{shard_id[:39]}{number}",

@@ -1,4 +1,4 @@
-"""Slots on the command line."""
+"""Parsing and formatting of slot ranges on the command line."""
 
 import pytest
 

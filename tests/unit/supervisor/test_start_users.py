@@ -1,4 +1,4 @@
-"""What the start of one of several hosts does with the users in its options."""
+"""How `--user` options are handled when one host of a multi-host cluster starts."""
 
 from pathlib import Path
 

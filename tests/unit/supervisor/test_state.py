@@ -1,4 +1,4 @@
-"""A cluster's agreed state before its bus starts: lost, damaged, another's, or not writable."""
+"""Checks of `bus.state` before the bus starts: missing, corrupt, outdated, foreign or read-only."""
 
 from pathlib import Path
 
@@ -26,7 +26,7 @@ CONFIG = UpOptions(nodes=2, replicas=1).new_config()
 
 @pytest.fixture
 def directory(tmp_path: Path) -> ClusterDirectory:
-    """A cluster's directory whose bus has run."""
+    """The directory of a cluster whose bus has run before."""
     directory = ClusterDirectory(tmp_path)
     write_initial_state(directory, CONFIG)
     directory.bus_log.touch()
@@ -95,7 +95,7 @@ def test_nodes_that_an_old_copy_of_the_configuration_lacks_are_known_from_the_st
 def test_a_state_that_cannot_be_written_is_refused_before_anything_starts(
     directory: ClusterDirectory, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    # Permissions do not stop a test that runs as root.
+    # Patch `open`, because file permissions have no effect if the tests run as root.
     opened = Path.open
 
     def refusing(path: Path, mode: str = "r", *arguments: object, **options: object) -> object:

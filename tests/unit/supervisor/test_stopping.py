@@ -1,4 +1,4 @@
-"""What nodes are told before they end."""
+"""Commands sent to nodes before they are stopped."""
 
 import os
 import socket
@@ -17,13 +17,15 @@ from pycluster.supervisor.processes import stopping
 
 @pytest.fixture
 def port() -> Iterator[int]:
-    """One at which this process listens."""
+    """A port that this process listens on."""
     with socket.create_server(("127.0.0.1", 0)) as server:
         yield server.getsockname()[1]
 
 
 def told(monkeypatch: pytest.MonkeyPatch, folder: Path, port: int, password: str) -> list[tuple[str, ...]]:
-    """What a node hears that knows no secret; by its record it is this process."""
+    """Return the commands received by a node that does not support member login. The node's record points to
+    this process.
+    """
     settings = {"requirepass": password} if password else {}
     config = ClusterConfig.new(
         host="127.0.0.1", port=port, nodes=1, replicas=0, settings=settings, log_format="text"

@@ -1,4 +1,4 @@
-"""Units for systemd."""
+"""Generation of systemd unit files."""
 
 import os
 import shlex
@@ -14,7 +14,7 @@ from pycluster.supervisor.cli import main
 
 @pytest.fixture
 def unit(monkeypatch: pytest.MonkeyPatch, tmp_path: Path, capfd: pytest.CaptureFixture[str]):
-    """The fields of the unit that a command prints, and its errors."""
+    """A function that runs `pycluster systemd` and returns the unit's fields and stderr."""
 
     def run(*words: str) -> tuple[dict[str, str], str]:
         monkeypatch.chdir(tmp_path)
@@ -43,7 +43,7 @@ def test_unit_restarts_after_any_failure_without_a_start_limit(unit, command: st
     fields, _errors = unit(command)
     assert (fields["Restart"], fields["StartLimitIntervalSec"]) == ("on-failure", "0")
     assert int(fields["RestartSec"]) >= 1
-    # A busy port and an unreachable peer exit with the same status as wrong options.
+    # A busy port and an unreachable peer exit with the same status as invalid options.
     assert "RestartPreventExitStatus" not in fields
 
 
@@ -112,7 +112,7 @@ def test_an_installation_in_a_cache_gets_a_warning(
 
 
 def run_in(directory: Path, monkeypatch, capfd, *words: str):
-    """The exit status and output of ``pycluster systemd`` in a new directory."""
+    """Run `pycluster systemd` in a new directory and return its exit status and output."""
     directory.mkdir()
     monkeypatch.chdir(directory)
     with pytest.raises(SystemExit) as ended:

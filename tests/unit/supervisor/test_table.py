@@ -1,4 +1,4 @@
-"""Nodes as rows of text."""
+"""Rendering of the node table."""
 
 import attrs
 

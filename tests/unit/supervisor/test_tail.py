@@ -1,4 +1,4 @@
-"""Following log files, and several in one order."""
+"""Tailing log files and merging several by timestamp."""
 
 from pathlib import Path
 

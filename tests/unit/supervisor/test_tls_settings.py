@@ -1,4 +1,4 @@
-"""Certificates are looked at before a cluster starts with them, and what is wrong is named."""
+"""Validation of TLS settings and certificates before a cluster starts."""
 
 from pathlib import Path
 
@@ -16,7 +16,7 @@ def authority(tmp_path_factory: pytest.TempPathFactory) -> Authority:
 
 @pytest.fixture(scope="module")
 def settings(authority: Authority) -> dict[str, str]:
-    """A host's."""
+    """TLS settings with a host certificate."""
     return authority.certify("host")
 
 

@@ -1,4 +1,4 @@
-"""`acl set`: what becomes of a user, and what is said of rules that are none."""
+"""`acl set`: applying rules to a user, and errors for invalid rules."""
 
 import pytest
 

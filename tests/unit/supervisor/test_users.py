@@ -1,4 +1,4 @@
-"""What a later word changes in a cluster's users, and what it leaves alone."""
+"""How later user and password options change a cluster's existing users."""
 
 from pathlib import Path
 from unittest.mock import Mock

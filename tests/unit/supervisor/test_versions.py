@@ -1,4 +1,4 @@
-"""Which versions run, and whether this one can take over from another."""
+"""Detection of running versions, and whether they can be upgraded online."""
 
 import re
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""What a rolling restart waits for before it stops the next process."""
+"""The redundancy that a rolling restart waits for before it stops the next process."""
 
 import attrs
 from unit.cluster.plans import node_id, planned_cluster_map, run_id, run_of
@@ -16,7 +16,7 @@ FAR = "f" * 40
 
 
 def node(index: int, role: str, link: str | None = None) -> NodeReport:
-    """A node that serves."""
+    """Return the report of a serving node."""
     return NodeReport(
         name=f"700{index}",
         node_id=node_id(index),
@@ -36,7 +36,7 @@ def node(index: int, role: str, link: str | None = None) -> NodeReport:
 
 
 def _look() -> ClusterState:
-    """A primary on this host, whose only replica is on another one."""
+    """Return the state of a cluster with a local primary whose only replica is on another host."""
     cluster_map = planned_cluster_map(2, 1)
     [shard] = cluster_map.shards
     mine, other = cluster_map.members

@@ -1,4 +1,4 @@
-"""Names in error lines."""
+"""Formatting of names and suggestions in error messages."""
 
 from pycluster.supervisor.wording import join_truncated, join_with_and, suggest
 

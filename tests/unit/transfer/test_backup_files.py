@@ -1,4 +1,4 @@
-"""The files of a backup: whole under their name, or refused."""
+"""Backup files: written atomically, and rejected if incomplete or corrupt."""
 
 import gzip
 import io
@@ -197,7 +197,7 @@ def test_a_folder_with_something_in_it_is_left_alone(folder: Path) -> None:
 
 def test_one_backup_at_a_time_is_written_to_a_folder(tmp_path: Path) -> None:
     place = tmp_path / "backup"
-    # As one leaves it that was killed.
+    # The leftover of a killed backup.
     place.with_name("backup.partial").mkdir()
     place.with_name("backup.partial").joinpath("old.rdb").touch()
     with FolderWriter(place) as writer:

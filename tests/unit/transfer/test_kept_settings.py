@@ -1,4 +1,4 @@
-"""Settings on their way from a cluster into a backup, and from there into another cluster."""
+"""Saving a cluster's settings in a backup and restoring them to another cluster."""
 
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, ClusterWideValue
 from pycluster.supervisor.settings.settings import STOP_WRITES
@@ -12,7 +12,7 @@ from pycluster.transfer.backup.saved_settings import (
 
 
 def cluster(given: dict[str, str], common: dict[str, str] | None = None) -> ClusterConfig:
-    """One that `up` and `config set` have given these settings."""
+    """Return a cluster with the `given` settings from `up` and cluster-wide settings from `config set`."""
     config = ClusterConfig.new(
         host="127.0.0.1", port=7000, nodes=1, replicas=0, settings=given, log_format="text"
     )

@@ -1,4 +1,4 @@
-"""Command lines of import, backup and restore that are refused before anything is asked."""
+"""Command lines of `import`, `backup` and `restore` that are rejected before connecting."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""Versions of DUMP payloads, which old servers look at."""
+"""Lowering the RDB version of DUMP payloads so that older servers accept them."""
 
 import pytest
 
@@ -6,7 +6,7 @@ from pycluster.transfer.payloads import lower_rdb_version
 
 
 def payload(kind: int, value: bytes, version: int) -> bytes:
-    """A payload as servers make it, slowly."""
+    """Build a DUMP payload with a bitwise CRC-64, as a reference implementation."""
     body = bytes([kind]) + value + version.to_bytes(2, "little")
     checksum = 0
     for byte in body:
@@ -17,7 +17,7 @@ def payload(kind: int, value: bytes, version: int) -> bytes:
 
 
 def test_the_checksum_is_that_of_redis():
-    # What Redis 7.0 answers to DUMP for the string "1".
+    # The reply of Redis 7.0 to DUMP for the string "1".
     assert payload(0, b"\xc0\x01", 10) == b"\x00\xc0\x01\n\x00&x\xe7\xb6\xd1\x01\x11\xfc"
 
 
@@ -28,7 +28,7 @@ def test_a_value_has_the_version_that_brought_its_type(kind: int, first: int, ve
 
 
 def test_what_stands_behind_a_string_stays():
-    # There the engine has what memcached's protocol keeps beside a value.
+    # The engine stores memcached metadata after the value.
     assert lower_rdb_version(payload(0, b"\x01v\xfamore", 12)) == payload(0, b"\x01v\xfamore", 9)
 
 

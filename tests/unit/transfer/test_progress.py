@@ -1,4 +1,4 @@
-"""What is said of an import on its way."""
+"""Progress reporting of an import."""
 
 import attrs
 

@@ -1,4 +1,4 @@
-"""What `restore` says has become of the keys."""
+"""The key counts in the summary of `restore`."""
 
 from pycluster.transfer.backup.key_restorer import RestoreCounts
 from pycluster.transfer.backup.restore_run import describe_counts

@@ -1,4 +1,4 @@
-"""Which users of a backup a cluster gets."""
+"""Which ACL users of a backup are restored."""
 
 from pycluster.transfer.backup.functions_and_users import users_to_restore
 

@@ -1,4 +1,4 @@
-"""What becomes of commands that the cluster refuses."""
+"""Handling of commands that the target cluster rejects."""
 
 from collections.abc import Sequence
 from typing import Any
@@ -16,7 +16,7 @@ from pycluster.transfer.translation.translate import Send, Translator
 
 
 class RefusingCluster:
-    """Answers everything with one error; also its own pipeline."""
+    """A fake cluster that fails every command with the same error. It also acts as its own pipeline."""
 
     def __init__(self, error: str) -> None:
         self._error = error
@@ -34,7 +34,7 @@ class RefusingCluster:
 
 
 async def refused(error: str) -> ChangeTracker:
-    """What is known of the keys of many small batches that are all refused."""
+    """Apply many small batches that all fail with `error`, and return the change tracker."""
     cluster: Any = RefusingCluster(error)
     vocabulary = CommandCatalog(cluster)
     sink, changes = Sink(cluster, vocabulary), ChangeTracker()

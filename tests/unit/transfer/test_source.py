@@ -1,4 +1,6 @@
-"""One source over a real socket: what was read ahead does not count, and lost links are made again."""
+"""Replicating from one source over a real socket: read-ahead does not count as applied, and lost links
+reconnect.
+"""
 
 from functools import partial
 
@@ -27,7 +29,7 @@ async def test_the_image_is_copied_when_the_cluster_has_it_and_not_when_it_was_r
             received += await stream.receive_some()
             await stream.send_all(b"" if b"PSYNC" in received else b"+OK\r\n" * received.count(b"*"))
             received = received if b"PSYNC" in received else b""
-        # PSYNC is the only command in its turn; one key comes before the rest.
+        # PSYNC is never pipelined. Send the first key now and the rest of the snapshot later.
         await stream.send_all(b"+FULLRESYNC " + ID.encode() + b" 100\r\n$EOF:" + MARK + b"\r\n" + IMAGE[:-9])
         await may_go_on.wait()
         await stream.send_all(IMAGE[-9:] + MARK + SET)
@@ -39,7 +41,7 @@ async def test_the_image_is_copied_when_the_cluster_has_it_and_not_when_it_was_r
 
     async def take(batch: Batch) -> None:
         if not taken:
-            # The rest is read while the cluster is still busy with the first key.
+            # The rest is read while the target is still applying the first key.
             may_go_on.set()
             while source.stream is None or not source.stream.snapshot_done:
                 await trio.lowlevel.checkpoint()
@@ -62,7 +64,7 @@ async def test_a_lost_link_is_made_again_as_often_as_that_brings_something(
     monkeypatch.setattr(source_module, "RETRY_FIRST_S", 0.001)
     monkeypatch.setattr(source_module, "RETRY_MAX_S", 0.001)
     full = b"+FULLRESYNC " + ID.encode() + b" 100\r\n$EOF:" + MARK + b"\r\n" + IMAGE + MARK
-    # The second time only a part of a command comes after a whole one, the third time everything again.
+    # The second connection delivers one complete and one partial command; the third is a full resync.
     answers = [full + SET, b"+CONTINUE\r\n" + SET + SET[:9], full]
     asked: list[bytes] = []
 
@@ -122,7 +124,7 @@ async def test_a_source_that_ends_in_the_middle_is_named_with_the_reason(
 async def test_a_source_that_saves_is_waited_for_as_long_as_it_gives_signs_of_life(
     nursery: trio.Nursery, mock_clock: trio.testing.MockClock
 ) -> None:
-    """Before it answers PSYNC, and before it sends anything."""
+    """Keepalives arrive both before the PSYNC reply and before the snapshot."""
 
     async def save(stream: trio.SocketStream) -> None:
         for _ in range(3):

@@ -1,4 +1,4 @@
-"""What a source sends, cut into pieces of any size."""
+"""Parsing of a source's replication stream, split into arbitrary chunks."""
 
 import pytest
 from hypothesis import given

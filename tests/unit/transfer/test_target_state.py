@@ -1,4 +1,4 @@
-"""What is made of the facts about a restoration's target."""
+"""Capacity and data-loss checks on the target of a restore."""
 
 import math
 

@@ -1,4 +1,4 @@
-"""What `restore` says when a cluster has no place for a backup's data."""
+"""Selection of a backup's data sets, and errors when the target cluster lacks their ports."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""What a cluster is to do for what a source sends."""
+"""Translation of a source's replication stream into actions on the target cluster."""
 
 from collections.abc import Sequence
 from typing import Any
@@ -32,7 +32,7 @@ TABLE = CommandTable.from_reply(
 )
 
 
-# What a source knows beside that, and what it calls otherwise.
+# The source's command table, which includes commands that the target does not have.
 SOURCE_TABLE = CommandTable.from_reply(
     [
         entry("set", 1, 1, 1, b"write"),
@@ -46,7 +46,7 @@ SOURCE_TABLE = CommandTable.from_reply(
 
 
 class SourceWords:
-    """A source that has renamed SET."""
+    """The command catalog of a source that has renamed SET."""
 
     def find(self, args: Sequence[bytes]) -> CommandInfo | None:
         return SOURCE_TABLE.find([b"SET" if args[0] == b"SECRET" else args[0], *args[1:]])
@@ -128,7 +128,7 @@ def test_keys_of_commands_that_the_cluster_does_not_know_are_copied(translator: 
     args = command("ZMERGE 2 a b").args
     assert translator.translate(command("ZMERGE 2 a b")) == [ResolveKeys(None, args)]
     assert translator.changes.take_stale() == [b"k", b"s"]
-    # They stay as they are until they change again.
+    # A key that was taken is not stale until it changes again.
     assert translator.translate(command("SET s v")) == []
     assert translator.changes.take_stale() == [b"s"]
 
@@ -164,7 +164,7 @@ def test_keys_behind_their_number_are_found_by_the_commands_specification(is_res
     assert info is not None
     assert info.keys(command("ZUNIONSTORE d 2 a b WEIGHTS 1 2").args) == [b"d", b"a", b"b"]
     assert info.keys(command("ZUNIONSTORE d many a").args) is None
-    # One that follows no simple rule has to be asked for.
+    # With an unknown key spec, the server has to resolve the keys.
     union[8].append(
         reply(
             flags=[],
@@ -208,7 +208,7 @@ def test_a_transaction_stays_whole_where_its_keys_share_a_slot(translator: Trans
     assert (sent(whole.sends), whole.keys) == (["SET {a}1 v", "DEL {a}2"], [b"{a}1", b"{a}2"])
     assert sent(run("MULTI", "SET a v", "SET b v", "EXEC")) == ["SET a v", "SET b v"]
     assert sent(run("MULTI", "SET a v", "EXEC")) == ["SET a v"]
-    # The link was lost in the middle, and all is sent again.
+    # The link is lost mid-transaction, and a full resync follows.
     assert run("MULTI", "SET a v") == []
     assert len(translator.translate(KeyRecord(0, b"a", None, b"payload"))) == 1
     assert sent(run("SET a w")) == ["SET a w"]
