@@ -41,12 +41,12 @@ def test_no_package_imports_one_above_it():
     assert too_high == set()
 
 
-def test_every_package_is_known_here():
+def test_every_package_has_a_layer():
     assert {path.parent.name for path in TOP.glob("*/__init__.py")} == set(MAY_IMPORT)
 
 
 @pytest.mark.parametrize("package", ["cluster", "bus", "node", "supervisor", "client", "client.patterns"])
-def test_no_two_folders_need_each_other(package: str):
+def test_subpackages_have_no_import_cycles(package: str):
     """A top-level module counts as a subpackage of its own: it is either below the others or combines
     them.
     """
@@ -60,7 +60,7 @@ def test_no_two_folders_need_each_other(package: str):
     assert list(graphlib.TopologicalSorter(rooms).static_order())
 
 
-def test_the_rules_of_a_cluster_do_no_input_and_output():
+def test_cluster_package_imports_no_io_modules():
     found = {
         str(path.relative_to(TOP)): names
         for path in files("cluster")

@@ -34,19 +34,19 @@ def valkey() -> Iterator[Server]:
         ["localhost:1", "--duration", "-1"],
     ],
 )
-def test_wrong_input_is_status_2(arguments: list[str]) -> None:
+def test_invalid_arguments_exit_with_status_2(arguments: list[str]) -> None:
     result = CliRunner().invoke(bench, arguments)
     assert result.exit_code == 2, result.output
 
 
-def test_an_address_may_bring_a_login() -> None:
+def test_address_can_include_credentials() -> None:
     context = click.Context(bench)
     address = parse_address(context, bench.params[0], "redis://ann:p%40ss@[::1]:7000")
     assert address == Address(host="::1", port=7000, username="ann", password="p@ss")
     assert parse_address(context, bench.params[0], "there:1") == Address("there", 1, None, None)
 
 
-def test_a_load_fills_first_and_prints_json(valkey: Server) -> None:
+def test_load_prefills_keys_and_prints_json(valkey: Server) -> None:
     arguments = [
         f"127.0.0.1:{valkey.port}",
         "--rate",
@@ -64,7 +64,7 @@ def test_a_load_fills_first_and_prints_json(valkey: Server) -> None:
     assert data["settings"]["rate"] == 5_000.0
 
 
-def test_a_closed_loop_prints_a_table(valkey: Server) -> None:
+def test_closed_loop_run_prints_table(valkey: Server) -> None:
     address = f"127.0.0.1:{valkey.port}"
     result = CliRunner().invoke(
         bench, [address, "--pipeline", "8", "--ops", "400", "--warm-up", "0", "--keys", "50"]
@@ -74,13 +74,13 @@ def test_a_closed_loop_prints_a_table(valkey: Server) -> None:
     assert "p99.99" in result.output
 
 
-def test_unknown_rows_are_wrong_input() -> None:
+def test_unknown_row_exits_with_status_2() -> None:
     result = CliRunner().invoke(main, ["--only", "nothing"])
     assert result.exit_code == 2
-    assert result.output == "Error: no row is called nothing: `scripts/bench --list` has their names\n"
+    assert result.output == "Error: unknown row nothing: run `scripts/bench --list` to see the names\n"
 
 
-def test_rows_can_be_listed() -> None:
+def test_list_option_prints_row_names() -> None:
     result = CliRunner().invoke(main, ["--list"])
     assert "get-100-p16 " in result.output
     assert "memory-16-8 " in result.output

@@ -13,7 +13,7 @@ def figure_result(subject: tuple[float, ...], peer: tuple[float, ...], **figure:
     return MetricResult(figure=Metric(name="f", unit="us", **figure), subject=subject, peer=peer)
 
 
-def test_the_ratio_is_one_of_medians() -> None:
+def test_ratio_is_computed_from_medians() -> None:
     result = figure_result((1.0, 9.0, 2.0), (4.0, 4.0, 100.0))
     assert result.ratio == 0.5
 
@@ -21,21 +21,21 @@ def test_the_ratio_is_one_of_medians() -> None:
 @pytest.mark.parametrize(
     ("subject", "verdict"), [(4.0, "target"), (5.0, "target"), (9.0, "floor"), (10.1, "missed")]
 )
-def test_lower_is_judged_by_its_ratio_to_the_peer(subject: float, verdict: str) -> None:
+def test_lower_is_better_verdict_uses_ratio_to_peer(subject: float, verdict: str) -> None:
     assert figure_result((subject,), (10.0,), floor=1.0, target=0.5).verdict == verdict
 
 
 @pytest.mark.parametrize(("subject", "verdict"), [(13.0, "target"), (10.0, "floor"), (9.9, "missed")])
-def test_higher_is_judged_the_other_way_round(subject: float, verdict: str) -> None:
+def test_higher_is_better_verdict_inverts_comparison(subject: float, verdict: str) -> None:
     assert figure_result((subject,), (10.0,), better="higher", floor=1.0, target=1.3).verdict == verdict
 
 
-def test_limits_on_the_value_need_no_peer() -> None:
+def test_absolute_limits_need_no_peer() -> None:
     assert figure_result((3.5,), (), limits="value", floor=3.0, target=1.0).verdict == "missed"
     assert figure_result((2.0,), (), limits="value", floor=3.0, target=1.0).verdict == "floor"
 
 
-def test_what_cannot_be_judged_has_no_verdict() -> None:
+def test_verdict_is_empty_without_limits_or_ratio() -> None:
     assert figure_result((1.0,), (2.0,)).verdict == ""
     assert figure_result((1.0,), (), floor=1.0).verdict == ""
     assert figure_result((1.0,), (0.0,), floor=1.0).verdict == ""
@@ -45,7 +45,7 @@ def test_what_cannot_be_judged_has_no_verdict() -> None:
     ("value", "text"),
     [(None, "-"), (1_234_567.8, "1,234,568"), (12.34, "12.3"), (1.234, "1.23"), (0.1234, "0.123")],
 )
-def test_numbers_keep_about_three_digits(value: float | None, text: str) -> None:
+def test_numbers_are_formatted_to_about_three_digits(value: float | None, text: str) -> None:
     assert results.format_number(value) == text
 
 
@@ -58,20 +58,20 @@ def comparison() -> Comparison:
     )
 
 
-def test_markdown_has_the_figures_that_have_limits() -> None:
+def test_markdown_includes_metrics_with_limits() -> None:
     text = results.to_markdown(comparison())
     assert text.startswith("2026-01-01; m; medians of 1 rounds.\n")
     assert "| row | work | figure | a 1 | b 2 | ratio |" in text
     assert text.endswith("| `idle` | a node, idle | RSS (MB) | 20.0 | 10.0 | 2.00x | 40 MB |  | floor |\n")
 
 
-def test_json_keeps_every_round() -> None:
+def test_json_includes_every_round() -> None:
     data = json.loads(json.dumps(results.to_json(comparison())))
     figure = data["rows"][0]["figures"][0]
     assert (figure["name"], figure["subject"], figure["peer"]) == ("RSS", [20.0], [10.0])
 
 
-def test_markdown_has_a_figure_without_limits_if_that_is_documented() -> None:
+def test_markdown_includes_documented_metric_without_limits() -> None:
     figures = (
         Metric(name="RSS", unit="MB", limits="value", floor=40.0),
         Metric(name="CPU", unit="%", is_documented=True),
@@ -86,7 +86,7 @@ def with_two_peers() -> Comparison:
     return attrs.evolve(comparison(), further_peers=("c 3",), rows=(both, row_result(work, [{"RSS": 20.0}])))
 
 
-def test_each_peer_has_its_ratio_and_the_first_is_judged_by() -> None:
+def test_each_peer_gets_a_ratio_and_verdict_uses_first_peer() -> None:
     assert results.to_markdown(with_two_peers()).splitlines()[2:] == [
         "| row | work | figure | a 1 | b 2 | ratio | c 3 | ratio | floor | target | reached |",
         "|---|---|---|---:|---:|---:|---:|---:|---:|---:|---|",
@@ -95,7 +95,7 @@ def test_each_peer_has_its_ratio_and_the_first_is_judged_by() -> None:
     ]
 
 
-def test_json_keeps_the_rounds_of_further_peers() -> None:
+def test_json_includes_rounds_of_additional_peers() -> None:
     data = json.loads(json.dumps(results.to_json(with_two_peers())))
     assert data["further_peers"] == ["c 3"]
     assert data["rows"][0]["figures"][0]["further_peers"] == [{"peer": [10.0], "ratio": 2.0}]

@@ -14,7 +14,7 @@ from pycluster.bench.servers import (
 )
 
 
-def test_pinning_ends_with_its_block() -> None:
+def test_cpu_affinity_is_restored_after_pinned_block() -> None:
     before = os.sched_getaffinity(0)
     core = max(before)
     with pinned(core):
@@ -22,7 +22,7 @@ def test_pinning_ends_with_its_block() -> None:
     assert os.sched_getaffinity(0) == before
 
 
-def test_free_ports_are_neighbours_beyond_a_port_in_use() -> None:
+def test_free_ports_skips_port_in_use() -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
         assert free_ports(3, start=port, end=65_536) > port
@@ -30,12 +30,12 @@ def test_free_ports_are_neighbours_beyond_a_port_in_use() -> None:
             free_ports(1, start=port, end=port + 1)
 
 
-def test_a_program_that_is_not_there_is_an_error() -> None:
+def test_missing_server_program_raises() -> None:
     with pytest.raises(BenchError, match="no program no-such-server"):
         server_kind("no-such-server")
 
 
-def test_a_server_runs_on_its_core_and_ends_with_its_block() -> None:
+def test_server_is_pinned_to_core_and_stopped_on_exit() -> None:
     core = max(os.sched_getaffinity(0))
     with running_server(server_kind("valkey"), core=core) as server:
         assert os.sched_getaffinity(server.pid) == {core}
@@ -43,7 +43,7 @@ def test_a_server_runs_on_its_core_and_ends_with_its_block() -> None:
     assert info(server.port, "server") == {}
 
 
-def test_a_server_that_ends_at_once_is_an_error_with_what_it_said() -> None:
+def test_server_that_exits_at_startup_raises_with_exit_status() -> None:
     with (
         pytest.raises(BenchError, match=r"waiting for false to serve: it ended with 1"),
         running_server(server_kind("false"), core=None),
@@ -51,7 +51,7 @@ def test_a_server_that_ends_at_once_is_an_error_with_what_it_said() -> None:
         pass
 
 
-def test_another_server_at_the_port_is_not_taken_for_ours(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_foreign_server_on_port_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
     slow = ServerKind(name="slow", argv=("sh", "-c", "exec sleep 60"))
     with running_server(server_kind("valkey"), core=None) as other:
         monkeypatch.setattr("pycluster.bench.servers.free_ports", lambda *_, **__: other.port)

@@ -6,15 +6,13 @@ from pycluster.bench.browser import find_chromium, launch_browser
 from pycluster.bench.servers import BenchError
 
 
-def test_without_chromium_the_error_says_how_to_get_it(
-    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
-) -> None:
+def test_missing_chromium_error_has_install_hint(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setenv("PATH", str(tmp_path))
     with pytest.raises(BenchError, match="apt-get install chromium"):
         find_chromium()
 
 
-def test_a_browser_that_ends_is_an_error_with_its_last_words(tmp_path: Path) -> None:
+def test_browser_exit_raises_with_its_stderr(tmp_path: Path) -> None:
     program = tmp_path / "chromium"
     program.write_text("#!/bin/sh\necho a library is missing >&2\n")
     program.chmod(0o755)

@@ -10,7 +10,7 @@ STRUCTURES: tuple[Structure, ...] = get_args(Structure)
 
 
 @pytest.mark.parametrize("structure", STRUCTURES)
-def test_writes_make_as_many_distinct_members_as_they_say_of_the_size_they_say(structure: Structure) -> None:
+def test_writes_create_distinct_members_of_declared_count_and_size(structure: Structure) -> None:
     words = [word for _, _, *rest in _writes(structure, "k", 1_234) for word in rest]
     members = words[1::2] if structure == "sorted-set" else words[::2] if structure == "hash" else words
     assert len(set(members)) == len(members) == 1_234
@@ -23,18 +23,18 @@ def test_writes_make_as_many_distinct_members_as_they_say_of_the_size_they_say(s
 
 
 @pytest.mark.parametrize("structure", ["hash", "set", "sorted-set"])
-def test_removals_name_members_that_were_written(structure: Structure) -> None:
+def test_removals_target_written_members(structure: Structure) -> None:
     written = {word for command in _writes(structure, "k", 500) for word in command[2:]}
     removed = [word for command in _removals(structure, "k", 200) for word in command[2:]]
     assert len(set(removed)) == 200
     assert written.issuperset(removed)
 
 
-def test_items_of_a_list_are_removed_by_number() -> None:
+def test_list_items_are_removed_by_count() -> None:
     assert sum(int(command[2]) for command in _removals("list", "k", 200)) == 200
 
 
-def test_batches_hold_every_command_once() -> None:
+def test_batches_contain_every_command_once() -> None:
     commands = [("SET", str(index), "v") for index in range(45)]
     batches = list(_batches(iter(commands)))
     assert b"".join(batch for batch, _ in batches) == b"".join(map(encode, commands))

@@ -5,7 +5,7 @@ from pycluster.bench.fill import fill_dataset
 from pycluster.bench.servers import running_server, server_kind
 
 
-def test_a_dataset_has_all_its_keys_and_each_value_differs() -> None:
+def test_fill_writes_all_keys_with_distinct_values() -> None:
     dataset = Dataset(strings_100=10, strings_1k=10, hashes=1_201, sorted_sets=3)
     with running_server(server_kind("valkey"), core=None) as server, redis.Redis(port=server.port) as client:
         fill_dataset(server.port, dataset, quick=False)

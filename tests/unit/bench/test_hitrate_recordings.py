@@ -25,13 +25,13 @@ def _write(folder: Path, content: bytes) -> Path:
     return path
 
 
-def test_a_recording_has_a_key_a_line(tmp_path: Path) -> None:
+def test_plain_recording_has_one_key_per_line(tmp_path: Path) -> None:
     recording = read_recording(_write(tmp_path, b"one\ntwo words\n\none\n\xff\n"))
     assert list(recording.trace.keys) == [0, 1, 0, 2]
     assert recording.malformed_lines == 0
 
 
-def test_of_what_monitor_prints_keys_count_that_are_read(tmp_path: Path) -> None:
+def test_monitor_recording_includes_only_read_keys(tmp_path: Path) -> None:
     recording = read_recording(_write(tmp_path, MONITORED))
     assert list(recording.trace.keys) == [0, 1, 2, 3, 0]
     assert (recording.malformed_lines, recording.first_malformed_line) == (1, 7)
@@ -42,16 +42,19 @@ def test_of_what_monitor_prints_keys_count_that_are_read(tmp_path: Path) -> None
     [
         (b"", "no key"),
         (b"\n\n", "no key"),
-        (MONITORED.splitlines()[1] + b"\nx\ny\nz\n", "3 of 4 lines are not MONITOR's, line 2 first"),
+        (
+            MONITORED.splitlines()[1] + b"\nx\ny\nz\n",
+            "3 of 4 lines are not MONITOR output, starting at line 2",
+        ),
         (MONITORED.splitlines()[5], "no key"),
     ],
 )
-def test_a_file_without_requests_is_refused(tmp_path: Path, content: bytes, reason: str) -> None:
+def test_file_without_requests_is_rejected(tmp_path: Path, content: bytes, reason: str) -> None:
     with pytest.raises(BenchError, match=reason):
         read_recording(_write(tmp_path, content))
 
 
-def test_a_missing_file_and_an_unknown_cache_are_one_line_each(tmp_path: Path) -> None:
+def test_missing_file_and_unknown_cache_give_short_errors(tmp_path: Path) -> None:
     missing = CliRunner().invoke(main, [str(tmp_path / "none"), "--only", "pycluster"])
     assert missing.exit_code == 1
     assert missing.output.endswith("none: No such file or directory\n")
@@ -60,7 +63,7 @@ def test_a_missing_file_and_an_unknown_cache_are_one_line_each(tmp_path: Path) -
     assert "pycluster allkeys-s3fifo" in unknown.output
 
 
-def test_traces_are_the_same_every_time() -> None:
+def test_fixed_traces_are_deterministic() -> None:
     one, other = ([trace.keys for trace in fixed_traces(0.001)] for _ in range(2))
     assert one == other
     assert {len(keys) for keys in one} == {1_000}

@@ -12,7 +12,7 @@ from pycluster.bench.hitrate.replay import ServerCache
 from pycluster.bench.hitrate.results import ReplayResult, table
 
 
-def test_the_mean_is_of_the_traces_that_all_caches_have_replayed() -> None:
+def test_mean_covers_only_traces_replayed_by_all_caches() -> None:
     rows = [
         ReplayResult("one", 1_000, {"ours": 10.0, "theirs": 20.0}),
         ReplayResult("two", 1_000, {"ours": 30.0, "theirs": 50.0}),
@@ -25,10 +25,10 @@ def test_the_mean_is_of_the_traces_that_all_caches_have_replayed() -> None:
     assert lines[-2:] == [["sizes", "1,000", "90.0", "-"], ["mean", "20.0", "35.0"]]
 
 
-def test_a_picture_that_cannot_be_drawn_is_refused_before_anything_is_replayed() -> None:
+def test_unsupported_picture_format_is_rejected_before_replay() -> None:
     done = CliRunner().invoke(main, ["--picture", "rates.txt"])
     assert done.exit_code == 2
-    assert "--picture is an .svg or a .png file" in done.output
+    assert "--picture must be an .svg or .png file" in done.output
 
 
 def test_trace_option_selects_traces_and_rejects_unknown_names(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -43,7 +43,7 @@ def test_trace_option_selects_traces_and_rejects_unknown_names(monkeypatch: pyte
 
 
 @pytest.mark.parametrize("part", ["s3fifo", "s3-fifo"])
-def test_caches_are_found_however_they_are_spelt_and_equal_sizes_are_one_row(
+def test_cache_name_matching_ignores_spelling_and_equal_sizes_share_a_row(
     part: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for kind in {type(cache) for cache in command.CACHES}:
@@ -53,4 +53,4 @@ def test_caches_are_found_however_they_are_spelt_and_equal_sizes_are_one_row(
     head, *rows = CliRunner().invoke(main, [str(tmp_path / "tiny"), "--only", part]).output.splitlines()
     assert "S3-FIFO" in head
     assert "s3fifo" in head
-    assert len(rows) == 2, "the trace, and the mean"
+    assert len(rows) == 2, "expected one row for the trace and one for the mean"

@@ -85,28 +85,28 @@ def test_a_clean_run_is_reported_without_warnings() -> None:
     assert "warning" not in text
 
 
-def test_numbers_are_whole_on_a_narrow_terminal() -> None:
+def test_numbers_are_not_truncated_on_narrow_terminal() -> None:
     assert "\u2026" not in text_of(settings(), report(), width=40)
 
 
-def test_a_saturated_server_is_named_as_such() -> None:
+def test_saturated_server_causes_warning() -> None:
     text = text_of(settings(), report(saturated=True, ops_shed=77))
     assert "warning: the server fell behind: 77 operations waited longer than 1 s" in text
 
 
-def test_errors_and_a_late_generator_are_warned_of() -> None:
+def test_errors_and_generator_lag_cause_warnings() -> None:
     late = SUMMARY | {"p99_us": 500.0}
     text = text_of(settings(), report(errors={"OOM": 5, "unanswered": 9}, lateness=late))
     assert text.index("9 operations failed: unanswered") < text.index("5 operations failed: OOM")
-    assert "the load generator itself was late" in text
+    assert "the load generator fell behind" in text
 
 
-def test_a_rate_that_was_not_reached_is_warned_of() -> None:
-    assert "the rate was not reached" in text_of(settings(), report(rate_per_s=980.0))
-    assert "the rate was not reached" not in text_of(settings(), report(rate_per_s=995.0))
+def test_missed_rate_causes_warning() -> None:
+    assert "rate was not reached" in text_of(settings(), report(rate_per_s=980.0))
+    assert "rate was not reached" not in text_of(settings(), report(rate_per_s=995.0))
 
 
-def test_a_closed_loop_has_no_due_times() -> None:
+def test_closed_loop_report_omits_lateness() -> None:
     text = text_of(settings(rate=None, pipeline=16), report())
     assert "closed loop, pipeline 16" in text
     assert "late by" not in text

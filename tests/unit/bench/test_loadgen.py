@@ -20,7 +20,7 @@ def valkey() -> Iterator[Server]:
         yield server
 
 
-def test_every_key_filled_is_found_again(valkey: Server) -> None:
+def test_reads_hit_every_prefilled_key(valkey: Server) -> None:
     filled = _loadgen.run(
         "127.0.0.1", valkey.port, ops=3_000, keys=3_000, reads=0, distribution="sequential", pipeline=16
     )
@@ -31,7 +31,7 @@ def test_every_key_filled_is_found_again(valkey: Server) -> None:
     assert (read["hits"], read["misses"], read["latency"]["count"]) == (2_000, 0, 2_000)
 
 
-def test_all_connections_log_in(valkey: Server) -> None:
+def test_all_connections_authenticate(valkey: Server) -> None:
     writes = partial(_loadgen.run, "127.0.0.1", valkey.port, ops=100, keys=10, reads=0, connections=3)
     send_inline(valkey.port, b"ACL SETUSER loader on >secret +@all ~*")
     send_inline(valkey.port, b"ACL SETUSER default -set")
@@ -40,11 +40,11 @@ def test_all_connections_log_in(valkey: Server) -> None:
     finally:
         send_inline(valkey.port, b"ACL SETUSER default +@all")
     assert (done["ops_done"], done["errors"]) == (100, {})
-    with pytest.raises(ConnectionError, match="refuses the login: WRONGPASS"):
+    with pytest.raises(ConnectionError, match="authentication with .* failed: WRONGPASS"):
         writes(username="loader", password="wrong")
 
 
-def test_writes_have_the_sizes_and_the_expiry_asked_for(valkey: Server) -> None:
+def test_writes_use_requested_sizes_and_ttl(valkey: Server) -> None:
     _loadgen.run(
         "127.0.0.1",
         valkey.port,
@@ -61,7 +61,7 @@ def test_writes_have_the_sizes_and_the_expiry_asked_for(valkey: Server) -> None:
     assert send_inline(valkey.port, b"TTL", key) == b":600"
 
 
-def test_connections_are_as_many_as_asked_for(valkey: Server) -> None:
+def test_opens_requested_number_of_connections(valkey: Server) -> None:
     before = int(info(valkey.port, "stats")["total_connections_received"])
     _loadgen.run("127.0.0.1", valkey.port, ops=100, connections=7, cluster=False)
     after = int(info(valkey.port, "stats")["total_connections_received"])
@@ -69,24 +69,24 @@ def test_connections_are_as_many_as_asked_for(valkey: Server) -> None:
     assert after - before == 7 + 1 + 1
 
 
-def test_settings_out_of_range_are_value_errors(valkey: Server) -> None:
+def test_invalid_settings_raise_value_error(valkey: Server) -> None:
     with pytest.raises(ValueError, match="connections must be 1 to 20000"):
         _loadgen.run("127.0.0.1", valkey.port, ops=1, connections=0)
-    with pytest.raises(ValueError, match="either ops or duration_s"):
+    with pytest.raises(ValueError, match="exactly one of ops and duration_s"):
         _loadgen.run("127.0.0.1", valkey.port)
     with pytest.raises(ValueError, match="duration_s"):
         _loadgen.run("127.0.0.1", valkey.port, duration_s=float("nan"))
 
 
-def test_no_server_is_a_connection_error(valkey: Server) -> None:
+def test_unreachable_or_non_cluster_server_raises_connection_error(valkey: Server) -> None:
     port = free_port()
     with pytest.raises(ConnectionError, match=f"cannot connect to 127.0.0.1:{port}"):
         _loadgen.run("127.0.0.1", port, ops=1)
-    with pytest.raises(ConnectionError, match="is no cluster: ERR"):
+    with pytest.raises(ConnectionError, match="is not a cluster node: ERR"):
         _loadgen.run("127.0.0.1", valkey.port, ops=1, cluster=True)
 
 
-def test_an_interrupt_ends_a_run(valkey: Server) -> None:
+def test_sigint_interrupts_run(valkey: Server) -> None:
     program = (
         "import sys; from pycluster.bench import _loadgen\n"
         "try: _loadgen.run('127.0.0.1', int(sys.argv[1]), duration_s=60.0, rate=10.0)\n"
@@ -102,7 +102,7 @@ def test_an_interrupt_ends_a_run(valkey: Server) -> None:
     assert process.communicate(timeout=WAIT_TIMEOUT_S)[0] == "interrupted\n"
 
 
-def test_the_report_is_plain_data(valkey: Server) -> None:
+def test_report_is_json_serializable(valkey: Server) -> None:
     report = _loadgen.run("127.0.0.1", valkey.port, ops=10, connections=2)
     assert json.loads(json.dumps(report)) == report
     assert report["ops"] == report["ops_done"] == 10

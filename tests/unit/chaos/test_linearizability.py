@@ -24,24 +24,24 @@ def test_reads_see_the_last_write():
     assert not is_linearizable([write(0, 1, "a"), read(2, 3, None)])
 
 
-def test_concurrent_operations_may_have_happened_in_either_order():
+def test_concurrent_writes_may_apply_in_either_order():
     for value in ("a", "b"):
         assert is_linearizable([write(0, 5, "a"), write(1, 4, "b"), read(6, 7, value)])
     assert not is_linearizable([write(0, 5, "a"), write(1, 4, "b"), read(6, 7, "a"), read(8, 9, "b")])
 
 
-def test_a_write_without_a_reply_may_have_happened_or_not_but_not_twice():
+def test_unacknowledged_write_applies_at_most_once():
     lost = write(2, NEVER, "b")
     assert is_linearizable([write(0, 1, "a"), lost, read(3, 4, "a")])
     assert is_linearizable([write(0, 1, "a"), lost, read(3, 4, "a"), read(5, 6, "b")])
     assert not is_linearizable([write(0, 1, "a"), lost, read(3, 4, "b"), read(5, 6, "a")])
 
 
-def test_a_value_from_nowhere_is_noticed():
+def test_read_of_unwritten_value_is_rejected():
     assert not is_linearizable([write(0, 1, "a"), read(2, 3, "c")])
 
 
-def test_a_long_history_takes_no_time():
+def test_long_history_is_checked_quickly():
     history = []
     for index in range(3_000):
         history += [
@@ -52,7 +52,7 @@ def test_a_long_history_takes_no_time():
     assert not is_linearizable([*history, read(10_000, 10_001, "2997")])
 
 
-def test_many_writes_without_a_reply_take_no_time():
+def test_many_unacknowledged_writes_are_checked_quickly():
     history = []
     for index in range(300):
         history += [
@@ -104,5 +104,5 @@ operations = st.builds(
 
 @settings(deadline=None, max_examples=300)
 @given(st.lists(operations, max_size=5))
-def test_the_search_finds_what_trying_all_orders_finds(history):
+def test_checker_agrees_with_brute_force(history):
     assert is_linearizable(history) == by_trying_all_orders(history)

@@ -7,7 +7,7 @@ from pycluster.chaos.verdict import check_run
 from pycluster.chaos.workload import ClientRecord, Failure
 
 
-def test_faults_are_numbered_and_their_texts_stay_text():
+def test_faults_are_numbered_and_html_escaped():
     record = ClientRecord(ack_times=[1.0, 1.05, 2.0], failures=[Failure(1.5, "lost")])
     events = (
         Event(1.2, "killed <7000>"),

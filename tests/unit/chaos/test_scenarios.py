@@ -64,23 +64,23 @@ def _stage(path: Path, client: FakeClient, faults: Any) -> ScenarioContext:
     )
 
 
-def test_a_write_that_comes_too_late_is_not_what_was_expected(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_failover_slower_than_limit_fails_scenario(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(scenarios, "process_of", lambda _node: FakeProcess())
     faults, client = FakeFaults(), FakeClient(failures=2)
     stage = _stage(tmp_path, client, faults)
     stage.signal_and_check_failover(PRIMARY, signal.SIGKILL, within_ms=60_000)
     assert faults.texts[0] == "SIGKILL to the primary 7000!"
     assert all(a <= key_slot(key.encode()) <= b for key in client.keys for a, b in PRIMARY.slots)
-    with pytest.raises(UnexpectedError, match="nobody wrote to 7000's slots for"):
+    with pytest.raises(UnexpectedError, match="slots of 7000 were unavailable for"):
         _stage(tmp_path, FakeClient(failures=1), faults).signal_and_check_failover(
             PRIMARY, signal.SIGKILL, within_ms=1
         )
 
 
-def test_a_disk_that_is_shared_is_not_filled(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_disk_full_scenario_is_skipped_on_shared_file_system(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(scenarios, "DISK_BYTES_MAX", 0)
-    with pytest.raises(SkippedError, match="no small file system of its own"):
+    with pytest.raises(SkippedError, match="not on a small, dedicated file system"):
         disk_full(_stage(tmp_path, FakeClient(0), FakeFaults()))
     assert list(tmp_path.iterdir()) == []

@@ -18,7 +18,7 @@ def _judge_lost(begin: float, end: float, *, acknowledged: bool) -> Verdict:
     ("begin", "end", "is_good"),
     [(97.0, 97.9, False), (97.0, 98.1, True), (100.9, 105.0, True), (101.1, 101.2, False)],
 )
-def test_in_eventual_mode_a_write_may_be_lost_shortly_before_a_fault_and_during_the_lease(
+def test_eventual_mode_tolerates_loss_just_before_fault_and_during_lease(
     begin: float, end: float, is_good: bool
 ) -> None:
     verdict = _judge_lost(begin, end, acknowledged=False)
@@ -26,5 +26,5 @@ def test_in_eventual_mode_a_write_may_be_lost_shortly_before_a_fault_and_during_
     assert verdict.passed == is_good
 
 
-def test_in_acknowledged_mode_no_fault_explains_a_lost_write() -> None:
+def test_acknowledged_mode_tolerates_no_lost_write() -> None:
     assert not _judge_lost(99.9, 100.0, acknowledged=True).passed

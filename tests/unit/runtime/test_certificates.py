@@ -29,7 +29,7 @@ def examine(settings: dict[str, str], *, between_hosts: bool = True) -> Validity
     return files.examine(between_hosts=between_hosts)
 
 
-def test_a_good_certificate_says_how_long_it_counts(settings: dict[str, str]) -> None:
+def test_valid_certificate_reports_its_validity_period(settings: dict[str, str]) -> None:
     now_s = clock.unix_ms() / 1_000
     for between_hosts in (True, False):
         validity = examine(settings, between_hosts=between_hosts)
@@ -47,24 +47,24 @@ def test_byte_order_marks_are_removed_without_memfd_create(
     assert examine(marked) == examine(settings)
 
 
-def test_files_that_are_of_no_use_are_named(
+def test_unusable_tls_files_are_named_in_error(
     settings: dict[str, str], stranger: dict[str, str], tmp_path: Path
 ) -> None:
     cert, key, missing = settings["tls-cert-file"], settings["tls-key-file"], str(tmp_path / "missing")
     for changes, complaint in (
         ({"tls-cert-file": missing}, f"cannot read {missing}: No such file"),
         ({"tls-ca-cert-file": missing}, f"cannot read {missing}: No such file"),
-        ({"tls-key-file": stranger["tls-key-file"]}, f"is not the key of {cert}"),
-        ({"tls-key-file": cert}, f"{cert} has no key"),
-        ({"tls-cert-file": key}, f"{key} has no certificate"),
-        ({"tls-ca-cert-file": key}, f"{key} has no certificate"),
+        ({"tls-key-file": stranger["tls-key-file"]}, f"does not match the certificate in {cert}"),
+        ({"tls-key-file": cert}, f"{cert} contains no private key"),
+        ({"tls-cert-file": key}, f"{key} contains no certificate"),
+        ({"tls-ca-cert-file": key}, f"{key} contains no certificate"),
         ({"tls-ca-cert-file": stranger["tls-ca-cert-file"]}, "is not accepted by"),
     ):
         with pytest.raises(CertificateError, match=complaint):
             examine({**settings, **changes})
 
 
-def test_authorities_in_a_folder_may_have_any_names(settings: dict[str, str], tmp_path: Path) -> None:
+def test_ca_directory_accepts_any_file_names(settings: dict[str, str], tmp_path: Path) -> None:
     (tmp_path / "ours.pem").write_bytes(Path(settings["tls-ca-cert-file"]).read_bytes())
     (tmp_path / "README").write_text("whom we believe")
     examine({**settings, "tls-ca-cert-file": "", "tls-ca-cert-dir": str(tmp_path)})
@@ -72,21 +72,21 @@ def test_authorities_in_a_folder_may_have_any_names(settings: dict[str, str], tm
         examine({**settings, "tls-ca-cert-file": "", "tls-ca-cert-dir": str(tmp_path / "nowhere")})
 
 
-def test_a_certificate_for_servers_alone_will_do_for_clients_but_not_between_hosts(tmp_path: Path) -> None:
+def test_server_only_certificate_is_rejected_for_inter_host_links(tmp_path: Path) -> None:
     settings = Authority.make(tmp_path / "authority").certify("server", usage="serverAuth")
     examine(settings, between_hosts=False)
-    with pytest.raises(CertificateError, match="between hosts for clients too"):
+    with pytest.raises(CertificateError, match="clientAuth"):
         examine(settings)
 
 
-def test_a_certificate_that_ends_soon_is_mentioned(tmp_path: Path) -> None:
+def test_expiring_or_invalid_certificate_causes_warning(tmp_path: Path) -> None:
     year = Validity(begins_s=0, ends_s=365 * DAY_S)
     assert year.warning(350 * DAY_S) == ""
     assert year.warning(352 * DAY_S) == "expires on 1971-01-01 00:00 UTC"
-    assert year.warning(365 * DAY_S) == "has expired on 1971-01-01 00:00 UTC"
+    assert year.warning(365 * DAY_S) == "expired on 1971-01-01 00:00 UTC"
     assert year.warning(-1) == "is not valid before 1970-01-01 00:00 UTC"
     week = Validity(begins_s=0, ends_s=7 * DAY_S)
     assert week.warning(5 * DAY_S) == ""
     assert "expires" in week.warning(6 * DAY_S)
     expired = examine(Authority.make(tmp_path / "authority").certify("old", days=0))
-    assert "has expired on" in expired.warning(clock.unix_ms() / 1_000)
+    assert "expired on" in expired.warning(clock.unix_ms() / 1_000)

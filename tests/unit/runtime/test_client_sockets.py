@@ -22,7 +22,7 @@ def parent(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path
 
 
-def test_each_directory_has_a_folder_of_its_own_whatever_it_is_called(tmp_path: Path) -> None:
+def test_socket_folder_is_short_and_unique_per_resolved_directory(tmp_path: Path) -> None:
     data = tmp_path / ("long" * 50)
     data.mkdir()
     (tmp_path / "link").symlink_to(data)
@@ -30,7 +30,7 @@ def test_each_directory_has_a_folder_of_its_own_whatever_it_is_called(tmp_path: 
     assert len(socket_path(data, 65_535).relative_to(tmp_path).parts[0]) < 30
 
 
-def test_other_users_may_enter_and_connect_unless_the_settings_say_otherwise(tmp_path: Path) -> None:
+def test_socket_is_world_accessible_unless_mode_is_set(tmp_path: Path) -> None:
     with (
         listen_unix(tmp_path, 1, mode=0, group="") as open_to_all,
         listen_unix(tmp_path, 2, mode=0o700, group=str(os.getegid())) as private,
@@ -41,7 +41,7 @@ def test_other_users_may_enter_and_connect_unless_the_settings_say_otherwise(tmp
         assert [port_of(each) for each in (open_to_all, private)] == [1, 2]
 
 
-def test_a_dead_process_leaves_nothing_that_stays(tmp_path: Path) -> None:
+def test_stale_sockets_are_replaced_or_removed_and_live_ones_kept(tmp_path: Path) -> None:
     listen_unix(tmp_path, 1, mode=0, group="").close()
     with listen_unix(tmp_path, 1, mode=0, group="") as living:
         with pytest.raises(OSError, match="in use"):
@@ -58,7 +58,7 @@ def test_a_dead_process_leaves_nothing_that_stays(tmp_path: Path) -> None:
     remove_stale_sockets(tmp_path)
 
 
-def test_a_name_that_somebody_else_has_taken_is_not_used(tmp_path: Path) -> None:
+def test_symlink_at_socket_folder_path_is_rejected(tmp_path: Path) -> None:
     (tmp_path / "theirs").mkdir()
     (tmp_path / "folder").symlink_to(tmp_path / "theirs")
     with pytest.raises(PermissionError, match="another user"):

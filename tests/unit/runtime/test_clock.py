@@ -19,7 +19,7 @@ from pycluster.runtime import clock
         lambda: clock.new_rng().random(),
     ],
 )
-def test_randomness_differs_each_time_and_after_a_fork(make: Callable[[], Any]) -> None:
+def test_random_values_are_unique_across_calls_and_forks(make: Callable[[], Any]) -> None:
     with multiprocessing.get_context("fork").Pool(2, maxtasksperchild=1) as pool:
         forked = pool.map(_call, [make.__name__] * 4, chunksize=1) if make.__name__ != "<lambda>" else []
     made = [make() for _ in range(4)] + forked
@@ -30,6 +30,6 @@ def _call(name: str) -> Any:
     return getattr(clock, name)()
 
 
-def test_clocks_go_on() -> None:
+def test_clocks_are_positive_and_non_decreasing() -> None:
     for read in (clock.monotonic_ms, clock.monotonic_us, clock.boottime_ms, clock.unix_ms):
         assert 0 < read() <= read()

@@ -28,7 +28,7 @@ def test_ordinary_text_is_unchanged():
     assert escape_text(text) == text
 
 
-def test_json_keeps_its_value():
+def test_escaped_json_decodes_to_same_value():
     assert json.loads(escape_line(json.dumps(EVERY_CHARACTER, ensure_ascii=False))) == EVERY_CHARACTER
 
 

@@ -10,7 +10,7 @@ import pytest
 from pycluster.runtime.files import replace_file, sync_directory
 
 
-def test_a_file_is_replaced_whole_with_its_mode(tmp_path: Path) -> None:
+def test_replace_file_sets_content_and_mode_and_removes_temp_file(tmp_path: Path) -> None:
     path = tmp_path / "settings"
     (tmp_path / "settings.tmp").write_bytes(b"left by a crash")
     replace_file(path, b"old")
@@ -19,7 +19,7 @@ def test_a_file_is_replaced_whole_with_its_mode(tmp_path: Path) -> None:
     assert [entry.name for entry in tmp_path.iterdir()] == ["settings"]
 
 
-def test_what_cannot_be_replaced_stays_and_nothing_is_left_beside_it(
+def test_failed_replace_keeps_old_file_and_removes_temp_file(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     path = tmp_path / "settings"
@@ -31,7 +31,7 @@ def test_what_cannot_be_replaced_stays_and_nothing_is_left_beside_it(
     assert [entry.name for entry in tmp_path.iterdir()] == ["settings"]
 
 
-def test_a_directory_that_can_never_be_synced_is_no_failure(
+def test_sync_directory_ignores_einval_but_raises_eio(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     # Fsync on a directory in /proc fails with EINVAL.

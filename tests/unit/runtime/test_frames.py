@@ -33,7 +33,7 @@ def _framed(body: bytes) -> bytes:
 
 
 @given(messages=st.lists(_messages, max_size=4), piece=st.integers(min_value=1, max_value=50))
-def test_frames_mean_the_same_however_the_stream_is_cut(messages: list[dict[str, Any]], piece: int) -> None:
+def test_decoding_is_independent_of_chunk_boundaries(messages: list[dict[str, Any]], piece: int) -> None:
     data = b"".join(encode_frame(message) for message in messages)
     decoder, received = FrameDecoder(), []
     for start in range(0, len(data), piece):
@@ -45,7 +45,7 @@ def test_frames_mean_the_same_however_the_stream_is_cut(messages: list[dict[str,
 
 
 @given(junk=st.binary(max_size=200))
-def test_a_body_of_junk_raises_nothing_but_frame_error(junk: bytes) -> None:
+def test_random_body_raises_only_frame_error(junk: bytes) -> None:
     decoder = FrameDecoder()
     decoder.feed(_framed(junk))
     try:
@@ -55,7 +55,7 @@ def test_a_body_of_junk_raises_nothing_but_frame_error(junk: bytes) -> None:
     assert isinstance(message, dict)
 
 
-def test_a_length_over_the_limit_is_refused_before_its_bytes_arrive() -> None:
+def test_oversized_length_is_rejected_before_body_arrives() -> None:
     decoder = FrameDecoder()
     decoder.feed((FRAME_BYTES_MAX + 1).to_bytes(4, "big"))
     with pytest.raises(FrameError, match="longer"):
@@ -74,25 +74,25 @@ def test_a_length_over_the_limit_is_refused_before_its_bytes_arrive() -> None:
         pytest.param(cbor2.dumps({"a": 2**70}), id="big integer"),
         pytest.param(cbor2.dumps({"a": 1}) + b"\x00", id="bytes after the map"),
         pytest.param(b"\xbf\x61a\x01\xff", id="indefinite length"),
-        pytest.param(b"\xa2\x61a\x01\x61a\x02", id="key twice"),
+        pytest.param(b"\xa2\x61a\x01\x61a\x02", id="duplicate key"),
         pytest.param(b"\xa1\x61a" + b"\x81" * 100 + b"\x00", id="nested too deep"),
-        pytest.param(b"\xa1\x61a", id="cut short"),
+        pytest.param(b"\xa1\x61a", id="truncated"),
         pytest.param(b"", id="empty"),
     ],
 )
-def test_a_body_that_is_no_plain_map_is_refused(body: bytes) -> None:
+def test_body_other_than_plain_map_is_rejected(body: bytes) -> None:
     decoder = FrameDecoder()
     decoder.feed(_framed(body))
     with pytest.raises(FrameError):
         decoder.next_frame()
 
 
-def test_a_message_over_the_limit_is_not_encoded() -> None:
+def test_oversized_message_is_not_encoded() -> None:
     with pytest.raises(FrameError, match="longer"):
         encode_frame({"a": bytes(FRAME_BYTES_MAX)})
 
 
-async def test_a_stream_that_ends_between_frames_receives_none() -> None:
+async def test_eof_between_frames_returns_none() -> None:
     left, right = trio.testing.memory_stream_pair()
     async with FrameStream(left) as sender, FrameStream(right) as receiver:
         await sender.send({"t": "Hello", "v": 1})
@@ -101,7 +101,7 @@ async def test_a_stream_that_ends_between_frames_receives_none() -> None:
         assert await receiver.receive() is None
 
 
-async def test_a_stream_that_ends_inside_a_frame_raises() -> None:
+async def test_eof_inside_frame_raises() -> None:
     left, right = trio.testing.memory_stream_pair()
     await left.send_all(encode_frame({"a": 1})[:-1])
     await left.aclose()
@@ -109,7 +109,7 @@ async def test_a_stream_that_ends_inside_a_frame_raises() -> None:
         await FrameStream(right).receive()
 
 
-async def test_tasks_that_send_at_once_do_not_mix_their_frames() -> None:
+async def test_concurrent_sends_do_not_interleave() -> None:
     left, right = trio.testing.memory_stream_pair()
     sender, receiver = FrameStream(left), FrameStream(right)
     async with trio.open_nursery() as tasks:

@@ -9,7 +9,7 @@ from pycluster.runtime.shutdown_marker import (
 )
 
 
-def test_the_sign_counts_while_the_process_lives_that_made_it(tmp_path: Path) -> None:
+def test_marker_is_valid_only_while_its_creator_is_alive(tmp_path: Path) -> None:
     assert not is_cluster_shutdown(tmp_path)
     (tmp_path / "stopping").symlink_to("1-0")
     assert not is_cluster_shutdown(tmp_path)

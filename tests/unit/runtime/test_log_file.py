@@ -26,7 +26,7 @@ def _log(handler: logging.Handler, text: str) -> None:
     handler.handle(logging.LogRecord("test", logging.INFO, "", 0, text, None, None))
 
 
-def test_after_a_renaming_it_goes_on_in_a_new_file(path: Path, handler: LogFileHandler) -> None:
+def test_log_is_reopened_after_rename_or_delete(path: Path, handler: LogFileHandler) -> None:
     _log(handler, "before")
     old = path.rename(path.with_suffix(".1"))
     _log(handler, "after")
@@ -36,14 +36,14 @@ def test_after_a_renaming_it_goes_on_in_a_new_file(path: Path, handler: LogFileH
     assert path.read_text() == "last\n"
 
 
-def test_without_room_for_a_new_file_it_goes_on_in_the_old_one(path: Path, handler: LogFileHandler) -> None:
+def test_logging_continues_in_old_file_if_reopen_fails(path: Path, handler: LogFileHandler) -> None:
     old = path.rename(path.with_suffix(".1"))
     path.mkdir()
     _log(handler, "after")
     assert old.read_text() == "after\n"
 
 
-def test_other_output_follows(path: Path) -> None:
+def test_redirected_descriptors_follow_rotation(path: Path) -> None:
     descriptor = os.open(os.devnull, os.O_WRONLY)
     handler = LogFileHandler(path, [descriptor])
     try:

@@ -21,7 +21,7 @@ def _root_logger_as_before() -> Iterator[None]:
     logging.captureWarnings(False)
 
 
-def test_a_line_in_redis_format_shows_whether_the_process_is_a_primary_a_replica_or_no_server(
+def test_redis_format_shows_process_role(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(logs._RedisFormatter, "role", "C")
@@ -37,7 +37,7 @@ def test_a_line_in_redis_format_shows_whether_the_process_is_a_primary_a_replica
     assert lines == [f"{pid}:C WHEN * one", f"{pid}:M WHEN * two", f"{pid}:S WHEN # three"]
 
 
-def test_a_text_line_names_level_process_port_and_extra_fields() -> None:
+def test_text_format_includes_level_process_port_and_extra_fields() -> None:
     stream = io.StringIO()
     logs.setup("node", port=7001, stream=stream)
     logging.getLogger("x").warning("slow %s", "disk", extra={"took_ms": 12})
@@ -46,7 +46,7 @@ def test_a_text_line_names_level_process_port_and_extra_fields() -> None:
     assert line.count("\n") == 1
 
 
-def test_a_json_line_is_one_object_with_the_message_and_extra_fields() -> None:
+def test_json_format_is_one_object_with_message_and_extra_fields() -> None:
     stream = io.StringIO()
     logs.setup("node", port=7001, log_format="json", stream=stream)
     try:
@@ -61,7 +61,7 @@ def test_a_json_line_is_one_object_with_the_message_and_extra_fields() -> None:
 
 
 @pytest.mark.parametrize(("level", "is_shown"), [("debug", True), ("notice", True), ("warning", False)])
-def test_redis_log_levels_decide_whether_information_is_shown(level: str, is_shown: bool) -> None:
+def test_redis_log_levels_filter_info_messages(level: str, is_shown: bool) -> None:
     stream = io.StringIO()
     logs.setup("bus", level=level, stream=stream)
     logging.getLogger("x").info("hello")

@@ -12,7 +12,7 @@ ANSWER = "6789a7d511ac8555634eb6b38ccd84f392144ff1a76c8b9d3667857793ddad5f"
 @pytest.mark.parametrize(
     ("answer", "is_let_in"), [(ANSWER, True), (PROOF, False), ("OK", False), ("", False)]
 )
-def test_both_ends_prove_that_they_know_the_secret_and_neither_sends_it(answer: str, is_let_in: bool) -> None:
+def test_login_is_mutual_and_never_sends_the_secret(answer: str, is_let_in: bool) -> None:
     login = MemberLogin("secret", OURS)
     assert login.challenge_command == ("AUTH", INTERNAL_USER, "CHALLENGE", OURS)
     assert login.feed(THEIRS) == ("AUTH", INTERNAL_USER, "PROOF", PROOF)
@@ -21,13 +21,13 @@ def test_both_ends_prove_that_they_know_the_secret_and_neither_sends_it(answer: 
 
 
 @pytest.mark.parametrize("reply", ["", "OK", "PONG"])
-def test_who_knows_no_such_proof_is_told_nothing_more(reply: str) -> None:
+def test_login_stops_if_peer_sends_no_challenge(reply: str) -> None:
     login = MemberLogin("secret", OURS)
     assert login.feed(reply) is None
     assert not login.is_authenticated
 
 
-def test_the_secret_before_is_proved_to_who_does_not_know_that_of_now() -> None:
+def test_login_falls_back_to_previous_secret() -> None:
     login = MemberLogin("new\nsecret", OURS)
     assert login.feed(THEIRS) != ("AUTH", INTERNAL_USER, "PROOF", PROOF)
     assert login.feed("") == login.challenge_command

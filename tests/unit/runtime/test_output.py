@@ -8,7 +8,7 @@ from pycluster.runtime.output import DroppingFile
 TEXT = b"x" * 1_000_000
 
 
-def test_what_a_full_pipe_does_not_take_is_dropped() -> None:
+def test_writes_to_full_pipe_are_dropped() -> None:
     read, write = os.pipe()
     output = DroppingFile(write, "w")
     assert output.write(TEXT) == len(TEXT)
@@ -21,7 +21,7 @@ def test_what_a_full_pipe_does_not_take_is_dropped() -> None:
     output.close()
 
 
-def test_a_pipe_without_a_reader_and_a_closed_terminal_take_everything() -> None:
+def test_writes_to_broken_pipe_or_closed_terminal_succeed() -> None:
     for reader, writer in (os.pipe(), pty.openpty()):
         os.close(reader)
         with DroppingFile(writer, "w") as output:

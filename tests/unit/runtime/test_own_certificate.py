@@ -45,7 +45,7 @@ def calls(folder: Path, name: str, authority: Path) -> None:
             ends.append(end)
 
 
-def test_clients_accept_a_host_by_each_of_its_names(tmp_path: Path) -> None:
+def test_certificate_is_valid_for_each_host_name(tmp_path: Path) -> None:
     assert certificate_in(tmp_path, "10.0.0.7", "Cache.example.org").refresh(clock.unix_ms())
     for name in ("localhost", "127.0.0.1", "::1", "10.0.0.7", "cache.example.org"):
         calls(tmp_path, name, tmp_path / "ca.crt")
@@ -54,7 +54,7 @@ def test_clients_accept_a_host_by_each_of_its_names(tmp_path: Path) -> None:
     assert {path.stat().st_mode & 0o777 for path in tmp_path.iterdir()} == {0o600}
 
 
-def test_hosts_with_one_secret_have_one_authority(tmp_path: Path) -> None:
+def test_hosts_with_same_secret_share_a_ca(tmp_path: Path) -> None:
     for name, secret in (("one", SECRET), ("two", SECRET), ("stranger", SECRET[::-1])):
         certificate_in(tmp_path / name, secret=secret).refresh(clock.unix_ms())
     calls(tmp_path / "one", "localhost", tmp_path / "two" / "ca.crt")
@@ -64,7 +64,7 @@ def test_hosts_with_one_secret_have_one_authority(tmp_path: Path) -> None:
         calls(tmp_path / "one", "localhost", tmp_path / "stranger" / "ca.crt")
 
 
-def test_a_certificate_is_replaced_long_before_its_end_and_when_the_clock_jumps(tmp_path: Path) -> None:
+def test_certificate_is_renewed_well_before_expiry_and_after_clock_jump(tmp_path: Path) -> None:
     certificate, now_ms = certificate_in(tmp_path), clock.unix_ms()
     assert certificate.refresh(now_ms)
     key = (tmp_path / "host.key").read_bytes()
@@ -78,7 +78,7 @@ def test_a_certificate_is_replaced_long_before_its_end_and_when_the_clock_jumps(
     assert (tmp_path / "host.key").read_bytes() == key
 
 
-def test_a_certificate_gets_names_that_it_lacks(tmp_path: Path) -> None:
+def test_certificate_is_reissued_for_new_names(tmp_path: Path) -> None:
     now_ms = clock.unix_ms()
     certificate_in(tmp_path, "one", "two").refresh(now_ms)
     assert not certificate_in(tmp_path, "two").refresh(now_ms)
@@ -89,7 +89,7 @@ def test_a_certificate_gets_names_that_it_lacks(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("name", ["ca.crt", "host.crt", "host.key"])
 @pytest.mark.parametrize("is_lost", [True, False])
-def test_files_that_are_lost_or_damaged_are_made_again(tmp_path: Path, name: str, is_lost: bool) -> None:
+def test_missing_or_corrupt_files_are_regenerated(tmp_path: Path, name: str, is_lost: bool) -> None:
     now_ms = clock.unix_ms()
     certificate_in(tmp_path / "whole").refresh(now_ms)
     certificate_in(tmp_path / "hurt").refresh(now_ms)
@@ -103,6 +103,6 @@ def test_files_that_are_lost_or_damaged_are_made_again(tmp_path: Path, name: str
     calls(tmp_path / "hurt", "localhost", tmp_path / "whole" / "ca.crt")
 
 
-def test_what_a_certificate_can_be_for() -> None:
+def test_is_certifiable_accepts_only_host_names_and_ip_addresses() -> None:
     assert all(map(is_certifiable, ("localhost", "*.example.org", "10.0.0.1", "fe80::1", "my_host")))
     assert not any(map(is_certifiable, ("", "a b", "-a", "http://a", "a\n", "*", "münchen")))

@@ -9,7 +9,7 @@ import pytest
 from pycluster.runtime.private_socket import listen_privately
 
 
-def test_a_socket_is_this_users_alone_and_takes_the_place_of_an_earlier_one(tmp_path: Path) -> None:
+def test_socket_has_mode_0600_and_replaces_existing_socket(tmp_path: Path) -> None:
     path = tmp_path / "a.sock"
     with listen_privately(path), listen_privately(path) as later, socket.socket(socket.AF_UNIX) as client:
         assert stat.S_IMODE(path.stat().st_mode) == 0o600
@@ -18,6 +18,6 @@ def test_a_socket_is_this_users_alone_and_takes_the_place_of_an_earlier_one(tmp_
         later.accept()[0].close()
 
 
-def test_a_folder_that_is_missing_is_an_error(tmp_path: Path) -> None:
+def test_missing_directory_raises(tmp_path: Path) -> None:
     with pytest.raises(FileNotFoundError):
         listen_privately(tmp_path / "missing" / "a.sock")

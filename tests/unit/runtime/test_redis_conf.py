@@ -28,7 +28,7 @@ def read(data: bytes) -> dict[str, str]:
         (b'requirepass pre"fix and"', {"requirepass": "prefix and"}),
     ],
 )
-def test_lines_are_read_as_redis_reads_them(data: bytes, settings: dict[str, str]) -> None:
+def test_lines_are_parsed_like_redis(data: bytes, settings: dict[str, str]) -> None:
     assert read(data) == settings
 
 
@@ -41,14 +41,14 @@ def test_lines_are_read_as_redis_reads_them(data: bytes, settings: dict[str, str
         (b'hz "10"x', "Unbalanced quotes in configuration line"),
     ],
 )
-def test_a_wrong_line_is_named_with_its_number(line: bytes, reason: str) -> None:
+def test_syntax_error_reports_line_and_number(line: bytes, reason: str) -> None:
     with pytest.raises(ConfigFileError) as caught:
         read(b"# first\n" + line + b"\r\nhz 10\n")
     shown = f">>> '{line.decode()}'"
     assert str(caught.value).splitlines() == ["Reading the configuration file, at line 2", shown, reason]
 
 
-def test_rewriting_keeps_comments_and_places() -> None:
+def test_rewrite_preserves_comments_and_line_order() -> None:
     old = b"# mine\r\nhz 10\r\nsave 900 1\r\nsave 300 5\r\nmaxclients 90"
     settings = {"hz": "20", "save": "60 1", "requirepass": 'a"b\1é ', "maxmemory": "1"}
     new = rewrite(old, settings, removed={"maxclients"})
@@ -67,7 +67,7 @@ def test_rewriting_keeps_comments_and_places() -> None:
 
 
 @given(st.dictionaries(st.sampled_from(["requirepass", "dir", "syslog-ident"]), st.binary(max_size=12)))
-def test_whatever_is_written_is_read_again(values: dict[str, bytes]) -> None:
+def test_rewrite_round_trips_arbitrary_values(values: dict[str, bytes]) -> None:
     settings = {name: value.decode("utf-8", "surrogateescape") for name, value in values.items()}
     written = rewrite(b"", settings)
     assert read(written) == settings

@@ -19,11 +19,11 @@ def _version_now() -> str:
     return str(runpy.run_path(release.__file__)["VERSION"])
 
 
-def test_the_version_is_the_one_that_python_finds() -> None:
+def test_version_matches_package_metadata() -> None:
     assert importlib.metadata.version("pycluster") == release.VERSION
 
 
-def test_the_first_on_the_path_counts_and_the_client_alone_does_not(
+def test_first_distribution_on_path_wins_and_client_package_is_ignored(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     _install(tmp_path / "a", "pycluster_client-7.0.dist-info/METADATA", "pycluster-client", "7.0")
@@ -32,7 +32,7 @@ def test_the_first_on_the_path_counts_and_the_client_alone_does_not(
     assert _version_now() == "8.0"
 
 
-def test_an_installation_by_no_wheel_is_found_too(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_version_is_found_in_egg_info(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     _install(tmp_path, "pycluster.egg-info/PKG-INFO", "pycluster", "9.0")
     monkeypatch.setattr(sys, "path", [str(tmp_path)])
     assert _version_now() == "9.0"

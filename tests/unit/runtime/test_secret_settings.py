@@ -36,12 +36,12 @@ from pycluster.runtime.secret_settings import (
         ("bench h:1 --mix 10:1", "bench h:1 --mix 10:1"),
     ],
 )
-def test_what_others_see_of_a_command_line_has_no_passwords(typed: str, shown: str) -> None:
+def test_passwords_are_redacted_from_command_line(typed: str, shown: str) -> None:
     words = [word.encode() for word in shlex.split(typed)]
     assert shlex.join(word.decode() for word in redact_args(words)) == shlex.join(shlex.split(shown))
 
 
-def test_a_process_hides_its_passwords_and_keeps_them() -> None:
+def test_passwords_are_hidden_in_proc_cmdline_but_kept_in_argv() -> None:
     program = (
         "import sys; from pycluster.runtime.secret_settings import hide_from_others; hide_from_others();"
         "print(sys.argv[2], open('/proc/self/cmdline').read())"
@@ -52,7 +52,7 @@ def test_a_process_hides_its_passwords_and_keeps_them() -> None:
     assert done.stdout.rstrip("\0\n").endswith("\0--requirepass\0***\0--port\x001")
 
 
-def test_a_password_may_be_in_a_file(tmp_path: Path) -> None:
+def test_password_is_read_from_file(tmp_path: Path) -> None:
     file = tmp_path / "password"
     file.write_text("a password \nno more\n")
     assert read_secret_option("requirepass-file", str(file)) == ("requirepass", "a password ")
@@ -64,7 +64,7 @@ def test_a_password_may_be_in_a_file(tmp_path: Path) -> None:
         read_secret_option("requirepass-file", str(tmp_path / "other"))
 
 
-def test_the_environment_has_secrets_for_one_process(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_secrets_in_environment_are_not_inherited(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PYCLUSTER_REQUIREPASS", "outer")
     environment, others = move_secrets_to_env({"tls-key-file-pass": "inner", "port": "1"})
     assert others == {"port": "1"}

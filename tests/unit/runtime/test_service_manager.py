@@ -9,7 +9,7 @@ import pytest
 from pycluster.runtime.service_manager import notify_ready
 
 
-def test_it_hears_when_all_is_ready(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_notify_ready_sends_ready_message(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
         manager.bind(str(tmp_path / "notify"))
         monkeypatch.setenv("NOTIFY_SOCKET", str(tmp_path / "notify"))
@@ -17,7 +17,7 @@ def test_it_hears_when_all_is_ready(tmp_path: Path, monkeypatch: pytest.MonkeyPa
         assert manager.recv(100) == b"READY=1"
 
 
-def test_one_that_is_gone_stops_nobody(
+def test_unreachable_notify_socket_only_logs_warning(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     monkeypatch.setenv("NOTIFY_SOCKET", f"@{tmp_path}")

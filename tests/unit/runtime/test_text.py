@@ -13,20 +13,20 @@ ODD = "a\x0b\x0c\x1c\x85\xa0\u2028\u2029b"
 
 
 @pytest.mark.parametrize("text", ["", "\n", "a", "a\n", "a\r\n\r\nb", "a\nb\r\n"])
-def test_plain_lines_are_those_of_python(text: str) -> None:
+def test_split_lines_matches_splitlines_for_lf_and_crlf(text: str) -> None:
     assert split_lines(text) == text.splitlines()
 
 
-def test_only_spaces_part_words() -> None:
+def test_split_on_spaces_ignores_other_whitespace() -> None:
     assert split_on_spaces(f"user  {ODD} on") == ["user", ODD, "on"]
 
 
-def test_the_name_of_an_error_stays_whole() -> None:
+def test_info_error_name_with_unicode_separators_is_not_split() -> None:
     text = f"errorstat_{ODD}:count=1\r\n"
     assert info_fields(text) == {f"errorstat_{ODD}": "count=1"}
     assert info.parse(text.encode()) == {f"errorstat_{ODD}": {"count": 1}}
 
 
-def test_a_password_stays_whole(tmp_path: Path) -> None:
+def test_password_with_unicode_separators_is_not_split(tmp_path: Path) -> None:
     (tmp_path / "password").write_text(f"{ODD}\nmore")
     assert read_password(tmp_path / "password") == ODD

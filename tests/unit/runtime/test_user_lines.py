@@ -13,28 +13,28 @@ words = st.text(
 
 
 @given(rules=st.lists(words.filter(str.strip), min_size=1, max_size=4))
-def test_the_words_of_a_user_come_back_from_its_line(rules: list[str]) -> None:
+def test_user_rules_round_trip_through_line(rules: list[str]) -> None:
     assert split_args(user_line(["ada", *rules])) == ["ada", *rules]
 
 
 @given(name=words.filter(str.strip))
-def test_the_name_in_a_line_is_that_of_its_user(name: str) -> None:
+def test_user_name_round_trips_through_quoting(name: str) -> None:
     assert unquote_name(join_args([name])) == name
 
 
 @pytest.mark.parametrize("given_words", [["ada", "on", "~a"], ["ada on ~a"]])
-def test_a_user_may_be_one_word_or_several(given_words: list[str]) -> None:
+def test_user_can_be_given_as_one_argument_or_several(given_words: list[str]) -> None:
     assert user_line(given_words) == "ada on ~a"
 
 
-def test_lines_of_a_configuration_file_add_up_and_are_written_as_they_were() -> None:
+def test_user_lines_in_config_file_accumulate_and_round_trip() -> None:
     text = 'user ada on ">a b"\nuser bob off'
     settings = settings_of(parse(text))
     assert settings == {USERS: add_user('ada on ">a b"', "bob off")}
     assert format_line(USERS, settings[USERS]) == text
 
 
-def test_an_acl_file_becomes_lines_with_quotes_where_they_are_needed() -> None:
+def test_acl_file_is_converted_to_lines_with_minimal_quoting() -> None:
     assert (
         lines_of_file(b'user ada on ~a"b (~x +get)\nuser bob off\n') == 'ada on "~a\\"b" (~x +get)\nbob off'
     )

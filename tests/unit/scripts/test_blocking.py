@@ -47,11 +47,11 @@ class Thing:
 '''
 
 
-def test_the_blocking_side_is_the_async_one_without_what_is_async():
+def test_blocking_source_is_generated_by_stripping_async_constructs():
     script = runpy.run_path(str(SCRIPT))
     assert script["laid_out"](script["blocking"](ASYNC), "thing.py") == BLOCKING
 
 
-def test_a_mark_that_would_leave_out_nothing_is_refused():
-    with pytest.raises(ValueError, match="no statement begins in line 2"):
+def test_async_only_marker_without_statement_is_rejected():
+    with pytest.raises(ValueError, match="line 2 .* no statement begins on it"):
         runpy.run_path(str(SCRIPT))["blocking"]("call(\n    argument,  # async only\n)\n")

@@ -57,7 +57,7 @@ def builder(checkout: Path, program: Callable[..., Path]) -> Callable[..., None]
     return prepare
 
 
-def test_a_build_shows_its_log_and_its_steps_and_is_done_once(
+def test_build_prints_log_path_and_progress_and_runs_only_once(
     checkout: Path, run: Run, builder: Callable[..., None]
 ) -> None:
     builder(SUCCESS)
@@ -77,9 +77,7 @@ def test_a_build_shows_its_log_and_its_steps_and_is_done_once(
     assert run("pycluster", "up").stderr == ""
 
 
-def test_a_failed_build_says_why_in_its_last_lines(
-    checkout: Path, run: Run, builder: Callable[..., None]
-) -> None:
+def test_failed_build_prints_cause_last(checkout: Path, run: Run, builder: Callable[..., None]) -> None:
     builder(FAILURE, status=1)
     done = run("pycluster", "up")
     assert done.returncode == 2
@@ -94,15 +92,13 @@ def test_a_failed_build_says_why_in_its_last_lines(
     assert "pycluster: built in" in run("pycluster", "up").stderr
 
 
-def test_what_cannot_be_installed_is_named_without_all_its_versions(
-    run: Run, builder: Callable[..., None]
-) -> None:
+def test_install_error_omits_list_of_available_versions(run: Run, builder: Callable[..., None]) -> None:
     builder("ERROR: Could not find trio>=99 (from versions: 0.1, 0.2)\nERROR: No matching distribution\n", 1)
     last = run("pycluster", "up").stderr.splitlines()[-1]
     assert last.startswith("pycluster: the build failed: Could not find trio>=99 (all of")
 
 
-def test_an_environment_for_tests_stays_one_when_a_build_fails(
+def test_failed_build_keeps_test_dependencies_for_next_build(
     checkout: Path, run: Run, builder: Callable[..., None]
 ) -> None:
     builder(SUCCESS)
@@ -146,12 +142,12 @@ USES_ENGINE = {
 }
 
 
-def test_of_every_command_it_is_known_whether_it_needs_a_build() -> None:
+def test_uses_engine_table_covers_every_command() -> None:
     assert COMMANDS.keys() == USES_ENGINE.keys()
 
 
 @pytest.mark.parametrize("command", [*USES_ENGINE, "--help", "stauts"])
-def test_only_commands_that_use_the_engine_build_an_outdated_one(
+def test_only_commands_that_use_the_engine_trigger_rebuild(
     checkout: Path, run: Run, builder: Callable[..., None], command: str
 ) -> None:
     builder(SUCCESS)
@@ -163,7 +159,7 @@ def test_only_commands_that_use_the_engine_build_an_outdated_one(
 
 
 @pytest.mark.parametrize("words", [("--dir", "data"), ("--dir=data",)])
-def test_up_on_a_cluster_that_is_up_waits_for_no_build(
+def test_up_on_running_cluster_skips_rebuild(
     checkout: Path, tmp_path: Path, run: Run, builder: Callable[..., None], words: tuple[str, ...]
 ) -> None:
     builder(SUCCESS)
@@ -188,7 +184,7 @@ def _start_up(checkout: Path, tools: Path) -> subprocess.Popen[str]:
     )
 
 
-def test_who_waits_for_somebody_elses_build_is_told(
+def test_waiting_for_concurrent_build_prints_notice(
     checkout: Path, tools: Path, builder: Callable[..., None]
 ) -> None:
     builder(SUCCESS)
@@ -202,7 +198,7 @@ def test_who_waits_for_somebody_elses_build_is_told(
     assert waiting.returncode == 0
 
 
-def test_an_interrupted_build_is_no_failed_one(
+def test_interrupted_build_exits_130_and_is_not_reported_as_failure(
     checkout: Path, tools: Path, builder: Callable[..., None], program: Callable[..., Path]
 ) -> None:
     builder(SUCCESS)

@@ -10,7 +10,7 @@ import pytest
 CHECKOUT = Path(__file__).resolve().parents[3]
 
 
-def test_the_libraries_that_are_compiled_into_a_wheel_are_listed(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_sbom_lists_libraries_compiled_into_wheel(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(CHECKOUT)
     script = runpy.run_path("scripts/lib/wheel_parts.py")
     listed = script["bill_of_materials"]("x86_64-unknown-linux-gnu")["components"]
@@ -20,7 +20,7 @@ def test_the_libraries_that_are_compiled_into_a_wheel_are_listed(monkeypatch: py
     assert not {"cc", "syn", "pyo3-macros", "pycluster-engine"} & licences.keys()
 
 
-def test_a_slip_is_answered_before_anything_is_built(
+def test_unknown_argument_is_rejected_before_build(
     run: Callable[..., subprocess.CompletedProcess[str]],
 ) -> None:
     for script, word in (("build-wheels", "x86-64"), ("build-image", "--debian"), ("try-install", "dist")):

@@ -38,7 +38,7 @@ def build(root: Path, revision: str) -> subprocess.CompletedProcess[str]:
     )
 
 
-def test_a_commit_is_built_in_a_place_of_its_own_that_all_worktrees_share(checkout: Path) -> None:
+def test_commit_is_built_in_own_directory_shared_by_all_worktrees(checkout: Path) -> None:
     before = git(checkout, "rev-parse", "HEAD~1")
     place = checkout / "build" / "commits" / before
     assert build(checkout, "HEAD~1").stdout.strip() == str(place)
@@ -49,6 +49,6 @@ def test_a_commit_is_built_in_a_place_of_its_own_that_all_worktrees_share(checko
     assert not (other / "build").exists()
 
 
-def test_who_names_no_commit_is_told_so(checkout: Path) -> None:
+def test_unknown_revision_exits_with_status_2(checkout: Path) -> None:
     done = build(checkout, "nothing")
     assert (done.returncode, done.stderr) == (2, "there is no commit nothing\n")

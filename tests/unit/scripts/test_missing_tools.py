@@ -21,7 +21,7 @@ Run = Callable[..., CompletedProcess[str]]
         (("python3", "cargo", "rustc"), "a C compiler is missing"),
     ],
 )
-def test_what_is_missing_is_named_in_one_line(
+def test_missing_tool_is_reported_in_one_line(
     checkout: Path,
     tools: Path,
     run: Run,
@@ -49,7 +49,7 @@ def test_what_is_missing_is_named_in_one_line(
         ("echo 'error: no default toolchain'; exit 1", "rustc does not run: error: no default toolchain"),
     ],
 )
-def test_a_rust_that_is_too_old_is_named_before_anything_is_built(
+def test_old_or_broken_rustc_is_reported_before_build(
     tools: Path, run: Run, program: Callable[..., Path], version: str, words: str
 ) -> None:
     (tools / "python3").symlink_to(os.path.realpath(sys.executable))
@@ -61,7 +61,7 @@ def test_a_rust_that_is_too_old_is_named_before_anything_is_built(
     assert len(done.stderr.splitlines()) == 1
 
 
-def test_questions_and_slips_wait_for_no_build(checkout: Path, run: Run) -> None:
+def test_help_and_unknown_command_need_no_build(checkout: Path, run: Run) -> None:
     commands = checkout / "supervisor" / "cli.py"
     commands.parent.mkdir()
     commands.write_text((Path(__file__).parents[3] / "supervisor" / "cli.py").read_text())
@@ -73,7 +73,7 @@ def test_questions_and_slips_wait_for_no_build(checkout: Path, run: Run) -> None
     assert slipped.stderr.startswith("pycluster: there is no command 'pu'; there are up down")
 
 
-def test_an_unknown_kind_of_build_is_refused(run: Run) -> None:
+def test_unknown_build_profile_is_rejected(run: Run) -> None:
     done = run("pycluster", PYCLUSTER_BUILD="fast")
     assert done.returncode == 2
     assert done.stderr == "pycluster: PYCLUSTER_BUILD can be quick or not set, not fast\n"
@@ -82,16 +82,16 @@ def test_an_unknown_kind_of_build_is_refused(run: Run) -> None:
 @pytest.mark.parametrize(
     ("rustc", "words"),
     [
-        (None, "Rust 1.88 or later: there is none on PATH, install it from https://rustup.rs"),
+        (None, "Rust 1.88 or later, which was not found on PATH: install it from https://rustup.rs"),
         (
             "echo 'rustc 1.63.0 (4b91a6ea7 2022-08-08)'",
             "Rust 1.88 or later: {rustc} is 1.63, see https://rustup.rs",
         ),
-        ("exit 1", "Rust 1.88 or later: {rustc} does not run, see https://rustup.rs"),
+        ("exit 1", "Rust 1.88 or later, but {rustc} failed to run: see https://rustup.rs"),
         ("echo rustc 1.99.0", "a C compiler: install one (Debian: apt install gcc libc6-dev)"),
     ],
 )
-def test_pip_shows_one_line_on_what_a_build_lacks(
+def test_setup_py_reports_missing_tool_in_one_line(
     checkout: Path, tools: Path, program: Callable[..., Path], rustc: str | None, words: str
 ) -> None:
     if rustc is not None:
@@ -107,5 +107,7 @@ def test_pip_shows_one_line_on_what_a_build_lacks(
     )
     assert done.returncode == 1
     assert done.stdout == ""
-    assert done.stderr.startswith("pycluster: without a wheel for this machine (")
-    assert done.stderr.endswith(f"), installing takes {words.format(rustc=tools / 'rustc')}\n")
+    assert done.stderr.startswith("pycluster: there is no wheel for this platform (")
+    assert done.stderr.endswith(
+        f"), and building from source requires {words.format(rustc=tools / 'rustc')}\n"
+    )

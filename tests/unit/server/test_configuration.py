@@ -35,11 +35,11 @@ def read(directory: Path, data: bytes, *words: str) -> Configuration:
         (["--requirepass", 'a "b\\\n'], Arguments(None, False, 'requirepass "a \\"b\\\\\\n" ')),
     ],
 )
-def test_options_are_lines_of_a_configuration_file(words: list[str], arguments: Arguments) -> None:
+def test_options_are_converted_to_config_lines(words: list[str], arguments: Arguments) -> None:
     assert parse_arguments(words) == arguments
 
 
-def test_later_lines_and_options_count_and_saves_add_up(tmp_path: Path) -> None:
+def test_later_lines_and_options_override_but_save_rules_accumulate(tmp_path: Path) -> None:
     (tmp_path / "a.inc").write_text("hz 20\nmaxmemory 1gb\n")
     (tmp_path / "b.inc").write_text("hz 30\n")
     (tmp_path / "data").mkdir()
@@ -69,7 +69,7 @@ def test_later_lines_and_options_count_and_saves_add_up(tmp_path: Path) -> None:
         "hz\u00a020\nrequirepass\t\u00a0é \n".encode(),
     ],
 )
-def test_a_file_that_an_editor_has_saved_in_its_own_way_reads_the_same(tmp_path: Path, data: bytes) -> None:
+def test_config_is_independent_of_encoding_and_line_endings(tmp_path: Path, data: bytes) -> None:
     assert read(tmp_path, data).as_config_get() == {"hz": "20", "requirepass": "é"}
 
 
@@ -86,13 +86,13 @@ def test_a_file_that_an_editor_has_saved_in_its_own_way_reads_the_same(tmp_path:
         (["--appendonly", "YES"], {"appendonly": "yes"}),
     ],
 )
-def test_values_are_read_however_they_are_typed(words: list[str], shown: dict[str, str]) -> None:
+def test_values_are_normalized(words: list[str], shown: dict[str, str]) -> None:
     configuration = read_configuration(parse_arguments(words))
     assert configuration.as_config_get() == shown
     assert configuration.settings.items() <= shown.items()
 
 
-def test_commands_change_their_names_one_after_the_other(tmp_path: Path) -> None:
+def test_rename_command_lines_apply_in_order(tmp_path: Path) -> None:
     lines = ["GET got", "set get", "GOT set", 'FLUSHALL ""']
     found = read(tmp_path, "".join(f"rename-command {line}\n" for line in lines).encode())
     assert found.renamed == {"get": "set", "set": "get", "flushall": ""}
@@ -106,23 +106,23 @@ def test_commands_change_their_names_one_after_the_other(tmp_path: Path) -> None
         ("rename-command FLUSHALL \u2018\u2019", "typographic quotes"),
     ],
 )
-def test_typographic_quotes_are_named(tmp_path: Path, line: str, reason: str) -> None:
+def test_typographic_quotes_are_rejected(tmp_path: Path, line: str, reason: str) -> None:
     with pytest.raises(ConfigFileError, match=reason) as caught:
         read(tmp_path, f"hz 10\n{line}\n".encode())
     assert caught.value.number == 2
 
 
-def test_bytes_that_are_no_text_are_kept_and_named(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+def test_invalid_utf8_is_kept_with_warning(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     assert read(tmp_path, b"hz 10\nrequirepass \xe9\n").settings["requirepass"] == "\udce9"
-    assert caplog.messages == ["configuration line 2 is not in UTF-8: its bytes count as they are"]
+    assert caplog.messages == ["configuration line 2 is not valid UTF-8: its bytes are used unchanged"]
 
 
-def test_settings_that_only_redis_8_has_are_named_and_passed_over(
+def test_redis_8_only_settings_are_ignored_with_warning(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     assert read(tmp_path, b"hz 20\narray-slice-size 4096\n").as_config_get() == {"hz": "20"}
     assert caplog.messages == [
-        "configuration line 2: only Redis 8 has array-slice-size, which changes nothing here"
+        "configuration line 2: ignoring array-slice-size, which is specific to Redis 8"
     ]
 
 
@@ -136,26 +136,26 @@ def test_settings_that_only_redis_8_has_are_named_and_passed_over(
         ("cluster-slot-stats-enabled mem", "yes"),
     ],
 )
-def test_the_nearest_takes_the_place_of_a_value_that_only_redis_8_has(
+def test_redis_8_only_value_is_replaced_by_closest_equivalent(
     tmp_path: Path, caplog: pytest.LogCaptureFixture, line: str, value: str
 ) -> None:
     name = line.split()[0]
     assert read(tmp_path, f"hz 20\n{line}\n".encode()).settings == {"hz": "20", name: value}
     (message,) = caplog.messages
-    assert message.startswith(f"configuration line 2: only Redis 8 has this value of {name}, ")
+    assert message.startswith(f"configuration line 2: this value of {name} is specific to Redis 8")
 
 
 @pytest.mark.parametrize(
     "line",
     ["maxmemory-policy lrm", "notify-keyspace-events Eoq", "cluster-slot-stats-enabled cpu disk", "hz 1 2"],
 )
-def test_a_value_that_redis_8_has_not_either_is_wrong(tmp_path: Path, line: str) -> None:
+def test_value_invalid_in_redis_8_too_is_rejected(tmp_path: Path, line: str) -> None:
     with pytest.raises(ConfigFileError):
         read(tmp_path, f"{line}\n".encode())
 
 
-def test_files_that_include_each_other_are_refused(tmp_path: Path) -> None:
-    with pytest.raises(ConfigFileError, match="include each other"):
+def test_circular_include_is_rejected(tmp_path: Path) -> None:
+    with pytest.raises(ConfigFileError, match="includes are nested"):
         read(tmp_path, f"dir {tmp_path}\ninclude redis.conf\n".encode())
 
 
@@ -197,9 +197,7 @@ def test_files_that_include_each_other_are_refused(tmp_path: Path) -> None:
         ([], ["--save 900", "--hz", "1"]),
     ],
 )
-def test_what_is_wrong_is_said_as_valkey_says_it(
-    tmp_path: Path, lines: list[str], options: list[str]
-) -> None:
+def test_config_errors_match_valkey(tmp_path: Path, lines: list[str], options: list[str]) -> None:
     with pytest.raises(ConfigFileError) as caught:
         read(tmp_path, "\n".join(["port 0", *lines, ""]).encode(), *options)
     done = subprocess.run(

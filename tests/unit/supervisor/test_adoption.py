@@ -44,19 +44,19 @@ def _pids(directory: ClusterDirectory) -> list[int]:
     return [identity.pid for identity in found if identity is not None]
 
 
-def test_processes_are_found_in_their_directory_also_when_it_was_moved(directory: ClusterDirectory) -> None:
+def test_processes_are_found_after_directory_is_moved(directory: ClusterDirectory) -> None:
     assert _pids(directory) == [os.getpid()] * 3
     moved = directory.path.rename(directory.path.with_name("moved"))
     assert _pids(ClusterDirectory(moved)) == [os.getpid()] * 3
 
 
-def test_a_copy_of_a_directory_has_no_processes(directory: ClusterDirectory) -> None:
+def test_copied_directory_has_no_processes(directory: ClusterDirectory) -> None:
     copy = ClusterDirectory(Path(shutil.copytree(directory.path, directory.path.with_name("copy"))))
     assert _pids(copy) == []
     assert adoption.in_other_namespace(copy, CONFIG) == []
 
 
-def test_whoever_holds_a_lock_and_has_no_pid_here_is_out_of_sight(directory: ClusterDirectory) -> None:
+def test_lock_holder_without_local_pid_is_in_another_namespace(directory: ClusterDirectory) -> None:
     assert adoption.in_other_namespace(directory, CONFIG) == []
     directory.node_file(NODE).write_text('{"pid": 1, "start_ticks": 0}')
     assert adoption.in_other_namespace(directory, CONFIG) == [NODE.name]

@@ -37,14 +37,14 @@ class _Hosts:
         restart_hosts((SECOND, THIRD), self.tell, lambda: self.said.append("whole"), self.said.append)
 
 
-def test_hosts_without_nodes_come_last() -> None:
+def test_hosts_without_nodes_restart_last() -> None:
     cluster_map = planned_cluster_map()
     members = (attrs.evolve(cluster_map.members[0], host_id=THIRD.host_id), *cluster_map.members[1:])
     cluster_map = attrs.evolve(cluster_map, hosts=(SECOND, *cluster_map.hosts, THIRD), members=members)
     assert other_hosts_in_restart_order(cluster_map, HOST_ID) == [THIRD, SECOND]
 
 
-def test_each_host_begins_when_the_one_before_is_done_and_all_is_whole() -> None:
+def test_next_host_restarts_after_previous_is_done_and_cluster_is_healthy() -> None:
     away = RestartStatus(problem="Connection refused")
     done = RestartStatus(lines=("bus restarted", "7000 restarted"), is_done=True)
     hosts = _Hosts(
@@ -56,7 +56,7 @@ def test_each_host_begins_when_the_one_before_is_done_and_all_is_whole() -> None
     assert hosts.said == ["whole", second, *lines, "whole", third, *lines]
 
 
-def test_the_first_problem_ends_it_and_names_the_hosts_that_are_left() -> None:
+def test_first_failure_aborts_and_lists_remaining_hosts() -> None:
     hosts = _Hosts([RestartStatus(), RestartStatus(is_done=True, problem="7000 does not serve")])
     with pytest.raises(
         SupervisorError, match=r"0\.2:17000: 7000 does not serve; not restarted yet: 33333333"
@@ -65,6 +65,6 @@ def test_the_first_problem_ends_it_and_names_the_hosts_that_are_left() -> None:
     assert {each.host_id for each in hosts.asked} == {SECOND.host_id}
 
 
-def test_a_host_that_cannot_be_told_is_named_with_the_command_that_helps() -> None:
-    with pytest.raises(SupervisorError, match="has to be told there: `pycluster restart --rolling`"):
+def test_host_on_older_version_fails_with_manual_command() -> None:
+    with pytest.raises(SupervisorError, match="run `pycluster restart --rolling` on that host"):
         _Hosts([RestartStatus(problem=EARLIER_VERSION)]).restart()

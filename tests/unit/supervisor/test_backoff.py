@@ -3,11 +3,11 @@
 from pycluster.supervisor.processes.backoff import DELAY_FIRST_MS, DELAY_MAX_MS, STABLE_AFTER_MS, Backoff
 
 
-def test_the_first_death_is_followed_by_a_start_at_once() -> None:
+def test_first_crash_restarts_immediately() -> None:
     assert Backoff().next_delay_ms(served_ms=10) == 0
 
 
-def test_delays_double_up_to_the_bound_and_stay_there() -> None:
+def test_delay_doubles_up_to_maximum() -> None:
     backoff = Backoff()
     delays = [backoff.next_delay_ms(served_ms=10) for _ in range(2_000)]
     assert delays[:4] == [0, DELAY_FIRST_MS, 2 * DELAY_FIRST_MS, 4 * DELAY_FIRST_MS]
@@ -15,7 +15,7 @@ def test_delays_double_up_to_the_bound_and_stay_there() -> None:
     assert delays[-1] == DELAY_MAX_MS
 
 
-def test_who_has_served_for_a_while_is_not_kept_waiting() -> None:
+def test_backoff_resets_after_stable_uptime() -> None:
     backoff = Backoff()
     for _ in range(5):
         backoff.next_delay_ms(served_ms=10)

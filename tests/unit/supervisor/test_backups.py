@@ -66,7 +66,7 @@ def autojump_clock() -> MockClock:
     return MockClock(autojump_threshold=0.01)
 
 
-async def test_the_first_backup_is_due_at_once_and_the_last_ones_stay(
+async def test_first_backup_runs_immediately_and_newest_are_retained(
     world: World, autojump_clock: MockClock
 ) -> None:
     await world.run(3.5 * 3_600)
@@ -74,7 +74,7 @@ async def test_the_first_backup_is_due_at_once_and_the_last_ones_stay(
     assert world.names == [backup_name(CLUSTER, NOW_MS + 1_000 * at_s) for at_s in world.tried_s[-2:]]
 
 
-async def test_what_was_missed_without_a_supervisor_is_made_up_for(
+async def test_backup_missed_while_supervisor_was_down_is_caught_up_once(
     world: World, autojump_clock: MockClock
 ) -> None:
     await world.run(60)
@@ -85,7 +85,7 @@ async def test_what_was_missed_without_a_supervisor_is_made_up_for(
     assert len(world.tried_s) == 2
 
 
-async def test_a_failure_is_told_of_until_a_backup_is_made(world: World, autojump_clock: MockClock) -> None:
+async def test_failure_is_reported_until_a_backup_succeeds(world: World, autojump_clock: MockClock) -> None:
     world.problem = "the disk is full"
     await world.run(1_500)
     assert [at_s // 60 for at_s in world.tried_s] == [0, 10, 20]
@@ -102,7 +102,7 @@ async def test_a_failure_is_told_of_until_a_backup_is_made(world: World, autojum
     assert len(Schedule.load(world.directory).failures) == 3
 
 
-async def test_backups_of_other_clusters_and_other_files_stay(
+async def test_retention_ignores_other_clusters_and_unrelated_files(
     world: World, autojump_clock: MockClock
 ) -> None:
     world.folder.mkdir()
@@ -123,7 +123,7 @@ async def test_foreign_folders_are_not_removed_and_do_not_count_as_backups(
     world: World, autojump_clock: MockClock, *, is_symlink: bool
 ) -> None:
     if not is_symlink and os.geteuid():
-        pytest.skip("only root can give a folder to another user")
+        pytest.skip("only root can chown a folder to another user")
     world.folder.mkdir()
     names = [
         backup_name(CLUSTER, 1),
@@ -143,7 +143,7 @@ async def test_foreign_folders_are_not_removed_and_do_not_count_as_backups(
     assert all((world.folder / name / "dump.rdb").exists() for name in names)
 
 
-async def test_a_backup_from_the_future_does_not_put_off_the_next(
+async def test_future_dated_backup_does_not_delay_next_backup(
     world: World, autojump_clock: MockClock
 ) -> None:
     for number in (1, 2):
@@ -153,7 +153,7 @@ async def test_a_backup_from_the_future_does_not_put_off_the_next(
     assert world.names == [backup_name(CLUSTER, NOW_MS + 1_000 * at_s) for at_s in world.tried_s]
 
 
-async def test_another_schedule_counts_at_once(world: World, autojump_clock: MockClock) -> None:
+async def test_schedule_change_applies_immediately(world: World, autojump_clock: MockClock) -> None:
     keeper = BackupScheduler(world.directory, lambda: CLUSTER, world.take)
     async with trio.open_nursery() as tasks:
         tasks.start_soon(keeper.run)
@@ -172,17 +172,17 @@ async def test_another_schedule_counts_at_once(world: World, autojump_clock: Moc
     ("options", "complaint"),
     [
         ({"folder": None, "every": "6h", "keep": None}, "need --backup-dir"),
-        ({"folder": "/backups", "every": "soon", "keep": None}, "'soon' is no time"),
-        ({"folder": "/backups", "every": "5s", "keep": None}, "a minute at least"),
+        ({"folder": "/backups", "every": "soon", "keep": None}, "'soon' is not a duration"),
+        ({"folder": "/backups", "every": "5s", "keep": None}, "at least one minute"),
     ],
 )
-def test_options_that_make_no_sense_are_refused(options: dict[str, Any], complaint: str) -> None:
+def test_invalid_schedule_options_are_rejected(options: dict[str, Any], complaint: str) -> None:
     with pytest.raises(InputError, match=complaint):
         Schedule().with_options(**options)
 
 
-def test_a_schedule_says_what_it_does() -> None:
+def test_schedule_is_described_in_one_line() -> None:
     schedule = Schedule().with_options(folder="/backups", every="90m", keep=8)
-    assert str(schedule) == "a backup is made every 90m in /backups, and the last 8 stay"
-    assert str(Schedule()) == "no backups are made"
+    assert str(schedule) == "backing up every 90m to /backups, keeping the last 8"
+    assert str(Schedule()) == "scheduled backups are disabled"
     assert list_backups(Path("/nowhere"), CLUSTER) == {}

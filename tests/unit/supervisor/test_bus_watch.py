@@ -41,7 +41,7 @@ def _first_problem(silence: BusHangDetector, *, is_stopped: bool, begin_ms: int)
             return now_ms - begin_ms, problem
 
 
-def test_a_silent_bus_is_given_up_after_some_seconds_and_a_stopped_one_after_one() -> None:
+def test_unresponsive_or_stopped_bus_is_declared_hung_after_its_timeout() -> None:
     silence = BusHangDetector(now_ms=0)
     assert _first_problem(silence, is_stopped=False, begin_ms=0) == (STARTING_MS_MAX, "does not answer")
     silence = BusHangDetector(now_ms=0)
@@ -51,13 +51,13 @@ def test_a_silent_bus_is_given_up_after_some_seconds_and_a_stopped_one_after_one
     assert _first_problem(silence, is_stopped=True, begin_ms=0) == (STOPPED_MS_MAX, "is stopped")
 
 
-def test_a_supervisor_that_slept_does_not_blame_the_bus() -> None:
+def test_supervisor_suspension_does_not_count_as_bus_hang() -> None:
     silence = BusHangDetector(now_ms=0)
     assert silence.check(is_responsive=True, is_stopped=False, now_ms=CHECK_INTERVAL_MS) == ""
     assert silence.check(is_responsive=False, is_stopped=False, now_ms=3_600_000) == ""
 
 
-def test_a_bus_that_gets_no_processor_is_not_blamed() -> None:
+def test_cpu_starved_bus_is_not_declared_hung() -> None:
     silence = BusHangDetector(now_ms=0)
     for now_ms in range(CHECK_INTERVAL_MS, 10 * STARTING_MS_MAX, CHECK_INTERVAL_MS):
         assert (
@@ -83,16 +83,18 @@ class _Process:
         return self.state == "D"
 
 
-def test_only_who_wants_to_run_and_cannot_is_kept_from_it() -> None:
+def test_starvation_counts_only_time_waiting_for_cpu_or_disk() -> None:
     process = _Process()
     starvation = StarvationMeter(cast(ProcessIdentity, process), now_ms=0)
-    assert starvation.measure(now_ms=500) == 0, "it sleeps, and has to answer for that"
+    assert starvation.measure(now_ms=500) == 0, "a sleeping process is not starved"
     process.state = "R"
-    assert starvation.measure(now_ms=1_000) == 500, "it gets no processor at all"
+    assert starvation.measure(now_ms=1_000) == 500, (
+        "a runnable process that got no CPU is starved for the entire interval"
+    )
     process.processor_times = (150, 410)
-    assert starvation.measure(now_ms=1_500) == 400, "it got one late"
+    assert starvation.measure(now_ms=1_500) == 400, "only the time spent in the run queue counts"
     process.processor_times = (650, 410)
-    assert starvation.measure(now_ms=2_000) == 0, "it runs, and does not answer"
+    assert starvation.measure(now_ms=2_000) == 0, "a running process is not starved"
     process.state = "D"
     assert starvation.measure(now_ms=2_500) == 500
 
@@ -110,7 +112,7 @@ def stopped(sleeping: subprocess.Popen[bytes]) -> subprocess.Popen[bytes]:
     return sleeping
 
 
-async def test_a_bus_whose_directory_was_moved_goes_on(
+async def test_bus_survives_move_of_its_directory(
     sleeping: subprocess.Popen[bytes], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(bus_watchdog, "CHECK_INTERVAL_MS", 5)
@@ -133,7 +135,7 @@ async def test_a_bus_whose_directory_was_moved_goes_on(
     assert identity.is_alive()
 
 
-async def test_a_bus_whose_socket_alone_was_deleted_is_killed(
+async def test_bus_is_killed_if_only_its_socket_was_deleted(
     sleeping: subprocess.Popen[bytes], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(bus_watchdog, "CHECK_INTERVAL_MS", 5)
@@ -165,7 +167,7 @@ async def test_a_stopped_bus_is_killed(
     assert stopped.wait() == -signal.SIGKILL
 
 
-async def test_a_question_about_settings_outlives_a_bus_that_is_restarted(tmp_path: Path) -> None:
+async def test_settings_query_is_retried_across_bus_restart(tmp_path: Path) -> None:
     directory = ClusterDirectory(tmp_path)
     question = AwaitSettings(host_id="a" * 40, base_version=1)
     answers: list[SettingsReply] = []

@@ -7,7 +7,7 @@ from pycluster.supervisor.directory.change_lock import change_lock
 from pycluster.supervisor.directory.layout import ClusterDirectory
 
 
-def test_a_second_change_says_that_it_waits_and_begins_after_the_first(tmp_path: Path) -> None:
+def test_second_change_reports_waiting_and_runs_after_first(tmp_path: Path) -> None:
     directory, order, waits = ClusterDirectory(tmp_path), list[str](), threading.Event()
 
     def change() -> None:
@@ -15,7 +15,7 @@ def test_a_second_change_says_that_it_waits_and_begins_after_the_first(tmp_path:
             order.append("second")
 
     second = threading.Thread(target=change)
-    with change_lock(directory, lambda: order.append("waited for nobody")):
+    with change_lock(directory, lambda: order.append("unexpected wait")):
         second.start()
         waits.wait()
         order.append("first")

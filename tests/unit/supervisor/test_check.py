@@ -27,7 +27,7 @@ def _run(tmp_path: Path, data: bytes, *options: str) -> tuple[int, str]:
     return result.exit_code, result.output
 
 
-def test_a_whole_file_is_counted(tmp_path: Path) -> None:
+def test_intact_file_is_summarized(tmp_path: Path) -> None:
     status, output = _run(tmp_path, WHOLE)
     assert status == 0
     words = output.split()
@@ -39,10 +39,10 @@ def test_a_whole_file_is_counted(tmp_path: Path) -> None:
         ["checksum", "none"],
     ):
         assert any(words[index : index + len(row)] == row for index in range(len(words))), row
-    assert output.endswith("the file is whole\n")
+    assert output.endswith("the file is intact\n")
 
 
-def test_damage_is_reported_with_its_place_and_ends_with_status_1(tmp_path: Path) -> None:
+def test_corruption_is_reported_with_offset_and_status_1(tmp_path: Path) -> None:
     status, output = _run(tmp_path, WHOLE[:-20])
     assert status == 1
     assert output.endswith(
@@ -50,7 +50,7 @@ def test_damage_is_reported_with_its_place_and_ends_with_status_1(tmp_path: Path
     )
 
 
-def test_the_report_is_also_for_machines(tmp_path: Path) -> None:
+def test_report_is_available_as_json(tmp_path: Path) -> None:
     status, output = _run(tmp_path, WHOLE[:-1] + b"\x01", "--json")
     report = json.loads(output)
     assert (status, report["whole"], report["kind"], report["version"]) == (1, False, "rdb", 11)
@@ -58,6 +58,6 @@ def test_the_report_is_also_for_machines(tmp_path: Path) -> None:
     assert "checksum" in report["damage"]["reason"]
 
 
-def test_what_is_no_rdb_file_is_wrong_input(tmp_path: Path) -> None:
-    with pytest.raises(InputError, match="no RDB file"):
+def test_unrecognized_file_is_input_error(tmp_path: Path) -> None:
+    with pytest.raises(InputError, match="neither an RDB file"):
         _run(tmp_path, b"PING\r\n")

@@ -44,13 +44,15 @@ def _cluster_map(count: int) -> ClusterMap:
 @pytest.mark.parametrize(
     ("answers", "is_input", "text"),
     [
-        ([WELL, WELL, SILENT], False, "h2:17000. Nothing has changed: try again"),
-        ([WELL, SILENT, SILENT], False, "too few of the hosts that decide are there: no answer from host "),
+        ([WELL, WELL, SILENT], False, "h2:17000. Nothing has changed; retry"),
+        ([WELL, SILENT, SILENT], False, "no quorum of voting hosts: no response from host "),
         ([WRONG, WRONG, SILENT], True, "h1:17000: no. Nothing"),
         ([SettingsReply(problem="full", is_failure=True), WELL, WELL], False, "h0:17000: full. Nothing"),
     ],
 )
-def test_only_a_wrong_change_is_wrong_input(answers: list[SettingsReply], is_input: bool, text: str) -> None:
+def test_only_an_invalid_change_is_an_input_error(
+    answers: list[SettingsReply], is_input: bool, text: str
+) -> None:
     cluster_map = _cluster_map(3)
     error = validation_error(cluster_map, dict(zip(cluster_map.voters, answers, strict=True)))
     assert text in str(error)
@@ -58,14 +60,14 @@ def test_only_a_wrong_change_is_wrong_input(answers: list[SettingsReply], is_inp
     assert validation_error(cluster_map, dict.fromkeys(cluster_map.voters, WELL)) is None
 
 
-def test_each_client_needs_a_file_and_trying_changes_no_limit() -> None:
+def test_max_clients_is_capped_by_fd_limit_without_changing_it() -> None:
     limits = resource.getrlimit(resource.RLIMIT_NOFILE)
     assert max_clients_for_fd_limit(os.getpid(), 10) == 10
     assert max_clients_for_fd_limit(os.getpid(), 1 << 40) < 1 << 40
     assert resource.getrlimit(resource.RLIMIT_NOFILE) == limits
 
 
-def test_a_node_without_what_all_hosts_were_given_is_found() -> None:
+def test_node_that_drifted_from_cluster_wide_value_is_reported() -> None:
     own = {"7001": "10", "7002": "20"}
     seen = [
         ObservedSetting(name="hz", value="30", is_common=True, others=own),
@@ -73,8 +75,8 @@ def test_a_node_without_what_all_hosts_were_given_is_found() -> None:
     ]
     [finding] = check_setting_drift(seen, ["7002"], ["7001"], str)
     assert str(finding) == (
-        "7001: its hz is 10, and all hosts were given 30; "
-        "remedy: apply the cluster-wide value again: `config set hz 30`"
+        "7001: hz is 10, but the cluster-wide value is 30; remedy: apply the cluster-wide value "
+        "again: `config set hz 30`"
     )
     # The value may have been overridden on purpose, so this is only a note.
     [note] = check_setting_drift(seen, ["7002"], [], str)
@@ -82,7 +84,7 @@ def test_a_node_without_what_all_hosts_were_given_is_found() -> None:
     assert note.command == "config set hz 30"
 
 
-def test_the_trial_finds_a_full_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_dry_run_detects_full_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def full(_descriptor: int) -> None:
         raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 
@@ -94,6 +96,8 @@ def test_the_trial_finds_a_full_disk(tmp_path: Path, monkeypatch: pytest.MonkeyP
     assert not [*tmp_path.iterdir()]
 
 
-def test_who_sets_a_password_is_told_how_far_up_takes_it() -> None:
-    assert cluster_wide_restriction("requirepass").endswith("on all hosts, and so does `up --requirepass`")
-    assert cluster_wide_restriction("primaryauth").endswith("`up --primaryauth VALUE` changes that of one")
+def test_password_restriction_explains_scope_of_up() -> None:
+    assert cluster_wide_restriction("requirepass").endswith(
+        "`up --requirepass` to change users and passwords on all hosts"
+    )
+    assert cluster_wide_restriction("primaryauth").endswith("run `up --primaryauth VALUE` on each host")

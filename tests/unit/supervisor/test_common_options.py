@@ -48,7 +48,7 @@ def give(config: ClusterConfig, **given: str) -> list[str]:
     return cluster_wide_options.apply_to_all_hosts(ClusterDirectory(Path("here")), config, settings)
 
 
-def test_what_files_addresses_and_the_bus_have_to_do_with_stays(asked: list[dict[str, str]]) -> None:
+def test_path_address_and_bus_settings_remain_per_host(asked: list[dict[str, str]]) -> None:
     said = give(
         config_with(maxmemory="1gb"),
         maxmemory="2gb",
@@ -62,17 +62,17 @@ def test_what_files_addresses_and_the_bus_have_to_do_with_stays(asked: list[dict
         primaryauth="secret",
     )
     assert asked == [{"hz": "20", "maxmemory": "2gb"}]
-    assert said == ["hz is 20 on all hosts now", "maxmemory is 2gb on all hosts now"]
+    assert said == ["hz is now 20 on all hosts", "maxmemory is now 2gb on all hosts"]
 
 
-def test_what_is_so_already_is_no_change(asked: list[dict[str, str]]) -> None:
+def test_unchanged_values_request_no_change(asked: list[dict[str, str]]) -> None:
     assert give(config_with({"hz": "20"}, maxmemory="1gb"), maxmemory="1gb", hz="20") == []
     login = {"requirepass": "secret", "user": "ada on >word ~* +@all"}
     assert give(config_with(**login), **login) == []
     assert asked == []
 
 
-def test_users_are_the_same_on_all_hosts_and_those_that_are_not_named_go(asked: list[dict[str, str]]) -> None:
+def test_users_apply_cluster_wide_and_omitted_users_are_deleted(asked: list[dict[str, str]]) -> None:
     before = config_with(user="ada on nopass\ndefault on >word ~* +@all")
     said = give(before, user="eve on nopass ~a* +get", requirepass="secret")
     assert said[-1] == "user ada is gone on all hosts now"
@@ -82,7 +82,7 @@ def test_users_are_the_same_on_all_hosts_and_those_that_are_not_named_go(asked: 
     assert "secret" not in "".join([*said, *asked[0].values()])
 
 
-def test_a_host_that_cannot_follow_leaves_a_change_to_this_one(
+def test_change_falls_back_to_local_host_if_another_host_rejects_it(
     monkeypatch: pytest.MonkeyPatch, asked: Any
 ) -> None:
     def refused(*_: object) -> list[str]:
@@ -90,13 +90,16 @@ def test_a_host_that_cannot_follow_leaves_a_change_to_this_one(
 
     monkeypatch.setattr(cluster_wide_options, "change_cluster_wide", refused)
     [said] = give(config_with(), hz="20")
-    assert said == "only this host gets hz, as not all can: host two is of an earlier version"
+    assert said == (
+        "applying hz to this host only, because the cluster-wide change failed: host two is of an "
+        "earlier version"
+    )
     # A setting that is already cluster-wide changes on all hosts or on none.
     with pytest.raises(SupervisorError):
         give(config_with({"hz": "10"}), hz="20")
 
 
-def test_a_password_does_not_change_here_alone_because_a_host_is_silent(
+def test_password_change_has_no_local_fallback_if_a_host_is_unresponsive(
     monkeypatch: pytest.MonkeyPatch, asked: Any
 ) -> None:
     def silent(*_: object) -> list[str]:
@@ -107,9 +110,7 @@ def test_a_password_does_not_change_here_alone_because_a_host_is_silent(
         give(config_with(requirepass="old"), requirepass="new")
 
 
-def test_a_change_that_has_been_decided_is_no_affair_of_this_host(
-    monkeypatch: pytest.MonkeyPatch, asked: Any
-) -> None:
+def test_committed_change_has_no_local_fallback(monkeypatch: pytest.MonkeyPatch, asked: Any) -> None:
     def half_way(*_: object) -> list[str]:
         raise PartiallyAppliedError("not all nodes can follow")
 

@@ -18,7 +18,7 @@ def _config(**settings: str) -> ClusterConfig:
     return UpOptions(nodes=1, replicas=0, settings=settings).new_config()
 
 
-def test_what_all_hosts_have_counts_more_than_what_up_was_given_and_leaves_that_as_it_is() -> None:
+def test_cluster_wide_value_overrides_but_preserves_host_value() -> None:
     config = _config(maxmemory="100mb", hz="20").with_cluster_wide(_common(maxmemory="200mb"))
     assert (config.settings["maxmemory"], config.settings["hz"]) == ("200mb", "20")
     later = config.with_settings({"maxmemory": "300mb"})
@@ -26,7 +26,7 @@ def test_what_all_hosts_have_counts_more_than_what_up_was_given_and_leaves_that_
     assert later.with_cluster_wide(_common()).settings["maxmemory"] == "300mb"
 
 
-def test_it_also_counts_more_than_the_memory_that_nodes_share() -> None:
+def test_cluster_wide_maxmemory_overrides_cache_share() -> None:
     config = _config().with_cache("1gb")
     [node] = config.nodes
     assert effective_settings(config, node)["maxmemory"] == "1024mb"
@@ -35,13 +35,13 @@ def test_it_also_counts_more_than_the_memory_that_nodes_share() -> None:
     )
 
 
-def test_who_asks_for_saves_gets_the_rule_for_failed_ones() -> None:
+def test_cluster_wide_save_enables_stop_writes_on_bgsave_error() -> None:
     config = _config()
     assert config.settings["stop-writes-on-bgsave-error"] == "no"
     assert config.with_cluster_wide(_common(save="60 1")).settings["stop-writes-on-bgsave-error"] == "yes"
 
 
-def test_the_file_has_both_and_only_what_there_is() -> None:
+def test_config_file_stores_host_and_cluster_wide_values_separately() -> None:
     config = _config(hz="20")
     assert "common" not in to_plain(config)
     common = ClusterSettings(version=7, entries=(ClusterSetting(name="user ada", value="on ~*", version=7),))

@@ -50,19 +50,19 @@ def test_commands_options_and_settings_are_completed(complete) -> None:
     assert complete("pycluster config set maxmemory-s") == ["maxmemory-samples"]
 
 
-def test_what_is_typed_so_far_need_not_be_right(complete) -> None:
+def test_completion_tolerates_invalid_preceding_arguments(complete) -> None:
     assert complete("pycluster up 3 --nodes many --sav --appendfs") == ["--appendfsync"]
     assert complete("pycluster nonsense re") != []
     assert complete("pycluster restart --dir /nowhere 70") == []
 
 
-def test_nodes_are_completed_by_the_directory_that_is_named(complete, cluster: Path) -> None:
+def test_node_names_are_completed_from_dir_option(complete, cluster: Path) -> None:
     assert complete(f"pycluster restart --dir {cluster} 70") == ["7000", "7001", "7002"]
     assert complete(f"pycluster move-slots 0-5 --dir {cluster} --to 7001") == ["7001"]
     assert complete(f"pycluster logs --dir {cluster} b") == ["bus"]
 
 
-def test_the_list_of_commands_describes_each_as_its_own_help_does() -> None:
+def test_command_completions_use_each_commands_short_help() -> None:
     context = click.Context(cli)
     listed = {item.value: item.help for item in cli.shell_complete(context, "")}
     for name in COMMANDS:
@@ -74,14 +74,14 @@ def test_the_list_of_commands_describes_each_as_its_own_help_does() -> None:
 
 
 @pytest.mark.parametrize("shell", SHELLS)
-def test_each_shell_has_a_script_that_asks(capfd: pytest.CaptureFixture[str], shell: str) -> None:
+def test_each_shell_has_a_completion_script(capfd: pytest.CaptureFixture[str], shell: str) -> None:
     with pytest.raises(SystemExit) as ended:
         main(["completion", shell])
     assert ended.value.code == 0
     assert f"{COMPLETE_VARIABLE}={shell}_complete" in capfd.readouterr().out
 
 
-def test_bash_completes_by_its_script(capfd: pytest.CaptureFixture[str], tmp_path: Path) -> None:
+def test_bash_script_completes_command(capfd: pytest.CaptureFixture[str], tmp_path: Path) -> None:
     with pytest.raises(SystemExit):
         main(["completion", "bash"])
     program = tmp_path / "pycluster"

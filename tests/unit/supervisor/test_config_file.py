@@ -54,13 +54,13 @@ def _read(file: Path, *words: str) -> object:
     ],
     ids=["clean", "bom", "utf-16", "crlf", "cr", "tabs", "quotes", "cases"],
 )
-def test_files_read_alike_however_they_were_saved(file: Path, data: bytes) -> None:
+def test_config_is_independent_of_encoding_and_formatting(file: Path, data: bytes) -> None:
     file.write_bytes(data)
     settings = {"maxmemory": "100mb", "save": "900 1 60 100", "requirepass": "a b"}
     assert _read(file) == ({"nodes": 6, "bind": "127.0.0.1 -::1", "detach": True}, settings)
 
 
-def test_the_command_line_replaces_lines_of_the_file(file: Path) -> None:
+def test_command_line_overrides_config_file(file: Path) -> None:
     file.write_text("nodes 6\nsave 900 1\nhz 20\nplain-port 6379\nplain-port 6380,maxmemory=1gb\ndetach no\n")
     ports = ("6379", "6380,maxmemory=1gb")
     assert _read(file) == ({"nodes": 6, "plain_port": ports}, {"save": "900 1", "hz": "20"})
@@ -68,7 +68,7 @@ def test_the_command_line_replaces_lines_of_the_file(file: Path) -> None:
     assert _read(file, *typed) == ({"nodes": 4, "plain_port": ports}, {"save": "60 1", "hz": "20"})
 
 
-def test_included_files_are_beside_the_one_that_names_them(file: Path) -> None:
+def test_include_is_relative_to_including_file(file: Path) -> None:
     file.write_text("include parts/*.conf\nhz 30\n")
     (file.parent / "parts").mkdir()
     (file.parent / "parts" / "a.conf").write_text("hz 20\ntimeout 5\n")
@@ -78,31 +78,31 @@ def test_included_files_are_beside_the_one_that_names_them(file: Path) -> None:
     (file.parent / "parts" / "b.conf").write_text("maxmemory 1.5gb\n")
     assert _read(file) == ({}, {"hz": "30", "timeout": "5", "maxmemory": "1.5gb"})
     file.write_text(f"include {file.name}\n")
-    with pytest.raises(InputError, match="16 files include each other"):
+    with pytest.raises(InputError, match="nested more than 16 levels"):
         _read(file)
 
 
 @pytest.mark.parametrize(
     ("line", "reason"),
     [
-        ("maxmemroy 1gb", "maxmemroy 1gb: there is no such setting; did you mean maxmemory?"),
-        ("nods 3", "nods 3: there is no such setting; did you mean nodes?"),
+        ("maxmemroy 1gb", "maxmemroy 1gb: unknown setting; did you mean maxmemory?"),
+        ("nods 3", "nods 3: unknown setting; did you mean nodes?"),
         ("nodes 0", "nodes 0: 0 is not in the range x>=1."),
         ("hz abc", "hz abc: argument couldn't be parsed into an integer"),
-        ("hz", "hz: it has no value"),
+        ("hz", "hz: missing value"),
         ("hz 10 20", "hz 10 20: argument couldn't be parsed into an integer"),
-        ("detach maybe", "detach maybe: it has to be yes or no"),
-        ("plain-port x", "plain-port x: 'x': it has to be PORT or PORT,maxmemory=2gb"),
-        ("lifeline 3", "lifeline 3: there is no such setting"),
-        ("dir /tmp", "dir /tmp: the cluster's folder is named on the command line, by --dir"),
-        ("loadmodule a.so", "loadmodule a.so: modules are not supported here"),
+        ("detach maybe", "detach maybe: must be yes or no"),
+        ("plain-port x", "plain-port x: 'x': expected PORT or PORT,maxmemory=2gb"),
+        ("lifeline 3", "lifeline 3: unknown setting"),
+        ("dir /tmp", "dir /tmp: pass the cluster directory on the command line with --dir"),
+        ("loadmodule a.so", "loadmodule a.so: modules are not supported"),
         ('requirepass "secret', "Unbalanced quotes in configuration line"),
-        ("requirepass secret more", "requirepass: it takes one word: put it in quotes if it has blanks"),
+        ("requirepass secret more", "requirepass: expected a single value; quote it if it contains spaces"),
         ("requirepass \u201csecret\u201d", 'typographic quotes (\u201c) where straight ones (") belong'),
         ("include nowhere.conf", "cannot read "),
     ],
 )
-def test_a_wrong_line_is_named_without_its_secrets(file: Path, line: str, reason: str) -> None:
+def test_invalid_line_is_reported_without_leaking_secrets(file: Path, line: str, reason: str) -> None:
     file.write_text(f"# first\nhz 10\n{line}\n")
     with pytest.raises(InputError) as error:
         _read(file)
@@ -110,13 +110,13 @@ def test_a_wrong_line_is_named_without_its_secrets(file: Path, line: str, reason
     assert "secret" not in str(error.value)
 
 
-def test_a_file_that_was_typed_as_a_word_is_recognised() -> None:
+def test_positional_config_file_suggests_config_option() -> None:
     with pytest.raises(InputError, match=r"did you mean --config redis\.conf"):
         _command.main(["redis.conf"], standalone_mode=False)
 
 
 @pytest.mark.parametrize("value", ["= 61mb", "62mb # a comment", "5x"])
-def test_a_setting_that_is_an_option_as_well_is_checked_where_it_stands(file: Path, value: str) -> None:
+def test_setting_that_is_also_an_option_is_reported_with_line_number(file: Path, value: str) -> None:
     file.write_text(f"nodes 3\nmaxmemory {value}\n")
     with pytest.raises(InputError) as error:
         up.main(["--config", str(file)], standalone_mode=False)

@@ -41,7 +41,7 @@ def gathered(*figures: NodeStats | None) -> Sample[NodeStats]:
     return Sample(config=CONFIG, results=tuple(answers), bus=None)
 
 
-def test_a_point_sums_up_what_primaries_did_since_the_last_one() -> None:
+def test_point_aggregates_primary_activity_since_previous_sample() -> None:
     first, second = (plan.node_id for plan in CONFIG.nodes)
     before = {first: figures(calls=100, hits=50), second: figures("slave", calls=100)}
     now = gathered(figures(calls=300, hits=150), figures("slave", calls=300))
@@ -60,11 +60,11 @@ def test_a_point_sums_up_what_primaries_did_since_the_last_one() -> None:
     assert 1 <= (point.p50_us or 0) < (point.p99_us or 0) <= 2
 
 
-def test_while_no_primary_answers_there_is_a_gap() -> None:
+def test_point_is_empty_when_no_primary_responds() -> None:
     assert point_between({}, gathered(None, figures("slave")), 10, unix_s=5) == Point(unix_s=5)
 
 
-def test_the_timeline_has_an_hour() -> None:
+def test_timeline_keeps_only_the_last_hour() -> None:
     timeline = Timeline()
     for number in range(POINTS_MAX + 5):
         timeline.add(Point(unix_s=number, ops_per_s=1.23456))
@@ -73,7 +73,7 @@ def test_the_timeline_has_an_hour() -> None:
     assert (plain["ops_per_s"][0], plain["p50_us"][0]) == (1.235, None)
 
 
-def test_what_clients_notice_is_said_first() -> None:
+def test_client_visible_problems_are_listed_first() -> None:
     seen = Overview(
         cluster_id=CLUSTER_ID,
         rows=(
@@ -90,11 +90,12 @@ def test_what_clients_notice_is_said_first() -> None:
         "port 6379: blocked",
         "7000 is full",
         "7003 is down (refused)",
-        "there is no supervisor: what ends here is not started again until the next `pycluster up`",
+        "no supervisor is running: processes that exit on this host are not restarted until the "
+        "next `pycluster up`",
     ]
 
 
-def test_keyspaces_sum_up_their_primaries() -> None:
+def test_keyspaces_aggregate_their_primaries() -> None:
     rates = Rates(ops_per_s=0, reads_per_s=0, hit_share=None, p50_us=None, p99_us=None, evictions_per_s=2)
     row = NodeRow(name="", role="primary", shard="", rates=rates, keys=5, memory_bytes=10, evicted_keys=3)
     row = attrs.evolve(row, maxmemory_bytes=20, maxmemory_policy="allkeys-lru")
@@ -109,7 +110,7 @@ def test_keyspaces_sum_up_their_primaries() -> None:
     assert (memcached.name, memcached.keys, memcached.maxmemory_bytes) == ("memcached port 11211", 5, 0)
 
 
-def test_lists_have_what_keys_and_commands_are_called_as_text() -> None:
+def test_lists_escape_unprintable_keys_and_commands() -> None:
     question = ListsQuery()
     key = ["key", ODD, "db", 0, "slot", 1, "reads-per-second", 5, "writes-per-second", 1, "bytes", 9]
     replies = [[[1, 50, 20_000, ["get", ODD], "127.0.0.1:5", ""]], [key], [], [key]]
@@ -123,7 +124,7 @@ def test_lists_have_what_keys_and_commands_are_called_as_text() -> None:
     assert [each["key"] for each in (*(hot_keys(now) or ()), *(big_keys(now) or ()))] == [shown, shown]
 
 
-def test_a_node_of_an_earlier_version_has_a_slow_log_alone() -> None:
+def test_older_node_provides_only_slow_log() -> None:
     unknown = "ERR unknown command"
     lists = ListsQuery().parse([[[1, 50, 20_000, ["get", "a"]]], unknown, unknown, unknown])
     assert (len(lists.slow or ()), lists.hot, lists.big) == (1, (), ())
@@ -132,7 +133,7 @@ def test_a_node_of_an_earlier_version_has_a_slow_log_alone() -> None:
 @pytest.mark.parametrize(
     ("kind", "reason", "shown"),
     [
-        ("restart", "it keeps ending: cannot load key payroll:7 (node.log)", "it keeps ending"),
+        ("restart", "crashing repeatedly: cannot load key payroll:7 (node.log)", "crashing repeatedly"),
         ("restart", "SIGKILL", "SIGKILL"),
         ("backup", "cannot read payroll:7", ""),
         ("primary", "7001 exited in GET", "7001 exited in GET"),
@@ -167,7 +168,7 @@ def test_the_page_is_small_and_runs_only_its_own_script() -> None:
         ("cache-1.example.rebound.example", False),
     ],
 )
-def test_a_site_elsewhere_is_told_from_an_address(host: str, is_one: bool) -> None:
+def test_host_header_check_rejects_dns_rebinding(host: str, is_one: bool) -> None:
     assert is_own_host(host, ["", "cache-1.example"]) is is_one
 
 
@@ -175,11 +176,11 @@ def test_a_site_elsewhere_is_told_from_an_address(host: str, is_one: bool) -> No
     ("text", "read"),
     [("8080", ("", 8080)), ("0", ("", 0)), ("10.0.0.1:80", ("10.0.0.1", 80)), ("[::1]:80", ("::1", 80))],
 )
-def test_the_port_may_have_an_address(text: str, read: tuple[str, int]) -> None:
+def test_console_port_accepts_optional_address(text: str, read: tuple[str, int]) -> None:
     assert parse_console_port(text) == read
 
 
 @pytest.mark.parametrize("text", ["", "x", "host:", "70000", "-1"])
-def test_what_is_no_port_is_refused(text: str) -> None:
-    with pytest.raises(InputError, match="it has to be PORT or ADDRESS:PORT"):
+def test_invalid_console_port_is_rejected(text: str) -> None:
+    with pytest.raises(InputError, match="expected PORT or ADDRESS:PORT"):
         parse_console_port(text)

@@ -10,7 +10,7 @@ from pycluster.supervisor.connections import control
 from pycluster.supervisor.errors import SupervisorError
 
 
-def test_a_supervisor_that_ends_before_it_answers_may_have_begun_what_was_asked(tmp_path: Path) -> None:
+def test_supervisor_exit_mid_request_is_distinguished_from_no_supervisor(tmp_path: Path) -> None:
     path = tmp_path / "supervisor.sock"
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as listener:
         listener.bind(str(path))
@@ -24,7 +24,7 @@ def test_a_supervisor_that_ends_before_it_answers_may_have_begun_what_was_asked(
         supervisor = threading.Thread(target=hang_up)
         supervisor.start()
         with (
-            pytest.raises(SupervisorError, match=r"ended before this was done: .* goes on with it"),
+            pytest.raises(SupervisorError, match=r"exited before the operation finished; .* resumes it"),
             control.require_supervisor(tmp_path, "no node can be added"),
         ):
             control.request(path, {"t": "AddNodes"})

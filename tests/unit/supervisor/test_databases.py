@@ -11,7 +11,7 @@ from pycluster.supervisor.report.databases import (
 )
 
 
-def test_databases_are_found_with_or_without_keys() -> None:
+def test_databases_are_parsed_with_or_without_keys() -> None:
     fields = {"db0": "keys=3,expires=1,avg_ttl=0", "db0_commands": "70", "db15_commands": "4", "dbx": "?"}
     assert parse_databases(fields) == {
         0: DatabaseState(keys_count=3, expires_count=1, commands_count=70),
@@ -19,7 +19,7 @@ def test_databases_are_found_with_or_without_keys() -> None:
     }
 
 
-def test_a_load_is_that_since_the_last_look(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_command_rate_is_measured_since_previous_sample(monkeypatch: pytest.MonkeyPatch) -> None:
     now_ms = 100_000
     monkeypatch.setattr(clock, "monotonic_ms", lambda: now_ms)
     meter = LoadMeter()

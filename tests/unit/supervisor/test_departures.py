@@ -38,7 +38,7 @@ def refusal(config: ClusterConfig, name: str, *, is_forced: bool = False) -> str
     return str(refused.value)
 
 
-def test_the_replicas_of_a_primary_that_goes_are_of_use_where_there_are_too_few() -> None:
+def test_replicas_of_removed_primary_move_to_under_replicated_shards() -> None:
     config = cluster()
     # 7001 has lost its replica.
     lacking = config.without_nodes([config.node("7004").node_id])
@@ -49,16 +49,16 @@ def test_the_replicas_of_a_primary_that_goes_are_of_use_where_there_are_too_few(
     assert (names(whole.leaving), whole.moves) == (["7000", "7003"], ())
 
 
-def test_a_replica_goes_if_there_is_another() -> None:
+def test_replica_is_removable_if_shard_has_another() -> None:
     config = cluster(more="7000")
     assert names(plan_removal(config, cluster_map_of(config), config.node("7003")).leaving) == ["7003"]
 
 
-def test_the_last_copy_stays_unless_it_is_said_that_it_may_go() -> None:
+def test_last_replica_is_removable_only_with_force() -> None:
     config = cluster()
     assert refusal(config, "7003") == (
-        "7003 has the only copy of what 7000 holds: `add-node --replica-of 7000` makes another, "
-        "--force does without"
+        "7003 is the only replica of 7000; add another with `add-node --replica-of 7000`, or pass "
+        "--force to remove it anyway"
     )
     cluster_map = cluster_map_of(config)
     assert names(plan_removal(config, cluster_map, config.node("7003"), is_forced=True).leaving) == ["7003"]
@@ -68,18 +68,25 @@ def test_the_last_copy_stays_unless_it_is_said_that_it_may_go() -> None:
     assert names(plan_removal(config, emptied, config.node("7003")).leaving) == ["7003"]
 
 
-def test_a_replica_that_writes_wait_for_stays_in_any_case() -> None:
+def test_replica_needed_for_acks_is_not_removable_even_with_force() -> None:
     config = cluster(consistency="acknowledged")
-    assert "writes to 7000 wait for 1 of its replicas" in refusal(config, "7003", is_forced=True)
+    assert "writes to 7000 must be acknowledged by 1 of its replicas" in refusal(
+        config, "7003", is_forced=True
+    )
 
 
-def test_the_last_primary_stays_and_so_does_what_is_behind_a_plain_port() -> None:
+def test_last_primary_and_plain_port_primary_are_not_removable() -> None:
     config = cluster(primaries=1).with_plain_port(6379, [7010, 7011])
-    assert refusal(config, "7000") == "7000 is the last primary with slots: `down` stops the whole cluster"
-    assert refusal(config, "7010") == "7010 has the data behind port 6379, which cannot move away"
+    assert (
+        refusal(config, "7000")
+        == "cannot remove 7000: it is the last primary with slots; use `down` to stop the whole cluster"
+    )
+    assert refusal(config, "7010") == (
+        "cannot remove 7010: it is the primary of port 6379, whose data cannot be migrated to another shard"
+    )
 
 
-def test_replicas_on_other_hosts_stay_and_a_node_that_was_taken_out_just_goes() -> None:
+def test_remote_replicas_are_reassigned_and_forgotten_node_is_just_removed() -> None:
     config = cluster()
     cluster_map = cluster_map_of(config)
     here = config.without_nodes([config.node("7003").node_id])

@@ -37,7 +37,7 @@ REPORT = ClusterReport(
         (ChildEvent.FAILED, "7000 could not be started\n"),
     ],
 )
-def test_what_keeps_a_node_from_serving_is_reported(
+def test_events_that_keep_a_node_from_serving_are_printed(
     capsys: pytest.CaptureFixture[str], happening: ChildEvent, line: str
 ) -> None:
     place = Child(name="7000", plan=NodePlan(node_id="n", port=7000))
@@ -46,7 +46,7 @@ def test_what_keeps_a_node_from_serving_is_reported(
 
 
 @pytest.mark.parametrize(("maxclients", "is_told"), [(896, True), (10_000, False)])
-def test_fewer_clients_than_wanted_are_told(
+def test_reduced_maxclients_is_reported(
     capsys: pytest.CaptureFixture[str], maxclients: int, is_told: bool
 ) -> None:
     report = attrs.evolve(REPORT, nodes=(attrs.evolve(PRIMARY, maxclients=maxclients),))
@@ -54,32 +54,34 @@ def test_fewer_clients_than_wanted_are_told(
     assert ("accepts 896 clients, not 10000" in capsys.readouterr().out) is is_told
 
 
-def test_a_host_without_nodes_names_none_to_connect_to(capsys: pytest.CaptureFixture[str]) -> None:
+def test_host_without_nodes_prints_no_connection_instructions(capsys: pytest.CaptureFixture[str]) -> None:
     PlainDisplay(AUDIENCE).ready(REPORT)
     shown = capsys.readouterr().out
     assert "this host has no nodes" in shown
     assert "redis-cli" not in shown
 
 
-def test_a_host_that_waits_for_others_is_up_and_says_for_which(
+def test_host_waiting_for_lease_reports_the_awaited_hosts(
     capsys: pytest.CaptureFixture[str], tmp_path: Path
 ) -> None:
     directory = ClusterDirectory(tmp_path)
-    assert lease_problem(directory) == "", "it is alone"
+    assert lease_problem(directory) == "", "a single host needs no lease"
     page = LeasePage(tmp_path / PAGE_NAME)
     page.set_error_message("host 12345678 decides")
     page.write(None)
-    assert lease_problem(directory) == "", "it decides itself"
+    assert lease_problem(directory) == "", "the only voter needs no lease"
     page.write(1)
     awaited = lease_problem(directory)
     page.close()
     report = attrs.evolve(REPORT, nodes=(PRIMARY,))
     PlainDisplay(AUDIENCE).ready(report, awaited_hosts=awaited)
     shown = capsys.readouterr().out
-    assert "this host is up, and serves when others are there\nhost 12345678 decides\n" in shown
+    assert (
+        "this host is up and will serve once the other hosts are reachable\nhost 12345678 decides\n" in shown
+    )
 
 
-def test_the_table_has_room_for_the_names_of_another_hosts_primaries(
+def test_table_columns_fit_remote_primary_names(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     replica = attrs.evolve(PRIMARY, name="7000", role="replica", primary="10.0.0.1:7000", slots=())
@@ -89,7 +91,7 @@ def test_the_table_has_room_for_the_names_of_another_hosts_primaries(
     assert titles.index("state") == row.index(replica.state)
 
 
-def test_columns_are_as_wide_as_what_the_nodes_that_come_later_have(
+def test_column_widths_account_for_later_rows(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     slots = ((0, 5), (10, 15), (20, 25), (30, 35), (40, 45), (50, 55))
@@ -102,7 +104,7 @@ def test_columns_are_as_wide_as_what_the_nodes_that_come_later_have(
     assert {titles.index("state")} == {row.index(PRIMARY.state) for row in rows}
 
 
-def test_a_password_is_asked_for_by_what_is_to_be_typed() -> None:
+def test_connection_instructions_prompt_for_password() -> None:
     report = attrs.evolve(REPORT, nodes=(PRIMARY,))
     redis_cli, python = connection_instructions(report, Credentials(needs_password=True)).splitlines()
     assert redis_cli.endswith("redis-cli -c -p 7000 --askpass")
@@ -112,7 +114,7 @@ def test_a_password_is_asked_for_by_what_is_to_be_typed() -> None:
     )
 
 
-def test_who_needs_tls_is_told_how_to_connect_by_it() -> None:
+def test_connection_instructions_include_tls_options() -> None:
     report = attrs.evolve(REPORT, nodes=(PRIMARY, attrs.evolve(PRIMARY, plain_port=6379)))
     files = {"cacert": "/etc/ca.crt", "cert": "/etc/own.crt", "key": "/etc/own.key"}
     shown = connection_instructions(report, Credentials(tls_files=files, metrics_port=9121))

@@ -13,7 +13,7 @@ from pycluster.supervisor.directory.records import FileLock
 from pycluster.supervisor.provisioning.up_options import UpOptions
 
 
-def test_one_that_finds_another_at_work_waits_for_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_down_waits_for_concurrent_down(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     looks: list[Path] = []
 
     def read_record(path: Path) -> dict[str, object]:
@@ -26,7 +26,7 @@ def test_one_that_finds_another_at_work_waits_for_it(tmp_path: Path, monkeypatch
     assert other.acquire()
     with ThreadPoolExecutor(1) as pool:
         stopped = pool.submit(stop_cluster, directory, config)
-        wait_until(lambda: bool(looks), "it has seen the other one")
+        wait_until(lambda: bool(looks), "down has read the lock holder's record")
         assert not stopped.done()
         other.release()
         assert stopped.result() is None

@@ -38,7 +38,7 @@ def directory(tmp_path: Path) -> ClusterDirectory:
         (REPLICA, 1, None, False),
     ],
 )
-def test_a_whole_replica_is_asked_to_lead(
+def test_switchover_promotes_only_an_in_sync_replica_of_a_primary(
     directory: ClusterDirectory,
     monkeypatch: pytest.MonkeyPatch,
     node: NodePlan,
@@ -63,7 +63,7 @@ def test_a_whole_replica_is_asked_to_lead(
     assert asked == ([] if reply is None else [REPLICA.port])
 
 
-def test_who_does_not_say_that_it_leaves_a_file_is_of_an_earlier_version(directory: ClusterDirectory) -> None:
+def test_node_record_without_current_formats_means_legacy_version(directory: ClusterDirectory) -> None:
     record = directory.node_file(PRIMARY)
     record.write_text('{"formats": {"bus.state": 1}}')
     assert runs_legacy_version(directory, PRIMARY)

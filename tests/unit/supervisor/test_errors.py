@@ -12,13 +12,13 @@ TROUBLES = ("ENOSPC", "EDQUOT", "EROFS", "EACCES", "EPERM", "EMFILE", "ENFILE", 
 
 
 @pytest.mark.parametrize("name", [*WRONG_PATHS, *TROUBLES])
-def test_only_a_wrong_path_is_wrong_input(name: str) -> None:
+def test_only_invalid_path_is_input_error(name: str) -> None:
     number = getattr(errno, name)
     error = file_error("cannot write to data", OSError(number, os.strerror(number)))
     assert str(error) == f"cannot write to data: {os.strerror(number)}"
     assert isinstance(error, InputError) == (name in WRONG_PATHS)
 
 
-def test_a_port_is_wrong_input_unless_the_process_has_no_more_descriptors() -> None:
+def test_port_error_is_input_error_unless_out_of_descriptors() -> None:
     assert isinstance(port_error("", errno.EADDRNOTAVAIL), InputError)
     assert not isinstance(port_error("", errno.EMFILE), InputError)

@@ -34,7 +34,7 @@ from pycluster.supervisor.settings.open_users import passwordless_users
         ("*", {"tls-cert-file": "a.crt", "tls-auth-clients": "no"}, True),
     ],
 )
-def test_it_is_said_where_nobody_has_to_log_in(
+def test_public_bind_without_authentication_causes_warning(
     tmp_path: Path, bind: str, settings: dict[str, str], is_said: bool
 ) -> None:
     config = UpOptions(nodes=1, replicas=0, bind=bind, settings=settings).new_config()
@@ -43,7 +43,7 @@ def test_it_is_said_where_nobody_has_to_log_in(
     assert all(note.endswith("--requirepass-file FILE` sets one") for note in notes)
 
 
-def test_a_default_user_of_all_hosts_gets_its_password_by_acl(tmp_path: Path) -> None:
+def test_warning_suggests_acl_set_for_cluster_wide_default_user(tmp_path: Path) -> None:
     config = UpOptions(nodes=1, replicas=0, bind="*").new_config()
     common = {"user default": ClusterWideValue(value="on nopass ~* +@all", version=3)}
     [note] = exposure_warnings(ClusterDirectory(tmp_path), config.with_cluster_wide_values(common))
@@ -60,9 +60,7 @@ def test_a_default_user_of_all_hosts_gets_its_password_by_acl(tmp_path: Path) ->
         ("default off on", False),
     ],
 )
-def test_a_password_for_a_default_user_who_is_off_is_of_no_use(
-    tmp_path: Path, users: str, is_said: bool
-) -> None:
+def test_password_for_disabled_default_user_causes_warning(tmp_path: Path, users: str, is_said: bool) -> None:
     file = tmp_path / "users.acl"
     file.write_text(f"user {users}\n" if users else "")
     for settings in ({"user": users}, {"aclfile": str(file)}):
@@ -80,7 +78,9 @@ def test_a_password_for_a_default_user_who_is_off_is_of_no_use(
         ({"user": "ada on >secret ~* +@all"}, False),
     ],
 )
-def test_memcacheds_clients_are_told_how_to_log_in(settings: dict[str, str], is_said: bool) -> None:
+def test_memcached_port_with_password_prints_authentication_note(
+    settings: dict[str, str], is_said: bool
+) -> None:
     ports = parse_memcached_ports(["11211"]).ports
     config = UpOptions(memcached_ports=ports, settings=settings).new_config()
     assert bool(memcached_auth_notes(config)) is is_said
@@ -96,14 +96,14 @@ def test_memcacheds_clients_are_told_how_to_log_in(settings: dict[str, str], is_
         ("user default on nopass >secret\nuser ada on #" + 64 * "0", []),
     ],
 )
-def test_an_acl_file_may_let_anybody_in(tmp_path: Path, text: str, users: list[str]) -> None:
+def test_passwordless_users_are_found_in_acl_file(tmp_path: Path, text: str, users: list[str]) -> None:
     file = tmp_path / "users.acl"
     file.write_text(text)
     assert passwordless_users({"aclfile": str(file)}) == users
 
 
 @pytest.mark.parametrize(("bind", "is_said"), [("*", True), ("127.0.0.1 ::1", False)])
-def test_a_node_alone_says_so_too(
+def test_standalone_node_also_warns_about_public_bind(
     bind: str, is_said: bool, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     monkeypatch.setattr("pycluster.runtime.logs.setup", lambda *_, **__: None)

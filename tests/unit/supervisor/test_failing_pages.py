@@ -15,7 +15,7 @@ from pycluster.supervisor.report.node_replies import ProbeError
 from pycluster.supervisor.web.http_server import HttpServer, Request, Response
 
 
-async def test_a_page_that_cannot_be_made_fails_alone() -> None:
+async def test_handler_exception_returns_500_and_connection_survives() -> None:
     async def respond(request: Request) -> Response:
         return Response(body={"/ready": b"ready"}[request.path])
 
@@ -28,7 +28,7 @@ async def test_a_page_that_cannot_be_made_fails_alone() -> None:
         tasks.cancel_scope.cancel()
 
 
-async def test_the_console_looks_again_after_what_it_cannot_read(
+async def test_console_keeps_polling_after_exception(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, autojump_clock: MockClock
 ) -> None:
     looks: list[float] = []

@@ -39,18 +39,18 @@ def found(files: ClusterFiles) -> list[tuple[str, str]]:
     return [(finding.kind, finding.where) for finding in check_files(files, words)]
 
 
-def test_whole_files_have_no_findings(directory: ClusterDirectory) -> None:
+def test_intact_files_have_no_findings(directory: ClusterDirectory) -> None:
     assert run_checks(directory, CONFIG, words) == []
 
 
-def test_a_cluster_that_has_not_been_up_misses_no_state(directory: ClusterDirectory) -> None:
+def test_never_started_cluster_needs_no_state_file(directory: ClusterDirectory) -> None:
     directory.bus_log.unlink()
     (directory.path / STATE_NAME).unlink()
     assert run_checks(directory, CONFIG, words) == []
 
 
 @pytest.mark.parametrize(("content", "problem"), [(None, "is lost"), (b"bytes", "is damaged")])
-def test_a_lost_or_damaged_state_is_found_with_the_command_that_makes_it_again(
+def test_missing_or_corrupt_state_suggests_rebuild_state(
     directory: ClusterDirectory, content: bytes | None, problem: str
 ) -> None:
     path = directory.path / STATE_NAME
@@ -62,27 +62,27 @@ def test_a_lost_or_damaged_state_is_found_with_the_command_that_makes_it_again(
     assert finding.problem.startswith(problem)
 
 
-def test_a_lost_state_is_not_made_again_where_other_hosts_may_go_on(
+def test_missing_state_is_not_rebuilt_if_other_hosts_may_be_running(
     directory: ClusterDirectory, capsys: pytest.CaptureFixture[str]
 ) -> None:
     config = attrs.evolve(CONFIG, bus_port=17000, bus_secret="secret")
     directory.write(config)
     (directory.path / STATE_NAME).unlink()
     [finding] = run_checks(directory, config, words)
-    assert (finding.command, "let it join again" in finding.remedy.action) == ("", True)
+    assert (finding.command, "up --join HOST" in finding.remedy.action) == ("", True)
     assert repair(directory, config, [finding]) == []
-    assert "not made again" in capsys.readouterr().err
+    assert "not rebuilt" in capsys.readouterr().err
     assert not (directory.path / STATE_NAME).exists()
 
 
-def test_a_state_that_cannot_be_read_is_found(directory: ClusterDirectory) -> None:
+def test_unreadable_state_is_reported(directory: ClusterDirectory) -> None:
     (directory.path / STATE_NAME).unlink()
     (directory.path / STATE_NAME).mkdir()
     [finding] = run_checks(directory, CONFIG, words)
     assert finding.problem == "cannot be used: Is a directory"
 
 
-def test_nodes_that_only_one_of_the_two_files_names_are_found(directory: ClusterDirectory) -> None:
+def test_node_mismatch_between_config_and_state_is_reported(directory: ClusterDirectory) -> None:
     files = read_files(directory, CONFIG)
     fewer = CONFIG.without_nodes([CONFIG.nodes[3].node_id])
     assert found(attrs.evolve(files, config=fewer)) == [("nodes", "cluster.json")]
@@ -94,19 +94,19 @@ def test_nodes_that_only_one_of_the_two_files_names_are_found(directory: Cluster
     assert found(attrs.evolve(files, committed_view=lacking)) == [("nodes", "bus.state")]
 
 
-def test_nodes_of_other_hosts_need_not_be_in_the_file_of_this_one(directory: ClusterDirectory) -> None:
+def test_remote_nodes_need_not_be_in_local_config(directory: ClusterDirectory) -> None:
     files = read_files(directory, CONFIG)
     elsewhere = CONFIG.nodes[3].node_id
     fewer = CONFIG.without_nodes([elsewhere])
     assert found(attrs.evolve(files, config=fewer, local_ids=files.local_ids - {elsewhere})) == []
 
 
-def test_a_damaged_view_of_a_node_is_found(directory: ClusterDirectory) -> None:
+def test_corrupt_saved_view_is_reported(directory: ClusterDirectory) -> None:
     (directory.node_directory(CONFIG.nodes[1]) / VIEW_NAME).write_bytes(b"bytes")
     assert found(read_files(directory, CONFIG)) == [("kept-view", "7001")]
 
 
-def test_only_what_two_looks_have_found_lasts() -> None:
+def test_only_findings_from_both_passes_are_persistent() -> None:
     remedy = Remedy("wait")
     first = [
         Finding(kind="old-version", where="7000", problem="version 5", remedy=remedy),

@@ -145,7 +145,7 @@ def newcomers(host: Host, count: int = 2) -> list[NodePlan]:
     return [NodePlan(node_id=clock.new_node_id(), port=first + number) for number in range(count)]
 
 
-async def test_nodes_join_and_leave_and_leave_nothing_behind(host: Host) -> None:
+async def test_nodes_are_added_and_removed_without_leftovers(host: Host) -> None:
     before = host.listed
     async with host.supervised() as (growth, processes):
         plans = newcomers(host)
@@ -162,7 +162,7 @@ async def test_nodes_join_and_leave_and_leave_nothing_behind(host: Host) -> None
         assert host.directory.node_directory(plans[1]).exists()
 
 
-async def test_a_full_disk_changes_nothing_and_is_no_wrong_input(
+async def test_full_disk_aborts_add_without_changes_and_is_not_input_error(
     host: Host, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def refuse(_descriptor: int) -> None:
@@ -182,7 +182,7 @@ async def test_a_full_disk_changes_nothing_and_is_no_wrong_input(
         assert bind_errno(host.config.bind, plain.plain_port) is None
 
 
-async def test_a_node_that_the_cluster_needs_stays(host: Host) -> None:
+async def test_node_that_owns_slots_is_not_removed(host: Host) -> None:
     async with host.supervised() as (growth, processes):
         with pytest.raises(RefusedError, match="still holds 0-8191"):
             await growth.remove(host.config.nodes[:1])
@@ -190,7 +190,7 @@ async def test_a_node_that_the_cluster_needs_stays(host: Host) -> None:
         assert len(processes.nodes) == 2
 
 
-async def test_who_was_entered_before_a_crash_joins_with_the_next_supervisor(host: Host) -> None:
+async def test_next_supervisor_completes_join_interrupted_by_crash(host: Host) -> None:
     plans = newcomers(host)
     host.directory.write(host.config.with_nodes(plans))
     async with host.supervised() as (growth, _processes):
@@ -199,7 +199,7 @@ async def test_who_was_entered_before_a_crash_joins_with_the_next_supervisor(hos
         assert len(host.members) == 4
 
 
-async def test_who_was_leaving_before_a_crash_leaves_with_the_next_supervisor(host: Host) -> None:
+async def test_next_supervisor_completes_removal_interrupted_by_crash(host: Host) -> None:
     plans = newcomers(host)
     async with host.supervised() as (growth, _processes):
         await growth.add(plans)

@@ -28,7 +28,7 @@ OPEN = user(flags=("on", "nopass"))
         ({"primaryauth": "b"}, user(flags=("off",)), "b"),
     ],
 )
-def test_the_password_is_one_by_which_everything_is_allowed(
+def test_join_password_is_one_that_grants_full_access(
     settings: dict[str, str], default: dict[str, object], password: str
 ) -> None:
     assert derive_join_password(settings, default, "10.0.0.2") == password
@@ -43,13 +43,15 @@ def test_the_password_is_one_by_which_everything_is_allowed(
         ({}, user("a")),
     ],
 )
-def test_who_may_do_less_lets_nobody_join(settings: dict[str, str], default: dict[str, object]) -> None:
+def test_join_is_refused_without_a_full_access_password(
+    settings: dict[str, str], default: dict[str, object]
+) -> None:
     with pytest.raises(InputError) as caught:
         derive_join_password(settings, default, "10.0.0.2")
     assert str(caught.value) == NO_PASSWORD
 
 
-def test_a_protected_node_without_a_password_is_joined_from_its_own_host() -> None:
+def test_protected_mode_without_password_allows_only_local_join() -> None:
     settings = {"protected-mode": "yes"}
     assert derive_join_password(settings, OPEN, "127.0.0.1") == ""
     assert derive_join_password(settings, OPEN, "") == ""

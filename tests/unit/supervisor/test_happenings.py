@@ -16,7 +16,7 @@ def told(before, after):
     return [str(each) for each in events_between(before, after, unix_ms=1)]
 
 
-def test_a_lost_host_and_who_votes_without_it():
+def test_host_fencing_and_voter_changes_produce_events():
     hosts = tuple(
         HostRecord(host_id=host_id, bus_host=f"10.0.0.{number}", bus_port=17000)
         for number, host_id in enumerate((HOST_ID, OTHER, THIRD), 1)
@@ -33,7 +33,7 @@ def test_a_lost_host_and_who_votes_without_it():
     assert told(lost, all_there) == ["host 10.0.0.3 is back", "hosts that vote: 10.0.0.1, 10.0.0.2, 10.0.0.3"]
 
 
-async def test_a_change_of_primary_is_told_though_no_history_has_it(tmp_path, monkeypatch):
+async def test_primary_change_is_reported_without_failover_record(tmp_path, monkeypatch):
     """The coordinator may have crashed before it wrote the record."""
     before = planned_cluster_map()
     shard = before.shards[0]

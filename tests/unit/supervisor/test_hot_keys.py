@@ -18,7 +18,7 @@ def reply(name: str, reads: int, writes: int = 0, size: int = 50) -> list[Any]:
     return ["key", name, "db", 0, "slot", 7, *figures]
 
 
-def test_copies_of_a_shard_are_added_and_other_shards_stay_apart() -> None:
+def test_rates_are_summed_within_a_shard_but_not_across_shards() -> None:
     plans = [
         NodePlan(node_id="a", port=7000),
         NodePlan(node_id="b", port=7001, replica_of="a"),
@@ -40,18 +40,18 @@ def test_copies_of_a_shard_are_added_and_other_shards_stay_apart() -> None:
     ]
 
 
-def test_a_node_that_refuses_is_named_with_its_reason() -> None:
+def test_error_reply_raises_with_its_message() -> None:
     with pytest.raises(ProbeError, match="unknown subcommand"):
         HotKeysQuery.for_lists(["READS"], 5).parse([Exception("ERR unknown subcommand 'TOP'")])
 
 
-def test_json_has_names_that_are_no_text_twice() -> None:
+def test_json_adds_base64_for_binary_key_names() -> None:
     assert owned("schlüssel").to_plain()["key"] == "schlüssel"
     fields = owned(b"\xff\x00bin".decode("utf-8", "surrogateescape")).to_plain()
     assert (fields["key"], fields["key_base64"]) == ("\\xff\\x00bin", "/wBiaW4=")
 
 
-def test_keys_of_a_plain_port_are_told_apart_by_database() -> None:
+def test_plain_port_keys_show_their_database() -> None:
     keys = [
         attrs.evolve(owned("same"), key=attrs.evolve(owned("same").key, db=db), plain_port=6379)
         for db in (0, 2)
@@ -64,7 +64,7 @@ def owned(name: str) -> ClusterKey:
     return ClusterKey(key=key, owner="7000")
 
 
-def test_lines_fit_a_terminal_and_names_are_cut_visibly() -> None:
+def test_table_fits_terminal_and_truncates_with_ellipsis() -> None:
     lines = format_table([owned("session:1"), owned("x" * 500)], width=80)
     assert lines[0].split() == ["key", "reads/s", "writes/s", "size", "slot", "owner"]
     assert lines[1].split() == ["session:1", "12.3k", "7", "2.0M", "12182", "7000"]
@@ -86,10 +86,10 @@ def test_lines_fit_a_terminal_and_names_are_cut_visibly() -> None:
         ("\u202eevil".encode(), "\\xe2\\x80\\xaeevil"),
     ],
 )
-def test_names_are_shown_as_what_they_are(name: bytes, expected: str) -> None:
+def test_unprintable_bytes_in_key_names_are_escaped(name: bytes, expected: str) -> None:
     assert format_key(name.decode("utf-8", "surrogateescape")) == expected
 
 
-def test_a_name_of_wide_characters_is_cut_by_the_places_that_they_take() -> None:
+def test_key_name_is_truncated_by_display_width() -> None:
     assert format_key("鍵" * 10, width=9) == "鍵" * 4 + "…"
     assert format_key("\n" * 10, width=9) == "\\x0a\\x0a…"

@@ -95,7 +95,7 @@ def use(config: ClusterConfig, target: Target) -> None:
     ],
     ids=["blocking", "async", "command", "replica", "client"],
 )
-def test_who_takes_a_nodes_port_is_told_neither_secret_nor_password(
+def test_impostor_on_node_port_receives_neither_secret_nor_password(
     impostor: Impostor, talk: Callable[[ClusterConfig, Target], object]
 ) -> None:
     config = ClusterConfig.new(

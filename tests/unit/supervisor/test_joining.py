@@ -43,19 +43,19 @@ def guest() -> JoiningHost:
         ("cache.example:17000", "cache.example", 17000),
     ],
 )
-def test_an_invitation_names_a_bus(address: str, host: str, port: int) -> None:
+def test_join_target_parses_bus_address_and_hides_secret(address: str, host: str, port: int) -> None:
     invitation = JoinTarget.parse(address, SECRET, {})
     assert (invitation.host, invitation.port) == (host, port)
     assert SECRET not in repr(invitation)
 
 
 @pytest.mark.parametrize("address", ["", "10.0.0.1", ":17000", "10.0.0.1:", "10.0.0.1:70000", "10.0.0.1:x"])
-def test_what_names_no_bus_is_refused(address: str) -> None:
+def test_invalid_join_address_is_rejected(address: str) -> None:
     with pytest.raises(InputError, match="HOST:BUSPORT"):
         JoinTarget.parse(address, SECRET, {})
 
 
-def test_a_host_has_a_copy_of_what_is_behind_a_plain_port_and_serves_it() -> None:
+def test_joining_host_replicates_and_serves_plain_port() -> None:
     visitor = guest()
     *sharded, last = visitor.cluster.cluster_map.shards
     shards = (*sharded, attrs.evolve(last, slots=(), plain_port=6379))
@@ -72,7 +72,7 @@ def test_a_host_has_a_copy_of_what_is_behind_a_plain_port_and_serves_it() -> Non
         UpOptions(bind="10.0.0.2", port=6378).config_for_join(visitor)
 
 
-def test_a_host_replicates_each_shard_unless_it_is_told_otherwise() -> None:
+def test_joining_host_replicates_every_shard_by_default() -> None:
     copied = {plan.replica_of for plan in guest().plan(port=7000, nodes=None, primaries=0)}
     assert copied == {node_id(index) for index in range(3)}
     plans = guest().plan(port=7000, nodes=3, primaries=1)
@@ -80,31 +80,31 @@ def test_a_host_replicates_each_shard_unless_it_is_told_otherwise() -> None:
     assert [plan.replica_of is None for plan in plans] == [True, False, False]
 
 
-def test_settings_are_the_clusters_but_for_files_and_own_wishes() -> None:
+def test_settings_are_inherited_except_paths_and_explicit_overrides() -> None:
     settings = guest().settings({"maxmemory": "50mb"})
     assert settings == {"maxmemory": "50mb", "consistency": "acknowledged"}
-    with pytest.raises(InputError, match="has to be the same on all hosts: the cluster has --consistency"):
+    with pytest.raises(InputError, match="must be the same on all hosts, and the cluster uses --consistency"):
         guest().settings({"consistency": "eventual"})
-    with pytest.raises(InputError, match="the cluster has --appendonly no"):
+    with pytest.raises(InputError, match="the cluster uses --appendonly no"):
         guest().settings({"appendonly": "yes"})
     assert guest().settings({"appendonly": "no"})["appendonly"] == "no"
 
 
-def test_the_part_of_a_host_is_planned_by_what_the_cluster_is() -> None:
+def test_joining_host_config_is_derived_from_cluster() -> None:
     up_options = UpOptions(
         bind="10.0.0.2", port=7100, hosts=HostOptions(join="10.0.0.1:17000", secret=SECRET)
     )
     config = up_options.config_for_join(guest())
     assert (config.secret, config.bus_secret) == ("of nodes", SECRET)
     assert (config.public_host, config.bus_port, len(config.nodes)) == ("10.0.0.2", 17000, 3)
-    with pytest.raises(InputError, match="is a node's"):
+    with pytest.raises(InputError, match="is already assigned to a node"):
         attrs.evolve(up_options, port=17000).config_for_join(guest())
     for announced, host in (("cache-2", "cache-2"), (None, "cache-2"), ("", "10.0.0.2")):
         config = HostOptions(announce_host=announced).applied_to(config)
         assert config.public_host == host
 
 
-def test_a_host_shares_its_memory_as_the_others_do_unless_it_is_told_otherwise() -> None:
+def test_joining_host_inherits_memory_limits_by_default() -> None:
     visitor = guest()
     ports = {"6379": {"maxmemory": "100mb"}}
     visitor.cluster = attrs.evolve(visitor.cluster, settings={}, cache="60%", port_settings=ports)
@@ -118,15 +118,15 @@ def test_a_host_shares_its_memory_as_the_others_do_unless_it_is_told_otherwise()
 
 @pytest.mark.parametrize(
     ("up_options", "complaint"),
-    [({"join": "10.0.0.1:17000"}, "--secret-file"), ({"primaries": 1}, "is for --join")],
+    [({"join": "10.0.0.1:17000"}, "--secret-file"), ({"primaries": 1}, "--primaries requires --join")],
 )
-def test_what_is_missing_for_joining_is_named(up_options: dict[str, Any], complaint: str) -> None:
+def test_missing_join_option_is_named(up_options: dict[str, Any], complaint: str) -> None:
     with pytest.raises(InputError, match=complaint):
         HostOptions(**up_options).contact_cluster("127.0.0.1", 7000, {})
 
 
-@pytest.mark.parametrize(("text", "complaint"), [("short", "characters or more"), (None, "No such file")])
-def test_a_secret_that_is_none_is_refused(tmp_path: Path, text: str | None, complaint: str) -> None:
+@pytest.mark.parametrize(("text", "complaint"), [("short", "at least 16 characters"), (None, "No such file")])
+def test_short_or_missing_secret_is_rejected(tmp_path: Path, text: str | None, complaint: str) -> None:
     path = tmp_path / "secret"
     if text is not None:
         path.write_text(text)
@@ -134,24 +134,24 @@ def test_a_secret_that_is_none_is_refused(tmp_path: Path, text: str | None, comp
         read_secret(path)
 
 
-def test_status_says_which_host_the_cluster_cannot_do_without() -> None:
+def test_status_warns_about_the_only_voter() -> None:
     other = HostRecord(host_id="b" * 40, bus_host="10.0.0.2", bus_port=17000)
     cluster_map = attrs.evolve(planned_cluster_map(), hosts=(HostRecord(host_id=HOST_ID), other))
     assert host_lines(cluster_map, HOST_ID, {other.host_id: "cannot talk to it"}) == [
         "host aaaaaaaa: this one, 6 nodes, votes",
         "host bbbbbbbb at 10.0.0.2:17000: no nodes, cannot talk to it",
-        "if host aaaaaaaa is lost, no writes are accepted: it alone decides "
-        "(a third host would help, if only as `pycluster witness`)",
+        "host aaaaaaaa is the only voter: if it is lost, the cluster refuses writes (add a third "
+        "host, which can be a `pycluster witness`)",
     ]
 
 
-def test_a_host_is_needed_while_the_others_are_no_majority_without_it() -> None:
+def test_host_is_needed_if_remaining_voters_lack_majority() -> None:
     cluster_map = planned_cluster_map()
-    assert not is_needed_for_quorum(cluster_map, HOST_ID), "there is nobody else"
+    assert not is_needed_for_quorum(cluster_map, HOST_ID), "there are no other hosts"
     second, third = (HostRecord(host_id=digit * 40) for digit in "bc")
     two = attrs.evolve(cluster_map, hosts=(*cluster_map.hosts, second))
     assert is_needed_for_quorum(two, HOST_ID)
-    assert not is_needed_for_quorum(two, second.host_id), "it does not vote"
+    assert not is_needed_for_quorum(two, second.host_id), "the second host is not a voter"
     voters = (HOST_ID, second.host_id, third.host_id)
     three = attrs.evolve(two, hosts=(*two.hosts, third), voters=voters, previous_voters=voters)
     assert not is_needed_for_quorum(three, HOST_ID)
@@ -159,7 +159,7 @@ def test_a_host_is_needed_while_the_others_are_no_majority_without_it() -> None:
     assert is_needed_for_quorum(lost, HOST_ID)
 
 
-def test_a_host_that_replaces_the_coordinator_joins_when_there_is_another(
+def test_join_retries_at_new_coordinator_if_old_one_is_unreachable(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     visitor, other = guest(), "d" * 40
@@ -191,13 +191,13 @@ def test_a_host_that_replaces_the_coordinator_joins_when_there_is_another(
     ]
 
 
-def test_a_host_that_joins_has_the_clusters_users_beside_those_that_it_names() -> None:
+def test_joining_host_merges_cluster_users_with_its_own() -> None:
     joining = guest()
     joining = attrs.evolve(joining, cluster=attrs.evolve(joining.cluster, settings={"user": "bob on\ncy on"}))
     assert joining.settings({"user": "bob off\neve on"})["user"] == "cy on\nbob off\neve on"
 
 
-def test_a_host_asks_again_when_the_others_have_chosen_a_coordinator_meanwhile(
+def test_join_retries_at_new_coordinator_after_no_quorum(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     visitor, other = guest(), "d" * 40

@@ -24,7 +24,7 @@ def _config(**changes: object) -> ClusterConfig:
     return ClusterConfig.new(**{**up_options, **changes})  # type: ignore[arg-type]
 
 
-def test_a_created_cluster_is_read_back_as_it_was(tmp_path: Path) -> None:
+def test_config_round_trips_through_directory(tmp_path: Path) -> None:
     directory = ClusterDirectory(tmp_path / "data")
     config = _config(settings={"maxmemory": "1mb"})
     directory.make()
@@ -33,7 +33,7 @@ def test_a_created_cluster_is_read_back_as_it_was(tmp_path: Path) -> None:
     assert all(directory.node_directory(plan).is_dir() for plan in config.nodes)
 
 
-def test_passwords_of_users_are_kept_as_hashes_whoever_has_written_them(tmp_path: Path) -> None:
+def test_user_passwords_are_hashed_on_write_and_on_load(tmp_path: Path) -> None:
     directory = ClusterDirectory(tmp_path / "data")
     directory.make()
     directory.create(_config(settings={"user": 'ada on ">a b" ~* (~x +get)\nbob off <b\neve on nopass'}))
@@ -47,7 +47,7 @@ def test_passwords_of_users_are_kept_as_hashes_whoever_has_written_them(tmp_path
     assert loaded.settings["user"] == users
 
 
-def test_a_plain_port_adds_nodes_and_nothing_to_the_file_of_a_cluster_without_one(tmp_path: Path) -> None:
+def test_plain_port_adds_nodes_and_is_omitted_from_file_when_unused(tmp_path: Path) -> None:
     directory = ClusterDirectory(tmp_path / "data")
     directory.make()
     directory.create(_config())
@@ -61,7 +61,7 @@ def test_a_plain_port_adds_nodes_and_nothing_to_the_file_of_a_cluster_without_on
     assert directory.node_directory(replica).is_dir()
 
 
-def test_a_host_serves_a_plain_port_without_a_copy_of_its_data(tmp_path: Path) -> None:
+def test_host_relays_plain_port_without_local_replica(tmp_path: Path) -> None:
     config = _config().with_plain_port(6379, [7010], primary_id="f" * 40)
     assert [plan.replica_of for plan in config.nodes[4:]] == ["f" * 40]
     left = config.without_nodes([config.nodes[4].node_id])
@@ -72,7 +72,7 @@ def test_a_host_serves_a_plain_port_without_a_copy_of_its_data(tmp_path: Path) -
     assert directory.load() == left
 
 
-def test_a_new_cluster_saves_as_redis_does_and_a_failed_save_stops_no_writes() -> None:
+def test_new_cluster_has_redis_save_points_but_failed_save_allows_writes() -> None:
     config = _config(settings={"hz": "20"})
     assert config.settings["save"] == "3600 1 300 100 60 10000"
     assert config.settings["stop-writes-on-bgsave-error"] == "no"
@@ -80,7 +80,7 @@ def test_a_new_cluster_saves_as_redis_does_and_a_failed_save_stops_no_writes() -
 
 
 @pytest.mark.parametrize("chosen", ["", "900 1"])
-def test_whoever_chooses_save_points_gets_redis_rules_with_them(chosen: str) -> None:
+def test_explicit_save_points_restore_redis_default_for_bgsave_errors(chosen: str) -> None:
     assert _config(settings={"save": chosen}).settings == {"save": chosen}
     later = _config().with_settings({"hz": "20"}).with_settings({"save": chosen})
     assert later.settings == {"save": chosen, "stop-writes-on-bgsave-error": "yes", "hz": "20"}
@@ -88,7 +88,7 @@ def test_whoever_chooses_save_points_gets_redis_rules_with_them(chosen: str) -> 
     assert asked.settings == {"save": chosen, "stop-writes-on-bgsave-error": "no"}
 
 
-def test_a_cluster_file_without_save_points_stays_without(tmp_path: Path) -> None:
+def test_legacy_config_without_save_points_gets_none(tmp_path: Path) -> None:
     directory = ClusterDirectory(tmp_path / "data")
     directory.make()
     directory.create(_config())
@@ -102,13 +102,13 @@ def test_a_cluster_file_without_save_points_stays_without(tmp_path: Path) -> Non
     assert not config.with_settings({"save": ""}).has_legacy_no_persistence
 
 
-def test_primaries_come_first_and_replicas_follow_different_ones() -> None:
+def test_primaries_come_first_and_replicas_are_spread_over_them() -> None:
     first, second, third, fourth = _config().nodes
     assert (first.replica_of, second.replica_of) == (None, None)
     assert {third.replica_of, fourth.replica_of} == {first.node_id, second.node_id}
 
 
-def test_the_secret_is_for_the_owner_alone_and_never_printed(tmp_path: Path) -> None:
+def test_secret_is_owner_only_and_absent_from_repr(tmp_path: Path) -> None:
     directory, config = ClusterDirectory(tmp_path / "data"), _config()
     directory.make()
     directory.create(config)
@@ -117,7 +117,7 @@ def test_the_secret_is_for_the_owner_alone_and_never_printed(tmp_path: Path) -> 
     assert config.secret not in repr(config)
 
 
-def test_what_an_earlier_version_left_open_to_others_is_closed(tmp_path: Path) -> None:
+def test_loose_permissions_from_older_version_are_tightened(tmp_path: Path) -> None:
     for name in ("lease", "supervisor.lock", "bus.pid", "bus.state", "of somebody else"):
         (tmp_path / name).touch()
         (tmp_path / name).chmod(0o664)
@@ -125,7 +125,7 @@ def test_what_an_earlier_version_left_open_to_others_is_closed(tmp_path: Path) -
     assert [file.name for file in tmp_path.iterdir() if file.stat().st_mode & 0o077] == ["of somebody else"]
 
 
-def test_a_directory_with_something_else_in_it_is_refused(tmp_path: Path) -> None:
+def test_directory_with_unrelated_files_is_rejected(tmp_path: Path) -> None:
     (tmp_path / "thesis.txt").touch()
     with pytest.raises(InputError, match=r"thesis\.txt"):
         ClusterDirectory(tmp_path).create(_config())
@@ -135,22 +135,22 @@ def test_a_directory_with_something_else_in_it_is_refused(tmp_path: Path) -> Non
 @pytest.mark.parametrize(
     "text", ["", "[]", "{}", '{"format": 2}', json.dumps({"format": 1, "nodes": []}), "\x00"]
 )
-def test_a_cluster_file_that_is_not_ours_is_refused(tmp_path: Path, text: str) -> None:
+def test_invalid_cluster_json_is_rejected(tmp_path: Path, text: str) -> None:
     (tmp_path / "cluster.json").write_text(text)
     with pytest.raises(InputError, match=r"cluster\.json"):
         ClusterDirectory(tmp_path).load()
 
 
-def test_a_cluster_that_uses_what_only_a_later_version_has_is_refused(tmp_path: Path) -> None:
+def test_config_with_field_from_newer_version_is_rejected(tmp_path: Path) -> None:
     directory = ClusterDirectory(tmp_path)
     directory.write(_config())
     fields = json.loads(directory.config_file.read_text())
     directory.config_file.write_text(json.dumps({**fields, "moon_phase": "full"}))
-    with pytest.raises(InputError, match="it has moon_phase, which only a later version knows"):
+    with pytest.raises(InputError, match="moon_phase, which requires a newer version"):
         directory.load()
 
 
-def test_a_directory_without_cluster_file_holds_no_cluster(tmp_path: Path) -> None:
+def test_load_returns_none_without_cluster_json(tmp_path: Path) -> None:
     assert ClusterDirectory(tmp_path).load() is None
     assert ClusterDirectory(tmp_path / "missing").load() is None
 
@@ -160,7 +160,7 @@ def test_a_path_too_long_for_a_socket_is_refused(tmp_path: Path) -> None:
         ClusterDirectory(tmp_path / ("x" * 100)).check_socket_paths()
 
 
-def test_nodes_are_named_by_port_id_or_the_beginning_of_it() -> None:
+def test_node_is_found_by_port_id_or_id_prefix() -> None:
     config = _config()
     plan = config.nodes[2]
     assert config.node("7002") is plan
@@ -171,7 +171,7 @@ def test_nodes_are_named_by_port_id_or_the_beginning_of_it() -> None:
             config.node(stranger)
 
 
-def test_a_lock_is_held_by_one_and_its_record_goes_with_it(tmp_path: Path) -> None:
+def test_lock_is_exclusive_and_release_clears_its_record(tmp_path: Path) -> None:
     path = tmp_path / "place.lock"
     first, second = FileLock(path), FileLock(path)
     assert first.acquire()
@@ -185,14 +185,14 @@ def test_a_lock_is_held_by_one_and_its_record_goes_with_it(tmp_path: Path) -> No
     second.release()
 
 
-def test_a_file_that_cannot_be_replaced_leaves_nothing_behind(tmp_path: Path) -> None:
+def test_failed_atomic_write_leaves_no_temp_file(tmp_path: Path) -> None:
     (tmp_path / "cluster.json").mkdir()
     with pytest.raises(OSError, match=r"cluster\.json"):
         write_atomically(tmp_path / "cluster.json", "text")
     assert [entry.name for entry in tmp_path.iterdir()] == ["cluster.json"]
 
 
-def test_git_ignores_a_directory_that_was_made_for_a_cluster_and_no_other(tmp_path: Path) -> None:
+def test_gitignore_is_written_only_in_newly_created_directory(tmp_path: Path) -> None:
     ClusterDirectory(tmp_path / "new").make()
     assert (tmp_path / "new" / ".gitignore").read_text() == "*\n"
     ClusterDirectory(tmp_path).make()

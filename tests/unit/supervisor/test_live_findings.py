@@ -69,7 +69,7 @@ def kinds(findings: list[Finding]) -> list[tuple[str, str]]:
     return [(finding.kind, finding.where) for finding in findings]
 
 
-def test_a_cluster_that_is_well_has_no_findings() -> None:
+def test_healthy_cluster_has_no_findings() -> None:
     cluster, answers = cluster_of(), answers_with()
     assert [
         *check_shards(cluster, words),
@@ -78,14 +78,15 @@ def test_a_cluster_that_is_well_has_no_findings() -> None:
     ] == []
 
 
-def test_slots_of_nobody_are_found() -> None:
+def test_unassigned_slots_are_reported() -> None:
     [finding] = check_shards(cluster_of(changed(0, slots=(SlotRange(10, 8191),))), words)
     assert str(finding) == (
-        "slots 0-9: without an owner; remedy: repair the slots: `redis-cli --cluster fix 127.0.0.1:7000`"
+        "slots 0-9: not assigned to any shard; remedy: repair the slots: `redis-cli --cluster fix "
+        "127.0.0.1:7000`"
     )
 
 
-def test_a_primary_without_a_copy_is_found_where_there_are_to_be_some() -> None:
+def test_primary_without_replica_is_reported_if_replicas_are_configured() -> None:
     view = attrs.evolve(VIEW, nodes=VIEW.nodes[:3])
     [finding] = check_shards(cluster_of(view), words)
     assert (finding.kind, finding.where) == ("no-copy", "7001")
@@ -94,7 +95,7 @@ def test_a_primary_without_a_copy_is_found_where_there_are_to_be_some() -> None:
     assert list(check_shards(attrs.evolve(cluster_of(alone), wants_replicas=False), words)) == []
 
 
-def test_copies_on_the_host_of_their_primary_are_found_where_there_are_others() -> None:
+def test_shard_on_single_host_is_reported_in_multi_host_cluster() -> None:
     ports = (17000, 17000, 17000, 17001)
     nodes = tuple(attrs.evolve(node, bus_port=port) for node, port in zip(VIEW.nodes, ports, strict=True))
     findings = list(check_shards(cluster_of(attrs.evolve(VIEW, nodes=nodes)), words))
@@ -112,7 +113,7 @@ def test_copies_on_the_host_of_their_primary_are_found_where_there_are_others() 
         (answers_with(1, attrs.evolve(WELL, stray=frozenset({SLOT}))), ("stray-keys", "7001")),
     ],
 )
-def test_who_is_silent_behind_or_of_another_opinion_is_found(
+def test_unresponsive_outdated_or_disagreeing_process_is_reported(
     answers: ClusterProbe, found: tuple[str, str]
 ) -> None:
     assert kinds(list(check_replies(cluster_of(), answers, words))) == [found]
@@ -164,7 +165,7 @@ def test_stall_between_hosts_names_the_connection_to_allow() -> None:
     )
 
 
-def test_a_node_with_another_password_than_the_others_is_found() -> None:
+def test_node_with_different_password_is_reported() -> None:
     usual, changed_one = (
         frozenset({f"user default on #{digest} ~* +@all", "user ada off"}) for digest in "ab"
     )
@@ -185,7 +186,7 @@ def test_a_node_with_another_password_than_the_others_is_found() -> None:
         ("user ada on #a ~* +@all", "acl delete ada"),
     ],
 )
-def test_a_restart_is_no_advice_where_it_brings_the_other_users_back(line: str, command: str) -> None:
+def test_restart_is_not_suggested_if_it_would_restore_outdated_users(line: str, command: str) -> None:
     """Most nodes were changed at runtime, but the stored startup settings were not."""
     usual, stored = frozenset({"user default on #a ~* +@all"}), frozenset({line})
     nodes = {node.node_id: attrs.evolve(WELL, users=usual) for node in VIEW.nodes}
@@ -195,7 +196,7 @@ def test_a_restart_is_no_advice_where_it_brings_the_other_users_back(line: str, 
     assert finding.command == f"pycluster {command}"
 
 
-def test_configured_user_that_no_node_has_is_found() -> None:
+def test_configured_user_missing_from_all_nodes_is_reported() -> None:
     running = frozenset({"user default on nopass ~* +@all"})
     nodes = {node.node_id: attrs.evolve(WELL, users=running) for node in VIEW.nodes}
     answers = ClusterProbe(bus_version=VIEW.current_epoch, nodes=nodes)
@@ -204,24 +205,24 @@ def test_configured_user_that_no_node_has_is_found() -> None:
     assert finding.command == "pycluster restart --rolling"
 
 
-def test_a_node_behind_a_plain_port_says_no_version_and_is_not_behind() -> None:
+def test_plain_port_node_without_version_is_not_reported_as_outdated() -> None:
     answers = answers_with(0, NodeProbe(version=0, slots={}))
     assert list(check_replies(cluster_of(), answers, words)) == []
 
 
-def test_an_import_stands_still_when_one_side_does_not_answer() -> None:
+def test_migration_is_reported_as_stalled_if_source_is_unresponsive() -> None:
     slots = (SlotRange(0, 9),)
     view = changed(1, imports=(SlotImport(import_id=1, pause_version=1, source=FIRST.shard_id, slots=slots),))
     assert list(check_open_slots(cluster_of(view), answers_with(), words)) == []
     [finding] = check_open_slots(cluster_of(view), answers_with(0, None), words)
     assert (finding.kind, finding.where) == ("import", "slots 0-9")
-    assert "to 7001, and stand still: 7000 does not answer" in finding.problem
+    assert "to 7001 is stalled: no response from 7000" in finding.problem
     # Keys that have already been imported are not stray.
     answers = answers_with(1, attrs.evolve(WELL, stray=frozenset({SLOT})))
     assert list(check_replies(cluster_of(view), answers, words)) == []
 
 
-def test_a_slot_that_is_open_on_both_sides_is_left_to_the_tool_that_moves_it() -> None:
+def test_slot_open_on_both_sides_has_no_auto_fix() -> None:
     view = changed(0, open_slots=(OpenSlot(slot=SLOT, peer_id=SECOND.node_id, is_import=False),))
     importing = attrs.evolve(SECOND, open_slots=(OpenSlot(slot=SLOT, peer_id=FIRST.node_id, is_import=True),))
     findings = list(check_open_slots(cluster_of(view.with_node(importing)), answers_with(), words))
@@ -229,15 +230,15 @@ def test_a_slot_that_is_open_on_both_sides_is_left_to_the_tool_that_moves_it() -
     assert [finding.auto_fix for finding in findings] == [None, None]
 
 
-@pytest.mark.parametrize("other", [SECOND.node_id, "f" * 40], ids=["a node", "nobody"])
-def test_a_slot_that_is_migrating_to_where_nobody_takes_it_can_be_closed(other: str) -> None:
+@pytest.mark.parametrize("other", [SECOND.node_id, "f" * 40], ids=["known node", "nobody"])
+def test_migrating_slot_without_importer_has_auto_fix(other: str) -> None:
     view = changed(0, open_slots=(OpenSlot(slot=SLOT, peer_id=other, is_import=False),))
     [finding] = check_open_slots(cluster_of(view), answers_with(), words)
     assert finding.auto_fix is not None
     assert (finding.auto_fix.shard_id, finding.auto_fix.slots) == (FIRST.shard_id, (SlotRange(SLOT, SLOT),))
 
 
-def test_a_slot_that_is_imported_from_nowhere_is_closed_only_without_keys() -> None:
+def test_importing_slot_without_source_has_auto_fix_only_if_empty() -> None:
     view = changed(1, open_slots=(OpenSlot(slot=SLOT, peer_id=FIRST.node_id, is_import=True),))
     [finding] = check_open_slots(cluster_of(view), answers_with(), words)
     assert finding.auto_fix is not None

@@ -19,7 +19,7 @@ from pycluster.supervisor.provisioning.live_settings import (
 from pycluster.supervisor.provisioning.up_options import UpOptions
 
 
-def test_each_user_is_made_anew_and_the_default_one_stays_what_the_settings_say() -> None:
+def test_every_user_is_reset_and_default_user_follows_settings() -> None:
     lines = 'ada on ">a b" ~*\nbob off'
     default = ("ACL", "SETUSER", "default", "reset", "on", ">secret", "allkeys", "allchannels", "allcommands")
     users = [
@@ -30,9 +30,7 @@ def test_each_user_is_made_anew_and_the_default_one_stays_what_the_settings_say(
     assert user_commands("default off", "") == [("ACL", "SETUSER", "default", "reset", "off")]
 
 
-def test_a_node_that_does_not_say_whom_it_knows_has_missed_the_change(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_failed_acl_users_marks_change_as_unapplied(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def execute(_target: object, commands: list[tuple[str, ...]]) -> list[Any]:
         busy = hiredis.ReplyError("BUSY a script runs")
         return [busy if words == ("ACL", "USERS") else "OK" for words in commands]
@@ -47,7 +45,7 @@ def test_a_node_that_does_not_say_whom_it_knows_has_missed_the_change(
     }
 
 
-def test_of_single_users_the_others_stay_as_a_node_has_them(
+def test_per_user_change_leaves_other_users_untouched(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     told: list[tuple[str, ...]] = []
@@ -71,13 +69,13 @@ def test_of_single_users_the_others_stay_as_a_node_has_them(
     assert told == [("ACL", "USERS"), set_ada, ("ACL", "DELUSER", "bob")]
 
 
-def test_a_setting_that_was_taken_back_gets_its_default_also_when_a_node_has_missed_that() -> None:
+def test_unset_setting_is_reset_to_default_even_if_config_is_unchanged() -> None:
     config = UpOptions(nodes=1, replicas=0).new_config()
     [node] = config.nodes
     assert changed_settings(config, config, node, ["hz"]) == {"hz": "10"}
 
 
-def test_nodes_that_refuse_a_setting_for_the_same_reason_share_a_line(
+def test_nodes_rejecting_a_setting_for_same_reason_share_one_line(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     refusal = hiredis.ReplyError("ERR CONFIG SET failed")

@@ -8,7 +8,7 @@ from pycluster.supervisor.report.report import ClusterReport
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
 
-def test_ports_that_others_take_meanwhile_are_replaced(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_start_is_retried_when_ports_are_taken_concurrently(monkeypatch: pytest.MonkeyPatch) -> None:
     errors = [InputError("port 1 is in use"), StartError("1 keeps ending: port 1 is in use")]
     directories = []
 

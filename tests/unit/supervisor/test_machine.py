@@ -20,14 +20,14 @@ def config(maxmemory: str | None) -> ClusterConfig:
     )
 
 
-def test_nodes_that_may_take_more_than_there_is_are_named(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_total_maxmemory_above_physical_memory_causes_warning(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(machine, "memory_bytes", lambda _pid: 8 << 30)
     assert machine.memory_warnings(config("1gb")) == machine.memory_warnings(config(None)) == []
     [note] = machine.memory_warnings(config("2gb"))
     assert note.startswith("6 nodes with maxmemory 2gb may take 12.0 GiB, and there are 8.0 GiB")
 
 
-def test_a_limit_that_the_backlog_fills_is_named() -> None:
+def test_maxmemory_too_small_for_backlog_causes_warning() -> None:
     [note] = machine.memory_warnings(config("7mb"))
     assert note.startswith("maxmemory 7mb includes the replication backlog")
     assert machine.memory_warnings(config("8mb")) == []
@@ -38,28 +38,34 @@ def test_a_limit_that_the_backlog_fills_is_named() -> None:
     assert machine.memory_warnings(config("16mb")) == machine.memory_warnings(config("0")) == []
 
 
-def test_a_limit_that_leaves_no_files_for_clients_is_named_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_too_low_open_file_limit_is_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(resource, "getrlimit", lambda _which: (128, 128))
-    with pytest.raises(InputError, match="only 128 files may be open here"):
+    with pytest.raises(InputError, match="open file limit of 128"):
         machine.check_open_files()
     monkeypatch.setattr(resource, "getrlimit", lambda _which: (128, 4_096))
     machine.check_open_files()
 
 
-def test_others_are_told_whose_cluster_it_is(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_inaccessible_directory_error_names_its_owner(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     (tmp_path / "cluster.json").touch()
     monkeypatch.setattr(os, "access", lambda path, _mode, **_options: path == tmp_path)
     with pytest.raises(InputError) as refused:
         ClusterPath().convert(str(tmp_path), None, None)
     name = machine.owner_of(tmp_path)
-    assert str(refused.value).startswith(f"{tmp_path} is {name}'s, and closed to others: run this as {name}")
+    assert str(refused.value).startswith(
+        f"cannot access {tmp_path}, which belongs to {name}: run this command as {name}"
+    )
 
 
-def test_root_is_told_whose_directory_it_is(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_root_is_warned_about_directory_of_another_user(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(os, "geteuid", lambda: 0)
     assert machine.ownership_warnings(tmp_path / "new") == []
     monkeypatch.setattr(
         Path, "stat", lambda _path, **_options: os.stat_result([0o700, 0, 0, 0, 99_999, *[0] * 5])
     )
     [note] = machine.ownership_warnings(tmp_path)
-    assert note.startswith(f"{tmp_path} is user 99999's, who can't use the files that root makes there")
+    assert note.startswith(f"{tmp_path} belongs to user 99999, who cannot access the files that root creates")

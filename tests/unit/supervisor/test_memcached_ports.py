@@ -27,7 +27,7 @@ def make(*words: str, **more: object) -> ClusterConfig:
     return options(*words, nodes=2, replicas=1, plain_ports=(6379,), **more).new_config()
 
 
-def test_a_port_has_a_cache_of_its_own_or_leads_to_a_database() -> None:
+def test_port_has_dedicated_cache_or_maps_to_plain_port_database() -> None:
     given = parse_memcached_ports(["11211,maxmemory=1.5gb", "11212=6379/1", "11213=6379"])
     assert given.ports == (CACHE, DOOR, MemcachedPort(port=11213, plain_port=6379))
     assert given.settings == {11211: {"maxmemory": "1536mb"}}
@@ -39,30 +39,36 @@ def test_a_port_has_a_cache_of_its_own_or_leads_to_a_database() -> None:
 @pytest.mark.parametrize(
     ("text", "problem"),
     [
-        ("abc", "'abc': it has to be PORT, PORT,maxmemory=2gb or PORT=PLAINPORT/DATABASE; PORT=0 closes it"),
-        ("70000", "it has to be PORT"),
-        ("11211=", "it has to be PORT"),
-        ("11211=6379/", "it has to be PORT"),
-        ("11211=6379/x", "it has to be PORT"),
-        ("11211=0/1", "it has to be PORT"),
+        (
+            "abc",
+            "'abc': expected PORT, PORT,maxmemory=2gb or PORT=PLAINPORT/DATABASE; PORT=0 closes one port",
+        ),
+        ("70000", "expected PORT"),
+        ("11211=", "expected PORT"),
+        ("11211=6379/", "expected PORT"),
+        ("11211=6379/x", "expected PORT"),
+        ("11211=0/1", "expected PORT"),
         ("11211,maxmemory=lots", "11211: maxmemory 'lots': argument must be a memory value"),
-        ("11211=0,maxmemory=1gb", "it has to be PORT"),
-        ("11211,maxmemory=64", "maxmemory 64 is too little, a node needs 16mb; a size has a unit, as 64mb"),
-        ("11211,maxmemory=1mb", "11211: maxmemory 1mb is too little, a node needs 16mb"),
-        ("11211,appendonly=yes", "11211: a port has no appendonly of its own; it can have maxmemory, "),
+        ("11211=0,maxmemory=1gb", "expected PORT"),
+        (
+            "11211,maxmemory=64",
+            "maxmemory 64 is too small, as a node needs at least 16mb; add a unit, such as 64mb",
+        ),
+        ("11211,maxmemory=1mb", "11211: maxmemory 1mb is too small, as a node needs at least 16mb"),
+        ("11211,appendonly=yes", "11211: appendonly cannot be set per port"),
         ("11211=6379,maxmemory=1gb", "--plain-port 6379,maxmemory=... changes it"),
-        ("0 11211", "give it alone"),
-        ("11211=6379 11211=6380", "can lead to one place only"),
+        ("0 11211", "cannot be combined with other values"),
+        ("11211=6379 11211=6380", "more than once with different targets"),
     ],
 )
-def test_what_is_no_such_port_is_refused_in_one_line(text: str, problem: str) -> None:
+def test_invalid_port_spec_is_rejected_in_one_line(text: str, problem: str) -> None:
     with pytest.raises(InputError) as refused:
         parse_memcached_ports(text.split())
     assert problem in str(refused.value)
     assert "\n" not in str(refused.value)
 
 
-def test_a_cache_of_memcacheds_clients_is_bounded_and_evicts_whatever_the_others_do() -> None:
+def test_dedicated_cache_is_bounded_and_evicts_regardless_of_global_settings() -> None:
     def limits(config: ClusterConfig) -> tuple[str | None, str | None]:
         own = node_settings.effective_settings(config, config.nodes[-1])
         return own.get("maxmemory"), own.get("maxmemory-policy")
@@ -79,7 +85,7 @@ def test_a_cache_of_memcacheds_clients_is_bounded_and_evicts_whatever_the_others
     assert limits(make("11212=6379/1")) == (None, None)
 
 
-def test_each_shard_gets_the_ports_that_lead_to_it() -> None:
+def test_each_shard_gets_the_ports_mapped_to_it() -> None:
     config = make("11211", "11212=6379/1")
     assert (config.plain_ports, config.memcached_only_ports) == ((6379, 11211), (11211,))
     assert config.shared_ports == (6379, 11211, 11212)
@@ -88,7 +94,7 @@ def test_each_shard_gets_the_ports_that_lead_to_it() -> None:
     assert len(config.nodes) == 6
 
 
-def test_a_file_has_them_only_if_there_are_any() -> None:
+def test_config_file_omits_memcached_ports_when_unused() -> None:
     assert "memcached_ports" not in to_plain(make())
     config = make("11211", "11212=6379/1")
     assert from_plain(json.loads(json.dumps(to_plain(config)))) == config
@@ -98,36 +104,36 @@ def test_a_file_has_them_only_if_there_are_any() -> None:
     ("words", "problem"),
     [
         ("6379", "port 6379 is plain already: --memcached-port has to be another"),
-        ("7000", "port 7000 is a node's own: --memcached-port has to be another"),
-        ("11211=6380/1", "11211=6380/1: the cluster has no plain port 6380; it has 6379"),
-        ("11211 11212=11211", "11212=11211/0: the cluster has no plain port 11211; it has 6379"),
-        ("11211=6379/16", "11211=6379/16: there are databases 0 to 15"),
+        ("7000", "port 7000 is already assigned to a node; choose another --memcached-port"),
+        ("11211=6380/1", "11211=6380/1: the cluster has no plain port 6380 (plain ports: 6379)"),
+        ("11211 11212=11211", "11212=11211/0: the cluster has no plain port 11211 (plain ports: 6379)"),
+        ("11211=6379/16", "11211=6379/16: the database must be between 0 and 15"),
     ],
 )
-def test_a_port_that_is_taken_or_leads_nowhere_is_refused(words: str, problem: str) -> None:
+def test_port_in_use_or_with_invalid_target_is_rejected(words: str, problem: str) -> None:
     with pytest.raises(InputError) as refused:
         make(*words.split())
     assert str(refused.value).endswith(problem)
 
 
-def test_a_door_can_lead_elsewhere_later_and_a_cache_stays_what_it_is() -> None:
+def test_mapped_port_can_be_retargeted_but_port_kind_cannot_change() -> None:
     config = make("11211", "11212=6379/1")
     moved = options("11212=6379/2").with_ports(config)
     assert moved.memcached_ports == (CACHE, attrs.evolve(DOOR, database=2))
     assert options("11211").with_ports(config) == config
     for words, closes in (
-        ("11211=6379/1", "11211=0` closes it first, with"),
-        ("11212", "11212=0` closes it first$"),
+        ("11211=6379/1", "11211=0`, "),
+        ("11212", "11212=0`$"),
     ):
         with pytest.raises(InputError, match=f"`--memcached-port {closes}"):
             options(words).with_ports(config)
     with pytest.raises(InputError, match="port 11211 is memcached's already: --plain-port has to be another"):
         UpOptions(plain_ports=(11211,)).with_ports(config)
-    with pytest.raises(InputError, match="there are databases 0 to 0"):
+    with pytest.raises(InputError, match="between 0 and 0"):
         options().with_ports(config.with_settings({"databases": "1"}))
 
 
-def test_nodes_that_only_memcacheds_clients_use_leave_with_their_port() -> None:
+def test_dedicated_nodes_are_removed_with_their_port() -> None:
     config = make("11211,maxmemory=1gb", "11212=6379/1")
     closing = options("0").with_ports(config)
     assert [plan.is_leaving for plan in closing.nodes] == [False] * 4 + [True] * 2
@@ -138,7 +144,7 @@ def test_nodes_that_only_memcacheds_clients_use_leave_with_their_port() -> None:
     assert closed.nodes == config.nodes[:4]
 
 
-def test_one_port_closes_and_the_others_stay() -> None:
+def test_closing_one_port_keeps_the_others() -> None:
     config = make("11211,maxmemory=1gb", "11212=6379/1", "11213,maxmemory=2gb")
     closing = options("11211=0").with_ports(config)
     assert [plan.plain_port for plan in closing.nodes if plan.is_leaving] == [11211, 11211]
@@ -151,7 +157,7 @@ def test_one_port_closes_and_the_others_stay() -> None:
         options("6379=0").with_ports(config)
 
 
-def test_a_plain_port_closes_when_no_other_port_leads_to_its_data() -> None:
+def test_plain_port_closes_only_if_no_memcached_port_maps_to_it() -> None:
     config = make("11211", "11212=6379/1")
     closes = UpOptions(closed_ports=(6379, 6380))
     with pytest.raises(InputError, match="`--memcached-port 11212=0` ends that"):
@@ -161,7 +167,7 @@ def test_a_plain_port_closes_when_no_other_port_leads_to_its_data() -> None:
     assert (config.open_plain_ports, closing.open_plain_ports) == ((6379,), ())
 
 
-def test_a_cache_that_cannot_be_saved_takes_writes() -> None:
+def test_dedicated_cache_accepts_writes_after_failed_save() -> None:
     config = make("11211", settings={"save": "60 1"})
     assert [
         node_settings.effective_settings(config, plan).get("stop-writes-on-bgsave-error")
@@ -169,7 +175,7 @@ def test_a_cache_that_cannot_be_saved_takes_writes() -> None:
     ] == [None] * 4 + ["no"] * 2
 
 
-def test_a_node_that_runs_keeps_its_settings_when_a_door_is_added() -> None:
+def test_adding_mapped_port_changes_no_node_settings() -> None:
     config = make()
     after = options("11212=6379/1").with_ports(config)
     assert all(changed_settings(config, after, plan) == {} for plan in config.nodes)

@@ -37,7 +37,7 @@ def limits(config: ClusterConfig) -> dict[int, tuple[str | None, str | None]]:
     return {port: (own.get("maxmemory"), own.get("maxmemory-policy")) for port, own in settings.items()}
 
 
-def test_a_cache_is_shared_by_all_nodes_and_plain_ports_evict_nothing_unless_they_say_so() -> None:
+def test_cache_is_split_across_nodes_and_plain_ports_default_to_noeviction() -> None:
     assert limits(make()) == {0: (None, None)}
     config = make(cache="800mb", ports="6379 6380,maxmemory=100mb,maxmemory-policy=allkeys-lfu")
     assert limits(config) == {
@@ -50,21 +50,21 @@ def test_a_cache_is_shared_by_all_nodes_and_plain_ports_evict_nothing_unless_the
     assert limits(make(cache="400mb", maxmemory_policy="allkeys-lfu")) == {0: ("100mb", "allkeys-lfu")}
 
 
-def test_a_port_is_closed_by_a_zero_behind_it() -> None:
+def test_port_equals_zero_closes_port() -> None:
     assert split_closed(["6379=0", "6380,maxmemory=0"]) == (["6380,maxmemory=0"], (6379,))
     assert split_closed(["x=0", "6379"]) == (["x=0", "6379"], ())
-    with pytest.raises(InputError, match="6379 can be open or closed, not both"):
+    with pytest.raises(InputError, match="6379 cannot be both opened and closed"):
         split_closed(["6379=0", "6379,maxmemory=1gb"])
 
 
-def test_without_a_cache_plain_ports_have_what_all_nodes_have_and_their_own_beside_it() -> None:
+def test_without_cache_plain_ports_inherit_global_settings_unless_overridden() -> None:
     config = make(ports="6379 6380,maxmemory=1.5gb", maxmemory="50mb", maxmemory_policy="allkeys-lru")
     assert limits(config) == {
         port: (size, "allkeys-lru") for port, size in ((0, "50mb"), (6379, "50mb"), (6380, "1536mb"))
     }
 
 
-def test_later_words_change_what_earlier_ones_said() -> None:
+def test_later_options_override_earlier_ones() -> None:
     config = make(maxmemory="50mb", maxmemory_policy="noeviction").with_cache("400mb")
     assert limits(config) == {0: ("100mb", "allkeys-s3fifo")}
     assert limits(config.with_settings({"maxmemory": "50mb"})) == {0: ("50mb", None)}
@@ -75,7 +75,7 @@ def test_later_words_change_what_earlier_ones_said() -> None:
     assert ports.port_settings == {6380: {"maxmemory-policy": "allkeys-lru", "maxmemory-samples": "10"}}
 
 
-def test_nodes_that_run_are_told_what_is_another_setting_for_them() -> None:
+def test_running_nodes_receive_only_their_changed_settings() -> None:
     before = make(ports="6379 6380,maxmemory=100mb")
     after = before.with_cache("400mb").with_port_settings({6380: {"maxmemory": ""}})
     sharded, *_, plain, _ = before.nodes
@@ -87,7 +87,7 @@ def test_nodes_that_run_are_told_what_is_another_setting_for_them() -> None:
     assert changed_settings(after, before, sharded) == {"maxmemory": "0", "maxmemory-policy": "noeviction"}
 
 
-def test_a_file_without_these_is_one_that_earlier_versions_read() -> None:
+def test_config_file_omits_unused_fields_for_older_versions() -> None:
     assert not {"cache", "port_settings"} & to_plain(make(ports="6379")).keys()
     config = make(cache="60%", ports="6380,maxmemory=100mb")
     plain = to_plain(config)
@@ -96,14 +96,14 @@ def test_a_file_without_these_is_one_that_earlier_versions_read() -> None:
     assert from_plain(plain) == config
 
 
-def test_a_part_is_one_of_the_memory_that_there_is(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_percentage_refers_to_available_memory(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(memory, "memory_bytes", lambda _pid: 1_000)
     assert [cache_bytes(text) for text in ("60%", "12.5%", "8gb", "1.5gb")] == [600, 125, 8 << 30, 3 << 29]
     assert [parse_cache(text) for text in ("60%", "0", "0mb")] == ["60%", "0", "0"]
 
 
 @pytest.mark.parametrize("text", ["", "lots", "0%", "101%", "%", "-1gb", "8 gb", "nan%"])
-def test_what_is_no_size_of_a_cache_is_refused_with_an_example(text: str) -> None:
+def test_invalid_cache_size_is_rejected_with_example(text: str) -> None:
     with pytest.raises(InputError, match="such as 8gb or 60%"):
         parse_cache(text)
 
@@ -111,30 +111,30 @@ def test_what_is_no_size_of_a_cache_is_refused_with_an_example(text: str) -> Non
 @pytest.mark.parametrize(
     ("text", "problem"),
     [
-        ("abc", "it has to be PORT or PORT,maxmemory=2gb"),
-        ("0", "it has to be PORT or"),
-        ("6380,maxmemory", "it has to be PORT or"),
-        ("6380;maxmemory=1gb", "it has to be PORT or"),
+        ("abc", "expected PORT or PORT,maxmemory=2gb"),
+        ("0", "expected PORT or"),
+        ("6380,maxmemory", "expected PORT or"),
+        ("6380;maxmemory=1gb", "expected PORT or"),
         ("6380,maxmemory=lots", "6380: maxmemory 'lots': argument must be a memory value"),
         ("6380,maxmemory-policy=lru", "6380: maxmemory-policy 'lru': argument(s) must be one of"),
         ("6380,eviction-protect=a:*,b:*", "6380: eviction-protect 'a:*,b:*': blanks separate patterns"),
-        ("6380,policy=allkeys-lru", "has no policy of its own; did you mean maxmemory-policy?"),
-        ("6380,maxmemry=1gb", "has no maxmemry of its own; did you mean maxmemory?"),
-        ("6380,appendonly=yes", "has no appendonly of its own; it can have maxmemory, "),
+        ("6380,policy=allkeys-lru", "policy cannot be set per port; did you mean maxmemory-policy?"),
+        ("6380,maxmemry=1gb", "maxmemry cannot be set per port; did you mean maxmemory?"),
+        ("6380,appendonly=yes", "appendonly cannot be set per port"),
     ],
 )
-def test_wrong_settings_of_a_plain_port_are_named(text: str, problem: str) -> None:
+def test_invalid_plain_port_setting_is_named(text: str, problem: str) -> None:
     with pytest.raises(InputError) as refused:
         parse_plain_ports([text])
     assert problem in str(refused.value)
 
 
-def test_patterns_may_have_blanks_and_commas() -> None:
+def test_patterns_may_contain_spaces_and_commas() -> None:
     read = parse_plain_ports(["6379", "6380,eviction-protect=celery* a[,]b*,maxmemory=1gb"])
     assert read == {6379: {}, 6380: {"eviction-protect": "celery* a[,]b*", "maxmemory": "1gb"}}
 
 
-def test_repeated_patterns_add_up() -> None:
+def test_repeated_patterns_accumulate() -> None:
     both = {"eviction-protect": "a:* b:*"}
     assert parse_options(["--eviction-protect", "a:*", "--eviction-protect", "b:*"]) == both
     assert redis_conf.settings_of(redis_conf.parse("eviction-protect a:*\neviction-protect b:*")) == both
@@ -142,18 +142,18 @@ def test_repeated_patterns_add_up() -> None:
     assert parse_plain_ports(["6380,eviction-protect=a:*", "6380,eviction-protect=b:*"]) == {6380: both}
 
 
-def test_too_little_for_each_node_and_two_limits_at_once_are_refused() -> None:
-    with pytest.raises(InputError, match=r"--cache 40mb is too little: 10\.0 MiB for each node here"):
+def test_too_small_cache_or_cache_with_maxmemory_is_rejected() -> None:
+    with pytest.raises(InputError, match=r"--cache 40mb is too small: it leaves 10\.0 MiB per node"):
         make(cache="40mb")
-    with pytest.raises(InputError, match=r"--cache 400mb is too little: 0\.0 MiB.*ports have of their own"):
+    with pytest.raises(
+        InputError, match=r"--cache 400mb is too small: it leaves 0\.0 MiB.*per-port maxmemory"
+    ):
         make(cache="400mb", ports="6380,maxmemory=1gb")
     with pytest.raises(InputError, match="give one of them"):
         make(cache="400mb", maxmemory="50mb")
 
 
-def test_a_share_too_small_for_what_a_node_must_keep_is_refused(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_share_below_unevictable_memory_is_rejected(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     before, directory = make(cache="600mb", ports="6379"), ClusterDirectory(tmp_path)
     alive = {plan.node_id: SimpleNamespace(identity=SimpleNamespace(pid=0)) for plan in before.nodes}
     monkeypatch.setattr(adoption, "running_nodes", lambda *_: alive)
@@ -163,7 +163,7 @@ def test_a_share_too_small_for_what_a_node_must_keep_is_refused(
     queue = ", ".join(plan.name for plan in before.nodes if plan.plain_port)
     for after in (before.with_cache("450mb"), before.with_plain_port(6381, [7100, 7101])):
         with pytest.raises(
-            InputError, match=f"^{queue}: .* 75mb, writes would be refused. Nothing has changed"
+            InputError, match=f"^{queue}: .* 75mb would make the node reject writes. Nothing has changed"
         ):
             settings_validation.check_shares(directory, before, after)
     after = before.with_cache("540mb")
@@ -175,7 +175,7 @@ def test_a_share_too_small_for_what_a_node_must_keep_is_refused(
     ]
     assert node_settings.describe_share(before, before) == []
     assert node_settings.describe_share(before, before.with_cache("0")) == [
-        "nodes have no limit now, each had 100mb: --maxmemory sets one"
+        "nodes now have no memory limit (was 100mb each); set one with --maxmemory"
     ]
-    with pytest.raises(InputError, match="a size has a unit, as 60mb"):
+    with pytest.raises(InputError, match="add a unit, such as 60mb"):
         node_settings.check_share(before.with_cache("60"))

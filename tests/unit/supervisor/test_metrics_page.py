@@ -23,13 +23,13 @@ def figures(info: dict[str, str], histograms: dict[str, Histogram] | None = None
     return NodeStats(info=info, cluster={}, histograms=histograms or {})
 
 
-def test_text_in_a_label_stays_text():
+def test_label_values_are_escaped():
     page, odd = MetricsPage(), 'a "quoted"\nline \\n of {braces="1"} 7'
     page.add("name", "gauge", "Something", 1, format_labels(first=odd, second="ü"))
     assert read(page) == {"name": [({"first": odd, "second": "ü"}, 1.0)]}
 
 
-def test_samples_of_a_metric_stand_together_and_what_is_no_number_is_left_out():
+def test_samples_are_grouped_by_metric_and_non_numeric_values_dropped():
     page = MetricsPage()
     for node in "ab":
         page.add("one", "gauge", "One", "1.5", format_labels(node=node))
@@ -39,7 +39,7 @@ def test_samples_of_a_metric_stand_together_and_what_is_no_number_is_left_out():
     )
 
 
-def test_a_histogram_has_all_its_buckets_at_each_look():
+def test_histogram_always_has_all_buckets():
     page = MetricsPage()
     stats = "calls=5,usec=300,usec_per_call=60,rejected_calls=0,failed_calls=0"
     histogram = Histogram(5, ((BOUNDS_US[1], 2), (BOUNDS_US[4], 5)))
@@ -48,7 +48,7 @@ def test_a_histogram_has_all_its_buckets_at_each_look():
     assert buckets == [0, 2, 2, 2, *[5] * (len(BOUNDS_US) - 4), 5]
 
 
-def test_percentiles_are_called_as_redis_exporter_calls_them():
+def test_percentile_names_match_redis_exporter():
     page = MetricsPage()
     stats = "calls=5,usec=300,usec_per_call=60,rejected_calls=0,failed_calls=0"
     info = {"cmdstat_get": stats, "latency_percentiles_usec_get": "p50=1.5,p99.9=20.2"}
@@ -57,7 +57,7 @@ def test_percentiles_are_called_as_redis_exporter_calls_them():
     assert [(labels["quantile"], value) for labels, value in found] == [("50", 1.5), ("99.9", 20.2)]
 
 
-def test_a_node_has_a_bounded_number_of_series():
+def test_series_per_node_are_bounded():
     page = MetricsPage()
     stats = "calls={},usec=1,usec_per_call=1,rejected_calls=0,failed_calls=0"
     commands = {f"cmdstat_c{number}": stats.format(number) for number in range(1_000)}
@@ -70,7 +70,7 @@ def test_a_node_has_a_bounded_number_of_series():
     }
 
 
-def test_fields_that_cannot_be_read_cost_only_their_own_samples():
+def test_unparsable_fields_drop_only_their_own_samples():
     page = MetricsPage()
     odd = {"errorstat_a": "", "cmdstat_get": "calls=1", "db0": "avg_ttl=x", "connected_slaves": "many"}
     assert len(add_node(page, figures({**odd, "connected_clients": "3"}), "node")) == len(odd)

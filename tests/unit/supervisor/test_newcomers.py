@@ -24,7 +24,7 @@ def plans_of(wish: NewNodes, config: ClusterConfig) -> tuple[NodePlan, ...]:
     return wish.plans(config, cluster_map_of(config))
 
 
-def test_a_new_primary_has_as_many_replicas_as_the_others() -> None:
+def test_new_primary_gets_the_clusters_replica_count() -> None:
     config = cluster()
     primaries, copies = (plans := plans_of(NewNodes(count=2), config))[:2], plans[2:]
     assert [plan.port for plan in plans] == [config.port + number for number in range(4, 8)]
@@ -34,7 +34,7 @@ def test_a_new_primary_has_as_many_replicas_as_the_others() -> None:
     assert alone.port == config.port + 9
 
 
-def test_a_replica_belongs_to_the_node_that_is_named_and_to_its_plain_port() -> None:
+def test_new_replica_follows_named_node_and_inherits_its_plain_port() -> None:
     config = cluster()
     config = config.with_plain_port(6379, [config.port + 4, config.port + 5])
     for index in (1, 4):
@@ -44,7 +44,7 @@ def test_a_replica_belongs_to_the_node_that_is_named_and_to_its_plain_port() -> 
         assert plan.port > max(each.port for each in config.nodes)
 
 
-def test_a_replica_has_the_data_of_a_primary_whichever_of_its_nodes_is_named_on_whatever_host() -> None:
+def test_replica_of_resolves_any_shard_member_to_its_primary() -> None:
     config = cluster()
     primary, replica = config.nodes[0], config.nodes[2]
     here = config.without_nodes([primary.node_id])
@@ -53,27 +53,27 @@ def test_a_replica_has_the_data_of_a_primary_whichever_of_its_nodes_is_named_on_
         assert plan.replica_of == primary.node_id
 
 
-def test_what_does_not_fit_is_refused_in_one_line() -> None:
+def test_invalid_request_is_rejected_in_one_line() -> None:
     config = cluster(consistency="acknowledged")
     taken = config.nodes[0].port
     for wish, part in {
-        NewNodes(replicas=0): "writes cannot wait for 1 of 0 replicas",
+        NewNodes(replicas=0): "acknowledged by 1 of the replicas, but each new primary would have 0",
         NewNodes(replica_of="1"): "no node '1' here",
-        NewNodes(replica_of=str(taken), replicas=1): "--replicas is for new primaries",
+        NewNodes(replica_of=str(taken), replicas=1): "--replicas cannot be combined with --replica-of",
         NewNodes(port=taken): f"{taken}, {taken + 1} are in use",
         NewNodes(port=65_535): "above 65535",
-        NewNodes(count=999): "1000 nodes at most",
+        NewNodes(count=999): "at most 1000 nodes",
     }.items():
         with pytest.raises(InputError, match=part) as refusal:
             plans_of(wish, config)
         assert "\n" not in str(refusal.value)
 
 
-def test_a_port_that_another_program_listens_on_is_named() -> None:
+def test_port_used_by_another_program_is_reported() -> None:
     config = cluster()
     with socket.create_server(("127.0.0.1", 0)) as other:
         port = other.getsockname()[1]
-        with pytest.raises(InputError, match=f"port {port} is in use; --port chooses others"):
+        with pytest.raises(InputError, match=f"port {port} is in use; choose other ports with --port"):
             plans_of(NewNodes(replicas=0, port=port), config)
 
 
@@ -83,7 +83,7 @@ def test_a_request_without_a_count_is_refused() -> None:
     assert NewNodes.from_plain({"t": "AddNodes", "count": 2}) == NewNodes(count=2)
 
 
-def test_a_grown_cluster_remembers_how_many_nodes_it_had_at_first() -> None:
+def test_grown_cluster_records_its_initial_node_count() -> None:
     config = cluster()
     grown = config.with_nodes(plans_of(NewNodes(), config))
     assert (config.nodes_first, grown.nodes_first, len(grown.nodes)) == (0, 4, 6)

@@ -36,17 +36,17 @@ def said() -> list[str]:
     return done.stdout.splitlines()
 
 
-def test_nodes_carry_no_module_that_few_processes_need(said: list[str]) -> None:
+def test_rarely_needed_modules_are_not_preloaded(said: list[str]) -> None:
     assert NOT_FOR_NODES & {*said[0].split()} == set()
 
 
-def test_bus_and_nodes_are_loaded_before_an_upgrade_can_replace_their_files(said: list[str]) -> None:
+def test_bus_and_node_modules_are_preloaded_before_upgrade_can_replace_them(said: list[str]) -> None:
     assert {"pycluster.bus.process", "pycluster.node.member.process"} <= {*said[0].split()}
 
 
-def test_source_texts_of_generated_methods_are_not_kept(said: list[str]) -> None:
+def test_source_of_generated_methods_is_dropped_from_linecache(said: list[str]) -> None:
     assert int(said[1]) < 20
 
 
-def test_a_module_that_was_left_out_works_when_it_is_used(said: list[str]) -> None:
+def test_deferred_module_is_loaded_on_first_use(said: list[str]) -> None:
     assert said[2] == "xn--bcher-kva.example True True"

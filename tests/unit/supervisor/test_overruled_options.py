@@ -7,10 +7,10 @@ from pycluster.supervisor.provisioning.up_options import UpOptions
 from pycluster.supervisor.startup.change_messages import describe_overridden
 
 
-def test_a_user_is_said_to_stay_only_if_this_up_has_not_changed_it() -> None:
+def test_user_is_reported_as_unchanged_only_if_this_up_did_not_change_it() -> None:
     common = {"user ada": ClusterWideValue(value="on nopass +get", version=2)}
     config = attrs.evolve(UpOptions(nodes=1, replicas=0).new_config(), common=common)
     options = UpOptions(settings={"user": "ada on nopass +get"})
     [line] = describe_overridden(config, options, common)
-    assert line.startswith("the user ada stays as all hosts have it")
+    assert line.startswith("user ada is unchanged, because it is defined cluster-wide")
     assert describe_overridden(config, options, {"user ada": ClusterWideValue(value="off", version=1)}) == []

@@ -17,17 +17,17 @@ def figures(run_id: str = "one", *, calls: int = 0, hits: int = 0, misses: int =
     )
 
 
-def test_rates_are_the_difference_between_two_looks():
+def test_rates_are_computed_from_difference_between_samples():
     rates = Rates.between(figures(calls=100, hits=5), figures(calls=300, hits=8, misses=1), seconds=2)
     assert rates == Rates(ops_per_s=100, reads_per_s=2, hit_share=0.75, p50_us=3, p99_us=3.98)
 
 
-def test_a_node_that_has_started_again_is_judged_by_its_new_process():
+def test_rates_of_restarted_node_use_only_its_new_process():
     assert Rates.between(figures("one", calls=900), figures("two", calls=50), seconds=1).ops_per_s == 5
     assert Rates.between(None, figures(calls=50), seconds=1).ops_per_s == 5
 
 
-def test_without_calls_there_are_no_times():
+def test_percentiles_are_none_without_calls():
     assert percentile({}, 0.5) is None
     assert Rates.between(figures(), figures(), seconds=1).p99_us is None
 
@@ -40,7 +40,7 @@ def busy(name: str, ops_per_s: float, state: str = "ok") -> NodeRow:
     )
 
 
-def test_a_screen_that_is_too_small_shows_who_is_in_trouble_or_busy():
+def test_small_screen_shows_unhealthy_and_busiest_nodes_first():
     rows = (busy("7000", 10), busy("7001", 20), *(busy(str(port), 0) for port in range(7002, 7100)))
     seen = Overview(cluster_id="c" * 40, rows=(*rows, busy("7100", 0, state="down")))
     lines = seen.lines(["10:00:00  7000 leads"], width=40, height=10)
@@ -58,25 +58,25 @@ def test_a_screen_that_is_too_small_shows_who_is_in_trouble_or_busy():
     ]
 
 
-def test_a_node_that_refuses_writes_is_no_healthy_one():
+def test_node_that_refuses_writes_is_unhealthy():
     plan = NodePlan(node_id="a" * 40, port=7000)
     full = {"role": "master", "maxmemory": "100", "used_memory": "100", "maxmemory_policy": "noeviction"}
     answer = NodeResult(plan=plan, host="::1", value=NodeStats(info=full, cluster={}, histograms={}))
     config = ClusterConfig(cluster_id="c" * 40, secret="", host="::1", port=7000, replicas=0, nodes=(plan,))
     seen = overview({}, Sample(config=config, results=(answer,), bus=None), 1)
     assert (seen.state, seen.rows[0].state) == ("degraded", "trouble")
-    assert seen.lines([], width=200, height=20)[-1].startswith("7000 refuses writes that need memory")
+    assert seen.lines([], width=200, height=20)[-1].startswith("7000 refuses writes with OOM")
 
 
 @pytest.mark.parametrize(
     ("number", "text"), [(0, "0"), (999, "999"), (1_000, "1.0k"), (123_456, "123k"), (5 * 10**9, "5.0G")]
 )
-def test_numbers_are_short(number, text):
+def test_numbers_are_abbreviated(number, text):
     assert format_number(number) == text
 
 
 @pytest.mark.parametrize(
     ("us", "text"), [(None, "-"), (0.8, "0.8us"), (85, "85us"), (1_500, "1.5ms"), (2e6, "2.0s")]
 )
-def test_times_have_a_fitting_unit(us, text):
+def test_latencies_use_a_suitable_unit(us, text):
     assert format_latency(us) == text

@@ -39,7 +39,7 @@ def _text(*passages: FailoverRecord, waits: tuple[WaitReport, ...] = ()) -> str:
     return status_text(report, up="pycluster up")
 
 
-def test_who_took_over_is_shown_with_the_reason_and_the_command_of_the_death() -> None:
+def test_failover_is_shown_with_reason_and_crashing_command() -> None:
     took_over = attrs.evolve(
         STARTED,
         unix_ms=clock.unix_ms() - 7_530_000,
@@ -50,10 +50,10 @@ def test_who_took_over_is_shown_with_the_reason_and_the_command_of_the_death() -
     )
     text = _text(STARTED, took_over)
     assert "2h 5m (7001 exited)" in text
-    assert "7001 died in the command DEBUG at " in text
+    assert "7001 crashed while executing DEBUG at " in text
 
 
-def test_a_loss_is_mentioned_for_a_day_whoever_leads_since() -> None:
+def test_lost_writes_are_reported_for_a_day_despite_later_switchover() -> None:
     lost = attrs.evolve(STARTED, unix_ms=clock.unix_ms(), reason="hung", before="7001", lost_bytes=11_231)
     handed = attrs.evolve(lost, reason="handed over", after="7000", lost_bytes=0)
     assert "7000 lacks 11231 B of writes that were lost" in _text(STARTED, lost, handed)
@@ -61,7 +61,7 @@ def test_a_loss_is_mentioned_for_a_day_whoever_leads_since() -> None:
     assert "lost" not in _text(STARTED, handed)
 
 
-def test_who_took_over_between_hosts_is_named_as_in_the_table() -> None:
+def test_cross_host_failover_names_old_primary_by_address() -> None:
     leader = attrs.evolve(PRIMARY, node_id="e" * 40)
     took_over = attrs.evolve(
         STARTED,
@@ -77,40 +77,42 @@ def test_who_took_over_between_hosts_is_named_as_in_the_table() -> None:
     assert node.leads_because == "10.0.0.2:7000 not heard"
 
 
-def test_what_a_node_with_the_same_port_has_led_before_is_not_this_ones() -> None:
+def test_history_of_another_shard_with_same_node_port_is_ignored() -> None:
     leader = attrs.evolve(PRIMARY, plain_port=11211)
     old, own = (attrs.evolve(STARTED, after=leader.name, slots=f"port {port}") for port in (11212, 11211))
     assert [node.leads_since_unix_ms for node in with_history([leader], [old])] == [None]
     assert [node.leads_since_unix_ms for node in with_history([leader], [old, own])] == [own.unix_ms]
 
 
-def test_a_cluster_in_which_nobody_took_over_has_nothing_to_say_of_its_past() -> None:
+def test_no_history_is_shown_without_a_failover() -> None:
     assert "leads since" not in _text(attrs.evolve(STARTED, after="7000"))
 
 
-def test_shards_without_an_owner_say_what_they_wait_for() -> None:
+def test_shard_without_primary_shows_what_it_waits_for() -> None:
     text = _text(waits=(WaitReport(slots="0-5460", waits_for="the offsets of 7003"),))
     assert text.endswith("slots 0-5460 cannot be written to: waiting for the offsets of 7003")
 
 
-def test_writes_that_need_every_replica_are_mentioned() -> None:
+def test_requiring_acks_from_all_replicas_causes_warning() -> None:
     settings = {"consistency": "acknowledged"}
     (note,) = ack_warnings(UpOptions(nodes=6, replicas=1, settings=settings).new_config(), 1)
-    assert note.startswith("each write needs its replica: writes fail with NOACK while a replica is down")
+    assert note.startswith(
+        "each write must be acknowledged by its replica: writes fail with NOACK while a replica is down"
+    )
     assert ack_warnings(UpOptions(nodes=6, replicas=2, settings=settings).new_config(), 2) == []
     assert ack_warnings(UpOptions(nodes=6, replicas=1).new_config(), 1) == []
 
 
-def test_replicas_on_other_hosts_count_for_writes_that_need_them() -> None:
+def test_ack_warning_counts_replicas_on_other_hosts() -> None:
     hosts = HostOptions(bus_port=17000)
     settings = {"consistency": "acknowledged"}
     config = UpOptions(nodes=3, replicas=0, settings=settings, hosts=hosts).new_config()
-    assert "until further hosts have joined" in ack_warnings(config, 0)[0]
+    assert "until more hosts join" in ack_warnings(config, 0)[0]
     assert "writes fail with NOACK while a replica is down" in ack_warnings(config, 1)[0]
     assert ack_warnings(config, 2) == []
 
 
-def test_a_node_timeout_that_is_too_short_between_hosts_is_said_to_count_as_more() -> None:
+def test_too_short_multi_host_node_timeout_causes_warning() -> None:
     settings = {"cluster-node-timeout": "300"}
     alone = UpOptions(nodes=3, replicas=0, settings=settings).new_config()
     assert multi_host_warnings(alone) == []
@@ -118,8 +120,8 @@ def test_a_node_timeout_that_is_too_short_between_hosts_is_said_to_count_as_more
     assert note.startswith("cluster-node-timeout 300 counts as 1000 here")
 
 
-def test_a_host_that_no_other_machine_reaches_is_told_so() -> None:
+def test_multi_host_cluster_on_loopback_causes_warning() -> None:
     alone = UpOptions(nodes=3, replicas=0).new_config()
     assert multi_host_warnings(alone) == []
     (note,) = multi_host_warnings(attrs.evolve(alone, bus_port=17000))
-    assert note == "hosts on other machines cannot reach 127.0.0.1: --bind names another address"
+    assert note == "other machines cannot reach 127.0.0.1: choose an external address with --bind"

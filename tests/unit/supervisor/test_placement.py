@@ -9,12 +9,12 @@ from pycluster.supervisor.processes import cpu_affinity
 from pycluster.supervisor.processes.cpu_affinity import claim_core, cores_for
 
 
-def test_with_fewer_cores_than_nodes_the_system_chooses() -> None:
+def test_nodes_are_not_pinned_with_fewer_cores_than_nodes() -> None:
     assert cores_for(3, [0, 2, 3]) == (0, 2, 3)
     assert cores_for(4, [0, 2, 3]) == ()
 
 
-def test_a_single_core_is_nothing_to_choose() -> None:
+def test_node_is_not_pinned_on_single_core() -> None:
     assert cores_for(1, [4]) == ()
 
 
@@ -26,7 +26,7 @@ def test_a_single_core_is_nothing_to_choose() -> None:
         ("pid:[4026532000]", "net:[2]", "net:[2]", False),
     ],
 )
-def test_in_a_container_the_system_chooses(
+def test_core_claims_are_not_shared_inside_container(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, pid: str, first_net: str, net: str, sees: bool
 ) -> None:
     for name, target in {"self/ns/pid": pid, "1/ns/net": first_net, "self/ns/net": net}.items():
@@ -37,7 +37,7 @@ def test_in_a_container_the_system_chooses(
     assert cpu_affinity.core_claims_are_shared() is sees
 
 
-def test_no_two_nodes_claim_the_same_core_until_one_has_ended() -> None:
+def test_core_claim_is_exclusive_until_released() -> None:
     # Use core numbers that no machine has, to avoid conflicts with real clusters.
     cores = [os.getpid() * 100_000 + number for number in range(2)]
     first, second = claim_core(cores), claim_core(cores)

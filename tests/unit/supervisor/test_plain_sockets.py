@@ -16,7 +16,7 @@ from pycluster.supervisor.processes.plain_sockets import PlainSockets
 from pycluster.supervisor.provisioning.up_options import UpOptions
 
 
-def test_a_socket_that_listens_follows_later_settings(tmp_path: Path) -> None:
+def test_listening_socket_picks_up_changed_mode_and_group(tmp_path: Path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
     config = attrs.evolve(UpOptions(nodes=1, replicas=0).new_config(), relayed_ports=(port,))
@@ -38,9 +38,9 @@ def test_a_socket_that_listens_follows_later_settings(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(
     ("group", "problem"),
-    [("no-such-group", "there is no group"), ("9" * 12, "there is no group"), ("54321", "is no member")],
+    [("no-such-group", "does not exist"), ("9" * 12, "does not exist"), ("54321", "not a member")],
 )
-def test_a_group_that_sockets_cannot_get_is_wrong_input(
+def test_unusable_socket_group_is_input_error(
     group: str, problem: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(os, "geteuid", lambda: 1_000)

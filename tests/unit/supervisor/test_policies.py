@@ -52,20 +52,20 @@ def cluster_map_of(config: ClusterConfig) -> ClusterMap:
         UpOptions(settings={"maxmemory": "40mb", **LRU}),
     ],
 )
-def test_a_port_keeps_its_jobs_when_the_cache_ends(options: UpOptions, tmp_path: Path) -> None:
+def test_plain_port_keeps_noeviction_when_cache_is_removed(options: UpOptions, tmp_path: Path) -> None:
     after = up(tmp_path, make("120mb", LRU), options)
     assert (eviction_policy(after, 0), eviction_policy(after, JOBS)) == ("allkeys-lru", "noeviction")
     assert up(tmp_path, after, options) == after
 
 
-def test_a_policy_that_is_named_for_a_port_applies(tmp_path: Path) -> None:
+def test_explicit_port_policy_applies(tmp_path: Path) -> None:
     assert eviction_policy(up(tmp_path, make(None, {}), UpOptions(settings=LRU)), JOBS) == "allkeys-lru"
     for own, policy in (("allkeys-lfu", "allkeys-lfu"), ("", "allkeys-lru")):
         options = UpOptions(cache="0", port_settings={JOBS: {POLICY: own}})
         assert eviction_policy(up(tmp_path, make("120mb", LRU), options), JOBS) == policy
 
 
-def test_a_policy_that_changes_as_a_consequence_is_named(tmp_path: Path) -> None:
+def test_indirect_policy_change_is_reported(tmp_path: Path) -> None:
     before = make("120mb", {})
     after = up(tmp_path, before, UpOptions(cache="0"))
     assert not after.port_settings
@@ -79,7 +79,7 @@ def test_a_policy_that_changes_as_a_consequence_is_named(tmp_path: Path) -> None
 
 
 @pytest.mark.parametrize("settings", [LRU, {}])
-def test_a_host_that_joins_without_the_cache_evicts_no_jobs(settings: dict[str, str]) -> None:
+def test_host_joining_without_cache_keeps_noeviction(settings: dict[str, str]) -> None:
     there = make("120mb", settings)
     answer = ClusterInfoReply(
         cluster_map=cluster_map_of(there),
@@ -96,7 +96,7 @@ def test_a_host_that_joins_without_the_cache_evicts_no_jobs(settings: dict[str, 
 
 
 @pytest.mark.parametrize(("policy", "kept"), [("noeviction", [JOBS]), ("allkeys-lru", [])])
-def test_a_later_copy_evicts_nothing_if_its_primary_does_not(
+def test_new_replica_inherits_noeviction_from_its_primary(
     policy: str, kept: list[int], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     config = make(None, LRU)
@@ -107,15 +107,15 @@ def test_a_later_copy_evicts_nothing_if_its_primary_does_not(
     )
 
 
-def test_config_unset_uncovers_no_policy_that_evicts_jobs(tmp_path: Path) -> None:
+def test_config_unset_is_rejected_if_plain_port_would_start_evicting(tmp_path: Path) -> None:
     config = make(None, LRU).with_cluster_wide_values(
         {POLICY: ClusterWideValue(value="noeviction", version=1)}
     )
-    with pytest.raises(InputError, match="port 6379 would begin to evict, by allkeys-lru"):
+    with pytest.raises(InputError, match="port 6379 would start evicting keys under allkeys-lru"):
         check_change(ClusterDirectory(tmp_path), config, {}, [POLICY])
 
 
-def test_the_policy_of_a_backup_is_not_for_other_ports(tmp_path: Path) -> None:
+def test_restored_policy_is_rejected_if_another_port_would_start_evicting(tmp_path: Path) -> None:
     ClusterDirectory(tmp_path).write(make(None, {}))
-    with pytest.raises(InputError, match="port 6379 would begin to evict"):
+    with pytest.raises(InputError, match="port 6379 would start evicting"):
         cluster_changes.check_settings_change(tmp_path, Settings(shared=LRU))

@@ -10,7 +10,7 @@ from pycluster.supervisor.errors import StartError
 from pycluster.supervisor.provisioning import ports
 
 
-def test_no_port_is_given_twice_before_all_others_were(monkeypatch):
+def test_ports_are_not_reused_until_range_is_exhausted(monkeypatch):
     monkeypatch.setattr(ports, "FREE_PORTS", ports.FREE_PORTS[:300])
     monkeypatch.setattr(ports, "_port_cursor", ports._PortCursor())
     given = [port for count in [1, 4, 1, 8] * 10 for port in _row(count)]
@@ -18,12 +18,12 @@ def test_no_port_is_given_twice_before_all_others_were(monkeypatch):
     assert set(given) <= set(ports.FREE_PORTS)
 
 
-def test_a_row_that_is_longer_than_the_range_is_refused():
-    with pytest.raises(StartError, match="no 20000 free ports in a row"):
+def test_request_larger_than_range_is_rejected():
+    with pytest.raises(StartError, match="20000 consecutive free ports"):
         ports.free_port_range(20_000)
 
 
-def test_whoever_has_a_port_is_named_and_a_cluster_by_its_folder(tmp_path, monkeypatch):
+def test_port_owner_is_identified_by_pid_or_cluster_directory(tmp_path, monkeypatch):
     with socket.create_server(("127.0.0.1", 0)) as other:
         port = other.getsockname()[1]
         assert port_owner_suffix(port).endswith(f", pid {os.getpid()}")

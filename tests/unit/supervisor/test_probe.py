@@ -35,7 +35,7 @@ def _fed(conversation: StatusProbe, data: bytes, piece: int) -> NodeReply | None
 
 
 @pytest.mark.parametrize("piece", [1, 7, 1_000])
-def test_replies_mean_the_same_however_they_are_cut(piece: int) -> None:
+def test_parsing_is_independent_of_chunk_boundaries(piece: int) -> None:
     node_reply = _fed(StatusProbe(), ANSWER, piece)
     assert node_reply is not None
     assert node_reply.state_ok
@@ -45,12 +45,12 @@ def test_replies_mean_the_same_however_they_are_cut(piece: int) -> None:
     assert (node_reply.roles[B].role, node_reply.roles[B].primary_id) == ("replica", A)
 
 
-def test_a_node_that_reads_its_files_says_so() -> None:
+def test_loading_state_is_parsed() -> None:
     assert parse_reply(INFO, NODES, REPLICATION + "# Persistence\r\nloading:1\r\n").is_loading
     assert not parse_reply(INFO, NODES, REPLICATION + "# Persistence\r\nloading:0\r\n").is_loading
 
 
-def test_what_a_node_could_not_write_is_reported() -> None:
+def test_failed_save_or_aof_rewrite_is_reported() -> None:
     good = REPLICATION + "rdb_last_bgsave_status:ok\r\naof_last_write_status:ok\r\n"
     assert parse_reply(INFO, NODES, good).disk_problem == ""
     bad = good.replace("bgsave_status:ok", "bgsave_status:err")
@@ -71,7 +71,7 @@ def test_what_a_node_could_not_write_is_reported() -> None:
         ("allkeys-lru", 0, 20_980_000, False),
     ],
 )
-def test_a_primary_that_refuses_writes_for_lack_of_memory_says_so(
+def test_primary_refusing_writes_with_oom_is_reported(
     policy: str, expires: int, used_bytes: int, is_refusing: bool
 ) -> None:
     memory = f"used_memory:{used_bytes}\r\nmaxmemory:20971520\r\nmaxmemory_policy:{policy}\r\n"
@@ -85,24 +85,24 @@ def test_a_primary_that_refuses_writes_for_lack_of_memory_says_so(
     ("stats", "is_refusing"),
     [
         ("current_eviction_exceeded_time:1000\r\nerrorstat_OOM:count=3\r\n", True),
-        pytest.param("current_eviction_exceeded_time:9000\r\n", False, id="its limit was lowered"),
+        pytest.param("current_eviction_exceeded_time:9000\r\n", False, id="maxmemory lowered"),
         pytest.param("current_eviction_exceeded_time:9\r\nerrorstat_OOM:count=3\r\n", False, id="evicting"),
     ],
 )
 @pytest.mark.parametrize("policy", ["allkeys-lru", "volatile-ttl"])
-def test_a_primary_whose_keys_are_all_protected_refuses_writes(
+def test_primary_with_only_protected_keys_is_reported_as_refusing_writes(
     policy: str, stats: str, is_refusing: bool
 ) -> None:
     memory = f"used_memory:21031584\r\nmaxmemory:20971520\r\nmaxmemory_policy:{policy}\r\n"
     info = REPLICATION.replace("slave", "master") + memory + "db0:keys=9,expires=9,avg_ttl=0\r\n" + stats
     problem = parse_reply(INFO, NODES, info).memory_problem
-    assert problem.endswith("no key is left that may be evicted") is is_refusing
+    assert problem.endswith("no evictable keys remain") is is_refusing
 
 
-def test_a_link_that_does_not_get_on_is_reported_after_some_seconds() -> None:
+def test_stalled_replication_link_is_reported_after_five_seconds() -> None:
     lines = "master_link_problem:lost the primary: closed\r\nmaster_link_problem_since_seconds:%d\r\n"
     assert parse_reply(INFO, NODES, REPLICATION + lines % 4).link_problem == ""
-    expected = "has not got on with its primary for 5 s: lost the primary: closed"
+    expected = "has made no replication progress for 5 s: lost the primary: closed"
     assert parse_reply(INFO, NODES, REPLICATION + lines % 5).link_problem == expected
     primary = REPLICATION.replace("slave", "master") + "connected_slaves:1\r\n"
     primary += "slave0:ip=::1,port=7001,state=online,offset=1,lag=0,type=replica\r\n"
@@ -111,43 +111,45 @@ def test_a_link_that_does_not_get_on_is_reported_after_some_seconds() -> None:
     assert behind == "has a replica that has been behind for 9 s: ::1:7001, by 30 bytes"
 
 
-def test_commands_that_a_replica_could_not_run_are_reported() -> None:
+def test_failed_replicated_commands_are_counted() -> None:
     assert parse_reply(INFO, NODES, REPLICATION).failed_commands == 0
     assert parse_reply(INFO, NODES, REPLICATION + "master_commands_not_run:2\r\n").failed_commands == 2
 
 
-def test_a_replica_that_gets_all_data_is_in_sync_and_a_primary_has_no_link() -> None:
+def test_link_is_sync_during_full_sync_and_none_on_primary() -> None:
     loading = REPLICATION.replace("up", "down") + "master_sync_in_progress:1\r\n"
     assert parse_reply(INFO, NODES, loading).replication == ReplicationState(offset=42, link="sync")
     primary = REPLICATION.replace("slave", "master")
     assert parse_reply(INFO, NODES, primary).replication == ReplicationState(offset=42, link=None)
 
 
-def test_a_cluster_that_is_down_is_not_ok() -> None:
+def test_cluster_state_fail_is_not_ok() -> None:
     assert not parse_reply(INFO.replace("ok", "fail"), NODES, REPLICATION).state_ok
 
 
 @pytest.mark.parametrize(
     "data",
     [
-        pytest.param(b"", id="hung up"),
+        pytest.param(b"", id="connection closed"),
         pytest.param(b"-NOAUTH Authentication required.\r\n", id="error reply"),
-        pytest.param(b":1\r\n", id="a number"),
+        pytest.param(b":1\r\n", id="integer reply"),
         pytest.param(b"HTTP/1.1 400 Bad Request\r\n", id="another protocol"),
         pytest.param(
-            _bulk(INFO) + _bulk(NODES.replace("myself,", "")) + _bulk(REPLICATION), id="nobody is itself"
+            _bulk(INFO) + _bulk(NODES.replace("myself,", "")) + _bulk(REPLICATION), id="no myself flag"
         ),
-        pytest.param(_bulk(INFO) + _bulk("nonsense\n") + _bulk(REPLICATION), id="no nodes line"),
-        pytest.param(_bulk(INFO) + _bulk(NODES.replace("9000", "9x")) + _bulk(REPLICATION), id="no slot"),
+        pytest.param(_bulk(INFO) + _bulk("nonsense\n") + _bulk(REPLICATION), id="invalid nodes line"),
+        pytest.param(
+            _bulk(INFO) + _bulk(NODES.replace("9000", "9x")) + _bulk(REPLICATION), id="invalid slot"
+        ),
         pytest.param(_bulk(INFO) + _bulk(NODES) + _bulk("role:slave\r\n"), id="no offset"),
     ],
 )
-def test_what_is_no_answer_raises_probe_error(data: bytes) -> None:
+def test_invalid_reply_raises_probe_error(data: bytes) -> None:
     with pytest.raises(ProbeError):
         StatusProbe().feed(data)
 
 
-def test_a_node_behind_a_plain_port_is_known_by_info_alone() -> None:
+def test_plain_port_node_is_probed_with_info_only() -> None:
     replica = (
         f"node_id:{A}\r\nrole:slave\r\nmaster_port:7006\r\nmaster_link_status:up\r\nmaster_repl_offset:4\r\n"
     )
@@ -167,7 +169,7 @@ def test_a_node_behind_a_plain_port_is_known_by_info_alone() -> None:
         parse_plain("role:master\r\n")
 
 
-def test_another_eviction_policy_is_named_only_where_it_finds_clearly_more() -> None:
+def test_memory_advice_is_given_only_for_clearly_higher_hit_rate() -> None:
     advice = {
         "advice_hit_rate": "70.0",
         "advice_hit_rate_allkeys-lfu": "72.9",
@@ -175,9 +177,9 @@ def test_another_eviction_policy_is_named_only_where_it_finds_clearly_more() -> 
     }
     assert memory_advice({}) == memory_advice(advice) == ""
     said = memory_advice({**advice, "advice_hit_rate_memory_125": "74.4"})
-    assert said == "would find 74 % of the requested keys with a quarter more memory, not 70 %"
+    assert said == "would have a hit rate of 74 % with 25 % more memory, up from 70 %"
     # Changing the policy costs nothing, so it is preferred over more memory.
     said = memory_advice(
         {**advice, "advice_hit_rate_memory_125": "80", "advice_hit_rate_allkeys-s3fifo": "75"}
     )
-    assert said == "would find 75 % of the requested keys with maxmemory-policy allkeys-s3fifo, not 70 %"
+    assert said == "would have a hit rate of 75 % with maxmemory-policy allkeys-s3fifo, up from 70 %"

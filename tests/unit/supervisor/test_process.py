@@ -44,13 +44,13 @@ def _start(processes: list[subprocess.Popen[bytes]], code: str) -> ProcessIdenti
     return identity
 
 
-def test_a_process_is_found_again_by_its_record() -> None:
+def test_identity_round_trips_through_record() -> None:
     identity = ProcessIdentity.of(os.getpid())
     assert identity is not None
     assert ProcessIdentity.from_record({**identity.to_record(), "node_id": "x"}) == identity
 
 
-def test_a_record_of_another_process_with_the_same_pid_names_nobody() -> None:
+def test_record_with_reused_pid_matches_no_process() -> None:
     identity = ProcessIdentity.of(os.getpid())
     assert identity is not None
     stranger = ProcessIdentity(identity.pid, identity.start_ticks - 1)
@@ -62,11 +62,11 @@ def test_a_record_of_another_process_with_the_same_pid_names_nobody() -> None:
 @pytest.mark.parametrize(
     "record", [{}, {"pid": 1}, {"pid": "1", "start_ticks": 0}, {"pid": True, "start_ticks": 1}]
 )
-def test_a_record_without_a_process_names_nobody(record: dict[str, object]) -> None:
+def test_invalid_record_matches_no_process(record: dict[str, object]) -> None:
     assert ProcessIdentity.from_record(record) is None
 
 
-def test_a_zombie_does_not_live(processes: list[subprocess.Popen[bytes]]) -> None:
+def test_zombie_is_not_alive(processes: list[subprocess.Popen[bytes]]) -> None:
     identity = _start(processes, SLEEPER)
     processes[0].kill()
     assert wait_for_exit([identity], timeout_ms=WAIT_TIMEOUT_MS) == []
@@ -74,7 +74,7 @@ def test_a_zombie_does_not_live(processes: list[subprocess.Popen[bytes]]) -> Non
     assert ProcessIdentity.of(identity.pid) is None
 
 
-def test_processes_that_heed_sigterm_are_not_killed(processes: list[subprocess.Popen[bytes]]) -> None:
+def test_processes_that_exit_on_sigterm_are_not_killed(processes: list[subprocess.Popen[bytes]]) -> None:
     identities = [_start(processes, SLEEPER) for _ in range(2)]
     assert stop_all(identities, timeout_ms=WAIT_TIMEOUT_MS) == []
     assert [process.wait() for process in processes] == [-signal.SIGTERM] * 2
@@ -86,7 +86,7 @@ def test_a_process_that_ignores_sigterm_is_killed(processes: list[subprocess.Pop
     assert processes[0].wait() == -signal.SIGKILL
 
 
-def test_a_suspended_process_is_woken_to_end(processes: list[subprocess.Popen[bytes]]) -> None:
+def test_suspended_process_is_resumed_to_receive_sigterm(processes: list[subprocess.Popen[bytes]]) -> None:
     identity = _start(processes, SLEEPER)
     processes[0].send_signal(signal.SIGSTOP)
     os.waitid(os.P_PID, identity.pid, os.WSTOPPED | os.WNOWAIT)
@@ -95,7 +95,7 @@ def test_a_suspended_process_is_woken_to_end(processes: list[subprocess.Popen[by
     assert processes[0].wait() == -signal.SIGTERM
 
 
-def test_whoever_watches_is_told_who_is_left(processes: list[subprocess.Popen[bytes]]) -> None:
+def test_progress_callback_receives_remaining_processes(processes: list[subprocess.Popen[bytes]]) -> None:
     identity = _start(processes, STUBBORN)
     left: list[Sequence[ProcessIdentity]] = []
     assert wait_for_exit([identity], timeout_ms=PROGRESS_INTERVAL_MS + 500, on_progress=left.append) == [
@@ -114,5 +114,5 @@ def test_whoever_watches_is_told_who_is_left(processes: list[subprocess.Popen[by
         (-99, "signal 99"),
     ],
 )
-def test_exit_statuses_in_words(status: int | None, words: str) -> None:
+def test_exit_status_descriptions(status: int | None, words: str) -> None:
     assert describe_status(status) == words

@@ -25,7 +25,7 @@ class Time:
     ("voters_until_ms", "renewed", "expected", "waited_ms"),
     [(0, True, False, LEASE_MS), (10_000, True, True, RENEW_INTERVAL_MS), (0, False, True, 0)],
 )
-def test_a_lease_counts_when_it_is_renewed_or_nobody_asks_for_that(
+def test_has_lease_waits_for_renewal_only_if_requested(
     tmp_path, monkeypatch, voters_until_ms, renewed, expected, waited_ms
 ):
     page = LeasePage(tmp_path / PAGE_NAME)
@@ -37,5 +37,5 @@ def test_a_lease_counts_when_it_is_renewed_or_nobody_asks_for_that(
     page.close()
 
 
-def test_a_host_without_a_page_needs_no_lease(tmp_path):
+def test_host_without_lease_page_needs_no_lease(tmp_path):
     assert recover.has_lease(tmp_path, renewed=True)

@@ -13,7 +13,7 @@ RELEASED = json.loads((Path(__file__).parents[2] / "data/released_options.json")
 
 
 @pytest.mark.parametrize("name", RELEASED)
-def test_commands_have_the_options_of_all_releases(name: str) -> None:
+def test_commands_accept_options_of_all_releases(name: str) -> None:
     command = cli.get_command(click.Context(cli), name)
     assert command is not None
     options = {word for parameter in command.params for word in (*parameter.opts, *parameter.secondary_opts)}

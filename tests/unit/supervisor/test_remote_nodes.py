@@ -72,7 +72,7 @@ def _records(*failed: int) -> tuple[NodeRecord, ...]:
     return build_view(cluster_map, lives, version=1).nodes
 
 
-def test_a_replica_behind_a_plain_port_names_its_primary_on_another_host() -> None:
+def test_plain_port_replica_shows_address_of_remote_primary() -> None:
     assert HOST.state == "degraded"
     whole = with_remote_nodes(HOST, _records())
     assert whole.nodes[1].primary == "10.0.0.1:7001"
@@ -98,7 +98,7 @@ def test_witness_reports_the_state_of_the_nodes_of_other_hosts() -> None:
     assert states == ["ok", "degraded", "down"]
 
 
-def test_partitioned_witness_is_down_whatever_it_last_knew() -> None:
+def test_partitioned_witness_is_down_regardless_of_last_view() -> None:
     partitioned = attrs.evolve(WITNESS, bus=ProcessReport(pid=1, state=CUT_OFF))
     assert with_remote_nodes(partitioned, _records()).state == "down"
 

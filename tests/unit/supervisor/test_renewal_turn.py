@@ -11,7 +11,7 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
 
 
-def test_a_second_restart_is_refused_and_says_by_whom(tmp_path: Path) -> None:
+def test_concurrent_rolling_restart_is_refused_with_holders_pid(tmp_path: Path) -> None:
     directory = ClusterDirectory(tmp_path)
     with rolling_restart_lock.rolling_restart_lock(directory):
         with (

@@ -66,7 +66,7 @@ def _node_reply(myself: str, roles: dict[str, NodeRole]) -> NodeReply:
         ((STOPPED, STOPPED), "down"),
     ],
 )
-def test_a_cluster_is_as_well_as_its_nodes(states: tuple[str, str], state: str) -> None:
+def test_cluster_state_is_derived_from_node_states(states: tuple[str, str], state: str) -> None:
     report = _report(
         dict(zip((PRIMARY, REPLICA), states, strict=True)), {PRIMARY: _node_reply(PRIMARY, ROLES)}
     )
@@ -74,27 +74,27 @@ def test_a_cluster_is_as_well_as_its_nodes(states: tuple[str, str], state: str) 
 
 
 @pytest.mark.parametrize("missing", [{"supervisor_pid": None}, {"supervisor_answers": False}])
-def test_a_cluster_where_nobody_would_start_a_dead_node_again_is_degraded(missing: dict[str, Any]) -> None:
+def test_cluster_without_responsive_supervisor_is_degraded(missing: dict[str, Any]) -> None:
     report = _report({PRIMARY: SERVING, REPLICA: SERVING}, {PRIMARY: _node_reply(PRIMARY, ROLES)})
     assert attrs.evolve(report, **missing).state == "degraded"
 
 
-def test_a_cluster_that_misses_a_host_is_degraded_though_all_nodes_serve() -> None:
+def test_cluster_with_unreachable_host_is_degraded() -> None:
     report = _report({PRIMARY: SERVING, REPLICA: SERVING}, {PRIMARY: _node_reply(PRIMARY, ROLES)})
     assert attrs.evolve(report, hosts_away=("10.0.0.3:17000",)).state == "degraded"
 
 
-def test_a_cluster_with_a_slot_of_nobody_is_degraded() -> None:
+def test_cluster_with_unassigned_slot_is_degraded() -> None:
     roles = {**ROLES, PRIMARY: attrs.evolve(ROLES[PRIMARY], slots=((0, 16382),))}
     report = _report({PRIMARY: SERVING, REPLICA: SERVING}, {PRIMARY: _node_reply(PRIMARY, roles)})
     assert report.state == "degraded"
     assert unassigned_slot_warnings(report, Path("data")) == [
-        "slot 16383: without an owner; `pycluster doctor --dir data` says what helps"
+        "slot 16383: not assigned to any shard; run `pycluster doctor --dir data` for a fix"
     ]
 
 
 @pytest.mark.parametrize("state", [SERVING, STOPPED, CUT_OFF])
-def test_a_host_without_nodes_is_as_well_as_its_bus(state: str) -> None:
+def test_state_of_host_without_nodes_follows_its_bus(state: str) -> None:
     bus = ProcessReport(pid=2, state=state)
     witness = attrs.evolve(_report({PRIMARY: SERVING, REPLICA: SERVING}, {}), nodes=(), bus=bus)
     assert witness.state == ("ok" if state == SERVING else "down")
@@ -105,7 +105,7 @@ def test_a_host_without_nodes_is_as_well_as_its_bus(state: str) -> None:
     ("flags", "is_heard", "state"),
     [("slave", True, "serving"), ("slave,fail?", True, "failed"), ("slave", False, "silent")],
 )
-def test_a_node_on_another_host_is_as_the_nodes_here_have_it(flags: str, is_heard: bool, state: str) -> None:
+def test_remote_node_state_comes_from_local_nodes(flags: str, is_heard: bool, state: str) -> None:
     there = attrs.evolve(
         ROLES[REPLICA], flags=frozenset(flags.split(",")), is_connected=is_heard, address="10.0.0.2:7001"
     )
@@ -114,18 +114,18 @@ def test_a_node_on_another_host_is_as_the_nodes_here_have_it(flags: str, is_hear
     assert (node.name, node.primary, node.state) == ("10.0.0.2:7001", "7000", state)
 
 
-def test_a_nodes_word_on_itself_counts_more_than_another_nodes() -> None:
+def test_nodes_own_role_overrides_role_reported_by_others() -> None:
     promoted = {**ROLES, REPLICA: attrs.evolve(ROLES[REPLICA], role="primary", primary_id=None)}
     node_replies = {PRIMARY: _node_reply(PRIMARY, ROLES), REPLICA: _node_reply(REPLICA, promoted)}
     assert _report({PRIMARY: SERVING, REPLICA: SERVING}, node_replies).nodes[1].role == "primary"
 
 
-def test_a_node_that_does_not_answer_is_known_from_the_others() -> None:
+def test_role_of_unresponsive_node_comes_from_other_nodes() -> None:
     report = _report({PRIMARY: SERVING, REPLICA: STOPPED}, {PRIMARY: _node_reply(PRIMARY, ROLES)})
     assert (report.nodes[1].role, report.nodes[1].primary) == ("replica", "7000")
 
 
-def test_a_replica_lacks_what_its_primary_has_more() -> None:
+def test_replica_lag_is_offset_difference_to_primary() -> None:
     node_replies = {
         PRIMARY: attrs.evolve(
             _node_reply(PRIMARY, ROLES), replication=ReplicationState(offset=50, link=None)
@@ -142,27 +142,27 @@ def test_a_replica_lacks_what_its_primary_has_more() -> None:
     assert text.splitlines()[-1].split()[7:10] == ["up", "8", "B"]
 
 
-def test_a_report_survives_the_way_through_json() -> None:
+def test_report_round_trips_through_json() -> None:
     report = _report({PRIMARY: SERVING, REPLICA: SERVING}, {PRIMARY: _node_reply(PRIMARY, ROLES)})
     assert ClusterReport.from_plain(json.loads(json.dumps(report.to_plain()))) == report
 
 
-def test_the_text_has_a_line_for_every_node() -> None:
+def test_status_text_has_one_line_per_node() -> None:
     report = _report({PRIMARY: SERVING, REPLICA: STOPPED}, {PRIMARY: _node_reply(PRIMARY, ROLES)})
     text = status_text(report, up="pycluster up")
     assert [line.split()[0] for line in text.splitlines()[-2:]] == ["7000", "7001"]
     assert "is degraded" in text
 
 
-def test_a_save_that_failed_stands_below_the_nodes() -> None:
+def test_failed_save_is_listed_below_node_table() -> None:
     node_reply = attrs.evolve(_node_reply(PRIMARY, ROLES), disk_problem="could not save its data")
     text = status_text(
         _report({PRIMARY: SERVING, REPLICA: STOPPED}, {PRIMARY: node_reply}), up="pycluster up"
     )
-    assert text.endswith("\n\n7000 could not save its data; its log says why")
+    assert text.endswith("\n\n7000 could not save its data; see its log for the cause")
 
 
-def test_a_node_without_memory_for_writes_is_named_and_the_cluster_is_not_ok() -> None:
+def test_node_refusing_writes_is_listed_and_degrades_cluster() -> None:
     node_replies = {node_id: _node_reply(node_id, ROLES) for node_id in (PRIMARY, REPLICA)}
     node_replies[PRIMARY] = attrs.evolve(node_replies[PRIMARY], memory_problem="refuses writes")
     report = _report({PRIMARY: SERVING, REPLICA: SERVING}, node_replies)
@@ -170,28 +170,30 @@ def test_a_node_without_memory_for_writes_is_named_and_the_cluster_is_not_ok() -
     assert status_text(report, up="pycluster up").endswith("\n\n7000 refuses writes")
 
 
-def test_a_replica_that_does_not_get_on_is_named_and_the_cluster_is_not_ok() -> None:
+def test_stalled_replica_is_listed_and_degrades_cluster() -> None:
     node_replies = {node_id: _node_reply(node_id, ROLES) for node_id in (PRIMARY, REPLICA)}
     states = {PRIMARY: SERVING, REPLICA: SERVING}
     assert _report(states, node_replies).state == "ok"
-    node_replies[REPLICA] = attrs.evolve(node_replies[REPLICA], link_problem="has not got on for 5 s")
+    node_replies[REPLICA] = attrs.evolve(node_replies[REPLICA], link_problem="has made no progress for 5 s")
     report = _report(states, node_replies)
     assert report.state == "degraded"
-    assert status_text(report, up="pycluster up").endswith("\n\n7001 has not got on for 5 s")
+    assert status_text(report, up="pycluster up").endswith("\n\n7001 has made no progress for 5 s")
 
 
-def test_what_a_replica_could_not_run_stands_below_the_nodes() -> None:
+def test_failed_replicated_commands_are_listed_below_node_table() -> None:
     node_replies = {node_id: _node_reply(node_id, ROLES) for node_id in (PRIMARY, REPLICA)}
     node_replies[REPLICA] = attrs.evolve(node_replies[REPLICA], failed_commands=2)
     text = status_text(_report({PRIMARY: SERVING, REPLICA: SERVING}, node_replies), up="pycluster up")
-    assert text.endswith("\n\n7001: could not run 2 commands of its primary; its log names them")
+    assert text.endswith(
+        "\n\n7001: could not run 2 commands replicated from its primary; see its log for details"
+    )
 
 
-def test_usage_of_a_process_that_is_gone_is_none() -> None:
+def test_usage_of_exited_process_is_none() -> None:
     assert UsageMeter().read(2**22 + 1) is None
 
 
-def test_a_primary_whose_data_is_nowhere_else_is_named(tmp_path: Path) -> None:
+def test_primary_without_replica_causes_warning(tmp_path: Path) -> None:
     alone = {PRIMARY: ROLES[PRIMARY], REPLICA: attrs.evolve(ROLES[REPLICA], role="primary", primary_id=None)}
     for roles, notes in ((ROLES, 0), (alone, 1)):
         report = _report(dict.fromkeys(roles, SERVING), {PRIMARY: _node_reply(PRIMARY, roles)})
@@ -205,7 +207,7 @@ def test_a_primary_whose_data_is_nowhere_else_is_named(tmp_path: Path) -> None:
     assert missing_replica_warnings(attrs.evolve(report, nodes=nodes), CONFIG, tmp_path) == []
 
 
-def test_a_node_that_is_being_removed_is_left_out() -> None:
+def test_node_being_removed_is_omitted() -> None:
     leaving = CONFIG.with_nodes([attrs.evolve(CONFIG.nodes[1], is_leaving=True)])
     processes = {PRIMARY: ProcessReport(pid=1, state=SERVING)}
     assert [node.node_id for node in node_reports(leaving, processes, {}, LoadMeter())] == [PRIMARY]

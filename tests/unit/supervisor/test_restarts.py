@@ -64,7 +64,7 @@ def _restarts(tree: Tree) -> NodeRestarter:
     return NodeRestarter(ClusterDirectory(Path("/nowhere")), cast(ProcessTree, tree))
 
 
-async def test_replicas_go_first_and_a_refusal_leaves_the_others(looks: list[ClusterState]) -> None:
+async def test_replicas_restart_first_and_failure_skips_remaining_nodes(looks: list[ClusterState]) -> None:
     looks.append(_look())
     tree = Tree()
     assert await _restarts(tree).restart_each(PLANS) == []
@@ -73,7 +73,7 @@ async def test_replicas_go_first_and_a_refusal_leaves_the_others(looks: list[Clu
     assert await _restarts(tree).restart_each(PLANS) == ["its disk is full"]
 
 
-async def test_a_copy_that_gets_data_is_waited_for_and_another_not_for_long(
+async def test_restart_waits_for_syncing_replica_but_times_out_on_disconnected_one(
     looks: list[ClusterState], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(restarts, "POLL_INTERVAL_S", 0)
@@ -90,7 +90,7 @@ async def test_a_copy_that_gets_data_is_waited_for_and_another_not_for_long(
     assert tree.restarted == [("7000", False), ("7000", True), ("7000", True)]
 
 
-async def test_force_does_without_the_file_and_not_without_a_copy_that_gets_data(
+async def test_forced_restart_skips_save_but_waits_for_syncing_replica(
     looks: list[ClusterState], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(restarts, "POLL_INTERVAL_S", 0)
@@ -105,7 +105,7 @@ async def test_force_does_without_the_file_and_not_without_a_copy_that_gets_data
     assert tree.restarted == [("7000", False), ("7000", False)]
 
 
-async def test_a_replica_has_restarted_when_its_copy_is_whole_again(
+async def test_replica_restart_completes_when_it_is_in_sync(
     looks: list[ClusterState], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(restarts, "POLL_INTERVAL_S", 0)
@@ -114,4 +114,4 @@ async def test_a_replica_has_restarted_when_its_copy_is_whole_again(
     assert await _restarts(Tree()).restart("7001") == ""
     assert len(looks) == 1
     looks[:] = [_look(), _look(link="down")]
-    assert "7001 does not have all data yet" in await _restarts(Tree()).restart("7001")
+    assert "7001 has not finished syncing" in await _restarts(Tree()).restart("7001")

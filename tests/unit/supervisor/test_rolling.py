@@ -15,7 +15,7 @@ def look(*nodes: NodeReport) -> ClusterState:
     return ClusterState(report=attrs.evolve(LOOK.report, nodes=nodes))
 
 
-def test_replicas_go_first_and_roles_are_looked_at_again() -> None:
+def test_replicas_restart_first_and_roles_are_rechecked() -> None:
     nodes = [node(0, "primary"), node(1, "replica", "up")]
 
     def restart(each: NodeReport) -> None:
@@ -26,7 +26,7 @@ def test_replicas_go_first_and_roles_are_looked_at_again() -> None:
     assert done == ["7001", "7000"]
 
 
-def test_the_next_waits_until_all_copies_are_whole(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_next_restart_waits_until_all_replicas_are_in_sync(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(rolling, "POLL_INTERVAL_S", 0)
     monkeypatch.setattr(rolling, "NOTIFY_AFTER_S", 0)
     whole = node(1, "replica", "up")
@@ -44,7 +44,7 @@ def test_the_next_waits_until_all_copies_are_whole(monkeypatch: pytest.MonkeyPat
     assert said == ["waiting for 7001"]
 
 
-def test_copies_that_never_become_whole_are_named(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_timeout_names_replicas_that_never_sync(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(rolling, "HEALTHY_TIMEOUT_S", 0)
-    with pytest.raises(SupervisorError, match="still missing after 0 s: 7001"):
+    with pytest.raises(SupervisorError, match="timed out after 0 s waiting for 7001"):
         rolling.wait_until_healthy(lambda: look(node(1, "replica", "down")), print)

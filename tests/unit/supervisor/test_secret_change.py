@@ -23,7 +23,7 @@ class Host:
 
 
 @given(st.integers(1, 5), st.data())
-def test_hosts_agree_on_new_secrets_in_whatever_order_they_look(count: int, data: st.DataObject) -> None:
+def test_hosts_agree_on_new_secrets_in_any_interleaving(count: int, data: st.DataObject) -> None:
     hosts = [Host(number) for number in range(count)]
     # A host polls its peers one at a time, and any of them may advance in between.
     seen: list[list[Secrets]] = [[] for _ in hosts]

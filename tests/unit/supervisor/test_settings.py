@@ -29,7 +29,7 @@ from pycluster.supervisor.settings.settings import describe_changes, merge_parti
         ),
     ],
 )
-def test_options_are_read_as_redis_server_reads_them(words: list[str], options: dict[str, str]) -> None:
+def test_options_are_parsed_like_redis_server(words: list[str], options: dict[str, str]) -> None:
     assert parse_options(words) == options
 
 
@@ -49,12 +49,12 @@ def test_sizes_may_have_fractions(name: str, typed: str, meant: str) -> None:
 
 
 @pytest.mark.parametrize("words", [["stray"], ["--maxmemory"], ["-x", "1"], ["--requirepass 'a"]])
-def test_words_that_are_no_option_with_a_value_are_refused(words: list[str]) -> None:
+def test_malformed_options_are_rejected(words: list[str]) -> None:
     with pytest.raises(InputError):
         parse_options(words)
 
 
-def test_what_changed_is_reported_without_secrets() -> None:
+def test_changes_are_described_without_secrets() -> None:
     before = {"hz": "10", "save": "", "requirepass": "old"}
     after = {"hz": "10", "save": "60 1", "requirepass": "new", "maxmemory": "1mb"}
     assert describe_changes(before, after) == [
@@ -64,7 +64,7 @@ def test_what_changed_is_reported_without_secrets() -> None:
     ]
 
 
-def test_of_a_setting_in_parts_the_others_stay() -> None:
+def test_partial_update_of_multi_part_setting_keeps_other_parts() -> None:
     name = "client-output-buffer-limit"
     first, second = {name: "normal 100mb 50mb 60"}, {name: "pubsub 64mb 16mb 60"}
     both = merge_partial_settings(first, second)[name]

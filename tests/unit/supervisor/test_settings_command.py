@@ -24,19 +24,19 @@ def _run(*words: str) -> object:
     return _command.main(list(words), standalone_mode=False)
 
 
-def test_values_may_begin_with_dashes_wherever_they_stand() -> None:
+def test_values_may_start_with_dashes() -> None:
     assert _run("--requirepass", "-dash", "--detach") == (None, None, True, {"requirepass": "-dash"})
     assert _run("--requirepass", "--help") == (None, None, False, {"requirepass": "--help"})
     assert _run("--bind", "127.0.0.1", "-::1", "--nodes", "3") == (3, "127.0.0.1 -::1", False, {})
 
 
 @pytest.mark.parametrize("typed", ["60 1 ", "60\t1", " 60  1", '"60" 1'])
-def test_several_values_may_be_one_word_with_any_blanks(typed: str) -> None:
+def test_multiple_values_may_share_one_argument(typed: str) -> None:
     assert _run("--save", typed) == (None, None, False, {"save": "60 1"})
     assert _run("--save", '""') == _run("--save") == (None, None, False, {"save": ""})
 
 
-def test_own_options_are_found_in_upper_case_and_between_settings() -> None:
+def test_own_options_are_recognized_in_upper_case_and_between_settings() -> None:
     words = ["--save", "60", "1", "--NODES=3", "--save", "30", "2"]
     assert _run(*words) == (3, None, False, {"save": "60 1 30 2"})
 
@@ -54,21 +54,22 @@ def test_own_options_are_found_in_upper_case_and_between_settings() -> None:
         (["7000"], "unexpected argument '7000'; did you mean --port 7000?"),
         (
             ["redis.conf"],
-            "unexpected argument 'redis.conf'; `pycluster-server redis.conf` reads configuration files",
+            "unexpected argument 'redis.conf'; to use a configuration file, run `pycluster-server "
+            "redis.conf`",
         ),
-        (["--loadmodule", "a.so"], "--loadmodule: modules are not supported here"),
+        (["--loadmodule", "a.so"], "--loadmodule: pycluster does not support modules"),
         (["--requirepass-file"], "option --requirepass-file needs a value"),
         (["--bind"], "option --bind needs a value"),
         (["--maxmemory"], "option --maxmemory needs a value"),
     ],
 )
-def test_slips_are_named_with_what_may_have_been_meant(words: list[str], text: str) -> None:
+def test_typos_are_reported_with_suggestions(words: list[str], text: str) -> None:
     with pytest.raises(InputError) as error:
         _run(*words)
     assert str(error.value) == text
 
 
-def test_a_password_may_be_in_a_file(tmp_path: Path) -> None:
+def test_password_is_read_from_file(tmp_path: Path) -> None:
     (tmp_path / "password").write_text("--a password\n")
     given = {"requirepass": "--a password", "save": ""}
     assert _run("--requirepass-file", str(tmp_path / "password"), "--save", "") == (None, None, False, given)

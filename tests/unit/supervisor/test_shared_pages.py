@@ -7,20 +7,20 @@ import sys
 from pycluster.supervisor.processes.shared_pages import CONTIGUOUS_BYTES_MIN, PLUGS_MAX, plug_holes
 
 
-def test_plugs_end_a_page_into_open_room() -> None:
+def test_hole_filling_stops_once_allocations_are_contiguous() -> None:
     holes, room = range(10_000, 5_000_000, 10_000), 9_000_000
     addresses = itertools.chain(holes, itertools.count(room, 64))
     plug_holes(lambda _size: next(addresses), 64)
     assert room + CONTIGUOUS_BYTES_MIN <= next(addresses) < room + 2 * CONTIGUOUS_BYTES_MIN
 
 
-def test_plugs_end_with_an_allocator_that_hands_out_no_neighbours() -> None:
+def test_hole_filling_is_bounded_if_allocations_are_never_contiguous() -> None:
     pages = itertools.count(1)
     plug_holes(lambda _size: 4_096 * next(pages), 64)
     assert next(pages) == PLUGS_MAX + 1
 
 
-def test_new_objects_lie_together_and_not_among_the_old_ones() -> None:
+def test_new_objects_are_allocated_on_fresh_pages() -> None:
     code = """
 from pycluster.supervisor.processes.shared_pages import keep_pages_shared
 old = [bytes(100) for _ in range(20_000)]

@@ -82,7 +82,7 @@ def progress(*states: TransferState) -> TransferProgress:
     return TransferProgress(request_id=1, states=states)
 
 
-def test_slots_move_in_portions_that_take_turns() -> None:
+def test_slots_move_in_batches_that_alternate_between_sources() -> None:
     more = Transfer(source=B, target=C, slots=(SlotRange(5_000, 5_001), SlotRange(6_000, 6_000)))
     pieces = split_into_batches((*TWO_PORTIONS, more))
     assert [(each.source, each.slot_count) for each in pieces] == [
@@ -92,7 +92,7 @@ def test_slots_move_in_portions_that_take_turns() -> None:
     ]
 
 
-def test_it_shows_how_far_the_slots_are(bus: Talk) -> None:
+def test_migration_progress_is_shown(bus: Talk) -> None:
     def talk(peer: Peer) -> None:
         request = peer.hear()
         assert isinstance(request, TransferSlots)
@@ -108,7 +108,7 @@ def test_it_shows_how_far_the_slots_are(bus: Talk) -> None:
     ]
 
 
-def test_ctrl_c_cancels_the_rest_and_waits_for_what_has_become_of_it(bus: Talk) -> None:
+def test_ctrl_c_cancels_remaining_batches_and_waits_for_result(bus: Talk) -> None:
     def talk(peer: Peer) -> None:
         assert isinstance(peer.hear(), TransferSlots)
         os.kill(os.getpid(), signal.SIGINT)
@@ -121,7 +121,7 @@ def test_ctrl_c_cancels_the_rest_and_waits_for_what_has_become_of_it(bus: Talk) 
     assert outcome == MigrationResult(BATCH_SLOTS, 2 * BATCH_SLOTS, is_cancelled=True)
 
 
-def test_ctrl_c_is_heeded_while_there_is_no_bus(bus: Talk, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_ctrl_c_interrupts_wait_for_bus(bus: Talk, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(migration, "RETRY_DELAY_S", 600)
 
     def end(peer: Peer) -> None:
@@ -129,11 +129,11 @@ def test_ctrl_c_is_heeded_while_there_is_no_bus(bus: Talk, monkeypatch: pytest.M
         peer.connection.close()
         os.kill(os.getpid(), signal.SIGINT)
 
-    with pytest.raises(SupervisorError, match="leaves the rest where it is"):
+    with pytest.raises(SupervisorError, match="remaining slots were not moved"):
         migrate(bus(end), TWO_PORTIONS, Shown(), NAMES)
 
 
-def test_a_problem_of_the_cluster_is_told(bus: Talk) -> None:
+def test_problem_reported_by_bus_is_returned(bus: Talk) -> None:
     def talk(peer: Peer) -> None:
         peer.hear()
         peer.say(RequestDone(request_id=1, problem="the primary of the target is down"))
@@ -141,7 +141,7 @@ def test_a_problem_of_the_cluster_is_told(bus: Talk) -> None:
     assert migrate(bus(talk), TWO_PORTIONS, Shown(), NAMES).problem == "the primary of the target is down"
 
 
-def test_the_next_bus_is_asked_for_the_same(bus: Talk, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_request_is_resent_after_bus_restart(bus: Talk, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(migration, "RETRY_DELAY_S", 0)
 
     def end(peer: Peer) -> None:
@@ -159,7 +159,7 @@ def test_the_next_bus_is_asked_for_the_same(bus: Talk, monkeypatch: pytest.Monke
     )
 
 
-def test_without_a_bus_the_rest_stays_where_it_is(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_migration_fails_if_bus_is_unreachable(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(migration, "RETRY_DELAY_S", 0)
-    with pytest.raises(SupervisorError, match="leaves the rest where it is"):
+    with pytest.raises(SupervisorError, match="remaining slots were not moved"):
         migrate(tmp_path / "nobody.sock", TWO_PORTIONS, Shown(), NAMES)

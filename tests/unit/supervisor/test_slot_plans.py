@@ -38,26 +38,28 @@ SHARDS = (
 )
 
 
-def test_slots_come_from_whoever_has_them_and_what_is_there_stays() -> None:
+def test_transfers_come_from_current_owners_and_skip_slots_already_on_target() -> None:
     transfers = plan_transfers((SlotRange(90, 109),), SHARDS[2], SHARDS)
     assert {(each.source, str(*each.slots)) for each in transfers} == {(A, "90-99"), (B, "100-109")}
     assert plan_transfers((SlotRange(0, 9),), SHARDS[0], SHARDS) == ()
 
 
-def test_a_slot_that_nobody_has_cannot_move() -> None:
+def test_unassigned_slot_cannot_be_moved() -> None:
     with pytest.raises(InputError, match="slot 16383 belongs to nobody"):
         plan_transfers((SlotRange(16_000, 16_383),), SHARDS[0], SHARDS)
 
 
-def test_any_node_names_its_shard() -> None:
+def test_shard_is_found_by_any_of_its_nodes() -> None:
     assert shard_of("7003", SHARDS) is SHARDS[1]
     assert shard_of("b" * 39 + "1", SHARDS) is SHARDS[1]
     assert shard_of("c" * 12, SHARDS) is SHARDS[2]
-    with pytest.raises(InputError, match="no node '7' for slots; there are 7000, 7002, 7004"):
+    with pytest.raises(
+        InputError, match="'7' is not a node that can own slots; the primaries are 7000, 7002, 7004"
+    ):
         shard_of("7", SHARDS)
 
 
-def test_a_reply_of_a_node_becomes_a_shard() -> None:
+def test_shard_is_parsed_from_cluster_shards_reply() -> None:
     config = ClusterConfig.new(
         host="127.0.0.1", port=7000, nodes=2, replicas=1, settings={}, log_format="text"
     )
@@ -70,7 +72,7 @@ def test_a_reply_of_a_node_becomes_a_shard() -> None:
     assert [(node.name, node.target.port) for node in found.nodes] == [("7001", 7001), ("7000", 7000)]
 
 
-def test_what_moves_has_to_fit_below_maxmemory() -> None:
+def test_migrated_data_must_fit_below_maxmemory() -> None:
     keys = [1] * SLOT_COUNT
     room = MemoryUsage(used=1_000, data=0, limit=10_000, evicts=False)
     memory = {A: MemoryUsage(used=9_000, data=100 * 100, limit=0, evicts=False), B: room, C: room}
@@ -81,18 +83,18 @@ def test_what_moves_has_to_fit_below_maxmemory() -> None:
     assert memory_excess([whole], SHARDS, {**memory, C: attrs.evolve(room, limit=0)}, keys) == {}
 
 
-def test_what_moves_fills_the_backlog_too() -> None:
+def test_memory_estimate_includes_backlog_growth() -> None:
     room = MemoryUsage(used=1_000, data=0, limit=8_000, evicts=False, backlog=500, backlog_max=3_500)
     memory = {A: MemoryUsage(used=9_000, data=100 * 100, limit=0, evicts=False), B: room, C: room}
     half = Transfer(source=A, target=C, slots=(SlotRange(0, 49),))
     assert memory_excess([half], SHARDS, memory, [1] * SLOT_COUNT) == {C: 1_000}
 
 
-def test_an_empty_slot_counts_for_something() -> None:
+def test_empty_slot_has_nonzero_cost() -> None:
     assert costs_of_keys([0, 5]) == [1, 6]
 
 
-def test_replicas_take_over_where_a_host_has_too_many_primaries() -> None:
+def test_switchovers_balance_primaries_across_hosts() -> None:
     shards = [shard(A, 7000, hosts="xy"), shard(B, 7002, hosts="xy"), shard(C, 7004, hosts="yx")]
     assert plan_switchovers(shards) == []
     ((node, before),) = plan_switchovers([*shards[:2], shard(C, 7004, hosts="xy")])

@@ -11,21 +11,21 @@ CONFIG = UpOptions(nodes=1, replicas=0, settings={"user": LINES}).new_config()
 PATH = Path("here")
 
 
-def test_the_same_words_as_always_are_no_news() -> None:
+def test_unchanged_users_produce_no_notes() -> None:
     assert without_user_changes(PATH, CONFIG, {"user": LINES, "hz": "20"}) == ({"hz": "20"}, [])
 
 
-def test_no_user_is_changed_or_removed() -> None:
+def test_existing_users_are_neither_changed_nor_removed() -> None:
     settings, [changed, left_out] = without_user_changes(PATH, CONFIG, {"user": "bob on >other"})
     assert settings == {}
-    assert "bob stays as it is" in changed
+    assert "bob is unchanged" in changed
     assert "cy stays until `pycluster acl delete cy --dir here`" in left_out
     assert without_user_changes(PATH, CONFIG, {"user": ""})[0] == {}
 
 
-def test_a_new_user_is_added_here_and_a_deleted_one_is_not() -> None:
+def test_new_user_is_added_locally_but_deleted_user_is_not_restored() -> None:
     config = CONFIG.with_cluster_wide_values({"user bob": ClusterWideValue(value="", version=3)})
     settings, [note] = without_user_changes(PATH, config, {"user": f"{LINES}\neve on nopass"})
-    assert note.startswith("only this host gets eve")
+    assert note.startswith("added eve on this host only")
     lines = config.with_settings(settings).settings["user"].split("\n")
     assert [line.split(" ")[0] for line in lines] == ["cy", "eve"]

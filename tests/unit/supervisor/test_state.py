@@ -33,12 +33,14 @@ def directory(tmp_path: Path) -> ClusterDirectory:
     return directory
 
 
-def test_a_state_that_is_cut_lost_or_anothers_is_refused_with_what_helps(directory: ClusterDirectory) -> None:
+def test_truncated_missing_or_foreign_state_is_rejected_with_rebuild_hint(
+    directory: ClusterDirectory,
+) -> None:
     path = directory.path / STATE_NAME
     whole = path.read_bytes()
     prepare_state(directory, CONFIG)
     path.write_bytes(whole[:100])
-    with pytest.raises(InputError, match=r"bus\.state is damaged .*--rebuild-state` makes it again"):
+    with pytest.raises(InputError, match=r"bus\.state is damaged .*rebuild it .*--rebuild-state`"):
         prepare_state(directory, CONFIG)
     write_initial_state(directory, UpOptions(nodes=2, replicas=1).new_config())
     with pytest.raises(InputError, match=r"bus\.state is another cluster's .*--rebuild-state"):
@@ -46,12 +48,12 @@ def test_a_state_that_is_cut_lost_or_anothers_is_refused_with_what_helps(directo
     path.unlink()
     with pytest.raises(InputError, match=r"bus\.state is lost.*--rebuild-state"):
         prepare_state(directory, CONFIG)
-    with pytest.raises(InputError, match="no node has kept a view"):
+    with pytest.raises(InputError, match="no node has saved a view"):
         prepare_state(directory, CONFIG, rebuild=True)
     assert not path.exists()
 
 
-def test_an_old_copy_of_the_state_is_refused_and_made_anew_from_what_a_node_has_heard(
+def test_outdated_state_is_rejected_and_rebuilt_from_saved_view(
     directory: ClusterDirectory,
 ) -> None:
     cluster_map = load_cluster_map(directory)
@@ -59,14 +61,14 @@ def test_an_old_copy_of_the_state_is_refused_and_made_anew_from_what_a_node_has_
     folder = directory.node_directory(CONFIG.nodes[0])
     folder.mkdir(parents=True)
     save_view(folder, build_view(later, {}, version=1))
-    with pytest.raises(InputError, match=r"bus\.state is an old copy .*--rebuild-state"):
+    with pytest.raises(InputError, match=r"bus\.state is out of date .*--rebuild-state"):
         prepare_state(directory, CONFIG)
     prepare_state(directory, CONFIG, rebuild=True)
     assert load_cluster_map(directory).version == later.version
     prepare_state(directory, CONFIG)
 
 
-def test_where_others_decide_too_the_state_may_be_behind_what_a_node_has_heard(
+def test_state_may_lag_behind_saved_view_if_there_are_other_voters(
     directory: ClusterDirectory,
 ) -> None:
     state_file, memory = load(directory.path / STATE_NAME)
@@ -84,7 +86,7 @@ def test_where_others_decide_too_the_state_may_be_behind_what_a_node_has_heard(
     prepare_state(directory, CONFIG)
 
 
-def test_nodes_that_an_old_copy_of_the_configuration_lacks_are_known_from_the_state(
+def test_nodes_missing_from_outdated_config_are_found_in_state(
     directory: ClusterDirectory,
 ) -> None:
     assert nodes_missing_from_config(directory, CONFIG) == ()
@@ -92,7 +94,7 @@ def test_nodes_that_an_old_copy_of_the_configuration_lacks_are_known_from_the_st
     assert nodes_missing_from_config(directory, CONFIG.without_nodes([replica.node_id])) == (replica,)
 
 
-def test_a_state_that_cannot_be_written_is_refused_before_anything_starts(
+def test_unwritable_state_is_rejected_before_startup(
     directory: ClusterDirectory, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     # Patch `open`, because file permissions have no effect if the tests run as root.

@@ -51,7 +51,7 @@ def told(monkeypatch: pytest.MonkeyPatch, folder: Path, port: int, password: str
 
 
 @pytest.mark.parametrize("password", ["", "word"])
-def test_nodes_that_know_no_secret_are_told_to_save_as_well(
+def test_node_without_member_login_is_also_configured_to_save(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path, port: int, password: str
 ) -> None:
     login = [("AUTH", password)] if password else []
@@ -59,5 +59,7 @@ def test_nodes_that_know_no_secret_are_told_to_save_as_well(
     assert told(monkeypatch, tmp_path, port, password) == [*login, setting]
 
 
-def test_nobody_else_hears_their_password(monkeypatch: pytest.MonkeyPatch, tmp_path: Path, port: int) -> None:
+def test_password_is_not_sent_to_port_that_node_does_not_own(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path, port: int
+) -> None:
     assert told(monkeypatch, tmp_path, port - 1, "word") == []

@@ -27,7 +27,7 @@ def unit(monkeypatch: pytest.MonkeyPatch, tmp_path: Path, capfd: pytest.CaptureF
     return run
 
 
-def test_a_unit_runs_this_installation_in_this_folder(unit, tmp_path: Path) -> None:
+def test_unit_runs_current_installation_in_current_directory(unit, tmp_path: Path) -> None:
     fields, errors = unit()
     assert errors == ""
     assert fields["WorkingDirectory"] == str(tmp_path)
@@ -47,7 +47,7 @@ def test_unit_restarts_after_any_failure_without_a_start_limit(unit, command: st
     assert "RestartPreventExitStatus" not in fields
 
 
-def test_words_arrive_as_they_were_typed(unit) -> None:
+def test_arguments_are_escaped_in_exec_start(unit) -> None:
     command = unit("up", "--nodes", "3", "--replicas", "0", "--requirepass", 'a b%h$HOME"\\')[0]["ExecStart"]
     assert command.endswith(' up --nodes 3 --replicas 0 --requirepass "a b%%h$$HOME\\"\\\\"')
 
@@ -57,8 +57,8 @@ def test_words_arrive_as_they_were_typed(unit) -> None:
     [
         (("status",), "systemd can run up, node, witness, not 'status'"),
         (("up", "--nodess", "3"), "unknown option --nodess; did you mean --nodes?"),
-        (("up", "--detach"), "leave out --detach"),
-        (("up", "--daemonize", "yes"), "leave out --daemonize"),
+        (("up", "--detach"), "remove --detach"),
+        (("up", "--daemonize", "yes"), "remove --daemonize"),
         (("up", "--cache", "8gbb"), "8gbb"),
         (("up", "--maxmemory-policy", "allkeys-lur"), "allkeys-lur"),
         (("up", "--nodes", "3", "--replicas", "1"), "try"),
@@ -66,7 +66,7 @@ def test_words_arrive_as_they_were_typed(unit) -> None:
         (("node", "--maxmemory", "much"), "much"),
     ],
 )
-def test_what_could_not_run_makes_no_unit(unit, words: tuple[str, ...], complaint: str) -> None:
+def test_invalid_command_produces_no_unit(unit, words: tuple[str, ...], complaint: str) -> None:
     fields, errors = unit(*words)
     assert fields == {}
     assert complaint in errors
@@ -80,7 +80,7 @@ def test_what_could_not_run_makes_no_unit(unit, words: tuple[str, ...], complain
         ("node", "--cluster-enabled", "yes", "--cluster-port", "18999", "--cluster-node-timeout", "5000"),
     ],
 )
-def test_checking_options_starts_and_writes_nothing(unit, tmp_path: Path, words: tuple[str, ...]) -> None:
+def test_option_validation_has_no_side_effects(unit, tmp_path: Path, words: tuple[str, ...]) -> None:
     fields, errors = unit(*words)
     assert (errors, list(tmp_path.iterdir())) == ("", [])
     assert fields["ExecStart"].endswith(" ".join(words))
@@ -121,7 +121,7 @@ def run_in(directory: Path, monkeypatch, capfd, *words: str):
 
 
 @pytest.mark.parametrize("name", ["a\nExecStartPre=false", "a\rb", "a\x1bb", "a\udcff"])
-def test_directory_that_a_unit_cannot_name_is_rejected(tmp_path, monkeypatch, capfd, name):
+def test_directory_name_with_control_characters_is_rejected(tmp_path, monkeypatch, capfd, name):
     assert run_in(tmp_path / name, monkeypatch, capfd, "witness") == (2, "")
 
 

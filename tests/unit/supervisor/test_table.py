@@ -23,7 +23,7 @@ PRIMARY = NodeReport(
 REPLICA = attrs.evolve(PRIMARY, name="7001", port=7001, role="replica", primary="7000", slots=())
 
 
-def test_a_row_says_all_there_is_to_say() -> None:
+def test_rows_show_all_columns() -> None:
     lines = table_lines([PRIMARY, REPLICA], (*COLUMNS, *USAGE_COLUMNS), width=None)
     assert lines == [
         "port  role             slots    pid  state    cpu    memory    restarts  uptime",
@@ -32,7 +32,7 @@ def test_a_row_says_all_there_is_to_say() -> None:
     ]
 
 
-def test_a_narrow_table_goes_without_what_can_best_be_missed() -> None:
+def test_narrow_table_drops_least_important_columns() -> None:
     columns = (*COLUMNS, *REPLICATION_COLUMNS, *USAGE_COLUMNS)
     titles = [table_lines([PRIMARY, REPLICA], columns, width=width)[0].split() for width in (70, 50, 10)]
     assert titles == [
@@ -42,7 +42,7 @@ def test_a_narrow_table_goes_without_what_can_best_be_missed() -> None:
     ]
 
 
-def test_a_node_without_a_process_has_dashes() -> None:
+def test_stopped_node_shows_dashes() -> None:
     gone = attrs.evolve(
         PRIMARY, role=None, slots=(), pid=None, state="stopped", cpu_percent=None, memory_bytes=None
     )
@@ -50,12 +50,12 @@ def test_a_node_without_a_process_has_dashes() -> None:
     assert line.split() == ["7000", "-", "-", "-", "stopped", "-", "-"]
 
 
-def test_scattered_slots_are_counted() -> None:
+def test_scattered_slots_are_shown_as_a_count() -> None:
     scattered = attrs.evolve(PRIMARY, slots=tuple((start, start + 9) for start in range(0, 10_000, 100)))
     assert "1000 in 100 ranges" in table_lines([scattered], COLUMNS, width=None)[1]
 
 
-def test_durations_are_as_precise_as_they_are_long() -> None:
+def test_duration_precision_depends_on_magnitude() -> None:
     for seconds, text in ((5, "5s"), (65, "1m 5s"), (3_600, "1h 0m"), (90_000, "1d 1h")):
         row = table_lines([attrs.evolve(PRIMARY, uptime_s=seconds)], USAGE_COLUMNS, width=None)[1]
         assert row.endswith(f"  {text}")

@@ -7,7 +7,7 @@ from pycluster.supervisor.diagnostics.tail import Tail
 from pycluster.supervisor.processes.log_tail import last_log_message, log_size
 
 
-def test_the_last_lines_then_only_new_whole_ones(tmp_path: Path) -> None:
+def test_tail_returns_last_lines_then_only_complete_new_lines(tmp_path: Path) -> None:
     file = tmp_path / "node.log"
     file.write_text("one\ntwo\nthree\nhal")
     tail = Tail("7000", file)
@@ -18,7 +18,7 @@ def test_the_last_lines_then_only_new_whole_ones(tmp_path: Path) -> None:
     assert tail.new_lines() == ["half", "next"]
 
 
-def test_a_file_that_comes_later_or_is_cut_is_read_from_its_start(tmp_path: Path) -> None:
+def test_new_or_truncated_file_is_read_from_start(tmp_path: Path) -> None:
     file = tmp_path / "node.log"
     tail = Tail("7000", file)
     assert tail.last_lines(5) == []
@@ -28,7 +28,7 @@ def test_a_file_that_comes_later_or_is_cut_is_read_from_its_start(tmp_path: Path
     assert tail.new_lines() == ["cut"]
 
 
-def test_a_file_that_was_renamed_is_read_to_its_end_and_then_the_new_one(tmp_path: Path) -> None:
+def test_rotated_file_is_drained_before_new_file(tmp_path: Path) -> None:
     file = tmp_path / "node.log"
     file.write_text("one\n")
     tail = Tail("7000", file)
@@ -41,7 +41,7 @@ def test_a_file_that_was_renamed_is_read_to_its_end_and_then_the_new_one(tmp_pat
     assert tail.new_lines() == []
 
 
-def test_the_last_lines_of_a_long_file_are_found_from_its_end(tmp_path: Path) -> None:
+def test_last_lines_of_long_file_are_found(tmp_path: Path) -> None:
     file = tmp_path / "node.log"
     lines = [f"{number} {'x' * (number % 200)}" for number in range(3_000)]
     file.write_text("\n".join(lines) + "\n")
@@ -51,14 +51,14 @@ def test_the_last_lines_of_a_long_file_are_found_from_its_end(tmp_path: Path) ->
         assert tail.new_lines() == []
 
 
-def test_the_last_words_are_those_that_say_something(tmp_path: Path) -> None:
+def test_last_log_message_skips_decoration_lines(tmp_path: Path) -> None:
     file = tmp_path / "node.log"
     assert last_log_message(file) == ""
     file.write_text("INFO starting\n    | ValueError: no such port\n    +----------\n")
     assert last_log_message(file) == "ValueError: no such port"
 
 
-def test_the_last_words_of_an_earlier_process_are_passed_over(tmp_path: Path) -> None:
+def test_last_log_message_ignores_output_of_earlier_process(tmp_path: Path) -> None:
     file = tmp_path / "node.log"
     file.write_text("address in use\n")
     size = log_size(file)
@@ -70,13 +70,13 @@ def test_the_last_words_of_an_earlier_process_are_passed_over(tmp_path: Path) ->
     assert last_log_message(file, since_bytes=size) == "anew"
 
 
-def test_no_lines_wanted_means_none(tmp_path: Path) -> None:
+def test_zero_last_lines_returns_nothing(tmp_path: Path) -> None:
     file = tmp_path / "node.log"
     file.write_text("one\n")
     assert Tail("7000", file).last_lines(0) == []
 
 
-def test_lines_of_several_logs_come_in_the_order_of_their_times() -> None:
+def test_logs_are_merged_in_timestamp_order() -> None:
     lines = {
         "bus": [
             "2026-01-01T10:00:00.001Z INFO one",

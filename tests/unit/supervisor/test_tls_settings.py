@@ -20,25 +20,25 @@ def settings(authority: Authority) -> dict[str, str]:
     return authority.certify("host")
 
 
-def test_a_cluster_without_certificates_has_nothing_to_check() -> None:
+def test_cluster_without_tls_passes_unless_auth_clients_user_is_set() -> None:
     assert check_tls({"maxmemory": "1gb"}, has_hosts=True, is_new=True) == []
     assert certificate_warnings({}, has_hosts=True) == []
-    with pytest.raises(InputError, match="--tls-auth-clients-user needs certificates"):
+    with pytest.raises(InputError, match="--tls-auth-clients-user requires client certificates"):
         check_tls({"tls-auth-clients-user": "URI"}, has_hosts=True, is_new=True)
 
 
-def test_what_is_missing_for_tls_is_named(settings: dict[str, str]) -> None:
+def test_missing_or_conflicting_tls_option_is_named(settings: dict[str, str]) -> None:
     for missing, others, has_hosts, complaint in (
         ("tls-cert-file", {}, False, "--tls-key-file needs --tls-cert-file"),
         ("tls-key-file", {}, False, "--tls-cert-file needs --tls-key-file"),
-        ("tls-ca-cert-file", {}, False, "--tls-auth-clients no lets them in without"),
-        ("tls-ca-cert-file", {"tls-auth-clients": "no"}, True, "hosts check each other's certificates"),
-        ("", {"tls-port": "6380"}, False, "--tls-port is for a server alone"),
+        ("tls-ca-cert-file", {}, False, "--tls-ca-cert-file is required.*--tls-auth-clients no"),
+        ("tls-ca-cert-file", {"tls-auth-clients": "no"}, True, "hosts verify each other's certificates"),
+        ("", {"tls-port": "6380"}, False, "--tls-port is only for a standalone node"),
         (
             "",
             {"tls-auth-clients": "no", "tls-auth-clients-user": "CN"},
             False,
-            "needs certificates of clients",
+            "requires client certificates",
         ),
         ("", {"tls-key-file": "/no/such.key"}, False, "cannot read /no/such.key: No such file"),
     ):
@@ -50,18 +50,20 @@ def test_what_is_missing_for_tls_is_named(settings: dict[str, str]) -> None:
         assert check_tls({**alone, "tls-auth-clients": "no", **freed}, has_hosts=has_hosts, is_new=True) == []
 
 
-def test_no_cluster_begins_with_an_expired_certificate_but_one_that_had_it_starts(
+def test_expired_certificate_fails_new_cluster_but_only_warns_for_existing_one(
     authority: Authority,
 ) -> None:
     expired = authority.certify("old", days=0)
-    with pytest.raises(InputError, match=r"TLS is not possible: the certificate .*old.crt has expired on"):
+    with pytest.raises(InputError, match=r"cannot enable TLS: the certificate .*old.crt expired on"):
         check_tls(expired, has_hosts=True, is_new=True)
     [note] = check_tls(expired, has_hosts=True, is_new=False)
-    assert "has expired on" in note
+    assert "expired on" in note
     assert certificate_warnings(expired, has_hosts=True) == [note]
 
 
-def test_files_are_meant_from_where_the_user_is(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_relative_paths_resolve_against_working_directory(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.chdir(tmp_path)
     settings = with_absolute_files({"tls-cert-file": "server.crt", "maxmemory": "1gb"})
     assert settings == {"tls-cert-file": str(tmp_path / "server.crt"), "maxmemory": "1gb"}

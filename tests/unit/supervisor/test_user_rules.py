@@ -6,14 +6,14 @@ from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.settings.user_rules import apply_user_rules, split_user_args
 
 
-def test_rules_are_added_to_those_that_the_user_has() -> None:
+def test_rules_are_appended_to_existing_rules() -> None:
     settings = {"user": "ada on ~a* +@read", "requirepass": "word"}
     assert "+@read +set" in apply_user_rules(settings, "ada", ["+set"])
     assert apply_user_rules(settings, "default", []).startswith("default on #")
     assert apply_user_rules({}, "default", []).startswith("default on nopass")
 
 
-def test_name_and_rules_may_be_in_one_pair_of_quotes() -> None:
+def test_name_and_rules_may_share_one_argument() -> None:
     for words in (["ada", "on >secret ~*"], ["ada on >secret ~*"], ["ada", "on", ">secret", "~*"]):
         assert split_user_args(words) == ["ada", "on", ">secret", "~*"]
     for words in (["ada", ">two words"], ["ada", "(+get ~x)"], ["ada"]):
@@ -25,13 +25,13 @@ def test_name_and_rules_may_be_in_one_pair_of_quotes() -> None:
 @pytest.mark.parametrize(
     ("words", "text"),
     [
-        (["carl", "on", "secret"], "carl: Syntax error in rule 2: a password is '>PASSWORD', keys are"),
+        (["carl", "on", "secret"], "carl: Syntax error in rule 2: use '>PASSWORD' for a password"),
         (["carl", "on", "+@raed", "~*"], "in rule 2 (+@raed)"),
-        (["on", "carl", ">secret"], "the user's name comes first"),
-        ([">secret", "carl", "on"], "the user's name comes first"),
+        (["on", "carl", ">secret"], "give the user name first"),
+        ([">secret", "carl", "on"], "give the user name first"),
     ],
 )
-def test_the_wrong_rule_is_named_but_no_password(words: list[str], text: str) -> None:
+def test_invalid_rule_is_identified_without_leaking_password(words: list[str], text: str) -> None:
     with pytest.raises(InputError) as error:
         apply_user_rules({}, words[0], words[1:])
     assert text in str(error.value)

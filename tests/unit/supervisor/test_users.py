@@ -13,15 +13,15 @@ from pycluster.supervisor.settings.users import accepts_password, check_password
 GUARDED = "default off\nada on #aa ~* +@all"
 
 
-def test_who_adds_a_user_does_not_open_the_cluster_to_everybody() -> None:
+def test_replacing_users_keeps_default_user_disabled() -> None:
     after = with_users({"user": GUARDED}, {"user": "bob on #bb"})
     assert after == {"user": "default off\nbob on #bb"}
-    assert describe_changes({"user": GUARDED}, after) == ["user has changed", "no users any more: ada"]
+    assert describe_changes({"user": GUARDED}, after) == ["user has changed", "deleted users: ada"]
     assert with_users({"user": GUARDED}, {"user": "default on nopass"}) == {"user": "default on nopass"}
     assert with_users({"user": GUARDED}, {"user": ""}) == {"user": ""}
 
 
-def test_the_default_user_of_an_acl_file_stays_as_well(tmp_path: Path) -> None:
+def test_default_user_from_acl_file_is_preserved(tmp_path: Path) -> None:
     users = tmp_path / "users.acl"
     users.write_text("user default on #cc ~* +@all\nuser ada on nopass\n")
     after = with_users({"aclfile": str(users)}, {"user": "bob on #bb"})
@@ -29,7 +29,7 @@ def test_the_default_user_of_an_acl_file_stays_as_well(tmp_path: Path) -> None:
     assert with_users({"user": GUARDED}, {"aclfile": str(users)}) == {"user": "", "aclfile": str(users)}
 
 
-def test_a_new_password_is_that_of_the_default_user_wherever_it_is(tmp_path: Path) -> None:
+def test_requirepass_updates_default_user_wherever_it_is_defined(tmp_path: Path) -> None:
     before = {"user": "default on #aa ~* +@all\nada off"}
     once = with_users(before, {"requirepass": "new"})
     default, ada = once["user"].split("\n")
@@ -45,7 +45,7 @@ def test_a_new_password_is_that_of_the_default_user_wherever_it_is(tmp_path: Pat
         check_password({"aclfile": str(users)}, {"requirepass": "new"})
 
 
-def test_whether_a_password_is_that_of_the_default_user() -> None:
+def test_accepts_password_checks_default_user() -> None:
     settings = with_users({"user": "default on nopass\nada on nopass"}, {"requirepass": "new"})
     assert (
         accepts_password(settings, "new"),

@@ -28,7 +28,7 @@ def directory(tmp_path: Path, config: ClusterConfig) -> ClusterDirectory:
     return directory
 
 
-def test_a_process_says_of_which_version_it_is_or_is_not_taken_over(
+def test_process_without_version_record_blocks_online_upgrade(
     directory: ClusterDirectory, config: ClusterConfig
 ) -> None:
     bus, node = FileLock(directory.bus_pid_file), FileLock(directory.node_file(config.nodes[0]))
@@ -38,7 +38,7 @@ def test_a_process_says_of_which_version_it_is_or_is_not_taken_over(
     node.write({"run_id": "of a version before"})
     try:
         assert running_versions(directory, config) == {"bus": VERSION, "7000": ""}
-        with pytest.raises(InputError, match="7000: of a version that this one cannot take over from"):
+        with pytest.raises(InputError, match="7000: running an old version that cannot be upgraded online"):
             check_upgrade(directory, config)
         node.write(release_record())
         check_upgrade(directory, config)
@@ -47,7 +47,7 @@ def test_a_process_says_of_which_version_it_is_or_is_not_taken_over(
         node.release()
 
 
-def test_a_version_that_cannot_read_what_is_stored_is_refused(
+def test_version_that_cannot_read_stored_format_is_rejected(
     directory: ClusterDirectory, config: ClusterConfig
 ) -> None:
     bus = FileLock(directory.bus_pid_file)
@@ -55,13 +55,15 @@ def test_a_version_that_cannot_read_what_is_stored_is_refused(
     later = FORMATS["bus.state"] + 1
     bus.write({"version": "99.0", "formats": {**FORMATS, "bus.state": later, "another.file": 5}})
     try:
-        with pytest.raises(InputError, match=f"99.0 writes bus.state in format {later}, and this one reads"):
+        with pytest.raises(
+            InputError, match=f"99.0 writes bus.state in format {later}, but this version reads"
+        ):
             check_upgrade(directory, config)
     finally:
         bus.release()
 
 
-def test_versions_are_shown_while_they_differ() -> None:
+def test_versions_are_listed_only_when_mixed() -> None:
     assert mixed_version_notes({"bus": "1.0", "7000": "1.0"}) == []
     mixed = {"supervisor": "2.0", "bus": "2.0", "7000": "1.0", "7001": "", "host a at b:1": "1.0"}
     assert mixed_version_notes(mixed) == [
@@ -71,7 +73,7 @@ def test_versions_are_shown_while_they_differ() -> None:
     ]
 
 
-def test_the_version_of_dump_files_is_the_engines() -> None:
+def test_dump_version_matches_engine() -> None:
     source = Path(__file__).parents[3] / "node/engine/src/rdb/opcode.rs"
     versions = re.findall(r"VERSION: u16 = (\d+);", source.read_text())
     assert max(map(int, versions)) == DUMP_VERSION

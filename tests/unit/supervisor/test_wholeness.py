@@ -58,38 +58,38 @@ assert LOOK.cluster_map is not None
 CLUSTER_MAP = LOOK.cluster_map
 
 
-def test_nothing_is_missing_while_all_copies_count() -> None:
+def test_cluster_is_ready_when_all_replicas_are_in_sync() -> None:
     assert not_ready(LOOK) == []
     assert unreplicated_primaries(LOOK) == []
 
 
-def test_a_copy_on_another_host_that_does_not_count_yet_is_missing() -> None:
+def test_out_of_sync_remote_replica_is_not_ready() -> None:
     shards = (attrs.evolve(CLUSTER_MAP.shards[0], in_sync_set=()),)
     look = attrs.evolve(LOOK, cluster_map=attrs.evolve(CLUSTER_MAP, shards=shards))
     assert not_ready(look) == ["10.0.0.2:7001"]
     assert unreplicated_primaries(look) == ["7000"]
 
 
-def test_a_restarted_node_is_missing_until_the_charter_has_its_new_run() -> None:
+def test_restarted_node_is_not_ready_until_map_has_its_new_incarnation() -> None:
     assert not_ready(attrs.evolve(LOOK, incarnations={node_id(0): run_id(0, 2)})) == ["7000"]
 
 
-def test_a_host_that_is_away_is_missing_and_not_each_of_its_nodes() -> None:
+def test_fenced_host_is_listed_instead_of_its_nodes() -> None:
     hosts = (CLUSTER_MAP.hosts[0], attrs.evolve(CLUSTER_MAP.hosts[1], is_fenced=True))
     look = attrs.evolve(LOOK, cluster_map=attrs.evolve(CLUSTER_MAP, hosts=hosts))
     assert not_ready(look) == ["host ffffffff at 10.0.0.2:17000"]
 
 
-def test_without_a_host_that_decides_nobody_could_hand_over() -> None:
-    assert not_ready(attrs.evolve(LOOK, has_coordinator=False)) == ["a host that makes the changes"]
+def test_cluster_without_coordinator_is_not_ready() -> None:
+    assert not_ready(attrs.evolve(LOOK, has_coordinator=False)) == ["a coordinator"]
 
 
-def test_a_replica_without_its_link_is_missing() -> None:
+def test_syncing_replica_is_not_ready() -> None:
     report = attrs.evolve(LOOK.report, nodes=(node(0, "primary"), node(1, "replica", "sync")))
     assert not_ready(ClusterState(report=report)) == ["7001"]
 
 
-def test_a_copy_beside_its_primary_is_not_missed_while_one_on_another_host_confirms() -> None:
+def test_local_replica_is_not_required_while_remote_replica_is_in_sync() -> None:
     second = attrs.evolve(CLUSTER_MAP.members[0], node_id=node_id(2), port=7002)
     cluster_map = attrs.evolve(CLUSTER_MAP, members=(*CLUSTER_MAP.members, second))
     assert not_ready(attrs.evolve(LOOK, cluster_map=cluster_map)) == []
@@ -98,7 +98,7 @@ def test_a_copy_beside_its_primary_is_not_missed_while_one_on_another_host_confi
     assert len(not_ready(attrs.evolve(LOOK, cluster_map=alone))) == 2
 
 
-def test_a_node_can_do_without_what_other_shards_lack() -> None:
+def test_unsynced_peers_lists_only_other_members_of_the_shard() -> None:
     cluster_map = attrs.evolve(CLUSTER_MAP, shards=(attrs.evolve(CLUSTER_MAP.shards[0], in_sync_set=()),))
     look = attrs.evolve(LOOK, cluster_map=cluster_map)
     assert unsynced_peers(LOOK, node_id(0)) == {}
@@ -106,7 +106,7 @@ def test_a_node_can_do_without_what_other_shards_lack() -> None:
     assert unsynced_peers(look, node_id(1)) == {}
 
 
-def test_a_copy_that_gets_data_is_worth_waiting_for() -> None:
+def test_syncing_peer_is_marked_as_making_progress() -> None:
     mine = tuple(attrs.evolve(member, host_id=CLUSTER_MAP.hosts[0].host_id) for member in CLUSTER_MAP.members)
     report = attrs.evolve(LOOK.report, nodes=(node(0, "primary"), node(1, "replica", "sync")))
     look = attrs.evolve(LOOK, report=report, cluster_map=attrs.evolve(CLUSTER_MAP, members=mine))

@@ -3,17 +3,17 @@
 from pycluster.supervisor.wording import join_truncated, join_with_and, suggest
 
 
-def test_only_a_near_name_is_suggested() -> None:
+def test_only_similar_name_is_suggested() -> None:
     assert suggest("statsu", ["up", "status"]) == "; did you mean status?"
     assert suggest("dance", ["up", "status"]) == ""
 
 
-def test_many_names_are_cut_short() -> None:
+def test_long_name_list_is_truncated() -> None:
     assert join_truncated(["1", "2"]) == "1, 2"
     assert join_truncated([str(number) for number in range(1_000)]) == "0, 1, 2, 3, 4, 5, 6, 7, ..."
 
 
-def test_names_in_a_sentence_are_joined_by_a_word() -> None:
+def test_names_are_joined_with_and() -> None:
     assert join_with_and(["1"]) == "1"
     assert join_with_and(["1", "2", "3"]) == "1, 2 and 3"
     assert join_with_and([str(number) for number in range(1_000)]).endswith(", ...")

@@ -53,30 +53,30 @@ def check(place: str, stream: bytes = b"") -> Manifest:
         return backup.manifest
 
 
-def test_a_folder_a_file_and_a_stream_are_read_alike(folder: Path, archive: Path) -> None:
+def test_folder_archive_and_stream_are_read_identically(folder: Path, archive: Path) -> None:
     assert check(str(folder)) == check(str(archive)) == check("-", archive.read_bytes()) == MANIFEST
 
 
-def test_an_archive_can_be_unpacked_by_others(folder: Path, archive: Path, tmp_path: Path) -> None:
+def test_archive_is_a_standard_zip_file(folder: Path, archive: Path, tmp_path: Path) -> None:
     zipfile.ZipFile(archive).extractall(tmp_path / "unpacked")
     for path in folder.iterdir():
         assert (tmp_path / "unpacked" / path.name).read_bytes() == path.read_bytes()
 
 
-def test_an_altered_or_missing_file_is_named(folder: Path) -> None:
+def test_modified_or_missing_file_is_named(folder: Path) -> None:
     dump = folder / "slots-0-16383.rdb"
     dump.write_bytes(CONTENT[:-1])
-    with pytest.raises(BackupError, match=r"slots-0-16383.rdb is not what was written"):
+    with pytest.raises(BackupError, match=r"checksum mismatch in slots-0-16383.rdb"):
         check(str(folder))
     dump.unlink()
     with pytest.raises(BackupError, match=r"slots-0-16383.rdb is missing"):
         check(str(folder))
 
 
-def test_a_stream_that_is_cut_off_is_refused(archive: Path) -> None:
+def test_truncated_or_compressed_stream_is_rejected(archive: Path) -> None:
     with pytest.raises(BackupError, match="cut off"):
         check("-", archive.read_bytes()[:-30])
-    with pytest.raises(BackupError, match="unpack it first"):
+    with pytest.raises(BackupError, match="decompress it first"):
         check("-", b"\x28\xb5\x2f\xfd compressed")
 
 
@@ -85,42 +85,42 @@ def test_a_stream_that_is_cut_off_is_refused(archive: Path) -> None:
     [
         (b"", "it is empty$"),
         (b"PK", "cut off"),
-        (b"REDIS0011", "the RDB file ends too early"),
-        (b"VALKEY080", "the RDB file ends too early"),
-        (MANIFEST.to_bytes(), "name the folder"),
+        (b"REDIS0011", "the RDB file is truncated"),
+        (b"VALKEY080", "the RDB file is truncated"),
+        (MANIFEST.to_bytes(), "pass the folder"),
         (gzip.compress(CONTENT, mtime=0), "`gzip -dc"),
         (lzma.compress(CONTENT, preset=0), "`xz -dc"),
-        (CONTENT, "it is no backup: "),
+        (CONTENT, "it is not a backup: "),
     ],
     ids=["empty", "begun", "redis", "valkey", "manifest", "gzip", "xz", "other"],
 )
-def test_what_is_no_backup_is_called_what_it_is(content: bytes, cause: str, tmp_path: Path) -> None:
+def test_non_backup_input_is_identified_in_error(content: bytes, cause: str, tmp_path: Path) -> None:
     (tmp_path / "file").write_bytes(content)
     for place in ("-", str(tmp_path / "file")):
         with pytest.raises(BackupError, match=cause):
             check(place, content)
 
 
-def test_a_stream_that_cannot_be_kept_names_the_place(
+def test_spooling_failure_names_temp_directory(
     archive: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("TMPDIR", str(tmp_path / "nowhere"))
-    with pytest.raises(BackupError, match=r"nowhere cannot take it: No such file.*; TMPDIR names another"):
+    with pytest.raises(BackupError, match=r"nowhere: No such file.*; set TMPDIR"):
         check("-", archive.read_bytes())
     monkeypatch.setenv("TMPDIR", str(tmp_path))
     limits = resource.getrlimit(resource.RLIMIT_FSIZE)
     resource.setrlimit(resource.RLIMIT_FSIZE, (1_000, limits[1]))
     try:
-        with pytest.raises(BackupError, match=f"{tmp_path} cannot take it: File too large; TMPDIR names"):
+        with pytest.raises(BackupError, match=f"{tmp_path}: File too large; set TMPDIR"):
             check("-", archive.read_bytes())
     finally:
         resource.setrlimit(resource.RLIMIT_FSIZE, limits)
 
 
-def test_a_backup_of_a_later_format_is_refused_with_its_version(folder: Path) -> None:
+def test_backup_in_newer_format_is_rejected_with_its_version(folder: Path) -> None:
     manifest = folder / "backup.json"
     manifest.write_text(json.dumps({**json.loads(manifest.read_text()), "format": 2, "release": "9.0"}))
-    with pytest.raises(BackupError, match=r"made by pycluster 9\.0, in a format that this version"):
+    with pytest.raises(BackupError, match=r"created by pycluster 9\.0 in format 2"):
         check(str(folder))
 
 
@@ -157,7 +157,7 @@ def test_invalid_manifest_is_refused_in_a_folder_and_in_a_stream(case: str, tmp_
             check(place, stream.getvalue())
 
 
-def test_file_that_may_never_end_is_refused(folder: Path) -> None:
+def test_fifo_and_unsupported_zip_compression_are_rejected(folder: Path) -> None:
     (folder / "slots-0-16383.rdb").unlink()
     os.mkfifo(folder / "slots-0-16383.rdb")
     with pytest.raises(BackupError, match="not a regular file"):
@@ -175,13 +175,13 @@ def write_in_vain(writer: FolderWriter | StreamWriter) -> None:
         raise ZeroDivisionError
 
 
-def test_a_backup_that_fails_leaves_nothing(tmp_path: Path) -> None:
+def test_failed_backup_leaves_no_files(tmp_path: Path) -> None:
     with pytest.raises(ZeroDivisionError):
         write_in_vain(FolderWriter(tmp_path / "new" / "backup"))
     assert list((tmp_path / "new").iterdir()) == []
 
 
-def test_a_stream_that_fails_is_no_archive(tmp_path: Path) -> None:
+def test_failed_stream_backup_is_not_a_valid_archive(tmp_path: Path) -> None:
     path = tmp_path / "backup.zip"
     with path.open("wb") as output, pytest.raises(ZeroDivisionError):
         write_in_vain(StreamWriter(output.fileno()))
@@ -189,13 +189,13 @@ def test_a_stream_that_fails_is_no_archive(tmp_path: Path) -> None:
         check(str(path))
 
 
-def test_a_folder_with_something_in_it_is_left_alone(folder: Path) -> None:
-    with pytest.raises(BackupError, match="is there already"):
+def test_non_empty_folder_is_not_overwritten(folder: Path) -> None:
+    with pytest.raises(BackupError, match="already exists"):
         FolderWriter(folder)
     check(str(folder))
 
 
-def test_one_backup_at_a_time_is_written_to_a_folder(tmp_path: Path) -> None:
+def test_concurrent_backups_to_one_folder_are_refused(tmp_path: Path) -> None:
     place = tmp_path / "backup"
     # The leftover of a killed backup.
     place.with_name("backup.partial").mkdir()
@@ -218,7 +218,7 @@ def test_foreign_partial_folder_is_neither_reused_nor_emptied(case: str, tmp_pat
         partial.symlink_to(theirs)
     elif case == "another user":
         if os.geteuid():
-            pytest.skip("only root can give a folder to another user")
+            pytest.skip("only root can chown a folder to another user")
         os.chown(theirs, 12345, 12345)
     with pytest.raises(BackupError, match=f"backup.partial .*{case}"):
         FolderWriter(tmp_path / "backup")
@@ -244,7 +244,7 @@ def test_replacing_the_partial_folder_does_not_redirect_the_backup(tmp_path: Pat
     assert not (tmp_path / "backup").exists()
 
 
-def test_what_has_reached_the_disk_leaves_the_page_cache(tmp_path):
+def test_synced_data_is_dropped_from_page_cache(tmp_path):
     skip_unless_files_leave_memory(tmp_path)
     with FolderWriter(tmp_path / "backup") as writer, writer.file("large") as file:
         path = tmp_path / "backup.partial" / "large"
@@ -284,7 +284,7 @@ def test_existing_empty_folder_is_filled_in_place(name: str, tmp_path: Path) -> 
     assert {path.stat().st_mode & 0o777 for path in volume.iterdir() if path.name != "lost+found"} == {0o600}
 
 
-def test_dangling_symlink_gets_its_folder(tmp_path: Path) -> None:
+def test_target_of_dangling_symlink_is_created(tmp_path: Path) -> None:
     (tmp_path / "link").symlink_to("new")
     write_backup(tmp_path / "link")
     assert check(str(tmp_path / "new")) == MANIFEST
@@ -299,10 +299,10 @@ def test_partial_symlink_in_an_existing_folder_is_not_followed(tmp_path: Path) -
 
 def test_symlink_of_another_user_is_not_followed(tmp_path: Path) -> None:
     if os.geteuid():
-        pytest.skip("only root can give a symlink to another user")
+        pytest.skip("only root can chown a symlink to another user")
     (tmp_path / "link").symlink_to("theirs")
     os.lchown(tmp_path / "link", 12345, 12345)
-    with pytest.raises(BackupError, match="symlink of another user"):
+    with pytest.raises(BackupError, match="symlink owned by another user"):
         FolderWriter(tmp_path / "link")
 
 

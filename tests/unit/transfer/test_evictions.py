@@ -25,7 +25,7 @@ LRU = {POLICY: "allkeys-lru"}
         (LRU, "", {}, False),
     ],
 )
-def test_keys_are_exposed_by_settings_that_evict_more_kinds_of_them(
+def test_settings_that_widen_eviction_are_detected(
     port: int, old: dict[str, str], running: str, new: dict[str, str], is_exposed: bool
 ) -> None:
     before, after = (UpOptions(plain_ports=(6379,), settings=each).new_config() for each in (old, new))

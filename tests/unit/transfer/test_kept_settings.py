@@ -31,19 +31,19 @@ def restored(source: ClusterConfig, target: ClusterConfig) -> ClusterConfig:
     return options.with_memory(target).with_settings(options.settings)
 
 
-def test_what_config_set_gives_in_place_of_a_default_is_kept() -> None:
+def test_config_set_overrides_of_defaults_are_saved() -> None:
     assert portable_settings(cluster({})) == {}
     assert portable_settings(cluster({}, {"save": "900 1"})) == {"save": "900 1", STOP_WRITES: "yes"}
     assert portable_settings(cluster({}, {STOP_WRITES: "yes"})) == {STOP_WRITES: "yes"}
 
 
-def test_only_secrets_and_what_belongs_to_one_host_are_left_out() -> None:
+def test_only_secrets_and_per_host_settings_are_omitted() -> None:
     kept = {"rdb-del-sync-files": "yes", "import-mode": "no", "max-new-tls-connections-per-cycle": "2"}
     names = ("requirepass", "tls-key-file-pass", "aclfile", "cluster-config-file", "availability-zone")
     assert portable_settings(cluster(kept | dict.fromkeys(names, "x"))) == kept
 
 
-def test_a_setting_that_both_have_does_not_change_along_with_another() -> None:
+def test_matching_setting_is_not_changed_as_side_effect_of_restore() -> None:
     saving = cluster({"save": "900 1", STOP_WRITES: "no"})
     assert restored(saving, cluster({})).settings == saving.settings
     policy = {"maxmemory-policy": "noeviction"}
@@ -51,12 +51,12 @@ def test_a_setting_that_both_have_does_not_change_along_with_another() -> None:
     assert restored(cache, cluster(policy)).settings == cache.settings
 
 
-def test_a_maxmemory_that_has_overruled_the_cache_is_restored_without_it() -> None:
+def test_maxmemory_that_overrode_cache_is_restored_without_cache() -> None:
     settings = wanted(cluster({}, {"maxmemory": "80mb"}).with_cache("64mb"), cluster({}))
     assert (settings.shared, settings.cache) == ({"maxmemory": "80mb"}, None)
 
 
-def test_a_dry_run_names_each_change_with_both_values() -> None:
+def test_dry_run_lists_each_change_with_old_and_new_value() -> None:
     target = cluster({}, {"timeout": "5"}).with_cache("64mb")
     port = DataSet(plain_port=6379, parts=(), settings={"maxmemory": "20mb"})
     settings = wanted(cluster({"timeout": "77", "maxmemory": "80mb"}, {}), target, port)

@@ -25,12 +25,12 @@ from pycluster.transfer.cli import import_command
 )
 def test_a_second_source_or_target_is_refused(command: click.Command, option: str) -> None:
     command.make_context(command.name, ["place", option, "1"])
-    with pytest.raises(click.UsageError, match=f"{option} can be given only once"):
+    with pytest.raises(click.UsageError, match=f"{option} can only be given once"):
         command.make_context(command.name, ["place", option, "1", f"{option}=2"])
 
 
 @pytest.mark.parametrize("end", ["/3", "?db=3", "/x", "x"])
-def test_a_url_that_cannot_be_backed_up_is_wrong_input(end: str, tmp_path: Path) -> None:
+def test_unsupported_source_url_is_input_error(end: str, tmp_path: Path) -> None:
     words = [str(tmp_path / "backup"), "--from", f"redis://127.0.0.1:{free_port()}{end}"]
     with pytest.raises(InputError):
         backup.invoke(backup.make_context("backup", words))

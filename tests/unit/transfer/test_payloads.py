@@ -16,22 +16,22 @@ def payload(kind: int, value: bytes, version: int) -> bytes:
     return body + checksum.to_bytes(8, "little")
 
 
-def test_the_checksum_is_that_of_redis():
+def test_checksum_matches_redis():
     # The reply of Redis 7.0 to DUMP for the string "1".
     assert payload(0, b"\xc0\x01", 10) == b"\x00\xc0\x01\n\x00&x\xe7\xb6\xd1\x01\x11\xfc"
 
 
 @pytest.mark.parametrize(("kind", "first"), [(0, 9), (15, 9), (16, 10), (19, 10), (20, 11), (21, 11)])
 @pytest.mark.parametrize("version", [12, 80])
-def test_a_value_has_the_version_that_brought_its_type(kind: int, first: int, version: int):
+def test_version_is_lowered_to_first_that_supports_the_type(kind: int, first: int, version: int):
     assert lower_rdb_version(payload(kind, b"value", version)) == payload(kind, b"value", first)
 
 
-def test_what_stands_behind_a_string_stays():
+def test_trailing_data_after_string_is_preserved():
     # The engine stores memcached metadata after the value.
     assert lower_rdb_version(payload(0, b"\x01v\xfamore", 12)) == payload(0, b"\x01v\xfamore", 9)
 
 
-def test_other_payloads_stay():
+def test_other_payloads_are_unchanged():
     for kept in (payload(0, b"value", 6), payload(25, b"value", 12), payload(22, b"value", 80)):
         assert lower_rdb_version(kept) is kept

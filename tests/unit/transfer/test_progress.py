@@ -16,20 +16,20 @@ STATE = ProgressState(
 )
 
 
-def test_a_rate_is_that_of_the_last_moments() -> None:
+def test_rate_covers_only_recent_window() -> None:
     rate = RateMeter()
     assert rate.update(0, now_ms=0) == 0
     assert rate.update(1_000, now_ms=500) == 2_000
     assert rate.update(1_000, now_ms=4_000) == 0
 
 
-def test_a_rate_after_a_long_silence_is_that_of_the_silence() -> None:
+def test_rate_after_long_gap_is_averaged_over_gap() -> None:
     rate = RateMeter()
     rate.update(0, now_ms=0)
     assert rate.update(20_000, now_ms=10_000) == 2_000
 
 
-def test_a_slow_copy_is_not_said_to_stand_still() -> None:
+def test_progress_line_scales_rate_unit_and_shows_lag() -> None:
     assert format_progress(STATE, 40_000) == "5 of 20 keys, 40 kB/s"
     assert format_progress(STATE, 2_340_000) == "5 of 20 keys, 2.3 MB/s"
     following = attrs.evolve(STATE, copying=False, dirty_keys=2)

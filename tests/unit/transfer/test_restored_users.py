@@ -16,16 +16,16 @@ def test_a_new_cluster_gets_all_users():
     assert wanted([CLOSED, ADA], [OPEN]) == [CLOSED, ADA]
 
 
-def test_an_open_cluster_in_a_backup_opens_none():
+def test_passwordless_default_user_never_replaces_protected_one():
     for replace in (False, True):
         assert wanted([OPEN], [CLOSED], replace=replace) == []
 
 
-def test_the_password_of_a_cluster_in_use_stays():
+def test_default_user_of_cluster_in_use_is_kept():
     for replace in (False, True):
         assert wanted([CLOSED, ADA], [OPEN], replace=replace, is_new=False) == [ADA]
 
 
-def test_users_of_the_same_name_are_replaced_if_that_is_said():
+def test_existing_users_are_overwritten_only_with_replace():
     assert wanted([ADA], [OTHER_ADA, OPEN]) == []
     assert wanted([ADA], [OTHER_ADA, OPEN], replace=True) == [ADA]

@@ -46,7 +46,7 @@ async def refused(error: str) -> ChangeTracker:
     return changes
 
 
-async def test_keys_of_commands_that_are_refused_are_copied() -> None:
+async def test_keys_of_rejected_commands_are_marked_for_copying() -> None:
     changes = await refused("ERR syntax error")
     assert len(changes.stale) == 3 * FAILED_BATCHES_MAX
 
@@ -54,11 +54,11 @@ async def test_keys_of_commands_that_are_refused_are_copied() -> None:
 @pytest.mark.parametrize(
     ("error", "said"),
     [
-        ("CLUSTERDOWN Hash slot not served", "takes nothing any more: SET of key 'key:0': CLUSTERDOWN"),
-        ("OOM command not allowed", "the cluster is full: raise its maxmemory"),
+        ("CLUSTERDOWN Hash slot not served", "no longer accepting writes: SET of key 'key:0': CLUSTERDOWN"),
+        ("OOM command not allowed", "out of memory: raise its maxmemory"),
         ("NOPERM no permissions", "refuses key 'key:0': NOPERM"),
     ],
 )
-async def test_a_cluster_that_takes_nothing_ends_the_import(error: str, said: str) -> None:
+async def test_import_aborts_if_cluster_rejects_all_writes(error: str, said: str) -> None:
     with pytest.raises(TargetError, match=said):
         await refused(error)

@@ -18,7 +18,7 @@ from pycluster.transfer.source import Batch, Source
 HOST = "127.0.0.1"
 
 
-async def test_the_image_is_copied_when_the_cluster_has_it_and_not_when_it_was_read(
+async def test_snapshot_counts_as_applied_only_after_target_has_it(
     nursery: trio.Nursery,
 ) -> None:
     may_go_on = trio.Event()
@@ -58,7 +58,7 @@ async def test_the_image_is_copied_when_the_cluster_has_it_and_not_when_it_was_r
     nursery.cancel_scope.cancel()
 
 
-async def test_a_lost_link_is_made_again_as_often_as_that_brings_something(
+async def test_source_reconnects_as_long_as_it_makes_progress(
     nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(source_module, "RETRY_FIRST_S", 0.001)
@@ -85,7 +85,10 @@ async def test_a_lost_link_is_made_again_as_often_as_that_brings_something(
     async def take(batch: Batch) -> None:
         offsets.append(batch.offset)
 
-    with trio.fail_after(WAIT_TIMEOUT_S), pytest.RaisesGroup(pytest.RaisesExc(SourceError, match="for good")):
+    with (
+        trio.fail_after(WAIT_TIMEOUT_S),
+        pytest.RaisesGroup(pytest.RaisesExc(SourceError, match="cannot reconnect")),
+    ):
         await source.run(take)
     after = 100 + len(SET)
     assert asked[:4] == [b"-1", b"%d" % (after + 1), b"%d" % (after + len(SET) + 1), b"101"]
@@ -94,7 +97,7 @@ async def test_a_lost_link_is_made_again_as_often_as_that_brings_something(
     nursery.cancel_scope.cancel()
 
 
-async def test_a_source_that_ends_in_the_middle_is_named_with_the_reason(
+async def test_source_lost_mid_snapshot_raises_with_cause(
     nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(source_module, "RETRY_MAX_S", 0.001)
@@ -116,12 +119,12 @@ async def test_a_source_that_ends_in_the_middle_is_named_with_the_reason(
         pass
 
     nursery.start_soon(serve_once)
-    gone = "for good: Connection refused; check that it runs, then start the import again"
+    gone = "cannot reconnect to .*: Connection refused; check that it .*, then run the import again"
     with trio.fail_after(WAIT_TIMEOUT_S), pytest.RaisesGroup(pytest.RaisesExc(SourceError, match=gone)):
         await source.run(take)
 
 
-async def test_a_source_that_saves_is_waited_for_as_long_as_it_gives_signs_of_life(
+async def test_newline_keepalives_prevent_timeout_while_source_saves(
     nursery: trio.Nursery, mock_clock: trio.testing.MockClock
 ) -> None:
     """Keepalives arrive both before the PSYNC reply and before the snapshot."""

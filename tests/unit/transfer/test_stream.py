@@ -29,9 +29,7 @@ def feed(stream: SourceStream, data: bytes, cuts: list[int] | None = None) -> li
 
 
 @given(cuts=st.lists(st.integers(1, 60), max_size=30), marked=st.booleans())
-def test_keys_and_commands_come_in_their_order_however_the_stream_is_cut(
-    cuts: list[int], marked: bool
-) -> None:
+def test_parsing_is_independent_of_chunk_boundaries(cuts: list[int], marked: bool) -> None:
     stream = SourceStream(start(full=True))
     framed = b"$EOF:" + MARK + b"\r\n" + IMAGE + MARK if marked else b"$%d\r\n%s" % (len(IMAGE), IMAGE)
     record, *commands = feed(stream, b"\n\n" + framed + SET + PING, cuts)
@@ -46,14 +44,14 @@ def test_keys_and_commands_come_in_their_order_however_the_stream_is_cut(
     assert stream.offset == stream.received_offset == 100 + len(SET) + len(PING)
 
 
-def test_half_a_command_has_been_received_and_not_read() -> None:
+def test_partial_command_advances_only_received_offset() -> None:
     stream = SourceStream(start(full=False))
     assert feed(stream, SET[:10]) == []
     assert (stream.offset, stream.received_offset) == (100, 110)
 
 
 @given(args=st.lists(st.binary(max_size=120), min_size=1, max_size=120))
-def test_the_length_of_a_command_is_that_of_its_bytes(args: list[bytes]) -> None:
+def test_encoded_bytes_matches_resp_length(args: list[bytes]) -> None:
     encoded = b"*%d\r\n" % len(args) + b"".join(b"$%d\r\n%s\r\n" % (len(arg), arg) for arg in args)
     assert encoded_bytes(args) == len(encoded)
 
@@ -61,16 +59,16 @@ def test_the_length_of_a_command_is_that_of_its_bytes(args: list[bytes]) -> None
 @pytest.mark.parametrize(
     ("data", "text"),
     [
-        (b"+OK\r\n", "announces its image"),
-        (b"$x\r\n", "announces its image"),
-        (b"x" * 2_000, "announces its image"),
+        (b"+OK\r\n", "invalid snapshot header"),
+        (b"$x\r\n", "invalid snapshot header"),
+        (b"x" * 2_000, "invalid snapshot header"),
         (b"$9\r\nREDIS9999", "cannot be read"),
-        (b"$99\r\n" + IMAGE, "ends elsewhere"),
+        (b"$99\r\n" + IMAGE, "announced length"),
         (b"$EOF:" + MARK + b"\r\n" + IMAGE + b"n" * 40, "does not end"),
-        (b"$%d\r\n%s" % (len(IMAGE), IMAGE) + b":1\r\n", "where a command belongs"),
+        (b"$%d\r\n%s" % (len(IMAGE), IMAGE) + b":1\r\n", "expected a command"),
         (b"$%d\r\n%s" % (len(IMAGE), IMAGE) + b"nonsense\r\n", "cannot be read"),
     ],
 )
-def test_what_is_no_stream_is_reported(data: bytes, text: str) -> None:
+def test_malformed_stream_raises_source_error(data: bytes, text: str) -> None:
     with pytest.raises(SourceError, match=text):
         feed(SourceStream(start(full=True)), data)

@@ -30,7 +30,7 @@ def all_alive(_unix_ms: float) -> float:
     return 1.0
 
 
-def test_data_that_filled_a_server_fits_into_the_same_memory():
+def test_data_from_full_server_fits_target_with_same_memory():
     assert check_capacity(DATA, state(room=12), all_alive) == ""
 
 
@@ -60,7 +60,7 @@ def test_small_target_is_accepted_only_if_it_can_evict_enough(policies, persiste
             check_capacity(DATA, target, share_alive)
 
 
-def test_a_target_needs_room_for_its_replication_backlog_too():
+def test_capacity_check_includes_replication_backlog():
     check_capacity(DATA, state(room=13), all_alive)
     check_capacity(DATA, state(backlog=20), all_alive)
     check_capacity(DATA, state(room=26, backlog=20), all_alive)
@@ -68,18 +68,18 @@ def test_a_target_needs_room_for_its_replication_backlog_too():
         check_capacity(DATA, state(room=20, backlog=10), all_alive)
 
 
-def test_what_is_missing_needs_less_room():
+def test_keys_already_on_target_reduce_required_memory():
     check_capacity(DATA, state(room=4, keys=9_000), all_alive)
     with pytest.raises(TargetError):
         check_capacity(DATA, state(room=4, keys=6_000), all_alive)
 
 
-def test_slots_that_another_memory_has_now_may_have_lost_keys():
+def test_slots_served_by_new_dataset_may_have_lost_keys():
     before = state(a=PrimaryDataset(0b0011), b=PrimaryDataset(0b1100))
     assert state(a=PrimaryDataset(0b0111), b=PrimaryDataset(0b1000)).lost_slots(before) == 0
     assert state(a=PrimaryDataset(0b0011), c=PrimaryDataset(0b1100)).lost_slots(before) == 0b1100
 
 
-def test_evicted_keys_count_from_the_beginning_or_the_start_of_a_server():
+def test_evictions_are_counted_since_restore_start_or_server_restart():
     before = state(a=PrimaryDataset(1, evicted=5), b=PrimaryDataset(2, evicted=7))
     assert state(a=PrimaryDataset(1, evicted=6), c=PrimaryDataset(2, evicted=3)).evicted_since(before) == 4

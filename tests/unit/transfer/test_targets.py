@@ -10,27 +10,27 @@ JOBS = DataSet(plain_port=6379, parts=(Part(file="port-6379.rdb", keys=2),))
 CACHE = DataSet(plain_port=11211, parts=(Part(file="port-11211.rdb", keys=1),), is_memcached=True)
 
 
-def test_all_ports_that_are_missing_are_named_with_the_command_that_adds_them() -> None:
+def test_missing_ports_are_listed_with_command_to_add_them() -> None:
     assert missing_target_message([JOBS, CACHE], "pycluster up") == (
-        "the backup has data of ports 6379 and 11211, which this cluster lacks: "
-        "`pycluster up --plain-port 6379 --memcached-port 11211` adds them, "
-        "--only PORT --plain-port PORT restores one to another port, and --only slots the rest"
+        "the backup has data for ports 6379 and 11211, which this cluster does not have: run "
+        "`pycluster up --plain-port 6379 --memcached-port 11211` to add them, use --only PORT "
+        "--plain-port PORT to restore one to another port, or use --only slots to restore the rest"
     )
     assert missing_target_message([CACHE], "pycluster up") == (
-        "the backup has data of port 11211, which this cluster lacks: "
-        "`pycluster up --memcached-port 11211` adds it, "
-        "--only 11211 --plain-port PORT restores it to another port, and --only slots the rest"
+        "the backup has data for port 11211, which this cluster does not have: run `pycluster up "
+        "--memcached-port 11211` to add it, use --only 11211 --plain-port PORT to restore it to "
+        "another port, or use --only slots to restore the rest"
     )
 
 
-def test_data_without_keys_and_functions_needs_no_place() -> None:
+def test_data_set_without_keys_or_functions_is_empty() -> None:
     assert [each.is_empty for each in (JOBS, DataSet(plain_port=6379, parts=(Part(file="a"),)))] == [
         False,
         True,
     ]
 
 
-def test_parts_that_are_named_add_up() -> None:
+def test_repeated_only_options_accumulate() -> None:
     slots = DataSet(parts=())
     data = [slots, JOBS, CACHE]
     assert select_data_sets(data, ()) == data

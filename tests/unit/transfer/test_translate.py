@@ -69,7 +69,7 @@ def sent(actions: Sequence[object]) -> list[str]:
     ]
 
 
-def test_a_key_of_the_image_is_restored_over_what_there_is(translator: Translator) -> None:
+def test_snapshot_key_becomes_restore_with_replace(translator: Translator) -> None:
     (action,) = translator.translate(KeyRecord(0, b"k", 5, b"payload"))
     assert action == Send((b"RESTORE", b"k", 5, b"payload", b"REPLACE", b"ABSTTL"), (b"k",))
     (action,) = translator.translate(KeyRecord(0, b"k", None, b"payload"))
@@ -91,14 +91,14 @@ def test_a_key_of_the_image_is_restored_over_what_there_is(translator: Translato
         ("LASTSAVE", []),
     ],
 )
-def test_a_command_is_sent_on_or_cut_or_left_out(
+def test_command_is_forwarded_split_or_dropped(
     translator: Translator, text: str, commands: list[str]
 ) -> None:
     assert sent(translator.translate(command(text))) == commands
     assert not translator.changes.dirty
 
 
-def test_keys_of_a_command_that_no_cluster_can_do_are_left_for_the_end(translator: Translator) -> None:
+def test_keys_of_cross_slot_command_are_marked_dirty(translator: Translator) -> None:
     assert translator.translate(command("RENAME a b")) == []
     assert translator.changes.dirty == {b"a", b"b"}
     assert translator.translate(command("SET a 1")) == []
@@ -107,7 +107,7 @@ def test_keys_of_a_command_that_no_cluster_can_do_are_left_for_the_end(translato
     assert translator.changes.dirty == {b"a", b"b", b"{b}x"}
 
 
-def test_keys_that_only_a_server_knows_are_asked_for(translator: Translator) -> None:
+def test_movable_keys_are_resolved_by_server(translator: Translator) -> None:
     args = command("ZUNIONSTORE d 1 s").args
     assert translator.translate(command("ZUNIONSTORE d 1 s")) == [ResolveKeys(args, args)]
     assert translator.route(args, [b"{d}1", b"d"]) == [Send(args, [b"{d}1", b"d"])]
@@ -115,12 +115,12 @@ def test_keys_that_only_a_server_knows_are_asked_for(translator: Translator) -> 
     assert translator.changes.dirty == {b"d", b"s"}
 
 
-def test_a_command_that_was_renamed_at_the_source_is_sent_by_its_first_name(translator: Translator) -> None:
+def test_command_renamed_at_source_is_sent_under_original_name(translator: Translator) -> None:
     assert sent(translator.translate(command("SECRET k v"))) == ["SET k v"]
     assert translator.changes.touched == {b"k"}
 
 
-def test_keys_of_commands_that_the_cluster_does_not_know_are_copied(translator: Translator) -> None:
+def test_keys_of_commands_unknown_to_target_are_marked_for_copying(translator: Translator) -> None:
     assert translator.translate(command("LPUSHEX k EX 5 v")) == []
     assert translator.changes.stale == {b"k"}
     assert translator.translate(command("XGROUP RENAME s old new")) == []
@@ -134,19 +134,21 @@ def test_keys_of_commands_that_the_cluster_does_not_know_are_copied(translator: 
 
 
 @pytest.mark.parametrize("text", ["CLUSTER FLUSHSLOT 5 ASYNC", "TRIMSLOTS RANGES 1 0 5"])
-def test_slots_that_are_emptied_are_remembered(translator: Translator, text: str) -> None:
+def test_slot_flushes_are_counted(translator: Translator, text: str) -> None:
     assert translator.translate(command(text)) == []
     assert translator.changes.slot_flushes == 1
 
 
 @pytest.mark.parametrize("text", ["COMPACT all", "RIDDLE k v"])
-def test_what_nobody_can_explain_ends_the_import(translator: Translator, text: str) -> None:
-    with pytest.raises(SourceError, match=f"{text.split()[0]}, and nobody can tell which keys"):
+def test_command_with_unknown_effect_aborts_import(translator: Translator, text: str) -> None:
+    with pytest.raises(
+        SourceError, match=f"{text.split()[0]}, and the keys that it changed cannot be determined"
+    ):
         translator.translate(command(text))
 
 
 @pytest.mark.parametrize("is_resp2", [False, True])
-def test_keys_behind_their_number_are_found_by_the_commands_specification(is_resp2: bool) -> None:
+def test_keynum_key_spec_locates_keys(is_resp2: bool) -> None:
     def reply(**fields: Any) -> Any:
         pairs = [(name.encode(), value) for name, value in fields.items()]
         return [word for pair in pairs for word in pair] if is_resp2 else dict(pairs)
@@ -177,13 +179,13 @@ def test_keys_behind_their_number_are_found_by_the_commands_specification(is_res
     assert info.keys(command("ZUNIONSTORE d 1 a").args) is None
 
 
-def test_a_flush_of_the_only_source_empties_the_cluster(translator: Translator) -> None:
+def test_flush_of_only_source_flushes_target(translator: Translator) -> None:
     translator.translate(command("RENAME a b"))
     assert translator.translate(command("FLUSHALL")) == [Flush()]
     assert not translator.changes.dirty
 
 
-def test_what_a_cluster_cannot_have_ends_the_import(translator: Translator) -> None:
+def test_nonzero_database_or_disallowed_flush_aborts_import(translator: Translator) -> None:
     with pytest.raises(SourceError, match="database 3"):
         translator.translate(KeyRecord(3, b"k", None, b""))
     with pytest.raises(SourceError, match="emptied by FLUSHDB"):
@@ -194,12 +196,12 @@ def test_what_a_cluster_cannot_have_ends_the_import(translator: Translator) -> N
         translator.translate(command("SET k v"))
 
 
-def test_a_reply_that_is_no_table_is_refused() -> None:
+def test_malformed_command_reply_is_rejected() -> None:
     with pytest.raises(ValueError, match="COMMAND"):
         CommandTable.from_reply([[b"set"]])
 
 
-def test_a_transaction_stays_whole_where_its_keys_share_a_slot(translator: Translator) -> None:
+def test_transaction_stays_atomic_if_its_keys_share_a_slot(translator: Translator) -> None:
     def run(*lines: str) -> list[object]:
         return [action for line in lines for action in translator.translate(command(line))]
 
@@ -214,7 +216,7 @@ def test_a_transaction_stays_whole_where_its_keys_share_a_slot(translator: Trans
     assert sent(run("SET a w")) == ["SET a w"]
 
 
-def test_a_key_that_moves_between_primaries_is_copied_again_whichever_stream_is_first(
+def test_key_migrating_between_source_primaries_is_copied_again(
     translator: Translator,
 ) -> None:
     assert translator.translate(command("RESTORE-ASKING key 0 payload")) == []
