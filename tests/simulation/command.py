@@ -8,7 +8,7 @@ import time
 import attrs
 from simulation.faults import KINDS
 from simulation.invariants import BrokenRuleError
-from simulation.runs import PAUSE_MS, Plan, play, shorten
+from simulation.runs import PAUSE_MS, Plan, run_plan, shorten
 from simulation.traffic import measure
 from simulation.world import NODE_TIMEOUT_MS
 
@@ -35,7 +35,7 @@ def main() -> int:
         each = attrs.evolve(plan, seed=plan.seed + number)
         began = time.process_time()
         try:
-            run = play(each)
+            run = run_plan(each)
         except BrokenRuleError as exc:
             print(f"{exc}\n{_notes(exc)}")
             if options.shrink:

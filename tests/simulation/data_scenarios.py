@@ -109,7 +109,7 @@ def deleted_keys_stay_deleted(seed: int) -> None:
 
 def confirmed_on_two_disks(seed: int) -> None:
     """The primary and the replica that acknowledged a write are killed together; both have it on disk."""
-    world = started(seed, replicas=2, copies=1, fsync_always=True)
+    world = started(seed, replicas=2, ack_replicas=1, fsync_always=True)
     owner, quick, slow = _first(world, copies=2)
     slow.is_slow = True
     world.pass_time(600)

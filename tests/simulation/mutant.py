@@ -5,7 +5,7 @@ from contextlib import ExitStack, contextmanager
 from unittest.mock import patch
 
 import attrs
-from simulation.runs import Plan, play
+from simulation.runs import Plan, run_plan
 
 
 @attrs.frozen(kw_only=True)
@@ -25,7 +25,7 @@ class Mutant:
         """Run one seed with the patches applied; raise `BrokenRuleError` if the mutant is caught."""
         with self.at_work():
             if isinstance(self.shown_by, Plan):
-                play(attrs.evolve(self.shown_by, seed=seed))
+                run_plan(attrs.evolve(self.shown_by, seed=seed))
             else:
                 self.shown_by(seed)
 

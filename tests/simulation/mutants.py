@@ -81,7 +81,7 @@ def _promise_from_the_start(self: leases.LeaseGrantor, *args: Any, **kwargs: Any
 
 def _leave_at_once(self: InSyncSetTracker, shard: ShardRecord, *args: Any, **kwargs: Any) -> object:
     wanted = _decide(self, shard, *args, **kwargs)
-    if not isinstance(wanted, NodeDirective) or len(shard.in_sync_set) < kwargs["copies"]:
+    if not isinstance(wanted, NodeDirective) or len(shard.in_sync_set) < kwargs["ack_replicas"]:
         return wanted
     runs = tuple(run for run in shard.in_sync_set if run.run_id in wanted.proposed_in_sync_set)
     return ChangeInSyncSet(shard_id=shard.shard_id, entry_version=shard.entry_version, in_sync_set=runs)
@@ -104,6 +104,14 @@ def _hear_the_owner_alone(
     shard: ShardRecord, members: Iterable[MemberRecord], runs: IncarnationTable, rules: FailoverRules
 ) -> candidates.Candidates:
     return _look_at(shard, [each for each in members if each.node_id == shard.primary_id], runs, rules)
+
+
+def _own_accepted_map(self: Host) -> ClusterMap:
+    return self._consensus.acceptor.state.accepted
+
+
+def _matches_node_id_only(self: Process, shard: ShardRecord) -> bool:
+    return shard.primary_id == self.run.node_id
 
 
 def _has_paused_lately(self: Process) -> bool:
@@ -139,7 +147,7 @@ MUTANTS = (
         name="voter with stale state grants leases to fenced hosts",
         patches=(
             (StaleStateCheck, "may_grant_leases", lambda _self, **_kwargs: True),
-            (Host, "_latest_map", property(lambda self: self._consensus.acceptor.vote.accepted)),
+            (Host, "_latest_map", property(_own_accepted_map)),
         ),
         shown_by=yesterdays_memory,
     ),
@@ -206,7 +214,7 @@ MUTANTS = (
     ),
     Mutant(
         name="restarted process inherits the primary role of its node",
-        patches=((Process, "is_named", lambda self, shard: shard.primary_id == self.run.node_id),),
+        patches=((Process, "is_named", _matches_node_id_only),),
         shown_by=attrs.evolve(EVENTUAL, only=("kill_node",)),
     ),
     Mutant(

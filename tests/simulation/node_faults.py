@@ -23,7 +23,7 @@ class NodeFaults(Undoing):
             return "skip kill_node: no live process"
         self.world.kill(process.run)
         leads = process.shard is not None and process.shard.primary == process.run
-        return f"kill {process.run.node_id[-2:]}{', which owns its slots' if leads else ''}"
+        return f"kill {process.run.node_id[-2:]}{', a primary' if leads else ''}"
 
     def stop_node(self, rng: random.Random) -> str:
         """Stop a process, as SIGSTOP does, and resume it later."""

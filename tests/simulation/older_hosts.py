@@ -16,7 +16,7 @@ def as_heard(message: Any) -> Any:
     """
     if getattr(message, "protocol_version", 1) > VERSION_KNOWN_MAX:
         return None
-    for name in ("charter", "accepted"):
+    for name in ("cluster_map", "accepted"):
         cluster_map = getattr(message, name, None)
         if isinstance(cluster_map, ClusterMap):
             message = attrs.evolve(message, **{name: attrs.evolve(cluster_map, settings=NO_SETTINGS)})

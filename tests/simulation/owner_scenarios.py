@@ -27,7 +27,7 @@ def plain_port_loses_its_host(seed: int) -> None:
     """The host of a plain port's primary is partitioned. After the failover, all hosts route clients to the
     new primary.
     """
-    world = started(seed, replicas=2, copies=1)
+    world = started(seed, replicas=2, ack_replicas=1)
     shard_id = next(shard.shard_id for shard in world.cluster_map.shards if shard.plain_port)
     old = replace_owner(world, shard_id)
     new = owner_of(world, shard_id)
@@ -132,7 +132,7 @@ def late_acknowledgement(seed: int) -> None:
     """The reason for fencing in BookKeeper, and Jepsen in 2013: a primary without a quorum kept acknowledging
     writes.
     """
-    world = started(seed, replicas=2, copies=1)
+    world = started(seed, replicas=2, ack_replicas=1)
     shard_id = world.cluster_map.shards[0].shard_id
     owner = owner_of(world, shard_id)
     copies = [each for each in world.copies_of(shard_id) if each is not owner]
@@ -299,7 +299,7 @@ def slow_copy_is_left(seed: int) -> None:
     """Kafka's unclean leader election: the replica that acknowledged the writes is unreachable, and the other
     one lags.
     """
-    world = started(seed, replicas=2, copies=1)
+    world = started(seed, replicas=2, ack_replicas=1)
     shard_id = world.cluster_map.shards[0].shard_id
     owner = owner_of(world, shard_id)
     slow, quick = (each for each in world.copies_of(shard_id) if each is not owner)

@@ -267,7 +267,7 @@ class Process:
 
     def _confirm(self) -> None:
         """Reply to the writes that enough replicas have acknowledged."""
-        copies = self.world.copies
+        copies = self.world.ack_replicas
         shard = self.shard
         if not copies or shard is None or not self.world.hosts[self.host_id].lease_lasts:
             return
@@ -287,9 +287,9 @@ class Process:
         if there is any.
         """
         runs = set() if self.shard is None else {run.run_id for run in self.shard.in_sync_set}
-        if not self.world.copies:
+        if not self.world.ack_replicas:
             return not runs or any(self.acked.get(run_id, 0) >= length for run_id in runs)
         return self._enough(length, runs)
 
     def _enough(self, length: int, runs: set[str]) -> bool:
-        return sum(self.acked.get(run_id, 0) >= length for run_id in runs) >= self.world.copies
+        return sum(self.acked.get(run_id, 0) >= length for run_id in runs) >= self.world.ack_replicas

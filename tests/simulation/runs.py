@@ -105,7 +105,7 @@ class Run:
         )
 
 
-def play(plan: Plan) -> Run:
+def run_plan(plan: Plan) -> Run:
     """Execute a plan. If an invariant is violated, raise `BrokenRuleError` with the command that replays the
     run.
     """
@@ -117,7 +117,7 @@ def play(plan: Plan) -> Run:
         hosts=plan.hosts,
         shards=shards,
         replicas=replicas,
-        copies=plan.copies,
+        ack_replicas=plan.copies,
         pace=plan.pace,
         node_timeout_ms=plan.node_timeout_ms,
         is_mixed=plan.seed % MIXED_EVERY == 0,
@@ -190,12 +190,12 @@ def _blocks_writes(world: World, life: LocalNodeState | NodeGossip) -> bool:
     member, fault = world.members.get(life.node_id), life.replication_fault
     if member is None or fault is None:
         return False
-    return fault.blocks_writes and len(world.copies_of(member.shard_id)) > world.copies
+    return fault.blocks_writes and len(world.copies_of(member.shard_id)) > world.ack_replicas
 
 
 def _fails(plan: Plan) -> BrokenRuleError | None:
     try:
-        play(plan)
+        run_plan(plan)
     except BrokenRuleError as exc:
         return exc
     return None

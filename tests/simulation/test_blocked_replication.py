@@ -9,35 +9,37 @@ from unittest.mock import patch
 import pytest
 from simulation.invariants import BrokenRuleError
 from simulation.processes import Process
-from simulation.runs import Plan, play
+from simulation.runs import Plan, run_plan
 from simulation.staging import coordinator_of, hand_over, newest_cluster_map, owner_of, started, wait
+from simulation.world import World
 
 from pycluster.cluster.controller import partition_failover
 from pycluster.cluster.controller.replication_report import acknowledgement_waits, replication_stalls
+from pycluster.cluster.map.cluster_map import ShardRecord
 
 FAILOVER_MS = 9_000
 
 
-def cluster(seed=1, **options):
+def cluster(seed: int = 1, **options: object) -> World:
     """A world with one shard, by default in acknowledged mode with one node on each of three hosts."""
-    return started(seed, **{"shards": 1, "replicas": 2, "copies": 1, **options})
+    return started(seed, **{"shards": 1, "replicas": 2, "ack_replicas": 1, **options})
 
 
-def shard(world):
+def shard(world: World) -> ShardRecord:
     return newest_cluster_map(world).shards[-1]
 
 
-def primary(world):
+def primary(world: World) -> Process:
     return owner_of(world, shard(world).shard_id)
 
 
-def block(world, host_id, *, both_ways=False):
+def block(world: World, host_id, *, both_ways=False):
     """Drop the traffic to the node ports of a host, and with `both_ways` also its own connections."""
     for other in world.hosts.keys() - {host_id}:
         world.network.blocked |= {(other, host_id), (host_id, other)} if both_ways else {(other, host_id)}
 
 
-def wait_for_failover(world, old, most_ms=FAILOVER_MS):
+def wait_for_failover(world: World, old, most_ms=FAILOVER_MS):
     wait(
         world,
         lambda: world.owner(shard(world).shard_id) not in (None, old),
@@ -46,13 +48,13 @@ def wait_for_failover(world, old, most_ms=FAILOVER_MS):
     )
 
 
-def wait_for_acknowledged_write(world):
+def wait_for_acknowledged_write(world: World):
     node = primary(world)
     length = len(node.log)
     wait(world, lambda: node.confirmed > length, 5_000, "a write")
 
 
-def reports(world):
+def reports(world: World):
     """For each host, what its bus reports: the waits for acknowledgements, and the stalls."""
     cores = [host.core for host in world.hosts.values()]
     return [
@@ -67,7 +69,7 @@ def reports(world):
 @pytest.mark.parametrize("both_ways", [False, True])
 @pytest.mark.parametrize(
     "options",
-    [{}, {"shards": 2}, {"hosts": 5, "replicas": 3, "copies": 2}, {"files_first": True}],
+    [{}, {"shards": 2}, {"hosts": 5, "replicas": 3, "ack_replicas": 2}, {"fsync_always": True}],
     ids=["slots", "plain-port", "two-acknowledgements", "fsync"],
 )
 def test_unreachable_primary_is_replaced_once(options, both_ways):
@@ -119,7 +121,7 @@ def test_every_host_reports_noack_and_nothing_changes_if_no_placement_can_work()
 
 
 def test_eventual_mode_reports_the_stall_on_every_host_without_failover():
-    world = cluster(copies=0)
+    world = cluster(ack_replicas=0)
     old = primary(world)
     block(world, old.host_id)
     world.pass_time(15_000)
@@ -214,7 +216,7 @@ def test_replicas_of_the_previous_release_cause_no_failover():
     assert primary(world) is old
 
 
-def _block_while_the_primary_ignores_directives(world):
+def _block_while_the_primary_ignores_directives(world: World) -> Process:
     """Block a primary that does not pause; returns when the coordinator has ended its attempt."""
     old, version = primary(world), shard(world).entry_version
     handle_directive = type(old).handle_directive
@@ -269,4 +271,4 @@ def test_invariants_detect_a_promotion_without_fencing():
 @pytest.mark.parametrize("seed", range(1, 5))
 def test_invariants_hold_when_blocks_coincide_with_other_faults(seed):
     only = ("block_replication", "block_replication", "kill_node", "kill_bus", "hand_over", "move_slots")
-    play(Plan(seed=seed, nodes=9, copies=1, steps=12, pause_ms=4_000, only=only))
+    run_plan(Plan(seed=seed, nodes=9, copies=1, steps=12, pause_ms=4_000, only=only))

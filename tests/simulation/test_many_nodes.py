@@ -1,13 +1,13 @@
 """Large clusters over minutes of virtual time: bus traffic stays low while little changes."""
 
-from simulation.runs import Plan, play
+from simulation.runs import Plan, run_plan
 from simulation.traffic import MeteredWorld, measure
 
 from pycluster.cluster.messages.peers import HeartbeatReply, VoterReport
 
 
 def test_hundred_nodes_survive_minutes_of_faults_with_little_traffic():
-    run = play(Plan(seed=1, hosts=5, nodes=100, steps=20, pause_ms=6_000, pace=40.0))
+    run = run_plan(Plan(seed=1, hosts=5, nodes=100, steps=20, pause_ms=6_000, pace=40.0))
     world = run.world
     assert world.timeline.now > 100_000
     assert world.network.messages / len(world.hosts) / world.timeline.now * 1_000 < 100

@@ -2,6 +2,7 @@
 
 import pytest
 from simulation.invariants import BrokenRuleError
+from simulation.mutant import Mutant
 from simulation.mutants import MUTANTS
 
 TRIES = 100
@@ -12,7 +13,7 @@ def test_mutant_violates_an_invariant(mutant):
     assert any(breaks(mutant, seed) for seed in range(mutant.seed, mutant.seed + TRIES))
 
 
-def breaks(mutant, seed):
+def breaks(mutant: Mutant, seed: int) -> bool:
     try:
         mutant.run(seed)
     except BrokenRuleError:

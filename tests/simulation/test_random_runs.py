@@ -11,7 +11,7 @@ from pathlib import Path
 
 import attrs
 import pytest
-from simulation.runs import PAUSE_MS, Plan, play, shorten
+from simulation.runs import PAUSE_MS, Plan, run_plan, shorten
 
 TESTS = Path(__file__).resolve().parents[1]
 KINDS = [
@@ -25,22 +25,22 @@ KINDS = [
 ]
 
 
-def names(plan):
-    return f"{plan.hosts}-hosts-{plan.copies}-copies"
+def names(plan: Plan) -> str:
+    return f"{plan.hosts}-hosts-{plan.copies}-acks"
 
 
-@pytest.mark.parametrize("kind", KINDS, ids=names)
-def test_invariants_hold_under_random_faults(kind):
+@pytest.mark.parametrize("plan", KINDS, ids=names)
+def test_invariants_hold_under_random_faults(plan):
     # With the short pause, faults arrive before the cluster has recovered from the previous one.
     for seed, pause_ms in ((1, PAUSE_MS), (2, PAUSE_MS), (3, 400), (4, 400), (5, 400)):
-        run = play(attrs.evolve(kind, seed=seed, pause_ms=pause_ms))
+        run = run_plan(attrs.evolve(plan, seed=seed, pause_ms=pause_ms))
         assert run.world.invariants.counted
 
 
 def test_seed_replays_a_run_exactly():
     """The replay is identical across processes with different string hash seeds."""
     code = (
-        "from simulation.runs import *; run = play(Plan(seed=7, steps=10)); "
+        "from simulation.runs import *; run = run_plan(Plan(seed=7, steps=10)); "
         "print(run.world.timeline.now, run.world.network.messages, run.world.rng.random())"
     )
     runs = [

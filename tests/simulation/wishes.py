@@ -76,7 +76,7 @@ class UpOptions:
         return f"move {len(slots)} slots from shard {source.shard_id[-2:]} to {target.shard_id[-2:]}"
 
     def change_voters(self, rng: random.Random) -> str:
-        """Propose two voter changes in quick succession."""
+        """Propose two voter changes back to back."""
         coordinator = self.world.coordinator()
         if coordinator is None or coordinator.core is None:
             return "skip change_voters: no coordinator"
@@ -135,7 +135,7 @@ class UpOptions:
             for shard in cluster_map.shards
             for member in cluster_map.members_by_shard[shard.shard_id]
             if member.node_id != shard.primary_id
-            and len(cluster_map.members_by_shard[shard.shard_id]) > 2 + self.world.copies
+            and len(cluster_map.members_by_shard[shard.shard_id]) > 2 + self.world.ack_replicas
             and (shard_id is None or (shard_id != shard.shard_id and not shard.plain_port))
         ]
         if not replicas:

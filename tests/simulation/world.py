@@ -46,13 +46,13 @@ class World:
         hosts: The number of hosts. An odd number of them, at most five, are voters.
         shards: The number of shards. The nodes of a shard are on different hosts where possible.
         replicas: The number of replicas per primary.
-        copies: The number of replicas that must acknowledge a write; 0 in eventual mode.
+        ack_replicas: The number of replicas that must acknowledge a write; 0 in eventual mode.
         pace: Multiplies the intervals between writes and between replication ticks, to make large worlds
             cheaper.
         has_witness: Whether the last host is a witness: a voter without nodes.
         node_timeout_ms: How long a process or host may be unresponsive before it is considered failed.
         is_mixed: Whether some hosts understand only the messages of the first release.
-        files_first: Whether every write is on disk before its reply.
+        fsync_always: Whether every write is on disk before its reply.
     """
 
     def __init__(
@@ -62,20 +62,20 @@ class World:
         hosts: int = 3,
         shards: int = 3,
         replicas: int = 1,
-        copies: int = 0,
+        ack_replicas: int = 0,
         pace: float = 1.0,
         has_witness: bool = False,
         node_timeout_ms: int = NODE_TIMEOUT_MS,
         is_mixed: bool = False,
-        files_first: bool = False,
+        fsync_always: bool = False,
     ) -> None:
         self.rng = random.Random(seed)
         self.timeline = Timeline()
         self.network = Network(self.timeline, self.rng)
-        self.copies = copies
+        self.ack_replicas = ack_replicas
         self.pace = pace
         self.rules = FailoverRules(
-            ack_replicas=copies, node_timeout_ms=node_timeout_ms, fsync_always=files_first
+            ack_replicas=ack_replicas, node_timeout_ms=node_timeout_ms, fsync_always=fsync_always
         )
         self.invariants = Invariants(self)
         self.lost: set[tuple[HostId, type]] = set()

@@ -39,7 +39,7 @@ _BY_NAME: dict[str, st.SearchStrategy[Any]] = {
     "slot": st.integers(0, SLOT_COUNT - 1),
     "exit_status": st.none() | st.integers(-64, 255),
     "nonce": st.binary(min_size=peer_handshake.NONCE_BYTES, max_size=peer_handshake.NONCE_BYTES),
-    **dict.fromkeys(["node_id", "shard_id", "cluster_id", "host_id", "source", "target", "other"], hex_ids),
+    **dict.fromkeys(["node_id", "shard_id", "cluster_id", "host_id", "source", "target", "peer_id"], hex_ids),
 }
 
 
@@ -83,7 +83,11 @@ def instances(kind: type[Any]) -> st.SearchStrategy[Any]:
         return records()
     if kind is SlotImport:
         return st.builds(
-            SlotImport, number=counters, since=counters, source=hex_ids, slots=slot_ranges.filter(bool)
+            SlotImport,
+            import_id=counters,
+            pause_version=counters,
+            source=hex_ids,
+            slots=slot_ranges.filter(bool),
         )
     if kind is ClusterMap:
         return st.builds(planned_cluster_map, st.sampled_from([2, 6]), st.integers(0, 1))

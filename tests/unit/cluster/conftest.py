@@ -20,7 +20,7 @@ def spec(tmp_path: Path) -> BusSpec:
 
 
 @pytest.fixture(scope="module")
-def some_process() -> Iterator[None]:
+def fake_node_process() -> Iterator[None]:
     """Run a dummy process for the fake nodes to report as theirs, because the bus watches node processes."""
     with subprocess.Popen(["sleep", "600"]) as process:
         PROCESS[:] = [process.pid]

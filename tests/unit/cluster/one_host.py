@@ -22,9 +22,11 @@ class OneHost:
     """Drives a `Host` and records its directives, kills and saved state."""
 
     def __init__(
-        self, *, copies: int = 0, files_first: bool = False, cluster_map: ClusterMap | None = None
+        self, *, ack_replicas: int = 0, fsync_always: bool = False, cluster_map: ClusterMap | None = None
     ) -> None:
-        rules = FailoverRules(ack_replicas=copies, fsync_always=files_first, node_timeout_ms=TIMEOUT_MS)
+        rules = FailoverRules(
+            ack_replicas=ack_replicas, fsync_always=fsync_always, node_timeout_ms=TIMEOUT_MS
+        )
         self.memory: PersistentState = initial_state(cluster_map or planned_cluster_map(), HOST_ID)
         self.host = Host(self.memory, rules, random.Random(1), now_ms=0)
         self.now_ms = 0
@@ -71,7 +73,7 @@ class OneHost:
             for directive in self.directives
             if directive.incarnation == run_of(index) and directive.proposed_in_sync_set
         ]
-        self.say(index, copies=asked[-1])
+        self.say(index, caught_up_set=asked[-1])
 
     def end(self, index: int, run: int = 1, *, offset: int | None = None, counted: int = 0) -> None:
         """Report that an incarnation has exited. `offset` is its final offset, and `counted` its offset a

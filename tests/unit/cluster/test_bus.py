@@ -46,7 +46,7 @@ from pycluster.files.lease_page import PAGE_NAME, read_page
 from pycluster.files.state_file import load
 from pycluster.runtime.frames import FrameStream
 
-pytestmark = pytest.mark.usefixtures("some_process")
+pytestmark = pytest.mark.usefixtures("fake_node_process")
 
 
 async def test_welcome_contains_a_view_in_which_the_node_is_online(spec: BusSpec) -> None:
@@ -167,7 +167,7 @@ async def test_only_one_of_two_concurrent_switchover_requests_succeeds(spec: Bus
             encode(ReplicationStateUpdate(data=ReplicationState(fence_version=version, offset=5)))
         )
         answers = [await next_of(replica, SwitchoverReply) for replica in replicas]
-        assert [answer.problem for answer in answers] == ["", "another replica has taken over"]
+        assert [answer.problem for answer in answers] == ["", "another replica was promoted"]
 
 
 async def test_new_incarnation_replaces_the_old_connection(spec: BusSpec) -> None:
@@ -221,9 +221,9 @@ async def test_only_source_and_target_learn_of_moved_slots_until_clients_are_red
         number = (await next_of(source, ExportDirective)).import_id
         # This message type is never sent, so the task keeps applying view updates until the test ends.
         tasks.start_soon(next_of, other, ClusterView)
-        await say(source, number=number)
+        await say(source, import_id=number)
         pause = (await next_of(source, ExportDirective)).pause_version
-        await say(source, number=number, pause_version=pause, is_caught_up=True)
+        await say(source, import_id=number, pause_version=pause, is_caught_up=True)
         for frames in (source, target):
             while owner_of_moved(frames) != node_id(1):
                 await next_view(frames)

@@ -15,7 +15,7 @@ from pycluster.cluster.messages.local import BusStatusRequest, HelloRefused, Nod
 from pycluster.cluster.messages.requests import RequestDone
 from pycluster.runtime.frames import FRAME_BYTES_MAX, encode_frame
 
-pytestmark = pytest.mark.usefixtures("some_process")
+pytestmark = pytest.mark.usefixtures("fake_node_process")
 
 
 async def test_unknown_node_is_refused_with_a_reason_and_disconnected(spec: BusSpec) -> None:

@@ -22,7 +22,7 @@ from pycluster.files.initial_state import STATE_NAME
 from pycluster.files.state_file import StateFile, load
 from pycluster.runtime.private_socket import listen_privately
 
-pytestmark = pytest.mark.usefixtures("some_process")
+pytestmark = pytest.mark.usefixtures("fake_node_process")
 
 
 async def test_restarted_bus_keeps_its_shards_and_uses_higher_view_versions(spec: BusSpec) -> None:
@@ -89,7 +89,7 @@ async def test_state_file_of_another_cluster_is_rejected(spec: BusSpec) -> None:
 
 async def test_damaged_state_file_is_rejected_and_named_in_the_error(spec: BusSpec) -> None:
     (spec.directory / STATE_NAME).write_bytes(b"PYCLBUS\n")
-    with pytest.raises(BusError, match=r"bus\.state: 8 bytes are too few"):
+    with pytest.raises(BusError, match=r"bus\.state: .*only 8 bytes"):
         await serve(spec)
 
 
@@ -101,7 +101,7 @@ async def test_missing_state_file_is_an_error(spec: BusSpec) -> None:
 
 async def test_second_bus_in_the_same_directory_is_rejected(spec: BusSpec) -> None:
     async with running(spec):
-        with pytest.raises(BusError, match="another bus listens"):
+        with pytest.raises(BusError, match="another bus is already listening"):
             await serve(spec)
 
 

@@ -22,7 +22,7 @@ from pycluster.cluster.messages.pubsub import (
 from pycluster.cluster.pubsub import subscription_table
 from pycluster.cluster.view import LinkState
 
-pytestmark = pytest.mark.usefixtures("some_process")
+pytestmark = pytest.mark.usefixtures("fake_node_process")
 
 
 async def test_subscriptions_are_forwarded_to_other_nodes(

@@ -15,11 +15,13 @@ LATER_MS = 60_000
 
 
 @pytest.mark.parametrize(
-    ("copies", "leader"),
+    ("ack_replicas", "expected_primary"),
     [(1, None), (0, run_of(1)), (None, run_of(1))],
     ids=["acknowledged", "eventual", "earlier version"],
 )
-def test_failover_waits_for_replicas_according_to_the_settings_of_the_primary_host(copies, leader):
+def test_failover_waits_for_replicas_according_to_the_settings_of_the_primary_host(
+    ack_replicas, expected_primary
+):
     cluster_map = planned_cluster_map(3, 2)
     (shard,) = cluster_map.shards
     owner_run = run_of(0).run_id
@@ -31,13 +33,13 @@ def test_failover_waits_for_replicas_according_to_the_settings_of_the_primary_ho
         IncarnationReport(incarnation=run_of(index), is_connected=True, data=shown)
         for index, shown in data.items()
     )
-    files_first = None if copies is None else False
+    files_first = None if ack_replicas is None else False
     report = HostReport(
-        seq=1, incarnations=runs, exited=(run_of(0),), ack_replicas=copies, fsync_always=files_first
+        seq=1, incarnations=runs, exited=(run_of(0),), ack_replicas=ack_replicas, fsync_always=files_first
     )
     controller.handle_report(HOST_ID, report)
     controller.reconcile(now_ms=0)
     changes, _directives = controller.reconcile(now_ms=LATER_MS)
     assert [change.incarnation for change in changes if isinstance(change, PromotePrimary)] == (
-        [] if leader is None else [leader]
+        [] if expected_primary is None else [expected_primary]
     )

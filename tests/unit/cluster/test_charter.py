@@ -42,21 +42,24 @@ def test_initial_map_gives_each_shard_slots_and_an_epoch():
 
 
 @pytest.mark.parametrize(
-    ("broken", "complaint"),
+    ("invalid_plan", "error"),
     [
         ((), "needs a primary"),
         ((plan()[3],), "needs a primary"),
-        ((*plan(), attrs.evolve(plan()[3], node_id="e" * 40, replica_of="d" * 40)), "no primary of the plan"),
+        (
+            (*plan(), attrs.evolve(plan()[3], node_id="e" * 40, replica_of="d" * 40)),
+            "not a primary in the plan",
+        ),
         (
             (*plan(), attrs.evolve(plan()[3], node_id="e" * 40, replica_of=node_id(4))),
-            "no primary of the plan",
+            "not a primary in the plan",
         ),
-        ((*plan(), plan()[3]), "node is in the charter twice"),
+        ((*plan(), plan()[3]), "duplicate node id"),
     ],
 )
-def test_invalid_plan_is_rejected(broken, complaint):
-    with pytest.raises(PlanError, match=complaint):
-        initial_cluster_map(CLUSTER_ID, broken, HOST_ID, new_id=shard_ids())
+def test_invalid_plan_is_rejected(invalid_plan, error):
+    with pytest.raises(PlanError, match=error):
+        initial_cluster_map(CLUSTER_ID, invalid_plan, HOST_ID, new_id=shard_ids())
 
 
 def test_batch_of_changes_increments_the_version_once():
@@ -73,7 +76,9 @@ def test_change_based_on_an_older_entry_version_is_rejected():
     cluster_map, _ = apply_changes(CLUSTER_MAP, [enter(CLUSTER_MAP, 0)])
     same, refused = apply_changes(cluster_map, [late])
     assert same is cluster_map
-    assert [reason for _, reason in refused] == [f"shard {FIRST.shard_id} has changed in version 4"]
+    assert [reason for _, reason in refused] == [
+        f"shard {FIRST.shard_id} was changed concurrently, in version 4"
+    ]
 
 
 def test_first_of_two_conflicting_changes_wins():
@@ -92,23 +97,23 @@ def test_promoting_the_same_primary_again_bumps_the_entry_version_but_not_the_ep
 @pytest.mark.parametrize(
     ("change", "reason"),
     [
-        (PromotePrimary(shard_id="f" * 40, entry_version=1, incarnation=run_of(0)), "no shard"),
+        (PromotePrimary(shard_id="f" * 40, entry_version=1, incarnation=run_of(0)), "does not exist"),
         (
             PromotePrimary(shard_id=FIRST.shard_id, entry_version=1, incarnation=run_of(1)),
-            "no member of shard",
+            "not a member of shard",
         ),
         (
             ChangeInSyncSet(shard_id=FIRST.shard_id, entry_version=1, in_sync_set=(run_of(4),)),
-            "no member of shard",
+            "not a member of shard",
         ),
         (SetHostFenced(host_id="f" * 40, is_fenced=True), "not part"),
-        (SetHostFenced(host_id=HOST_ID, is_fenced=False), "in already"),
+        (SetHostFenced(host_id=HOST_ID, is_fenced=False), "already unfenced"),
         (AddHost(host=HostRecord(host_id=HOST_ID)), "already"),
-        (ChangeVoter(host_id=HOST_ID, is_voter=True), "votes already"),
-        (ChangeVoter(host_id=HOST_ID, is_voter=False), "1 to 5 voters"),
+        (ChangeVoter(host_id=HOST_ID, is_voter=True), "already a voter"),
+        (ChangeVoter(host_id=HOST_ID, is_voter=False), "1 to 5 distinct voters"),
         (
             ChangeMemberAddress(member=attrs.evolve(CLUSTER_MAP.members[0], node_id="f" * 40)),
-            "no such member",
+            "not a member of the expected shard",
         ),
     ],
 )
@@ -125,7 +130,7 @@ def test_voters_change_one_at_a_time():
     changes = [ChangeVoter(host_id=host.host_id, is_voter=True) for host in hosts]
     cluster_map, refused = apply_changes(cluster_map, changes)
     assert cluster_map.voters == (HOST_ID, "b" * 40)
-    assert refused[0][1] == "voters change one at a time"
+    assert refused[0][1] == "only one voter can be added or removed at a time"
     # A joint quorum needs a majority of both the old and the new voters, which here means both hosts.
     assert not cluster_map.has_quorum({HOST_ID})
     assert cluster_map.has_quorum({HOST_ID, "b" * 40})

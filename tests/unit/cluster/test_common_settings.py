@@ -13,7 +13,7 @@ from pycluster.cluster.map.changes import AddHost, apply_changes
 from pycluster.cluster.map.cluster_map import ClusterMap, HostRecord
 from pycluster.cluster.map.cluster_settings import CHARS_MAX
 from pycluster.cluster.map.delta import apply_delta, compute_delta
-from pycluster.cluster.map.setting_changes import ChangeSettings
+from pycluster.cluster.map.setting_changes import SETTINGS_CONFLICT, ChangeSettings
 from pycluster.cluster.messages.local import (
     VERSION_WITH_SETTINGS,
     BusStatusRequest,
@@ -61,14 +61,17 @@ def test_change_based_on_outdated_settings_is_rejected() -> None:
     late = ChangeSettings(since=0, given={"hz": "20"})
     same, [(_, reason)] = apply_changes(given(CLUSTER_MAP, hz="10"), [late])
     assert values(same) == {"hz": "10"}
-    assert "somebody else" in reason
+    assert reason == SETTINGS_CONFLICT
 
 
 @pytest.mark.parametrize(
     ("change", "reason"),
     [
-        (ChangeSettings(since=0, taken_back=("hz",)), "gives its nodes no hz"),
-        (ChangeSettings(since=0, given={"eviction-protect": "x" * CHARS_MAX}), "characters at most"),
+        (ChangeSettings(since=0, taken_back=("hz",)), "hz is not set"),
+        (
+            ChangeSettings(since=0, given={"eviction-protect": "x" * CHARS_MAX}),
+            f"at most {CHARS_MAX} characters",
+        ),
     ],
 )
 def test_invalid_settings_change_is_rejected(change: ChangeSettings, reason: str) -> None:
@@ -130,6 +133,6 @@ async def test_bus_notifies_the_supervisor_of_settings_changes(spec: BusSpec) ->
                     )
                 )
                 problem = (await next_of(asking, RequestDone)).problem
-            assert ("somebody else" in problem) == (value == "30")
+            assert (SETTINGS_CONFLICT in problem) == (value == "30")
         [setting] = (await next_of(supervisor, SettingsUpdate)).settings.entries
         assert (setting.name, setting.value) == ("hz", "20")

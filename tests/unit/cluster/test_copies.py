@@ -39,14 +39,16 @@ def owner(counting: tuple[str, ...] | None) -> IncarnationReport:
 
 
 @pytest.mark.parametrize(
-    ("said_by_owner", "is_copy"),
+    ("primary_report", "expected"),
     [(owner((run_id(1),)), True), (owner(()), False), (owner(None), True), (None, True)],
     ids=["listed by primary", "not listed by primary", "earlier release", "away"],
 )
-def test_replica_is_up_to_date_if_it_replicates_from_the_primary_without_lag(said_by_owner, is_copy) -> None:
-    assert is_up_to_date(replica(upstream_run_id=run_id(0)), run_of(0), said_by_owner) is is_copy
-    assert not is_up_to_date(replica(), run_of(0), said_by_owner)
-    assert not is_up_to_date(replica(upstream_run_id=run_id(2)), run_of(0), said_by_owner)
+def test_replica_is_up_to_date_if_it_replicates_from_the_primary_without_lag(
+    primary_report, expected
+) -> None:
+    assert is_up_to_date(replica(upstream_run_id=run_id(0)), run_of(0), primary_report) is expected
+    assert not is_up_to_date(replica(), run_of(0), primary_report)
+    assert not is_up_to_date(replica(upstream_run_id=run_id(2)), run_of(0), primary_report)
 
 
 def test_replica_is_not_up_to_date_without_a_primary_or_when_disconnected() -> None:

@@ -107,7 +107,7 @@ def test_adding_a_plain_port_shard_is_idempotent(tmp_path):
 def test_plain_port_shard_gets_no_slots(tmp_path):
     create_state(tmp_path, CLUSTER_ID, (*plan(), *behind_port(6)))
     cluster_map = cluster_map_in(tmp_path)
-    assert [shard.title for shard in cluster_map.shards] == [
+    assert [shard.display_name for shard in cluster_map.shards] == [
         "0-5460",
         "5461-10922",
         "10923-16383",

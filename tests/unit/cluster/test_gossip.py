@@ -15,11 +15,11 @@ HOSTS = [f"{number:040x}" for number in range(1, 4)]
 class Member:
     """A host with one node, which has the same id as the host."""
 
-    def __init__(self, host_id, *, incarnation=1, began_ms=0):
+    def __init__(self, host_id, *, incarnation=1, started_ms=0):
         self.host_id, self.node_id = host_id, host_id
         self.nodes = NodeHealth([self.node_id], node_timeout_ms=1_000, now_ms=0)
         self.outbox = Outbox()
-        self.gossip = Gossip(host_id, incarnation * 2**32, self.outbox, random.Random(1), now_ms=began_ms)
+        self.gossip = Gossip(host_id, incarnation * 2**32, self.outbox, random.Random(1), now_ms=started_ms)
 
     def begin(self, run_id):
         self.nodes.handle_hello(Incarnation(node_id=self.node_id, run_id=run_id * 40), 1, "", 0, unix_ms=5)
@@ -106,12 +106,12 @@ def test_gossip_of_a_host_restored_to_an_older_incarnation_is_accepted():
     assert [each.knows(restored) for each in others] == [(Health.ONLINE, "b" * 40)] * 2
 
 
-@pytest.mark.parametrize("began_ms", [1, 400])
-def test_gossip_of_a_restored_host_with_a_reused_incarnation_is_accepted(began_ms):
+@pytest.mark.parametrize("started_ms", [1, 400])
+def test_gossip_of_a_restored_host_with_a_reused_incarnation_is_accepted(started_ms):
     before, others = Member(HOSTS[0]), [Member(host_id) for host_id in HOSTS[1:]]
     before.begin("a")
     exchange([before, *others], 0)
-    restored = Member(HOSTS[0], began_ms=began_ms)
+    restored = Member(HOSTS[0], started_ms=started_ms)
     restored.begin("b")
     for round_number in range(1, 6):
         exchange([restored, *others], round_number * ANTI_ENTROPY_INTERVAL_MS)

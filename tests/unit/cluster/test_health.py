@@ -70,7 +70,7 @@ def test_incarnation_known_to_a_previous_bus_has_exited_once_the_next_one_starts
 def test_hello_from_an_exited_incarnation_is_refused():
     nodes = new_health()
     nodes.handle_exited(run_of(1), unix_ms=0)
-    with pytest.raises(HelloRefusedError, match="over"):
+    with pytest.raises(HelloRefusedError, match="already exited"):
         nodes.handle_hello(run_of(1), 1, "127.0.0.1", 7000, unix_ms=0)
 
 
@@ -89,7 +89,7 @@ def test_hello_marks_the_previous_incarnation_as_exited():
     nodes.handle_hello(run_of(1), 1, "127.0.0.1", 7000, unix_ms=0)
     nodes.handle_hello(run_of(1, 2), 2, "127.0.0.1", 7000, unix_ms=0)
     assert nodes.has_exited(run_of(1))
-    with pytest.raises(HelloRefusedError, match="over"):
+    with pytest.raises(HelloRefusedError, match="already exited"):
         nodes.handle_hello(run_of(1), 1, "127.0.0.1", 7000, unix_ms=0)
 
 

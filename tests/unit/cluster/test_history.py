@@ -44,7 +44,11 @@ def promoted():
 
 def test_failover_record_has_the_reason_offsets_and_timings():
     change, cluster_map = promoted()
-    assert (change.before.run_id, change.run.run_id, change.is_planned) == (run_id(0), run_id(3), False)
+    assert (change.old_primary.run_id, change.new_primary.run_id, change.is_planned) == (
+        run_id(0),
+        run_id(3),
+        False,
+    )
     line = failover_record(change, cluster_map, **SEEN)
     assert (line.before, line.after, line.slots, line.offsets) == (
         "node-0",
@@ -55,7 +59,8 @@ def test_failover_record_has_the_reason_offsets_and_timings():
     assert line.decided_ms == 5
     text = format_failover(line)
     assert (
-        "0-5460  node-0 -> node-3: exited in DEBUG, 7 B lost; chosen after 5 ms, in force after 9 ms" in text
+        "0-5460  node-0 -> node-3: exited in DEBUG, 7 B lost; elected after 5 ms, committed after 9 ms"
+        in text
     )
 
 

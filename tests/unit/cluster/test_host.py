@@ -5,6 +5,7 @@ import pytest
 from unit.cluster.one_host import TIMEOUT_MS, OneHost
 from unit.cluster.plans import node_id, planned_cluster_map, run_id, run_of
 
+from pycluster.cluster.consensus.proposer import COORDINATOR_CHANGED
 from pycluster.cluster.controller.controller import Controller
 from pycluster.cluster.controller.node_health import HelloRefusedError
 from pycluster.cluster.controller.replica_balancer import ORPHAN_TIMEOUT_MS
@@ -83,27 +84,27 @@ def test_replica_that_has_not_synced_is_not_promoted():
     assert "files" in world.host.waits[world.shard().shard_id]
 
 
-def test_replica_with_the_highest_offset_is_promoted(three_copies):
-    three_copies.end(0)
-    version = three_copies.shard().entry_version
-    three_copies.say(2, fence_version=version, offset=7)
-    three_copies.say(1, fence_version=version, offset=5)
-    assert three_copies.shard().primary == run_of(2)
-    assert three_copies.shard().in_sync_set == (run_of(1),)
+def test_replica_with_the_highest_offset_is_promoted(two_replicas):
+    two_replicas.end(0)
+    version = two_replicas.shard().entry_version
+    two_replicas.say(2, fence_version=version, offset=7)
+    two_replicas.say(1, fence_version=version, offset=5)
+    assert two_replicas.shard().primary == run_of(2)
+    assert two_replicas.shard().in_sync_set == (run_of(1),)
 
 
-def test_eventual_mode_waits_only_briefly_for_a_late_replica(three_copies):
-    three_copies.end(0)
-    three_copies.say(1, fence_version=three_copies.shard().entry_version, offset=5)
-    assert three_copies.shard().primary == run_of(0)
-    three_copies.pass_time(50)
-    assert three_copies.shard().primary == run_of(1)
+def test_eventual_mode_waits_only_briefly_for_a_late_replica(two_replicas):
+    two_replicas.end(0)
+    two_replicas.say(1, fence_version=two_replicas.shard().entry_version, offset=5)
+    assert two_replicas.shard().primary == run_of(0)
+    two_replicas.pass_time(50)
+    assert two_replicas.shard().primary == run_of(1)
     # The late replica may be ahead of the new primary, so its history may have diverged.
-    assert three_copies.shard().in_sync_set == ()
+    assert two_replicas.shard().in_sync_set == ()
 
 
 @pytest.fixture
-def three_copies():
+def two_replicas():
     world = OneHost(cluster_map=planned_cluster_map(3, 2))
     for index in range(3):
         world.start(index)
@@ -114,7 +115,7 @@ def three_copies():
 
 
 def test_failover_backs_off_if_the_new_primary_dies_immediately(world):
-    """A command that crashes its server must not reach all replicas in quick succession."""
+    """A command that crashes its server must not reach all replicas within moments."""
     version = world.shard().entry_version
     world.end(0)
     world.say(3, fence_version=version)
@@ -174,7 +175,7 @@ def test_replica_leaves_the_in_sync_set_after_a_long_disconnect(world):
 
 
 def test_acknowledged_mode_waits_for_a_replica_that_may_be_ahead():
-    world = OneHost(copies=1, cluster_map=planned_cluster_map(3, 2))
+    world = OneHost(ack_replicas=1, cluster_map=planned_cluster_map(3, 2))
     for index in range(3):
         world.start(index)
     for index in (1, 2):
@@ -218,7 +219,7 @@ def test_empty_node_is_not_promoted_if_another_node_has_data(world):
 
 
 def test_fsync_always_waits_for_the_old_primary_to_reload_its_files():
-    world = OneHost(files_first=True)
+    world = OneHost(fsync_always=True)
     world.serve()
     version = world.shard().entry_version
     world.end(0)
@@ -306,7 +307,7 @@ def test_shard_without_a_primary_does_not_block_the_switchover_of_another(world)
     world.say(0, pause_version=version, offset=20)
     world.say(3, fence_version=version, offset=20)
     assert (switchover.outcome, world.shard().primary) == (SwitchoverOutcome.DONE, run_of(3))
-    assert world.host.waits == {world.shard(1).shard_id: "what the files of node-1, node-4 hold"}
+    assert world.host.waits == {world.shard(1).shard_id: "the data files of node-1, node-4 to be loaded"}
 
 
 def test_reports_from_an_exited_incarnation_are_ignored(world):
@@ -376,7 +377,7 @@ def test_shard_never_donates_its_only_replica(world):
 
 
 def test_replica_needed_for_acknowledgements_is_not_moved():
-    world = OneHost(copies=1, cluster_map=planned_cluster_map(6, 2))
+    world = OneHost(ack_replicas=1, cluster_map=planned_cluster_map(6, 2))
     for index in range(6):
         world.start(index)
     for index in range(2, 6):
@@ -390,7 +391,7 @@ def test_replica_needed_for_acknowledgements_is_not_moved():
     world.settle()
     assert world.directives[0] == NodeDirective(incarnation=run_of(0), proposed_in_sync_set=(run_id(4),))
     assert not move.is_done
-    world.say(0, copies=(run_id(4),))
+    world.say(0, caught_up_set=(run_id(4),))
     assert (move.has_moved, world.shard(0).in_sync_set) == (True, (run_of(4),))
     # The last replica is still needed.
     move = world.host.begin_move(node_id(4), world.shard(1).shard_id, now_ms=world.now_ms)
@@ -400,7 +401,7 @@ def test_replica_needed_for_acknowledgements_is_not_moved():
 
 
 def test_replica_joins_the_in_sync_set_only_with_all_acknowledged_writes():
-    world = OneHost(copies=1)
+    world = OneHost(ack_replicas=1)
     world.start(0)
     world.start(3, upstream_run_id=run_id(0))
     assert world.shard().in_sync_set == ()
@@ -435,7 +436,7 @@ def test_pending_requests_fail_when_the_coordinator_is_replaced():
     migration = controller.begin_migration(first, second, (SlotRange(1, 1),), now_ms=0)
     controller.abort_requests()
     assert switchover.outcome is SwitchoverOutcome.REPLACED
-    assert move.problem == migration.problem == "another host makes the changes now"
+    assert move.problem == migration.problem == COORDINATOR_CHANGED
 
 
 def test_coordinator_tracks_hosts_with_an_outdated_cluster_map():

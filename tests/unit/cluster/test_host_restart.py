@@ -26,7 +26,7 @@ def test_restart_that_exits_early_reports_its_last_output(tmp_path: Path) -> Non
     restarts = HostRestarter(tmp_path, [sys.executable, "-c", "raise SystemExit('no such module')"])
     assert restarts.begin() == RestartStatus()
     wait_until(lambda: restarts.state().is_done, "the restart process to exit")
-    assert restarts.state().problem == "the restart has ended early: no such module"
+    assert restarts.state().problem == "the restart process exited early: no such module"
 
 
 def test_state_is_done_if_no_restart_was_requested(tmp_path: Path) -> None:

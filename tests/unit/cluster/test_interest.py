@@ -160,7 +160,7 @@ def test_names_beyond_the_limit_are_rejected(
     state: SubscriptionTable, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(subscription_table, "NAMES_PER_NODE_MAX", 1)
-    with pytest.raises(TooManyNamesError, match="1 names"):
+    with pytest.raises(TooManyNamesError, match="limit by 1 "):
         subscribe(state, A, b"x", b"y")
     assert names_known(told(state, B), A) == {b"x"}
 
@@ -181,7 +181,7 @@ def test_node_is_backlogged_once_its_pending_bytes_exceed_the_limit(
 def test_subscriptions_before_the_begin_message_are_rejected() -> None:
     state = SubscriptionTable()
     state.handle_connected(A, "one")
-    with pytest.raises(MessageError, match="behind SubscriptionsBegin"):
+    with pytest.raises(MessageError, match="before SubscriptionsBegin"):
         subscribe(state, A, b"x")
 
 

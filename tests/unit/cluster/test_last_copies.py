@@ -12,7 +12,7 @@ OWNER, COPY = 0, 3
 
 @pytest.fixture(params=[0, 1], ids=["eventual", "acknowledged"])
 def world(request: pytest.FixtureRequest) -> OneHost:
-    return serving(OneHost(copies=request.param))
+    return serving(OneHost(ack_replicas=request.param))
 
 
 def serving(world: OneHost) -> OneHost:
@@ -39,18 +39,18 @@ def test_shard_whose_nodes_all_hang_waits_and_resumes_unchanged(world: OneHost) 
     before = world.shard()
     hang(world, OWNER, COPY)
     assert list(world.host.waits.values()) == [
-        "node-0 or node-3, which hang with data that no other node may have; "
-        "`kill -9` or `restart --force` gives that up"
+        "node-0 or node-3, which are not responding and may hold the only current data; "
+        "to recover now and risk losing recent writes, use `kill -9` or `restart --force`"
     ]
     hang(world, for_ms=LOOK_MS)
     assert (world.ended, world.host.waits, world.shard()) == ([], {}, before)
 
 
-@pytest.mark.parametrize("left", [OWNER, COPY])
-def test_hung_node_is_killed_as_soon_as_the_other_one_resumes(world: OneHost, left: int) -> None:
+@pytest.mark.parametrize("still_hung", [OWNER, COPY])
+def test_hung_node_is_killed_as_soon_as_the_other_one_resumes(world: OneHost, still_hung: int) -> None:
     hang(world, OWNER, COPY)
-    hang(world, left, for_ms=LOOK_MS)
-    assert world.ended == [run_of(left)]
+    hang(world, still_hung, for_ms=LOOK_MS)
+    assert world.ended == [run_of(still_hung)]
 
 
 def test_primary_is_killed_first_even_if_the_replica_has_hung_longer(world: OneHost) -> None:
@@ -86,7 +86,7 @@ def test_restarted_primary_waits_for_a_hung_replica(world: OneHost) -> None:
     world.start(OWNER, 2)
     hang(world, COPY)
     assert world.ended == []
-    assert world.host.waits[world.shard().shard_id].startswith("node-3, which hangs")
+    assert world.host.waits[world.shard().shard_id].startswith("node-3, which is not responding")
     hang(world, for_ms=LOOK_MS)
     world.say(COPY, fence_version=version, replication_id="first", offset=10)
     assert world.shard().primary == run_of(COPY)
@@ -109,6 +109,6 @@ def test_hung_primary_without_a_replica_is_killed_after_the_node_timeout(world: 
 
 
 def test_no_hung_node_is_spared_with_fsync_always() -> None:
-    world = serving(OneHost(files_first=True))
+    world = serving(OneHost(fsync_always=True))
     hang(world, OWNER, COPY, for_ms=TIMEOUT_MS)
     assert world.ended == [run_of(OWNER), run_of(COPY)]

@@ -49,7 +49,7 @@ def test_new_replica_is_not_added_to_the_in_sync_set() -> None:
 
 
 def test_adding_an_existing_member_is_rejected() -> None:
-    assert refusal(CLUSTER_MAP, AddMember(member=CLUSTER_MAP.members[0])).endswith("is a member already")
+    assert refusal(CLUSTER_MAP, AddMember(member=CLUSTER_MAP.members[0])).endswith("is already a member")
 
 
 def test_only_a_replica_outside_the_in_sync_set_can_be_removed() -> None:
@@ -58,14 +58,14 @@ def test_only_a_replica_outside_the_in_sync_set_can_be_removed() -> None:
     )
     cluster_map = amended(CLUSTER_MAP, counts)
     assert refusal(cluster_map, RemoveMember(node_id=node_id(3))).endswith(
-        f"still counts in shard {FIRST.shard_id}"
+        f"primary or an in-sync replica of shard {FIRST.shard_id}"
     )
     assert refusal(cluster_map, RemoveMember(node_id=node_id(0))).endswith(
-        f"still counts in shard {FIRST.shard_id}"
+        f"primary or an in-sync replica of shard {FIRST.shard_id}"
     )
     without = amended(CLUSTER_MAP, RemoveMember(node_id=node_id(3)))
     assert without.members == (*CLUSTER_MAP.members[:3], *CLUSTER_MAP.members[4:])
-    assert refusal(without, RemoveMember(node_id=node_id(3))).endswith("is no member")
+    assert refusal(without, RemoveMember(node_id=node_id(3))).endswith("is not a member")
 
 
 def test_shard_is_removed_with_its_nodes_only_if_it_has_no_slots() -> None:
@@ -73,7 +73,7 @@ def test_shard_is_removed_with_its_nodes_only_if_it_has_no_slots() -> None:
     grown = amended(CLUSTER_MAP, AddMember(member=newcomer()), AddMember(member=newcomer(7)))
     shrunk = amended(grown, RemoveShard(shard_id=NEW_SHARD))
     assert (shrunk.members, shrunk.shards) == (CLUSTER_MAP.members, CLUSTER_MAP.shards)
-    assert refusal(shrunk, RemoveShard(shard_id=NEW_SHARD)) == f"there is no shard {NEW_SHARD}"
+    assert refusal(shrunk, RemoveShard(shard_id=NEW_SHARD)) == f"shard {NEW_SHARD} does not exist"
 
 
 def test_removing_a_plain_port_shard_requires_drops_data() -> None:
@@ -94,4 +94,4 @@ def test_plain_port_out_of_range_is_rejected(port: int) -> None:
 
 def test_member_on_an_unknown_host_is_rejected() -> None:
     stranger = attrs.evolve(newcomer(), host_id="b" * 40)
-    assert "on a host" in refusal(CLUSTER_MAP, AddMember(member=stranger))
+    assert "host or shard that does not exist" in refusal(CLUSTER_MAP, AddMember(member=stranger))

@@ -16,7 +16,7 @@ from pycluster.cluster.view import Role
 from pycluster.files.initial_state import create_state
 from pycluster.runtime.frames import FrameStream
 
-pytestmark = pytest.mark.usefixtures("some_process")
+pytestmark = pytest.mark.usefixtures("fake_node_process")
 
 NEWCOMERS = (
     PlannedNode(node_id=node_id(6), name="node-6", host="127.0.0.1", port=7006),

@@ -36,26 +36,26 @@ def test_message_is_encoded_as_a_map_of_version_type_and_fields() -> None:
 
 
 @pytest.mark.parametrize(
-    ("change", "complaint"),
+    ("change", "error"),
     [
-        ({"v": 4}, "protocol version 4 is not understood"),
+        ({"v": 4}, "unsupported protocol version 4"),
         ({"v": True}, "protocol version True"),
         ({"t": "NodeFarewell"}, "unknown message 'NodeFarewell'"),
         ({"t": ["NodeHello"]}, "unknown message"),
-        ({"node_id": ID.upper()}, "node_id has to be forty hexadecimal digits"),
-        ({"node_id": None}, r"NodeHello\.node_id has to be str, not NoneType"),
-        ({"pid": "7"}, r"NodeHello\.pid has to be int, not str"),
-        ({"pid": True}, r"NodeHello\.pid has to be int, not bool"),
+        ({"node_id": ID.upper()}, "node_id must be 40 hexadecimal digits"),
+        ({"node_id": None}, r"NodeHello\.node_id must be str, not NoneType"),
+        ({"pid": "7"}, r"NodeHello\.pid must be int, not str"),
+        ({"pid": True}, r"NodeHello\.pid must be int, not bool"),
         ({"pid": -1}, "pid"),
         ({"port": 65_536}, "port"),
-        ({"host": "two words"}, "host is no host name"),
+        ({"host": "two words"}, "host is not a valid host name"),
         ({"pid": 2**63}, "64 bits"),
     ],
 )
 def test_invalid_message_is_rejected_with_an_error_that_names_the_field(
-    change: dict[str, Any], complaint: str
+    change: dict[str, Any], error: str
 ) -> None:
-    with pytest.raises(MessageError, match=complaint):
+    with pytest.raises(MessageError, match=error):
         decode({**HELLO, **change})
 
 
@@ -65,12 +65,12 @@ def test_unknown_fields_of_a_later_version_are_ignored() -> None:
 
 @pytest.mark.parametrize("field", sorted(HELLO))
 def test_message_with_a_missing_field_is_rejected(field: str) -> None:
-    with pytest.raises(MessageError, match=r"lacks|version|unknown message"):
+    with pytest.raises(MessageError, match=r"is missing the field|version|unknown message"):
         decode({key: value for key, value in HELLO.items() if key != field})
 
 
 def test_encoding_a_non_message_raises_type_error() -> None:
-    with pytest.raises(TypeError, match="no message"):
+    with pytest.raises(TypeError, match="not a registered message type"):
         encode(attrs.make_class("Stray", ["field"])(field=1))
 
 
@@ -99,6 +99,6 @@ def test_error_in_a_nested_field_includes_its_path() -> None:
     frame = encode(NodeWelcome(view=planned_view()))
     frame["view"]["nodes"][3]["slots"] = [[1, 2], [5, "x"]]
     with pytest.raises(
-        MessageError, match=r"^NodeWelcome\.view\.nodes\[3\]\.slots\[1\] has to be two slots$"
+        MessageError, match=r"^NodeWelcome\.view\.nodes\[3\]\.slots\[1\] must be a pair of slot numbers$"
     ):
         decode(frame)

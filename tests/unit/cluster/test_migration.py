@@ -190,7 +190,7 @@ def test_migration_fails_after_repeated_pause_timeouts():
 def test_migration_restarts_after_a_lost_connection():
     world = Moving()
     (begun,) = world.imports()
-    world.tell(keys_total=10, keys_sent=5, problem="it closed the connection")
+    world.tell(keys_total=10, keys_sent=5, problem="connection closed")
     assert world.imports() == ()
     world.pass_time(1_500)
     (again,) = world.imports()
@@ -198,9 +198,7 @@ def test_migration_restarts_after_a_lost_connection():
     assert world.wanted.import_id == again.import_id
 
 
-@pytest.mark.parametrize(
-    ("problem", "tries"), [("it closed the connection", 5), ("OOM command not allowed", 1)]
-)
+@pytest.mark.parametrize(("problem", "tries"), [("connection closed", 5), ("OOM command not allowed", 1)])
 def test_migration_fails_after_a_limited_number_of_attempts(problem, tries):
     world = Moving()
     numbers = set()
@@ -232,7 +230,7 @@ def test_migration_fails_if_a_primary_is_down_beyond_the_stall_timeout():
     world.pass_time(STALL_TIMEOUT_MS - 1_000)
     assert not world.wishes[0].is_done
     world.pass_time(2_000)
-    assert world.wishes[0].problem == "one of the two shards is without a primary"
+    assert world.wishes[0].problem == "the source or target shard has no primary"
 
 
 def test_migration_fails_if_the_target_shard_is_removed():
@@ -247,7 +245,7 @@ def test_migration_fails_if_the_target_shard_is_removed():
     assert wish is not None
     world.host.propose(RemoveShard(shard_id="9" * 40), now_ms=world.now_ms)
     world.pass_time(500)
-    assert wish.problem == "one of the two shards is gone"
+    assert wish.problem == "the source or target shard no longer exists"
 
 
 def test_cancelled_migration_leaves_no_import():
@@ -282,9 +280,9 @@ def test_migrations_from_one_source_are_serialized_and_others_run_concurrently()
 @pytest.mark.parametrize(
     ("source", "target", "slots", "problem"),
     [
-        (2, 1, (SlotRange(5, 5),), "not all of the slots are the source's"),
-        (2, 2, (SlotRange(5, 5),), "not all of the slots are the source's"),
-        (2, 1, (), "there are no slots to be moved"),
+        (2, 1, (SlotRange(5, 5),), "the source shard does not own all of the slots"),
+        (2, 2, (SlotRange(5, 5),), "the source shard does not own all of the slots"),
+        (2, 1, (), "there are no slots to migrate"),
     ],
 )
 def test_invalid_migration_is_rejected_immediately(source, target, slots, problem):

@@ -87,12 +87,12 @@ def test_replayed_or_reordered_frame_is_rejected() -> None:
     callee.receive(first)
     assert callee.next_frame() == {"number": 1}
     callee.receive(first)
-    with pytest.raises(PeerError, match="not the next one"):
+    with pytest.raises(PeerError, match="invalid frame MAC"):
         callee.next_frame()
     caller, callee = ends(seed=3)
     introduce(caller, callee)
     callee.receive(second)
-    with pytest.raises(PeerError, match="not the next one"):
+    with pytest.raises(PeerError, match="invalid frame MAC"):
         callee.next_frame()
 
 
@@ -108,7 +108,7 @@ def test_refused_client_receives_the_reason() -> None:
 )
 def test_other_protocols_are_rejected_immediately(data: bytes) -> None:
     _, callee = ends()
-    with pytest.raises(PeerError, match="does not speak as a bus does"):
+    with pytest.raises(PeerError, match="does not speak the bus protocol"):
         callee.feed(data)
 
 

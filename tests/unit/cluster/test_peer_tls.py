@@ -111,9 +111,9 @@ async def test_both_sides_report_why_a_certificate_is_rejected(
     believer = {**foreign, "tls-ca-cert-file": settings["tls-ca-cert-file"]}
     async with host(settings) as (port, refused):
         for theirs, theirs_say, ours_say in (
-            (expired, "does not accept this host's certificate: certificate expired", "has expired"),
-            (believer, "does not accept this host's certificate: unknown ca", "unable to get local issuer"),
-            (foreign, "its certificate is not accepted: ", "unknown ca"),
+            (expired, "rejected this host's certificate: certificate expired", "has expired"),
+            (believer, "rejected this host's certificate: unknown ca", "unable to get local issuer"),
+            (foreign, "peer's certificate was rejected: ", "unknown ca"),
         ):
             with pytest.raises(PeerError, match=theirs_say):
                 await reach(port, theirs)
@@ -160,9 +160,9 @@ async def test_stalled_tls_handshake_times_out(
     monkeypatch.setattr(peer_stream, "HANDSHAKE_TIMEOUT_S", 0.1)
     async with host(settings) as (port, refused), await trio.open_tcp_stream("127.0.0.1", port) as silent:
         await silent.send_all(b"\x16\x03\x01")
-        assert "has not proved itself within" in await until_refused(refused)
+        assert "did not authenticate within" in await until_refused(refused)
     async with trio.open_nursery() as tasks:
         listeners = await trio.open_tcp_listeners(0, host="127.0.0.1")
-        with pytest.raises(PeerError, match="does not answer as a bus does"):
+        with pytest.raises(PeerError, match="bus handshake timed out"):
             await reach(listeners[0].socket.getsockname()[1], settings)
         tasks.cancel_scope.cancel()

@@ -139,7 +139,7 @@ async def test_host_keeps_its_identity_when_its_address_changes(specs: tuple[Bus
 
 
 @pytest.mark.parametrize(
-    ("me", "secret", "complaint"),
+    ("me", "secret", "error"),
     [
         (PeerIdentity(host_id="d" * 40, cluster_id=CLUSTER_ID), "another", WRONG_SECRET),
         (
@@ -147,14 +147,14 @@ async def test_host_keeps_its_identity_when_its_address_changes(specs: tuple[Bus
             SECRET,
             "this is cluster cccccccc, not eeeeeeee",
         ),
-        (PeerIdentity(host_id=HOSTS[0], cluster_id=CLUSTER_ID), SECRET, "the same identity"),
+        (PeerIdentity(host_id=HOSTS[0], cluster_id=CLUSTER_ID), SECRET, "the same host id"),
     ],
 )
 async def test_rejected_peer_receives_the_reason(
-    specs: tuple[BusSpec, ...], me: PeerIdentity, secret: str, complaint: str
+    specs: tuple[BusSpec, ...], me: PeerIdentity, secret: str, error: str
 ) -> None:
     async with running(specs[0]):
-        with pytest.raises(PeerError, match=complaint):
+        with pytest.raises(PeerError, match=error):
             await call("127.0.0.1", specs[0].bus_port, me, secret, NO_TLS)
 
 

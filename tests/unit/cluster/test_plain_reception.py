@@ -17,7 +17,7 @@ class Cluster:
 
     def __init__(self, port):
         self.port, self.changed = port, trio.Event()
-        self.set(waits_for="its next owner")
+        self.set(waits_for="a new primary")
 
     def set(self, waits_for):
         nodes = planned_view(2, 0).nodes

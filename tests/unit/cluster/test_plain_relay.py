@@ -62,7 +62,7 @@ async def test_relay_receives_a_new_route_as_soon_as_the_primary_changes(
         nursery.start_soon(guide.run)
         for host_id, waits_for, expected in (
             (HOST_ID, "", f"here 127.0.0.1 7001 {TOKEN}"),
-            (HOST_ID, "its next owner", "none"),
+            (HOST_ID, "a new primary", "none"),
             (ELSEWHERE, "", f"away 127.0.0.1 7001 {TOKEN}"),
         ):
             cluster.set_owner(host_id, waits_for)

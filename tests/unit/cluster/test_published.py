@@ -34,7 +34,7 @@ def test_nodes_of_a_shard_are_notified_first_after_a_switchover():
     assert switchover_participants(changed_nodes(before, after), after) == shard
 
 
-@pytest.mark.parametrize("facts", [{"health": Health.FAIL}, {"run_id": run_id(0, 2)}])
-def test_no_node_is_notified_first_after_a_crash(facts):
-    before, after = views(**facts)
+@pytest.mark.parametrize("changes", [{"health": Health.FAIL}, {"run_id": run_id(0, 2)}])
+def test_no_node_is_notified_first_after_a_crash(changes):
+    before, after = views(**changes)
     assert not switchover_participants(changed_nodes(before, after), after)

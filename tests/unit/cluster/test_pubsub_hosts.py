@@ -24,7 +24,7 @@ class Runner:
     """A fake runner whose cluster map has nodes on the remote host."""
 
     def __init__(self, *node_ids: str) -> None:
-        self.host = SimpleNamespace(host_id=HERE, charter=None)
+        self.host = SimpleNamespace(host_id=HERE, cluster_map=None)
         self._changed = trio.Event()
         self.name(*node_ids)
 
@@ -35,7 +35,7 @@ class Runner:
         self._changed.set()
         self._changed = trio.Event()
 
-    async def until(self, is_so: Callable[[], bool]) -> None:
+    async def wait_until(self, is_so: Callable[[], bool]) -> None:
         while not is_so():
             await self._changed.wait()
 

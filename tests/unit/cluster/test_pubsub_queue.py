@@ -42,7 +42,7 @@ async def test_full_queue_drops_messages_until_it_is_drained(
     large = bytes(QUEUE_BYTES_MAX + 1)
     for messages in (large, b"lost", b"lost too"):
         queue.put(A, messages)
-    assert caplog.text.count("host a leaves") == 1
+    assert caplog.text.count("dropping pub/sub messages for host a") == 1
     assert await queue.take() == (A, large)
     queue.put(A, b"heard")
     assert await queue.take() == (A, b"heard")

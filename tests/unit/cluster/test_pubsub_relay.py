@@ -66,7 +66,7 @@ async def test_invalid_frame_closes_only_that_link(
         async with await trio.open_unix_socket(relay.directory / RELAY_NAME) as stream:
             await stream.send_all(b"PING\r\nPING\r\n")
             assert await stream.receive_some() == b""
-        assert "a link from node (unknown) has ended: it sent a frame of kind 80" in caplog.text
+        assert "node (unknown) closed: received an unexpected frame of kind 80" in caplog.text
         async with await trio.open_unix_socket(relay.directory / RELAY_NAME) as stream:
             await stream.send_all(HELLO + batch(FAR.encode(), b"x"))
             await relay.something.wait()

@@ -109,9 +109,9 @@ def test_host_cannot_be_removed_while_it_is_needed() -> None:
     leave = RemoveHost(host_id=LOST)
     assert "is not lost" in refusal(cluster_map, leave)
     cluster_map = apply_changes(cluster_map, [SetHostFenced(host_id=LOST, is_fenced=True)])[0]
-    assert "still votes" in refusal(cluster_map, leave)
+    assert "still a voter" in refusal(cluster_map, leave)
     cluster_map = attrs.evolve(cluster_map, voters=(HOST_ID,), previous_voters=(HOST_ID,))
-    assert refusal(cluster_map, leave) == f"0-5460: what host {LOST:.8} has may be needed"
+    assert refusal(cluster_map, leave).startswith(f"0-5460: host {LOST:.8} still has the primary")
     taken_over = attrs.evolve(
         cluster_map.shards[0], primary_id=node_id(3), primary_run_id=run_of(3).run_id, in_sync_set=()
     )

@@ -44,16 +44,16 @@ def look(controller: Controller, number: int, *, now_ms: int, primary: str, repl
 
 
 @pytest.fixture
-def caretaker() -> Controller:
+def controller() -> Controller:
     controller = Controller(FailoverRules(ack_replicas=0, node_timeout_ms=2_000))
     controller.handle_cluster_map(served_shard())
     return controller
 
 
-def test_switchover_starts_after_replicas_have_had_time_to_report_errors_too(caretaker):
-    assert not look(caretaker, 1, now_ms=0, primary=FULL, replica="")
-    assert caretaker.next_deadline_ms() == SETTLE_MS
-    _changes, directives = caretaker.reconcile(now_ms=SETTLE_MS)
+def test_switchover_starts_after_replicas_have_had_time_to_report_errors_too(controller):
+    assert not look(controller, 1, now_ms=0, primary=FULL, replica="")
+    assert controller.next_deadline_ms() == SETTLE_MS
+    _changes, directives = controller.reconcile(now_ms=SETTLE_MS)
     assert [
         directive.incarnation
         for directive in directives
@@ -71,18 +71,18 @@ def test_switchover_starts_after_replicas_have_had_time_to_report_errors_too(car
     ],
     ids=["no errors", "replica has an error", "both have errors", "replica has no-failover"],
 )
-def test_no_switchover_unless_only_the_primary_has_an_error_and_the_replica_is_eligible(caretaker, state):
-    assert not look(caretaker, 1, now_ms=0, **state)
-    assert not look(caretaker, 2, now_ms=SETTLE_MS, **state)
+def test_no_switchover_unless_only_the_primary_has_an_error_and_the_replica_is_eligible(controller, state):
+    assert not look(controller, 1, now_ms=0, **state)
+    assert not look(controller, 2, now_ms=SETTLE_MS, **state)
 
 
-def test_cooldown_prevents_repeated_switchovers_when_all_disks_fill_up(caretaker):
-    look(caretaker, 1, now_ms=0, primary=FULL, replica="")
-    assert look(caretaker, 2, now_ms=SETTLE_MS, primary=FULL, replica="")
+def test_cooldown_prevents_repeated_switchovers_when_all_disks_fill_up(controller):
+    look(controller, 1, now_ms=0, primary=FULL, replica="")
+    assert look(controller, 2, now_ms=SETTLE_MS, primary=FULL, replica="")
     # The target replica fails too, so the old primary is reinstated, still with its full disk.
-    (care,) = caretaker._shard_controllers.values()
+    (care,) = controller._shard_controllers.values()
     care.switchover = None
-    assert not look(caretaker, 3, now_ms=2 * SETTLE_MS, primary=FULL, replica=FULL)
-    assert not look(caretaker, 4, now_ms=3 * SETTLE_MS, primary=FULL, replica="")
-    assert not look(caretaker, 5, now_ms=5 * SETTLE_MS, primary=FULL, replica="")
-    assert look(caretaker, 6, now_ms=SETTLE_MS + COOLDOWN_MS, primary=FULL, replica="")
+    assert not look(controller, 3, now_ms=2 * SETTLE_MS, primary=FULL, replica=FULL)
+    assert not look(controller, 4, now_ms=3 * SETTLE_MS, primary=FULL, replica="")
+    assert not look(controller, 5, now_ms=5 * SETTLE_MS, primary=FULL, replica="")
+    assert look(controller, 6, now_ms=SETTLE_MS + COOLDOWN_MS, primary=FULL, replica="")

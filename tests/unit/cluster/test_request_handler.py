@@ -14,6 +14,7 @@ from pycluster.bus.requests import request_handler
 from pycluster.bus.requests.request_handler import Request
 from pycluster.bus.spec import BusSpec
 from pycluster.cluster.consensus.persistent_state import initial_cluster_map, initial_state
+from pycluster.cluster.controller.migration import CANCELLED
 from pycluster.cluster.map.rebalancing import Transfer
 from pycluster.cluster.map.slot_changes import AssignSlots, UnassignSlots
 from pycluster.cluster.messages.incarnations import ExportDirective, ReplicationState, ReplicationStateUpdate
@@ -30,7 +31,7 @@ from pycluster.files.initial_state import STATE_NAME
 from pycluster.files.state_file import StateFile
 from pycluster.runtime.frames import FrameStream
 
-pytestmark = pytest.mark.usefixtures("some_process")
+pytestmark = pytest.mark.usefixtures("fake_node_process")
 
 CLUSTER_MAP = initial_cluster_map(CLUSTER_ID, plan(3, 0), "a" * 40, new_id=shard_ids())
 FIRST, SECOND, _ = (shard.shard_id for shard in CLUSTER_MAP.shards)
@@ -112,7 +113,7 @@ async def test_migration_request_reports_progress_and_can_be_cancelled(spec: Bus
     assert (wanted.slots, wanted.target) == (MOVED, node_id(1))
     assert not (await next_of(asking, TransferProgress)).states[0].has_moved
     await asking.send(encode(CancelTransfer(request_id=TRANSFER.request_id)))
-    assert (await next_of(asking, RequestDone)).problem == "it was cancelled"
+    assert (await next_of(asking, RequestDone)).problem == CANCELLED
     while any(node.imports for node in (await next_view(source)).nodes):
         pass
 

@@ -30,7 +30,7 @@ def test_replica_can_create_an_empty_shard_and_dissolve_it():
     shard = begun.shard_of(node_id(3))
     assert shard is not None
     assert (shard.shard_id, shard.primary_id, shard.slots) == (NEW, node_id(3), ())
-    assert refusal(begun, CreateShard(node_id=node_id(4), shard_id=NEW)).endswith("already")
+    assert refusal(begun, CreateShard(node_id=node_id(4), shard_id=NEW)).endswith("already exists")
     second = cluster_map.shards[1].shard_id
     joined = make(begun, DissolveShard(node_id=node_id(3), shard_id=second))
     assert NEW not in joined.shards_by_id
@@ -45,4 +45,4 @@ def test_shard_with_slots_or_replicas_cannot_be_dissolved():
     assert "still holds 0-5460" in refusal(cluster_map, give_up)
     empty = attrs.evolve(cluster_map, shards=(attrs.evolve(first, slots=()), *cluster_map.shards[1:]))
     assert "left without a primary" in refusal(empty, give_up)
-    assert "still counts" in refusal(cluster_map, CreateShard(node_id=first.primary_id, shard_id=NEW))
+    assert "still the primary" in refusal(cluster_map, CreateShard(node_id=first.primary_id, shard_id=NEW))

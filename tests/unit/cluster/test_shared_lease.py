@@ -43,7 +43,7 @@ def test_new_lease_after_expiry_is_delayed_until_nodes_have_the_latest_map(tmp_p
 
     def update(until_ms: int, *, now_ms: int) -> int | None:
         host = SimpleNamespace(
-            lease_until_ms=until_ms, charter=cluster_map_of(VOTER), host_id=HOST_ID, nodes=nodes
+            lease_until_ms=until_ms, cluster_map=cluster_map_of(VOTER), host_id=HOST_ID, nodes=nodes
         )
         lease.update(cast("Host", host), now_ms=now_ms, unix_ms=0)
         return read_page(tmp_path)[0]
@@ -70,7 +70,7 @@ def test_lease_is_not_extended_until_a_deposed_primary_has_stepped_down(tmp_path
         return apply_changes(before, [change])[0]
 
     def update(cluster_map: ClusterMap, until_ms: int) -> int | None:
-        host = SimpleNamespace(lease_until_ms=until_ms, charter=cluster_map, host_id=HOST_ID, nodes=nodes)
+        host = SimpleNamespace(lease_until_ms=until_ms, cluster_map=cluster_map, host_id=HOST_ID, nodes=nodes)
         lease.update(cast("Host", host), now_ms=500, unix_ms=0)
         return read_page(tmp_path)[0]
 
@@ -97,19 +97,19 @@ def test_reopening_the_page_preserves_its_contents(tmp_path: Path) -> None:
 
 def test_lease_expired_message_names_the_voters_the_time_and_the_fix() -> None:
     assert lease_expired_message(cluster_map_of(VOTER), HOST_ID, 3_600_000) == (
-        "The cluster is down since 01:00:00 UTC: this host does not hear host bbbbbbbb at 10.0.0.b:17000, "
-        "which decides who may write. Writes go on when it does. If it is lost for good, "
+        "The cluster is down since 01:00:00 UTC: this host cannot reach host bbbbbbbb at 10.0.0.b:17000, "
+        "the only voter. Writes resume once the quorum is reachable. If a host is permanently lost, "
         "run `pycluster recover --lost bbbbbbbb`"
     )
-    assert "belongs to the cluster no more" in lease_expired_message(cluster_map_of(VOTER), "e" * 40, None)
+    assert "no longer part of the cluster" in lease_expired_message(cluster_map_of(VOTER), "e" * 40, None)
     text = lease_expired_message(cluster_map_of(HOST_ID, VOTER, "c" * 40), HOST_ID, None)
-    assert "hears fewer than 2 of the 3 hosts that decide who may write (the others are bbbbbbbb at" in text
+    assert "fewer than 2 of the 3 voting hosts (the others are bbbbbbbb at" in text
 
 
 def test_new_bus_does_not_renew_the_lease_until_running_nodes_have_reported(tmp_path: Path) -> None:
     nodes = NodeHealth([node_id(0), node_id(1)], node_timeout_ms=TIMEOUT_MS, now_ms=0)
     cluster_map = cluster_map_of(VOTER)
-    host = SimpleNamespace(charter=cluster_map, host_id=HOST_ID, nodes=nodes)
+    host = SimpleNamespace(cluster_map=cluster_map, host_id=HOST_ID, nodes=nodes)
 
     def update(until_ms: int) -> int | None:
         host.lease_until_ms = until_ms

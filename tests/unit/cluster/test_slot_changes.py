@@ -91,7 +91,7 @@ def test_aborted_import_leaves_slot_ownership_unchanged():
     dropped = make(cluster_map, drop)
     assert [shard.slots for shard in dropped.shards] == [shard.slots for shard in cluster_map.shards]
     assert dropped.shards[1].imports == ()
-    assert "is over" in refusal(dropped, drop)
+    assert "no longer in progress" in refusal(dropped, drop)
 
 
 def test_import_cannot_complete_with_an_outdated_pause_version():
@@ -101,7 +101,7 @@ def test_import_cannot_complete_with_an_outdated_pause_version():
     late = CompleteImport(
         shard_id=target.shard_id, import_id=begun.import_id, pause_version=begun.pause_version
     )
-    assert "has gone on in version" in refusal(resumed, late)
+    assert "resumed writes in version" in refusal(resumed, late)
     make(resumed, attrs.evolve(late, pause_version=resumed.version))
 
 
@@ -139,27 +139,29 @@ def test_import_ids_are_never_reused():
 def test_migrating_slots_cannot_be_part_of_another_change():
     cluster_map = importing()
     first, second, third = cluster_map.shards
-    assert "slot 150 is on its way twice" in refusal(
+    assert "slot 150 is part of two migrations" in refusal(
         cluster_map, BeginImport(shard_id=third.shard_id, source=first.shard_id, slots=(SlotRange(150, 150),))
     )
     assert "already" in refusal(
         cluster_map, BeginImport(shard_id=second.shard_id, source=first.shard_id, slots=(SlotRange(5, 5),))
     )
-    assert "not its source's" in refusal(cluster_map, UnassignSlots(slots=(SlotRange(199, 200),)))
+    assert "source shard does not own" in refusal(cluster_map, UnassignSlots(slots=(SlotRange(199, 200),)))
     opened = OpenSlots(
         shard_id=first.shard_id, slots=(OpenSlot(slot=150, peer_id=node_id(2), is_import=False),)
     )
-    assert "slot 150 is on its way twice" in refusal(cluster_map, opened)
+    assert "slot 150 is part of two migrations" in refusal(cluster_map, opened)
 
 
 def test_import_requires_primaries_and_slots_owned_by_the_source():
     cluster_map = planned_cluster_map()
     first, second, _ = cluster_map.shards
     begin = BeginImport(shard_id=second.shard_id, source=first.shard_id, slots=MOVED)
-    assert "no owner" in refusal(cluster_map, begin)
+    assert "has no primary" in refusal(cluster_map, begin)
     assert "no slots" in refusal(served(), attrs.evolve(begin, slots=()))
-    assert "not its source's" in refusal(served(), attrs.evolve(begin, slots=(SlotRange(9000, 9000),)))
-    assert "there is no shard" in refusal(served(), attrs.evolve(begin, source="f" * 40))
+    assert "source shard does not own" in refusal(
+        served(), attrs.evolve(begin, slots=(SlotRange(9000, 9000),))
+    )
+    assert "does not exist" in refusal(served(), attrs.evolve(begin, source="f" * 40))
 
 
 def test_only_unassigned_slots_can_be_assigned():
@@ -219,7 +221,7 @@ def test_owner_cannot_open_its_slot_for_import():
     wrong = OpenSlots(
         shard_id=cluster_map.shards[0].shard_id, slots=(OpenSlot(slot=7, peer_id=node_id(1), is_import=True),)
     )
-    assert "open the wrong way" in refusal(cluster_map, wrong)
+    assert "cannot import slot 7" in refusal(cluster_map, wrong)
 
 
 def test_shard_can_migrate_all_of_its_slots():
@@ -269,4 +271,4 @@ def test_open_slot_points_to_the_current_primary_of_the_other_shard():
 def test_empty_migration_fields_are_omitted_for_first_release_compatibility():
     assert not {"imports", "open_slots"} & to_plain(served().shards[0]).keys()
     cluster_map = importing()
-    assert from_plain(ClusterMap, to_plain(cluster_map), "charter") == cluster_map
+    assert from_plain(ClusterMap, to_plain(cluster_map), "cluster_map") == cluster_map

@@ -110,7 +110,7 @@ def test_newer_format_version_is_rejected_and_named_in_the_error(path):
     StateFile(path).save(memory(1))
     content = bytearray(path.read_bytes())
     content[11] = 9
-    with pytest.raises(StateFileError, match="format version 9 is unknown: this program writes 3"):
+    with pytest.raises(StateFileError, match=r"unknown format version 9: .* up to 3"):
         parse(bytes(content))
 
 

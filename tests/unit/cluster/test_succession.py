@@ -18,7 +18,7 @@ def served(nodes: int = 2, **options: object) -> OneHost:
         world.start(index, replication_id="a", offset=100, data_version=1)
     for index in range(1, nodes):
         world.say(index, upstream_run_id=run_id(0), replication_id="a", offset=100)
-    if options.get("copies"):
+    if options.get("ack_replicas"):
         world.confirm(0)
     world.pass_time(10_000)
     world.directives.clear()
@@ -28,7 +28,7 @@ def served(nodes: int = 2, **options: object) -> OneHost:
 
 def seal(world: OneHost, index: int, offset: int, **data: object) -> None:
     """Report a replica's offset in reply to the fence."""
-    shown = {"seal": world.shard().entry_version, "history": "a", "offset": offset, **data}
+    shown = {"fence_version": world.shard().entry_version, "replication_id": "a", "offset": offset, **data}
     world.say(index, **shown)  # type: ignore[arg-type]
 
 
@@ -119,7 +119,7 @@ def test_replica_with_a_write_error_is_promoted_only_if_no_other_is_up_to_date()
     for other, leader in ((150, run_of(2)), (149, run_of(1))):
         world = served(3)
         world.end(0, offset=200, counted=150)
-        seal(world, 1, 200, write_error="its disk is full")
+        seal(world, 1, 200, write_error="disk full")
         seal(world, 2, other)
         world.pass_time(100)
         assert world.shard().primary == leader
@@ -158,7 +158,7 @@ def test_no_failover_replica_is_promoted_when_forced_or_when_the_setting_is_clea
 
 
 def test_primary_lacking_acknowledged_writes_does_not_displace_a_no_failover_replica() -> None:
-    world = served(copies=1)
+    world = served(ack_replicas=1)
     world.end(0, offset=200, counted=200)
     seal(world, 1, 200, no_failover=True, data_version=1)
     world.start(0, run=2, replication_id="b")
@@ -189,14 +189,14 @@ def test_switchover_is_aborted_if_the_only_replica_reports_a_write_error() -> No
     switchover = world.host.begin_handover(world.shard().shard_id, None, now_ms=world.now_ms)
     world.pass_time(10)
     world.say(0, replication_id="a", offset=100, pause_version=world.shard().entry_version)
-    seal(world, 1, 100, write_error="its disk is full")
+    seal(world, 1, 100, write_error="disk full")
     assert switchover is not None
     assert (world.shard().primary, switchover.outcome) == (run_of(0), SwitchoverOutcome.REFUSES_WRITES)
 
 
 def test_acknowledged_mode_waits_for_a_killed_node_that_has_the_acknowledged_writes() -> None:
     """Both killed nodes have the writes on disk and restart quickly."""
-    world = served(3, copies=1, files_first=True)
+    world = served(3, ack_replicas=1, fsync_always=True)
     world.end(0, offset=200, counted=200)
     world.end(1, offset=200, counted=200)
     seal(world, 2, 150)
@@ -208,7 +208,7 @@ def test_acknowledged_mode_waits_for_a_killed_node_that_has_the_acknowledged_wri
 
 
 def test_acknowledged_mode_promotes_a_complete_replica_without_waiting_for_others() -> None:
-    world = served(3, copies=1)
+    world = served(3, ack_replicas=1)
     world.end(0, offset=200, counted=200)
     world.end(1)
     seal(world, 2, 200)
@@ -217,7 +217,7 @@ def test_acknowledged_mode_promotes_a_complete_replica_without_waiting_for_other
 
 def test_acknowledged_mode_prefers_files_that_are_ahead_of_an_in_sync_replica() -> None:
     """The extra writes were either unacknowledged or acknowledged to clients that required no replica."""
-    world = served(3, copies=1)
+    world = served(3, ack_replicas=1)
     world.end(0, offset=200, counted=200)
     world.start(0, run=2, replication_id="a", offset=180, data_version=1)
     seal(world, 1, 100)

@@ -70,7 +70,7 @@ def test_eventual_mode_keeps_all_replicas_in_the_set() -> None:
 def test_status_warns_if_only_the_primary_host_acknowledges_writes() -> None:
     assert single_host_ack_warnings(spread(run_of(2))) == single_host_ack_warnings(spread()) == []
     (line,) = single_host_ack_warnings(spread(run_of(1)))
-    assert line == "0-16383: only the primary's own host confirms writes, as no other has all data"
+    assert line.startswith("0-16383: acknowledged writes exist only on the primary's host")
 
 
 def test_last_in_sync_replica_may_leave_only_a_shard_without_data() -> None:

@@ -32,7 +32,7 @@ def test_a_shard_has_one_primary() -> None:
 
 def test_config_epoch_above_the_current_epoch_is_invalid() -> None:
     view = planned_view()
-    with pytest.raises(ValueError, match="in epoch 4, beyond 3"):
+    with pytest.raises(ValueError, match=r"config epoch 4, .* current epoch 3"):
         view.with_node(attrs.evolve(view.nodes[0], config_epoch=4))
 
 
@@ -44,7 +44,7 @@ def test_duplicate_node_id_is_invalid() -> None:
 
 @pytest.mark.parametrize("slots", [(SlotRange(0, 1), SlotRange(2, 3)), (SlotRange(4, 5), SlotRange(0, 1))])
 def test_slot_ranges_of_a_node_must_be_normalized(slots: tuple[SlotRange, ...]) -> None:
-    with pytest.raises(ValueError, match="overlap, touch or do not ascend"):
+    with pytest.raises(ValueError, match="overlap, are adjacent or are not sorted"):
         attrs.evolve(planned_view().nodes[0], slots=slots)
 
 

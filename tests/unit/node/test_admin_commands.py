@@ -29,26 +29,26 @@ class Stops:
 
 
 @pytest.fixture
-def stops() -> Stops:
+def shutdowns() -> Stops:
     return Stops()
 
 
 @pytest.fixture
-def shutdown(stops: Stops) -> Handler:
-    return AdminCommands(stops).table()["SHUTDOWN"]
+def shutdown(shutdowns: Stops) -> Handler:
+    return AdminCommands(shutdowns).table()["SHUTDOWN"]
 
 
-def run(handler: Handler, *words: bytes) -> CommandReply:
+def run(handler: Handler, *args: bytes) -> CommandReply:
     """Call the handler with these arguments and return its reply."""
 
     async def answer() -> CommandReply:
-        return await cast(Awaitable[CommandReply], handler(CommandCall(arguments=words)))
+        return await cast(Awaitable[CommandReply], handler(CommandCall(arguments=args)))
 
     return trio.run(answer)
 
 
 @pytest.mark.parametrize(
-    ("words", "asked"),
+    ("args", "expected"),
     [
         ((), ShutdownRequest()),
         ((b"NOSAVE",), ShutdownRequest(save=False)),
@@ -59,14 +59,14 @@ def run(handler: Handler, *words: bytes) -> CommandReply:
     ],
 )
 def test_shutdown_passes_on_its_options_and_sends_no_reply(
-    words: tuple[bytes, ...], asked: ShutdownRequest, shutdown: Handler, stops: Stops
+    args: tuple[bytes, ...], expected: ShutdownRequest, shutdown: Handler, shutdowns: Stops
 ) -> None:
-    assert run(shutdown, *words) == NO_REPLY
-    assert stops.asked == [asked]
+    assert run(shutdown, *args) == NO_REPLY
+    assert shutdowns.asked == [expected]
 
 
 @pytest.mark.parametrize(
-    ("words", "error"),
+    ("args", "error"),
     [
         ((b"FOO",), "ERR syntax error"),
         ((b"\xff",), "ERR syntax error"),
@@ -76,20 +76,20 @@ def test_shutdown_passes_on_its_options_and_sends_no_reply(
     ],
 )
 def test_invalid_shutdown_returns_an_error_and_stops_nothing(
-    words: tuple[bytes, ...], error: str, shutdown: Handler, stops: Stops
+    args: tuple[bytes, ...], error: str, shutdown: Handler, shutdowns: Stops
 ) -> None:
     with pytest.raises(CommandError) as raised:
-        run(shutdown, *words)
-    assert (str(raised.value), stops.asked) == (error, [])
+        run(shutdown, *args)
+    assert (str(raised.value), shutdowns.asked) == (error, [])
 
 
-def test_failed_save_prevents_the_shutdown_unless_forced(shutdown: Handler, stops: Stops) -> None:
-    stops.can_save = False
+def test_failed_save_prevents_the_shutdown_unless_forced(shutdown: Handler, shutdowns: Stops) -> None:
+    shutdowns.can_save = False
     with pytest.raises(CommandError, match="Errors trying to SHUTDOWN"):
         run(shutdown, b"SAVE")
     assert run(shutdown, b"SAVE", b"FORCE") == NO_REPLY
 
 
-def test_a_shutdown_that_waits_for_replicas_can_be_aborted(shutdown: Handler, stops: Stops) -> None:
-    stops.waits = True
-    assert (run(shutdown, b"ABORT"), stops.asked) == (OK, [])
+def test_a_shutdown_that_waits_for_replicas_can_be_aborted(shutdown: Handler, shutdowns: Stops) -> None:
+    shutdowns.waits = True
+    assert (run(shutdown, b"ABORT"), shutdowns.asked) == (OK, [])

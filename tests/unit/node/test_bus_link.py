@@ -253,7 +253,7 @@ async def end_at_once(frames: FrameStream) -> None:
 
 
 async def refuse(frames: FrameStream) -> None:
-    await frames.send(encode(HelloRefused(reason="run is over")))
+    await frames.send(encode(HelloRefused(reason="already exited")))
 
 
 async def talk_nonsense(frames: FrameStream) -> None:

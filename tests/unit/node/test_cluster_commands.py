@@ -7,6 +7,7 @@ import attrs
 import pytest
 from unit.cluster.plans import node_id, planned_view
 
+from pycluster.cluster.controller.switchover import SwitchoverOutcome
 from pycluster.cluster.view import Health
 from pycluster.node.commands.cluster import ClusterCommands, ClusterState
 from pycluster.node.commands.cluster_replies import ClusterReplies, LinkCounters
@@ -75,15 +76,15 @@ def test_myshardid_returns_clusterdown_before_the_first_view() -> None:
 AS_REPLICA = attrs.evolve(STANDING, replies=ClusterReplies(planned_view(), node_id(3)))
 
 
-async def fail_over(*words: bytes, standing: ClusterState = AS_REPLICA) -> CommandReply:
-    answer = ask("FAILOVER", *words, standing=standing)
+async def fail_over(*args: bytes, standing: ClusterState = AS_REPLICA) -> CommandReply:
+    answer = ask("FAILOVER", *args, standing=standing)
     assert isinstance(answer, Awaitable)
     return cast(CommandReply, await answer)
 
 
-@pytest.mark.parametrize("words", [(), (b"force",), (b"TAKEOVER",)])
-async def test_failover_on_a_replica_returns_ok(words):
-    assert await fail_over(*words) == OK
+@pytest.mark.parametrize("args", [(), (b"force",), (b"TAKEOVER",)])
+async def test_failover_on_a_replica_returns_ok(args):
+    assert await fail_over(*args) == OK
 
 
 async def test_failover_errors_match_redis():
@@ -91,9 +92,9 @@ async def test_failover_errors_match_redis():
         await fail_over(standing=STANDING)
     with pytest.raises(CommandError, match="syntax error"):
         await fail_over(b"NOW")
-    PROBLEMS.append("the primary is down")
+    PROBLEMS.append(SwitchoverOutcome.PRIMARY_DOWN.value)
     with pytest.raises(CommandError, match="please use CLUSTER FAILOVER FORCE"):
         await fail_over()
-    PROBLEMS.append("no replica has caught up in time")
-    with pytest.raises(CommandError, match="ERR no replica has caught up in time"):
+    PROBLEMS.append("no replica caught up before the timeout")
+    with pytest.raises(CommandError, match="ERR no replica caught up before the timeout"):
         await fail_over()

@@ -98,7 +98,7 @@ async def test_a_command_without_subcommands_gets_all_its_arguments(
 
 
 @pytest.mark.parametrize(
-    ("answer", "sent"),
+    ("result", "sent"),
     [
         (OK, VisibleReply("simple", "OK")),
         (VerbatimString("a\nb"), VisibleReply("verbatim", "a\nb")),
@@ -106,9 +106,9 @@ async def test_a_command_without_subcommands_gets_all_its_arguments(
     ],
 )
 async def test_handler_results_are_converted_to_replies(
-    answer: CommandReply, sent: object, make: MakeControl, replies: Replies
+    result: CommandReply, sent: object, make: MakeControl, replies: Replies
 ) -> None:
-    make({"ASK": lambda _call: answer}).handle(request(b"ASK"))
+    make({"ASK": lambda _call: result}).handle(request(b"ASK"))
     assert replies.sent == [(1, sent)]
 
 
@@ -119,10 +119,10 @@ async def test_no_reply_sends_nothing(make: MakeControl, replies: Replies) -> No
 
 async def test_command_error_becomes_an_error_reply(make: MakeControl, replies: Replies) -> None:
     def handler(_call: CommandCall) -> CommandReply:
-        raise CommandError("ERR not so")
+        raise CommandError("ERR rejected")
 
     make({"ASK": handler}).handle(request(b"ASK"))
-    assert replies.sent == [(1, VisibleReply("error", "ERR not so"))]
+    assert replies.sent == [(1, VisibleReply("error", "ERR rejected"))]
 
 
 async def test_handler_exception_is_logged_and_returns_an_error(
@@ -135,7 +135,7 @@ async def test_handler_exception_is_logged_and_returns_an_error(
     make({"ASK": handler}).handle(request(b"UNHANDLED", id=2))
     assert [(number, reply.kind) for number, reply in replies.sent] == [(1, "error"), (2, "error")]
     assert "IndexError" in caplog.text
-    assert "could not answer UNHANDLED" in caplog.text
+    assert "while handling UNHANDLED" in caplog.text
 
 
 async def test_reply_to_an_unknown_request_is_logged(
@@ -151,7 +151,7 @@ async def test_async_handler_does_not_block_other_requests(make: MakeControl, re
     async def wait(call: CommandCall) -> CommandReply:
         await gate.wait()
         if call.arguments:
-            raise CommandError("ERR waited in vain")
+            raise CommandError("ERR failed after waiting")
         return "waited"
 
     running = make({"WAIT": wait, "ASK": lambda _call: "at once"})
@@ -163,7 +163,7 @@ async def test_async_handler_does_not_block_other_requests(make: MakeControl, re
     with trio.fail_after(WAIT_TIMEOUT_S):
         while len(replies.sent) < 3:
             await trio.lowlevel.checkpoint()
-    assert sorted(replies.sent[1:]) == [(1, "waited"), (2, VisibleReply("error", "ERR waited in vain"))]
+    assert sorted(replies.sent[1:]) == [(1, "waited"), (2, VisibleReply("error", "ERR failed after waiting"))]
 
 
 async def test_pending_async_handlers_are_bounded(
@@ -198,7 +198,7 @@ async def test_script_can_call_sync_handlers_but_not_async_ones(make: MakeContro
     for number, name in enumerate((b"MYID", b"FAILOVER")):
         asked = Request([b"CLUSTER", name], number, is_from_script=True)
         running.handle(cast(ControlRequest, asked))
-    refusal = "ERR CLUSTER FAILOVER takes time, which a script can't wait for"
+    refusal = "ERR CLUSTER FAILOVER is a blocking command and cannot be called from a script"
     assert replies.sent == [(0, "me"), (1, VisibleReply("error", refusal))]
 
 

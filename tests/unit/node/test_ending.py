@@ -62,7 +62,7 @@ class Cluster:
     """A fake cluster in which a switchover succeeds unless `problem` is set."""
 
     engine: Engine
-    problem: str = "no replica of this shard has all data and is connected"
+    problem: str = "no replica is up to date"
     is_cluster_stopping: bool = False
     has_primary: bool = True
     file_name: str | None = "restart.rdb"

@@ -25,7 +25,7 @@ LAYERS = (
     # Independent components of a node's state other than its keys.
     "access changes hot_keys links observe ownership scripts tracking",
     "pubsub replication",
-    "aof image migration",
+    "aof migration snapshot",
     "export",
     # The server state that combines all of these.
     "memory_limit server",
@@ -44,7 +44,7 @@ HEIGHTS = {module: height for height, modules in enumerate(LAYERS) for module in
 # Files that may import from a higher layer, with the reason.
 EXCEPTIONS = {
     (
-        "observe/secrets.rs",
+        "observe/redaction.rs",
         "commands",
     ): "some commands take other commands as arguments, whose secrets must be redacted too",
 }

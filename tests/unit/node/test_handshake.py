@@ -22,11 +22,11 @@ ANSWERS = b"+PONG\r\n+OK\r\n+OK\r\n+OK\r\n+OK\r\n"
 """The replies to everything before PSYNC: PING, AUTH and three REPLCONFs."""
 
 
-def converse(introduction: ReplicaInfo, answers: bytes) -> tuple[bytes, Handshake]:
+def converse(introduction: ReplicaInfo, replies: bytes) -> tuple[bytes, Handshake]:
     """Feed these replies to a new handshake; return the bytes that it sent, and the handshake."""
     handshake = Handshake(introduction, "9.0.0")
     sent = handshake.begin()
-    return sent + handshake.feed(answers), handshake
+    return sent + handshake.feed(replies), handshake
 
 
 def words(raw: bytes) -> list[list[str]]:
@@ -78,8 +78,8 @@ def test_cluster_primary_reports_its_run_id_and_data_version() -> None:
         (b"+OK %b 7" % ID.encode(), unknown, (ID, 7, 0)),
         (b"+OK %b 7" % ID.encode(), b"+OK 900", (ID, 7, 900)),
     ]:
-        answers = (b"+PONG", b"+OK", run, since, b"+OK", b"+CONTINUE", b"")
-        _, handshake = converse(introduction, b"\r\n".join(answers))
+        replies = (b"+PONG", b"+OK", run, since, b"+OK", b"+CONTINUE", b"")
+        _, handshake = converse(introduction, b"\r\n".join(replies))
         start = handshake.start
         assert start is not None
         assert (start.run_id, start.data_version, start.version_since) == told
@@ -107,25 +107,25 @@ def test_noauth_reply_to_ping_is_tolerated_if_there_is_a_password() -> None:
 
 
 @pytest.mark.parametrize(
-    ("answers", "kind", "text"),
+    ("replies", "kind", "text"),
     [
         (b"-LOADING Redis is loading the dataset in memory\r\n", NotReadyError, "LOADING"),
         (ANSWERS + b"-NOMASTERLINK Can't SYNC\r\n", NotReadyError, "NOMASTERLINK"),
         (b"+PONG\r\n-WRONGPASS invalid\r\n", AccessRefusedError, "WRONGPASS"),
-        (ANSWERS + b"-ERR no\r\n", HandshakeError, "refuses PSYNC: ERR no"),
+        (ANSWERS + b"-ERR no\r\n", HandshakeError, "rejected PSYNC: ERR no"),
         (ANSWERS + b"-NOPERM no\r\n", AccessRefusedError, "NOPERM"),
-        (ANSWERS + b"+WHAT\r\n", HandshakeError, "PSYNC with"),
-        (ANSWERS + b"+FULLRESYNC short 1\r\n", HandshakeError, "no replication id"),
+        (ANSWERS + b"+WHAT\r\n", HandshakeError, "unexpected reply to PSYNC"),
+        (ANSWERS + b"+FULLRESYNC short 1\r\n", HandshakeError, "invalid replication id"),
         (ANSWERS + b"+CONTINUE\r\n", HandshakeError, "CONTINUE"),
-        (b"HTTP/1.1 400 Bad Request\r\n", HandshakeError, "no Redis"),
-        (b"+" * (LINE_BYTES_MAX + 1), HandshakeError, "endless line"),
+        (b"HTTP/1.1 400 Bad Request\r\n", HandshakeError, "not a valid Redis reply"),
+        (b"+" * (LINE_BYTES_MAX + 1), HandshakeError, "too long"),
     ],
 )
 def test_error_or_invalid_reply_raises_the_matching_exception(
-    answers: bytes, kind: type[HandshakeError], text: str
+    replies: bytes, kind: type[HandshakeError], text: str
 ) -> None:
     with pytest.raises(kind, match=text):
-        converse(INTRODUCTION, answers)
+        converse(INTRODUCTION, replies)
 
 
 def test_noauth_without_a_password_raises_access_refused() -> None:
@@ -134,8 +134,8 @@ def test_noauth_without_a_password_raises_access_refused() -> None:
 
 
 def test_misconf_reply_to_ping_is_tolerated() -> None:
-    answers = b"-MISCONF Errors writing to the AOF file\r\n+OK\r\n+OK\r\n+FULLRESYNC %b 0\r\n" % ID.encode()
-    _sent, handshake = converse(ReplicaInfo(), answers)
+    replies = b"-MISCONF Errors writing to the AOF file\r\n+OK\r\n+OK\r\n+FULLRESYNC %b 0\r\n" % ID.encode()
+    _sent, handshake = converse(ReplicaInfo(), replies)
     assert handshake.start is not None
 
 
@@ -144,13 +144,13 @@ PROOF = "462241a452403d165086d20c14a78dd236eba471d519923da73fac3a71c096d4"
 ANSWER = b"6789a7d511ac8555634eb6b38ccd84f392144ff1a76c8b9d3667857793ddad5f"
 
 
-def log_in(answers: bytes, *, password: str = "") -> tuple[list[list[str]], Handshake]:
+def log_in(replies: bytes, *, password: str = "") -> tuple[list[list[str]], Handshake]:
     """Feed these replies line by line to a cluster member's handshake; return its commands, and the
     handshake.
     """
     handshake = Handshake(ReplicaInfo(password=password), "9.0.0", MemberLogin("secret", OURS))
     sent = handshake.begin()
-    for line in answers.splitlines(keepends=True):
+    for line in replies.splitlines(keepends=True):
         sent += handshake.feed(line)
     return words(sent), handshake
 
@@ -172,12 +172,12 @@ def test_cluster_members_authenticate_each_other_by_challenge_and_proof() -> Non
         log_in(noauth + challenge + b"+%b\r\n" % PROOF.encode())
 
 
-@pytest.mark.parametrize("answer", [b"-ERR syntax error\r\n", b"+OK\r\n"])
-def test_password_is_not_sent_to_a_server_that_fails_the_challenge(answer: bytes) -> None:
+@pytest.mark.parametrize("reply", [b"-ERR syntax error\r\n", b"+OK\r\n"])
+def test_password_is_not_sent_to_a_server_that_fails_the_challenge(reply: bytes) -> None:
     handshake = Handshake(ReplicaInfo(password="a password"), "9.0.0", MemberLogin("secret", OURS))
     sent = handshake.begin() + handshake.feed(b"-NOAUTH no\r\n")
     with pytest.raises(AccessRefusedError):
-        handshake.feed(answer)
+        handshake.feed(reply)
     assert [command[0] for command in words(sent)] == ["PING", "AUTH"]
 
 
@@ -185,9 +185,9 @@ def test_password_is_not_sent_to_a_server_that_fails_the_challenge(answer: bytes
 def test_bytes_after_the_psync_reply_are_preserved_however_input_is_split(
     cuts: list[int], stream: bytes
 ) -> None:
-    answers = ANSWERS + b"+FULLRESYNC %b 5\r\n" % ID.encode()
+    replies = ANSWERS + b"+FULLRESYNC %b 5\r\n" % ID.encode()
     handshake = Handshake(INTRODUCTION, "9.0.0")
-    sent, rest = handshake.begin(), answers + stream
+    sent, rest = handshake.begin(), replies + stream
     for size in [*cuts, len(rest)]:
         if handshake.start is None:
             sent += handshake.feed(rest[:size])

@@ -12,9 +12,9 @@ from support.waiting import WAIT_TIMEOUT_S
 
 NODE = """
 import signal
-from pycluster.node._engine import start_keeper
+from pycluster.node._engine import start_memory_holder
 signal.signal(signal.SIGTERM, lambda *_: print("a signal reached the wrong process", flush=True))
-print(start_keeper(), flush=True)
+print(start_memory_holder(), flush=True)
 signal.pause()
 """
 

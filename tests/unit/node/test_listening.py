@@ -56,4 +56,4 @@ def test_reduced_maxclients_is_logged(caplog: pytest.LogCaptureFixture) -> None:
         listen(Listener(), "127.0.0.1", 7000)  # type: ignore[arg-type]
         assert not caplog.records
         listen(Listener(room=896), "127.0.0.1", 7000)  # type: ignore[arg-type]
-    assert "maxclients is 896, not 10000" in caplog.text
+    assert "896 from 10000" in caplog.text

@@ -39,7 +39,7 @@ def image(path: Path, place: "ReplicationPosition | None") -> None:
 
 
 @pytest.mark.parametrize(
-    ("dump", "appended", "with_appending", "without"),
+    ("dump", "aof", "expected_with_aof", "expected_without_aof"),
     [
         # With the same replication id, the higher offset wins regardless of the settings.
         ((3, FIRST, 9, HERE), (3, FIRST, 8, HERE), DUMP, DUMP),
@@ -57,13 +57,13 @@ def image(path: Path, place: "ReplicationPosition | None") -> None:
 def test_the_latest_data_is_loaded(
     tmp_path: Path,
     dump: "ReplicationPosition | None",
-    appended: "ReplicationPosition | None",
-    with_appending: str,
-    without: str,
+    aof: "ReplicationPosition | None",
+    expected_with_aof: str,
+    expected_without_aof: str,
 ) -> None:
     image(tmp_path / DUMP, dump)
-    for appendonly, expected in {"yes": with_appending, "no": without}.items():
-        engine = Engine(appendonly, {"files": [], "place": appended})
+    for appendonly, expected in {"yes": expected_with_aof, "no": expected_without_aof}.items():
+        engine = Engine(appendonly, {"files": [], "place": aof})
         found = loading.find(engine, tmp_path, is_member=True, former_shards={THERE})
         assert found is not None
         assert found.name == expected

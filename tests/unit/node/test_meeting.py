@@ -15,5 +15,5 @@ async def test_request_to_a_hung_or_missing_supervisor_returns_an_error(
     with socket.socket(socket.AF_UNIX) as server:
         server.bind(str(tmp_path / SUPERVISOR_SOCKET))
         server.listen()
-        assert "does not answer" in await request_from_supervisor(tmp_path, {"t": "Meet"})
+        assert "is not responding" in await request_from_supervisor(tmp_path, {"t": "Meet"})
     assert "no supervisor" in await request_from_supervisor(tmp_path, {"t": "Meet"})

@@ -262,9 +262,9 @@ def test_hello_and_stats_describe_this_process() -> None:
     assert (status.keys_count, status.memory_used_bytes, status.clients_count) == (7, 1000, 3)
 
 
-def test_down_reason_says_what_the_shard_is_waiting_for() -> None:
+def test_down_reason_includes_the_wait_reason_of_the_shard() -> None:
     engine, view = FakeEngine(), planned_view()
     member = Member(node_spec(0), 1, engine, FakeReplication(), FakeCopy())
     member.apply(view.with_node(attrs.evolve(view.nodes[0], waits_for="the offsets of 7003")))
-    reason = "The cluster is down: this shard waits for the offsets of 7003"
+    reason = "The cluster is down: this shard is waiting for the offsets of 7003"
     assert engine.topologies[-1].down_reason == reason

@@ -49,10 +49,10 @@ class Node:
         return self._note("move", shard_id)
 
     async def create_shard(self, shard_id: str) -> str:
-        return self._note("begin", shard_id)
+        return self._note("create", shard_id)
 
     async def demote_into_shard(self, shard_id: str) -> str:
-        return self._note("give up", shard_id)
+        return self._note("demote", shard_id)
 
     async def forget(self, node_id: str) -> str:
         return self._note("forget", node_id)
@@ -90,16 +90,16 @@ async def test_replicate_moves_a_replica_to_another_shard_or_to_a_new_one():
     assert await run(node, "REPLICATE @0") == await run(node, "REPLICATE @1") == OK
     assert await run(node, "REPLICATE no one") == OK
     assert node.asked[0] == ("move", shard(1))
-    assert node.asked[1][0] == "begin"
-    node.problem = "its shard needs this replica"
-    with pytest.raises(CommandError, match=r"^ERR its shard needs this replica$"):
+    assert node.asked[1][0] == "create"
+    node.problem = "the shard needs this replica"
+    with pytest.raises(CommandError, match=r"^ERR the shard needs this replica$"):
         await run(node, "REPLICATE @2")
 
 
 async def test_replicate_demotes_an_empty_primary():
     node = Node(slots=False)
     assert await run(node, "REPLICATE @1") == OK
-    assert node.asked == [("give up", shard(1))]
+    assert node.asked == [("demote", shard(1))]
 
 
 async def test_forget_asks_the_bus_to_remove_the_node():

@@ -108,7 +108,7 @@ async def test_migrations_beyond_the_job_limit_are_rejected(
     commands = MigrationCommands(standing, Bus().transfer)
     nursery.start_soon(commands.run)
     await trio.testing.wait_all_tasks_blocked()
-    with pytest.raises(CommandError, match="too many migrations"):
+    with pytest.raises(CommandError, match="too many slot migrations"):
         run(commands, "MIGRATESLOTS SLOTSRANGE 0 0 NODE @1 SLOTSRANGE 1 1 NODE @1")
 
 

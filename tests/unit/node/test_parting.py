@@ -26,9 +26,9 @@ class Shard:
     sync.
     """
 
-    loads_s: float = 0
-    is_sent_s: float = 0
-    is_whole: bool = True
+    load_s: float = 0
+    sync_s: float = 0
+    catches_up: bool = True
     is_settled: bool = True
     states: list[str] = attrs.field(factory=list)
     changed: trio.Event = attrs.field(factory=trio.Event)
@@ -39,16 +39,16 @@ class Shard:
         return trio.current_time() - self.began_s
 
     def replication(self) -> dict[str, Any]:
-        return {"replicas": [{"state": "send_bulk"}] if self.now_s >= self.loads_s and self.is_sent_s else []}
+        return {"replicas": [{"state": "send_bulk"}] if self.now_s >= self.load_s and self.sync_s else []}
 
     def set_failover_state(self, state: str) -> None:
         self.states.append(state)
 
     async def switch_over(self, *, promote_self: bool) -> str:
         assert not promote_self
-        if self.now_s < self.loads_s:
+        if self.now_s < self.load_s:
             return LOADING
-        return "" if self.is_whole and self.now_s >= self.loads_s + self.is_sent_s else NO_COPY
+        return "" if self.catches_up and self.now_s >= self.load_s + self.sync_s else NO_COPY
 
     async def leave(self, exit_notice: CleanShutdown) -> None:
         """Not called in these tests."""
@@ -61,34 +61,34 @@ def parting(shard: Shard, path: Path) -> ShutdownCoordinator:
 async def test_shutdown_waits_for_a_replica_that_loads_and_syncs(
     tmp_path: Path, autojump_clock: trio.testing.MockClock
 ) -> None:
-    shard = Shard(loads_s=15, is_sent_s=10)
+    shard = Shard(load_s=15, sync_s=10)
     assert await parting(shard, tmp_path).switch_over(wait_for_sync=True) == ""
     assert 25 <= shard.now_s < 26
     assert shard.states == ["waiting-for-sync", "no-failover"]
 
 
 @pytest.mark.parametrize(
-    ("shard", "lasts_s"),
+    ("shard", "expected_wait_s"),
     [
-        ({"loads_s": 1_000}, REPLICA_SYNC_TIMEOUT_S),
-        ({"is_sent_s": 1_000}, REPLICA_SYNC_TIMEOUT_S),
+        ({"load_s": 1_000}, REPLICA_SYNC_TIMEOUT_S),
+        ({"sync_s": 1_000}, REPLICA_SYNC_TIMEOUT_S),
         # The replica has loaded its files but never connects.
-        ({"loads_s": 5, "is_whole": False}, 5 + CATCH_UP_TIMEOUT_S),
-        ({"is_whole": False}, 0),
+        ({"load_s": 5, "catches_up": False}, 5 + CATCH_UP_TIMEOUT_S),
+        ({"catches_up": False}, 0),
     ],
 )
 async def test_wait_for_a_replica_is_bounded(
-    shard: dict[str, Any], lasts_s: float, tmp_path: Path, autojump_clock: trio.testing.MockClock
+    shard: dict[str, Any], expected_wait_s: float, tmp_path: Path, autojump_clock: trio.testing.MockClock
 ) -> None:
     here = Shard(**shard)
     assert await parting(here, tmp_path).switch_over(wait_for_sync=True) in (LOADING, NO_COPY)
-    assert lasts_s <= here.now_s < lasts_s + 0.5
+    assert expected_wait_s <= here.now_s < expected_wait_s + 0.5
 
 
 async def test_no_wait_if_not_requested_or_if_the_cluster_is_stopping(
     tmp_path: Path, autojump_clock: trio.testing.MockClock
 ) -> None:
-    shard = Shard(loads_s=15)
+    shard = Shard(load_s=15)
     assert await parting(shard, tmp_path).switch_over(wait_for_sync=False) == LOADING
     create_shutdown_marker(tmp_path)
     assert await parting(shard, tmp_path).switch_over(wait_for_sync=True) == LOADING
@@ -98,7 +98,7 @@ async def test_no_wait_if_not_requested_or_if_the_cluster_is_stopping(
 async def test_switchover_fails_quickly_without_a_bus(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, autojump_clock: trio.testing.MockClock
 ) -> None:
-    async def away(*, to_me: bool) -> str:
+    async def away(*, promote_self: bool) -> str:
         return BUS_DISCONNECTED
 
     shard = Shard()

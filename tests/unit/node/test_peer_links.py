@@ -105,7 +105,7 @@ async def test_closed_link_is_reopened_with_exponential_backoff(
     nursery.start_soon(links.run)
     delays_s = []
     for _ in range(10):
-        engine.ended = [(NAME, True, "it has left 9 bytes unread")]
+        engine.ended = [(NAME, True, "the send queue is full")]
         links.handle_closed_links()
         ended_at_s = trio.current_time()
         await trio.sleep(2)
@@ -115,7 +115,7 @@ async def test_closed_link_is_reopened_with_exponential_backoff(
     assert len(engine.outgoing) == 11
     # A link that was stable for a while is reopened immediately.
     await trio.sleep(peer_links.STABLE_LINK_MS / 1_000 + 1)
-    engine.ended = [(NAME, True, "it has closed the link")]
+    engine.ended = [(NAME, True, "the peer closed the link")]
     links.handle_closed_links()
     await trio.sleep(0.02)
     assert len(engine.outgoing) == 12
@@ -142,7 +142,7 @@ async def test_unreachable_node_is_retried_while_the_bus_lists_it(
         assert engine.outgoing == [NAME]
     # The bus connection is lost, and then the node goes away.
     links.handle_bus_lost()
-    engine.ended = [(NAME, True, "it has closed the link")]
+    engine.ended = [(NAME, True, "the peer closed the link")]
     links.handle_closed_links()
     await trio.sleep(2)
     assert engine.forgotten == [OTHER]
@@ -168,11 +168,11 @@ async def test_link_socket_is_private_and_hands_connections_to_the_engine(
 def test_close_reason_from_the_engine_is_logged(
     engine: RecordingEngine, links: PeerLinks, caplog: pytest.LogCaptureFixture
 ) -> None:
-    engine.ended = [(OTHER, False, ""), (OTHER, False, "it has said hello twice"), ("", False, "nonsense")]
+    engine.ended = [(OTHER, False, ""), (OTHER, False, "duplicate hello"), ("", False, "nonsense")]
     links.handle_closed_links()
     assert [record.message for record in caplog.records] == [
-        f"a link from {OTHER} has ended: it has said hello twice",
-        "a link from (unknown) has ended: nonsense",
+        f"pub/sub link from {OTHER} closed: duplicate hello",
+        "pub/sub link from (unknown) closed: nonsense",
     ]
 
 

@@ -36,7 +36,7 @@ class RecordingEngine:
         self.portions.append((False, [], True, 1))
 
     def bus_lost(self) -> None:
-        self.told.append("nobody")
+        self.told.append("bus lost")
 
     def take_subscriptions(self) -> SubscriptionBatch | None:
         return self.portions.pop(0) if self.portions else None
@@ -50,7 +50,7 @@ class RecordingEngine:
         self.told.append((node_id, link, topic, tuple(added), tuple(removed)))
 
     def begin_peer_resync(self, node_id: str) -> None:
-        self.told.append(("renew", node_id))
+        self.told.append(("resync", node_id))
 
     def finish_peer_resync(self, node_id: str) -> None:
         self.told.append(("complete", node_id))
@@ -65,22 +65,22 @@ class RecordingLinks:
         self.told: list[tuple[str, ...]] = []
 
     def add_node(self, node_id: str, name: str) -> None:
-        self.told.append(("hear", node_id, name))
+        self.told.append(("add", node_id, name))
 
     def link_to(self, node_id: str) -> str | None:
-        return f"to-{node_id}" if ("hear", node_id, "node-7001.sock") in self.told else None
+        return f"to-{node_id}" if ("add", node_id, "node-7001.sock") in self.told else None
 
     def ensure_link(self, node_id: str) -> None:
-        self.told.append(("want", node_id))
+        self.told.append(("ensure", node_id))
 
     def forget(self, node_id: str) -> None:
         self.told.append(("forget", node_id))
 
     def handle_bus_lost(self) -> None:
-        self.told.append(("nobody",))
+        self.told.append(("bus lost",))
 
     def handle_closed_links(self) -> None:
-        self.told.append(("ended",))
+        self.told.append(("closed",))
 
 
 async def test_bus_receives_a_full_listing_and_then_incremental_changes(nursery: trio.Nursery) -> None:
@@ -109,7 +109,7 @@ async def test_bus_receives_a_full_listing_and_then_incremental_changes(nursery:
         ]
         link.handle(SubscriptionBarrier(number=7))
         assert await said.receive() == SubscriptionBarrierAck(number=7)
-    assert links.told == [("ended",)] * 2
+    assert links.told == [("closed",)] * 2
     nursery.cancel_scope.cancel()
 
 
@@ -128,7 +128,7 @@ async def test_lost_bus_is_reported_to_the_engine_and_the_links() -> None:
     outgoing, _said = trio.open_memory_channel[object](100)
     with trio.move_on_after(0):
         await PubSubLink(engine, links).send(outgoing.send)
-    assert (engine.told, links.told) == (["nobody"], [("nobody",)])
+    assert (engine.told, links.told) == (["bus lost"], [("bus lost",)])
 
 
 def test_peer_subscriptions_update_the_engine_and_open_links() -> None:
@@ -145,10 +145,10 @@ def test_peer_subscriptions_update_the_engine_and_open_links() -> None:
     link.handle(SubscriptionBarrierAck(number=3))
     link.handle(PeerDisconnected(node_id=OTHER))
     assert engine.told == [
-        ("renew", OTHER),
+        ("resync", OTHER),
         (OTHER, f"to-{OTHER}", "pattern", (b"p*",), (b"q",)),
         (OTHER, f"to-{OTHER}", "channel", (), (b"x",)),
         ("complete", OTHER),
         3,
     ]
-    assert links.told == [("hear", OTHER, "node-7001.sock"), ("want", OTHER), ("forget", OTHER)]
+    assert links.told == [("add", OTHER, "node-7001.sock"), ("ensure", OTHER), ("forget", OTHER)]

@@ -68,7 +68,7 @@ class FollowingEngine:
         data_version: int | None = None,
         version_since: int = 0,
     ) -> None:
-        self.told.append(("follow", replication_id, offset, full, received))
+        self.told.append(("attach", replication_id, offset, full, received))
         self.close()
         self.connection = socket.socket(fileno=os.dup(fd))
         self.followed.set()
@@ -176,7 +176,7 @@ async def test_socket_is_passed_to_the_engine_with_the_bytes_after_the_psync_rep
         followed = engine.followed
         link.replicate_from(address)
         await followed.wait()
-    assert engine.told == [("set_primary", HOST, address.port), ("follow", ID, 10, True, b"$EOF:")]
+    assert engine.told == [("set_primary", HOST, address.port), ("attach", ID, 10, True, b"$EOF:")]
     assert engine.connection is not None
     assert engine.connection.getpeername() == (HOST, address.port)
     assert not os.get_blocking(engine.connection.fileno())
@@ -212,7 +212,7 @@ async def test_lost_link_reconnects_from_the_current_offset(
         engine.events.append(("link-down", "connection reset"))
         link.handle_events()
         await followed.wait()
-    assert engine.told[-1] == ("follow", ID, 25, False, b"")
+    assert engine.told[-1] == ("attach", ID, 25, False, b"")
     nursery.cancel_scope.cancel()
 
 
@@ -233,15 +233,15 @@ async def test_flapping_link_is_logged_once_and_shown_in_info(
             followed = engine.followed
             if number == 4:
                 monkeypatch.setattr(primary_link, "STABLE_LINK_MS", 1)
-            engine.events.append(("link-down", "it was closed"))
+            engine.events.append(("link-down", "connection closed"))
             link.handle_events()
         await followed.wait()
         while engine.problems[-1]:
             await trio.lowlevel.checkpoint()
-    problem = f"lost the primary {address}: it was closed"
+    problem = f"lost the connection to primary {address}: connection closed"
     # The error is cleared when the link reconnects after a single loss.
     assert engine.problems == [problem, "", *[problem] * 4, ""]
-    assert caplog.text.count("lost the primary") == 1
+    assert caplog.text.count("lost the connection to primary") == 1
     nursery.cancel_scope.cancel()
 
 
@@ -267,12 +267,12 @@ async def test_unappliable_command_triggers_one_full_sync_and_then_stops_replica
             link.replicate_from(address)
             await followed.wait()
             await trio.testing.wait_all_tasks_blocked()
-            engine.events = [*events, ("link-down", "VADD of the key v can't be run")]
+            engine.events = [*events, ("link-down", "VADD on key v can't be run")]
             link.handle_events()
         await trio.testing.wait_all_tasks_blocked()
     assert (asked, primary.arrivals, link.is_stopped) == ([ID.encode(), b"?"], 2, True)
-    assert "stands still" in engine.problems[-1]
-    assert "VADD of the key v" in engine.problems[-1]
+    assert "has stopped" in engine.problems[-1]
+    assert "VADD on key v" in engine.problems[-1]
     with trio.fail_after(WAIT_TIMEOUT_S):
         followed = engine.followed
         link.replicate_from(address)
@@ -296,7 +296,7 @@ async def test_new_primary_cancels_the_handshake_with_the_previous_one(
         link.replicate_from(other)
         await followed.wait()
     kinds = [told[0] for told in engine.told]
-    assert kinds == ["set_primary", "set_primary", "follow"]
+    assert kinds == ["set_primary", "set_primary", "attach"]
     nursery.cancel_scope.cancel()
 
 
@@ -327,6 +327,6 @@ async def test_silent_primary_times_out_after_repl_timeout(
     caplog.set_level("INFO")
     with trio.fail_after(WAIT_TIMEOUT_S):
         link.replicate_from(address)
-        while "no answer in time" not in caplog.text:
+        while "timed out" not in caplog.text:
             await trio.lowlevel.checkpoint()
     nursery.cancel_scope.cancel()

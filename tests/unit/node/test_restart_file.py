@@ -40,7 +40,7 @@ def names(directory: Path) -> list[str]:
 
 
 @pytest.mark.parametrize(
-    ("settings", "state", "left"),
+    ("settings", "state", "remaining"),
     [
         ({}, {"role": "primary"}, []),
         ({}, {"role": "replica", "link": "up"}, []),
@@ -50,7 +50,7 @@ def names(directory: Path) -> list[str]:
     ],
 )
 async def test_restart_file_is_kept_until_the_data_is_stored_elsewhere(
-    settings: dict[str, str], state: dict[str, Any], left: list[str], tmp_path: Path
+    settings: dict[str, str], state: dict[str, Any], remaining: list[str], tmp_path: Path
 ) -> None:
     (tmp_path / "restart.rdb").write_bytes(b"")
     engine, copy, turns = Engine(settings, is_aof_base_missing=True), Copy(), TurnNotifier()
@@ -61,7 +61,7 @@ async def test_restart_file_is_kept_until_the_data_is_stored_elsewhere(
         engine.state = state
         copy.changed.set()
         await wait_all_tasks_blocked()
-        assert names(tmp_path) == left
+        assert names(tmp_path) == remaining
         engine.is_aof_base_missing = False
         turns.notify()
     assert "restart.rdb" not in names(tmp_path)

@@ -39,7 +39,7 @@ def record(index: int, *, host: str = "10.0.0.1", leads: bool = False, **changes
         "health": Health.ONLINE,
         "run_id": run_id(index),
         "plain_port": PORT,
-        "counts": not leads,
+        "is_in_sync": not leads,
     }
     return NodeRecord(**fields | changes)
 
@@ -57,9 +57,9 @@ HOSTS = view(
 )
 
 
-def ask(words: str, shown: ClusterView = HERE, *, asked: int = 0, came_to: str = "192.0.2.1") -> Any:
+def ask(words: str, shown: ClusterView = HERE, *, node_index: int = 0, came_to: str = "192.0.2.1") -> Any:
     standing = ClusterState(
-        replies=ClusterReplies(shown, node_id(asked)),
+        replies=ClusterReplies(shown, node_id(node_index)),
         has_view=True,
         serving=True,
         counters=LinkCounters(),
@@ -75,10 +75,10 @@ def answer_of(words: str, standing: ClusterState, came_to: str = "192.0.2.1") ->
     return cast(CommandReply, handler(call))
 
 
-@pytest.mark.parametrize("asked", [0, 1])
-def test_any_master_name_resolves_to_the_plain_port_at_the_address_the_client_used(asked: int) -> None:
-    assert ask("GET-MASTER-ADDR-BY-NAME any", asked=asked) == ["192.0.2.1", "6379"]
-    primary = ask("MASTER any", asked=asked)
+@pytest.mark.parametrize("node_index", [0, 1])
+def test_any_master_name_resolves_to_the_plain_port_at_the_address_the_client_used(node_index: int) -> None:
+    assert ask("GET-MASTER-ADDR-BY-NAME any", node_index=node_index) == ["192.0.2.1", "6379"]
+    primary = ask("MASTER any", node_index=node_index)
     assert (primary["name"], primary["ip"], primary["port"]) == (b"any", "192.0.2.1", "6379")
     assert (primary["runid"], primary["flags"], primary["num-slaves"]) == (run_id(0), "master", "2")
 
@@ -92,10 +92,10 @@ def test_masters_lists_the_configured_names() -> None:
     assert [each["name"] for each in ask("MASTERS")] == ["mymaster", "jobs"]
 
 
-@pytest.mark.parametrize("word", ["REPLICAS", "SLAVES"])
-def test_replicas_are_listed_with_their_own_ports_and_down_flags(word: str) -> None:
+@pytest.mark.parametrize("subcommand", ["REPLICAS", "SLAVES"])
+def test_replicas_are_listed_with_their_own_ports_and_down_flags(subcommand: str) -> None:
     fields = ("name", "port", "flags", "slave-repl-offset")
-    assert [[each[field] for field in fields] for each in ask(f"{word} any")] == [
+    assert [[each[field] for field in fields] for each in ask(f"{subcommand} any")] == [
         ["192.0.2.1:7001", "7001", "slave", "70"],
         ["192.0.2.1:7002", "7002", "s_down,o_down,slave,disconnected", "0"],
     ]
@@ -121,7 +121,7 @@ def test_other_hosts_are_listed_as_sentinels() -> None:
 
 
 def test_without_a_primary_the_master_is_down() -> None:
-    vacant = ask("MASTER any", view(record(1)), asked=1)
+    vacant = ask("MASTER any", view(record(1)), node_index=1)
     assert (vacant["flags"], vacant["runid"], vacant["num-slaves"]) == ("s_down,o_down,master", "", "1")
 
 
@@ -148,7 +148,7 @@ AFTER = view(record(0), record(1, host="10.0.0.2", leads=True))
 
 
 @pytest.mark.parametrize(
-    ("node", "views", "news"),
+    ("node", "views", "expected"),
     [
         (1, [BEFORE, AFTER], [b"a 10.0.0.1 6379 10.0.0.2 6379", b"b 10.0.0.1 6379 10.0.0.2 6379"]),
         (0, [BEFORE, AFTER], []),
@@ -159,7 +159,7 @@ AFTER = view(record(0), record(1, host="10.0.0.2", leads=True))
     ids=["new primary", "old primary", "start", "changed back", "no primary"],
 )
 async def test_new_primary_publishes_switch_master(
-    mock_clock: trio.testing.MockClock, node: int, views: list[ClusterView], news: list[bytes]
+    mock_clock: trio.testing.MockClock, node: int, views: list[ClusterView], expected: list[bytes]
 ) -> None:
     published = Published()
     switches = SwitchMasterNotifier(node_id(node), published, lambda: ["a", "b"], known_address)
@@ -171,7 +171,7 @@ async def test_new_primary_publishes_switch_master(
         assert published.messages == []
         mock_clock.jump(DELAY_S)
         await wait_all_tasks_blocked()
-        assert published.messages == news
+        assert published.messages == expected
         tasks.cancel_scope.cancel()
 
 
@@ -196,9 +196,9 @@ async def test_switch_master_is_not_published_for_a_wildcard_address(
 
 
 @pytest.mark.parametrize(
-    ("host", "told"), [("0.0.0.0", "127.0.0.1"), ("::", "::1"), ("10.0.0.1", "10.0.0.1")]
+    ("host", "expected_ip"), [("0.0.0.0", "127.0.0.1"), ("::", "::1"), ("10.0.0.1", "10.0.0.1")]
 )
-def test_unix_socket_client_gets_an_address_of_this_host(host: str, told: str) -> None:
+def test_unix_socket_client_gets_an_address_of_this_host(host: str, expected_ip: str) -> None:
     shown = view(attrs.evolve(record(0, leads=True), host=host))
-    assert ask("GET-MASTER-ADDR-BY-NAME any", shown, came_to="") == [told, "6379"]
-    assert {primary["ip"] for primary in ask("MASTERS", shown, came_to="")} == {told}
+    assert ask("GET-MASTER-ADDR-BY-NAME any", shown, came_to="") == [expected_ip, "6379"]
+    assert {primary["ip"] for primary in ask("MASTERS", shown, came_to="")} == {expected_ip}

@@ -127,7 +127,7 @@ async def test_member_without_a_view_returns_clusterdown_with_the_reason(specs: 
         await nursery.start(serve_member, specs[0])
         client = await Client.connect(specs[0].port)
         refusal = await client.ask("GET", "x")
-        assert str(refusal).startswith("CLUSTERDOWN The cluster is down: this node has not heard")
+        assert str(refusal).startswith("CLUSTERDOWN The cluster is down: this node has not received")
         assert b"cluster_state:fail" in await info(client)
         assert await client.ask("CLUSTER", "MYID") == node_id(0).encode()
 

@@ -20,7 +20,7 @@ class Link:
         self.told.append(primary)
 
     def become_primary(self):
-        self.told.append("lead")
+        self.told.append("primary")
 
     def stand_by(self):
         self.told.append("stand by")
@@ -38,7 +38,7 @@ def test_primary_replicates_from_an_external_server_until_replicaof_no_one():
     # A new version of the shard's entry does not interrupt the import.
     owner.become_primary()
     assert owner.replicaof(call("no", "one")) is OK
-    assert link.told == ["lead", SOURCE, "lead"]
+    assert link.told == ["primary", SOURCE, "primary"]
 
 
 def test_failover_ends_the_import():
@@ -48,7 +48,7 @@ def test_failover_ends_the_import():
     owner.replicaof(call("old", "6379"))
     owner.replicate_from(OTHER)
     owner.become_primary()
-    assert link.told == ["lead", SOURCE, OTHER, "lead"]
+    assert link.told == ["primary", SOURCE, OTHER, "primary"]
 
 
 def test_replicaof_is_rejected_on_a_replica():

@@ -91,7 +91,7 @@ class Taker:
     """A fake target node that sends scripted replies, one per command."""
 
     def __init__(self) -> None:
-        self.answers: list[tuple[bytes, ...]] = [(*LET_IN, b"+OK\r\n:1\r\n")]
+        self.replies: list[tuple[bytes, ...]] = [(*LET_IN, b"+OK\r\n:1\r\n")]
         self.heard: list[list[bytes]] = []
         self.port = 0
 
@@ -99,7 +99,7 @@ class Taker:
         """Serve one connection."""
         heard: list[bytes] = []
         self.heard.append(heard)
-        for answer in self.answers.pop(0) if len(self.answers) > 1 else self.answers[0]:
+        for answer in self.replies.pop(0) if len(self.replies) > 1 else self.replies[0]:
             heard.append(bytes(await stream.receive_some()))
             await stream.send_all(_proof(heard[0]) if answer == LET_IN[1] else answer)
         await stream.receive_some()
@@ -111,12 +111,12 @@ def _proof(question: bytes) -> bytes:
 
 
 @pytest.fixture
-async def taker() -> AsyncIterator[Taker]:
-    taker = Taker()
+async def target() -> AsyncIterator[Taker]:
+    target = Taker()
     async with trio.open_nursery() as tasks:
-        (listener,) = await tasks.start(partial(trio.serve_tcp, taker.serve, 0, host="127.0.0.1"))
-        taker.port = listener.socket.getsockname()[1]
-        yield taker
+        (listener,) = await tasks.start(partial(trio.serve_tcp, target.serve, 0, host="127.0.0.1"))
+        target.port = listener.socket.getsockname()[1]
+        yield target
         tasks.cancel_scope.cancel()
 
 
@@ -129,12 +129,12 @@ def directive(number: int = 1, pause: int = 0) -> ExportDirective:
 class Sending:
     """A running `SlotExport`, with helpers that wait for its effects."""
 
-    def __init__(self, taker: Taker, nursery: trio.Nursery) -> None:
+    def __init__(self, target: Taker, nursery: trio.Nursery) -> None:
         self.engine = ExportingEngine()
         self.turns = TurnNotifier()
         self.export = SlotExport(self.engine, self.turns)
         self.export.on_change = self.engine.notice
-        self._taker = taker
+        self._taker = target
         nursery.start_soon(self.export.run)
 
     def place(self, *imports: tuple[int, int]) -> None:
@@ -159,31 +159,31 @@ class Sending:
 
 
 async def test_export_starts_only_with_both_a_directive_and_an_import_in_the_map(
-    taker: Taker, nursery: trio.Nursery
+    target: Taker, nursery: trio.Nursery
 ) -> None:
-    sending = Sending(taker, nursery)
+    sending = Sending(target, nursery)
     sending.export.handle_directive(directive())
     await trio.testing.wait_all_tasks_blocked()
     assert sending.engine.told == []
     sending.place((1, 7))
     assert await sending.report() == ExportReport(import_id=1, keys_total=3, keys_sent=3)
-    question, proof, command = (heard.split()[1:] for heard in taker.heard[0])
+    question, proof, command = (heard.split()[1:] for heard in target.heard[0])
     assert question[:-2] == b"$4 AUTH $19 internal connection $9 CHALLENGE".split()
     assert proof[:-2] == b"$4 AUTH $19 internal connection $5 PROOF".split()
     assert command == b"$7 CLUSTER $10 IMPORTLINK $1 1".split()
 
 
 async def test_paused_writes_resume_only_when_the_cluster_map_allows_it(
-    taker: Taker, nursery: trio.Nursery
+    target: Taker, nursery: trio.Nursery
 ) -> None:
-    sending = Sending(taker, nursery)
+    sending = Sending(target, nursery)
     sending.place((1, 7))
     sending.export.handle_directive(directive())
     await sending.report()
     sending.export.handle_directive(directive(pause=7))
     assert sending.engine.told == ["export", "pause"]
     # Neither a lost connection nor a new directive resumes the writes.
-    sending.engine.state = {**STATE, "is_level": True, "problem": "it closed the connection"}
+    sending.engine.state = {**STATE, "is_level": True, "problem": "connection closed"}
     sending.export.handle_directive(directive(number=2))
     await trio.testing.wait_all_tasks_blocked()
     assert await sending.report() == ExportReport(
@@ -192,7 +192,7 @@ async def test_paused_writes_resume_only_when_the_cluster_map_allows_it(
         keys_sent=3,
         pause_version=7,
         is_caught_up=True,
-        problem="it closed the connection",
+        problem="connection closed",
     )
     assert sending.engine.told == ["export", "pause"]
     sending.place((1, 8))
@@ -202,9 +202,9 @@ async def test_paused_writes_resume_only_when_the_cluster_map_allows_it(
 
 
 async def test_redirects_start_only_after_the_target_knows_that_it_owns_the_slots(
-    taker: Taker, nursery: trio.Nursery
+    target: Taker, nursery: trio.Nursery
 ) -> None:
-    sending = Sending(taker, nursery)
+    sending = Sending(target, nursery)
     sending.place((1, 7))
     sending.export.handle_directive(directive())
     await sending.report()
@@ -228,9 +228,9 @@ async def test_redirects_start_only_after_the_target_knows_that_it_owns_the_slot
         await applied.wait()
 
 
-async def test_slots_stay_paused_when_the_node_shuts_down(taker: Taker) -> None:
+async def test_slots_stay_paused_when_the_node_shuts_down(target: Taker) -> None:
     async with trio.open_nursery() as tasks:
-        sending = Sending(taker, tasks)
+        sending = Sending(target, tasks)
         sending.place((1, 7))
         sending.export.handle_directive(directive())
         await sending.report()
@@ -239,30 +239,30 @@ async def test_slots_stay_paused_when_the_node_shuts_down(taker: Taker) -> None:
     assert sending.engine.told == ["export", "pause"]
 
 
-async def test_tryagain_from_the_target_is_retried(taker: Taker, nursery: trio.Nursery) -> None:
-    taker.answers.insert(0, (*LET_IN, b"-TRYAGAIN No slots are on their way to this node\r\n"))
-    sending = Sending(taker, nursery)
+async def test_tryagain_from_the_target_is_retried(target: Taker, nursery: trio.Nursery) -> None:
+    target.replies.insert(0, (*LET_IN, b"-TRYAGAIN no such import\r\n"))
+    sending = Sending(target, nursery)
     sending.place((1, 7))
     sending.export.handle_directive(directive())
     await sending.until_told("export")
-    assert len(taker.heard) == 2
+    assert len(target.heard) == 2
 
 
 @pytest.mark.parametrize(
-    ("answers", "problem"),
+    ("replies", "problem"),
     [
-        ((b"-WRONGPASS no\r\n",), "it answers the login of a node with '-WRONGPASS no'"),
+        ((b"-WRONGPASS no\r\n",), "cluster authentication: '-WRONGPASS no'"),
         ((b"+%b\r\n" % (b"5" * 64), b"+%b\r\n" % (b"5" * 64)), "it does not know the cluster's secret"),
-        ((*LET_IN, b"-NOPERM no\r\n"), "it answers CLUSTER with '-NOPERM no'"),
-        ((b"+" + b"x" * 10_000,), "it answers with an endless line"),
+        ((*LET_IN, b"-NOPERM no\r\n"), "CLUSTER IMPORTLINK: '-NOPERM no'"),
+        ((b"+" + b"x" * 10_000,), "reply is too long"),
     ],
-    ids=["secret refused", "secret not known", "command refused", "endless line"],
+    ids=["secret refused", "secret not known", "command refused", "oversized reply"],
 )
 async def test_refusal_by_the_target_is_reported(
-    taker: Taker, nursery: trio.Nursery, answers: tuple[bytes, ...], problem: str
+    target: Taker, nursery: trio.Nursery, replies: tuple[bytes, ...], problem: str
 ) -> None:
-    taker.answers = [answers]
-    sending = Sending(taker, nursery)
+    target.replies = [replies]
+    sending = Sending(target, nursery)
     sending.place((1, 7))
     sending.export.handle_directive(directive())
     assert (await sending.report()).problem.endswith(problem)
