@@ -1,0 +1,29 @@
+"""The single-host commands of the operational guides run as they are written."""
+
+import shlex
+import sys
+from pathlib import Path
+
+import pytest
+from support.shell_blocks import CHECKOUT, type_in, typed_lines
+
+START_CLUSTER = "pycluster up --detach"
+"""Setup for the pages that assume a running cluster."""
+
+
+@pytest.mark.parametrize(
+    ("page", "setup", "expected"),
+    [
+        ("guides/troubleshooting.md", [START_CLUSTER], "master_link_status:up"),
+        ("guides/upgrading.md", [START_CLUSTER], "this host runs pycluster"),
+        ("guides/production-checklist.md", [], "allkeys-s3fifo"),
+        ("guides/sizing.md", [], "3.5 GiB per node"),
+        ("concepts/eviction.md", [], "# Advice"),
+    ],
+    ids=["troubleshooting", "upgrading", "production-checklist", "sizing", "eviction"],
+)
+def test_commands_of_the_page_succeed(tmp_path: Path, page: str, setup: list[str], expected: str) -> None:
+    lines = typed_lines(CHECKOUT / "docs" / page, samples=True)
+    assert lines
+    use_this_environment = f"PATH={shlex.quote(str(Path(sys.executable).parent))}:$PATH"
+    assert expected in type_in([use_this_environment, *setup, *lines], tmp_path, timeout_s=180)
