@@ -111,7 +111,7 @@ def test_backup_restores_into_a_different_node_count_under_write_load(
             done = run("restore", str(backup), *there, "--only", "slots", "--missing")
             assert (done.returncode, "has changed" in done.stderr) == (0, False), done.stderr
             output = done.stdout
-            assert "libraries of functions restored: greetings" in output
+            assert "function libraries restored: greetings" in output
             assert "users restored: ada" in output
             succeed("restore", str(backup), *there, "--only", plain_port_of(source), "--plain-port", port)
             last = writing.counters()
@@ -235,7 +235,7 @@ class DeadlyBackup:
 
     records = Backup.records
 
-    def pieces(self, name: str) -> Iterator[bytes]:
+    def chunks(self, name: str) -> Iterator[bytes]:
         yield from self._backup.chunks(name)
         if not self._is_over:
             self._is_over = True
@@ -405,7 +405,7 @@ def test_restore_settings_applies_cache_size_and_per_port_settings(command_line:
     assert f"the cluster keeps its own cache and maxmemory of port {port}" in kept
     before = command_line.config
     dry = command_line.succeed("restore", folder, "--settings", "--dry-run")
-    assert f"maxmemory of port {port} would be 20mb, is 30mb\n" in dry
+    assert f"maxmemory of port {port} would be 20mb, currently 30mb\n" in dry
     assert command_line.config == before
     command_line.succeed("restore", folder, "--settings")
     config = json.loads((command_line.path / "cluster.json").read_text())
@@ -436,7 +436,10 @@ def test_restore_settings_refuses_to_enable_eviction_and_fails_if_keys_are_evict
         for how in (["--missing"], ["--replace", "--match", "none"], ["--missing", "--dry-run"]):
             refused = command_line.run("restore", folder, "--settings", *how)
             assert refused.returncode != 0
-            assert f"port {port} has data, and would begin to evict, by allkeys-lru" in refused.stderr
+            assert (
+                f"port {port} has data, and the backup's settings would start evicting keys under allkeys-lru"
+                in refused.stderr
+            )
         assert (client.dbsize(), command_line.config) == (25, before)
         command_line.succeed("up", "--plain-port", f"{port},maxmemory-policy=allkeys-lru")
         evicting = command_line.run("restore", folder, "--settings", "--missing")
@@ -458,7 +461,7 @@ def test_restore_settings_rejects_too_low_maxmemory_before_writing_any_key(comma
             assert (refused.returncode != 0, "eviction is off" in refused.stderr) == (True, True)
         assert not client.exists("page")
     dry = command_line.succeed("restore", folder, "--dry-run", "--match", "none:*")
-    assert f"the target has data behind port {port} (keys: 1)" in dry
+    assert f"the target already has data on port {port} (keys: 1)" in dry
     assert "no key in the backup matches 'none:*'" in dry
     assert "matches" not in command_line.succeed("restore", folder, "--dry-run", "--match", "p*")
 
@@ -472,7 +475,7 @@ def test_url_option_sets_the_ca_certificate_for_a_tls_cluster(
     with redis.Redis(port=port) as client:
         client.set("key", 1)
         refused = run("backup", folder, "--from", url)
-        assert (refused.returncode, "?ssl_ca_certs=FILE names the authority" in refused.stderr) == (1, True)
+        assert (refused.returncode, "CA certificate with ?ssl_ca_certs=FILE" in refused.stderr) == (1, True)
         url += f"?ssl_ca_certs={command_line.path}/tls/ca.crt"
         assert "has 1 key in" in succeed("backup", folder, "--from", url)
         client.delete("key")

@@ -108,11 +108,11 @@ def test_cluster_info_matches_valkey_fields_and_order(ports: tuple[int, int], re
 
 
 @RESP_VERSIONS
-@pytest.mark.parametrize("question", [b"LINKS", b"MYID", b"MYSHARDID"])
+@pytest.mark.parametrize("subcommand", [b"LINKS", b"MYID", b"MYSHARDID"])
 def test_links_myid_and_myshardid_match_valkey_shape(
-    ports: tuple[int, int], resp: int, question: bytes
+    ports: tuple[int, int], resp: int, subcommand: bytes
 ) -> None:
-    ours, theirs = ask_both(ports, b"CLUSTER", question, resp=resp)
+    ours, theirs = ask_both(ports, b"CLUSTER", subcommand, resp=resp)
     if ours.kind == b"*":
         ours, theirs = ours.items[0], theirs.items[0]
         assert list(fields_of(ours)) == list(fields_of(theirs))
@@ -121,14 +121,14 @@ def test_links_myid_and_myshardid_match_valkey_shape(
     assert by_shape(ours, theirs)
 
 
-@pytest.mark.parametrize("question", [b"INFO", b"LINKS", b"MYID", b"NODES", b"SLOTS"])
-def test_cluster_replies_in_scripts_match_direct_replies(ports: tuple[int, int], question: bytes) -> None:
+@pytest.mark.parametrize("subcommand", [b"INFO", b"LINKS", b"MYID", b"NODES", b"SLOTS"])
+def test_cluster_replies_in_scripts_match_direct_replies(ports: tuple[int, int], subcommand: bytes) -> None:
     script = b"return redis.call('CLUSTER', ARGV[1])"
-    ours, theirs = ask_both(ports, b"EVAL", script, b"0", question)
+    ours, theirs = ask_both(ports, b"EVAL", script, b"0", subcommand)
     assert ours.kind == theirs.kind != b"-"
-    if question not in (b"INFO", b"LINKS"):
+    if subcommand not in (b"INFO", b"LINKS"):
         # INFO and LINKS contain traffic counters, which change between calls.
-        assert ours.raw == ask(ports[0], b"CLUSTER", question).raw
+        assert ours.raw == ask(ports[0], b"CLUSTER", subcommand).raw
 
 
 def test_cluster_replicas_accepts_only_a_primary(ports: tuple[int, int]) -> None:

@@ -58,7 +58,7 @@ def test_cluster_wide_setting_applies_to_all_nodes_and_survives_restarts(
     command_line.succeed("down")
     # A start script passes the same options every time, so they must not override a cluster-wide setting.
     started = command_line.run("up", "--detach", "--maxmemory", "95mb")
-    assert "maxmemory stays 400mb" in started.stderr
+    assert "maxmemory remains 400mb" in started.stderr
     assert [_value(port), _value(port + 1)] == [str(400 * MIB)] * 2
     command_line.succeed("add-node", "--replica-of", str(port))
     assert _value(port + 2) == str(400 * MIB)
@@ -214,7 +214,7 @@ def test_acl_delete_removes_a_user_that_exists_on_only_one_node(up: Up, command_
     assert f"(only on {port + 1})" in command_line.succeed("acl", "list")
     assert [*json.loads(command_line.succeed("acl", "list", "default", "--json"))] == ["default"]
     assert "acl delete mallory" in command_line.run("doctor").stdout
-    assert command_line.succeed("acl", "delete", "mallory", "mallory") == "no node has mallory any more\n"
+    assert command_line.succeed("acl", "delete", "mallory", "mallory") == "deleted mallory from all nodes\n"
     assert _node(port + 1).acl_users() == ["default"]
     command_line.succeed("restart", str(port + 1))
     assert _node(port + 1).acl_users() == ["default"]

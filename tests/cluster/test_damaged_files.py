@@ -17,7 +17,7 @@ def test_replica_is_promoted_if_the_primary_cannot_load_its_files(up: Up, comman
     dump = command_line.path / "nodes" / str(port) / "dump.rdb"
     dump.write_bytes(dump.read_bytes()[:-20])
     shown = command_line.succeed("up", "--detach")
-    assert "1 node serves" in shown
+    assert "1 node is serving" in shown
     assert f"{port} keeps crashing" in shown
     assert redis.Redis(port=port + 1).get("key") == b"value"
     assert command_line.status()["state"] == "degraded"
@@ -26,5 +26,5 @@ def test_replica_is_promoted_if_the_primary_cannot_load_its_files(up: Up, comman
     wait_until(lambda: command_line.status()["state"] == "ok", "the node's recovery")
     command_line.succeed("down")
     shutil.rmtree(dump.parent)
-    assert "2 nodes serve" in command_line.succeed("up", "--detach")
+    assert "2 nodes are serving" in command_line.succeed("up", "--detach")
     assert redis.Redis(port=port + 1).get("key") == b"value"

@@ -59,7 +59,7 @@ def test_shrinking_node_memory_warns_and_needs_confirmation_on_a_terminal(comman
             assert f"port {port}: maxmemory will be 30 MiB per node, was 60 MiB per node" in output
         for refused_words, cause in (
             (("add-node", "--count", "3"), "--cache 60mb is too small"),
-            (("config", "set", "maxmemory", "8mb"), "a node needs 16mb"),
+            (("config", "set", "maxmemory", "8mb"), "a node needs at least 16mb"),
         ):
             refused = command_line.run(*refused_words)
             assert (refused.returncode, refused.stderr.count("\n")) == (2, 1)

@@ -113,7 +113,7 @@ def test_status_and_down_work_without_a_supervisor(up: Up, command_line: Command
     shown, examined = command_line.run("status"), command_line.run("doctor")
     assert (shown.returncode, examined.returncode) == (1, 1)
     assert "no supervisor" in shown.stdout
-    assert "supervisor: there is none" in examined.stdout
+    assert "supervisor: not running" in examined.stdout
     assert "stopped" in command_line.succeed("down")
     assert adoption.running_nodes(command_line.directory, command_line.config) == {}
     assert adoption.running_bus(command_line.directory) is None

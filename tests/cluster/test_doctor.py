@@ -28,14 +28,14 @@ def test_doctor_fix_closes_an_open_slot_and_rebuilds_lost_state(
     port = up(nodes=2, replicas=0)
     node: Any = redis.Redis(port=port, decode_responses=True)
     node.set("{3560}", "value")
-    assert command_line.succeed("doctor") == "all is well\n"
+    assert command_line.succeed("doctor") == "no problems found\n"
     other = node.execute_command("CLUSTER MYID")
     taker: Any = redis.Redis(port=port + 1)
     # Of two nodes, the one that was changed is reported. A restart restores the cluster's password.
     for changed, name in ((taker, port + 1), (node, port)):
         changed.config_set("requirepass", "secret")
         said = command_line.run("doctor").stdout
-        assert said.startswith(f"{name}: it has another password")
+        assert said.startswith(f"{name}: the password or rules of")
         assert f"restart {name} " in said
         changed.config_set("requirepass", "")
     taker.execute_command("CLUSTER SETSLOT", 0, "IMPORTING", other)
@@ -96,7 +96,7 @@ def test_remedies_work_without_a_supervisor(up: Callable[..., int], command_line
     assert replica is not None
     replica.identity.send_signal(signal.SIGKILL)
     wait_until(lambda: not replica.identity.is_alive(), "the replica's exit")
-    assert "restart" not in apply_remedy(command_line, f"{port + 1}: it does not answer")
+    assert "restart" not in apply_remedy(command_line, f"{port + 1}: not responding")
     wait_healthy(command_line)
 
     command_line.supervisor.send_signal(signal.SIGSTOP)

@@ -267,7 +267,8 @@ def test_shard_waits_when_primary_and_replica_hang_together(command_line: Comman
         for pid in pids.values():
             os.kill(pid, signal.SIGSTOP)
         wait_until(
-            lambda: f"{port} or {port + 1}, which hang" in waits(), "the shard's report of both hung nodes"
+            lambda: f"{port} or {port + 1}, which are not responding" in waits(),
+            "the shard's report of both hung nodes",
         )
         for pid in pids.values():
             os.kill(pid, signal.SIGCONT)

@@ -45,7 +45,7 @@ def test_follow_reports_each_event_with_its_reason(up: Callable[..., int], comma
         assert joined.endswith(" joined the cluster")
         newcomer = joined.split()[0]
         command_line.succeed("move-slots", "0-99", "--to", newcomer)
-        assert next_line("move")["text"] == f"slots 0-99 have moved from {port} to {newcomer}"
+        assert next_line("move")["text"] == f"slots 0-99 moved from {port} to {newcomer}"
 
         command_line.succeed("restart", str(port))
         # The "started" event of the added primary may arrive this late.

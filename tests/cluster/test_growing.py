@@ -147,8 +147,8 @@ def test_interrupted_move_slots_keeps_one_owner_per_slot_and_can_be_resumed(
     tag = next(str(number) for number in itertools.count() if key_slot(b"%d" % number) == SLOT_COUNT // 2 - 1)
     for number in range(KEYS):
         client.set(f"{{{tag}}}{number}", "x" * VALUE_BYTES)
-    words = [*pycluster(), "move-slots", "--dir", str(command_line.path), "0-8191", "--to", str(port + 1)]
-    with subprocess.Popen(words, stderr=subprocess.PIPE, text=True) as command:
+    args = [*pycluster(), "move-slots", "--dir", str(command_line.path), "0-8191", "--to", str(port + 1)]
+    with subprocess.Popen(args, stderr=subprocess.PIPE, text=True) as command:
         wait_until(
             lambda: slot_count(nodes_of(command_line)[str(port)]) < SLOT_COUNT // 2,
             "the first batch of slots",
@@ -156,7 +156,7 @@ def test_interrupted_move_slots_keeps_one_owner_per_slot_and_can_be_resumed(
         command.send_signal(signal.SIGINT)
         _, told = command.communicate(timeout=COMMAND_TIMEOUT_S)
     assert command.returncode == 130
-    assert "slots have moved; `" in told
+    assert " slots; resume with `" in told
     report = command_line.status()
     assert report["state"] == "ok"
     assert slot_count(report["nodes"][0]) > 0
@@ -166,9 +166,9 @@ def test_interrupted_move_slots_keeps_one_owner_per_slot_and_can_be_resumed(
 
 
 @pytest.fixture(scope="module")
-def small(tmp_path_factory: pytest.TempPathFactory) -> Iterator[CommandLine]:
+def small_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[CommandLine]:
     """Two primaries with one replica each, and a third without slots. Invalid input must not change them."""
-    line = CommandLine(tmp_path_factory.mktemp("small") / "data")
+    line = CommandLine(tmp_path_factory.mktemp("small_cluster") / "data")
     port = free_port_range(8)
     line.succeed("up", "--detach", "--nodes", "4", "--replicas", "1", "--port", str(port), "--save", "")
     line.succeed("add-node", "--replicas", "0", "--port", str(port + 4))
@@ -180,18 +180,18 @@ def small(tmp_path_factory: pytest.TempPathFactory) -> Iterator[CommandLine]:
 
 
 @pytest.mark.parametrize(
-    ("words", "part"),
+    ("args", "message"),
     [
-        ("add-node --replica-of 1", "no node '1' here"),
+        ("add-node --replica-of 1", "no node '1' on this host"),
         ("add-node --replica-of {0} --replicas 1", "--replicas cannot be combined with --replica-of"),
         ("add-node --port {0} --replicas 0", "port {0} is in use; choose other ports with --port"),
         ("add-node --port {taken} --replicas 0", "port {taken} is in use; choose other ports with --port"),
         ("add-node --count 0", "--count"),
-        ("remove-node 1", "no node '1' here"),
+        ("remove-node 1", "no node '1' on this host"),
         ("remove-node {2}", "{2} is the only replica of {0}; add another with `add-node --replica-of {0}`"),
         ("move-slots 0-10 10 --to {1}", "slot 10 is specified more than once"),
         ("move-slots 16384 --to {1}", "slot 16384 is out of range"),
-        ("move-slots 0 --to 1", "no node '1' for slots"),
+        ("move-slots 0 --to 1", "'1' is not a node that can own slots"),
         ("move-slots 0-8000 --to {4}", "would exceed its maxmemory by"),
         ("rebalance --weight {0}", "expected NODE=WEIGHT"),
         (
@@ -202,17 +202,17 @@ def small(tmp_path_factory: pytest.TempPathFactory) -> Iterator[CommandLine]:
     ],
 )
 def test_invalid_input_gives_a_one_line_error_and_changes_nothing(
-    small: CommandLine, words: str, part: str
+    small_cluster: CommandLine, args: str, message: str
 ) -> None:
-    before, ports = small.config, [plan.name for plan in small.config.nodes]
-    slots = {name: node["slots"] for name, node in nodes_of(small).items()}
+    before, ports = small_cluster.config, [plan.name for plan in small_cluster.config.nodes]
+    slots = {name: node["slots"] for name, node in nodes_of(small_cluster).items()}
     with socket.create_server(("127.0.0.1", 0)) as other:
         taken = other.getsockname()[1]
-        refused = small.run(*words.format(*ports, taken=taken).split())
+        refused = small_cluster.run(*args.format(*ports, taken=taken).split())
     assert (refused.returncode, refused.stdout, len(refused.stderr.splitlines())) == (2, "", 1)
-    assert part.format(*ports, taken=taken) in refused.stderr
-    assert small.config == before
-    assert {name: node["slots"] for name, node in nodes_of(small).items()} == slots
+    assert message.format(*ports, taken=taken) in refused.stderr
+    assert small_cluster.config == before
+    assert {name: node["slots"] for name, node in nodes_of(small_cluster).items()} == slots
 
 
 def test_last_primary_cannot_be_removed(up: Up, command_line: CommandLine) -> None:

@@ -285,7 +285,7 @@ def test_connection_and_auth_failures_give_a_one_line_error(
     with server(str(oracle_binary()), tmp_path, password="right") as source:
         port = source.connection_pool.connection_kwargs["port"]
         wrong = run_import(f"redis://:wrong@127.0.0.1:{port}", cluster)
-        _assert_refused(wrong, "the source refuses the login: wrong user name or password")
+        _assert_refused(wrong, "authentication to the source failed: wrong username or password")
         _assert_refused(run_import(f"redis://127.0.0.1:{port}", cluster), "a password is required")
 
 

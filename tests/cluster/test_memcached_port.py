@@ -29,7 +29,7 @@ def test_memcached_port_can_be_added_to_and_removed_from_a_running_cluster(
     first = up(nodes=2, replicas=1)
     port = free_port_range(1)
     told = command_line.run("up", "--memcached-port", f"{port},maxmemory=100mb")
-    served = f"port {port}: maxmemory is 100mb now\nmemcached 127.0.0.1:{port} is served now\n"
+    served = f"port {port}: maxmemory is now 100mb\nnow serving memcached 127.0.0.1:{port}\n"
     limits = (
         f"memory    ports {first}-{first + 1}: unlimited, noeviction\n"
         f"          port {port}: 100 MiB per node, allkeys-s3fifo\n"
@@ -50,7 +50,7 @@ def test_memcached_port_can_be_added_to_and_removed_from_a_running_cluster(
     command_line.succeed("restore", backup, "--only", str(port))
     assert client.get("kept") == b"1"
     told = command_line.run("up", "--memcached-port", f"{port},maxmemory=")
-    assert told.stderr == f"port {port}: maxmemory is 64mb now, was 100mb\n" + limits.replace(
+    assert told.stderr == f"port {port}: maxmemory is now 64mb (was 100mb)\n" + limits.replace(
         "100 MiB", "64 MiB"
     )
     command_line.succeed("down")
@@ -59,7 +59,7 @@ def test_memcached_port_can_be_added_to_and_removed_from_a_running_cluster(
     told = command_line.run("up", "--memcached-port", "0")
     assert told.returncode == 0
     assert re.fullmatch(
-        rf"warning: closing port {port} deletes \d+ keys?\nport {port} is closed, and its data deleted\n",
+        rf"warning: closing port {port} deletes \d+ keys?\nclosed port {port} and deleted its data\n",
         told.stderr,
     )
     with pytest.raises(ConnectionRefusedError):
@@ -68,7 +68,7 @@ def test_memcached_port_can_be_added_to_and_removed_from_a_running_cluster(
     assert len(command_line.status()["nodes"]) == 2
     command_line.succeed("restore", empty)
     refused = command_line.run("restore", backup)
-    assert (refused.returncode, f"--memcached-port {port}` adds it" in refused.stderr) == (2, True)
+    assert (refused.returncode, f"--memcached-port {port}` to add it" in refused.stderr) == (2, True)
 
 
 def test_concurrent_configuration_changes_are_serialized(
@@ -83,7 +83,7 @@ def test_concurrent_configuration_changes_are_serialized(
     ]
     with ThreadPoolExecutor() as pool:
         for done in pool.map(lambda change: command_line.run(*change), changes):
-            assert (done.returncode, "earlier version" in done.stderr) == (0, False), done.stderr
+            assert (done.returncode, "older version" in done.stderr) == (0, False), done.stderr
     config = command_line.config
     assert {each.port for each in config.memcached_ports} == {port, other}
     assert (config.metrics_port, config.settings["maxmemory-samples"]) == (metrics_port, "7")
@@ -141,5 +141,5 @@ def test_memcached_port_in_use_is_reported_and_nothing_is_created(command_line: 
         refused = command_line.run("up", "--port", str(free_port_range(6)), "--memcached-port", str(port))
     assert refused.returncode == 2
     assert refused.stderr.startswith(f"pycluster: port {port} is in use by ")
-    assert refused.stderr.endswith(f", pid {os.getpid()}; --memcached-port chooses another\n")
+    assert refused.stderr.endswith(f", pid {os.getpid()}; choose another port with --memcached-port\n")
     assert not command_line.directory.config_file.exists()

@@ -33,8 +33,8 @@ def test_plain_ports_have_own_limit_and_policy_and_other_nodes_share_the_rest(
     )
     told = command_line.run("up", "--cache", "180mb", *places)
     assert told.returncode == 0
-    assert "cache is 180mb now, was none\n" in told.stderr
-    assert f"port {cache}: maxmemory is 60mb now\n" in told.stderr
+    assert "cache is now 180mb (was none)\n" in told.stderr
+    assert f"port {cache}: maxmemory is now 60mb\n" in told.stderr
     assert [limit(each) for each in (port, port + 1, jobs, cache)] == [
         (40, "allkeys-s3fifo"),
         (40, "allkeys-s3fifo"),

@@ -37,19 +37,19 @@ OF_VALKEY_ALONE = {"valkey_release_stage"}
 
 
 @pytest.fixture(scope="module")
-def line(tmp_path_factory: pytest.TempPathFactory) -> Iterator[CommandLine]:
+def cli(tmp_path_factory: pytest.TempPathFactory) -> Iterator[CommandLine]:
     """A primary and its replica, with the metrics endpoint on the next port."""
-    line = CommandLine(tmp_path_factory.mktemp("metrics") / "data")
+    cli = CommandLine(tmp_path_factory.mktemp("metrics") / "data")
     port = free_port_range(3)
     words = ("--port", str(port), "--metrics-port", str(port + 2), "--appendonly", "yes")
-    line.succeed("up", "--detach", "--nodes", "2", *words)
+    cli.succeed("up", "--detach", "--nodes", "2", *words)
     wait_until(lambda: is_served(port + 2), "the metrics server's startup")
-    yield line
-    line.run("down")
+    yield cli
+    cli.run("down")
 
 
-def get(line: CommandLine, path: str = "/metrics", login: str = "") -> tuple[int, str]:
-    connection = http.client.HTTPConnection("127.0.0.1", line.config.metrics_port, timeout=20)
+def get(cli: CommandLine, path: str = "/metrics", login: str = "") -> tuple[int, str]:
+    connection = http.client.HTTPConnection("127.0.0.1", cli.config.metrics_port, timeout=20)
     encoded = base64.b64encode(login.encode()).decode()
     connection.request("GET", path, headers={"Authorization": f"Basic {encoded}"} if login else {})
     response = connection.getresponse()
@@ -68,15 +68,15 @@ def samples(text: str) -> dict[str, dict[tuple[tuple[str, str], ...], float]]:
     return found
 
 
-def test_redis_exporter_series_are_exported(line: CommandLine) -> None:
-    with redis.Redis(port=line.config.port) as client:
+def test_redis_exporter_series_are_exported(cli: CommandLine) -> None:
+    with redis.Redis(port=cli.config.port) as client:
         client.set("key", 1, ex=100)
         with pytest.raises(redis.ResponseError):
             client.lpush("key", 1)
         client.config_set("slowlog-log-slower-than", 0)
         client.get("key")
         client.config_set("slowlog-log-slower-than", 10_000)
-    status, text = get(line)
+    status, text = get(cli)
     assert status == 200
     shown = {series_of(each) for each in text.splitlines() if each.startswith("redis_")}
     recorded = EXPORTER_SERIES.read_text().splitlines()
@@ -90,15 +90,15 @@ def test_redis_exporter_series_are_exported(line: CommandLine) -> None:
     assert len(missing) <= 0.05 * len(expected)
 
 
-def series_of(line: str) -> tuple[str, frozenset[str]]:
+def series_of(sample: str) -> tuple[str, frozenset[str]]:
     """Return a sample's metric name and label names."""
-    name, _, rest = line.partition("{")
+    name, _, rest = sample.partition("{")
     return name.split()[0], frozenset(re.findall(r'(?:^|,)(\w+)="', rest))
 
 
-def test_cluster_level_metrics_are_exported(line: CommandLine) -> None:
-    found = samples(get(line)[1])
-    primary, replica = (f"127.0.0.1:{plan.port}" for plan in line.config.nodes)
+def test_cluster_level_metrics_are_exported(cli: CommandLine) -> None:
+    found = samples(get(cli)[1])
+    primary, replica = (f"127.0.0.1:{plan.port}" for plan in cli.config.nodes)
     assert found["redis_up"] == {(("instance", primary),): 1, (("instance", replica),): 1}
     assert found["pycluster_slots"] == {(("instance", primary),): 16384, (("instance", replica),): 0}
     assert list(found["pycluster_replica_lag_bytes"]) == [(("instance", primary), ("replica", replica))]
@@ -107,61 +107,60 @@ def test_cluster_level_metrics_are_exported(line: CommandLine) -> None:
     assert list(found["pycluster_host_up"].values()) == list(found["pycluster_has_quorum"].values()) == [1]
 
 
-def test_promtool_accepts_the_output(line: CommandLine) -> None:
+def test_promtool_accepts_the_output(cli: CommandLine) -> None:
     promtool = shutil.which("promtool")
     if promtool is None:
         pytest.skip("promtool is missing (Debian: apt install prometheus)")
-    done = subprocess.run([promtool, "check", "metrics"], input=get(line)[1], text=True, capture_output=True)
+    done = subprocess.run([promtool, "check", "metrics"], input=get(cli)[1], text=True, capture_output=True)
     # Status 3 is for lint warnings about metric names, which are those of redis_exporter.
     assert done.returncode in (0, 3), done.stderr
     assert "error while linting" not in done.stderr
 
 
-def test_metrics_require_permission_to_run_info(line: CommandLine) -> None:
-    clients = [redis.Redis(port=plan.port) for plan in line.config.nodes]
+def test_metrics_require_permission_to_run_info(cli: CommandLine) -> None:
+    clients = [redis.Redis(port=plan.port) for plan in cli.config.nodes]
     for client in clients:
         client.execute_command("ACL", "SETUSER", "prometheus", "on", ">secret", "+info")
         client.execute_command("ACL", "SETUSER", "app", "on", ">secret", "+get")
         client.execute_command("ACL", "SETUSER", "default", "-info")
     try:
-        assert get(line)[0] == 401
-        assert get(line, login="app:secret")[0] == 401
-        assert get(line, login="prometheus:wrong")[0] == 401
-        assert get(line, login="prometheus:secret")[0] == 200
+        assert get(cli)[0] == 401
+        assert get(cli, login="app:secret")[0] == 401
+        assert get(cli, login="prometheus:wrong")[0] == 401
+        assert get(cli, login="prometheus:secret")[0] == 200
     finally:
         for client in clients:
             client.execute_command("ACL", "SETUSER", "default", "+@all")
             client.close()
 
 
-def test_ready_endpoint_needs_no_authentication(line: CommandLine) -> None:
-    with redis.Redis(port=line.config.port) as client:
+def test_ready_endpoint_needs_no_authentication(cli: CommandLine) -> None:
+    with redis.Redis(port=cli.config.port) as client:
         client.config_set("requirepass", "secret")
         try:
-            assert get(line, "/ready") == (200, "ready\n")
+            assert get(cli, "/ready") == (200, "ready\n")
         finally:
             client.config_set("requirepass", "")
 
 
-def test_error_names_with_line_separators_are_escaped(line: CommandLine) -> None:
+def test_error_names_with_line_separators_are_escaped(cli: CommandLine) -> None:
     name = "a\x0c\u2028b"
-    with redis.Redis(port=line.config.port) as client, pytest.raises(redis.ResponseError):
+    with redis.Redis(port=cli.config.port) as client, pytest.raises(redis.ResponseError):
         client.eval("return redis.error_reply(ARGV[1])", 0, f"{name} x")
     # INFO escapes both line separators, and the exposition format escapes the backslashes.
-    wait_until(lambda: r'err="a\\x0c\\u2028b"} 1' in get(line)[1], "the error's metric")
-    assert get(line, "/ready") == (200, "ready\n")
+    wait_until(lambda: r'err="a\\x0c\\u2028b"} 1' in get(cli)[1], "the error's metric")
+    assert get(cli, "/ready") == (200, "ready\n")
 
 
-def test_killed_metrics_process_is_restarted(line: CommandLine) -> None:
-    before = adoption.lock_holder(line.directory.metrics_pid_file)
+def test_killed_metrics_process_is_restarted(cli: CommandLine) -> None:
+    before = adoption.lock_holder(cli.directory.metrics_pid_file)
     assert before is not None
     before.send_signal(signal.SIGKILL)
 
     def is_replaced() -> bool:
         try:
             return (
-                adoption.lock_holder(line.directory.metrics_pid_file) not in (None, before)
-                and get(line)[0] > 0
+                adoption.lock_holder(cli.directory.metrics_pid_file) not in (None, before) and get(cli)[0] > 0
             )
         except OSError:
             return False
@@ -169,42 +168,42 @@ def test_killed_metrics_process_is_restarted(line: CommandLine) -> None:
     wait_until(is_replaced, "the metrics server's restart")
 
 
-def test_stalled_and_malformed_requests_do_not_block_other_clients(line: CommandLine) -> None:
-    address = ("127.0.0.1", line.config.metrics_port)
+def test_stalled_and_malformed_requests_do_not_block_other_clients(cli: CommandLine) -> None:
+    address = ("127.0.0.1", cli.config.metrics_port)
     silent = [socket.create_connection(address) for _ in range(40)]
     for each in silent:
         each.sendall(b"GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n")
     with socket.create_connection(address, timeout=20) as nonsense:
         nonsense.sendall(b"\x00nonsense\r\n\r\n")
         assert nonsense.recv(100).startswith(b"HTTP/1.1 400 ")
-    assert get(line, "/etc/passwd")[0] == 404
-    assert get(line)[0] == 200
+    assert get(cli, "/etc/passwd")[0] == 404
+    assert get(cli)[0] == 200
     for each in silent:
         each.close()
 
 
-def test_hung_node_is_reported_as_down(line: CommandLine) -> None:
-    replica = line.config.nodes[1]
-    node = adoption.running_node(line.directory, replica)
+def test_hung_node_is_reported_as_down(cli: CommandLine) -> None:
+    replica = cli.config.nodes[1]
+    node = adoption.running_node(cli.directory, replica)
     assert node is not None
     is_up = (("instance", f"127.0.0.1:{replica.port}"),)
     node.identity.send_signal(signal.SIGSTOP)
-    wait_until(lambda: samples(get(line)[1])["redis_up"][is_up] == 0, "redis_up dropping to 0")
+    wait_until(lambda: samples(get(cli)[1])["redis_up"][is_up] == 0, "redis_up dropping to 0")
     # The node may already have been replaced.
     node.identity.send_signal(signal.SIGCONT)
 
 
-def test_metrics_server_can_be_disabled_and_reenabled(line: CommandLine) -> None:
-    port = line.config.metrics_port
-    line.succeed("up", "--metrics-port", "0")
+def test_metrics_server_can_be_disabled_and_reenabled(cli: CommandLine) -> None:
+    port = cli.config.metrics_port
+    cli.succeed("up", "--metrics-port", "0")
     wait_until(
-        lambda: adoption.lock_holder(line.directory.metrics_pid_file) is None, "the metrics server's exit"
+        lambda: adoption.lock_holder(cli.directory.metrics_pid_file) is None, "the metrics server's exit"
     )
-    taken = line.run("up", "--metrics-port", str(line.config.port))
+    taken = cli.run("up", "--metrics-port", str(cli.config.port))
     assert (taken.returncode, "choose another --metrics-port" in taken.stderr) == (2, True)
-    line.succeed("up", "--metrics-port", str(port))
+    cli.succeed("up", "--metrics-port", str(port))
     wait_until(
-        lambda: adoption.lock_holder(line.directory.metrics_pid_file) is not None,
+        lambda: adoption.lock_holder(cli.directory.metrics_pid_file) is not None,
         "the metrics server's restart",
     )
 

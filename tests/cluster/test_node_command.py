@@ -19,9 +19,9 @@ from pycluster.supervisor.provisioning.ports import free_port_range
 
 
 @contextmanager
-def _node(*words: str) -> Iterator[tuple[subprocess.Popen[str], redis.Redis]]:
+def _node(*args: str) -> Iterator[tuple[subprocess.Popen[str], redis.Redis]]:
     port = free_port_range(1)
-    command = [*pycluster(), "node", "--port", str(port), *words]
+    command = [*pycluster(), "node", "--port", str(port), *args]
     with running(command, stderr=subprocess.PIPE) as process:
         assert process.stderr is not None
         # The node logs a line once it is listening.
@@ -31,7 +31,7 @@ def _node(*words: str) -> Iterator[tuple[subprocess.Popen[str], redis.Redis]]:
 
 
 def test_node_accepts_redis_options_and_exits_on_sigterm(tmp_path: Path) -> None:
-    words = [
+    args = [
         "--save",
         "",
         "--appendonly",
@@ -47,7 +47,7 @@ def test_node_accepts_redis_options_and_exits_on_sigterm(tmp_path: Path) -> None
         "--dir",
         str(tmp_path),
     ]
-    with _node(*words) as (process, client):
+    with _node(*args) as (process, client):
         assert client.set("key", "value")
         client.select(5)
         assert client.get("key") is None
@@ -61,8 +61,8 @@ def test_node_accepts_redis_options_and_exits_on_sigterm(tmp_path: Path) -> None
 
 def test_node_listens_on_a_unix_socket(tmp_path: Path) -> None:
     path = tmp_path / "node.sock"
-    words = ["--save", "", "--dir", str(tmp_path), "--unixsocket", str(path), "--unixsocketperm", "600"]
-    with _node(*words) as (process, client), redis.Redis(unix_socket_path=str(path)) as near:
+    args = ["--save", "", "--dir", str(tmp_path), "--unixsocket", str(path), "--unixsocketperm", "600"]
+    with _node(*args) as (process, client), redis.Redis(unix_socket_path=str(path)) as near:
         assert near.set("key", "value")
         assert client.get("key") == "value"
         found = near.client_info()
@@ -77,18 +77,18 @@ def test_node_listens_on_a_unix_socket(tmp_path: Path) -> None:
 
 
 def test_shutdown_on_sigterm_setting_controls_saving(tmp_path: Path) -> None:
-    words = ["--save", "", "--dir", str(tmp_path), "--shutdown-on-sigterm", "nosave"]
-    with _node(*words) as (process, client):
+    args = ["--save", "", "--dir", str(tmp_path), "--shutdown-on-sigterm", "nosave"]
+    with _node(*args) as (process, client):
         assert client.set("key", "value")
         assert client.config_set("shutdown-on-sigterm", "save force")
         process.send_signal(signal.SIGTERM)
         assert process.wait(timeout=COMMAND_TIMEOUT_S) == 0
-    with _node(*words) as (process, client):
+    with _node(*args) as (process, client):
         assert client.get("key") == "value"
         assert client.set("key", "other")
         process.send_signal(signal.SIGTERM)
         assert process.wait(timeout=COMMAND_TIMEOUT_S) == 0
-    with _node(*words) as (_, client):
+    with _node(*args) as (_, client):
         assert client.get("key") == "value"
 
 
@@ -106,9 +106,9 @@ def test_logfile_and_log_format_apply_and_survive_log_rotation(tmp_path: Path) -
     log_file, port = tmp_path / "node.log", free_port_range(1)
     home = tmp_path / "home"
     home.mkdir()
-    words = ["node", "--port", str(port), "--dir", str(home), "--save", ""]
-    words += ["--logfile", str(log_file), "--log-format", "json"]
-    with running([*pycluster(), *words], stderr=subprocess.PIPE) as process:
+    args = ["node", "--port", str(port), "--dir", str(home), "--save", ""]
+    args += ["--logfile", str(log_file), "--log-format", "json"]
+    with running([*pycluster(), *args], stderr=subprocess.PIPE) as process:
         with redis.Redis(port=port, retry=Retry(ExponentialBackoff(cap=0.2), retries=100)) as client:
             assert client.ping()
             # Rename the log as logrotate does. The engine's own lines must also go to the new file.
@@ -127,14 +127,14 @@ def test_logfile_and_log_format_apply_and_survive_log_rotation(tmp_path: Path) -
 
 
 def test_node_saves_on_shutdown_by_default(tmp_path: Path) -> None:
-    words = ["--dir", str(tmp_path)]
-    with _node(*words) as (process, client):
+    args = ["--dir", str(tmp_path)]
+    with _node(*args) as (process, client):
         assert client.config_get("save") == {"save": "3600 1 300 100 60 10000"}
         assert client.config_get("stop-writes-on-bgsave-error") == {"stop-writes-on-bgsave-error": "no"}
         client.set("key", "value")
         process.send_signal(signal.SIGTERM)
         assert process.wait(timeout=COMMAND_TIMEOUT_S) == 0
-    with _node(*words) as (_, client):
+    with _node(*args) as (_, client):
         assert client.get("key") == "value"
 
 
@@ -155,8 +155,8 @@ def test_sighup_is_ignored_and_a_deleted_directory_does_not_block_shutdown(tmp_p
 def test_only_one_node_may_persist_to_a_directory(tmp_path: Path) -> None:
     always = ["--appendonly", "yes", "--appendfsync", "always"]
     with _node("--dir", str(tmp_path), *always) as (process, client):
-        for words in (["--appendonly", "yes"], ["--save", "60 1"]):
-            done = CommandLine(tmp_path).run("node", "--port", "0", *words)
+        for args in (["--appendonly", "yes"], ["--save", "60 1"]):
+            done = CommandLine(tmp_path).run("node", "--port", "0", *args)
             assert done.returncode == 1
             assert f"another node runs in {tmp_path}" in done.stderr
         # This node was given no persistence options, so it may share the directory.
@@ -175,7 +175,7 @@ def test_only_one_node_may_persist_to_a_directory(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("words", "part"),
+    ("args", "message"),
     [
         (["--bogus", "1"], "unknown option --bogus"),
         (["--maxmemory", "lots"], "--maxmemory"),
@@ -186,11 +186,11 @@ def test_only_one_node_may_persist_to_a_directory(tmp_path: Path) -> None:
         (["stray"], "stray"),
     ],
 )
-def test_invalid_options_give_a_one_line_error(tmp_path: Path, words: list[str], part: str) -> None:
-    done = CommandLine(tmp_path).run("node", *words)
+def test_invalid_options_give_a_one_line_error(tmp_path: Path, args: list[str], message: str) -> None:
+    done = CommandLine(tmp_path).run("node", *args)
     assert done.returncode == 2
     assert len(done.stderr.splitlines()) == 1
-    assert part in done.stderr
+    assert message in done.stderr
 
 
 def test_port_in_use_gives_a_one_line_error(tmp_path: Path) -> None:

@@ -48,9 +48,9 @@ def test_user_supplied_certificates_replace_generated_ones(
     both = command_line.run("up", "--tls", "--tls-cert-file", files["tls-cert-file"])
     assert (both.returncode, "cannot be combined with --tls-cert-file" in both.stderr) == (2, True)
     named = command_line.run("up", "--tls-name", "cache.example.org")
-    assert (named.returncode, named.stderr) == (0, "tls-name is cache.example.org now, was none\n")
+    assert (named.returncode, named.stderr) == (0, "tls-name is now cache.example.org (was none)\n")
     replaced = command_line.run("up", *(word for name, path in files.items() for word in (f"--{name}", path)))
-    assert "tls-auth-clients is yes now, was optional\n" in replaced.stderr
+    assert "tls-auth-clients is now yes (was optional)\n" in replaced.stderr
     with redis.Redis(port=port) as client:
         assert client.config_get("tls-*")["tls-auth-clients"] == "yes"
     with pytest.raises(redis.ConnectionError):

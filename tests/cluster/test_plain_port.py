@@ -42,7 +42,7 @@ def client(cluster: LocalCluster) -> Iterator[redis.Redis]:
 
 
 @pytest.fixture
-def alone(tmp_path: Path) -> Iterator[redis.Redis]:
+def standalone_server(tmp_path: Path) -> Iterator[redis.Redis]:
     """A standalone Valkey server."""
     port = free_port()
     command = [str(oracle_binary()), "--port", str(port), "--save", "", "--dir", str(tmp_path)]
@@ -137,7 +137,7 @@ def test_plain_port_can_be_added_to_and_removed_from_a_running_cluster(
     assert closed.returncode == 0
     assert closed.stderr.splitlines() == [
         f"warning: closing port {plain_port} deletes 1 key",
-        f"port {plain_port} is closed, and its data deleted",
+        f"closed port {plain_port} and deleted its data",
     ]
     with pytest.raises(redis.ConnectionError), redis.Redis(port=plain_port) as client:
         client.ping()
@@ -169,7 +169,7 @@ def test_plain_port_in_use_is_reported_and_nothing_is_created(command_line: Comm
         refused = command_line.run("up", "--port", str(free_port_range(6)), "--plain-port", str(port))
     assert refused.returncode == 2
     assert refused.stderr.startswith(f"pycluster: port {port} is in use by ")
-    assert refused.stderr.endswith(f", pid {os.getpid()}; --plain-port chooses another\n")
+    assert refused.stderr.endswith(f", pid {os.getpid()}; choose another port with --plain-port\n")
     assert not command_line.directory.config_file.exists()
 
 
@@ -208,13 +208,13 @@ def test_status_shows_the_primary_and_per_database_stats(cluster: LocalCluster, 
 
 
 def test_import_to_a_plain_port_copies_all_databases(
-    cluster: LocalCluster, client: redis.Redis, alone: redis.Redis
+    cluster: LocalCluster, client: redis.Redis, standalone_server: redis.Redis
 ) -> None:
     for database in (0, 5, 15):
-        alone.select(database)
-        alone.mset({f"{database}-{number}": number for number in range(100)})
+        standalone_server.select(database)
+        standalone_server.mset({f"{database}-{number}": number for number in range(100)})
     line = CommandLine(cluster.directory)
-    source = f"redis://127.0.0.1:{alone.connection_pool.connection_kwargs['port']}"
+    source = f"redis://127.0.0.1:{standalone_server.connection_pool.connection_kwargs['port']}"
     plain_port = str(client.connection_pool.connection_kwargs["port"])
     client.set("old", 1)
     refused = line.run("import", source, "--plain-port", plain_port)
@@ -224,4 +224,4 @@ def test_import_to_a_plain_port_copies_all_databases(
     assert (client.get("old"), client.get("0-7")) == (None, "7")
     # Both the target and the source accept writes again.
     client.set("new", 1)
-    alone.set("new", 1)
+    standalone_server.set("new", 1)

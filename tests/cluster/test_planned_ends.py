@@ -32,7 +32,7 @@ def test_unreplicated_data_survives_node_restarts_but_not_cluster_shutdown(comma
     _node(port).set("key", "value")
     command_line.succeed("restart", str(port))
     assert _has(port, "key")
-    assert "tcp-backlog is 600 now" in command_line.run("up", "--tcp-backlog", "600").stderr
+    assert "tcp-backlog is now 600" in command_line.run("up", "--tcp-backlog", "600").stderr
     assert _has(port, "key")
     before = command_line.pids()[str(port)]
     os.kill(before, signal.SIGTERM)

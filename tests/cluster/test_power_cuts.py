@@ -29,7 +29,7 @@ def copy(source: Path, target: Path) -> None:
 
 
 @pytest.fixture
-def after(tmp_path: Path) -> Iterator[CommandLine]:
+def recovered(tmp_path: Path) -> Iterator[CommandLine]:
     """The cluster that starts from the copy."""
     command_line = CommandLine(tmp_path / "after")
     yield command_line
@@ -37,7 +37,7 @@ def after(tmp_path: Path) -> Iterator[CommandLine]:
 
 
 def test_deleted_keys_are_not_resurrected_by_a_replica_that_was_offline(
-    command_line: CommandLine, after: CommandLine, tmp_path: Path
+    command_line: CommandLine, recovered: CommandLine, tmp_path: Path
 ) -> None:
     port = free_port_range(2)
     files = ("--appendonly", "yes", "--appendfsync", "always")
@@ -52,9 +52,9 @@ def test_deleted_keys_are_not_resurrected_by_a_replica_that_was_offline(
     primary.flushall()
     wait_until(lambda: not primary.info("persistence")["rdb_changes_since_last_save"], "the empty snapshot")
     wait_until(lambda: not primary.info("persistence")["aof_buffer_length"], "the primary's AOF flush")
-    copy(command_line.path, after.path)
-    shutil.rmtree(after.path / of_replica)
-    copy(tmp_path / "off", after.path / of_replica)
+    copy(command_line.path, recovered.path)
+    shutil.rmtree(recovered.path / of_replica)
+    copy(tmp_path / "off", recovered.path / of_replica)
     command_line.succeed("down")
-    after.succeed("up", "--detach")
+    recovered.succeed("up", "--detach")
     assert [node(each).dbsize() for each in (port, port + 1)] == [0, 0]

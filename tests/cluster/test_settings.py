@@ -42,7 +42,7 @@ def test_bind_address_can_change_only_while_the_cluster_is_down(up: Up, command_
     assert (refused.returncode, "cannot change the bind address" in refused.stderr) == (2, True)
     command_line.succeed("down")
     moved = command_line.run("up", "--detach", "--bind", "127.0.0.2")
-    assert moved.stderr == "bind is 127.0.0.2 now, was 127.0.0.1\n"
+    assert moved.stderr == "bind is now 127.0.0.2 (was 127.0.0.1)\n"
     [line] = _node(port, host="127.0.0.2").cluster("nodes")
     assert line.startswith(f"127.0.0.2:{port}")
     command_line.succeed("up", "--announce-host", "127.0.0.3")
@@ -74,7 +74,7 @@ def test_cluster_without_save_points_warns_until_saving_is_enabled(command_line:
     _node(port).set("old", "value")
     assert "saved at this shutdown" in command_line.run("down").stderr
     changed = command_line.run("up", "--detach", "--save", "3600 1")
-    assert changed.stderr == "save is 3600 1 now\n"
+    assert changed.stderr == "save is now 3600 1\n"
     assert _node(port).get("old") == "value"
     _node(port).set("key", "value")
     command_line.succeed("down")
@@ -89,8 +89,8 @@ def test_up_applies_settings_to_a_running_cluster(up: Up, command_line: CommandL
     assert (changed.returncode, changed.stdout) == (0, "")
     assert changed.stderr.splitlines() == [
         "requirepass has changed",
-        "maxmemory is 50mb now",
-        "appendonly is yes now",
+        "maxmemory is now 50mb",
+        "appendonly is now yes",
         f"memory    ports {port}-{port + 1}: 50 MiB per node, noeviction (writes fail when full)",
     ]
     assert command_line.pids() == before

@@ -75,7 +75,7 @@ def test_down_resumes_suspended_nodes(
     done = command_line.run("down")
     assert (done.returncode, done.stdout) == (0, "stopped\n")
     assert "kill" not in done.stderr
-    assert "had to kill" not in command_line.directory.supervisor_log.read_text()
+    assert "was killed" not in command_line.directory.supervisor_log.read_text()
 
 
 def test_status_reports_a_suspended_supervisor_and_queries_nodes_directly(
@@ -88,7 +88,7 @@ def test_status_reports_a_suspended_supervisor_and_queries_nodes_directly(
     # Status fails because nothing would restart a crashed node.
     assert done.returncode == 1
     text = done.stdout
-    assert f"supervisor pid {supervisor.pid} does not answer" in text
+    assert f"supervisor pid {supervisor.pid} is not responding" in text
     assert text.count("serving") == 3
     assert command_line.status()["supervisor_answers"] is False
 

@@ -107,7 +107,7 @@ def test_down_stops_a_cluster_in_another_pid_namespace(up: Up, command_line: Com
     command_line.kill_supervisor()
     orphaned = subprocess.run(words, capture_output=True, text=True, check=False)
     assert orphaned.returncode == 1
-    assert f"bus, {port}: run by a process in another PID namespace" in orphaned.stderr
+    assert f"cannot stop bus, {port}: run by a process in another PID namespace" in orphaned.stderr
     command_line.succeed("up", "--detach")
     assert subprocess.run(words, capture_output=True, text=True, check=True).stdout == "stopped\n"
 

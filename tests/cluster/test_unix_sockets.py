@@ -117,10 +117,12 @@ def test_doctor_reports_deleted_sockets_and_their_remedy(cluster: LocalCluster) 
     path.unlink()
     aside = plain_path.rename(plain_path.with_suffix(".aside"))
     try:
-        named = [line for line in command_line.run("doctor").stdout.splitlines() if ".sock is gone" in line]
+        named = [
+            line for line in command_line.run("doctor").stdout.splitlines() if ".sock is missing" in line
+        ]
     finally:
         aside.replace(plain_path)
-    assert [line.split()[2] for line in named] == [str(path), str(plain_path)]
+    assert [line.split()[5] for line in named] == [str(path), str(plain_path)]
     assert f"restart {port}" in named[0]
     cluster.restart(port)
     assert path.exists()

@@ -18,26 +18,26 @@ TWO_LINES = f"{HOSTILE}\nforged"
 
 
 @pytest.fixture(scope="module")
-def line(tmp_path_factory):
+def cli(tmp_path_factory):
     """One node with hostile text in a user, a setting, a key, its log and a replica's address."""
-    line = CommandLine(tmp_path_factory.mktemp("untrusted") / "data")
+    cli = CommandLine(tmp_path_factory.mktemp("untrusted") / "data")
     port = free_port_range(1)
-    line.succeed("up", "--detach", "--nodes", "1", "--replicas", "0", "--port", str(port))
+    cli.succeed("up", "--detach", "--nodes", "1", "--replicas", "0", "--port", str(port))
     with contextlib.ExitStack() as stack:
-        stack.callback(line.run, "down")
+        stack.callback(cli.run, "down")
         client = stack.enter_context(redis.Redis(port=port))
         replica = stack.enter_context(socket.create_connection(("127.0.0.1", port)))
         client.execute_command("ACL", "SETUSER", HOSTILE, f"~{HOSTILE}")
         client.config_set("proc-title-template", TWO_LINES)
         client.set(TWO_LINES, "x" * 100_000)
-        with line.directory.node_log(line.config.nodes[0]).open("a", encoding="utf-8") as log:
+        with cli.directory.node_log(cli.config.nodes[0]).open("a", encoding="utf-8") as log:
             log.write(f"{HOSTILE}\rforged\n")
         # The address is accepted only by earlier releases.
         replica.sendall(b'REPLCONF ip-address "x\\r\\nmaxmemory:many\\r\\nx:"\r\n')
         replica.recv(1024)
         replica.sendall(b"PSYNC ? -1\r\n")
         wait_until(lambda: "connected_slaves:1" in raw_info(port), "the replica's connection")
-        yield line
+        yield cli
 
 
 def raw_info(port):
@@ -52,7 +52,7 @@ def assert_harmless(done):
 
 
 @pytest.mark.parametrize(
-    ("words", "expected"),
+    ("args", "expected"),
     [
         (("logs",), ESCAPED),
         (("acl", "list"), ESCAPED),
@@ -64,18 +64,18 @@ def assert_harmless(done):
         (("hotkeys", "--big"), r"\x1b]0;title"),
         (("status",), "is ok"),
         (("top", "--once"), "is ok"),
-        (("doctor",), "all is well"),
+        (("doctor",), "no problems found"),
     ],
 )
-def test_commands_escape_control_characters(line, words, expected):
-    done = line.run(*words)
+def test_commands_escape_control_characters(cli, args, expected):
+    done = cli.run(*args)
     assert_harmless(done)
     assert expected in done.stdout + done.stderr
 
 
-def test_json_output_is_exact(line):
-    assert HOSTILE in json.loads(line.succeed("acl", "list", "--json"))
-    settings = json.loads(line.succeed("config", "get", "proc-title-template", "--json"))
+def test_json_output_is_exact(cli):
+    assert HOSTILE in json.loads(cli.succeed("acl", "list", "--json"))
+    settings = json.loads(cli.succeed("config", "get", "proc-title-template", "--json"))
     assert [each["value"] for each in settings.values()] == [TWO_LINES]
 
 
@@ -88,10 +88,10 @@ def test_check_prints_file_contents_literally(tmp_path):
     assert rf"{ESCAPED}\x0aforged" in done.stdout
 
 
-def test_config_rewrite_keeps_hostile_text_as_one_value(line):
-    with redis.Redis(port=line.config.port) as client:
+def test_config_rewrite_keeps_hostile_text_as_one_value(cli):
+    with redis.Redis(port=cli.config.port) as client:
         before = client.execute_command("ACL", "LIST"), client.config_get("proc-title-template")
         client.config_rewrite()
-    line.succeed("restart", line.config.nodes[0].name)
-    with redis.Redis(port=line.config.port) as client:
+    cli.succeed("restart", cli.config.nodes[0].name)
+    with redis.Redis(port=cli.config.port) as client:
         assert (client.execute_command("ACL", "LIST"), client.config_get("proc-title-template")) == before

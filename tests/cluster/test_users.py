@@ -147,7 +147,7 @@ def test_config_file_without_users_warns_that_existing_users_remain(
     assert "until" not in command_line.run("up", "--config", str(file)).stderr
     file.write_text("# nobody\n")
     said = command_line.run("up", "--config", str(file)).stderr
-    assert "bob and cy stay until `pycluster acl delete bob cy --dir " in said
+    assert "bob and cy stay until you run `pycluster acl delete bob cy --dir " in said
     command_line.succeed("acl", "delete", "bob", "cy")
     assert "until" not in command_line.run("up", "--config", str(file)).stderr
     assert _node(port).acl_users() == ["default"]

@@ -13,16 +13,16 @@ from support.command_line import CommandLine, pycluster
 Up = Callable[..., int]
 
 
-def _assert_refused(command_line: CommandLine, words: list[str], part: str) -> None:
-    done = command_line.run(*words)
+def _assert_refused(command_line: CommandLine, args: list[str], message: str) -> None:
+    done = command_line.run(*args)
     assert done.returncode == 2, done.stdout + done.stderr
     assert len(done.stderr.splitlines()) == 1
     assert done.stderr.startswith("pycluster: ")
-    assert part in done.stderr
+    assert message in done.stderr
 
 
 @pytest.mark.parametrize(
-    ("words", "part"),
+    ("args", "message"),
     [
         (["up", "--nodes", "5", "--replicas", "1"], "try --nodes 4, --nodes 6 or --replicas 0"),
         (["up", "--nodes", "2", "--replicas", "2"], "cannot be divided"),
@@ -41,7 +41,10 @@ def _assert_refused(command_line: CommandLine, words: list[str], part: str) -> N
         (["up", "--appendonly", "perhaps"], "--appendonly"),
         (["up", "--consistency", "strong"], "--consistency"),
         (["up", "--ack-replicas", "1"], "--consistency acknowledged"),
-        (["up", "--consistency", "acknowledged", "--ack-replicas", "2"], "2 of 1 replicas"),
+        (
+            ["up", "--consistency", "acknowledged", "--ack-replicas", "2"],
+            "by 2 of the replicas, but each primary has 1",
+        ),
         (["node", "--replicaof", "there"], "HOST PORT"),
         (["node", "--replicaof", "there 0"], "HOST PORT"),
         (["import", "http://there"], "redis://"),
@@ -51,13 +54,15 @@ def _assert_refused(command_line: CommandLine, words: list[str], part: str) -> N
         (["down"], "no cluster"),
         (["logs"], "no cluster"),
         (["restart", "7000"], "no cluster"),
-        (["dance"], "there is no command 'dance'; there are up, down,"),
+        (["dance"], "unknown command 'dance'; the commands are up, down,"),
         (["statsu"], "did you mean status?"),
         (["up", "--deatch"], "did you mean --detach?"),
     ],
 )
-def test_invalid_input_gives_a_one_line_error(command_line: CommandLine, words: list[str], part: str) -> None:
-    _assert_refused(command_line, words, part)
+def test_invalid_input_gives_a_one_line_error(
+    command_line: CommandLine, args: list[str], message: str
+) -> None:
+    _assert_refused(command_line, args, message)
     assert not command_line.path.exists()
 
 
@@ -92,8 +97,8 @@ def test_non_utf8_path_is_rejected(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("closing", ["| true", ">&-", ">&- 2>&- <&-"])
 def test_closed_standard_streams_cause_no_error(closing: str) -> None:
-    words = f"{shlex.join(pycluster())} --help {closing}; exit ${{PIPESTATUS[0]}}"
-    done = subprocess.run(["bash", "-c", words], capture_output=True, text=True, check=False)
+    args = f"{shlex.join(pycluster())} --help {closing}; exit ${{PIPESTATUS[0]}}"
+    done = subprocess.run(["bash", "-c", args], capture_output=True, text=True, check=False)
     assert (done.returncode, done.stderr) == (0, "")
 
 
