@@ -26,12 +26,12 @@ def test_free_ports_skips_port_in_use() -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
         assert free_ports(3, start=port, end=65_536) > port
-        with pytest.raises(BenchError, match="no 1 free ports"):
+        with pytest.raises(BenchError, match="cannot find 1 consecutive free ports"):
             free_ports(1, start=port, end=port + 1)
 
 
 def test_missing_server_program_raises() -> None:
-    with pytest.raises(BenchError, match="no program no-such-server"):
+    with pytest.raises(BenchError, match="executable no-such-server"):
         server_kind("no-such-server")
 
 
@@ -45,7 +45,7 @@ def test_server_is_pinned_to_core_and_stopped_on_exit() -> None:
 
 def test_server_that_exits_at_startup_raises_with_exit_status() -> None:
     with (
-        pytest.raises(BenchError, match=r"waiting for false to serve: it ended with 1"),
+        pytest.raises(BenchError, match=r"waiting for false to serve: .* status 1"),
         running_server(server_kind("false"), core=None),
     ):
         pass

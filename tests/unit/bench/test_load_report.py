@@ -79,7 +79,7 @@ def text_of(settings: LoadSettings, report: LoadReport, *, width: int = 200) -> 
 
 def test_a_clean_run_is_reported_without_warnings() -> None:
     text = text_of(settings(), report())
-    assert "h:7000, 3 primaries: open loop, 1,000/s due" in text
+    assert "h:7000, 3 primaries: open loop at 1,000/s" in text
     assert "38.2" in text
     assert "1,250" in text
     assert "warning" not in text

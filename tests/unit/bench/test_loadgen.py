@@ -40,7 +40,7 @@ def test_all_connections_authenticate(valkey: Server) -> None:
     finally:
         send_inline(valkey.port, b"ACL SETUSER default +@all")
     assert (done["ops_done"], done["errors"]) == (100, {})
-    with pytest.raises(ConnectionError, match="authentication with .* failed: WRONGPASS"):
+    with pytest.raises(ConnectionError, match=r"authentication with .* failed: WRONGPASS"):
         writes(username="loader", password="wrong")
 
 

@@ -34,7 +34,7 @@ class FakeClient:
         if value == "after" and self._failures:
             self._failures -= 1
             time.sleep(0.002)
-            raise ClusterError("nobody owns this slot")
+            raise ClusterError("the slot has no primary")
 
 
 class FakeFaults:
@@ -43,7 +43,7 @@ class FakeFaults:
     def __init__(self) -> None:
         self.texts: list[str] = []
 
-    def note(self, text: str, *, is_fault: bool) -> None:
+    def record(self, text: str, *, is_fault: bool) -> None:
         self.texts.append(f"{text}!" if is_fault else text)
 
 
@@ -69,7 +69,7 @@ def test_failover_slower_than_limit_fails_scenario(tmp_path: Path, monkeypatch: 
     faults, client = FakeFaults(), FakeClient(failures=2)
     stage = _stage(tmp_path, client, faults)
     stage.signal_and_check_failover(PRIMARY, signal.SIGKILL, within_ms=60_000)
-    assert faults.texts[0] == "SIGKILL to the primary 7000!"
+    assert faults.texts[0] == "sent SIGKILL to the primary 7000!"
     assert all(a <= key_slot(key.encode()) <= b for key in client.keys for a, b in PRIMARY.slots)
     with pytest.raises(UnexpectedError, match="slots of 7000 were unavailable for"):
         _stage(tmp_path, FakeClient(failures=1), faults).signal_and_check_failover(

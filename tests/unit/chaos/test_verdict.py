@@ -15,15 +15,15 @@ def _judge_lost(begin: float, end: float, *, acknowledged: bool) -> Verdict:
 
 
 @pytest.mark.parametrize(
-    ("begin", "end", "is_good"),
+    ("begin", "end", "passes"),
     [(97.0, 97.9, False), (97.0, 98.1, True), (100.9, 105.0, True), (101.1, 101.2, False)],
 )
 def test_eventual_mode_tolerates_loss_just_before_fault_and_during_lease(
-    begin: float, end: float, is_good: bool
+    begin: float, end: float, passes: bool
 ) -> None:
     verdict = _judge_lost(begin, end, acknowledged=False)
     assert verdict.lost == ("key",)
-    assert verdict.passed == is_good
+    assert verdict.passed == passes
 
 
 def test_acknowledged_mode_tolerates_no_lost_write() -> None:

@@ -58,7 +58,7 @@ def test_random_body_raises_only_frame_error(junk: bytes) -> None:
 def test_oversized_length_is_rejected_before_body_arrives() -> None:
     decoder = FrameDecoder()
     decoder.feed((FRAME_BYTES_MAX + 1).to_bytes(4, "big"))
-    with pytest.raises(FrameError, match="longer"):
+    with pytest.raises(FrameError, match="exceeds the limit"):
         decoder.next_frame()
 
 
@@ -88,7 +88,7 @@ def test_body_other_than_plain_map_is_rejected(body: bytes) -> None:
 
 
 def test_oversized_message_is_not_encoded() -> None:
-    with pytest.raises(FrameError, match="longer"):
+    with pytest.raises(FrameError, match="exceeds the limit"):
         encode_frame({"a": bytes(FRAME_BYTES_MAX)})
 
 

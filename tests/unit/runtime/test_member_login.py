@@ -10,14 +10,14 @@ ANSWER = "6789a7d511ac8555634eb6b38ccd84f392144ff1a76c8b9d3667857793ddad5f"
 
 
 @pytest.mark.parametrize(
-    ("answer", "is_let_in"), [(ANSWER, True), (PROOF, False), ("OK", False), ("", False)]
+    ("server_proof", "is_authenticated"), [(ANSWER, True), (PROOF, False), ("OK", False), ("", False)]
 )
-def test_login_is_mutual_and_never_sends_the_secret(answer: str, is_let_in: bool) -> None:
+def test_login_is_mutual_and_never_sends_the_secret(server_proof: str, is_authenticated: bool) -> None:
     login = MemberLogin("secret", OURS)
     assert login.challenge_command == ("AUTH", INTERNAL_USER, "CHALLENGE", OURS)
     assert login.feed(THEIRS) == ("AUTH", INTERNAL_USER, "PROOF", PROOF)
-    assert login.feed(answer) is None
-    assert login.is_authenticated is is_let_in
+    assert login.feed(server_proof) is None
+    assert login.is_authenticated is is_authenticated
 
 
 @pytest.mark.parametrize("reply", ["", "OK", "PONG"])

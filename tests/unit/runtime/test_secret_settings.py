@@ -18,7 +18,7 @@ from pycluster.runtime.secret_settings import (
 
 
 @pytest.mark.parametrize(
-    ("typed", "shown"),
+    ("typed", "redacted"),
     [
         ("up --nodes 3 --requirepass secret --port 1", "up --nodes 3 --requirepass *** --port 1"),
         ("node --requirepass --secret --port 1", "node --requirepass *** --port 1"),
@@ -36,15 +36,15 @@ from pycluster.runtime.secret_settings import (
         ("bench h:1 --mix 10:1", "bench h:1 --mix 10:1"),
     ],
 )
-def test_passwords_are_redacted_from_command_line(typed: str, shown: str) -> None:
+def test_passwords_are_redacted_from_command_line(typed: str, redacted: str) -> None:
     words = [word.encode() for word in shlex.split(typed)]
-    assert shlex.join(word.decode() for word in redact_args(words)) == shlex.join(shlex.split(shown))
+    assert shlex.join(word.decode() for word in redact_args(words)) == shlex.join(shlex.split(redacted))
 
 
 def test_passwords_are_hidden_in_proc_cmdline_but_kept_in_argv() -> None:
     program = (
-        "import sys; from pycluster.runtime.secret_settings import hide_from_others; hide_from_others();"
-        "print(sys.argv[2], open('/proc/self/cmdline').read())"
+        "import sys; from pycluster.runtime.secret_settings import redact_command_line;"
+        "redact_command_line(); print(sys.argv[2], open('/proc/self/cmdline').read())"
     )
     words = [sys.executable, "-c", program, "--requirepass", "a long password", "--port", "1"]
     done = subprocess.run(words, capture_output=True, text=True, check=True)

@@ -22,9 +22,9 @@ def test_user_name_round_trips_through_quoting(name: str) -> None:
     assert unquote_name(join_args([name])) == name
 
 
-@pytest.mark.parametrize("given_words", [["ada", "on", "~a"], ["ada on ~a"]])
-def test_user_can_be_given_as_one_argument_or_several(given_words: list[str]) -> None:
-    assert user_line(given_words) == "ada on ~a"
+@pytest.mark.parametrize("user_args", [["ada", "on", "~a"], ["ada on ~a"]])
+def test_user_can_be_given_as_one_argument_or_several(user_args: list[str]) -> None:
+    assert user_line(user_args) == "ada on ~a"
 
 
 def test_user_lines_in_config_file_accumulate_and_round_trip() -> None:

@@ -107,7 +107,7 @@ def test_failed_build_keeps_test_dependencies_for_next_build(
     builder(FAILURE, status=1)
     assert run("pycluster", "up").returncode == 2
     builder(SUCCESS)
-    assert "with what the tests need" in run("pycluster", "up").stderr
+    assert "with test dependencies" in run("pycluster", "up").stderr
 
 
 # Whether each command runs the engine from the current sources, and so must rebuild an outdated engine first.
@@ -158,9 +158,9 @@ def test_only_commands_that_use_the_engine_trigger_rebuild(
     assert ("built in" in done.stderr) == USES_ENGINE.get(command, False)
 
 
-@pytest.mark.parametrize("words", [("--dir", "data"), ("--dir=data",)])
+@pytest.mark.parametrize("args", [("--dir", "data"), ("--dir=data",)])
 def test_up_on_running_cluster_skips_rebuild(
-    checkout: Path, tmp_path: Path, run: Run, builder: Callable[..., None], words: tuple[str, ...]
+    checkout: Path, tmp_path: Path, run: Run, builder: Callable[..., None], args: tuple[str, ...]
 ) -> None:
     builder(SUCCESS)
     run("pycluster", "up")
@@ -169,8 +169,8 @@ def test_up_on_running_cluster_skips_rebuild(
     lock.parent.mkdir()
     with lock.open("w") as file:
         fcntl.flock(file, fcntl.LOCK_EX)
-        assert "built in" not in run("pycluster", "up", *words).stderr
-    assert "built in" in run("pycluster", "up", *words).stderr
+        assert "built in" not in run("pycluster", "up", *args).stderr
+    assert "built in" in run("pycluster", "up", *args).stderr
 
 
 def _start_up(checkout: Path, tools: Path) -> subprocess.Popen[str]:

@@ -14,7 +14,7 @@ Run = Callable[..., CompletedProcess[str]]
 
 @pytest.mark.parametrize("script", ["pycluster", "test", "bench"])
 @pytest.mark.parametrize(
-    ("present", "words"),
+    ("present", "message"),
     [
         ((), "Python 3.11 or later is missing"),
         (("python3",), "a Rust toolchain is missing: install it from https://rustup.rs"),
@@ -28,7 +28,7 @@ def test_missing_tool_is_reported_in_one_line(
     program: Callable[..., Path],
     script: str,
     present: tuple[str, ...],
-    words: str,
+    message: str,
 ) -> None:
     for name in present:
         if name == "python3":
@@ -37,27 +37,27 @@ def test_missing_tool_is_reported_in_one_line(
             program(name, "echo rustc 1.99.0")
     done = run(script)
     assert done.returncode == 2
-    assert done.stderr.startswith(f"pycluster: {words}")
+    assert done.stderr.startswith(f"pycluster: {message}")
     assert len(done.stderr.splitlines()) == 1
     assert not (checkout / ".venv").exists()
 
 
 @pytest.mark.parametrize(
-    ("version", "words"),
+    ("version", "message"),
     [
         ("echo 'rustc 1.87.0 (17067e9ac 2025-05-09)'", "Rust 1.88 or later is needed, and this is 1.87: "),
         ("echo 'error: no default toolchain'; exit 1", "rustc does not run: error: no default toolchain"),
     ],
 )
 def test_old_or_broken_rustc_is_reported_before_build(
-    tools: Path, run: Run, program: Callable[..., Path], version: str, words: str
+    tools: Path, run: Run, program: Callable[..., Path], version: str, message: str
 ) -> None:
     (tools / "python3").symlink_to(os.path.realpath(sys.executable))
     program("cargo", "exit 1")
     program("rustc", version)
     done = run("pycluster", "up")
     assert done.returncode == 2
-    assert done.stderr.startswith(f"pycluster: {words}")
+    assert done.stderr.startswith(f"pycluster: {message}")
     assert len(done.stderr.splitlines()) == 1
 
 
@@ -70,29 +70,29 @@ def test_help_and_unknown_command_need_no_build(checkout: Path, run: Run) -> Non
     assert "add-node" in asked.stdout
     slipped = run("pycluster", "pu")
     assert slipped.returncode == 2
-    assert slipped.stderr.startswith("pycluster: there is no command 'pu'; there are up down")
+    assert slipped.stderr.startswith("pycluster: unknown command 'pu'; valid commands are up down")
 
 
 def test_unknown_build_profile_is_rejected(run: Run) -> None:
     done = run("pycluster", PYCLUSTER_BUILD="fast")
     assert done.returncode == 2
-    assert done.stderr == "pycluster: PYCLUSTER_BUILD can be quick or not set, not fast\n"
+    assert done.stderr == "pycluster: PYCLUSTER_BUILD must be 'quick' or unset, not fast\n"
 
 
 @pytest.mark.parametrize(
-    ("rustc", "words"),
+    ("rustc", "message"),
     [
         (None, "Rust 1.88 or later, which was not found on PATH: install it from https://rustup.rs"),
         (
             "echo 'rustc 1.63.0 (4b91a6ea7 2022-08-08)'",
-            "Rust 1.88 or later: {rustc} is 1.63, see https://rustup.rs",
+            "Rust 1.88 or later, but {rustc} is version 1.63: see https://rustup.rs",
         ),
         ("exit 1", "Rust 1.88 or later, but {rustc} failed to run: see https://rustup.rs"),
         ("echo rustc 1.99.0", "a C compiler: install one (Debian: apt install gcc libc6-dev)"),
     ],
 )
 def test_setup_py_reports_missing_tool_in_one_line(
-    checkout: Path, tools: Path, program: Callable[..., Path], rustc: str | None, words: str
+    checkout: Path, tools: Path, program: Callable[..., Path], rustc: str | None, message: str
 ) -> None:
     if rustc is not None:
         program("cargo", "exit 1")
@@ -109,5 +109,5 @@ def test_setup_py_reports_missing_tool_in_one_line(
     assert done.stdout == ""
     assert done.stderr.startswith("pycluster: there is no wheel for this platform (")
     assert done.stderr.endswith(
-        f"), and building from source requires {words.format(rustc=tools / 'rustc')}\n"
+        f"), and building from source requires {message.format(rustc=tools / 'rustc')}\n"
     )

@@ -13,15 +13,15 @@ from pycluster.server.configuration import Configuration
 from pycluster.server.start import read_configuration
 
 
-def read(directory: Path, data: bytes, *words: str) -> Configuration:
+def read(directory: Path, data: bytes, *args: str) -> Configuration:
     """Write `data` to a redis.conf in `directory` and parse it together with the command-line options."""
     file = directory / "redis.conf"
     file.write_bytes(data)
-    return read_configuration(parse_arguments([str(file), *words]))
+    return read_configuration(parse_arguments([str(file), *args]))
 
 
 @pytest.mark.parametrize(
-    ("words", "arguments"),
+    ("args", "arguments"),
     [
         ([], Arguments(None, False, "")),
         (["-"], Arguments(None, True, "")),
@@ -35,8 +35,8 @@ def read(directory: Path, data: bytes, *words: str) -> Configuration:
         (["--requirepass", 'a "b\\\n'], Arguments(None, False, 'requirepass "a \\"b\\\\\\n" ')),
     ],
 )
-def test_options_are_converted_to_config_lines(words: list[str], arguments: Arguments) -> None:
-    assert parse_arguments(words) == arguments
+def test_options_are_converted_to_config_lines(args: list[str], arguments: Arguments) -> None:
+    assert parse_arguments(args) == arguments
 
 
 def test_later_lines_and_options_override_but_save_rules_accumulate(tmp_path: Path) -> None:
@@ -74,7 +74,7 @@ def test_config_is_independent_of_encoding_and_line_endings(tmp_path: Path, data
 
 
 @pytest.mark.parametrize(
-    ("words", "shown"),
+    ("args", "expected"),
     [
         (["--save", "60 1 "], {"save": "60 1"}),
         (["--save", "60\t1"], {"save": "60 1"}),
@@ -86,10 +86,10 @@ def test_config_is_independent_of_encoding_and_line_endings(tmp_path: Path, data
         (["--appendonly", "YES"], {"appendonly": "yes"}),
     ],
 )
-def test_values_are_normalized(words: list[str], shown: dict[str, str]) -> None:
-    configuration = read_configuration(parse_arguments(words))
-    assert configuration.as_config_get() == shown
-    assert configuration.settings.items() <= shown.items()
+def test_values_are_normalized(args: list[str], expected: dict[str, str]) -> None:
+    configuration = read_configuration(parse_arguments(args))
+    assert configuration.as_config_get() == expected
+    assert configuration.settings.items() <= expected.items()
 
 
 def test_rename_command_lines_apply_in_order(tmp_path: Path) -> None:

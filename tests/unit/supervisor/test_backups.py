@@ -54,11 +54,11 @@ class World:
 
 
 @pytest.fixture
-def world(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> World:
-    world = World(tmp_path, monkeypatch)
-    schedule = Schedule().with_options(folder=str(world.folder), every="1h", keep=2)
-    schedule.store(world.directory)
-    return world
+def harness(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> World:
+    harness = World(tmp_path, monkeypatch)
+    schedule = Schedule().with_options(folder=str(harness.folder), every="1h", keep=2)
+    schedule.store(harness.directory)
+    return harness
 
 
 @pytest.fixture
@@ -67,45 +67,45 @@ def autojump_clock() -> MockClock:
 
 
 async def test_first_backup_runs_immediately_and_newest_are_retained(
-    world: World, autojump_clock: MockClock
+    harness: World, autojump_clock: MockClock
 ) -> None:
-    await world.run(3.5 * 3_600)
-    assert [at_s // 60 for at_s in world.tried_s] == [0, 60, 120, 180]
-    assert world.names == [backup_name(CLUSTER, NOW_MS + 1_000 * at_s) for at_s in world.tried_s[-2:]]
+    await harness.run(3.5 * 3_600)
+    assert [at_s // 60 for at_s in harness.tried_s] == [0, 60, 120, 180]
+    assert harness.names == [backup_name(CLUSTER, NOW_MS + 1_000 * at_s) for at_s in harness.tried_s[-2:]]
 
 
 async def test_backup_missed_while_supervisor_was_down_is_caught_up_once(
-    world: World, autojump_clock: MockClock
+    harness: World, autojump_clock: MockClock
 ) -> None:
-    await world.run(60)
+    await harness.run(60)
     await trio.sleep(5 * 3_600)
-    await world.run(60)
-    assert len(world.tried_s) == 2
-    await world.run(60)
-    assert len(world.tried_s) == 2
+    await harness.run(60)
+    assert len(harness.tried_s) == 2
+    await harness.run(60)
+    assert len(harness.tried_s) == 2
 
 
-async def test_failure_is_reported_until_a_backup_succeeds(world: World, autojump_clock: MockClock) -> None:
-    world.problem = "the disk is full"
-    await world.run(1_500)
-    assert [at_s // 60 for at_s in world.tried_s] == [0, 10, 20]
-    assert last_backup_error(world.directory, CLUSTER).endswith("backup failed: the disk is full")
-    news = EventWatcher(ClusterDirectory(world.directory))
+async def test_failure_is_reported_until_a_backup_succeeds(harness: World, autojump_clock: MockClock) -> None:
+    harness.problem = "the disk is full"
+    await harness.run(1_500)
+    assert [at_s // 60 for at_s in harness.tried_s] == [0, 10, 20]
+    assert last_backup_error(harness.directory, CLUSTER).endswith("backup failed: the disk is full")
+    news = EventWatcher(ClusterDirectory(harness.directory))
     assert [str(each) for each in await news.poll()] == ["backup failed: the disk is full"] * 3
     assert await news.poll() == []
-    world.problem = ""
-    keeper = BackupScheduler(world.directory, lambda: CLUSTER, world.take)
-    keeper.set_schedule(Schedule.load(world.directory))
+    harness.problem = ""
+    keeper = BackupScheduler(harness.directory, lambda: CLUSTER, harness.take)
+    keeper.set_schedule(Schedule.load(harness.directory))
     with trio.move_on_after(60):
         await keeper.run()
-    assert last_backup_error(world.directory, CLUSTER) == ""
-    assert len(Schedule.load(world.directory).failures) == 3
+    assert last_backup_error(harness.directory, CLUSTER) == ""
+    assert len(Schedule.load(harness.directory).failures) == 3
 
 
 async def test_retention_ignores_other_clusters_and_unrelated_files(
-    world: World, autojump_clock: MockClock
+    harness: World, autojump_clock: MockClock
 ) -> None:
-    world.folder.mkdir()
+    harness.folder.mkdir()
     others = [backup_name("f" * 40, 1), "notes", f"{CLUSTER[:8]}-before the update Z"]
     for name in (
         *others,
@@ -113,71 +113,71 @@ async def test_retention_ignores_other_clusters_and_unrelated_files(
         backup_name(CLUSTER, 2_000),
         backup_name(CLUSTER, 3_000) + ".partial",
     ):
-        (world.folder / name).mkdir()
-    await world.run(60)
-    assert set(world.names) == {*others, backup_name(CLUSTER, 2_000), backup_name(CLUSTER, NOW_MS)}
+        (harness.folder / name).mkdir()
+    await harness.run(60)
+    assert set(harness.names) == {*others, backup_name(CLUSTER, 2_000), backup_name(CLUSTER, NOW_MS)}
 
 
 @pytest.mark.parametrize("is_symlink", [False, True])
 async def test_foreign_folders_are_not_removed_and_do_not_count_as_backups(
-    world: World, autojump_clock: MockClock, *, is_symlink: bool
+    harness: World, autojump_clock: MockClock, *, is_symlink: bool
 ) -> None:
     if not is_symlink and os.geteuid():
         pytest.skip("only root can chown a folder to another user")
-    world.folder.mkdir()
+    harness.folder.mkdir()
     names = [
         backup_name(CLUSTER, 1),
         backup_name(CLUSTER, 2_000) + ".partial",
         backup_name(CLUSTER, NOW_MS - 1_000),
     ]
     for name in names:
-        theirs = (world.directory if is_symlink else world.folder) / name
+        theirs = (harness.directory if is_symlink else harness.folder) / name
         theirs.mkdir()
         (theirs / "dump.rdb").touch()
         if is_symlink:
-            (world.folder / name).symlink_to(theirs)
+            (harness.folder / name).symlink_to(theirs)
         else:
             os.chown(theirs, 12345, 12345)
-    await world.run(60)
-    assert world.names == [*names, backup_name(CLUSTER, NOW_MS)]
-    assert all((world.folder / name / "dump.rdb").exists() for name in names)
+    await harness.run(60)
+    assert harness.names == [*names, backup_name(CLUSTER, NOW_MS)]
+    assert all((harness.folder / name / "dump.rdb").exists() for name in names)
 
 
 async def test_future_dated_backup_does_not_delay_next_backup(
-    world: World, autojump_clock: MockClock
+    harness: World, autojump_clock: MockClock
 ) -> None:
     for number in (1, 2):
-        (world.folder / backup_name(CLUSTER, NOW_MS + number * 10**10)).mkdir(parents=True)
-    await world.run(1.5 * 3_600)
-    assert [at_s // 60 for at_s in world.tried_s] == [0, 60]
-    assert world.names == [backup_name(CLUSTER, NOW_MS + 1_000 * at_s) for at_s in world.tried_s]
+        (harness.folder / backup_name(CLUSTER, NOW_MS + number * 10**10)).mkdir(parents=True)
+    await harness.run(1.5 * 3_600)
+    assert [at_s // 60 for at_s in harness.tried_s] == [0, 60]
+    assert harness.names == [backup_name(CLUSTER, NOW_MS + 1_000 * at_s) for at_s in harness.tried_s]
 
 
-async def test_schedule_change_applies_immediately(world: World, autojump_clock: MockClock) -> None:
-    keeper = BackupScheduler(world.directory, lambda: CLUSTER, world.take)
+async def test_schedule_change_applies_immediately(harness: World, autojump_clock: MockClock) -> None:
+    keeper = BackupScheduler(harness.directory, lambda: CLUSTER, harness.take)
     async with trio.open_nursery() as tasks:
         tasks.start_soon(keeper.run)
         await wait_all_tasks_blocked()
         await trio.sleep(120)
-        keeper.set_schedule(Schedule.load(world.directory).with_options(folder=None, every="1m", keep=None))
+        keeper.set_schedule(Schedule.load(harness.directory).with_options(folder=None, every="1m", keep=None))
         await trio.sleep(1)
-        assert len(world.tried_s) == 2
-        keeper.set_schedule(Schedule.load(world.directory).with_options(folder="", every=None, keep=None))
+        assert len(harness.tried_s) == 2
+        keeper.set_schedule(Schedule.load(harness.directory).with_options(folder="", every=None, keep=None))
         await trio.sleep(7_200)
-        assert len(world.tried_s) == 2
+        assert len(harness.tried_s) == 2
         tasks.cancel_scope.cancel()
 
 
 @pytest.mark.parametrize(
-    ("options", "complaint"),
+    ("options", "message"),
     [
-        ({"folder": None, "every": "6h", "keep": None}, "need --backup-dir"),
+        ({"folder": None, "every": "6h", "keep": None}, "require --backup-dir"),
         ({"folder": "/backups", "every": "soon", "keep": None}, "'soon' is not a duration"),
         ({"folder": "/backups", "every": "5s", "keep": None}, "at least one minute"),
     ],
 )
-def test_invalid_schedule_options_are_rejected(options: dict[str, Any], complaint: str) -> None:
-    with pytest.raises(InputError, match=complaint):
+def test_invalid_schedule_options_are_rejected(options: dict[str, Any], message: str) -> None:
+    with pytest.raises(InputError, match=message):
         Schedule().with_options(**options)
 
 

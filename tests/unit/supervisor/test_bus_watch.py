@@ -43,12 +43,15 @@ def _first_problem(silence: BusHangDetector, *, is_stopped: bool, begin_ms: int)
 
 def test_unresponsive_or_stopped_bus_is_declared_hung_after_its_timeout() -> None:
     silence = BusHangDetector(now_ms=0)
-    assert _first_problem(silence, is_stopped=False, begin_ms=0) == (STARTING_MS_MAX, "does not answer")
+    assert _first_problem(silence, is_stopped=False, begin_ms=0) == (STARTING_MS_MAX, "is not responding")
     silence = BusHangDetector(now_ms=0)
     assert silence.check(is_responsive=True, is_stopped=False, now_ms=10) == ""
-    assert _first_problem(silence, is_stopped=False, begin_ms=10) == (UNRESPONSIVE_MS_MAX, "does not answer")
+    assert _first_problem(silence, is_stopped=False, begin_ms=10) == (
+        UNRESPONSIVE_MS_MAX,
+        "is not responding",
+    )
     silence = BusHangDetector(now_ms=0)
-    assert _first_problem(silence, is_stopped=True, begin_ms=0) == (STOPPED_MS_MAX, "is stopped")
+    assert _first_problem(silence, is_stopped=True, begin_ms=0) == (STOPPED_MS_MAX, "is suspended")
 
 
 def test_supervisor_suspension_does_not_count_as_bus_hang() -> None:
@@ -70,16 +73,16 @@ def test_cpu_starved_bus_is_not_declared_hung() -> None:
 class _Process:
     """Fake scheduler statistics of a process."""
 
-    processor_times: tuple[int, int] = (50, 10)
+    sched_times: tuple[int, int] = (50, 10)
     state: str = "S"
 
-    def processor_times_ms(self) -> tuple[int, int]:
-        return self.processor_times
+    def sched_times_ms(self) -> tuple[int, int]:
+        return self.sched_times
 
-    def wants_processor(self) -> bool:
+    def is_runnable(self) -> bool:
         return self.state == "R"
 
-    def waits_for_disk(self) -> bool:
+    def is_in_disk_wait(self) -> bool:
         return self.state == "D"
 
 
@@ -91,9 +94,9 @@ def test_starvation_counts_only_time_waiting_for_cpu_or_disk() -> None:
     assert starvation.measure(now_ms=1_000) == 500, (
         "a runnable process that got no CPU is starved for the entire interval"
     )
-    process.processor_times = (150, 410)
+    process.sched_times = (150, 410)
     assert starvation.measure(now_ms=1_500) == 400, "only the time spent in the run queue counts"
-    process.processor_times = (650, 410)
+    process.sched_times = (650, 410)
     assert starvation.measure(now_ms=2_000) == 0, "a running process is not starved"
     process.state = "D"
     assert starvation.measure(now_ms=2_500) == 500

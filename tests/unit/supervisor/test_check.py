@@ -46,7 +46,7 @@ def test_corruption_is_reported_with_offset_and_status_1(tmp_path: Path) -> None
     status, output = _run(tmp_path, WHOLE[:-20])
     assert status == 1
     assert output.endswith(
-        f"damaged at offset {len(WHOLE) - 20} of {len(WHOLE) - 20}: the image ends too early\n"
+        f"damaged at offset {len(WHOLE) - 20} of {len(WHOLE) - 20}: unexpected end of RDB data\n"
     )
 
 

@@ -42,7 +42,7 @@ def _cluster_map(count: int) -> ClusterMap:
 
 
 @pytest.mark.parametrize(
-    ("answers", "is_input", "text"),
+    ("replies", "is_input_error", "text"),
     [
         ([WELL, WELL, SILENT], False, "h2:17000. Nothing has changed; retry"),
         ([WELL, SILENT, SILENT], False, "no quorum of voting hosts: no response from host "),
@@ -51,12 +51,12 @@ def _cluster_map(count: int) -> ClusterMap:
     ],
 )
 def test_only_an_invalid_change_is_an_input_error(
-    answers: list[SettingsReply], is_input: bool, text: str
+    replies: list[SettingsReply], is_input_error: bool, text: str
 ) -> None:
     cluster_map = _cluster_map(3)
-    error = validation_error(cluster_map, dict(zip(cluster_map.voters, answers, strict=True)))
+    error = validation_error(cluster_map, dict(zip(cluster_map.voters, replies, strict=True)))
     assert text in str(error)
-    assert isinstance(error, InputError) is is_input
+    assert isinstance(error, InputError) is is_input_error
     assert validation_error(cluster_map, dict.fromkeys(cluster_map.voters, WELL)) is None
 
 

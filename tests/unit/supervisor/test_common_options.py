@@ -22,7 +22,7 @@ from pycluster.supervisor.provisioning.up_options import UpOptions
 
 
 @pytest.fixture
-def asked(monkeypatch: pytest.MonkeyPatch) -> list[dict[str, str]]:
+def requested(monkeypatch: pytest.MonkeyPatch) -> list[dict[str, str]]:
     """Records the changes requested of a fake cluster that has two hosts and no nodes."""
     changes: list[dict[str, str]] = []
 
@@ -48,7 +48,7 @@ def give(config: ClusterConfig, **given: str) -> list[str]:
     return cluster_wide_options.apply_to_all_hosts(ClusterDirectory(Path("here")), config, settings)
 
 
-def test_path_address_and_bus_settings_remain_per_host(asked: list[dict[str, str]]) -> None:
+def test_path_address_and_bus_settings_remain_per_host(requested: list[dict[str, str]]) -> None:
     said = give(
         config_with(maxmemory="1gb"),
         maxmemory="2gb",
@@ -61,29 +61,29 @@ def test_path_address_and_bus_settings_remain_per_host(asked: list[dict[str, str
         databases="20",
         primaryauth="secret",
     )
-    assert asked == [{"hz": "20", "maxmemory": "2gb"}]
+    assert requested == [{"hz": "20", "maxmemory": "2gb"}]
     assert said == ["hz is now 20 on all hosts", "maxmemory is now 2gb on all hosts"]
 
 
-def test_unchanged_values_request_no_change(asked: list[dict[str, str]]) -> None:
+def test_unchanged_values_request_no_change(requested: list[dict[str, str]]) -> None:
     assert give(config_with({"hz": "20"}, maxmemory="1gb"), maxmemory="1gb", hz="20") == []
     login = {"requirepass": "secret", "user": "ada on >word ~* +@all"}
     assert give(config_with(**login), **login) == []
-    assert asked == []
+    assert requested == []
 
 
-def test_users_apply_cluster_wide_and_omitted_users_are_deleted(asked: list[dict[str, str]]) -> None:
+def test_users_apply_cluster_wide_and_omitted_users_are_deleted(requested: list[dict[str, str]]) -> None:
     before = config_with(user="ada on nopass\ndefault on >word ~* +@all")
     said = give(before, user="eve on nopass ~a* +get", requirepass="secret")
-    assert said[-1] == "user ada is gone on all hosts now"
-    assert asked[0].keys() == {"user ada", "user default", "user eve"}
-    assert asked[0]["user ada"] == ""
-    assert "+get" in asked[0]["user eve"]
-    assert "secret" not in "".join([*said, *asked[0].values()])
+    assert said[-1] == "user ada was deleted on all hosts"
+    assert requested[0].keys() == {"user ada", "user default", "user eve"}
+    assert requested[0]["user ada"] == ""
+    assert "+get" in requested[0]["user eve"]
+    assert "secret" not in "".join([*said, *requested[0].values()])
 
 
 def test_change_falls_back_to_local_host_if_another_host_rejects_it(
-    monkeypatch: pytest.MonkeyPatch, asked: Any
+    monkeypatch: pytest.MonkeyPatch, requested: Any
 ) -> None:
     def refused(*_: object) -> list[str]:
         raise SupervisorError("host two is of an earlier version. Nothing has changed")
@@ -100,7 +100,7 @@ def test_change_falls_back_to_local_host_if_another_host_rejects_it(
 
 
 def test_password_change_has_no_local_fallback_if_a_host_is_unresponsive(
-    monkeypatch: pytest.MonkeyPatch, asked: Any
+    monkeypatch: pytest.MonkeyPatch, requested: Any
 ) -> None:
     def silent(*_: object) -> list[str]:
         raise UnresponsiveHostsError("no answer from host two")
@@ -110,7 +110,7 @@ def test_password_change_has_no_local_fallback_if_a_host_is_unresponsive(
         give(config_with(requirepass="old"), requirepass="new")
 
 
-def test_committed_change_has_no_local_fallback(monkeypatch: pytest.MonkeyPatch, asked: Any) -> None:
+def test_committed_change_has_no_local_fallback(monkeypatch: pytest.MonkeyPatch, requested: Any) -> None:
     def half_way(*_: object) -> list[str]:
         raise PartiallyAppliedError("not all nodes can follow")
 

@@ -98,7 +98,7 @@ def test_include_is_relative_to_including_file(file: Path) -> None:
         ("loadmodule a.so", "loadmodule a.so: modules are not supported"),
         ('requirepass "secret', "Unbalanced quotes in configuration line"),
         ("requirepass secret more", "requirepass: expected a single value; quote it if it contains spaces"),
-        ("requirepass \u201csecret\u201d", 'typographic quotes (\u201c) where straight ones (") belong'),
+        ("requirepass \u201csecret\u201d", "typographic quotes (\u201c) are not supported"),
         ("include nowhere.conf", "cannot read "),
     ],
 )

@@ -119,9 +119,9 @@ def test_lists_escape_unprintable_keys_and_commands() -> None:
         results=(NodeResult(plan=CONFIG.nodes[0], host="h", value=question.parse(replies)),),
         bus=None,
     )
-    shown = r"<img src=x onerror=alert(1)>\x0a\xff"
-    assert slow_calls(now) == [{"node": "7000", "unix_s": 50, "took_us": 20_000, "call": f"get {shown}"}]
-    assert [each["key"] for each in (*(hot_keys(now) or ()), *(big_keys(now) or ()))] == [shown, shown]
+    expected = r"<img src=x onerror=alert(1)>\x0a\xff"
+    assert slow_calls(now) == [{"node": "7000", "unix_s": 50, "took_us": 20_000, "call": f"get {expected}"}]
+    assert [each["key"] for each in (*(hot_keys(now) or ()), *(big_keys(now) or ()))] == [expected, expected]
 
 
 def test_older_node_provides_only_slow_log() -> None:
@@ -131,7 +131,7 @@ def test_older_node_provides_only_slow_log() -> None:
 
 
 @pytest.mark.parametrize(
-    ("kind", "reason", "shown"),
+    ("kind", "reason", "expected"),
     [
         ("restart", "crashing repeatedly: cannot load key payroll:7 (node.log)", "crashing repeatedly"),
         ("restart", "SIGKILL", "SIGKILL"),
@@ -139,8 +139,8 @@ def test_older_node_provides_only_slow_log() -> None:
         ("primary", "7001 exited in GET", "7001 exited in GET"),
     ],
 )
-def test_events_do_not_quote_logs(kind: str, reason: str, shown: str) -> None:
-    assert event_fields(ClusterEvent(unix_ms=1, kind=kind, text="", reason=reason))["reason"] == shown
+def test_events_do_not_quote_logs(kind: str, reason: str, expected: str) -> None:
+    assert event_fields(ClusterEvent(unix_ms=1, kind=kind, text="", reason=reason))["reason"] == expected
 
 
 def test_the_page_is_small_and_runs_only_its_own_script() -> None:
@@ -155,7 +155,7 @@ def test_the_page_is_small_and_runs_only_its_own_script() -> None:
 
 
 @pytest.mark.parametrize(
-    ("host", "is_one"),
+    ("host", "is_own"),
     [
         ("127.0.0.1:8080", True),
         ("[::1]:8080", True),
@@ -168,8 +168,8 @@ def test_the_page_is_small_and_runs_only_its_own_script() -> None:
         ("cache-1.example.rebound.example", False),
     ],
 )
-def test_host_header_check_rejects_dns_rebinding(host: str, is_one: bool) -> None:
-    assert is_own_host(host, ["", "cache-1.example"]) is is_one
+def test_host_header_check_rejects_dns_rebinding(host: str, is_own: bool) -> None:
+    assert is_own_host(host, ["", "cache-1.example"]) is is_own
 
 
 @pytest.mark.parametrize(

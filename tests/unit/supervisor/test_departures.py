@@ -95,7 +95,7 @@ def test_remote_replicas_are_reassigned_and_forgotten_node_is_just_removed() -> 
     assert [[node.name for node in move] for move in departure.moves] == [["7003", "7001"]]
     # Node names are ports, which can repeat across hosts, so a remote node is named by its address.
     there = config.without_nodes([config.node("7000").node_id])
-    with pytest.raises(InputError, match=r"`add-node --replica-of 127\.0\.0\.1:7000` makes"):
+    with pytest.raises(InputError, match=r"`add-node --replica-of 127\.0\.0\.1:7000`"):
         plan_removal(there, cluster_map, there.node("7003"))
     unknown = attrs.evolve(config.nodes[0], node_id="f" * 40)
     assert plan_removal(config, cluster_map, unknown).leaving == (unknown,)

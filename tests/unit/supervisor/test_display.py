@@ -29,29 +29,29 @@ REPORT = ClusterReport(
 
 
 @pytest.mark.parametrize(
-    ("happening", "line"),
+    ("event", "line"),
     [
         (ChildEvent.STARTED, ""),
         (ChildEvent.LOADING, "7000 is loading its data\n"),
-        (ChildEvent.EXITED, "7000 ended (exit status unknown)\n"),
+        (ChildEvent.EXITED, "7000 exited (exit status unknown)\n"),
         (ChildEvent.FAILED, "7000 could not be started\n"),
     ],
 )
 def test_events_that_keep_a_node_from_serving_are_printed(
-    capsys: pytest.CaptureFixture[str], happening: ChildEvent, line: str
+    capsys: pytest.CaptureFixture[str], event: ChildEvent, line: str
 ) -> None:
     place = Child(name="7000", plan=NodePlan(node_id="n", port=7000))
-    PlainDisplay(AUDIENCE).show_event(place, happening, REPORT)
+    PlainDisplay(AUDIENCE).show_event(place, event, REPORT)
     assert capsys.readouterr().out == line
 
 
-@pytest.mark.parametrize(("maxclients", "is_told"), [(896, True), (10_000, False)])
+@pytest.mark.parametrize(("maxclients", "is_reported"), [(896, True), (10_000, False)])
 def test_reduced_maxclients_is_reported(
-    capsys: pytest.CaptureFixture[str], maxclients: int, is_told: bool
+    capsys: pytest.CaptureFixture[str], maxclients: int, is_reported: bool
 ) -> None:
     report = attrs.evolve(REPORT, nodes=(attrs.evolve(PRIMARY, maxclients=maxclients),))
     PlainDisplay(attrs.evolve(AUDIENCE, maxclients=10_000)).ready(report)
-    assert ("accepts 896 clients, not 10000" in capsys.readouterr().out) is is_told
+    assert ("896 clients instead of 10000" in capsys.readouterr().out) is is_reported
 
 
 def test_host_without_nodes_prints_no_connection_instructions(capsys: pytest.CaptureFixture[str]) -> None:

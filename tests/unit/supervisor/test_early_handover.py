@@ -30,7 +30,7 @@ def directory(tmp_path: Path) -> ClusterDirectory:
 
 
 @pytest.mark.parametrize(
-    ("node", "copies", "reply", "has_taken_over"),
+    ("node", "in_sync_count", "reply", "is_promoted"),
     [
         (PRIMARY, 1, "OK", True),
         (PRIMARY, 1, hiredis.ReplyError("ERR no"), False),
@@ -42,13 +42,13 @@ def test_switchover_promotes_only_an_in_sync_replica_of_a_primary(
     directory: ClusterDirectory,
     monkeypatch: pytest.MonkeyPatch,
     node: NodePlan,
-    copies: int,
+    in_sync_count: int,
     reply: object,
-    has_taken_over: bool,
+    is_promoted: bool,
 ) -> None:
     cluster_map = load_cluster_map(directory)
     copy = Incarnation(node_id=REPLICA.node_id, run_id="b" * 40)
-    shards = tuple(attrs.evolve(each, in_sync_set=(copy,) * copies) for each in cluster_map.shards)
+    shards = tuple(attrs.evolve(each, in_sync_set=(copy,) * in_sync_count) for each in cluster_map.shards)
     asked: list[int] = []
 
     def execute(target: Target, _commands: object, *, timeout_s: float) -> list[object]:
@@ -59,7 +59,7 @@ def test_switchover_promotes_only_an_in_sync_replica_of_a_primary(
         early_handover, "load_cluster_map", lambda _directory: attrs.evolve(cluster_map, shards=shards)
     )
     monkeypatch.setattr(early_handover, "execute", execute)
-    assert switch_over_early(directory, CONFIG, node) is has_taken_over
+    assert switch_over_early(directory, CONFIG, node) is is_promoted
     assert asked == ([] if reply is None else [REPLICA.port])
 
 

@@ -19,7 +19,7 @@ from pycluster.supervisor.settings.open_users import passwordless_users
 
 
 @pytest.mark.parametrize(
-    ("bind", "settings", "is_said"),
+    ("bind", "settings", "warns"),
     [
         ("127.0.0.1 -::1", {}, False),
         ("0.0.0.0", {}, True),
@@ -35,12 +35,12 @@ from pycluster.supervisor.settings.open_users import passwordless_users
     ],
 )
 def test_public_bind_without_authentication_causes_warning(
-    tmp_path: Path, bind: str, settings: dict[str, str], is_said: bool
+    tmp_path: Path, bind: str, settings: dict[str, str], warns: bool
 ) -> None:
     config = UpOptions(nodes=1, replicas=0, bind=bind, settings=settings).new_config()
     notes = exposure_warnings(ClusterDirectory(tmp_path), config)
-    assert len(notes) == is_said
-    assert all(note.endswith("--requirepass-file FILE` sets one") for note in notes)
+    assert len(notes) == warns
+    assert all(note.endswith("--requirepass-file FILE`") for note in notes)
 
 
 def test_warning_suggests_acl_set_for_cluster_wide_default_user(tmp_path: Path) -> None:
@@ -51,7 +51,7 @@ def test_warning_suggests_acl_set_for_cluster_wide_default_user(tmp_path: Path) 
 
 
 @pytest.mark.parametrize(
-    ("users", "is_said"),
+    ("users", "warns"),
     [
         ("", False),
         ("ada off", False),
@@ -60,16 +60,16 @@ def test_warning_suggests_acl_set_for_cluster_wide_default_user(tmp_path: Path) 
         ("default off on", False),
     ],
 )
-def test_password_for_disabled_default_user_causes_warning(tmp_path: Path, users: str, is_said: bool) -> None:
+def test_password_for_disabled_default_user_causes_warning(tmp_path: Path, users: str, warns: bool) -> None:
     file = tmp_path / "users.acl"
     file.write_text(f"user {users}\n" if users else "")
     for settings in ({"user": users}, {"aclfile": str(file)}):
         config = UpOptions(nodes=1, replicas=0, settings={"requirepass": "secret", **settings}).new_config()
-        assert bool(password_warnings(config)) is is_said
+        assert bool(password_warnings(config)) is warns
 
 
 @pytest.mark.parametrize(
-    ("settings", "is_said"),
+    ("settings", "warns"),
     [
         ({}, False),
         ({"protected-mode": "yes"}, False),
@@ -79,11 +79,11 @@ def test_password_for_disabled_default_user_causes_warning(tmp_path: Path, users
     ],
 )
 def test_memcached_port_with_password_prints_authentication_note(
-    settings: dict[str, str], is_said: bool
+    settings: dict[str, str], warns: bool
 ) -> None:
     ports = parse_memcached_ports(["11211"]).ports
     config = UpOptions(memcached_ports=ports, settings=settings).new_config()
-    assert bool(memcached_auth_notes(config)) is is_said
+    assert bool(memcached_auth_notes(config)) is warns
     assert memcached_auth_notes(UpOptions(settings=settings).new_config()) == []
 
 
@@ -102,14 +102,14 @@ def test_passwordless_users_are_found_in_acl_file(tmp_path: Path, text: str, use
     assert passwordless_users({"aclfile": str(file)}) == users
 
 
-@pytest.mark.parametrize(("bind", "is_said"), [("*", True), ("127.0.0.1 ::1", False)])
+@pytest.mark.parametrize(("bind", "warns"), [("*", True), ("127.0.0.1 ::1", False)])
 def test_standalone_node_also_warns_about_public_bind(
-    bind: str, is_said: bool, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+    bind: str, warns: bool, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     monkeypatch.setattr("pycluster.runtime.logs.setup", lambda *_, **__: None)
     monkeypatch.setattr("pycluster.node.standalone.run_standalone", lambda _spec: True)
     node.main(["--bind", bind], standalone_mode=False)
-    assert ("needs no password: --requirepass-file FILE sets one" in caplog.text) is is_said
+    assert ("without a password; set one with --requirepass-file FILE" in caplog.text) is warns
 
 
 @pytest.mark.parametrize(

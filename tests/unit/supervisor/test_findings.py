@@ -49,7 +49,7 @@ def test_never_started_cluster_needs_no_state_file(directory: ClusterDirectory) 
     assert run_checks(directory, CONFIG, words) == []
 
 
-@pytest.mark.parametrize(("content", "problem"), [(None, "is lost"), (b"bytes", "is damaged")])
+@pytest.mark.parametrize(("content", "problem"), [(None, "is missing"), (b"bytes", "is corrupt")])
 def test_missing_or_corrupt_state_suggests_rebuild_state(
     directory: ClusterDirectory, content: bytes | None, problem: str
 ) -> None:
@@ -79,7 +79,7 @@ def test_unreadable_state_is_reported(directory: ClusterDirectory) -> None:
     (directory.path / STATE_NAME).unlink()
     (directory.path / STATE_NAME).mkdir()
     [finding] = run_checks(directory, CONFIG, words)
-    assert finding.problem == "cannot be used: Is a directory"
+    assert finding.problem == "cannot be accessed: Is a directory"
 
 
 def test_node_mismatch_between_config_and_state_is_reported(directory: ClusterDirectory) -> None:

@@ -29,8 +29,7 @@ from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.processes.plain_sockets import PlainSockets
 from pycluster.supervisor.provisioning.ports import bind_errno, free_port_range
 from pycluster.supervisor.report.node_replies import NodeReply, NodeRole
-from pycluster.supervisor.supervision import child_manager, process_tree
-from pycluster.supervisor.supervision import membership as growth
+from pycluster.supervisor.supervision import child_manager, membership, process_tree
 from pycluster.supervisor.supervision.membership import Membership, RefusedError
 
 
@@ -128,9 +127,9 @@ async def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator
         forker.processes[identity.pid].kill()
 
     monkeypatch.setattr(child_manager, "probe_node", ask)
-    monkeypatch.setattr(growth, "REDIRECT_GRACE_S", 0)
-    for module in (process_tree, growth):
-        monkeypatch.setattr(module, "end_without_saving", end)
+    monkeypatch.setattr(membership, "REDIRECT_GRACE_S", 0)
+    for module in (process_tree, membership):
+        monkeypatch.setattr(module, "shutdown_nosave", end)
     async with trio.open_nursery() as tasks:
         await tasks.start(partial(bus.serve, BusSpec(cluster_id=config.cluster_id, directory=directory.path)))
         yield Host(directory, config, forker)
@@ -147,15 +146,15 @@ def newcomers(host: Host, count: int = 2) -> list[NodePlan]:
 
 async def test_nodes_are_added_and_removed_without_leftovers(host: Host) -> None:
     before = host.listed
-    async with host.supervised() as (growth, processes):
+    async with host.supervised() as (membership, processes):
         plans = newcomers(host)
-        await growth.add(plans)
+        await membership.add(plans)
         names = [plan.name for plan in plans]
         assert (host.listed, host.members) == ([*before, *names], {*before, *names})
         assert [place.name for place in processes.nodes] == host.listed
         ended = processes.nodes[2].identity
         assert ended is not None
-        await growth.remove(plans[:1])
+        await membership.remove(plans[:1])
         assert not ended.is_alive()
         assert (host.listed, host.members) == ([*before, names[1]], {*before, names[1]})
         assert not host.directory.node_directory(plans[0]).exists()
@@ -170,11 +169,11 @@ async def test_full_disk_aborts_add_without_changes_and_is_not_input_error(
 
     (plan,) = newcomers(host, 1)
     plain = attrs.evolve(plan, plain_port=host.config.port + 5)
-    async with host.supervised() as (growth, processes):
+    async with host.supervised() as (membership, processes):
         with monkeypatch.context() as patched:
             patched.setattr(os, "fsync", refuse)
             with pytest.raises(SupervisorError, match=r"cannot write to .*: No space left") as refused:
-                await growth.add([plain])
+                await membership.add([plain])
         assert not isinstance(refused.value, InputError)
         assert (host.directory.load(), len(processes.nodes)) == (host.config, 2)
         assert not host.directory.node_directory(plain).exists()
@@ -183,9 +182,9 @@ async def test_full_disk_aborts_add_without_changes_and_is_not_input_error(
 
 
 async def test_node_that_owns_slots_is_not_removed(host: Host) -> None:
-    async with host.supervised() as (growth, processes):
+    async with host.supervised() as (membership, processes):
         with pytest.raises(RefusedError, match="still holds 0-8191"):
-            await growth.remove(host.config.nodes[:1])
+            await membership.remove(host.config.nodes[:1])
         assert host.directory.load() == host.config
         assert len(processes.nodes) == 2
 
@@ -193,22 +192,22 @@ async def test_node_that_owns_slots_is_not_removed(host: Host) -> None:
 async def test_next_supervisor_completes_join_interrupted_by_crash(host: Host) -> None:
     plans = newcomers(host)
     host.directory.write(host.config.with_nodes(plans))
-    async with host.supervised() as (growth, _processes):
-        await growth.complete_joins()
+    async with host.supervised() as (membership, _processes):
+        await membership.complete_joins()
         assert host.members == {*host.listed}
         assert len(host.members) == 4
 
 
 async def test_next_supervisor_completes_removal_interrupted_by_crash(host: Host) -> None:
     plans = newcomers(host)
-    async with host.supervised() as (growth, _processes):
-        await growth.add(plans)
+    async with host.supervised() as (membership, _processes):
+        await membership.add(plans)
     config = host.directory.load()
     assert config is not None
     host.directory.write(config.with_nodes(attrs.evolve(plan, is_leaving=True) for plan in plans))
     started = len(host.forker.names)
-    async with host.supervised() as (growth, processes):
+    async with host.supervised() as (membership, processes):
         assert len(processes.nodes) == 2
-        await growth.complete_removals()
+        await membership.complete_removals()
     assert (host.directory.load(), host.members) == (host.config, {*host.listed})
     assert not any(plans[0].name in name for name in host.forker.names[started:])

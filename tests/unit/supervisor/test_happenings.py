@@ -12,7 +12,7 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
 OTHER, THIRD = "b" * 40, "c" * 40
 
 
-def told(before, after):
+def describe_events(before, after):
     return [str(each) for each in events_between(before, after, unix_ms=1)]
 
 
@@ -25,12 +25,15 @@ def test_host_fencing_and_voter_changes_produce_events():
     lost = attrs.evolve(
         all_there, hosts=(*hosts[:2], attrs.evolve(hosts[2], is_fenced=True)), voters=(HOST_ID,)
     )
-    assert told(all_there, all_there) == []
-    assert told(all_there, lost) == [
-        "host 10.0.0.3 is out: it is not heard",
-        "hosts that vote: 10.0.0.1: without 10.0.0.2, 10.0.0.3 now",
+    assert describe_events(all_there, all_there) == []
+    assert describe_events(all_there, lost) == [
+        "host 10.0.0.3 is down: unreachable",
+        "the voters are now 10.0.0.1: removed 10.0.0.2, 10.0.0.3",
     ]
-    assert told(lost, all_there) == ["host 10.0.0.3 is back", "hosts that vote: 10.0.0.1, 10.0.0.2, 10.0.0.3"]
+    assert describe_events(lost, all_there) == [
+        "host 10.0.0.3 is back",
+        "the voters are now 10.0.0.1, 10.0.0.2, 10.0.0.3",
+    ]
 
 
 async def test_primary_change_is_reported_without_failover_record(tmp_path, monkeypatch):
@@ -53,9 +56,9 @@ async def test_primary_change_is_reported_without_failover_record(tmp_path, monk
     (tmp_path / STATE_NAME).rename(tmp_path / "old")
     (tmp_path / STATE_NAME).touch()
     monkeypatch.setattr(event_watcher, "load_cluster_map", lambda _directory: after)
-    (told,) = await following.poll()
+    (event,) = await following.poll()
     names = before.names
     assert (
-        str(told)
-        == f"{names[replica.node_id]} leads {shard.display_name}: in place of {names[shard.primary_id]}"
+        str(event) == f"{names[replica.node_id]} became primary of {shard.display_name}: "
+        f"replacing {names[shard.primary_id]}"
     )

@@ -85,7 +85,7 @@ def use(config: ClusterConfig, target: Target) -> None:
 
 
 @pytest.mark.parametrize(
-    "talk",
+    "contact",
     [
         lambda _config, target: probe_node_blocking(target),
         lambda _config, target: trio.run(probe_node, target),
@@ -96,7 +96,7 @@ def use(config: ClusterConfig, target: Target) -> None:
     ids=["blocking", "async", "command", "replica", "client"],
 )
 def test_impostor_on_node_port_receives_neither_secret_nor_password(
-    impostor: Impostor, talk: Callable[[ClusterConfig, Target], object]
+    impostor: Impostor, contact: Callable[[ClusterConfig, Target], object]
 ) -> None:
     config = ClusterConfig.new(
         host="127.0.0.1",
@@ -107,7 +107,7 @@ def test_impostor_on_node_port_receives_neither_secret_nor_password(
         log_format="text",
     )
     with pytest.raises((ProbeError, OSError, HandshakeError, ClusterError)):
-        talk(config, Target.for_local_node(config, config.nodes[0]))
+        contact(config, Target.for_local_node(config, config.nodes[0]))
     assert b"CHALLENGE" in impostor.heard
     for told in (config.secret, PASSWORD, "SHUTDOWN", "PSYNC"):
         assert told.encode() not in impostor.heard

@@ -117,20 +117,20 @@ def test_joining_host_inherits_memory_limits_by_default() -> None:
 
 
 @pytest.mark.parametrize(
-    ("up_options", "complaint"),
+    ("up_options", "message"),
     [({"join": "10.0.0.1:17000"}, "--secret-file"), ({"primaries": 1}, "--primaries requires --join")],
 )
-def test_missing_join_option_is_named(up_options: dict[str, Any], complaint: str) -> None:
-    with pytest.raises(InputError, match=complaint):
+def test_missing_join_option_is_named(up_options: dict[str, Any], message: str) -> None:
+    with pytest.raises(InputError, match=message):
         HostOptions(**up_options).contact_cluster("127.0.0.1", 7000, {})
 
 
-@pytest.mark.parametrize(("text", "complaint"), [("short", "at least 16 characters"), (None, "No such file")])
-def test_short_or_missing_secret_is_rejected(tmp_path: Path, text: str | None, complaint: str) -> None:
+@pytest.mark.parametrize(("text", "message"), [("short", "at least 16 characters"), (None, "No such file")])
+def test_short_or_missing_secret_is_rejected(tmp_path: Path, text: str | None, message: str) -> None:
     path = tmp_path / "secret"
     if text is not None:
         path.write_text(text)
-    with pytest.raises(InputError, match=complaint):
+    with pytest.raises(InputError, match=message):
         read_secret(path)
 
 
@@ -138,7 +138,7 @@ def test_status_warns_about_the_only_voter() -> None:
     other = HostRecord(host_id="b" * 40, bus_host="10.0.0.2", bus_port=17000)
     cluster_map = attrs.evolve(planned_cluster_map(), hosts=(HostRecord(host_id=HOST_ID), other))
     assert host_lines(cluster_map, HOST_ID, {other.host_id: "cannot talk to it"}) == [
-        "host aaaaaaaa: this one, 6 nodes, votes",
+        "host aaaaaaaa: this host, 6 nodes, voter",
         "host bbbbbbbb at 10.0.0.2:17000: no nodes, cannot talk to it",
         "host aaaaaaaa is the only voter: if it is lost, the cluster refuses writes (add a third "
         "host, which can be a `pycluster witness`)",
@@ -186,7 +186,7 @@ def test_join_retries_at_new_coordinator_if_old_one_is_unreachable(
     visitor.join(UpOptions(bind="10.0.0.2").config_for_join(visitor))
     assert asked == [
         ("10.0.0.9", "JoinRequest"),
-        ("10.0.0.1", "ClusterQuestion"),
+        ("10.0.0.1", "ClusterInfoRequest"),
         ("10.0.0.3", "JoinRequest"),
     ]
 

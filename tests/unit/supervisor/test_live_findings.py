@@ -70,11 +70,11 @@ def kinds(findings: list[Finding]) -> list[tuple[str, str]]:
 
 
 def test_healthy_cluster_has_no_findings() -> None:
-    cluster, answers = cluster_of(), answers_with()
+    cluster, probe = cluster_of(), answers_with()
     assert [
         *check_shards(cluster, words),
-        *check_replies(cluster, answers, words),
-        *check_open_slots(cluster, answers, words),
+        *check_replies(cluster, probe, words),
+        *check_open_slots(cluster, probe, words),
     ] == []
 
 
@@ -103,7 +103,7 @@ def test_shard_on_single_host_is_reported_in_multi_host_cluster() -> None:
 
 
 @pytest.mark.parametrize(
-    ("answers", "found"),
+    ("probe", "expected"),
     [
         (answers_with(bus_version=None), ("silent", "bus")),
         (answers_with(bus_version=VIEW.current_epoch - 1), ("old-version", "bus")),
@@ -114,20 +114,20 @@ def test_shard_on_single_host_is_reported_in_multi_host_cluster() -> None:
     ],
 )
 def test_unresponsive_outdated_or_disagreeing_process_is_reported(
-    answers: ClusterProbe, found: tuple[str, str]
+    probe: ClusterProbe, expected: tuple[str, str]
 ) -> None:
-    assert kinds(list(check_replies(cluster_of(), answers, words))) == [found]
+    assert kinds(list(check_replies(cluster_of(), probe, words))) == [expected]
 
 
 def test_wait_for_an_unknown_shard_is_reported() -> None:
-    answers = answers_with(waits=[ShardWait(slots=(SlotRange(0, 9),), waits_for="7002")])
-    assert kinds(list(check_replication(cluster_of(), answers, words))) == [("waits", "slots 0-9")]
+    probe = answers_with(waits=[ShardWait(slots=(SlotRange(0, 9),), waits_for="7002")])
+    assert kinds(list(check_replication(cluster_of(), probe, words))) == [("waits", "slots 0-9")]
 
 
 def test_remedy_of_a_wait_addresses_its_cause() -> None:
     def command(cluster: CheckContext, waits_for: str, silent: int | None = None) -> str:
-        answers = answers_with(silent, None, waits=[ShardWait(slots=FIRST.slots, waits_for=waits_for)])
-        [finding] = check_replication(cluster, answers, words)
+        probe = answers_with(silent, None, waits=[ShardWait(slots=FIRST.slots, waits_for=waits_for)])
+        [finding] = check_replication(cluster, probe, words)
         return finding.command
 
     noack = "replicas to acknowledge writes (NOACK)"
@@ -143,15 +143,15 @@ DISCONNECTED = attrs.evolve(WELL, reply=NodeReply(state_ok=True, myself="", role
 
 
 @pytest.mark.parametrize(
-    ("answers", "where"),
+    ("probe", "where"),
     [
         (answers_with(stalls=[STALL]), "slots 0-8191"),
         (answers_with(2, DISCONNECTED), "7002"),
         (answers_with(2, DISCONNECTED, stalls=[STALL]), "slots 0-8191"),
     ],
 )
-def test_stalled_replica_is_reported_once(answers: ClusterProbe, where: str) -> None:
-    [finding] = check_replication(cluster_of(), answers, words)
+def test_stalled_replica_is_reported_once(probe: ClusterProbe, where: str) -> None:
+    [finding] = check_replication(cluster_of(), probe, words)
     assert (finding.kind, finding.where, finding.command) == ("replication", where, "pycluster restart 7002")
 
 
@@ -170,12 +170,12 @@ def test_node_with_different_password_is_reported() -> None:
         frozenset({f"user default on #{digest} ~* +@all", "user ada off"}) for digest in "ab"
     )
     nodes = {node.node_id: attrs.evolve(WELL, users=usual) for node in VIEW.nodes}
-    answers = ClusterProbe(bus_version=VIEW.current_epoch, nodes=nodes)
-    assert list(check_users(cluster_of(), answers, words, lambda _name: usual)) == []
+    probe = ClusterProbe(bus_version=VIEW.current_epoch, nodes=nodes)
+    assert list(check_users(cluster_of(), probe, words, lambda _name: usual)) == []
     nodes[SECOND.node_id] = attrs.evolve(WELL, users=changed_one)
-    [finding] = check_users(cluster_of(), answers, words, lambda _name: usual)
+    [finding] = check_users(cluster_of(), probe, words, lambda _name: usual)
     assert (finding.kind, finding.where, finding.command) == ("users", "7001", "pycluster restart 7001")
-    assert "for default than most nodes" in finding.problem
+    assert "of default differ from those on most nodes" in finding.problem
 
 
 @pytest.mark.parametrize(
@@ -191,23 +191,23 @@ def test_restart_is_not_suggested_if_it_would_restore_outdated_users(line: str, 
     usual, stored = frozenset({"user default on #a ~* +@all"}), frozenset({line})
     nodes = {node.node_id: attrs.evolve(WELL, users=usual) for node in VIEW.nodes}
     nodes[SECOND.node_id] = attrs.evolve(WELL, users=stored)
-    answers = ClusterProbe(bus_version=VIEW.current_epoch, nodes=nodes)
-    [finding] = check_users(cluster_of(), answers, words, lambda _name: stored)
+    probe = ClusterProbe(bus_version=VIEW.current_epoch, nodes=nodes)
+    [finding] = check_users(cluster_of(), probe, words, lambda _name: stored)
     assert finding.command == f"pycluster {command}"
 
 
 def test_configured_user_missing_from_all_nodes_is_reported() -> None:
     running = frozenset({"user default on nopass ~* +@all"})
     nodes = {node.node_id: attrs.evolve(WELL, users=running) for node in VIEW.nodes}
-    answers = ClusterProbe(bus_version=VIEW.current_epoch, nodes=nodes)
-    [finding] = check_users(cluster_of(), answers, words, lambda _name: running | {"user ada off"})
+    probe = ClusterProbe(bus_version=VIEW.current_epoch, nodes=nodes)
+    [finding] = check_users(cluster_of(), probe, words, lambda _name: running | {"user ada off"})
     assert finding.problem == "configured users are missing: ada"
     assert finding.command == "pycluster restart --rolling"
 
 
 def test_plain_port_node_without_version_is_not_reported_as_outdated() -> None:
-    answers = answers_with(0, NodeProbe(version=0, slots={}))
-    assert list(check_replies(cluster_of(), answers, words)) == []
+    probe = answers_with(0, NodeProbe(version=0, slots={}))
+    assert list(check_replies(cluster_of(), probe, words)) == []
 
 
 def test_migration_is_reported_as_stalled_if_source_is_unresponsive() -> None:
@@ -218,8 +218,8 @@ def test_migration_is_reported_as_stalled_if_source_is_unresponsive() -> None:
     assert (finding.kind, finding.where) == ("import", "slots 0-9")
     assert "to 7001 is stalled: no response from 7000" in finding.problem
     # Keys that have already been imported are not stray.
-    answers = answers_with(1, attrs.evolve(WELL, stray=frozenset({SLOT})))
-    assert list(check_replies(cluster_of(view), answers, words)) == []
+    probe = answers_with(1, attrs.evolve(WELL, stray=frozenset({SLOT})))
+    assert list(check_replies(cluster_of(view), probe, words)) == []
 
 
 def test_slot_open_on_both_sides_has_no_auto_fix() -> None:

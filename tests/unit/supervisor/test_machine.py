@@ -24,7 +24,7 @@ def test_total_maxmemory_above_physical_memory_causes_warning(monkeypatch: pytes
     monkeypatch.setattr(machine, "memory_bytes", lambda _pid: 8 << 30)
     assert machine.memory_warnings(config("1gb")) == machine.memory_warnings(config(None)) == []
     [note] = machine.memory_warnings(config("2gb"))
-    assert note.startswith("6 nodes with maxmemory 2gb may take 12.0 GiB, and there are 8.0 GiB")
+    assert note.startswith("6 nodes with maxmemory 2gb may use 12.0 GiB, but only 8.0 GiB")
 
 
 def test_maxmemory_too_small_for_backlog_causes_warning() -> None:

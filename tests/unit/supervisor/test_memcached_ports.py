@@ -16,15 +16,15 @@ CACHE = MemcachedPort(port=11211, plain_port=11211)
 DOOR = MemcachedPort(port=11212, plain_port=6379, database=1)
 
 
-def options(*words: str, **more: object) -> UpOptions:
+def options(*specs: str, **more: object) -> UpOptions:
     """Return the `up` options for these `--memcached-port` values."""
-    given = parse_memcached_ports(words)
+    given = parse_memcached_ports(specs)
     return UpOptions(memcached_ports=given.ports, port_settings=given.settings, **more)  # type: ignore[arg-type]
 
 
-def make(*words: str, **more: object) -> ClusterConfig:
+def make(*specs: str, **more: object) -> ClusterConfig:
     """Return a new cluster with one primary, one replica and a plain port."""
-    return options(*words, nodes=2, replicas=1, plain_ports=(6379,), **more).new_config()
+    return options(*specs, nodes=2, replicas=1, plain_ports=(6379,), **more).new_config()
 
 
 def test_port_has_dedicated_cache_or_maps_to_plain_port_database() -> None:
@@ -56,7 +56,7 @@ def test_port_has_dedicated_cache_or_maps_to_plain_port_database() -> None:
         ),
         ("11211,maxmemory=1mb", "11211: maxmemory 1mb is too small, as a node needs at least 16mb"),
         ("11211,appendonly=yes", "11211: appendonly cannot be set per port"),
-        ("11211=6379,maxmemory=1gb", "--plain-port 6379,maxmemory=... changes it"),
+        ("11211=6379,maxmemory=1gb", "with --plain-port 6379,maxmemory=..."),
         ("0 11211", "cannot be combined with other values"),
         ("11211=6379 11211=6380", "more than once with different targets"),
     ],
@@ -101,18 +101,18 @@ def test_config_file_omits_memcached_ports_when_unused() -> None:
 
 
 @pytest.mark.parametrize(
-    ("words", "problem"),
+    ("specs", "problem"),
     [
-        ("6379", "port 6379 is plain already: --memcached-port has to be another"),
+        ("6379", "port 6379 is already a plain port; choose another --memcached-port"),
         ("7000", "port 7000 is already assigned to a node; choose another --memcached-port"),
         ("11211=6380/1", "11211=6380/1: the cluster has no plain port 6380 (plain ports: 6379)"),
         ("11211 11212=11211", "11212=11211/0: the cluster has no plain port 11211 (plain ports: 6379)"),
         ("11211=6379/16", "11211=6379/16: the database must be between 0 and 15"),
     ],
 )
-def test_port_in_use_or_with_invalid_target_is_rejected(words: str, problem: str) -> None:
+def test_port_in_use_or_with_invalid_target_is_rejected(specs: str, problem: str) -> None:
     with pytest.raises(InputError) as refused:
-        make(*words.split())
+        make(*specs.split())
     assert str(refused.value).endswith(problem)
 
 
@@ -121,13 +121,15 @@ def test_mapped_port_can_be_retargeted_but_port_kind_cannot_change() -> None:
     moved = options("11212=6379/2").with_ports(config)
     assert moved.memcached_ports == (CACHE, attrs.evolve(DOOR, database=2))
     assert options("11211").with_ports(config) == config
-    for words, closes in (
+    for specs, closes in (
         ("11211=6379/1", "11211=0`, "),
         ("11212", "11212=0`$"),
     ):
         with pytest.raises(InputError, match=f"`--memcached-port {closes}"):
-            options(words).with_ports(config)
-    with pytest.raises(InputError, match="port 11211 is memcached's already: --plain-port has to be another"):
+            options(specs).with_ports(config)
+    with pytest.raises(
+        InputError, match="port 11211 is already a memcached port; choose another --plain-port"
+    ):
         UpOptions(plain_ports=(11211,)).with_ports(config)
     with pytest.raises(InputError, match="between 0 and 0"):
         options().with_ports(config.with_settings({"databases": "1"}))
@@ -160,7 +162,7 @@ def test_closing_one_port_keeps_the_others() -> None:
 def test_plain_port_closes_only_if_no_memcached_port_maps_to_it() -> None:
     config = make("11211", "11212=6379/1")
     closes = UpOptions(closed_ports=(6379, 6380))
-    with pytest.raises(InputError, match="`--memcached-port 11212=0` ends that"):
+    with pytest.raises(InputError, match="`--memcached-port 11212=0`"):
         closes.with_ports(config)
     closing = closes.with_ports(options("11212=0").with_ports(config))
     assert [plan.plain_port for plan in closing.nodes if plan.is_leaving] == [6379, 6379]

@@ -117,7 +117,7 @@ def test_invalid_cache_size_is_rejected_with_example(text: str) -> None:
         ("6380;maxmemory=1gb", "expected PORT or"),
         ("6380,maxmemory=lots", "6380: maxmemory 'lots': argument must be a memory value"),
         ("6380,maxmemory-policy=lru", "6380: maxmemory-policy 'lru': argument(s) must be one of"),
-        ("6380,eviction-protect=a:*,b:*", "6380: eviction-protect 'a:*,b:*': blanks separate patterns"),
+        ("6380,eviction-protect=a:*,b:*", "6380: eviction-protect 'a:*,b:*': separate patterns with spaces"),
         ("6380,policy=allkeys-lru", "policy cannot be set per port; did you mean maxmemory-policy?"),
         ("6380,maxmemry=1gb", "maxmemry cannot be set per port; did you mean maxmemory?"),
         ("6380,appendonly=yes", "appendonly cannot be set per port"),
@@ -149,7 +149,7 @@ def test_too_small_cache_or_cache_with_maxmemory_is_rejected() -> None:
         InputError, match=r"--cache 400mb is too small: it leaves 0\.0 MiB.*per-port maxmemory"
     ):
         make(cache="400mb", ports="6380,maxmemory=1gb")
-    with pytest.raises(InputError, match="give one of them"):
+    with pytest.raises(InputError, match=r"--cache .* --maxmemory .* cannot be combined"):
         make(cache="400mb", maxmemory="50mb")
 
 
@@ -171,7 +171,7 @@ def test_share_below_unevictable_memory_is_rejected(tmp_path: Path, monkeypatch:
     # A node that is already full may get any increase, however small.
     settings_validation.check_shares(directory, before.with_cache("300mb"), before.with_cache("360mb"))
     assert node_settings.describe_share(before, after) == [
-        "each node's share of the cache is 90mb now, was 100mb"
+        "each node's share of the cache is now 90mb (was 100mb)"
     ]
     assert node_settings.describe_share(before, before) == []
     assert node_settings.describe_share(before, before.with_cache("0")) == [

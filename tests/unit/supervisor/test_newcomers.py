@@ -58,7 +58,7 @@ def test_invalid_request_is_rejected_in_one_line() -> None:
     taken = config.nodes[0].port
     for wish, part in {
         NewNodes(replicas=0): "acknowledged by 1 of the replicas, but each new primary would have 0",
-        NewNodes(replica_of="1"): "no node '1' here",
+        NewNodes(replica_of="1"): "no node '1' on this host",
         NewNodes(replica_of=str(taken), replicas=1): "--replicas cannot be combined with --replica-of",
         NewNodes(port=taken): f"{taken}, {taken + 1} are in use",
         NewNodes(port=65_535): "above 65535",

@@ -30,23 +30,23 @@ print(idna.encode("b\\xfccher.example").decode(), bool(gettempdir()), is_same)
 
 
 @pytest.fixture(scope="module")
-def said() -> list[str]:
+def output_lines() -> list[str]:
     """The output lines of a new process that has run the fork server's preload."""
     done = subprocess.run([sys.executable, "-c", PROGRAM], stdout=subprocess.PIPE, text=True, check=True)
     return done.stdout.splitlines()
 
 
-def test_rarely_needed_modules_are_not_preloaded(said: list[str]) -> None:
-    assert NOT_FOR_NODES & {*said[0].split()} == set()
+def test_rarely_needed_modules_are_not_preloaded(output_lines: list[str]) -> None:
+    assert NOT_FOR_NODES & {*output_lines[0].split()} == set()
 
 
-def test_bus_and_node_modules_are_preloaded_before_upgrade_can_replace_them(said: list[str]) -> None:
-    assert {"pycluster.bus.process", "pycluster.node.member.process"} <= {*said[0].split()}
+def test_bus_and_node_modules_are_preloaded_before_upgrade_can_replace_them(output_lines: list[str]) -> None:
+    assert {"pycluster.bus.process", "pycluster.node.member.process"} <= {*output_lines[0].split()}
 
 
-def test_source_of_generated_methods_is_dropped_from_linecache(said: list[str]) -> None:
-    assert int(said[1]) < 20
+def test_source_of_generated_methods_is_dropped_from_linecache(output_lines: list[str]) -> None:
+    assert int(output_lines[1]) < 20
 
 
-def test_deferred_module_is_loaded_on_first_use(said: list[str]) -> None:
-    assert said[2] == "xn--bcher-kva.example True True"
+def test_deferred_module_is_loaded_on_first_use(output_lines: list[str]) -> None:
+    assert output_lines[2] == "xn--bcher-kva.example True True"

@@ -56,7 +56,7 @@ def test_failover_is_shown_with_reason_and_crashing_command() -> None:
 def test_lost_writes_are_reported_for_a_day_despite_later_switchover() -> None:
     lost = attrs.evolve(STARTED, unix_ms=clock.unix_ms(), reason="hung", before="7001", lost_bytes=11_231)
     handed = attrs.evolve(lost, reason="handed over", after="7000", lost_bytes=0)
-    assert "7000 lacks 11231 B of writes that were lost" in _text(STARTED, lost, handed)
+    assert "7000 is missing 11231 B of writes that were lost" in _text(STARTED, lost, handed)
     assert "lost" not in _text(STARTED, attrs.evolve(lost, unix_ms=lost.unix_ms - 25 * 3_600_000), handed)
     assert "lost" not in _text(STARTED, handed)
 
@@ -90,14 +90,14 @@ def test_no_history_is_shown_without_a_failover() -> None:
 
 def test_shard_without_primary_shows_what_it_waits_for() -> None:
     text = _text(waits=(WaitReport(slots="0-5460", waits_for="the offsets of 7003"),))
-    assert text.endswith("slots 0-5460 cannot be written to: waiting for the offsets of 7003")
+    assert text.endswith("slots 0-5460 cannot accept writes: waiting for the offsets of 7003")
 
 
 def test_requiring_acks_from_all_replicas_causes_warning() -> None:
     settings = {"consistency": "acknowledged"}
     (note,) = ack_warnings(UpOptions(nodes=6, replicas=1, settings=settings).new_config(), 1)
     assert note.startswith(
-        "each write must be acknowledged by its replica: writes fail with NOACK while a replica is down"
+        "each write must be acknowledged by the only replica: writes fail with NOACK while a replica is down"
     )
     assert ack_warnings(UpOptions(nodes=6, replicas=2, settings=settings).new_config(), 2) == []
     assert ack_warnings(UpOptions(nodes=6, replicas=1).new_config(), 1) == []
@@ -117,7 +117,7 @@ def test_too_short_multi_host_node_timeout_causes_warning() -> None:
     alone = UpOptions(nodes=3, replicas=0, settings=settings).new_config()
     assert multi_host_warnings(alone) == []
     (note,) = multi_host_warnings(attrs.evolve(alone, bus_port=17000, announce_host="10.0.0.1"))
-    assert note.startswith("cluster-node-timeout 300 counts as 1000 here")
+    assert note.startswith("cluster-node-timeout 300 is raised to 1000")
 
 
 def test_multi_host_cluster_on_loopback_causes_warning() -> None:

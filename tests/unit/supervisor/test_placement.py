@@ -19,7 +19,7 @@ def test_node_is_not_pinned_on_single_core() -> None:
 
 
 @pytest.mark.parametrize(
-    ("pid", "first_net", "net", "sees"),
+    ("pid", "first_net", "net", "is_shared"),
     [
         ("pid:[4026531836]", "net:[1]", "net:[1]", True),
         ("pid:[4026531836]", "net:[1]", "net:[2]", False),
@@ -27,14 +27,14 @@ def test_node_is_not_pinned_on_single_core() -> None:
     ],
 )
 def test_core_claims_are_not_shared_inside_container(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, pid: str, first_net: str, net: str, sees: bool
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, pid: str, first_net: str, net: str, is_shared: bool
 ) -> None:
     for name, target in {"self/ns/pid": pid, "1/ns/net": first_net, "self/ns/net": net}.items():
         link = tmp_path / name
         link.parent.mkdir(parents=True, exist_ok=True)
         link.symlink_to(target)
     monkeypatch.setattr(cpu_affinity, "PROCESSES", tmp_path)
-    assert cpu_affinity.core_claims_are_shared() is sees
+    assert cpu_affinity.core_claims_are_shared() is is_shared
 
 
 def test_core_claim_is_exclusive_until_released() -> None:

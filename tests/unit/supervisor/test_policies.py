@@ -70,11 +70,11 @@ def test_indirect_policy_change_is_reported(tmp_path: Path) -> None:
     after = up(tmp_path, before, UpOptions(cache="0"))
     assert not after.port_settings
     assert eviction_policies.describe_policies(before, after) == [
-        "nodes with slots: maxmemory-policy is noeviction now, was allkeys-s3fifo"
+        "sharded nodes: maxmemory-policy is now noeviction (was allkeys-s3fifo)"
     ]
     before = make(None, LRU)
     assert eviction_policies.describe_policies(before, before.with_cache("120mb")) == [
-        "port 6379: maxmemory-policy is noeviction now, was allkeys-lru"
+        "port 6379: maxmemory-policy is now noeviction (was allkeys-lru)"
     ]
 
 

@@ -54,7 +54,7 @@ def test_failed_save_or_aof_rewrite_is_reported() -> None:
     good = REPLICATION + "rdb_last_bgsave_status:ok\r\naof_last_write_status:ok\r\n"
     assert parse_reply(INFO, NODES, good).disk_problem == ""
     bad = good.replace("bgsave_status:ok", "bgsave_status:err")
-    assert parse_reply(INFO, NODES, bad).disk_problem == "could not save its data"
+    assert parse_reply(INFO, NODES, bad).disk_problem == "could not save its RDB snapshot"
     rewritten = good + "aof_enabled:%d\r\naof_last_bgrewrite_status:err\r\n"
     expected = "could not rewrite its append-only file"
     assert parse_reply(INFO, NODES, rewritten % 1).disk_problem == expected
@@ -108,7 +108,7 @@ def test_stalled_replication_link_is_reported_after_five_seconds() -> None:
     primary += "slave0:ip=::1,port=7001,state=online,offset=1,lag=0,type=replica\r\n"
     assert parse_reply(INFO, NODES, primary).link_problem == ""
     behind = parse_reply(INFO, NODES, primary + "slave0_behind:seconds=9,bytes=30\r\n").link_problem
-    assert behind == "has a replica that has been behind for 9 s: ::1:7001, by 30 bytes"
+    assert behind == "has a replica that has been lagging for 9 s: ::1:7001 is 30 bytes behind"
 
 
 def test_failed_replicated_commands_are_counted() -> None:

@@ -105,7 +105,7 @@ def test_progress_callback_receives_remaining_processes(processes: list[subproce
 
 
 @pytest.mark.parametrize(
-    ("status", "words"),
+    ("status", "description"),
     [
         (None, "exit status unknown"),
         (0, "exit status 0"),
@@ -114,5 +114,5 @@ def test_progress_callback_receives_remaining_processes(processes: list[subproce
         (-99, "signal 99"),
     ],
 )
-def test_exit_status_descriptions(status: int | None, words: str) -> None:
-    assert describe_status(status) == words
+def test_exit_status_descriptions(status: int | None, description: str) -> None:
+    assert describe_status(status) == description

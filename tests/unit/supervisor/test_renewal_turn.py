@@ -15,7 +15,7 @@ def test_concurrent_rolling_restart_is_refused_with_holders_pid(tmp_path: Path) 
     directory = ClusterDirectory(tmp_path)
     with rolling_restart_lock.rolling_restart_lock(directory):
         with (
-            pytest.raises(SupervisorError, match=rf"another .* \(pid {os.getpid()}\) is restarting"),
+            pytest.raises(SupervisorError, match=rf"another .* \(pid {os.getpid()}\) is already running"),
             rolling_restart_lock.rolling_restart_lock(directory),
         ):
             pass

@@ -102,12 +102,12 @@ def test_state_of_host_without_nodes_follows_its_bus(state: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("flags", "is_heard", "state"),
+    ("flags", "is_connected", "state"),
     [("slave", True, "serving"), ("slave,fail?", True, "failed"), ("slave", False, "silent")],
 )
-def test_remote_node_state_comes_from_local_nodes(flags: str, is_heard: bool, state: str) -> None:
+def test_remote_node_state_comes_from_local_nodes(flags: str, is_connected: bool, state: str) -> None:
     there = attrs.evolve(
-        ROLES[REPLICA], flags=frozenset(flags.split(",")), is_connected=is_heard, address="10.0.0.2:7001"
+        ROLES[REPLICA], flags=frozenset(flags.split(",")), is_connected=is_connected, address="10.0.0.2:7001"
     )
     here = CONFIG.without_nodes([REPLICA])
     (node,) = remote_node_reports(here, {PRIMARY: _node_reply(PRIMARY, {**ROLES, REPLICA: there})})
@@ -200,7 +200,7 @@ def test_primary_without_replica_causes_warning(tmp_path: Path) -> None:
         assert len(missing_replica_warnings(report, CONFIG, tmp_path)) == notes
     # The other primary has no slots, and therefore no data to lose.
     (note,) = missing_replica_warnings(report, CONFIG, tmp_path)
-    assert note.startswith("7000: no replica; `")
+    assert note.startswith("7000: no replica; add one with `")
     assert missing_replica_warnings(report, attrs.evolve(CONFIG, replicas=0), tmp_path) == []
     # A node with an unknown role may be the primary's replica.
     nodes = (report.nodes[0], attrs.evolve(report.nodes[1], role=None))

@@ -35,20 +35,20 @@ class Tree:
         self.restarted: list[tuple[str, bool]] = []
         self.refuses = False
 
-    async def restart(self, node: Child, *, is_alone: bool, is_forced: bool) -> None:
+    async def restart(self, node: Child, *, has_no_replica: bool, is_forced: bool) -> None:
         if self.refuses:
             raise StartError("its disk is full")
-        self.restarted.append((node.name, is_alone))
+        self.restarted.append((node.name, has_no_replica))
 
 
 @pytest.fixture
-def looks(monkeypatch: pytest.MonkeyPatch) -> list[ClusterState]:
+def polled_states(monkeypatch: pytest.MonkeyPatch) -> list[ClusterState]:
     """The cluster states that successive polls return. The last one repeats."""
     found: list[ClusterState] = []
 
     def look_around(*_where: object) -> ClusterState:
         if not found:
-            raise SupervisorError("nobody answers")
+            raise SupervisorError("no node responds")
         return found.pop(0) if len(found) > 1 else found[0]
 
     monkeypatch.setattr(restarts, "collect_cluster_state", look_around)
@@ -64,8 +64,10 @@ def _restarts(tree: Tree) -> NodeRestarter:
     return NodeRestarter(ClusterDirectory(Path("/nowhere")), cast(ProcessTree, tree))
 
 
-async def test_replicas_restart_first_and_failure_skips_remaining_nodes(looks: list[ClusterState]) -> None:
-    looks.append(_look())
+async def test_replicas_restart_first_and_failure_skips_remaining_nodes(
+    polled_states: list[ClusterState],
+) -> None:
+    polled_states.append(_look())
     tree = Tree()
     assert await _restarts(tree).restart_each(PLANS) == []
     assert tree.restarted == [("7001", False), ("7000", False)]
@@ -74,44 +76,44 @@ async def test_replicas_restart_first_and_failure_skips_remaining_nodes(looks: l
 
 
 async def test_restart_waits_for_syncing_replica_but_times_out_on_disconnected_one(
-    looks: list[ClusterState], monkeypatch: pytest.MonkeyPatch
+    polled_states: list[ClusterState], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(restarts, "POLL_INTERVAL_S", 0)
     monkeypatch.setattr(restarts, "STALL_TIMEOUT_MS", 1)
     syncs = attrs.evolve(_look(link="sync"), cluster_map=LONE)
-    looks += [syncs, syncs, _look()]
+    polled_states += [syncs, syncs, _look()]
     tree = Tree()
     assert await _restarts(tree).restart("7000") == ""
-    assert len(looks) == 1
-    looks[:] = [attrs.evolve(_look(link="down"), cluster_map=LONE)]
+    assert len(polled_states) == 1
+    polled_states[:] = [attrs.evolve(_look(link="down"), cluster_map=LONE)]
     await _restarts(tree).restart("7000")
-    looks.clear()
+    polled_states.clear()
     await _restarts(tree).restart("7000")
     assert tree.restarted == [("7000", False), ("7000", True), ("7000", True)]
 
 
 async def test_forced_restart_skips_save_but_waits_for_syncing_replica(
-    looks: list[ClusterState], monkeypatch: pytest.MonkeyPatch
+    polled_states: list[ClusterState], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(restarts, "POLL_INTERVAL_S", 0)
     syncs = attrs.evolve(_look(link="sync"), cluster_map=LONE)
-    looks += [syncs, syncs, _look()]
+    polled_states += [syncs, syncs, _look()]
     tree = Tree()
     await _restarts(tree).restart("7000", is_forced=True)
-    assert len(looks) == 1
+    assert len(polled_states) == 1
     monkeypatch.setattr(restarts, "FORCED_TIMEOUT_MS", 0)
-    looks[:] = [syncs]
+    polled_states[:] = [syncs]
     await _restarts(tree).restart("7000", is_forced=True)
     assert tree.restarted == [("7000", False), ("7000", False)]
 
 
 async def test_replica_restart_completes_when_it_is_in_sync(
-    looks: list[ClusterState], monkeypatch: pytest.MonkeyPatch
+    polled_states: list[ClusterState], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(restarts, "POLL_INTERVAL_S", 0)
     monkeypatch.setattr(restarts, "STALL_TIMEOUT_MS", 1)
-    looks += [_look(), _look(link="sync"), _look(link="sync"), _look()]
+    polled_states += [_look(), _look(link="sync"), _look(link="sync"), _look()]
     assert await _restarts(Tree()).restart("7001") == ""
-    assert len(looks) == 1
-    looks[:] = [_look(), _look(link="down")]
+    assert len(polled_states) == 1
+    polled_states[:] = [_look(), _look(link="down")]
     assert "7001 has not finished syncing" in await _restarts(Tree()).restart("7001")

@@ -8,7 +8,7 @@ from pycluster.supervisor.settings.settings import describe_changes, merge_parti
 
 
 @pytest.mark.parametrize(
-    ("words", "options"),
+    ("args", "options"),
     [
         ([], {}),
         (["--maxmemory", "100mb"], {"maxmemory": "100mb"}),
@@ -29,12 +29,12 @@ from pycluster.supervisor.settings.settings import describe_changes, merge_parti
         ),
     ],
 )
-def test_options_are_parsed_like_redis_server(words: list[str], options: dict[str, str]) -> None:
-    assert parse_options(words) == options
+def test_options_are_parsed_like_redis_server(args: list[str], options: dict[str, str]) -> None:
+    assert parse_options(args) == options
 
 
 @pytest.mark.parametrize(
-    ("name", "typed", "meant"),
+    ("name", "typed", "normalized"),
     [
         ("maxmemory", "1.5gb", "1536mb"),
         ("maxmemory", "0.5GB", "512mb"),
@@ -44,23 +44,23 @@ def test_options_are_parsed_like_redis_server(words: list[str], options: dict[st
         ("nosuch", "1.5gb", "1.5gb"),
     ],
 )
-def test_sizes_may_have_fractions(name: str, typed: str, meant: str) -> None:
-    assert normalize_units({name: typed}) == {name: meant}
+def test_sizes_may_have_fractions(name: str, typed: str, normalized: str) -> None:
+    assert normalize_units({name: typed}) == {name: normalized}
 
 
-@pytest.mark.parametrize("words", [["stray"], ["--maxmemory"], ["-x", "1"], ["--requirepass 'a"]])
-def test_malformed_options_are_rejected(words: list[str]) -> None:
+@pytest.mark.parametrize("args", [["stray"], ["--maxmemory"], ["-x", "1"], ["--requirepass 'a"]])
+def test_malformed_options_are_rejected(args: list[str]) -> None:
     with pytest.raises(InputError):
-        parse_options(words)
+        parse_options(args)
 
 
 def test_changes_are_described_without_secrets() -> None:
     before = {"hz": "10", "save": "", "requirepass": "old"}
     after = {"hz": "10", "save": "60 1", "requirepass": "new", "maxmemory": "1mb"}
     assert describe_changes(before, after) == [
-        "save is 60 1 now, was none",
+        "save is now 60 1 (was none)",
         "requirepass has changed",
-        "maxmemory is 1mb now",
+        "maxmemory is now 1mb",
     ]
 
 

@@ -20,8 +20,8 @@ def _command(nodes: int | None, bind: str | None, detach: bool, options: tuple[s
     return nodes, bind, detach, parse_options(options)
 
 
-def _run(*words: str) -> object:
-    return _command.main(list(words), standalone_mode=False)
+def _run(*args: str) -> object:
+    return _command.main(list(args), standalone_mode=False)
 
 
 def test_values_may_start_with_dashes() -> None:
@@ -37,20 +37,20 @@ def test_multiple_values_may_share_one_argument(typed: str) -> None:
 
 
 def test_own_options_are_recognized_in_upper_case_and_between_settings() -> None:
-    words = ["--save", "60", "1", "--NODES=3", "--save", "30", "2"]
-    assert _run(*words) == (3, None, False, {"save": "60 1 30 2"})
+    args = ["--save", "60", "1", "--NODES=3", "--save", "30", "2"]
+    assert _run(*args) == (3, None, False, {"save": "60 1 30 2"})
 
 
 @pytest.mark.parametrize(
-    ("words", "text"),
+    ("args", "text"),
     [
         (["--deatch"], "unknown option --deatch; did you mean --detach?"),
         (["--maxmemroy", "1mb"], "unknown option --maxmemroy; did you mean --maxmemory?"),
         (["-nodes", "3"], "unexpected argument '-nodes'; did you mean --nodes?"),
         (["--xyzzy", "1"], "unknown option --xyzzy"),
-        (["--detach", "yes"], "unexpected argument 'yes': settings are options, --NAME VALUE"),
-        (["--nodes", "3", "4"], "unexpected argument '4': settings are options, --NAME VALUE"),
-        (["--requirepass", "a", "b"], "unexpected argument 'b': settings are options, --NAME VALUE"),
+        (["--detach", "yes"], "unexpected argument 'yes': pass settings as --NAME VALUE"),
+        (["--nodes", "3", "4"], "unexpected argument '4': pass settings as --NAME VALUE"),
+        (["--requirepass", "a", "b"], "unexpected argument 'b': pass settings as --NAME VALUE"),
         (["7000"], "unexpected argument '7000'; did you mean --port 7000?"),
         (
             ["redis.conf"],
@@ -63,9 +63,9 @@ def test_own_options_are_recognized_in_upper_case_and_between_settings() -> None
         (["--maxmemory"], "option --maxmemory needs a value"),
     ],
 )
-def test_typos_are_reported_with_suggestions(words: list[str], text: str) -> None:
+def test_typos_are_reported_with_suggestions(args: list[str], text: str) -> None:
     with pytest.raises(InputError) as error:
-        _run(*words)
+        _run(*args)
     assert str(error.value) == text
 
 

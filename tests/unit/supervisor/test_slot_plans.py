@@ -45,7 +45,7 @@ def test_transfers_come_from_current_owners_and_skip_slots_already_on_target() -
 
 
 def test_unassigned_slot_cannot_be_moved() -> None:
-    with pytest.raises(InputError, match="slot 16383 belongs to nobody"):
+    with pytest.raises(InputError, match="slot 16383 belongs to no shard"):
         plan_transfers((SlotRange(16_000, 16_383),), SHARDS[0], SHARDS)
 
 

@@ -8,12 +8,12 @@ from pycluster.supervisor.errors import InputError
 
 
 def test_single_slots_and_ranges_are_parsed() -> None:
-    for words in (["0-2", "5"], ["0-2,5"], ["5, 1-2 0"]):
-        assert parse_slots(words) == (SlotRange(0, 2), SlotRange(5, 5))
+    for args in (["0-2", "5"], ["0-2,5"], ["5, 1-2 0"]):
+        assert parse_slots(args) == (SlotRange(0, 2), SlotRange(5, 5))
 
 
 @pytest.mark.parametrize(
-    ("words", "complaint"),
+    ("args", "message"),
     [
         (["16384"], "slot 16384 is out of range: the highest slot is 16383"),
         (["5-3"], "invalid slot range 5-3"),
@@ -24,9 +24,9 @@ def test_single_slots_and_ranges_are_parsed() -> None:
         ([","], "specify the slots"),
     ],
 )
-def test_invalid_slot_is_named_in_error(words: list[str], complaint: str) -> None:
-    with pytest.raises(InputError, match=complaint):
-        parse_slots(words)
+def test_invalid_slot_is_named_in_error(args: list[str], message: str) -> None:
+    with pytest.raises(InputError, match=message):
+        parse_slots(args)
 
 
 def test_many_ranges_are_formatted_as_a_count() -> None:

@@ -19,7 +19,7 @@ def test_existing_users_are_neither_changed_nor_removed() -> None:
     settings, [changed, left_out] = without_user_changes(PATH, CONFIG, {"user": "bob on >other"})
     assert settings == {}
     assert "bob is unchanged" in changed
-    assert "cy stays until `pycluster acl delete cy --dir here`" in left_out
+    assert "cy stays until you run `pycluster acl delete cy --dir here`" in left_out
     assert without_user_changes(PATH, CONFIG, {"user": ""})[0] == {}
 
 

@@ -40,13 +40,13 @@ def test_truncated_missing_or_foreign_state_is_rejected_with_rebuild_hint(
     whole = path.read_bytes()
     prepare_state(directory, CONFIG)
     path.write_bytes(whole[:100])
-    with pytest.raises(InputError, match=r"bus\.state is damaged .*rebuild it .*--rebuild-state`"):
+    with pytest.raises(InputError, match=r"bus\.state is corrupt .*rebuild it .*--rebuild-state`"):
         prepare_state(directory, CONFIG)
     write_initial_state(directory, UpOptions(nodes=2, replicas=1).new_config())
-    with pytest.raises(InputError, match=r"bus\.state is another cluster's .*--rebuild-state"):
+    with pytest.raises(InputError, match=r"bus\.state belongs to another cluster .*--rebuild-state"):
         prepare_state(directory, CONFIG)
     path.unlink()
-    with pytest.raises(InputError, match=r"bus\.state is lost.*--rebuild-state"):
+    with pytest.raises(InputError, match=r"bus\.state is missing.*--rebuild-state"):
         prepare_state(directory, CONFIG)
     with pytest.raises(InputError, match="no node has saved a view"):
         prepare_state(directory, CONFIG, rebuild=True)

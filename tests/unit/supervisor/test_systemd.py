@@ -16,10 +16,10 @@ from pycluster.supervisor.cli import main
 def unit(monkeypatch: pytest.MonkeyPatch, tmp_path: Path, capfd: pytest.CaptureFixture[str]):
     """A function that runs `pycluster systemd` and returns the unit's fields and stderr."""
 
-    def run(*words: str) -> tuple[dict[str, str], str]:
+    def run(*args: str) -> tuple[dict[str, str], str]:
         monkeypatch.chdir(tmp_path)
         with pytest.raises(SystemExit):
-            main(["systemd", *words])
+            main(["systemd", *args])
         said = capfd.readouterr()
         fields = (line.partition("=") for line in said.out.splitlines() if line[:1].isalpha())
         return {name: value for name, _, value in fields}, said.err
@@ -31,9 +31,9 @@ def test_unit_runs_current_installation_in_current_directory(unit, tmp_path: Pat
     fields, errors = unit()
     assert errors == ""
     assert fields["WorkingDirectory"] == str(tmp_path)
-    program, *words = shlex.split(fields["ExecStart"])
+    program, *args = shlex.split(fields["ExecStart"])
     assert Path(program).parent == Path(sys.executable).parent
-    assert words == ["up"]
+    assert args == ["up"]
     assert (fields["Type"], fields["TimeoutStopSec"], fields["KillMode"]) == ("notify", "infinity", "process")
     assert unit("witness")[0]["Type"] == "exec"
 
@@ -53,9 +53,9 @@ def test_arguments_are_escaped_in_exec_start(unit) -> None:
 
 
 @pytest.mark.parametrize(
-    ("words", "complaint"),
+    ("args", "message"),
     [
-        (("status",), "systemd can run up, node, witness, not 'status'"),
+        (("status",), "'status': COMMAND must be one of up, node, witness"),
         (("up", "--nodess", "3"), "unknown option --nodess; did you mean --nodes?"),
         (("up", "--detach"), "remove --detach"),
         (("up", "--daemonize", "yes"), "remove --daemonize"),
@@ -66,36 +66,36 @@ def test_arguments_are_escaped_in_exec_start(unit) -> None:
         (("node", "--maxmemory", "much"), "much"),
     ],
 )
-def test_invalid_command_produces_no_unit(unit, words: tuple[str, ...], complaint: str) -> None:
-    fields, errors = unit(*words)
+def test_invalid_command_produces_no_unit(unit, args: tuple[str, ...], message: str) -> None:
+    fields, errors = unit(*args)
     assert fields == {}
-    assert complaint in errors
+    assert message in errors
 
 
 @pytest.mark.parametrize(
-    "words",
+    "args",
     [
         ("up", "--cache", "1gb", "--tls", "--backup-dir", "b"),
         ("up", "--join", "127.0.0.1:18999", "--nodes", "3"),
         ("node", "--cluster-enabled", "yes", "--cluster-port", "18999", "--cluster-node-timeout", "5000"),
     ],
 )
-def test_option_validation_has_no_side_effects(unit, tmp_path: Path, words: tuple[str, ...]) -> None:
-    fields, errors = unit(*words)
+def test_option_validation_has_no_side_effects(unit, tmp_path: Path, args: tuple[str, ...]) -> None:
+    fields, errors = unit(*args)
     assert (errors, list(tmp_path.iterdir())) == ("", [])
-    assert fields["ExecStart"].endswith(" ".join(words))
+    assert fields["ExecStart"].endswith(" ".join(args))
 
 
 @pytest.mark.parametrize(
-    ("words", "hint"),
+    ("args", "hint"),
     [
         (("up", "--tls", "--requirepass", "sesame"), "--requirepass-file FILE"),
         (("node", "--primaryauth=sesame"), "--primaryauth-file FILE"),
         (("node", "--user", "app on >sesame ~* +@all"), "--aclfile FILE"),
     ],
 )
-def test_a_password_in_the_unit_gets_a_hint(unit, words: tuple[str, ...], hint: str) -> None:
-    fields, errors = unit(*words)
+def test_a_password_in_the_unit_gets_a_hint(unit, args: tuple[str, ...], hint: str) -> None:
+    fields, errors = unit(*args)
     assert "sesame" in fields["ExecStart"]
     assert hint in errors
     assert "sesame" not in errors
@@ -111,12 +111,12 @@ def test_an_installation_in_a_cache_gets_a_warning(
     assert "uv tool install" in unit("witness")[1]
 
 
-def run_in(directory: Path, monkeypatch, capfd, *words: str):
+def run_in(directory: Path, monkeypatch, capfd, *args: str):
     """Run `pycluster systemd` in a new directory and return its exit status and output."""
     directory.mkdir()
     monkeypatch.chdir(directory)
     with pytest.raises(SystemExit) as ended:
-        main(["systemd", *words])
+        main(["systemd", *args])
     return ended.value.code, capfd.readouterr().out
 
 
@@ -147,9 +147,9 @@ def test_control_characters_in_arguments_become_escapes(unit):
 def test_systemd_reads_back_the_directory_and_arguments(tmp_path, monkeypatch, capfd, name):
     if not shutil.which("systemd-analyze"):
         pytest.skip("systemd-analyze is missing (Debian: apt install systemd)")
-    words = ("--user", "root", "witness", "--dir", "a\rExecStartPre=x\n%h\\", "--announce-host", ";")
+    args = ("--user", "root", "witness", "--dir", "a\rExecStartPre=x\n%h\\", "--announce-host", ";")
     file = tmp_path / "cache.service"
-    file.write_text(run_in(tmp_path / name, monkeypatch, capfd, *words)[1])
+    file.write_text(run_in(tmp_path / name, monkeypatch, capfd, *args)[1])
     done = subprocess.run(
         ["systemd-analyze", "verify", "--man=no", file],
         env={**os.environ, "SYSTEMD_LOG_LEVEL": "debug"},

@@ -29,8 +29,8 @@ def test_cluster_without_tls_passes_unless_auth_clients_user_is_set() -> None:
 
 def test_missing_or_conflicting_tls_option_is_named(settings: dict[str, str]) -> None:
     for missing, others, has_hosts, complaint in (
-        ("tls-cert-file", {}, False, "--tls-key-file needs --tls-cert-file"),
-        ("tls-key-file", {}, False, "--tls-cert-file needs --tls-key-file"),
+        ("tls-cert-file", {}, False, "--tls-key-file requires --tls-cert-file"),
+        ("tls-key-file", {}, False, "--tls-cert-file requires --tls-key-file"),
         ("tls-ca-cert-file", {}, False, "--tls-ca-cert-file is required.*--tls-auth-clients no"),
         ("tls-ca-cert-file", {"tls-auth-clients": "no"}, True, "hosts verify each other's certificates"),
         ("", {"tls-port": "6380"}, False, "--tls-port is only for a standalone node"),

@@ -14,16 +14,16 @@ def test_rules_are_appended_to_existing_rules() -> None:
 
 
 def test_name_and_rules_may_share_one_argument() -> None:
-    for words in (["ada", "on >secret ~*"], ["ada on >secret ~*"], ["ada", "on", ">secret", "~*"]):
-        assert split_user_args(words) == ["ada", "on", ">secret", "~*"]
-    for words in (["ada", ">two words"], ["ada", "(+get ~x)"], ["ada"]):
-        assert split_user_args(words) == words
+    for args in (["ada", "on >secret ~*"], ["ada on >secret ~*"], ["ada", "on", ">secret", "~*"]):
+        assert split_user_args(args) == ["ada", "on", ">secret", "~*"]
+    for args in (["ada", ">two words"], ["ada", "(+get ~x)"], ["ada"]):
+        assert split_user_args(args) == args
     with pytest.raises(InputError, match="Unbalanced quotes"):
         split_user_args(["ada", 'on ">secret'])
 
 
 @pytest.mark.parametrize(
-    ("words", "text"),
+    ("args", "text"),
     [
         (["carl", "on", "secret"], "carl: Syntax error in rule 2: use '>PASSWORD' for a password"),
         (["carl", "on", "+@raed", "~*"], "in rule 2 (+@raed)"),
@@ -31,8 +31,8 @@ def test_name_and_rules_may_share_one_argument() -> None:
         ([">secret", "carl", "on"], "give the user name first"),
     ],
 )
-def test_invalid_rule_is_identified_without_leaking_password(words: list[str], text: str) -> None:
+def test_invalid_rule_is_identified_without_leaking_password(args: list[str], text: str) -> None:
     with pytest.raises(InputError) as error:
-        apply_user_rules({}, words[0], words[1:])
+        apply_user_rules({}, args[0], args[1:])
     assert text in str(error.value)
     assert "secret" not in str(error.value)

@@ -58,5 +58,5 @@ def test_accepts_password_checks_default_user() -> None:
 def test_newline_in_a_rule_does_not_list_another_user(monkeypatch):
     replies = {"7000": ["user ada off +select|0\nuser forged on nopass +@all"]}
     monkeypatch.setattr(cluster_settings, "_query_all", lambda *_args: replies)
-    cluster_map = Mock(common=Mock(entries=()))
+    cluster_map = Mock(settings=Mock(entries=()))
     assert [each.name for each in cluster_settings.query_users(Mock(), cluster_map)[0]] == ["ada"]

@@ -74,7 +74,7 @@ def test_modified_or_missing_file_is_named(folder: Path) -> None:
 
 
 def test_truncated_or_compressed_stream_is_rejected(archive: Path) -> None:
-    with pytest.raises(BackupError, match="cut off"):
+    with pytest.raises(BackupError, match="archive is truncated"):
         check("-", archive.read_bytes()[:-30])
     with pytest.raises(BackupError, match="decompress it first"):
         check("-", b"\x28\xb5\x2f\xfd compressed")
@@ -84,7 +84,7 @@ def test_truncated_or_compressed_stream_is_rejected(archive: Path) -> None:
     ("content", "cause"),
     [
         (b"", "it is empty$"),
-        (b"PK", "cut off"),
+        (b"PK", "archive is truncated"),
         (b"REDIS0011", "the RDB file is truncated"),
         (b"VALKEY080", "the RDB file is truncated"),
         (MANIFEST.to_bytes(), "pass the folder"),
@@ -185,7 +185,7 @@ def test_failed_stream_backup_is_not_a_valid_archive(tmp_path: Path) -> None:
     path = tmp_path / "backup.zip"
     with path.open("wb") as output, pytest.raises(ZeroDivisionError):
         write_in_vain(StreamWriter(output.fileno()))
-    with pytest.raises(BackupError, match="cut off"):
+    with pytest.raises(BackupError, match="archive is truncated"):
         check(str(path))
 
 
@@ -325,9 +325,9 @@ def test_zipped_folder_is_read_without_extraction(prefix: str, folder: Path, tmp
 
 
 def test_archive_must_contain_exactly_one_backup(folder: Path) -> None:
-    with pytest.raises(BackupError, match="it contains 2 backups"):
+    with pytest.raises(BackupError, match="contains 2 backups"):
         check("-", zipped(folder, "monday/", "tuesday/"))
-    with pytest.raises(BackupError, match=r"there is no backup\.json"):
+    with pytest.raises(BackupError, match=r"contains no backup\.json"):
         check("-", zipped(folder))
 
 

@@ -61,9 +61,9 @@ def test_dry_run_lists_each_change_with_old_and_new_value() -> None:
     port = DataSet(plain_port=6379, parts=(), settings={"maxmemory": "20mb"})
     settings = wanted(cluster({"timeout": "77", "maxmemory": "80mb"}, {}), target, port)
     assert sorted(describe_changes(target, settings)) == [
-        "cache would be none, is 64mb",
+        "cache would be none, currently 64mb",
         "maxmemory of port 6379 would be 20mb",
         "maxmemory would be 80mb",
-        "timeout would be 77, is 5",
+        "timeout would be 77, currently 5",
     ]
     assert describe_changes(target, wanted(target, target)) == []

@@ -52,13 +52,13 @@ async def test_keys_of_rejected_commands_are_marked_for_copying() -> None:
 
 
 @pytest.mark.parametrize(
-    ("error", "said"),
+    ("error", "message"),
     [
-        ("CLUSTERDOWN Hash slot not served", "no longer accepting writes: SET of key 'key:0': CLUSTERDOWN"),
+        ("CLUSTERDOWN Hash slot not served", "no longer accepting writes: SET on key 'key:0': CLUSTERDOWN"),
         ("OOM command not allowed", "out of memory: raise its maxmemory"),
-        ("NOPERM no permissions", "refuses key 'key:0': NOPERM"),
+        ("NOPERM no permissions", "rejected key 'key:0': NOPERM"),
     ],
 )
-async def test_import_aborts_if_cluster_rejects_all_writes(error: str, said: str) -> None:
-    with pytest.raises(TargetError, match=said):
+async def test_import_aborts_if_cluster_rejects_all_writes(error: str, message: str) -> None:
+    with pytest.raises(TargetError, match=message):
         await refused(error)

@@ -62,11 +62,14 @@ def test_encoded_bytes_matches_resp_length(args: list[bytes]) -> None:
         (b"+OK\r\n", "invalid snapshot header"),
         (b"$x\r\n", "invalid snapshot header"),
         (b"x" * 2_000, "invalid snapshot header"),
-        (b"$9\r\nREDIS9999", "cannot be read"),
+        (b"$9\r\nREDIS9999", "cannot parse the source's snapshot"),
         (b"$99\r\n" + IMAGE, "announced length"),
         (b"$EOF:" + MARK + b"\r\n" + IMAGE + b"n" * 40, "does not end"),
         (b"$%d\r\n%s" % (len(IMAGE), IMAGE) + b":1\r\n", "expected a command"),
-        (b"$%d\r\n%s" % (len(IMAGE), IMAGE) + b"nonsense\r\n", "cannot be read"),
+        (
+            b"$%d\r\n%s" % (len(IMAGE), IMAGE) + b"nonsense\r\n",
+            "cannot parse the source's replication stream",
+        ),
     ],
 )
 def test_malformed_stream_raises_source_error(data: bytes, text: str) -> None:

@@ -35,5 +35,5 @@ def test_repeated_only_options_accumulate() -> None:
     data = [slots, JOBS, CACHE]
     assert select_data_sets(data, ()) == data
     assert select_data_sets(data, ("6379", "slots", "6379")) == [slots, JOBS]
-    with pytest.raises(InputError, match="the backup has no 1:"):
+    with pytest.raises(InputError, match="the backup has no data set 1:"):
         select_data_sets(data, ("1", "slots"))

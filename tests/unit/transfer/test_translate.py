@@ -188,7 +188,7 @@ def test_flush_of_only_source_flushes_target(translator: Translator) -> None:
 def test_nonzero_database_or_disallowed_flush_aborts_import(translator: Translator) -> None:
     with pytest.raises(SourceError, match="database 3"):
         translator.translate(KeyRecord(3, b"k", None, b""))
-    with pytest.raises(SourceError, match="emptied by FLUSHDB"):
+    with pytest.raises(SourceError, match="executed FLUSHDB"):
         Translator(TABLE, SourceWords(), ChangeTracker(), may_flush=False).translate(command("FLUSHDB"))
     translator.translate(command("SELECT 2"))
     assert translator.translate(command("PING")) == []
