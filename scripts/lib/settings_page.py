@@ -1,5 +1,9 @@
-"""Generate the table in docs/reference/settings.md from the engine's settings. Implements ``scripts/settings``."""
+"""Generate the table in docs/reference/settings.md from the engine's settings.
 
+Implements ``scripts/settings``. The last column, the description, is edited in the page and is preserved.
+"""
+
+import re
 import sys
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
@@ -10,46 +14,67 @@ if TYPE_CHECKING:
     from pycluster.node._engine import SettingFacts
 
 PAGE: Final = Path(__file__).parents[2] / "docs/reference/settings.md"
-HEAD: Final = "| setting | default | unit | values | changes |\n|---|---|---|---|---|\n"
-LIVE, AT_START = "while serving", "at the start"
+HEAD: Final = "| Setting | Default | Unit | Values | Change | Description |\n|---|---|---|---|---|---|\n"
+LIVE, AT_START = "runtime", "startup"
+_ROW: Final = re.compile(r"^\| `([^`]+)`(?:[^|\n]*\|){5}(.*)\|$", re.MULTILINE)
+"""Matches a table row, and captures the setting's name and its description."""
 
 
 def page_with_table(page: str) -> str:
-    """Return ``page`` with its table regenerated from the engine. The text before the table is kept."""
-    text = page.partition(HEAD)[0]
+    """Return ``page`` with its table regenerated. The text before the table and the descriptions are kept."""
+    known = _descriptions(page)
     rows = (
-        _row(facts) for facts in sorted(settings(), key=lambda facts: facts["name"]) if facts["has_effect"]
+        _row(facts, known.get(facts["name"], ""))
+        for facts in sorted(settings(), key=lambda facts: facts["name"])
+        if facts["has_effect"]
     )
-    return f"{text}{HEAD}{''.join(rows)}"
+    return f"{page.partition(HEAD)[0]}{HEAD}{''.join(rows)}"
 
 
-def _row(facts: "SettingFacts") -> str:
+def undescribed(page: str) -> list[str]:
+    """Return the names of the settings in ``page`` whose description is empty."""
+    return [name for name, description in _descriptions(page).items() if not description]
+
+
+def _descriptions(page: str) -> dict[str, str]:
+    return {name: description.strip() for name, description in _ROW.findall(page.partition(HEAD)[2])}
+
+
+def _row(facts: "SettingFacts", description: str) -> str:
     name = ", ".join(f"`{each}`" for each in (facts["name"], *facts["aliases"]))
     # Omit a default that is just the working directory of this script.
     default = "" if facts["default"] == str(Path.cwd()) else facts["default"]
     cells = (
         name,
         f"`{default}`" if default else "",
-        facts["unit"],
-        facts["range"],
+        "per second" if facts["unit"] == "a second" else facts["unit"],
+        re.sub(r"^from (-?\d+)$", r"\1 or more", facts["range"]),
         LIVE if facts["changes_live"] else AT_START,
+        description,
     )
     return f"| {' | '.join(cells)} |\n"
 
 
-def main() -> int:
-    """Update the page, or with ``--check`` only verify it. Return the exit status."""
-    before = PAGE.read_text()
+def main(page: Path = PAGE, *, check: bool = False) -> int:
+    """Update ``page``, or with ``check`` only verify it. Return 1 if the check fails or a
+    description is missing.
+    """
+    before = page.read_text()
     after = page_with_table(before)
-    if after == before:
-        return 0
-    if "--check" in sys.argv[1:]:
-        print(f"{PAGE.name} is out of date with the engine's settings: run scripts/settings", file=sys.stderr)
+    if after != before:
+        if check:
+            print(f"{page.name} does not match the engine's settings: run scripts/settings", file=sys.stderr)
+            return 1
+        page.write_text(after)
+        print(f"updated {page.name}")
+    if missing := undescribed(after):
+        print(
+            f"{page.name} has no description for {', '.join(missing)}: fill in the last column",
+            file=sys.stderr,
+        )
         return 1
-    PAGE.write_text(after)
-    print(f"updated {PAGE.name}")
     return 0
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(main(check="--check" in sys.argv[1:]))

@@ -1,4 +1,4 @@
-"""Type checkers accept every Python example of the documents."""
+"""Every Python example in the documentation passes mypy and pyright."""
 
 import re
 from pathlib import Path
@@ -7,10 +7,14 @@ import pytest
 from support.type_checkers import CHECKERS, CHECKOUT, check_types
 
 DOCUMENTS = [CHECKOUT / "README.md", *sorted((CHECKOUT / "docs").rglob("*.md"))]
+# Text that is prepended to the examples of a page before they are checked.
 PRELUDES = {
-    # Its examples go on from the first one.
+    # Celery and Django have no type annotations.
+    "celery.md": "# mypy: allow-untyped-decorators\n",
+    "django.md": "# mypy: allow-untyped-decorators\n",
+    # Later examples use the client that the first example creates.
     "client.md": "from pycluster.client import Cluster\ncluster = Cluster()\n",
-    # It shows a few lines of the source.
+    # The example is an excerpt of the source, without its imports.
     "contributing.md": """from pycluster.client.commands.builders import request
 from pycluster.client.protocol.request import CommandSet, Request, V, command
 from pycluster.client.protocol.resp import Argument
@@ -25,7 +29,7 @@ def _examples(document: Path) -> list[str]:
 
 
 @pytest.mark.parametrize("checker", CHECKERS)
-def test_every_example_is_typed(tmp_path: Path, checker: str) -> None:
+def test_examples_pass_type_checking(tmp_path: Path, checker: str) -> None:
     examples = [example for document in DOCUMENTS for example in _examples(document)]
     assert len(examples) > 20
     check_types(checker, examples, tmp_path)

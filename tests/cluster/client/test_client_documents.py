@@ -1,4 +1,4 @@
-"""The examples in docs/guides/client.md run, and do what their comments say."""
+"""The examples in the client guide and reference run, and return the values stated in their comments."""
 
 from __future__ import annotations
 
@@ -11,16 +11,17 @@ from support.type_checkers import CHECKOUT
 
 from pycluster.client import Cluster, ResponseError
 
-DOCUMENT = CHECKOUT / "docs/guides/client.md"
 EXAMPLES = [
-    example
-    for example in re.findall(r"^```python\n(.*?)^```", DOCUMENT.read_text(), re.MULTILINE | re.DOTALL)
-    if "CommandSet" not in example  # an excerpt of the source
+    pytest.param(page, example, id=f"{page}-{number}")
+    for page in ("guides/client.md", "reference/client.md")
+    for number, example in enumerate(
+        re.findall(r"^```python\n(.*?)^```", (CHECKOUT / "docs" / page).read_text(), re.MULTILINE | re.DOTALL)
+    )
 ]
 
 
-def promised(comment: str) -> list[Any]:
-    """The value that a comment begins with, in a list; an empty one if it begins with words."""
+def expected_value(comment: str) -> list[Any]:
+    """Return the literal at the start of `comment` in a list, which is empty if there is no literal."""
     for end in [len(comment), *(match.start() for match in reversed(list(re.finditer("[:;,]", comment))))]:
         try:
             return [ast.literal_eval(comment[:end].strip())]
@@ -29,26 +30,26 @@ def promised(comment: str) -> list[Any]:
     return []
 
 
-class Checking(ast.NodeTransformer):
-    """Compares what stands alone in a line with the value in the comment behind it."""
+class InsertChecks(ast.NodeTransformer):
+    """Wraps each expression statement in a `check` call if its trailing comment starts with a literal."""
 
     def __init__(self, source: str) -> None:
         self.lines = source.splitlines()
 
     def visit_Expr(self, node: ast.Expr) -> ast.Expr:
         _code, mark, comment = self.lines[(node.end_lineno or 1) - 1].rpartition("  # ")
-        if mark and promised(comment):
+        if mark and expected_value(comment):
             check = ast.Name("check", ast.Load())
             node.value = ast.Call(check, [node.value, ast.Constant(comment)], [])
         return node
 
 
 def check(value: object, comment: str) -> None:
-    """Called in the examples."""
-    assert [value] == promised(comment), comment
+    """Assert that `value` equals the literal at the start of `comment`."""
+    assert [value] == expected_value(comment), comment
 
 
-def _tracks(cluster: Cluster[bytes]) -> bool:
+def _supports_tracking(cluster: Cluster[bytes]) -> bool:
     with cluster.dedicated() as connection:
         try:
             connection.execute("CLIENT", "TRACKING", "ON")
@@ -57,14 +58,14 @@ def _tracks(cluster: Cluster[bytes]) -> bool:
     return True
 
 
-@pytest.mark.parametrize("example", EXAMPLES, ids=range(len(EXAMPLES)))
-def test_examples_do_what_they_say(scripted: tuple[str, int], example: str) -> None:
+@pytest.mark.parametrize(("page", "example"), EXAMPLES)
+def test_example_returns_documented_values(scripted: tuple[str, int], page: str, example: str) -> None:
     with Cluster(*scripted) as cluster:
         cluster.flushall()
         other = cluster.primaries[1]
         source = example.replace('"127.0.0.1", 7000', f'"{scripted[0]}", {scripted[1]}')
         source = source.replace('"127.0.0.1", 7001', f'"{other.host}", {other.port}')
-        tree = ast.fix_missing_locations(Checking(source).visit(ast.parse(source)))
-        if "TRACKING" in source and not _tracks(cluster):
-            pytest.skip("this server does not track keys")
-        exec(compile(tree, str(DOCUMENT), "exec"), {"check": check, "Cluster": Cluster, "cluster": cluster})
+        tree = ast.fix_missing_locations(InsertChecks(source).visit(ast.parse(source)))
+        if "TRACKING" in source and not _supports_tracking(cluster):
+            pytest.skip("this server does not support CLIENT TRACKING")
+        exec(compile(tree, page, "exec"), {"check": check, "Cluster": Cluster, "cluster": cluster})

@@ -1,30 +1,148 @@
-"""The examples in docs/guides/patterns.md run."""
+"""The Python examples in the guides for cache patterns, frameworks, memcached and testing run."""
 
 import re
+import subprocess
+import sys
+from collections.abc import Iterator, Mapping
+from pathlib import Path
 from typing import Any
 
 import pytest
 from starlette.testclient import TestClient
 from support.type_checkers import CHECKOUT
 
-EXAMPLES = re.findall(r"^```python\n(.*?)^```", (CHECKOUT / "docs/guides/patterns.md").read_text(), re.M | re.S)
+from pycluster.supervisor import LocalCluster
+
+DOCUMENTED_ADDRESS = re.compile(r'127\.0\.0\.1(:|", )(\d+)')
+TIMEOUT_S = 120
 
 
-def run(example: str, address: tuple[str, int]) -> dict[str, Any]:
-    """Run an example against a cluster of ours; returns its names."""
-    code = example.replace('"127.0.0.1", 7000', f'"{address[0]}", {address[1]}')
+def examples(page: str) -> list[str]:
+    """Return the Python code blocks of a guide."""
+    return re.findall(r"^```python\n(.*?)^```", (CHECKOUT / "docs/guides" / page).read_text(), re.M | re.S)
+
+
+def with_ports(example: str, ports: Mapping[int, int]) -> str:
+    """Replace each documented port with the port of a test server. Raise `KeyError` for an unmapped port."""
+    return DOCUMENTED_ADDRESS.sub(lambda match: f"127.0.0.1{match[1]}{ports[int(match[2])]}", example)
+
+
+def run(example: str, ports: Mapping[int, int]) -> dict[str, Any]:
+    """Run an example in this process and return its global variables."""
     names: dict[str, Any] = {"__name__": "example"}
-    exec(compile(code, "docs/guides/patterns.md", "exec"), names)
+    exec(compile(with_ports(example, ports), "<example>", "exec"), names)
     return names
 
 
-@pytest.mark.parametrize("example", EXAMPLES, ids=range(len(EXAMPLES)))
-def test_examples_run(scripted: tuple[str, int], example: str) -> None:
-    names = run(example, scripted)
-    if "app" in names:
-        for _ in range(2):  # a test suite starts the application once for each test
-            with TestClient(names["app"]) as browser:
-                assert [browser.get("/products/7").json() for _ in range(2)] == [{"number": 7}] * 2
-                assert browser.get("/products/7").status_code == 200
+def run_python(folder: Path, *args: str) -> str:
+    """Run Python in `folder` and return its output. Django and Celery need this for their global state."""
+    done = subprocess.run(
+        [sys.executable, *args], cwd=folder, capture_output=True, text=True, timeout=TIMEOUT_S, check=False
+    )
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout
+
+
+@pytest.fixture(scope="module")
+def ports() -> Iterator[dict[int, int]]:
+    """Maps the ports in the guides to those of a cluster with a plain port."""
+    with LocalCluster(nodes=1, replicas=0, plain_port=0) as cluster:
+        plain_port = cluster.status().redis_ports[0]
+        yield {7000: cluster.address[1], 6379: plain_port, 6380: plain_port}
+
+
+@pytest.mark.parametrize("number", range(len(examples("patterns.md"))))
+def test_pattern_example_runs(scripted: tuple[str, int], number: int) -> None:
+    names = run(examples("patterns.md")[number], {7000: scripted[1]})
     if "database" in names:
         assert names["database"].execute("SELECT * FROM users").fetchall() == [("user:7", "Barbara")]
+
+
+def test_fastapi_example_caches_invalidates_and_rate_limits(scripted: tuple[str, int]) -> None:
+    example, _starlette = examples("fastapi.md")
+    names = run(example, {7000: scripted[1]})
+    with TestClient(names["app"]) as browser:
+        assert browser.get("/products/1").json() == {"number": 1, "price": 5.0}
+        names["PRICES"][1] = 6.0
+        assert browser.get("/products/1").json()["price"] == 5.0
+        assert browser.put("/products/1", params={"price": 7.0}).status_code == 200
+        assert browser.get("/products/1").json()["price"] == 7.0
+    with TestClient(names["app"]) as browser:
+        responses = [browser.get("/products/9") for _ in range(100)]
+    assert (responses[0].status_code, responses[-1].status_code) == (404, 429)
+    assert 0 < int(responses[-1].headers["Retry-After"]) <= 60
+
+
+def test_starlette_example_can_start_repeatedly(scripted: tuple[str, int]) -> None:
+    _fastapi, example = examples("fastapi.md")
+    app = run(example, {7000: scripted[1]})["app"]
+    for _ in range(2):  # a test suite starts the application once for each test
+        with TestClient(app) as browser:
+            assert [browser.get("/products/7").json() for _ in range(2)] == [{"number": 7}] * 2
+            assert browser.get("/products/7").status_code == 200
+
+
+DJANGO_CHECK = """
+import os
+os.environ["DJANGO_SETTINGS_MODULE"] = "settings"
+import django
+django.setup()
+from django.contrib.sessions.backends.cache import SessionStore
+from django.test import Client
+
+browser = Client()
+for number in (1, 2, 1):
+    assert browser.get(f"/articles/{number}").json() == {"title": f"Article {number}"}
+assert browser.get("/last-rendered").json() == {"number": 2}, "the third response was not cached"
+session = SessionStore()
+session["user"] = "Ada"
+session.save()
+assert SessionStore(session.session_key)["user"] == "Ada"
+"""
+
+
+@pytest.mark.parametrize("backend", ["pycluster", "django"])
+def test_django_example_caches_pages_and_sessions(
+    ports: dict[int, int], tmp_path: Path, backend: str
+) -> None:
+    own_settings, urls, shell, django_settings = examples("django.md")
+    settings = with_ports(own_settings if backend == "pycluster" else django_settings, ports)
+    project = 'SECRET_KEY = "test"\nALLOWED_HOSTS = ["testserver"]\nROOT_URLCONF = "urls"\n'
+    (tmp_path / "settings.py").write_text(project + settings)
+    (tmp_path / "urls.py").write_text(urls)
+    run_python(tmp_path, "-c", DJANGO_CHECK + (shell if backend == "pycluster" else ""))
+
+
+CELERY_CHECK = """
+from celery.contrib.testing.worker import start_worker
+from tasks import add, app
+
+with start_worker(app, perform_ping_check=False, pool="threads", shutdown_timeout=30):
+    assert add.delay(1, 2).get(timeout=60) == 3
+"""
+
+
+def test_celery_example_runs_a_task(ports: dict[int, int], tmp_path: Path) -> None:
+    (tasks,) = examples("celery.md")
+    (tmp_path / "tasks.py").write_text(with_ports(tasks, ports))
+    run_python(tmp_path, "-c", CELERY_CHECK)
+
+
+def test_memcached_example_stores_a_value() -> None:
+    with LocalCluster(nodes=1, replicas=0, memcached_port=0) as cluster:
+        client = run(examples("memcached.md")[0], {11211: cluster.memcached_address[1]})["client"]
+        assert client.get("greeting") == b"hello"
+        client.close()
+
+
+def test_pytest_fixture_example_passes(tmp_path: Path) -> None:
+    page = (CHECKOUT / "docs/guides/redis-server.md").read_text()
+    (ini,) = re.findall(r"^```ini\n(.*?)^```", page, re.M | re.S)
+    (tmp_path / "pytest.ini").write_text(ini)
+    (tmp_path / "test_example.py").write_text(examples("redis-server.md")[0])
+    assert "2 passed" in run_python(tmp_path, "-m", "pytest", "-p", "no:pytest_redis", "--strict-config")
+
+
+@pytest.mark.parametrize("number", range(1, len(examples("redis-server.md"))))
+def test_local_server_and_cluster_examples_run(number: int) -> None:
+    run(examples("redis-server.md")[number], {})
