@@ -1,4 +1,4 @@
-"""What programs written for redis-py say, and expect to hear."""
+"""Typical redis-py calls, used to compare this client's results with redis-py's."""
 
 from __future__ import annotations
 
@@ -381,7 +381,7 @@ SCRIPTS: Final[list[Idiom]] = [
     lambda r: [r.eval(SCRIPT, 1, "counter", "x"), r.evalsha(r.script_load(SCRIPT), 1, "counter", "x")],
     lambda r: r.register_script(SCRIPT)(keys=["counter"], args=["y"]),
     lambda r: [r.script_exists("0" * 40), r.script_flush()],
-    # redis-py has a result for each node.
+    # redis-py returns one result per node, so the result is not compared.
     lambda r: r.function_load(LIBRARY, replace=True) and None,
     lambda r: [r.fcall("answer", 0), r.fcall("answer", 1, "k"), r.function_delete("lib") and None],
 ]

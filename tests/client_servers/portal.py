@@ -1,4 +1,4 @@
-"""An async client behind methods that block, so that idioms are written once."""
+"""A blocking wrapper around the async client, so that both clients can run the same redis-py idioms."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from pycluster.client.pipelines.queue import Queued
 
 
 class Blocking:
-    """Awaits in another thread whatever the wrapped object gives to await."""
+    """A proxy that runs the wrapped object's coroutines on the portal's event loop thread."""
 
     def __init__(self, wrapped: Any, portal: BlockingPortal) -> None:
         self._wrapped, self._portal = wrapped, portal

@@ -1,4 +1,4 @@
-"""A server that answers as a test says, for what a real one does not do on demand."""
+"""A fake server with scripted replies, for behaviour that a real server cannot produce on demand."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ import hiredis
 from pycluster.client import Address
 
 Answer = bytes | None
-"""Bytes to send; None: close the connection without an answer; empty: say nothing."""
+"""The bytes to send. None closes the connection without a reply, and empty bytes send nothing."""
 
 HOST = "127.0.0.1"
 OK = b"+OK\r\n"
@@ -22,18 +22,18 @@ GREETINGS: dict[bytes, Answer] = {b"HELLO": b"%1\r\n+proto\r\n:3\r\n", b"CLIENT"
 
 
 class ScriptedServer:
-    """Listens on a port of its own; a thread per connection. A context manager.
+    """A fake RESP server on a free port, with one thread per connection. Use it as a context manager.
 
     Args:
-        script: what to answer to a command, by its words; greetings and CLUSTER SLOTS do not come to it.
-            An iterator is sent chunk by chunk.
+        script: maps a command's arguments to its reply. It is not called for handshake commands or CLUSTER
+            SLOTS. If it returns an iterator, the reply is sent chunk by chunk.
 
     Attributes:
-        seen: the commands that came, but for greetings.
-        greetings: the answers to HELLO, CLIENT and READONLY.
-        slots: the answer to CLUSTER SLOTS; at first: a server alone.
-        tables_asked: how often CLUSTER SLOTS came.
-        connections: how many connections were made.
+        seen: the commands passed to `script`.
+        greetings: the replies to HELLO, CLIENT and READONLY.
+        slots: the reply to CLUSTER SLOTS. The default is the error of a standalone server.
+        tables_asked: the number of CLUSTER SLOTS commands received.
+        connections: the number of connections accepted.
     """
 
     def __init__(self, script: Callable[[list[bytes]], Answer | Iterator[bytes]]) -> None:
@@ -84,11 +84,11 @@ class ScriptedServer:
         return self.script(command)
 
     def count(self, *command: bytes) -> int:
-        """How often a command came."""
+        """Return how many times `command` was received."""
         return self.seen.count(list(command))
 
     def say(self, data: bytes) -> None:
-        """Send something unasked on the newest connection."""
+        """Send unsolicited data on the newest connection."""
         self._open[-1].sendall(data)
 
     def break_connections(self) -> None:
@@ -109,7 +109,7 @@ class ScriptedServer:
 
 
 def slots_of(*owners: Address) -> bytes:
-    """A CLUSTER SLOTS answer that divides the slots evenly among nodes."""
+    """Build a CLUSTER SLOTS reply that divides the slots evenly among the given nodes."""
     count = len(owners)
     rows = [
         b"*3\r\n:%d\r\n:%d\r\n*2\r\n$%d\r\n%s\r\n:%d\r\n"
@@ -120,7 +120,7 @@ def slots_of(*owners: Address) -> bytes:
 
 
 def in_turn(*answers: Answer) -> Callable[[list[bytes]], Answer]:
-    """Give these answers one after the other, the last one for ever."""
+    """Return a script that sends these replies in order and then repeats the last one."""
     left: list[Any] = list(answers)
 
     def script(_: list[bytes]) -> Answer:

@@ -1,4 +1,4 @@
-"""One scenario, three shells: blocking, trio and asyncio."""
+"""Runs one test scenario with each kind of client: blocking, trio and asyncio."""
 
 from __future__ import annotations
 
@@ -14,13 +14,15 @@ SHELLS = ("blocking", "trio", "asyncio")
 
 TIMEOUT_S = 30
 CONNECT_TIMEOUT_S = 10
-"""What clients wait for an answer or a connection where a scenario does not say."""
+"""The default reply and connect timeouts for scenarios that do not set their own."""
 
 Scenario = Callable[[Any], Awaitable[None]]
 
 
 class Awaited:
-    """A blocking object whose methods can be awaited, so that scenarios are written once."""
+    """A proxy that makes a blocking object's methods awaitable, so that each scenario is written only
+    once.
+    """
 
     def __init__(self, wrapped: Any) -> None:
         self._wrapped = wrapped
@@ -60,7 +62,7 @@ def _awaited_transaction(transaction: Callable[..., Any]) -> Callable[..., Await
 
 
 def _finished(coroutine: Any) -> Any:
-    """The result of a coroutine that never waits."""
+    """Run a coroutine that never suspends, and return its result."""
     try:
         coroutine.send(None)
     except StopIteration as stop:
@@ -69,7 +71,7 @@ def _finished(coroutine: Any) -> Any:
 
 
 class AwaitedPipeline(Awaited):
-    """Only these are awaited in either kind of pipeline."""
+    """A pipeline proxy. As in the async pipeline, only `execute` and `reset` are awaitable."""
 
     def __getattr__(self, name: str) -> Any:
         awaited = name in ("execute", "reset")
@@ -94,7 +96,7 @@ def _awaited_connection(open_one: Callable[..., Any]) -> Callable[..., Awaitable
 
 
 class AwaitedConnection(Awaited):
-    """A context manager, too."""
+    """An awaitable proxy that is also an async context manager."""
 
     async def __aenter__(self) -> AwaitedConnection:
         self._wrapped.__enter__()
@@ -110,7 +112,7 @@ async def _awaited_iterator(iterator: Any) -> Any:
 
 
 def run(shell: str, scenario: Scenario, address: tuple[str, int], **settings: Any) -> None:
-    """Play a scenario with a client of this shell; the client is not connected yet."""
+    """Run a scenario with a new, unconnected client of the kind that `shell` names."""
     assert inspect.iscoroutinefunction(scenario)
     settings = {"timeout_s": TIMEOUT_S, "connect_timeout_s": CONNECT_TIMEOUT_S, **settings}
 

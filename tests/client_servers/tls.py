@@ -1,4 +1,4 @@
-"""TLS in front of a server that has none."""
+"""A TLS-terminating proxy for plaintext test servers."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ HOST = "127.0.0.1"
 
 
 def make_certificate(directory: Path, names: str = "IP:127.0.0.1,DNS:localhost") -> tuple[Path, Path]:
-    """A certificate that vouches for itself, and its key."""
+    """Create a self-signed certificate, and return the paths of the certificate and its key."""
     certificate, key = directory / "certificate.pem", directory / "key.pem"
     command = [
         "openssl",
@@ -35,7 +35,7 @@ def make_certificate(directory: Path, names: str = "IP:127.0.0.1,DNS:localhost")
 
 
 class TlsFront:
-    """Decrypts what comes and passes it on to ``target``, and the reverse. A context manager."""
+    """A proxy that terminates TLS and forwards the plaintext to `target`. Use it as a context manager."""
 
     def __init__(self, target: tuple[str, int], certificate: Path, key: Path) -> None:
         self._target = target

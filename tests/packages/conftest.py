@@ -1,7 +1,7 @@
-"""Programs that were written for Redis, unmodified: on a node alone, then at a cluster's plain port.
+"""Runs unmodified Redis libraries against a standalone node and against a cluster's plain port.
 
-``PYCLUSTER_DIFFERENTIAL_SUBJECT`` (see ``differential/server.py``) runs them on another server instead. On
-Valkey that shows whether a test is right.
+Set `PYCLUSTER_DIFFERENTIAL_SUBJECT` (see `differential/server.py`) to use another server instead. Running
+against Valkey shows whether a test itself is correct.
 """
 
 import os
@@ -27,7 +27,7 @@ def server(request, tmp_path_factory):
 
 @pytest.fixture
 def url(server):
-    """Where an emptied server listens. That of a plain port has just died, and the next one takes over."""
+    """The URL of a flushed server. For a plain port, the primary has just been killed and is failing over."""
     with redis.Redis(port=server.port) as client:
         client.flushall()
     if isinstance(server, PlainPort):
@@ -37,6 +37,6 @@ def url(server):
 
 @pytest.fixture
 def client(url):
-    """redis-py, connected to it."""
+    """A redis-py client connected to `url`."""
     with redis.Redis.from_url(url, decode_responses=True) as client:
         yield client

@@ -1,4 +1,4 @@
-"""What the workers of the job queues run."""
+"""Job functions for the job queue workers."""
 
 
 def add(first, second):

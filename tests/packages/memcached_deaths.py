@@ -1,7 +1,7 @@
-"""What clients of memcached see when the primary behind their port is killed: how long nobody answers.
+"""Measures the downtime that memcached clients see when the primary behind their port is killed.
 
-It runs only by its name, as other work on the machine counts:
-``pytest -s tests/packages/memcached_deaths.py``.
+The result depends on machine load, so this file runs only when named explicitly:
+`pytest -s tests/packages/memcached_deaths.py`.
 """
 
 import asyncio
@@ -30,7 +30,7 @@ def cluster() -> Iterator[MemcachedCluster]:
 
 
 Store = Callable[[str], object]
-"""Stores a value; what it returns is true if that worked."""
+"""Stores a value and returns a true value on success."""
 
 
 def use_pymemcache(port: int) -> Store:
@@ -39,7 +39,7 @@ def use_pymemcache(port: int) -> Store:
 
 
 def use_several_hosts(port: int) -> Store:
-    # With its default, it asks no server again for a second after a lost connection.
+    # With the default `retry_timeout`, the client skips a server for one second after a lost connection.
     client = HashClient([("127.0.0.1", port), ("localhost", port)], use_pooling=True, retry_timeout=0)
     return lambda value: client.set("several", value, noreply=False)
 
@@ -55,7 +55,7 @@ def use_python_memcached(port: int) -> Store:
 
 
 class MendedClient(aiomcache.Client):
-    """Version 0.8.2 reads for ever, without a pause, where a connection ends before the answer."""
+    """Works around aiomcache 0.8.2, which busy-loops forever if the connection closes before the reply."""
 
     async def _execute_simple_command(self, conn: Connection, raw_command: bytes) -> bytes:
         conn.writer.write(raw_command)
@@ -79,13 +79,13 @@ def test_clients_of_all_kinds_are_answered_again_soon(cluster: MemcachedCluster)
     last_answers_s = {connect.__name__: 0.0 for connect in CLIENTS}
 
     def write(connect: Callable[[int], Store]) -> float:
-        """Write all the time; the longest time between two answers."""
+        """Write continuously, and return the longest gap between two successful writes."""
         store, longest_s, answered_s = connect(cluster.port), 0.0, time.monotonic()
         while not is_over.is_set():
             try:
                 is_stored = store("value")
             except Exception:
-                # Whoever was connected hears of the death; that is no answer.
+                # A connected client gets an error when the primary dies, which counts as downtime.
                 is_stored = False
             if is_stored:
                 now_s = time.monotonic()
@@ -98,7 +98,7 @@ def test_clients_of_all_kinds_are_answered_again_soon(cluster: MemcachedCluster)
     with ThreadPoolExecutor(len(CLIENTS)) as pool:
         gaps = {connect.__name__: pool.submit(write, connect) for connect in CLIENTS}
         try:
-            # Who dies within three seconds is replaced more slowly, on purpose.
+            # Failover is deliberately delayed if a primary dies within three seconds of starting.
             with cluster.wait_for_replica() as primary:
                 wait_until(
                     lambda: primary.info("server")["uptime_in_seconds"] > 3, "a primary that has served"

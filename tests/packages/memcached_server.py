@@ -1,4 +1,4 @@
-"""A port for memcached's clients: a cluster's, whose primary can be killed, or memcached's own."""
+"""Servers for memcached client tests: a cluster with a killable primary, and real memcached."""
 
 import os
 import signal
@@ -16,7 +16,7 @@ from pycluster.supervisor.testing.local_cluster import LocalCluster
 
 
 class MemcachedCluster:
-    """A node with slots, and two behind a port for memcached's clients."""
+    """A cluster with a memcached port that is served by a primary and one replica."""
 
     def __init__(self) -> None:
         self._cluster = LocalCluster(nodes=2, replicas=1, memcached_port=0)
@@ -30,11 +30,11 @@ class MemcachedCluster:
 
     @property
     def port(self) -> int:
-        """Where clients connect."""
+        """The memcached port."""
         return self._cluster.memcached_address[1]
 
     def wait_for_replica(self) -> redis.Redis:
-        """Return when the primary has a replica again: a client of the primary's own port."""
+        """Wait until the primary has a replica, and return a client connected to the primary's node port."""
         found: list[redis.Redis] = []
 
         def look() -> bool:
@@ -47,14 +47,14 @@ class MemcachedCluster:
         return found[0]
 
     def kill_primary(self) -> None:
-        """Kill the process that serves the port; its replica takes over."""
+        """Kill the primary that serves the port, so that its replica is promoted."""
         with self.wait_for_replica() as client:
             os.kill(client.info("server")["process_id"], signal.SIGKILL)
 
 
 @contextmanager
 def memcached(*options: str) -> Iterator[int]:
-    """Debian's memcached, with one thread; its port."""
+    """Run Debian's memcached with one thread, and yield its port."""
     port = free_port()
     command = ["memcached", "-l", "127.0.0.1", "-p", str(port), "-U", "0", "-u", "nobody", "-t", "1"]
     with running([*command, *options], stdout=subprocess.DEVNULL):

@@ -1,4 +1,4 @@
-"""A cluster's plain port, whose owner can be killed again and again."""
+"""A cluster with a plain port whose primary can be killed repeatedly."""
 
 import os
 import signal
@@ -13,11 +13,11 @@ REPLICAS = 2
 
 
 class PlainPort:
-    """Six nodes with slots and three behind a plain port, which confirm a write when two have it.
+    """Six nodes with slots, plus three that serve a plain port and acknowledge a write once two have it.
 
     Attributes:
         port: the plain port.
-        deaths: how many owners were killed.
+        deaths: the number of primaries killed so far.
     """
 
     def __init__(self):
@@ -37,10 +37,10 @@ class PlainPort:
         self._cluster.stop()
 
     def kill_owner(self):
-        """Kill the process that serves the port.
+        """Kill the primary that serves the port.
 
-        Nodes that die one soon after the other are succeeded and started again ever more slowly. So the one
-        that died last is restarted in order first, and so is its successor.
+        Failover and restart back off when nodes crash in quick succession. To reset the backoff, first
+        restart the previously killed node and the current primary gracefully.
         """
         with redis.Redis(port=self.port) as client:
             if self._dead:

@@ -1,12 +1,12 @@
-"""Celery with Redis as the broker and for results."""
+"""Celery with Redis as the broker and the result backend."""
 
 import pytest
 from celery import Celery, chord, group
 from celery.contrib.testing.worker import start_worker
 from celery.result import AsyncResult
 
-# A result that is collected unsubscribes. When its server has ended, it tries that for twenty seconds, in the
-# middle of whichever test runs then.
+# An `AsyncResult` unsubscribes when it is garbage-collected. If its server has stopped, it retries for twenty
+# seconds, stalling whichever test is running.
 del AsyncResult.__del__
 
 
@@ -21,7 +21,7 @@ def app(url):
 
 
 def test_tasks_chords_and_retries(app):
-    tries = []  # tasks that were shared would still be those of the run before
+    tries = []  # shared tasks would persist from the previous parametrized run
 
     @app.task(shared=False)
     def add(first, second):

@@ -1,4 +1,4 @@
-"""channels_redis, the layer between the processes of a Django Channels site."""
+"""channels_redis, the channel layer that connects the processes of a Django Channels site."""
 
 import asyncio
 

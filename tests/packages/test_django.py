@@ -6,7 +6,7 @@ from django.conf import settings
 from django.core.cache import caches
 from django.test.utils import override_settings
 
-if not settings.configured:  # the tests of our own backend may have been first
+if not settings.configured:  # the tests of our own backend may have configured Django already
     settings.configure()
     django.setup()
 

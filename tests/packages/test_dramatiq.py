@@ -1,4 +1,4 @@
-"""Dramatiq: results, retries, messages for later, a barrier."""
+"""Dramatiq: results, groups, retries, delayed messages and a concurrency limiter."""
 
 import dramatiq
 import pytest

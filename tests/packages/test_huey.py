@@ -1,4 +1,4 @@
-"""Huey: tasks, tasks for later, priorities, locks."""
+"""Huey: immediate and scheduled tasks, priority queues and locks."""
 
 import datetime
 
@@ -20,7 +20,7 @@ def test_tasks_run_now_and_when_they_are_due(url, kind):
     assert huey.execute(huey.dequeue()) == 3
     assert now.get() == 3
 
-    huey.execute(huey.dequeue())  # this one puts itself on the schedule
+    huey.execute(huey.dequeue())  # not due yet, so it is moved to the schedule
     assert huey.scheduled_count() == 1
     due = datetime.datetime.utcnow() + datetime.timedelta(seconds=61)
     (task,) = huey.read_schedule(due)

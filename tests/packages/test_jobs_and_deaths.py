@@ -1,4 +1,4 @@
-"""Job queues go on at a plain port whose owner dies again and again, and lose no job that the server had."""
+"""Job queues keep working through repeated failovers of a plain port, and the server loses no job."""
 
 import contextlib
 import threading
@@ -26,7 +26,7 @@ pytestmark = pytest.mark.parametrize("server", ["plain port"], indirect=True)
 
 @pytest.fixture
 def client(url):
-    """Goes on after a lost connection, as redis-py does unless it is made from a URL."""
+    """A client that retries after a lost connection. redis-py does so by default, except with `from_url`."""
     retry = Retry(ConstantBackoff(0.05), 100)
     with redis.Redis.from_url(url, retry=retry, decode_responses=True) as client:
         yield client
@@ -39,7 +39,7 @@ def noted():
 
 
 def produce(send):
-    """Send all jobs, each again if the connection was lost; it may then be done twice."""
+    """Send all jobs, retrying after a lost connection. A retried job may run twice."""
     for number in range(JOBS):
         while True:
             try:
@@ -54,7 +54,7 @@ def has_done(noted, count):
 
 
 def kill_owners(server, noted, send):
-    """Let owners die while jobs are sent and done."""
+    """Kill the primary repeatedly while jobs are being sent and processed."""
     producer = threading.Thread(target=produce, args=(send,), daemon=True)
     producer.start()
     for death in range(DEATHS):
@@ -74,8 +74,8 @@ def test_celery_does_them_all_but_what_it_was_being_handed(server, url, client, 
     note = app.task(shared=False)(jobs.note)
     with start_worker(app, perform_ping_check=False, pool="threads", concurrency=2, shutdown_timeout=30):
         kill_owners(server, noted, note.delay)
-        # Celery takes a job out of the queue, and then notes at the server that it has it. If the connection
-        # is lost between the two, it forgets the job.
+        # Celery pops a job and then records it on the server as unacknowledged. If the connection is lost
+        # between the two steps, Celery drops the job.
         wait_until(lambda: len(set(noted)) >= JOBS - DEATHS and not client.llen("celery"), "the jobs")
     app.close()
 
@@ -87,7 +87,7 @@ def test_dramatiq_does_them_all(server, url, client, noted):
     worker.start()
 
     def handed_over():
-        """Jobs that the server gave to this worker, which has not heard of it; another one will do them."""
+        """Count jobs that were delivered to this worker but never received. Another worker will run them."""
         return sum(client.scard(key) for key in client.scan_iter("dramatiq:__acks__*"))
 
     kill_owners(server, noted, note.send)
@@ -98,13 +98,13 @@ def test_dramatiq_does_them_all(server, url, client, noted):
 
 def test_rq_does_them_all_if_its_workers_are_started_again(server, url, client, noted):
     class Worker(SimpleWorker):
-        death_penalty_class = TimerDeathPenalty  # the other kind needs the main thread
+        death_penalty_class = TimerDeathPenalty  # the signal-based class needs the main thread
 
         def subscribe(self):
-            """As in the tests of RQ."""
+            """Skip the worker command subscription, as in test_rq.py."""
 
         def _install_signal_handlers(self):
-            """Not in a thread."""
+            """Do nothing: signal handlers can only be installed in the main thread."""
 
     is_over = threading.Event()
 
@@ -114,7 +114,9 @@ def test_rq_does_them_all_if_its_workers_are_started_again(server, url, client, 
                 Worker(["default"], connection=connection).work(burst=True, logging_level="CRITICAL")
 
     def kept():
-        """Jobs that a worker had when its connection was lost; RQ finds them again after some minutes."""
+        """Return the jobs in progress when a worker lost its connection. RQ recovers them after a few
+        minutes.
+        """
         begun = client.zrange("rq:wip:default", 0, -1)
         return {
             int(name.split(":")[0]) for name in begun + client.lrange("rq:queue:default:intermediate", 0, -1)

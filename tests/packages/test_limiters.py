@@ -1,4 +1,4 @@
-"""limits, pyrate-limiter and cashews: how often somebody may do something."""
+"""Rate limiting libraries: limits, pyrate-limiter and cashews."""
 
 import asyncio
 

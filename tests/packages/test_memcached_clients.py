@@ -1,4 +1,6 @@
-"""Clients and frameworks written for memcached, with their defaults: on memcached and at a cluster's port."""
+"""memcached clients and frameworks with default settings, against memcached and a cluster's memcached
+port.
+"""
 
 import asyncio
 import shutil
@@ -145,7 +147,7 @@ def test_djangos_backends(host: str, backend: type[PyMemcacheCache | PyLibMCCach
     assert cache.get_or_set("made", lambda: {"a": b"\0\r\n"}) == {"a": b"\0\r\n"}
     assert (cache.touch("made", 100), cache.touch("none")) == (True, False)
     if backend is PyMemcacheCache:
-        # pylibmc 1.8 does not send what Django makes of it.
+        # pylibmc 1.8 does not send the expiry that Django derives from `timeout=0`.
         cache.set("over", 1, timeout=0)
     cache.set("never", 1, timeout=None)
     cache.set("far", 1, timeout=60 * 60 * 24 * 40)

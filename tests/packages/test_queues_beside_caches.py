@@ -1,4 +1,4 @@
-"""Job queues beside a cache that overflows all the time lose no job, whether they share a server or not."""
+"""Job queues lose no jobs while a cache evicts constantly, on the same server or on a separate one."""
 
 import asyncio
 import itertools
@@ -22,7 +22,7 @@ VALUE = b"v" * 10_000
 
 @pytest.fixture
 def ports(tmp_path):
-    """A port for jobs and one for a cache, of one cluster."""
+    """Two plain ports of one cluster: one for the job queue and one for the cache."""
     line = CommandLine(tmp_path / "data")
     queue, cache = free_port(), free_port()
     places = (
@@ -37,7 +37,7 @@ def ports(tmp_path):
 
 
 class Overflow:
-    """Writes to a cache for as long as the block takes, several times what it holds."""
+    """A context manager that keeps writing to a cache, to force continuous eviction."""
 
     def __init__(self, port):
         self._client = redis.Redis(port=port)
@@ -74,7 +74,7 @@ def test_celery_loses_no_job_beside_a_cache_on_another_plain_port(ports):
     with Celery("shop", broker=f"redis://localhost:{queue}/0") as app, Overflow(cache) as overflow:
         app.conf.update(task_ignore_result=True)
         note = app.task(shared=False)(jobs.note)
-        # All of them wait before the first is done.
+        # Enqueue all jobs before the worker starts.
         for number in range(JOBS):
             note.delay(number)
         before = overflow.evicted

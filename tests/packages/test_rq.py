@@ -1,4 +1,4 @@
-"""RQ: jobs, results, failures, jobs for later."""
+"""RQ: jobs, results, failures and scheduled jobs."""
 
 import datetime
 
@@ -18,7 +18,9 @@ def connection(url):
 
 class Worker(SimpleWorker):
     def subscribe(self):
-        """No orders to workers here: with redis-py 8.2, the thread for them often takes a minute to end."""
+        """Skip the worker command subscription. With redis-py 8.2, its thread often takes a minute to
+        stop.
+        """
 
 
 def work(connection):

@@ -1,4 +1,4 @@
-"""Three services that start before their cache, and go on while it comes, loses a primary, and goes away."""
+"""Three services start before their cache, and keep working as it starts, fails over and stops."""
 
 import json
 import threading
@@ -16,11 +16,11 @@ from pycluster.client import Cluster, ClusterError
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
 SLOW_S = 3.0
-"""Longer than anybody waits for a cache that is away, on a machine that is busy."""
+"""An upper bound on how long a request blocks on an unavailable cache, even on a loaded machine."""
 
 
 class Visitors:
-    """Threads that call a service again and again, and note what they get."""
+    """Threads that call the services in a loop and record the responses."""
 
     def __init__(self):
         self.answers: Counter[tuple[str, object]] = Counter()
@@ -39,7 +39,7 @@ class Visitors:
         self.threads[-1].start()
 
     def wait_for_more(self):
-        """Until each service has answered some more."""
+        """Wait until each service has returned several more responses."""
         before = Counter(self.answers)
         wait_until(
             lambda: all(self.answers[key] > before[key] + 5 for key in before), "answers of all services"
@@ -83,7 +83,7 @@ def test_services_go_on_whatever_happens_to_their_cache(monkeypatch):
                 except ClusterError:
                     continue
             visitors.wait_for_more()
-        visitors.wait_for_more()  # without it again
+        visitors.wait_for_more()  # the cache is down again
     assert set(visitors.answers) == {("shop", 5.0), ("shop", 404), ("blog", "On caches"), ("blog", 200)}
     assert worker.invoices == {"0": 1, "1": 2, "2": 3}
-    assert sum(visitors.slow.values()) <= 4  # one for each visitor at most
+    assert sum(visitors.slow.values()) <= 4  # at most one slow request per visitor

@@ -1,4 +1,4 @@
-"""Whatever other hosts say, this one goes on: each message makes sense, and they need make none together."""
+"""A host survives any sequence of well-formed peer messages, even an inconsistent one."""
 
 import random
 

@@ -1,4 +1,4 @@
-"""Plans of slots that move: even, small, and always the same."""
+"""Rebalancing plans are balanced, minimal and deterministic."""
 
 import itertools
 import random
@@ -25,7 +25,7 @@ def shard_id(number: int) -> str:
 
 
 def even_shards(count: int, empty: int = 0) -> list[WeightedShard]:
-    """A new cluster, with some shards that have no slots yet."""
+    """Return `count` shards with evenly split slots, plus `empty` shards without slots."""
     with_slots = [
         WeightedShard(shard_id=shard_id(number), slots=(slots,))
         for number, slots in enumerate(split_evenly(count))
@@ -35,7 +35,7 @@ def even_shards(count: int, empty: int = 0) -> list[WeightedShard]:
 
 @st.composite
 def clusters(draw: st.DrawFn, *, least: int = 1) -> list[WeightedShard]:
-    """Shards that hold all slots between them, in any number of pieces, some of them with other weights."""
+    """Generate shards with varying weights that together own all slots, in arbitrary ranges."""
     count = draw(st.integers(least, 6))
     cuts = sorted(draw(st.sets(st.integers(1, SLOT_COUNT - 1), max_size=12)))
     pieces = list(itertools.pairwise([0, *cuts, SLOT_COUNT]))
@@ -57,7 +57,7 @@ def clusters(draw: st.DrawFn, *, least: int = 1) -> list[WeightedShard]:
 
 
 def after(shards: Sequence[WeightedShard], transfers: Sequence[Transfer]) -> list[WeightedShard]:
-    """The shards when all has moved; who gives something away has to have it."""
+    """Return the shards after the transfers, checking that each source owns the slots it transfers."""
     held = {shard.shard_id: {slot for each in shard.slots for slot in each} for shard in shards}
     for transfer in transfers:
         slots = {slot for each in transfer.slots for slot in each}
@@ -110,7 +110,7 @@ def test_a_shard_that_leaves_gives_all_and_the_others_keep_theirs(
     result = after(shards, transfers := plan_drain(shards, gone))
     assert not any(count(shard) for shard in result if shard.shard_id in gone)
     assert {transfer.source for transfer in transfers} <= {*gone}
-    # Who has got something has no more than who has got nothing, but for one.
+    # A shard that received slots ends up with at most one more than the smallest remaining shard.
     stay = [
         (count(new), count(old)) for old, new in zip(shards, result, strict=True) if old.shard_id not in gone
     ]
@@ -137,7 +137,7 @@ def test_three_shards_that_become_five_give_the_new_ones_what_they_have_too_much
     transfers = rebalance(shards)
     assert sum(transfer.slot_count for transfer in transfers) == SLOT_COUNT * 2 // 5
     assert {transfer.target for transfer in transfers} == {shard_id(3), shard_id(4)}
-    # Slots stay together: clients get a short table.
+    # Ranges stay contiguous, which keeps the clients' slot map short.
     assert sum(len(shard.slots) for shard in after(shards, transfers)) <= 3 + 4
 
 

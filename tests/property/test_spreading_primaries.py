@@ -1,4 +1,4 @@
-"""Primaries are spread over hosts by few hand-overs."""
+"""Primaries are balanced across hosts with few switchovers."""
 
 import itertools
 from collections import Counter
@@ -10,7 +10,7 @@ from pycluster.cluster.controller.primary_balancing import ShardPlacement, balan
 
 
 def shard(number: int, *hosts: str) -> ShardPlacement:
-    """A shard that the first of these hosts leads, with a replica on each of the others."""
+    """Return a shard with its primary on the first host and a replica on each remaining host."""
     nodes = {f"{number}-{index}": host for index, host in enumerate(hosts)}
     return ShardPlacement(shard_id=str(number), primary=f"{number}-0", hosts=nodes)
 

@@ -10,7 +10,9 @@ from pycluster.supervisor.testing.local_cluster import LocalCluster
 
 @pytest.fixture(scope="session")
 def valkey_cluster() -> Iterator[ValkeyCluster]:
-    """A cluster that all tests share; each uses keys of its own and leaves the slots where they belong."""
+    """A Valkey cluster shared by all tests. Each test must use its own keys and restore any slots it
+    moves.
+    """
     cluster = ValkeyCluster()
     yield cluster
     cluster.stop()
@@ -18,7 +20,7 @@ def valkey_cluster() -> Iterator[ValkeyCluster]:
 
 @pytest.fixture(scope="module", autouse=True)
 def empty_clusters(valkey_cluster: ValkeyCluster, pycluster_cluster: LocalCluster) -> None:
-    """Delete the keys of earlier files: which files share a worker differs from run to run."""
+    """Delete keys left by earlier test files, because the files that share a worker vary between runs."""
     for cluster in (valkey_cluster, pycluster_cluster):
         with redis.RedisCluster(*cluster.address) as client:
             client.flushall()
@@ -26,7 +28,7 @@ def empty_clusters(valkey_cluster: ValkeyCluster, pycluster_cluster: LocalCluste
 
 @pytest.fixture(params=["valkey", "pycluster"])
 def address(request: pytest.FixtureRequest) -> tuple[str, int]:
-    """A node of a cluster, once of Valkey's and once of our own."""
+    """The address of a seed node, parametrized over a Valkey cluster and a pycluster cluster."""
     if request.param == "valkey":
         valkey: ValkeyCluster = request.getfixturevalue("valkey_cluster")
         return valkey.address
@@ -36,7 +38,7 @@ def address(request: pytest.FixtureRequest) -> tuple[str, int]:
 
 @pytest.fixture
 def scripted(address: tuple[str, int]) -> tuple[str, int]:
-    """The same, where scripts run."""
+    """Like `address`, but skips the test if the server does not support scripts."""
     if str(ask(address, "EVAL", "return 1", 0)).startswith("ERR unknown command"):
         pytest.skip("this server has no EVAL")
     return address
@@ -44,6 +46,6 @@ def scripted(address: tuple[str, int]) -> tuple[str, int]:
 
 @pytest.fixture(params=SHELLS)
 def shell(request: pytest.FixtureRequest) -> str:
-    """The client to play a scenario with."""
+    """The kind of client that runs the scenario: blocking, trio or asyncio."""
     name: str = request.param
     return name

@@ -1,4 +1,4 @@
-"""Many keys by one call, results that are not kept, counts, and a cache that is switched off."""
+"""Cache features: typed results, batch loads, the `keep` callback, hit counters and a disabled cache."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from pycluster.client.patterns import AsyncCache, Cache, NearCache, Serializatio
 
 @dataclass
 class User:
-    """What functions of these tests return."""
+    """A typed result for the cached functions in these tests."""
 
     number: int
     friends: list[User]
@@ -38,7 +38,7 @@ def test_typed_results_are_of_their_class_from_the_cache_too(address: tuple[str,
         assert calls == [1, 0]
         for _ in range(3):
             assert cache.get_or_load("loaded", lambda: 1, 60) == 1
-        # Copies in the process count as well.
+        # Near-cache hits are counted too.
         assert (cache.counts.hits, cache.counts.misses) == (6, 3)
         odd = User(1, friends=(User(2, []),))  # type: ignore[arg-type]
         with pytest.raises(SerializationError, match=r"User cannot be cached: .*tuple") as caught:
@@ -96,7 +96,7 @@ def test_many_values_are_loaded_by_one_call(address: tuple[str, int]) -> None:
 
 
 def test_many_callers_who_miss_the_same_values_load_each_once(address: tuple[str, int]) -> None:
-    """Threads of one client, and those of another, which stands for another process."""
+    """The threads use two clients, to simulate two processes."""
     with Cluster(*address) as cluster, Cluster(*address) as other, ThreadPoolExecutor(12) as pool:
         caches = [Cache(one, prefix="storm:") for one in (cluster, other)]
         asked: list[int] = []
@@ -109,7 +109,7 @@ def test_many_callers_who_miss_the_same_values_load_each_once(address: tuple[str
 
         def call(caller: int) -> dict[int, int]:
             calling.wait(10)
-            wanted = [caller % 3, caller % 3 + 1, 9]  # they overlap
+            wanted = [caller % 3, caller % 3 + 1, 9]  # the batches overlap
             return caches[caller % 2].get_or_load_many(wanted, load, 60, absent_ttl=30)
 
         found = list(pool.map(call, range(12)))
@@ -117,7 +117,7 @@ def test_many_callers_who_miss_the_same_values_load_each_once(address: tuple[str
         assert sorted(asked) == [0, 1, 2, 3, 9]
         assert cluster.pttl("storm:9") <= 30_000
         assert caches[0].get("9", "none") == "none"
-        assert caches[0].get_or_load("9", lambda: 9, 60) == 9  # another loader may know it
+        assert caches[0].get_or_load("9", lambda: 9, 60) == 9  # another loader may find a value
         assert caches[0].get_or_load_many([9], load, 60) == {9: 9}
 
 
@@ -157,7 +157,7 @@ def test_stale_values_of_many_are_returned_while_they_are_loaded_again(address: 
 
         assert values(30) == {1: 1, 2: 1}
         assert values(30) == {1: 1, 2: 1}
-        assert values(60, ahead=50) == {1: 1, 2: 1}  # the loader fails, and the old ones stay to their end
+        assert values(60, ahead=50) == {1: 1, 2: 1}  # the loader fails; the old values keep their TTL
         assert 60_000 < cluster.pttl("stale:1") <= 90_000
         assert values(60, ahead=50) == {1: 2, 2: 2}
         assert 90_000 < cluster.pttl("stale:1") <= 120_000

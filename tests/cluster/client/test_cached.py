@@ -1,4 +1,4 @@
-"""Cached functions on real clusters: threads, tasks, processes, and loaders that fail."""
+"""Cached functions against real clusters, with threads, tasks, processes and failing loaders."""
 
 import functools
 import multiprocessing
@@ -32,7 +32,7 @@ BACKENDS = ("trio", "asyncio")
 
 
 class NothingThereError(LookupError):
-    """What a loader of these tests raises."""
+    """The exception raised by the loaders in these tests."""
 
 
 def _process(address: tuple[str, int], key: str, threads: int, start: Any) -> None:
@@ -69,7 +69,7 @@ def test_a_function_keeps_its_results_by_argument_until_they_are_invalid(address
 
         @cache.cached(ttl=60, tags=["user:{user}", "all"])
         def profile(user: int, *, full: bool = False) -> tuple[int, bool] | None:
-            """Somebody's profile."""
+            """Return a user's profile."""
             calls.append(user)
             return (user, full) if user else None
 
@@ -125,7 +125,7 @@ def test_tasks_share_a_load_and_one_that_is_cancelled_passes_it_on(
                 first.cancel_scope.cancel()
             assert results == [[2]] * 50
             results[0].append(7)
-            assert results[1] == [2]  # everybody has an object of his own
+            assert results[1] == [2]  # each caller gets its own copy
 
     anyio.run(play, backend=backend)
 
@@ -194,7 +194,7 @@ def test_subclasses_of_absent_errors_are_remembered_with_their_attributes(
 
 
 def test_an_exception_that_cannot_be_stored_is_raised_where_it_happened(address: tuple[str, int]) -> None:
-    """By absent_errors or not, in this process and for those who wait in another."""
+    """Applies to the loading client and to a waiting client, with and without `absent_errors`."""
     failing = threading.Event()
 
     def load() -> str:
@@ -224,7 +224,7 @@ def test_what_cannot_be_stored_is_an_error_that_has_the_value(address: tuple[str
         with pytest.raises(SerializationError, match="set cannot be cached") as caught:
             cache.get_or_load("set", lambda: {1}, 60)
         assert caught.value.value == {1}
-        assert cache.get_or_load("set", lambda: [1], 60) == [1]  # no load lock was left over
+        assert cache.get_or_load("set", lambda: [1], 60) == [1]  # the load lock was released
 
 
 def test_what_others_wrote_is_loaded_again(
@@ -251,7 +251,7 @@ def test_a_list_under_a_values_name_stays_and_the_loader_is_called(
             1: "many",
             2: "many",
         }
-        assert cache.get("2") == "many"  # its neighbour's type does not matter
+        assert cache.get("2") == "many"  # unaffected by the wrong type of key 1
         assert cluster.lrange("typed:1", 0, -1) == [b"job"]
         assert len([one for one in caplog.records if "typed:1" in one.message]) == 3
 
@@ -270,7 +270,7 @@ def test_a_loader_that_hangs_holds_others_up_for_its_time_only(address: tuple[st
             started.wait()
             with pytest.raises(LoadTimeoutError, match=r"still being loaded after 0\.4 s"):
                 cache.get_or_load("hanging", lambda: 2, 60, load_timeout=0.2)
-            # Another process does not know of the thread, and its load lock has run out.
+            # A second `Cache`, like another process, sees only the load lock, which has expired.
             assert Cache(cluster).get_or_load("hanging", lambda: 3, 60, load_timeout=0.2) == 3
             end.set()
             assert hanging.result() == 1
@@ -319,7 +319,7 @@ def test_a_value_that_cannot_be_loaded_again_is_used_to_its_end(address: tuple[s
         answers = iter([1])
         load = functools.partial(next, answers)
         assert cache.get_or_load("failing", load, 60, refresh_ahead=59.999) == 1
-        # The loader raises now; whoever reads does not notice.
+        # The loader now raises, but the caller still gets the cached value.
         assert cache.get_or_load("failing", _fail, 60, refresh_ahead=59.999) == 1
 
 
@@ -335,7 +335,7 @@ def test_without_a_cluster_functions_are_called(caplog: pytest.LogCaptureFixture
         assert [cache.get_or_load("a", lambda: 2, 60, tags=["t"]) for _ in range(10)] == [2] * 10
         assert len(caplog.records) == 1
         with pytest.raises(Exception, match=r"reached|refused"):
-            cache.invalidate("t")  # must not seem to have happened
+            cache.invalidate("t")  # a failed invalidation must raise
 
 
 def test_a_function_needs_the_cache_of_its_kind(address: tuple[str, int]) -> None:
@@ -417,13 +417,13 @@ def test_a_child_does_not_wait_for_what_its_parent_was_loading(address: tuple[st
 
 
 class Shop:
-    """Has a cached method, as a class of an application."""
+    """An application class with a method to cache."""
 
     def __init__(self, number: int) -> None:
         self.number, self.calls = number, 0
 
     def items(self, page: int = 1) -> list[int]:
-        """What is sold."""
+        """List the items for sale."""
         self.calls += 1
         return [self.number, page]
 
@@ -462,7 +462,7 @@ def test_who_waits_for_another_process_leaves_connections_to_commands(address: t
             began_s = time.monotonic()
             for _ in range(20):
                 cluster.ping()
-            # They did not wait for a waiter's turn to end, of a second each.
+            # The pings did not queue behind the waiters, each of which blocks for one second at a time.
             assert time.monotonic() - began_s < 5
             end.set()
             assert {one.result() for one in (*loads, *waiting)} == {1}

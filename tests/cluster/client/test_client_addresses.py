@@ -1,4 +1,4 @@
-"""Names with several addresses, of which some are silent."""
+"""Hostnames that resolve to several addresses, some of which do not respond."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ NAME = "node.example"
 
 @contextlib.contextmanager
 def silent_port() -> Iterator[int]:
-    """A port where connections are neither accepted nor refused: the queue of its listener is full."""
+    """Yield a port that neither accepts nor refuses connections, because its listen backlog is full."""
     with contextlib.ExitStack() as stack:
         listener = stack.enter_context(socket.socket())
         listener.bind((HOST, 0))
@@ -35,7 +35,7 @@ def silent_port() -> Iterator[int]:
 
 
 def resolve_to(monkeypatch: pytest.MonkeyPatch, *ports: int) -> None:
-    """Have NAME resolved to several addresses: ports of this host stand for them."""
+    """Make `NAME` resolve to several addresses, simulated by local ports."""
     original = socket.getaddrinfo
 
     def getaddrinfo(host: Any, *args: Any, **kwargs: Any) -> Any:
@@ -63,7 +63,7 @@ def test_an_address_that_refuses_is_passed_over_at_once(shell: str, monkeypatch:
     async def scenario(client: Any) -> None:
         assert await client.get("k") == b"v"
 
-    # To wait before the next attempt would take all the time that there is.
+    # With this delay, waiting before the next attempt would use up the entire connect timeout.
     monkeypatch.setattr(dialing, "ATTEMPT_DELAY_MS", round(1_000 * shells.CONNECT_TIMEOUT_S))
     with ScriptedServer(in_turn(b"+v\r\n")) as server:
         resolve_to(monkeypatch, free_port(), free_port(), server.address.port)

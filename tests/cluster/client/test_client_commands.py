@@ -1,4 +1,4 @@
-"""Commands against clusters, Valkey's and our own, and against a Valkey alone."""
+"""Client commands against Valkey and pycluster clusters, and against a standalone Valkey server."""
 
 from __future__ import annotations
 
@@ -154,7 +154,7 @@ def test_a_command_with_keys_in_odd_places_is_routed_by_the_server(
     shell: str, valkey_cluster: ValkeyCluster
 ) -> None:
     async def scenario(client: Any) -> None:
-        # MIGRATE is not built in, and its key stands where only the server knows to look.
+        # MIGRATE is not in the built-in command table, so the client must query the server for its key.
         for number in range(20):
             reply = await client.execute("MIGRATE", "127.0.0.1", 1, f"odd:{number}", 0, 100)
             assert reply == b"NOKEY"

@@ -1,4 +1,4 @@
-"""Connections that a caller has for himself."""
+"""Dedicated connections, which belong to a single caller."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a client tells about itself, and what OpenTelemetry hears."""
+"""Client event callbacks, and OpenTelemetry spans and metrics."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def test_redirects_repeats_and_reconnects_are_told(shell: str) -> None:
         assert await client.get("foo") == b"v"
         assert events == [Redirected(12_182, one.address, two.address, asking=False)]
         events.clear()
-        one.slots = two.slots  # it may be asked again
+        one.slots = two.slots  # the client may refresh its slot map from this node
         two.script = in_turn(None, b"+v\r\n")
         assert await client.get("foo") == b"v"
         kinds = [type(event) for event in events]
@@ -40,7 +40,7 @@ def test_redirects_repeats_and_reconnects_are_told(shell: str) -> None:
 
 @pytest.fixture(scope="module")
 def exported() -> tuple[InMemorySpanExporter, InMemoryMetricReader]:
-    """OpenTelemetry can be set up only once in a process."""
+    """Install in-memory exporters. Module-scoped, because OpenTelemetry can be set up once per process."""
     spans, figures = InMemorySpanExporter(), InMemoryMetricReader()
     provider = TracerProvider()
     provider.add_span_processor(SimpleSpanProcessor(spans))

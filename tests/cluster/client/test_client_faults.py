@@ -1,4 +1,4 @@
-"""What a client does when servers break connections, send nonsense or disagree."""
+"""Client behaviour when servers drop connections, send invalid replies or disagree about slots."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def test_a_connection_that_the_server_closed_meanwhile_is_not_used(shell: str) -
     async def scenario(client: Any) -> None:
         assert await client.incr("k") == 1
         server.break_connections()
-        await anyio.sleep(0.06)  # longer than an idle connection is trusted unseen
+        await anyio.sleep(0.06)  # idle long enough to be checked before reuse
         assert await client.incr("k") == 1
 
     with ScriptedServer(in_turn(b":1\r\n")) as server:
@@ -86,7 +86,7 @@ def test_a_push_between_replies_is_no_reply(shell: str) -> None:
 def test_a_reply_that_nobody_asked_for_spoils_only_its_connection(shell: str) -> None:
     async def scenario(client: Any) -> None:
         assert await client.get("k") == b"1"
-        await anyio.sleep(0.06)  # longer than an idle connection is trusted unseen
+        await anyio.sleep(0.06)  # idle long enough to be checked before reuse
         assert await client.get("k") == b"3"
 
     with ScriptedServer(in_turn(b"+1\r\n+2\r\n", b"+3\r\n")) as server:
@@ -141,5 +141,5 @@ def test_a_crowd_of_redirects_does_not_flood_the_cluster_with_questions(shell: s
         wrong.script = lambda command: (
             b"-MOVED %d %s\r\n" % (key_slot(command[1]), str(right.address).encode())
         )
-        wrong.slots = right.slots = slots_of(wrong.address)  # a table that stays wrong
+        wrong.slots = right.slots = slots_of(wrong.address)  # a permanently wrong slot map
         shells.run(shell, scenario, wrong.address)

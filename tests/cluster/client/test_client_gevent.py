@@ -1,4 +1,4 @@
-"""The blocking client under gevent, as gunicorn and Celery run it: a greenlet that waits holds nobody up."""
+"""The blocking client under gevent (gunicorn, Celery): a waiting greenlet must not block other greenlets."""
 
 import os
 import subprocess

@@ -1,4 +1,4 @@
-"""Programs written for redis-py, run by our clients: the same calls, the same results."""
+"""redis-py compatibility: the same calls must return the same results with our clients."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def test_the_results_are_those_of_redis_py(
     with Cluster(*valkey_cluster.address, **settings) as ours:
         for mine, theirs in zip(_results(ours, IDIOMS[family]), expected, strict=True):
             assert mine == theirs
-            # 1 equals True, and 1.0.
+            # Compare the types too, since 1 == True == 1.0.
             assert repr(mine) == repr(theirs) or "{" in repr(mine)
 
 

@@ -1,4 +1,4 @@
-"""Exceptions of signal handlers, such as the time limits of job queues and Ctrl-C, may strike anywhere."""
+"""Exceptions from signal handlers, such as Ctrl-C or a job's time limit, can be raised at any instruction."""
 
 from __future__ import annotations
 
@@ -26,24 +26,26 @@ CLIENT_DIRECTORY = client_package.__path__[0]
 
 
 class TimeLimitError(Exception):
-    """What a job queue raises in its signal handler."""
+    """The exception that a job queue raises from its signal handler."""
 
 
 def interrupt(work: Callable[[], object], step: int) -> bool:
-    """Raise TimeLimitError before the client's ``step``-th instruction; False: it has ended before."""
+    """Raise `TimeLimitError` before the client's `step`-th instruction. Return False if `work` finishes
+    first.
+    """
     steps = itertools.count(1)
 
     def trace(frame: FrameType, event: str, _: object) -> Any:
         if not frame.f_code.co_filename.startswith(CLIENT_DIRECTORY):
             return None
         frame.f_trace_opcodes = True
-        # Instructions without a line are the interpreter's own, and no signal is handled there.
+        # Instructions without a line number are internal to the interpreter and do not handle signals.
         if event == "opcode" and frame.f_lineno is not None and next(steps) == step:
             raise TimeLimitError
         return trace
 
-    gc.disable()  # destructors of earlier clients would count
-    sys._getframe().f_trace_opcodes = True  # or Python 3.12 and 3.13 see no instructions at all
+    gc.disable()  # finalizers of earlier clients would count as steps
+    sys._getframe().f_trace_opcodes = True  # otherwise Python 3.12 and 3.13 emit no opcode events
     sys.settrace(trace)
     try:
         work()
@@ -70,7 +72,7 @@ def pipeline(client: Cluster[bytes]) -> None:
         assert pipe.execute() == [b"piped0", b"piped1", b"piped2"]
 
 
-# Every instruction of a pipeline would take some seconds.
+# Interrupting a pipeline at every instruction would take several seconds.
 @pytest.mark.parametrize(("work", "stride"), [(command, 1), (pipeline, 13)])
 def test_an_interruption_anywhere_loses_no_connection_and_leaves_no_reply(
     work: Callable[[Cluster[bytes]], object], stride: int
@@ -104,7 +106,7 @@ def test_an_interrupted_task_loses_no_connection_either() -> None:
         runner.run(client.connect())
         for step in itertools.count(1, 23):
             is_over = False
-            with contextlib.suppress(RuntimeError):  # cancel scopes complain if they were only half entered
+            with contextlib.suppress(RuntimeError):  # raised by a partially entered cancel scope
                 is_over = not interrupt(lambda: runner.run(pipeline_of(client)), step)
             assert runner.run(values_of(client)) == [b"a", b"b"], f"after step {step}"
             if is_over:

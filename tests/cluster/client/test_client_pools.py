@@ -1,4 +1,4 @@
-"""Threads, tasks and children share a client's connections; a client that is closed has none."""
+"""Connection pools with threads, tasks and forked children, pipeline limits, and closing a client."""
 
 from __future__ import annotations
 
@@ -146,7 +146,7 @@ def test_a_forked_child_uses_connections_of_its_own() -> None:
         assert client.get("k") == b"v"
         child = os.fork()
         if child == 0:
-            # No pytest in the child, whatever happens: it only tells by its status how it went.
+            # The child must never return into pytest, so it reports only through its exit status.
             status = 1
             with contextlib.suppress(BaseException):
                 status = 0 if client.get("k") == b"v" else 2

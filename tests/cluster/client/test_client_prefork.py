@@ -1,4 +1,4 @@
-"""A web server that forks its workers after the application has made, and used, its client."""
+"""A pre-fork web server whose application creates and uses its client before the workers are forked."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def test_workers_of_gunicorn_share_a_client_that_was_made_before_they_were(
     (tmp_path / "webapp.py").write_text(APPLICATION.format(host=host, port=cluster_port))
     port, pids = free_port(), set[str]()
     command = [sys.executable, "-m", "gunicorn", "--preload", "--workers", "2", "--chdir", str(tmp_path)]
-    # It keeps a socket in the home folder.
+    # gunicorn creates a socket in the home directory.
     environment = {**os.environ, "HOME": str(tmp_path)}
     with subprocess.Popen([*command, "--bind", f"127.0.0.1:{port}", "webapp:app"], env=environment) as server:
         try:

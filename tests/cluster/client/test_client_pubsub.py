@@ -1,4 +1,4 @@
-"""Subscriptions, and what they tell when a node was away."""
+"""Pub/Sub subscriptions, and how they report missed messages after a disconnect."""
 
 from __future__ import annotations
 

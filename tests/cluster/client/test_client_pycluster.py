@@ -1,4 +1,4 @@
-"""What our own cluster does and a plain one does not: nodes that die come back by themselves."""
+"""Client behaviour specific to pycluster, such as the automatic restart of crashed nodes."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def test_a_key_is_set_and_deleted_if_its_digest_is_right(mortal_cluster: LocalCl
 
 @pytest.fixture(scope="module")
 def replicated_cluster() -> Iterator[LocalCluster]:
-    """A cluster whose primaries have replicas to take over."""
+    """A cluster with one replica per primary, for failover tests."""
     with LocalCluster(nodes=6, replicas=1) as cluster:
         yield cluster
 
@@ -77,7 +77,8 @@ def test_a_primary_that_is_killed_costs_no_read_and_no_write_runs_twice(
         assert confirmed <= int(await client.get(tag)) <= confirmed + unsure
         assert unsure <= 1
 
-    # A shard whose primary dies soon after it began to serve waits for a moment: each client has its own.
+    # Each kind of client uses its own shard, because failover is delayed if a primary dies soon after it
+    # starts serving.
     tag = {"blocking": "b", "trio": "c", "asyncio": "a"}[shell]
     slot = key_slot(tag.encode())
     replicated_cluster.wait_serving()

@@ -1,4 +1,4 @@
-"""Slots that move and nodes that change their roles, in a real Valkey cluster."""
+"""Slot migrations, failovers and restarts, against real Valkey servers."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from pycluster.client.errors import ConnectionLostError
 
 @contextmanager
 def moving(cluster: ValkeyCluster, slot: int) -> Iterator[tuple[Server, Server]]:
-    """Source and target of a slot that is on the move; it ends up at home again."""
+    """Start migrating a slot and yield its source and target. On exit, move the slot back."""
     source = cluster.owner(slot)
     target = cluster.other_primary(source)
     cluster.begin_move(slot, source, target)
@@ -79,7 +79,7 @@ def test_a_command_on_keys_at_both_ends_waits_until_they_are_together(
                 valkey_cluster.move_keys(slot, source, target)
                 valkey_cluster.end_move(slot, source, target)
 
-            # The server answers TRYAGAIN until the timer's thread has moved the rest.
+            # The server replies TRYAGAIN until the timer thread has migrated the remaining key.
             timer = threading.Timer(0.1, finish)
             timer.start()
             assert await client.execute("MGET", f"{tag}a", f"{tag}b") == [b"1", b"2"]

@@ -1,4 +1,4 @@
-"""Replies that never end or announce too much raise a client error on every kind of connection."""
+"""Endless or oversized replies raise a client error on every kind of connection."""
 
 from __future__ import annotations
 
@@ -80,7 +80,7 @@ def test_oversized_reply_raises_protocol_error(shell: str, reply: str) -> None:
 def test_timeout_applies_while_data_keeps_arriving(shell: str, reply: str) -> None:
     async def scenario(client: Any) -> None:
         for use in (pipeline, dedicated, command):
-            # Leaves an open connection, because opening one may take longer than `SHORT_S`.
+            # Connect first, because connecting may take longer than `SHORT_S`.
             await client.execute("PING")
             start_s = time.monotonic()
             # The limit on unread push messages may be reached first.

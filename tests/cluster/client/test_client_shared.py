@@ -1,4 +1,4 @@
-"""Connections that tasks share, and clients that event loops and processes share."""
+"""Multiplexed connections shared by tasks, and async clients shared by event loops and processes."""
 
 from __future__ import annotations
 
@@ -21,12 +21,12 @@ BACKENDS = pytest.mark.parametrize("backend", ["asyncio", "trio"])
 
 
 def echo(command: list[bytes]) -> bytes:
-    """The last argument."""
+    """Reply with the command's last argument."""
     return b"$%d\r\n%s\r\n" % (len(command[-1]), command[-1])
 
 
 async def _gather(*calls: Any) -> list[Any]:
-    """The results in order, errors in their places."""
+    """Await the calls concurrently, and return their results or exceptions in order."""
     results: list[Any] = [None] * len(calls)
 
     async def note(index: int, call: Any) -> None:
@@ -51,7 +51,7 @@ def test_many_tasks_share_one_connection_and_each_gets_its_own_reply(backend: st
 
     with ScriptedServer(echo) as server:
         anyio.run(main, backend=backend)
-        assert server.connections == 2  # the first one asked for the slots
+        assert server.connections == 2  # the first one fetched the slot map
 
 
 @BACKENDS
@@ -95,7 +95,7 @@ def test_a_few_commands_are_sent_before_the_first_reply_and_errors_stay_in_their
     arrived = threading.Barrier(2, timeout=20)
 
     def meet(command: list[bytes]) -> bytes:
-        """Answer only when the other server has its command as well."""
+        """Reply only after the other server has received its command too."""
         if command[-1] in (b"foo", b"bar"):
             arrived.wait()
         return b"-WRONGTYPE no\r\n" if command[-1] == b"odd" else echo(command)

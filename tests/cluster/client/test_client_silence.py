@@ -1,4 +1,4 @@
-"""Servers that say nothing, or are not there: what a client waits for, and for how long."""
+"""Timeouts and retries when servers are unresponsive or unreachable."""
 
 from __future__ import annotations
 
@@ -25,12 +25,14 @@ from pycluster.client.errors import (
 
 SHORT_S = 0.3
 LONG_S = 5
-"""More than a busy machine takes for what is due at once, less than the time-outs that end it otherwise."""
+"""Long enough for a prompt result on a loaded machine, but shorter than the client's default timeouts in
+these tests.
+"""
 
 
 def test_a_silent_server_costs_no_more_than_the_time_allowed(shell: str) -> None:
     async def fall_silent(client: Any) -> None:
-        """Leave the client with a connection: to make one may take longer than it has for a command."""
+        """Connect, then stop replying. Connecting may take longer than the short command timeout."""
         server.script = in_turn(b":1\r\n")
         assert await client.incr("k") == 1
         server.script = in_turn(b"")
@@ -40,7 +42,7 @@ def test_a_silent_server_costs_no_more_than_the_time_allowed(shell: str) -> None
         start_s = time.monotonic()
         with pytest.raises(DeadlineExceededError) as caught:
             await client.execute("INCR", "k", timeout_s=SHORT_S)
-        # Deadlines are whole milliseconds.
+        # Deadlines have millisecond resolution.
         assert SHORT_S - 0.001 <= time.monotonic() - start_s < LONG_S
         assert caught.value.maybe_executed
         await fall_silent(client)
@@ -55,7 +57,7 @@ def test_a_silent_server_costs_no_more_than_the_time_allowed(shell: str) -> None
 
 def test_after_a_silent_node_the_next_command_first_asks_others_who_took_over(shell: str) -> None:
     async def scenario(client: Any) -> None:
-        assert await client.incr("foo") == 1  # foo lies in the upper half
+        assert await client.incr("foo") == 1  # foo hashes to the upper half of the slots
         silent.script, silent.slots = in_turn(b""), b""
         silent.greetings = dict.fromkeys(silent.greetings, b"")
         with pytest.raises(DeadlineExceededError):
@@ -79,7 +81,7 @@ def test_a_node_that_stays_silent_leaves_time_to_find_its_successor(shell: str) 
         with pytest.raises(DeadlineExceededError):
             await client.execute("INCR", "foo", timeout_s=SHORT_S)
 
-        # The table still names the silent node; connecting to it ends in time for another look.
+        # The slot map still lists the hung node. Connecting to it times out early enough for another refresh.
         table_asked = successor.tables_asked
 
         def notice() -> None:
@@ -107,7 +109,7 @@ def test_a_reply_that_comes_in_drops_does_not_stretch_the_deadline(shell: str) -
     over = threading.Event()
 
     def drip() -> None:
-        with contextlib.suppress(OSError):  # the client hangs up
+        with contextlib.suppress(OSError):  # the client disconnects
             while not over.wait(0.02):
                 server.say(b"x")
 
@@ -127,7 +129,7 @@ def test_a_cluster_that_is_down_is_waited_for(shell: str) -> None:
         for _ in in_time("an answer in time"):
             with pytest.raises((ClusterDownError, DeadlineExceededError)) as caught:
                 await client.execute("INCR", "k", timeout_s=SHORT_S)
-            # On a busy machine, the time may be over while the server is asked once more.
+            # On a loaded machine, the deadline may expire while a retry is in flight.
             if isinstance(caught.value, ClusterDownError):
                 break
         assert caught.value.__notes__

@@ -1,4 +1,4 @@
-"""``rediss://``: who is at the other end, and that all bytes arrive."""
+"""TLS connections (`rediss://`): certificate verification and large transfers."""
 
 from __future__ import annotations
 

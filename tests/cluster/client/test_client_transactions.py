@@ -1,4 +1,4 @@
-"""All or nothing, on one slot."""
+"""MULTI/EXEC transactions and WATCH, which are limited to one slot."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Commands that wait in the server, and scripts that a node has forgotten."""
+"""Blocking commands, WAIT, and scripts missing from a node's script cache."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ def test_wait_asks_the_node_that_was_written_to(shell: str) -> None:
         other.slots = owning.slots = slots_of(other.address, owning.address)
         shells.run(shell, scenario, other.address)
     assert not other.seen
-    # An own write comes first: the server answers for the last one of the connection.
+    # Each WAIT is preceded by a write, because WAIT applies to the last write on its connection.
     assert [command[0] for command in owning.seen] == [b"SET", b"WAIT", b"SET", b"WAIT"]
 
 

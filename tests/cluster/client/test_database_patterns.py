@@ -1,4 +1,4 @@
-"""A cache beside a real database: after a commit, while both are written, and when the database fails."""
+"""Caching in front of a real database: invalidation on commit, write-through and write-behind."""
 
 import contextlib
 import functools
@@ -38,7 +38,7 @@ from pycluster.client.patterns.writing.journal import Journal
 
 
 class Database:
-    """A table of keys and values."""
+    """An SQLite key-value table."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
@@ -225,7 +225,7 @@ def test_of_changes_that_are_made_at_once_cache_and_database_keep_the_same(
 
 
 def interrupted(steps: Steps[None], meanwhile: Callable[[], None]) -> Steps[None]:
-    """The same steps, and behind the first one something else."""
+    """Run `steps`, and call `meanwhile` after the first step."""
     answer = yield next(steps)
     meanwhile()
     with contextlib.suppress(StopIteration):

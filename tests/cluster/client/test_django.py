@@ -1,4 +1,4 @@
-"""The cache backend, used as Django and its applications use one."""
+"""The Django cache backend, used the way Django and its applications use it."""
 
 import asyncio
 import datetime
@@ -202,7 +202,7 @@ def test_async_methods_do_the_same(cache: ClusterCache) -> None:
         await cache.adelete_many(["a"])
         await cache.aclear()
 
-    for _ in range(2):  # each with an event loop of its own
+    for _ in range(2):  # each run has its own event loop
         anyio.run(play, backend="asyncio")
 
 
@@ -328,7 +328,7 @@ def test_sessions_can_be_saved_without_the_cluster() -> None:
 
 
 def test_event_loops_that_have_ended_leave_no_connections(cache: ClusterCache) -> None:
-    """Under WSGI each async view has one of its own."""
+    """Under WSGI, each async view runs in its own event loop."""
 
     async def view() -> None:
         await cache.aset("a", 1)
@@ -350,7 +350,7 @@ def test_event_loops_that_have_ended_leave_no_connections(cache: ClusterCache) -
 def test_what_another_program_wrote_is_missing_and_is_replaced(
     scripted: tuple[str, int], caplog: pytest.LogCaptureFixture
 ) -> None:
-    """As after a change from Django's own backend, or to another serializer."""
+    """This happens after switching from Django's built-in backend or changing the serializer."""
     pickled, plain = (ClusterCache(url(scripted), {"KEY_PREFIX": "changed", **one}) for one in (PICKLE, {}))
     with Cluster(*scripted) as cluster:
         pickled.set("before", {1, 2})

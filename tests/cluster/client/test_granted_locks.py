@@ -1,4 +1,4 @@
-"""On pycluster the read that misses stores the load lock; elsewhere a cache does without, in silence."""
+"""On pycluster, GETORLOCK takes the load lock on a miss. On other servers the cache silently falls back."""
 
 import logging
 import time
@@ -22,7 +22,7 @@ COUNTED = ("get", "getorlock", "set", "delifeq")
 
 
 def _commands(node: tuple[str, int], act: Callable[[], object]) -> Counter[str]:
-    """The commands on values that a node runs meanwhile, and its errors."""
+    """Count the `COUNTED` commands and the errors that a node handles while `act` runs."""
 
     def so_far() -> Counter[str]:
         counts = Counter[str]()
@@ -40,7 +40,7 @@ def _commands(node: tuple[str, int], act: Callable[[], object]) -> Counter[str]:
 def test_a_miss_is_a_read_and_the_store_and_a_hit_is_the_read(
     pycluster_cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    for module in ("grants", "load_locks"):  # however busy the machine is
+    for module in ("grants", "load_locks"):  # no lock renewal, however loaded the machine is
         monkeypatch.setattr(f"{CACHE}.{module}.CONFIRM_MS", 60_000)
     with Cluster(*pycluster_cluster.address) as cluster:
         cache, node = Cache(cluster), cluster.primary_of("counted")

@@ -1,4 +1,4 @@
-"""Rate limits on a real server, against a list of what was allowed."""
+"""Rate limiters against real servers."""
 
 import random
 import time
@@ -42,7 +42,7 @@ def test_no_window_ever_has_more_than_its_limit(scripted: tuple[str, int]) -> No
             before_s = time.monotonic()
             if window.allow():
                 allowed.append((before_s, time.monotonic()))
-        # From before the first to after the last of six is longer than the period, or one was too many.
+        # Any six consecutive permits must span at least one period, or the limit was exceeded.
         for first, last in zip(allowed, allowed[limit:], strict=False):
             assert last[1] - first[0] >= period_s
         assert len(allowed) > 2 * limit

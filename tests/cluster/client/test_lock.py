@@ -1,4 +1,4 @@
-"""Locks on a real server: one holder, tokens that grow, and what happens when a lock is lost."""
+"""Locks against real servers: mutual exclusion, increasing fencing tokens, and lost locks."""
 
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -20,7 +20,7 @@ def test_one_holder_at_a_time_and_each_has_a_higher_token(scripted: tuple[str, i
 
         def work(_: int) -> None:
             lock = Lock(cluster, "one", ttl=60, wait=60)
-            # Who is not woken by the one before would look again too late.
+            # Poll so rarely that a waiter times out unless the previous holder wakes it.
             lock._steps._wait_slice_ms = 60_000
             with lock as held:
                 inside.append(1)
@@ -50,7 +50,7 @@ def test_a_lock_is_renewed_while_it_is_held_and_ends_after_a_death(scripted: tup
             first_ms = held.until_ms
             wait_until(lambda: held.until_ms > first_ms, "a renewal")
             held.check()
-        dead = Lock(cluster, "long", ttl=0.2).acquire()  # nobody renews it, or gives it back
+        dead = Lock(cluster, "long", ttl=0.2).acquire()  # never renewed or released
         assert Lock(cluster, "long").acquire().token > dead.token
 
 

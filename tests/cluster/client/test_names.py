@@ -1,4 +1,4 @@
-"""Locks, limits and cached values that have one name leave each other alone."""
+"""Locks, rate limiters and cached values with the same name do not interfere with each other."""
 
 from client_servers.valkey import ask
 
@@ -18,7 +18,7 @@ def test_a_lock_and_a_cached_value_may_have_one_name(scripted: tuple[str, int]) 
         assert cache.get_or_load("report", lambda: 3, 60) == 2
         with Lock(cluster, "report", wait=0):
             assert not _is_free(lock)
-            cluster.delete("report")  # the value's end is none of the lock
+            cluster.delete("report")  # deleting the value does not release the lock
             assert not _is_free(lock)
         assert _is_free(lock)
 

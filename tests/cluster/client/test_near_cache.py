@@ -1,4 +1,4 @@
-"""Near caches beside real servers: what others change is noticed, and a silent server is not trusted."""
+"""Near caches against real servers: invalidation, and bounded staleness if a server stops responding."""
 
 import multiprocessing
 import signal
@@ -51,7 +51,7 @@ def test_a_cached_function_is_answered_in_the_process(address: tuple[str, int]) 
             wait_until(lambda: near.lookup(profile.key(1)) is MISSING, "the invalidation")
             assert profile(1) == [1]
             assert calls == [1, 1]
-            cache.invalidate("user:1")  # by ourselves: not a moment later
+            cache.invalidate("user:1")  # a local invalidation takes effect immediately
             assert near.lookup(profile.key(1)) is MISSING
             profile(1)
             profile.invalidate(1)
@@ -97,7 +97,7 @@ def test_only_hot_keys_get_copies(address: tuple[str, int]) -> None:
         for _ in range(15):
             near.get("cool")
         assert len(near) == 0
-        # Many at once: a busy machine leaves too few single reads in a second.
+        # Read in bursts, because on a loaded machine one read per poll would not reach the threshold.
         wait_until(lambda: not any(near.get("warm") for _ in range(25)) and len(near) == 1, "getting hot")
 
 
@@ -167,7 +167,7 @@ def test_async_near_caches_do_the_same(address: tuple[str, int], backend: str) -
 
 
 def _work(number: int) -> bool:
-    """In a forked child, with what the parent made."""
+    """Use the cache and near cache that the parent created before the fork."""
     assert _forked is not None
     cache, near = _forked
     key = f"forked{number % 3}"

@@ -1,4 +1,4 @@
-"""While the cache is away, a service goes on: nobody waits for long, and it can start."""
+"""During a cache outage, a service can still start and its calls do not block for long."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ def test_threads_wait_once_for_a_cluster_that_is_away(valkey: ValkeyAlone) -> No
             thread.start()
         for thread in threads:
             thread.join()
-        # Each may have met the outage by itself, and one has looked again.
+        # Each thread may hit the outage once, and one more call may probe for recovery.
         assert sum(one > 0.5 for one in waited_s) <= 5
 
 

@@ -1,4 +1,4 @@
-"""All patterns at work while primaries are killed, or slots move: no wrong answer, and only typed errors."""
+"""All patterns under load during failovers and slot migrations: no wrong results, and only typed errors."""
 
 import threading
 import time
@@ -31,7 +31,7 @@ BUSY_KEYS = ("faults-lock", "faults:row0", "journal:faults")
 
 @attrs.define
 class Work:
-    """What runs while things break, and what it saw."""
+    """A workload that runs during fault injection and records its results."""
 
     cluster: Cluster[bytes]
     near: NearCache
@@ -48,7 +48,7 @@ class Work:
             self.written[change.key] = change.value
 
     def run(self, disturb: Callable[[], None]) -> None:
-        """All jobs at once, until nothing is disturbed any more and each has got something done since."""
+        """Run all jobs concurrently until `disturb` has returned and each job has made progress since."""
         jobs = [self._read, self._read, self._lock, self._lock, self._limit, self._spread]
         threads = [threading.Thread(target=self._repeat, args=(job,)) for job in jobs]
         with WriteBehind(Cache(self.cluster), "faults", self.write, ttl=60, interval=0) as behind:
@@ -68,7 +68,7 @@ class Work:
         while not self.over.is_set():
             try:
                 job()
-            except ClusterError as exc:  # says what may have happened, and the next turn is another chance
+            except ClusterError as exc:  # a typed error is acceptable; the next iteration retries
                 self.done[f"failed: {type(exc).__name__}"] += 1
                 continue
             except Exception as exc:
@@ -123,7 +123,7 @@ def test_while_primaries_are_killed(own: LocalCluster) -> None:
             for key in BUSY_KEYS:
                 own.kill(cluster.primary_of(key).port)
                 own.wait_serving()
-                time.sleep(0.3)  # work between two deaths
+                time.sleep(0.3)  # let the workload run between kills
 
         work.run(kill)
     assert work.errors == []
@@ -143,7 +143,7 @@ def test_while_slots_move_with_all_their_keys(own: LocalCluster) -> None:
         work.run(move)
     assert work.errors == []
     assert work.tokens == sorted(set(work.tokens))
-    assert work.written == work.accepted  # nobody died, so nothing may be lost
+    assert work.written == work.accepted  # no node was killed, so no write may be lost
 
 
 def test_while_slots_of_valkey_move(valkey_cluster: ValkeyCluster) -> None:
@@ -163,4 +163,4 @@ def test_while_slots_of_valkey_move(valkey_cluster: ValkeyCluster) -> None:
         work.run(move)
     assert work.errors == []
     assert work.tokens == sorted(set(work.tokens))
-    assert work.written == work.accepted  # nobody died, so nothing may be lost
+    assert work.written == work.accepted  # no node was killed, so no write may be lost

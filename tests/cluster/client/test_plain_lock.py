@@ -1,4 +1,4 @@
-"""``cluster.lock``: redis-py's lock, and the same one to programs that use redis-py."""
+"""`cluster.lock()` has the API of redis-py's lock and interoperates with it."""
 
 from __future__ import annotations
 

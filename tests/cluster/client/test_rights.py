@@ -1,6 +1,4 @@
-"""The table in docs/guides/access.md says which keys and commands a user needs for the classes of the
-client.
-"""
+"""Checks that the ACL rules listed in docs/guides/access.md are sufficient for each client class."""
 
 import re
 from collections.abc import Callable, Iterator
@@ -36,7 +34,7 @@ Waits = Callable[[], int]
 
 
 class Shop:
-    """Clients of a user with some rights, on a cluster where that user is not alone."""
+    """Creates clients for a restricted ACL user, and holds an unrestricted client as `owner`."""
 
     def __init__(self, owner: Cluster[Any]) -> None:
         self.owner, self.clients = owner, list[Cluster[Any]]()
@@ -46,8 +44,10 @@ class Shop:
         return self.clients[-1]
 
     def both(self, key: str, first: Callable[[Waits], Any], second: Callable[[], Any]) -> tuple[Any, Any]:
-        """Two callers: ``first`` gets a function that returns when the server of the key has ``second``
-        wait."""
+        """Run two contending callers and return both results.
+
+        `first` receives a function that starts `second` and returns once it is blocked on the key's server.
+        """
         node, begun = self.owner.primary_of(key), list[Future[Any]]()
 
         def until_it_waits() -> int:
@@ -63,7 +63,9 @@ class Shop:
 
 @pytest.fixture
 def shop(scripted: tuple[str, int], request: pytest.FixtureRequest) -> Iterator[Shop]:
-    """A shop whose user has the rights from the table, and is refused nothing."""
+    """Set up a user with the documented ACL rules, and check afterwards that no required command was
+    denied.
+    """
     with Cluster(*scripted) as owner:
         connecting = [rule for rule in RULES["Cluster"] if rule.startswith("+")]
         rules = ["reset", "on", f">{PASSWORD}", *connecting, *RULES[request.param]]
@@ -79,7 +81,7 @@ def shop(scripted: tuple[str, int], request: pytest.FixtureRequest) -> Iterator[
             client.close()
         for node in owner.primaries:
             ask(node, "ACL", "DELUSER", USER)
-    assert set(refused) <= {b"client|setinfo", b"client|unixsocket"}  # not needed
+    assert set(refused) <= {b"client|setinfo", b"client|unixsocket"}  # optional commands
 
 
 def rights_of(*names: str) -> pytest.MarkDecorator:

@@ -1,4 +1,4 @@
-"""Independent servers as one cache, also when one of them dies."""
+"""`RingClient` shards keys over independent servers and survives the loss of one."""
 
 import pytest
 from client_servers.valkey import ValkeyAlone
@@ -32,11 +32,11 @@ def test_keys_are_spread_and_those_of_a_dead_server_move_to_the_others() -> None
             ring.set(lost, "again")
             assert ring.get(lost) == b"again"
             with pytest.raises(ClusterError):
-                ring.delete(lost)  # the old value may come back, but the new one is gone
+                ring.delete(lost)  # the old value may reappear, but the new one is deleted
             assert ring.get(lost) is None
             assert copying.get("twice") == b"2"
             with pytest.raises(ClusterError):
-                copying.delete("twice")  # its copy on the dead server may come back
+                copying.delete("twice")  # the copy on the dead server may reappear
 
             first.server.stop()
             with pytest.raises(NoNodeReachableError):

@@ -1,4 +1,4 @@
-"""What a slow function returns is kept, and a loader that dies holds nobody up for long."""
+"""Results of slow loaders are cached, and a loader that dies does not block other callers for long."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ FORKED = multiprocessing.get_context("fork")
 
 
 class NoReportError(LookupError):
-    """What a loader of these tests raises."""
+    """The exception raised by the loaders in these tests."""
 
     def __init__(self, name: str, *, code: int) -> None:
         super().__init__(f"{name} has none")
@@ -63,7 +63,7 @@ def test_a_value_is_kept_however_long_a_task_loads(address: tuple[str, int], bac
 
 
 def _in_processes(count: int, work: Callable[[Any], None]) -> list[Any]:
-    """What ``work`` puts into a queue, in so many processes at once."""
+    """Run `work` in `count` concurrent processes, and return the item that each puts in the queue."""
     answers = FORKED.Queue()
     processes = [FORKED.Process(target=work, args=(answers,)) for _ in range(count)]
     for process in processes:
@@ -75,7 +75,7 @@ def _in_processes(count: int, work: Callable[[Any], None]) -> list[Any]:
 
 
 def test_a_lease_lives_as_long_as_its_loader(valkey_cluster: ValkeyCluster) -> None:
-    """Longer than others take a silent holder for dead."""
+    """The load takes longer than `HOLDER_TIMEOUT_MS`, after which waiters consider a silent holder dead."""
     with Cluster(*valkey_cluster.address) as cluster:
         cluster.delete("long", "long:calls")
 

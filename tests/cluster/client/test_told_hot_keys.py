@@ -1,4 +1,4 @@
-"""Near caches copy keys that all clients together read a lot, because the servers say so."""
+"""Near caches also cache keys that the servers report as hot across all clients."""
 
 from collections.abc import Iterator
 from contextlib import ExitStack
@@ -16,7 +16,7 @@ HOT_READS = 100
 
 
 def read_often(cluster: Cluster[bytes], key: str) -> None:
-    """Read a key as often as many processes would."""
+    """Read a key often enough to simulate the load of many processes."""
     with cluster.pipeline() as pipeline:
         for _ in range(2_000):
             pipeline.get(key)
@@ -37,7 +37,7 @@ def test_a_process_copies_a_key_that_others_read_a_lot(told_address: tuple[str, 
 
         def is_copied() -> bool:
             read_often(other, "shared")
-            # Far fewer than would make it hot in this process.
+            # Far too few reads to make the key hot in this process alone.
             assert near.get("shared") == near.get("shared") == b"1"
             return len(near) == 1
 

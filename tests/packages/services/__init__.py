@@ -1,1 +1,1 @@
-"""Services of some fifty lines each, as people write them around a cache."""
+"""Small but realistic services that use a cache, about fifty lines each."""

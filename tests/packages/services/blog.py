@@ -1,4 +1,4 @@
-"""A blog: Django with its cache, for whole pages and for counting their readers."""
+"""A Django blog that caches pages and counts readers in the cache."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ CACHES = {
         "OPTIONS": {"serializer": "pickle", "ignore_exceptions": True},
     }
 }
-if not settings.configured:  # other tests may have been first
+if not settings.configured:  # another test may have configured Django already
     settings.configure(ALLOWED_HOSTS=["*"], USE_TZ=True)
     django.setup()
 
@@ -31,7 +31,7 @@ ARTICLES = {1: "On caches"}
 @cache_page(1)  # type: ignore[untyped-decorator]
 def article(request: HttpRequest, number: int) -> JsonResponse:
     cache.add("readers", 0)
-    with suppress(ValueError):  # there is no such key yet if the cache has come back since the line above
+    with suppress(ValueError):  # the key is missing if the cache recovered after the `add` above
         cache.incr("readers")
     return JsonResponse({"title": ARTICLES[number]})
 

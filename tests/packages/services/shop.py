@@ -1,4 +1,4 @@
-"""A shop: FastAPI, a cache, and a limit of requests."""
+"""A FastAPI shop with a cache and a rate limiter."""
 
 from __future__ import annotations
 

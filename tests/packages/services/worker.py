@@ -1,4 +1,4 @@
-"""A worker: takes jobs from a list, one at a time for each customer, and keeps what it has worked out."""
+"""A worker that pops jobs from a list, locks per customer, and saves results by write-behind."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def save(changes: object) -> None:
 
 
 def work(jobs: int) -> None:
-    """Do so many jobs, however often the cluster is away in between."""
+    """Process `jobs` jobs, retrying through cluster outages."""
     with WriteBehind(cache, "invoices", save, ttl=60, interval=0) as behind:
         done = 0
         while done < jobs:

@@ -1,4 +1,4 @@
-"""A cluster of three nodes that exists only as answers, against which batches are carried out."""
+"""Runs batches against a simulated three-node cluster."""
 
 from __future__ import annotations
 
@@ -18,7 +18,8 @@ from pycluster.client.routing.batch import Batch, BatchItem, NodeBatch
 NODES = (A, B, C)
 ROUNDS_MAX = 60
 
-# What a node may answer instead of executing a command; "lost": it breaks the connection, executed or not.
+# The possible outcomes of a command. The two "lost" outcomes drop the connection before or after executing
+# it.
 MOODS = (
     "execute",
     "execute",
@@ -34,12 +35,12 @@ MOODS = (
 
 @attrs.define
 class Cluster:
-    """Slots have true owners, which the client's table may be wrong about.
+    """A simulated cluster whose slot owners may differ from the client's slot map.
 
     Attributes:
-        owners: the true owner of each slot the commands use.
-        draw: takes a decision.
-        executed: the numbers of the commands in the order of their execution.
+        owners: the actual owner of each slot that the commands use.
+        draw: draws a value from a Hypothesis strategy.
+        executed: the command indexes in execution order.
     """
 
     owners: dict[int, Address]

@@ -1,4 +1,6 @@
-"""Tasks are cancelled at any moment: the others get their own replies, and no connection is lost."""
+"""Cancels tasks at arbitrary points. Other tasks must get their own replies, and no connection may be
+dropped.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +32,9 @@ actions = st.lists(
 
 
 class Peer:
-    """A server in the event loop of the test, which echoes keys, as many bytes at a time as it is told to."""
+    """A server on the test's event loop that echoes keys, and sends reply bytes only when the test says
+    so.
+    """
 
     def __init__(self, port: int) -> None:
         self.greetings = {**GREETINGS, b"CLUSTER": slots_of(Address(HOST, port))}
@@ -52,7 +56,7 @@ class Peer:
                     ) + b"".join(keys)
 
     async def answer(self, count: int) -> None:
-        """Send so many bytes on each connection."""
+        """Send up to `count` pending bytes on each connection."""
         for stream in tuple(self.owed):
             now, self.owed[stream] = self.owed[stream][:count], self.owed[stream][count:]
             if now:
@@ -73,7 +77,7 @@ async def ask(client: AsyncCluster[bytes], kind: str, keys: list[str]) -> list[A
 
 
 async def play(todo: list[tuple[str, int]]) -> None:
-    """Do what the list says, and then answer all that is left."""
+    """Perform the actions, then send all pending replies and check the results."""
     listener = await anyio.create_tcp_listener(local_host=HOST)
     peer = Peer(port := listener.extra(anyio.abc.SocketAttribute.local_port))
     scopes: list[anyio.CancelScope] = []

@@ -15,7 +15,7 @@ values = st.recursive(
 
 
 def resp3(value: Any) -> bytes:
-    """How a server would write a value."""
+    """Encode a value as a RESP3 reply."""
     match value:
         case None:
             return b"_\r\n"

@@ -1,6 +1,6 @@
-"""Makes ``client/commands/methods.pyi`` from the command families, for type checkers and editors.
+"""Generates the type stub `client/commands/methods.pyi` from the command classes.
 
-Run from the checkout after a change to them: ``.venv/bin/python tests/unit/client/method_types.py``.
+After changing a command, run this from the checkout: `.venv/bin/python tests/unit/client/method_types.py`.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from pathlib import Path
 COMMANDS = Path(__file__).parents[3] / "client" / "commands"
 TARGET = COMMANDS / "methods.pyi"
 FLAVOURS = {"Blocking": "{}", "Async": "{}", "Queued": "Queued[{}]"}
-"""Prefix of the classes, and what a method returns."""
+"""Maps each class name prefix to the format of its methods' return type."""
 
 HEADER = '''"""All methods by kind of client, for type checkers. Made by tests/unit/client/method_types.py."""
 '''
@@ -29,7 +29,7 @@ def _families() -> Iterator[tuple[str, ast.Module]]:
 
 
 def _origins(module_name: str, module: ast.Module) -> dict[str, str]:
-    """Where the names come from that annotations in a family may use."""
+    """Map each name that a command module's annotations may use to the module to import it from."""
     found: dict[str, str] = {}
     for node in module.body:
         if isinstance(node, ast.ImportFrom) and node.module:
@@ -48,7 +48,7 @@ def _decorators(method: ast.FunctionDef) -> dict[str, ast.expr]:
 
 
 def _renamed(method: ast.FunctionDef, names: dict[str, str]) -> ast.FunctionDef:
-    """The same method, with redis-py's names of the parameters."""
+    """Return a copy of the method that uses redis-py's parameter names."""
     twin = copy.deepcopy(method)
     for parameter in (*twin.args.args, *twin.args.kwonlyargs):
         parameter.arg = names.get(parameter.arg, parameter.arg)
@@ -56,7 +56,7 @@ def _renamed(method: ast.FunctionDef, names: dict[str, str]) -> ast.FunctionDef:
 
 
 def _typed(method: ast.FunctionDef, flavour: str, *, overloaded: bool, documented: bool) -> str:
-    """One signature."""
+    """Render one method signature for the given client flavour."""
     one = copy.deepcopy(method)
     one.decorator_list = []
     assert isinstance(one.returns, ast.Subscript), f"{one.name} has no Request as its result"
@@ -91,7 +91,7 @@ def _methods(family: ast.ClassDef, flavour: str) -> Iterator[str]:
 
 
 def source() -> str:
-    """What ``methods.pyi`` should say, before it is laid out."""
+    """Return the unformatted contents of `methods.pyi`."""
     origins: dict[str, str] = {
         "V": "pycluster.client.protocol.request",
         "Queued": "pycluster.client.pipelines.queue",
@@ -117,7 +117,7 @@ def source() -> str:
 
 
 def laid_out(text: str) -> str:
-    """As ruff formats it, with its imports in order."""
+    """Sort the imports and format the text with ruff."""
     for words in (("check", "--fix", "--select", "I,PYI", "--quiet"), ("format",)):
         command = [sys.executable, "-m", "ruff", *words, "--stdin-filename", str(TARGET), "-"]
         done = subprocess.run(command, input=text, capture_output=True, text=True, check=False)

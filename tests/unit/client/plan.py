@@ -1,4 +1,4 @@
-"""A router with a table of three nodes, for tests of what is decided with it."""
+"""A router with a fixed three-node slot map, for routing tests."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ REPLICA = Address("10.0.0.1", 9)
 
 
 def router(**settings: Any) -> Router:
-    """Slots 0-5460 at A (which has a replica), 5461-10922 at B, the rest at C."""
+    """Return a router with slots 0-5460 on A (which has a replica), 5461-10922 on B, and the rest on C."""
     one = Router((A,), ClientOptions(**settings), random.Random(1))
     one.slots.replace(
         [
@@ -29,7 +29,7 @@ def router(**settings: Any) -> Router:
 
 
 def key_of(node: Address, number: int = 0) -> str:
-    """The ``number``-th short key that the table gives to a node."""
+    """Return the `number`-th short key that the slot map assigns to `node`."""
     slots = {A: range(5_461), B: range(5_461, 10_923), C: range(10_923, 16_384)}[node]
     found = (f"k{index}" for index in range(10**6) if key_slot(b"k%d" % index) in slots)
     for _ in range(number):

@@ -10,7 +10,7 @@ from pycluster.client.address import Address
         ("cache.example", ("cache.example", 6379)),
         ("[::1]:7001", ("::1", 7001)),
         ("[::1]", ("::1", 6379)),
-        ("fe80::1:7002", ("fe80::1", 7002)),  # as a server writes it in a redirect
+        ("fe80::1:7002", ("fe80::1", 7002)),  # the form that servers use in redirects
     ],
 )
 def test_an_address_is_read_in_every_usual_form(text: str, address: tuple[str, int]) -> None:

@@ -7,7 +7,7 @@ from pycluster.client.options import ClientOptions, OtherSettings, ReadFrom, Set
 
 
 def test_the_keyword_arguments_for_type_checkers_are_the_settings_there_are() -> None:
-    # decode_responses stands apart in the clients' signatures, because it decides their type.
+    # `decode_responses` is a separate parameter of the clients, because it determines their type argument.
     names = {field.name for field in attrs.fields(ClientOptions) if field.init}
     assert set(Settings.__annotations__) == names - {"decode_responses"} | set(OtherSettings.__annotations__)
 

@@ -17,7 +17,7 @@ RUN = "a" * 40
 
 @contextlib.contextmanager
 def listening(path: Path) -> Iterator[list[object]]:
-    """Somebody listens at the path; what the node there says of it."""
+    """Listen on a Unix socket at `path`, and yield the discovery reply of a node that owns it."""
     with socket.socket(socket.AF_UNIX) as server:
         server.bind(str(path))
         server.listen()

@@ -1,4 +1,4 @@
-"""What type checkers must know of the clients. Nothing runs this file: the mypy stage is its test."""
+"""Static typing tests for the clients. This file is checked by mypy and never run."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Replies of a pipeline, however they are cut, and whatever comes between them."""
+"""Parsing pipeline replies that are split into arbitrary chunks and interleaved with push messages."""
 
 import socket
 

@@ -15,7 +15,9 @@ LIBRARY = ("CLIENT", "SETINFO", "LIB-NAME", "pycluster")
 
 
 def talk(options: ClientOptions, *answers: Sequence[Any]) -> tuple[list[list[tuple[Any, ...]]], int]:
-    """Play the server: the commands of each round, and the protocol agreed on."""
+    """Run the handshake with scripted replies. Return the commands of each round and the negotiated
+    protocol.
+    """
     greeting = handshake_steps(options, NODE)
     rounds = [list(next(greeting))]
     for replies in answers:

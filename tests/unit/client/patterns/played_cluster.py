@@ -1,7 +1,7 @@
-"""Processes that share a cache, played step by step: who goes next is random, and so is what gets cancelled.
+"""A deterministic simulation of processes that share a cache, with random scheduling and cancellation.
 
-The cluster is a dict with deadlines that knows the few commands that the patterns send. A command is executed
-at one moment and answered at a later one, so everything that may happen in between does.
+The cluster is a dict with expiry times that implements the few commands that the patterns send. Executing a
+command and delivering its reply are separate steps, so other tasks can run in between.
 """
 
 from __future__ import annotations
@@ -33,15 +33,15 @@ from pycluster.client.routing.router import Router
 NOT_YET = object()
 KEYS = ("key", "other", "third")
 SERVERS = ("valkey", "pycluster", "busy")
-"""What becomes of a lock that a read offers: the command is unknown, it is granted, or only now and then."""
+"""How the server handles GETORLOCK: as an unknown command, by always granting, or by sometimes granting."""
 
 
 class Cancelled(BaseException):
-    """What a cancelled task gets."""
+    """Raised inside a cancelled task."""
 
 
 class Keys:
-    """The cluster's data."""
+    """The simulated keyspace."""
 
     def __init__(self, now_ms: Callable[[], int], grants: Callable[[], bool] | None) -> None:
         self._now_ms, self._grants = now_ms, grants
@@ -53,7 +53,7 @@ class Keys:
         return value if end_ms > self._now_ms() else None
 
     def execute(self, args: tuple[Any, ...]) -> Any:
-        """The reply to a command; NOT_YET if it blocks."""
+        """Execute a command and return its reply, or `NOT_YET` if it blocks."""
         name, key, *rest = args
         held = self.get(key)
         self.asked.append(name)
@@ -107,7 +107,7 @@ class Keys:
 
 
 class Event:
-    """Set once."""
+    """A one-shot event."""
 
     def __init__(self) -> None:
         self.happened = False
@@ -118,7 +118,7 @@ class Event:
 
 @attrs.define(eq=False)
 class Task:
-    """Steps on their way."""
+    """A running step generator and its scheduling state."""
 
     steps: Generator[Any, Any, Any]
     floor: int
@@ -135,14 +135,14 @@ class Task:
 
 @attrs.define(eq=False, slots=False)
 class World:
-    """Some processes, a database with a version, and rules that hold after every step.
+    """Simulated processes and a versioned database, with invariants that are checked as the tasks run.
 
     Attributes:
-        processes: how many share the cache.
-        rng: decides everything.
-        cancelling: how often a task is cancelled rather than continued.
-        server: one of :data:`SERVERS`.
-        loads_end_ms: no loader returns before that time.
+        processes: the number of processes that share the cache.
+        rng: the source of all random decisions.
+        cancelling: the probability that a scheduled task is cancelled instead of advanced.
+        server: one of `SERVERS`.
+        loads_end_ms: no loader returns before this time.
     """
 
     rng: random.Random
@@ -180,7 +180,7 @@ class World:
         self.tags = Tags("", ("tag",) if self.tagged else ())
 
     def call(self, process: int | None = None) -> Task:
-        """Somebody wants the value."""
+        """Start a task that reads the value through the cache."""
         steps = self._reader(process).fetch(CacheRequest("key", self.tags, self.policy))
         return self._begin(Task(steps, self.floor))
 
@@ -188,7 +188,7 @@ class World:
         return self.rng.choice(self.readers) if process is None else self.readers[process]
 
     def call_many(self, process: int | None = None, names: Sequence[str] = ()) -> Task:
-        """Somebody wants some values, which are the same here: the version at which they were loaded."""
+        """Start a task that reads several keys. Each value is the database version at which it was loaded."""
         wanted = {key: CacheRequest(key, self.tags, self.policy) for key in KEYS}
         names = list(names) or self.rng.sample(KEYS, self.rng.randrange(1, len(KEYS) + 1))
         many = BatchLoad(self._reader(process), {name: wanted[name] for name in names})
@@ -202,7 +202,7 @@ class World:
         return self._begin(Task(oldest(), self.floor, many=many))
 
     def change(self) -> None:
-        """The database changes, and then the cache is told; calls that begin after that see the change."""
+        """Update the database, then invalidate the cache. Calls that start afterwards must see the update."""
         self.version += 1
         store, version = self.rng.choice(self.stores), self.version
 
@@ -213,7 +213,7 @@ class World:
         self._begin(Task(telling(), -1))
 
     def save(self, value: int) -> None:
-        """Somebody writes a value through the cache."""
+        """Start a task that writes a value through the cache."""
         store = self.rng.choice(self.stores)
         steps = write_through(
             store, CompareAndSet(), "key", value, self.tags.names, ttl_ms=10_000, timeout_ms=1_000
@@ -221,7 +221,7 @@ class World:
         self._begin(Task(steps, -1, saving=value))
 
     def cached(self) -> Any:
-        """What a reader would find in the cache; None if he would have to load."""
+        """Return the value that a reader would find in the cache, or None on a miss."""
         raw = self.keys.get("key")
         found = None if raw is None else parse_envelope(raw)
         versions = [self.keys.get(key) for key in self.tags.keys]
@@ -250,7 +250,7 @@ class World:
             self.results.append(result)
 
     def turn(self) -> None:
-        """Something happens."""
+        """Advance or cancel one randomly chosen task."""
         self.now_ms += self.rng.choice((0, 0, 1, 5))
         task = self.rng.choice(self.tasks)
         if self._may_be_cancelled(task) and self.rng.random() < self.cancelling:
@@ -259,7 +259,7 @@ class World:
             self.advance(task)
 
     def advance(self, task: Task) -> None:
-        """Its step is executed, or if it has been, answered."""
+        """Execute the task's current step, or deliver its result if it has already been executed."""
         answer = task.executed
         if answer is NOT_YET:
             task.executed = self._execute(task)
@@ -269,13 +269,13 @@ class World:
             self._go_on(task, lambda: task.steps.send(answer))
 
     def cancel(self, task: Task) -> None:
-        """It is cancelled, whether or not its step has been executed."""
+        """Cancel the task, whether or not its current step has been executed."""
         task.cancelled = True
         self._end_load(task)
         self._go_on(task, lambda: task.steps.throw(Cancelled()))
 
     def _may_be_cancelled(self, task: Task) -> bool:
-        """Once, and not while it clears up."""
+        """A task is cancelled at most once, and never during cleanup."""
         closing = isinstance(task.step, SendAll) and task.step.cleanup
         return not (task.cancelled or closing) and (task.floor >= 0 or task.saving is not None)
 
@@ -313,7 +313,7 @@ class World:
         raise AssertionError(f"{step} is not played")
 
     def _renews(self, task: Task, renewal: Renewal | None) -> bool:
-        """Begin a renewal, if one is due."""
+        """Start a lock renewal if one is due, and return whether it was."""
         if renewal is None:
             return False
         due_ms = renewal.interval_ms if task.has_renewed else renewal.first_ms or renewal.interval_ms
@@ -329,7 +329,7 @@ class World:
             self.loading -= 1
 
     def finish(self) -> None:
-        """Until everybody who is left, and one more, has an answer; nothing may be left over."""
+        """Start one more call, run all tasks to completion, and check that no flight or grant has leaked."""
         self.cancelling = 0
         self.call()
         for _ in range(200_000):

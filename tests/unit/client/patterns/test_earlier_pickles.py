@@ -1,4 +1,4 @@
-"""Objects that programs have pickled with an earlier version, whose classes have moved since."""
+"""Pickles written by earlier releases still load, although their classes have moved to other modules."""
 
 import pickle
 import subprocess

@@ -1,4 +1,4 @@
-"""Only read by mypy: what type checkers know of cached functions."""
+"""Static typing tests for the patterns. This file is checked by mypy and never run."""
 
 from collections.abc import Sequence
 from typing import assert_type

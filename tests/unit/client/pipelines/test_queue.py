@@ -22,7 +22,7 @@ from pycluster.client.routing.batch import Batch
 
 
 def carry_out(queued: list[Queued[Any]], answers: dict[Any, Any]) -> None:
-    """Execute a queue, a node answering by the first argument of each command."""
+    """Execute the queued commands, looking up each reply by the command's first argument."""
     pending = PendingBatch(Batch(router(), 10**9))
     pending.add(queued)
     by_payload = {item.payload: item for item in pending.batch.pending}

@@ -130,7 +130,7 @@ def test_a_family_is_named_with_its_subcommand() -> None:
 
 
 def test_no_name_stands_in_two_groups() -> None:
-    # Sets and dicts would hide a name that was typed twice with different specs.
+    # A dict would silently hide a command that is listed twice with different specs.
     from pycluster.client.protocol import command_table as module
 
     groups = [

@@ -22,7 +22,7 @@ from pycluster.client.protocol.request import (
 
 
 class Recorder(QueuedCommands[bytes], OperationRunner):
-    """Hands out what the commands build."""
+    """Returns the operations that the command methods build, instead of running them."""
 
     def run(self, operation: Operation[Any]) -> Any:
         return operation
@@ -67,7 +67,7 @@ def test_two_expiries_are_refused() -> None:
 
 
 def plain_requests() -> list[Request[Any]]:
-    """Every typed command that is a single one, built with its required arguments only."""
+    """Build each single-request string and generic command with only its required arguments."""
     found = []
     stand_ins: dict[str, Any] = {"values": {}, "keys": [], "mapping": {"k": 1}}
     for family in (StringCommands, GenericCommands):
@@ -93,7 +93,7 @@ def test_a_typed_command_is_never_bolder_than_the_table(request_: Request[Any]) 
     assert spec is not None
     assert spec.first_key(request_.args) == request_.key
     assert (request_.access is Access.READ) == (spec.access is Access.READ)
-    known_better = {"EXPIRE", "PEXPIRE", "GETEX"}  # their arguments decide, and the builder looks at them
+    known_better = {"EXPIRE", "PEXPIRE", "GETEX"}  # their builders derive retry safety from the arguments
     if spec.access is Access.WRITE and request_.args[0] not in known_better:
         assert request_.access is Access.WRITE
 

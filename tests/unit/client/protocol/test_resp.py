@@ -36,7 +36,7 @@ class Level(enum.IntEnum):
 
 
 class NumpyFloat(float):
-    """As numpy.float64, which is a float and says more of itself."""
+    """A float subclass with a custom repr, like `numpy.float64`."""
 
     def __repr__(self) -> str:
         return f"np.float64({float.__repr__(self)})"
@@ -103,7 +103,7 @@ def test_text_is_decoded_only_when_asked_for_and_never_fails() -> None:
 
 
 def test_hiredis_is_handed_no_numbers(monkeypatch: pytest.MonkeyPatch) -> None:
-    # It reads a null pointer when a signal handler raises while it has Python write one.
+    # hiredis dereferences a null pointer if a signal handler raises while it is formatting a number.
     handed: list[Any] = []
     monkeypatch.setattr(resp, "_pack", handed.extend)
     pack(("SET", "k", 1.5, b"PX", 60_000, NumpyFloat(2.5), Level.HIGH))

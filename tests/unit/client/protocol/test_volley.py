@@ -1,4 +1,4 @@
-"""Commands sent as plain lists meet the same rules as others once something goes wrong."""
+"""Commands sent through the fan-out fast path follow the normal retry rules after an error."""
 
 from collections.abc import Callable
 from typing import Any
@@ -25,7 +25,7 @@ Answers = Callable[[], list[Any]]
 
 
 def taken(name: str, *items: tuple[Any, ...], access: Access = Access.READ) -> tuple[Batch, Answers]:
-    """A batch with a split command, and what gives the replies."""
+    """Return a batch with one split command, and a function that returns its replies."""
     batch = Batch(router(), NEVER_MS)
     operation = SplitRequest(name, items, access, replies.merge_in_order)
     return batch, batch.add_operation(operation.parts(batch.router.slots))
@@ -82,7 +82,7 @@ def test_after_a_lost_connection_reads_are_repeated_and_writes_end_with_the_erro
     pending = begin(queued, plain_requests(queued), batch)
     lost, refused = ConnectionLostError(A, "reset"), WrongTypeError("WRONGTYPE")
     batch.handle_replies(batch.node_batches(0)[0], [b"0", refused], lost, now_ms=0)
-    again = share_at(batch, REPLICA, now_ms=1_000)  # which may have taken over
+    again = share_at(batch, REPLICA, now_ms=1_000)  # the replica may have been promoted
     assert again.payloads == [pack(("GET", keys[3]))]
     batch.handle_replies(again, [b"3"], None, now_ms=1_000)
     pending.finish()

@@ -1,4 +1,4 @@
-"""One caller looks whether an outage is over; the others are told."""
+"""During an outage, one caller probes for recovery while all other callers fail fast."""
 
 import random
 
@@ -33,7 +33,7 @@ LOW, HIGH = "bar", "foo"  # slots 5061 and 12182
 
 
 class Played:
-    """A breaker for a cluster of two nodes, and its time."""
+    """A circuit breaker for a two-node cluster, with a fake clock."""
 
     def __init__(self) -> None:
         self.now_ms = 0
@@ -100,7 +100,7 @@ def test_with_a_second_node_away_all_are_until_somebody_looks() -> None:
     assert isinstance(look, Probe)
     breaker.record_probe(look, succeeded=True)
     assert breaker.check(HIGH) is True
-    breaker.trip(HIGH)  # both are away, and others are known to be there
+    breaker.trip(HIGH)  # both nodes are down, but the cluster is known to be reachable
     assert breaker.check(HIGH) is False
     assert isinstance(breaker.check(LOW), Probe)
 

@@ -106,7 +106,7 @@ def test_reads_go_where_the_setting_says() -> None:
     assert {cache.read_node(0, ReadFrom.PRIMARY, rng) for _ in range(20)} == {A}
     assert {cache.read_node(0, ReadFrom.REPLICA, rng) for _ in range(20)} == {C}
     assert {cache.read_node(0, ReadFrom.ANY, rng) for _ in range(50)} == {A, C}
-    assert cache.read_node(9_000, ReadFrom.REPLICA, rng) == B  # no replica there
+    assert cache.read_node(9_000, ReadFrom.REPLICA, rng) == B  # this shard has no replica
 
 
 def test_no_refresh_is_due_before_one_is_asked_for() -> None:

@@ -1,4 +1,4 @@
-"""Which key a call's result has."""
+"""How cache keys are derived from a call's arguments."""
 
 import dataclasses
 import datetime

@@ -1,4 +1,4 @@
-"""What a cached function looks like to the rest of a program; nothing here needs a server."""
+"""Pickling and introspection of cached functions. These tests need no server."""
 
 import asyncio
 import copy

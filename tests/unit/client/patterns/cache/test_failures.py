@@ -1,4 +1,4 @@
-"""What a loader raised is raised in other processes too, and from the cache, exactly as it was."""
+"""Loader exceptions are serialized faithfully, for waiters in other processes and for negative caching."""
 
 from __future__ import annotations
 
@@ -101,7 +101,7 @@ def test_what_would_come_back_changed_is_left_to_each_callers_own_loader() -> No
 def test_earlier_versions_read_plain_exceptions_and_theirs_are_read() -> None:
     assert encode_absent_error(KeyError("ada"), (KeyError,)) == ["KeyError", ["ada"]]
     assert json.loads(encode_failure(KeyError("ada"))) == ["builtins", "KeyError", "'ada'", ["ada"], {}]
-    with pytest.raises(UnreadableValueError):  # its attributes are not there
+    with pytest.raises(UnreadableValueError):  # its attributes were not stored
         decode_absent_error(["HTTPException", []], (HTTPException,))
     with pytest.raises(UnreadableValueError):
         decode_absent_error(["KeyError", ["ada"]], (ValueError,))

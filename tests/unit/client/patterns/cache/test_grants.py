@@ -1,4 +1,4 @@
-"""A read that misses is granted the load lock, and a grant that is not used holds nobody up for long."""
+"""A read that misses is granted the load lock, and an unused grant blocks other callers only briefly."""
 
 import random
 
@@ -14,11 +14,11 @@ from pycluster.client.patterns.steps.steps import Load
 
 seeds = pytest.mark.parametrize("seed", range(10))
 AT_ONCE_MS = 200
-"""More than some dozens of turns take."""
+"""An upper bound on the simulated time that a few dozen steps take."""
 
 
 def _play(world: World) -> int:
-    """Until all have their answers; how many milliseconds that took."""
+    """Run until all tasks have finished, and return the simulated time taken in milliseconds."""
     began_ms = world.now_ms
     while world.tasks:
         world.turn()
@@ -28,7 +28,7 @@ def _play(world: World) -> int:
 
 
 def _granted(world: World, process: int = 0) -> Task:
-    """A caller whose read has stored its lock, and who has not heard of that yet."""
+    """Start a caller whose read has stored its lock, but who has not received the reply yet."""
     task = world.call(process)
     world.advance(task)
     assert world.keys.get("key") is not None
@@ -36,7 +36,7 @@ def _granted(world: World, process: int = 0) -> Task:
 
 
 def _until_loading(world: World, task: Task) -> list[str]:
-    """Let only this task go on, until it calls its loader; the commands up to there."""
+    """Advance only this task until it calls its loader, and return the commands that it sent."""
     world.keys.asked.clear()
     for _ in range(20):
         if isinstance(task.step, Load):
@@ -86,11 +86,11 @@ def test_a_grant_that_its_reader_never_hears_of_is_taken_over_within_a_second(
     else:
         task.executed = DeadlineExceededError("GETORLOCK", None, maybe_executed=True)
     _play(world)
-    assert world.keys.asked == ["GETORLOCK"]  # it might have been a hit, which must not write or wait
+    assert world.keys.asked == ["GETORLOCK"]  # the read may have been a hit, which must not write or wait
     loads = world.loads
     for process in (1, 2):
         world.call_many(process, ["key"]) if many else world.call(process)
-    assert _play(world) < UNCONFIRMED_MS + (3 if many else 1) * AT_ONCE_MS  # those of many look less often
+    assert _play(world) < UNCONFIRMED_MS + (3 if many else 1) * AT_ONCE_MS  # batch callers poll less often
     assert (world.loads - loads, world.cached()) == (1, 0)
 
 
@@ -143,7 +143,7 @@ def test_a_grant_whose_reader_waits_for_an_older_load_holds_others_up_for_less_t
     world = World(random.Random(seed))
     reader, older = world.call(0), world.call(0)
     _until_loading(world, older)
-    world.tasks.remove(older)  # it takes for ever
+    world.tasks.remove(older)  # this load never finishes
     del world.keys.data["key"]
     world.advance(reader)
     world.advance(reader)

@@ -1,4 +1,4 @@
-"""No function gets the results of another; nothing here needs a server."""
+"""Different functions never share cache keys. These tests need no server."""
 
 from __future__ import annotations
 
@@ -114,7 +114,7 @@ def with_default(shop: Shop) -> Any:
     ],
 )
 def test_what_depends_on_an_object_needs_a_key(make: Callable[[], Any], names: str) -> None:
-    """The first of them too: each process may have another."""
+    """This applies even to the first such function, because each process may have a different object."""
     with pytest.raises(UsageError, match=names):
         make()
 
@@ -122,7 +122,7 @@ def test_what_depends_on_an_object_needs_a_key(make: Callable[[], Any], names: s
 def test_what_stands_around_a_function_may_be_an_object_but_not_another_for_the_next(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    """As a connection is, which functions made by `create_app()` use."""
+    """A typical case is a connection used by the functions that `create_app()` defines."""
     fresh = Cache(Cluster(), prefix="around:")
 
     def make(shop: Any, key: str | None = None) -> Any:
@@ -186,7 +186,7 @@ def multiplied(factor: int) -> Callable[[Callable[[int], int]], Any]:
 
 
 def test_one_function_in_different_wrappers_needs_a_key() -> None:
-    """They have its name, by functools.wraps, and would have its results."""
+    """`functools.wraps` gives each wrapper the same name, so they would share results."""
     fresh = Cache(Cluster())
     twice: Any = fresh.cached(ttl=1)(multiplied(2)(double))
     assert twice.key(1) == f"{__name__}.double:1"
@@ -201,7 +201,7 @@ def test_one_function_in_different_wrappers_needs_a_key() -> None:
 def test_a_module_may_be_loaded_again_but_has_one_function_of_each_name(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Frameworks take two views of one name, each for its own address."""
+    """Web frameworks allow two views with the same name on different routes."""
     view = "@cache.cached(ttl=1)\ndef view(number: int) -> int:\n    return number\n"
     source = tmp_path / "views_of_a_test.py"
     monkeypatch.syspath_prepend(tmp_path)
@@ -216,7 +216,7 @@ def test_a_module_may_be_loaded_again_but_has_one_function_of_each_name(
 
 
 def test_a_script_may_run_again_after_a_change() -> None:
-    """As it does in Streamlit, with a cache that another module has made."""
+    """Streamlit reruns scripts this way, with a cache created by another module."""
     view = "def view(number):\n    return number\n"
     for source in (view, f"\n{view}"):
         names: dict[str, Any] = {"__name__": "__main__"}

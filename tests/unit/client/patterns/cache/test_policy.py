@@ -1,4 +1,4 @@
-"""When a value is loaded again."""
+"""The policy that decides when a cached value is refreshed."""
 
 import datetime
 import math
@@ -13,7 +13,7 @@ from pycluster.client.patterns.values.envelope import Entry
 
 
 def entry(*, cost_ms: float) -> Entry:
-    """A value that is fresh until 100,000 ms."""
+    """Return an entry that is fresh until 100,000 ms."""
     return Entry(b"", 0, 0, fresh_until_ms=100_000, cost_us=round(cost_ms * 1_000), tags=b"")
 
 
@@ -22,7 +22,7 @@ def test_the_longer_loading_takes_the_earlier_it_begins(left_ms: int) -> None:
     policy, rng, value = Policy.of(100, early=2), random.Random(7), entry(cost_ms=100)
     count = 20_000
     early = sum(policy.wants_refresh(value, 100_000 - left_ms, rng.random()) for _ in range(count))
-    # XFetch: the time before the end is exponential, with beta times the cost as its mean.
+    # XFetch: the refresh lead time is exponentially distributed, with mean beta times the load time.
     assert early / count == pytest.approx(math.exp(-left_ms / 200), abs=0.01)
 
 

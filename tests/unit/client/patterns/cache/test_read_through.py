@@ -1,4 +1,4 @@
-"""Many processes, one cache: one loads, nobody gets what was deleted before he asked, or waits for ever."""
+"""Simulates many processes on one cache: a single load, no stale read after a delete, and no deadlock."""
 
 import random
 
@@ -11,7 +11,9 @@ from pycluster.client.patterns.steps.steps import Sleep, Steps, WaitFor
 
 
 def seeds(count: int) -> pytest.MarkDecorator:
-    """So many runs without grants, and a quarter as many with each server that gives them."""
+    """Parametrize with `count` seeds for the server without grants, and a quarter as many for each other
+    server.
+    """
     runs = [
         (seed, server) for server in SERVERS for seed in range(count if server == "valkey" else count // 4)
     ]
@@ -51,7 +53,7 @@ def test_who_asks_after_a_change_gets_the_change(
     rng = random.Random(seed)
     monkeypatch.setattr(
         shared_reads, "UNSHARED_READS_MAX", rng.choice((0, 1, 16))
-    )  # the others share their looks
+    )  # callers above this limit share their reads
     policy = Policy.of(0.1, stale=0.2, early=rng.choice((0, 1, 50)), load_timeout=1_000)
     world = World(rng, server=server, policy=policy, tagged=tagged, cancelling=rng.choice((0, 0.02)))
     for _ in range(400):
@@ -66,7 +68,7 @@ def test_who_asks_after_a_change_gets_the_change(
 
 @seeds(100)
 def test_callers_of_many_values_wait_for_each_other_and_see_changes(seed: int, server: str) -> None:
-    """Beside callers of one, and some that are cancelled; nobody waits in a circle."""
+    """Batch callers are mixed with single-key callers and cancellations."""
     rng = random.Random(seed)
     policy = Policy.of(0.1, stale=0.2, early=rng.choice((0, 1, 50)), load_timeout=1_000)
     world = World(
@@ -80,7 +82,7 @@ def test_callers_of_many_values_wait_for_each_other_and_see_changes(seed: int, s
     began_ms = world.now_ms
     world.finish()
     assert world.results
-    assert world.now_ms - began_ms < 100_000  # somebody who is waited for in a circle would take 2,000 s
+    assert world.now_ms - began_ms < 100_000  # a deadlock would last 2,000 s
 
 
 @seeds(30)
@@ -102,7 +104,7 @@ def test_callers_that_are_cancelled_hold_nobody_up(seed: int, server: str) -> No
     began_ms = world.now_ms
     world.finish()
     assert world.loading_most == 1
-    assert world.now_ms - began_ms < 100_000  # a load lock that nobody gave back would hold for 1,000 s
+    assert world.now_ms - began_ms < 100_000  # a leaked load lock would last 1,000 s
 
 
 @pytest.mark.parametrize("tagged", [False, True], ids=["plain", "tagged"])

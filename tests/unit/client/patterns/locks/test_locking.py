@@ -1,4 +1,4 @@
-"""What a lock does while its cluster is away; nothing here needs a server."""
+"""Lock behaviour during a cluster outage. These tests need no server."""
 
 import random
 from typing import Any
@@ -26,7 +26,7 @@ def held() -> Held:
 
 
 def refuse(steps: Any) -> Any:
-    """The first step; it meets the outage."""
+    """Fail the first step with a connection error, and return that step."""
     step = next(steps)
     with pytest.raises((StopIteration, ClusterError)):
         steps.throw(REFUSED)
@@ -36,7 +36,7 @@ def refuse(steps: Any) -> Any:
 def test_a_lock_is_left_soon_when_the_cluster_has_died() -> None:
     lock = locking("allow")
     assert refuse(lock.release(held())).budget is NORMAL_BUDGET
-    with pytest.raises(StopIteration):  # the others do not even ask
+    with pytest.raises(StopIteration):  # the circuit breaker is open, so nothing is sent
         next(lock.release(held()))
 
 

@@ -1,4 +1,4 @@
-"""Copies in the process: bounded, and gone when a key that they depend on changes."""
+"""The near cache's local store (size bound, invalidation by key) and its hot key detection."""
 
 import random
 from typing import Any
@@ -63,7 +63,7 @@ def test_the_oldest_copy_that_nobody_reads_makes_room() -> None:
     get(store, "a", 0)
     put(store, ["d"], "d")
     assert [get(store, key, 0) for key in "abcd"] == ["a", MISSING, "c", "d"]
-    put(store, ["e"], "e")  # all were read: the oldest has to go all the same
+    put(store, ["e"], "e")  # all entries were read, but one must still be evicted
     assert len(store) == 3
 
 

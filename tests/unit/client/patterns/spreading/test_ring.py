@@ -1,4 +1,4 @@
-"""Consistent hashing: even shares, and few keys that move."""
+"""Consistent hashing: keys are distributed evenly, and few move when the nodes change."""
 
 from collections import Counter
 
@@ -31,7 +31,7 @@ def test_a_node_that_comes_or_goes_moves_its_own_keys_only() -> None:
 def test_a_ring_is_the_same_whatever_the_order_and_in_every_version() -> None:
     ring, other = Ring("abc"), Ring("cab")
     assert [ring.node(key) for key in KEYS[:500]] == [other.node(key) for key in KEYS[:500]]
-    # Another answer would lose the cache of everybody who updates.
+    # Changing this placement would invalidate every user's cache on upgrade.
     assert "".join(ring.node(key) for key in KEYS[:20]) == "cbbbbacbbbccccbaccaa"
 
 

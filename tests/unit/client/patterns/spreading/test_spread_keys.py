@@ -1,4 +1,4 @@
-"""Copies of hot keys only: made when they are read, gone when the value changes."""
+"""`SpreadKeys` copies hot keys on read, and deletes the copies when the value changes."""
 
 from collections.abc import Callable
 from typing import Any
@@ -13,7 +13,7 @@ from pycluster.runtime import clock
 
 
 class Servers:
-    """Strings, and what is said of hot keys."""
+    """Fake servers that store strings and return a configurable HOTKEYS reply."""
 
     def __init__(self) -> None:
         self.values: dict[Any, Any] = {}

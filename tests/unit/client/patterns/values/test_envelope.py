@@ -1,4 +1,4 @@
-"""The format of stored values, which later versions have to read."""
+"""The storage format of cached values, which future versions must be able to read."""
 
 import os
 

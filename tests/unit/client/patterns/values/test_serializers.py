@@ -1,4 +1,4 @@
-"""Values come back from the cache as they went in, or are refused."""
+"""Serializers either round-trip a value exactly or reject it."""
 
 import datetime
 import decimal
@@ -29,7 +29,7 @@ class Point(NamedTuple):
 
 
 def types(value: Any) -> Any:
-    """The types in a value: 1 and True are equal and yet not the same."""
+    """Return the nested types of a value, to distinguish equal values such as 1 and True."""
     if isinstance(value, dict):
         return {key: types(item) for key, item in value.items()}
     return [type(value), *map(types, value)] if isinstance(value, (list, tuple)) else type(value)
@@ -89,7 +89,7 @@ def test_msgpack_keeps_more_of_pythons_types(value: Any) -> None:
     back = MSGPACK.loads(MSGPACK.dumps(value))
     assert back == value
     assert type(back) is type(value)
-    assert repr(back) == repr(value)  # equal moments may be of different time zones
+    assert repr(back) == repr(value)  # equal datetimes may have different time zones
 
 
 def test_msgpack_refuses_what_it_would_change() -> None:

@@ -1,4 +1,4 @@
-"""What functions return is built again from their annotations; nothing here needs a server."""
+"""Cached results are reconstructed from the function's return annotation. These tests need no server."""
 
 from __future__ import annotations
 
