@@ -67,7 +67,7 @@ def _finished(coroutine: Any) -> Any:
         coroutine.send(None)
     except StopIteration as stop:
         return stop.value
-    raise AssertionError("a blocking client has nothing to wait for")
+    raise AssertionError("the coroutine suspended, which must not happen with a blocking client")
 
 
 class AwaitedPipeline(Awaited):

@@ -59,7 +59,7 @@ class Server:
     def is_up(self) -> bool:
         """Return whether the server responds to PING, even if only with NOAUTH. Fail if it has exited."""
         log = self.log.read_text(errors="replace") if self.process.poll() is not None else ""
-        assert self.process.poll() is None, f"the server ended: {log[-2_000:]}"
+        assert self.process.poll() is None, f"the server exited: {log[-2_000:]}"
         reply = ask(self.address, "PING")
         return reply == b"PONG" or str(reply).startswith("NOAUTH")
 
@@ -124,7 +124,7 @@ class ValkeyCluster:
         for _ in range(4):
             self.servers.append(Server.start(self._directory, *options, "--cluster-port", str(free_port())))
         for server in self.servers:
-            wait_until(server.is_up, "starting a server")
+            wait_until(server.is_up, "the server to start")
         *primaries, replica = self.servers
         for index, server in enumerate(primaries):
             first, last = index * SLOT_COUNT // 3, (index + 1) * SLOT_COUNT // 3 - 1
@@ -134,10 +134,11 @@ class ValkeyCluster:
         for server, other in itertools.permutations(self.servers, 2):
             bus_port = int(ask(other.address, "CONFIG", "GET", "cluster-port")[1])
             assert ask(server.address, "CLUSTER", "MEET", HOST, other.address.port, bus_port) == b"OK"
-        wait_until(lambda: len(_members(primaries[0])) == len(self.servers), "meeting")
+        wait_until(lambda: len(_members(primaries[0])) == len(self.servers), "all servers to join")
         node_id = ask(primaries[0].address, "CLUSTER", "MYID").decode()
         wait_until(
-            lambda: ask(replica.address, "CLUSTER", "REPLICATE", node_id) == b"OK", "knowing the primary"
+            lambda: ask(replica.address, "CLUSTER", "REPLICATE", node_id) == b"OK",
+            "the replica to discover its primary",
         )
         self.wait_until_agreed()
 
@@ -147,7 +148,7 @@ class ValkeyCluster:
         A slot transfer derives its config epoch from one server's view. If it starts before the previous
         transfer has propagated, it may get the same epoch and permanently lose the conflict.
         """
-        wait_until(self._agreed, "agreeing on members, slots and epochs")
+        wait_until(self._agreed, "all servers to agree on members, slots and epochs")
 
     def _agreed(self) -> bool:
         views = [_members(server) for server in self.servers]
@@ -170,7 +171,7 @@ class ValkeyCluster:
         for start, end, primary, *_ in ask(self.address, "CLUSTER", "SLOTS"):
             if start <= slot <= end:
                 return self._server(primary[1])
-        raise AssertionError(f"nobody serves slot {slot}")
+        raise AssertionError(f"no server owns slot {slot}")
 
     def primaries(self) -> list[Server]:
         """Return all primaries, according to the first server."""
@@ -219,7 +220,7 @@ class ValkeyAlone:
         self._options = options
         self.server = Server.start(self._directory, *options)
         try:
-            wait_until(self.server.is_up, "starting a server")
+            wait_until(self.server.is_up, "the server to start")
         except BaseException:
             self.__exit__()
             raise
@@ -232,7 +233,7 @@ class ValkeyAlone:
         """Kill the server and restart it on the same port, without its data."""
         self.server.stop()
         self.server = Server.start(self._directory, *self._options, port=self.address.port)
-        wait_until(self.server.is_up, "starting a server")
+        wait_until(self.server.is_up, "the server to restart")
 
     def __enter__(self) -> Self:
         return self

@@ -6,7 +6,7 @@ def add(first, second):
 
 
 def fail():
-    raise ValueError("as it should")
+    raise ValueError("expected failure")
 
 
 noted: list[int] = []

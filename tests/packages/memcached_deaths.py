@@ -61,7 +61,7 @@ class MendedClient(aiomcache.Client):
         conn.writer.write(raw_command)
         line = await conn.reader.readline()
         if not line.endswith(b"\r\n"):
-            raise ConnectionResetError("the connection ended before the answer")
+            raise ConnectionResetError("the connection closed before the reply")
         return line[:-2]
 
 
@@ -74,7 +74,7 @@ def use_aiomcache(port: int) -> Store:
 CLIENTS = (use_pymemcache, use_several_hosts, use_pylibmc, use_python_memcached, use_aiomcache)
 
 
-def test_clients_of_all_kinds_are_answered_again_soon(cluster: MemcachedCluster) -> None:
+def test_all_memcached_clients_recover_quickly_after_a_failover(cluster: MemcachedCluster) -> None:
     is_over = threading.Event()
     last_answers_s = {connect.__name__: 0.0 for connect in CLIENTS}
 
@@ -101,12 +101,13 @@ def test_clients_of_all_kinds_are_answered_again_soon(cluster: MemcachedCluster)
             # Failover is deliberately delayed if a primary dies within three seconds of starting.
             with cluster.wait_for_replica() as primary:
                 wait_until(
-                    lambda: primary.info("server")["uptime_in_seconds"] > 3, "a primary that has served"
+                    lambda: primary.info("server")["uptime_in_seconds"] > 3,
+                    "the primary to be up for three seconds",
                 )
             cluster.kill_primary()
             cluster.wait_for_replica().close()
             whole_s = time.monotonic()
-            wait_until(lambda: min(last_answers_s.values()) > whole_s, "answers for all clients")
+            wait_until(lambda: min(last_answers_s.values()) > whole_s, "a successful write from every client")
         finally:
             is_over.set()
     longest_s = {name: gap.result() for name, gap in gaps.items()}

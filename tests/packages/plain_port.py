@@ -39,7 +39,7 @@ class PlainPort:
     def kill_owner(self):
         """Kill the primary that serves the port.
 
-        Failover and restart back off when nodes crash in quick succession. To reset the backoff, first
+        Failover and restart back off when nodes crash repeatedly. To reset the backoff, first
         restart the previously killed node and the current primary gracefully.
         """
         with redis.Redis(port=self.port) as client:

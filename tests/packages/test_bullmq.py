@@ -5,7 +5,7 @@ import asyncio
 from bullmq import Queue, Worker
 
 
-def test_jobs_run_now_later_and_again(url):
+def test_bullmq_runs_immediate_delayed_retried_and_prioritized_jobs(url):
     async def work():
         results, done, tries = {}, asyncio.Event(), []
 

@@ -46,7 +46,7 @@ def test_tasks_chords_and_retries(app):
         assert add.apply_async((3, 4), countdown=0.1).get(timeout=60) == 7
 
 
-def test_a_queue_can_be_looked_at_and_emptied(url):
+def test_queue_can_be_inspected_and_purged(url):
     with Celery("shop", broker=url, backend=url) as app, app.connection_for_write() as connection:
         app.send_task("nobody.does.this")
         queue = connection.default_channel.queue_declare("celery", passive=True)

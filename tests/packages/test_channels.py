@@ -7,10 +7,10 @@ from channels_redis.core import RedisChannelLayer
 from channels_redis.pubsub import RedisPubSubChannelLayer
 
 
-@pytest.mark.parametrize("kind", [RedisChannelLayer, RedisPubSubChannelLayer])
-def test_messages_reach_channels_and_groups(url, kind):
+@pytest.mark.parametrize("layer_class", [RedisChannelLayer, RedisPubSubChannelLayer])
+def test_messages_reach_channels_and_groups(url, layer_class):
     async def talk():
-        layer = kind(hosts=[url])
+        layer = layer_class(hosts=[url])
         one, other = await layer.new_channel(), await layer.new_channel()
         await layer.send(one, {"type": "hello", "text": "one"})
         assert await layer.receive(one) == {"type": "hello", "text": "one"}

@@ -40,7 +40,7 @@ def test_values_are_cached(url, name):
     assert cache.get("a") is None
 
 
-def test_django_redis_has_locks_patterns_and_times(url):
+def test_django_redis_supports_locks_key_patterns_and_ttls(url):
     cache = caches["more"]
     with cache.lock("nightly", timeout=10):
         assert not cache.lock("nightly", timeout=10).acquire(blocking=False)

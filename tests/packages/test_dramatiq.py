@@ -50,7 +50,7 @@ def test_actors_groups_and_retries(broker):
     broker.join(add.queue_name)
 
 
-def test_a_rate_limiter_lets_one_in(url):
+def test_concurrent_rate_limiter_admits_one_caller(url):
     limiter = ConcurrentRateLimiter(LimitBackend(url=url), "printer", limit=1)
     with limiter.acquire(raise_on_failure=False) as first, limiter.acquire(raise_on_failure=False) as second:
         assert (first, second) == (True, False)

@@ -8,7 +8,7 @@ from huey.exceptions import TaskLockedException
 
 
 @pytest.mark.parametrize("kind", [RedisHuey, RedisExpireHuey, PriorityRedisExpireHuey])
-def test_tasks_run_now_and_when_they_are_due(url, kind):
+def test_immediate_and_scheduled_tasks_run(url, kind):
     huey = kind("shop", url=url)
 
     @huey.task()
@@ -28,7 +28,7 @@ def test_tasks_run_now_and_when_they_are_due(url, kind):
     assert later.get() == 7
 
 
-def test_a_task_that_is_locked_does_not_run_twice(url):
+def test_task_lock_is_exclusive(url):
     huey = RedisHuey("shop", url=url)
     with huey.lock_task("nightly"), pytest.raises(TaskLockedException), huey.lock_task("nightly"):
         pass

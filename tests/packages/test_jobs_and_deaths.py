@@ -33,7 +33,7 @@ def client(url):
 
 
 @pytest.fixture
-def noted():
+def processed():
     jobs.noted.clear()
     return jobs.noted
 
@@ -49,22 +49,22 @@ def produce(send):
             break
 
 
-def has_done(noted, count):
-    return len(set(noted)) > count
+def has_done(processed, count):
+    return len(set(processed)) > count
 
 
-def kill_owners(server, noted, send):
+def kill_owners(server, processed, send):
     """Kill the primary repeatedly while jobs are being sent and processed."""
     producer = threading.Thread(target=produce, args=(send,), daemon=True)
     producer.start()
     for death in range(DEATHS):
         so_far = death * JOBS // DEATHS
-        wait_until(partial(has_done, noted, so_far), "the jobs before a death")
+        wait_until(partial(has_done, processed, so_far), "enough jobs to finish before the next kill")
         server.kill_owner()
     producer.join()
 
 
-def test_celery_does_them_all_but_what_it_was_being_handed(server, url, client, noted, monkeypatch):
+def test_celery_loses_at_most_one_in_flight_job_per_failover(server, url, client, processed, monkeypatch):
     # redis-py reloads a missing script only once. A failover between its SCRIPT LOAD and its EVALSHA
     # would stop the worker for good, so the worker reconnects after that error too.
     errors = (*Transport.connection_errors, redis.exceptions.NoScriptError)
@@ -73,14 +73,16 @@ def test_celery_does_them_all_but_what_it_was_being_handed(server, url, client, 
     app.conf.update(task_acks_late=True, worker_prefetch_multiplier=1, task_ignore_result=True)
     note = app.task(shared=False)(jobs.note)
     with start_worker(app, perform_ping_check=False, pool="threads", concurrency=2, shutdown_timeout=30):
-        kill_owners(server, noted, note.delay)
+        kill_owners(server, processed, note.delay)
         # Celery pops a job and then records it on the server as unacknowledged. If the connection is lost
         # between the two steps, Celery drops the job.
-        wait_until(lambda: len(set(noted)) >= JOBS - DEATHS and not client.llen("celery"), "the jobs")
+        wait_until(
+            lambda: len(set(processed)) >= JOBS - DEATHS and not client.llen("celery"), "the jobs to finish"
+        )
     app.close()
 
 
-def test_dramatiq_does_them_all(server, url, client, noted):
+def test_dramatiq_loses_no_job_during_failovers(server, url, client, processed):
     broker = RedisBroker(url=url)
     note = dramatiq.actor(broker=broker)(jobs.note)
     worker = dramatiq.Worker(broker, worker_timeout=100, worker_threads=2)
@@ -90,13 +92,13 @@ def test_dramatiq_does_them_all(server, url, client, noted):
         """Count jobs that were delivered to this worker but never received. Another worker will run them."""
         return sum(client.scard(key) for key in client.scan_iter("dramatiq:__acks__*"))
 
-    kill_owners(server, noted, note.send)
-    wait_until(lambda: len(set(noted)) + handed_over() >= JOBS, "the jobs")
+    kill_owners(server, processed, note.send)
+    wait_until(lambda: len(set(processed)) + handed_over() >= JOBS, "the jobs to finish")
     worker.stop()
     broker.close()
 
 
-def test_rq_does_them_all_if_its_workers_are_started_again(server, url, client, noted):
+def test_rq_loses_no_job_during_failovers_if_its_worker_is_restarted(server, url, client, processed):
     class Worker(SimpleWorker):
         death_penalty_class = TimerDeathPenalty  # the signal-based class needs the main thread
 
@@ -127,8 +129,10 @@ def test_rq_does_them_all_if_its_workers_are_started_again(server, url, client, 
     try:
         with redis.Redis.from_url(url) as connection:
             queue = Queue(connection=connection)
-            kill_owners(server, noted, lambda number: queue.enqueue(jobs.note, number, job_id=str(number)))
-        wait_until(lambda: len({*noted} | kept()) == JOBS, "the jobs")
+            kill_owners(
+                server, processed, lambda number: queue.enqueue(jobs.note, number, job_id=str(number))
+            )
+        wait_until(lambda: len({*processed} | kept()) == JOBS, "the jobs to finish")
     finally:
         is_over.set()
     worker.join()

@@ -18,7 +18,7 @@ from pyrate_limiter import Duration, Limiter, Rate, RedisBucket
         strategies.SlidingWindowCounterRateLimiter,
     ],
 )
-def test_limits(url, strategy):
+def test_limits_strategies_enforce_the_limit(url, strategy):
     limiter, limit = strategy(storage.storage_from_string(url)), parse("3/hour")
     assert [limiter.hit(limit, "ada") for _ in range(5)] == [True, True, True, False, False]
     assert limiter.hit(limit, "grace")
@@ -27,13 +27,13 @@ def test_limits(url, strategy):
     assert limiter.test(limit, "ada")
 
 
-def test_pyrate_limiter(url):
+def test_pyrate_limiter_enforces_the_limit(url):
     with redis.Redis.from_url(url) as client:
         limiter = Limiter(RedisBucket.init([Rate(2, Duration.HOUR)], client, "calls"))
         assert [bool(limiter.try_acquire("ada", blocking=False)) for _ in range(3)] == [True, True, False]
 
 
-def test_cashews(url):
+def test_cashews_caches_and_rate_limits(url):
     async def use():
         cache = Cache()
         cache.setup(url)

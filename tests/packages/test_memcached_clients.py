@@ -39,7 +39,7 @@ def port(request: pytest.FixtureRequest) -> Iterator[int]:
 
 
 @pytest.fixture(autouse=True)
-def emptied(port: int) -> None:
+def flush_server(port: int) -> None:
     client = pymemcache.Client(("127.0.0.1", port))
     client.flush_all(noreply=False)
     client.close()
@@ -50,7 +50,7 @@ def host(port: int) -> str:
     return f"127.0.0.1:{port}"
 
 
-def test_pymemcache(port: int) -> None:
+def test_pymemcache_commands_work(port: int) -> None:
     client = pymemcache.Client(("127.0.0.1", port), serde=pickle_serde)
     assert client.set_many(TOGETHER) == []
     assert client.get_many([*TOGETHER, "none"]) == TOGETHER
@@ -75,7 +75,7 @@ def test_pymemcache(port: int) -> None:
         client.get("with blank")
 
 
-def test_a_list_of_hosts_works_as_it_is_as_each_answers_for_every_key(port: int) -> None:
+def test_hash_client_works_because_every_host_serves_every_key(port: int) -> None:
     places = [("127.0.0.1", port), ("localhost", port)]
     client = HashClient(places, use_pooling=True)
     assert client.set_many({f"key{number}": str(number) for number in range(50)}, noreply=False) == []
@@ -84,7 +84,7 @@ def test_a_list_of_hosts_works_as_it_is_as_each_answers_for_every_key(port: int)
 
 
 @pytest.mark.parametrize("binary", [False, True])
-def test_pylibmc(host: str, binary: bool) -> None:
+def test_pylibmc_commands_work(host: str, binary: bool) -> None:
     client = pylibmc.Client([host], binary=binary)
     assert client.set_multi(TOGETHER) == []
     assert client.get_multi([*TOGETHER, "none"]) == TOGETHER
@@ -106,7 +106,7 @@ def test_pylibmc(host: str, binary: bool) -> None:
     assert client.touch("two", 100)
 
 
-def test_python_memcached(host: str) -> None:
+def test_python_memcached_commands_work(host: str) -> None:
     client = memcache.Client([host], cache_cas=True)
     assert client.set_multi(TOGETHER) == []
     assert client.get_multi([*TOGETHER, "none"]) == TOGETHER
@@ -120,7 +120,7 @@ def test_python_memcached(host: str) -> None:
     assert int(stats["curr_items"]) >= 3
 
 
-def test_aiomcache(port: int) -> None:
+def test_aiomcache_commands_work(port: int) -> None:
     async def use() -> None:
         client = aiomcache.Client("127.0.0.1", port)
         assert await client.set(b"key", b"value", exptime=100)
@@ -136,7 +136,7 @@ def test_aiomcache(port: int) -> None:
 
 
 @pytest.mark.parametrize("backend", [PyMemcacheCache, PyLibMCCache])
-def test_djangos_backends(host: str, backend: type[PyMemcacheCache | PyLibMCCache]) -> None:
+def test_django_memcached_backends_work(host: str, backend: type[PyMemcacheCache | PyLibMCCache]) -> None:
     cache = backend(host, {"TIMEOUT": 60})
     cache.set_many(TOGETHER, version=2)
     assert cache.get_many([*TOGETHER, "none"], version=2) == TOGETHER
@@ -158,7 +158,7 @@ def test_djangos_backends(host: str, backend: type[PyMemcacheCache | PyLibMCCach
     cache.close()
 
 
-def test_flask_caching(host: str) -> None:
+def test_flask_caching_memoizes_and_invalidates(host: str) -> None:
     app = Flask(__name__)
     cache = Cache(app, config={"CACHE_TYPE": "MemcachedCache", "CACHE_MEMCACHED_SERVERS": [host]})
     calls = []
@@ -176,7 +176,7 @@ def test_flask_caching(host: str) -> None:
 
 
 @pytest.mark.parametrize("backend", ["pymemcache", "pylibmc", "memcached"])
-def test_dogpile(host: str, port: int, backend: str) -> None:
+def test_dogpile_caches_with_a_distributed_lock(host: str, port: int, backend: str) -> None:
     url = [("127.0.0.1", port) if backend == "pymemcache" else host]
     arguments = {"url": url, "distributed_lock": True}
     region = make_region().configure(f"dogpile.cache.{backend}", expiration_time=60, arguments=arguments)
@@ -193,7 +193,7 @@ def test_dogpile(host: str, port: int, backend: str) -> None:
     assert region.get_multi([*TOGETHER, "none"]) == [*TOGETHER.values(), NO_VALUE]
 
 
-def test_beaker(host: str, tmp_path: object) -> None:
+def test_beaker_caches_and_removes_values(host: str, tmp_path: object) -> None:
     settings = {
         "cache.type": "ext:memcached",
         "cache.url": host,

@@ -55,7 +55,7 @@ class Overflow:
 
     def __enter__(self):
         self._thread.start()
-        wait_until(lambda: self.evicted > 1_000, "an overflow")
+        wait_until(lambda: self.evicted > 1_000, "1,000 evictions")
         return self
 
     def __exit__(self, *exc_info):
@@ -68,7 +68,7 @@ class Overflow:
         return self._client.info("stats")["evicted_keys"]
 
 
-def test_celery_loses_no_job_beside_a_cache_on_another_plain_port(ports):
+def test_celery_loses_no_job_while_another_plain_port_evicts(ports):
     queue, cache = ports
     jobs.noted.clear()
     with Celery("shop", broker=f"redis://localhost:{queue}/0") as app, Overflow(cache) as overflow:
@@ -78,14 +78,14 @@ def test_celery_loses_no_job_beside_a_cache_on_another_plain_port(ports):
         for number in range(JOBS):
             note.delay(number)
         before = overflow.evicted
-        wait_until(lambda: overflow.evicted > before + 5_000, "an overflow")
+        wait_until(lambda: overflow.evicted > before + 5_000, "5,000 more evictions")
         with start_worker(app, perform_ping_check=False, pool="threads", concurrency=2, shutdown_timeout=30):
-            wait_until(lambda: len(jobs.noted) == JOBS, "the jobs")
+            wait_until(lambda: len(jobs.noted) == JOBS, "the jobs to finish")
     assert sorted(jobs.noted) == list(range(JOBS))
     assert overflow.refused == []
 
 
-def test_bullmq_loses_no_job_in_a_server_that_evicts_all_but_its_keys():
+def test_bullmq_loses_no_job_if_its_keys_are_protected_from_eviction():
     async def work(url, overflow):
         done, is_over = [], asyncio.Event()
 
@@ -98,7 +98,7 @@ def test_bullmq_loses_no_job_in_a_server_that_evicts_all_but_its_keys():
         for number in range(JOBS):
             await queue.add("add", {"number": number}, {})
         before = overflow.evicted
-        await asyncio.to_thread(wait_until, lambda: overflow.evicted > before + 5_000, "an overflow")
+        await asyncio.to_thread(wait_until, lambda: overflow.evicted > before + 5_000, "5,000 more evictions")
         worker = Worker("sums", process, {"connection": url})
         await is_over.wait()
         await worker.close()

@@ -4,7 +4,7 @@ import pytest
 from redis.exceptions import LockError, LockNotOwnedError, NoScriptError
 
 
-def test_a_lock_is_held_by_one(client):
+def test_lock_is_exclusive_and_can_be_extended(client):
     with client.lock("report", timeout=10) as lock:
         assert not client.lock("report", timeout=10).acquire(blocking=False)
         assert lock.owned()
@@ -15,7 +15,7 @@ def test_a_lock_is_held_by_one(client):
     assert not client.exists("report")
 
 
-def test_a_lock_that_somebody_else_holds_meanwhile_is_not_released(client):
+def test_release_fails_if_another_client_took_over_the_lock(client):
     lock = client.lock("report", timeout=10)
     lock.acquire()
     client.set("report", "somebody else's token")
@@ -26,7 +26,7 @@ def test_a_lock_that_somebody_else_holds_meanwhile_is_not_released(client):
     assert client.get("report") == "somebody else's token"
 
 
-def test_a_registered_script_is_sent_again_when_the_server_has_forgotten_it(client):
+def test_registered_script_is_reloaded_after_script_flush(client):
     add = client.register_script("return redis.call('INCRBY', KEYS[1], ARGV[1])")
     assert add(keys=["count"], args=[2]) == 2
     client.script_flush()

@@ -27,7 +27,7 @@ def work(connection):
     Worker(["default"], connection=connection).work(burst=True, logging_level="WARNING")
 
 
-def test_a_job_runs_and_its_dependents_after_it(connection):
+def test_dependent_job_runs_after_its_dependency(connection):
     queue = Queue(connection=connection)
     first = queue.enqueue(jobs.add, 1, 2)
     second = queue.enqueue(jobs.add, 3, 4, depends_on=first)
@@ -35,14 +35,14 @@ def test_a_job_runs_and_its_dependents_after_it(connection):
     assert (first.return_value(), second.return_value()) == (3, 7)
 
 
-def test_a_job_that_fails_is_tried_again_and_then_kept(connection):
+def test_failing_job_is_retried_and_moved_to_the_failed_registry(connection):
     job = Queue(connection=connection).enqueue(jobs.fail, retry=Retry(max=2))
     work(connection)
     assert job.get_status() == JobStatus.FAILED
     assert job.id in Queue(connection=connection).failed_job_registry
 
 
-def test_a_job_for_later_is_queued_when_it_is_due(connection):
+def test_scheduled_job_is_enqueued_when_due(connection):
     queue = Queue(connection=connection)
     job = queue.enqueue_in(datetime.timedelta(seconds=-1), jobs.add, 5, 6)
     scheduler = RQScheduler([queue], connection=connection)

@@ -42,7 +42,8 @@ class Visitors:
         """Wait until each service has returned several more responses."""
         before = Counter(self.answers)
         wait_until(
-            lambda: all(self.answers[key] > before[key] + 5 for key in before), "answers of all services"
+            lambda: all(self.answers[key] > before[key] + 5 for key in before),
+            "more responses from all services",
         )
 
     def stop(self):
@@ -51,7 +52,7 @@ class Visitors:
             thread.join()
 
 
-def test_services_go_on_whatever_happens_to_their_cache(monkeypatch):
+def test_services_keep_working_through_cache_startup_failover_and_shutdown(monkeypatch):
     port = free_port()
     monkeypatch.setenv("CLUSTER", f"redis://127.0.0.1:{port}")
     from packages.services import blog, shop, worker
@@ -65,7 +66,7 @@ def test_services_go_on_whatever_happens_to_their_cache(monkeypatch):
         visitors.send("shop", lambda: browser.get("/products/7").status_code)
         visitors.send("blog", lambda: Client().get("/articles/1").json()["title"])
         visitors.send("blog", lambda: Client().get("/readers").status_code)
-        wait_until(lambda: len(visitors.answers) == 4, "answers without a cache")
+        wait_until(lambda: len(visitors.answers) == 4, "responses before the cache has started")
 
         jobs = threading.Thread(target=worker.work, args=(20,))
         jobs.start()

@@ -27,7 +27,7 @@ KINDS = [
 
 @settings(max_examples=100)
 @given(
-    said=st.lists(
+    messages=st.lists(
         st.tuples(
             st.sampled_from(PEERS),
             st.sampled_from(KINDS).flatmap(instances),
@@ -36,7 +36,7 @@ KINDS = [
         max_size=20,
     )
 )
-def test_a_host_goes_on_whatever_others_say(said: list[tuple[str, object, int]]) -> None:
+def test_host_survives_arbitrary_peer_messages(messages: list[tuple[str, object, int]]) -> None:
     hosts = tuple(HostRecord(host_id=host_id) for host_id in (HOST_ID, *PEERS))
     voters = (HOST_ID, *PEERS)
     cluster_map = attrs.evolve(planned_cluster_map(), hosts=hosts, voters=voters, previous_voters=voters)
@@ -44,7 +44,7 @@ def test_a_host_goes_on_whatever_others_say(said: list[tuple[str, object, int]])
         initial_state(cluster_map, HOST_ID), FailoverRules(node_timeout_ms=2_000), random.Random(1), now_ms=0
     )
     now_ms = 0
-    for sender, message, passed_ms in said:
+    for sender, message, passed_ms in messages:
         now_ms += passed_ms
         host.handle_message(sender, message, now_ms=now_ms)
         while (step := host.poll_step()) is not None:

@@ -77,7 +77,7 @@ def cost(shard: WeightedShard, costs: Sequence[int]) -> int:
 
 @given(clusters())
 @settings(max_examples=25)
-def test_each_shard_gets_its_share_and_no_plan_moves_fewer_slots(shards: list[WeightedShard]) -> None:
+def test_rebalance_meets_each_quota_and_moves_the_fewest_slots(shards: list[WeightedShard]) -> None:
     transfers = rebalance(shards)
     result = after(shards, transfers)
     weights = sum(shard.weight for shard in shards)
@@ -102,9 +102,7 @@ def test_the_order_of_the_shards_does_not_matter(shards: list[WeightedShard], se
 
 @given(clusters(least=2), st.integers(1, 5))
 @settings(max_examples=25)
-def test_a_shard_that_leaves_gives_all_and_the_others_keep_theirs(
-    shards: list[WeightedShard], leaving: int
-) -> None:
+def test_drain_moves_only_the_slots_of_the_drained_shards(shards: list[WeightedShard], leaving: int) -> None:
     shards = [attrs.evolve(shard, weight=1.0) for shard in shards]
     gone = [shard.shard_id for shard in shards[: min(leaving, len(shards) - 1)]]
     result = after(shards, transfers := plan_drain(shards, gone))
@@ -120,7 +118,7 @@ def test_a_shard_that_leaves_gives_all_and_the_others_keep_theirs(
 
 @given(clusters(least=2), st.integers(0, 99))
 @settings(max_examples=15)
-def test_costs_get_more_even_and_never_less(shards: list[WeightedShard], seed: int) -> None:
+def test_cost_based_rebalance_never_increases_the_imbalance(shards: list[WeightedShard], seed: int) -> None:
     rng = random.Random(seed)
     shards = [attrs.evolve(shard, weight=1.0) for shard in shards]
     costs = [rng.choice([1, 1, 2, 5, 40]) for _ in range(SLOT_COUNT)]
@@ -132,7 +130,7 @@ def test_costs_get_more_even_and_never_less(shards: list[WeightedShard], seed: i
     assert rebalance(result, costs) == ()
 
 
-def test_three_shards_that_become_five_give_the_new_ones_what_they_have_too_much_of() -> None:
+def test_scaling_from_three_to_five_shards_moves_only_surplus_slots() -> None:
     shards = even_shards(3, empty=2)
     transfers = rebalance(shards)
     assert sum(transfer.slot_count for transfer in transfers) == SLOT_COUNT * 2 // 5
@@ -141,7 +139,7 @@ def test_three_shards_that_become_five_give_the_new_ones_what_they_have_too_much
     assert sum(len(shard.slots) for shard in after(shards, transfers)) <= 3 + 4
 
 
-def test_a_hot_slot_moves_by_itself_to_who_has_least() -> None:
+def test_hot_slot_moves_alone_to_the_least_loaded_shard() -> None:
     costs = [1] * SLOT_COUNT
     costs[100] = costs[200] = SLOT_COUNT
     transfers = rebalance(even_shards(2), costs, tolerance=0.02)
@@ -149,14 +147,14 @@ def test_a_hot_slot_moves_by_itself_to_who_has_least() -> None:
     assert transfers[0].slot_count == 1
 
 
-def test_what_is_nearly_even_stays_as_it_is() -> None:
+def test_imbalance_within_the_tolerance_moves_nothing() -> None:
     costs = [1] * SLOT_COUNT
     costs[0] = 150
     assert rebalance(even_shards(2), costs, tolerance=0.02) == ()
     assert rebalance(even_shards(2), costs) != ()
 
 
-def test_somebody_has_to_have_the_slots() -> None:
+def test_plan_without_a_recipient_shard_is_rejected() -> None:
     with pytest.raises(NoRecipientError):
         rebalance([attrs.evolve(shard, weight=0.0) for shard in even_shards(3)])
     with pytest.raises(NoRecipientError):

@@ -25,8 +25,8 @@ def loads(shards: list[ShardPlacement], leaders: dict[str, str]) -> Counter[str]
     st.lists(st.lists(st.sampled_from("abcd"), min_size=1, max_size=3, unique=True), min_size=1, max_size=6)
 )
 @settings(max_examples=60)
-def test_no_other_choice_is_more_even(places: list[list[str]]) -> None:
-    shards = [shard(number, *hosts) for number, hosts in enumerate(places)]
+def test_balancing_minimizes_the_maximum_primaries_per_host(placements: list[list[str]]) -> None:
+    shards = [shard(number, *hosts) for number, hosts in enumerate(placements)]
     changed = balance_primaries(shards)
     assert all(node_id != each.primary for each in shards if (node_id := changed.get(each.shard_id)))
     least = min(
@@ -37,11 +37,11 @@ def test_no_other_choice_is_more_even(places: list[list[str]]) -> None:
     assert balance_primaries(shards[::-1]) == changed
 
 
-def test_after_a_failover_one_hand_over_is_enough() -> None:
+def test_one_switchover_restores_balance_after_a_failover() -> None:
     shards = [shard(1, "a", "b"), shard(2, "a", "b"), shard(3, "a", "c"), shard(4, "c", "b")]
     assert len(balance_primaries(shards)) == 1
 
 
-def test_what_is_even_or_on_one_host_stays() -> None:
+def test_balanced_or_single_host_placement_is_unchanged() -> None:
     assert balance_primaries([shard(1, "a", "b"), shard(2, "b", "a"), shard(3, "a", "b")]) == {}
     assert balance_primaries([shard(1, "a", "a"), shard(2, "a", "a")]) == {}

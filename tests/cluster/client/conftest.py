@@ -40,7 +40,7 @@ def address(request: pytest.FixtureRequest) -> tuple[str, int]:
 def scripted(address: tuple[str, int]) -> tuple[str, int]:
     """Like `address`, but skips the test if the server does not support scripts."""
     if str(ask(address, "EVAL", "return 1", 0)).startswith("ERR unknown command"):
-        pytest.skip("this server has no EVAL")
+        pytest.skip("this server does not support EVAL")
     return address
 
 

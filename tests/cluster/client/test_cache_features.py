@@ -24,7 +24,7 @@ class User:
     friends: list[User]
 
 
-def test_typed_results_are_of_their_class_from_the_cache_too(address: tuple[str, int]) -> None:
+def test_cache_hit_returns_an_instance_of_the_annotated_type(address: tuple[str, int]) -> None:
     with Cluster(*address) as cluster, NearCache(cluster, hot_reads=0) as near:
         cache, calls = Cache(cluster, near=near, prefix="typed:"), []
 
@@ -46,7 +46,7 @@ def test_typed_results_are_of_their_class_from_the_cache_too(address: tuple[str,
         assert caught.value.value is odd
 
 
-def test_typed_results_of_functions_that_are_not_decorated(address: tuple[str, int]) -> None:
+def test_get_or_load_uses_the_return_annotation_of_the_loader(address: tuple[str, int]) -> None:
     def load() -> User | None:
         return User(1, [])
 
@@ -70,7 +70,7 @@ def returning(user: User) -> Callable[[], User]:
     return function
 
 
-def test_many_values_are_loaded_by_one_call(address: tuple[str, int]) -> None:
+def test_get_or_load_many_loads_all_misses_in_one_call(address: tuple[str, int]) -> None:
     with Cluster(*address) as cluster:
         cache, asked = Cache(cluster, prefix="many:"), []
 
@@ -95,7 +95,7 @@ def test_many_values_are_loaded_by_one_call(address: tuple[str, int]) -> None:
         assert cache.get_or_load("7", lambda: 7, 60) == 7
 
 
-def test_many_callers_who_miss_the_same_values_load_each_once(address: tuple[str, int]) -> None:
+def test_concurrent_batch_misses_load_each_key_once(address: tuple[str, int]) -> None:
     """The threads use two clients, to simulate two processes."""
     with Cluster(*address) as cluster, Cluster(*address) as other, ThreadPoolExecutor(12) as pool:
         caches = [Cache(one, prefix="storm:") for one in (cluster, other)]
@@ -121,7 +121,9 @@ def test_many_callers_who_miss_the_same_values_load_each_once(address: tuple[str
         assert caches[0].get_or_load_many([9], load, 60) == {9: 9}
 
 
-def test_the_error_of_a_load_reaches_those_who_asked_for_all_of_its_values(address: tuple[str, int]) -> None:
+def test_batch_load_error_is_shared_only_with_callers_that_requested_all_its_keys(
+    address: tuple[str, int],
+) -> None:
     with Cluster(*address) as cluster, ThreadPoolExecutor(3) as pool:
         cache, loading, asked = Cache(cluster, prefix="partly:"), threading.Event(), []
 
@@ -142,7 +144,7 @@ def test_the_error_of_a_load_reaches_those_who_asked_for_all_of_its_values(addre
         assert [1] in asked
 
 
-def test_stale_values_of_many_are_returned_while_they_are_loaded_again(address: tuple[str, int]) -> None:
+def test_get_or_load_many_serves_old_values_if_the_refresh_fails(address: tuple[str, int]) -> None:
     with Cluster(*address) as cluster:
         cache, answers = Cache(cluster, prefix="stale:"), iter([1, ZeroDivisionError(), 2])
 
@@ -164,7 +166,7 @@ def test_stale_values_of_many_are_returned_while_they_are_loaded_again(address: 
         assert values(60, ahead=50) == {1: 2, 2: 2}
 
 
-def test_a_loader_may_ask_for_what_it_is_loading(address: tuple[str, int]) -> None:
+def test_batch_loader_can_recursively_request_keys_it_is_loading(address: tuple[str, int]) -> None:
     with Cluster(*address) as cluster:
         cache = Cache(cluster, prefix="nested:")
 
@@ -179,7 +181,7 @@ def test_a_loader_may_ask_for_what_it_is_loading(address: tuple[str, int]) -> No
         assert cache.get("3") == 3
 
 
-def test_what_is_deleted_while_many_are_loaded_is_not_kept(address: tuple[str, int]) -> None:
+def test_key_deleted_during_a_batch_load_is_not_cached(address: tuple[str, int]) -> None:
     with Cluster(*address) as cluster:
         cache = Cache(cluster, prefix="deleted:")
 
@@ -191,7 +193,7 @@ def test_what_is_deleted_while_many_are_loaded_is_not_kept(address: tuple[str, i
         assert (cache.get("1"), cache.get("2")) == (None, 2)
 
 
-def test_a_value_decides_how_long_it_is_kept(address: tuple[str, int]) -> None:
+def test_keep_callback_sets_the_ttl_per_result(address: tuple[str, int]) -> None:
     with Cluster(*address) as cluster:
         cache, calls = Cache(cluster, prefix="keep:"), []
 
@@ -209,7 +211,7 @@ def test_a_value_decides_how_long_it_is_kept(address: tuple[str, int]) -> None:
         assert (cache.counts.hits, cache.counts.misses, cache.counts.without) == (2, 4, 0)
 
 
-def test_a_cache_that_is_off_needs_no_server() -> None:
+def test_disabled_cache_needs_no_server() -> None:
     cluster = Cluster("127.0.0.1", 1)
     cache, calls = Cache(cluster, enabled=False), []
 
@@ -228,7 +230,7 @@ def test_a_cache_that_is_off_needs_no_server() -> None:
 
 
 @pytest.mark.parametrize("backend", ["trio", "asyncio"])
-def test_tasks_can_do_the_same(address: tuple[str, int], backend: str) -> None:
+def test_async_cache_supports_batch_loads_and_disabling(address: tuple[str, int], backend: str) -> None:
     async def play() -> None:
         async with AsyncCluster(*address) as cluster:
             cache, asked = AsyncCache(cluster, prefix=f"many:{backend}:"), []

@@ -49,7 +49,7 @@ def _process(address: tuple[str, int], key: str, threads: int, start: Any) -> No
         cluster.execute("RPUSH", f"{key}:results", *results)
 
 
-def test_misses_of_many_threads_in_several_processes_are_one_load(address: tuple[str, int]) -> None:
+def test_concurrent_misses_across_threads_and_processes_load_once(address: tuple[str, int]) -> None:
     forked = multiprocessing.get_context("fork")
     start = forked.Barrier(3)
     workers = [forked.Process(target=_process, args=(tuple(address), "once", 40, start)) for _ in range(3)]
@@ -62,7 +62,7 @@ def test_misses_of_many_threads_in_several_processes_are_one_load(address: tuple
         assert cluster.execute("LRANGE", "once:results", 0, -1) == [b"1"] * 120
 
 
-def test_a_function_keeps_its_results_by_argument_until_they_are_invalid(address: tuple[str, int]) -> None:
+def test_results_are_cached_per_argument_until_invalidated(address: tuple[str, int]) -> None:
     with Cluster(*address, decode_responses=True) as cluster:
         cache = Cache(cluster, prefix="store:", serializer=MSGPACK)
         calls = []
@@ -73,7 +73,7 @@ def test_a_function_keeps_its_results_by_argument_until_they_are_invalid(address
             calls.append(user)
             return (user, full) if user else None
 
-        assert profile.__doc__ == "Somebody's profile."
+        assert profile.__doc__ == "Return a user's profile."
         assert [profile(1), profile(1, full=False), profile(1, full=True), profile(0), profile(0)] == [
             (1, False),
             (1, False),
@@ -94,7 +94,7 @@ def test_a_function_keeps_its_results_by_argument_until_they_are_invalid(address
 
 
 @pytest.mark.parametrize("backend", BACKENDS)
-def test_tasks_share_a_load_and_one_that_is_cancelled_passes_it_on(
+def test_waiting_task_takes_over_a_shared_load_when_the_loader_is_cancelled(
     address: tuple[str, int], backend: str
 ) -> None:
     async def play() -> None:
@@ -130,7 +130,7 @@ def test_tasks_share_a_load_and_one_that_is_cancelled_passes_it_on(
     anyio.run(play, backend=backend)
 
 
-def test_what_a_loader_raises_reaches_everybody_and_is_not_kept(address: tuple[str, int]) -> None:
+def test_loader_exception_reaches_all_waiters_and_is_not_cached(address: tuple[str, int]) -> None:
     with Cluster(*address) as cluster:
         cache = Cache(cluster)
         answers = iter([NothingThereError("a"), "there"])
@@ -155,7 +155,7 @@ def test_what_a_loader_raises_reaches_everybody_and_is_not_kept(address: tuple[s
         assert cache.get_or_load("raising", load, 60) == "there"
 
 
-def test_errors_that_mean_absent_are_remembered(address: tuple[str, int]) -> None:
+def test_absent_errors_are_cached_for_absent_ttl(address: tuple[str, int]) -> None:
     with Cluster(*address) as cluster:
         calls = []
 
@@ -171,7 +171,7 @@ def test_errors_that_mean_absent_are_remembered(address: tuple[str, int]) -> Non
         assert 29_000 < cluster.pttl(find.key("ada")) <= 30_000
 
 
-def test_subclasses_of_absent_errors_are_remembered_with_their_attributes(
+def test_subclasses_of_absent_errors_are_cached_with_their_attributes(
     address: tuple[str, int], caplog: pytest.LogCaptureFixture
 ) -> None:
     with Cluster(*address) as cluster:
@@ -193,7 +193,7 @@ def test_subclasses_of_absent_errors_are_remembered_with_their_attributes(
         assert caplog.records == []
 
 
-def test_an_exception_that_cannot_be_stored_is_raised_where_it_happened(address: tuple[str, int]) -> None:
+def test_unserializable_exception_is_raised_intact_in_each_process(address: tuple[str, int]) -> None:
     """Applies to the loading client and to a waiting client, with and without `absent_errors`."""
     failing = threading.Event()
 
@@ -218,7 +218,7 @@ def test_an_exception_that_cannot_be_stored_is_raised_where_it_happened(address:
             assert first.result()
 
 
-def test_what_cannot_be_stored_is_an_error_that_has_the_value(address: tuple[str, int]) -> None:
+def test_unserializable_result_raises_an_error_that_carries_the_value(address: tuple[str, int]) -> None:
     with Cluster(*address) as cluster:
         cache = Cache(cluster)
         with pytest.raises(SerializationError, match="set cannot be cached") as caught:
@@ -227,7 +227,7 @@ def test_what_cannot_be_stored_is_an_error_that_has_the_value(address: tuple[str
         assert cache.get_or_load("set", lambda: [1], 60) == [1]  # the load lock was released
 
 
-def test_what_others_wrote_is_loaded_again(
+def test_value_in_a_foreign_format_is_reloaded(
     address: tuple[str, int], caplog: pytest.LogCaptureFixture
 ) -> None:
     with Cluster(*address) as cluster:
@@ -236,10 +236,10 @@ def test_what_others_wrote_is_loaded_again(
             cluster.set("foreign", foreign)
             assert cache.get_or_load("foreign", lambda: 1, 60) == 1
             assert cache.get("foreign") == 1
-        assert [record.message.split(": ")[0] for record in caplog.records] == ["foreign is loaded again"] * 3
+        assert [record.message.split(": ")[0] for record in caplog.records] == ["reloading foreign"] * 3
 
 
-def test_a_list_under_a_values_name_stays_and_the_loader_is_called(
+def test_key_of_the_wrong_type_is_preserved_and_bypasses_the_cache(
     address: tuple[str, int], caplog: pytest.LogCaptureFixture
 ) -> None:
     with Cluster(*address) as cluster:
@@ -256,7 +256,7 @@ def test_a_list_under_a_values_name_stays_and_the_loader_is_called(
         assert len([one for one in caplog.records if "typed:1" in one.message]) == 3
 
 
-def test_a_loader_that_hangs_holds_others_up_for_its_time_only(address: tuple[str, int]) -> None:
+def test_hung_loader_blocks_other_callers_only_until_the_load_timeout(address: tuple[str, int]) -> None:
     with Cluster(*address) as cluster:
         cache, started, end = Cache(cluster), threading.Event(), threading.Event()
 
@@ -278,7 +278,7 @@ def test_a_loader_that_hangs_holds_others_up_for_its_time_only(address: tuple[st
 
 
 @pytest.mark.parametrize("backend", BACKENDS)
-def test_an_async_loader_that_hangs_is_cancelled(address: tuple[str, int], backend: str) -> None:
+def test_hung_async_loader_is_cancelled(address: tuple[str, int], backend: str) -> None:
     async def play() -> None:
         async with AsyncCluster(*address) as cluster:
             cache = AsyncCache(cluster, prefix=backend)
@@ -293,7 +293,7 @@ async def _soon(value: int) -> int:
     return value
 
 
-def test_a_stale_value_is_returned_while_one_caller_loads_it_again(address: tuple[str, int]) -> None:
+def test_stale_value_is_served_during_the_background_refresh(address: tuple[str, int]) -> None:
     with Cluster(*address) as cluster, Cache(cluster) as cache:
         end = threading.Event()
         calls: list[int] = []
@@ -306,14 +306,14 @@ def test_a_stale_value_is_returned_while_one_caller_loads_it_again(address: tupl
             return len(calls)
 
         assert count() == 1
-        wait_until(lambda: count() == 1 and len(calls) == 2, "the value getting stale")
+        wait_until(lambda: count() == 1 and len(calls) == 2, "the value to become stale")
         assert [count() for _ in range(20)] == [1] * 20
         end.set()
         wait_until(lambda: count() > 1, "the new value")
     assert not [thread for thread in threading.enumerate() if thread.name.startswith("pycluster-cache")]
 
 
-def test_a_value_that_cannot_be_loaded_again_is_used_to_its_end(address: tuple[str, int]) -> None:
+def test_old_value_is_served_if_refresh_ahead_fails(address: tuple[str, int]) -> None:
     with Cluster(*address) as cluster:
         cache = Cache(cluster)
         answers = iter([1])
@@ -327,7 +327,7 @@ def _fail() -> int:
     raise NothingThereError
 
 
-def test_without_a_cluster_functions_are_called(caplog: pytest.LogCaptureFixture) -> None:
+def test_cache_calls_the_loader_directly_during_an_outage(caplog: pytest.LogCaptureFixture) -> None:
     with ValkeyAlone() as valkey, Cluster(*valkey.address, timeout_s=5, retries_max=0) as cluster:
         cache = Cache(cluster)
         assert cache.get_or_load("a", lambda: 1, 60, tags=["t"]) == 1
@@ -338,16 +338,16 @@ def test_without_a_cluster_functions_are_called(caplog: pytest.LogCaptureFixture
             cache.invalidate("t")  # a failed invalidation must raise
 
 
-def test_a_function_needs_the_cache_of_its_kind(address: tuple[str, int]) -> None:
-    with Cluster(*address) as cluster, pytest.raises(UsageError, match="needs an AsyncCache"):
+def test_mixing_sync_and_async_functions_caches_or_clients_is_rejected(address: tuple[str, int]) -> None:
+    with Cluster(*address) as cluster, pytest.raises(UsageError, match="use AsyncCache instead"):
         Cache(cluster).cached(60)(_soon)
-    with pytest.raises(UsageError, match="a Cluster is needed here, not AsyncCluster"):
+    with pytest.raises(UsageError, match="expected a Cluster, got AsyncCluster"):
         Cache(AsyncCluster(*address))  # type: ignore[arg-type]
-    with pytest.raises(UsageError, match="needs a Cache"):
+    with pytest.raises(UsageError, match="use Cache instead"):
         AsyncCache(AsyncCluster(*address)).cached(60)(_fail)  # type: ignore[arg-type]
 
 
-def test_a_value_of_many_megabytes_lies_in_several_keys(address: tuple[str, int]) -> None:
+def test_large_value_is_split_across_several_keys(address: tuple[str, int]) -> None:
     with Cluster(*address) as cluster:
         cache = Cache(cluster, compress_above=None)
         value = bytes(range(256)) * 4 * 1024 * 3
@@ -361,7 +361,7 @@ def test_a_value_of_many_megabytes_lies_in_several_keys(address: tuple[str, int]
 
 
 @pytest.mark.skipif(shutil.which("redis-server") is None, reason="redis-server is not installed")
-def test_servers_that_cannot_compare_run_a_script_instead(tmp_path: Path) -> None:
+def test_server_without_conditional_set_falls_back_to_a_script(tmp_path: Path) -> None:
     port = free_port()
     command = [
         "redis-server",
@@ -376,12 +376,14 @@ def test_servers_that_cannot_compare_run_a_script_instead(tmp_path: Path) -> Non
     ]
     with subprocess.Popen(command, stdout=subprocess.DEVNULL) as redis:
         try:
-            wait_until(lambda: ask(("127.0.0.1", port), "PING") == b"PONG", "starting redis-server")
+            wait_until(lambda: ask(("127.0.0.1", port), "PING") == b"PONG", "redis-server to start")
             with Cluster("127.0.0.1", port) as cluster:
                 cache = Cache(cluster)
                 assert cache.get_or_load("a", lambda: 1, 60, refresh_ahead=59.999, tags=["t"]) == 1
                 again = functools.partial(cache.get_or_load, "a", lambda: 2, 60, tags=["t"])
-                wait_until(lambda: again(refresh_ahead=59.999) == 2, "a value that is a millisecond old")
+                wait_until(
+                    lambda: again(refresh_ahead=59.999) == 2, "the value to be refreshed ahead of expiry"
+                )
                 cache.invalidate("t")
                 assert cache.get_or_load("a", lambda: 3, 60, tags=["t"]) == 3
                 with pytest.raises(NothingThereError):
@@ -391,7 +393,7 @@ def test_servers_that_cannot_compare_run_a_script_instead(tmp_path: Path) -> Non
             redis.kill()
 
 
-def test_a_child_does_not_wait_for_what_its_parent_was_loading(address: tuple[str, int]) -> None:
+def test_forked_child_does_not_join_the_in_flight_load_of_its_parent(address: tuple[str, int]) -> None:
     with Cluster(*address) as cluster, ThreadPoolExecutor(1) as pool:
         cache, started, end = Cache(cluster), threading.Event(), threading.Event()
 
@@ -428,7 +430,7 @@ class Shop:
         return [self.number, page]
 
 
-def test_methods_are_cached_by_what_their_key_names(address: tuple[str, int]) -> None:
+def test_methods_are_cached_by_their_key_template(address: tuple[str, int]) -> None:
     with Cluster(*address) as cluster:
         decorate = Cache(cluster).cached(ttl=60, key="shop:{self.number}:{page}", tags=["shop:{self.number}"])
 
@@ -440,10 +442,14 @@ def test_methods_are_cached_by_what_their_key_names(address: tuple[str, int]) ->
         assert [first.calls, same.calls, other.calls] == [1, 0, 1]
         first.items.invalidate()
         assert same.items() == [1, 1]
-        assert (same.calls, first.items.key(5), Cached.items.__doc__) == (1, "shop:1:5", "What is sold.")
+        assert (same.calls, first.items.key(5), Cached.items.__doc__) == (
+            1,
+            "shop:1:5",
+            "List the items for sale.",
+        )
 
 
-def test_who_waits_for_another_process_leaves_connections_to_commands(address: tuple[str, int]) -> None:
+def test_waiting_for_a_remote_load_does_not_exhaust_the_connection_pool(address: tuple[str, int]) -> None:
     with Cluster(*address, pool_size_max=2) as cluster, Cluster(*address) as other:
         started, end = threading.Event(), threading.Event()
 
@@ -458,7 +464,7 @@ def test_who_waits_for_another_process_leaves_connections_to_commands(address: t
             wait_until(lambda: all(other.exists(f"busy{n}") for n in range(10)), "all load locks")
             cache = Cache(cluster)
             waiting = [pool.submit(cache.get_or_load, f"busy{n}", lambda: 2, 60) for n in range(10)]
-            wait_until(lambda: len(cache._read_through.flights) == 10, "all waiting")
+            wait_until(lambda: len(cache._read_through.flights) == 10, "all callers to be waiting")
             began_s = time.monotonic()
             for _ in range(20):
                 cluster.ping()

@@ -46,7 +46,7 @@ def resolve_to(monkeypatch: pytest.MonkeyPatch, *ports: int) -> None:
     monkeypatch.setattr(socket, "getaddrinfo", getaddrinfo)
 
 
-def test_a_silent_address_does_not_keep_the_client_from_the_next(
+def test_unresponsive_address_does_not_block_connecting_to_the_next(
     shell: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def scenario(client: Any) -> None:
@@ -59,7 +59,7 @@ def test_a_silent_address_does_not_keep_the_client_from_the_next(
         shells.run(shell, scenario, (NAME, 1))
 
 
-def test_an_address_that_refuses_is_passed_over_at_once(shell: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_refused_address_is_skipped_immediately(shell: str, monkeypatch: pytest.MonkeyPatch) -> None:
     async def scenario(client: Any) -> None:
         assert await client.get("k") == b"v"
 
@@ -71,7 +71,7 @@ def test_an_address_that_refuses_is_passed_over_at_once(shell: str, monkeypatch:
 
 
 @pytest.mark.parametrize("name", [NAME, "no..name"])
-def test_without_an_address_that_answers_the_error_comes_in_time(
+def test_connect_fails_within_the_timeout_if_no_address_responds(
     shell: str, name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def scenario(client: Any) -> None:
@@ -87,7 +87,7 @@ def test_without_an_address_that_answers_the_error_comes_in_time(
         shells.run(shell, scenario, (name, 1), connect_timeout_s=0.3)
 
 
-def test_families_take_turns() -> None:
+def test_address_families_are_interleaved() -> None:
     def info(family: socket.AddressFamily, host: str) -> AddressInfo:
         return family, socket.SOCK_STREAM, 6, "", (host, 1)
 

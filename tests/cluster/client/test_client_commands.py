@@ -22,7 +22,7 @@ from pycluster.client.errors import (
 from pycluster.client.protocol.command_table import BUILT_IN, Access
 
 
-def test_strings_behave_as_their_docstrings_say(shell: str, address: tuple[str, int]) -> None:
+def test_string_commands_return_their_documented_results(shell: str, address: tuple[str, int]) -> None:
     async def scenario(client: Any) -> None:
         key = f"strings:{shell}"
         await client.delete(key)
@@ -50,7 +50,7 @@ def test_strings_behave_as_their_docstrings_say(shell: str, address: tuple[str, 
     shells.run(shell, scenario, address)
 
 
-def test_keys_behave_as_their_docstrings_say(shell: str, address: tuple[str, int]) -> None:
+def test_key_commands_return_their_documented_results(shell: str, address: tuple[str, int]) -> None:
     async def scenario(client: Any) -> None:
         key, other = f"{{keys:{shell}}}a", f"{{keys:{shell}}}b"
         await client.delete(key, other)
@@ -82,9 +82,7 @@ def test_keys_behave_as_their_docstrings_say(shell: str, address: tuple[str, int
     shells.run(shell, scenario, address)
 
 
-def test_many_keys_are_spread_over_all_nodes_and_come_back_in_order(
-    shell: str, address: tuple[str, int]
-) -> None:
+def test_multi_key_commands_span_all_nodes_and_preserve_order(shell: str, address: tuple[str, int]) -> None:
     async def scenario(client: Any) -> None:
         values = {f"many:{shell}:{number}": str(number).encode() for number in range(300)}
         assert await client.mset(values) is None
@@ -101,7 +99,7 @@ def test_many_keys_are_spread_over_all_nodes_and_come_back_in_order(
     shells.run(shell, scenario, address)
 
 
-def test_replies_are_text_when_asked_for(shell: str, address: tuple[str, int]) -> None:
+def test_decode_responses_returns_str(shell: str, address: tuple[str, int]) -> None:
     async def scenario(client: Any) -> None:
         key = f"text:{shell}"
         await client.set(key, "é")
@@ -115,7 +113,7 @@ def test_replies_are_text_when_asked_for(shell: str, address: tuple[str, int]) -
     shells.run(shell, scenario, address, decode_responses=True)
 
 
-def test_a_dump_stays_bytes(shell: str, valkey_cluster: ValkeyCluster) -> None:
+def test_dump_returns_bytes_despite_decode_responses(shell: str, valkey_cluster: ValkeyCluster) -> None:
     async def scenario(client: Any) -> None:
         key = f"dump:{shell}"
         assert await client.dump(f"{key}:none") is None
@@ -126,9 +124,7 @@ def test_a_dump_stays_bytes(shell: str, valkey_cluster: ValkeyCluster) -> None:
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
-def test_any_command_can_be_executed_by_its_words(
-    shell: str, valkey_cluster: ValkeyCluster, protocol: int
-) -> None:
+def test_execute_runs_arbitrary_commands(shell: str, valkey_cluster: ValkeyCluster, protocol: int) -> None:
     async def scenario(client: Any) -> None:
         key = f"words:{shell}:{protocol}"
         await client.execute("DEL", key)
@@ -150,9 +146,7 @@ def test_any_command_can_be_executed_by_its_words(
     shells.run(shell, scenario, valkey_cluster.address, protocol=protocol)
 
 
-def test_a_command_with_keys_in_odd_places_is_routed_by_the_server(
-    shell: str, valkey_cluster: ValkeyCluster
-) -> None:
+def test_unknown_key_positions_are_queried_from_the_server(shell: str, valkey_cluster: ValkeyCluster) -> None:
     async def scenario(client: Any) -> None:
         # MIGRATE is not in the built-in command table, so the client must query the server for its key.
         for number in range(20):
@@ -162,7 +156,7 @@ def test_a_command_with_keys_in_odd_places_is_routed_by_the_server(
     shells.run(shell, scenario, valkey_cluster.address)
 
 
-def test_a_command_can_be_sent_to_one_node_or_to_all(shell: str, valkey_cluster: ValkeyCluster) -> None:
+def test_command_can_target_one_node_or_all_nodes(shell: str, valkey_cluster: ValkeyCluster) -> None:
     async def scenario(client: Any) -> None:
         await client.connect()
         assert client.primary_of("board") == valkey_cluster.owner(key_slot(b"board")).address
@@ -198,7 +192,9 @@ def test_a_pipeline_returns_typed_results_in_order(shell: str, address: tuple[st
     shells.run(shell, scenario, address)
 
 
-def test_a_failing_command_of_a_pipeline_leaves_the_others_be(shell: str, address: tuple[str, int]) -> None:
+def test_failed_pipeline_command_does_not_affect_the_other_commands(
+    shell: str, address: tuple[str, int]
+) -> None:
     async def scenario(client: Any) -> None:
         text, number = f"pipefail:{shell}:a", f"pipefail:{shell}:b"
         await client.set(text, "text")
@@ -218,7 +214,9 @@ def test_a_failing_command_of_a_pipeline_leaves_the_others_be(shell: str, addres
     shells.run(shell, scenario, address)
 
 
-def test_a_pipeline_larger_than_all_socket_buffers_gets_through(shell: str, address: tuple[str, int]) -> None:
+def test_pipeline_larger_than_the_socket_buffers_does_not_deadlock(
+    shell: str, address: tuple[str, int]
+) -> None:
     async def scenario(client: Any) -> None:
         value = bytes(2_000_000)
         keys = [f"large:{shell}:{number}" for number in range(12)]
@@ -233,7 +231,7 @@ def test_a_pipeline_larger_than_all_socket_buffers_gets_through(shell: str, addr
     shells.run(shell, scenario, address)
 
 
-def test_reads_go_to_a_replica_when_asked_to(shell: str, valkey_cluster: ValkeyCluster) -> None:
+def test_read_from_replica_routes_reads_to_a_replica(shell: str, valkey_cluster: ValkeyCluster) -> None:
     async def scenario(client: Any) -> None:
         await client.connect()
         (replica,) = client.replicas
@@ -256,7 +254,7 @@ def _reads(address: Any) -> int:
     return 0
 
 
-def test_a_server_without_cluster_mode_is_a_cluster_of_one(shell: str) -> None:
+def test_standalone_server_is_treated_as_a_single_node_cluster(shell: str) -> None:
     async def scenario(client: Any) -> None:
         values = {f"alone:{number}": str(number).encode() for number in range(20)}
         await client.mset(values)
@@ -274,7 +272,7 @@ def test_a_server_without_cluster_mode_is_a_cluster_of_one(shell: str) -> None:
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
-def test_a_password_lets_us_in_and_a_wrong_one_does_not(shell: str, protocol: int) -> None:
+def test_authentication_requires_the_correct_password(shell: str, protocol: int) -> None:
     async def right(client: Any) -> None:
         assert await client.ping() is True
 
@@ -290,7 +288,7 @@ def test_a_password_lets_us_in_and_a_wrong_one_does_not(shell: str, protocol: in
         shells.run(shell, wrong, alone.address, protocol=protocol)
 
 
-def test_a_url_says_where_and_how(valkey_cluster: ValkeyCluster) -> None:
+def test_from_url_applies_seeds_and_options(valkey_cluster: ValkeyCluster) -> None:
     host, port = valkey_cluster.address
     with Cluster.from_url(
         f"redis://{host}:1,{host}:{port}?client_name=urlish", decode_responses=True
@@ -300,7 +298,7 @@ def test_a_url_says_where_and_how(valkey_cluster: ValkeyCluster) -> None:
         assert client.execute("CLIENT", "GETNAME") == "urlish"
 
 
-def test_the_built_in_table_says_what_the_server_says(valkey_cluster: ValkeyCluster) -> None:
+def test_built_in_command_table_matches_the_server(valkey_cluster: ValkeyCluster) -> None:
     known: dict[str, tuple[frozenset[bytes], int]] = {}
     for entry in ask(valkey_cluster.address, "COMMAND"):
         for name, _, flags, first, *_ in (entry, *entry[9]):
@@ -322,6 +320,6 @@ def test_the_built_in_table_says_what_the_server_says(valkey_cluster: ValkeyClus
 
 
 @pytest.mark.parametrize("key", [b"", b"{}", b"{a}b", b"a{b}{c}", b"\x00\xff\r\n{\x01}", "é{ü}".encode()])
-def test_slots_are_those_of_the_server(valkey_cluster: ValkeyCluster, key: bytes) -> None:
+def test_key_slot_matches_cluster_keyslot(valkey_cluster: ValkeyCluster, key: bytes) -> None:
     with Cluster(*valkey_cluster.address) as client:
         assert client.execute("CLUSTER", "KEYSLOT", key) == key_slot(key)

@@ -19,7 +19,7 @@ from pycluster.client.errors import (
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
-def test_messages_come_between_replies_and_none_is_lost(
+def test_push_messages_interleaved_with_replies_are_not_lost(
     shell: str, address: tuple[str, int], protocol: int
 ) -> None:
     async def scenario(client: Any) -> None:
@@ -36,7 +36,7 @@ def test_messages_come_between_replies_and_none_is_lost(
     shells.run(shell, scenario, address, protocol=protocol)
 
 
-def test_a_server_tells_which_keys_have_changed(shell: str, valkey_cluster: Any) -> None:
+def test_client_tracking_invalidations_are_received(shell: str, valkey_cluster: Any) -> None:
     async def scenario(client: Any) -> None:
         async with await client.dedicated(key="tracked") as connection:
             await connection.execute("CLIENT", "TRACKING", "ON")
@@ -47,7 +47,7 @@ def test_a_server_tells_which_keys_have_changed(shell: str, valkey_cluster: Any)
     shells.run(shell, scenario, valkey_cluster.address)
 
 
-def test_a_connection_has_a_state_of_its_own(shell: str, address: tuple[str, int]) -> None:
+def test_dedicated_connection_keeps_its_session_state(shell: str, address: tuple[str, int]) -> None:
     async def scenario(client: Any) -> None:
         async with await client.dedicated(key="own") as connection:
             commands = [("MULTI",), ("SET", "own", 1), ("INCR", "own"), ("EXEC",)]
@@ -60,7 +60,7 @@ def test_a_connection_has_a_state_of_its_own(shell: str, address: tuple[str, int
     shells.run(shell, scenario, address)
 
 
-def test_the_first_of_several_commands_may_have_been_executed_though_the_last_was_not_sent(
+def test_partially_sent_batch_is_reported_as_maybe_executed(
     shell: str,
 ) -> None:
     async def scenario(client: Any) -> None:
@@ -81,4 +81,4 @@ def test_the_first_of_several_commands_may_have_been_executed_though_the_last_wa
     over = threading.Event()
     with ScriptedServer(lambda _: None) as server:
         shells.run(shell, scenario, server.address)
-        wait_until(lambda: server.count(b"INCR", b"k") == 2, "the second command that was sent")
+        wait_until(lambda: server.count(b"INCR", b"k") == 2, "the second INCR to arrive")

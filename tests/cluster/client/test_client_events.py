@@ -18,7 +18,7 @@ from pycluster.client.errors import ResponseError
 from pycluster.client.events import Event, Reconnected, Redirected, Retried
 
 
-def test_redirects_repeats_and_reconnects_are_told(shell: str) -> None:
+def test_redirects_retries_and_reconnects_emit_events(shell: str) -> None:
     async def scenario(client: Any) -> None:
         assert await client.get("foo") == b"v"
         assert events == [Redirected(12_182, one.address, two.address, asking=False)]
@@ -49,7 +49,7 @@ def exported() -> tuple[InMemorySpanExporter, InMemoryMetricReader]:
     return spans, figures
 
 
-def test_commands_are_spans_with_their_errors(
+def test_commands_produce_spans_with_error_codes_and_duration_metrics(
     shell: str, exported: tuple[InMemorySpanExporter, InMemoryMetricReader]
 ) -> None:
     async def scenario(client: Any) -> None:
@@ -81,7 +81,7 @@ def test_commands_are_spans_with_their_errors(
     assert point.attributes["db.system.name"] == "redis"
 
 
-def test_errors_that_are_not_raised_and_transactions_are_seen_too(
+def test_spans_record_errors_of_pipelines_split_commands_and_transactions(
     shell: str, exported: tuple[InMemorySpanExporter, InMemoryMetricReader]
 ) -> None:
     async def scenario(client: Any) -> None:
@@ -104,7 +104,7 @@ def test_errors_that_are_not_raised_and_transactions_are_seen_too(
         assert (seen[name]["db.namespace"], seen[name]["server.port"]) == ("0", server.address.port)
 
 
-def test_one_command_is_one_span_however_it_is_sent(
+def test_single_command_produces_one_span_on_every_code_path(
     shell: str, exported: tuple[InMemorySpanExporter, InMemoryMetricReader]
 ) -> None:
     async def scenario(client: Any) -> None:

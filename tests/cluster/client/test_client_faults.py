@@ -19,7 +19,7 @@ from pycluster.client.errors import (
 from pycluster.client.routing.slot_cache import REFRESH_INTERVAL_MS
 
 
-def test_a_connection_that_breaks_before_the_reply_repeats_reads_but_not_writes(shell: str) -> None:
+def test_disconnect_before_the_reply_retries_only_idempotent_commands(shell: str) -> None:
     async def scenario(client: Any) -> None:
         assert await client.get("k") == b"v"
         server.script = in_turn(None, b"$1\r\nv\r\n")
@@ -38,7 +38,7 @@ def test_a_connection_that_breaks_before_the_reply_repeats_reads_but_not_writes(
         shells.run(shell, scenario, server.address)
 
 
-def test_lost_writes_are_repeated_when_the_caller_says_so(shell: str) -> None:
+def test_retry_lost_writes_retries_non_idempotent_commands(shell: str) -> None:
     async def scenario(client: Any) -> None:
         assert await client.incr("k") == 7
 
@@ -47,7 +47,7 @@ def test_lost_writes_are_repeated_when_the_caller_says_so(shell: str) -> None:
         assert len(server.seen) == 3
 
 
-def test_a_connection_that_the_server_closed_meanwhile_is_not_used(shell: str) -> None:
+def test_idle_connection_closed_by_the_server_is_not_reused(shell: str) -> None:
     async def scenario(client: Any) -> None:
         assert await client.incr("k") == 1
         server.break_connections()
@@ -59,7 +59,7 @@ def test_a_connection_that_the_server_closed_meanwhile_is_not_used(shell: str) -
         assert len(server.seen) == 2
 
 
-def test_in_a_pipeline_the_replies_before_a_break_count(shell: str) -> None:
+def test_pipeline_keeps_the_replies_received_before_a_disconnect(shell: str) -> None:
     async def scenario(client: Any) -> None:
         async with client.pipeline(raise_on_error=False) as pipe:
             for _ in range(3):
@@ -74,7 +74,7 @@ def test_in_a_pipeline_the_replies_before_a_break_count(shell: str) -> None:
         shells.run(shell, scenario, server.address)
 
 
-def test_a_push_between_replies_is_no_reply(shell: str) -> None:
+def test_push_message_is_not_mistaken_for_a_reply(shell: str) -> None:
     async def scenario(client: Any) -> None:
         assert [await client.get("k") for _ in range(3)] == [b"1", b"2", b"3"]
 
@@ -83,7 +83,7 @@ def test_a_push_between_replies_is_no_reply(shell: str) -> None:
         shells.run(shell, scenario, server.address)
 
 
-def test_a_reply_that_nobody_asked_for_spoils_only_its_connection(shell: str) -> None:
+def test_unsolicited_reply_only_discards_its_connection(shell: str) -> None:
     async def scenario(client: Any) -> None:
         assert await client.get("k") == b"1"
         await anyio.sleep(0.06)  # idle long enough to be checked before reuse
@@ -93,7 +93,7 @@ def test_a_reply_that_nobody_asked_for_spoils_only_its_connection(shell: str) ->
         shells.run(shell, scenario, server.address)
 
 
-def test_a_server_of_another_kind_is_reported(shell: str) -> None:
+def test_non_resp_server_raises_protocol_error(shell: str) -> None:
     async def scenario(client: Any) -> None:
         with pytest.raises(ProtocolError):
             await client.get("k")
@@ -102,7 +102,7 @@ def test_a_server_of_another_kind_is_reported(shell: str) -> None:
         shells.run(shell, scenario, server.address)
 
 
-def test_nodes_that_send_each_other_the_client_are_left_after_a_few_hops(shell: str) -> None:
+def test_redirect_loop_raises_too_many_redirects(shell: str) -> None:
     async def scenario(client: Any) -> None:
         with pytest.raises(TooManyRedirectsError) as caught:
             await client.get("foo")
@@ -117,7 +117,7 @@ def test_nodes_that_send_each_other_the_client_are_left_after_a_few_hops(shell: 
         assert len(one.seen) + len(two.seen) == 9
 
 
-def test_a_redirect_without_a_host_leads_to_the_same_host(shell: str) -> None:
+def test_redirect_without_a_host_uses_the_current_host(shell: str) -> None:
     async def scenario(client: Any) -> None:
         assert await client.get("foo") == b"there"
 
@@ -128,7 +128,7 @@ def test_a_redirect_without_a_host_leads_to_the_same_host(shell: str) -> None:
         shells.run(shell, scenario, one.address)
 
 
-def test_a_crowd_of_redirects_does_not_flood_the_cluster_with_questions(shell: str) -> None:
+def test_slot_map_refreshes_are_rate_limited_during_a_redirect_storm(shell: str) -> None:
     async def scenario(client: Any) -> None:
         start_s = time.monotonic()
         for number in range(200):

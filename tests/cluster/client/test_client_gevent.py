@@ -17,7 +17,7 @@ from pycluster.client.patterns import Lock
 cluster = Cluster(sys.argv[1], int(sys.argv[2]), timeout_s=30)
 cluster.delete("green:jobs", "green:count")
 
-# Nobody would push if waiting for a job held up the others.
+# The RPUSH below would never run if BLPOP blocked the other greenlets.
 waiting = [gevent.spawn(cluster.blpop, "green:jobs", 60) for _ in range(5)]
 gevent.sleep(0)
 cluster.rpush("green:jobs", *range(5))
@@ -33,32 +33,32 @@ def work(number):
     return cluster.incr("green:count")
 assert max(Pool(50).map(work, range(50))) == 50
 
-# Its sockets know no limit of the kernel's.
+# The timeout must work although gevent sockets ignore kernel-level timeouts.
 try:
     cluster.execute("BLPOP", "green:jobs", 0, timeout_s=0.1)
 except DeadlineExceededError:
     pass
 else:
-    raise AssertionError("there was no job")
+    raise AssertionError("BLPOP on an empty list did not time out")
 
-# A connection that the server has closed is noticed before it is used for a write that may not be repeated.
+# A connection closed by the server is detected before a non-idempotent write uses it.
 cluster.execute_all("CLIENT", "KILL", "TYPE", "normal")
 gevent.sleep(0.1)
 assert cluster.incr("green:count") == 51
 
 subscriber = cluster.pubsub(ignore_subscribe_messages=True)
 subscriber.subscribe("green")
-heard = gevent.spawn(subscriber.get_message, timeout=60)
+received = gevent.spawn(subscriber.get_message, timeout=60)
 gevent.sleep(0)
 cluster.publish("green", "hello")
-assert heard.get()["data"] == b"hello"
+assert received.get()["data"] == b"hello"
 with Lock(cluster, "green:lock") as held:
     held.check()
 print("done")
 """
 
 
-def test_greenlets_wait_side_by_side(address: tuple[str, int]) -> None:
+def test_waiting_greenlet_does_not_block_other_greenlets(address: tuple[str, int]) -> None:
     pytest.importorskip("gevent")
     command = [sys.executable, "-c", PROGRAM, address[0], str(address[1])]
     ended = subprocess.run(command, capture_output=True, text=True, timeout=120, env=dict(os.environ))

@@ -30,7 +30,7 @@ def _expected(family: str, address: tuple[str, int], *, decode: bool) -> list[An
 @pytest.mark.parametrize("protocol", [2, 3])
 @pytest.mark.parametrize("decode", [False, True])
 @pytest.mark.parametrize("family", IDIOMS)
-def test_the_results_are_those_of_redis_py(
+def test_blocking_client_results_match_redis_py(
     family: str, decode: bool, protocol: int, valkey_cluster: ValkeyCluster
 ) -> None:
     settings: dict[str, Any] = {"decode_responses": decode, "protocol": protocol}
@@ -44,7 +44,7 @@ def test_the_results_are_those_of_redis_py(
 
 @pytest.mark.parametrize("backend", ["asyncio", "trio"])
 @pytest.mark.parametrize("family", [family for family in IDIOMS if family != "transactions"])
-def test_the_async_client_understands_the_same(
+def test_async_client_results_match_redis_py(
     family: str, backend: str, valkey_cluster: ValkeyCluster
 ) -> None:
     expected = _expected(family, valkey_cluster.address, decode=False)

@@ -74,7 +74,7 @@ def pipeline(client: Cluster[bytes]) -> None:
 
 # Interrupting a pipeline at every instruction would take several seconds.
 @pytest.mark.parametrize(("work", "stride"), [(command, 1), (pipeline, 13)])
-def test_an_interruption_anywhere_loses_no_connection_and_leaves_no_reply(
+def test_interrupt_at_any_instruction_leaks_no_connection_or_stale_reply(
     work: Callable[[Cluster[bytes]], object], stride: int
 ) -> None:
     with ScriptedServer(echo) as one, ScriptedServer(echo) as two:
@@ -90,7 +90,7 @@ def test_an_interruption_anywhere_loses_no_connection_and_leaves_no_reply(
 
 
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
-def test_an_interrupted_task_loses_no_connection_either() -> None:
+def test_interrupted_task_leaks_no_connection() -> None:
     async def pipeline_of(client: AsyncCluster[bytes]) -> None:
         async with client.pipeline() as pipe:
             for number in range(3):
@@ -115,7 +115,7 @@ def test_an_interrupted_task_loses_no_connection_either() -> None:
         assert step > 500
 
 
-def test_commands_whose_sending_was_interrupted_are_sent_soon(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_multiplexer_resumes_sending_after_an_interrupt(monkeypatch: pytest.MonkeyPatch) -> None:
     original = AsyncioMultiplexer._send_all
     interrupted: list[AsyncioMultiplexer] = []
 
@@ -136,7 +136,7 @@ def test_commands_whose_sending_was_interrupted_are_sent_soon(monkeypatch: pytes
     assert interrupted
 
 
-def test_an_interruption_while_connecting_or_trying_again_loses_nothing_either() -> None:
+def test_interrupt_during_connect_or_retry_leaks_no_connection() -> None:
     def first_command() -> None:
         client.get("k")
 
@@ -153,7 +153,7 @@ def test_an_interruption_while_connecting_or_trying_again_loses_nothing_either()
         assert step > 500
 
 
-def test_a_signal_ends_a_wait_at_once() -> None:
+def test_signal_interrupts_a_blocked_read_immediately() -> None:
     def handle(*_: object) -> None:
         raise TimeLimitError
 
@@ -174,7 +174,7 @@ def test_a_signal_ends_a_wait_at_once() -> None:
         signal.signal(signal.SIGALRM, previous)
 
 
-def test_a_thread_that_waits_for_the_connection_of_an_interrupted_command_gets_it() -> None:
+def test_waiting_thread_gets_the_pool_slot_of_an_interrupted_command() -> None:
     answers: list[bytes | None] = []
 
     def handle(*_: object) -> None:

@@ -21,7 +21,7 @@ from pycluster.client.errors import (
 )
 
 
-def test_a_closed_client_says_so(shell: str) -> None:
+def test_closed_client_raises_closed_error(shell: str) -> None:
     async def scenario(client: Any) -> None:
         assert await client.ping() is True
         await (client.close() if shell == "blocking" else client.aclose())
@@ -36,7 +36,7 @@ def test_a_closed_client_says_so(shell: str) -> None:
         shells.run(shell, scenario, server.address)
 
 
-def test_closing_a_client_ends_commands_that_pause_between_tries() -> None:
+def test_close_aborts_commands_in_retry_backoff() -> None:
     errors: list[Exception] = []
 
     def ask() -> None:
@@ -49,13 +49,13 @@ def test_closing_a_client_ends_commands_that_pause_between_tries() -> None:
         client = Cluster(*server.address, timeout_s=60)
         thread = threading.Thread(target=ask)
         thread.start()
-        wait_until(lambda: len(server.seen) > 3, "some tries")
+        wait_until(lambda: len(server.seen) > 3, "several retries")
         client.close()
         thread.join(5)
         assert len(errors) == 1
 
 
-def test_a_pipeline_has_a_bound(shell: str) -> None:
+def test_pipeline_depth_is_limited(shell: str) -> None:
     async def scenario(client: Any) -> None:
         async with client.pipeline() as pipe:
             for _ in range(3):
@@ -68,7 +68,7 @@ def test_a_pipeline_has_a_bound(shell: str) -> None:
         shells.run(shell, scenario, server.address, pipeline_depth_max=3)
 
 
-def test_what_a_pipeline_was_not_told_to_execute_is_forgotten(shell: str) -> None:
+def test_unexecuted_pipeline_commands_are_discarded_on_exit(shell: str) -> None:
     async def scenario(client: Any) -> None:
         async with client.pipeline() as pipe:
             pipe.get("k")
@@ -90,7 +90,7 @@ def test_threads_share_a_bounded_number_of_connections() -> None:
         assert server.connections <= 2
 
 
-def test_a_thread_that_finds_no_free_connection_waits_no_longer_than_allowed() -> None:
+def test_waiting_for_a_free_connection_respects_the_timeout() -> None:
     with ScriptedServer(in_turn(b"")) as server, Cluster(*server.address, pool_size_max=1) as client:
         holder = threading.Thread(target=_take_the_only_connection, args=(client,))
         holder.start()
@@ -125,7 +125,7 @@ def test_tasks_share_a_bounded_number_of_connections(backend: str) -> None:
 
 
 @pytest.mark.parametrize("backend", ["trio", "asyncio"])
-def test_a_cancelled_command_does_not_leave_its_reply_to_the_next(backend: str) -> None:
+def test_reply_to_a_cancelled_command_is_not_returned_to_the_next_command(backend: str) -> None:
     async def main() -> None:
         async with AsyncCluster(*server.address) as client:
             async with anyio.create_task_group() as group:
@@ -141,7 +141,7 @@ def test_a_cancelled_command_does_not_leave_its_reply_to_the_next(backend: str) 
         assert server.connections == 2
 
 
-def test_a_forked_child_uses_connections_of_its_own() -> None:
+def test_forked_child_opens_its_own_connections() -> None:
     with ScriptedServer(in_turn(b"+v\r\n")) as server, Cluster(*server.address) as client:
         assert client.get("k") == b"v"
         child = os.fork()

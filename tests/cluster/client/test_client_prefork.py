@@ -26,7 +26,7 @@ def app(environ, start):
 """
 
 
-def test_workers_of_gunicorn_share_a_client_that_was_made_before_they_were(
+def test_gunicorn_workers_can_use_a_client_created_before_the_fork(
     tmp_path: Path, valkey_cluster: ValkeyCluster
 ) -> None:
     def ask() -> tuple[str, int, str]:
@@ -46,7 +46,7 @@ def test_workers_of_gunicorn_share_a_client_that_was_made_before_they_were(
     environment = {**os.environ, "HOME": str(tmp_path)}
     with subprocess.Popen([*command, "--bind", f"127.0.0.1:{port}", "webapp:app"], env=environment) as server:
         try:
-            wait_until(lambda: bool(ask()), "starting gunicorn")
+            wait_until(lambda: bool(ask()), "gunicorn to start")
             wait_until(lambda: len(workers_that_answer()) == 2, "both workers")
             answers = [ask() for _ in range(20)]
             counts = [count for _pid, count, _made in answers]

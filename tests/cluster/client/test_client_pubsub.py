@@ -19,7 +19,7 @@ def _message(kind: str, channel: bytes, data: Any, pattern: bytes | None = None)
 
 
 @PROTOCOLS
-def test_channels_patterns_and_sharded_channels_are_heard(
+def test_channel_pattern_and_sharded_subscriptions_receive_messages(
     shell: str, address: tuple[str, int], protocol: int
 ) -> None:
     async def scenario(client: Any) -> None:
@@ -93,7 +93,7 @@ def test_a_thread_handles_messages_until_it_is_stopped(address: tuple[str, int])
         subscriber.close()
 
 
-def test_after_a_restart_subscriptions_are_back_and_say_that_messages_may_be_missing(shell: str) -> None:
+def test_subscriptions_are_restored_after_a_restart_and_report_missed_messages(shell: str) -> None:
     async def scenario(client: Any) -> None:
         async with client.pubsub(ignore_subscribe_messages=True) as subscriber:
             await subscriber.subscribe("news")
@@ -110,7 +110,7 @@ def test_after_a_restart_subscriptions_are_back_and_say_that_messages_may_be_mis
         shells.run(shell, scenario, server.address)
 
 
-def test_a_sharded_channel_is_followed_when_its_slot_moves(shell: str, valkey_cluster: ValkeyCluster) -> None:
+def test_sharded_subscription_follows_its_slot_migration(shell: str, valkey_cluster: ValkeyCluster) -> None:
     async def scenario(client: Any) -> None:
         async with client.pubsub() as subscriber:
             await subscriber.ssubscribe("moving")

@@ -13,34 +13,34 @@ from pycluster.supervisor.testing.local_cluster import LocalCluster
 
 
 @pytest.fixture(scope="module")
-def mortal_cluster() -> Iterator[LocalCluster]:
+def killable_cluster() -> Iterator[LocalCluster]:
     """A cluster whose nodes a test may kill."""
     with LocalCluster(nodes=3, replicas=0) as cluster:
         yield cluster
 
 
-def test_a_node_that_was_killed_is_waited_for(shell: str, mortal_cluster: LocalCluster) -> None:
+def test_client_retries_until_a_killed_node_restarts(shell: str, killable_cluster: LocalCluster) -> None:
     async def scenario(client: Any) -> None:
         values = {f"killed:{number}": str(number) for number in range(60)}
         await client.mset(values)
-        mortal_cluster.kill(1)
+        killable_cluster.kill(1)
         await client.mset(values)
         assert await client.mget(list(values)) == [value.encode() for value in values.values()]
 
-    mortal_cluster.wait_serving()
-    shells.run(shell, scenario, mortal_cluster.address, timeout_s=20)
+    killable_cluster.wait_serving()
+    shells.run(shell, scenario, killable_cluster.address, timeout_s=20)
 
 
-def test_a_seed_is_enough_to_find_all_nodes(mortal_cluster: LocalCluster) -> None:
-    mortal_cluster.wait_serving()
-    for host, port in mortal_cluster.addresses:
+def test_any_seed_discovers_all_nodes(killable_cluster: LocalCluster) -> None:
+    killable_cluster.wait_serving()
+    for host, port in killable_cluster.addresses:
         with Cluster(host, port) as client:
-            assert sorted(client.primaries) == sorted(mortal_cluster.addresses)
+            assert sorted(client.primaries) == sorted(killable_cluster.addresses)
 
 
-def test_a_key_is_set_and_deleted_if_its_digest_is_right(mortal_cluster: LocalCluster) -> None:
-    mortal_cluster.wait_serving()
-    with Cluster(*mortal_cluster.address, decode_responses=True) as client:
+def test_conditional_set_and_delete_compare_digests_and_values(killable_cluster: LocalCluster) -> None:
+    killable_cluster.wait_serving()
+    with Cluster(*killable_cluster.address, decode_responses=True) as client:
         client.set("digested", "old")
         digest = client.digest("digested")
         assert digest is not None
@@ -57,7 +57,7 @@ def replicated_cluster() -> Iterator[LocalCluster]:
         yield cluster
 
 
-def test_a_primary_that_is_killed_costs_no_read_and_no_write_runs_twice(
+def test_failover_fails_no_read_and_executes_no_write_twice(
     shell: str, replicated_cluster: LocalCluster
 ) -> None:
     async def scenario(client: Any) -> None:

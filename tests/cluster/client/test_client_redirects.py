@@ -35,7 +35,9 @@ def moving(cluster: ValkeyCluster, slot: int) -> Iterator[tuple[Server, Server]]
         cluster.end_move(slot, target, source)
 
 
-def test_a_slot_on_the_move_is_served_from_both_ends(shell: str, valkey_cluster: ValkeyCluster) -> None:
+def test_migrating_slot_is_served_by_both_source_and_target(
+    shell: str, valkey_cluster: ValkeyCluster
+) -> None:
     async def scenario(client: Any) -> None:
         tag = f"{{ask:{shell}}}"
         slot = key_slot(tag.encode())
@@ -65,7 +67,7 @@ def test_a_slot_on_the_move_is_served_from_both_ends(shell: str, valkey_cluster:
     shells.run(shell, scenario, valkey_cluster.address)
 
 
-def test_a_command_on_keys_at_both_ends_waits_until_they_are_together(
+def test_multi_key_command_is_retried_on_tryagain_during_migration(
     shell: str, valkey_cluster: ValkeyCluster
 ) -> None:
     async def scenario(client: Any) -> None:
@@ -89,7 +91,7 @@ def test_a_command_on_keys_at_both_ends_waits_until_they_are_together(
     shells.run(shell, scenario, valkey_cluster.address)
 
 
-def test_a_replica_that_takes_over_is_followed(shell: str, valkey_cluster: ValkeyCluster) -> None:
+def test_client_follows_a_failover_to_the_promoted_replica(shell: str, valkey_cluster: ValkeyCluster) -> None:
     async def scenario(client: Any) -> None:
         await client.connect()
         (replica,) = client.replicas
@@ -97,7 +99,9 @@ def test_a_replica_that_takes_over_is_followed(shell: str, valkey_cluster: Valke
         key = next(f"failover:{number}" for number in range(100) if key_slot(b"failover:%d" % number) < 5_000)
         slot = key_slot(key.encode())
         await client.set(key, "before")
-        wait_until(lambda: ask(replica, "CLUSTER", "FAILOVER") == b"OK", "asking for the failover")
+        wait_until(
+            lambda: ask(replica, "CLUSTER", "FAILOVER") == b"OK", "the replica to accept CLUSTER FAILOVER"
+        )
         wait_until(lambda: valkey_cluster.owner(slot).address == replica, "the failover")
         assert await client.get(key) == b"before"
         assert await client.incr(f"{{{key}}}n") >= 1
@@ -107,7 +111,7 @@ def test_a_replica_that_takes_over_is_followed(shell: str, valkey_cluster: Valke
     valkey_cluster.wait_until_agreed()
 
 
-def test_a_restarted_server_is_found_again_without_an_error_for_reads(shell: str) -> None:
+def test_read_reconnects_transparently_after_a_server_restart(shell: str) -> None:
     async def scenario(client: Any) -> None:
         assert await client.incr("n") == 1
         alone.restart()
@@ -118,7 +122,7 @@ def test_a_restarted_server_is_found_again_without_an_error_for_reads(shell: str
         shells.run(shell, scenario, alone.address)
 
 
-def test_a_server_that_is_away_for_a_moment_is_waited_for(shell: str) -> None:
+def test_client_retries_through_a_brief_server_outage(shell: str) -> None:
     async def scenario(client: Any) -> None:
         await client.set("k", "v")
         alone.server.stop()
@@ -131,7 +135,7 @@ def test_a_server_that_is_away_for_a_moment_is_waited_for(shell: str) -> None:
         shells.run(shell, scenario, alone.address)
 
 
-def test_many_threads_share_a_client_while_a_slot_moves(valkey_cluster: ValkeyCluster) -> None:
+def test_threads_sharing_a_client_lose_no_writes_during_slot_migration(valkey_cluster: ValkeyCluster) -> None:
     tag = "{threads}"
     slot, counts = key_slot(b"threads"), [0] * 8
     with Cluster(*valkey_cluster.address, pool_size_max=3, timeout_s=20) as client:
@@ -158,7 +162,9 @@ def test_many_threads_share_a_client_while_a_slot_moves(valkey_cluster: ValkeyCl
 
 
 @pytest.mark.parametrize("backend", ["trio", "asyncio"])
-def test_many_tasks_share_a_client_while_a_slot_moves(valkey_cluster: ValkeyCluster, backend: str) -> None:
+def test_tasks_sharing_a_client_lose_no_writes_during_slot_migration(
+    valkey_cluster: ValkeyCluster, backend: str
+) -> None:
     from pycluster.client import AsyncCluster
 
     async def main() -> None:
@@ -182,7 +188,7 @@ def test_many_tasks_share_a_client_while_a_slot_moves(valkey_cluster: ValkeyClus
     anyio.run(main, backend=backend)
 
 
-def test_a_write_to_a_server_that_dies_is_reported_not_repeated() -> None:
+def test_in_flight_write_raises_connection_lost_if_the_server_dies() -> None:
     with ValkeyAlone() as alone, Cluster(*alone.address) as client:
         client.set("k", 1)
         failed: list[Exception] = []
@@ -195,7 +201,7 @@ def test_a_write_to_a_server_that_dies_is_reported_not_repeated() -> None:
 
         thread = threading.Thread(target=block)
         thread.start()
-        wait_until(lambda: b"blocked_clients:1" in ask(alone.address, "INFO", "clients"), "blocking")
+        wait_until(lambda: b"blocked_clients:1" in ask(alone.address, "INFO", "clients"), "BLPOP to block")
         alone.restart()
         thread.join()
         assert [type(exc) for exc in failed] == [ConnectionLostError]

@@ -55,7 +55,7 @@ def test_many_tasks_share_one_connection_and_each_gets_its_own_reply(backend: st
 
 
 @BACKENDS
-def test_an_address_that_is_no_name_is_not_looked_up(backend: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_ip_address_skips_dns_resolution(backend: str, monkeypatch: pytest.MonkeyPatch) -> None:
     async def main() -> None:
         async with AsyncCluster(*server.address, timeout_s=60, connect_timeout_s=30) as client:
             assert await client.get("a") == b"a"
@@ -66,9 +66,7 @@ def test_an_address_that_is_no_name_is_not_looked_up(backend: str, monkeypatch: 
 
 
 @BACKENDS
-def test_a_client_that_is_closed_while_it_connects_leaves_no_connection(
-    backend: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_closing_while_connecting_leaks_no_connection(backend: str, monkeypatch: pytest.MonkeyPatch) -> None:
     async def main() -> None:
         client = await AsyncCluster(*server.address).connect()
         original = AsyncConnection.open
@@ -91,7 +89,7 @@ def reads(*keys: str) -> list[Request[Any]]:
 
 
 @BACKENDS
-def test_a_few_commands_are_sent_before_the_first_reply_and_errors_stay_in_their_places(backend: str) -> None:
+def test_run_each_sends_concurrently_and_returns_errors_in_order(backend: str) -> None:
     arrived = threading.Barrier(2, timeout=20)
 
     def meet(command: list[bytes]) -> bytes:
@@ -112,7 +110,7 @@ def test_a_few_commands_are_sent_before_the_first_reply_and_errors_stay_in_their
 
 
 @BACKENDS
-def test_of_a_few_commands_only_those_that_were_redirected_or_lost_are_sent_again(backend: str) -> None:
+def test_run_each_retries_redirected_and_lost_commands(backend: str) -> None:
     async def main() -> None:
         async with AsyncCluster(*old.address) as client:
             assert await client.run_each(reads("{foo}", "foo")) == [b"{foo}", b"foo"]
@@ -128,7 +126,7 @@ def test_of_a_few_commands_only_those_that_were_redirected_or_lost_are_sent_agai
 
 
 @BACKENDS
-def test_after_a_few_commands_were_cancelled_others_get_their_own_replies(backend: str) -> None:
+def test_cancelled_run_each_does_not_misalign_later_replies(backend: str) -> None:
     async def main() -> None:
         async with AsyncCluster(*server.address, timeout_s=30) as client:
             assert await client.get("a") == b"a"
@@ -146,7 +144,7 @@ def test_after_a_few_commands_were_cancelled_others_get_their_own_replies(backen
 
 
 @BACKENDS
-def test_a_silent_node_costs_one_task_its_time_and_reads_find_the_successor(backend: str) -> None:
+def test_unresponsive_node_times_out_one_task_and_reads_move_to_the_new_primary(backend: str) -> None:
     async def main() -> None:
         async with AsyncCluster(*silent.address, timeout_s=5, connect_timeout_s=2) as client:
             assert await client.get("foo") == b"1"
@@ -168,7 +166,7 @@ def test_a_silent_node_costs_one_task_its_time_and_reads_find_the_successor(back
 
 
 @BACKENDS
-def test_a_client_serves_one_event_loop_after_the_other_and_forked_children(backend: str) -> None:
+def test_client_is_reusable_by_successive_event_loops_and_forked_children(backend: str) -> None:
     client = AsyncCluster(*(server := ScriptedServer(echo)).address)
 
     async def ask() -> None:
@@ -188,7 +186,7 @@ def test_a_client_serves_one_event_loop_after_the_other_and_forked_children(back
         anyio.run(ask, backend=backend)
 
 
-def test_a_child_forked_inside_an_event_loop_leaves_the_parents_connections_alone() -> None:
+def test_fork_inside_an_event_loop_does_not_affect_the_parent_connections() -> None:
     async def main() -> None:
         async with AsyncCluster(*server.address) as client:
             assert await client.get("a") == b"a"
@@ -203,7 +201,7 @@ def test_a_child_forked_inside_an_event_loop_leaves_the_parents_connections_alon
         asyncio.run(main())
 
 
-def test_two_event_loops_at_once_need_two_clients() -> None:
+def test_using_a_client_from_two_running_event_loops_is_rejected() -> None:
     async def main() -> None:
         assert await client.get("a") == b"a"
         with pytest.raises(UsageError, match="another event loop"):

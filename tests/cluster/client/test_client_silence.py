@@ -30,7 +30,7 @@ these tests.
 """
 
 
-def test_a_silent_server_costs_no_more_than_the_time_allowed(shell: str) -> None:
+def test_unresponsive_server_times_out_at_the_deadline(shell: str) -> None:
     async def fall_silent(client: Any) -> None:
         """Connect, then stop replying. Connecting may take longer than the short command timeout."""
         server.script = in_turn(b":1\r\n")
@@ -55,7 +55,7 @@ def test_a_silent_server_costs_no_more_than_the_time_allowed(shell: str) -> None
         shells.run(shell, scenario, server.address)
 
 
-def test_after_a_silent_node_the_next_command_first_asks_others_who_took_over(shell: str) -> None:
+def test_timeout_makes_the_next_command_refresh_the_slot_map_from_other_nodes(shell: str) -> None:
     async def scenario(client: Any) -> None:
         assert await client.incr("foo") == 1  # foo hashes to the upper half of the slots
         silent.script, silent.slots = in_turn(b""), b""
@@ -73,7 +73,7 @@ def test_after_a_silent_node_the_next_command_first_asks_others_who_took_over(sh
         shells.run(shell, scenario, silent.address)
 
 
-def test_a_node_that_stays_silent_leaves_time_to_find_its_successor(shell: str) -> None:
+def test_connect_timeout_leaves_time_to_discover_the_new_primary(shell: str) -> None:
     async def scenario(client: Any) -> None:
         assert await client.incr("foo") == 1
         silent.script, silent.slots = in_turn(b""), b""
@@ -85,7 +85,7 @@ def test_a_node_that_stays_silent_leaves_time_to_find_its_successor(shell: str) 
         table_asked = successor.tables_asked
 
         def notice() -> None:
-            wait_until(lambda: successor.tables_asked > table_asked, "a question")
+            wait_until(lambda: successor.tables_asked > table_asked, "a slot map refresh")
             successor.slots = slots_of(successor.address)
 
         thread = threading.Thread(target=notice)
@@ -98,7 +98,7 @@ def test_a_node_that_stays_silent_leaves_time_to_find_its_successor(shell: str) 
         shells.run(shell, scenario, silent.address, connect_timeout_s=1)
 
 
-def test_a_reply_that_comes_in_drops_does_not_stretch_the_deadline(shell: str) -> None:
+def test_trickling_reply_does_not_extend_the_deadline(shell: str) -> None:
     async def scenario(client: Any) -> None:
         await client.connect()
         start_s = time.monotonic()
@@ -122,11 +122,11 @@ def test_a_reply_that_comes_in_drops_does_not_stretch_the_deadline(shell: str) -
         over.set()
 
 
-def test_a_cluster_that_is_down_is_waited_for(shell: str) -> None:
+def test_clusterdown_is_retried_until_the_deadline(shell: str) -> None:
     async def scenario(client: Any) -> None:
         assert await client.incr("k") == 1
         server.script = in_turn(b"-CLUSTERDOWN The cluster is down\r\n")
-        for _ in in_time("an answer in time"):
+        for _ in in_time("a CLUSTERDOWN error before the deadline"):
             with pytest.raises((ClusterDownError, DeadlineExceededError)) as caught:
                 await client.execute("INCR", "k", timeout_s=SHORT_S)
             # On a loaded machine, the deadline may expire while a retry is in flight.
@@ -138,7 +138,7 @@ def test_a_cluster_that_is_down_is_waited_for(shell: str) -> None:
         shells.run(shell, scenario, server.address)
 
 
-def test_a_seed_that_does_not_answer_is_passed_over(shell: str) -> None:
+def test_unresponsive_seed_is_skipped(shell: str) -> None:
     async def scenario(client: Any) -> None:
         assert await client.get("k") == b"v"
 
@@ -148,7 +148,7 @@ def test_a_seed_that_does_not_answer_is_passed_over(shell: str) -> None:
         shells.run(shell, scenario, mute.address, seeds=seeds, connect_timeout_s=1)
 
 
-def test_without_any_node_the_first_command_fails_at_once_and_says_why(shell: str) -> None:
+def test_first_command_fails_fast_with_the_cause_if_no_node_is_reachable(shell: str) -> None:
     async def scenario(client: Any) -> None:
         start_s = time.monotonic()
         with pytest.raises(NoNodeReachableError) as caught:
@@ -163,7 +163,7 @@ def test_without_any_node_the_first_command_fails_at_once_and_says_why(shell: st
     shells.run(shell, scenario, nobody)
 
 
-def test_a_name_without_an_address_is_no_node(shell: str) -> None:
+def test_unresolvable_hostname_raises_no_node_reachable(shell: str) -> None:
     async def scenario(client: Any) -> None:
         with pytest.raises(NoNodeReachableError, match="nowhere"):
             await client.get("k")
@@ -171,7 +171,7 @@ def test_a_name_without_an_address_is_no_node(shell: str) -> None:
     shells.run(shell, scenario, ("nowhere.invalid", 7000))
 
 
-def test_a_node_that_is_gone_is_looked_for_in_a_new_table(shell: str) -> None:
+def test_unreachable_node_triggers_a_slot_map_refresh(shell: str) -> None:
     async def scenario(client: Any) -> None:
         await client.connect()
         assert client.primaries == (gone,)

@@ -13,7 +13,9 @@ from client_servers.valkey import ValkeyAlone
 
 from pycluster.client.errors import NoNodeReachableError, TlsError
 
-pytestmark = pytest.mark.skipif(shutil.which("openssl") is None, reason="makes a certificate with openssl")
+pytestmark = pytest.mark.skipif(
+    shutil.which("openssl") is None, reason="needs openssl to create a certificate"
+)
 
 LARGE = b"x" * 3_000_000
 
@@ -34,9 +36,7 @@ def test_commands_and_large_values_pass_through_tls(shell: str, tmp_path: Path) 
 
 
 @pytest.mark.parametrize("fault", ["unknown authority", "another name"])
-def test_a_server_that_cannot_prove_who_it_is_is_refused_at_once(
-    shell: str, fault: str, tmp_path: Path
-) -> None:
+def test_unverifiable_server_certificate_is_rejected(shell: str, fault: str, tmp_path: Path) -> None:
     async def scenario(client: Any) -> None:
         with pytest.raises(NoNodeReachableError, match="certificate verify failed") as caught:
             await client.get("k")

@@ -13,7 +13,7 @@ from pycluster.client import Address, Cluster, Transaction, UsageError, WatchErr
 from pycluster.client.errors import DeadlineExceededError, PipelineError, ResponseError, WrongTypeError
 
 
-def test_commands_are_executed_together_and_typed(shell: str, address: tuple[str, int]) -> None:
+def test_transaction_returns_typed_results_and_can_be_reset(shell: str, address: tuple[str, int]) -> None:
     async def scenario(client: Any) -> None:
         await client.delete("{t}n", "{t}h")
         async with client.pipeline(transaction=True) as pipe:
@@ -34,7 +34,7 @@ def test_commands_are_executed_together_and_typed(shell: str, address: tuple[str
     shells.run(shell, scenario, address)
 
 
-def test_a_changed_key_keeps_a_transaction_from_being_executed(shell: str, address: tuple[str, int]) -> None:
+def test_modified_watched_key_aborts_the_transaction(shell: str, address: tuple[str, int]) -> None:
     async def scenario(client: Any) -> None:
         await client.set("{w}a", 1)
         async with client.pipeline(transaction=True) as pipe:
@@ -52,7 +52,7 @@ def test_a_changed_key_keeps_a_transaction_from_being_executed(shell: str, addre
     shells.run(shell, scenario, address)
 
 
-def test_failures_say_what_was_executed(shell: str, address: tuple[str, int]) -> None:
+def test_transaction_errors_show_which_commands_were_executed(shell: str, address: tuple[str, int]) -> None:
     async def scenario(client: Any) -> None:
         await client.delete("{f}s", "{f}n")
         async with client.pipeline(transaction=True) as pipe:
@@ -74,7 +74,7 @@ def test_failures_say_what_was_executed(shell: str, address: tuple[str, int]) ->
     shells.run(shell, scenario, address)
 
 
-def test_a_transaction_is_repeated_until_nobody_interferes(address: tuple[str, int]) -> None:
+def test_transaction_is_retried_on_watch_conflicts(address: tuple[str, int]) -> None:
     def add(client: Cluster[bytes]) -> None:
         def add_one(pipe: Transaction[bytes]) -> None:
             value = int(pipe.get("counted") or 0)
@@ -94,9 +94,7 @@ def test_a_transaction_is_repeated_until_nobody_interferes(address: tuple[str, i
         assert client.get("counted") == b"100"
 
 
-def test_a_transaction_finds_the_node_that_has_its_slot_now(
-    shell: str, valkey_cluster: ValkeyCluster
-) -> None:
+def test_transaction_follows_moved_redirects(shell: str, valkey_cluster: ValkeyCluster) -> None:
     async def scenario(client: Any) -> None:
         async def add_one(pipe: Any) -> None:
             value = int(await pipe.get("moved") or 0)
@@ -118,7 +116,7 @@ def test_a_transaction_finds_the_node_that_has_its_slot_now(
     shells.run(shell, scenario, valkey_cluster.address)
 
 
-def test_who_waits_in_vain_for_a_connection_knows_that_nothing_was_sent(
+def test_pool_timeout_in_a_transaction_is_reported_as_not_executed(
     shell: str, address: tuple[str, int]
 ) -> None:
     async def scenario(client: Any) -> None:

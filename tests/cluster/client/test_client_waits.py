@@ -18,7 +18,7 @@ from pycluster.client.errors import DeadlineExceededError, NoScriptError, Unansw
 SCRIPT = "return redis.call('INCRBY', KEYS[1], ARGV[1])"
 
 
-def test_a_blocking_command_may_wait_longer_than_others(shell: str, address: tuple[str, int]) -> None:
+def test_blocking_command_extends_the_default_timeout(shell: str, address: tuple[str, int]) -> None:
     async def scenario(client: Any) -> None:
         await client.delete("jobs", "stream")
         start_s = time.monotonic()
@@ -36,7 +36,7 @@ def test_a_blocking_command_may_wait_longer_than_others(shell: str, address: tup
     shells.run(shell, scenario, address, timeout_s=0.6)
 
 
-def test_wait_asks_the_node_that_was_written_to(shell: str) -> None:
+def test_wait_is_sent_to_the_node_that_received_the_write(shell: str) -> None:
     async def scenario(client: Any) -> None:
         with pytest.raises(UsageError, match="say which"):
             await client.execute("wait", 1, 100)
@@ -62,7 +62,7 @@ def test_wait_asks_the_node_that_was_written_to(shell: str) -> None:
 
 
 @pytest.mark.parametrize("backend", ["asyncio", "trio"])
-def test_a_task_that_waits_for_ever_holds_up_no_other(backend: str, address: tuple[str, int]) -> None:
+def test_indefinitely_blocked_task_does_not_block_other_tasks(backend: str, address: tuple[str, int]) -> None:
     async def main() -> None:
         async with AsyncCluster(*address) as client, anyio.create_task_group() as group:
             await client.delete("for ever")
@@ -83,9 +83,7 @@ def test_a_task_that_waits_for_ever_holds_up_no_other(backend: str, address: tup
     anyio.run(main, backend=backend)
 
 
-def test_a_script_is_sent_again_to_a_node_that_has_forgotten_it(
-    shell: str, scripted: tuple[str, int]
-) -> None:
+def test_script_is_reloaded_after_noscript(shell: str, scripted: tuple[str, int]) -> None:
     async def scenario(client: Any) -> None:
         await client.delete("scripted")
         add = (
@@ -116,7 +114,7 @@ def test_a_script_is_sent_again_to_a_node_that_has_forgotten_it(
     shells.run(shell, scenario, scripted)
 
 
-def test_a_script_is_queued_in_an_empty_pipeline(scripted: tuple[str, int]) -> None:
+def test_registered_script_is_queued_in_an_empty_pipeline(scripted: tuple[str, int]) -> None:
     with Cluster(*scripted) as client, client.pipeline() as pipe:
         client.delete("scripted")
         client.register_script(SCRIPT)(["scripted"], [5], client=pipe)
@@ -126,7 +124,7 @@ def test_a_script_is_queued_in_an_empty_pipeline(scripted: tuple[str, int]) -> N
 
 @pytest.mark.parametrize("backend", ["asyncio", "trio"])
 @pytest.mark.parametrize("transaction", [False, True])
-def test_a_command_whose_execute_was_cancelled_may_have_been_executed(backend: str, transaction: Any) -> None:
+def test_result_of_a_cancelled_pipeline_is_reported_as_maybe_executed(backend: str, transaction: Any) -> None:
     came, may_answer = threading.Event(), threading.Event()
 
     def answer(command: list[bytes]) -> bytes:

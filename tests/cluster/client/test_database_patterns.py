@@ -68,7 +68,7 @@ def database(tmp_path: Path) -> Database:
     return Database(tmp_path / "rows.sqlite")
 
 
-def test_what_a_transaction_changes_leaves_the_cache_when_it_is_committed(
+def test_changes_invalidates_the_cache_only_after_the_commit(
     address: tuple[str, int], database: Database
 ) -> None:
     with Cluster(*address) as cluster:
@@ -102,7 +102,7 @@ def test_what_a_transaction_changes_leaves_the_cache_when_it_is_committed(
         assert row("a") == 3
 
 
-def test_a_cache_that_cannot_be_told_is_an_error_that_says_so(database: Database) -> None:
+def test_failed_invalidation_raises_stale_cache_error(database: Database) -> None:
     with ValkeyAlone() as valkey, Cluster(*valkey.address, timeout_s=5, retries_max=0) as cluster:
         cache = Cache(cluster)
         cache.set("row:a", 1, 60)
@@ -117,7 +117,7 @@ def test_a_cache_that_cannot_be_told_is_an_error_that_says_so(database: Database
         assert database.read("b") == 5
 
 
-def test_writing_through_leaves_cache_and_database_equal(
+def test_write_through_keeps_cache_and_database_consistent(
     address: tuple[str, int], database: Database
 ) -> None:
     with Cluster(*address) as cluster:
@@ -144,9 +144,7 @@ def test_writing_through_leaves_cache_and_database_equal(
         assert database.read("once") == 7
 
 
-def test_changes_are_written_later_in_batches_and_in_order(
-    scripted: tuple[str, int], database: Database
-) -> None:
+def test_write_behind_flushes_in_batches_and_in_order(scripted: tuple[str, int], database: Database) -> None:
     batches: list[int] = []
 
     def write(changes: Sequence[Change]) -> None:
@@ -168,23 +166,23 @@ def test_changes_are_written_later_in_batches_and_in_order(
     assert not [thread for thread in threading.enumerate() if thread.name == "pycluster-write-behind"]
 
 
-def test_a_change_after_the_end_is_written_in_the_next_block_and_the_log_says_so(
+def test_set_after_the_with_block_warns_and_is_flushed_by_the_next_block(
     scripted: tuple[str, int], database: Database, caplog: pytest.LogCaptureFixture
 ) -> None:
     with Cluster(*scripted) as cluster:
         behind = WriteBehind(Cache(cluster), "ended", database.write_all, ttl=60)
         with behind:
             behind.set("ended", 1)
-        assert "after the end" not in caplog.text
+        assert "after the with block" not in caplog.text
         behind.set("ended", 2)
-        assert "after the end" in caplog.text
+        assert "after the with block" in caplog.text
         assert database.read("ended") == 1
         with behind:
             pass
         assert database.read("ended") == 2
 
 
-def test_changes_of_a_process_that_was_killed_are_written_by_the_next(
+def test_journal_of_a_killed_process_is_flushed_by_the_next_process(
     scripted: tuple[str, int], database: Database, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("pycluster.client.patterns.writing.journal.LOCK_TTL_S", 1.0)
@@ -211,7 +209,7 @@ def test_changes_of_a_process_that_was_killed_are_written_by_the_next(
     assert database.read("left") == 7
 
 
-def test_of_changes_that_are_made_at_once_cache_and_database_keep_the_same(
+def test_concurrent_write_behind_keeps_cache_and_database_consistent(
     scripted: tuple[str, int], database: Database
 ) -> None:
     with Cluster(*scripted) as cluster:
@@ -233,7 +231,7 @@ def interrupted(steps: Steps[None], meanwhile: Callable[[], None]) -> Steps[None
             answer = yield steps.send(answer)
 
 
-def test_a_change_that_comes_late_to_the_cache_does_not_replace_a_later_one(
+def test_delayed_cache_update_does_not_overwrite_a_newer_change(
     scripted: tuple[str, int],
 ) -> None:
     with Cluster(*scripted) as cluster:
@@ -247,7 +245,7 @@ def test_a_change_that_comes_late_to_the_cache_does_not_replace_a_later_one(
         assert cache.get("a") == 3
 
 
-def test_a_full_disk_loses_nothing(
+def test_write_behind_loses_nothing_while_the_database_disk_is_full(
     scripted: tuple[str, int], database: Database, caplog: pytest.LogCaptureFixture
 ) -> None:
     full = threading.Event()
@@ -268,21 +266,24 @@ def test_a_full_disk_loses_nothing(
                 for number in range(5):
                     behind.set(f"full{number}", number)
                 wait_until(lambda: "disk is full" in caplog.text, "the first failure")
-                with pytest.raises(JournalFullError, match="5 changes wait"):
+                with pytest.raises(JournalFullError, match="5 changes are waiting"):
                     behind.set("full5", 5)
                 assert cache.get("full5") is None
 
-        with pytest.raises(WriteBehindError, match=r"5 changes are not written yet.*disk is full"):
+        with pytest.raises(WriteBehindError, match=r"5 changes could not be written.*disk is full"):
             fill()
         full.clear()
         with behind:
-            wait_until(lambda: database.read("full4") == 4, "the disk having room")
+            wait_until(
+                lambda: database.read("full4") == 4,
+                "the journal to be flushed after the disk has space again",
+            )
             behind.set("full5", 5)
         assert database.read("full5") == 5
 
 
 @pytest.mark.parametrize("backend", ["trio", "asyncio"])
-def test_async_code_has_the_same_patterns(scripted: tuple[str, int], backend: str) -> None:
+def test_async_write_through_changes_and_write_behind(scripted: tuple[str, int], backend: str) -> None:
     written: dict[str, Any] = {}
 
     async def save(key: str, value: int) -> None:
@@ -308,7 +309,9 @@ def test_async_code_has_the_same_patterns(scripted: tuple[str, int], backend: st
 
 
 @pytest.mark.parametrize("backend", ["trio", "asyncio"])
-def test_a_cancelled_writer_leaves_its_changes_to_the_next(scripted: tuple[str, int], backend: str) -> None:
+def test_changes_of_a_cancelled_writer_are_flushed_by_the_next_writer(
+    scripted: tuple[str, int], backend: str
+) -> None:
     written: dict[str, Any] = {}
 
     async def save_all(changes: Sequence[Change]) -> None:

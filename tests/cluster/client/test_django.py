@@ -48,7 +48,7 @@ def url(address: tuple[str, int]) -> str:
     return f"redis://{address[0]}:{address[1]}"
 
 
-def test_values_come_and_go_as_django_describes_it(cache: ClusterCache) -> None:
+def test_basic_operations_follow_the_django_cache_api(cache: ClusterCache) -> None:
     today = {"day": datetime.date.today(), "sizes": (1, 2)}
     cache.set("a", today)
     assert (cache.get("a"), "a" in cache) == (today, True)
@@ -68,7 +68,7 @@ def test_values_come_and_go_as_django_describes_it(cache: ClusterCache) -> None:
     assert cache.get_or_set("made", lambda: [1]) == [1]
 
 
-def test_times_to_live(cache: ClusterCache) -> None:
+def test_timeout_and_touch_set_the_ttl(cache: ClusterCache) -> None:
     cache.set("default", 1)
     cache.set("forever", bytes(3_000_000), timeout=None)
     cache.set("odd", "a", timeout=59.8)
@@ -85,7 +85,7 @@ def test_times_to_live(cache: ClusterCache) -> None:
         assert "default" not in cache
 
 
-def test_integers_are_counted_by_the_server(cache: ClusterCache) -> None:
+def test_incr_and_decr_run_on_the_server(cache: ClusterCache) -> None:
     cache.set("n", 41, timeout=60)
     assert [cache.incr("n"), cache.decr("n", 10), cache.get("n"), cache.ttl("n")] == [42, 32, 32, 60]
     with pytest.raises(ValueError, match="not found"):
@@ -97,7 +97,7 @@ def test_integers_are_counted_by_the_server(cache: ClusterCache) -> None:
     assert cache.get("flag") is True
 
 
-def test_versions_and_prefixes_keep_keys_apart(cache: ClusterCache, scripted: tuple[str, int]) -> None:
+def test_versions_and_prefixes_isolate_keys(cache: ClusterCache, scripted: tuple[str, int]) -> None:
     other = ClusterCache(url(scripted), {"KEY_PREFIX": "site1"})
     other.set("a", "other")
     cache.set("a", 1)
@@ -176,12 +176,12 @@ def test_keys_are_deleted_by_pattern_on_all_nodes(cache: ClusterCache) -> None:
     assert cache.get("other*") == 1
 
 
-def test_a_lock_of_the_cache(cache: ClusterCache) -> None:
+def test_cache_lock_is_exclusive(cache: ClusterCache) -> None:
     with cache.lock("job", timeout=5), pytest.raises(LockTimeoutError):
         cache.lock("job", blocking_timeout=0).acquire()
 
 
-def test_async_methods_do_the_same(cache: ClusterCache) -> None:
+def test_async_methods_match_the_sync_methods(cache: ClusterCache) -> None:
     async def play() -> None:
         await cache.aset("a", {"b": 1})
         assert cache.get("a") == {"b": 1} == await cache.aget("a")
@@ -206,7 +206,7 @@ def test_async_methods_do_the_same(cache: ClusterCache) -> None:
         anyio.run(play, backend="asyncio")
 
 
-def test_only_pickle_knows_all_objects_and_it_has_to_be_asked_for(scripted: tuple[str, int]) -> None:
+def test_arbitrary_objects_require_opting_in_to_pickle(scripted: tuple[str, int]) -> None:
     plain = ClusterCache(url(scripted), {})
     with pytest.raises(SerializationError, match="PICKLE"):
         plain.set("response", HttpResponse("hello"))
@@ -237,7 +237,7 @@ def test_sessions_and_cached_pages_work(scripted: tuple[str, int]) -> None:
         assert view(RequestFactory().get("/a")).content == b"page 2"
 
 
-def test_what_programs_for_django_redis_call(cache: ClusterCache) -> None:
+def test_django_redis_extensions_are_supported(cache: ClusterCache) -> None:
     assert [cache.set("a", 1, nx=True), cache.set("a", 2, nx=True), cache.set("b", 1, xx=True)] == [
         True,
         False,
@@ -277,7 +277,9 @@ def test_what_programs_for_django_redis_call(cache: ClusterCache) -> None:
     assert cache.delete_pattern("*") == 3
 
 
-def test_a_large_value_lives_as_long_as_it_was_told(cache: ClusterCache, scripted: tuple[str, int]) -> None:
+def test_touch_extends_the_ttl_of_all_parts_of_a_large_value(
+    cache: ClusterCache, scripted: tuple[str, int]
+) -> None:
     cache.set("large", bytes(2_500_000), timeout=60)
     assert cache.touch("large", 600)
     with Cluster(*scripted) as cluster:
@@ -285,7 +287,7 @@ def test_a_large_value_lives_as_long_as_it_was_told(cache: ClusterCache, scripte
     assert lives == {5}
 
 
-def test_several_urls_may_stand_in_one_text(scripted: tuple[str, int]) -> None:
+def test_location_accepts_several_urls_in_one_string(scripted: tuple[str, int]) -> None:
     for between in (",", ";", ", "):
         cache = ClusterCache(f"redis://127.0.0.1:1{between}{url(scripted)}", {"KEY_PREFIX": "several"})
         cache.set("a", 1)
@@ -293,7 +295,7 @@ def test_several_urls_may_stand_in_one_text(scripted: tuple[str, int]) -> None:
         cache.clear()
 
 
-def test_a_site_may_go_on_without_its_cache() -> None:
+def test_ignore_exceptions_returns_defaults_during_an_outage() -> None:
     cache = ClusterCache(f"redis://127.0.0.1:{free_port()}", {"OPTIONS": {"IGNORE_EXCEPTIONS": True}})
     assert [cache.get("a", 5), cache.set("a", 1), cache.get_many(["a"]), "a" in cache] == [
         5,
@@ -309,7 +311,7 @@ def test_a_site_may_go_on_without_its_cache() -> None:
         ClusterCache(f"redis://127.0.0.1:{free_port()}", {}).get("a")
 
 
-def test_sessions_can_be_saved_without_the_cluster() -> None:
+def test_sessions_can_be_saved_during_an_outage() -> None:
     location = f"redis://127.0.0.1:{free_port()}"
     here = {"default": {"BACKEND": BACKEND, "LOCATION": location, "OPTIONS": {"ignore_exceptions": True}}}
 
@@ -327,7 +329,7 @@ def test_sessions_can_be_saved_without_the_cluster() -> None:
         assert default_cache.add("a", 1)
 
 
-def test_event_loops_that_have_ended_leave_no_connections(cache: ClusterCache) -> None:
+def test_finished_event_loops_leak_no_connections(cache: ClusterCache) -> None:
     """Under WSGI, each async view runs in its own event loop."""
 
     async def view() -> None:
@@ -347,7 +349,7 @@ def test_event_loops_that_have_ended_leave_no_connections(cache: ClusterCache) -
     assert open_files() == before
 
 
-def test_what_another_program_wrote_is_missing_and_is_replaced(
+def test_value_in_a_foreign_format_is_treated_as_a_miss(
     scripted: tuple[str, int], caplog: pytest.LogCaptureFixture
 ) -> None:
     """This happens after switching from Django's built-in backend or changing the serializer."""

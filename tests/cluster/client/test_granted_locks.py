@@ -37,11 +37,11 @@ def _commands(node: tuple[str, int], act: Callable[[], object]) -> Counter[str]:
     return so_far() - before
 
 
-def test_a_miss_is_a_read_and_the_store_and_a_hit_is_the_read(
+def test_miss_takes_two_commands_and_hit_takes_one(
     pycluster_cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for module in ("grants", "load_locks"):  # no lock renewal, however loaded the machine is
-        monkeypatch.setattr(f"{CACHE}.{module}.CONFIRM_MS", 60_000)
+        monkeypatch.setattr(f"{CACHE}.{module}.FIRST_RENEWAL_MS", 60_000)
     with Cluster(*pycluster_cluster.address) as cluster:
         cache, node = Cache(cluster), cluster.primary_of("counted")
 
@@ -53,7 +53,7 @@ def test_a_miss_is_a_read_and_the_store_and_a_hit_is_the_read(
 
 
 @pytest.mark.parametrize("tags", [[], ["{unknown}"]], ids=["plain", "tagged"])
-def test_valkey_is_asked_for_the_command_once(
+def test_getorlock_is_not_tried_again_on_a_server_that_lacks_it(
     valkey_cluster: ValkeyCluster, caplog: pytest.LogCaptureFixture, tags: list[str]
 ) -> None:
     with Cluster(*valkey_cluster.address) as cluster, caplog.at_level(logging.INFO, "pycluster"):
@@ -68,7 +68,7 @@ def test_valkey_is_asked_for_the_command_once(
     assert not caplog.records
 
 
-def test_a_user_without_the_right_is_refused_once(
+def test_getorlock_is_not_tried_again_after_noperm(
     pycluster_cluster: LocalCluster, caplog: pytest.LogCaptureFixture
 ) -> None:
     with Cluster(*pycluster_cluster.address) as owner:
@@ -86,7 +86,7 @@ def test_a_user_without_the_right_is_refused_once(
     assert not caplog.records
 
 
-def test_a_lock_that_nobody_knows_of_is_not_waited_for_as_long_as_a_dead_loaders(
+def test_orphaned_granted_lock_expires_before_the_holder_timeout(
     pycluster_cluster: LocalCluster,
 ) -> None:
     with Cluster(*pycluster_cluster.address) as cluster:

@@ -19,7 +19,7 @@ from pycluster.client.patterns import (
 )
 
 
-def test_a_window_allows_its_limit_and_says_when_there_is_room_again(scripted: tuple[str, int]) -> None:
+def test_sliding_window_allows_its_limit_and_reports_retry_after(scripted: tuple[str, int]) -> None:
     with Cluster(*scripted) as cluster:
         logins = SlidingWindow(cluster, "login", limit=3, period=60)
         permits = [logins.allow("ada") for _ in range(5)]
@@ -28,11 +28,11 @@ def test_a_window_allows_its_limit_and_says_when_there_is_room_again(scripted: t
         assert 55 < permits[-1].retry_after_s <= 60
         assert logins.allow("grace", cost=3)
         assert not logins.allow("grace")
-        with pytest.raises(RateLimitedError, match=r"'login:ada' is at its limit; try again in (5\d|60)"):
+        with pytest.raises(RateLimitedError, match=r"'login:ada' exceeded; try again in (5\d|60)"):
             logins.require("ada")
 
 
-def test_no_window_ever_has_more_than_its_limit(scripted: tuple[str, int]) -> None:
+def test_sliding_window_never_exceeds_its_limit(scripted: tuple[str, int]) -> None:
     period_s, limit = 0.1, 5
     with Cluster(*scripted) as cluster:
         window = SlidingWindow(cluster, "busy", limit=limit, period=period_s)
@@ -48,7 +48,7 @@ def test_no_window_ever_has_more_than_its_limit(scripted: tuple[str, int]) -> No
         assert len(allowed) > 2 * limit
 
 
-def test_many_threads_get_no_more_than_one(scripted: tuple[str, int]) -> None:
+def test_concurrent_threads_cannot_exceed_the_limit(scripted: tuple[str, int]) -> None:
     with Cluster(*scripted) as cluster, ThreadPoolExecutor(10) as pool:
         for limit in (
             SlidingWindow(cluster, "threads", limit=20, period=60),
@@ -58,7 +58,7 @@ def test_many_threads_get_no_more_than_one(scripted: tuple[str, int]) -> None:
             assert sum(map(bool, pool.map(lambda _, take=take: take("x"), range(100)))) == 20
 
 
-def test_a_bucket_fills_at_its_rate(scripted: tuple[str, int]) -> None:
+def test_token_bucket_refills_at_its_rate(scripted: tuple[str, int]) -> None:
     with Cluster(*scripted) as cluster:
         bucket = TokenBucket(cluster, "mail", rate=50, size=10)
         rng, started_s, taken = random.Random(1), time.monotonic(), 0
@@ -69,7 +69,7 @@ def test_a_bucket_fills_at_its_rate(scripted: tuple[str, int]) -> None:
         assert taken <= 10 + 50 * (time.monotonic() - started_s) + 1
 
 
-def test_a_bucket_says_when_there_is_enough_again(scripted: tuple[str, int]) -> None:
+def test_empty_token_bucket_reports_retry_after(scripted: tuple[str, int]) -> None:
     with Cluster(*scripted) as cluster:
         bucket = TokenBucket(cluster, "slow", rate=0.1, size=10)
         assert bucket.allow(cost=10)
@@ -78,7 +78,7 @@ def test_a_bucket_says_when_there_is_enough_again(scripted: tuple[str, int]) -> 
         assert 0 < permit.retry_after_s <= 100
 
 
-def test_a_key_of_a_limit_goes_when_it_has_no_effect_any_more(scripted: tuple[str, int]) -> None:
+def test_limiter_keys_expire_once_they_have_no_effect(scripted: tuple[str, int]) -> None:
     with Cluster(*scripted) as cluster:
         SlidingWindow(cluster, "gone", limit=3, period=1).allow("k")
         TokenBucket(cluster, "gone2", rate=1, size=5).allow("k", cost=2)
@@ -86,11 +86,11 @@ def test_a_key_of_a_limit_goes_when_it_has_no_effect_any_more(scripted: tuple[st
         assert 0 < cluster.pttl("limit:gone2:k") <= 2_001
 
 
-def test_limits_that_allow_nothing_are_refused(scripted: tuple[str, int]) -> None:
+def test_invalid_limiter_arguments_are_rejected(scripted: tuple[str, int]) -> None:
     with Cluster(*scripted) as cluster:
-        with pytest.raises(UsageError, match="never be allowed"):
+        with pytest.raises(UsageError, match="limit of 3, got 4"):
             SlidingWindow(cluster, "a", limit=3, period=1).allow(cost=4)
-        with pytest.raises(UsageError, match="limit is 0"):
+        with pytest.raises(UsageError, match="limit must be a positive integer, got 0"):
             SlidingWindow(cluster, "a", limit=0, period=1)
         with pytest.raises(UsageError, match="period"):
             SlidingWindow(cluster, "a", limit=1, period=-1)
@@ -99,7 +99,7 @@ def test_limits_that_allow_nothing_are_refused(scripted: tuple[str, int]) -> Non
 
 
 @pytest.mark.parametrize("backend", ["trio", "asyncio"])
-def test_async_limits_do_the_same(scripted: tuple[str, int], backend: str) -> None:
+def test_async_limiters_enforce_their_limits(scripted: tuple[str, int], backend: str) -> None:
     async def play() -> None:
         async with AsyncCluster(*scripted) as cluster:
             window = AsyncSlidingWindow(cluster, backend, limit=1, period=60)

@@ -14,7 +14,7 @@ from pycluster.client.patterns import AsyncLock, Lock, LockLostError, LockTimeou
 BACKENDS = ("trio", "asyncio")
 
 
-def test_one_holder_at_a_time_and_each_has_a_higher_token(scripted: tuple[str, int]) -> None:
+def test_lock_is_exclusive_and_fencing_tokens_increase(scripted: tuple[str, int]) -> None:
     with Cluster(*scripted) as cluster:
         tokens, inside = [], []
 
@@ -36,15 +36,15 @@ def test_one_holder_at_a_time_and_each_has_a_higher_token(scripted: tuple[str, i
     assert not [thread for thread in threading.enumerate() if thread.name == "pycluster-lock"]
 
 
-def test_who_does_not_get_the_lock_is_told(scripted: tuple[str, int]) -> None:
+def test_acquiring_a_held_lock_times_out(scripted: tuple[str, int]) -> None:
     with Cluster(*scripted) as cluster, Lock(cluster, "taken"):
-        with pytest.raises(LockTimeoutError, match=r"'taken' is still held by another after 0 s"):
+        with pytest.raises(LockTimeoutError, match=r"'taken' is still held .* after 0 s"):
             Lock(cluster, "taken", wait=0).acquire()
         with pytest.raises(LockTimeoutError), Lock(cluster, "taken", wait=0.05):
             pass
 
 
-def test_a_lock_is_renewed_while_it_is_held_and_ends_after_a_death(scripted: tuple[str, int]) -> None:
+def test_lock_is_renewed_while_held_and_expires_when_abandoned(scripted: tuple[str, int]) -> None:
     with Cluster(*scripted) as cluster:
         with Lock(cluster, "long", ttl=3) as held:
             first_ms = held.until_ms
@@ -54,9 +54,9 @@ def test_a_lock_is_renewed_while_it_is_held_and_ends_after_a_death(scripted: tup
         assert Lock(cluster, "long").acquire().token > dead.token
 
 
-def test_a_lock_that_is_lost_is_an_error(scripted: tuple[str, int]) -> None:
+def test_lost_lock_raises_lock_lost_error(scripted: tuple[str, int]) -> None:
     with Cluster(*scripted) as cluster:
-        with pytest.raises(LockLostError, match="others may have had it"), Lock(cluster, "lost"):
+        with pytest.raises(LockLostError, match="expired while it was held"), Lock(cluster, "lost"):
             cluster.delete("lost")
         lock = Lock(cluster, "lost")
         held = lock.acquire()
@@ -68,7 +68,7 @@ def test_a_lock_that_is_lost_is_an_error(scripted: tuple[str, int]) -> None:
         assert cluster.get("lost") == b"another's"
 
 
-def test_an_error_of_the_block_is_what_comes_out(scripted: tuple[str, int]) -> None:
+def test_exception_in_the_block_propagates_and_releases_the_lock(scripted: tuple[str, int]) -> None:
     with Cluster(*scripted) as cluster:
         with pytest.raises(KeyError), Lock(cluster, "error"):
             raise KeyError
@@ -113,7 +113,7 @@ def test_async_block_is_cancelled_when_the_lock_expires_during_an_outage(
 
 
 @pytest.mark.parametrize("backend", BACKENDS)
-def test_a_cancelled_task_gives_the_lock_back(scripted: tuple[str, int], backend: str) -> None:
+def test_cancelled_task_releases_the_lock(scripted: tuple[str, int], backend: str) -> None:
     async def play() -> None:
         async with AsyncCluster(*scripted) as cluster:
             held = anyio.Event()
@@ -125,7 +125,7 @@ def test_a_cancelled_task_gives_the_lock_back(scripted: tuple[str, int], backend
 
             async def wait() -> None:
                 async with AsyncLock(cluster, backend + "cancel"):
-                    raise AssertionError("the lock was held")
+                    raise AssertionError("acquired a lock that another task holds")
 
             async with anyio.create_task_group() as group:
                 group.start_soon(hold)

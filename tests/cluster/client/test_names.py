@@ -6,7 +6,7 @@ from pycluster.client import Cluster
 from pycluster.client.patterns import Cache, Lock, SlidingWindow, TokenBucket
 
 
-def test_a_lock_and_a_cached_value_may_have_one_name(scripted: tuple[str, int]) -> None:
+def test_lock_and_cached_value_can_share_a_name(scripted: tuple[str, int]) -> None:
     with Cluster(*scripted) as cluster:
         cache = Cache(cluster)
         with Lock(cluster, "report") as held:
@@ -31,7 +31,7 @@ def _is_free(lock: Lock) -> bool:
     return True
 
 
-def test_a_value_does_not_take_the_place_of_redis_pys_lock(scripted: tuple[str, int]) -> None:
+def test_cached_value_does_not_overwrite_a_redis_py_lock(scripted: tuple[str, int]) -> None:
     with Cluster(*scripted) as cluster:
         cache = Cache(cluster)
         for token in ("0123456789abcdef", "0123456789abcdef" * 2):
@@ -40,7 +40,7 @@ def test_a_value_does_not_take_the_place_of_redis_pys_lock(scripted: tuple[str, 
             assert cluster.get("theirs") == token.encode()
 
 
-def test_limits_of_both_kinds_may_have_one_name(scripted: tuple[str, int]) -> None:
+def test_sliding_window_and_token_bucket_can_share_a_name(scripted: tuple[str, int]) -> None:
     with Cluster(*scripted) as cluster:
         window = SlidingWindow(cluster, "both", limit=2, period=60)
         bucket = TokenBucket(cluster, "both", rate=0.01, size=3)

@@ -17,7 +17,7 @@ from pycluster.client.patterns.near.store import MISSING
 BACKENDS = ("trio", "asyncio")
 
 
-def test_copies_end_when_others_change_their_keys(address: tuple[str, int]) -> None:
+def test_entries_are_invalidated_by_writes_of_other_clients(address: tuple[str, int]) -> None:
     with Cluster(*address) as cluster, Cluster(*address) as other:
         with NearCache(cluster, hot_reads=0, bound=600) as near:
             for number in range(50):  # on all nodes
@@ -31,7 +31,7 @@ def test_copies_end_when_others_change_their_keys(address: tuple[str, int]) -> N
     assert not [thread for thread in threading.enumerate() if thread.name == "pycluster-near-cache"]
 
 
-def test_a_cached_function_is_answered_in_the_process(address: tuple[str, int]) -> None:
+def test_cached_function_is_served_from_the_near_cache(address: tuple[str, int]) -> None:
     with Cluster(*address) as cluster, Cluster(*address) as other_cluster:
         other = Cache(other_cluster)
         with NearCache(cluster, hot_reads=0, bound=600) as near:
@@ -82,26 +82,28 @@ def test_async_resp2_client_receives_invalidations(address: tuple[str, int]) -> 
     anyio.run(play)
 
 
-def test_copies_expire_if_the_server_refuses_tracking() -> None:
+def test_entries_expire_if_the_server_refuses_tracking() -> None:
     with ValkeyAlone() as valkey, Cluster(*valkey.address) as cluster:
         cluster.execute("ACL", "SETUSER", "default", "-client|tracking")
         with NearCache(cluster, hot_reads=0, bound=1) as near:
             cluster.set("untold", 1)
-            wait_until(lambda: near.get("untold") == near.lookup("untold") == b"1", "a copy")
+            wait_until(lambda: near.get("untold") == near.lookup("untold") == b"1", "a near-cache entry")
             cluster.set("untold", 2)
-            wait_until(lambda: near.get("untold") == b"2", "the end of the copy")
+            wait_until(lambda: near.get("untold") == b"2", "the near-cache entry to expire")
 
 
-def test_only_hot_keys_get_copies(address: tuple[str, int]) -> None:
+def test_only_hot_keys_are_cached_locally(address: tuple[str, int]) -> None:
     with Cluster(*address) as cluster, NearCache(cluster, hot_reads=20) as near:
         for _ in range(15):
             near.get("cool")
         assert len(near) == 0
         # Read in bursts, because on a loaded machine one read per poll would not reach the threshold.
-        wait_until(lambda: not any(near.get("warm") for _ in range(25)) and len(near) == 1, "getting hot")
+        wait_until(
+            lambda: not any(near.get("warm") for _ in range(25)) and len(near) == 1, "the key to become hot"
+        )
 
 
-def test_a_server_that_stands_still_is_not_trusted_beyond_the_bound() -> None:
+def test_entries_of_a_frozen_server_expire_after_the_staleness_bound() -> None:
     settings: Settings = {"timeout_s": 2, "retries_max": 0}
     with (
         ValkeyAlone() as valkey,
@@ -112,7 +114,7 @@ def test_a_server_that_stands_still_is_not_trusted_beyond_the_bound() -> None:
         assert near.get("a") == b"1"
         valkey.server.process.send_signal(signal.SIGSTOP)
         try:
-            wait_until(lambda: near.lookup("a") is MISSING, "doubts")
+            wait_until(lambda: near.lookup("a") is MISSING, "the near-cache entry to expire")
         finally:
             valkey.server.process.send_signal(signal.SIGCONT)
         valkey.restart()
@@ -120,7 +122,7 @@ def test_a_server_that_stands_still_is_not_trusted_beyond_the_bound() -> None:
         wait_until(lambda: near.get("a") == b"2" and near.lookup("a") == b"2", "a new connection")
 
 
-def test_copies_of_a_slot_that_moves_end(valkey_cluster: ValkeyCluster) -> None:
+def test_entries_are_invalidated_when_their_slot_migrates(valkey_cluster: ValkeyCluster) -> None:
     key = "moving"
     with Cluster(*valkey_cluster.address) as cluster, Cluster(*valkey_cluster.address) as other:
         slot = key_slot(key.encode())
@@ -134,11 +136,11 @@ def test_copies_of_a_slot_that_moves_end(valkey_cluster: ValkeyCluster) -> None:
                 valkey_cluster.move_keys(slot, giver, taker)
                 valkey_cluster.end_move(slot, giver, taker)
                 other.set(key, value)
-                wait_until(lambda value=value: near.get(key) == value, "the value of the new owner")  # type: ignore[misc]
+                wait_until(lambda value=value: near.get(key) == value, "the value from the slot's new owner")  # type: ignore[misc]
 
 
 @pytest.mark.parametrize("backend", BACKENDS)
-def test_async_near_caches_do_the_same(address: tuple[str, int], backend: str) -> None:
+def test_async_near_cache_serves_and_invalidates_entries(address: tuple[str, int], backend: str) -> None:
     async def play() -> None:
         async with AsyncCluster(*address) as cluster, AsyncCluster(*address) as other:
             async with AsyncNearCache(cluster, hot_reads=0, bound=600) as near:
@@ -172,14 +174,16 @@ def _work(number: int) -> bool:
     cache, near = _forked
     key = f"forked{number % 3}"
     value = cache.get_or_load(key, lambda: [number % 3], 60)
-    wait_until(lambda: cache.get_or_load(key, list, 60) == value and near.lookup(key) == value, "a copy")
+    wait_until(
+        lambda: cache.get_or_load(key, list, 60) == value and near.lookup(key) == value, "a near-cache entry"
+    )
     return bool(value == [number % 3])
 
 
 _forked: tuple[Cache, NearCache] | None = None
 
 
-def test_caches_made_before_a_fork_work_in_parent_and_children(address: tuple[str, int]) -> None:
+def test_caches_created_before_a_fork_work_in_parent_and_children(address: tuple[str, int]) -> None:
     global _forked
     with (
         Cluster(*address) as cluster,

@@ -38,7 +38,7 @@ def valkey() -> Iterator[ValkeyAlone]:
         yield alone
 
 
-def test_threads_wait_once_for_a_cluster_that_is_away(valkey: ValkeyAlone) -> None:
+def test_threads_block_only_once_during_an_outage(valkey: ValkeyAlone) -> None:
     with Cluster(*valkey.address) as cluster:
         cache = Cache(cluster)
 
@@ -66,7 +66,7 @@ def test_threads_wait_once_for_a_cluster_that_is_away(valkey: ValkeyAlone) -> No
 
 
 @pytest.mark.parametrize("backend", BACKENDS)
-def test_a_service_starts_while_its_cache_is_away(backend: str) -> None:
+def test_service_starts_during_an_outage(backend: str) -> None:
     async def play() -> None:
         async with AsyncCluster("127.0.0.1", port) as cluster, AsyncCache(cluster) as cache:
             with anyio.fail_after(10):
@@ -88,7 +88,7 @@ async def soon(value: int) -> int:
     return value
 
 
-def test_a_cache_that_is_back_is_used_again(valkey: ValkeyAlone) -> None:
+def test_cache_is_used_again_after_the_server_recovers(valkey: ValkeyAlone) -> None:
     with Cluster(*valkey.address) as cluster:
         cache = Cache(cluster)
         valkey.server.stop()
@@ -99,7 +99,7 @@ def test_a_cache_that_is_back_is_used_again(valkey: ValkeyAlone) -> None:
         )
 
 
-def test_reading_without_a_loader_finds_nothing_and_waits_once(valkey: ValkeyAlone) -> None:
+def test_get_returns_the_default_and_blocks_only_once_during_an_outage(valkey: ValkeyAlone) -> None:
     with Cluster(*valkey.address) as cluster:
         cache = Cache(cluster)
         cache.set("a", 1, 60)
@@ -111,7 +111,9 @@ def test_reading_without_a_loader_finds_nothing_and_waits_once(valkey: ValkeyAlo
         wait_until(lambda: cache.get("a") == 1, "the stored value")
 
 
-def test_a_lock_that_was_not_asked_for_is_not_said_to_be_held(caplog: pytest.LogCaptureFixture) -> None:
+def test_lock_logs_one_warning_only_if_it_is_bypassed_during_an_outage(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
     with Cluster("127.0.0.1", free_port()) as cluster:
         caplog.clear()
         for lock in (Lock(cluster, "a"), cluster.lock("b")):
@@ -122,10 +124,10 @@ def test_a_lock_that_was_not_asked_for_is_not_said_to_be_held(caplog: pytest.Log
             with Lock(cluster, "a", outage="allow") as held:
                 assert held.token == 0
         (said,) = caplog.messages
-        assert "the cluster is away" in said
+        assert "continuing without lock" in said
 
 
-def test_limits_and_locks_have_a_say() -> None:
+def test_limiters_and_locks_follow_their_outage_policy() -> None:
     with Cluster("127.0.0.1", free_port()) as cluster:
         limits: dict[str, Any] = {
             outage: SlidingWindow(cluster, "a", limit=1, period=1, outage=outage)
@@ -142,7 +144,7 @@ def test_limits_and_locks_have_a_say() -> None:
             limits["raise"].allow()
         with Lock(cluster, "a", outage="allow") as held:
             held.check()
-        with pytest.raises(LockTimeoutError, match="the cluster is away"):
+        with pytest.raises(LockTimeoutError, match="the cluster is unavailable"):
             Lock(cluster, "a", outage="refuse").acquire()
-        with pytest.raises(UsageError, match="outage is 'ignore', and can be raise, allow, refuse"):
+        with pytest.raises(UsageError, match=r"outage 'ignore'.* raise, allow, refuse"):
             TokenBucket(cluster, "a", rate=1, size=1, outage="ignore")  # type: ignore[arg-type]

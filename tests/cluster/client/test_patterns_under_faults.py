@@ -58,7 +58,9 @@ class Work:
             try:
                 disturb()
                 before = Counter(self.done)
-                wait_until(lambda: all(self.done[name] > before[name] for name in JOBS), "work going on")
+                wait_until(
+                    lambda: all(self.done[name] > before[name] for name in JOBS), "every job to make progress"
+                )
             finally:
                 self.over.set()
                 for thread in threads:
@@ -110,19 +112,22 @@ class Work:
 
 
 @pytest.fixture
-def own() -> Iterator[LocalCluster]:
+def local_cluster() -> Iterator[LocalCluster]:
     with LocalCluster(nodes=6, replicas=1) as cluster:
         yield cluster
 
 
-def test_while_primaries_are_killed(own: LocalCluster) -> None:
-    with Cluster(*own.address, timeout_s=5) as cluster, NearCache(cluster, hot_reads=0, bound=0.5) as near:
+def test_patterns_stay_correct_while_primaries_are_killed(local_cluster: LocalCluster) -> None:
+    with (
+        Cluster(*local_cluster.address, timeout_s=5) as cluster,
+        NearCache(cluster, hot_reads=0, bound=0.5) as near,
+    ):
         work = Work(cluster, near)
 
         def kill() -> None:
             for key in BUSY_KEYS:
-                own.kill(cluster.primary_of(key).port)
-                own.wait_serving()
+                local_cluster.kill(cluster.primary_of(key).port)
+                local_cluster.wait_serving()
                 time.sleep(0.3)  # let the workload run between kills
 
         work.run(kill)
@@ -130,9 +135,9 @@ def test_while_primaries_are_killed(own: LocalCluster) -> None:
     assert len(set(work.tokens)) == len(work.tokens)
 
 
-def test_while_slots_move_with_all_their_keys(own: LocalCluster) -> None:
-    command_line = CommandLine(own.directory)
-    with Cluster(*own.address) as cluster, NearCache(cluster, hot_reads=0, bound=0.5) as near:
+def test_patterns_stay_correct_during_pycluster_slot_migration(local_cluster: LocalCluster) -> None:
+    command_line = CommandLine(local_cluster.directory)
+    with Cluster(*local_cluster.address) as cluster, NearCache(cluster, hot_reads=0, bound=0.5) as near:
         work = Work(cluster, near)
 
         def move() -> None:
@@ -146,7 +151,7 @@ def test_while_slots_move_with_all_their_keys(own: LocalCluster) -> None:
     assert work.written == work.accepted  # no node was killed, so no write may be lost
 
 
-def test_while_slots_of_valkey_move(valkey_cluster: ValkeyCluster) -> None:
+def test_patterns_stay_correct_during_valkey_slot_migration(valkey_cluster: ValkeyCluster) -> None:
     with Cluster(*valkey_cluster.address) as cluster, NearCache(cluster, hot_reads=0, bound=0.5) as near:
         work = Work(cluster, near)
 

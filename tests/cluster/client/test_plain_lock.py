@@ -12,7 +12,7 @@ from pycluster.client import Cluster
 from pycluster.client.patterns import Lock, LockError, LockLostError, LockTimeoutError
 
 
-def test_a_lock_has_one_holder_who_can_extend_it(shell: str, address: tuple[str, int]) -> None:
+def test_lock_is_exclusive_and_can_be_extended_by_its_holder(shell: str, address: tuple[str, int]) -> None:
     async def scenario(client: Any) -> None:
         await client.delete("plain")
         lock, other = client.lock("plain", timeout=100), client.lock("plain", blocking_timeout=0)
@@ -29,7 +29,7 @@ def test_a_lock_has_one_holder_who_can_extend_it(shell: str, address: tuple[str,
         assert await lock.reacquire() is True
         assert 90 < await client.ttl("plain") <= 100
         await lock.release()
-        with pytest.raises(LockError, match="is not held here"):
+        with pytest.raises(LockError, match="is not held by this caller"):
             await lock.release()
         async with other:
             assert await client.ttl("plain") == -1
@@ -40,7 +40,7 @@ def test_a_lock_has_one_holder_who_can_extend_it(shell: str, address: tuple[str,
     shells.run(shell, scenario, address)
 
 
-def test_a_lock_that_was_lost_is_an_error_unless_the_block_has_one(
+def test_lost_lock_raises_on_exit_unless_the_block_already_raised(
     shell: str, address: tuple[str, int]
 ) -> None:
     async def fail(client: Any) -> None:
@@ -60,7 +60,7 @@ def test_a_lock_that_was_lost_is_an_error_unless_the_block_has_one(
     shells.run(shell, scenario, address)
 
 
-def test_locks_of_redis_py_and_ours_exclude_each_other(address: tuple[str, int]) -> None:
+def test_lock_is_mutually_exclusive_with_redis_py_locks(address: tuple[str, int]) -> None:
     theirs = redis.RedisCluster(*address)
     with Cluster(*address) as ours:
         with theirs.lock("shared", timeout=60):

@@ -53,7 +53,8 @@ class Shop:
         def until_it_waits() -> int:
             begun.append(pool.submit(second))
             wait_until(
-                lambda: begun[0].done() or b"blocked_clients:0" not in ask(node, "INFO", "clients"), "waiting"
+                lambda: begun[0].done() or b"blocked_clients:0" not in ask(node, "INFO", "clients"),
+                "the second caller to block",
             )
             return 7
 
@@ -89,12 +90,12 @@ def rights_of(*names: str) -> pytest.MarkDecorator:
 
 
 @rights_of("Cluster")
-def test_commands(shop: Shop) -> None:
+def test_documented_acl_allows_connecting(shop: Shop) -> None:
     assert shop.client().execute("CLUSTER", "SLOTS")
 
 
 @rights_of("Cache")
-def test_a_cache_whose_callers_wait_for_each_other(shop: Shop) -> None:
+def test_documented_acl_allows_cache_with_waiting_callers(shop: Shop) -> None:
     one, other = (Cache(shop.client(), prefix="shop:") for _ in range(2))
     for key in ("plain", "{tag}", "odd{"):
         assert shop.both(
@@ -110,7 +111,7 @@ def test_a_cache_whose_callers_wait_for_each_other(shop: Shop) -> None:
 
 
 @rights_of("WriteThrough", "WriteBehind")
-def test_writing_to_a_database_too(shop: Shop) -> None:
+def test_documented_acl_allows_write_through_and_write_behind(shop: Shop) -> None:
     cache, saved = Cache(shop.client(), prefix="shop:"), dict[str, int]()
     WriteThrough(cache, saved.__setitem__, ttl=60).set("a", 1)
     with WriteBehind(
@@ -121,7 +122,7 @@ def test_writing_to_a_database_too(shop: Shop) -> None:
 
 
 @rights_of("Lock")
-def test_a_lock_that_others_wait_for(shop: Shop) -> None:
+def test_documented_acl_allows_a_contended_lock(shop: Shop) -> None:
     one, other = (Lock(shop.client(), "shop:till") for _ in range(2))
 
     def hold(waits: Waits) -> None:
@@ -133,7 +134,7 @@ def test_a_lock_that_others_wait_for(shop: Shop) -> None:
 
 
 @rights_of("SlidingWindow", "TokenBucket")
-def test_limits(shop: Shop) -> None:
+def test_documented_acl_allows_rate_limiters(shop: Shop) -> None:
     for limit in (
         SlidingWindow(shop.client(), "shop", limit=5, period=1),
         TokenBucket(shop.client(), "shop", rate=5, size=5),
@@ -143,7 +144,7 @@ def test_limits(shop: Shop) -> None:
 
 
 @rights_of("SpreadKeys")
-def test_copies_on_many_servers(shop: Shop) -> None:
+def test_documented_acl_allows_spread_keys(shop: Shop) -> None:
     spread = SpreadKeys(shop.client())
     spread.set("shop:a", "1", 60)
     assert spread.get("shop:a") == b"1"
@@ -151,7 +152,7 @@ def test_copies_on_many_servers(shop: Shop) -> None:
 
 
 @rights_of("NearCache")
-def test_copies_in_the_process(shop: Shop) -> None:
+def test_documented_acl_allows_near_cache(shop: Shop) -> None:
     shop.owner.set("shop:near", 1, ex=60)
     with NearCache(shop.client(), hot_reads=0) as near:
-        wait_until(lambda: near.get("shop:near") == b"1" and len(near) == 1, "a copy")
+        wait_until(lambda: near.get("shop:near") == b"1" and len(near) == 1, "a near-cache entry")

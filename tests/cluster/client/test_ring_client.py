@@ -9,7 +9,7 @@ from pycluster.client.patterns import RingClient
 KEYS = [f"key:{number}" for number in range(60)]
 
 
-def test_keys_are_spread_and_those_of_a_dead_server_move_to_the_others() -> None:
+def test_keys_are_sharded_and_remapped_when_a_server_dies() -> None:
     with ValkeyAlone() as first, ValkeyAlone() as second:
         servers = [first, second]
         nodes = [server.address for server in servers]
@@ -43,7 +43,7 @@ def test_keys_are_spread_and_those_of_a_dead_server_move_to_the_others() -> None
                 ring.get("key:1")
 
 
-def test_more_copies_than_servers_and_commands_without_a_key_are_refused() -> None:
+def test_too_many_copies_and_keyless_commands_are_rejected() -> None:
     with pytest.raises(UsageError, match="2 copies"):
         RingClient([("127.0.0.1", 1)], copies=2)
     with pytest.raises(UsageError, match="without a key"), RingClient([("127.0.0.1", 1)]) as ring:

@@ -30,7 +30,7 @@ class NoReportError(LookupError):
         self.code = code
 
 
-def test_a_value_is_kept_however_long_loading_takes(address: tuple[str, int]) -> None:
+def test_result_is_cached_even_if_loading_exceeds_load_timeout(address: tuple[str, int]) -> None:
     with Cluster(*address) as cluster:
         calls = []
 
@@ -45,7 +45,9 @@ def test_a_value_is_kept_however_long_loading_takes(address: tuple[str, int]) ->
 
 
 @pytest.mark.parametrize("backend", ["trio", "asyncio"])
-def test_a_value_is_kept_however_long_a_task_loads(address: tuple[str, int], backend: str) -> None:
+def test_async_result_is_cached_even_if_loading_exceeds_load_timeout(
+    address: tuple[str, int], backend: str
+) -> None:
     async def play() -> None:
         async with AsyncCluster(*address) as cluster:
             calls = []
@@ -74,7 +76,7 @@ def _in_processes(count: int, work: Callable[[Any], None]) -> list[Any]:
     return found
 
 
-def test_a_lease_lives_as_long_as_its_loader(valkey_cluster: ValkeyCluster) -> None:
+def test_load_lock_is_renewed_while_the_loader_runs(valkey_cluster: ValkeyCluster) -> None:
     """The load takes longer than `HOLDER_TIMEOUT_MS`, after which waiters consider a silent holder dead."""
     with Cluster(*valkey_cluster.address) as cluster:
         cluster.delete("long", "long:calls")
@@ -89,7 +91,7 @@ def test_a_lease_lives_as_long_as_its_loader(valkey_cluster: ValkeyCluster) -> N
         )
 
 
-def test_what_a_loader_raises_is_heard_in_other_processes(address: tuple[str, int]) -> None:
+def test_loader_exception_is_raised_in_waiting_processes(address: tuple[str, int]) -> None:
     with Cluster(*address) as cluster:
         cluster.delete("raising", "raising:calls")
         together = FORKED.Barrier(4)
@@ -110,7 +112,7 @@ def test_what_a_loader_raises_is_heard_in_other_processes(address: tuple[str, in
         assert cluster.get("raising:calls") == b"1"
 
 
-def test_a_loader_that_is_killed_is_replaced_soon(valkey_cluster: ValkeyCluster) -> None:
+def test_waiter_takes_over_from_a_killed_loader_before_load_timeout(valkey_cluster: ValkeyCluster) -> None:
     with Cluster(*valkey_cluster.address) as cluster:
         cluster.delete("killed")
         reading, writing = os.pipe()
@@ -134,7 +136,7 @@ def test_a_loader_that_is_killed_is_replaced_soon(valkey_cluster: ValkeyCluster)
         os.close(writing)
 
 
-def test_what_is_not_kept_is_still_loaded_once_for_all_who_wait(address: tuple[str, int]) -> None:
+def test_uncached_result_is_still_shared_with_all_waiters(address: tuple[str, int]) -> None:
     with Cluster(*address) as cluster:
         cluster.delete("none", "none:calls")
         together = FORKED.Barrier(4)

@@ -24,14 +24,14 @@ def read_often(cluster: Cluster[bytes], key: str) -> None:
 
 
 @pytest.fixture(scope="module")
-def told_address() -> Iterator[tuple[str, int]]:
+def cluster_address() -> Iterator[tuple[str, int]]:
     with LocalCluster(nodes=2, replicas=0) as cluster:
         yield cluster.address
 
 
-def test_a_process_copies_a_key_that_others_read_a_lot(told_address: tuple[str, int]) -> None:
+def test_near_cache_caches_a_key_that_the_server_reports_as_hot(cluster_address: tuple[str, int]) -> None:
     with ExitStack() as stack:
-        cluster, other = (stack.enter_context(Cluster(*told_address)) for _ in range(2))
+        cluster, other = (stack.enter_context(Cluster(*cluster_address)) for _ in range(2))
         near = stack.enter_context(NearCache(cluster, hot_reads=HOT_READS, bound=0.4))
         other.set("shared", 1)
 
@@ -41,19 +41,21 @@ def test_a_process_copies_a_key_that_others_read_a_lot(told_address: tuple[str, 
             assert near.get("shared") == near.get("shared") == b"1"
             return len(near) == 1
 
-        wait_until(is_copied, "a copy")
+        wait_until(is_copied, "a near-cache entry")
         assert (near.counts.told, near.counts.silent) == (1, 0)
         other.set("shared", 2)
         wait_until(lambda: near.get("shared") == b"2", "the new value")
 
 
 @pytest.mark.parametrize("backend", ["trio", "asyncio"])
-def test_an_async_process_does_the_same(told_address: tuple[str, int], backend: str) -> None:
+def test_async_near_cache_caches_a_key_that_the_server_reports_as_hot(
+    cluster_address: tuple[str, int], backend: str
+) -> None:
     key = f"shared:{backend}"
 
     async def play() -> None:
         async with (
-            AsyncCluster(*told_address) as cluster,
+            AsyncCluster(*cluster_address) as cluster,
             AsyncNearCache(cluster, hot_reads=HOT_READS, bound=0.4) as near,
         ):
             with anyio.fail_after(30):
@@ -63,6 +65,6 @@ def test_an_async_process_does_the_same(told_address: tuple[str, int], backend: 
                     await near.get(key)
             assert near.counts.told >= 1
 
-    with Cluster(*told_address) as other:
+    with Cluster(*cluster_address) as other:
         other.set(key, 1)
         anyio.run(play, backend=backend)

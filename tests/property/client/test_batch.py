@@ -86,22 +86,22 @@ commands = st.lists(
 
 
 @given(commands, st.data())
-def test_every_command_ends_with_its_own_reply_or_an_error_and_no_write_is_repeated_blindly(
-    words: list[tuple[str, Access]], data: st.DataObject
+def test_every_command_gets_its_own_reply_or_an_error_and_no_write_runs_twice(
+    specs: list[tuple[str, Access]], data: st.DataObject
 ) -> None:
     batch = Batch(router(), deadline_ms=10**9)
-    items = [batch.add_request(Request(("X", key), key, access)) for key, access in words]
+    items = [batch.add_request(Request(("X", key), key, access)) for key, access in specs]
     slots = sorted({item.slot for item in items if item.slot is not None})
     cluster = Cluster({slot: data.draw(st.sampled_from(NODES)) for slot in slots}, data.draw)
     numbers = {id(item): number for number, item in enumerate(items)}
     now_ms = rounds = 0
     while batch.pending:
         rounds += 1
-        assert rounds < ROUNDS_MAX, "retries are bounded"
+        assert rounds < ROUNDS_MAX, "the batch did not finish within the retry limit"
         now_ms += batch.wait_ms(now_ms)
         for share in batch.node_batches(now_ms):
             batch.handle_replies(share, *cluster.answer(share, numbers), now_ms=now_ms)
-    for number, (item, (_, access)) in enumerate(zip(items, words, strict=True)):
+    for number, (item, (_, access)) in enumerate(zip(items, specs, strict=True)):
         times = cluster.executed.count(number)
         if isinstance(item.reply, Exception):
             assert access is not Access.WRITE or times <= 1
@@ -112,10 +112,10 @@ def test_every_command_ends_with_its_own_reply_or_an_error_and_no_write_is_repea
 
 @given(commands, st.data())
 def test_commands_on_one_slot_keep_their_order_through_moved(
-    words: list[tuple[str, Access]], data: st.DataObject
+    specs: list[tuple[str, Access]], data: st.DataObject
 ) -> None:
     batch = Batch(router(), deadline_ms=10**9)
-    items = [batch.add_request(Request(("X", key), key, access)) for key, access in words]
+    items = [batch.add_request(Request(("X", key), key, access)) for key, access in specs]
     slots = sorted({item.slot for item in items if item.slot is not None})
 
     def always_execute(_: object) -> str:

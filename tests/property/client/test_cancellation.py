@@ -129,7 +129,7 @@ async def play(todo: list[tuple[str, int]]) -> None:
 @pytest.mark.parametrize("backend", ["asyncio", "trio"])
 @settings(max_examples=40)
 @given(todo=actions)
-def test_whoever_is_cancelled_the_others_get_their_own_replies(
+def test_cancelling_any_task_does_not_misalign_the_replies_of_other_tasks(
     backend: str, todo: list[tuple[str, int]]
 ) -> None:
     anyio.run(play, todo, backend=backend)

@@ -37,7 +37,7 @@ def parse(parser: ReplyParser) -> list[Any]:
 
 
 @given(st.lists(values, max_size=6), st.data())
-def test_replies_parse_the_same_however_the_stream_is_cut(sent: list[Any], data: st.DataObject) -> None:
+def test_replies_parse_the_same_however_the_stream_is_chunked(sent: list[Any], data: st.DataObject) -> None:
     stream = b"".join(map(resp3, sent))
     cuts = sorted(data.draw(st.lists(st.integers(0, len(stream)), max_size=8)))
     parser, replies = ReplyParser(decode=False), []
@@ -49,14 +49,14 @@ def test_replies_parse_the_same_however_the_stream_is_cut(sent: list[Any], data:
 
 
 @given(st.lists(arguments, min_size=1, max_size=6))
-def test_a_command_is_read_back_as_it_was_packed(args: list[Argument]) -> None:
+def test_packed_command_round_trips(args: list[Argument]) -> None:
     parser, packed = ReplyParser(decode=False), pack(args)
     parser.feed(packed)
     assert parse(parser) == [[encode(arg) for arg in args]]
 
 
 @given(st.binary(max_size=40))
-def test_a_decoded_reply_is_sent_back_as_the_bytes_it_came_from(value: bytes) -> None:
+def test_decoded_reply_encodes_back_to_the_original_bytes(value: bytes) -> None:
     parser, sent = ReplyParser(decode=True), resp3(value)
     parser.feed(sent)
     (decoded,) = parse(parser)

@@ -37,9 +37,7 @@ changes = st.one_of(
 
 
 @given(st.lists(changes, max_size=20), st.lists(st.integers(0, SLOT_COUNT - 1), min_size=1, max_size=20))
-def test_the_slot_cache_is_a_dict_of_the_last_word_on_each_slot(
-    changes: list[tuple[str, int, Address]], asked: list[int]
-) -> None:
+def test_slot_cache_matches_a_dict_model(changes: list[tuple[str, int, Address]], queried: list[int]) -> None:
     cache, twin = SlotCache(), dict[int, Address]()
     for kind, slot, node in changes:
         if kind == "move":
@@ -48,6 +46,6 @@ def test_the_slot_cache_is_a_dict_of_the_last_word_on_each_slot(
         else:
             cache.replace([SlotRange(slot, SLOT_COUNT - 1, Shard(node))])
             twin = dict.fromkeys(range(slot, SLOT_COUNT), node)
-    for slot in [*asked, *(slot for _, slot, _ in changes)]:
+    for slot in [*queried, *(slot for _, slot, _ in changes)]:
         assert cache.primary(slot) == twin.get(slot)
     assert set(cache.primaries()) >= set(twin.values())

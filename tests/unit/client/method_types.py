@@ -59,7 +59,7 @@ def _typed(method: ast.FunctionDef, flavour: str, *, overloaded: bool, documente
     """Render one method signature for the given client flavour."""
     one = copy.deepcopy(method)
     one.decorator_list = []
-    assert isinstance(one.returns, ast.Subscript), f"{one.name} has no Request as its result"
+    assert isinstance(one.returns, ast.Subscript), f"{one.name} must be annotated as returning Request[...]"
     one.returns = ast.parse(FLAVOURS[flavour].format(ast.unparse(one.returns.slice)), mode="eval").body
     docstring = ast.get_docstring(method, clean=False) if documented else None
     one.body = [ast.Expr(ast.Constant(docstring))] if docstring else [ast.Expr(ast.Constant(...))]

@@ -13,7 +13,7 @@ from pycluster.client.url import parse_url
 
 
 @pytest.mark.parametrize("client", [Cluster, AsyncCluster])
-def test_redis_pys_arguments_mean_what_they_mean_there(client: Any) -> None:
+def test_redis_py_arguments_map_to_client_options(client: Any) -> None:
     one = client(
         startup_nodes=[ClusterNode("127.0.0.2", 7001), SimpleNamespace(host="b", port="7002"), ("c", 7003)],
         socket_timeout=2,
@@ -26,13 +26,13 @@ def test_redis_pys_arguments_mean_what_they_mean_there(client: Any) -> None:
     assert one.options.read_from is ReadFrom.ANY
 
 
-def test_a_url_may_stand_among_the_arguments() -> None:
+def test_url_can_be_combined_with_keyword_arguments() -> None:
     one = Cluster(url="redis://:secret@a:1,b:2?timeout_s=3", client_name="me")
     assert one._executor.router.seeds == (("a", 1), ("b", 2))
     assert (one.options.password, one.options.timeout_s, one.options.client_name) == ("secret", 3.0, "me")
 
 
-def test_an_argument_that_nobody_has_is_refused_by_its_name() -> None:
+def test_unknown_or_conflicting_arguments_are_rejected_by_name() -> None:
     for settings in ({"retry": 3}, {"ssl_nonsense": True}):
         with pytest.raises(TypeError, match=next(iter(settings))):
             Cluster(**settings)
@@ -41,11 +41,11 @@ def test_an_argument_that_nobody_has_is_refused_by_its_name() -> None:
 
 
 @pytest.mark.parametrize(
-    ("host", "complaint"),
-    [("127.0.0.1:7000", "has a port in it"), (7000, "has to be a str"), ("redis://a:1", "from_url")],
+    ("host", "message"),
+    [("127.0.0.1:7000", "includes a port"), (7000, "must be a str"), ("redis://a:1", "from_url")],
 )
-def test_a_host_that_is_none_is_refused_before_anybody_looks_it_up(host: Any, complaint: str) -> None:
-    with pytest.raises(UsageError, match=complaint):
+def test_invalid_host_is_rejected_early_without_leaking_a_password(host: Any, message: str) -> None:
+    with pytest.raises(UsageError, match=message):
         Cluster(host)
     for login in ("ada:cret@a:1", "redis//:cret@a", "redis:/:cret@a:1"):
         with pytest.raises(UsageError, match="from_url") as caught:
@@ -54,7 +54,7 @@ def test_a_host_that_is_none_is_refused_before_anybody_looks_it_up(host: Any, co
     assert Cluster("::1", 7000)._executor.router.seeds == (("::1", 7000),)
 
 
-def test_with_tls_certificates_and_names_are_checked_unless_told_otherwise() -> None:
+def test_tls_verifies_certificates_and_hostnames_by_default() -> None:
     context = Cluster.from_url("rediss://host").options.ssl_context
     assert context is not None
     assert (context.check_hostname, context.verify_mode) == (True, ssl.CERT_REQUIRED)
@@ -63,7 +63,7 @@ def test_with_tls_certificates_and_names_are_checked_unless_told_otherwise() -> 
 
 
 @pytest.mark.parametrize("given", ["none", "CERT_NONE", None, 0, ssl.CERT_NONE])
-def test_certificates_are_not_checked_if_told_so_in_any_of_redis_pys_ways(given: Any) -> None:
+def test_every_redis_py_spelling_of_cert_none_disables_verification(given: Any) -> None:
     as_text = Cluster.from_url(f"rediss://host?ssl_cert_reqs={getattr(given, 'name', given)}")
     for client in (Cluster(ssl=True, ssl_cert_reqs=given), as_text):
         context = client.options.ssl_context
@@ -71,7 +71,7 @@ def test_certificates_are_not_checked_if_told_so_in_any_of_redis_pys_ways(given:
         assert (context.check_hostname, context.verify_mode) == (False, ssl.CERT_NONE)
 
 
-def test_a_way_to_check_certificates_that_nobody_knows_is_refused() -> None:
+def test_unknown_ssl_cert_reqs_value_is_rejected() -> None:
     for make in (
         lambda: Cluster(ssl=True, ssl_cert_reqs="some"),
         lambda: parse_url("rediss://h?ssl_cert_reqs=3"),
@@ -81,7 +81,7 @@ def test_a_way_to_check_certificates_that_nobody_knows_is_refused() -> None:
 
 
 @pytest.mark.parametrize("client", [Cluster, AsyncCluster])
-def test_a_client_that_is_pickled_or_copied_becomes_another_with_its_settings(
+def test_pickled_or_copied_client_is_a_new_client_with_the_same_settings(
     client: Any,
 ) -> None:
     one = client("a", 1, seeds=[("b", 2)], password="secret", timeout_s=2, read_from=ReadFrom.ANY)
@@ -92,5 +92,5 @@ def test_a_client_that_is_pickled_or_copied_becomes_another_with_its_settings(
         assert other._executor is not one._executor
 
 
-def test_a_client_shows_its_nodes_and_no_password() -> None:
+def test_client_repr_shows_the_seeds_but_not_the_password() -> None:
     assert repr(Cluster("a", 1, seeds=[("b", 2)], password="secret")) == "<Cluster a:1,b:2>"

@@ -30,26 +30,26 @@ ASKED = Address("10.0.0.1", 7000)
         ("", errors.ResponseError),
     ],
 )
-def test_the_first_word_of_an_error_reply_decides_its_class(message: str, kind: type[Exception]) -> None:
+def test_error_prefix_determines_the_exception_class(message: str, kind: type[Exception]) -> None:
     error = error_from_reply(message)
     assert type(error) is kind
     assert (error.message, error.code) == (message, message.partition(" ")[0])
 
 
-def test_a_redirect_carries_its_slot_and_where_to_go() -> None:
+def test_redirect_carries_its_slot_and_target_address() -> None:
     error = error_from_reply("MOVED 3999 127.0.0.1:6381")
     assert isinstance(error, errors.MovedError)
     assert (error.slot, error.address(ASKED)) == (3999, ("127.0.0.1", 6381))
 
 
-def test_a_redirect_without_a_host_stays_at_the_host_that_was_asked() -> None:
+def test_redirect_without_a_host_uses_the_host_that_replied() -> None:
     error = error_from_reply("ASK 3999 :6381")
     assert isinstance(error, errors.AskError)
     assert error.address(ASKED) == ("10.0.0.1", 6381)
 
 
 @pytest.mark.parametrize("message", ["MOVED", "MOVED 3999", "MOVED x 127.0.0.1:1", "ASK 1 a:1 more"])
-def test_a_malformed_redirect_is_an_ordinary_refusal(message: str) -> None:
+def test_malformed_redirect_is_a_plain_response_error(message: str) -> None:
     assert type(error_from_reply(message)) is errors.ResponseError
 
 
@@ -93,7 +93,7 @@ EXAMPLES: list[errors.ClusterError] = [
 
 
 @pytest.mark.parametrize("error", EXAMPLES, ids=lambda error: type(error).__name__)
-def test_an_error_comes_whole_out_of_another_process(error: errors.ClusterError) -> None:
+def test_errors_survive_pickling_and_copying(error: errors.ClusterError) -> None:
     for again in (pickle.loads(pickle.dumps(error)), copy.copy(error)):
         assert (type(again), str(again)) == (type(error), str(error))
         assert repr(vars(again)) == repr(vars(error))

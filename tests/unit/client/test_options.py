@@ -6,7 +6,7 @@ import pytest
 from pycluster.client.options import ClientOptions, OtherSettings, ReadFrom, Settings
 
 
-def test_the_keyword_arguments_for_type_checkers_are_the_settings_there_are() -> None:
+def test_settings_typed_dict_matches_the_client_options() -> None:
     # `decode_responses` is a separate parameter of the clients, because it determines their type argument.
     names = {field.name for field in attrs.fields(ClientOptions) if field.init}
     assert set(Settings.__annotations__) == names - {"decode_responses"} | set(OtherSettings.__annotations__)
@@ -30,13 +30,13 @@ def test_a_setting_out_of_range_is_refused(settings: dict[str, Any]) -> None:
         ClientOptions(**settings)
 
 
-def test_the_password_is_not_shown() -> None:
+def test_options_repr_hides_the_password() -> None:
     assert "secret" not in repr(ClientOptions(password="secret"))
 
 
-def test_read_from_may_be_given_by_its_value() -> None:
+def test_read_from_accepts_a_string() -> None:
     assert ClientOptions(read_from="any").read_from is ReadFrom.ANY
 
 
-def test_a_time_below_a_millisecond_is_one_millisecond() -> None:
+def test_sub_millisecond_timeout_is_rounded_up() -> None:
     assert ClientOptions(timeout_s=0.0001).timeout_ms == 1

@@ -7,7 +7,7 @@ from pycluster.client.slots import key_slot
     ("key", "slot"),
     [(b"", 0), (b"123456789", 12_739), (b"foo", 12_182), (b"bar", 5_061)],
 )
-def test_a_key_without_a_tag_is_hashed_whole(key: bytes, slot: int) -> None:
+def test_key_without_a_hash_tag_is_hashed_in_full(key: bytes, slot: int) -> None:
     assert key_slot(key) == slot
 
 
@@ -23,9 +23,9 @@ def test_the_first_closing_brace_ends_the_tag() -> None:
     assert key_slot(b"foo{{bar}}zap") == key_slot(b"{bar")
 
 
-def test_only_the_first_tag_counts() -> None:
+def test_only_the_first_hash_tag_is_used() -> None:
     assert key_slot(b"foo{bar}{zap}") == key_slot(b"bar")
 
 
-def test_an_open_brace_alone_is_an_ordinary_character() -> None:
+def test_unmatched_opening_brace_is_an_ordinary_character() -> None:
     assert key_slot(b"foo{bar") != key_slot(b"bar")

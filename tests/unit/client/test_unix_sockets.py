@@ -24,27 +24,27 @@ def listening(path: Path) -> Iterator[list[object]]:
         yield [str(path).encode(), os.geteuid(), RUN.encode(), US.encode()]
 
 
-def test_a_node_is_reached_at_the_socket_that_it_has_named(tmp_path: Path) -> None:
+def test_client_connects_to_the_unix_socket_that_the_node_advertises(tmp_path: Path) -> None:
     sockets = UnixSockets()
-    with listening(tmp_path / "a") as answer:
+    with listening(tmp_path / "a") as reply:
         assert sockets.connect(NODE) is None
-        sockets.handle_discovery_reply(NODE, answer, US)
+        sockets.handle_discovery_reply(NODE, reply, US)
         connected = sockets.connect(NODE)
         assert connected is not None
         with connected:
             assert own_address(connected) == str(tmp_path / "a")
-            sockets.handle_discovery_reply(NODE, answer, own_address(connected))
+            sockets.handle_discovery_reply(NODE, reply, own_address(connected))
     assert sockets.connect(NODE) is None
 
 
-def test_a_proxy_is_not_passed_over(tmp_path: Path) -> None:
+def test_unix_socket_is_not_used_to_bypass_a_proxy(tmp_path: Path) -> None:
     sockets = UnixSockets()
-    with listening(tmp_path / "a") as answer:
-        sockets.handle_discovery_reply(NODE, answer, "127.0.0.1:5001")
+    with listening(tmp_path / "a") as reply:
+        sockets.handle_discovery_reply(NODE, reply, "127.0.0.1:5001")
         assert sockets.connect(NODE) is None
 
 
-def test_nobody_hears_a_password_who_is_another_user(tmp_path: Path) -> None:
+def test_unix_socket_owned_by_another_user_is_not_used(tmp_path: Path) -> None:
     sockets = UnixSockets()
     with listening(tmp_path / "a") as [path, user, *rest]:
         assert isinstance(user, int)
@@ -52,24 +52,24 @@ def test_nobody_hears_a_password_who_is_another_user(tmp_path: Path) -> None:
         assert sockets.connect(NODE) is None
 
 
-def test_another_node_at_the_same_path_is_not_taken_for_this_one(tmp_path: Path) -> None:
+def test_different_node_on_the_same_socket_path_is_rejected(tmp_path: Path) -> None:
     sockets = UnixSockets()
-    with listening(tmp_path / "a") as answer:
-        sockets.handle_discovery_reply(NODE, answer, US)
-        [path, user, _run, address] = answer
+    with listening(tmp_path / "a") as reply:
+        sockets.handle_discovery_reply(NODE, reply, US)
+        [path, user, _run, address] = reply
         for other in ([path, user, b"b" * 40, address], ResponseError("ERR unknown"), None):
-            with pytest.raises(ConnectionFailedError, match="another process listens"):
+            with pytest.raises(ConnectionFailedError, match="another process is listening"):
                 sockets.handle_discovery_reply(NODE, other, str(tmp_path / "a"))
 
 
-@pytest.mark.parametrize("answer", [None, b"OK", [], [b"/a"], ResponseError("ERR unknown subcommand")])
-def test_servers_without_such_a_socket_are_reached_by_tcp(answer: object) -> None:
+@pytest.mark.parametrize("reply", [None, b"OK", [], [b"/a"], ResponseError("ERR unknown subcommand")])
+def test_server_without_a_unix_socket_is_reached_over_tcp(reply: object) -> None:
     sockets = UnixSockets()
-    sockets.handle_discovery_reply(NODE, answer, US)
+    sockets.handle_discovery_reply(NODE, reply, US)
     assert sockets.connect(NODE) is None
 
 
-def test_our_address_is_known_where_both_ends_are_on_this_machine() -> None:
+def test_own_address_is_known_for_a_local_connection() -> None:
     with (
         socket.create_server(("127.0.0.1", 0)) as server,
         socket.create_connection(server.getsockname()) as ours,

@@ -7,7 +7,7 @@ from pycluster.client.options import ReadFrom
 from pycluster.client.url import parse_url, parse_urls
 
 
-def test_a_url_names_several_seeds() -> None:
+def test_url_can_list_several_seeds() -> None:
     assert parse_url("redis://a:7000,b,[::1]:7002").seeds == (("a", 7000), ("b", 6379), ("::1", 7002))
 
 
@@ -24,7 +24,7 @@ def test_the_path_is_the_database() -> None:
     assert parse_url("redis://host:7000/3").settings == {"database": 3}
 
 
-def test_the_database_may_be_a_setting_as_in_redis_py() -> None:
+def test_db_query_parameter_selects_the_database_as_in_redis_py() -> None:
     assert (
         parse_url("redis://host?db=3").settings
         == parse_url("redis://host/1?db=3").settings
@@ -32,7 +32,7 @@ def test_the_database_may_be_a_setting_as_in_redis_py() -> None:
     )
 
 
-def test_the_query_holds_settings_by_their_names() -> None:
+def test_query_parameters_become_settings() -> None:
     url = "redis://host?timeout_s=0.5&read_from=replica&decode_responses=yes&pool_size_max=4"
     assert parse_url(url).settings == {
         "timeout_s": 0.5,
@@ -47,12 +47,12 @@ def test_the_query_holds_settings_by_their_names() -> None:
     [
         ("host:7000", "redis://"),
         ("http://host", "redis://"),
-        ("redis://host:port", "not a port"),
+        ("redis://host:port", "port is invalid"),
         ("redis://", "HOST:PORT"),
         ("redis://host/zero", "malformed"),
         ("redis://host?timeout=1", "no setting 'timeout'"),
         ("redis://host?timeout_s=soon", "timeout_s"),
-        ("redis://host?decode_responses=maybe", "neither true nor false"),
+        ("redis://host?decode_responses=maybe", "not a boolean"),
     ],
 )
 def test_a_malformed_url_is_refused_with_the_reason(url: str, reason: str) -> None:
@@ -66,12 +66,12 @@ def test_several_urls_add_their_seeds_and_the_first_settings_win() -> None:
     assert parsed.settings == {"timeout_s": 1.0, "protocol": 2}
 
 
-def test_no_url_at_all_is_refused() -> None:
+def test_empty_url_list_is_rejected() -> None:
     with pytest.raises(UsageError, match="at least one"):
         parse_urls([])
 
 
-def test_several_urls_may_stand_in_one_text() -> None:
+def test_one_string_can_contain_several_urls() -> None:
     parsed = parse_urls("redis://u:p@a:1, redis://u:p@b:2 ;redis://c:3, d:4")
     assert parsed.seeds == (("a", 1), ("b", 2), ("c", 3), ("d", 4))
     assert parsed.settings == {"username": "u", "password": "p"}
@@ -94,7 +94,7 @@ def test_several_urls_may_stand_in_one_text() -> None:
         "redis://ada:cret@host:port",
     ],
 )
-def test_an_error_shows_no_part_of_a_password(url: str) -> None:
+def test_url_error_does_not_leak_the_password(url: str) -> None:
     with pytest.raises(UsageError) as caught:
         parse_urls(url)
     shown = "".join(traceback.format_exception(caught.value, limit=0))
@@ -102,5 +102,5 @@ def test_an_error_shows_no_part_of_a_password(url: str) -> None:
 
 
 def test_the_url_of_a_unix_socket_is_refused_with_a_hint() -> None:
-    with pytest.raises(UsageError, match="finds the Unix sockets of nodes on this machine by itself"):
+    with pytest.raises(UsageError, match="discover the Unix sockets"):
         parse_url("unix:///tmp/7000.sock")

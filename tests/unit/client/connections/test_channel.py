@@ -14,20 +14,22 @@ STREAM = b"%b$1\r\na\r\n%b%b_\r\n*1\r\n$1\r\nb\r\n%b$1\r\nc\r\n+next\r\n" % tupl
 
 
 @pytest.fixture
-def ends():
+def channel_and_server():
     ours, theirs = socket.socketpair()
     with ours, theirs:
         yield Channel(ours, Address("here", 1), ClientOptions(decode_responses=True)), theirs
 
 
-@pytest.mark.parametrize("piece_bytes", [1, 7, len(STREAM)])
+@pytest.mark.parametrize("chunk_bytes", [1, 7, len(STREAM)])
 @pytest.mark.parametrize("last_is_binary", [False, True])
-def test_push_messages_are_no_replies_and_later_replies_stay(ends, piece_bytes, last_is_binary):
-    channel, server = ends
+def test_push_messages_are_queued_separately_and_later_replies_stay_buffered(
+    channel_and_server, chunk_bytes, last_is_binary
+):
+    channel, server = channel_and_server
     channel.enable_push_queue()
     replies: list[object] = []
-    for start in range(0, len(STREAM), piece_bytes):
-        server.sendall(STREAM[start : start + piece_bytes])
+    for start in range(0, len(STREAM), chunk_bytes):
+        server.sendall(STREAM[start : start + chunk_bytes])
         channel.receive()
         is_whole = channel.next_replies([False, False, False, last_is_binary], replies)
         assert is_whole is (len(replies) == 4)
@@ -36,8 +38,8 @@ def test_push_messages_are_no_replies_and_later_replies_stay(ends, piece_bytes, 
     assert channel.next_reply(False) == "next"
 
 
-def test_replies_before_a_broken_one_are_kept(ends):
-    channel, server = ends
+def test_replies_before_a_protocol_error_are_kept(channel_and_server):
+    channel, server = channel_and_server
     server.sendall(b":1\r\n" + PUSH % 0 + b":2\r\n?\r\n")
     channel.receive()
     replies: list[object] = []

@@ -25,27 +25,27 @@ def talk(options: ClientOptions, *answers: Sequence[Any]) -> tuple[list[list[tup
             rounds.append(list(greeting.send(list(replies))))
         except StopIteration as stop:
             return rounds, stop.value
-    raise AssertionError("the greeting did not end")
+    raise AssertionError("the handshake did not finish")
 
 
-def test_resp3_is_offered_and_taken() -> None:
+def test_resp3_is_negotiated_by_default() -> None:
     rounds, protocol = talk(ClientOptions(), [{b"proto": 3}], [b"OK"])
     assert (rounds, protocol) == ([[("HELLO", 3)], [LIBRARY]], 3)
 
 
 @pytest.mark.parametrize("refusal", ["NOPROTO unsupported protocol version", "ERR unknown command 'HELLO'"])
-def test_a_server_without_resp3_is_spoken_to_in_resp2(refusal: str) -> None:
+def test_handshake_falls_back_to_resp2_if_hello_is_rejected(refusal: str) -> None:
     options = ClientOptions(username="u", password="p")
     rounds, protocol = talk(options, [error_from_reply(refusal)], [b"OK", b"OK"])
     assert (rounds[1][0], protocol) == (("AUTH", "u", "p"), 2)
 
 
-def test_resp2_on_request_says_no_hello() -> None:
+def test_protocol_2_skips_hello() -> None:
     rounds, protocol = talk(ClientOptions(protocol=2, password="p"), [b"OK", b"OK"])
     assert (rounds, protocol) == ([[("AUTH", "p"), LIBRARY]], 2)
 
 
-def test_everything_the_options_say_is_said() -> None:
+def test_handshake_sends_auth_select_setname_and_readonly() -> None:
     options = ClientOptions(password="p", database=3, client_name="n", read_from=ReadFrom.REPLICA)
     rounds, _ = talk(options, [{}], [b"OK"] * 4)
     assert rounds == [
@@ -54,7 +54,7 @@ def test_everything_the_options_say_is_said() -> None:
     ]
 
 
-def test_a_wrong_password_is_reported_as_such() -> None:
+def test_wrong_password_raises_authentication_error() -> None:
     with pytest.raises(AuthenticationError):
         talk(ClientOptions(password="p"), [error_from_reply("WRONGPASS invalid")])
     with pytest.raises(AuthenticationError):
@@ -62,7 +62,7 @@ def test_a_wrong_password_is_reported_as_such() -> None:
 
 
 @pytest.mark.parametrize("decode", [True, False], ids=["text", "bytes"])
-def test_a_member_of_the_cluster_logs_in_whether_replies_are_text_or_bytes(decode: bool) -> None:
+def test_internal_user_authenticates_with_decoded_or_raw_replies(decode: bool) -> None:
     greeting = handshake_steps(ClientOptions(username=INTERNAL_USER, password="secret"), NODE)
     [(*_words, number)] = next(greeting)
     theirs = "0" * NONCE_DIGITS
@@ -72,21 +72,21 @@ def test_a_member_of_the_cluster_logs_in_whether_replies_are_text_or_bytes(decod
     assert greeting.send(said[1:]) == [("HELLO", 3)]
 
 
-def test_a_loading_server_may_be_tried_again() -> None:
+def test_loading_reply_raises_a_retryable_error() -> None:
     with pytest.raises(LoadingError):
         talk(ClientOptions(), [error_from_reply("LOADING reading the dump")])
 
 
-def test_a_server_that_is_full_counts_as_unreachable() -> None:
+def test_maxclients_reply_is_a_connection_failure() -> None:
     with pytest.raises(ConnectionFailedError, match="max number of clients"):
         talk(ClientOptions(), [error_from_reply("ERR max number of clients reached")])
 
 
-def test_a_database_that_is_not_there_is_an_error() -> None:
+def test_out_of_range_database_is_a_connection_failure() -> None:
     with pytest.raises(ConnectionFailedError, match="out of range"):
         talk(ClientOptions(database=99), [{}], [error_from_reply("ERR DB index is out of range"), b"OK"])
 
 
-def test_what_we_can_do_without_may_fail() -> None:
+def test_errors_of_optional_handshake_commands_are_ignored() -> None:
     refusal = error_from_reply("ERR unknown subcommand")
     assert talk(ClientOptions(read_from=ReadFrom.ANY), [{}], [refusal, refusal])[1] == 3

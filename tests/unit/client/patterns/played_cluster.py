@@ -103,7 +103,7 @@ class Keys:
                     return 0
                 del self.data[key]
                 return 1
-        raise AssertionError(f"{args} is not played")
+        raise AssertionError(f"the simulation does not implement the command {args}")
 
 
 class Event:
@@ -246,7 +246,9 @@ class World:
             task.floor = -1
         self.tasks.remove(task)
         if task.floor >= 0:
-            assert result >= task.floor, "older than what was there when it was asked for"
+            assert result >= task.floor, (
+                "stale read: the result predates an invalidation that completed before the call"
+            )
             self.results.append(result)
 
     def turn(self) -> None:
@@ -310,7 +312,7 @@ class World:
                     return False
                 self._begin(Task(step.steps(), -1, many=task.many))
                 return True
-        raise AssertionError(f"{step} is not played")
+        raise AssertionError(f"the simulation does not implement the step {step}")
 
     def _renews(self, task: Task, renewal: Renewal | None) -> bool:
         """Start a lock renewal if one is due, and return whether it was."""

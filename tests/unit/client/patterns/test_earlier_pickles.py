@@ -12,12 +12,12 @@ EARLIER = {"journal": "Change", "limits": "Permit", "locking": "Held", "ring": "
 
 
 @pytest.mark.parametrize(("module", "name"), EARLIER.items())
-def test_a_class_is_found_where_the_released_version_had_it(module: str, name: str):
+def test_class_unpickles_from_its_released_module_path(module: str, name: str):
     pickled = f"cpycluster.client.patterns.{module}\n{name}\n.".encode()
     assert pickle.loads(pickled) is getattr(patterns, name)
 
 
-def test_it_is_found_by_a_process_that_has_imported_nothing_else():
+def test_released_module_path_is_importable_in_a_fresh_process():
     subprocess.run(
         [sys.executable, "-c", "import pycluster.client.patterns.journal as j; j.Change"], check=True
     )

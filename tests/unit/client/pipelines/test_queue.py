@@ -38,7 +38,7 @@ def incr(key: str) -> Request[int]:
     return Request(("INCR", key), key, Access.WRITE, replies.integer)
 
 
-def test_a_queue_has_a_bound() -> None:
+def test_queue_depth_is_limited() -> None:
     queue = CommandQueue(2)
     queue.add(incr("a"))
     queue.add(incr("b"))
@@ -49,13 +49,13 @@ def test_a_queue_has_a_bound() -> None:
     assert len(queue) == 0
 
 
-def test_a_result_is_not_there_before_the_pipeline_was_executed() -> None:
+def test_result_before_execute_raises_not_executed_error() -> None:
     handle = CommandQueue(1).add(incr("a"))
     with pytest.raises(NotExecutedError):
         handle.result()
 
 
-def test_results_come_in_the_order_of_the_commands_whatever_their_nodes() -> None:
+def test_results_keep_the_command_order_across_nodes() -> None:
     a, b = key_of(A), key_of(B)
     queued: list[Queued[Any]] = [
         Queued(incr(b)),
@@ -71,7 +71,7 @@ def test_results_come_in_the_order_of_the_commands_whatever_their_nodes() -> Non
     assert results_of(queued, raise_on_error=True) == [8, [b"vb", b"va"], 7]
 
 
-def test_an_error_is_raised_with_its_place_and_all_results() -> None:
+def test_pipeline_error_carries_the_index_and_all_results() -> None:
     queued: list[Queued[Any]] = [Queued(incr("a")), Queued(incr("b"))]
     error = WrongTypeError("WRONGTYPE no")
     carry_out(queued, {"a": 1, "b": error})
@@ -82,7 +82,7 @@ def test_an_error_is_raised_with_its_place_and_all_results() -> None:
     assert caught.value.__cause__ is error
 
 
-def test_an_error_may_stay_in_its_place() -> None:
+def test_errors_are_returned_in_place_without_raise_on_error() -> None:
     queued: list[Queued[Any]] = [Queued(incr("a")), Queued(incr("b"))]
     error = WrongTypeError("WRONGTYPE no")
     carry_out(queued, {"a": error, "b": 2})
@@ -92,7 +92,7 @@ def test_an_error_may_stay_in_its_place() -> None:
     assert queued[1].result() == 2
 
 
-def test_a_command_that_cannot_be_encoded_does_not_hinder_the_others() -> None:
+def test_unencodable_command_does_not_affect_other_commands() -> None:
     bad: Queued[Any] = Queued(Request(("SET", "k", None), "k", Access.WRITE))  # type: ignore[arg-type]
     good = Queued(incr("a"))
     carry_out([bad, good], {"a": 1})
@@ -108,7 +108,7 @@ def test_a_command_that_cannot_be_encoded_does_not_hinder_the_others() -> None:
         (SplitRequest("MGET", [("b",), ("\ud800",)], Access.READ, replies.merge_in_order), 2),
     ],
 )
-def test_nor_does_text_without_a_form_in_utf_8(operation, position):
+def test_invalid_unicode_does_not_affect_other_commands(operation, position):
     bad, good = Queued(operation), Queued(incr("a"))
     carry_out([bad, good], {"a": 1})
     assert good.result() == 1
@@ -117,14 +117,14 @@ def test_nor_does_text_without_a_form_in_utf_8(operation, position):
         bad.result()
 
 
-def test_a_handle_shows_its_command_and_its_result():
+def test_handle_repr_shows_the_command_and_its_result():
     many = Queued(SplitRequest("MGET", [("b",)], Access.READ, replies.merge_in_order))
     one = Queued(incr("a"))
     carry_out([one], {"a": 1})
     assert (repr(many), repr(one)) == ("<queued MGET>", "<INCR: 1>")
 
 
-def test_a_reply_that_makes_no_sense_does_not_hinder_the_others() -> None:
+def test_unexpected_reply_does_not_affect_other_commands() -> None:
     queued: list[Queued[Any]] = [Queued(incr("a")), Queued(incr("b"))]
     carry_out(queued, {"a": [b"?"], "b": 2})
     assert isinstance(queued[0].outcome, UnexpectedReplyError)
@@ -132,7 +132,7 @@ def test_a_reply_that_makes_no_sense_does_not_hinder_the_others() -> None:
 
 
 @pytest.mark.parametrize("kind", [Cluster, AsyncCluster])
-def test_queueing_a_command_that_only_servers_know_sends_nothing(kind: Any) -> None:
+def test_queueing_an_unknown_command_does_not_connect(kind: Any) -> None:
     with socket.socket() as listener:
         listener.bind(("127.0.0.1", 0))
         listener.listen()

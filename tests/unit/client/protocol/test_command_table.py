@@ -79,11 +79,11 @@ def test_the_first_key_is_found(args: tuple[Argument, ...], key: Argument | None
         (("EVAL_RO", "", 0), Access.READ),
     ],
 )
-def test_what_a_repeat_would_do_is_known(args: tuple[Argument, ...], expected: Access) -> None:
+def test_commands_are_classified_by_retry_safety(args: tuple[Argument, ...], expected: Access) -> None:
     assert access(*args) is expected
 
 
-def test_commands_that_change_their_connection_are_marked() -> None:
+def test_commands_that_change_connection_state_are_marked_stateful() -> None:
     for args in (("MULTI",), ("SUBSCRIBE", "c"), ("CLIENT", "REPLY", "OFF"), ("SELECT", 1), ("WATCH", "k")):
         spec = CommandTable().find(args)
         assert spec is not None
@@ -93,7 +93,7 @@ def test_commands_that_change_their_connection_are_marked() -> None:
     assert not harmless.stateful
 
 
-def test_an_unknown_command_is_asked_for_and_remembered() -> None:
+def test_unknown_command_is_learned_from_command_info() -> None:
     table = CommandTable()
     assert table.find(("FT.GET", "k")) is None
     entry = [b"ft.get", 2, [b"readonly", b"fast"], 1, 1, 1]
@@ -101,22 +101,22 @@ def test_an_unknown_command_is_asked_for_and_remembered() -> None:
     assert table.find(("ft.get", "k")) == CommandSpec(access=Access.READ, key_index=1)
 
 
-def test_a_command_with_movable_keys_has_to_be_asked_about_each_time() -> None:
+def test_command_with_movable_keys_needs_getkeys() -> None:
     spec = CommandTable().learn("X", [[b"x", -2, [b"write", b"movablekeys"], 0, 0, 0]])
     assert spec.needs_getkeys
 
 
-def test_a_command_the_server_does_not_know_has_no_key() -> None:
+def test_command_unknown_to_the_server_has_no_key() -> None:
     assert CommandTable().learn("NOPE", [None]) == CommandSpec()
 
 
 @pytest.mark.parametrize("reply", [None, [], [None, None], [[b"x"]], [[b"x", 1, [b"readonly"], b"one"]], 5])
-def test_a_malformed_answer_about_a_command_is_an_error(reply: Any) -> None:
+def test_malformed_command_info_reply_is_an_error(reply: Any) -> None:
     with pytest.raises(UnexpectedReplyError, match="COMMAND INFO X"):
         CommandTable().learn("X", reply)
 
 
-def test_made_up_names_do_not_fill_memory() -> None:
+def test_number_of_learned_commands_is_bounded() -> None:
     table = CommandTable()
     for number in range(LEARNED_MAX + 1):
         table.learn(f"X{number}", [None])
@@ -124,12 +124,12 @@ def test_made_up_names_do_not_fill_memory() -> None:
     assert table.find((f"X{LEARNED_MAX}",)) is None
 
 
-def test_a_family_is_named_with_its_subcommand() -> None:
+def test_container_command_name_includes_the_subcommand() -> None:
     assert command_name(("object", b"Encoding", "k")) == "OBJECT|ENCODING"
     assert command_name(("get", "encoding")) == "GET"
 
 
-def test_no_name_stands_in_two_groups() -> None:
+def test_no_command_is_listed_in_two_groups() -> None:
     # A dict would silently hide a command that is listed twice with different specs.
     from pycluster.client.protocol import command_table as module
 

@@ -55,7 +55,7 @@ def test_long_strings_that_look_like_headers_are_accepted(chunk_bytes_max: int) 
         (b"*100000001\r\n", "elements"),
         (b"*1\r\n~100000001\r\n", "elements"),
         (b">1000001\r\n", "elements"),
-        (b"$99999999999\r\n" + b"a" * 3 * LINE_BYTES_MAX, "announces a string"),
+        (b"$99999999999\r\n" + b"a" * 3 * LINE_BYTES_MAX, "declares a string"),
     ],
     ids=["status", "header", "array", "nested", "push", "string"],
 )

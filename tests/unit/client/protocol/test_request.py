@@ -52,16 +52,16 @@ BUILD: Any = Recorder()
         (BUILD.copy("a", "b", replace=True), ("COPY", "a", "b", "REPLACE")),
     ],
 )
-def test_methods_build_the_commands_of_their_names(operation: Request[Any], args: tuple[Any, ...]) -> None:
+def test_methods_build_the_expected_commands(operation: Request[Any], args: tuple[Any, ...]) -> None:
     assert operation.args == args
 
 
-def test_help_says_what_a_method_returns() -> None:
+def test_method_signature_shows_the_result_type() -> None:
     assert inspect.signature(Cluster.get).return_annotation == "V | None"
     assert inspect.signature(Cluster.keys).return_annotation == "list[V]"
 
 
-def test_two_expiries_are_refused() -> None:
+def test_conflicting_expiry_options_are_rejected() -> None:
     with pytest.raises(UsageError, match="EX and PXAT"):
         BUILD.set("k", "v", ex=1, pxat=2)
 
@@ -88,7 +88,7 @@ def plain_requests() -> list[Request[Any]]:
 
 
 @pytest.mark.parametrize("request_", plain_requests(), ids=lambda one: "-".join(map(str, one.args)))
-def test_a_typed_command_is_never_bolder_than_the_table(request_: Request[Any]) -> None:
+def test_typed_command_is_never_more_retryable_than_the_command_table_allows(request_: Request[Any]) -> None:
     spec = CommandTable().find(request_.args)
     assert spec is not None
     assert spec.first_key(request_.args) == request_.key
@@ -98,7 +98,7 @@ def test_a_typed_command_is_never_bolder_than_the_table(request_: Request[Any]) 
         assert request_.access is Access.WRITE
 
 
-def test_keys_are_split_by_slot_and_their_values_put_in_order() -> None:
+def test_mget_is_split_by_slot_and_merged_in_key_order() -> None:
     keys = [key_of(A), key_of(B), key_of(C), key_of(A)]
     operation = BUILD.mget(keys)
     parts = operation.parts(router().slots)
@@ -115,14 +115,14 @@ def test_keys_with_a_common_tag_stay_together() -> None:
     assert [part.request.args for part in parts] == [("MSET", "{t}a", 1, "{t}b", 2)]
 
 
-def test_a_server_alone_gets_all_keys_at_once() -> None:
+def test_multi_key_command_is_not_split_for_a_standalone_server() -> None:
     one = router()
     one.slots.replace_with_standalone(A)
     (part,) = BUILD.delete(key_of(A), key_of(B), key_of(C)).parts(one.slots)
     assert part.request.args == ("DEL", key_of(A), key_of(B), key_of(C))
 
 
-def test_no_keys_need_no_command() -> None:
+def test_empty_key_list_sends_no_command() -> None:
     for operation, nothing in ((BUILD.mget([]), []), (BUILD.delete(), 0), (BUILD.mset({}), None)):
         assert operation.parts(router().slots) == []
         assert operation.merge([], []) == nothing
@@ -135,12 +135,12 @@ def test_a_broadcast_reaches_every_primary() -> None:
     assert operation.merge(parts, [1, 2, 3]) == 6
 
 
-def test_one_failed_part_fails_the_command_and_says_how_many_did() -> None:
+def test_one_failed_part_fails_the_command_and_notes_the_failure_count() -> None:
     operation = BUILD.dbsize()
     error = ValueError("lost")
     outcome = merge_replies(operation, operation.parts(router().slots), [1, error, 3])
     assert outcome is error
-    assert error.__notes__ == ["1 of the 3 parts of this command failed, the others did not"]
+    assert error.__notes__ == ["1 of the 3 parts of this command failed; the rest succeeded"]
 
 
 @pytest.mark.parametrize(
@@ -156,11 +156,11 @@ def test_one_failed_part_fails_the_command_and_says_how_many_did() -> None:
         (BUILD.get("k"), b"v", b"v"),
     ],
 )
-def test_replies_become_results(operation: Request[Any], reply: Any, result: Any) -> None:
+def test_replies_are_converted_to_typed_results(operation: Request[Any], reply: Any, result: Any) -> None:
     assert operation.result(reply) == result
 
 
-def test_a_reply_that_makes_no_sense_is_an_error_that_names_the_command() -> None:
+def test_unexpected_reply_error_names_the_command() -> None:
     with pytest.raises(UnexpectedReplyError, match="INCRBY"):
         BUILD.incr("k").result([b"what"])
 
@@ -180,6 +180,6 @@ def test_every_client_has_every_command_as_a_plain_method_with_its_docstring(cli
         assert method.__doc__
 
 
-def test_split_and_broadcast_are_operations_of_their_own_kind() -> None:
+def test_commands_build_split_broadcast_or_single_requests() -> None:
     kinds: Sequence[type] = (type(BUILD.mget(["k"])), type(BUILD.ping()), type(BUILD.get("k")))
     assert kinds == (SplitRequest, BroadcastRequest, Request)

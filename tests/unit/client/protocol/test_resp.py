@@ -27,7 +27,7 @@ def feed(parser: ReplyParser, data: bytes) -> None:
         ("\udcff", b"\xff"),
     ],
 )
-def test_every_kind_of_argument_has_one_form_on_the_wire(value: Any, sent: bytes) -> None:
+def test_each_argument_type_has_the_expected_wire_encoding(value: Any, sent: bytes) -> None:
     assert pack(("X", value)) == b"*2\r\n$1\r\nX\r\n$%d\r\n%s\r\n" % (len(sent), sent)
 
 
@@ -47,13 +47,13 @@ class NumpyFloat(float):
     [(Level.HIGH, b"3"), (NumpyFloat(1.5), b"1.5"), (memoryview(b"abcdef")[::2], b"ace")],
     ids=["enum", "numpy", "steps"],
 )
-def test_values_that_show_themselves_differently_are_sent_as_what_they_are(value: Any, sent: bytes) -> None:
+def test_subclasses_and_strided_views_are_encoded_by_value(value: Any, sent: bytes) -> None:
     assert pack(("SET", "k", value)).endswith(b"$%d\r\n%s\r\n" % (len(sent), sent))
     assert encode(value) == sent
 
 
 @pytest.mark.parametrize("value", [True, None, [], object()])
-def test_what_has_no_form_on_the_wire_is_refused_by_its_position(value: Any) -> None:
+def test_unencodable_argument_is_rejected_with_its_position(value: Any) -> None:
     with pytest.raises(ArgumentError) as caught:
         pack(("SET", "k", value))
     assert caught.value.position == 2
@@ -83,7 +83,7 @@ def test_replies_of_both_protocols_become_python_values(data: bytes, reply: Any)
     assert parser.next_reply() is INCOMPLETE
 
 
-def test_an_error_reply_is_a_value_also_inside_an_array() -> None:
+def test_error_reply_is_returned_as_a_value_even_inside_an_array() -> None:
     parser = ReplyParser(decode=False)
     feed(parser, b"-ERR no\r\n*1\r\n-ERR inner\r\n")
     outer, (inner,) = parser.next_reply(), parser.next_reply()
@@ -92,7 +92,7 @@ def test_an_error_reply_is_a_value_also_inside_an_array() -> None:
     assert isinstance(inner, ResponseError)
 
 
-def test_text_is_decoded_only_when_asked_for_and_never_fails() -> None:
+def test_decoding_is_optional_per_reply_and_tolerates_invalid_utf8() -> None:
     parser = ReplyParser(decode=True)
     feed(parser, "$2\r\né\r\n".encode() + b"$1\r\n\xff\r\n$1\r\n\xff\r\n")
     assert parser.next_reply() == "é"
@@ -102,7 +102,7 @@ def test_text_is_decoded_only_when_asked_for_and_never_fails() -> None:
     assert parser.next_reply(True) == b"\xff"
 
 
-def test_hiredis_is_handed_no_numbers(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_numbers_are_stringified_before_they_reach_hiredis(monkeypatch: pytest.MonkeyPatch) -> None:
     # hiredis dereferences a null pointer if a signal handler raises while it is formatting a number.
     handed: list[Any] = []
     monkeypatch.setattr(resp, "_pack", handed.extend)
@@ -116,7 +116,7 @@ def test_a_push_is_distinguished_from_a_reply() -> None:
     assert type(parser.next_reply()) is hiredis.PushNotification
 
 
-def test_what_is_no_resp_is_an_error() -> None:
+def test_non_resp_input_raises_protocol_error() -> None:
     parser = ReplyParser(decode=False)
     feed(parser, b"HTTP/1.1 400 Bad Request\r\n")
     with pytest.raises(hiredis.ProtocolError):
@@ -124,12 +124,12 @@ def test_what_is_no_resp_is_an_error() -> None:
 
 
 @pytest.mark.parametrize("value", ["é", b"\xff", "\udcff", 7, 0.5, memoryview(b"abcd")[::2]])
-def test_many_commands_are_packed_as_each_alone(value):
+def test_pack_all_matches_packing_each_command(value):
     commands = [("GET", "a"), ("SET", b"b", value), ("PING",)]
     assert pack_all(commands) == [pack(command) for command in commands]
 
 
 @pytest.mark.parametrize("value", [None, True, ["a"]])
-def test_one_wrong_argument_among_many_commands_is_refused(value):
+def test_pack_all_rejects_an_invalid_argument(value):
     with pytest.raises(ArgumentError):
         pack_all([("GET", "a"), ("SET", "b", value)])

@@ -36,7 +36,7 @@ def share_at(batch: Batch, address: Any, now_ms: int = 0) -> NodeBatch:
     return share
 
 
-def test_each_node_gets_its_commands_packed_as_ever() -> None:
+def test_each_node_gets_its_own_packed_commands() -> None:
     batch, _ = taken("MGET", (key_of(C),), (key_of(A),), (key_of(A),), (key_of(B),), ("{t}ü\udcff",))
     sent = {share.address: share.payloads for share in batch.node_batches(0)}
     assert list(sent) == [A, B, C]
@@ -45,19 +45,19 @@ def test_each_node_gets_its_commands_packed_as_ever() -> None:
     assert sent[C] == [pack(("MGET", key_of(C))), pack(("MGET", "{t}ü\udcff"))]
 
 
-def test_values_go_with_their_keys() -> None:
+def test_mset_values_are_routed_with_their_keys() -> None:
     batch, _ = taken("MSET", (key_of(A), 1), (key_of(B), 2.5), access=Access.IDEMPOTENT)
     sent = {share.address: share.payloads for share in batch.node_batches(0)}
     assert sent == {A: [pack(("MSET", key_of(A), 1))], B: [pack(("MSET", key_of(B), 2.5))]}
 
 
-def test_a_key_that_cannot_be_encoded_is_named_by_its_position() -> None:
+def test_unencodable_key_is_reported_with_its_position() -> None:
     with pytest.raises(ArgumentError) as caught:
         taken("MGET", ("a",), (None,))
     assert caught.value.position == 2
 
 
-def test_a_moved_command_alone_is_sent_again() -> None:
+def test_only_the_moved_command_is_resent() -> None:
     batch, answers = taken("MGET", (key_of(A, 0),), (key_of(A, 1),), (key_of(A, 2),))
     share = batch.node_batches(0)[0]
     moved = error_from_reply(f"MOVED {batch.router.slots_of([get(key_of(A, 1))])[0]} {C}")
@@ -74,7 +74,7 @@ def get(key: str) -> Request[Any]:
     return Request(("GET", key), key, Access.READ)
 
 
-def test_after_a_lost_connection_reads_are_repeated_and_writes_end_with_the_error() -> None:
+def test_lost_connection_retries_reads_and_fails_writes() -> None:
     batch = Batch(router(), NEVER_MS)
     keys = [key_of(A, number) for number in range(4)]
     incr = Request[int](("INCR", keys[2]), keys[2], Access.WRITE)
@@ -89,7 +89,7 @@ def test_after_a_lost_connection_reads_are_repeated_and_writes_end_with_the_erro
     assert results_of(queued, raise_on_error=False) == [b"0", refused, lost, b"3"]
 
 
-def test_a_slot_without_a_node_is_waited_for() -> None:
+def test_uncovered_slot_is_retried_and_then_fails() -> None:
     batch, answers = taken("MGET", (key_of(A),), (key_of(B),))
     batch.router.slots.replace([])
     while batch.has_pending():

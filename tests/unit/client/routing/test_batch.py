@@ -43,7 +43,7 @@ def moved(item: BatchItem, port: int) -> Exception:
     return error_from_reply(f"MOVED {item.slot} 10.0.0.1:{port}")
 
 
-def test_commands_are_split_by_node_in_their_order() -> None:
+def test_commands_are_grouped_by_node_in_order() -> None:
     one = batch()
     keys = [key_of(C), key_of(A, 0), key_of(B), key_of(A, 1)]
     for key in keys:
@@ -53,7 +53,7 @@ def test_commands_are_split_by_node_in_their_order() -> None:
     assert shares[0].payloads == [pack(("GET", keys[1])), pack(("GET", keys[3]))]
 
 
-def test_replies_find_their_commands() -> None:
+def test_replies_are_matched_to_their_commands() -> None:
     one = batch()
     items = [one.add_request(get(key_of(A, number))) for number in range(3)]
     one.handle_replies(share_of(one), [b"0", None, b"2"], None, now_ms=0)
@@ -61,7 +61,7 @@ def test_replies_find_their_commands() -> None:
     assert one.pending == []
 
 
-def test_an_error_reply_stays_in_its_place() -> None:
+def test_error_reply_is_assigned_to_its_command() -> None:
     one = batch()
     items = [one.add_request(get(key_of(A, number))) for number in range(2)]
     error = WrongTypeError("WRONGTYPE")
@@ -69,7 +69,7 @@ def test_an_error_reply_stays_in_its_place() -> None:
     assert [item.reply for item in items] == [error, b"1"]
 
 
-def test_only_what_was_moved_is_sent_again_and_the_table_learns() -> None:
+def test_moved_resends_only_that_command_and_updates_the_slot_map() -> None:
     one = batch()
     kept, gone = (one.add_request(get(key_of(A, number))) for number in range(2))
     one.handle_replies(share_of(one), [b"kept", moved(gone, 2)], None, now_ms=0)
@@ -81,7 +81,7 @@ def test_only_what_was_moved_is_sent_again_and_the_table_learns() -> None:
     assert one.router.refresh.due(0)
 
 
-def test_ask_sends_asking_before_each_command_and_leaves_the_table_alone() -> None:
+def test_ask_sends_asking_before_each_command_and_keeps_the_slot_map() -> None:
     one = batch()
     first, second = (one.add_request(get("{t}" + str(number))) for number in range(2))
     slot = key_slot(b"t")
@@ -98,7 +98,7 @@ def test_ask_sends_asking_before_each_command_and_leaves_the_table_alone() -> No
     assert not one.router.refresh.due(0)
 
 
-def test_after_asking_failed_the_table_is_asked_again() -> None:
+def test_failed_ask_redirect_falls_back_to_the_slot_map() -> None:
     one = batch()
     item = one.add_request(get(key_of(A)))
     one.handle_replies(share_of(one), [error_from_reply(f"ASK {item.slot} 10.0.0.1:77")], None, now_ms=0)
@@ -107,7 +107,7 @@ def test_after_asking_failed_the_table_is_asked_again() -> None:
     assert (again.address, again.items) == (A, [item])
 
 
-def test_a_lost_connection_repeats_reads_and_fails_writes() -> None:
+def test_lost_connection_retries_reads_and_fails_writes() -> None:
     one = batch()
     read, write = one.add_request(get(key_of(A))), one.add_request(incr(key_of(A)))
     lost = ConnectionLostError(A, "reset")
@@ -116,7 +116,7 @@ def test_a_lost_connection_repeats_reads_and_fails_writes() -> None:
     assert one.pending == [read]
 
 
-def test_replies_before_a_loss_count() -> None:
+def test_replies_received_before_a_disconnect_are_kept() -> None:
     one = batch()
     answered, lost = one.add_request(incr(key_of(A))), one.add_request(incr(key_of(A)))
     one.handle_replies(share_of(one), [1], ConnectionLostError(A, "reset"), now_ms=0)
@@ -124,14 +124,14 @@ def test_replies_before_a_loss_count() -> None:
     assert isinstance(lost.reply, ConnectionLostError)
 
 
-def test_the_caller_may_have_lost_writes_repeated() -> None:
+def test_retry_lost_writes_keeps_the_write_pending() -> None:
     one = batch(retry_lost_writes=True)
     write = one.add_request(incr(key_of(A)))
     one.handle_replies(share_of(one), [], ConnectionLostError(A, "reset"), now_ms=0)
     assert one.pending == [write]
 
 
-def test_a_failed_command_waits_while_a_redirected_one_goes_on() -> None:
+def test_redirect_is_followed_while_a_failed_command_backs_off() -> None:
     one = batch()
     loading, gone = (one.add_request(get(key_of(A, number))) for number in range(2))
     one.handle_replies(share_of(one), [error_from_reply("LOADING x"), moved(gone, 2)], None, now_ms=1_000)
@@ -143,7 +143,7 @@ def test_a_failed_command_waits_while_a_redirected_one_goes_on() -> None:
     assert share_of(one, now_ms=loading.due_ms).items == [loading]
 
 
-def test_a_slot_without_a_node_is_waited_for() -> None:
+def test_uncovered_slot_is_retried_and_then_fails() -> None:
     one = batch(retries_max=1)
     one.router.slots.replace([])
     item = one.add_request(get("k"))
@@ -154,7 +154,7 @@ def test_a_slot_without_a_node_is_waited_for() -> None:
     assert isinstance(item.reply, SlotNotCoveredError)
 
 
-def test_a_command_for_any_node_fails_at_once_when_there_is_none() -> None:
+def test_keyless_command_fails_immediately_if_no_node_is_known() -> None:
     one = batch()
     one.router.slots.replace([])
     item = one.add_request(Request(("PING",), None, Access.READ))
@@ -162,7 +162,7 @@ def test_a_command_for_any_node_fails_at_once_when_there_is_none() -> None:
     assert isinstance(item.reply, NoNodeReachableError)
 
 
-def test_a_read_that_failed_at_a_replica_goes_to_the_primary() -> None:
+def test_read_that_fails_on_a_replica_is_retried_on_the_primary() -> None:
     one = batch(read_from=ReadFrom.REPLICA)
     item = one.add_request(get(key_of(A)))
     first = share_of(one)
@@ -171,7 +171,7 @@ def test_a_read_that_failed_at_a_replica_goes_to_the_primary() -> None:
     assert share_of(one, now_ms=item.due_ms).address == A
 
 
-def test_a_command_for_one_node_stays_there() -> None:
+def test_command_pinned_to_a_node_is_retried_on_that_node() -> None:
     one = batch()
     (item,) = one.add([Part(Request(("DBSIZE",), None, Access.READ), node=C)])
     first = share_of(one)
@@ -180,7 +180,7 @@ def test_a_command_for_one_node_stays_there() -> None:
     assert share_of(one, now_ms=item.due_ms).address == C
 
 
-def test_a_command_that_cannot_be_encoded_adds_nothing() -> None:
+def test_unencodable_command_leaves_the_batch_unchanged() -> None:
     one = batch()
     with pytest.raises(ArgumentError):
         one.add([Part(get("k")), Part(Request(("SET", "k", None), "k", Access.WRITE))])  # type: ignore[arg-type]

@@ -42,7 +42,7 @@ class Played:
         self.breaker = CircuitBreaker(self.router, lambda: self.now_ms)
 
 
-def test_waiting_for_a_connection_of_our_own_says_nothing_about_the_cluster() -> None:
+def test_pool_timeout_does_not_open_the_breaker() -> None:
     breaker = Played().breaker
     record_failure(breaker, LOW, DeadlineExceededError(FREE_CONNECTION, ONE, maybe_executed=False))
     assert not breaker.is_open
@@ -50,7 +50,7 @@ def test_waiting_for_a_connection_of_our_own_says_nothing_about_the_cluster() ->
     assert breaker.is_open
 
 
-def test_after_a_failure_one_caller_looks_at_a_time() -> None:
+def test_open_breaker_allows_one_probe_at_a_time() -> None:
     played = Played()
     breaker = played.breaker
     assert breaker.check(LOW) is True
@@ -65,30 +65,30 @@ def test_after_a_failure_one_caller_looks_at_a_time() -> None:
 
 
 @pytest.mark.parametrize(
-    ("took_ms", "rest_ms"), [(1, COOLDOWN_MS_MIN), (300, 3_000), (5_000, COOLDOWN_MS_MAX)]
+    ("probe_ms", "cooldown_ms"), [(1, COOLDOWN_MS_MIN), (300, 3_000), (5_000, COOLDOWN_MS_MAX)]
 )
-def test_the_longer_a_look_takes_the_later_is_the_next(took_ms: int, rest_ms: int) -> None:
+def test_cooldown_grows_with_the_duration_of_the_failed_probe(probe_ms: int, cooldown_ms: int) -> None:
     played = Played()
     played.breaker.trip(LOW)
     played.now_ms += COOLDOWN_MS_MIN
     look = played.breaker.check(LOW)
     assert isinstance(look, Probe)
-    played.now_ms += took_ms
+    played.now_ms += probe_ms
     played.breaker.record_probe(look, succeeded=False)
-    played.now_ms += rest_ms - 1
+    played.now_ms += cooldown_ms - 1
     assert played.breaker.check(LOW) is False
     played.now_ms += 1
     assert isinstance(played.breaker.check(LOW), Probe)
 
 
-def test_if_nobody_knows_the_table_all_keys_are_away() -> None:
+def test_breaker_opens_for_all_keys_if_the_slot_map_refresh_failed() -> None:
     played = Played()
     played.router.refresh.finish(succeeded=False, now_ms=0)
     played.breaker.trip(LOW)
     assert played.breaker.check(HIGH) is False
 
 
-def test_with_a_second_node_away_all_are_until_somebody_looks() -> None:
+def test_second_failed_node_opens_the_breaker_for_all_keys_until_a_probe() -> None:
     played = Played()
     breaker = played.breaker
     breaker.trip(LOW)
@@ -105,7 +105,7 @@ def test_with_a_second_node_away_all_are_until_somebody_looks() -> None:
     assert isinstance(breaker.check(LOW), Probe)
 
 
-def test_only_what_passes_by_itself_is_an_outage() -> None:
+def test_only_transient_errors_count_as_an_outage() -> None:
     refused = ConnectionFailedError(ONE, "refused")
     assert all(map(is_outage, (refused, LoadingError("LOADING"), NoNodeReachableError([]))))
     assert not any(map(is_outage, (WrongTypeError("WRONGTYPE"), UsageError(), ValueError())))

@@ -43,7 +43,7 @@ def after(one: RetryState, error: Exception, *, now_ms: int = 0) -> Retry | Give
     return one.decide(error, source=A, now_ms=now_ms, rng=random.Random(1))
 
 
-def test_an_error_after_a_lost_reply_leaves_open_whether_it_was_executed() -> None:
+def test_errors_after_a_lost_reply_are_marked_maybe_executed() -> None:
     refused = [ConnectionFailedError(A, "refused") for _ in range(2)]
     one = attempt()
     after(one, refused[0])
@@ -54,15 +54,15 @@ def test_an_error_after_a_lost_reply_leaves_open_whether_it_was_executed() -> No
     assert not maybe_executed(DeadlineExceededError("a free connection", A, maybe_executed=False))
 
 
-def test_every_event_has_a_rule() -> None:
+def test_every_failure_kind_has_a_rule() -> None:
     assert set(RULES) == set(FailureKind)
 
 
-def test_moved_is_followed_at_once_and_makes_the_table_stale() -> None:
+def test_moved_is_followed_immediately_and_triggers_a_refresh() -> None:
     assert after(attempt(), error_from_reply("MOVED 5 b:2")) == Retry(B, False, 0, refresh=True)
 
 
-def test_ask_is_followed_with_asking_and_leaves_the_table_alone() -> None:
+def test_ask_is_followed_with_asking_and_triggers_no_refresh() -> None:
     assert after(attempt(), error_from_reply("ASK 5 b:2")) == Retry(B, True, 0, refresh=False)
 
 
@@ -78,7 +78,7 @@ def test_ask_is_followed_with_asking_and_leaves_the_table_alone() -> None:
         (ConnectionLostError(A, "reset"), True),
     ],
 )
-def test_a_passing_failure_waits_and_asks_the_table_again(error: Exception, refresh: bool) -> None:
+def test_transient_failure_is_retried_with_backoff(error: Exception, refresh: bool) -> None:
     decision = after(attempt(), error)
     assert isinstance(decision, Retry)
     assert (decision.address, decision.asking, decision.refresh) == (None, False, refresh)
@@ -86,27 +86,27 @@ def test_a_passing_failure_waits_and_asks_the_table_again(error: Exception, refr
 
 
 @pytest.mark.parametrize("error", [WrongTypeError("WRONGTYPE"), ResponseError("ERR"), ValueError("bug")])
-def test_what_no_repeat_can_cure_is_handed_on(error: Exception) -> None:
+def test_permanent_error_is_not_retried(error: Exception) -> None:
     assert classify(error) is FailureKind.FINAL
     assert after(attempt(), error) == GiveUp(error, refresh=False)
 
 
-def test_a_silent_node_ends_the_command_and_makes_the_table_stale() -> None:
+def test_timeout_gives_up_and_triggers_a_refresh() -> None:
     error = DeadlineExceededError("the reply", A, maybe_executed=True)
     assert after(attempt(), error) == GiveUp(error, refresh=True)
 
 
-def test_a_write_whose_reply_was_lost_is_not_repeated() -> None:
+def test_write_with_a_lost_reply_is_not_retried() -> None:
     error = ConnectionLostError(A, "reset")
     assert after(attempt(repeatable=False), error) == GiveUp(error, refresh=True)
 
 
-def test_a_write_that_was_never_executed_is_repeated() -> None:
+def test_write_that_was_never_executed_is_retried() -> None:
     assert isinstance(after(attempt(repeatable=False), ConnectionFailedError(A, "refused")), Retry)
     assert isinstance(after(attempt(repeatable=False), ClusterDownError("CLUSTERDOWN")), Retry)
 
 
-def test_redirects_end_after_the_last_allowed_hop_and_name_them_all() -> None:
+def test_redirect_limit_raises_an_error_that_lists_all_hops() -> None:
     one = attempt()
     decisions = [after(one, error_from_reply(f"MOVED 5 h:{port}")) for port in range(1, HOPS_MAX + 2)]
     assert all(isinstance(decision, Retry) for decision in decisions[:-1])
@@ -117,7 +117,7 @@ def test_redirects_end_after_the_last_allowed_hop_and_name_them_all() -> None:
     assert last.error.hops == tuple(f"h:{port}" for port in range(1, HOPS_MAX + 2))
 
 
-def test_the_first_redirects_are_followed_at_once_and_later_ones_after_a_pause() -> None:
+def test_first_redirects_are_immediate_and_later_ones_back_off() -> None:
     one = attempt()
     delays = []
     for _ in range(HOPS_MAX):
@@ -129,22 +129,22 @@ def test_the_first_redirects_are_followed_at_once_and_later_ones_after_a_pause()
 
 
 @pytest.mark.parametrize(("code", "refresh"), [("MOVED", True), ("ASK", False)])
-def test_a_redirect_to_an_unknown_host_waits_for_a_better_table(code: str, refresh: bool) -> None:
+def test_redirect_to_an_unknown_host_backs_off_and_retries(code: str, refresh: bool) -> None:
     decision = after(attempt(), error_from_reply(f"{code} 5 ?:7001"))
     assert isinstance(decision, Retry)
     assert (decision.address, decision.asking, decision.refresh) == (None, False, refresh)
     assert decision.delay_ms > 0
 
 
-def test_a_redirect_to_nowhere_is_handed_on() -> None:
+def test_redirect_to_an_invalid_address_is_not_retried() -> None:
     error = error_from_reply("MOVED 5 b:port")
     assert after(attempt(), error) == GiveUp(error, refresh=True)
 
 
-def test_failures_end_after_the_last_allowed_retry_with_the_last_error() -> None:
+def test_retry_limit_gives_up_with_the_last_error() -> None:
     one, error = attempt(retries_max=2), ClusterDownError("CLUSTERDOWN")
     assert [type(after(one, error)) for _ in range(3)] == [Retry, Retry, GiveUp]
-    assert error.__notes__ == ["given up after 3 tries"]
+    assert error.__notes__ == ["gave up after 3 attempts"]
 
 
 def test_redirects_do_not_use_up_retries() -> None:
@@ -153,7 +153,7 @@ def test_redirects_do_not_use_up_retries() -> None:
     assert isinstance(after(one, LoadingError("LOADING")), Retry)
 
 
-def test_no_try_starts_after_the_deadline() -> None:
+def test_no_retry_starts_after_the_deadline() -> None:
     error = LoadingError("LOADING")
     assert isinstance(after(attempt(deadline_ms=1_000), error, now_ms=900), Retry)
     assert isinstance(after(attempt(deadline_ms=1_000), error, now_ms=999), GiveUp)
@@ -162,7 +162,7 @@ def test_no_try_starts_after_the_deadline() -> None:
     )
 
 
-def test_pauses_double_up_to_a_bound_and_differ_among_clients() -> None:
+def test_backoff_is_exponential_capped_and_jittered() -> None:
     rng = random.Random(7)
     for step in range(40):
         full_ms = min(BACKOFF_BASE_MS * 2 ** max(step - 3, 0), BACKOFF_MAX_MS)

@@ -20,7 +20,7 @@ from pycluster.client.routing.router import Router
 TABLE = [[0, 16_383, [b"10.0.0.1", 2, b"id"]]]
 
 
-def test_a_key_decides_the_node() -> None:
+def test_slot_determines_the_node() -> None:
     one = router()
     assert one.address_for(0, Access.WRITE) == A
     assert one.address_for(16_383, Access.READ) == C
@@ -31,25 +31,25 @@ def test_a_command_without_a_key_goes_to_any_primary() -> None:
     assert {one.address_for(None, Access.WRITE) for _ in range(50)} == {A, B, C}
 
 
-def test_only_reads_go_to_a_replica_and_only_the_first_time() -> None:
+def test_only_the_first_attempt_of_a_read_goes_to_a_replica() -> None:
     one = router(read_from=ReadFrom.REPLICA)
     assert one.address_for(0, Access.READ) == REPLICA
     assert one.address_for(0, Access.IDEMPOTENT) == A
     assert one.address_for(0, Access.READ, primary_only=True) == A
 
 
-def test_a_built_in_command_needs_no_question() -> None:
+def test_built_in_command_is_routed_without_querying_the_server() -> None:
     request = router().request_for(("HGET", "k", "f"))
     assert request is not None
     assert (request.key, request.access) == ("k", Access.READ)
 
 
-def test_a_command_without_a_name_is_refused() -> None:
-    with pytest.raises(UsageError, match="needs a name"):
+def test_empty_command_is_rejected() -> None:
+    with pytest.raises(UsageError, match="command name is required"):
         router().request_for(())
 
 
-def test_a_command_that_changes_its_connection_is_refused() -> None:
+def test_stateful_command_is_rejected() -> None:
     with pytest.raises(UnsupportedCommandError, match=r"CLIENT\|REPLY"):
         router().request_for(("CLIENT", "REPLY", "SKIP"))
 
@@ -67,7 +67,7 @@ def test_an_unknown_command_is_learned_from_a_server_once() -> None:
     assert known.key == "k"
 
 
-def test_movable_keys_are_asked_for_with_the_arguments() -> None:
+def test_movable_keys_are_resolved_with_command_getkeys() -> None:
     steps = router().discover_request(("X", "a", "k"))
     next(steps)
     question = steps.send([[b"x", -2, [b"movablekeys"], 0, 0, 0]])
@@ -77,7 +77,7 @@ def test_movable_keys_are_asked_for_with_the_arguments() -> None:
     assert end.value.value.key == b"k"
 
 
-def test_a_command_in_which_the_server_finds_no_key_goes_to_any_node() -> None:
+def test_command_without_keys_in_getkeys_goes_to_any_node() -> None:
     steps = router().discover_request(("X",))
     next(steps)
     steps.send([[b"x", -1, [b"movablekeys"], 0, 0, 0]])
@@ -86,7 +86,7 @@ def test_a_command_in_which_the_server_finds_no_key_goes_to_any_node() -> None:
     assert end.value.value.key is None
 
 
-def test_the_table_is_taken_from_the_first_node_that_answers() -> None:
+def test_slot_map_comes_from_the_first_node_that_responds() -> None:
     one = router()
     steps = one.refresh_steps()
     first = next(steps)
@@ -100,18 +100,18 @@ def test_the_table_is_taken_from_the_first_node_that_answers() -> None:
 HALF = [[0, 8_191, [b"10.0.0.1", 1, b"id"]]]
 
 
-@pytest.mark.parametrize("doubtful", [[], HALF])
-def test_a_table_that_lacks_slots_is_compared_with_those_of_others(doubtful: Any) -> None:
+@pytest.mark.parametrize("incomplete", [[], HALF])
+def test_incomplete_slot_map_causes_other_nodes_to_be_queried(incomplete: Any) -> None:
     one = router()
     steps = one.refresh_steps()
     first = next(steps)
-    assert steps.send(doubtful) != first
+    assert steps.send(incomplete) != first
     with pytest.raises(StopIteration):
         steps.send(TABLE)
     assert one.slots.primaries() == (B,)
 
 
-def test_nodes_named_in_a_doubtful_table_are_asked_too() -> None:
+def test_nodes_listed_in_an_incomplete_slot_map_are_queried_too() -> None:
     one = Router((C,), ClientOptions(), random.Random(1))
     steps = one.refresh_steps()
     assert next(steps) == C
@@ -121,7 +121,7 @@ def test_nodes_named_in_a_doubtful_table_are_asked_too() -> None:
     assert one.slots.primaries() == (B,)
 
 
-def test_when_nobody_knows_all_slots_the_fullest_table_counts_after_a_few_questions() -> None:
+def test_most_complete_slot_map_is_used_if_none_covers_all_slots() -> None:
     one = router()
     steps = one.refresh_steps()
     next(steps)
@@ -133,7 +133,7 @@ def test_when_nobody_knows_all_slots_the_fullest_table_counts_after_a_few_questi
     assert (one.slots.primary(0), one.slots.primary(16_383)) == (A, None)
 
 
-def test_empty_tables_do_not_replace_what_is_known() -> None:
+def test_empty_slot_maps_do_not_replace_the_cached_map() -> None:
     one = router()
     steps = one.refresh_steps()
     next(steps)
@@ -144,7 +144,7 @@ def test_empty_tables_do_not_replace_what_is_known() -> None:
     assert one.slots.primaries() == (A, B, C)
 
 
-def test_a_table_that_makes_no_sense_is_one_more_failure() -> None:
+def test_malformed_slot_map_counts_as_a_failed_node() -> None:
     one = router()
     steps = one.refresh_steps()
     next(steps)
@@ -152,7 +152,7 @@ def test_a_table_that_makes_no_sense_is_one_more_failure() -> None:
     assert one.slots.primaries() == (A, B, C)
 
 
-def test_all_failures_are_named_when_nobody_is_left() -> None:
+def test_refresh_error_lists_every_node_that_failed() -> None:
     steps = router().refresh_steps()
     asked = [next(steps)]
     asked += [steps.send(error_from_reply("ERR busy")) for _ in range(3)]
@@ -165,7 +165,7 @@ def test_all_failures_are_named_when_nobody_is_left() -> None:
 @pytest.mark.parametrize(
     "refusal", ["ERR This instance has cluster support disabled", "ERR unknown command 'CLUSTER', with args"]
 )
-def test_a_server_without_cluster_mode_gets_all_slots(refusal: str) -> None:
+def test_standalone_server_owns_all_slots(refusal: str) -> None:
     one = router()
     steps = one.refresh_steps()
     asked = next(steps)
@@ -175,7 +175,7 @@ def test_a_server_without_cluster_mode_gets_all_slots(refusal: str) -> None:
     assert not one.slots.sharded
 
 
-def test_a_malformed_answer_about_a_command_is_an_error() -> None:
+def test_malformed_command_info_reply_is_an_error() -> None:
     steps = router().discover_request(("X",))
     next(steps)
     with pytest.raises(UnexpectedReplyError):
@@ -183,7 +183,7 @@ def test_a_malformed_answer_about_a_command_is_an_error() -> None:
 
 
 @pytest.mark.parametrize("key", ["", "plain", "{tag}a", "a}b", "é", "\udcff", b"{tag}b", 7, None])
-def test_the_slots_of_many_requests_are_those_of_each_alone(key):
+def test_slots_of_matches_slot_of_for_each_request(key):
     one = router()
     requests = [Request[Any](("GET", each), each, Access.READ) for each in ("a", key, "key:1")]
     assert one.slots_of(requests) == [one.slot_of(request) for request in requests]

@@ -29,19 +29,19 @@ def loaded(reply: Any = REPLY) -> SlotCache:
     return cache
 
 
-def test_ranges_become_slots() -> None:
+def test_slot_ranges_map_each_slot_to_its_primary() -> None:
     cache = loaded()
     assert [cache.primary(slot) for slot in (0, 8_191, 8_192, 16_383)] == [A, A, B, B]
     assert (cache.primaries(), cache.replicas()) == ((A, B), (C,))
 
 
 @pytest.mark.parametrize("host", [None, b""])
-def test_a_node_that_does_not_know_its_host_is_where_we_asked(host: bytes | None) -> None:
+def test_empty_host_defaults_to_the_host_that_was_queried(host: bytes | None) -> None:
     cache = loaded([[0, 16_383, [host, 7, b"id"]]])
     assert cache.primary(5) == ("10.0.0.1", 7)
 
 
-def test_slots_of_a_node_with_an_unknown_host_stay_where_they_were() -> None:
+def test_slots_of_a_node_with_an_unknown_host_keep_their_previous_owner() -> None:
     cache = loaded()
     unknown = [[0, 16_383, [b"?", 7, b"id"], [b"10.0.0.1", 3, b"id"]]]
     cache.replace(parse_cluster_slots(unknown, source=D))
@@ -66,12 +66,12 @@ def test_a_replica_with_an_unknown_host_is_left_out() -> None:
         [[0, 1, [5, 1]]],
     ],
 )
-def test_a_malformed_table_is_refused(reply: Any) -> None:
+def test_malformed_cluster_slots_reply_is_rejected(reply: Any) -> None:
     with pytest.raises(ValueError, match="CLUSTER SLOTS"):
         parse_cluster_slots(reply, source=A)
 
 
-def test_a_slot_that_nobody_serves_has_no_node() -> None:
+def test_uncovered_slot_has_no_node() -> None:
     cache = loaded([[0, 5, [b"h", 1]]])
     assert cache.primary(6) is None
     assert cache.read_node(6, ReadFrom.ANY, random.Random(1)) is None
@@ -85,7 +85,7 @@ def test_moved_changes_one_slot_and_learns_a_new_node() -> None:
     assert cache.primaries() == (A, B, D)
 
 
-def test_a_new_table_replaces_what_moved_said() -> None:
+def test_new_slot_map_overrides_moved_updates() -> None:
     cache = loaded()
     cache.move(100, D)
     cache.replace(parse_cluster_slots(REPLY, source=A))
@@ -93,7 +93,7 @@ def test_a_new_table_replaces_what_moved_said() -> None:
     assert cache.primaries() == (A, B)
 
 
-def test_a_server_alone_has_all_slots() -> None:
+def test_standalone_server_owns_all_slots() -> None:
     cache = SlotCache()
     assert (cache.loaded, cache.sharded) == (False, True)
     cache.replace_with_standalone(D)
@@ -101,7 +101,7 @@ def test_a_server_alone_has_all_slots() -> None:
     assert {cache.primary(slot) for slot in range(16_384)} == {D}
 
 
-def test_reads_go_where_the_setting_says() -> None:
+def test_read_node_follows_the_read_from_setting() -> None:
     cache, rng = loaded(), random.Random(1)
     assert {cache.read_node(0, ReadFrom.PRIMARY, rng) for _ in range(20)} == {A}
     assert {cache.read_node(0, ReadFrom.REPLICA, rng) for _ in range(20)} == {C}
@@ -109,11 +109,11 @@ def test_reads_go_where_the_setting_says() -> None:
     assert cache.read_node(9_000, ReadFrom.REPLICA, rng) == B  # this shard has no replica
 
 
-def test_no_refresh_is_due_before_one_is_asked_for() -> None:
+def test_no_refresh_is_due_until_one_is_requested() -> None:
     assert not RefreshPolicy().due(10**9)
 
 
-def test_a_crowd_of_redirects_causes_one_refresh_per_interval() -> None:
+def test_refreshes_are_limited_to_one_per_interval() -> None:
     policy = RefreshPolicy()
     policy.request()
     assert policy.due(0)
@@ -124,7 +124,7 @@ def test_a_crowd_of_redirects_causes_one_refresh_per_interval() -> None:
     assert policy.due(REFRESH_INTERVAL_MS)
 
 
-def test_a_failed_refresh_stays_wanted_and_is_tried_less_and_less_often() -> None:
+def test_failed_refresh_is_retried_with_exponential_backoff() -> None:
     policy, now_ms, pauses = RefreshPolicy(), 0, []
     policy.request()
     for _ in range(7):
@@ -139,7 +139,7 @@ def test_a_failed_refresh_stays_wanted_and_is_tried_less_and_less_often() -> Non
     assert policy.due(now_ms + REFRESH_INTERVAL_MS)
 
 
-def test_the_node_a_redirect_named_is_asked_first_and_the_seeds_last() -> None:
+def test_refresh_queries_the_redirect_target_first_and_the_seeds_last() -> None:
     policy = RefreshPolicy()
     policy.request(preferred=D)
     policy.request()
@@ -150,12 +150,12 @@ def test_the_node_a_redirect_named_is_asked_first_and_the_seeds_last() -> None:
     assert D not in policy.candidates([A], [], random.Random(1))
 
 
-def test_of_many_nodes_only_a_few_are_asked() -> None:
+def test_refresh_queries_a_bounded_number_of_nodes() -> None:
     many = [Address("h", port) for port in range(1, 1_000)]
     assert len(RefreshPolicy().candidates(many, [], random.Random(1))) == REFRESH_KNOWN_MAX
 
 
-def test_a_replica_may_succeed_the_primary_that_is_gone_and_nobody_else():
+def test_failover_candidate_is_only_a_replica_of_the_failed_primary():
     cache = SlotCache()
     primary, replica = Address("h", 1), Address("h", 2)
     cache.replace([SlotRange(0, 16_383, Shard(primary, (replica,)))])

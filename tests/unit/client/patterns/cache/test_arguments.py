@@ -35,7 +35,7 @@ def key(*args: Any, **kwargs: Any) -> str:
     return CallKeys(product, None, ()).key(args, kwargs)
 
 
-def test_calls_that_mean_the_same_have_one_key() -> None:
+def test_equivalent_calls_have_the_same_key() -> None:
     assert key(7) == key(7, "en") == key(number=7) == key(locale="en", number=7, flag=False)
     assert key(7).startswith(f"{__name__}.product:7,'en'")
 
@@ -54,14 +54,14 @@ def test_arguments_that_differ_have_different_keys() -> None:
     assert len(set(calls)) == len(calls)
 
 
-def test_collections_and_values_of_the_standard_library_are_text() -> None:
+def test_collections_and_standard_library_values_have_stable_keys() -> None:
     keys = CallKeys(page, None, ())
     assert keys.key(({"b": 1, "a": {2, 1}},), {}) == keys.key(({"a": {1, 2}, "b": 1},), {})
     for value in (datetime.date(2026, 1, 2), Colour.RED, [1, (2, 3)]):
         assert keys.key((value,), {})
 
 
-def test_an_object_without_a_text_of_its_own_is_refused() -> None:
+def test_object_without_a_stable_representation_needs_an_explicit_key() -> None:
     with pytest.raises(UsageError, match=r"called with a User.*key="):
         CallKeys(page, None, ()).key((User(),), {})
     assert CallKeys(page, "page:{user.id}", ()).key((User(),), {}) == "page:7"
@@ -127,7 +127,7 @@ def test_long_arguments_are_hashed() -> None:
     assert key(1, "x" * 10_000) != key(1, "x" * 10_001)
 
 
-def test_wrong_arguments_are_the_functions_own_error() -> None:
+def test_missing_argument_raises_type_error() -> None:
     with pytest.raises(TypeError, match="number"):
         key()
 
@@ -135,15 +135,15 @@ def test_wrong_arguments_are_the_functions_own_error() -> None:
 def test_templates_are_checked_when_the_function_is_decorated() -> None:
     with pytest.raises(UsageError, match=r"\{numer\}.*no such parameter"):
         CallKeys(product, "product:{numer}", ())
-    with pytest.raises(UsageError, match="are texts"):
+    with pytest.raises(UsageError, match="must be strings"):
         CallKeys(product, str, ())  # type: ignore[arg-type]
-    with pytest.raises(UsageError, match="no template"):
+    with pytest.raises(UsageError, match="invalid template"):
         CallKeys(product, "product:{number", ())
     with pytest.raises(UsageError, match=r"give \['all'\]"):
         CallKeys(product, None, "all")
 
 
-def test_a_key_of_many_values_tells_them_apart() -> None:
+def test_batch_key_template_must_depend_on_the_id() -> None:
     cache = Cache(Cluster("127.0.0.1", 1), enabled=False)
     for template in ("user", "user:{user_id}", "user:{1}", "{}:{}", "{", "user:{{}}"):
         with pytest.raises(UsageError):
@@ -152,7 +152,7 @@ def test_a_key_of_many_values_tells_them_apart() -> None:
         assert cache.get_or_load_many([1], lambda ids: dict.fromkeys(ids, 2), 60, key=template) == {1: 2}
 
 
-def test_a_method_has_to_say_what_it_depends_on() -> None:
+def test_method_requires_an_explicit_key() -> None:
     class Shop:
         id = 3
 
@@ -167,13 +167,13 @@ def test_a_method_has_to_say_what_it_depends_on() -> None:
 
 
 @pytest.mark.parametrize("name", ["plain", "{tag}x", "{}x", "a}b", "{a", "x{t}y{u}", "", "{}{a}", "ü"])
-def test_a_key_beside_another_lies_in_its_slot(name: str) -> None:
+def test_same_slot_key_hashes_to_the_slot_of_the_original(name: str) -> None:
     other = same_slot_key(name, ":suffix")
     assert other != name
     assert key_slot(other.encode()) == key_slot(name.encode())
 
 
-def test_functions_that_share_a_key_are_named_in_the_log(caplog: pytest.LogCaptureFixture) -> None:
+def test_functions_that_share_a_key_log_a_warning(caplog: pytest.LogCaptureFixture) -> None:
     cache = Cache(Cluster("127.0.0.1", 1), prefix="shared:")
 
     class Account:

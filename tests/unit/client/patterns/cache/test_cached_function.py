@@ -36,26 +36,26 @@ class Shop:
 
 
 @pytest.mark.parametrize("function", [price, stock, Shop.address], ids=repr)
-def test_a_cached_function_is_pickled_by_its_name_as_others_are(function: Any) -> None:
+def test_cached_function_is_pickled_by_reference(function: Any) -> None:
     assert pickle.loads(pickle.dumps(function)) is function
     assert copy.deepcopy(function) is function
 
 
-def test_a_cached_method_is_pickled_with_its_object() -> None:
+def test_bound_cached_method_is_pickled_with_its_instance() -> None:
     again = pickle.loads(pickle.dumps(Shop("north").address))
     assert again.key() == "address:north"
 
 
-def test_frameworks_see_which_cached_functions_are_to_be_awaited() -> None:
+def test_frameworks_detect_async_cached_functions() -> None:
     for is_async in (asyncio.iscoroutinefunction, is_async_callable):
         assert (is_async(price), is_async(stock)) == (False, True)
 
 
-def test_a_cached_function_shows_its_name() -> None:
+def test_cached_function_repr_contains_its_name() -> None:
     assert repr(Shop.address) == "<cached function Shop.address>"
 
 
-def test_what_yields_cannot_be_cached() -> None:
+def test_generator_functions_cannot_be_cached() -> None:
     def numbers() -> Iterator[int]:
         yield 1
 
@@ -64,5 +64,5 @@ def test_what_yields_cannot_be_cached() -> None:
 
     cached: Any = async_cache.cached(ttl=1)
     for decorate, function in ((cache.cached(ttl=1), numbers), (cached, awaited)):
-        with pytest.raises(UsageError, match="yields its results one by one: return a list"):
+        with pytest.raises(UsageError, match=r"is a generator.*return a list"):
             decorate(function)

@@ -74,7 +74,7 @@ def same(one: Any, other: Any) -> bool:
 
 
 @pytest.mark.parametrize("error", EXCEPTIONS, ids=repr)
-def test_an_exception_comes_back_as_it_was(error: Exception) -> None:
+def test_exception_round_trips_unchanged(error: Exception) -> None:
     for known in ((type(error),), (Exception,)):
         assert same(
             decode_absent_error(json.loads(json.dumps(encode_absent_error(error, known))), known), error
@@ -86,7 +86,7 @@ def test_an_exception_comes_back_as_it_was(error: Exception) -> None:
     assert same(again, error)
 
 
-def test_what_would_come_back_changed_is_left_to_each_callers_own_loader() -> None:
+def test_exception_that_cannot_round_trip_is_marked_unshareable() -> None:
     unknown = json.dumps(["nowhere", "LostError", "it is gone", ["it is gone"], {}]).encode()
     assert isinstance(decode_failure(unknown), LoadFailedError)
     looped = ValueError()
@@ -98,7 +98,7 @@ def test_what_would_come_back_changed_is_left_to_each_callers_own_loader() -> No
     assert isinstance(decode_failure(UNSHAREABLE_ERROR), LoadFailedError)
 
 
-def test_earlier_versions_read_plain_exceptions_and_theirs_are_read() -> None:
+def test_plain_exception_format_is_compatible_with_earlier_versions() -> None:
     assert encode_absent_error(KeyError("ada"), (KeyError,)) == ["KeyError", ["ada"]]
     assert json.loads(encode_failure(KeyError("ada"))) == ["builtins", "KeyError", "'ada'", ["ada"], {}]
     with pytest.raises(UnreadableValueError):  # its attributes were not stored
@@ -107,13 +107,13 @@ def test_earlier_versions_read_plain_exceptions_and_theirs_are_read() -> None:
         decode_absent_error(["KeyError", ["ada"]], (ValueError,))
 
 
-def test_a_message_can_neither_import_nor_make_anything_but_exceptions() -> None:
+def test_decoding_neither_imports_modules_nor_instantiates_non_exceptions() -> None:
     for module, name in (("this", "Error"), ("subprocess", "Popen"), ("builtins", "KeyboardInterrupt")):
         said = json.dumps([module, name, "", ["true"], {}]).encode()
         assert isinstance(decode_failure(said), LoadFailedError)
 
 
-def test_cancellations_and_troubles_of_the_cache_say_nothing() -> None:
+def test_cancellation_and_cache_errors_are_encoded_as_no_result() -> None:
     assert (
         encode_failure(KeyboardInterrupt())
         == encode_failure(UsageError("no"))
@@ -123,7 +123,7 @@ def test_cancellations_and_troubles_of_the_cache_say_nothing() -> None:
     assert decode_failure(NO_RESULT) is None
 
 
-def test_a_value_that_cannot_be_stored_releases_all_who_wait() -> None:
+def test_serialization_error_releases_all_waiters() -> None:
     said = encode_failure(SerializationError(object(), "it is no JSON"))
     assert said == UNSHAREABLE_ERROR
     assert isinstance(decode_failure(said), LoadFailedError)

@@ -42,10 +42,10 @@ def _until_loading(world: World, task: Task) -> list[str]:
         if isinstance(task.step, Load):
             return world.keys.asked
         world.advance(task)
-    raise AssertionError(f"it waits: {task.step}")
+    raise AssertionError(f"the task did not reach its loader; it is blocked at {task.step}")
 
 
-def test_a_miss_is_one_command_before_the_load_and_so_is_a_hit() -> None:
+def test_miss_sends_one_command_before_the_load_and_hit_sends_one_in_total() -> None:
     world = World(random.Random(0), policy=Policy.of(1_000, early=0))
     assert _until_loading(world, world.call()) == ["GETORLOCK"]
     _play(world)
@@ -56,7 +56,7 @@ def test_a_miss_is_one_command_before_the_load_and_so_is_a_hit() -> None:
 
 
 @pytest.mark.parametrize("tagged", [False, True], ids=["plain", "tagged"])
-def test_a_server_without_the_command_is_asked_once(tagged: bool) -> None:
+def test_getorlock_is_tried_only_once_on_a_server_that_lacks_it(tagged: bool) -> None:
     world = World(random.Random(0), server="valkey", processes=1, tagged=tagged)
     for _ in range(3):
         world.call()
@@ -64,7 +64,7 @@ def test_a_server_without_the_command_is_asked_once(tagged: bool) -> None:
     assert (world.keys.asked.count("GETORLOCK"), world.results) == (1, [0] * 3)
 
 
-def test_a_key_that_the_user_may_not_read_says_nothing_of_the_command() -> None:
+def test_noperm_for_a_key_does_not_disable_getorlock() -> None:
     world = World(random.Random(0), processes=1)
     task = world.call()
     task.steps.throw(NoPermissionError("NOPERM No permissions to access a key"))
@@ -76,7 +76,7 @@ def test_a_key_that_the_user_may_not_read_says_nothing_of_the_command() -> None:
 @seeds
 @pytest.mark.parametrize("many", [False, True], ids=["one", "many"])
 @pytest.mark.parametrize("is_cancelled", [False, True], ids=["no reply", "cancelled"])
-def test_a_grant_that_its_reader_never_hears_of_is_taken_over_within_a_second(
+def test_grant_with_a_lost_reply_is_taken_over_within_a_second(
     seed: int, is_cancelled: bool, many: bool
 ) -> None:
     world = World(random.Random(seed))
@@ -94,7 +94,7 @@ def test_a_grant_that_its_reader_never_hears_of_is_taken_over_within_a_second(
     assert (world.loads - loads, world.cached()) == (1, 0)
 
 
-def test_a_read_that_is_repeated_for_a_lost_reply_knows_its_own_lock() -> None:
+def test_retried_read_recognizes_its_own_lock() -> None:
     world = World(random.Random(0))
     task = _granted(world)
     task.executed = world.keys.execute(task.step.request.args)
@@ -105,7 +105,7 @@ def test_a_read_that_is_repeated_for_a_lost_reply_knows_its_own_lock() -> None:
 
 @seeds
 @pytest.mark.parametrize("many", [False, True], ids=["one", "many"])
-def test_a_grant_goes_to_the_caller_whose_flight_its_reader_joins(seed: int, many: bool) -> None:
+def test_grant_passes_to_the_leader_of_the_flight_that_the_reader_joins(seed: int, many: bool) -> None:
     world = World(random.Random(seed))
     reader = _granted(world)
     leader = world.call_many(0, ["key"]) if many else world.call(0)
@@ -117,7 +117,7 @@ def test_a_grant_goes_to_the_caller_whose_flight_its_reader_joins(seed: int, man
 
 
 @seeds
-def test_a_grant_is_used_by_one_of_those_who_share_the_read(
+def test_grant_of_a_shared_read_is_used_by_exactly_one_caller(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(shared_reads, "UNSHARED_READS_MAX", 0)
@@ -128,7 +128,7 @@ def test_a_grant_is_used_by_one_of_those_who_share_the_read(
     assert (world.loads, world.results) == (1, [0] * 5)
 
 
-def test_a_caller_who_will_join_a_load_offers_no_lock() -> None:
+def test_caller_that_joins_an_in_flight_load_offers_no_lock() -> None:
     world = World(random.Random(0))
     _until_loading(world, world.call(0))
     del world.keys.data["key"]
@@ -137,7 +137,7 @@ def test_a_caller_who_will_join_a_load_offers_no_lock() -> None:
 
 
 @seeds
-def test_a_grant_whose_reader_waits_for_an_older_load_holds_others_up_for_less_than_a_second(
+def test_grant_held_behind_an_older_load_blocks_others_for_under_a_second(
     seed: int,
 ) -> None:
     world = World(random.Random(seed))
@@ -153,7 +153,7 @@ def test_a_grant_whose_reader_waits_for_an_older_load_holds_others_up_for_less_t
     assert world.now_ms - began_ms < UNCONFIRMED_MS + AT_ONCE_MS
 
 
-def test_a_grant_that_comes_late_is_made_sure_of_before_the_load() -> None:
+def test_delayed_grant_is_confirmed_before_the_load() -> None:
     world = World(random.Random(0))
     task = _granted(world)
     world.now_ms += FIRST_RENEWAL_MS + 1
@@ -171,7 +171,7 @@ def test_a_grant_that_another_process_has_taken_over_is_not_used(seed: int) -> N
 
 
 @seeds
-def test_a_slow_load_keeps_its_grant(seed: int) -> None:
+def test_slow_load_keeps_its_grant(seed: int) -> None:
     world = World(random.Random(seed))
     world.loads_end_ms = world.now_ms + 2 * HOLDER_TIMEOUT_MS
     for process in range(3):

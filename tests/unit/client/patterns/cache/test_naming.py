@@ -78,7 +78,7 @@ def test_functions_that_differ_have_different_keys(functions: tuple[Any, Any]) -
     assert repr(one).startswith("<cached function ")
 
 
-def test_functions_that_are_made_alike_share_their_results() -> None:
+def test_closures_with_equal_values_share_their_keys() -> None:
     assert converter(3).key(10) == converter(3).key(10)
     assert cache.cached(ttl=1)(double).key(1) == f"{__name__}.double:1"
     class_method: Any = cache.cached(ttl=1)(Shop.name)
@@ -110,16 +110,18 @@ def with_default(shop: Shop) -> Any:
         (lambda: cache.cached(ttl=1)(functools.partial(scaled, factor=SHOP)), "depends on factor,"),
         (lambda: cache.cached(ttl=1)(logged(Shop().price)), "depends on function.self,"),
         (lambda: cache.cached(ttl=1)(logged({1: SHOP}.__getitem__)), "depends on function.self,"),
-        (lambda: cache.cached(ttl=1)(Shop().price), "belongs to an object"),
+        (lambda: cache.cached(ttl=1)(Shop().price), "is bound to an object"),
     ],
 )
-def test_what_depends_on_an_object_needs_a_key(make: Callable[[], Any], names: str) -> None:
+def test_function_that_depends_on_an_object_needs_an_explicit_key(
+    make: Callable[[], Any], names: str
+) -> None:
     """This applies even to the first such function, because each process may have a different object."""
     with pytest.raises(UsageError, match=names):
         make()
 
 
-def test_what_stands_around_a_function_may_be_an_object_but_not_another_for_the_next(
+def test_closure_over_an_object_warns_and_a_different_object_is_rejected(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     """A typical case is a connection used by the functions that `create_app()` defines."""
@@ -130,8 +132,8 @@ def test_what_stands_around_a_function_may_be_an_object_but_not_another_for_the_
 
     first = Shop()
     assert make(first).key(1) == make(first).key(1)
-    assert "depends on shop: processes that have another one there share its results" in caplog.text
-    with pytest.raises(UsageError, match="differ in shop: give each a key"):
+    assert "depends on shop, which is not part of its cache key" in caplog.text
+    with pytest.raises(UsageError, match="differ in shop; give each an explicit key"):
         make(SHOP)
     assert make(SHOP, key="price:{item}").key(1) == "around:price:1"
     with pytest.raises(UsageError, match="differ in Kind"):
@@ -143,7 +145,7 @@ class Settings:
     factor: int
 
 
-def test_dataclasses_are_told_apart_by_their_fields() -> None:
+def test_captured_dataclasses_are_distinguished_by_their_fields() -> None:
     def make(settings: Settings) -> Any:
         return cache.cached(ttl=1)(lambda n: settings.factor * n)
 
@@ -151,7 +153,7 @@ def test_dataclasses_are_told_apart_by_their_fields() -> None:
     assert one == same != other
 
 
-def test_two_functions_of_one_name_are_refused() -> None:
+def test_different_functions_with_the_same_name_are_rejected() -> None:
     def make(kind: str) -> Any:
         if kind == "a":
 
@@ -165,11 +167,11 @@ def test_two_functions_of_one_name_are_refused() -> None:
         return cache.cached(ttl=1)(get)
 
     make("a")
-    with pytest.raises(UsageError, match="differ in what they do"):
+    with pytest.raises(UsageError, match="differ in their code"):
         make("b")
 
 
-def test_text_of_a_subclass_is_text() -> None:
+def test_str_subclass_has_the_same_key_as_str() -> None:
     named: Any = cache.cached(ttl=1)(double)
     assert named.key(SafeString("a")) == named.key("a")
 
@@ -185,20 +187,20 @@ def multiplied(factor: int) -> Callable[[Callable[[int], int]], Any]:
     return decorate
 
 
-def test_one_function_in_different_wrappers_needs_a_key() -> None:
+def test_same_function_with_different_decorators_needs_an_explicit_key() -> None:
     """`functools.wraps` gives each wrapper the same name, so they would share results."""
     fresh = Cache(Cluster())
     twice: Any = fresh.cached(ttl=1)(multiplied(2)(double))
     assert twice.key(1) == f"{__name__}.double:1"
     fresh.cached(ttl=1)(multiplied(2)(double))
     for other in (multiplied(3)(double), double):
-        with pytest.raises(UsageError, match="differ in what wraps them: give each a key"):
+        with pytest.raises(UsageError, match="differ in their decorators; give each an explicit key"):
             fresh.cached(ttl=1)(other)
     fresh.cached(ttl=1)(multiplied(3)(triple))
     fresh.cached(ttl=1, key="three:{number}")(multiplied(3)(double))
 
 
-def test_a_module_may_be_loaded_again_but_has_one_function_of_each_name(
+def test_module_reload_is_allowed_but_duplicate_function_names_are_rejected(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Web frameworks allow two views with the same name on different routes."""
@@ -211,11 +213,11 @@ def test_a_module_may_be_loaded_again_but_has_one_function_of_each_name(
     source.write_text(f"from {__name__} import cache\n\n\n{view}")
     importlib.reload(views)
     source.write_text(f"from {__name__} import cache\n\n\n{view}{view}")
-    with pytest.raises(UsageError, match=r"views_of_a_test\.view, and differ in what they do"):
+    with pytest.raises(UsageError, match=r"views_of_a_test\.view but differ in their code"):
         importlib.reload(views)
 
 
-def test_a_script_may_run_again_after_a_change() -> None:
+def test_edited_main_script_can_be_run_again() -> None:
     """Streamlit reruns scripts this way, with a cache created by another module."""
     view = "def view(number):\n    return number\n"
     for source in (view, f"\n{view}"):

@@ -21,7 +21,7 @@ def seeds(count: int) -> pytest.MarkDecorator:
 
 
 @seeds(30)
-def test_many_misses_at_once_are_one_load(seed: int, server: str) -> None:
+def test_concurrent_misses_cause_one_load(seed: int, server: str) -> None:
     world = World(random.Random(seed), server=server, processes=4)
     for _ in range(50):
         world.call()
@@ -29,7 +29,7 @@ def test_many_misses_at_once_are_one_load(seed: int, server: str) -> None:
     assert (world.loads, world.results) == (1, [0] * 51)
 
 
-def test_a_thousand_callers_of_a_process_ask_for_a_few() -> None:
+def test_a_thousand_concurrent_callers_share_a_few_reads() -> None:
     looking = shared_reads.SharedReads(Event)
     asked = 0
 
@@ -47,7 +47,7 @@ def test_a_thousand_callers_of_a_process_ask_for_a_few() -> None:
 
 @pytest.mark.parametrize("tagged", [False, True], ids=["deleted", "invalidated"])
 @seeds(100)
-def test_who_asks_after_a_change_gets_the_change(
+def test_read_after_an_invalidation_returns_the_new_value(
     seed: int, server: str, tagged: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     rng = random.Random(seed)
@@ -67,7 +67,7 @@ def test_who_asks_after_a_change_gets_the_change(
 
 
 @seeds(100)
-def test_callers_of_many_values_wait_for_each_other_and_see_changes(seed: int, server: str) -> None:
+def test_batch_callers_see_invalidations_and_do_not_deadlock(seed: int, server: str) -> None:
     """Batch callers are mixed with single-key callers and cancellations."""
     rng = random.Random(seed)
     policy = Policy.of(0.1, stale=0.2, early=rng.choice((0, 1, 50)), load_timeout=1_000)
@@ -86,7 +86,7 @@ def test_callers_of_many_values_wait_for_each_other_and_see_changes(seed: int, s
 
 
 @seeds(30)
-def test_callers_of_the_same_values_load_each_once(seed: int, server: str) -> None:
+def test_concurrent_batch_callers_load_each_key_once(seed: int, server: str) -> None:
     world = World(random.Random(seed), server=server, policy=Policy.of(1_000), processes=2)
     for _ in range(30):
         world.call_many()
@@ -95,7 +95,7 @@ def test_callers_of_the_same_values_load_each_once(seed: int, server: str) -> No
 
 
 @seeds(30)
-def test_callers_that_are_cancelled_hold_nobody_up(seed: int, server: str) -> None:
+def test_cancelled_callers_do_not_block_the_remaining_callers(seed: int, server: str) -> None:
     world = World(random.Random(seed), server=server, cancelling=0.05)
     for _ in range(30):
         world.call()
@@ -109,9 +109,7 @@ def test_callers_that_are_cancelled_hold_nobody_up(seed: int, server: str) -> No
 
 @pytest.mark.parametrize("tagged", [False, True], ids=["plain", "tagged"])
 @seeds(100)
-def test_whoever_writes_last_the_cache_has_the_databases_value_or_none(
-    seed: int, server: str, tagged: bool
-) -> None:
+def test_concurrent_write_through_never_leaves_a_stale_value(seed: int, server: str, tagged: bool) -> None:
     rng = random.Random(seed)
     policy = Policy.of(0.1, stale=0.2, early=rng.choice((0, 50)), load_timeout=1_000)
     world = World(rng, server=server, policy=policy, tagged=tagged, cancelling=rng.choice((0, 0.02)))

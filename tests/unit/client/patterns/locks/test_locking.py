@@ -33,14 +33,14 @@ def refuse(steps: Any) -> Any:
     return step
 
 
-def test_a_lock_is_left_soon_when_the_cluster_has_died() -> None:
+def test_release_fails_fast_during_an_outage() -> None:
     lock = locking("allow")
     assert refuse(lock.release(held())).budget is NORMAL_BUDGET
     with pytest.raises(StopIteration):  # the circuit breaker is open, so nothing is sent
         next(lock.release(held()))
 
 
-def test_a_renewal_is_given_up_soon_too_and_tells_the_others() -> None:
+def test_renewal_fails_fast_and_opens_the_circuit_breaker() -> None:
     lock = locking("refuse")
     assert refuse(lock.renew(held())).budget is NORMAL_BUDGET
     assert refuse(lock.renew(held())).budget is PROBE_BUDGET
@@ -48,7 +48,7 @@ def test_a_renewal_is_given_up_soon_too_and_tells_the_others() -> None:
         next(lock.release(held()))
 
 
-def test_who_wants_the_error_waits_for_a_replica() -> None:
+def test_outage_raise_uses_the_full_timeout_to_wait_for_a_failover() -> None:
     lock = locking("raise")
     assert refuse(lock.release(held())).budget is None
     assert refuse(lock.release(held())).budget is None

@@ -25,7 +25,7 @@ def put(store: NearStore, keys: list[str], value: Any) -> None:
     store.put(store.reserve(keys), lambda: value, 500)
 
 
-def test_a_copy_ends_with_its_time_or_when_no_server_was_heard_from() -> None:
+def test_entry_expires_with_its_ttl_or_the_staleness_bound() -> None:
     store = store_with(9, "a")
     assert get(store, "a", 499) == "a"
     assert get(store, "a", 500) is MISSING
@@ -33,7 +33,7 @@ def test_a_copy_ends_with_its_time_or_when_no_server_was_heard_from() -> None:
     assert get(store, "a", 100) is MISSING
 
 
-def test_a_change_of_any_key_ends_what_depends_on_it() -> None:
+def test_invalidating_a_key_drops_all_entries_that_depend_on_it() -> None:
     store = store_with(9, "a", "b")
     put(store, ["page", "tag:x"], "page")
     put(store, ["other", "tag:x"], None)
@@ -43,7 +43,7 @@ def test_a_change_of_any_key_ends_what_depends_on_it() -> None:
 
 
 @pytest.mark.parametrize("change", ["drop", "clear"])
-def test_what_changes_while_it_is_read_is_not_kept(change: str) -> None:
+def test_value_invalidated_during_its_read_is_not_stored(change: str) -> None:
     store = store_with(9)
     copy = store.reserve(["a", "tag:x"])
     store.drop(["tag:x"]) if change == "drop" else store.clear()
@@ -51,14 +51,14 @@ def test_what_changes_while_it_is_read_is_not_kept(change: str) -> None:
     assert get(store, "a", 0) is MISSING
 
 
-def test_callers_do_not_share_what_they_could_change() -> None:
+def test_callers_get_separate_copies_of_mutable_values() -> None:
     store = store_with(9)
     store.put(store.reserve(["list"]), lambda: [1], 500)
     get(store, "list", 0).append(2)
     assert get(store, "list", 0) == [1]
 
 
-def test_the_oldest_copy_that_nobody_reads_makes_room() -> None:
+def test_eviction_removes_the_oldest_unread_entry() -> None:
     store = store_with(3, "a", "b", "c")
     get(store, "a", 0)
     put(store, ["d"], "d")
@@ -67,7 +67,7 @@ def test_the_oldest_copy_that_nobody_reads_makes_room() -> None:
     assert len(store) == 3
 
 
-def test_nothing_is_left_of_copies_that_are_gone() -> None:
+def test_removed_entries_leave_nothing_in_the_key_index() -> None:
     rng, store = random.Random(3), store_with(20)
     for _ in range(5_000):
         keys = [f"k{rng.randrange(60)}", f"t{rng.randrange(5)}"]
@@ -87,7 +87,7 @@ def test_nothing_is_left_of_copies_that_are_gone() -> None:
     assert (len(store), store._by_key) == (0, {})
 
 
-def test_a_key_is_hot_from_its_thousandth_read_in_a_second_to_the_end_of_the_next() -> None:
+def test_key_above_the_read_threshold_is_hot_until_the_next_second_ends() -> None:
     hot = HotKeys(1_000)
     assert [hot.count("a", 5) for _ in range(1_001)] == [False] * 1_000 + [True]
     assert not hot.count("b", 5)
@@ -96,7 +96,7 @@ def test_a_key_is_hot_from_its_thousandth_read_in_a_second_to_the_end_of_the_nex
     assert not hot.count("a", 99_000)
 
 
-def test_counting_takes_bounded_memory() -> None:
+def test_read_counters_use_bounded_memory() -> None:
     hot = HotKeys(2)
     for number in range(2 * COUNTED_MAX):
         hot.count(str(number), 0)
@@ -108,7 +108,7 @@ def said(key: str, reads: int, writes: int = 0) -> dict[bytes, object]:
     return {b"key": key.encode(), b"reads-per-second": reads, b"writes-per-second": writes}
 
 
-def test_a_key_is_hot_because_its_server_says_so_for_a_minute() -> None:
+def test_key_reported_by_its_server_is_hot_until_the_report_expires() -> None:
     hot = HotKeys(1_000)
     assert not hot.count("a", 0)
     hot.record_reports([said("a", 1_001), said("b", 1_000)], 5)
@@ -119,13 +119,13 @@ def test_a_key_is_hot_because_its_server_says_so_for_a_minute() -> None:
     assert hot.reported_count(5 + REPORT_TTL_MS) == 0
 
 
-def test_a_key_that_is_written_often_gets_a_copy_only_where_it_is_read_more() -> None:
+def test_frequently_written_key_is_hot_only_if_local_reads_outweigh_writes() -> None:
     hot = HotKeys(1_000)
     hot.record_reports([[b"key", b"a", b"reads-per-second", 5_000, b"writes-per-second", 2]], 0)
     assert [hot.count("a", 1) for _ in range(5)] == [False] * 4 + [True]
 
 
-def test_only_keys_that_this_process_reads_now_and_then_are_asked_about() -> None:
+def test_only_keys_read_repeatedly_and_recently_are_report_candidates() -> None:
     hot = HotKeys(1_000)
     for _ in range(11):
         hot.count("often", 0)
@@ -137,7 +137,7 @@ def test_only_keys_that_this_process_reads_now_and_then_are_asked_about() -> Non
     assert hot.candidates() == []
 
 
-def test_what_servers_say_takes_bounded_memory() -> None:
+def test_server_reports_use_bounded_memory() -> None:
     hot = HotKeys(1)
     for number in range(3):
         hot.record_reports([said(f"{number}:{key}", 9) for key in range(REPORTS_MAX)], number)

@@ -11,14 +11,14 @@ KEYS = [f"key:{number}" for number in range(100_000)]
 
 
 @pytest.mark.parametrize("names", ["10.0.0.{}:7000", "cache-{}.internal:6379", "{}"])
-def test_the_fullest_of_ten_nodes_is_little_above_its_share(names: str) -> None:
+def test_most_loaded_of_ten_nodes_is_within_12_percent_of_the_mean(names: str) -> None:
     ring = Ring([names.format(index) for index in range(10)])
     shares = Counter(map(ring.node, KEYS))
     assert len(shares) == 10
     assert max(shares.values()) <= 1.12 * len(KEYS) / 10
 
 
-def test_a_node_that_comes_or_goes_moves_its_own_keys_only() -> None:
+def test_adding_or_removing_a_node_remaps_only_its_own_keys() -> None:
     ring = Ring(["a", "b", "c", "d"])
     larger = ring.with_node("e")
     moved = {key for key in KEYS if ring.node(key) != larger.node(key)}
@@ -28,14 +28,14 @@ def test_a_node_that_comes_or_goes_moves_its_own_keys_only() -> None:
     assert [smaller.node(key) for key in KEYS[:1_000]] == [ring.node(key) for key in KEYS[:1_000]]
 
 
-def test_a_ring_is_the_same_whatever_the_order_and_in_every_version() -> None:
+def test_placement_is_independent_of_node_order_and_stable_across_versions() -> None:
     ring, other = Ring("abc"), Ring("cab")
     assert [ring.node(key) for key in KEYS[:500]] == [other.node(key) for key in KEYS[:500]]
     # Changing this placement would invalidate every user's cache on upgrade.
     assert "".join(ring.node(key) for key in KEYS[:20]) == "cbbbbacbbbccccbaccaa"
 
 
-def test_copies_are_on_different_nodes_and_the_first_has_the_key() -> None:
+def test_copies_go_to_distinct_nodes_starting_with_the_owner() -> None:
     ring = Ring(["a", "b", "c"])
     for key in KEYS[:200]:
         nodes = ring.nodes(key, 2)
@@ -46,12 +46,12 @@ def test_copies_are_on_different_nodes_and_the_first_has_the_key() -> None:
     assert sorted(ring.nodes("key", 7)) == ["a", "b", "c"]
 
 
-def test_weights_are_shares() -> None:
+def test_keys_are_distributed_in_proportion_to_weights() -> None:
     shares = Counter(map(Ring({"small": 1, "large": 3}).node, KEYS))
     assert shares["large"] / len(KEYS) == pytest.approx(0.75, abs=0.05)
 
 
-def test_an_empty_ring_and_nonsense_are_refused() -> None:
+def test_empty_ring_and_invalid_arguments_are_rejected() -> None:
     assert Ring[str]([]).nodes("key", 2) == []
     with pytest.raises(UsageError, match="no nodes"):
         Ring[str]([]).node("key")

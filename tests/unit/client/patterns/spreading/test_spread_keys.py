@@ -58,7 +58,7 @@ def set_time(monkeypatch: pytest.MonkeyPatch) -> Callable[[int], None]:
     return set_time
 
 
-def test_a_key_gets_copies_while_its_server_calls_it_hot(set_time: Callable[[int], None]) -> None:
+def test_key_is_copied_while_its_server_reports_it_as_hot(set_time: Callable[[int], None]) -> None:
     servers, spread = Servers(), _Spread(4, 1_000)
     home = spread.key("k", 0)
     servers.run(spread.set("k", b"1", 60))
@@ -79,7 +79,7 @@ def test_a_key_gets_copies_while_its_server_calls_it_hot(set_time: Callable[[int
     assert servers.values == {}
 
 
-def test_servers_that_do_not_know_hot_keys_are_left_alone(set_time: Callable[[int], None]) -> None:
+def test_server_without_hotkeys_is_queried_only_once(set_time: Callable[[int], None]) -> None:
     servers, spread = Servers(), _Spread(4, 1_000)
     servers.hot = ResponseError("ERR unknown command 'HOTKEYS'")
     servers.run(spread.set("k", b"1", 60))
@@ -89,7 +89,7 @@ def test_servers_that_do_not_know_hot_keys_are_left_alone(set_time: Callable[[in
     assert (servers.asked, spread.counts.silent, len(servers.values)) == (1, 1, 1)
 
 
-def test_without_a_limit_all_keys_have_all_copies() -> None:
+def test_zero_threshold_copies_every_key_on_write() -> None:
     servers, spread = Servers(), _Spread(4, 0)
     servers.run(spread.set("k", b"1", 60))
     assert (len(servers.values), servers.run(spread.get("k")), servers.asked) == (4, b"1", 0)

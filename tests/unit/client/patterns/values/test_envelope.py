@@ -26,7 +26,7 @@ def entry_of(raw: bytes) -> Entry:
     return entry
 
 
-def test_the_format_stays_as_it_is() -> None:
+def test_envelope_matches_the_golden_bytes() -> None:
     assert pack_envelope(b'{"a":1}', code=ord("j"), fresh_until_ms=1_700_000_000_000, cost_us=42) == STORED
     entry = entry_of(STORED)
     assert (entry.code, entry.fresh_until_ms, entry.cost_us) == (ord("j"), 1_700_000_000_000, 42)
@@ -34,7 +34,7 @@ def test_the_format_stays_as_it_is() -> None:
 
 
 @given(raw=st.binary() | st.binary().map(lambda tail: b"\xfc\x01" + tail))
-def test_anything_else_under_a_key_is_read_or_refused(raw: bytes) -> None:
+def test_arbitrary_bytes_parse_or_raise_unreadable_value_error(raw: bytes) -> None:
     try:
         found = parse_envelope(raw)
         if isinstance(found, Entry):
@@ -44,12 +44,12 @@ def test_anything_else_under_a_key_is_read_or_refused(raw: bytes) -> None:
         pass
 
 
-def test_a_later_version_is_named() -> None:
+def test_newer_format_version_is_reported_in_the_error() -> None:
     with pytest.raises(UnreadableValueError, match="version 2"):
         parse_envelope(b"\xfc\x02" + STORED[2:])
 
 
-def test_large_values_are_compressed_if_that_helps() -> None:
+def test_large_values_are_compressed_only_if_they_shrink() -> None:
     packed = entry_of(pack_envelope(b"a" * 10_000, code=1, fresh_until_ms=0, compress_above=4_096))
     assert packed.flags & COMPRESSED
     assert len(packed.raw) < 200
@@ -60,16 +60,16 @@ def test_large_values_are_compressed_if_that_helps() -> None:
     )
 
 
-def test_a_lease_is_no_value() -> None:
+def test_load_lock_is_not_parsed_as_a_value() -> None:
     assert parse_envelope(LoadLock(b"token").raw) == LoadLock(b"token")
 
 
-def test_a_value_that_is_kept_fresh_changes_in_nothing_else() -> None:
+def test_with_fresh_until_preserves_the_other_fields() -> None:
     later = entry_of(with_fresh_until(STORED, 2**41))
     assert (later.fresh_until_ms, later.cost_us, later.payload()) == (2**41, 42, b'{"a":1}')
 
 
-def test_a_very_large_value_is_cut_and_put_together() -> None:
+def test_large_value_is_split_into_parts_and_rejoined() -> None:
     payload = os.urandom(2 * PART_BYTES + 1)
     envelope = pack_envelope(payload, code=1, fresh_until_ms=5, tags=b"line\n")
     parts = split_envelope("key", envelope, len(b"line\n"), lambda: "0" * 16)
@@ -83,7 +83,7 @@ def test_a_very_large_value_is_cut_and_put_together() -> None:
     assert join_parts(head, [b"", None, b""]) is None
 
 
-def test_a_value_of_one_part_is_not_cut_and_an_absurd_one_is_refused() -> None:
+def test_single_part_value_is_not_split_and_oversized_value_is_rejected() -> None:
     assert split_envelope("key", bytes(PART_BYTES), 0, str) is None
 
     class Huge(bytes):

@@ -37,7 +37,7 @@ def types(value: Any) -> Any:
 
 @given(value=PLAIN)
 @pytest.mark.parametrize("serializer", [JSON, MSGPACK, PICKLE], ids=["json", "msgpack", "pickle"])
-def test_what_a_serializer_takes_comes_back_the_same(serializer: Any, value: Any) -> None:
+def test_accepted_values_round_trip_with_their_types(serializer: Any, value: Any) -> None:
     codec = Codec(serializer)
     try:
         stored = codec.dumps(value)
@@ -63,7 +63,7 @@ def test_what_a_serializer_takes_comes_back_the_same(serializer: Any, value: Any
         ([SafeString("a")], "value[0] is SafeString"),
     ],
 )
-def test_json_refuses_what_it_would_change_and_says_where(value: Any, reason: str) -> None:
+def test_json_rejects_lossy_values_and_reports_their_path(value: Any, reason: str) -> None:
     with pytest.raises(SerializationError) as caught:
         JSON.dumps(value)
     assert reason in str(caught.value)
@@ -85,14 +85,14 @@ def test_json_refuses_what_it_would_change_and_says_where(value: Any, reason: st
         uuid.UUID(int=7),
     ],
 )
-def test_msgpack_keeps_more_of_pythons_types(value: Any) -> None:
+def test_msgpack_round_trips_extended_python_types(value: Any) -> None:
     back = MSGPACK.loads(MSGPACK.dumps(value))
     assert back == value
     assert type(back) is type(value)
     assert repr(back) == repr(value)  # equal datetimes may have different time zones
 
 
-def test_msgpack_refuses_what_it_would_change() -> None:
+def test_msgpack_rejects_lossy_values() -> None:
     with pytest.raises(SerializationError, match="Point"):
         MSGPACK.dumps([Point(1)])
     with pytest.raises(SerializationError):
@@ -101,16 +101,16 @@ def test_msgpack_refuses_what_it_would_change() -> None:
         MSGPACK.dumps([datetime.time(1, tzinfo=ZoneInfo("Europe/Berlin"))])
 
 
-def test_pickle_says_why_it_cannot() -> None:
+def test_pickle_error_includes_the_cause() -> None:
     with pytest.raises(SerializationError, match="lambda"):
         PICKLE.dumps(lambda: None)
 
 
-def test_bytes_are_stored_as_they_are() -> None:
+def test_bytes_are_stored_without_serialization() -> None:
     assert Codec(JSON).dumps(b"\xff\x00") == (ord("b"), b"\xff\x00")
 
 
-def test_a_cache_reads_json_and_msgpack_of_others_but_pickle_only_if_it_was_told_to() -> None:
+def test_codec_reads_other_formats_but_pickle_only_if_configured() -> None:
     assert Codec(JSON).loads(*Codec(MSGPACK).dumps([1])) == [1]
     pickled = Codec(PICKLE).dumps([1])
     with pytest.raises(UnreadableValueError, match="pickle"):
@@ -118,13 +118,13 @@ def test_a_cache_reads_json_and_msgpack_of_others_but_pickle_only_if_it_was_told
     assert Codec(PICKLE).loads(*pickled) == [1]
 
 
-def test_broken_bytes_are_an_error_of_ours() -> None:
+def test_corrupt_payload_raises_unreadable_value_error() -> None:
     for serializer in (JSON, MSGPACK, PICKLE):
         with pytest.raises(UnreadableValueError):
             Codec(serializer).loads(serializer.code[0], b"\xc1{")
 
 
-def test_a_serializers_code_is_one_byte() -> None:
+def test_serializer_code_must_be_one_byte() -> None:
     class Odd:
         code = b"xy"
         dumps = loads = staticmethod(bytes)
@@ -133,7 +133,7 @@ def test_a_serializers_code_is_one_byte() -> None:
         Codec(Odd())
 
 
-def test_a_serializer_may_be_given_by_its_name() -> None:
+def test_serializer_can_be_selected_by_name() -> None:
     assert (resolve_serializer("pickle"), resolve_serializer(MSGPACK)) == (PICKLE, MSGPACK)
     for odd in ("yaml", 7, None):
         with pytest.raises(UsageError, match="can be json, msgpack, pickle or an object"):

@@ -148,7 +148,7 @@ def returning(hint: Any) -> Callable[[], Any]:
     ],
     ids=str,
 )
-def test_a_typed_result_comes_back_as_it_was(hint: Any, value: Any) -> None:
+def test_typed_result_round_trips(hint: Any, value: Any) -> None:
     shape = shape_of_result(returning(hint), frozenset())
     assert shape is not None
     again = shape.decode(json.loads(json.dumps(shape.encode(value))))
@@ -176,11 +176,11 @@ def test_a_typed_result_comes_back_as_it_was(hint: Any, value: Any) -> None:
     ],
     ids=str,
 )
-def test_what_json_knows_is_stored_as_before(hint: Any) -> None:
+def test_json_native_types_need_no_shape(hint: Any) -> None:
     assert shape_of_result(returning(hint), frozenset()) is None
 
 
-def test_what_cannot_be_built_again_is_refused_at_once() -> None:
+def test_unsupported_return_type_is_rejected_at_decoration() -> None:
     with pytest.raises(UsageError, match=r"returns starlette.*Response.*serializer=PICKLE"):
         Cache(Cluster()).cached(ttl=1)(returning(list[Response]))
     with pytest.raises(UsageError, match=r"returns collections\.defaultdict"):
@@ -191,7 +191,7 @@ def test_what_cannot_be_built_again_is_refused_at_once() -> None:
     assert Cache(Cluster(), serializer=MSGPACK).cached(ttl=1)(returning(set[int]))
 
 
-def test_a_value_of_another_type_than_promised_is_noticed() -> None:
+def test_value_that_does_not_match_its_annotation_is_rejected() -> None:
     shape = shape_of_result(returning(User), frozenset())
     assert shape is not None
     with pytest.raises(SerializationError):
@@ -207,26 +207,26 @@ def test_a_value_of_another_type_than_promised_is_noticed() -> None:
     ],
     ids=str,
 )
-def test_a_part_that_would_come_back_as_another_class_is_refused(hint: Any, value: Any) -> None:
+def test_nested_value_that_would_change_type_is_rejected(hint: Any, value: Any) -> None:
     shape = shape_of_result(returning(hint), frozenset())
     assert shape is not None
     with pytest.raises(SerializationError):
         shape.encode(value)
 
 
-def test_the_order_of_a_union_counts() -> None:
+def test_union_member_is_encoded_by_its_position() -> None:
     for hint, plain in ((User | Order, 0), (Order | User, 1)):
         shape = shape_of_result(returning(hint), frozenset())
         assert shape is not None
         assert shape.encode(ADA)[0] == plain
 
 
-def test_bytes_leave_their_neighbours_as_earlier_versions_stored_them() -> None:
+def test_str_in_a_bytes_union_keeps_the_encoding_of_earlier_versions() -> None:
     shape = shape_of_result(returning(Picture), frozenset())
     assert shape is not None
     assert shape.encode(Picture(b"", "a"))["thumbnail"] == "a"
     assert shape.decode({"data": "", "thumbnail": "a"}) == Picture("", "a")  # type: ignore[arg-type]
 
 
-def test_msgpack_needs_no_help_with_bytes() -> None:
+def test_msgpack_needs_no_shape_for_bytes() -> None:
     assert shape_of_result(returning(dict[str, list[bytes]]), NATIVE[MSGPACK.code]) is None
