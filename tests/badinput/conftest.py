@@ -1,4 +1,4 @@
-"""Servers to be treated badly, and a client that has to be served on while they are."""
+"""Fixtures: servers that receive bad input, and a bystander client that must keep being served."""
 
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -12,19 +12,22 @@ StartServer: TypeAlias = Callable[..., Server]
 
 @pytest.fixture
 def start_ours(tmp_path: Path) -> Iterator[StartServer]:
-    """Starts a pycluster node with options, such as ``maxclients="20"``; stopped after the test."""
+    """Return a factory that starts a pycluster node with options such as ``maxclients="20"``.
+
+    The nodes are stopped after the test.
+    """
     yield from _starter(start_subject, tmp_path)
 
 
 @pytest.fixture
 def start_valkey(tmp_path: Path) -> Iterator[StartServer]:
-    """Starts Valkey likewise."""
+    """Like ``start_ours``, but for Valkey."""
     yield from _starter(start_oracle, tmp_path)
 
 
 @pytest.fixture(scope="module")
 def ours(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
-    """One node for the tests of a file that leave it as it was."""
+    """A pycluster node shared by a module's tests, which must leave its state unchanged."""
     server = start_subject(tmp_path_factory.mktemp("subject"))
     yield server
     server.stop()
@@ -32,7 +35,7 @@ def ours(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
 
 @pytest.fixture(scope="module")
 def valkey(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
-    """One Valkey likewise."""
+    """A Valkey server shared by a module's tests, which must leave its state unchanged."""
     server = start_oracle(tmp_path_factory.mktemp("oracle"))
     yield server
     server.stop()
@@ -40,7 +43,7 @@ def valkey(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
 
 @pytest.fixture
 def bystander(ours: Server) -> Iterator[None]:
-    """Another client of ``ours``: connected before the test, and served after it, on the same connection."""
+    """Connect a second client to ``ours`` and check that its connection still works after the test."""
     with ours.connect() as wire:
         assert wire.call(b"SET", b"bystander", b"here").raw == b"+OK\r\n"
         yield

@@ -1,4 +1,4 @@
-"""What is no RESP gets Valkey's words and a closed connection, and nobody else notices."""
+"""Invalid RESP gets Valkey's error message and a closed connection, without affecting other clients."""
 
 import contextlib
 import socket
@@ -63,10 +63,10 @@ HARMLESS = {
 
 
 def _answers(server: Server, request: bytes) -> bytes:
-    """All a server says to a client that sends this, then closes its sending side and reads to the end."""
+    """Send ``request``, shut down the sending side, and return all bytes received until EOF."""
     received = []
     with socket.create_connection(("127.0.0.1", server.port), timeout=REPLY_TIMEOUT_S) as client:
-        # The server may hang up before it has read everything; what it has said is there to be read.
+        # The server may close the connection before reading everything. Its replies can still be read.
         with contextlib.suppress(OSError):
             client.sendall(request)
             client.shutdown(socket.SHUT_WR)
@@ -78,7 +78,7 @@ def _answers(server: Server, request: bytes) -> bytes:
 
 @pytest.mark.parametrize("name", FATAL)
 def test_a_protocol_error_is_named_as_valkey_names_it(ours: Server, valkey: Server, name: str) -> None:
-    # The command after it has to stay unanswered: the connection is lost.
+    # The trailing PING must get no reply, because the server closes the connection.
     request = FATAL[name] + (b"" if "without end" in name else b"\r\nPING\r\n")
     assert _answers(ours, request) == _answers(valkey, request)
 
@@ -94,7 +94,7 @@ pieces = st.one_of(
         [b"*1\r\n", b"*2\r\n", b"$4\r\n", b"$3\r\n", b"$0\r\n", b"PING", b"GET", b"ECHO ", b"PING\r\n"]
     ),
     st.sampled_from([encode([b"PING"]), encode([b"ECHO", b"x"]), encode([b"GET", b"nosuch"])]),
-    # Valkey 9.1 drops the byte 0xFF from requests that are lines.
+    # Valkey 9.1 drops the byte 0xFF from inline requests.
     st.binary(max_size=6).map(lambda some: some.replace(b"\xff", b"\xfe")),
 )
 

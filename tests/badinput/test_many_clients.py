@@ -1,4 +1,4 @@
-"""More clients than allowed, and as many as are asked for."""
+"""The maxclients limit, large numbers of connections, and the idle timeout."""
 
 import contextlib
 import resource
@@ -12,14 +12,14 @@ from differential.wire import encode
 from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 CLIENTS_WANTED = 10_000
-# Descriptors that a process needs beside its connections.
+# File descriptors that a process needs in addition to its connections.
 OTHER_DESCRIPTORS = 200
 CLIENT_BYTES_MAX = 32 * 1024
 
 
 @pytest.fixture
 def many_descriptors() -> Iterator[int]:
-    """Raises the limit of open files, which the servers inherit; gives the connections there is room for."""
+    """Raise the open file limit, which the servers inherit, and yield the number of connections it allows."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     wanted = CLIENTS_WANTED + OTHER_DESCRIPTORS
     limit = wanted if hard == resource.RLIM_INFINITY else min(wanted, hard)
@@ -40,7 +40,10 @@ def _answer(client: socket.socket) -> bytes:
 
 
 def _refusal(server: Server) -> tuple[bytes, bytes, bytes]:
-    """What the 21st of 20 clients reads, first and then, and what one reads after another has left."""
+    """Exceed a maxclients of 20.
+
+    Return the 21st client's first and second read, and the reply to a new client after another has quit.
+    """
     with contextlib.ExitStack() as stack:
         clients = [_connect(server, stack) for _ in range(20)]
         for client in clients:
@@ -68,7 +71,7 @@ def test_ten_thousand_clients_are_served_side_by_side(start_ours: StartServer, m
     server = start_ours(maxclients="10000")
     with contextlib.ExitStack() as stack:
         resident_bytes = server.resident_bytes()
-        # One place is for the client that asks for INFO.
+        # Leave one connection free for the client that sends INFO.
         clients = [_connect(server, stack) for _ in range(min(many_descriptors, CLIENTS_WANTED) - 1)]
         for number, client in enumerate(clients):
             client.sendall(encode([b"ECHO", b"%d" % number]))

@@ -1,4 +1,4 @@
-"""Requests that never end or are huge: memory stays bounded, and they are answered when they do end."""
+"""Incomplete and huge requests: memory stays bounded, and a request is answered once it is complete."""
 
 import contextlib
 import socket
@@ -67,7 +67,7 @@ def test_what_is_announced_takes_no_memory_before_it_comes(ours: Server, beginni
     try:
         for client in clients:
             client.sendall(beginning)
-        # A later connection is accepted after the earlier ones were read.
+        # A new connection is accepted only after the earlier ones have been read.
         for _ in range(3):
             used_now_bytes = _used_memory_bytes(ours)
         assert used_now_bytes - used_bytes < ANNOUNCING_CLIENTS * MEBIBYTE
@@ -103,7 +103,8 @@ def test_half_a_command_and_a_lost_connection_leave_nothing_behind(ours: Server)
     def lose_connections() -> None:
         with ours.connect() as other:
             before, received_bytes = _connected_clients(other), _received_bytes(other)
-            # All at a time and whole, so that the next time needs no more memory at once than the first.
+            # Have all partial requests fully buffered at once, so that later rounds peak no higher than the
+            # first.
             with contextlib.ExitStack() as stack:
                 for _ in range(50):
                     stack.enter_context(ours.connect()).send_raw(half)
@@ -118,7 +119,7 @@ def test_half_a_command_and_a_lost_connection_leave_nothing_behind(ours: Server)
         lose_connections()
     with ours.connect() as wire:
         assert wire.call(b"EXISTS", b"lost").raw == b":0\r\n"
-    # Some of what was freed is given back a moment later, or kept for the next; a leak would be 150 MiB.
+    # Some freed memory is returned to the OS later or kept for reuse. A leak would be 150 MiB.
     assert ours.resident_bytes() - resident_bytes < 75 * MEBIBYTE
 
 

@@ -1,4 +1,4 @@
-"""A client that asks and never reads is not buffered without end; the others are served on."""
+"""A client that never reads its replies uses bounded memory and does not block other clients."""
 
 import socket
 from collections.abc import Iterator
@@ -9,7 +9,7 @@ from differential.wire import FrameReader, encode
 from support.waiting import WAIT_TIMEOUT_S
 
 MEBIBYTE = 1 << 20
-# What one client may make the server hold, kernel buffers not counted.
+# The most memory that the server may hold for one client, excluding kernel buffers.
 UNSENT_BYTES_MAX = 64 * MEBIBYTE
 
 pytestmark = pytest.mark.usefixtures("bystander")
@@ -17,7 +17,7 @@ pytestmark = pytest.mark.usefixtures("bystander")
 
 @pytest.fixture
 def mute(ours: Server) -> Iterator[socket.socket]:
-    """A connection that is not read from unless a test does it."""
+    """A connection whose replies stay unread unless the test reads them."""
     with socket.create_connection(("127.0.0.1", ours.port)) as client:
         client.settimeout(WAIT_TIMEOUT_S)
         yield client
@@ -61,7 +61,7 @@ def test_a_pipeline_that_is_sent_whole_waits_until_its_replies_are_read(
     with ours.connect() as other:
         mute.sendall(encode([b"ECHO", b"e" * 10_000]) * 4_000)
         assert other.call(b"PING").raw == b"+PONG\r\n"
-    # What was received waits, not what will be answered.
+    # The server buffers the pending requests, not their replies.
     assert _used_memory_bytes(ours) - used_bytes < UNSENT_BYTES_MAX
     assert sum(1 for _ in _read_frames(mute, 4_000)) == 4_000
 

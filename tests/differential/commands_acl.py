@@ -1,11 +1,11 @@
-"""Generators for ACL: users, their rules, and questions about them."""
+"""Generators for ACL commands: users, their rules, and queries about them."""
 
 from collections.abc import Mapping
 
 from differential.values import Commands, Words, command, maybe, options, some, word
 from hypothesis import strategies as st
 
-# Nobody logs in as these, and `Pair.reset` deletes them.
+# No test authenticates as these users, and `Pair.reset` deletes them.
 USERS = [b"ada", b"bob"]
 
 COMMAND_NAMES = [

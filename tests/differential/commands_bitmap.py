@@ -1,4 +1,4 @@
-"""Generators for the bitmap commands, on strings of all lengths and forms."""
+"""Generators for the bitmap commands, on strings of various lengths and encodings."""
 
 from collections.abc import Mapping
 
@@ -16,7 +16,7 @@ from differential.values import (
 )
 from hypothesis import strategies as st
 
-# As offsets of bits these lengthen a string by some hundred kilobytes at most, or are refused.
+# These bit offsets grow a string by a few hundred kilobytes at most, or are rejected.
 OFFSETS = [
     b"0",
     b"1",
@@ -85,7 +85,7 @@ ranges: Commands = st.one_of(
     st.just(()), command(ends), command(ends, ends), command(ends, ends), command(ends, ends, units)
 )
 gets: Commands = command(word(b"GET"), field_types, field_offsets)
-# What the lowest numbers become in a field that saturates differs: see the table of differences.
+# The servers differ on very negative values in a saturating field: see the table of known differences.
 set_values: Words = any_integers.filter(lambda value: not value.startswith(b"-92233720368547758"))
 changes: Commands = st.one_of(
     command(word(b"SET"), field_types, field_offsets, set_values),

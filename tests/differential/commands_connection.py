@@ -1,4 +1,4 @@
-"""Generators for the commands about the connection itself."""
+"""Generators for the connection commands."""
 
 from collections.abc import Mapping
 
@@ -20,7 +20,7 @@ names: Words = st.sampled_from(
     [b"worker", b"", b"with space", b"new\nline", b"caf\xc3\xa9", b"a" * 100, b"%d", b"\x00"]
 )
 on_off: Words = st.sampled_from([b"ON", b"OFF", b"on", b"off", b"maybe", b""])
-# No connection has this address or id, so that nobody is killed by accident.
+# Addresses and IDs that match no connection, so that no client is killed by accident.
 nobody: Words = st.sampled_from(
     [b"127.0.0.1:1", b"1.2.3.4:5", b"", b"junk", b"999999999", b"0", b"-1", b"abc"]
 )
@@ -81,13 +81,13 @@ COMMANDS: Mapping[str, Commands] = {
     "CLIENT LIST": _client(b"LIST", options(client_filters, most=1)),
     "CLIENT NO-EVICT": _client(b"NO-EVICT", on_off),
     "CLIENT NO-TOUCH": _client(b"NO-TOUCH", on_off),
-    # A pause of zero, and what is refused: a real pause would hold up the sequence, not only the clients.
+    # Only zero and invalid timeouts: a real pause would stall the test sequence itself.
     "CLIENT PAUSE": _client(
         b"PAUSE",
         st.sampled_from([b"0", b"-1", b"abc", b""]),
         maybe(st.sampled_from([b"WRITE", b"ALL", b"junk"])),
     ),
-    # ON alone is answered; OFF and SKIP are in test_connection.py, since a sequence counts replies.
+    # Only ON gets a reply. Sequences count replies, so OFF and SKIP are tested in test_connection.py.
     "CLIENT REPLY": _client(b"REPLY", st.sampled_from([b"ON", b"junk", b""])),
     "CLIENT SETINFO": _client(b"SETINFO", st.sampled_from([b"LIB-NAME", b"lib-ver", b"junk"]), names),
     "CLIENT SETNAME": _client(b"SETNAME", names),

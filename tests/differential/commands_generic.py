@@ -22,8 +22,8 @@ from differential.values import (
 from hypothesis import strategies as st
 
 conditions: Commands = options(word(b"NX"), word(b"XX"), word(b"GT"), word(b"LT"), command(b"junk"), most=2)
-# GT and LT against a deadline counted from now would depend on the millisecond in which a command ran, so
-# only absolute deadlines meet them here; test_expire_conditions.py has the relative ones.
+# With a relative TTL, the result of GT and LT depends on the millisecond in which a command runs. They are
+# only combined with absolute times here; test_expire_conditions.py covers relative ones.
 steady_conditions: Commands = options(word(b"NX"), word(b"XX"), command(b"junk"), most=2)
 
 
@@ -46,7 +46,7 @@ cursors: Words = st.sampled_from(
     [b"0"] * 8
     + [b"", b"abc", b"-1", b" 0", b"1.5", b"18446744073709551616", b"99999999999999999999999", b"0x0"]
 )
-# The runner follows a scan to its end, so that any order and any cut of the keyspace compares equal.
+# The runner iterates a scan to completion, so key order and batch boundaries do not affect the comparison.
 SCAN = command(
     b"SCAN",
     cursors,

@@ -1,4 +1,4 @@
-"""Generators for the hash commands, with fields that expire and hashes at the limits of their encodings."""
+"""Generators for the hash commands, including field expiry and hashes at their encoding limits."""
 
 from collections.abc import Mapping
 
@@ -23,7 +23,7 @@ from differential.values import (
 )
 from hypothesis import strategies as st
 
-# Few different ones, so that commands by name find some; the long ones make a hash a hashtable.
+# A small set, so that lookups often hit. The long names force the hashtable encoding.
 FIELDS = [
     *[b"a", b"b", b"c", b"1", b"-5", b"", b"field\r\n\x00", b"007"],
     *[b"x" * length for length in (63, 64, 65, 253, 254, 5000)],
@@ -52,7 +52,9 @@ scan_options: Commands = options(
 
 @st.composite
 def _counted(draw: st.DrawFn, parts: Commands, width: int) -> tuple[bytes, ...]:
-    """FIELDS, how many groups of ``width`` words there are, and these; the number is wrong now and then."""
+    """Generate ``FIELDS``, a count, and that many groups of ``width`` arguments. The count is sometimes
+    wrong.
+    """
     drawn = draw(parts)
     right = b"%d" % (len(drawn) // width)
     number = draw(st.sampled_from([right] * 9 + [b"0", b"-1", b"2", b"7", b"abc", b"9223372036854775807"]))

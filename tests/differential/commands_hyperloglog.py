@@ -1,4 +1,4 @@
-"""Generators for the HyperLogLog commands; what is stored is compared byte for byte as well."""
+"""Generators for the HyperLogLog commands. The stored values are also compared byte for byte."""
 
 from collections.abc import Mapping
 
@@ -7,8 +7,8 @@ from hypothesis import strategies as st
 
 HEADER = b"HYLL\x01\x00\x00\x00" + bytes(7) + b"\x80"
 
-# Strings that are, nearly are or only look like HyperLogLogs. None ends within a run: there Valkey's PFADD
-# writes one byte further than the string is long, and pycluster calls the string corrupt.
+# Valid, nearly valid and corrupt HyperLogLog strings. None ends in the middle of a run: in that case Valkey's
+# PFADD writes one byte past the end of the string, whereas pycluster reports corruption.
 STRINGS = [
     HEADER + b"\x7f\xff",
     HEADER[:-1] + b"\x00\x7f\xff",

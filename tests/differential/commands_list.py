@@ -1,4 +1,4 @@
-"""Generators for the list commands, with values that make a list cross the limits of its encodings."""
+"""Generators for the list commands, with values that push a list across its encoding limits."""
 
 from collections.abc import Mapping
 
@@ -14,7 +14,7 @@ from differential.values import (
 )
 from hypothesis import strategies as st
 
-# Few different ones, so that commands by value find some; the long ones fill a node of 8 KiB or exceed it.
+# A small set, so that lookups by value often hit. The long values fill or exceed an 8 KiB list node.
 ELEMENTS = [
     *[b"a", b"b", b"c", b"1", b"12", b"-5", b"007", b"4096", b"99999999999", b""],
     *[b"x" * length for length in (63, 64, 127, 128, 1000, 2500, 4090, 8184, 8193, 20000)],
@@ -27,7 +27,7 @@ pushed: Commands = st.one_of(
     st.tuples(st.sampled_from(ELEMENTS), st.integers(1, 60)).map(lambda drawn: (drawn[0],) * drawn[1]),
 )
 indexes = st.integers(-12, 12).map(lambda number: b"%d" % number) | any_integers
-# Valkey cuts LSET's index off at 32 bits and then finds an element.
+# Valkey truncates the LSET index to 32 bits, so an out-of-range index can match an element.
 indexes_of_int = indexes.filter(lambda index: len(index) < 10 or not index.lstrip(b"-").isdigit())
 counts = st.sampled_from([b"0", b"1", b"2", b"3", b"10", b"100"]) | any_integers
 ends = st.sampled_from([b"LEFT", b"RIGHT", b"left", b"Right", b"LEFT", b"RIGHT", b"up", b""])
@@ -35,7 +35,7 @@ ends = st.sampled_from([b"LEFT", b"RIGHT", b"left", b"Right", b"LEFT", b"RIGHT",
 
 @st.composite
 def _counted_keys(draw: st.DrawFn) -> tuple[bytes, ...]:
-    """Keys after their number, which is wrong now and then."""
+    """Generate ``numkeys`` followed by keys. The count is sometimes wrong."""
     drawn = draw(st.lists(keys, min_size=1, max_size=3))
     number = draw(
         st.sampled_from([b"%d" % len(drawn)] * 8 + [b"0", b"-1", b"4", b"abc", b"9223372036854775807"])

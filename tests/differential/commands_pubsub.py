@@ -1,6 +1,6 @@
-"""Generators for publishing and for PUBSUB.
+"""Generators for PUBLISH, SPUBLISH and PUBSUB.
 
-Subscribing is in test_pubsub.py, since a sequence counts replies.
+Sequences count replies, so subscriptions are tested in test_pubsub.py.
 """
 
 from collections.abc import Mapping

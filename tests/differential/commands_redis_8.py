@@ -1,4 +1,4 @@
-"""Generators for the string commands that Redis 8 has and Valkey 9.1 has not."""
+"""Generators for the string commands that exist in Redis 8 but not in Valkey 9.1."""
 
 from collections.abc import Mapping
 
@@ -15,7 +15,7 @@ from differential.values import (
 )
 from hypothesis import strategies as st
 
-# Those of "abc" and of the empty string, as DIGEST gives them, and others.
+# The DIGEST results for "abc" and the empty string, plus other valid and invalid digests.
 DIGESTS = [b"78af5f94892f3950", b"2d06800538d394c2", b"78AF5F94892F3950", b"0" * 16, b"0", b"", b"x" * 16]
 digests = st.sampled_from(DIGESTS)
 
@@ -31,7 +31,7 @@ COMMANDS: Mapping[str, Commands] = {
         b"SET",
         keys,
         values,
-        # Of several, Redis takes the last one; here and in Valkey that is an error.
+        # Given several conditions, Redis uses the last one, whereas pycluster and Valkey return an error.
         options(comparisons, most=1),
         options(deadlines, word(b"GET"), word(b"KEEPTTL")),
     ),

@@ -1,4 +1,4 @@
-"""Generators for what a server without scripts and functions answers about them."""
+"""Generators for SCRIPT and FUNCTION subcommands on a server with no scripts or functions loaded."""
 
 from collections.abc import Mapping
 

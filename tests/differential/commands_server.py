@@ -1,4 +1,4 @@
-"""Generators for the commands about the server: settings, introspection, flushing."""
+"""Generators for the server commands: configuration, introspection and flushing."""
 
 from collections.abc import Mapping
 
@@ -32,7 +32,7 @@ CONFIG_DEFAULTS: Mapping[bytes, bytes] = {
     b"stream-node-max-entries": b"100",
     b"stream-node-max-bytes": b"4096",
 }
-"""What the generated CONFIG SET touches, with the values that the runner restores before every sequence."""
+"""The settings that a generated CONFIG SET may change, with the defaults restored before each sequence."""
 
 settings: Words = st.sampled_from([*CONFIG_DEFAULTS, b"MAXMEMORY-SAMPLES", b"junk", b"", b"maxmemory policy"])
 setting_values: Words = st.sampled_from(
@@ -74,7 +74,7 @@ def _with_subcommand(container: bytes, name: bytes, *parts: "bytes | Words | Com
     return command(container, word(name), *parts)
 
 
-# These have no keys, and a node without replication need not have them.
+# These commands take no keys, and a node without replication may not implement them.
 _WITHOUT_KEYS = frozenset({"WAIT", "WAITAOF"})
 key_commands: Commands = mangled(
     st.one_of(
@@ -85,7 +85,7 @@ key_commands: Commands = mangled(
         ]
     )
 )
-"""Any string or generic command, for COMMAND GETKEYS to look for keys in."""
+"""Any string or generic command, as input for COMMAND GETKEYS."""
 
 
 COMMANDS: Mapping[str, Commands] = {

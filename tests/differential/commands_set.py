@@ -1,4 +1,4 @@
-"""Generators for the set commands, with members that make a set cross the limits of its encodings."""
+"""Generators for the set commands, with members that push a set across its encoding limits."""
 
 from collections.abc import Mapping
 
@@ -16,7 +16,7 @@ from differential.values import (
 )
 from hypothesis import strategies as st
 
-# Integers of every width, texts that only look like some, and texts too long for a listpack.
+# Integers of every width, strings that only look like integers, and strings too long for a listpack.
 INTEGERS = [b"0", b"1", b"2", b"-1", b"32767", b"32768", b"-40000", b"2147483648", b"-9223372036854775808"]
 TEXTS = [b"a", b"b", b"c", b"", b"01", b"-0", b"1.0", b"member\r\n\x00", b"x" * 64, b"y" * 65, b"z" * 5000]
 
@@ -36,7 +36,7 @@ counts = st.sampled_from([b"0", b"1", b"2", b"3", b"100", b"-1", b"-5"]) | any_i
 
 @st.composite
 def _counted_keys(draw: st.DrawFn) -> tuple[bytes, ...]:
-    """Keys after their number, which is wrong now and then."""
+    """Generate ``numkeys`` followed by keys. The count is sometimes wrong."""
     drawn = draw(several_keys)
     number = draw(
         st.sampled_from([b"%d" % len(drawn)] * 8 + [b"0", b"-1", b"4", b"abc", b"9223372036854775807"])
@@ -51,7 +51,7 @@ COMMANDS: Mapping[str, Commands] = {
     "SMISMEMBER": command(b"SMISMEMBER", keys, some(members)),
     "SCARD": command(b"SCARD", keys),
     "SMEMBERS": command(b"SMEMBERS", keys),
-    # Both servers pop the same only when they pop nothing or all; test_sets.py has the other counts.
+    # SPOP is deterministic only when it pops no members or all of them. test_sets.py covers other counts.
     "SPOP": command(
         b"SPOP", keys, st.sampled_from([b"0", b"-1", b"100000", b"9223372036854775807", b"abc", b"1.5", b""])
     ),

@@ -1,4 +1,4 @@
-"""Generators for SORT and SORT_RO, on collections and weights of their own."""
+"""Generators for SORT and SORT_RO, with dedicated collections and weight keys."""
 
 from collections.abc import Mapping
 
@@ -55,15 +55,17 @@ _junk: Commands = (
 
 
 def _has_no_nul(text: bytes) -> bool:
-    """Texts are compared up to a NUL, and equal members come in the order of a hash table."""
+    """SORT compares strings only up to a NUL byte, and members that compare equal come in hash table
+    order.
+    """
     return b"\x00" not in text
 
 
 def _sorts(name: bytes) -> Commands:
-    """The command as a whole, in the ways whose result does not depend on the order of a hash table.
+    """Generate the forms of the command whose result does not depend on hash table order.
 
-    Of a set, that order shows where nothing is sorted; of a sorted set, and under LIMIT, where BY finds the
-    same text for several elements.
+    That order is visible for a set if nothing is sorted. It is also visible for a sorted set, and with LIMIT,
+    if BY yields the same string for several elements.
     """
     numeric = command(
         name,

@@ -1,4 +1,4 @@
-"""Generators for the sorted set commands, with members and scores at every edge."""
+"""Generators for the sorted set commands, with edge-case members and scores."""
 
 from collections.abc import Mapping
 
@@ -25,7 +25,7 @@ SCORES = [
 ]
 
 members = st.one_of(st.sampled_from(MEMBERS[:6]), st.sampled_from(MEMBERS), values)
-# Any bits at all, so that the digits of odd doubles are compared.
+# Arbitrary doubles, to compare how unusual values are formatted.
 odd_scores = st.floats(allow_nan=False).map(lambda number: repr(number).encode())
 scores = st.one_of(st.sampled_from(SCORES), st.sampled_from(SCORES), odd_scores, any_floats)
 pairs: Commands = st.lists(st.tuples(scores, members), min_size=1, max_size=5).map(
@@ -43,7 +43,7 @@ conditions: Commands = options(
 )
 indexes = st.integers(-8, 8).map(lambda number: b"%d" % number) | any_integers
 counts = st.sampled_from([b"0", b"1", b"2", b"5", b"300"]) | any_integers
-# A repeated member for each of billions would only fill memory.
+# No huge negative counts: they would only fill memory with billions of repeated members.
 random_counts = st.sampled_from([b"0", b"1", b"2", b"-3", b"-1", b"300", b"abc", b"-9223372036854775808"])
 score_ends = st.one_of(
     scores,
@@ -53,7 +53,7 @@ score_ends = st.one_of(
 limit: Commands = command(word(b"LIMIT"), indexes, indexes)
 with_scores = word(b"WITHSCORES")
 
-# Ranges of members are of sets with one score; these keys are used by no other commands.
+# Lexicographic ranges require all members to have the same score, so they use dedicated keys.
 lex_keys = st.sampled_from([b"lex1", b"lex2"])
 lex_members = st.sampled_from([b"a", b"aa", b"b", b"bb", b"c", b"d", b"x" * 70, b"", b"\xff"])
 lex_ends = st.one_of(
@@ -68,7 +68,7 @@ lex_pairs: Commands = st.lists(lex_members, min_size=1, max_size=6).map(
 
 @st.composite
 def _counted_keys(draw: st.DrawFn) -> tuple[bytes, ...]:
-    """Keys after their number, which is wrong now and then."""
+    """Generate ``numkeys`` followed by keys. The count is sometimes wrong."""
     drawn = draw(st.lists(keys, min_size=1, max_size=3))
     right = b"%d" % len(drawn)
     return (draw(st.sampled_from([right] * 8 + [b"0", b"-1", b"4", b"abc", b"9223372036854775807"])), *drawn)
@@ -156,7 +156,7 @@ COMMANDS: Mapping[str, Commands] = {
             word(b"NOVALUES"),
         ),
     ),
-    # Sets are as good as sorted sets to the following.
+    # The commands below also accept plain sets as input.
     "SADD": command(b"SADD", keys, some(members)),
     "ZUNION": command(b"ZUNION", counted_keys, aggregation, maybe(with_scores)),
     "ZINTER": command(b"ZINTER", counted_keys, aggregation, maybe(with_scores)),

@@ -1,6 +1,7 @@
-"""Generators for the stream commands, on streams whose ids lie close together and far in the future.
+"""Generators for the stream commands, with entry IDs that are close together and far in the future.
 
-An id that the server makes up is then the next one after the last, and not the time, which differs.
+An auto-generated ID is then the last ID plus one, rather than the current time, which differs between
+servers.
 """
 
 from collections.abc import Mapping
@@ -22,7 +23,7 @@ from hypothesis import strategies as st
 
 STREAM_KEYS = [b"a", b"b", b"{a}1"]
 FUTURE_MS = 9_000_000_000_000
-# Sizes of nodes that a short sequence fills.
+# Stream node limits small enough for a short sequence to reach.
 NODE_ENTRIES = [b"0", b"1", b"2", b"3", b"5", b"100"]
 NODE_BYTES = [b"0", b"1", b"64", b"100", b"300", b"4096"]
 
@@ -115,7 +116,7 @@ idle_times: Words = st.sampled_from(
 
 @st.composite
 def _streams(draw: st.DrawFn, starts: Words) -> tuple[bytes, ...]:
-    """Keys and as many ids, or one too few."""
+    """Generate keys followed by one ID for each. Sometimes the last ID is missing."""
     chosen = draw(st.lists(stream_keys, min_size=1, max_size=3))
     positions = [draw(starts) for _ in chosen]
     return (*chosen, *positions[: len(positions) - draw(st.sampled_from([0] * 9 + [1]))])

@@ -1,4 +1,4 @@
-"""Generators for the string commands, with every option and every contradiction of options."""
+"""Generators for the string commands, with every option and every conflicting combination."""
 
 from collections.abc import Mapping
 
@@ -37,7 +37,7 @@ pairs: Commands = st.lists(st.tuples(keys, values), min_size=1, max_size=4).map(
 
 @st.composite
 def _counted_pairs(draw: st.DrawFn) -> tuple[bytes, ...]:
-    """MSETEX's pairs after their number, which is wrong now and then."""
+    """Generate the count and key-value pairs of MSETEX. The count is sometimes wrong."""
     drawn = draw(pairs)
     right = b"%d" % (len(drawn) // 2)
     return (
@@ -62,7 +62,7 @@ SET = command(
     ),
 )
 SET_PLAIN = command(b"SET", keys, values)
-"""The command that fills the keyspace for the others."""
+"""A plain SET, which populates the keyspace for the other commands."""
 
 COMMANDS: Mapping[str, Commands] = {
     "SET": st.one_of(SET, SET, SET_PLAIN),

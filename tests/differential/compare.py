@@ -1,4 +1,4 @@
-"""How two replies to one command are compared; the rules are the table in docs/reference/compatibility.md."""
+"""Compares two servers' replies to a command, by the rules table in docs/reference/compatibility.md."""
 
 import re
 from collections.abc import Callable, Iterator, Mapping
@@ -9,7 +9,7 @@ import attrs
 from differential.wire import Argv, Frame
 
 Comparison: TypeAlias = Callable[[Frame, Frame], bool]
-"""Whether two replies, neither of them an error, count as equal."""
+"""Returns whether two non-error replies count as equal."""
 
 TIME_TOLERANCE_MS = 10_000
 
@@ -21,36 +21,36 @@ _REDIS_8_FIELDS = frozenset(
         *(b"iids-duplicates", b"nacked-count"),
     ]
 )
-"""What XINFO STREAM says as Redis 8 does, and Valkey doesn't."""
+"""XINFO STREAM fields that pycluster and Redis 8 report but Valkey does not."""
 
 _OWN_POLICIES = re.compile(rb"(?<=, noeviction), volatile-lrm, .*")
-"""Behind Valkey's own in the error that names them all."""
+"""Matches pycluster's extra eviction policies, which follow Valkey's in the error that lists all policies."""
 
 COMPATIBILITY_PAGE = Path(__file__).parents[2] / "docs/reference/compatibility.md"
 
 
 def exact(ours: Frame, theirs: Frame) -> bool:
-    """Byte for byte."""
+    """Compare byte for byte."""
     return ours == theirs
 
 
 def unordered(ours: Frame, theirs: Frame) -> bool:
-    """Byte for byte after sorting the elements of every array, set and map, however deep."""
+    """Compare byte for byte after recursively sorting every array, set and map."""
     return _sorted(ours) == _sorted(theirs)
 
 
 def by_pairs(ours: Frame, theirs: Frame) -> bool:
-    """A map, an array in RESP2: the same keys with the same values, in any order."""
+    """Compare maps (arrays in RESP2) by keys and values, ignoring order."""
     return ours.head == theirs.head and _pairs(ours) == _pairs(theirs)
 
 
 def by_type(ours: Frame, theirs: Frame) -> bool:
-    """The same RESP type, and both null or neither."""
+    """Compare only the RESP type and whether the reply is null."""
     return ours.kind == theirs.kind and ours.is_null == theirs.is_null
 
 
 def by_shape(ours: Frame, theirs: Frame) -> bool:
-    """The same types and lengths throughout; texts that are map keys are the same as well."""
+    """Recursively compare types, lengths and map keys."""
     if not by_type(ours, theirs) or len(ours.items) != len(theirs.items):
         return False
     if ours.kind == b"%" and ours.items[::2] != theirs.items[::2]:
@@ -59,31 +59,31 @@ def by_shape(ours: Frame, theirs: Frame) -> bool:
 
 
 def by_keys(ours: Frame, theirs: Frame) -> bool:
-    """A map, an array in RESP2: the same keys in the same order, and values of the same types."""
+    """Compare maps (arrays in RESP2) by their keys, in order, and the types of their values."""
     if ours.head != theirs.head or ours.items[::2] != theirs.items[::2]:
         return False
     return all(by_type(one, other) for one, other in zip(ours, theirs, strict=True))
 
 
 def by_fields(ours: Frame, theirs: Frame) -> bool:
-    """Lines of ``name=value`` words: the same names in the same order, however many lines."""
+    """Compare lines of ``name=value`` fields by the names in the first line, in order."""
     return by_type(ours, theirs) and _field_names(ours) == _field_names(theirs)
 
 
 def by_rows(ours: Frame, theirs: Frame) -> bool:
-    """Entries of COMMAND INFO: as ``unordered``, but for notes and for commands that we do not have."""
+    """Compare COMMAND INFO entries like ``unordered``, ignoring notes and commands that pycluster lacks."""
     if not by_type(ours, theirs):
         return False
     if len(ours.items) != len(theirs.items):
-        # All were asked for.
+        # No command was named, so each server listed all of its commands.
         return _same_rows(ours.items, theirs.items)
     return all(_same_row(one, other) for one, other in zip(ours, theirs, strict=True))
 
 
 def but_times(ours: Frame, theirs: Frame) -> bool:
-    """Byte for byte but for the times of consumers and pending entries, which may lie some seconds apart.
+    """Compare byte for byte, but allow the times of consumers and pending entries to differ by a few seconds.
 
-    Fields that Redis 8 has in its descriptions of streams, and Valkey has not, may be missing there.
+    ``theirs`` may lack the stream fields that Redis 8 reports and Valkey does not.
     """
     if len(ours.items) > len(theirs.items):
         ours = without_redis_8_fields(ours)
@@ -97,7 +97,7 @@ def but_times(ours: Frame, theirs: Frame) -> bool:
 
 
 def without_redis_8_fields(frame: Frame) -> Frame:
-    """What XINFO STREAM says of a stream, as Valkey has it."""
+    """Return an XINFO STREAM reply without the fields that Valkey lacks."""
     items = tuple(without_redis_8_fields(item) for item in frame)
     if not any(name.text in _REDIS_8_FIELDS for name in items[::2]):
         return Frame(frame.head, frame.payload, items)
@@ -108,12 +108,14 @@ def without_redis_8_fields(frame: Frame) -> Frame:
 
 @attrs.frozen
 class Within:
-    """Integers, alone or in arrays, that differ by at most ``tolerance``; those below 1 must be equal."""
+    """Compares integers, or arrays of them, allowing a difference of ``tolerance``. Values below 1 must be
+    equal.
+    """
 
     tolerance: int
 
     def __call__(self, ours: Frame, theirs: Frame) -> bool:
-        """Whether they do."""
+        """Return whether the replies are within the tolerance."""
         if ours.items and ours.head == theirs.head:
             return all(self(one, other) for one, other in zip(ours, theirs, strict=True))
         if ours.kind != b":" or theirs.kind != b":":
@@ -122,12 +124,14 @@ class Within:
         return one == other or (one > 0 and other > 0 and abs(one - other) <= self.tolerance)
 
     def widened(self, apart_s: float) -> "Within":
-        """The same for servers that ran so many seconds apart: what is compared like this is times."""
+        """Return a copy with a larger tolerance, for times from servers that ran ``apart_s`` seconds
+        apart.
+        """
         return Within(round(self.tolerance * (1 + apart_s)))
 
 
 def comparison_named(name: str) -> Comparison:
-    """The comparison that the table calls ``name``; raises ValueError for an unknown one."""
+    """Return the comparison called ``name`` in the rules table. Raises ValueError if it is unknown."""
     if (tolerance := re.fullmatch(r"within (\d+)", name)) is not None:
         return Within(int(tolerance[1]))
     named: dict[str, Comparison] = {
@@ -147,13 +151,15 @@ def comparison_named(name: str) -> Comparison:
 
 @attrs.frozen
 class Rules:
-    """Comparisons by command name; commands without one are compared byte for byte."""
+    """Comparisons by command name. Commands without an entry are compared byte for byte."""
 
     by_command: Mapping[bytes, Comparison]
 
     def equal(self, argv: Argv, ours: Frame, theirs: Frame, *, apart_s: float = 0.0) -> bool:
-        """Whether the two servers agree; errors have to be equal but for line feeds within them, and policies
-        that only we have."""
+        """Return whether the two replies are equivalent.
+
+        Errors must be equal, except for embedded line feeds and pycluster's extra eviction policies.
+        """
         if ours == theirs:
             return True
         if ours.is_error or theirs.is_error:
@@ -165,7 +171,7 @@ class Rules:
         return compare(ours, theirs)
 
     def _name(self, argv: Argv) -> bytes:
-        """The command with its subcommand, if it is one of a container that has rules for subcommands."""
+        """Return the rule name: the command, plus the subcommand if the command has per-subcommand rules."""
         name = argv[0].upper()
         if len(argv) == 2 and argv[1].upper() == b"HELP":
             return b"HELP"
@@ -175,7 +181,7 @@ class Rules:
 
 @attrs.frozen
 class Difference:
-    """A row of the table of differences that are meant: one command line and what either server answers."""
+    """A row of the table of intentional differences: a command line and each server's reply."""
 
     command: str
     oracle_reply: str
@@ -184,7 +190,7 @@ class Difference:
 
 
 def load_rules(page: Path = COMPATIBILITY_PAGE) -> Rules:
-    """Read the table between the ``rules`` marks."""
+    """Parse the table after the ``rules`` marker."""
     rules: dict[bytes, Comparison] = {}
     for commands, comparison, _reason in _table(page.read_text(), "rules"):
         for command in commands.replace("`", "").split(","):
@@ -193,7 +199,7 @@ def load_rules(page: Path = COMPATIBILITY_PAGE) -> Rules:
 
 
 def load_differences(page: Path = COMPATIBILITY_PAGE) -> list[Difference]:
-    """Read the table between the ``differences`` marks."""
+    """Parse the table after the ``differences`` marker."""
     return [
         Difference(command.strip("`"), oracle.strip("`"), subject.strip("`"), reason)
         for command, oracle, subject, reason in _table(page.read_text(), "differences")
@@ -201,31 +207,33 @@ def load_differences(page: Path = COMPATIBILITY_PAGE) -> list[Difference]:
 
 
 def load_missing(page: Path = COMPATIBILITY_PAGE, *, table: str = "missing") -> set[str]:
-    """The commands of the table between the marks of this name, subcommands as ``container|name``."""
+    """Return the commands in the table after the marker ``table``, with subcommands as ``container|name``."""
     rows = _table(page.read_text(), table)
     return {name.strip("`").lower().replace(" ", "|") for names, _ in rows for name in names.split(", ")}
 
 
 def _table(page: str, name: str) -> Iterator[list[str]]:
-    """Rows below the header of the Markdown table between ``<!-- name -->`` and ``<!-- end -->``."""
+    """Yield the body rows of the Markdown table between ``<!-- name -->`` and ``<!-- end -->``."""
     inside = page.split(f"<!-- {name} -->", 1)[1].split("<!-- end -->", 1)[0]
     for line in inside.strip().splitlines()[2:]:
         yield [cell.strip().replace("\\|", "|") for cell in re.split(r"(?<!\\)\|", line.strip().strip("|"))]
 
 
 def _close_times(ours: Frame, theirs: Frame) -> bool:
-    """Whether two integers are close; negative ones, which stand for no time, must be equal."""
+    """Return whether two times are within the tolerance. Negative values mean "no time" and must be equal."""
     one, other = int(ours.text), int(theirs.text)
     return one == other or (min(one, other) >= 0 and abs(one - other) <= TIME_TOLERANCE_MS)
 
 
 def _is_consumer_time(frame: Frame, position: int) -> bool:
-    """Whether the item stands behind the name of a time."""
+    """Return whether the item is the value of a consumer time field."""
     return position > 0 and frame.items[position - 1].text in _CONSUMER_TIMES
 
 
 def _is_pending_time(frame: Frame, position: int) -> bool:
-    """Whether the item is the time of a pending entry: id, consumer, fields or nothing, time, deliveries."""
+    """Return whether the item is the time in a pending entry (ID, optional consumer or fields, time,
+    deliveries).
+    """
     kinds = b"".join(item.kind for item in frame)
     return kinds in (b"$::", b"$$::", b"$*::") and position == len(kinds) - 2
 
@@ -244,7 +252,7 @@ def _sorted(frame: Frame) -> bytes:
 
 
 SUBCOMMANDS = 9
-"""Where an entry of COMMAND INFO has its subcommands."""
+"""The index of the subcommands in a COMMAND INFO entry."""
 
 OWN_ROWS = {
     b"client|consistency",
@@ -259,11 +267,13 @@ OWN_ROWS = {
     *(b"sentinel|slaves", b"sentinel|myid", b"sentinel|primary", b"sentinel|primaries"),
     b"sentinel|get-primary-addr-by-name",
 }
-"""Commands of ours that Valkey does not have."""
+"""pycluster commands that Valkey lacks."""
 
 
 def row_fields(row: Frame) -> tuple[Frame, ...]:
-    """The fields of an entry of COMMAND INFO but its subcommands, without the notes of key specifications."""
+    """Return the fields of a COMMAND INFO entry, without its subcommands and the notes of key
+    specifications.
+    """
     return tuple(_without_notes(field) for field in row.items[:SUBCOMMANDS])
 
 
@@ -276,7 +286,7 @@ def _same_row(ours: Frame, theirs: Frame) -> bool:
 
 
 def _same_rows(ours: tuple[Frame, ...], theirs: tuple[Frame, ...]) -> bool:
-    """Whether each of our entries is described as theirs of the same name."""
+    """Return whether each of our entries matches their entry of the same name."""
     by_name = {row.items[0].text: row for row in theirs}
     shared = [row for row in ours if row.items[0].text not in OWN_ROWS]
     return all(row.items[0].text in by_name and _same_row(row, by_name[row.items[0].text]) for row in shared)
@@ -286,7 +296,7 @@ def _without_notes(frame: Frame) -> Frame:
     items = tuple(_without_notes(item) for item in frame)
     if items and items[0].text == b"notes":
         items = items[2:]
-        # The head counts elements of an array, pairs of a map.
+        # The header counts elements for an array but pairs for a map.
         fewer = int(frame.head[1:-2]) - (1 if frame.kind == b"%" else 2)
         return Frame(b"%s%d\r\n" % (frame.kind, fewer), frame.payload, items)
     return Frame(frame.head, frame.payload, items)

@@ -1,4 +1,4 @@
-"""The two servers, one of each for the whole test session."""
+"""Session-scoped fixtures for the server under test and the reference servers."""
 
 from collections.abc import Iterator
 
@@ -11,7 +11,7 @@ from support.redis88 import redis_88_program
 
 @pytest.fixture(scope="session")
 def oracle(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
-    """Valkey 9.1."""
+    """The reference server, Valkey 9.1."""
     server = start_oracle(tmp_path_factory.mktemp("oracle"))
     yield server
     server.stop()
@@ -19,7 +19,7 @@ def oracle(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
 
 @pytest.fixture(scope="session")
 def redis_88(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
-    """Redis 8.8, for what Valkey doesn't have; skips the test where it is missing."""
+    """Redis 8.8, the reference for features that Valkey lacks. Skips the test if it is not installed."""
     server = start_redis(tmp_path_factory.mktemp("redis-8.8"), redis_88_program())
     yield server
     server.stop()
@@ -27,7 +27,7 @@ def redis_88(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
 
 @pytest.fixture(scope="session")
 def subject(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
-    """One pycluster node alone."""
+    """The server under test, a standalone pycluster node."""
     server = start_subject(tmp_path_factory.mktemp("subject"))
     yield server
     server.stop()
@@ -35,7 +35,7 @@ def subject(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
 
 @pytest.fixture(scope="session")
 def pair(subject: Server, oracle: Server) -> Pair:
-    """Both, with the rules of docs/reference/compatibility.md."""
+    """Both servers, with the comparison rules from docs/reference/compatibility.md."""
     return Pair(subject, oracle, load_rules())
 
 

@@ -1,10 +1,14 @@
-"""Conversations: several connections to one server, what they say in turn, and what each of them receives.
+"""Conversations: scripted exchanges between several connections and one server.
 
-A line of a conversation is ``name: COMMAND argument ...`` (the command is sent, and the next frame
-received; an argument ``@other`` is that connection's id), ``name~ COMMAND ...`` (it is sent, and the
-next line follows when the client waits), ``name< count`` (as many frames are received), ``name?`` (all
-frames that have come are received), ``name!`` (the connection is closed) or ``# what the next lines
-are about``.
+Each line has one of these forms, where ``name`` is a letter that identifies a connection:
+
+- ``name: COMMAND arg ...`` sends the command and reads the next frame. The argument ``@other`` is replaced by
+  the client ID of that connection.
+- ``name~ COMMAND ...`` sends the command and waits until the client is blocked.
+- ``name< count`` reads that many frames.
+- ``name?`` reads all pending frames.
+- ``name!`` closes the connection.
+- ``# text`` is a comment.
 """
 
 import difflib
@@ -21,16 +25,16 @@ END = b"end of the conversation"
 def check_conversation(
     pair: Pair, lines: Sequence[str], *, resp: int = 2, unshown: Collection[str] = ()
 ) -> None:
-    """Have a conversation with both servers, on emptied databases.
+    """Flush both servers, run the conversation on each, and compare the transcripts.
 
     Args:
         pair: The servers.
         lines: The conversation.
-        resp: Protocol version of all its connections.
+        resp: Protocol version of all connections.
         unshown: Commands whose replies are not compared.
 
     Raises:
-        AssertionError: the servers differ; the message shows the conversation with what was received.
+        AssertionError: the servers differ. The message is a diff of the transcripts.
     """
     pair.reset()
     ours, theirs = (replies(server, lines, resp=resp, unshown=unshown) for server in pair.servers)
@@ -44,7 +48,7 @@ def check_conversation(
 def replies(
     server: Server, lines: Sequence[str], *, resp: int = 2, unshown: Collection[str] = ()
 ) -> list[str]:
-    """The conversation with what was received written between its lines."""
+    """Run the conversation and return its transcript: each line followed by the frames received."""
     wires: dict[str, Wire] = {}
     ids: dict[str, bytes] = {}
     protocol: list[str] = []
@@ -87,12 +91,12 @@ def replies(
 
 
 def argv_of(words: str) -> Argv:
-    """A command's words; ``""`` is the empty string, ``_`` a space."""
+    """Split a command line into arguments. ``""`` stands for the empty string and ``_`` for a space."""
     return tuple(b"" if word == '""' else word.replace("_", " ").encode() for word in words.split())
 
 
 def _with_names(line: str, ids: Mapping[str, bytes]) -> str:
-    """A message about a connection, with its name in the place of its id: servers count in their own ways."""
+    """Replace the client ID in a tracking-redir-broken push by its name, since IDs differ between servers."""
     if "tracking-redir-broken" in line:
         for name, number in ids.items():
             line = line.replace(f":{number.decode()}\\r", f":@{name}\\r")
@@ -104,12 +108,12 @@ def _id_or_word(word: bytes, ids: Mapping[str, bytes]) -> bytes:
 
 
 def shown(wire: Wire, count: int) -> list[str]:
-    """The next frames, replies or pushes."""
+    """Read ``count`` frames (replies or pushes) and format them as transcript lines."""
     return [f"    {frame.raw!r}" for frame in wire.frames(count)]
 
 
 def rest(wire: Wire) -> list[str]:
-    """What a connection receives until it has answered one more PING."""
+    """Send a PING and return all frames up to and including its reply, as transcript lines."""
     wire.send_raw(encode((b"PING", END)))
     received: list[str] = []
     while not wire.closed and not (received and END in received[-1].encode()):
@@ -118,7 +122,7 @@ def rest(wire: Wire) -> list[str]:
 
 
 def wait_until_blocked(server: Server, number: bytes) -> None:
-    """Wait until the client with this id waits in a blocking command."""
+    """Wait until the client with this ID is blocked in a command."""
     with server.connect() as observer:
         for _ in in_time(f"the waiting of client {number!r}"):
             line = observer.call(b"CLIENT", b"LIST", b"ID", number).text

@@ -1,4 +1,4 @@
-"""Engines of this process as nodes of a cluster: a test says itself who serves which slot."""
+"""In-process engines that act as cluster nodes, with slot ownership set directly by the test."""
 
 import select
 import threading
@@ -15,9 +15,9 @@ CALL_DELAY_S = 0.01
 
 
 class Engines:
-    """Some engines, each on a port of its own, served by one thread; a context manager.
+    """A context manager that runs several engines on one thread, each on its own port.
 
-    At first each of them serves all slots.
+    Initially every engine serves all slots.
     """
 
     def __init__(self, count: int) -> None:
@@ -27,7 +27,7 @@ class Engines:
         self._thread = threading.Thread(target=self._serve, args=(count,), daemon=True)
 
     def call(self, function: Callable[[list[Engine]], Any]) -> Any:
-        """Run a function with the engines on their thread."""
+        """Call ``function`` with the list of engines on the engine thread, and return its result."""
         done: Future[Any] = Future()
         self._calls.put((function, done))
         return done.result()
@@ -41,7 +41,7 @@ class Engines:
         replica: bool = False,
         open_slots: tuple[tuple[int, int, bool], ...] = (),
     ) -> None:
-        """Tell an engine who owns which slots: the others' indices, by range; as ``Engine.set_topology``."""
+        """Call ``Engine.set_topology`` on one engine. ``owners`` maps slot ranges to engine indices."""
         slot_owners = bytearray(b"\xff\xff" * SLOT_COUNT)
         for slots, owner in owners.items():
             slot_owners[2 * slots.start : 2 * slots.stop] = owner.to_bytes(2, "little") * len(slots)

@@ -1,15 +1,15 @@
-"""How many random examples comparisons with other servers try."""
+"""The number of random examples that the differential tests run."""
 
 import os
 
 from hypothesis import HealthCheck, settings
 
 EXAMPLES_VARIABLE = "PYCLUSTER_DIFFERENTIAL_EXAMPLES"
-"""Environment variable with their number; unset, every run tries the same few."""
+"""Environment variable that sets the number of examples. If unset, every run uses the same small set."""
 
 
 def tries(count: int) -> settings:
-    """Settings of a test that tries so many, or as many as the environment asks for."""
+    """Return Hypothesis settings for ``count`` examples, unless the environment overrides the number."""
     wanted = os.environ.get(EXAMPLES_VARIABLE)
     return settings(
         max_examples=int(wanted or count),

@@ -1,4 +1,4 @@
-"""A replica that keeps nothing: what a server replicates of other clients' commands, word by word."""
+"""A fake replica that stores no data and records the commands in a server's replication stream."""
 
 import socket
 import time
@@ -16,7 +16,7 @@ _UNTOLD = frozenset([b"PING", b"REPLCONF", b"SELECT", b"MULTI", b"EXEC"])
 
 @attrs.define
 class Follower:
-    """A connection after PSYNC and the image that follows it."""
+    """A replication connection that has sent PSYNC and skipped the snapshot."""
 
     _server: Server
     _socket: socket.socket = attrs.field(init=False)
@@ -27,14 +27,14 @@ class Follower:
     def __enter__(self) -> "Follower":
         self._publisher = self._server.connect()
         self._socket = socket.create_connection(("127.0.0.1", self._server.port), timeout=REPLY_TIMEOUT_S)
-        # Valkey would wait for other replicas before it makes an image.
+        # By default Valkey waits for more replicas before it creates the snapshot.
         self._publisher.call(b"CONFIG", b"SET", b"repl-diskless-sync-delay", b"0")
         self._socket.sendall(encode([b"REPLCONF", b"capa", b"eof"]))
         received = self._receive()
         self._socket.sendall(encode([b"PSYNC", b"?", b"-1"]))
         self._reader.feed(self._skip_image(received))
         self._socket.settimeout(ACKNOWLEDGEMENT_S)
-        # Until Valkey has seen that the image's child has ended, FLUSHALL kills the child and its replicas.
+        # Until Valkey has reaped the snapshot child, FLUSHALL kills the child and disconnects its replicas.
         self.received()
         return self
 
@@ -45,11 +45,11 @@ class Follower:
         self._publisher.close()
 
     def received(self) -> list[list[bytes]]:
-        """The commands since the last time, without the SELECT, MULTI and EXEC around them and signs of life.
+        """Return the commands replicated since the last call, except SELECT, MULTI, EXEC and heartbeats.
 
         Raises WireError if the server does not replicate the marker.
         """
-        # Valkey hangs up on a replica that has not said for a minute how far it is.
+        # Valkey disconnects a replica that has not acknowledged an offset for a minute.
         self._acknowledge()
         self._marks += 1
         mark = [b"PUBLISH", MARKER, b"%d" % self._marks]
@@ -68,18 +68,18 @@ class Follower:
             try:
                 self._reader.feed(self._receive())
             except TimeoutError:
-                # Valkey replicates nothing before it has seen this, once it knows that the image was sent.
+                # After sending the snapshot, Valkey waits for an ACK before it starts streaming commands.
                 self._acknowledge()
 
     def _acknowledge(self) -> None:
         self._socket.sendall(encode([b"REPLCONF", b"ACK", b"0"]))
 
     def _skip_image(self, received: bytes) -> bytes:
-        """Read to the end of the image; what was received behind it."""
+        """Read to the end of the snapshot and return the bytes received after it."""
         while True:
             line, end, rest = received.partition(b"\r\n")
             if not end or line in (b"", b"\n"):
-                # Newlines are signs of life while the image is made.
+                # The primary sends newlines as keepalives while it creates the snapshot.
                 received = rest if end else received.lstrip(b"\n") + self._receive()
             elif line.startswith(b"$EOF:"):
                 return self._receive_until(rest, line.removeprefix(b"$EOF:"))

@@ -1,4 +1,4 @@
-"""Conversations about libraries of functions, by what they try."""
+"""Command sequences that test function libraries, grouped by topic."""
 
 from collections.abc import Mapping
 
@@ -26,23 +26,23 @@ redis.register_function('registers', function() redis.register_function('late', 
 
 
 def library(name: str, body: str) -> bytes:
-    """The code of a library."""
+    """Return the source code of a library."""
     return f"#!lua name={name}\n{body}".encode()
 
 
 def function(name: str, answer: object = 1) -> str:
-    """Code that registers a function with this answer."""
+    """Return Lua code that registers a function returning ``answer``."""
     return f"redis.register_function('{name}', function() return {answer} end)\n"
 
 
 def load(name: str, body: str, *options: bytes) -> Argv:
-    """FUNCTION LOAD of a library with this body."""
+    """Return the FUNCTION LOAD command for a library with this body."""
     return (b"FUNCTION", b"LOAD", *options, library(name, body))
 
 
 LIST: Argv = (b"FUNCTION", b"LIST", b"WITHCODE")
 
-# First lines, and what the rest may not be.
+# Library sources with invalid or unusual shebang lines.
 WRONG_CODE = [
     b"",
     b"\n",
@@ -70,7 +70,7 @@ WRONG_CODE = [
     b"#!lua name=\xff\nx",
 ]
 
-# What a library does while it is loaded.
+# Library bodies, which run at load time.
 BODIES = [
     "",
     "return 1",
@@ -134,7 +134,7 @@ CONVERSATIONS: Mapping[str, list[Argv]] = {
         load("one", function("g", 2), b"replace"),
         (b"FCALL", b"f", b"0"),
         (b"FCALL", b"g", b"0"),
-        # What fails leaves what there was.
+        # A failed load leaves the existing library unchanged.
         load("one", "error('x')", b"REPLACE"),
         load("one", function("F"), b"REPLACE"),
         (b"FCALL", b"g", b"0"),
@@ -239,13 +239,13 @@ CONVERSATIONS: Mapping[str, list[Argv]] = {
 
 
 def restoring(payload: bytes) -> list[Argv]:
-    """FUNCTION RESTORE of a payload that has the libraries ``one``, with ``f``, and ``two``, with ``g``."""
+    """Return FUNCTION RESTORE cases for a payload with the libraries ``one`` (``f``) and ``two`` (``g``)."""
     restore: Argv = (b"FUNCTION", b"RESTORE")
     damaged = payload[:-1] + bytes([payload[-1] ^ 1])
     return [
         (*restore, payload),
         LIST,
-        # Only one is in the way: which of two would be named depends on the order of a hash table.
+        # Leave only one conflict: with two, the one named in the error depends on hash table order.
         (b"FUNCTION", b"DELETE", b"two"),
         (*restore, payload),
         (*restore, payload, b"append"),
@@ -259,7 +259,7 @@ def restoring(payload: bytes) -> list[Argv]:
         (*restore, payload, b"FLUSH"),
         (b"FCALL", b"h", b"0"),
         LIST,
-        # A function of the payload is another library's here.
+        # A function in the payload already belongs to a different library.
         (b"FUNCTION", b"DELETE", b"one"),
         (b"FUNCTION", b"DELETE", b"two"),
         load("three", function("f", 30)),

@@ -1,4 +1,4 @@
-"""Scripts made from a seed: values of all kinds, what Lua and the server offer, commands that may fail."""
+"""Seeded random Lua scripts that cover all value types, the Lua and server APIs, and failing commands."""
 
 import random
 from collections.abc import Callable, Sequence
@@ -12,7 +12,7 @@ Maker = Callable[[], str]
 DEPTH_MAX = 4
 SCRIPTS_PER_SEED = 25
 
-# Words to choose from.
+# Whitespace-separated tokens to choose from.
 NUMBERS = """
     0 1 2 3 -1 7 255 -128 1.5 -0.25 -0 0.1 1/3 1e15 1e16 1e100 123456789012 2^31 -2^31 2^32 2^53 2^63 -2^63
     1/0 -1/0 0/0 -(0/0) 0x1F math.pi
@@ -39,7 +39,7 @@ COMMANDS = [
 
 
 class ScriptWriter:
-    """Writes scripts; the same ones for the same seed."""
+    """Generates random scripts, deterministically for a given seed."""
 
     def __init__(self, seed: int) -> None:
         self._random = random.Random(seed)
@@ -90,7 +90,7 @@ class ScriptWriter:
         )
 
     def script(self) -> str:
-        """A script that returns what came of some expressions, or the error of one."""
+        """Return a script that evaluates several expressions and returns their results or errors."""
         lines = ["redis.setresp(3)"] if self._random.random() < 0.3 else []
         for _ in range(self._random.randint(1, 4)):
             lines.append(f"r[#r + 1] = {{pcall(function() return {self._one_of(self._results)()} end)}}")
@@ -98,7 +98,7 @@ class ScriptWriter:
         return "\n".join(["local r = {}", *lines, f"return {last}"])
 
     def value(self) -> str:
-        """An expression of any type."""
+        """Return an expression of any type."""
         kinds: Sequence[Maker] = (
             self.number,
             self.number,
@@ -110,15 +110,15 @@ class ScriptWriter:
         return self._one_of(kinds)()
 
     def number(self) -> str:
-        """An expression that is mostly a number."""
+        """Return an expression that usually evaluates to a number."""
         return self._leaf_or(NUMBERS, self._numbers)
 
     def string(self) -> str:
-        """An expression that is mostly a string."""
+        """Return an expression that usually evaluates to a string."""
         return self._leaf_or(STRINGS, self._strings)
 
     def table(self) -> str:
-        """A table: a list, with holes, with names, or nested."""
+        """Return a table constructor, possibly with holes, named fields or nested tables."""
         if self._depth >= DEPTH_MAX:
             return "{}"
         self._depth += 1
@@ -168,8 +168,8 @@ class ScriptWriter:
 
 
 def scripts(seed: int) -> list[Argv]:
-    """A conversation of scripts that find what those before them have stored."""
+    """Return a sequence of EVAL commands that share one keyspace."""
     writer = ScriptWriter(seed)
     calls = [(b"EVAL", writer.script().encode(), b"1", b"key", b"10") for _ in range(SCRIPTS_PER_SEED)]
-    # Valkey does not store the numbers of scripts as such, and says so of their encoding.
+    # Compare digests only: Valkey does not integer-encode numbers from scripts, so OBJECT ENCODING differs.
     return [*calls, (b"DEBUG", b"DIGEST"), (b"FLUSHALL",)]

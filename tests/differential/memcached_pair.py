@@ -1,4 +1,4 @@
-"""The engine's memcached protocol beside Debian's memcached: what one is asked, the other is, too."""
+"""Helpers that compare the engine's memcached protocol with Debian's memcached on the same requests."""
 
 import re
 import select
@@ -17,30 +17,32 @@ from pycluster.node._engine import Engine
 
 HOST = "127.0.0.1"
 END = re.compile(rb"VERSION [^\r]*\r\n\Z")
-"""What ends each exchange: the answer to a request whose answer is known."""
+"""Marks the end of each exchange: the reply to a trailing ``version`` request."""
 LIFETIME = re.compile(rb"(?<= t)\d+")
 NUMBER = re.compile(rb"(^VALUE \S+ \d+ \d+) (\d+)\r|(?<= c)(\d+)", re.MULTILINE)
 PADDED = re.compile(rb"^(VALUE \S+ \d+|VA) \d+((?: [^\r]*)?)\r\n(\d+) +\r$", re.MULTILINE)
-"""A counter that has become shorter; memcached leaves blanks behind it."""
+"""Matches a counter that got shorter, which memcached pads with trailing spaces."""
 
 
 def without_padding(answer: bytes) -> bytes:
-    """An answer as it is without these blanks."""
+    """Return the reply with memcached's counter padding removed."""
     return PADDED.sub(
         lambda match: b"%s %d%s\r\n%s\r" % (match[1], len(match[3]), match[2], match[3]), answer
     )
 
 
 class MemcachedWire:
-    """A connection that speaks memcached's protocol, and remembers the numbers of values."""
+    """A memcached text protocol connection that remembers the last CAS token."""
 
     def __init__(self, port: int) -> None:
         self._socket = socket.create_connection((HOST, port), timeout=30)
         self.number = b"1"
-        """The latest that it was told."""
+        """The most recently received CAS token."""
 
     def list(self, request: bytes) -> bytes:
-        """Send a request whose answer is a list; memcached reads nothing more before that has been sent."""
+        """Send a request with an END-terminated reply. memcached reads no more input until it has sent the
+        list.
+        """
         self._socket.sendall(request)
         answer = b""
         while not answer.endswith(b"END\r\n"):
@@ -50,9 +52,10 @@ class MemcachedWire:
         return answer
 
     def ask(self, request: bytes) -> bytes:
-        """Send a request, its number as ``%N``; the whole answer, with ``N`` for numbers.
+        """Send a request, with ``%N`` replaced by the last CAS token, and return the complete reply.
 
-        Lifetimes are rounded to a hundred seconds, since the two clocks do not tick together.
+        CAS tokens in the reply are replaced by ``N``. TTLs are rounded to 100 seconds, because the clocks of
+        the two servers are not synchronized.
         """
         self._socket.sendall(request.replace(b"%N", self.number) + b"version\r\n")
         answer = b""
@@ -68,13 +71,12 @@ class MemcachedWire:
         return without_padding(NUMBER.sub(lambda match: match[1] + b" N\r" if match[1] else b"N", answer))
 
     def close(self) -> None:
-        """Hang up."""
         self._socket.close()
 
 
 @contextmanager
 def engine_ports(dump: Path | None = None, **settings: str) -> Iterator[tuple[int, int]]:
-    """A node alone, with the data of a dump: gives its ports for clients of memcached and of Redis."""
+    """Run a standalone engine, optionally loaded from ``dump``, and yield its memcached and Redis ports."""
     engine = Engine(config=settings)
     redis_port = engine.listen(HOST, 0)
     if dump is not None:
@@ -102,7 +104,7 @@ def engine_ports(dump: Path | None = None, **settings: str) -> Iterator[tuple[in
 
 @contextmanager
 def memcached_port(program: str, *options: str) -> Iterator[int]:
-    """A real memcached for the length of a block; gives its port."""
+    """Run a real memcached for the duration of the block and yield its port."""
     port = free_port()
     command = [program, "-l", HOST, "-p", str(port), "-U", "0", "-u", "nobody", "-t", "1", *options]
     with running(command, stderr=subprocess.DEVNULL):

@@ -1,4 +1,4 @@
-"""The oracle and the subject side by side: the same commands to both, and a readable word on what differs."""
+"""Sends the same commands to pycluster and to the reference server, and reports any difference."""
 
 import time
 from collections.abc import Mapping, Sequence
@@ -14,7 +14,7 @@ from differential.wire import Argv, Frame, Wire
 SHOWN_BYTES_MAX = 200
 SCAN_CALLS_MAX = 10_000
 
-# How a key of each type is read whole, to compare everything that is stored. Another type adds its line.
+# The command that reads the complete value of each type, used to compare all stored data.
 READERS: Mapping[bytes, Argv] = {
     b"string": (b"GET",),
     b"list": (b"LRANGE", b"0", b"-1"),
@@ -26,14 +26,14 @@ READERS: Mapping[bytes, Argv] = {
 
 FORGET_USERS: Argv = (b"ACL", b"DELUSER", *USERS)
 
-# Where the cursor of each kind of scan stands.
+# The argument index of the cursor in each scan command.
 _CURSORS: Mapping[bytes, int] = {b"SCAN": 1, b"HSCAN": 2, b"SSCAN": 2, b"ZSCAN": 2}
-# After these the runner looks at the reply before it sends more.
+# After these commands the runner reads the reply before it sends more.
 _BARRIERS = frozenset({*_CURSORS, b"QUIT"})
 
 
 class MismatchError(AssertionError):
-    """The servers disagree; the message shows the sequence and both replies."""
+    """The servers returned different replies. The message shows the command sequence and both replies."""
 
 
 @attrs.frozen
@@ -46,21 +46,21 @@ class Pair:
 
     @property
     def servers(self) -> tuple[Server, Server]:
-        """Ours first."""
+        """Both servers, pycluster first."""
         return self.subject, self.oracle
 
     def reset(self) -> None:
-        """Empty both servers and restore the settings that generated commands touch."""
+        """Flush both servers and restore the settings that generated commands may change."""
         restore = [(b"CONFIG", b"SET", name, value) for name, value in CONFIG_DEFAULTS.items()]
         for server in self.servers:
             with server.connect() as wire:
                 wire.exchange([(b"FLUSHALL",), (b"CLIENT", b"UNPAUSE"), *restore, FORGET_USERS])
 
     def check(self, commands: Sequence[Argv], *, resp: int = 2) -> None:
-        """Run a sequence on fresh connections to emptied servers and compare replies, then all data.
+        """Flush both servers, run a sequence on new connections, and compare the replies and then all data.
 
         Raises:
-            MismatchError: the servers disagree.
+            MismatchError: the servers differ.
         """
         self.reset()
         started_s = time.monotonic()
@@ -88,7 +88,7 @@ class Pair:
 
 
 def run(server: Server, commands: Sequence[Argv], *, resp: int = 2) -> list[Frame]:
-    """Replies to a sequence on one new connection; SCANs are followed to their end."""
+    """Run a sequence on a new connection and return the replies. Scans are iterated to completion."""
     frames: list[Frame] = []
     with server.connect(resp=resp) as wire:
         batch: list[Argv] = []
@@ -104,7 +104,7 @@ def run(server: Server, commands: Sequence[Argv], *, resp: int = 2) -> list[Fram
 
 
 def everything(server: Server) -> dict[tuple[bytes, Argv], Frame]:
-    """Type, encoding, deadline and value of every key: replies by database and command."""
+    """Read the type, encoding, expiry and value of every key. Return the replies by database and command."""
     replies: dict[tuple[bytes, Argv], Frame] = {}
     with server.connect() as wire:
         for database in DATABASES:
@@ -126,12 +126,12 @@ def everything(server: Server) -> dict[tuple[bytes, Argv], Frame]:
 
 
 def readable(argv: Argv) -> str:
-    """A command as one would type it, long arguments cut short."""
+    """Format a command as it would be typed, truncating long arguments."""
     return " ".join(_quoted(argument) for argument in argv)
 
 
 def _scan_on(wire: Wire, argv: Argv, first: Frame) -> Frame:
-    """All elements of a scan in the frame of its first call, as if they had come at once, sorted."""
+    """Iterate a scan to completion and return all of its elements, sorted, as a single reply."""
     if len(first.items) != 2:
         return first
     place = _CURSORS[argv[0].upper()]
@@ -152,7 +152,7 @@ def _scan_on(wire: Wire, argv: Argv, first: Frame) -> Frame:
 
 
 def _elements(reply: Frame, is_of_pairs: bool) -> set[tuple[Frame, ...]]:
-    """What a call of a scan gave: single elements, or fields with their values."""
+    """Return the elements of one scan reply, either singly or as field-value pairs."""
     parts = reply.items[1].items
     if is_of_pairs:
         return set(zip(parts[::2], parts[1::2], strict=True))

@@ -1,6 +1,6 @@
-"""Scripts that are run on both servers: what they return, call and may not do."""
+"""Lua scripts to run on both servers, covering return values, calls, errors and the sandbox."""
 
-# What scripts return, as replies.
+# Conversion of Lua return values to RESP replies.
 VALUES = [
     "return 1",
     "return -3.9",
@@ -41,7 +41,7 @@ VALUES = [
     "return redis.error_reply(1)",
 ]
 
-# Replies of commands, as scripts see them.
+# Conversion of command replies to Lua values.
 CALLS = [
     "redis.call('SADD', KEYS[1], 'b', 'c', 'a') return redis.call('SORT', KEYS[1], 'BY', 'nosort', 'DESC')",
     "redis.call('SADD', KEYS[1], 3, 1, 10, 2) return redis.call('SORT_RO', KEYS[1], 'BY', 'nosort')",
@@ -88,7 +88,7 @@ CALLS = [
     "return server.call('PING')",
 ]
 
-# Errors, and the words for them.
+# Errors and their messages.
 ERRORS = [
     "error('x')",
     "\n\nerror('x')",
@@ -129,7 +129,7 @@ ERRORS = [
     "local function f() return f() + 1 end return f()",
 ]
 
-# What a script may not change, and what is not there.
+# The sandbox: read-only tables and unavailable globals.
 SANDBOX = [
     "redis.x = 1",
     "redis.call = nil",
@@ -154,7 +154,7 @@ SANDBOX = [
     "return {string.gfind == string.gmatch, table.getn({1, 2}), math.mod(5, 3)}",
 ]
 
-# The interpreter itself, where versions of Lua differ and where it had errors.
+# The interpreter itself: differences between Lua versions, and past Lua bugs.
 LANGUAGE = [
     "return {unpack({1, 2, 3}, 2)}",
     "return {unpack({}, 1, 3)}",
@@ -180,7 +180,7 @@ LANGUAGE = [
     "return select('#', ...)",
 ]
 
-# The libraries besides Lua's own.
+# The additional libraries: cjson, cmsgpack, struct and bit.
 LIBRARIES = [
     "return cjson.encode({a = 1, b = {true, false, cjson.null}, c = 'x'})",
     'return cjson.decode(\'{"a": [1, 2.5, "x", null, true], "b": {}}\').a[2]',
@@ -316,7 +316,7 @@ LIBRARIES = [
     "return cjson.encode(cjson.new())",
 ]
 
-# Scripts that say what they need.
+# Scripts that declare flags in a shebang line.
 FLAGS = [
     "#!lua\nreturn redis.call('SET', KEYS[1], 1)",
     "#!lua\n\nerror('x')",

@@ -1,4 +1,4 @@
-"""Sequences of generated commands: which commands there are, and how they are mixed."""
+"""The registry of command generators, and the strategy that mixes them into sequences."""
 
 import itertools
 from collections.abc import Mapping
@@ -46,20 +46,23 @@ GROUPS: Mapping[str, Mapping[str, Commands]] = {
     "scripting": commands_scripting.COMMANDS,
     "acl": commands_acl.COMMANDS,
 }
-"""Every generator, by group and by command; a file for another group of commands adds one line here."""
+"""All generators, by group and command. Register a new command group here."""
 
-# A wrong argument here would not be an error but a client killed, a wait without end or a string of 256 MB.
+# A mangled argument could kill a client, block forever or allocate a 256 MB string.
 NEVER_MANGLED = frozenset({"CLIENT KILL", "CLIENT PAUSE", "WAIT", "WAITAOF", "SETBIT", "BITFIELD"})
-# Their replies end or change the connection for what follows, so they come seldom.
+# These close the connection or change the state for later commands, so they are generated rarely.
 SELDOM = frozenset({"QUIT", "RESET", "HELLO", "FLUSHALL", "FLUSHDB", "CONFIG SET", "unknown command"})
 
-# Half a dozen short lists, not one long list: long sequences are common, and every part shrinks to nothing.
+# Six short lists instead of one long list, so that long sequences are common and each part can shrink to
+# empty.
 PARTS_PER_SEQUENCE = 6
 PART_COMMANDS_MAX = 10
 
 
 def generators(group: str, supported: frozenset[str]) -> dict[str, Commands]:
-    """The group's generators of commands that the subject lists, with wrong arguments mixed in."""
+    """Return the group's generators for the commands that pycluster supports, with invalid arguments mixed
+    in.
+    """
     return {
         name: strategy if name in NEVER_MANGLED else mangled(strategy)
         for name, strategy in GROUPS[group].items()
@@ -68,7 +71,7 @@ def generators(group: str, supported: frozenset[str]) -> dict[str, Commands]:
 
 
 def sequences(group: str, supported: frozenset[str]) -> st.SearchStrategy[list[Argv]]:
-    """Sequences that are mostly of one group, on keys that the string commands fill."""
+    """Return a strategy for sequences drawn mostly from one group, on keys populated by string commands."""
     own = generators(group, supported)
     common = [strategy for name, strategy in own.items() if name not in SELDOM]
     mixed = st.one_of(

@@ -1,4 +1,4 @@
-"""Users are refused what Valkey refuses them, in its words, and ACL LOG says so."""
+"""ACL permission checks, error messages and ACL LOG entries match Valkey."""
 
 import random
 from collections.abc import Sequence
@@ -17,14 +17,14 @@ from hypothesis import strategies as st
 
 COMMANDS_PER_USER = 150
 
-# Commands that one of the servers does not have have no rights to compare.
+# Unknown commands are excluded because they have no permissions to compare.
 every_command = st.one_of(
     [strategy for group in GROUPS.values() for name, strategy in group.items() if name != "unknown command"]
 )
 
 
 def test_generated_users_may_run_what_they_may_in_valkey(pair: Pair) -> None:
-    """ACL DRYRUN of random users, each with many random commands."""
+    """Run ACL DRYRUN for random users, each with many random commands."""
 
     @settings(
         max_examples=60,
@@ -54,7 +54,9 @@ def test_generated_users_may_run_what_they_may_in_valkey(pair: Pair) -> None:
 
 
 def is_lone_merge(argv: Argv) -> bool:
-    """Valkey finds no key in PFMERGE with one alone, and lets anybody make it."""
+    """Whether this is PFMERGE with a single key. Valkey finds no key in it and so allows it for every
+    user.
+    """
     return argv[0].upper() == b"PFMERGE" and len(argv) == 2
 
 
@@ -66,7 +68,7 @@ def _exchange(server: Server, commands: Sequence[Argv]) -> list[Frame]:
 def test_categories_have_the_same_commands(subject: Server, oracle: Server) -> None:
     ours, theirs = _categories(subject), _categories(oracle)
     assert ours.keys() == theirs.keys()
-    # Either has commands that the other does not know.
+    # Each server has some commands that the other lacks.
     both = set[bytes]().union(*ours.values()) & set[bytes]().union(*theirs.values())
     assert len(both) > 300
     for name, commands in ours.items():
@@ -79,7 +81,7 @@ def _categories(server: Server) -> dict[bytes, set[bytes]]:
         return {name: {item.text for item in wire.call(b"ACL", b"CAT", name)} for name in names}
 
 
-# What these do with a key depends on their other arguments.
+# Commands whose key access (read or write) depends on their other arguments.
 DEPENDING = """
     BITFIELD k|BITFIELD k GET u8 0 GET u8 8|BITFIELD k OVERFLOW SAT GET u8 0
     BITFIELD k GET u8 0 SET u8 0 1|BITFIELD k INCRBY u8 0 1|BITFIELD k nosuch|BITFIELD k GET u8|SET k v
@@ -94,7 +96,7 @@ DEPENDING = """
 
 
 def test_keys_are_read_and_written_as_in_valkey(pair: Pair) -> None:
-    """ACL DRYRUN of every command, for users who may only read a key, only write it, or neither."""
+    """Run ACL DRYRUN on every command, for users with read-only, write-only and no access to the key."""
     asked = [
         tuple(words.encode().split()) for words in DEPENDING.replace("\n", "|").split("|") if words.strip()
     ]
@@ -123,7 +125,7 @@ def test_keys_are_read_and_written_as_in_valkey(pair: Pair) -> None:
 
 
 def _arities(server: Server) -> dict[bytes, int]:
-    """The number of arguments that each command and subcommand has at least."""
+    """Return the arity of every command and subcommand."""
     with server.connect() as wire:
         table = wire.call(b"COMMAND").items
     rows = [row for entry in table for row in (entry, *entry.items[9].items)]
@@ -283,7 +285,7 @@ def test_the_log_has_what_valkey_has_and_info_counts_it(pair: Pair) -> None:
             client.call(b"AUTH", b"ada", b"y")
             client.exchange(commands)
             entries = [[item.text for item in entry] for entry in admin.call(b"ACL", b"LOG", b"100")]
-            # Not how long ago, the client and the times; ids go on from test to test.
+            # Ignore the age, client info and timestamps. Entry IDs keep increasing across tests.
             first = min(int(entry[15]) for entry in entries)
             shown = [[*entry[:10], int(entry[15]) - first] for entry in entries]
             users = [entry[13].split(b"user=")[1].split()[0] for entry in entries]

@@ -1,4 +1,4 @@
-"""ACL files: the same users come of them as in Valkey, and nothing of a file with a wrong line."""
+"""ACL files load the same users as in Valkey, and a file with an invalid line is rejected entirely."""
 
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,17 +1,17 @@
-"""Too few and too many arguments: every command that pycluster lists refuses them in Valkey's words."""
+"""Every command rejects too few or too many arguments with the same error as Valkey."""
 
 import pytest
 from differential.pair import Pair
 from differential.server import Server
 from differential.wire import Argv
 
-# These would act on the server or on the connection instead of counting their arguments.
+# These would act on the server or the connection instead of returning an arity error.
 NOT_CALLED = {"SHUTDOWN", "MONITOR", "SYNC", "PSYNC", "QUIT", "RESET", "DEBUG"}
 PADDING_MAX = 3
 
 
 def _arities(server: Server) -> dict[bytes, int]:
-    """Of all commands and subcommands, by their names."""
+    """Return the arity of every command and subcommand, by name."""
     with server.connect() as wire:
         entries = list(wire.call(b"COMMAND"))
     entries += [subcommand for entry in entries for subcommand in entry.items[9]]

@@ -1,4 +1,4 @@
-"""Bitmaps at every edge: ranges, widths, overflows."""
+"""Bitmap edge cases: ranges, field widths and overflows."""
 
 import itertools
 

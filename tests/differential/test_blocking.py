@@ -1,4 +1,4 @@
-"""Clients that wait for lists and sorted sets are served the same on pycluster and on Valkey."""
+"""Blocking list and sorted set commands behave the same on pycluster and Valkey."""
 
 import pytest
 from differential.conversations import check_conversation

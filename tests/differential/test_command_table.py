@@ -1,4 +1,4 @@
-"""COMMAND describes every command of pycluster exactly as Valkey does, and no promised one is missing."""
+"""COMMAND describes every pycluster command exactly as Valkey does, and no required command is missing."""
 
 from collections.abc import Mapping
 
@@ -49,7 +49,7 @@ PROMISED = """
     PFADD PFCOUNT PFDEBUG PFMERGE PFSELFTEST
 """
 
-# Tried by other files than the generators', or not at all because the reply is a matter of the machine.
+# Commands without a generator: they are tested elsewhere, or their reply depends on the machine.
 NOT_GENERATED = {
     "BGREWRITEAOF": "tests/interchange/test_append_only.py",
     "CLUSTER": "test_standalone_cluster.py and test_redirects.py",
@@ -88,13 +88,13 @@ NOT_GENERATED = {
 }
 
 
-# Described in our own words: Valkey's line is out of proportion, or lacks options that are here.
+# Commands whose documented syntax differs on purpose: Valkey's is too verbose or lacks pycluster's options.
 OWN_USAGE = {"bitop", "client|kill", "set", "xadd", "xreadgroup", "xtrim"}
 OWN_USAGE |= {"zinter", "zinterstore", "zunion", "zunionstore"}
 
 
 def _table(server: Server) -> Mapping[str, Frame]:
-    """Entries of COMMAND by name, subcommands as ``container|name``."""
+    """Return the COMMAND entries by name, with subcommands as ``container|name``."""
     with server.connect() as wire:
         entries = list(wire.call(b"COMMAND"))
     entries += [subcommand for entry in entries for subcommand in entry.items[SUBCOMMANDS]]
@@ -102,7 +102,7 @@ def _table(server: Server) -> Mapping[str, Frame]:
 
 
 def _docs(server: Server) -> Mapping[str, Mapping[str, Frame]]:
-    """Entries of COMMAND DOCS by name, subcommands as ``container|name``."""
+    """Return the COMMAND DOCS entries by name, with subcommands as ``container|name``."""
     with server.connect(resp=3) as wire:
         found = _by_name(wire.call(b"COMMAND", b"DOCS"))
     entries = {name: _by_name(entry) for name, entry in found.items()}
@@ -117,7 +117,7 @@ def _by_name(frame: Frame) -> dict[str, Frame]:
 
 
 def _usage(arguments: Frame | None) -> str:
-    """The arguments of COMMAND DOCS in one line, as redis-cli shows them for a hint."""
+    """Format the COMMAND DOCS arguments on one line, like a redis-cli hint."""
     return " ".join(_usage_of(argument) for argument in arguments or ())
 
 
@@ -195,14 +195,14 @@ def test_every_promised_command_is_listed(subject: Server) -> None:
 
 def test_the_table_of_missing_commands_is_complete_and_true(subject: Server, oracle: Server) -> None:
     ours, theirs, named = _table(subject), _table(oracle), load_missing()
-    # A container stands for its subcommands.
+    # A container command also covers its subcommands.
     missing = {name for name in theirs if name not in ours and name.partition("|")[0] not in named - {name}}
     assert missing == named
 
 
 def test_the_page_names_all_that_is_missing_of_redis_8(subject: Server, redis_88: Server) -> None:
     ours, theirs, named = _table(subject), _docs(redis_88), load_missing(table="missing in Redis 8")
-    # Types of data that are left out are named there, not their commands.
+    # For unsupported data types, the docs name the type rather than each command.
     wanted = {name for name, entry in theirs.items() if entry["group"].text not in (b"array", b"module")}
     missing = {name for name in wanted if name not in ours and name.partition("|")[0] not in named - {name}}
     assert missing - load_missing() == named
@@ -265,7 +265,7 @@ def test_memory_stats_have_valkeys_fields_in_their_places(subject: Server, oracl
         return [
             (name, list(_by_name(value)) if name == "db.0" else None)
             for name, value in fields.items()
-            # Valkey goes on listing databases that other tests emptied.
+            # Valkey still lists databases that other tests have emptied.
             if name == "db.0" or not name.startswith("db.")
         ]
 

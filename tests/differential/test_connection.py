@@ -1,4 +1,4 @@
-"""Connections whose replies do not come one to a command: inline requests, CLIENT REPLY, MONITOR, QUIT."""
+"""Cases without exactly one reply per command: inline requests, CLIENT REPLY, MONITOR and QUIT."""
 
 import re
 
@@ -51,7 +51,7 @@ CONVERSATIONS = {
 
 
 def _transcript(server: Server, conversation: bytes, resp: int) -> bytes:
-    """Everything a server sends until it closes the connection after the conversation."""
+    """Send the conversation followed by QUIT, and return all bytes received until the connection closes."""
     with server.connect() as wire:
         wire.call(b"FLUSHALL")
     with server.connect(resp=resp) as wire:
@@ -118,7 +118,7 @@ def test_client_pause_holds_writes_until_unpause(pair: Pair) -> None:
             other.call(b"CLIENT", b"PAUSE", b"100000", b"WRITE")
             assert paused.call(b"GET", b"nosuch").raw == b"$-1\r\n"
             paused.send_raw(encode([b"SET", b"paused", b"1"]) + encode([b"GET", b"paused"]))
-            # The write waits, so another client does not see it however often it looks.
+            # The write is paused, so another client never sees the key.
             assert [reply.raw for reply in other.exchange([(b"EXISTS", b"paused")] * 50)] == [b":0\r\n"] * 50
             other.call(b"CLIENT", b"UNPAUSE")
             assert [frame.raw for frame in paused.exchange_raw(b"", 2)] == [b"+OK\r\n", b"$1\r\n1\r\n"]

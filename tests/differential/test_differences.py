@@ -1,4 +1,4 @@
-"""The table of differences in docs/reference/compatibility.md is true: both servers answer as it says."""
+"""Both servers reply as documented in the table of differences in docs/reference/compatibility.md."""
 
 import pytest
 from differential.compare import Difference, load_differences

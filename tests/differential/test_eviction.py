@@ -1,4 +1,4 @@
-"""With memory for equally many keys, eviction keeps those that are asked for about as well as Valkey's."""
+"""With memory for the same number of keys, the hit rate under eviction is close to Valkey's."""
 
 import bisect
 import itertools
@@ -15,13 +15,13 @@ KEPT_COUNT = 2_000
 REQUESTS_COUNT = 60_000
 BATCH = 20
 VALUE = b"v" * 2_000
-"""Much beside what a server uses for itself now and then, which counts against the same limit."""
+"""Large compared with the server's own transient memory use, which counts against the same limit."""
 MARGIN = 0.02
-"""How much smaller our share of hits may be: the choice of victims is random on both sides."""
+"""How far our hit rate may fall below Valkey's. Both servers choose eviction victims randomly."""
 
 
 def _trace(seed: int) -> list[bytes]:
-    """Keys asked for one after the other: the rank's inverse to the power of 0.9 is a key's share."""
+    """Return a trace of key requests with a Zipf distribution (exponent 0.9)."""
     rng = random.Random(seed)
     sums = list(itertools.accumulate(1 / rank**0.9 for rank in range(1, KEYS_COUNT + 1)))
     return [b"key:%d" % bisect.bisect_left(sums, rng.random() * sums[-1]) for _ in range(REQUESTS_COUNT)]
@@ -41,7 +41,7 @@ def _store(wire: Wire, keys: list[bytes]) -> None:
 
 @pytest.fixture
 def limited(pair: Pair) -> Iterator[Pair]:
-    """Both servers emptied, with memory for ``KEPT_COUNT`` keys; without a limit again afterwards."""
+    """Flush both servers and set maxmemory to fit ``KEPT_COUNT`` keys. The limit is removed afterwards."""
     pair.reset()
     for server in pair.servers:
         with server.connect() as wire:
@@ -51,7 +51,7 @@ def limited(pair: Pair) -> Iterator[Pair]:
             assert _used_bytes(wire) > before
             wire.call(b"FLUSHALL", b"SYNC")
     yield pair
-    # SYNC: what is still to be freed would count as in use when the next limit is measured.
+    # Flush synchronously: memory that awaits lazy freeing would inflate the next measured limit.
     settings = (b"maxmemory", b"0", b"maxmemory-policy", b"noeviction")
     for server in pair.servers:
         with server.connect() as wire:
@@ -59,7 +59,7 @@ def limited(pair: Pair) -> Iterator[Pair]:
 
 
 def _hit_share(server: Server, policy: bytes, trace: list[bytes]) -> float:
-    """Share of requests that find their key; one that is missed is stored, as a cache does."""
+    """Replay the trace and return the hit rate. Missed keys are stored, as in a cache-aside client."""
     hits = 0
     with server.connect() as wire:
         wire.call(b"CONFIG", b"SET", b"maxmemory-policy", policy)

@@ -1,4 +1,4 @@
-"""NX, XX, GT and LT of the EXPIRE family with deadlines counted from now; sequences use absolute ones."""
+"""NX, XX, GT and LT of the EXPIRE commands with relative TTLs. Generated sequences use absolute times."""
 
 import itertools
 
@@ -6,7 +6,7 @@ import pytest
 from differential.pair import Pair
 from differential.wire import Argv
 
-# Hours apart, so that the moment at which a command runs never decides a comparison.
+# Hours apart, so that command timing never affects a comparison.
 TIMES = [
     b"-1",
     b"0",
@@ -41,7 +41,7 @@ def test_expire_conditions_against_the_deadline_before(pair: Pair, command: byte
         (b"GT", b"GT"),
     ]
     firsts = [None, b"200000000"]
-    # Equal deadlines counted from now would be decided by the millisecond.
+    # Skip equal relative TTLs: the result would depend on millisecond timing.
     conversations = [
         _conversation(command, first, second, chosen)
         for first, second, chosen in itertools.product(firsts, TIMES, conditions)

@@ -1,4 +1,4 @@
-"""Libraries of functions are loaded, called and given on as on Valkey, and fail with the same words."""
+"""Function libraries are loaded, called, dumped and restored as on Valkey, with the same errors."""
 
 import pytest
 from differential.function_cases import CONVERSATIONS, function, load, restoring

@@ -1,4 +1,4 @@
-"""Searches in polygons find what Valkey's find, in the same order and at the same distances."""
+"""Polygon searches return the same members, order and distances as Valkey."""
 
 import random
 
@@ -8,7 +8,7 @@ from differential.wire import Argv
 
 
 def _corners(rng: random.Random, longitude: float, latitude: float, size: float) -> tuple[bytes, ...]:
-    """BYPOLYGON with up to nine corners around a place, in any order, so that edges cross."""
+    """Return BYPOLYGON with up to nine vertices around a point, in random order so that edges cross."""
     count = rng.randint(3, 9)
     degrees = [
         b"%.9f" % min(max(middle + rng.uniform(-size, size), -limit), limit)

@@ -1,4 +1,4 @@
-"""Hashes where sequences would need luck: encodings at every limit, order, expiring fields, large hashes."""
+"""Hash cases that random sequences rarely reach: encoding limits, field order, field expiry, large hashes."""
 
 import pytest
 from differential.commands_hash import COMMANDS, FIELDS
@@ -13,7 +13,7 @@ CHANGES = [
     *["HSET", "HSET", "HMSET", "HSETNX", "HDEL", "HINCRBY", "HINCRBYFLOAT", "HSETEX", "HSETEX", "HGETEX"],
     *["HGETDEL", "HEXPIRE", "HPEXPIREAT", "HPERSIST"],
 ]
-# All on one or two keys, so that a hash lives through many changes.
+# Use only two keys, so that each hash goes through many changes.
 changes = st.one_of([COMMANDS[name] for name in CHANGES]).map(
     lambda argv: (argv[0], b"a" if argv[1] != b"b" else b"b", *argv[2:])
 )

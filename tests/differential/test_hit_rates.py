@@ -1,4 +1,4 @@
-"""A full cache keeps as much of what is asked for as simulators of the same policies say."""
+"""The hit rate of a full cache matches reference simulators of the same eviction policies."""
 
 from collections.abc import Iterator
 from statistics import mean
@@ -24,9 +24,9 @@ S3_FIFO = {
     "one-hits": 47_594,
     "bursts": 65_977,
 }
-"""Hits of libcachesim 0.3.5, by ``scripts/bench hitrate --quick --only S3-FIFO``."""
+"""Hit counts of libcachesim 0.3.5, from ``scripts/bench hitrate --quick --only S3-FIFO``."""
 CAFFEINE = {"zipf-0.7": 42_293, "scans": 36_959, "bursts": 46_436}
-"""Hits of Caffeine 3.2.3, by ``scripts/bench hitrate --quick --only Caffeine``."""
+"""Hit counts of Caffeine 3.2.3, from ``scripts/bench hitrate --quick --only Caffeine``."""
 
 
 @pytest.fixture(scope="module")
@@ -36,13 +36,13 @@ def traces() -> list[Trace]:
 
 @pytest.fixture(scope="module")
 def room_bytes(subject: Server, traces: list[Trace]) -> int:
-    """What ``ENTRIES`` keys take."""
+    """The memory used by ``ENTRIES`` keys."""
     return measure_capacity(connect(subject.port), subject.port, traces[0], ENTRIES)
 
 
 @pytest.fixture
 def cache(subject: Server) -> Iterator[Connection]:
-    """A node that has no limit again afterwards."""
+    """A connection to the node. The memory limit is removed after the test."""
     connection = connect(subject.port)
     yield connection
     reset_server(connection)

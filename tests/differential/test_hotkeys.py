@@ -1,4 +1,4 @@
-"""HOTKEYS answers as on Redis 8.8, but for the times."""
+"""HOTKEYS replies match Redis 8.8, except for timings."""
 
 from collections.abc import Iterator
 
@@ -42,7 +42,7 @@ def exchange(server: Server, commands: list[Argv], resp: int) -> list[Frame]:
 
 @pytest.fixture(scope="module")
 def redis(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
-    """One that never had a replica: Redis counts what it writes for these as well."""
+    """A Redis that never had a replica, because Redis also counts the bytes that it writes for replicas."""
     server = start_redis(tmp_path_factory.mktemp("redis"), redis_88_program())
     yield server
     server.stop()
@@ -50,7 +50,7 @@ def redis(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
 
 @pytest.fixture
 def servers(subject: Server, redis: Server) -> Iterator[tuple[Server, Server]]:
-    """Both, without a session before and afterwards."""
+    """Both servers, with HOTKEYS tracking stopped and reset before and after the test."""
     both = subject, redis
     end = [(b"HOTKEYS", b"STOP"), (b"HOTKEYS", b"RESET"), (b"FLUSHALL",)]
     for server in both:
@@ -71,7 +71,7 @@ def test_wrong_words_give_the_same_errors(servers: tuple[Server, Server]) -> Non
 @pytest.mark.parametrize("resp", [2, 3])
 @pytest.mark.parametrize("words", ["2 cpu NET", "1 net count 2", "2 gpu net", "1 cpu duration 1000"])
 def test_sessions_count_the_same(servers: tuple[Server, Server], resp: int, words: str) -> None:
-    """Replies are equal from the first to the last, and GET has the same fields in the same order."""
+    """All replies are equal, and HOTKEYS GET has the same fields in the same order."""
     commands: list[Argv] = [
         (b"HOTKEYS", b"GET"),
         (b"HOTKEYS", b"STOP"),
@@ -102,7 +102,7 @@ def test_sessions_count_the_same(servers: tuple[Server, Server], resp: int, word
 
 
 def without_times(reply: Frame) -> list[object]:
-    """The fields of HOTKEYS GET in their order, with the values that two servers share."""
+    """Return the fields of HOTKEYS GET in order, with each timing value replaced by its RESP type."""
     (fields,) = reply
     said: list[object] = [reply.head, fields.head]
     for name, value in zip(fields.items[::2], fields.items[1::2], strict=True):

@@ -1,4 +1,4 @@
-"""HyperLogLogs of all sizes hold the same bytes and count the same."""
+"""HyperLogLogs of all sizes have the same bytes and cardinality as on Valkey."""
 
 import itertools
 import random
@@ -85,7 +85,7 @@ def test_the_self_test_passes_and_a_log_is_seen_from_the_inside(pair: Pair) -> N
 
 
 def test_counting_waits_for_the_end_of_a_pause_of_writes(pair: Pair) -> None:
-    """The number that is remembered is replicated, and so are messages."""
+    """Both count as writes: the cached cardinality is replicated, and so are published messages."""
     check_conversation(
         pair,
         [

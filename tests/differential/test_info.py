@@ -1,4 +1,4 @@
-"""INFO has the fields that clients, redis-cli and exporters read, with values of Valkey's kinds."""
+"""INFO has the fields that clients, redis-cli and exporters read, in the same formats as Valkey."""
 
 import re
 from collections.abc import Mapping
@@ -23,7 +23,7 @@ FIELDS_READ_BY_CLIENTS: Mapping[str, str] = {
 
 
 def _info(server: Server, *sections: bytes) -> dict[str, dict[str, str]]:
-    """INFO by section in lower case and field."""
+    """Return the INFO fields, keyed by lowercase section name and then by field name."""
     with server.connect() as wire:
         text = wire.call(b"INFO", *sections).text.decode()
     found: dict[str, dict[str, str]] = {}
@@ -91,7 +91,7 @@ def test_info_counts_hits_misses_and_connections_like_valkey(pair: Pair) -> None
 
 
 def _kind(value: str) -> str:
-    """What sort of text this is: a number, a number with a unit, or a word."""
+    """Classify a value as an ID, a number, a size with a unit, or a word."""
     for kind, pattern in (("id", r"[0-9a-f]{40}"), ("number", r"-?\d+(\.\d+)?"), ("size", r"[\d.]+[BKMGT]")):
         if re.fullmatch(pattern, value):
             return kind

@@ -1,4 +1,6 @@
-"""Whether a list is a listpack or a quicklist, after every step and with every way of limiting its nodes."""
+"""The list encoding (listpack or quicklist) matches Valkey after every change, for each kind of node size
+limit.
+"""
 
 import pytest
 from differential.commands_list import COMMANDS
@@ -9,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 CHANGES = ["LPUSH", "RPUSH", "LPOP", "RPOP", "LSET", "LTRIM", "LREM", "LINSERT", "LMOVE", "RPUSH", "LPUSH"]
-# All on one or two keys, so that a list lives through many changes.
+# Use only two keys, so that each list goes through many changes.
 changes = st.one_of([COMMANDS[name] for name in CHANGES]).map(
     lambda argv: (argv[0], b"a" if argv[1] != b"b" else b"b", *argv[2:])
 )

@@ -1,4 +1,4 @@
-"""With ``allkeys-lrm``, what counts as a change of a key is what counts as one in Redis 8.8."""
+"""Under ``allkeys-lrm``, the same commands count as modifying a key as in Redis 8.8."""
 
 from collections.abc import Iterator
 
@@ -25,7 +25,7 @@ COMMANDS = {
 
 @pytest.fixture
 def lrm(subject: Server, redis_88: Server) -> Iterator[list[Wire]]:
-    """A connection to either server, with the policy."""
+    """Connections to both servers, with ``maxmemory-policy`` set to ``allkeys-lrm``."""
     with subject.connect() as ours, redis_88.connect() as theirs:
         for wire in (ours, theirs):
             wire.exchange([(b"FLUSHALL",), (b"CONFIG", b"SET", b"maxmemory-policy", b"allkeys-lrm")])
@@ -35,7 +35,7 @@ def lrm(subject: Server, redis_88: Server) -> Iterator[list[Wire]]:
 
 
 def _is_changed(wire: Wire, value: bytes, command: bytes) -> bool:
-    """Whether a command lets a key count as changed just now that was not for long."""
+    """Return whether the command resets the idle time of a key that has been idle for ``IDLE_S``."""
     wire.exchange([(b"FLUSHALL",), VALUES[value]])
     dump = wire.call(b"DUMP", b"of").payload[:-2]
     wire.call(b"RESTORE", b"key", b"0", dump, b"IDLETIME", b"%d" % IDLE_S)

@@ -1,4 +1,4 @@
-"""Memcached's protocol, answer by answer as memcached gives it."""
+"""The memcached text and meta protocols, compared reply by reply with a real memcached."""
 
 import random
 import re
@@ -19,14 +19,14 @@ COUNTERS_OF_STATS = re.compile(
     rb"STAT ((?:cmd|get|touch|delete|incr|decr|cas|store)_(?:(?!expired|flushed)\w)+ \d+)"
 )
 MEASURED = re.compile(rb"(la|cas|size)=\d+")
-"""What `metadump` says of a value, and depends on the time or the server."""
+"""Fields of `metadump` output that depend on the time or the server."""
 
 Wires = tuple[MemcachedWire, MemcachedWire]
 
 
 @contextmanager
 def both_served(*options: str) -> Iterator[Wires]:
-    """A node and memcached, with these options for the latter."""
+    """Start a node and a memcached, passing ``options`` to memcached, and yield a connection to each."""
     program = shutil.which("memcached")
     if program is None:
         pytest.skip("memcached is not installed (Debian: apt install memcached)")
@@ -45,13 +45,15 @@ def wires() -> Iterator[Wires]:
 
 @pytest.fixture
 def new_wires() -> Iterator[Wires]:
-    """Servers that nobody has used; memcached's lists have all values at once."""
+    """Connections to fresh servers. memcached's LRU maintainer is off, so its dumps list all items
+    immediately.
+    """
     with both_served("-o", "no_lru_maintainer") as pair:
         yield pair
 
 
 def text_request(rng: random.Random) -> str:
-    """Any request of the text protocol."""
+    """Generate a random text protocol request."""
     key = rng.choice(KEYS)
     value = rng.choice(("", "5", "41", "18446744073709551615", "text", "x" * 40_000))
     exptime = rng.choice((0, 0, 0, 1_000, 2_592_000, 2_592_001, -1))
@@ -76,7 +78,7 @@ def text_request(rng: random.Random) -> str:
 
 
 def meta_request(rng: random.Random) -> str:
-    """Any request of the meta protocol."""
+    """Generate a random meta protocol request."""
     key, counter = rng.choice(KEYS), rng.choice(COUNTERS)
     value = rng.choice(("", "5", "41", "text"))
 

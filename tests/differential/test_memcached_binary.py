@@ -130,11 +130,11 @@ def store(opcode: Op, key: bytes, value: bytes) -> Request:
 
 
 def generated_request(rng: random.Random) -> Request:
-    """Any valid request whose responses do not depend on the server's version."""
+    """Generate a valid request whose responses do not depend on the server version."""
     key, counter = rng.choice(KEYS), rng.choice(COUNTERS)
     any_key = rng.choice((key, key, counter))
     value = rng.choice((b"", b"5", b"text\r\n", b"x" * 40_000))
-    # The last is a Unix time in the past.
+    # The last value exceeds 30 days, so it is a Unix timestamp, and in the past.
     exptime = struct.pack(">I", rng.choice((0, 0, 0, 1_000, 2_592_000, 2_592_001)))
     flags = struct.pack(">I", rng.choice((0, 1, 0xFFFF_FFFF)))
     cas = rng.choice((0, 0, 0, None, None, NEVER_A_TOKEN))
@@ -258,7 +258,7 @@ def test_client_over_the_connection_limit_gets_a_binary_error() -> None:
         engine.open_plain_port()
         address = listener.getsockname()
         with socket.create_connection(address), socket.create_connection(address) as refused:
-            # The engine accepts only while it is turned, so the request is there before that.
+            # The engine accepts connections only inside `turn`, so the request arrives before the accept.
             refused.sendall(Request(Op.VERSION).encode())
 
             def is_answered() -> bool:

@@ -1,4 +1,4 @@
-"""Commands that Redis 8 has and Valkey 9.1 has not, as redis-py sends them; Redis 8.8 passes these tests."""
+"""Redis 8 commands that Valkey 9.1 lacks, called through redis-py. The tests also run against Redis 8.8."""
 
 from collections.abc import Iterator
 from typing import Any
@@ -10,14 +10,14 @@ from differential.server import Server
 
 @pytest.fixture(params=["subject", "redis_88"])
 def server(request: pytest.FixtureRequest) -> Server:
-    """A node, and Redis 8.8."""
+    """The server to test: a pycluster node or Redis 8.8."""
     server: Server = request.getfixturevalue(request.param)
     return server
 
 
 @pytest.fixture(params=[2, 3], ids=["resp2", "resp3"])
 def client(server: Server, request: pytest.FixtureRequest) -> Iterator[Any]:
-    """A client of an empty server."""
+    """A redis-py client connected to a flushed server."""
     with redis.Redis(port=server.port, protocol=request.param, decode_responses=True) as client:
         client.flushall()
         yield client

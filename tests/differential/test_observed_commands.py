@@ -1,4 +1,4 @@
-"""MONITOR and the slow log show what Valkey's show, and no secret that Valkey's hide."""
+"""MONITOR and the slow log match Valkey's output and redact the same secrets."""
 
 import shlex
 from collections.abc import Iterator, Sequence
@@ -39,7 +39,7 @@ COMMANDS = """
 
 @pytest.fixture
 def logging_pair(pair: Pair) -> Iterator[Pair]:
-    """Both, with every command in the slow log."""
+    """Both servers, configured to record every command in the slow log."""
     pair.reset()
     for server in pair.servers:
         with server.connect() as wire:
@@ -61,7 +61,11 @@ def test_commands_with_secrets_and_scripts_are_shown_as_in_valkey(logging_pair: 
 
 
 def _seen(server: Server, commands: Sequence[Argv]) -> tuple[list[str], list[tuple[str, bool, bytes]]]:
-    """What MONITOR shows, a script's own commands after ``lua``, and the slow log with whose they are."""
+    """Run the commands and return the MONITOR lines and the slow log entries.
+
+    MONITOR lines for commands called by a script are prefixed with ``lua``. Each slow log entry has the
+    command, whether it came from this client's address, and the client name.
+    """
     with server.connect() as monitor, server.connect() as client:
         monitor.call(b"MONITOR")
         client.call(b"CLIENT", b"SETNAME", b"me")
@@ -102,7 +106,7 @@ def test_what_scripts_call_is_counted_as_in_valkey(pair: Pair, script: str) -> N
 
 
 def _counted(server: Server, script: bytes) -> dict[str, str]:
-    """Calls and errors of a script that may use one key, without the time that they took."""
+    """Run a script as a user limited to one key, and return commandstats and errorstats without timings."""
     with server.connect() as admin, server.connect() as client:
         admin.call(b"RPUSH", b"list", b"x")
         admin.call(b"ACL", b"SETUSER", b"ada", b"on", b"nopass", b"+@all", b"~list")
@@ -120,7 +124,7 @@ def _counted(server: Server, script: bytes) -> dict[str, str]:
 
 
 def test_the_same_settings_are_secret(logging_pair: Pair) -> None:
-    """Nothing is set, as there is a name that is none: the log has the words all the same."""
+    """Each CONFIG SET includes an unknown setting, so it changes nothing but is still logged."""
     names = [_settings(server) for server in logging_pair.servers]
     known = sorted(names[0] & names[1])
     assert len(known) > 200

@@ -1,6 +1,6 @@
-"""Slots whose keys are moved one by one, beside a real cluster: who serves what, and where others are sent.
+"""Routing and redirects for migrating and importing slots, compared with a real Valkey cluster.
 
-Two slots are on their way between two primaries, one in each direction, and the first primary has a replica.
+Two slots are being migrated between two primaries, one in each direction. The first primary has a replica.
 """
 
 import re
@@ -14,14 +14,14 @@ from differential.wire import Argv, Wire
 from support.waiting import wait_until
 
 LEAVES, COMES = "b", "c"
-"""Hash tags of slots 3300 and 7365: as the first primary sees it, one leaves and one comes."""
+"""Hash tags of slots 3300 and 7365. The first primary is migrating the former and importing the latter."""
 SLOTS = {LEAVES: 3_300, COMES: 7_365}
 NODES = ("first", "second", "replica")
 
 PRELUDES = ("", "ASKING", "READONLY", "READONLY|ASKING")
-# `+` is the tag. Here and there are keys of the first and of the second primary; the others are nowhere at
-# first. A replica is asked before the primaries, so that nothing has been written yet. The slots of f and j
-# are the first primary's.
+# `+` stands for the hash tag. The key "here" is on the first primary and "there" on the second; other keys do
+# not exist initially. The replica is queried first, before anything has been written. The first primary owns
+# the slots of f and j.
 REQUESTS = """
     GET +here
     GET +there
@@ -74,7 +74,7 @@ REQUESTS = """
 
 
 def requests() -> Iterator[tuple[int, str]]:
-    """Each request in each way, by the index of the node that it goes to."""
+    """Yield every combination of request, slot and prelude, with the index of the target node."""
     lines = [line.strip() for line in REQUESTS.strip().splitlines()]
     for index in (2, 0, 1):
         for tag, slot in SLOTS.items():
@@ -85,7 +85,7 @@ def requests() -> Iterator[tuple[int, str]]:
 
 
 def replies(ports: Sequence[int]) -> dict[str, list[bytes]]:
-    """What the nodes answer to all requests, with names in the place of ports."""
+    """Send all requests and return the replies, with ports replaced by node names."""
     names = {str(port).encode(): name.encode() for port, name in zip(ports, NODES, strict=False)}
     answers = {}
     for index, text in requests():
@@ -99,12 +99,12 @@ def replies(ports: Sequence[int]) -> dict[str, list[bytes]]:
 
 
 def argv_of(command: str) -> Argv:
-    """A command's words; ``""`` is the empty one, and ``_`` a space."""
+    """Split a command line into arguments. ``""`` stands for the empty string and ``_`` for a space."""
     return tuple(b"" if word == '""' else word.replace("_", " ").encode() for word in command.split())
 
 
 def store(port: int, *keys: str) -> None:
-    """Store keys at a node, be their slots open or its own."""
+    """Store keys on a node that owns or is importing their slots."""
     with Wire(port) as wire:
         for key in keys:
             answers = wire.exchange([(b"ASKING",), (b"SET", key.encode(), b"1")])
@@ -112,13 +112,13 @@ def store(port: int, *keys: str) -> None:
 
 
 def serves(address: tuple[str, int]) -> bool:
-    """Whether a Valkey server thinks that its cluster is well."""
+    """Return whether a Valkey server reports ``cluster_state:ok``."""
     return b"cluster_state:ok" in ask(address, "CLUSTER", "INFO")
 
 
 @pytest.fixture
 def valkey_ports() -> Iterator[list[int]]:
-    """A real cluster."""
+    """Start a Valkey cluster with both migrations in progress and yield its ports."""
     cluster = ValkeyCluster()
     try:
         first, second, _, replica = cluster.servers
@@ -138,7 +138,7 @@ def valkey_ports() -> Iterator[list[int]]:
 
 @pytest.fixture
 def ports() -> Iterator[list[int]]:
-    """Engines that have been told the same."""
+    """Start pycluster engines with the same topology and keys, and yield their ports."""
     with Engines(3) as engines:
         for port, place in zip(engines.ports, ("here", "there", "here"), strict=True):
             store(port, "{b}" + place, "{c}" + place)

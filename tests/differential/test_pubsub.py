@@ -1,4 +1,4 @@
-"""Subscribers receive the same from pycluster as from Valkey."""
+"""Subscribers receive the same messages from pycluster as from Valkey."""
 
 import pytest
 from differential.conversations import check_conversation
@@ -129,7 +129,7 @@ CONVERSATIONS = {
 @pytest.mark.parametrize("resp", [2, 3])
 @pytest.mark.parametrize("name", CONVERSATIONS)
 def test_messages_go_the_same_way(pair: Pair, name: str, resp: int) -> None:
-    # HELLO's reply names the server; what it does to the connection shows in what follows.
+    # The HELLO reply contains the server name, so only its effect on later replies is compared.
     check_conversation(pair, CONVERSATIONS[name], resp=resp, unshown={"HELLO"})
 
 
@@ -174,13 +174,14 @@ def test_any_subscriptions_receive_the_same(
 def received(
     server: Server, steps: list[tuple[int, Argv]], protocols: tuple[int, ...]
 ) -> list[list[list[bytes]]]:
-    """What each client has received after each step, in an order of its own."""
+    """Run the steps and return the frames that each client received after each step, sorted."""
     wires = [server.connect(resp=resp) for resp in protocols]
     try:
         all_received = []
         for number, (client, argv) in enumerate(steps):
             wires[client].send_raw(_encode(argv))
-            # The one that acts is asked first: once it is answered, the others have been sent their part.
+            # Ping the acting client first: once it has its reply, the messages for the other clients have
+            # been sent.
             others = [wire for wire in wires if wire is not wires[client]]
             all_received.append([_until_pong(wire, b"%d" % number) for wire in [wires[client], *others]])
         return all_received
@@ -207,7 +208,10 @@ def _is_pong(frame: Frame, token: bytes) -> bool:
 
 
 def _parts(frame: Frame) -> list[bytes]:
-    """A frame whole, or name and count apart where many are confirmed in the order of a hash table."""
+    """Return the raw frame, but split an unsubscribe confirmation into channel and count.
+
+    Several confirmations arrive in hash table order, so the pairing of channels and counts is arbitrary.
+    """
     if len(frame.items) == 3 and frame.items[0].text.endswith(b"unsubscribe"):
         return [frame.items[0].raw + frame.items[1].raw, frame.items[0].raw + frame.items[2].raw]
     return [frame.raw]

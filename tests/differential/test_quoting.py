@@ -1,4 +1,4 @@
-"""Errors that quote a client's words: NULs, line breaks, bytes of no encoding, long words."""
+"""Errors that quote client arguments containing NULs, line breaks, invalid UTF-8 or very long strings."""
 
 import pytest
 from differential.pair import Pair
@@ -14,7 +14,7 @@ SETUP: list[Argv] = [
 
 
 def _quoting(word: bytes) -> list[Argv]:
-    """Commands that refuse this word, wherever it stands."""
+    """Return commands that reject ``word`` as an argument, in various positions."""
     return [
         (word,),
         (word, b"argument"),

@@ -1,4 +1,4 @@
-"""Files and payloads of real servers, loaded here: every key is what it was there."""
+"""pycluster loads RDB files and DUMP payloads from Redis and Valkey with every key intact."""
 
 import shutil
 import subprocess
@@ -84,7 +84,7 @@ FIELDS: list[Argv] = [
     (b"HSET", b"hash with times", b"a", b"1", b"b", b"2"),
     (b"HPEXPIREAT", b"hash with times", LATER_MS, b"FIELDS", b"1", b"b"),
 ]
-# All that can be asked about a key of a type, but not in the order of a hash table.
+# The queries that describe a key of each type. None of them depends on hash table order.
 QUESTIONS: Mapping[bytes, list[Callable[[bytes], Argv]]] = {
     b"string": [lambda key: (b"GET", key)],
     b"list": [lambda key: (b"LRANGE", key, b"0", b"-1"), lambda key: (b"LLEN", key)],
@@ -107,7 +107,7 @@ def _keys(wire: Wire) -> list[bytes]:
 
 
 def _describe(wire: Wire, key: bytes) -> list[object]:
-    """Everything about a key."""
+    """Return the type, encoding, expiry and contents of a key."""
     kind = wire.call(b"TYPE", key).text
     answers: list[object] = [
         kind,
@@ -120,7 +120,7 @@ def _describe(wire: Wire, key: bytes) -> list[object]:
         names = sorted(zip(fields[::2], fields[1::2], strict=True), key=lambda pair: pair[0].text)
         answers += [(name.text, value.text) for name, value in names]
     if kind == b"stream":
-        # Without the time since they were delivered, which goes on.
+        # Omit the idle time, which keeps increasing.
         pending = wire.call(b"XPENDING", key, b"group", b"-", b"+", b"100")
         answers += [(entry.items[0].text, entry.items[1].text, entry.items[3].raw) for entry in pending.items]
     return answers
@@ -145,7 +145,7 @@ def _check_same(one: Wire, other: Wire) -> None:
 
 @pytest.fixture(params=["Valkey", "Valkey without compression", "Redis"])
 def filled(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Server]:
-    """A server with keys of every type and encoding."""
+    """A Valkey or Redis server populated with keys of every type and encoding."""
     if request.param == "Redis":
         installed("redis-server")
         server = start_redis(tmp_path)
@@ -163,7 +163,9 @@ def filled(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Server]:
 
 @pytest.fixture
 def again(filled: Server, tmp_path: Path) -> Iterator[Server]:
-    """Valkey with what it loads from the file of the other: what encodings become today."""
+    """A Valkey server that has loaded the RDB file of ``filled``, as the reference for encodings after a
+    load.
+    """
     with filled.connect() as wire:
         assert wire.call(b"SAVE").raw == b"+OK\r\n"
     folder = tmp_path / "again"
@@ -178,7 +180,7 @@ def test_a_saved_file_is_loaded_at_the_start(again: Server, tmp_path: Path) -> N
     subject = start_subject(tmp_path, enable_debug_command="yes")
     try:
         with again.connect() as there, subject.connect() as here:
-            # The server has answered PING, which it refuses while it loads.
+            # The server has replied to PING, so it has finished loading.
             info = here.call(b"INFO", b"persistence").text
             assert b"loading:0" in info
             assert b"rdb_last_load_keys_expired:0" in info
@@ -205,7 +207,7 @@ def test_payloads_are_restored(filled: Server, again: Server, subject: Server) -
             assert here.call(b"RESTORE", key, ttl, payload, b"ABSTTL").raw == b"+OK\r\n", key
             assert here.call(b"RESTORE", key, b"0", payload).raw.startswith(b"-BUSYKEY")
             assert _describe(here, key) == _describe(there, key), key
-            # A payload that is damaged anywhere is refused, and the key stays as it is.
+            # Corruption at any position is rejected and leaves the key unchanged.
             for place in range(0, len(payload), max(1, len(payload) // 20)):
                 damaged = payload[:place] + bytes([payload[place] ^ 1]) + payload[place + 1 :]
                 reply = here.call(b"RESTORE", key, b"0", damaged, b"REPLACE")

@@ -1,4 +1,4 @@
-"""What Redis 8 has about streams and Valkey has not: a node answers as Redis 8.8 does, and follows it."""
+"""Redis 8 stream features that Valkey lacks: a node replies like Redis 8.8 and can replicate from it."""
 
 import re
 from collections.abc import Iterator
@@ -304,7 +304,7 @@ _GIVEN_ID = re.compile(rb"\d{13}-\d+")
 
 @pytest.fixture(scope="module")
 def pair(subject: Server, redis_88: Server) -> Pair:
-    """A node and Redis 8.8."""
+    """A pycluster node paired with Redis 8.8."""
     return Pair(subject, redis_88, load_rules())
 
 
@@ -359,7 +359,7 @@ def test_a_consumer_that_waits_claims_the_same(pair: Pair, name: str) -> None:
 
 
 def _with_numbered_ids(replies: list[Frame]) -> list[Frame]:
-    """The replies with numbers, from 1 on, for the ids that the server has made from its clock."""
+    """Replace clock-generated entry IDs in the replies by sequence numbers starting at 1."""
     known: dict[bytes, bytes] = {}
 
     def numbered(frame: Frame) -> Frame:
@@ -371,12 +371,12 @@ def _with_numbered_ids(replies: list[Frame]) -> list[Frame]:
 
 
 NOT_REPLICATED = re.compile("MINID ~|^XREADGROUP .* 0$|^CONFIG SET|^XIDMPRECORD s me 1 1-1")
-"""What Redis 8.8 replicates otherwise than it has done it, or not at all; and an id that is too old."""
+"""Commands that Redis 8.8 replicates with a different effect or not at all, plus one whose ID is too old."""
 
 
 @pytest.fixture(scope="module")
 def follower(redis_88: Server, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
-    """A node that is a replica of Redis 8.8."""
+    """A pycluster node that replicates from Redis 8.8."""
     folder = tmp_path_factory.mktemp("follower")
     server = start_subject(folder, replicaof=f"127.0.0.1 {redis_88.port}")
     try:
@@ -406,13 +406,15 @@ def test_a_node_follows_redis_8(redis_88: Server, follower: Server, name: str) -
 
 
 def _questions(wire: Wire, key: bytes) -> list[Argv]:
-    """All that can be asked about a stream, but for what a replica has of its own."""
+    """Return the queries that describe a stream, except for state that is local to a replica."""
     groups = [group.items[1].text for group in wire.call(b"XINFO", b"GROUPS", key)]
     pending = [(b"XPENDING", key, group, b"-", b"+", b"100") for group in groups]
     return [(b"XRANGE", key, b"-", b"+"), (b"XINFO", b"STREAM", key), *pending]
 
 
 def _without_blocks(about: Frame) -> Frame:
-    """A reply to XINFO STREAM without the sizes of the tree: blocks are cut by each node."""
+    """Remove the radix tree sizes from an XINFO STREAM reply, because each server splits blocks
+    independently.
+    """
     names = [item.text for item in about.items[::2]]
     return Frame(about.head, b"", about.items[6:]) if b"radix-tree-keys" in names else about

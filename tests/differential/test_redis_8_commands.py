@@ -1,4 +1,4 @@
-"""Generated string commands of Redis 8 answer and store the same on pycluster and on Redis 8.8."""
+"""Generated Redis 8 string commands produce the same replies and data on pycluster and Redis 8.8."""
 
 from collections.abc import Sequence
 
@@ -19,7 +19,7 @@ SEQUENCE_COMMANDS_MAX = 25
 
 @pytest.fixture(scope="module")
 def newer_pair(subject: Server, redis_88: Server) -> Pair:
-    """Pycluster beside Redis 8.8, which embeds strings up to another length than Valkey."""
+    """pycluster paired with Redis 8.8, whose embstr length limit differs from Valkey's."""
     rules = Rules({**load_rules().by_command, b"OBJECT ENCODING": by_type})
     return Pair(subject, redis_88, rules)
 

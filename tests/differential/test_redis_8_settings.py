@@ -1,4 +1,6 @@
-"""Configurations that people have for Redis 8.8 are taken: no setting or rule of it is unknown here."""
+"""Existing Redis 8.8 configurations are accepted: pycluster recognizes all of their settings and ACL
+rules.
+"""
 
 import re
 from pathlib import Path
@@ -10,7 +12,7 @@ from pycluster.runtime.redis_conf import ConfigFileError, format_line
 from pycluster.server.configuration import Configuration
 
 NO_LINES = {"replicaof", "slaveof"}
-"""Where there is nothing to say, Redis wants no line of these either."""
+"""Settings that must be omitted from the file when they are empty, in Redis too."""
 
 
 def test_every_setting_of_redis_8_is_read_with_its_value(redis_88: Server, tmp_path: Path) -> None:
@@ -31,7 +33,7 @@ def test_every_word_that_redis_8_lists_for_a_setting_is_read(redis_88: Server, t
     listed = {}
     with redis_88.connect() as wire:
         for name in [item.text for item in wire.call(b"CONFIG", b"GET", b"*")][::2]:
-            # The second one is always wrong, so that nothing is changed.
+            # The second setting is always invalid, so nothing changes.
             error = wire.call(b"CONFIG", b"SET", name, b"no-such-word", b"hz", b"x").text.decode()
             if found := re.search("must be one of the following: (.+)", error):
                 listed[name.decode()] = found[1].split(", ")

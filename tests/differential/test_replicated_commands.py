@@ -1,4 +1,4 @@
-"""pycluster replicates the same commands as Valkey, in the same words."""
+"""pycluster propagates the same commands to replicas as Valkey, with the same arguments."""
 
 import re
 from collections.abc import Iterator
@@ -160,19 +160,20 @@ CONVERSATIONS = {
 
 @pytest.fixture(scope="module")
 def subject(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
-    """A pycluster node."""
+    """A pycluster node with active expiry disabled."""
     yield from _serving(start_subject(tmp_path_factory.mktemp("subject"), enable_debug_command="yes"))
 
 
 @pytest.fixture(scope="module")
 def oracle(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
-    """Valkey 9.1."""
+    """Valkey 9.1 with active expiry disabled."""
     yield from _serving(start_oracle(tmp_path_factory.mktemp("oracle"), enable_debug_command="yes"))
 
 
 def _serving(server: Server) -> Iterator[Server]:
     try:
-        # When it removes what is over, and replicates that, would be up to the server and the machine's load.
+        # The timing of active expiry, and of its replication, would depend on the server and the machine's
+        # load.
         with server.connect() as wire:
             assert wire.call(b"DEBUG", b"SET-ACTIVE-EXPIRE", b"0").raw == b"+OK\r\n"
         yield server
@@ -182,13 +183,13 @@ def _serving(server: Server) -> Iterator[Server]:
 
 @pytest.fixture(scope="module")
 def followers(subject: Server, oracle: Server) -> Iterator[tuple[Follower, Follower]]:
-    """A replica of pycluster and one of Valkey."""
+    """A fake replica of pycluster and one of Valkey."""
     with Follower(subject) as ours, Follower(oracle) as theirs:
         yield ours, theirs
 
 
 def has_same_words(ours: list[bytes], theirs: list[bytes]) -> bool:
-    """Whether two commands are the same but for times that lie close together."""
+    """Return whether two commands are equal, allowing timestamps to differ by ``TIME_TOLERANCE_MS``."""
     if len(ours) != len(theirs):
         return False
     for mine, other in zip(ours, theirs, strict=True):

@@ -1,4 +1,4 @@
-"""Files that a node saves: Redis and Valkey load them, and nothing that goes wrong leaves half of one."""
+"""RDB files saved by a node load in Redis and Valkey, and a failed save never leaves a partial file."""
 
 import math
 import resource
@@ -18,7 +18,7 @@ FAR_MS = b"4102444800000"
 
 
 def words(count: int, prefix: str = "") -> list[bytes]:
-    """Different strings: integers of all sizes, short and long texts, and some that compress well."""
+    """Return distinct strings: integers of all sizes, short and long text, and some that compress well."""
     made = [
         str(7**index).encode() if index % 3 else f"{prefix}text {index} ".encode() * (index % 40 + 1)
         for index in range(count)
@@ -27,7 +27,7 @@ def words(count: int, prefix: str = "") -> list[bytes]:
 
 
 def fill(wire: Wire) -> None:
-    """Values of every type and encoding, small and large, with and without expiry, in two databases."""
+    """Store small and large values of every type and encoding, with and without expiry, in two databases."""
     calls: list[tuple[bytes, ...]] = [
         (b"SET", b"int", b"12345"),
         (b"SET", b"int64", b"-9223372036854775808"),
@@ -76,7 +76,7 @@ def fill(wire: Wire) -> None:
 
 
 def contents(wire: Wire, db: int) -> dict[bytes, tuple[object, ...]]:
-    """Every key with type, encoding, expiry and digest of its value."""
+    """Return the type, encoding, expiry and value digest of every key."""
     wire.call(b"SELECT", str(db).encode())
     found: dict[bytes, tuple[object, ...]] = {}
     for key in wire.call(b"KEYS", b"*"):
@@ -120,7 +120,7 @@ def test_redis_and_valkey_load_what_a_node_saves(node: Server, tmp_path: Path, c
                     expected = told_here
                     found = contents(wire, db)
                     if name == "redis":
-                        # It has no listpacks for lists and sets yet.
+                        # Ignore encodings: this Redis version has no listpack encoding for lists and sets.
                         found = {key: (*answers[:1], *answers[2:]) for key, answers in found.items()}
                         expected = {key: (*answers[:1], *answers[2:]) for key, answers in expected.items()}
                     different = [key for key in expected if found.get(key) != expected[key]]
@@ -176,12 +176,12 @@ def test_a_full_disk_refuses_writes_until_a_save_succeeds(tmp_path: Path) -> Non
         with server.connect() as wire:
             wire.call(b"DEBUG", b"POPULATE", b"20000", b"key", b"500")
             wire.call(b"CONFIG", b"SET", b"rdbcompression", b"no")
-            # What a full disk does to a file of this size, without a file system of its own.
+            # Simulate a full disk with a file size limit, which needs no separate file system.
             resource.prlimit(server.pid, resource.RLIMIT_FSIZE, (1 << 20, resource.RLIM_INFINITY))
             assert wire.call(b"SAVE").raw == b"-ERR\r\n"
             assert wire.call(b"SET", b"new", b"value").raw.startswith(b"-MISCONF ")
             assert wire.call(b"GET", b"new").is_null
-            # The thread that writes files removes what it could not finish, a moment later.
+            # The writer thread deletes the incomplete file asynchronously.
             wait_until(lambda: not list(tmp_path.glob("*.rdb")), "the end of the unfinished file")
             resource.prlimit(server.pid, resource.RLIMIT_FSIZE, (resource.RLIM_INFINITY,) * 2)
             assert wire.call(b"SAVE").raw == b"+OK\r\n"
@@ -208,12 +208,14 @@ def test_a_stop_saves_first_if_there_are_save_points(tmp_path: Path) -> None:
 def test_clients_hardly_notice_a_save(node: Server) -> None:
     with node.connect() as wire:
         wire.call(b"DEBUG", b"POPULATE", b"300000", b"key", b"100")
-        # A machine that is busy with other things keeps clients waiting too, but not during each save.
+        # Retry, because a busy machine also causes latency spikes, though not during every save.
         wait_until(lambda: _longest_wait_during_a_save(wire) < 0.1, "a save that nobody notices")
 
 
 def _longest_wait_during_a_save(wire: Wire) -> float:
-    """The time in seconds that the slowest of many SETs has taken; endless if there was no time for any."""
+    """Return the maximum SET latency during a BGSAVE in seconds, or infinity if the save finished before any
+    SET.
+    """
     wire.call(b"BGSAVE")
     longest_s, count = 0.0, 0
     while b"rdb_bgsave_in_progress:1" in wire.call(b"INFO", b"persistence").text:

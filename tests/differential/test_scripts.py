@@ -1,4 +1,4 @@
-"""Scripts do the same on pycluster and on Valkey, and fail with the same words."""
+"""Scripts return the same results and errors on pycluster and Valkey."""
 
 import os
 

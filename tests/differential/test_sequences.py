@@ -1,4 +1,6 @@
-"""Generated command sequences answer and store the same on pycluster and on Valkey, in RESP2 and in RESP3."""
+"""Generated command sequences produce the same replies and data on pycluster and Valkey, in RESP2 and
+RESP3.
+"""
 
 import os
 

@@ -1,4 +1,4 @@
-"""Sets where sequences would need luck: encodings at every limit, order, combinations, popping."""
+"""Set cases that random sequences rarely reach: encoding limits, member order, set operations and SPOP."""
 
 import itertools
 
@@ -19,7 +19,7 @@ KEYED = {b"SADD": 1, b"SREM": 1, b"SMOVE": 2}
 
 
 def _on_few_keys(argv: Argv) -> Argv:
-    """The same command on two or three keys only, so that a set lives through many changes."""
+    """Map the command's keys onto ``NAMES``, so that each set goes through many changes."""
     last = KEYED.get(argv[0], len(argv) - 1)
     renamed = [NAMES[sum(word) % len(NAMES)] for word in argv[1 : last + 1]]
     return (argv[0], *renamed, *argv[last + 1 :])

@@ -1,4 +1,4 @@
-"""Keys and values at the bounds of what is stored one way or another, and of what is stored at all."""
+"""Keys and values at encoding boundaries and at the size limits."""
 
 import itertools
 
@@ -9,7 +9,7 @@ from differential.wire import Argv
 KEY_LENGTHS = [0, 1, 7, 8, 31, 32, 63, 64, 127, 128, 254, 255, 256, 257, 4095, 4096, 65535, 65536, 100_000]
 VALUES = [b"", b"7", b"-9223372036854775808", b"x" * 20, b"x" * 44, b"x" * 100, b"x" * 33_000]
 BULK_BYTES_MAX = 1 << 20
-"""The least that ``proto-max-bulk-len`` can be set to."""
+"""The minimum value of ``proto-max-bulk-len``."""
 
 
 @pytest.mark.parametrize("resp", [2, 3])

@@ -1,4 +1,4 @@
-"""Cluster commands on a node that runs alone are refused in Valkey's words."""
+"""A standalone node rejects cluster commands with the same errors as Valkey."""
 
 import pytest
 from differential.pair import Pair

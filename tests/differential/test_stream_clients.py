@@ -1,4 +1,4 @@
-"""Several clients on one stream: those that wait are served, those that watch are notified, as on Valkey."""
+"""Blocked stream readers are woken, and WATCH is invalidated, by the same commands as on Valkey."""
 
 import pytest
 from differential.conversations import check_conversation

@@ -1,4 +1,6 @@
-"""Streams where sequences would need luck: nodes' limits, ids of the server's, what groups have read."""
+"""Stream cases that random sequences rarely reach: node limits, auto-generated IDs and group read
+counters.
+"""
 
 import itertools
 
@@ -12,7 +14,7 @@ steadily = settings(
     max_examples=40, derandomize=True, database=None, deadline=None, suppress_health_check=list(HealthCheck)
 )
 
-# Strings at the edges of a listpack's encodings: their bytes decide where a node ends.
+# Values at the listpack encoding boundaries. Their encoded size determines where a stream node ends.
 EDGES = [b"%d" % (sign * edge + step) for edge in (0, 128, 4096, 1 << 15, 1 << 23, 1 << 31, 1 << 63)
          for sign in (1, -1) for step in (-1, 0, 1)]  # fmt: skip
 LONG = [
@@ -96,7 +98,7 @@ def test_ids_that_the_server_makes_up(pair: Pair) -> None:
     commands: list[Argv] = []
     for last in (b"9000000000000-5", b"9000000000000-" + top, top + b"-5", top + b"-" + top, b"0-1", b"0-5"):
         for asked in (b"*", b"9000000000000-*", b"9000000000001-*", b"0-*", top + b"-*", b"9000000000000"):
-            # From ids in the past the next one is the time, and not the same on both servers.
+            # After an ID in the past, `*` uses the current time, which differs between the servers.
             if asked != b"*" or not last.startswith(b"0"):
                 commands += [
                     (b"DEL", b"s"),

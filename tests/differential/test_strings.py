@@ -1,4 +1,4 @@
-"""String commands where sequences would need luck: every length, float, subsequence and pattern."""
+"""String cases that random sequences rarely reach: boundary lengths, floats, LCS and glob patterns."""
 
 import itertools
 import random

@@ -1,4 +1,6 @@
-"""Clients that cache what they have read get Valkey's messages about changes, in the same order."""
+"""Client-side caching: tracking clients get the same invalidation messages as on Valkey, in the same
+order.
+"""
 
 from pathlib import Path
 

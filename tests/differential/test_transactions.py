@@ -1,10 +1,10 @@
-"""Transactions of several clients go the same way on pycluster and on Valkey."""
+"""Transactions involving several clients behave the same on pycluster and Valkey."""
 
 import pytest
 from differential.conversations import check_conversation
 from differential.pair import Pair
 
-# What another client does while a key is watched, and whether it was there before.
+# Commands that another client runs while the key is watched. Each is tested with and without an existing key.
 CHANGES = [
     "SET k 2",
     "DEL k",

@@ -1,4 +1,4 @@
-"""What the generated commands are made of: keys, values, numbers, patterns, and ways to get them wrong."""
+"""Building blocks for generated commands: keys, values, numbers, patterns and invalid variants."""
 
 import itertools
 from typing import TypeAlias
@@ -10,12 +10,12 @@ Words: TypeAlias = st.SearchStrategy[bytes]
 Commands: TypeAlias = st.SearchStrategy[Argv]
 Part: TypeAlias = "bytes | Words | Commands"
 
-# Few keys, so that commands meet each other's; the odd ones last, as a shrunk example should not need them.
+# Few keys, so that commands often share one. Unusual keys come last, so that shrinking avoids them.
 KEYS = [b"a", b"b", b"c", b"d", b"{a}1", b"", b"\x00", b"k\r\n\x00\xff", b"key " * 64]
 DATABASES = [b"0", b"1", b"15"]
 
-# Every edge of a 64-bit counter, of the shared small integers and of the encodings. Nothing between two
-# million and the 512 MB limit: as an offset it would only cost memory.
+# The boundaries of 64-bit counters, shared small integers and encodings. There is no value between two
+# million and the 512 MB limit, because as an offset it would only waste memory.
 INTEGERS = [
     b"0",
     b"1",
@@ -131,7 +131,7 @@ STRINGS = [
     b"m" * (1 << 20),
 ]
 
-# Deadlines lie far enough away that no run reaches them, and in the past, where the key goes at once.
+# Expiry times are either too far away for a test to reach, or in the past, which deletes the key immediately.
 RELATIVE_TIMES = [b"100000", b"1000000", b"100000000"]
 ABSOLUTE_TIMES_S = [b"4102444800", b"4102444801", b"5000000000", b"1", b"1000000"]
 ABSOLUTE_TIMES_MS = [b"4102444800000", b"4102444800001", b"5000000000000", b"1", b"1000000"]
@@ -184,7 +184,7 @@ floats: Words = st.sampled_from(FLOATS) | st.decimals(-1000, 1000, places=3).map
     lambda number: f"{number}".encode()
 )
 any_floats: Words = st.one_of(floats, floats, floats, st.sampled_from(NOT_FLOATS))
-# By index: hypothesis takes long over the descriptions of strategies that hold a megabyte.
+# Sample by index: Hypothesis is slow to build the repr of a strategy that contains a megabyte.
 strings: Words = st.sampled_from(range(len(STRINGS))).map(lambda index: STRINGS[index])
 values: Words = st.one_of(
     st.sampled_from(STRINGS[:6]),
@@ -211,33 +211,33 @@ junk: Words = st.one_of(
 
 
 def command(*parts: Part) -> Commands:
-    """A command from words, strategies of words and strategies of tuples of words."""
+    """Return a strategy that concatenates literal arguments, argument strategies and tuple strategies."""
     return st.tuples(*(st.just(part) if isinstance(part, bytes) else part for part in parts)).map(_flat)
 
 
 def some(words: Words, *, least: int = 1, most: int = 4) -> Commands:
-    """A few words, one after the other."""
+    """Return a strategy for ``least`` to ``most`` arguments."""
     return st.lists(words, min_size=least, max_size=most).map(tuple)
 
 
 def maybe(*parts: Part) -> Commands:
-    """Nothing, or all of the parts."""
+    """Return a strategy for either all of the parts or nothing."""
     return st.just(()) | command(*parts)
 
 
 def options(*choices: Commands, most: int = 3) -> Commands:
-    """Up to ``most`` options in any order, also repeated and contradicting ones."""
+    """Return a strategy for up to ``most`` options in any order, including repeated and conflicting ones."""
     return st.lists(st.one_of(*choices), max_size=most).map(_flat)
 
 
 def word(text: bytes) -> Commands:
-    """One fixed word as an option, now and then in other letters."""
+    """Return a strategy for a fixed keyword, in varying letter case."""
     return st.sampled_from([(text,), (text,), (text.lower(),), (text.title(),)])
 
 
 @st.composite
 def mangled(draw: st.DrawFn, commands: Commands) -> Argv:
-    """The same commands, now and then with an argument too few, too many or exchanged for another."""
+    """Draw a command and occasionally drop, add or replace an argument."""
     argv = draw(commands)
     kind = draw(_MANGLING)
     if kind == "drop":
@@ -264,9 +264,10 @@ def _flat(parts: "tuple[bytes | Argv, ...] | list[Argv]") -> Argv:
 
 
 def is_steady(argv: Argv) -> bool:
-    """Whether the replies do not depend on how fast the servers run: no deadline within the next minutes.
+    """Return whether the command is independent of timing, that is, sets no TTL that could expire during the
+    test.
 
-    Mangling moves numbers about, so this looks at every place where one could become a deadline.
+    Mangling shifts arguments, so this checks every position where a number could be read as a TTL.
     """
     name = argv[0].upper()
     for previous, argument in itertools.pairwise(argv):

@@ -1,4 +1,4 @@
-"""RESP replies as the bytes that came over the wire, so that two servers compare byte for byte."""
+"""A RESP client that keeps replies as raw bytes, so that two servers can be compared byte for byte."""
 
 import select
 import socket
@@ -17,12 +17,12 @@ _BULKS = frozenset(b"$!=")
 
 
 class WireError(Exception):
-    """The server broke the protocol or did not answer within ``REPLY_TIMEOUT_S``."""
+    """The server violated the protocol or did not reply within ``REPLY_TIMEOUT_S``."""
 
 
 @attrs.frozen
 class Frame:
-    """One RESP value: its first line and its payload, both with their CRLF, and the values it holds."""
+    """A RESP value: its header line and payload, each including its CRLF, and its nested values."""
 
     head: bytes
     payload: bytes = b""
@@ -40,7 +40,7 @@ class Frame:
 
     @property
     def is_error(self) -> bool:
-        """True for the simple error and the bulk error."""
+        """True for a simple error or a bulk error."""
         return self.kind in (b"-", b"!")
 
     @property
@@ -50,7 +50,7 @@ class Frame:
 
     @property
     def text(self) -> bytes:
-        """What a scalar says, without its framing."""
+        """The content of a scalar, without RESP framing."""
         return (self.payload or self.head[1:])[:-2]
 
     def __iter__(self) -> "Iterator[Frame]":
@@ -58,16 +58,16 @@ class Frame:
 
 
 CLOSED = Frame(b"<connection closed>\r\n")
-"""Stands for every reply that a closed connection did not give."""
+"""Placeholder for each reply that is missing because the connection closed."""
 
 
 class _IncompleteError(Exception):
-    """More bytes are needed."""
+    """The buffer does not yet contain a complete frame."""
 
 
 @attrs.define
 class FrameReader:
-    """Cuts a stream of bytes into frames; knows every RESP2 and RESP3 type."""
+    """Splits a byte stream into frames. Supports all RESP2 and RESP3 types."""
 
     _buffer: bytearray = attrs.field(factory=bytearray, init=False)
 
@@ -76,7 +76,9 @@ class FrameReader:
         self._buffer += received
 
     def next_frame(self) -> Frame | None:
-        """The next whole frame, None when more bytes are needed; raises WireError on what is no RESP."""
+        """Return the next complete frame, or None if more bytes are needed. Raises WireError on invalid
+        RESP.
+        """
         try:
             frame, end = self._frame_at(0)
         except _IncompleteError:
@@ -86,7 +88,7 @@ class FrameReader:
 
     @property
     def pending(self) -> bytes:
-        """Received bytes that make no whole frame yet."""
+        """Received bytes that have not been returned as a frame yet."""
         return bytes(self._buffer)
 
     def _frame_at(self, start: int) -> tuple[Frame, int]:
@@ -124,13 +126,13 @@ def _length(head: bytes) -> int:
 
 
 def encode(argv: Iterable[bytes]) -> bytes:
-    """A command as an array of bulk strings."""
+    """Encode a command as a RESP array of bulk strings."""
     parts = list(argv)
     return b"".join([b"*%d\r\n" % len(parts), *(b"$%d\r\n%s\r\n" % (len(part), part) for part in parts)])
 
 
 class Wire:
-    """One client connection; sends while it receives, so neither side can block the other for ever."""
+    """A client connection that reads while it writes, so that large pipelines cannot deadlock."""
 
     def __init__(self, port: int, *, resp: int = 2) -> None:
         self._socket = socket.create_connection(("127.0.0.1", port), timeout=REPLY_TIMEOUT_S)
@@ -154,22 +156,22 @@ class Wire:
         self._socket.close()
 
     def fileno(self) -> int:
-        """The socket's descriptor."""
+        """Return the socket's file descriptor."""
         return self._socket.fileno()
 
     def call(self, *argv: bytes) -> Frame:
-        """Send one command and wait for its reply; ``CLOSED`` when the server hung up instead."""
+        """Send a command and return its reply, or ``CLOSED`` if the server closed the connection."""
         return self.exchange([argv])[0]
 
     def exchange(self, commands: Sequence[Argv]) -> list[Frame]:
-        """Pipeline commands; as many frames as commands, ``CLOSED`` in place of those that never came.
+        """Pipeline commands and return one frame per command, with ``CLOSED`` for each missing reply.
 
-        RESP3 pushes are collected in ``pushes`` and are no replies.
+        RESP3 pushes do not count as replies and are collected in ``pushes``.
         """
         return self.exchange_raw(b"".join(map(encode, commands)), len(commands))
 
     def exchange_raw(self, request: bytes, reply_count: int) -> list[Frame]:
-        """The same for bytes that need not be a well-formed request."""
+        """Like ``exchange``, but send raw bytes, which may be malformed."""
         frames: list[Frame] = []
         unsent = memoryview(request)
         deadline_s = time.monotonic() + REPLY_TIMEOUT_S
@@ -182,7 +184,7 @@ class Wire:
         return frames + [CLOSED] * (reply_count - len(frames))
 
     def frames(self, count: int) -> list[Frame]:
-        """The next frames as they come, RESP3 pushes among them; ``CLOSED`` for those that never came."""
+        """Read the next ``count`` frames, including RESP3 pushes, with ``CLOSED`` for each missing one."""
         frames: list[Frame] = []
         deadline_s = time.monotonic() + REPLY_TIMEOUT_S
         while len(frames) < count:
@@ -195,21 +197,21 @@ class Wire:
         return frames
 
     def send_raw(self, request: bytes) -> None:
-        """Send bytes without waiting for an answer."""
+        """Send bytes without waiting for a reply."""
         unsent = memoryview(request)
         deadline_s = time.monotonic() + REPLY_TIMEOUT_S
         while unsent and not self.closed:
             unsent = self._transfer(unsent, deadline_s)
 
     def read_to_end(self) -> bytes:
-        """Everything the server still sends until it closes the connection."""
+        """Return all remaining bytes, reading until the server closes the connection."""
         deadline_s = time.monotonic() + REPLY_TIMEOUT_S
         while not self.closed:
             self._transfer(memoryview(b""), deadline_s)
         return self._reader.pending
 
     def _transfer(self, unsent: memoryview, deadline_s: float) -> memoryview:
-        """Wait until something can be sent or received, do it, and return what is still unsent."""
+        """Wait until the socket is ready, send and receive what is possible, and return the unsent bytes."""
         poller = select.poll()
         poller.register(self._socket, select.POLLIN | (select.POLLOUT if unsent else 0))
         ready = poller.poll(max(0.0, deadline_s - time.monotonic()) * 1000)

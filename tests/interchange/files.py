@@ -1,4 +1,4 @@
-"""What tests of append-only files do with servers."""
+"""Server helpers for the AOF tests."""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -11,7 +11,7 @@ FOLDER = "appendonlydir"
 
 
 def run(server: Server, commands: list[Argv]) -> None:
-    """Run commands, none of which fails."""
+    """Run commands and assert that none of them fails."""
     with server.connect() as wire:
         for command in commands:
             reply = wire.call(*command)
@@ -19,13 +19,13 @@ def run(server: Server, commands: list[Argv]) -> None:
 
 
 def digest(server: Server) -> bytes:
-    """What shows whether two servers hold the same."""
+    """Return DEBUG DIGEST, which is equal for servers with the same data."""
     with server.connect() as wire:
         return wire.call(b"DEBUG", b"DIGEST").raw
 
 
 def rewrite(server: Server) -> None:
-    """Have the file rewritten, and wait until it is."""
+    """Trigger an AOF rewrite and wait for it to succeed."""
     with server.connect() as wire:
         before = info(wire, "aof_rewrites")
         assert wire.call(b"BGREWRITEAOF").raw.startswith(b"+Background append only file rewriting")
@@ -37,11 +37,11 @@ def rewrite(server: Server) -> None:
 
 
 def info(wire: Wire, field: str) -> str:
-    """A field of INFO persistence."""
+    """Return a field of INFO persistence."""
     lines = wire.call(b"INFO", b"persistence").raw.decode().splitlines()
     return next(line.partition(":")[2] for line in lines if line.startswith(f"{field}:"))
 
 
 def with_file(start: Callable[..., Server], folder: Path, **options: str) -> Server:
-    """Start a server with an append-only file."""
+    """Start a server with AOF enabled."""
     return start(folder, appendonly="yes", enable_debug_command="yes", **options)

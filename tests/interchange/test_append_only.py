@@ -1,4 +1,6 @@
-"""Append-only files: ours in real servers, theirs here, and what is there after a kill or a full disk."""
+"""AOF interoperability with Redis and Valkey in both directions, and handling of corrupt or truncated
+files.
+"""
 
 import json
 import re
@@ -48,20 +50,20 @@ MORE: list[Argv] = [(b"SELECT", b"2"), (b"SET", b"more", b"1"), (b"LPUSH", b"lis
 
 @pytest.fixture(params=["valkey", *(["redis"] if shutil.which("redis-server") else [])])
 def start_real(request: pytest.FixtureRequest) -> Callable[..., Server]:
-    """What starts each real server in turn."""
+    """The start function of each reference server."""
     return STARTERS[request.param]
 
 
 @pytest.fixture
 def folder(tmp_path: Path) -> Path:
-    """The directory of the server that runs."""
+    """The server's data directory."""
     path = tmp_path / "data"
     path.mkdir()
     return path
 
 
 def ended(server: Server) -> None:
-    """End a server and see that it did so by itself."""
+    """Send SIGTERM and assert that the server exits cleanly."""
     server.process.terminate()
     assert server.process.wait(20) == 0
 

@@ -1,4 +1,4 @@
-"""Payloads of DUMP that real servers restore: every type and encoding, contents and encodings equal."""
+"""DUMP and RESTORE between pycluster and Redis or Valkey preserve the contents and encoding of every type."""
 
 import shutil
 import struct
@@ -16,28 +16,32 @@ from support.redis88 import redis_88_program
 
 KEY = b"k"
 FOOTER_BYTES = 10
-"""Version and checksum at the end of a payload."""
+"""The size of the version and checksum at the end of a payload."""
 SAME_BYTES_TYPES = frozenset({0, 11, 16, 17, 18})
-"""Strings, integer sets, and the listpacks of hashes, sorted sets and lists."""
+"""RDB types with deterministic bytes: strings, intsets, and the listpacks of hashes, sorted sets and
+lists.
+"""
 HASH_LISTPACK = 16
 ORDERED_HASH_BYTES_MAX = 3_000
-"""A hash that is called a listpack and is larger may lie in a table, in another order than it came."""
+"""A larger hash may be stored in a hash table while reporting ``listpack``, and so lose its insertion
+order.
+"""
 
-# Redis 7.0 has no small lists and no small sets of text, and embeds strings up to another length.
+# Redis 7.0 has no listpack encoding for lists and sets, and has a different embstr length limit.
 REDIS_7_ENCODINGS = {
     (b"list", b"listpack"): b"quicklist",
     (b"set", b"listpack"): b"hashtable",
     (b"string", b"raw"): b"embstr",
 }
 NOT_IN_PAYLOADS = (b"radix-tree-", b"idmp-", b"iids-", b"pids-")
-"""How fields of XINFO STREAM begin that say how it lies in memory, or what is known of its producers."""
+"""Prefixes of the XINFO STREAM fields that describe the memory layout or idempotent producers."""
 
 REDIS_8_ENCODINGS = {(b"string", b"raw"): b"embstr"}
 
 
 @attrs.frozen
 class Target:
-    """A server that restores, with other names for encodings of which it knows only some."""
+    """A reference server, with a map from our encodings to the ones that it uses instead."""
 
     server: Server
     encodings: dict[tuple[bytes, bytes], bytes]
@@ -46,7 +50,7 @@ class Target:
 
 @pytest.fixture(scope="module")
 def subject(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
-    """One pycluster node that answers DEBUG."""
+    """A pycluster node with DEBUG enabled."""
     server = start_subject(tmp_path_factory.mktemp("subject"), enable_debug_command="yes")
     yield server
     server.stop()
@@ -54,7 +58,7 @@ def subject(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
 
 @pytest.fixture(scope="module")
 def valkey(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Target]:
-    """Valkey 9.1 that answers DEBUG."""
+    """Valkey 9.1 with DEBUG enabled."""
     server = start_oracle(tmp_path_factory.mktemp("valkey"), enable_debug_command="yes")
     yield Target(server, {}, has_field_expiry=True)
     server.stop()
@@ -62,7 +66,7 @@ def valkey(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Target]:
 
 @pytest.fixture(scope="module")
 def redis(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Target]:
-    """The system's Redis, 7.0 or later, that answers DEBUG."""
+    """The system's Redis, 7.0 or later, with DEBUG enabled."""
     server = start_redis(tmp_path_factory.mktemp("redis"), enable_debug_command="yes")
     yield Target(server, REDIS_7_ENCODINGS, has_field_expiry=False)
     server.stop()
@@ -70,7 +74,7 @@ def redis(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Target]:
 
 @pytest.fixture(scope="module")
 def redis_88(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Target]:
-    """Redis 8.8 that answers DEBUG."""
+    """Redis 8.8 with DEBUG enabled."""
     server = start_redis(tmp_path_factory.mktemp("redis-8.8"), redis_88_program(), enable_debug_command="yes")
     yield Target(server, REDIS_8_ENCODINGS, has_field_expiry=True)
     server.stop()
@@ -78,13 +82,13 @@ def redis_88(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Target]:
 
 @pytest.fixture(params=["valkey", *(["redis"] if shutil.which("redis-server") else []), "redis_88"])
 def target(request: pytest.FixtureRequest) -> Target:
-    """Each real server in turn."""
+    """Each reference server in turn."""
     found: Target = request.getfixturevalue(request.param)
     return found
 
 
 def long(word: bytes, length: int) -> bytes:
-    """Text of that length, that compresses well if the word is short."""
+    """Repeat ``word`` to fill ``length`` bytes. The result compresses well if ``word`` is short."""
     return (word * (length // max(1, len(word)) + 1))[:length]
 
 
@@ -104,7 +108,7 @@ scores = st.one_of(
 
 
 def numbered(prefix: bytes, count: int) -> list[bytes]:
-    """As many different short texts, integers if the prefix is empty or one."""
+    """Return ``count`` distinct short strings, which are integers if the prefix is empty or numeric."""
     return [b"%s%d" % (prefix, number) for number in range(count)]
 
 
@@ -113,7 +117,7 @@ members = st.one_of(st.lists(texts, min_size=1, max_size=20), st.builds(numbered
 
 
 def pairs(names: list[bytes], values: list[bytes]) -> list[bytes]:
-    """Names and values by turns, the values repeated as often as needed."""
+    """Interleave names and values, cycling through the values as needed."""
     return [word for index, name in enumerate(names) for word in (name, values[index % len(values)])]
 
 
@@ -139,7 +143,7 @@ sorted_sets = st.builds(
 
 @st.composite
 def streams(draw: st.DrawFn) -> list[Argv]:
-    """A stream with gaps, and groups that have read some of it."""
+    """Generate a stream with deleted entries and consumer groups that have read part of it."""
     count = draw(counts)
     names = draw(st.lists(texts, min_size=1, max_size=3))
     commands: list[Argv] = [
@@ -150,7 +154,7 @@ def streams(draw: st.DrawFn) -> list[Argv]:
     commands += [(b"XDEL", KEY, b"%d-%d" % (1 + number // 3, number)) for number in deleted]
     if draw(st.booleans()):
         commands.append((b"XTRIM", KEY, b"MAXLEN", b"%d" % draw(st.integers(0, count))))
-    # Redis 8.8 corrects a group that has read more than was ever added; Valkey keeps it.
+    # Redis 8.8 clamps a group's entries-read to the number of entries ever added. Valkey does not.
     read = (b"ENTRIESREAD", b"%d" % min(3, count))
     for group in draw(st.lists(st.sampled_from([b"g", b"h", b"1"]), unique=True)):
         start = draw(st.sampled_from([b"0", b"$", b"3-7"]))
@@ -167,18 +171,18 @@ values = st.one_of(strings, lists, sets, hashes, sorted_sets, streams())
 
 
 def build(wire: Wire, commands: list[Argv]) -> None:
-    """Run commands that are to succeed, on an empty server."""
+    """Flush the server, run the commands, and assert that they succeed."""
     for reply in wire.exchange([(b"FLUSHALL",), *commands]):
         assert not reply.is_error, reply.raw
 
 
 def facts(wire: Wire, encodings: dict[tuple[bytes, bytes], bytes]) -> list[bytes]:
-    """All that is to be equal: type, encoding, contents, and of a stream its groups."""
+    """Return the properties to compare: type, encoding, contents and, for a stream, its groups."""
     kind = wire.call(b"TYPE", KEY).text
     encoding = wire.call(b"OBJECT", b"ENCODING", KEY).text
     answers = [kind, encodings.get((kind, encoding), encoding)]
     if kind == b"zset":
-        # Redis 7.0 writes scores in another form, in its digests too.
+        # Redis 7.0 formats scores differently, which also changes its digests.
         scored = [frame.text for frame in wire.call(b"ZRANGE", KEY, b"0", b"-1", b"WITHSCORES")]
         answers += [
             name + struct.pack("d", float(score))
@@ -187,7 +191,7 @@ def facts(wire: Wire, encodings: dict[tuple[bytes, bytes], bytes]) -> list[bytes
     else:
         answers.append(wire.call(b"DEBUG", b"DIGEST-VALUE", KEY).raw)
     if kind == b"stream":
-        # What lies in memory is everybody's own business, and times of a consumer are not the same for long.
+        # Skip the memory layout, which is implementation-specific, and consumer times, which keep changing.
         whole = without_redis_8_fields(wire.call(b"XINFO", b"STREAM", KEY))
         fields = dict(zip(whole.items[::2], whole.items[1::2], strict=True))
         answers += [fields[name].raw for name in fields if not name.text.startswith(NOT_IN_PAYLOADS)]
@@ -203,7 +207,7 @@ def facts(wire: Wire, encodings: dict[tuple[bytes, bytes], bytes]) -> list[bytes
 
 
 def restore(source: Wire, target: Wire, ttl_ms: int = 0) -> None:
-    """Copy the key by its payload."""
+    """Copy the key from ``source`` to ``target`` with DUMP and RESTORE."""
     payload = source.call(b"DUMP", KEY).text
     reply = target.call(b"RESTORE", KEY, b"%d" % ttl_ms, payload)
     assert reply.raw == b"+OK\r\n", (reply.raw, payload[:200])

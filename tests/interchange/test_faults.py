@@ -1,4 +1,4 @@
-"""What a kill, a full disk or both leave: everything that was answered, and a node that serves on."""
+"""After a crash, a full disk or both, every acknowledged write survives and the node keeps serving."""
 
 import random
 import subprocess
@@ -20,21 +20,21 @@ NO_ROOM = b"-MISCONF Errors writing to the AOF file: No space left on device\r\n
 
 
 def write_until_killed(server: Server, answered: list[int], index: int) -> None:
-    """Count up, and note what was answered."""
+    """Increment a counter until the server dies, recording the last acknowledged value."""
     with server.connect() as wire:
         while (reply := wire.call(b"INCR", b"counter:%d" % index)).kind == b":":
             answered[index] = int(reply.raw[1:])
 
 
 def save_until_killed(server: Server) -> None:
-    """Have an image made at any time, for either kind of file."""
+    """Keep an RDB save or AOF rewrite running until the server dies."""
     with server.connect() as wire:
         while not wire.closed:
             wire.exchange([(b"BGSAVE",), (b"BGREWRITEAOF",)])
 
 
 def kill_while_it_loads(folder: Path, options: dict[str, str]) -> None:
-    """Start a node, and kill it as soon as it answers anything."""
+    """Start a node and kill it as soon as it sends any reply."""
     port = free_port()
     process = subprocess.Popen(subject_command(port, options), cwd=folder, stderr=subprocess.DEVNULL)
 
@@ -57,12 +57,12 @@ def test_what_was_answered_is_there_however_often_a_node_is_killed(tmp_path: Pat
         server = with_file(start_subject, tmp_path, **options)
         with server.connect() as wire:
             if kill == 0:
-                # So that images and loading take their time.
+                # Add enough data for snapshots and loading to take a while.
                 wire.call(b"DEBUG", b"POPULATE", b"50000", b"key", b"100")
                 wire.call(b"BGREWRITEAOF")
             for index, count in enumerate(answered):
                 held = int(wire.call(b"INCR", b"counter:%d" % index).raw[1:]) - 1
-                # One may have been written whose answer did not leave.
+                # One more increment may have been persisted without its reply being sent.
                 assert count <= held <= count + 1
                 answered[index] = held + 1
         threads = [
@@ -83,7 +83,7 @@ def test_what_was_answered_is_there_however_often_a_node_is_killed(tmp_path: Pat
 
 @pytest.fixture
 def small_disk(tmp_path: Path) -> Iterator[Path]:
-    """A file system of its own, nearly full until its file ``ballast`` is removed."""
+    """A small tmpfs that is nearly full until its ``ballast`` file is deleted."""
     folder = tmp_path / "disk"
     folder.mkdir()
     mount = ["mount", "-t", "tmpfs", "-o", f"size={DISK_BYTES}", "tmpfs", str(folder)]
@@ -98,7 +98,7 @@ def small_disk(tmp_path: Path) -> Iterator[Path]:
 
 
 def assert_kept(held: bytes, server: Server, start_again: Callable[[], Server]) -> None:
-    """Kill a server, and see that the next one on its files has the same data."""
+    """Kill the server, restart it on the same files, and assert that the digest is unchanged."""
     server.process.kill()
     server.process.wait()
     again = start_again()
@@ -126,7 +126,7 @@ def test_a_full_disk_refuses_writes_until_there_is_room_again(
             (small_disk / "ballast").unlink()
             wait_until(lambda: wire.call(b"SET", b"after", b"1").raw == b"+OK\r\n", "the recovery")
             assert info(wire, "aof_last_write_status") == "ok"
-            # Those that were run before the failure was known are answered now, in their order.
+            # Writes that ran before the error was detected get their replies now, in order.
             assert {reply.raw for reply in other.frames(20)} <= {b"+OK\r\n", NO_ROOM}
             wait_until(lambda: info(wire, "aof_buffer_length") == "0", "the last bytes")
             held = digest(server)
@@ -136,7 +136,7 @@ def test_a_full_disk_refuses_writes_until_there_is_room_again(
 
 
 def fill(wire: Wire) -> None:
-    """Store more than there is room for beside the ballast, in a few bytes of commands."""
+    """Store more data than the disk has free space for, using only a few bytes of commands."""
     wire.call(b"CONFIG", b"SET", b"rdbcompression", b"no")
     for number in range(30):
         wire.call(b"SETRANGE", b"key:%d" % number, b"65535", b"x")
@@ -176,7 +176,7 @@ def test_a_rewrite_without_room_leaves_the_files_as_they_were(
             wire.call(b"BGREWRITEAOF")
             wait_until(lambda: info(wire, "aof_rewrite_in_progress") == "0", "the rewrite")
             assert info(wire, "aof_last_bgrewrite_status") == ("ok" if has_room else "err")
-            # The file was on the same disk, and had no room either for a moment.
+            # The AOF is on the same disk, so it may also have run out of space briefly.
             wait_until(lambda: wire.call(b"INCR", b"counter").kind == b":", "the next write")
             held = digest(server)
         assert_kept(held, server, lambda: with_file(start_subject, tmp_path, **options))

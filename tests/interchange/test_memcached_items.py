@@ -1,4 +1,4 @@
-"""What memcached's clients keep beside values is in files and in the stream, and no other server minds it."""
+"""Memcached item metadata in RDB files and the replication stream stays compatible with Redis and Valkey."""
 
 from pathlib import Path
 
@@ -14,7 +14,7 @@ VALUES = {b"plain": b"text", b"flagged": b"1", b"numbered": b"x" * 40_000, b"exp
 
 
 def store_all(port: int) -> dict[bytes, bytes]:
-    """Store the values, one with flags, one whose number was asked for; what ``gets`` says of each."""
+    """Store the values with flags, and return each one's ``mg`` reply followed by its CAS token."""
     wire = MemcachedWire(port)
     for index, (key, value) in enumerate(VALUES.items()):
         exptime = 1_000 if key == b"expiring" else 0
@@ -27,7 +27,7 @@ def store_all(port: int) -> dict[bytes, bytes]:
 
 @pytest.fixture(params=["valkey", "redis"])
 def program(request: pytest.FixtureRequest) -> str:
-    """Each real server in turn."""
+    """The executable of each reference server."""
     return str(oracle_binary()) if request.param == "valkey" else installed("redis-server")
 
 

@@ -1,4 +1,4 @@
-"""MIGRATE between a node and real servers, in both directions, and what other clients notice of it."""
+"""MIGRATE between pycluster and Redis or Valkey in both directions, and its effect on other clients."""
 
 import socket
 import threading
@@ -19,7 +19,7 @@ START: dict[str, Callable[..., Server]] = {
 
 @pytest.fixture(scope="module")
 def servers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, redis.Redis]]:
-    """A node and the real servers, by name; ``source`` is another node."""
+    """Clients for a node and the reference servers, by name. ``source`` is a second pycluster node."""
     running = {name: start(tmp_path_factory.mktemp(name)) for name, start in START.items()}
     running["source"] = start_subject(tmp_path_factory.mktemp("source"))
     yield {name: redis.Redis(port=server.port) for name, server in running.items()}
@@ -148,19 +148,20 @@ def test_others_are_served_while_the_target_is_silent(servers: dict[str, redis.R
         connection, _ = silent.accept()
         with connection, redis.Redis(port=_port(here), socket_timeout=10) as client:
             assert b"RESTORE" in connection.recv(1_000)
-            # The key can be read, other keys can be changed, and a change of this one waits.
+            # The migrating key can be read and other keys can be written, but a write to the migrating key
+            # blocks.
             assert client.get("moving") == b"old"
             assert client.incr("other") == 2
             with redis.Redis(port=_port(here)) as writer:
                 changed: list[object] = []
                 writing = threading.Thread(target=lambda: changed.append(writer.setnx("moving", "new")))
                 writing.start()
-                # MIGRATE's own client waits as well.
+                # The client that sent MIGRATE is blocked too.
                 wait_until(lambda: sum("b" in other["flags"] for other in client.client_list()) == 2, "SETNX")
                 assert changed == []
                 connection.sendall(b"+OK\r\n+OK\r\n")
                 writing.join()
-                # By then the old value had gone.
+                # SETNX succeeded, so it ran after MIGRATE had deleted the old value.
                 assert changed == [True]
         moving.join()
     assert answers == [b"OK"]
