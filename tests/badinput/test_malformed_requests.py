@@ -14,7 +14,7 @@ LINE_BYTES_MAX = 64 * 1024
 pytestmark = pytest.mark.usefixtures("bystander")
 
 FATAL = {
-    "count is no number": b"*abc\r\n",
+    "count is not a number": b"*abc\r\n",
     "count is empty": b"*\r\n",
     "count has a space": b"* 1\r\n",
     "count has a plus": b"*+1\r\n$4\r\nPING\r\n",
@@ -28,7 +28,7 @@ FATAL = {
     "array in an array": b"*1\r\n*1\r\n$4\r\nPING\r\n",
     "type byte is a line break": b"*1\r\n\r\n",
     "type byte is not ASCII": b"*1\r\n\xff\r\n",
-    "length is no number": b"*1\r\n$abc\r\n",
+    "length is not a number": b"*1\r\n$abc\r\n",
     "length is empty": b"*1\r\n$\r\n",
     "length is minus one": b"*1\r\n$-1\r\n",
     "length is very negative": b"*1\r\n$-9223372036854775808\r\n",
@@ -48,7 +48,7 @@ FATAL = {
 HARMLESS = {
     "nothing": b"",
     "empty lines": b"\r\n\n\r\n",
-    "arrays of nothing": b"*0\r\n*-1\r\n*-5\r\n*-2147483648\r\n",
+    "empty and null arrays": b"*0\r\n*-1\r\n*-5\r\n*-2147483648\r\n",
     "argument not followed by a line break": b"*1\r\n$4\r\nPINGxx",
     "half a count": b"*1",
     "half an argument": b"*2\r\n$4\r\nECHO\r\n$100\r\nhalf",
@@ -77,14 +77,14 @@ def _answers(server: Server, request: bytes) -> bytes:
 
 
 @pytest.mark.parametrize("name", FATAL)
-def test_a_protocol_error_is_named_as_valkey_names_it(ours: Server, valkey: Server, name: str) -> None:
+def test_protocol_error_matches_valkey(ours: Server, valkey: Server, name: str) -> None:
     # The trailing PING must get no reply, because the server closes the connection.
     request = FATAL[name] + (b"" if "without end" in name else b"\r\nPING\r\n")
     assert _answers(ours, request) == _answers(valkey, request)
 
 
 @pytest.mark.parametrize("name", HARMLESS)
-def test_an_odd_request_is_answered_as_valkey_answers_it(ours: Server, valkey: Server, name: str) -> None:
+def test_unusual_request_gets_same_reply_as_valkey(ours: Server, valkey: Server, name: str) -> None:
     assert _answers(ours, HARMLESS[name]) == _answers(valkey, HARMLESS[name])
 
 
@@ -103,5 +103,5 @@ pieces = st.one_of(
     max_examples=200, derandomize=True, database=None, deadline=None, suppress_health_check=list(HealthCheck)
 )
 @given(request=st.lists(pieces, max_size=20).map(b"".join))
-def test_any_bytes_are_answered_as_valkey_answers_them(ours: Server, valkey: Server, request: bytes) -> None:
+def test_random_bytes_get_same_reply_as_valkey(ours: Server, valkey: Server, request: bytes) -> None:
     assert _answers(ours, request) == _answers(valkey, request)

@@ -59,7 +59,7 @@ def _refusal(server: Server) -> tuple[bytes, bytes, bytes]:
         return words, rest, _answer(later)
 
 
-def test_one_client_too_many_is_refused_in_valkeys_words(
+def test_client_over_maxclients_is_rejected_with_valkeys_error(
     start_ours: StartServer, start_valkey: StartServer
 ) -> None:
     refusals = [_refusal(start(maxclients="20")) for start in (start_ours, start_valkey)]
@@ -67,7 +67,7 @@ def test_one_client_too_many_is_refused_in_valkeys_words(
     assert refusals[0][1:] == (b"", b"+PONG\r\n")
 
 
-def test_ten_thousand_clients_are_served_side_by_side(start_ours: StartServer, many_descriptors: int) -> None:
+def test_ten_thousand_clients_are_served_concurrently(start_ours: StartServer, many_descriptors: int) -> None:
     server = start_ours(maxclients="10000")
     with contextlib.ExitStack() as stack:
         resident_bytes = server.resident_bytes()
@@ -85,7 +85,7 @@ def test_ten_thousand_clients_are_served_side_by_side(start_ours: StartServer, m
         assert other.call(b"PING").raw == b"+PONG\r\n"
 
 
-def test_a_storm_of_clients_that_leave_at_once_leaves_nothing_behind(start_ours: StartServer) -> None:
+def test_burst_of_short_lived_connections_leaks_no_clients(start_ours: StartServer) -> None:
     server = start_ours(maxclients="2000")
     for _ in range(5):
         with contextlib.ExitStack() as stack:
@@ -94,13 +94,11 @@ def test_a_storm_of_clients_that_leave_at_once_leaves_nothing_behind(start_ours:
     with server.connect() as other:
         wait_until(
             lambda: b"connected_clients:1" in other.call(b"INFO", b"clients").text.splitlines(),
-            "the end of all others",
+            "all other clients to disconnect",
         )
 
 
-def test_an_idle_client_is_closed_after_the_timeout(
-    start_ours: StartServer, start_valkey: StartServer
-) -> None:
+def test_idle_client_is_closed_after_timeout(start_ours: StartServer, start_valkey: StartServer) -> None:
     servers = [start(timeout="1") for start in (start_ours, start_valkey)]
     idle = [server.connect() for server in servers]
     for server, client in zip(servers, idle, strict=True):

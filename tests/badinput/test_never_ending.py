@@ -35,7 +35,7 @@ def _received_bytes(wire: Wire) -> int:
     return _info_number(wire, b"stats", b"total_net_input_bytes")
 
 
-def test_an_array_of_a_million_is_answered_as_valkey_answers_it(ours: Server, valkey: Server) -> None:
+def test_million_argument_request_gets_same_reply_as_valkey(ours: Server, valkey: Server) -> None:
     names = [b"key:%d" % number for number in range(ARGUMENTS_OF_A_HUGE_REQUEST - 1)]
     request = encode([b"EXISTS", *names])
     answers = []
@@ -45,7 +45,7 @@ def test_an_array_of_a_million_is_answered_as_valkey_answers_it(ours: Server, va
     assert answers[0] == answers[1] == [b":0\r\n", b"+PONG\r\n"]
 
 
-def test_a_million_arguments_are_given_back_when_they_are_done_with(ours: Server) -> None:
+def test_memory_of_million_argument_request_is_freed(ours: Server) -> None:
     def ask() -> None:
         with ours.connect() as wire:
             wire.exchange_raw(encode([b"EXISTS"] + [b"k"] * (ARGUMENTS_OF_A_HUGE_REQUEST - 1)), 1)
@@ -61,7 +61,7 @@ def test_a_million_arguments_are_given_back_when_they_are_done_with(ours: Server
     "beginning",
     [b"*2147483647\r\n", b"*2\r\n$4\r\nECHO\r\n$536870912\r\n", b"*1000000\r\n$3\r\nDEL\r\n$536870912\r\nx"],
 )
-def test_what_is_announced_takes_no_memory_before_it_comes(ours: Server, beginning: bytes) -> None:
+def test_declared_length_allocates_no_memory_before_data_arrives(ours: Server, beginning: bytes) -> None:
     used_bytes, resident_bytes = _used_memory_bytes(ours), ours.resident_bytes()
     clients = [socket.create_connection(("127.0.0.1", ours.port)) for _ in range(ANNOUNCING_CLIENTS)]
     try:
@@ -77,7 +77,7 @@ def test_what_is_announced_takes_no_memory_before_it_comes(ours: Server, beginni
             client.close()
 
 
-def test_clients_that_send_a_byte_at_a_time_are_served_in_the_end(ours: Server) -> None:
+def test_clients_sending_one_byte_at_a_time_are_served(ours: Server) -> None:
     request = encode([b"SET", b"slow", b"loris"]) + encode([b"GET", b"slow"])
     clients = [socket.create_connection(("127.0.0.1", ours.port)) for _ in range(SLOW_CLIENTS)]
     try:
@@ -97,7 +97,7 @@ def test_clients_that_send_a_byte_at_a_time_are_served_in_the_end(ours: Server) 
             client.close()
 
 
-def test_half_a_command_and_a_lost_connection_leave_nothing_behind(ours: Server) -> None:
+def test_disconnect_in_the_middle_of_a_command_leaks_nothing(ours: Server) -> None:
     half = b"*3\r\n$3\r\nSET\r\n$4\r\nlost\r\n$%d\r\n" % (2 * MEBIBYTE) + b"x" * MEBIBYTE
 
     def lose_connections() -> None:
@@ -110,8 +110,10 @@ def test_half_a_command_and_a_lost_connection_leave_nothing_behind(ours: Server)
                     stack.enter_context(ours.connect()).send_raw(half)
                 wait_until(lambda: _connected_clients(other) == before + 50, "50 more clients")
                 whole_bytes = received_bytes + 50 * len(half)
-                wait_until(lambda: _received_bytes(other) >= whole_bytes, "the halves' being read")
-            wait_until(lambda: _connected_clients(other) == before, "the end of the connections")
+                wait_until(
+                    lambda: _received_bytes(other) >= whole_bytes, "the server to read all partial requests"
+                )
+            wait_until(lambda: _connected_clients(other) == before, "the connections to close")
 
     lose_connections()
     resident_bytes = ours.resident_bytes()
@@ -123,7 +125,7 @@ def test_half_a_command_and_a_lost_connection_leave_nothing_behind(ours: Server)
     assert ours.resident_bytes() - resident_bytes < 75 * MEBIBYTE
 
 
-def test_the_largest_values_come_back_whole(ours: Server, valkey: Server) -> None:
+def test_64_mib_value_round_trips(ours: Server, valkey: Server) -> None:
     value = bytes(range(256)) * (64 * MEBIBYTE // 256)
     for server in (ours, valkey):
         with server.connect() as wire:
@@ -141,7 +143,7 @@ def _query_buffer_limit_closes(server: Server) -> bool:
         return wire.closed
 
 
-def test_a_request_over_the_query_buffer_limit_ends_the_connection(
+def test_request_over_query_buffer_limit_closes_connection(
     start_ours: StartServer, start_valkey: StartServer
 ) -> None:
     assert _query_buffer_limit_closes(start_valkey())

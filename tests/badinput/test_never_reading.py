@@ -16,7 +16,7 @@ pytestmark = pytest.mark.usefixtures("bystander")
 
 
 @pytest.fixture
-def mute(ours: Server) -> Iterator[socket.socket]:
+def non_reader(ours: Server) -> Iterator[socket.socket]:
     """A connection whose replies stay unread unless the test reads them."""
     with socket.create_connection(("127.0.0.1", ours.port)) as client:
         client.settimeout(WAIT_TIMEOUT_S)
@@ -39,50 +39,48 @@ def _read_frames(client: socket.socket, count: int) -> Iterator[bytes]:
         yield frame.raw
 
 
-def test_large_replies_to_a_client_that_never_reads_stay_bounded(ours: Server, mute: socket.socket) -> None:
+def test_large_unread_replies_use_bounded_memory(ours: Server, non_reader: socket.socket) -> None:
     value = b"v" * MEBIBYTE
     with ours.connect() as other:
         other.call(b"SET", b"large", value)
         used_bytes, resident_bytes = _used_memory_bytes(ours), ours.resident_bytes()
-        mute.sendall(encode([b"GET", b"large"]) * 500)
+        non_reader.sendall(encode([b"GET", b"large"]) * 500)
         for _ in range(100):
             assert other.call(b"PING").raw == b"+PONG\r\n"
         assert _used_memory_bytes(ours) - used_bytes < UNSENT_BYTES_MAX
         assert ours.resident_bytes() - resident_bytes < UNSENT_BYTES_MAX
-        for reply in _read_frames(mute, 500):
+        for reply in _read_frames(non_reader, 500):
             assert reply == b"$%d\r\n%s\r\n" % (MEBIBYTE, value)
         other.call(b"DEL", b"large")
 
 
-def test_a_pipeline_that_is_sent_whole_waits_until_its_replies_are_read(
-    ours: Server, mute: socket.socket
-) -> None:
+def test_large_pipeline_is_paused_until_its_replies_are_read(ours: Server, non_reader: socket.socket) -> None:
     used_bytes = _used_memory_bytes(ours)
     with ours.connect() as other:
-        mute.sendall(encode([b"ECHO", b"e" * 10_000]) * 4_000)
+        non_reader.sendall(encode([b"ECHO", b"e" * 10_000]) * 4_000)
         assert other.call(b"PING").raw == b"+PONG\r\n"
     # The server buffers the pending requests, not their replies.
     assert _used_memory_bytes(ours) - used_bytes < UNSENT_BYTES_MAX
-    assert sum(1 for _ in _read_frames(mute, 4_000)) == 4_000
+    assert sum(1 for _ in _read_frames(non_reader, 4_000)) == 4_000
 
 
-def test_requests_without_end_from_a_client_that_never_reads_are_cut_off(
-    ours: Server, mute: socket.socket
+def test_non_reading_client_is_disconnected_at_query_buffer_limit(
+    ours: Server, non_reader: socket.socket
 ) -> None:
     used_bytes, resident_bytes = _used_memory_bytes(ours), ours.resident_bytes()
     with ours.connect() as other:
         limit = other.call(b"CONFIG", b"GET", b"client-query-buffer-limit")
         other.call(b"CONFIG", b"SET", b"client-query-buffer-limit", b"16mb")
         with pytest.raises(ConnectionError):
-            mute.sendall(encode([b"ECHO", b"e" * 10_000]) * 20_000)
+            non_reader.sendall(encode([b"ECHO", b"e" * 10_000]) * 20_000)
         assert other.call(b"PING").raw == b"+PONG\r\n"
         assert _used_memory_bytes(ours) - used_bytes < UNSENT_BYTES_MAX
         assert ours.resident_bytes() - resident_bytes < UNSENT_BYTES_MAX
         other.call(b"CONFIG", b"SET", b"client-query-buffer-limit", limit.items[1].text)
 
 
-def test_a_monitor_that_never_reads_is_cut_off_or_bounded(ours: Server, mute: socket.socket) -> None:
-    mute.sendall(encode([b"MONITOR"]))
+def test_non_reading_monitor_uses_bounded_memory(ours: Server, non_reader: socket.socket) -> None:
+    non_reader.sendall(encode([b"MONITOR"]))
     used_bytes, resident_bytes = _used_memory_bytes(ours), ours.resident_bytes()
     with ours.connect() as other:
         for _ in range(20):
@@ -91,7 +89,7 @@ def test_a_monitor_that_never_reads_is_cut_off_or_bounded(ours: Server, mute: so
     assert ours.resident_bytes() - resident_bytes < 2 * UNSENT_BYTES_MAX
 
 
-def test_a_paused_client_that_vanishes_gives_its_memory_back(ours: Server) -> None:
+def test_memory_of_paused_client_is_freed_on_disconnect(ours: Server) -> None:
     with ours.connect() as other:
         other.call(b"SET", b"large", b"v" * MEBIBYTE)
         used_bytes = _used_memory_bytes(ours)

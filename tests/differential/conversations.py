@@ -81,7 +81,7 @@ def replies(
                     wire.close()
                     del wires[name]
                 case _:
-                    raise ValueError(f"no line of a conversation: {line!r}")
+                    raise ValueError(f"invalid conversation line: {line!r}")
         for name in sorted(wires.keys() - waiting):
             protocol += [f"{name} ends", *rest(wires[name])]
     finally:
@@ -124,7 +124,7 @@ def rest(wire: Wire) -> list[str]:
 def wait_until_blocked(server: Server, number: bytes) -> None:
     """Wait until the client with this ID is blocked in a command."""
     with server.connect() as observer:
-        for _ in in_time(f"the waiting of client {number!r}"):
+        for _ in in_time(f"client {number!r} to block"):
             line = observer.call(b"CLIENT", b"LIST", b"ID", number).text
             fields = dict(field.split(b"=", 1) for field in line.split() if b"=" in field)
             if b"b" in fields[b"flags"]:

@@ -64,7 +64,7 @@ class Follower:
                 if words[0].upper() not in _UNTOLD:
                     commands.append(words)
             if time.monotonic() > deadline_s:
-                raise WireError(f"PUBLISH is not replicated; received so far {commands}")
+                raise WireError(f"the PUBLISH marker was not replicated; received so far: {commands}")
             try:
                 self._reader.feed(self._receive())
             except TimeoutError:
@@ -103,5 +103,5 @@ class Follower:
     def _receive(self) -> bytes:
         received = self._socket.recv(RECEIVE_BYTES_MAX)
         if not received:
-            raise WireError("the server hung up on its replica")
+            raise WireError("the server closed the replication connection")
         return received

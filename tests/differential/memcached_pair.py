@@ -108,7 +108,7 @@ def memcached_port(program: str, *options: str) -> Iterator[int]:
     port = free_port()
     command = [program, "-l", HOST, "-p", str(port), "-U", "0", "-u", "nobody", "-t", "1", *options]
     with running(command, stderr=subprocess.DEVNULL):
-        wait_until(lambda: _answers(port), "the start of memcached")
+        wait_until(lambda: _answers(port), "memcached to start")
         yield port
 
 

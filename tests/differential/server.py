@@ -149,7 +149,7 @@ def _start(name: str, folder: Path, begin: Callable[[int, Path], Process]) -> Se
             return server
         server.stop()
         output = log.read_text(errors="replace")[-2000:]
-    raise ServerError(f"{name} does not answer: {output}")
+    raise ServerError(f"{name} did not respond to PING: {output}")
 
 
 def _answers_ping(server: Server) -> bool:

@@ -23,7 +23,7 @@ every_command = st.one_of(
 )
 
 
-def test_generated_users_may_run_what_they_may_in_valkey(pair: Pair) -> None:
+def test_generated_users_have_same_permissions_as_in_valkey(pair: Pair) -> None:
     """Run ACL DRYRUN for random users, each with many random commands."""
 
     @settings(
@@ -65,7 +65,7 @@ def _exchange(server: Server, commands: Sequence[Argv]) -> list[Frame]:
         return wire.exchange(commands)
 
 
-def test_categories_have_the_same_commands(subject: Server, oracle: Server) -> None:
+def test_acl_categories_contain_same_commands_as_in_valkey(subject: Server, oracle: Server) -> None:
     ours, theirs = _categories(subject), _categories(oracle)
     assert ours.keys() == theirs.keys()
     # Each server has some commands that the other lacks.
@@ -95,7 +95,7 @@ DEPENDING = """
 """
 
 
-def test_keys_are_read_and_written_as_in_valkey(pair: Pair) -> None:
+def test_key_read_and_write_permissions_match_valkey(pair: Pair) -> None:
     """Run ACL DRYRUN on every command, for users with read-only, write-only and no access to the key."""
     asked = [
         tuple(words.encode().split()) for words in DEPENDING.replace("\n", "|").split("|") if words.strip()
@@ -114,7 +114,7 @@ def test_keys_are_read_and_written_as_in_valkey(pair: Pair) -> None:
     questions += [(b"ACL", b"DRYRUN", user, *words) for words in asked for user in users]
     ours, theirs = (_exchange(server, questions) for server in pair.servers)
     different = [
-        f"{readable(words)}: {our_reply.raw!r}, in Valkey {their_reply.raw!r}"
+        f"{readable(words)}: got {our_reply.raw!r}, Valkey returned {their_reply.raw!r}"
         for words, our_reply, their_reply in zip(questions, ours, theirs, strict=True)
         if our_reply.raw != their_reply.raw and not is_lone_merge(words[3:])
     ]
@@ -133,7 +133,7 @@ def _arities(server: Server) -> dict[bytes, int]:
 
 
 CONVERSATIONS = {
-    "a user is refused what it may not do": """
+    "forbidden commands, keys, channels and databases are denied": """
         a: ACL SETUSER ada on >secret ~a* &a* +@all -flushall db=0
         b: AUTH ada wrong
         b: AUTH ada secret
@@ -151,7 +151,7 @@ CONVERSATIONS = {
         b: ACL WHOAMI
         a: ACL LOG 0
     """,
-    "what is queued is checked when it comes and when it is run": """
+    "queued commands are checked when queued and again at EXEC": """
         a: ACL SETUSER ada on nopass ~* &* +@all alldbs
         b: AUTH ada x
         b: MULTI
@@ -176,7 +176,7 @@ CONVERSATIONS = {
         b: GET a
         b: EXEC
     """,
-    "commands of a script are checked as its client's": """
+    "script commands are checked against the calling user": """
         a: ACL SETUSER ada on nopass ~a +@all -set
         b: AUTH ada x
         b: EVAL return_redis.call('GET','a') 0
@@ -189,7 +189,7 @@ CONVERSATIONS = {
         a: ACL SETUSER ada -eval db=1
         b: EVAL return_1 0
     """,
-    "a queued command has lost its database": """
+    "database access is revoked while a command is queued": """
         a: ACL SETUSER ada on nopass ~* &* +@all alldbs
         b: AUTH ada x
         b: MULTI
@@ -197,14 +197,14 @@ CONVERSATIONS = {
         a: ACL SETUSER ada resetdbs
         b: EXEC
     """,
-    "the channels of a shard are in no database": """
+    "shard channels need no database access": """
         a: ACL SETUSER ada resetdbs +@all ~* &*
         a: ACL DRYRUN ada SPUBLISH x y
         a: ACL DRYRUN ada SSUBSCRIBE x
         a: ACL DRYRUN ada SUNSUBSCRIBE x
         a: ACL DRYRUN ada GET x
     """,
-    "who may hear a channel no longer is disconnected": """
+    "subscriber is disconnected when its channel is revoked": """
         a: ACL SETUSER ada on nopass ~* &* +@all
         b: AUTH ada x
         b: SUBSCRIBE x1
@@ -228,7 +228,7 @@ CONVERSATIONS = {
         b: PING
         c: PING
     """,
-    "a user that is off stays where it is logged in": """
+    "disabled user keeps its authenticated connections": """
         a: ACL SETUSER ada on nopass +@all
         b: AUTH ada x
         a: ACL SETUSER ada off
@@ -236,7 +236,7 @@ CONVERSATIONS = {
         b: AUTH ada x
         c: AUTH ada x
     """,
-    "hello logs in": """
+    "HELLO authenticates": """
         a: ACL SETUSER ada on >secret +@all -hello -auth
         b: HELLO 2 AUTH ada wrong
         b: ACL WHOAMI
@@ -245,7 +245,7 @@ CONVERSATIONS = {
         b: AUTH nobody secret
         b: ACL WHOAMI
     """,
-    "a client waits for a key that its user loses": """
+    "key access is revoked while a client is blocked on it": """
         a: ACL SETUSER ada on nopass ~* +@all
         b: AUTH ada x
         b~ BLPOP a 0
@@ -258,12 +258,12 @@ CONVERSATIONS = {
 
 
 @pytest.mark.parametrize("name", CONVERSATIONS)
-def test_clients_receive_what_valkey_sends(pair: Pair, name: str) -> None:
+def test_acl_enforcement_matches_valkey(pair: Pair, name: str) -> None:
     lines = [line.strip() for line in CONVERSATIONS[name].strip().splitlines()]
-    check_conversation(pair, lines, unshown={"HELLO"} if name != "hello logs in" else ())
+    check_conversation(pair, lines, unshown={"HELLO"} if name != "HELLO authenticates" else ())
 
 
-def test_the_log_has_what_valkey_has_and_info_counts_it(pair: Pair) -> None:
+def test_acl_log_and_denial_counters_match_valkey(pair: Pair) -> None:
     commands: list[Argv] = [
         (b"GET", b"b"),
         (b"GET", b"b"),
@@ -295,7 +295,7 @@ def test_the_log_has_what_valkey_has_and_info_counts_it(pair: Pair) -> None:
     assert seen[0] == seen[1]
 
 
-def test_thousands_of_wrong_passwords_cost_little_and_leave_one_entry(subject: Server) -> None:
+def test_repeated_failed_auth_uses_little_memory_and_logs_one_entry(subject: Server) -> None:
     with subject.connect() as client, subject.connect() as admin:
         admin.call(b"ACL", b"LOG", b"RESET")
         used = _used_memory(admin.call(b"INFO", b"memory"))
@@ -310,7 +310,7 @@ def _used_memory(info: Frame) -> int:
     return int(fields[b"used_memory"])
 
 
-def test_the_methods_of_redis_py_answer_the_same(subject: Server, oracle: Server) -> None:
+def test_redis_py_acl_methods_match_valkey(subject: Server, oracle: Server) -> None:
     ours, theirs = (_use_redis_py(server) for server in (subject, oracle))
     assert ours == theirs
 

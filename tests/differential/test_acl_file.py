@@ -37,7 +37,7 @@ def _ask_both(servers: "list[tuple[Server, Path]]", *words: str) -> bytes:
     return ours
 
 
-def test_users_are_read_at_the_start_and_by_load(servers: "list[tuple[Server, Path]]") -> None:
+def test_users_are_loaded_at_startup_and_by_acl_load(servers: "list[tuple[Server, Path]]") -> None:
     assert b"ada" in _ask_both(servers, "ACL", "LIST")
     for _server, file in servers:
         file.write_text(USERS.replace("bob off", "eve on nopass +@all"))
@@ -45,7 +45,9 @@ def test_users_are_read_at_the_start_and_by_load(servers: "list[tuple[Server, Pa
     assert b"eve" in _ask_both(servers, "ACL", "LIST")
 
 
-def test_a_wrong_line_changes_nothing_and_all_are_named(servers: "list[tuple[Server, Path]]") -> None:
+def test_acl_load_with_invalid_line_reports_errors_and_changes_nothing(
+    servers: "list[tuple[Server, Path]]",
+) -> None:
     before = _ask_both(servers, "ACL", "LIST")
     for wrong in ("usr x", "user x foo", "user x +foo -bar", "user bob", "user x #1", "user a\tb"):
         for _server, file in servers:
@@ -57,7 +59,7 @@ def test_a_wrong_line_changes_nothing_and_all_are_named(servers: "list[tuple[Ser
     assert b"opening file 'FILE': No such file" in _ask_both(servers, "ACL", "LOAD")
 
 
-def test_what_is_saved_is_what_is_loaded(servers: "list[tuple[Server, Path]]") -> None:
+def test_acl_save_and_load_round_trip(servers: "list[tuple[Server, Path]]") -> None:
     _ask_both(
         servers, "ACL", "SETUSER", "zoe", "on", ">a b", "%RW~x", "db=1", "+@all", "-@dangerous", "(~y +set)"
     )
@@ -71,7 +73,7 @@ def test_what_is_saved_is_what_is_loaded(servers: "list[tuple[Server, Path]]") -
     assert _ask_both(servers, "ACL", "LIST") == users
 
 
-def test_who_loads_a_file_without_itself_is_answered_and_disconnected(
+def test_client_whose_user_is_removed_by_acl_load_gets_reply_then_disconnect(
     servers: "list[tuple[Server, Path]]",
 ) -> None:
     seen = []

@@ -33,7 +33,7 @@ def _wrong_counts(pair: Pair) -> list[Argv]:
 
 
 @pytest.mark.parametrize("resp", [2, 3])
-def test_a_wrong_number_of_arguments_is_refused_in_valkeys_words(pair: Pair, resp: int) -> None:
+def test_wrong_argument_count_gets_same_error_as_valkey(pair: Pair, resp: int) -> None:
     commands = _wrong_counts(pair)
     assert len(commands) > 100
     pair.check(commands, resp=resp)

@@ -35,7 +35,7 @@ EDGES = [
 
 
 @pytest.mark.parametrize("unit", [(), (b"BYTE",), (b"BIT",)], ids=["none", "byte", "bit"])
-def test_counting_and_finding_in_every_range(pair: Pair, unit: Argv) -> None:
+def test_bitcount_and_bitpos_match_for_every_range(pair: Pair, unit: Argv) -> None:
     commands: list[Argv] = []
     for text in STRINGS:
         commands.append((b"SET", b"k", text))
@@ -53,7 +53,7 @@ def test_counting_and_finding_in_every_range(pair: Pair, unit: Argv) -> None:
 
 
 @pytest.mark.parametrize("sign", [b"i", b"u"])
-def test_fields_of_every_width_overflow_the_same(pair: Pair, sign: bytes) -> None:
+def test_bitfield_overflow_matches_for_every_width(pair: Pair, sign: bytes) -> None:
     commands: list[Argv] = []
     for width, overflow in itertools.product(range(1, 65), (b"WRAP", b"SAT", b"FAIL")):
         kind = sign + b"%d" % width
@@ -90,7 +90,7 @@ def test_fields_of_every_width_overflow_the_same(pair: Pair, sign: bytes) -> Non
         pair.check(commands, resp=resp)
 
 
-def test_combining_strings_of_all_lengths(pair: Pair) -> None:
+def test_bitop_matches_for_strings_of_different_lengths(pair: Pair) -> None:
     fill: list[Argv] = [(b"SET", b"%d" % index, text) for index, text in enumerate(STRINGS)]
     names = [b"%d" % index for index in range(len(STRINGS))] + [b"missing"]
     commands = fill + [(b"BITOP", b"NOT", b"n" + name, name) for name in names]

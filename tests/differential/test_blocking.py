@@ -15,8 +15,8 @@ CONVERSATIONS = {
         "b< 1",
         "c< 1",
     ],
-    "one by one": ["a~ BLPOP k 0", "b~ BLPOP k 0", "w: RPUSH k 1", "a< 1", "w: RPUSH k 2", "b< 1"],
-    "something there already": [
+    "one client per push": ["a~ BLPOP k 0", "b~ BLPOP k 0", "w: RPUSH k 1", "a< 1", "w: RPUSH k 2", "b< 1"],
+    "data already available": [
         "w: RPUSH k 1 2 3 4",
         "a: BLPOP nothing k 0",
         "a: BRPOP k nothing 0",
@@ -26,7 +26,7 @@ CONVERSATIONS = {
         "w: LRANGE j 0 -1",
         "a: BLMPOP 0 2 k j LEFT COUNT 10",
     ],
-    "moved on": [
+    "BLMOVE wakes a client blocked on the destination": [
         "a~ BLMOVE k j LEFT RIGHT 0",
         "b~ BLPOP j 0",
         "w: RPUSH k x",
@@ -34,7 +34,12 @@ CONVERSATIONS = {
         "b< 1",
         "w: EXISTS k j",
     ],
-    "moved in a circle": ["a~ BLMOVE k k LEFT RIGHT 0", "w: RPUSH k 1 2", "a< 1", "w: LRANGE k 0 -1"],
+    "BLMOVE with the same source and destination": [
+        "a~ BLMOVE k k LEFT RIGHT 0",
+        "w: RPUSH k 1 2",
+        "a< 1",
+        "w: LRANGE k 0 -1",
+    ],
     "destination of another type": [
         "w: SET s x",
         "a~ BLMOVE k s LEFT RIGHT 0",
@@ -52,7 +57,7 @@ CONVERSATIONS = {
         "a< 1",
         "w: LRANGE k 0 -1",
     ],
-    "gone within the transaction": [
+    "pushed and deleted in one transaction": [
         "a~ BLPOP k 0",
         "w: MULTI",
         "w: RPUSH k 1",
@@ -61,7 +66,7 @@ CONVERSATIONS = {
         "w: RPUSH k 2",
         "a< 1",
     ],
-    "another type comes first": [
+    "key is first created with another type": [
         "a~ BLPOP k 0",
         "w: SET k x",
         "w: DEL k",
@@ -70,7 +75,7 @@ CONVERSATIONS = {
         "w: RPUSH k 1",
         "a< 1",
     ],
-    "other ways to fill a key": [
+    "key created by RENAME, COPY, LMOVE, MOVE or SWAPDB": [
         "w: RPUSH j 1 2 3",
         "a~ BLPOP k 0",
         "w: RENAME j k",
@@ -91,7 +96,7 @@ CONVERSATIONS = {
         "w: SWAPDB 0 1",
         "a< 1",
     ],
-    "in a transaction nobody waits": [
+    "no blocking inside a transaction": [
         "a: MULTI",
         "a: BLPOP k 0",
         "a: BRPOP k 1",
@@ -107,7 +112,7 @@ CONVERSATIONS = {
         "a: BRPOPLPUSH k j 0.01",
         "a: BLMPOP 0.01 1 k LEFT",
     ],
-    "wrong arguments": [
+    "invalid arguments": [
         "a: BLPOP k -1",
         "a: BLPOP k x",
         "a: BLPOP k inf",
@@ -150,7 +155,7 @@ CONVERSATIONS = {
         "w: ZRANGESTORE z y 0 -1",
         "a< 1",
     ],
-    "sorted sets that are there, or wrong": [
+    "sorted sets with available data or invalid arguments": [
         "w: ZADD z 1.5 a 2 b 3 c 4 d",
         "a: BZPOPMIN nothing z 0",
         "a: BZPOPMAX z 0",
@@ -170,9 +175,15 @@ CONVERSATIONS = {
         "a: BZMPOP 0 1 y MIN",
         "a: EXEC",
     ],
-    "hang up": ["a~ BLPOP k 0", "b~ BLPOP k 0", "a!", "w: CLIENT LIST TYPE replica", "w: PING"],
-    "pipelined behind it": ["a~ BLPOP k 0", "w: RPUSH k 1", "a< 1", "a: PING"],
-    "reply off": ["a: CLIENT REPLY ON", "a~ BLPOP k 0", "w: RPUSH k 1", "a< 1"],
+    "blocked client disconnects": [
+        "a~ BLPOP k 0",
+        "b~ BLPOP k 0",
+        "a!",
+        "w: CLIENT LIST TYPE replica",
+        "w: PING",
+    ],
+    "next command after unblocking": ["a~ BLPOP k 0", "w: RPUSH k 1", "a< 1", "a: PING"],
+    "CLIENT REPLY ON": ["a: CLIENT REPLY ON", "a~ BLPOP k 0", "w: RPUSH k 1", "a< 1"],
     "paused": [
         "w: CLIENT PAUSE 100000 WRITE",
         "a~ BLPOP k 0.01",
@@ -184,13 +195,13 @@ CONVERSATIONS = {
 
 @pytest.mark.parametrize("resp", [2, 3])
 @pytest.mark.parametrize("name", CONVERSATIONS)
-def test_waiting_clients_are_served_the_same(pair: Pair, name: str, resp: int) -> None:
+def test_blocking_commands_match_valkey(pair: Pair, name: str, resp: int) -> None:
     check_conversation(pair, CONVERSATIONS[name], resp=resp)
 
 
 @pytest.mark.parametrize("resp", [2, 3])
 @pytest.mark.parametrize("how", ["", "TIMEOUT", "ERROR"])
-def test_client_unblock_ends_a_wait_once(pair: Pair, how: str, resp: int) -> None:
+def test_client_unblock_unblocks_exactly_once(pair: Pair, how: str, resp: int) -> None:
     endings = []
     for server in pair.servers:
         with server.connect(resp=resp) as waiting, server.connect() as other:

@@ -53,7 +53,7 @@ PROMISED = """
 NOT_GENERATED = {
     "BGREWRITEAOF": "tests/interchange/test_append_only.py",
     "CLUSTER": "test_standalone_cluster.py and test_redirects.py",
-    "DEBUG": "a helper of tests",
+    "DEBUG": "only a testing aid",
     "DUMP": "tests/interchange/test_dump.py",
     **dict.fromkeys(["EVAL", "EVALSHA", "EVALSHA_RO", "EVAL_RO"], "test_scripts.py"),
     "FAILOVER": "tests/replication/test_failover.py",
@@ -65,18 +65,18 @@ NOT_GENERATED = {
     "CLUSTERSCAN": "test_standalone_cluster.py",
     "GETORLOCK": "tests/replication/test_getorlock.py",
     "HOTKEYS": "test_hotkeys.py",
-    "LATENCY": "the generators know its subcommands; the reports are prose about the machine",
-    "MEMORY": "the generators know MEMORY USAGE; the reports are prose about the machine",
+    "LATENCY": "its subcommands have generators; the reports are machine-dependent text",
+    "MEMORY": "MEMORY USAGE has a generator; the reports are machine-dependent text",
     "MONITOR": "test_connection.py",
     **dict.fromkeys(["PSYNC", "REPLCONF", "SYNC"], "tests/replication"),
     "REPLICAOF": "tests/unit/node/test_replication_commands.py",
     "PFSELFTEST": "test_hyperloglog.py",
     "RESTORE": "test_rdb.py",
     "RESTORE-ASKING": "test_rdb.py",
-    **dict.fromkeys(["SAVE", "BGSAVE"], "they write files: the engine's own tests of images"),
+    **dict.fromkeys(["SAVE", "BGSAVE"], "they write files; covered by the engine's snapshot tests"),
     "SENTINEL": "tests/cluster/test_sentinel.py",
-    "SHUTDOWN": "ends the server",
-    "SLAVEOF": "REPLICAOF by its older name",
+    "SHUTDOWN": "stops the server",
+    "SLAVEOF": "legacy alias of REPLICAOF",
     **dict.fromkeys(
         ["BLPOP", "BRPOP", "BLMOVE", "BRPOPLPUSH", "BLMPOP", "BZPOPMIN", "BZPOPMAX", "BZMPOP"],
         "test_blocking.py",
@@ -141,7 +141,7 @@ def _usage_of(argument: Frame) -> str:
     return f"[{whole}]" if b"optional" in flags else whole
 
 
-def test_every_listed_command_is_described_as_valkey_describes_it(subject: Server, oracle: Server) -> None:
+def test_command_metadata_matches_valkey(subject: Server, oracle: Server) -> None:
     ours, theirs = _table(subject), _table(oracle)
     wrong = []
     for name, entry in sorted(ours.items()):
@@ -152,13 +152,11 @@ def test_every_listed_command_is_described_as_valkey_describes_it(subject: Serve
             continue
         for field, one, other in zip(FIELDS, row_fields(entry), row_fields(theirs[name]), strict=True):
             if not unordered(one, other):
-                wrong.append(f"{name}: {field}: {one.raw!r}, but Valkey says {other.raw!r}")
+                wrong.append(f"{name}: {field}: {one.raw!r}, but Valkey has {other.raw!r}")
     assert not wrong, "\n".join(wrong)
 
 
-def test_every_listed_command_is_documented_with_valkeys_version_group_and_arguments(
-    subject: Server, oracle: Server
-) -> None:
+def test_command_docs_match_valkey_version_group_and_arguments(subject: Server, oracle: Server) -> None:
     ours, theirs = _docs(subject), _docs(oracle)
     assert ours.keys() == _table(subject).keys()
     wrong = [f"{name}: no summary" for name, entry in ours.items() if not entry["summary"].text]
@@ -168,14 +166,14 @@ def test_every_listed_command_is_documented_with_valkeys_version_group_and_argum
         for field in ("since", "group"):
             one, other = entry[field].text.decode(), theirs[name][field].text.decode()
             if one != other:
-                wrong.append(f"{name}: {field}: {one}, but Valkey says {other}")
+                wrong.append(f"{name}: {field}: {one}, but Valkey has {other}")
         one, other = (_usage(docs.get("arguments")) for docs in (entry, theirs[name]))
         if one != other and name not in OWN_USAGE:
-            wrong.append(f"{name}: usage: {one}\n    but Valkey says: {other}")
+            wrong.append(f"{name}: usage: {one}\n    but Valkey has: {other}")
     assert not wrong, "\n".join(wrong)
 
 
-def test_newer_commands_are_described_as_redis_8_describes_them(subject: Server, redis_88: Server) -> None:
+def test_redis_8_command_metadata_matches_redis(subject: Server, redis_88: Server) -> None:
     ours, theirs = (_table(server) for server in (subject, redis_88))
     our_docs, their_docs = (_docs(server) for server in (subject, redis_88))
     names = ["xadd", "xtrim", "xreadgroup", "xnack", "xackdel", "xdelex", "xcfgset", "xidmprecord"]
@@ -187,20 +185,20 @@ def test_newer_commands_are_described_as_redis_8_describes_them(subject: Server,
         assert _usage(our_docs[name].get("arguments")) == _usage(their_docs[name].get("arguments"))
 
 
-def test_every_promised_command_is_listed(subject: Server) -> None:
+def test_every_required_command_is_listed(subject: Server) -> None:
     listed = _table(subject)
     missing = [name for name in PROMISED.split() if name.lower() not in listed]
     assert not missing
 
 
-def test_the_table_of_missing_commands_is_complete_and_true(subject: Server, oracle: Server) -> None:
+def test_docs_list_exactly_the_missing_valkey_commands(subject: Server, oracle: Server) -> None:
     ours, theirs, named = _table(subject), _table(oracle), load_missing()
     # A container command also covers its subcommands.
     missing = {name for name in theirs if name not in ours and name.partition("|")[0] not in named - {name}}
     assert missing == named
 
 
-def test_the_page_names_all_that_is_missing_of_redis_8(subject: Server, redis_88: Server) -> None:
+def test_docs_list_exactly_the_missing_redis_8_commands(subject: Server, redis_88: Server) -> None:
     ours, theirs, named = _table(subject), _docs(redis_88), load_missing(table="missing in Redis 8")
     # For unsupported data types, the docs name the type rather than each command.
     wanted = {name for name, entry in theirs.items() if entry["group"].text not in (b"array", b"module")}
@@ -231,15 +229,17 @@ def test_every_listed_command_has_a_generator(subject: Server) -> None:
 
 
 @pytest.mark.parametrize("resp", [2, 3])
-def test_command_info_answers_as_one_by_one(pair: Pair, supported: frozenset[str], resp: int) -> None:
+def test_command_info_matches_valkey_for_each_command(
+    pair: Pair, supported: frozenset[str], resp: int
+) -> None:
     names = [name.replace(" ", "|").encode() for name in sorted(supported)]
     names = [name for name in names if name.lower() not in OWN_ROWS]
     pair.check([(b"COMMAND", b"INFO", name) for name in [*names, b"nosuch"]], resp=resp)
 
 
-@pytest.mark.parametrize("words", ["", "FILTERBY PATTERN c*", "FILTERBY ACLCAT slow", "FILTERBY MODULE x"])
-def test_command_list_has_commands_and_subcommands(subject: Server, oracle: Server, words: str) -> None:
-    ours, theirs = (_listed(server, *words.encode().split()) for server in (subject, oracle))
+@pytest.mark.parametrize("args", ["", "FILTERBY PATTERN c*", "FILTERBY ACLCAT slow", "FILTERBY MODULE x"])
+def test_command_list_has_commands_and_subcommands(subject: Server, oracle: Server, args: str) -> None:
+    ours, theirs = (_listed(server, *args.encode().split()) for server in (subject, oracle))
     assert ours - OWN_ROWS == theirs & _listed(subject)
 
 
@@ -249,14 +249,14 @@ def _listed(server: Server, *words: bytes) -> set[bytes]:
 
 
 @pytest.mark.parametrize("command", ["EVAL", "EVALSHA", "EVAL_RO", "EVALSHA_RO", "FCALL", "FCALL_RO"])
-def test_keys_of_scripts_are_found_though_scripts_cannot_be_run(pair: Pair, command: str) -> None:
+def test_command_getkeys_finds_keys_of_script_commands(pair: Pair, command: str) -> None:
     name, ask = command.encode(), (b"COMMAND", b"GETKEYS")
     endings = [(b"s", b"2", b"a", b"b", b"c"), (b"s", b"0"), (b"s", b"3", b"a"), (b"s", b"x"), ()]
     pair.check([(*ask, name, *ending) for ending in endings])
     pair.check([(b"COMMAND", b"GETKEYSANDFLAGS", name, b"s", b"1", b"a")], resp=3)
 
 
-def test_memory_stats_have_valkeys_fields_in_their_places(subject: Server, oracle: Server) -> None:
+def test_memory_stats_has_same_fields_in_same_order_as_valkey(subject: Server, oracle: Server) -> None:
     def names(server: Server) -> list[object]:
         with server.connect(resp=3) as wire:
             wire.call(b"FLUSHALL")

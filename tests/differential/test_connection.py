@@ -14,10 +14,10 @@ CONVERSATIONS = {
     "inline with bare newlines": b"PING\nECHO hello\n",
     "inline with quotes": b"ECHO \"a b\"\r\nECHO 'it'\r\nECHO 'a\\'b'\r\n",
     "inline with escapes": b'ECHO "\\x41\\n\\r\\t\\a\\b\\q"\r\n',
-    "inline with nothing in it": b"\r\n\r\n   \r\nPING\r\n",
+    "blank inline requests": b"\r\n\r\n   \r\nPING\r\n",
     "inline with spaces around": b"   ECHO    x   \r\n",
     "inline empty quotes": b'ECHO ""\r\n',
-    "array of nothing": b"*0\r\n*-1\r\n" + encode([b"PING"]),
+    "empty and null arrays": b"*0\r\n*-1\r\n" + encode([b"PING"]),
     "empty command name": encode([b""]),
     "reply off and on": encode([b"CLIENT", b"REPLY", b"OFF"])
     + encode([b"SET", b"k", b"v"])
@@ -30,14 +30,14 @@ CONVERSATIONS = {
     "reply skip twice": encode([b"CLIENT", b"REPLY", b"SKIP"]) * 2
     + encode([b"PING"])
     + encode([b"GET", b"k"]),
-    "reply skip under off": encode([b"CLIENT", b"REPLY", b"OFF"])
+    "reply skip while replies are off": encode([b"CLIENT", b"REPLY", b"OFF"])
     + encode([b"CLIENT", b"REPLY", b"SKIP"])
     + encode([b"PING"]) * 3
     + encode([b"CLIENT", b"REPLY", b"ON"]),
     "reset while replies are off": encode([b"CLIENT", b"REPLY", b"OFF"])
     + encode([b"RESET"])
     + encode([b"PING"]),
-    "hello switches in the middle": encode([b"HELLO", b"3"])[:0]
+    "client name after a null reply": encode([b"HELLO", b"3"])[:0]
     + encode([b"GET", b"nosuch"])
     + encode([b"CLIENT", b"SETNAME", b"x"])
     + encode([b"CLIENT", b"GETNAME"]),
@@ -61,13 +61,13 @@ def _transcript(server: Server, conversation: bytes, resp: int) -> bytes:
 
 @pytest.mark.parametrize("resp", [2, 3])
 @pytest.mark.parametrize("name", CONVERSATIONS)
-def test_a_connection_receives_the_same_bytes(pair: Pair, name: str, resp: int) -> None:
+def test_connection_receives_same_bytes_as_from_valkey(pair: Pair, name: str, resp: int) -> None:
     assert _transcript(pair.subject, CONVERSATIONS[name], resp) == _transcript(
         pair.oracle, CONVERSATIONS[name], resp
     )
 
 
-def test_monitor_shows_commands_of_others_as_valkey_does(pair: Pair) -> None:
+def test_monitor_output_matches_valkey(pair: Pair) -> None:
     seen = []
     for server in pair.servers:
         with server.connect() as watcher, server.connect() as actor:
@@ -89,7 +89,7 @@ def test_monitor_shows_commands_of_others_as_valkey_does(pair: Pair) -> None:
     assert seen[0] == seen[1]
 
 
-def test_client_kill_by_id_name_and_age_counts_and_closes(pair: Pair) -> None:
+def test_client_kill_by_id_closes_connection_and_returns_count(pair: Pair) -> None:
     for server in pair.servers:
         with server.connect() as victim, server.connect() as killer:
             number = victim.call(b"CLIENT", b"ID").text
@@ -102,7 +102,7 @@ def test_client_kill_by_id_name_and_age_counts_and_closes(pair: Pair) -> None:
             assert killer.call(b"CLIENT", b"KILL", b"ID", number).raw == b":0\r\n"
 
 
-def test_a_client_kills_itself_after_its_reply(pair: Pair) -> None:
+def test_client_that_kills_itself_still_gets_the_reply(pair: Pair) -> None:
     ends = []
     for server in pair.servers:
         with server.connect() as wire:

@@ -15,7 +15,7 @@ def _answer(server: Server, line: str) -> str:
 
 
 @pytest.mark.parametrize("difference", load_differences(), ids=lambda difference: difference.command)
-def test_both_servers_answer_as_the_table_of_differences_says(pair: Pair, difference: Difference) -> None:
+def test_documented_difference_matches_actual_replies(pair: Pair, difference: Difference) -> None:
     pair.reset()
     answers = tuple(_answer(server, difference.command) for server in (pair.oracle, pair.subject))
     assert answers == (difference.oracle_reply, difference.subject_reply)

@@ -33,7 +33,7 @@ def _conversation(
 
 
 @pytest.mark.parametrize("command", [b"EXPIRE", b"PEXPIRE"])
-def test_expire_conditions_against_the_deadline_before(pair: Pair, command: bytes) -> None:
+def test_expire_conditions_compare_with_existing_ttl(pair: Pair, command: bytes) -> None:
     conditions = [
         (),
         *((one,) for one in CONDITIONS),
@@ -50,7 +50,7 @@ def test_expire_conditions_against_the_deadline_before(pair: Pair, command: byte
     pair.check([argv for conversation in conversations for argv in conversation])
 
 
-def test_who_imports_sees_keys_that_are_over_and_nobody_removes_them(pair: Pair) -> None:
+def test_import_mode_keeps_expired_keys_visible_to_import_source(pair: Pair) -> None:
     seen: list[Argv] = [(b"TTL", b"over"), (b"GET", b"over"), (b"SCAN", b"0"), (b"KEYS", b"*"), (b"DBSIZE",)]
     pair.check(
         [

@@ -14,11 +14,11 @@ def _no_libraries(pair: Pair) -> None:
 
 @pytest.mark.parametrize("resp", [2, 3])
 @pytest.mark.parametrize("name", CONVERSATIONS)
-def test_functions_answer_the_same(pair: Pair, name: str, resp: int) -> None:
+def test_function_commands_match_valkey(pair: Pair, name: str, resp: int) -> None:
     pair.check(CONVERSATIONS[name], resp=resp)
 
 
-def test_libraries_are_restored_by_the_same_rules(pair: Pair) -> None:
+def test_function_restore_matches_valkey(pair: Pair) -> None:
     with pair.subject.connect() as wire:
         wire.exchange([load("one", function("f")), load("two", function("g", 2))])
         payload = wire.call(b"FUNCTION", b"DUMP").text

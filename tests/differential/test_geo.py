@@ -19,7 +19,7 @@ def _corners(rng: random.Random, longitude: float, latitude: float, size: float)
 
 
 @pytest.mark.parametrize("size", [0.01, 1.0, 20.0, 90.0])
-def test_polygons_hold_the_same_members(pair: Pair, size: float) -> None:
+def test_polygon_search_returns_same_members_as_valkey(pair: Pair, size: float) -> None:
     rng = random.Random(size)
     longitude, latitude = rng.uniform(-170, 170), rng.uniform(-70, 70)
     spread = min(size * 1.5, 15.0)
@@ -42,14 +42,14 @@ def test_polygons_hold_the_same_members(pair: Pair, size: float) -> None:
     pair.check(commands)
 
 
-@pytest.mark.parametrize("words", [
+@pytest.mark.parametrize("args", [
     "FROMLONLAT 1 1", "FROMMEMBER m", "BYRADIUS 1 km", "BYBOX 1 1 km", "BYPOLYGON 3 0 0 2 0 2 2",
     "BYPOLYGON 2 0 0 1 1",
     "BYPOLYGON 4 0 0 1 1 2 2", "BYPOLYGON x 0 0 1 1", "BYPOLYGON 3 0 0 1 1 x 2", "BYPOLYGON 3 0 0 1 1 190 2",
 ])  # fmt: skip
-def test_a_polygon_says_where_it_lies_by_itself(pair: Pair, words: str) -> None:
+def test_bypolygon_combined_with_other_origins_or_shapes_matches_valkey(pair: Pair, args: str) -> None:
     polygon = b"BYPOLYGON 3 0 0 2 0 2 2".split()
-    others = words.encode().split()
+    others = args.encode().split()
     pair.check(
         [
             (b"GEOADD", b"k", b"1.5", b"0.5", b"m"),

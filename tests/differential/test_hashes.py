@@ -20,7 +20,7 @@ changes = st.one_of([COMMANDS[name] for name in CHANGES]).map(
 
 
 @pytest.mark.parametrize(("entries", "value"), [(b"512", b"64"), (b"3", b"64"), (b"0", b"0"), (b"8", b"5kb")])
-def test_a_hash_is_encoded_the_same_after_every_change(pair: Pair, entries: bytes, value: bytes) -> None:
+def test_hash_encoding_matches_valkey_after_every_change(pair: Pair, entries: bytes, value: bytes) -> None:
     @tries(40)
     @given(commands=st.lists(changes, min_size=1, max_size=40), resp=st.sampled_from([2, 3]))
     def check(commands: list[Argv], resp: int) -> None:
@@ -53,7 +53,7 @@ def test_a_hash_is_encoded_the_same_after_every_change(pair: Pair, entries: byte
         max_size=40,
     )
 )
-def test_a_listpack_lists_its_fields_in_the_same_order(pair: Pair, commands: list[Argv]) -> None:
+def test_listpack_field_order_matches_valkey(pair: Pair, commands: list[Argv]) -> None:
     pair.reset()
     sequence = [(argv[0], b"h", *argv[1:]) for argv in commands]
     questions: list[Argv] = [(b"HGETALL", b"h"), (b"HKEYS", b"h"), (b"HVALS", b"h"), (b"HSCAN", b"h", b"0")]
@@ -64,7 +64,7 @@ def test_a_listpack_lists_its_fields_in_the_same_order(pair: Pair, commands: lis
     assert answers[0] == answers[1]
 
 
-def test_hincrby_and_hincrbyfloat_read_numbers_the_same(pair: Pair) -> None:
+def test_hincrby_and_hincrbyfloat_parse_numbers_like_valkey(pair: Pair) -> None:
     numbers = [*INTEGERS, *NOT_INTEGERS, *FLOATS, *NOT_FLOATS]
     commands: list[Argv] = []
     for number in numbers:
@@ -78,7 +78,7 @@ def test_hincrby_and_hincrbyfloat_read_numbers_the_same(pair: Pair) -> None:
     pair.check(commands)
 
 
-def test_conditions_on_deadlines_of_fields(pair: Pair) -> None:
+def test_field_expiry_conditions_match_valkey(pair: Pair) -> None:
     conditions: list[Argv] = [(), (b"NX",), (b"XX",), (b"GT",), (b"LT",), (b"XX", b"GT"), (b"XX", b"LT")]
     conditions += [(b"NX", b"GT"), (b"GT", b"LT"), (b"nx", b"NX")]
     times = [b"4102444800000", b"5000000000000", b"1", b"0", b"-1"]
@@ -99,7 +99,7 @@ def test_conditions_on_deadlines_of_fields(pair: Pair) -> None:
 
 
 @pytest.mark.parametrize("resp", [2, 3])
-def test_a_large_hash_answers_the_same(pair: Pair, resp: int) -> None:
+def test_large_hash_matches_valkey(pair: Pair, resp: int) -> None:
     fill: list[Argv] = [
         (
             b"HSET",

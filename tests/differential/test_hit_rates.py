@@ -35,7 +35,7 @@ def traces() -> list[Trace]:
 
 
 @pytest.fixture(scope="module")
-def room_bytes(subject: Server, traces: list[Trace]) -> int:
+def capacity_bytes(subject: Server, traces: list[Trace]) -> int:
     """The memory used by ``ENTRIES`` keys."""
     return measure_capacity(connect(subject.port), subject.port, traces[0], ENTRIES)
 
@@ -48,19 +48,21 @@ def cache(subject: Server) -> Iterator[Connection]:
     reset_server(connection)
 
 
-def _rates(cache: Connection, port: int, traces: list[Trace], room_bytes: int, policy: str) -> list[float]:
+def _rates(
+    cache: Connection, port: int, traces: list[Trace], capacity_bytes: int, policy: str
+) -> list[float]:
     rates = []
     for trace in traces:
         reset_server(cache)
-        set_memory_limit(cache, port, room_bytes, policy)
+        set_memory_limit(cache, port, capacity_bytes, policy)
         rates.append(100 * replay(cache, trace) / len(trace.keys))
     return rates
 
 
-def test_s3fifo_hits_as_often_as_libcachesims(
-    subject: Server, cache: Connection, traces: list[Trace], room_bytes: int
+def test_s3fifo_hit_rate_matches_libcachesim(
+    subject: Server, cache: Connection, traces: list[Trace], capacity_bytes: int
 ) -> None:
-    ours = _rates(cache, subject.port, traces, room_bytes, "allkeys-s3fifo")
+    ours = _rates(cache, subject.port, traces, capacity_bytes, "allkeys-s3fifo")
     theirs = [100 * S3_FIFO[trace.name] / len(trace.keys) for trace in traces]
     by_trace = {trace.name: rates for trace, *rates in zip(traces, ours, theirs, strict=True)}
     assert mean(ours) > mean(theirs) - 1, by_trace
@@ -69,7 +71,7 @@ def test_s3fifo_hits_as_often_as_libcachesims(
 
 @pytest.mark.parametrize("policy", ["allkeys-s3fifo", "allkeys-wtinylfu"])
 @pytest.mark.parametrize("command", ["SET {}", "HSET {} field", "RPUSH {}"])
-def test_large_values_that_nobody_reads_do_not_push_out_small_ones_that_are_read(
+def test_large_unread_values_do_not_evict_small_hot_keys(
     subject: Server, cache: Connection, policy: str, command: str
 ) -> None:
     reset_server(cache)
@@ -102,11 +104,11 @@ def test_new_small_keys_survive_in_a_cache_full_of_large_values(
         assert client.exists(*sessions) >= 1_900
 
 
-def test_wtinylfu_hits_as_often_as_caffeine(
-    subject: Server, cache: Connection, traces: list[Trace], room_bytes: int
+def test_wtinylfu_hit_rate_matches_caffeine(
+    subject: Server, cache: Connection, traces: list[Trace], capacity_bytes: int
 ) -> None:
     traces = [trace for trace in traces if trace.name in CAFFEINE]
-    ours = _rates(cache, subject.port, traces, room_bytes, "allkeys-wtinylfu")
+    ours = _rates(cache, subject.port, traces, capacity_bytes, "allkeys-wtinylfu")
     theirs = [100 * CAFFEINE[trace.name] / len(trace.keys) for trace in traces]
     by_trace = {trace.name: rates for trace, *rates in zip(traces, ours, theirs, strict=True)}
     assert mean(ours) > mean(theirs) - 1, by_trace

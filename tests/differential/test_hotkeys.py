@@ -60,8 +60,8 @@ def servers(subject: Server, redis: Server) -> Iterator[tuple[Server, Server]]:
         exchange(server, end, 2)
 
 
-def test_wrong_words_give_the_same_errors(servers: tuple[Server, Server]) -> None:
-    commands: list[Argv] = [(b"HOTKEYS", b"START", *words.encode().split()) for words in ARGUMENTS]
+def test_invalid_arguments_get_same_errors_as_redis(servers: tuple[Server, Server]) -> None:
+    commands: list[Argv] = [(b"HOTKEYS", b"START", *args.encode().split()) for args in ARGUMENTS]
     commands += [(b"HOTKEYS",), (b"HOTKEYS", b"GET", b"x"), (b"HOTKEYS", b"STOP", b"x")]
     ours, theirs = (exchange(server, commands, 2) for server in servers)
     for command, one, other in zip(commands, ours, theirs, strict=True):
@@ -69,13 +69,13 @@ def test_wrong_words_give_the_same_errors(servers: tuple[Server, Server]) -> Non
 
 
 @pytest.mark.parametrize("resp", [2, 3])
-@pytest.mark.parametrize("words", ["2 cpu NET", "1 net count 2", "2 gpu net", "1 cpu duration 1000"])
-def test_sessions_count_the_same(servers: tuple[Server, Server], resp: int, words: str) -> None:
+@pytest.mark.parametrize("args", ["2 cpu NET", "1 net count 2", "2 gpu net", "1 cpu duration 1000"])
+def test_tracking_session_matches_redis(servers: tuple[Server, Server], resp: int, args: str) -> None:
     """All replies are equal, and HOTKEYS GET has the same fields in the same order."""
     commands: list[Argv] = [
         (b"HOTKEYS", b"GET"),
         (b"HOTKEYS", b"STOP"),
-        (*START, *words.encode().split()),
+        (*START, *args.encode().split()),
         (*START, b"1", b"CPU"),
         (b"HOTKEYS", b"RESET"),
         (b"SET", b"a", b"1" * 100),
@@ -111,7 +111,7 @@ def without_times(reply: Frame) -> list[object]:
     return said
 
 
-def test_the_most_used_and_the_biggest_keys_are_always_known(subject: Server) -> None:
+def test_hotkeys_top_reports_hottest_and_biggest_keys_without_a_session(subject: Server) -> None:
     def names(wire: Wire, kind: bytes) -> list[bytes]:
         return [key.items[1].text for key in wire.call(b"HOTKEYS", b"TOP", kind, b"COUNT", b"1")]
 

@@ -11,7 +11,7 @@ from differential.wire import Argv
 
 @pytest.mark.parametrize("limit", [0, 17, 18, 19, 21, 100, 3000, 16000])
 @pytest.mark.parametrize("size", [1, 7, 100, 2000])
-def test_growing_takes_the_same_steps(pair: Pair, limit: int, size: int) -> None:
+def test_sparse_to_dense_growth_matches_valkey(pair: Pair, limit: int, size: int) -> None:
     commands: list[Argv] = [(b"CONFIG", b"SET", b"hll-sparse-max-bytes", b"%d" % limit)]
     numbers = iter(range(100_000))
     for step in range(30):
@@ -24,7 +24,7 @@ def test_growing_takes_the_same_steps(pair: Pair, limit: int, size: int) -> None
     pair.check(commands)
 
 
-def test_elements_of_every_length_fall_into_the_same_registers(pair: Pair) -> None:
+def test_elements_of_every_length_hash_to_same_registers(pair: Pair) -> None:
     rng = random.Random(1)
     commands: list[Argv] = []
     for length in [*range(40), 100, 1000, 4096, 70_000]:
@@ -32,7 +32,7 @@ def test_elements_of_every_length_fall_into_the_same_registers(pair: Pair) -> No
     pair.check(commands)
 
 
-def test_merging_sparse_and_dense_in_every_order(pair: Pair) -> None:
+def test_pfmerge_of_sparse_and_dense_matches_in_every_order(pair: Pair) -> None:
     sizes = (0, 1, 30, 500, 5000)
     fill: list[Argv] = [
         (b"PFADD", b"s%d" % size, *(b"%d" % (number * (size + 1)) for number in range(size)))
@@ -62,7 +62,7 @@ def test_merging_sparse_and_dense_in_every_order(pair: Pair) -> None:
     "PFMERGE missing k",
 ])  # fmt: skip
 @pytest.mark.parametrize("counted", [False, True], ids=["stale", "counted"])
-def test_the_same_changes_make_exec_fail(pair: Pair, change: str, counted: bool) -> None:
+def test_same_commands_invalidate_watch_as_in_valkey(pair: Pair, change: str, counted: bool) -> None:
     count = ["a: PFCOUNT k"] if counted else []
     check_conversation(
         pair,
@@ -70,7 +70,7 @@ def test_the_same_changes_make_exec_fail(pair: Pair, change: str, counted: bool)
     )
 
 
-def test_the_self_test_passes_and_a_log_is_seen_from_the_inside(pair: Pair) -> None:
+def test_pfselftest_and_pfdebug_match_valkey(pair: Pair) -> None:
     pair.check(
         [
             (b"PFSELFTEST",),
@@ -84,7 +84,7 @@ def test_the_self_test_passes_and_a_log_is_seen_from_the_inside(pair: Pair) -> N
     )
 
 
-def test_counting_waits_for_the_end_of_a_pause_of_writes(pair: Pair) -> None:
+def test_pfcount_and_publish_block_during_write_pause(pair: Pair) -> None:
     """Both count as writes: the cached cardinality is replicated, and so are published messages."""
     check_conversation(
         pair,

@@ -42,11 +42,11 @@ def test_info_has_the_fields_that_clients_read(pair: Pair, section: str) -> None
         assert _kind(ours[field]) == _kind(theirs[field]), field
 
 
-def test_info_of_a_section_that_does_not_exist_is_empty_on_both(pair: Pair) -> None:
+def test_info_for_unknown_section_is_empty(pair: Pair) -> None:
     assert [_info(server, b"nosuch") for server in pair.servers] == [{}, {}]
 
 
-def test_info_keyspace_counts_keys_and_deadlines(pair: Pair) -> None:
+def test_info_keyspace_counts_keys_and_expires(pair: Pair) -> None:
     pair.reset()
     seen = []
     for server in pair.servers:
@@ -64,7 +64,7 @@ def test_info_keyspace_counts_keys_and_deadlines(pair: Pair) -> None:
     assert seen[0] == seen[1]
 
 
-def test_info_counts_hits_misses_and_connections_like_valkey(pair: Pair) -> None:
+def test_info_counts_hits_and_misses_like_valkey(pair: Pair) -> None:
     pair.reset()
     counted = []
     for server in pair.servers:

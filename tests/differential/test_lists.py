@@ -18,7 +18,7 @@ changes = st.one_of([COMMANDS[name] for name in CHANGES]).map(
 
 
 @pytest.mark.parametrize("size", [b"-2", b"-1", b"-5", b"0", b"1", b"4", b"100"])
-def test_a_list_is_encoded_the_same_after_every_change(pair: Pair, size: bytes) -> None:
+def test_list_encoding_matches_valkey_after_every_change(pair: Pair, size: bytes) -> None:
     @tries(100)
     @given(commands=st.lists(changes, min_size=1, max_size=40))
     def check(commands: list[Argv]) -> None:

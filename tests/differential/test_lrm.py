@@ -44,7 +44,7 @@ def _is_changed(wire: Wire, value: bytes, command: bytes) -> bool:
 
 
 @pytest.mark.parametrize("value", VALUES)
-def test_a_key_is_changed_by_the_commands_that_change_it_in_redis(lrm: list[Wire], value: bytes) -> None:
+def test_same_commands_count_as_modification_as_in_redis(lrm: list[Wire], value: bytes) -> None:
     commands = [command.strip().encode() for command in COMMANDS[value].split("|")]
     ours, theirs = ({command: _is_changed(wire, value, command) for command in commands} for wire in lrm)
     assert ours == theirs

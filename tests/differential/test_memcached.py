@@ -103,7 +103,7 @@ def meta_request(rng: random.Random) -> str:
 
 
 @pytest.mark.parametrize("seed", range(SEQUENCES))
-def test_generated_requests_are_answered_alike(wires: Wires, seed: int) -> None:
+def test_generated_requests_get_identical_replies(wires: Wires, seed: int) -> None:
     rng = random.Random(seed)
     ask = text_request if seed % 2 else meta_request
     asked: list[str] = []
@@ -116,7 +116,7 @@ def test_generated_requests_are_answered_alike(wires: Wires, seed: int) -> None:
         assert ours == theirs, "\n".join(asked[-12:])
 
 
-def test_what_tools_and_odd_clients_ask_is_answered_alike(new_wires: Wires) -> None:
+def test_admin_commands_and_edge_cases_get_identical_replies(new_wires: Wires) -> None:
     long = "x" * 2_000_000
     for request in (
         "set k 5 0 3\r\n 12",
@@ -149,7 +149,7 @@ def test_what_tools_and_odd_clients_ask_is_answered_alike(new_wires: Wires) -> N
         assert ours == theirs, request[:100]
 
 
-def test_requests_in_the_form_of_dalli_are_answered_alike(new_wires: Wires) -> None:
+def test_dalli_style_requests_get_identical_replies(new_wires: Wires) -> None:
     key = "c2NobMO8c3NlbA=="
     for request in (
         *("flush_all 0", "ms k 2 c F1 T300 MS\r\nab", "mg k v f", "mg k v f c", "mg none v f c"),
@@ -166,7 +166,7 @@ def test_requests_in_the_form_of_dalli_are_answered_alike(new_wires: Wires) -> N
         assert ours == theirs, request
 
 
-def test_noreply_is_honoured_only_where_it_is_an_option(new_wires: Wires) -> None:
+def test_noreply_is_honoured_only_by_commands_that_support_it(new_wires: Wires) -> None:
     for request in (
         *("nosuch", "stats", "mn", "get", "mg k", "ms k", "delete", "delete k", "delete k 0 0", "incr"),
         *("incr k", "incr k 1 1", "touch k", "set k 0", "set k 0 0", "cas k 0 0", "verbosity", "verbosity 1"),
@@ -177,7 +177,7 @@ def test_noreply_is_honoured_only_where_it_is_an_option(new_wires: Wires) -> Non
 
 
 @pytest.mark.parametrize("group", ["items", "slabs"])
-def test_slab_statistics_have_the_fields_of_memcached(wires: Wires, group: str) -> None:
+def test_slab_stats_have_same_fields_as_memcached(wires: Wires, group: str) -> None:
     def names(wire: MemcachedWire) -> set[bytes]:
         wire.ask(b"set k 0 0 1\r\nv\r\n")
         answer = wire.ask(f"stats {group}\r\n".encode())
@@ -187,14 +187,14 @@ def test_slab_statistics_have_the_fields_of_memcached(wires: Wires, group: str) 
     assert ours == theirs
 
 
-def test_a_dump_has_the_same_lines(new_wires: Wires) -> None:
+def test_metadump_output_matches_memcached(new_wires: Wires) -> None:
     for wire in new_wires:
         wire.ask(b"set key:1 0 0 1\r\na\r\n")
     ours, theirs = (MEASURED.sub(rb"\1=N", wire.list(b"lru_crawler metadump all\r\n")) for wire in new_wires)
     assert ours == theirs
 
 
-def test_requests_are_counted_alike(new_wires: Wires) -> None:
+def test_stats_counters_match_memcached(new_wires: Wires) -> None:
     for request in (
         *("mn", "ms a 1\r\na", "mg a v", "mg none v", "touch a 100", "touch none 100", "gat 100 a none"),
         *("mg a T100 v", "mg none T100 v", "mg a u", "mg none u", "mg new N100 v", "mg new N100 v", "me a"),
@@ -210,7 +210,7 @@ def test_requests_are_counted_alike(new_wires: Wires) -> None:
     assert ours == theirs
 
 
-def test_connections_are_listed_in_the_same_form(new_wires: Wires) -> None:
+def test_stats_conns_format_matches_memcached(new_wires: Wires) -> None:
     def form(wire: MemcachedWire) -> list[bytes]:
         answer = re.sub(rb"(?<=[ :])\d+", b"N", wire.ask(b"stats conns\r\n"))
         return answer.splitlines()[-5:]

@@ -265,7 +265,7 @@ def test_client_over_the_connection_limit_gets_a_binary_error() -> None:
                 engine.turn(budget_us=1_000)
                 return bool(select.select([refused], [], [], 0)[0])
 
-            wait_until(is_answered, "the refusal")
+            wait_until(is_answered, "the rejection response")
             message = b"max number of clients reached"
             assert (
                 refused.recv(1_000)

@@ -23,7 +23,7 @@ def client(server: Server, request: pytest.FixtureRequest) -> Iterator[Any]:
         yield client
 
 
-def test_a_string_is_replaced_only_by_who_knows_it(client: Any) -> None:
+def test_set_with_value_or_digest_condition(client: Any) -> None:
     assert client.set("k", "one", ifne="other")
     assert client.set("k", "two", ifne="one") is None
     assert client.set("k", "two", ifeq="one")
@@ -36,7 +36,7 @@ def test_a_string_is_replaced_only_by_who_knows_it(client: Any) -> None:
     assert client.digest("missing") is None
 
 
-def test_a_key_is_removed_only_by_who_knows_it(client: Any) -> None:
+def test_delex_deletes_only_if_condition_holds(client: Any) -> None:
     client.set("k", "v")
     assert client.delex("k", ifeq="w") == 0
     assert client.delex("k", ifne="v") == 0
@@ -48,7 +48,7 @@ def test_a_key_is_removed_only_by_who_knows_it(client: Any) -> None:
     assert client.delex("l") == 1
 
 
-def test_a_rate_is_limited_by_one_command(client: Any) -> None:
+def test_increx_enforces_bounds_for_rate_limiting(client: Any) -> None:
     answers = [client.increx("rate", ubound=3, ex=60, enx=True) for _ in range(5)]
     assert answers == [[1, 1], [2, 1], [3, 1], [3, 0], [3, 0]]
     assert client.increx("rate", byint=-9, lbound=0, saturate=True, persist=True) == [0, -3]
@@ -57,7 +57,7 @@ def test_a_rate_is_limited_by_one_command(client: Any) -> None:
     assert (float(value), float(added)) == (0.25, 0.25)
 
 
-def test_entries_go_when_no_group_needs_them_any_more(client: Any) -> None:
+def test_xackdel_and_xdelex_delete_entries_once_all_groups_have_acked(client: Any) -> None:
     ids = [client.xadd("s", {"n": number}, id=f"{number}-1") for number in (1, 2, 3)]
     for group in ("a", "b"):
         client.xgroup_create("s", group, id="0")
@@ -70,7 +70,7 @@ def test_entries_go_when_no_group_needs_them_any_more(client: Any) -> None:
     assert client.xpending("s", "b")["pending"] == 1
 
 
-def test_a_producer_adds_an_entry_once(client: Any) -> None:
+def test_idempotent_xadd_adds_entry_only_once(client: Any) -> None:
     first = client.xadd("s", {"a": "b"}, idmp=("me", b"1"))
     assert client.xadd("s", {"a": "b"}, idmp=("me", b"1")) == first
     assert client.xadd("s", {"a": "b"}, idmpauto="you") == client.xadd("s", {"a": "b"}, idmpauto="you")
@@ -80,7 +80,7 @@ def test_a_producer_adds_an_entry_once(client: Any) -> None:
     assert (about["idmp-duration"], about["idmp-maxsize"], about["iids-duplicates"]) == (5, 10, 2)
 
 
-def test_bits_are_combined_in_four_more_ways(client: Any) -> None:
+def test_bitop_supports_diff_diff1_andor_and_one(client: Any) -> None:
     for name, value in {"a": "abc", "b": "Bb", "c": "1"}.items():
         client.set(name, value)
     made = {"DIFF": b"\0\0c", "DIFF1": b"\x12\0\0", "ANDOR": b"ab\0", "ONE": b"\x12\0c"}
@@ -93,7 +93,7 @@ def test_bits_are_combined_in_four_more_ways(client: Any) -> None:
             client.execute_command("BITOP", operation.lower(), "d", "a")
 
 
-def test_members_are_counted_by_the_weights_of_their_sets(client: Any) -> None:
+def test_aggregate_count_sums_the_weights_of_input_sets(client: Any) -> None:
     client.zadd("z1", {"a": 1, "b": 2})
     client.zadd("z2", {"b": 5, "c": 7})
     client.sadd("s", "b")

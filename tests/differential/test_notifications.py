@@ -248,7 +248,7 @@ DEEDS = [
 
 
 @pytest.mark.parametrize(("classes", "resp"), [("KEAm", 2), ("KEAm", 3), ("KEAmn", 2), ("En", 3)])
-def test_every_change_has_the_same_events(pair: Pair, classes: str, resp: int) -> None:
+def test_every_command_emits_same_events_as_valkey(pair: Pair, classes: str, resp: int) -> None:
     lines = [f"w: CONFIG SET notify-keyspace-events {classes}", "a: PSUBSCRIBE *"]
     for words in DEEDS:
         lines += [f"w: {words}", "a?"]
@@ -256,7 +256,7 @@ def test_every_change_has_the_same_events(pair: Pair, classes: str, resp: int) -
 
 
 @pytest.mark.parametrize("classes", ["KEA", "K$", "El", "Kx", "A", "Eg", "KEg$l", '""'])
-def test_only_the_classes_that_were_asked_for_have_events(pair: Pair, classes: str) -> None:
+def test_only_enabled_event_classes_are_published(pair: Pair, classes: str) -> None:
     check_conversation(
         pair,
         [

@@ -52,7 +52,7 @@ def logging_pair(pair: Pair) -> Iterator[Pair]:
             wire.call(b"CONFIG", b"SET", b"slowlog-log-slower-than", b"10000")
 
 
-def test_commands_with_secrets_and_scripts_are_shown_as_in_valkey(logging_pair: Pair) -> None:
+def test_monitor_and_slowlog_show_secrets_and_scripts_like_valkey(logging_pair: Pair) -> None:
     commands = [tuple(map(str.encode, shlex.split(line))) for line in COMMANDS.strip().splitlines()]
     (ours, our_log), (theirs, their_log) = (_seen(server, commands) for server in logging_pair.servers)
     assert ours == theirs
@@ -98,7 +98,7 @@ def _seen(server: Server, commands: Sequence[Argv]) -> tuple[list[str], list[tup
         "return nosuch",
     ],
 )
-def test_what_scripts_call_is_counted_as_in_valkey(pair: Pair, script: str) -> None:
+def test_commandstats_for_script_calls_match_valkey(pair: Pair, script: str) -> None:
     pair.reset()
     ours, theirs = (_counted(server, script.encode()) for server in pair.servers)
     pair.reset()
@@ -123,7 +123,7 @@ def _counted(server: Server, script: bytes) -> dict[str, str]:
     }
 
 
-def test_the_same_settings_are_secret(logging_pair: Pair) -> None:
+def test_slowlog_redacts_same_settings_as_valkey(logging_pair: Pair) -> None:
     """Each CONFIG SET includes an unknown setting, so it changes nothing but is still logged."""
     names = [_settings(server) for server in logging_pair.servers]
     known = sorted(names[0] & names[1])

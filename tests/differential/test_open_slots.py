@@ -130,7 +130,7 @@ def valkey_ports() -> Iterator[list[int]]:
         cluster.begin_move(SLOTS[COMES], second, first)
         store(first.address.port, "{c}here")
         store(second.address.port, "{b}there")
-        wait_until(lambda: ask(replica.address, "DBSIZE") == 2, "replicating two keys")
+        wait_until(lambda: ask(replica.address, "DBSIZE") == 2, "the replica to receive two keys")
         yield [first.address.port, second.address.port, replica.address.port]
     finally:
         cluster.stop()
@@ -152,7 +152,7 @@ def ports() -> Iterator[list[int]]:
         yield engines.ports
 
 
-def test_requests_for_slots_that_move_key_by_key_are_answered_as_in_valkey(
+def test_requests_during_slot_migration_get_same_replies_as_in_valkey(
     ports: list[int], valkey_ports: list[int]
 ) -> None:
     ours, theirs = replies(ports), replies(valkey_ports)

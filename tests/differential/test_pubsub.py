@@ -28,7 +28,7 @@ CONVERSATIONS = {
         "a: UNSUBSCRIBE",
         "c: PUBLISH one hello",
     ],
-    "shard channels are their own": [
+    "shard channels are a separate namespace": [
         "a: SUBSCRIBE x",
         "a: SSUBSCRIBE x",
         "c: PUBLISH x channel",
@@ -42,7 +42,7 @@ CONVERSATIONS = {
         "c: SPUBLISH x shard",
         "c: PUBLISH x channel",
     ],
-    "what a subscriber may say": [
+    "commands allowed in subscribed mode": [
         "a: SUBSCRIBE x",
         "a: PING",
         "a: PING hello",
@@ -69,7 +69,7 @@ CONVERSATIONS = {
         "a: SUNSUBSCRIBE x",
         "a: GET k",
     ],
-    "own messages": [
+    "publishing to its own subscription": [
         "a: HELLO 3",
         "a: SUBSCRIBE x",
         "a: PUBLISH x 1",
@@ -103,13 +103,13 @@ CONVERSATIONS = {
         "a: GET k",
     ],
     "quit": ["a: SUBSCRIBE x", "a: QUIT", "b: PUBLISH x 1", "b: PUBSUB NUMSUB x"],
-    "watched by": [
+    "CLIENT KILL TYPE pubsub": [
         "a: SUBSCRIBE x",
         "b: CLIENT KILL TYPE pubsub",
         "b: PUBLISH x 1",
         "a: PING",
     ],
-    "wrong arguments": [
+    "invalid arguments": [
         "a: SUBSCRIBE",
         "a: PSUBSCRIBE",
         "a: SSUBSCRIBE",
@@ -128,7 +128,7 @@ CONVERSATIONS = {
 
 @pytest.mark.parametrize("resp", [2, 3])
 @pytest.mark.parametrize("name", CONVERSATIONS)
-def test_messages_go_the_same_way(pair: Pair, name: str, resp: int) -> None:
+def test_pubsub_conversation_matches_valkey(pair: Pair, name: str, resp: int) -> None:
     # The HELLO reply contains the server name, so only its effect on later replies is compared.
     check_conversation(pair, CONVERSATIONS[name], resp=resp, unshown={"HELLO"})
 
@@ -163,12 +163,12 @@ actions: st.SearchStrategy[Argv] = st.one_of(
     steps=st.lists(st.tuples(st.sampled_from(CLIENTS), actions), max_size=40),
     protocols=st.tuples(*[st.sampled_from([2, 3])] * len(CLIENTS)),
 )
-def test_any_subscriptions_receive_the_same(
+def test_random_subscriptions_receive_same_messages_as_on_valkey(
     pair: Pair, steps: list[tuple[int, Argv]], protocols: tuple[int, ...]
 ) -> None:
     ours, theirs = (received(server, steps, protocols) for server in pair.servers)
     for step, our_frames, their_frames in zip(steps, ours, theirs, strict=True):
-        assert our_frames == their_frames, f"{steps[: len(ours)]} end with {step}"
+        assert our_frames == their_frames, f"mismatch at step {step} of {steps[: len(ours)]}"
 
 
 def received(

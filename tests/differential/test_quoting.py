@@ -62,7 +62,7 @@ def _quoting(word: bytes) -> list[Argv]:
 
 
 @pytest.mark.parametrize("resp", [2, 3])
-def test_errors_quote_words_as_valkey_does(pair: Pair, supported: frozenset[str], resp: int) -> None:
+def test_errors_quote_arguments_like_valkey(pair: Pair, supported: frozenset[str], resp: int) -> None:
     known = {name.encode() for name in supported} | {b"NOSUCH", *WORDS}
     commands = [argv for word in WORDS for argv in _quoting(word) if argv[0] in known]
     pair.check([*SETUP, *commands], resp=resp)

@@ -162,13 +162,13 @@ def filled(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Server]:
 
 
 @pytest.fixture
-def again(filled: Server, tmp_path: Path) -> Iterator[Server]:
+def reloaded(filled: Server, tmp_path: Path) -> Iterator[Server]:
     """A Valkey server that has loaded the RDB file of ``filled``, as the reference for encodings after a
     load.
     """
     with filled.connect() as wire:
         assert wire.call(b"SAVE").raw == b"+OK\r\n"
-    folder = tmp_path / "again"
+    folder = tmp_path / "reloaded"
     folder.mkdir()
     shutil.copy(tmp_path / "dump.rdb", folder)
     server = start_oracle(folder, enable_debug_command="yes")
@@ -176,10 +176,10 @@ def again(filled: Server, tmp_path: Path) -> Iterator[Server]:
     server.stop()
 
 
-def test_a_saved_file_is_loaded_at_the_start(again: Server, tmp_path: Path) -> None:
+def test_rdb_file_is_loaded_at_startup(reloaded: Server, tmp_path: Path) -> None:
     subject = start_subject(tmp_path, enable_debug_command="yes")
     try:
-        with again.connect() as there, subject.connect() as here:
+        with reloaded.connect() as there, subject.connect() as here:
             # The server has replied to PING, so it has finished loading.
             info = here.call(b"INFO", b"persistence").text
             assert b"loading:0" in info
@@ -197,8 +197,10 @@ def test_a_saved_file_is_loaded_at_the_start(again: Server, tmp_path: Path) -> N
         subject.stop()
 
 
-def test_payloads_are_restored(filled: Server, again: Server, subject: Server) -> None:
-    with filled.connect() as source, again.connect() as there, subject.connect() as here:
+def test_dump_payloads_are_restored_and_corrupt_ones_rejected(
+    filled: Server, reloaded: Server, subject: Server
+) -> None:
+    with filled.connect() as source, reloaded.connect() as there, subject.connect() as here:
         here.call(b"FLUSHALL")
         for key in _keys(source):
             payload = source.call(b"DUMP", key).text
@@ -215,14 +217,14 @@ def test_payloads_are_restored(filled: Server, again: Server, subject: Server) -
         here.call(b"FLUSHALL")
 
 
-def test_a_damaged_file_is_named_and_nothing_is_served(filled: Server, tmp_path: Path) -> None:
+def test_corrupt_rdb_file_aborts_startup_with_file_name_and_offset(filled: Server, tmp_path: Path) -> None:
     with filled.connect() as there:
         assert there.call(b"SAVE").raw == b"+OK\r\n"
     filled.stop()
     path = tmp_path / "dump.rdb"
     whole = path.read_bytes()
     other_sum = whole[:-1] + bytes([whole[-1] ^ 1])
-    for data, part in ((whole[:-9], "ends too early"), (other_sum, "the checksum is")):
+    for data, part in ((whole[:-9], "unexpected end of RDB data"), (other_sum, "checksum mismatch")):
         path.write_bytes(data)
         ended = subprocess.run(subject_command(0), cwd=tmp_path, capture_output=True, text=True, timeout=60)
         assert ended.returncode == 1
@@ -238,7 +240,7 @@ def _dump(pair: Pair, *setup: Argv) -> Frame:
         return wire.call(b"DUMP", b"key")
 
 
-def test_restore_refuses_in_valkeys_words(pair: Pair) -> None:
+def test_restore_options_and_errors_match_valkey(pair: Pair) -> None:
     payload = _dump(pair, (b"SET", b"key", b"value")).text
     never: list[Argv] = [
         (b"RESTORE", b"key", b"0", payload, *options)
@@ -279,7 +281,7 @@ def test_restore_refuses_in_valkeys_words(pair: Pair) -> None:
     )
 
 
-def test_payloads_of_later_versions_are_restored_if_the_setting_lets_them(pair: Pair) -> None:
+def test_newer_payload_version_is_restored_only_with_relaxed_version_check(pair: Pair) -> None:
     later = b"\x00\x03bar\xde\x00\x0fYUza\xd3\xec\xe0"
     pair.check(
         [

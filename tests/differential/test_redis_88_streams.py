@@ -25,7 +25,7 @@ SMALL_BLOCKS = "CONFIG SET stream-node-max-entries 3"
 ASK = ["XRANGE s - +", "XPENDING s g - + 10", "XPENDING s h - + 10", "XINFO STREAM s"]
 
 CONVERSATIONS = {
-    "trimming what groups have acknowledged": [
+    "ACKED trimming": [
         *TWO_GROUPS,
         "XTRIM s MAXLEN 7 ACKED",
         *ASK,
@@ -35,7 +35,7 @@ CONVERSATIONS = {
         "XADD s ACKED MAXLEN = 2 9-0 n 9",
         *ASK,
     ],
-    "trimming what groups have acknowledged, block by block": [
+    "approximate ACKED trimming": [
         SMALL_BLOCKS,
         *TWO_GROUPS,
         "XTRIM s MAXLEN ~ 7 ACKED",
@@ -47,7 +47,7 @@ CONVERSATIONS = {
         "XADD s MAXLEN ~ 0 ACKED 9-0 n 9",
         *ASK,
     ],
-    "what is trimmed is forgotten by groups": [
+    "DELREF trimming": [
         *TWO_GROUPS,
         "XDEL s 3-0",
         "XTRIM s MINID 4 DELREF",
@@ -59,7 +59,7 @@ CONVERSATIONS = {
         "XTRIM s MAXLEN ~ 0 DELREF",
         *ASK,
     ],
-    "what is trimmed is forgotten by groups, block by block": [
+    "approximate DELREF trimming": [
         SMALL_BLOCKS,
         *TWO_GROUPS,
         "XTRIM s MAXLEN ~ 6 DELREF",
@@ -69,7 +69,7 @@ CONVERSATIONS = {
         "XTRIM s MINID ~ 8 LIMIT 3 DELREF",
         *ASK,
     ],
-    "no groups, and wrong words": [
+    "trimming without groups, and invalid arguments": [
         *ENTRIES,
         "XTRIM s ACKED MAXLEN 6",
         "XTRIM s MAXLEN ~ 5 delref",
@@ -84,7 +84,7 @@ CONVERSATIONS = {
         "XADD s NOMKSTREAM ACKED 10-0 a b",
         "XLEN s",
     ],
-    "an entry that is sent again is not added again": [
+    "idempotent XADD ignores duplicates": [
         "XADD s IDMP me 1 * a b",
         "XADD s IDMP me 1 * c d",
         "XADD s NOMKSTREAM IDMP you 1 MAXLEN 5 * a b",
@@ -110,7 +110,7 @@ CONVERSATIONS = {
         "XADD s IDMP me 1 * a b",
         "XINFO STREAM s",
     ],
-    "a new stream goes by the settings": [
+    "new streams use the stream-idmp settings": [
         "XADD old 1-1 a b",
         "CONFIG SET stream-idmp-duration 5 stream-idmp-maxsize 10",
         "XADD s 1-1 a b",
@@ -122,7 +122,7 @@ CONVERSATIONS = {
         *(f"CONFIG SET stream-idmp-duration {value}" for value in ("0", "86401", "x")),
         *(f"CONFIG SET stream-idmp-maxsize {value}" for value in ("0", "10001", "x")),
     ],
-    "wrong words about producers": [
+    "invalid IDMP arguments": [
         "XADD s IDMP me 2 5-5 a b",
         "XADD s IDMP me 2 9999999999999-* a b",
         "XADD s IDMPAUTO me 5 a b",
@@ -160,7 +160,7 @@ CONVERSATIONS = {
         "XIDMPRECORD string me 1 x",
         "XIDMPRECORD nosuch  1 1-1",
     ],
-    "deleting entries with a view to groups": [
+    "XDELEX and XACKDEL with consumer groups": [
         *TWO_GROUPS,
         "XDELEX s ACKED IDS 4 1-0 3-0 7-0 99-0",
         "XDELEX s DELREF IDS 2 3-0 3-0",
@@ -177,7 +177,7 @@ WITH_IDLE = [*TWO_GROUPS, "XCLAIM s g c 0 3-0 IDLE 900000", "XCLAIM s g c 0 5-0 
 ASK_FULL = ["XPENDING s g", "XPENDING s g - + 10", "XINFO STREAM s FULL", "XINFO CONSUMERS s g"]
 
 CONVERSATIONS |= {
-    "giving entries back": [
+    "XNACK of pending entries": [
         *WITH_IDLE,
         "XNACK s g FAIL IDS 1 5-0",
         *ASK_FULL,
@@ -208,7 +208,7 @@ CONVERSATIONS |= {
         "XTRIM s MAXLEN 0 DELREF",
         *ASK,
     ],
-    "giving back what nobody has": [
+    "XNACK of entries that are not pending": [
         *ENTRIES,
         "XGROUP CREATE s g 2-0",
         "XNACK s g FAIL IDS 2 1-0 99-0",
@@ -219,7 +219,7 @@ CONVERSATIONS |= {
         "XREADGROUP GROUP g c CLAIM 5000 STREAMS s >",
         *ASK_FULL,
     ],
-    "claiming while reading": [
+    "XREADGROUP with CLAIM": [
         *WITH_IDLE,
         "XREADGROUP GROUP g d COUNT 1 CLAIM 500000 STREAMS s >",
         "XREADGROUP GROUP g d CLAIM 500000 STREAMS s >",
@@ -235,7 +235,7 @@ CONVERSATIONS |= {
         "XREADGROUP CLAIM 500000 GROUP g e STREAMS s >",
         *ASK_FULL,
     ],
-    "wrong words about what is given back or claimed": [
+    "invalid XNACK and CLAIM arguments": [
         *TWO_GROUPS,
         "SET string x",
         "XNACK string g X IDS 1 1-0",
@@ -268,7 +268,7 @@ _MISCOUNTED = (
 )
 
 CONVERSATIONS |= {
-    "wrong words about what is deleted": [
+    "invalid XDELEX and XACKDEL arguments": [
         *TWO_GROUPS,
         "SET string x",
         *(f"XDELEX {key} {words}" for key in ("s", "string", "nosuch") for words in _MISCOUNTED),
@@ -279,7 +279,7 @@ CONVERSATIONS |= {
         ),
         *ASK,
     ],
-    "what stands where an id was counted": [
+    "XNACK with an option in place of an ID": [
         *TWO_GROUPS,
         *(
             f"XNACK s g FAIL IDS {words}"
@@ -310,7 +310,7 @@ def pair(subject: Server, redis_88: Server) -> Pair:
 
 @pytest.mark.parametrize("resp", [2, 3])
 @pytest.mark.parametrize("name", CONVERSATIONS)
-def test_a_node_answers_as_redis_8(pair: Pair, name: str, resp: int) -> None:
+def test_stream_commands_match_redis_8(pair: Pair, name: str, resp: int) -> None:
     commands = [argv_of(line) for line in CONVERSATIONS[name]]
     pair.reset()
     ours, theirs = (_with_numbered_ids(run(server, commands, resp=resp)) for server in pair.servers)
@@ -324,20 +324,20 @@ def test_a_node_answers_as_redis_8(pair: Pair, name: str, resp: int) -> None:
 
 A_GROUP = ["w: XADD s 1-0 a b", "w: XADD s 2-0 a b", "w: XGROUP CREATE s g 0"]
 WAITS = {
-    "what has become idle": [
+    "entry becomes idle": [
         *A_GROUP,
         "w: XREADGROUP GROUP g c STREAMS s >",
         "a~ XREADGROUP GROUP g d BLOCK 0 CLAIM 300 STREAMS s >",
         "a< 1",
     ],
-    "what another consumer gets meanwhile": [
+    "entry is claimed by another consumer and becomes idle": [
         *A_GROUP,
         "w: XGROUP SETID s g 2-0",
         "a~ XREADGROUP GROUP g d BLOCK 0 CLAIM 300 STREAMS s >",
         "w: XCLAIM s g c 0 1-0 FORCE",
         "a< 1",
     ],
-    "what is given back": [
+    "entry is released by XNACK": [
         *A_GROUP,
         "w: XREADGROUP GROUP g c STREAMS s >",
         "a~ XREADGROUP GROUP g d BLOCK 0 CLAIM 100000 STREAMS s >",
@@ -349,7 +349,7 @@ _IDLE_MS = re.compile(r":\d{3,}")
 
 
 @pytest.mark.parametrize("name", WAITS)
-def test_a_consumer_that_waits_claims_the_same(pair: Pair, name: str) -> None:
+def test_blocked_xreadgroup_claims_same_entries_as_redis_8(pair: Pair, name: str) -> None:
     pair.reset()
     ours, theirs = (
         [_IDLE_MS.sub(":idle", line) for line in replies(server, WAITS[name])] for server in pair.servers
@@ -382,7 +382,8 @@ def follower(redis_88: Server, tmp_path_factory: pytest.TempPathFactory) -> Iter
     try:
         with server.connect() as wire:
             wait_until(
-                lambda: b"master_link_status:up" in wire.call(b"INFO", b"replication").text, "the link"
+                lambda: b"master_link_status:up" in wire.call(b"INFO", b"replication").text,
+                "the replication link to come up",
             )
         yield server
     finally:
@@ -390,7 +391,7 @@ def follower(redis_88: Server, tmp_path_factory: pytest.TempPathFactory) -> Iter
 
 
 @pytest.mark.parametrize("name", CONVERSATIONS)
-def test_a_node_follows_redis_8(redis_88: Server, follower: Server, name: str) -> None:
+def test_replica_of_redis_8_has_same_streams(redis_88: Server, follower: Server, name: str) -> None:
     commands = [argv_of(line) for line in CONVERSATIONS[name] if not NOT_REPLICATED.search(line)]
     with redis_88.connect() as there, follower.connect() as here:
         there.exchange([(b"FLUSHALL",), (b"CONFIG", b"SET", b"stream-node-max-entries", b"100")])

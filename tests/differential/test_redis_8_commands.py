@@ -24,7 +24,7 @@ def newer_pair(subject: Server, redis_88: Server) -> Pair:
     return Pair(subject, redis_88, rules)
 
 
-def test_generated_commands_reply_and_store_the_same_as_on_redis_8(newer_pair: Pair) -> None:
+def test_generated_commands_match_redis_8(newer_pair: Pair) -> None:
     shrinking = ShrinkingLimit()
     steady = st.one_of(list(COMMANDS.values())).filter(is_steady)
 

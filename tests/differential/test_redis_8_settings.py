@@ -15,7 +15,7 @@ NO_LINES = {"replicaof", "slaveof"}
 """Settings that must be omitted from the file when they are empty, in Redis too."""
 
 
-def test_every_setting_of_redis_8_is_read_with_its_value(redis_88: Server, tmp_path: Path) -> None:
+def test_every_redis_8_setting_is_accepted_with_its_value(redis_88: Server, tmp_path: Path) -> None:
     with redis_88.connect() as wire:
         items = [item.text.decode() for item in wire.call(b"CONFIG", b"GET", b"*")]
     assert len(items) > 400
@@ -29,7 +29,7 @@ def test_every_setting_of_redis_8_is_read_with_its_value(redis_88: Server, tmp_p
     assert refused == {}
 
 
-def test_every_word_that_redis_8_lists_for_a_setting_is_read(redis_88: Server, tmp_path: Path) -> None:
+def test_every_enum_value_of_redis_8_settings_is_accepted(redis_88: Server, tmp_path: Path) -> None:
     listed = {}
     with redis_88.connect() as wire:
         for name in [item.text for item in wire.call(b"CONFIG", b"GET", b"*")][::2]:
@@ -43,7 +43,7 @@ def test_every_word_that_redis_8_lists_for_a_setting_is_read(redis_88: Server, t
             Configuration(tmp_path).read(f"{setting} {word}\n")
 
 
-def test_users_may_have_rules_about_all_commands_of_redis_8(redis_88: Server) -> None:
+def test_acl_rules_may_name_any_redis_8_command_or_category(redis_88: Server) -> None:
     with redis_88.connect() as wire:
         names = [item.text.decode() for item in wire.call(b"COMMAND", b"LIST")]
         names += [f"@{item.text.decode()}" for item in wire.call(b"ACL", b"CAT")]

@@ -202,7 +202,7 @@ def has_same_words(ours: list[bytes], theirs: list[bytes]) -> bool:
 
 
 @pytest.mark.parametrize("conversation", CONVERSATIONS)
-def test_both_replicate_the_same(
+def test_replication_stream_matches_valkey(
     subject: Server, oracle: Server, followers: tuple[Follower, Follower], conversation: str
 ) -> None:
     with subject.connect() as ours, oracle.connect() as theirs:

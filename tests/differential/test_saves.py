@@ -99,7 +99,7 @@ def node(tmp_path: Path) -> Iterator[Server]:
 
 
 @pytest.mark.parametrize("compress", [b"yes", b"no"])
-def test_redis_and_valkey_load_what_a_node_saves(node: Server, tmp_path: Path, compress: bytes) -> None:
+def test_redis_and_valkey_load_saved_rdb_file(node: Server, tmp_path: Path, compress: bytes) -> None:
     with node.connect() as wire:
         wire.call(b"CONFIG", b"SET", b"rdbcompression", compress)
         fill(wire)
@@ -130,7 +130,7 @@ def test_redis_and_valkey_load_what_a_node_saves(node: Server, tmp_path: Path, c
             reader.stop()
 
 
-def test_fields_that_expire_make_a_file_for_valkey(node: Server, tmp_path: Path) -> None:
+def test_valkey_loads_saved_hash_field_expiry(node: Server, tmp_path: Path) -> None:
     with node.connect() as wire:
         wire.call(b"HSET", b"hash", b"a", b"1", b"b", b"2")
         wire.call(b"HPEXPIREAT", b"hash", FAR_MS, b"FIELDS", b"1", b"a")
@@ -147,7 +147,7 @@ def test_fields_that_expire_make_a_file_for_valkey(node: Server, tmp_path: Path)
         reader.stop()
 
 
-def test_a_node_killed_while_it_saves_leaves_the_old_file(tmp_path: Path) -> None:
+def test_crash_during_save_keeps_previous_rdb_file(tmp_path: Path) -> None:
     server = start_subject(tmp_path, image_cpu_share="1", enable_debug_command="yes")
     dump = tmp_path / "dump.rdb"
     with server.connect() as wire:
@@ -170,7 +170,7 @@ def test_a_node_killed_while_it_saves_leaves_the_old_file(tmp_path: Path) -> Non
         again.stop()
 
 
-def test_a_full_disk_refuses_writes_until_a_save_succeeds(tmp_path: Path) -> None:
+def test_full_disk_rejects_writes_until_save_succeeds(tmp_path: Path) -> None:
     server = start_subject(tmp_path, save="1000 1000", enable_debug_command="yes")
     try:
         with server.connect() as wire:
@@ -182,7 +182,7 @@ def test_a_full_disk_refuses_writes_until_a_save_succeeds(tmp_path: Path) -> Non
             assert wire.call(b"SET", b"new", b"value").raw.startswith(b"-MISCONF ")
             assert wire.call(b"GET", b"new").is_null
             # The writer thread deletes the incomplete file asynchronously.
-            wait_until(lambda: not list(tmp_path.glob("*.rdb")), "the end of the unfinished file")
+            wait_until(lambda: not list(tmp_path.glob("*.rdb")), "the incomplete file to be deleted")
             resource.prlimit(server.pid, resource.RLIMIT_FSIZE, (resource.RLIM_INFINITY,) * 2)
             assert wire.call(b"SAVE").raw == b"+OK\r\n"
             assert wire.call(b"SET", b"new", b"value").raw == b"+OK\r\n"
@@ -190,7 +190,7 @@ def test_a_full_disk_refuses_writes_until_a_save_succeeds(tmp_path: Path) -> Non
         server.stop()
 
 
-def test_a_stop_saves_first_if_there_are_save_points(tmp_path: Path) -> None:
+def test_shutdown_saves_if_save_points_are_configured(tmp_path: Path) -> None:
     dump = tmp_path / "dump.rdb"
     for stop, saved in ((b"SHUTDOWN", True), (b"SHUTDOWN NOSAVE", False), (b"", True)):
         dump.unlink(missing_ok=True)
@@ -205,11 +205,11 @@ def test_a_stop_saves_first_if_there_are_save_points(tmp_path: Path) -> None:
         assert dump.exists() == saved, stop
 
 
-def test_clients_hardly_notice_a_save(node: Server) -> None:
+def test_bgsave_keeps_client_latency_low(node: Server) -> None:
     with node.connect() as wire:
         wire.call(b"DEBUG", b"POPULATE", b"300000", b"key", b"100")
         # Retry, because a busy machine also causes latency spikes, though not during every save.
-        wait_until(lambda: _longest_wait_during_a_save(wire) < 0.1, "a save that nobody notices")
+        wait_until(lambda: _longest_wait_during_a_save(wire) < 0.1, "a save without a latency spike")
 
 
 def _longest_wait_during_a_save(wire: Wire) -> float:

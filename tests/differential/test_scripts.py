@@ -25,7 +25,7 @@ SEEDS = int(os.environ.get(EXAMPLES_VARIABLE) or 40)
     ],
     ids=["values", "calls", "errors", "sandbox", "language", "libraries", "flags"],
 )
-def test_scripts_answer_the_same(pair: Pair, texts: list[str], resp: int) -> None:
+def test_scripts_match_valkey(pair: Pair, texts: list[str], resp: int) -> None:
     calls = [
         (name, text.encode(), b"1", b"key", b"argument") for text in texts for name in (b"EVAL", b"EVAL_RO")
     ]
@@ -33,7 +33,7 @@ def test_scripts_answer_the_same(pair: Pair, texts: list[str], resp: int) -> Non
 
 
 @pytest.mark.parametrize("resp", [2, 3])
-def test_generated_scripts_answer_the_same(pair: Pair, resp: int) -> None:
+def test_generated_scripts_match_valkey(pair: Pair, resp: int) -> None:
     for seed in range(SEEDS):
         commands = scripts(seed)
         try:
@@ -47,7 +47,7 @@ def test_generated_scripts_answer_the_same(pair: Pair, resp: int) -> None:
             pytest.fail("\n".join([str(exc), f"All scripts of seed {seed}:", *texts]))
 
 
-def test_scripts_are_kept_by_their_digest(pair: Pair) -> None:
+def test_script_cache_and_evalsha_match_valkey(pair: Pair) -> None:
     digest = b"e0e1f9fabfc9d4800c877a703b823ac0578ff8db"
     pair.check(
         [

@@ -16,9 +16,7 @@ examples = os.environ.get(EXAMPLES_VARIABLE)
 
 
 @pytest.mark.parametrize("group", GROUPS)
-def test_generated_sequences_reply_and_store_the_same(
-    pair: Pair, supported: frozenset[str], group: str
-) -> None:
+def test_generated_sequences_match_valkey(pair: Pair, supported: frozenset[str], group: str) -> None:
     shrinking = ShrinkingLimit()
 
     @settings(

@@ -32,7 +32,7 @@ changes = st.one_of([COMMANDS[name] for name in CHANGES]).map(_on_few_keys)
     "limits",
     [DEFAULTS, (b"4", b"3", b"64"), (b"0", b"0", b"0"), (b"1000", b"300", b"2"), (b"3", b"1000", b"9")],
 )
-def test_a_set_is_encoded_the_same_after_every_change(pair: Pair, limits: tuple[bytes, ...]) -> None:
+def test_set_encoding_matches_valkey_after_every_change(pair: Pair, limits: tuple[bytes, ...]) -> None:
     @tries(40)
     @given(commands=st.lists(changes, min_size=1, max_size=30), resp=st.sampled_from([2, 3]))
     def check(commands: list[Argv], resp: int) -> None:
@@ -57,7 +57,7 @@ def test_a_set_is_encoded_the_same_after_every_change(pair: Pair, limits: tuple[
         max_size=40,
     )
 )
-def test_a_small_set_lists_its_members_in_the_same_order(pair: Pair, commands: list[Argv]) -> None:
+def test_small_set_member_order_matches_valkey(pair: Pair, commands: list[Argv]) -> None:
     pair.reset()
     sequence = [(argv[0], b"s", *argv[1:]) for argv in commands]
     questions: list[Argv] = [(b"SMEMBERS", b"s"), (b"SSCAN", b"s", b"0"), (b"SINTER", b"s")]
@@ -81,7 +81,7 @@ FILL: list[Argv] = [(b"SADD", name, *members) for name, members in SETS.items()]
 
 
 @pytest.mark.parametrize("resp", [2, 3])
-def test_sets_of_all_forms_are_combined_the_same(pair: Pair, resp: int) -> None:
+def test_set_operations_match_valkey_for_all_encodings(pair: Pair, resp: int) -> None:
     commands = list(FILL)
     names = [*SETS, b"none"]
     for pair_of_names in itertools.product(names, names):
@@ -101,7 +101,7 @@ def test_sets_of_all_forms_are_combined_the_same(pair: Pair, resp: int) -> None:
 
 
 @pytest.mark.parametrize("name", SETS)
-def test_popping_leaves_as_many_members_in_the_same_encoding(pair: Pair, name: bytes) -> None:
+def test_spop_leaves_same_size_and_encoding_as_valkey(pair: Pair, name: bytes) -> None:
     size = len(SETS[name])
     for count in sorted({0, 1, 2, size // 2, size * 4 // 5, size * 9 // 10, size - 1, size, size + 1}):
         pair.check(

@@ -13,7 +13,7 @@ BULK_BYTES_MAX = 1 << 20
 
 
 @pytest.mark.parametrize("resp", [2, 3])
-def test_a_key_of_any_length_holds_any_value_through_every_change(pair: Pair, resp: int) -> None:
+def test_keys_and_values_of_boundary_lengths_match_valkey(pair: Pair, resp: int) -> None:
     commands: list[Argv] = []
     for length, value in itertools.product(KEY_LENGTHS, VALUES):
         key, other = b"k" * length, b"o" * length
@@ -34,7 +34,7 @@ def test_a_key_of_any_length_holds_any_value_through_every_change(pair: Pair, re
     pair.check(commands, resp=resp)
 
 
-def test_nothing_grows_beyond_the_longest_string(pair: Pair) -> None:
+def test_strings_cannot_grow_beyond_proto_max_bulk_len(pair: Pair) -> None:
     last = BULK_BYTES_MAX - 1
     changes: list[Argv] = [
         (b"SETRANGE", b"k", b"%d" % last, b"x"),
@@ -61,7 +61,7 @@ def test_nothing_grows_beyond_the_longest_string(pair: Pair) -> None:
     pair.check(commands)
 
 
-def test_offsets_at_the_edges_of_64_bits_and_of_512_mb_cost_nothing(pair: Pair) -> None:
+def test_range_offsets_at_64_bit_and_512_mb_limits_match_valkey(pair: Pair) -> None:
     edges = [
         b"536870911",
         b"536870912",
@@ -84,7 +84,7 @@ def test_offsets_at_the_edges_of_64_bits_and_of_512_mb_cost_nothing(pair: Pair) 
     pair.check(commands)
 
 
-def test_many_arguments_are_taken_and_counted(pair: Pair) -> None:
+def test_commands_with_many_arguments_match_valkey(pair: Pair) -> None:
     names = [b"key:%d" % number for number in range(20_000)]
     pair.check(
         [

@@ -23,11 +23,11 @@ COMMANDS = [
 
 
 @pytest.mark.parametrize("resp", [2, 3])
-def test_cluster_commands_are_refused_without_a_cluster(pair: Pair, resp: int) -> None:
+def test_standalone_node_rejects_cluster_commands(pair: Pair, resp: int) -> None:
     pair.check([tuple(line.split()) for line in COMMANDS], resp=resp)
 
 
-def test_keys_of_different_slots_are_no_problem_without_a_cluster(pair: Pair) -> None:
+def test_standalone_node_allows_cross_slot_commands(pair: Pair) -> None:
     pair.check(
         [(b"MSET", b"a", b"1", b"b", b"2"), (b"MGET", b"a", b"b"), (b"SELECT", b"3"), (b"DEL", b"a", b"b")]
     )

@@ -18,7 +18,7 @@ from differential.pair import Pair
     "MOVE s 1",
     "FLUSHALL",
 ])  # fmt: skip
-def test_a_waiting_reader_is_served_by_the_same_changes(pair: Pair, change: str, resp: int) -> None:
+def test_blocked_xread_is_woken_by_same_commands_as_in_valkey(pair: Pair, change: str, resp: int) -> None:
     for start in ("$", "0", "0-0", "1-1", "9-9", "+"):
         check_conversation(
             pair,
@@ -57,7 +57,9 @@ def test_a_waiting_reader_is_served_by_the_same_changes(pair: Pair, change: str,
     "FLUSHALL",
     "EXPIRE s -1",
 ])  # fmt: skip
-def test_a_waiting_consumer_is_woken_by_the_same_changes(pair: Pair, change: str, resp: int) -> None:
+def test_blocked_xreadgroup_is_woken_by_same_commands_as_in_valkey(
+    pair: Pair, change: str, resp: int
+) -> None:
     lines = [
         "a: XADD s 1-1 f v",
         "a: XGROUP CREATE s g 0",
@@ -77,7 +79,7 @@ def test_a_waiting_consumer_is_woken_by_the_same_changes(pair: Pair, change: str
 
 
 CONVERSATIONS = {
-    "readers of one stream all get an entry": [
+    "every blocked reader receives the entry": [
         "b~ XREAD BLOCK 0 STREAMS s $",
         "c~ XREAD COUNT 1 BLOCK 0 STREAMS s t 0 0",
         "d~ XREAD BLOCK 0 STREAMS t s $ $",
@@ -107,7 +109,7 @@ CONVERSATIONS = {
         "a: XPENDING s g",
         "a: XINFO GROUPS s",
     ],
-    "a consumer that waits for several streams": [
+    "consumer blocked on several streams": [
         "a: XGROUP CREATE s g $ MKSTREAM",
         "a: XGROUP CREATE t g $ MKSTREAM",
         "b~ XREADGROUP GROUP g b BLOCK 0 STREAMS s t > >",
@@ -120,7 +122,7 @@ CONVERSATIONS = {
         "a: XGROUP DESTROY t g",
         "b< 1",
     ],
-    "what has been there is no reason to wait": [
+    "available data, timeouts and invalid arguments": [
         "a: XADD s 1-1 f v",
         "a: XGROUP CREATE s g 0",
         "b: XREADGROUP GROUP g b BLOCK 0 STREAMS s >",
@@ -135,7 +137,7 @@ CONVERSATIONS = {
         "b: XREAD BLOCK 1.5 STREAMS s $",
         "b: XREAD BLOCK 9223372036854775807 STREAMS s $",
     ],
-    "in a transaction nobody waits": [
+    "no blocking inside a transaction": [
         "a: XGROUP CREATE s g $ MKSTREAM",
         "a: MULTI",
         "a: XREAD BLOCK 0 STREAMS s $",
@@ -144,7 +146,7 @@ CONVERSATIONS = {
         "a: XREAD BLOCK 0 STREAMS s 0",
         "a: EXEC",
     ],
-    "the end that is waited behind is that of the beginning": [
+    "$ is resolved when the client blocks": [
         "a: XADD s 5-5 f v",
         "b~ XREAD BLOCK 0 STREAMS s $",
         "a: MULTI",
@@ -159,7 +161,7 @@ CONVERSATIONS = {
 
 @pytest.mark.parametrize("resp", [2, 3])
 @pytest.mark.parametrize("name", CONVERSATIONS)
-def test_clients_that_wait_for_streams(pair: Pair, name: str, resp: int) -> None:
+def test_blocking_stream_reads_match_valkey(pair: Pair, name: str, resp: int) -> None:
     check_conversation(pair, CONVERSATIONS[name], resp=resp)
 
 
@@ -187,9 +189,9 @@ CHANGES = [
 ]
 
 
-@pytest.mark.parametrize("existed", [False, True], ids=["missing", "there"])
+@pytest.mark.parametrize("existed", [False, True], ids=["missing", "existing"])
 @pytest.mark.parametrize("change", CHANGES)
-def test_the_same_changes_make_exec_fail(pair: Pair, change: str, existed: bool) -> None:
+def test_same_commands_invalidate_watch_as_in_valkey(pair: Pair, change: str, existed: bool) -> None:
     fill = [
         "a: XADD s 1-1 f v",
         "a: XADD s 2-1 f v",

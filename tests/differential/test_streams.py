@@ -33,7 +33,7 @@ def nodes(entries: int, size: int) -> list[Argv]:
 
 
 @pytest.mark.parametrize("size", [0, 1, 50, 127, 128, 300, 1000, 4096])
-def test_nodes_end_at_the_same_entries(pair: Pair, size: int) -> None:
+def test_stream_nodes_split_at_same_entries_as_in_valkey(pair: Pair, size: int) -> None:
     commands = nodes(0, size)
     for position, value in enumerate([*EDGES, *LONG, *EDGES, *LONG]):
         name = LONG[position % 3]
@@ -52,7 +52,7 @@ def test_nodes_end_at_the_same_entries(pair: Pair, size: int) -> None:
         st.tuples(st.sampled_from("aaaaaadddtuvw"), st.integers(0, 60)), min_size=20, max_size=120
     ),
 )
-def test_trimming_leaves_the_same_entries(
+def test_trimming_leaves_same_entries_as_valkey(
     pair: Pair, entries: int, size: int, steps: list[tuple[str, int]]
 ) -> None:
     commands = nodes(entries, size)
@@ -82,7 +82,9 @@ def test_trimming_leaves_the_same_entries(
     ),
     removed=st.sets(st.integers(0, 59)),
 )
-def test_the_radix_tree_has_as_many_nodes(pair: Pair, ids: set[tuple[int, int]], removed: set[int]) -> None:
+def test_radix_tree_node_count_matches_valkey(
+    pair: Pair, ids: set[tuple[int, int]], removed: set[int]
+) -> None:
     names = [b"%d-%d" % one for one in sorted(ids)]
     commands = nodes(1, 0)
     commands += [(b"XADD", b"s", name, b"f", b"v") for name in names]
@@ -93,7 +95,7 @@ def test_the_radix_tree_has_as_many_nodes(pair: Pair, ids: set[tuple[int, int]],
     pair.check([*commands, *ASK])
 
 
-def test_ids_that_the_server_makes_up(pair: Pair) -> None:
+def test_auto_generated_ids_match_valkey(pair: Pair) -> None:
     top = b"18446744073709551615"
     commands: list[Argv] = []
     for last in (b"9000000000000-5", b"9000000000000-" + top, top + b"-5", top + b"-" + top, b"0-1", b"0-5"):
@@ -121,7 +123,7 @@ def test_ids_that_the_server_makes_up(pair: Pair) -> None:
     pair.check(commands)
 
 
-def test_ranges_between_all_edges(pair: Pair) -> None:
+def test_xrange_matches_valkey_for_all_boundary_ids(pair: Pair) -> None:
     fill: list[Argv] = [
         (b"XADD", b"s", b"%d-%d" % (ms, seq), b"f", b"v") for ms in (0, 1, 2) for seq in (1, 2)
     ]
@@ -180,7 +182,7 @@ GROUP_STEPS = [
         st.tuples(st.integers(0, len(GROUP_STEPS) - 1), st.integers(1, 60)), min_size=10, max_size=70
     )
 )
-def test_groups_keep_the_same_count_of_what_they_have_read(pair: Pair, steps: list[tuple[int, int]]) -> None:
+def test_group_entries_read_and_lag_match_valkey(pair: Pair, steps: list[tuple[int, int]]) -> None:
     commands: list[Argv] = [(b"XGROUP", b"CREATE", b"s", b"g", b"0", b"MKSTREAM")]
     for position, (step, number) in enumerate(steps):
         names = {
@@ -197,7 +199,7 @@ def test_groups_keep_the_same_count_of_what_they_have_read(pair: Pair, steps: li
     pair.check([*commands, *ASK])
 
 
-def test_a_group_has_read_as_many_entries_as_it_is_told(pair: Pair) -> None:
+def test_entriesread_larger_than_stream_matches_valkey(pair: Pair) -> None:
     commands: list[Argv] = [(b"XADD", b"s", b"%d-1" % number, b"f", b"v") for number in (1, 2, 3)]
     for words in (
         "CREATE s g 0 ENTRIESREAD 50",

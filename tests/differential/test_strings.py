@@ -17,7 +17,7 @@ steadily = settings(
 LENGTHS = [*range(70), 127, 128, 129, 255, 256, 4095, 4096, 4097, 65535, 65536]
 
 
-def test_object_encoding_at_every_length_and_after_every_kind_of_change(pair: Pair) -> None:
+def test_string_encoding_matches_valkey_for_every_length_and_change(pair: Pair) -> None:
     commands: list[Argv] = []
     for length, change in itertools.product(LENGTHS, range(7)):
         value = b"x" * length
@@ -41,7 +41,7 @@ def test_object_encoding_at_every_length_and_after_every_kind_of_change(pair: Pa
 
 
 @pytest.mark.parametrize("text", [*INTEGERS, *NOT_INTEGERS, *FLOATS])
-def test_object_encoding_and_arithmetic_on_what_looks_like_a_number(pair: Pair, text: bytes) -> None:
+def test_encoding_and_arithmetic_of_numeric_strings_match_valkey(pair: Pair, text: bytes) -> None:
     commands: list[Argv] = []
     for key in (b"", b"k" * 60):
         for change in (
@@ -66,7 +66,7 @@ def test_object_encoding_and_arithmetic_on_what_looks_like_a_number(pair: Pair, 
     pair.check(commands)
 
 
-def test_incrbyfloat_adds_and_prints_like_an_extended_double(pair: Pair) -> None:
+def test_incrbyfloat_adds_and_formats_with_long_double_precision(pair: Pair) -> None:
     numbers = [*FLOATS, *NOT_FLOATS, *INTEGERS]
     commands: list[Argv] = []
     for value, increment in itertools.product(numbers, numbers):
@@ -87,7 +87,7 @@ def test_incrbyfloat_adds_and_prints_like_an_extended_double(pair: Pair) -> None
         max_size=100,
     )
 )
-def test_incrbyfloat_on_generated_numbers(pair: Pair, numbers: list[bytes]) -> None:
+def test_incrbyfloat_matches_valkey_on_generated_numbers(pair: Pair, numbers: list[bytes]) -> None:
     commands: list[Argv] = []
     for value, increment in itertools.pairwise(numbers):
         commands += [
@@ -143,7 +143,7 @@ def test_glob_patterns_match_the_same_keys(pair: Pair, patterns: list[bytes]) ->
     pair.check(fill + [(b"KEYS", pattern) for pattern in (*GLOBS, *patterns)])
 
 
-def test_a_glob_pattern_of_many_stars_takes_no_time(pair: Pair) -> None:
+def test_glob_pattern_with_many_stars_does_not_backtrack_exponentially(pair: Pair) -> None:
     pair.check(
         [
             (b"SET", b"a" * 300, b""),
@@ -154,7 +154,7 @@ def test_a_glob_pattern_of_many_stars_takes_no_time(pair: Pair) -> None:
     )
 
 
-def test_scan_finds_every_key_by_pattern_and_type_whatever_the_count(pair: Pair) -> None:
+def test_scan_returns_all_matching_keys_for_any_count(pair: Pair) -> None:
     rng = random.Random(1)
     names = [b"key:%d" % rng.randrange(10**9) for _ in range(2_000)]
     fill: list[Argv] = [(b"MSET", *(word for name in names for word in (name, b"")))]

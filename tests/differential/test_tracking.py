@@ -11,7 +11,7 @@ from differential.server import start_subject
 from support.waiting import wait_until
 
 PUSHED = {
-    "keys that were read, once": [
+    "a read key is invalidated once": [
         "a: CLIENT TRACKING ON",
         "a: GET k",
         "a: MGET k j",
@@ -34,7 +34,7 @@ PUSHED = {
         "b: SET k x",
         "a?",
     ],
-    "own changes follow the reply": [
+    "invalidation of an own write follows the reply": [
         "a: CLIENT TRACKING ON",
         "a: GET k",
         "a: SET k v",
@@ -53,7 +53,7 @@ PUSHED = {
         "b: SET k 3",
         "a?",
     ],
-    "not of one's own changes, if so asked": [
+    "NOLOOP skips own writes": [
         "a: CLIENT TRACKING ON NOLOOP",
         "b: CLIENT TRACKING ON",
         "a: GET k",
@@ -67,7 +67,7 @@ PUSHED = {
         "b: SET k w",
         "a?",
     ],
-    "in every database by the key's name": [
+    "keys are tracked by name across databases": [
         "a: CLIENT TRACKING ON",
         "a: GET k",
         "b: SELECT 3",
@@ -96,7 +96,7 @@ PUSHED = {
         "b?",
         "c?",
     ],
-    "only what was asked for": [
+    "OPTIN": [
         "a: CLIENT TRACKING ON OPTIN",
         "a: GET k",
         "a: CLIENT CACHING YES",
@@ -129,7 +129,7 @@ PUSHED = {
         "b: SET k 1",
         "a?",
     ],
-    "all but what was not wanted": [
+    "OPTOUT": [
         "a: CLIENT TRACKING ON OPTOUT",
         "a: CLIENT CACHING YES",
         "a: CLIENT CACHING NO",
@@ -139,7 +139,7 @@ PUSHED = {
         "b: MSET k 1 j 1",
         "a?",
     ],
-    "all keys with a prefix": [
+    "BCAST with prefixes": [
         "a: CLIENT TRACKING ON BCAST PREFIX user: PREFIX item:",
         "a: CLIENT TRACKINGINFO",
         "b: SET user:1 v",
@@ -157,7 +157,7 @@ PUSHED = {
         "b: SET more v",
         "a?",
     ],
-    "all keys": [
+    "BCAST without prefixes": [
         "a: CLIENT TRACKING ON BCAST",
         "b: CLIENT TRACKING ON BCAST NOLOOP",
         "b: SET k v",
@@ -178,7 +178,7 @@ PUSHED = {
         "a: DEL nosuch",
         "a?",
     ],
-    "what may not be said": [
+    "invalid arguments": [
         "a: CLIENT TRACKING",
         "a: CLIENT TRACKING maybe",
         "a: CLIENT TRACKING ON junk",
@@ -250,7 +250,7 @@ REDIRECTED = {
         "b: MSET x1 1 x0 1 y 1",
         "s?",
     ],
-    "to somebody who does not listen": [
+    "to a client that is not subscribed": [
         "s: PING",
         "a: CLIENT TRACKING ON REDIRECT @s",
         "a: GET k",
@@ -261,7 +261,7 @@ REDIRECTED = {
         "b: SET k v",
         "s?",
     ],
-    "to nobody": [
+    "without a redirect": [
         "a: CLIENT TRACKING ON",
         "a: GET k",
         "b: SET k v",
@@ -269,7 +269,7 @@ REDIRECTED = {
         "a: SUBSCRIBE __redis__:invalidate",
         "b: SET k v",
     ],
-    "to somebody who has gone": [
+    "to a disconnected client": [
         "s: SUBSCRIBE __redis__:invalidate",
         "a: CLIENT TRACKING ON REDIRECT @s",
         "a: GET k",
@@ -295,13 +295,13 @@ def test_invalidations_are_redirected(pair: Pair, conversation: list[str], resp:
     check_conversation(pair, conversation, resp=resp)
 
 
-def test_a_replica_tells_of_what_its_primary_changes(tmp_path: Path) -> None:
+def test_replica_sends_invalidations_for_replicated_writes(tmp_path: Path) -> None:
     primary = start_subject(tmp_path)
     replica = start_subject(tmp_path, replicaof=f"127.0.0.1 {primary.port}")
     try:
         with primary.connect() as writer, replica.connect(resp=3) as reader:
             writer.call(b"SET", b"k", b"old")
-            wait_until(lambda: reader.call(b"GET", b"k").text == b"old", "the first synchronisation")
+            wait_until(lambda: reader.call(b"GET", b"k").text == b"old", "the initial sync")
             reader.call(b"CLIENT", b"TRACKING", b"ON")
             reader.call(b"GET", b"k")
             writer.call(b"SET", b"k", b"new")

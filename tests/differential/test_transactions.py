@@ -43,9 +43,9 @@ CHANGES = [
 ]
 
 
-@pytest.mark.parametrize("existed", [False, True], ids=["missing", "there"])
+@pytest.mark.parametrize("existed", [False, True], ids=["missing", "existing"])
 @pytest.mark.parametrize("change", CHANGES)
-def test_the_same_changes_make_exec_fail(pair: Pair, change: str, existed: bool) -> None:
+def test_same_commands_invalidate_watch_as_in_valkey(pair: Pair, change: str, existed: bool) -> None:
     check_conversation(
         pair,
         [
@@ -59,7 +59,7 @@ def test_the_same_changes_make_exec_fail(pair: Pair, change: str, existed: bool)
             "a: MULTI",
             "a: PING",
             "a: EXEC",
-            "# the watch is over",
+            "# EXEC has cleared the watch",
             "b: SET k 3",
             "a: MULTI",
             "a: GET k",
@@ -86,12 +86,25 @@ CONVERSATIONS = {
         "a: PING",
         "a: EXEC",
     ],
-    "own change": ["a: WATCH k", "a: SET k 1", "a: MULTI", "a: PING", "a: EXEC"],
-    "change inside": ["a: WATCH k", "a: MULTI", "a: SET k 1", "a: EXEC", "a: MULTI", "a: EXEC"],
+    "watched key changed by the same client": ["a: WATCH k", "a: SET k 1", "a: MULTI", "a: PING", "a: EXEC"],
+    "watched key changed inside MULTI": [
+        "a: WATCH k",
+        "a: MULTI",
+        "a: SET k 1",
+        "a: EXEC",
+        "a: MULTI",
+        "a: EXEC",
+    ],
     "unwatch": ["a: WATCH k", "b: SET k 1", "a: UNWATCH", "a: MULTI", "a: PING", "a: EXEC"],
-    "unwatch inside": ["a: WATCH k", "b: SET k 1", "a: MULTI", "a: UNWATCH", "a: EXEC"],
+    "unwatch inside MULTI": ["a: WATCH k", "b: SET k 1", "a: MULTI", "a: UNWATCH", "a: EXEC"],
     "discard": ["a: WATCH k", "a: MULTI", "a: SET k 1", "a: DISCARD", "b: SET k 2", "a: MULTI", "a: EXEC"],
-    "refused and changed": ["a: WATCH k", "b: SET k 1", "a: MULTI", "a: NOSUCH", "a: EXEC"],
+    "queueing error and changed watched key": [
+        "a: WATCH k",
+        "b: SET k 1",
+        "a: MULTI",
+        "a: NOSUCH",
+        "a: EXEC",
+    ],
     "watch again after the change": ["a: WATCH k", "b: SET k 1", "a: WATCH k j", "a: MULTI", "a: EXEC"],
     "expired before it was watched": [
         "b: SET k 1 PX 1",
@@ -112,8 +125,8 @@ CONVERSATIONS = {
     ],
     "reset": ["a: WATCH k", "a: MULTI", "a: RESET", "b: SET k 1", "a: MULTI", "a: EXEC", "a: DISCARD"],
     "quit": ["a: MULTI", "a: SET k 1", "a: QUIT", "b: GET k"],
-    "hang up": ["a: MULTI", "a: SET k 1", "a!", "b: GET k"],
-    "not allowed inside": [
+    "disconnect before EXEC": ["a: MULTI", "a: SET k 1", "a!", "b: GET k"],
+    "commands not allowed inside MULTI": [
         "a: MULTI",
         "a: MULTI",
         "a: EXEC",
@@ -136,8 +149,8 @@ CONVERSATIONS = {
         "a: EXEC",
         "a: GET k",
     ],
-    "protocol changed inside": ["a: MULTI", "a: GET k", "a: CLIENT GETNAME", "a: GET k", "a: EXEC"],
-    "errors inside": [
+    "null replies inside MULTI": ["a: MULTI", "a: GET k", "a: CLIENT GETNAME", "a: GET k", "a: EXEC"],
+    "runtime errors inside MULTI": [
         "a: MULTI",
         "a: SET k v",
         "a: INCR k",
@@ -147,7 +160,7 @@ CONVERSATIONS = {
         "a: EXEC",
         "a: GET k",
     ],
-    "memory is full": [
+    "out of memory": [
         "a: MULTI",
         "a: SET k 1",
         "b: CONFIG SET maxmemory 1",
@@ -181,5 +194,5 @@ CONVERSATIONS = {
 
 @pytest.mark.parametrize("resp", [2, 3])
 @pytest.mark.parametrize("name", CONVERSATIONS)
-def test_transactions_go_the_same_way(pair: Pair, name: str, resp: int) -> None:
+def test_transactions_match_valkey(pair: Pair, name: str, resp: int) -> None:
     check_conversation(pair, CONVERSATIONS[name], resp=resp)

@@ -114,7 +114,7 @@ class FrameReader:
                 items.append(item)
             return Frame(head, b"", tuple(items)), position
         if kind not in b"+-:_#,(":
-            raise WireError(f"no RESP type: {head[:80]!r}")
+            raise WireError(f"unknown RESP type: {head[:80]!r}")
         return Frame(head), position
 
 
@@ -122,7 +122,7 @@ def _length(head: bytes) -> int:
     try:
         return int(head[1:-2])
     except ValueError as exc:
-        raise WireError(f"no length: {head[:80]!r}") from exc
+        raise WireError(f"invalid length: {head[:80]!r}") from exc
 
 
 def encode(argv: Iterable[bytes]) -> bytes:

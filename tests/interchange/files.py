@@ -31,7 +31,7 @@ def rewrite(server: Server) -> None:
         assert wire.call(b"BGREWRITEAOF").raw.startswith(b"+Background append only file rewriting")
         wait_until(
             lambda: info(wire, "aof_rewrites") != before and info(wire, "aof_rewrite_in_progress") == "0",
-            "the rewrite",
+            "the AOF rewrite to finish",
         )
         assert info(wire, "aof_last_bgrewrite_status") == "ok"
 

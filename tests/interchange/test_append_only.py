@@ -72,7 +72,7 @@ AS_COMMANDS = {"aof_use_rdb_preamble": "no", "aof_timestamp_enabled": "yes"}
 
 
 @pytest.mark.parametrize(("rewritten", "options"), [(False, {}), (True, {}), (True, AS_COMMANDS)])
-def test_a_real_server_goes_on_from_our_files_and_we_from_its(
+def test_pycluster_and_reference_server_continue_each_others_aof(
     start_real: Callable[..., Server], folder: Path, rewritten: bool, options: dict[str, str]
 ) -> None:
     held = None
@@ -91,7 +91,7 @@ def test_a_real_server_goes_on_from_our_files_and_we_from_its(
             server.stop()
 
 
-def test_an_old_file_of_commands_becomes_the_base_here_as_there(
+def test_legacy_single_file_aof_is_upgraded_to_base_file(
     start_real: Callable[..., Server], folder: Path, tmp_path: Path
 ) -> None:
     old = b"*3\r\n$3\r\nSET\r\n$3\r\nold\r\n$1\r\n1\r\n" * 3
@@ -109,7 +109,7 @@ def test_an_old_file_of_commands_becomes_the_base_here_as_there(
     assert digests[0] == digests[1]
 
 
-def test_the_systems_checker_accepts_our_files(folder: Path) -> None:
+def test_redis_check_aof_accepts_our_files(folder: Path) -> None:
     server = with_file(start_subject, folder)
     run(server, WRITES)
     rewrite(server)
@@ -123,7 +123,7 @@ def test_the_systems_checker_accepts_our_files(folder: Path) -> None:
     assert "All AOF files and manifest are valid" in checked.stdout
 
 
-def test_a_file_that_tells_the_time_can_be_cut_at_a_moment(folder: Path) -> None:
+def test_aof_with_timestamps_can_be_truncated_to_a_point_in_time(folder: Path) -> None:
     path = folder / FOLDER / "appendonly.aof.1.incr.aof"
 
     def seconds() -> list[int]:
@@ -133,7 +133,7 @@ def test_a_file_that_tells_the_time_can_be_cut_at_a_moment(folder: Path) -> None
     with server.connect() as wire:
         wire.call(b"SET", b"early", b"1")
         early = digest(server)
-        wait_until(lambda: len(seconds()) > 0, "the first second")
+        wait_until(lambda: len(seconds()) > 0, "the first timestamp annotation")
         wait_until(lambda: time.time() >= seconds()[0] + 1, "the next second")
         wire.call(b"SET", b"late", b"1")
     server.stop()
@@ -160,7 +160,7 @@ def test_a_file_that_tells_the_time_can_be_cut_at_a_moment(folder: Path) -> None
         again.stop()
 
 
-def test_damage_refuses_the_start_and_names_its_place(folder: Path) -> None:
+def test_corrupt_aof_aborts_startup_with_file_name_and_offset(folder: Path) -> None:
     server = with_file(start_subject, folder)
     run(server, WRITES)
     server.stop()
@@ -181,11 +181,11 @@ def test_damage_refuses_the_start_and_names_its_place(folder: Path) -> None:
 @pytest.mark.parametrize(
     ("command", "reason"),
     [
-        (b"VADD v VALUES 2 1 1 e", "VADD of the key v can't be run: pycluster has no vector sets"),
+        (b"VADD v VALUES 2 1 1 e", "VADD on key v can't be run: pycluster has no vector sets"),
         (b"SELECT 2000", "SELECT can't be run: there are 16 databases here"),
     ],
 )
-def test_a_command_that_cannot_be_run_refuses_the_start_and_costs_nothing(
+def test_unsupported_command_in_aof_aborts_startup_and_leaves_file_intact(
     folder: Path, command: bytes, reason: str
 ) -> None:
     server = with_file(start_subject, folder)
@@ -208,7 +208,9 @@ def test_a_command_that_cannot_be_run_refuses_the_start_and_costs_nothing(
     assert path.read_bytes() == content
 
 
-def test_databases_with_high_numbers_are_in_files(start_real: Callable[..., Server], folder: Path) -> None:
+def test_high_database_numbers_survive_aof_round_trip(
+    start_real: Callable[..., Server], folder: Path
+) -> None:
     held = None
     for start in (start_subject, start_real, start_subject):
         server = with_file(start, folder, databases="65536")
@@ -226,7 +228,7 @@ def test_databases_with_high_numbers_are_in_files(start_real: Callable[..., Serv
             server.stop()
 
 
-def test_check_finds_an_unfinished_command_and_cuts_it_when_asked(folder: Path) -> None:
+def test_check_reports_truncated_command_and_fix_removes_it(folder: Path) -> None:
     server = with_file(start_subject, folder)
     run(server, WRITES)
     server.stop()
@@ -241,13 +243,13 @@ def test_check_finds_an_unfinished_command_and_cuts_it_when_asked(folder: Path) 
 
     found = check()
     assert found.returncode == 1
-    assert f"good up to offset {len(whole)}: it ends in the middle of a command" in found.stdout
+    assert f"valid up to offset {len(whole)}: the file ends in the middle of a command" in found.stdout
     assert check("--fix").returncode == 0
     assert path.read_bytes() == whole
     assert check().returncode == 0
 
 
-def test_waitaof_answers_as_valkey_does(folder: Path, tmp_path: Path) -> None:
+def test_waitaof_matches_valkey(folder: Path, tmp_path: Path) -> None:
     replies = []
     for start, place in [(start_oracle, tmp_path / "there"), (start_subject, folder)]:
         server = with_file(start, place)
@@ -272,7 +274,7 @@ def test_waitaof_answers_as_valkey_does(folder: Path, tmp_path: Path) -> None:
     assert replies[1][:2] == [b"*2\r\n:1\r\n:0\r\n", b"*2\r\n:1\r\n:0\r\n"]
 
 
-def test_redis_8_and_we_go_on_from_each_others_streams(folder: Path) -> None:
+def test_pycluster_and_redis_8_continue_each_others_stream_aof(folder: Path) -> None:
     program = redis_88_program()
 
     def start_redis_88(folder: Path, **options: str) -> Server:

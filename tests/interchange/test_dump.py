@@ -213,7 +213,7 @@ def restore(source: Wire, target: Wire, ttl_ms: int = 0) -> None:
     assert reply.raw == b"+OK\r\n", (reply.raw, payload[:200])
 
 
-def test_real_servers_restore_what_we_dump(subject: Server, target: Target) -> None:
+def test_reference_servers_restore_our_payloads(subject: Server, target: Target) -> None:
     with subject.connect() as ours, target.server.connect() as theirs:
 
         @tries(60)
@@ -229,7 +229,7 @@ def test_real_servers_restore_what_we_dump(subject: Server, target: Target) -> N
         check()
 
 
-def test_we_restore_what_real_servers_dump(subject: Server, target: Target) -> None:
+def test_payloads_of_reference_servers_are_restored(subject: Server, target: Target) -> None:
     with subject.connect() as ours, target.server.connect() as theirs:
 
         @tries(60)
@@ -243,9 +243,7 @@ def test_we_restore_what_real_servers_dump(subject: Server, target: Target) -> N
         check()
 
 
-def test_our_payloads_are_valkeys_byte_for_byte_where_a_form_has_one_order(
-    subject: Server, valkey: Target
-) -> None:
+def test_payloads_of_ordered_encodings_are_byte_identical_to_valkeys(subject: Server, valkey: Target) -> None:
     with subject.connect() as ours, valkey.server.connect() as theirs:
         uncompressed: Argv = (b"CONFIG", b"SET", b"rdbcompression", b"no")
 
@@ -264,7 +262,7 @@ def test_our_payloads_are_valkeys_byte_for_byte_where_a_form_has_one_order(
         check()
 
 
-def test_fields_keep_their_expiries(subject: Server, valkey: Target) -> None:
+def test_hash_field_expiry_survives_dump_and_restore(subject: Server, valkey: Target) -> None:
     names = numbered(b"f", 200)
     far_ms = b"4000000000123"
     with subject.connect() as ours, valkey.server.connect() as theirs:
@@ -278,7 +276,7 @@ def test_fields_keep_their_expiries(subject: Server, valkey: Target) -> None:
         assert facts(theirs, {}) == facts(ours, {})
 
 
-def test_a_restored_key_expires_when_it_should(subject: Server, target: Target) -> None:
+def test_restored_key_keeps_its_ttl(subject: Server, target: Target) -> None:
     with subject.connect() as ours, target.server.connect() as theirs:
         build(ours, [(b"SET", KEY, b"v", b"PX", b"5000000")])
         build(theirs, [])
@@ -286,19 +284,19 @@ def test_a_restored_key_expires_when_it_should(subject: Server, target: Target) 
         assert 4_900_000 < int(theirs.call(b"PTTL", KEY).text) <= 5_000_000
 
 
-def test_our_digest_of_all_data_is_valkeys(subject: Server, valkey: Target) -> None:
+def test_debug_digest_matches_valkey(subject: Server, valkey: Target) -> None:
     with subject.connect() as ours, valkey.server.connect() as theirs:
 
         @tries(60)
         @given(
-            whole=st.lists(
+            entries=st.lists(
                 st.tuples(st.sampled_from([b"a", b"b", b"\xff" * 300]), st.sampled_from([b"0", b"9"]), values)
             ),
             expires=st.booleans(),
         )
-        def check(whole: list[tuple[bytes, bytes, list[Argv]]], expires: bool) -> None:
+        def check(entries: list[tuple[bytes, bytes, list[Argv]]], expires: bool) -> None:
             commands: list[Argv] = []
-            for key, db, made in whole:
+            for key, db, made in entries:
                 commands += [(b"SELECT", db), (b"DEL", key)]
                 commands += [tuple(key if word is KEY else word for word in argv) for argv in made]
                 commands += [(b"EXPIRE", key, b"1000")] if expires else []

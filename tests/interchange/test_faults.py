@@ -43,13 +43,13 @@ def kill_while_it_loads(folder: Path, options: dict[str, str]) -> None:
             return bool(wire.call(b"PING").kind)
 
     try:
-        wait_until(answers, "the first answer")
+        wait_until(answers, "the first reply")
     finally:
         process.kill()
         process.wait()
 
 
-def test_what_was_answered_is_there_however_often_a_node_is_killed(tmp_path: Path) -> None:
+def test_acknowledged_writes_survive_repeated_crashes(tmp_path: Path) -> None:
     rng = random.Random(9)
     answered = [0] * WRITERS
     options = {"appendfsync": "always", "auto_aof_rewrite_min_size": "20kb"}
@@ -73,7 +73,7 @@ def test_what_was_answered_is_there_however_often_a_node_is_killed(tmp_path: Pat
         for thread in threads:
             thread.start()
         enough = sum(answered) + rng.randrange(100, 2_000)
-        wait_until(lambda enough=enough: sum(answered) > enough, "the answers")  # type: ignore[misc]
+        wait_until(lambda enough=enough: sum(answered) > enough, "enough acknowledged writes")  # type: ignore[misc]
         server.process.kill()
         for thread in threads:
             thread.join()
@@ -89,7 +89,7 @@ def small_disk(tmp_path: Path) -> Iterator[Path]:
     mount = ["mount", "-t", "tmpfs", "-o", f"size={DISK_BYTES}", "tmpfs", str(folder)]
     mounted = subprocess.run(mount, capture_output=True, text=True, check=False)
     if mounted.returncode != 0:
-        pytest.skip(f"a small file system cannot be mounted here: {mounted.stderr.strip()}")
+        pytest.skip(f"cannot mount a tmpfs: {mounted.stderr.strip()}")
     try:
         (folder / "ballast").write_bytes(bytes(DISK_BYTES - (1 << 20)))
         yield folder
@@ -109,7 +109,7 @@ def assert_kept(held: bytes, server: Server, start_again: Callable[[], Server]) 
 
 
 @pytest.mark.parametrize("appendfsync", ["always", "everysec"])
-def test_a_full_disk_refuses_writes_until_there_is_room_again(
+def test_full_disk_rejects_writes_until_space_is_freed(
     tmp_path: Path, small_disk: Path, appendfsync: str
 ) -> None:
     options = {"dir": str(small_disk), "appendfsync": appendfsync}
@@ -119,16 +119,18 @@ def test_a_full_disk_refuses_writes_until_there_is_room_again(
             assert wire.call(b"SET", b"before", b"1").raw == b"+OK\r\n"
             for number in range(20):
                 other.send_raw(encode([b"SET", b"large:%d" % number, b"x" * 100_000]))
-            wait_until(lambda: info(wire, "aof_last_write_status") == "err", "the failure")
+            wait_until(lambda: info(wire, "aof_last_write_status") == "err", "the AOF write to fail")
             for command in [(b"SET", b"k", b"v"), (b"PING",)]:
                 assert wire.call(*command).raw == NO_ROOM
             assert wire.call(b"GET", b"before").raw == b"$1\r\n1\r\n"
             (small_disk / "ballast").unlink()
-            wait_until(lambda: wire.call(b"SET", b"after", b"1").raw == b"+OK\r\n", "the recovery")
+            wait_until(
+                lambda: wire.call(b"SET", b"after", b"1").raw == b"+OK\r\n", "writes to be accepted again"
+            )
             assert info(wire, "aof_last_write_status") == "ok"
             # Writes that ran before the error was detected get their replies now, in order.
             assert {reply.raw for reply in other.frames(20)} <= {b"+OK\r\n", NO_ROOM}
-            wait_until(lambda: info(wire, "aof_buffer_length") == "0", "the last bytes")
+            wait_until(lambda: info(wire, "aof_buffer_length") == "0", "the AOF buffer to drain")
             held = digest(server)
         assert_kept(held, server, lambda: with_file(start_subject, tmp_path, **options))
     finally:
@@ -142,7 +144,7 @@ def fill(wire: Wire) -> None:
         wire.call(b"SETRANGE", b"key:%d" % number, b"65535", b"x")
 
 
-def test_a_save_without_room_refuses_writes_until_one_succeeds_by_itself(
+def test_save_on_full_disk_rejects_writes_until_automatic_retry_succeeds(
     tmp_path: Path, small_disk: Path
 ) -> None:
     options = {"dir": str(small_disk), "enable_debug_command": "yes"}
@@ -150,34 +152,32 @@ def test_a_save_without_room_refuses_writes_until_one_succeeds_by_itself(
     try:
         with server.connect() as wire:
             fill(wire)
-            wait_until(lambda: info(wire, "rdb_last_bgsave_status") == "err", "the failure")
+            wait_until(lambda: info(wire, "rdb_last_bgsave_status") == "err", "the background save to fail")
             assert wire.call(b"SET", b"k", b"v").raw.startswith(b"-MISCONF ")
             assert wire.call(b"STRLEN", b"key:1").raw == b":65536\r\n"
             held = digest(server)
             (small_disk / "ballast").unlink()
-            wait_until(lambda: info(wire, "rdb_last_bgsave_status") == "ok", "the next save")
+            wait_until(lambda: info(wire, "rdb_last_bgsave_status") == "ok", "the next save to succeed")
             assert wire.call(b"DEL", b"nosuchkey").raw == b":0\r\n"
         assert_kept(held, server, lambda: start_subject(tmp_path, **options))
     finally:
         server.stop()
 
 
-@pytest.mark.parametrize("has_room", [False, True])
-def test_a_rewrite_without_room_leaves_the_files_as_they_were(
-    tmp_path: Path, small_disk: Path, has_room: bool
-) -> None:
+@pytest.mark.parametrize("has_space", [False, True])
+def test_aof_rewrite_on_full_disk_loses_no_data(tmp_path: Path, small_disk: Path, has_space: bool) -> None:
     options = {"dir": str(small_disk), "appendfsync": "always"}
     server = with_file(start_subject, tmp_path, **options)
     try:
         with server.connect() as wire:
             fill(wire)
-            if has_room:
+            if has_space:
                 (small_disk / "ballast").unlink()
             wire.call(b"BGREWRITEAOF")
-            wait_until(lambda: info(wire, "aof_rewrite_in_progress") == "0", "the rewrite")
-            assert info(wire, "aof_last_bgrewrite_status") == ("ok" if has_room else "err")
+            wait_until(lambda: info(wire, "aof_rewrite_in_progress") == "0", "the AOF rewrite to finish")
+            assert info(wire, "aof_last_bgrewrite_status") == ("ok" if has_space else "err")
             # The AOF is on the same disk, so it may also have run out of space briefly.
-            wait_until(lambda: wire.call(b"INCR", b"counter").kind == b":", "the next write")
+            wait_until(lambda: wire.call(b"INCR", b"counter").kind == b":", "writes to be accepted again")
             held = digest(server)
         assert_kept(held, server, lambda: with_file(start_subject, tmp_path, **options))
     finally:

@@ -31,7 +31,7 @@ def program(request: pytest.FixtureRequest) -> str:
     return str(oracle_binary()) if request.param == "valkey" else installed("redis-server")
 
 
-def test_a_dump_has_flags_and_numbers_and_is_read_by_others(program: str, tmp_path: Path) -> None:
+def test_rdb_file_keeps_flags_and_cas_tokens_and_loads_in_other_servers(program: str, tmp_path: Path) -> None:
     with engine_ports(dir=str(tmp_path)) as (port, redis_port):
         told = store_all(port)
         redis.Redis(port=redis_port).save()
@@ -40,16 +40,19 @@ def test_a_dump_has_flags_and_numbers_and_is_read_by_others(program: str, tmp_pa
         assert client.ttl("expiring") > 0
     with engine_ports(tmp_path / "dump.rdb") as (port, redis_port):
         loaded = redis.Redis(port=redis_port)
-        wait_until(lambda: not loaded.info("persistence")["loading"], "the dump")
+        wait_until(lambda: not loaded.info("persistence")["loading"], "the RDB file to load")
         wire = MemcachedWire(port)
         assert {key: wire.ask(b"mg %s v f c\r\n" % key) + wire.number for key in VALUES} == told
         wire.close()
 
 
-def test_a_replica_of_another_kind_has_all_values(program: str, tmp_path: Path) -> None:
+def test_redis_or_valkey_replica_receives_memcached_values(program: str, tmp_path: Path) -> None:
     with engine_ports(dir=str(tmp_path)) as (port, redis_port), server(program, tmp_path) as client:
         client.replicaof("127.0.0.1", redis_port)
-        wait_until(lambda: client.info("replication")["master_link_status"] == "up", "a replica")
+        wait_until(
+            lambda: client.info("replication")["master_link_status"] == "up",
+            "the replication link to come up",
+        )
         store_all(port)
-        wait_until(lambda: client.dbsize() == len(VALUES), "the values")
+        wait_until(lambda: client.dbsize() == len(VALUES), "the values to be replicated")
         assert {key: client.get(key) for key in VALUES} == VALUES

@@ -57,7 +57,7 @@ def _fill(client: redis.Redis) -> None:
         ("redis", "pycluster"),
     ],
 )
-def test_keys_of_every_type_move(servers: dict[str, redis.Redis], source: str, target: str) -> None:
+def test_migrate_moves_keys_of_every_type(servers: dict[str, redis.Redis], source: str, target: str) -> None:
     here, there = servers[source], servers[target]
     _fill(here)
     keys = sorted(key.decode() for key in here.scan_iter())
@@ -98,7 +98,7 @@ CALLS: list[list[object]] = [
 ]
 
 
-def test_every_answer_and_what_is_left_are_those_of_valkey(servers: dict[str, redis.Redis]) -> None:
+def test_migrate_replies_and_remaining_keys_match_valkey(servers: dict[str, redis.Redis]) -> None:
     target = servers["pycluster"]
 
     def conversation(source: redis.Redis) -> list[object]:
@@ -118,7 +118,7 @@ def test_every_answer_and_what_is_left_are_those_of_valkey(servers: dict[str, re
     assert conversation(servers["source"]) == conversation(servers["valkey"])
 
 
-def test_a_password_is_said_first(servers: dict[str, redis.Redis]) -> None:
+def test_migrate_authenticates_to_target(servers: dict[str, redis.Redis]) -> None:
     here, there = servers["source"], servers["valkey"]
     here.mset({"a": 1, "b": 2, "c": 3})
     there.config_set("requirepass", "secret")
@@ -136,7 +136,7 @@ def test_a_password_is_said_first(servers: dict[str, redis.Redis]) -> None:
         there.config_set("requirepass", "")
 
 
-def test_others_are_served_while_the_target_is_silent(servers: dict[str, redis.Redis]) -> None:
+def test_other_clients_are_served_while_migrate_waits_for_target(servers: dict[str, redis.Redis]) -> None:
     here = servers["source"]
     here.mset({"moving": "old", "other": 1})
     with socket.create_server((HOST, 0)) as silent:
@@ -168,7 +168,7 @@ def test_others_are_served_while_the_target_is_silent(servers: dict[str, redis.R
     assert here.get("moving") == b"new"
 
 
-def test_a_target_that_says_nothing_is_given_up(servers: dict[str, redis.Redis]) -> None:
+def test_migrate_fails_on_unresponsive_target_and_inside_transaction(servers: dict[str, redis.Redis]) -> None:
     here = servers["source"]
     here.set("k", "v")
     with socket.create_server((HOST, 0)) as silent:
@@ -178,5 +178,5 @@ def test_a_target_that_says_nothing_is_given_up(servers: dict[str, redis.Redis])
     with pytest.raises(redis.ResponseError, match="IOERR error or timeout writing to target instance"):
         here.migrate(HOST, port, ["k"], 0, 1_000)
     assert here.get("k") == b"v"
-    with pytest.raises(redis.ResponseError, match="a transaction or a script can't do"):
+    with pytest.raises(redis.ResponseError, match="not allowed in a transaction or script"):
         here.pipeline().execute_command("MIGRATE", HOST, port, "k", 0, 20).execute()
