@@ -49,7 +49,7 @@ COMMANDS = {
     "history": ("pycluster.supervisor.commands.history", "history"),
     "logs": ("pycluster.supervisor.commands.logs", "logs"),
     "node": ("pycluster.supervisor.commands.node", "node"),
-    "cli": ("pycluster.supervisor.commands.cli", "cli"),
+    "cli": ("pycluster.transfer.shell.command", "cli"),
     "import": ("pycluster.transfer.cli", "import_command"),
     "backup": ("pycluster.transfer.backup.backup_command", "backup"),
     "restore": ("pycluster.transfer.backup.restore_command", "restore"),

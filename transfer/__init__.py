@@ -1,13 +1,13 @@
 """``pycluster import``: live migration from a running Redis or Valkey into a cluster, while both serve
 clients.
 
-``backup`` and ``restore`` are in their own subpackage. The modules ``stream``, ``translate`` and
-``vocabulary`` are in ``translation``.
+``backup`` and ``restore`` are in the subpackage ``backup``, and ``pycluster cli`` is in ``shell``. The
+modules ``stream``, ``translate`` and ``command_catalog`` are in ``translation``.
 
 ``stream`` parses the replication stream that a source sends after the handshake. The engine's ``RdbSplitter``
 splits the snapshot into keys and DUMP payloads without decoding them, and the replication offset is then
 tracked command by command. ``translate`` converts both into commands that a cluster can execute. Command
-metadata is queried from the source (``vocabulary``), which may be newer than the cluster or have renamed
+metadata is queried from the source (``command_catalog``), which may be newer than the cluster or have renamed
 commands. ``sink`` pipelines the commands to the target, one batch at a time per source, so only a few
 megabytes are ever buffered.
 
@@ -18,6 +18,6 @@ that point, and reads them from the cluster. A key that differs, and that the st
 is a mismatch. Only the most recently modified keys are left for the final write pause, during which ``run``
 compares them.
 
-Migrating an entire server to a plain port is simpler (``plain``): the port's primary replicates from the
+Migrating an entire server to a plain port is simpler (``plain_port``): the port's primary replicates from the
 source like any replica, and is promoted again once both have the same offset and key count.
 """

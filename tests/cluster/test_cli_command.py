@@ -9,7 +9,7 @@ import pytest
 from support.command_line import CommandLine, pycluster
 
 from pycluster.supervisor.provisioning.ports import free_port_range
-from pycluster.supervisor.shell.output import format_readable
+from pycluster.transfer.shell.output import format_readable
 
 PASSWORD = "s3cret"
 

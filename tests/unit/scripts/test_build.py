@@ -158,6 +158,15 @@ def test_only_commands_that_use_the_engine_trigger_rebuild(
     assert ("built in" in done.stderr) == USES_ENGINE.get(command, False)
 
 
+def test_rolling_restart_rebuilds_an_outdated_engine(
+    checkout: Path, run: Run, builder: Callable[..., None]
+) -> None:
+    builder(SUCCESS)
+    run("pycluster", "up")
+    (checkout / "Cargo.toml").write_text((checkout / "Cargo.toml").read_text() + "\n")
+    assert "built in" in run("pycluster", "restart", "--dir", "data", "--rolling").stderr
+
+
 @pytest.mark.parametrize("args", [("--dir", "data"), ("--dir=data",)])
 def test_up_on_running_cluster_skips_rebuild(
     checkout: Path, tmp_path: Path, run: Run, builder: Callable[..., None], args: tuple[str, ...]

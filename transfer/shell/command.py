@@ -53,8 +53,8 @@ def cli(*, path: Path, port: int | None, url: str | None, raw: bool | None, comm
     """
     from pycluster.client import Address
     from pycluster.client.errors import ClusterError
-    from pycluster.supervisor.shell.session import Session
     from pycluster.transfer.endpoints import connected
+    from pycluster.transfer.shell.session import Session
 
     if url is None:
         endpoint, node = _local_endpoint(path, port)
@@ -63,8 +63,8 @@ def cli(*, path: Path, port: int | None, url: str | None, raw: bool | None, comm
     else:
         endpoint, node = _url_endpoint(url), None
 
-    from pycluster.supervisor.shell.input import prompt_commands, read_commands
-    from pycluster.supervisor.shell.output import format_raw, format_readable
+    from pycluster.transfer.shell.input import prompt_commands, read_commands
+    from pycluster.transfer.shell.output import format_raw, format_readable
 
     is_interactive = not command and sys.stdin.isatty()
     commands: Iterator[list[bytes]]
