@@ -152,7 +152,7 @@ DATA_MUTANTS = (
         name="replica that rejects writes is promoted",
         patches=((candidates.Candidates, "best", _best_of_all),),
         shown_by=full_disk,
-        seed=1,
+        seed=3,
     ),
     Mutant(
         name="replica with no-failover is promoted",

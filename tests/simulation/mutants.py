@@ -160,7 +160,7 @@ MUTANTS = (
         name="replica leaves the in-sync set while only it has acknowledged writes",
         patches=((InSyncSetTracker, "decide", _leave_at_once),),
         shown_by=slow_copy_is_left,
-        seed=24,
+        seed=27,
     ),
     Mutant(
         name="coordinator proposes before the recovered version is committed",
@@ -172,7 +172,7 @@ MUTANTS = (
         name="fenced replica keeps replicating from the old primary",
         patches=((Process, "takes_nothing", property(NEVER)),),
         shown_by=late_acknowledgement,
-        seed=8,
+        seed=9,
     ),
     Mutant(
         name="voter sends a promise before it is durable",
@@ -183,7 +183,7 @@ MUTANTS = (
             (StaleStateCheck, "_has_enough_replies", lambda *_args: True),
         ),
         shown_by=forgotten_promise,
-        seed=1,
+        seed=2,
     ),
     Mutant(
         name="primary writes without checking the lease",
@@ -210,7 +210,7 @@ MUTANTS = (
         name="restarted bus renews the lease before running nodes have reported",
         patches=((DeposedPrimaries, "_any_may_be_stale", lambda _self, _host: False),),
         shown_by=owner_hangs_while_its_bus_restarts,
-        seed=1,
+        seed=4,
     ),
     Mutant(
         name="restarted process inherits the primary role of its node",
