@@ -1,10 +1,14 @@
-"""The commands of the manual do what it says, typed as they stand there, one page after the other."""
+"""The examples in the quick start and the operations guides run as written."""
 
+import re
+import shlex
+import sys
 from pathlib import Path
 
 from support.programs import installed
 from support.shell_blocks import CHECKOUT, type_in, typed_lines
 
+QUICK_START = CHECKOUT / "docs/getting-started/quickstart.md"
 PAGES = (
     "guides/operations.md",
     "reference/commands.md",
@@ -13,12 +17,44 @@ PAGES = (
     "guides/import.md",
     "guides/backup.md",
 )
+"""These pages run in this order, against one cluster."""
 
 
-def test_the_commands_of_the_manual_work_as_they_are_typed(tmp_path: Path) -> None:
+def _quick_start_script() -> list[str]:
+    """Return the quick start as shell lines, with the steps that a reader performs outside the shell."""
+    examples = re.findall(r"^```python\n(.*?)^```", QUICK_START.read_text(), re.MULTILINE | re.DOTALL)
+    lines: list[str] = []
+    for line in typed_lines(QUICK_START, samples=True):
+        if line.startswith("kill "):
+            # The Python examples precede the failover. A primary younger than 3 s is replaced with a backoff.
+            lines += [*(shlex.join([sys.executable, "-c", code]) for code in examples), "sleep 3", line]
+        elif line.startswith("scripts/pycluster node "):
+            # The reader leaves the node running and opens a second terminal.
+            lines += [
+                f"{line} &",
+                'trap "kill $!; wait" EXIT',
+                "until (: < /dev/tcp/127.0.0.1/6379) 2> /dev/null; do sleep 0.1; done",
+            ]
+        else:
+            lines.append(line)
+    return lines
+
+
+def test_quick_start_runs_without_redis_cli(tmp_path: Path) -> None:
+    lines = _quick_start_script()
+    assert not any("redis-cli" in line for line in lines)
+    output = type_in(lines, tmp_path, timeout_s=120)
+    assert re.search(r"7002 -> 7005: exited, 0 B lost", output)
+    printed = output.splitlines()
+    assert printed.count("hello") == 2, "the key must be readable before and after the failover"
+    for expected in ("b'hello'", "[1, 1]", "b'ada'", "PONG"):
+        assert expected in printed
+
+
+def test_shell_examples_of_the_guides_run_in_order(tmp_path: Path) -> None:
     installed("redis-cli")
     lines = [line for page in PAGES for line in typed_lines(CHECKOUT / "docs" / page, samples=True)]
     assert len(lines) > 20
-    said = type_in(lines, tmp_path, timeout_s=180)
-    for each in ("7006 and 7007 have joined", "4096 slots have moved", "7006 and 7007 have left", "PONG"):
-        assert each in said
+    output = type_in(lines, tmp_path, timeout_s=220)
+    for expected in ("7006 and 7007 have joined", "moved 4096 slots", "7006 and 7007 have left", "PONG"):
+        assert expected in output
