@@ -182,7 +182,7 @@ def test_corrupt_aof_aborts_startup_with_file_name_and_offset(folder: Path) -> N
     ("command", "reason"),
     [
         (b"VADD v VALUES 2 1 1 e", "VADD on key v can't be run: pycluster has no vector sets"),
-        (b"SELECT 2000", "SELECT can't be run: there are 16 databases here"),
+        (b"SELECT 2000", "SELECT can't be run: only 16 databases are configured"),
     ],
 )
 def test_unsupported_command_in_aof_aborts_startup_and_leaves_file_intact(
