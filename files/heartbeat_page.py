@@ -17,7 +17,7 @@ class HeartbeatSample:
         loop_counter: A counter that advances with the node's event loop. It is odd while the node is working.
         command: The command being executed; empty if none.
         replication_offset: The node's replication offset, in bytes.
-        up_to_date_offset: The offset `COUNTS_WITHIN_MS` earlier, which a replica must have reached to be up
+        up_to_date_offset: The offset `IN_SYNC_LAG_MAX_MS` earlier, which a replica must have reached to be up
             to date. 0 if the node runs an earlier release that does not report it.
     """
 

@@ -2,7 +2,7 @@
 
 The client sends a fresh nonce and the node replies with its own. Each side then proves that it knows the
 cluster secret with an HMAC over both nonces, so the secret is never sent and a recorded login cannot be
-replayed. The server side is ``server/challenge.rs`` in the engine.
+replayed. The server side is ``clients/challenge.rs`` in the engine.
 
 A server without a valid proof is not a node of this cluster, whichever port it listens on: it is sent no
 further commands, and its replies are not trusted.

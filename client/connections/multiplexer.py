@@ -1,8 +1,8 @@
 """A multiplexed connection: commands from many tasks are pipelined, and replies arrive in the same order.
 
-This module holds the logic common to all event loops. ``asyncio_line`` and ``trio_line`` implement the
-waiting. A signal handler can raise at any point, after which replies could no longer be matched to their
-callers. Any interrupted step therefore closes the connection.
+This module holds the logic common to all event loops. ``asyncio_multiplexer`` and ``trio_multiplexer``
+implement the waiting. A signal handler can raise at any point, after which replies could no longer be matched
+to their callers. Any interrupted step therefore closes the connection.
 """
 
 from __future__ import annotations

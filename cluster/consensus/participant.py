@@ -41,7 +41,7 @@ class PaxosParticipant:
     """Combines the acceptor, the proposer and the startup check for stale persistent state.
 
     Args:
-        vote: The acceptor state, loaded from disk.
+        acceptor_state: The acceptor state, loaded from disk.
         host_id: This host.
         outbox: Collects outgoing messages.
         rng: The source of jitter for election timeouts.

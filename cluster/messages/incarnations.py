@@ -75,7 +75,7 @@ class ReplicationState:
         entry_version: The shard entry version that it has applied; 0 if not reported.
         data_version: The latest shard entry version in which it was the primary or had all of the primary's
             data. The data files record it too. 0 if unknown.
-        up_to_date_replicas: For a primary, the replicas that have everything it had `COUNTS_WITHIN_MS` ago.
+        up_to_date_replicas: For a primary, the replicas that have everything it had `IN_SYNC_LAG_MAX_MS` ago.
             None if not reported, as in earlier releases.
         write_error: The reason why it would refuse writes as a primary, such as a full disk; empty if none.
         no_failover: As a replica, it may only be promoted manually.
@@ -119,7 +119,7 @@ class FinalPosition:
     Attributes:
         replication_id: The replication id that the offsets refer to; empty if it was never reported.
         offset: The offset at exit.
-        up_to_date_offset: The offset `COUNTS_WITHIN_MS` earlier. A replica below it is not up to date.
+        up_to_date_offset: The offset `IN_SYNC_LAG_MAX_MS` earlier. A replica below it is not up to date.
         is_persisted: It shut down cleanly and saved all its data to a file that the next incarnation loads.
     """
 

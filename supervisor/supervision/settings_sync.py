@@ -42,7 +42,7 @@ class SettingsSync:
     Args:
         directory: The cluster directory.
         tree: The cluster's processes.
-        missed: Retries the nodes that do not respond.
+        retrier: Retries the nodes that do not respond.
         change_lock: The lock that is held while settings change.
     """
 
