@@ -331,7 +331,7 @@ def test_backup_counts_keys_of_a_migrating_slot_once(tmp_path: Path) -> None:
             connection.execute_command("ASKING")
             connection.execute_command("SET", "{bar}1", 1)
         assert new.dbsize() == 1
-        assert "has 2 keys" in succeed("backup", str(tmp_path / "backup"), "--from", address(old))
+        assert "wrote 2 keys" in succeed("backup", str(tmp_path / "backup"), "--from", address(old))
 
 
 def test_backup_reconnects_after_a_disconnect_mid_transfer(tmp_path: Path) -> None:
@@ -475,9 +475,9 @@ def test_url_option_sets_the_ca_certificate_for_a_tls_cluster(
     with redis.Redis(port=port) as client:
         client.set("key", 1)
         refused = run("backup", folder, "--from", url)
-        assert (refused.returncode, "CA certificate with ?ssl_ca_certs=FILE" in refused.stderr) == (1, True)
+        assert (refused.returncode, "?ssl_ca_certs=FILE (after `up --tls`" in refused.stderr) == (1, True)
         url += f"?ssl_ca_certs={command_line.path}/tls/ca.crt"
-        assert "has 1 key in" in succeed("backup", folder, "--from", url)
+        assert "wrote 1 key in" in succeed("backup", folder, "--from", url)
         client.delete("key")
         succeed("restore", folder, "--to", url)
         assert client.get("key") == b"1"

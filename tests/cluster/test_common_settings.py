@@ -101,7 +101,7 @@ def test_setting_rejected_by_any_node_changes_no_node(up: Up, command_line: Comm
     assert _value(port, name) == _value(port + 1, name)
     assert _value(port, name).startswith("normal 104857600 52428800 60 ")
     _node(port).config_set(name, "normal 0 0 0")
-    assert f"{port}: its {name} is normal 0 0 0" in command_line.succeed("doctor")
+    assert f"{port}: {name} is normal 0 0 0" in command_line.succeed("doctor")
     assert (_value(port), _value(port, "hz")) == ("0", "10")
 
 

@@ -38,7 +38,7 @@ def test_blocking_command_extends_the_default_timeout(shell: str, address: tuple
 
 def test_wait_is_sent_to_the_node_that_received_the_write(shell: str) -> None:
     async def scenario(client: Any) -> None:
-        with pytest.raises(UsageError, match="say which"):
+        with pytest.raises(UsageError, match="specify the node"):
             await client.execute("wait", 1, 100)
         assert await client.execute("WAIT", 1, 100, node=await owner(client, "foo")) == 2
         async with client.pipeline() as pipe:

@@ -36,7 +36,7 @@ def test_unknown_or_conflicting_arguments_are_rejected_by_name() -> None:
     for settings in ({"retry": 3}, {"ssl_nonsense": True}):
         with pytest.raises(TypeError, match=next(iter(settings))):
             Cluster(**settings)
-    with pytest.raises(UsageError, match="socket_timeout and timeout_s"):
+    with pytest.raises(UsageError, match="socket_timeout is an alias of timeout_s"):
         Cluster(socket_timeout=1, timeout_s=2)
 
 

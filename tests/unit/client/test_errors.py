@@ -53,10 +53,10 @@ def test_malformed_redirect_is_a_plain_response_error(message: str) -> None:
     assert type(error_from_reply(message)) is errors.ResponseError
 
 
-def test_a_deadline_error_is_a_timeout_error_too() -> None:
+def test_deadline_error_is_a_timeout_error() -> None:
     error = errors.DeadlineExceededError("the reply", ASKED, maybe_executed=True)
     assert isinstance(error, TimeoutError)
-    assert str(error) == "time ran out waiting for the reply of 10.0.0.1:7000"
+    assert str(error) == "timed out waiting for the reply (node 10.0.0.1:7000)"
 
 
 def test_no_node_reachable_names_every_cause_once() -> None:

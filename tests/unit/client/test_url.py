@@ -50,12 +50,12 @@ def test_query_parameters_become_settings() -> None:
         ("redis://host:port", "port is invalid"),
         ("redis://", "HOST:PORT"),
         ("redis://host/zero", "malformed"),
-        ("redis://host?timeout=1", "no setting 'timeout'"),
+        ("redis://host?timeout=1", "unknown setting 'timeout'"),
         ("redis://host?timeout_s=soon", "timeout_s"),
         ("redis://host?decode_responses=maybe", "not a boolean"),
     ],
 )
-def test_a_malformed_url_is_refused_with_the_reason(url: str, reason: str) -> None:
+def test_malformed_url_is_rejected_with_the_reason(url: str, reason: str) -> None:
     with pytest.raises(UsageError, match=reason):
         parse_url(url)
 

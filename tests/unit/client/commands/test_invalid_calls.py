@@ -18,12 +18,12 @@ def plausible(parameter: inspect.Parameter) -> Any:
         return {"a": 1}
     if annotation.startswith(("Sequence", "Iterable", "list")):
         return ["a"]
-    return 1 if annotation.startswith(("int", "float", "Span", "Moment")) else "a"
+    return 1 if annotation.startswith(("int", "float", "Duration", "Timestamp")) else "a"
 
 
 def test_error_names_the_given_and_the_expected_types():
     with pytest.raises(
-        InvalidCallError, match=r"expire\(str, NoneType\).*expected expire\(key: .*seconds: Span"
+        InvalidCallError, match=r"expire\(str, NoneType\).*expected expire\(key: .*seconds: Duration"
     ):
         client.expire("k", None)
     with pytest.raises(InvalidCallError, match=r"mset\(list\).*expected mset\(values: Mapping"):

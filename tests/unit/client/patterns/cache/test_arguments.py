@@ -62,7 +62,7 @@ def test_collections_and_standard_library_values_have_stable_keys() -> None:
 
 
 def test_object_without_a_stable_representation_needs_an_explicit_key() -> None:
-    with pytest.raises(UsageError, match=r"called with a User.*key="):
+    with pytest.raises(UsageError, match=r"argument of type User.*key="):
         CallKeys(page, None, ()).key((User(),), {})
     assert CallKeys(page, "page:{user.id}", ()).key((User(),), {}) == "page:7"
 
@@ -139,7 +139,7 @@ def test_templates_are_checked_when_the_function_is_decorated() -> None:
         CallKeys(product, str, ())  # type: ignore[arg-type]
     with pytest.raises(UsageError, match="invalid template"):
         CallKeys(product, "product:{number", ())
-    with pytest.raises(UsageError, match=r"give \['all'\]"):
+    with pytest.raises(UsageError, match=r"use \['all'\]"):
         CallKeys(product, None, "all")
 
 

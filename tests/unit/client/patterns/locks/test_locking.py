@@ -35,20 +35,20 @@ def refuse(steps: Any) -> Any:
 
 def test_release_fails_fast_during_an_outage() -> None:
     lock = locking("allow")
-    assert refuse(lock.release(held())).budget is NORMAL_BUDGET
+    assert refuse(lock.release(held())).hurry is NORMAL_BUDGET
     with pytest.raises(StopIteration):  # the circuit breaker is open, so nothing is sent
         next(lock.release(held()))
 
 
 def test_renewal_fails_fast_and_opens_the_circuit_breaker() -> None:
     lock = locking("refuse")
-    assert refuse(lock.renew(held())).budget is NORMAL_BUDGET
-    assert refuse(lock.renew(held())).budget is PROBE_BUDGET
+    assert refuse(lock.renew(held())).hurry is NORMAL_BUDGET
+    assert refuse(lock.renew(held())).hurry is PROBE_BUDGET
     with pytest.raises(StopIteration):
         next(lock.release(held()))
 
 
 def test_outage_raise_uses_the_full_timeout_to_wait_for_a_failover() -> None:
     lock = locking("raise")
-    assert refuse(lock.release(held())).budget is None
-    assert refuse(lock.release(held())).budget is None
+    assert refuse(lock.release(held())).hurry is None
+    assert refuse(lock.release(held())).hurry is None

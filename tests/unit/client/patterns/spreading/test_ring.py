@@ -55,7 +55,7 @@ def test_empty_ring_and_invalid_arguments_are_rejected() -> None:
     assert Ring[str]([]).nodes("key", 2) == []
     with pytest.raises(UsageError, match="no nodes"):
         Ring[str]([]).node("key")
-    with pytest.raises(UsageError, match="1 or more"):
+    with pytest.raises(UsageError, match="at least 1"):
         Ring({"a": 0})
     with pytest.raises(UsageError, match="no node b"):
         Ring(["a"]).without_node("b")

@@ -136,5 +136,5 @@ def test_serializer_code_must_be_one_byte() -> None:
 def test_serializer_can_be_selected_by_name() -> None:
     assert (resolve_serializer("pickle"), resolve_serializer(MSGPACK)) == (PICKLE, MSGPACK)
     for odd in ("yaml", 7, None):
-        with pytest.raises(UsageError, match="can be json, msgpack, pickle or an object"):
+        with pytest.raises(UsageError, match="json, msgpack, pickle or a Serializer"):
             resolve_serializer(odd)  # type: ignore[arg-type]
