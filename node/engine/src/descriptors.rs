@@ -10,7 +10,7 @@ const RESERVED_FDS: u64 = 128;
 
 /// Raises the file descriptor limit to fit `clients` connections, as far as the system allows. Returns how
 /// many clients fit.
-pub(crate) fn make_room_for(clients: u64) -> u64 {
+pub(crate) fn raise_descriptor_limit(clients: u64) -> u64 {
     let required = clients.saturating_add(RESERVED_FDS);
     let old = getrlimit(Resource::Nofile);
     // `None` means unlimited, which is always sufficient.
@@ -67,7 +67,7 @@ mod tests {
     fn descriptor_limit_is_raised_as_far_as_allowed() {
         let maximum = getrlimit(Resource::Nofile).maximum;
         let clients = maximum.map_or(2_000, |maximum| 2_000.min(maximum - RESERVED_FDS));
-        assert_eq!(make_room_for(clients), clients);
+        assert_eq!(raise_descriptor_limit(clients), clients);
         assert!(getrlimit(Resource::Nofile).current.is_none_or(|current| current >= clients + RESERVED_FDS));
     }
 

@@ -72,7 +72,7 @@ const EXAMPLES: &[&str] = &[
 const DUMPED: &[u8] = b"\x00\x01xP\x00\xed\xaaO\xce#\xba/$";
 
 /// Name prefixes of the commands that describe a node or a connection rather than the data set. They are
-/// exempt from the rule (see `docs/reliability.md`).
+/// exempt from the rule (see `docs/concepts/reliability.md`).
 const DIAGNOSTICS: &[&str] = &[
     "acl|genpass",
     "bgrewriteaof",

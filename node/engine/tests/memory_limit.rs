@@ -109,7 +109,7 @@ fn snapshot_buffers_do_not_cause_evictions() {
     let keyspace = &mut node.engine.core_mut().keyspace;
     // The snapshot's output is never drained. Evicted keys are written to it first, so evicting them frees
     // nothing at first.
-    keyspace.begin_image(Encoder::new(Format::Redis10), Policy::AllKeysLru);
+    keyspace.begin_snapshot_walk(Encoder::new(Format::Redis10), Policy::AllKeysLru);
     let limit = node.used_bytes() - 1_000 * KEY_BYTES;
     node.run(&format!("CONFIG SET maxmemory {limit} maxmemory-policy allkeys-lru"));
     while node.engine.core_mut().tick() == Pace::Busy {}

@@ -191,9 +191,9 @@ fn compressed_snapshot_loads_like_the_uncompressed_one() {
         assert!(followed.has_trailing_data && followed.valid_bytes == packed.len() as u64);
     }
     let error = load_error(&compress(&snapshot[..1_000], BlockMode::Linked));
-    assert!(error.starts_with("the image ends too early"), "{error}");
+    assert!(error.starts_with("unexpected end of RDB data"), "{error}");
     let error = load_error(b"VCS\x01\x02\x00\x01 and more");
-    assert_eq!(error, "an image that is compressed other than by LZ4 can't be loaded at offset 7");
+    assert_eq!(error, "an RDB file with a compression other than LZ4 can't be loaded at offset 7");
 }
 
 #[test]
@@ -250,22 +250,22 @@ fn load_errors_include_the_offset() {
     let mut corrupt = key(header()).finish();
     let last = corrupt.len() - 1;
     corrupt[last] ^= 1;
-    assert!(load_error(&corrupt).starts_with("the checksum is "), "{}", load_error(&corrupt));
+    assert!(load_error(&corrupt).starts_with("checksum mismatch: "), "{}", load_error(&corrupt));
     for (snapshot, error) in [
         (b"NOTHING LIKE IT".to_vec(), "no RDB header at offset 9"),
         (
             RdbBuilder::new("REDIS0099").finish(),
-            "RDB version 99 is not known: the last known ones are 17 (Redis 8.12) and 81 (Valkey 9.2) at offset 9",
+            "RDB version 99 is not known: the latest supported versions are 17 (Redis 8.12) and 81 (Valkey 9.2) at offset 9",
         ),
         (
             RdbBuilder::new("VALKEY082").finish(),
-            "RDB version 82 is not known: the last known ones are 17 (Redis 8.12) and 81 (Valkey 9.2) at offset 9",
+            "RDB version 82 is not known: the latest supported versions are 17 (Redis 8.12) and 81 (Valkey 9.2) at offset 9",
         ),
         (key(key(header())).finish(), "key 'key' already exists at offset 31"),
-        (header().op(99).finish(), "there is no type or opcode 99 at offset 10"),
+        (header().op(99).finish(), "unknown type or opcode 99 at offset 10"),
         (
             header().op(opcode::OP_SELECT_DB).length(2).finish(),
-            "there are 2 databases here (the setting databases), and keys of database 2 at offset 11",
+            "only 2 databases are configured (see the databases setting), but the data has keys in database 2 at offset 11",
         ),
         (
             header().op(opcode::TYPE_MODULE).string("key").length(0x45e2_5238_df91_2c03).finish(),
@@ -273,13 +273,13 @@ fn load_errors_include_the_offset() {
         ),
         (
             header().op(opcode::TYPE_STRING).length(1 << 40).0,
-            "a string of 1099511627776 bytes is longer than 536870912 at offset 19",
+            "a string of 1099511627776 bytes exceeds the limit of 536870912 bytes at offset 19",
         ),
         (
             header().string_list(opcode::TYPE_HASH, "key", &["a", "1", "a", "2"], 2).finish(),
-            "a hash with two equal fields at offset 23",
+            "duplicate field in hash at offset 23",
         ),
-        (key(header()).0, "the image ends too early at offset 20"),
+        (key(header()).0, "unexpected end of RDB data at offset 20"),
     ] {
         assert_eq!(load_error(&snapshot), error);
     }
@@ -350,7 +350,7 @@ fn file_is_served_after_loading_and_a_corrupt_file_is_an_error() {
     };
     assert!(matches!(error, EngineError::Load(_)));
     let text = error.to_string();
-    assert!(text.contains("dump.rdb: the image ends too early at offset"), "{text}");
+    assert!(text.contains("dump.rdb: unexpected end of RDB data at offset"), "{text}");
     assert!(node.is_loading(), "partially loaded data must not be visible");
     std::fs::remove_dir_all(&dir).unwrap();
 }

@@ -14,7 +14,7 @@ mod node;
 mod replies;
 
 use commands::Choices;
-use node::{Node, commands_of};
+use node::{Node, generate_commands};
 
 thread_local! {
     static NODES: RefCell<[Node; 2]> = RefCell::new([Node::start(false), Node::start(true)]);
@@ -23,5 +23,5 @@ thread_local! {
 fuzz_target!(|data: &[u8]| {
     let mut choices = Choices::new(data);
     let (cluster, resp3) = (choices.below(8) == 0, choices.below(2) == 1);
-    NODES.with_borrow_mut(|nodes| nodes[usize::from(cluster)].check(&commands_of(&mut choices), resp3));
+    NODES.with_borrow_mut(|nodes| nodes[usize::from(cluster)].check(&generate_commands(&mut choices), resp3));
 });

@@ -6,7 +6,7 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use super::manifest::{Manifest, ManifestError};
-use super::probe::place_of_image;
+use super::probe::rdb_file_position;
 use super::reader::ReplayError;
 use super::scan::Scan;
 use super::{has_rdb_magic, truncate};
@@ -130,7 +130,7 @@ fn validate(path: &Path, report: &mut FileReport, is_exclusive: bool) -> Result<
     let start = rdb_preamble_bytes(path, &mut file)?;
     if start > 0 && start == report.length {
         report.valid_bytes = start;
-        report.position = place_of_image(path).map_err(Corruption::Io)?;
+        report.position = rdb_file_position(path).map_err(Corruption::Io)?;
         return Ok(());
     }
     let mut scan = Scan::new(start);

@@ -12,7 +12,7 @@ use super::value_commands::KeyWriter;
 use crate::clock::random_seeds;
 use crate::keyspace::Keyspace;
 use crate::rdb::read::{LoadOptions, LoadTarget, LoadedKey, Loader};
-use crate::replication::{place_of, write_command};
+use crate::replication::{loaded_position, write_command};
 
 /// The size of each read, and the amount of output to buffer before each write.
 const READ_BYTES: usize = 256 << 10;
@@ -86,7 +86,7 @@ impl Converter {
             let record = [name.as_bytes(), text.as_bytes()].join(&b' ');
             write_command(&mut self.commands, [b"ECHO".as_slice(), &record].into_iter());
         }
-        if let Some(position) = place_of(&loader) {
+        if let Some(position) = loaded_position(&loader) {
             self.commands.extend(PositionMarker { position, skipped_bytes: 0 }.encode());
         }
         self.flush()?;

@@ -35,7 +35,7 @@ pub use errors::{LoadError, StartError};
 pub use manifest::{AofFile, BaseFormat, Manifest, ManifestError};
 pub use messages::Event;
 pub use position::PositionTracker;
-pub use probe::{ExistingAof, aof_paths, aof_position, has_rdb_magic, place_of_image, truncate};
+pub use probe::{ExistingAof, aof_paths, aof_position, has_rdb_magic, rdb_file_position, truncate};
 pub use reader::{CommandReader, ReplayError};
 pub use rewrite::RewriteState;
 pub use state::{Aof, AofStats};

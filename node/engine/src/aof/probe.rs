@@ -17,7 +17,7 @@ use crate::keyspace::Keyspace;
 use crate::rdb::opcode;
 use crate::rdb::read::{LoadOptions, Loader};
 use crate::rdb::write::ReplicationInfo;
-use crate::replication::place_of;
+use crate::replication::loaded_position;
 
 /// The length of the RDB prefix that contains all header fields.
 const HEADER_BYTES: u64 = 4 << 10;
@@ -33,7 +33,7 @@ const FALSE_MATCHES_MAX: usize = 16;
 ///
 /// # Errors
 /// Returns any I/O error.
-pub fn place_of_image(path: &Path) -> io::Result<Option<ReplicationInfo>> {
+pub fn rdb_file_position(path: &Path) -> io::Result<Option<ReplicationInfo>> {
     let mut header = Vec::new();
     File::open(path)?.take(HEADER_BYTES).read_to_end(&mut header)?;
     let config = Config::default();
@@ -43,7 +43,7 @@ pub fn place_of_image(path: &Path) -> io::Result<Option<ReplicationInfo>> {
     // keyspace lacks.
     let _ = loader.feed(&header, &mut keyspace);
     loader.abandon(&mut keyspace);
-    Ok(place_of(&loader))
+    Ok(loaded_position(&loader))
 }
 
 /// Returns the replication position at the end of an AOF's files, if known. `is_exclusive` means that no other
@@ -60,7 +60,7 @@ pub fn aof_position(files: &[PathBuf], is_exclusive: bool) -> io::Result<Option<
             let count = file.read_at(&mut start, 0)?;
             let is_snapshot = has_rdb_magic(&start[..count]);
             return if is_snapshot {
-                place_of_image(path)
+                rdb_file_position(path)
             } else {
                 position_at_end(path, &mut file, length, is_exclusive)
             };

@@ -1,6 +1,6 @@
 //! Clients blocked on keys, and the order in which they are served.
 //!
-//! A blocking command that finds no data ends with `Call::block_on_keys` (`commands/blocking.rs`), and its
+//! A blocking command that finds no data ends with `Call::block_on_keys` (`commands/blocking`), and its
 //! request stays in the client's input buffer. When one of its keys changes (the handler calls
 //! `call.changed`, as for every change), the command is re-executed from the start, right after the command
 //! or transaction that made the change and before any other. If it blocks again, it keeps its queue position

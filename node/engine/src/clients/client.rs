@@ -50,7 +50,7 @@ pub struct Client {
     pub session: Session,
     /// The events for which the socket is registered with epoll.
     pub interest: Interest,
-    /// True while this client is in [`super::Clients::touched`] or [`super::Clients::dying`].
+    /// True while this client is in [`super::Clients::touched`] or [`super::Clients::closing`].
     pub touched: bool,
     /// When the output first exceeded the soft limit, on the monotonic clock. `None` while it is within the
     /// limit.

@@ -1,5 +1,5 @@
-//! Redis and Valkey commands that are deliberately unsupported. docs/compatibility.md lists the same
-//! commands.
+//! Redis and Valkey commands that are deliberately unsupported. docs/reference/compatibility.md lists
+//! the same commands.
 
 /// Each unsupported feature with its commands. A container command also covers its subcommands.
 const COMMANDS: [(&str, &str); 6] = [

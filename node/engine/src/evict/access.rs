@@ -71,15 +71,12 @@ impl AccessClock {
 
     /// Returns a copy that decodes access bits as this clock does now, but has no ghost entries.
     pub fn snapshot(&self) -> Self {
-        let (rng, counts) = (self.rng.clone(), self.tinylfu.snapshot());
-        let (queues, arrivals, influx) =
-            (S3Fifo::default(), AdmissionQueue::default(), self.queue_budget.cleared());
         Self {
-            rng,
-            tinylfu: counts,
-            s3fifo: queues,
-            admission_queue: arrivals,
-            queue_budget: influx,
+            rng: self.rng.clone(),
+            tinylfu: self.tinylfu.snapshot(),
+            s3fifo: S3Fifo::default(),
+            admission_queue: AdmissionQueue::default(),
+            queue_budget: self.queue_budget.cleared(),
             ..*self
         }
     }

@@ -6,7 +6,8 @@
 //!
 //! Entries are not linked into lists. The 24 access bits of an entry hold its queue, its access count (up to
 //! 3) and an insertion stamp. The stamp gives its rank, because keys leave a queue only at the tail. The tail
-//! of the main queue is found by sampling, and that of the small queue in [`arrivals`](super::arrivals).
+//! of the main queue is found by sampling, and that of the small queue in
+//! [`admission_queue`](super::admission_queue).
 //!
 //! Source: Yang, Zhang, Qiu, Yue and Rashmi, "FIFO queues are all you need for cache eviction", SOSP 2023.
 

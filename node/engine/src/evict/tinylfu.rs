@@ -5,7 +5,7 @@
 //! climbing on the hit rate.
 //!
 //! The 24 access bits of an entry hold its insertion stamp (16 bits), the epoch of its count (4) and the
-//! count (4). Caffeine's lists and frequency sketch are replaced by sampling, [`arrivals`](super::arrivals)
+//! count (4). Caffeine's lists and frequency sketch are replaced by sampling, [`super::admission_queue`]
 //! and ghost entries for evicted keys, so a hit modifies no entry but its own.
 //!
 //! Source: Einziger, Friedman and Manes, "TinyLFU: A highly efficient cache admission policy", ACM TOS 2017;

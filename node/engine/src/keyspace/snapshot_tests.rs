@@ -236,7 +236,7 @@ impl Harness {
         encoder.raw(b"HEADER");
         self.expected = Some(reference_records(self.keyspace()));
         self.bytes.clear();
-        self.keyspace().begin_image(encoder, Policy::NoEviction);
+        self.keyspace().begin_snapshot_walk(encoder, Policy::NoEviction);
     }
 
     /// Advances the snapshot, if there is one.

@@ -29,7 +29,7 @@ pub struct SnapshotProgress {
 impl Keyspace {
     /// Starts a snapshot of the current state. Its records are appended to `encoder`, with idle times or
     /// frequencies if `policy` uses them. No other snapshot may be in progress.
-    pub fn begin_image(&mut self, encoder: Encoder, policy: Policy) {
+    pub fn begin_snapshot_walk(&mut self, encoder: Encoder, policy: Policy) {
         debug_assert!(self.store.snapshot.is_none());
         // An epoch can be reused only when no entry has it, which a completed snapshot guarantees. If
         // consecutive aborted snapshots have used up all epochs, reset every entry. This takes tens of

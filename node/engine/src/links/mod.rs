@@ -1,6 +1,6 @@
 //! Pub/sub links between nodes: the subscriptions of peers, and the frames that carry messages to them.
 //!
-//! The reactor does the I/O (`reactor/links.rs`). Subscription changes arrive through the bus.
+//! The reactor does the I/O (`reactor/links`). Subscription changes arrive through the bus.
 
 mod frame;
 mod link;

@@ -11,7 +11,7 @@ use super::replay::Replay;
 use crate::aof::{LoadError, has_rdb_magic, truncate};
 use crate::rdb::read::{LoadOptions, Loader};
 use crate::rdb::write::ReplicationInfo;
-use crate::replication::place_of;
+use crate::replication::loaded_position;
 use crate::scripts::Libraries;
 use crate::server::Core;
 
@@ -207,7 +207,8 @@ impl AofLoad {
         match &open.stage {
             Stage::Unknown => Ok(()),
             Stage::Rdb(loader) => {
-                self.position = place_of(loader).map(|position| LoadedPosition { position, tail: None });
+                self.position =
+                    loaded_position(loader).map(|position| LoadedPosition { position, tail: None });
                 loader.finish().map_err(|error| LoadError::Rdb { path: path.to_owned(), error })
             }
             Stage::Commands(replay) if replay.has_partial_command() => self.truncate_tail(path, replay),

@@ -5,7 +5,7 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use crate::rdb::read::{LoadOptions, Loader, RdbError};
-use crate::replication::place_of;
+use crate::replication::loaded_position;
 use crate::resp::parse_i64;
 use crate::scripts::Libraries;
 use crate::server::{Core, Job, LoadCause, LoadError, Progress};
@@ -79,7 +79,7 @@ impl Job for RdbFile {
         self.loader.log_skipped(self.path.display());
         (core.server.libraries, self.invalid_libraries) =
             Libraries::from_sources(self.loader.take_libraries());
-        if let Some(position) = place_of(&self.loader) {
+        if let Some(position) = loaded_position(&self.loader) {
             core.resume(position, &[]);
         }
         Ok(true)

@@ -33,7 +33,7 @@ pub(super) fn stored<'py>(py: Python<'py>, config: &Config) -> PyResult<Option<B
 /// Returns the replication position stored in an RDB file, if it has one.
 #[pyfunction]
 pub(super) fn rdb_position(py: Python<'_>, path: PathBuf) -> PyResult<Option<PositionTuple>> {
-    Ok(py.detach(|| aof::place_of_image(&path)).map_err(os_error)?.map(position_to_tuple))
+    Ok(py.detach(|| aof::rdb_file_position(&path)).map_err(os_error)?.map(position_to_tuple))
 }
 
 /// Checks an AOF file or manifest without executing its commands.

@@ -13,7 +13,7 @@ use super::Reactor;
 use super::poll::Source;
 use super::socket_file::{SocketFile, SocketPermissions};
 use crate::clients::{Client, ClientKey, Session, SessionFlags};
-use crate::descriptors::make_room_for;
+use crate::descriptors::raise_descriptor_limit;
 use crate::resp::memcached_binary::{Header, REQUEST_MAGIC};
 use crate::resp::{Protocol, Reply};
 use crate::server::Core;
@@ -78,7 +78,7 @@ impl Reactor {
     /// Ensures that there are enough file descriptors for `maxclients`, and returns the listen backlog.
     fn prepare_to_listen(&mut self, core: &mut Core) -> i32 {
         let config = &mut core.server.config;
-        config.maxclients = make_room_for(config.maxclients as u64) as i64;
+        config.maxclients = raise_descriptor_limit(config.maxclients as u64) as i64;
         self.reserve.fill();
         config.tcp_backlog.clamp(1, i64::from(i32::MAX)) as i32
     }

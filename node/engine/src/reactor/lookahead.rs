@@ -43,7 +43,7 @@ pub(super) struct Lookahead {
 /// Returns the size limit for the client's next request. A larger request would evict other keys and then
 /// still be rejected.
 #[inline]
-fn kept_bytes_max(core: &Core, client: &Client, bytes: &[u8]) -> u64 {
+fn request_size_limit(core: &Core, client: &Client, bytes: &[u8]) -> u64 {
     // The cluster map decides which keys migrate here, so imported requests have no limit.
     if core.server.config.maxmemory == 0 || client.session.flags.contains(SessionFlags::SLOT_IMPORT) {
         return u64::MAX;
@@ -85,7 +85,7 @@ impl Lookahead {
             bulk_bytes_max: D::string_bytes_max(core),
             unauthenticated: core.server.access.is_unauthenticated(&client.session),
             allocates_large_bulks: true,
-            request_bytes_max: kept_bytes_max(core, client, bytes),
+            request_bytes_max: request_size_limit(core, client, bytes),
         };
         // The first request may be AUTH, which changes the limits for the following requests.
         let requests_max = if limits.unauthenticated { 1 } else { LOOKAHEAD_REQUESTS };

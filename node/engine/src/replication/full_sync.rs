@@ -4,7 +4,7 @@
 use std::fmt;
 
 use super::history::ReplicationId;
-use super::resume::place_of;
+use super::resume::loaded_position;
 use super::snapshot_header::{HeaderError, SnapshotHeader, read_snapshot_header};
 use crate::keyspace::Keyspace;
 use crate::rdb::read::{LoadOptions, Loader, RdbError};
@@ -121,7 +121,7 @@ impl FullSync {
             let value = self.loader.aux_value(b"repl-stream-db");
             let text = value.and_then(|value| std::str::from_utf8(value).ok());
             self.stream_db = text.and_then(|text| text.parse().ok());
-            if let Some(position) = place_of(&self.loader) {
+            if let Some(position) = loaded_position(&self.loader) {
                 (self.version, self.shard) = (position.version, position.shard);
             }
         }

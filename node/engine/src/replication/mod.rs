@@ -35,7 +35,7 @@ pub use log::{Log, ZERO_COPY_BYTES_MIN};
 pub use port_settings::PortSettings;
 pub use primary::measure_unsent;
 pub use progress::{IN_SYNC_LAG_MAX_MS, ReplicaProgress};
-pub use resume::place_of;
+pub use resume::loaded_position;
 pub use state::Replication;
 pub use stream::{Stream, write_array_header, write_bulk, write_command};
 pub use tap::{Chunk, Tap};

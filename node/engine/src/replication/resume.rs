@@ -6,7 +6,7 @@ use crate::resp::parse_i64;
 
 /// Returns a snapshot's replication position, from pycluster's auxiliary field or else from Redis's `repl-id`
 /// and `repl-offset`.
-pub fn place_of(snapshot: &Loader) -> Option<ReplicationInfo> {
+pub fn loaded_position(snapshot: &Loader) -> Option<ReplicationInfo> {
     let text = |name: &[u8]| snapshot.aux_value(name).and_then(|value| std::str::from_utf8(value).ok());
     let number = |name: &[u8]| snapshot.aux_value(name).and_then(parse_i64);
     let db = number(b"repl-stream-db").and_then(|db| usize::try_from(db).ok());

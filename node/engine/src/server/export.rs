@@ -112,7 +112,7 @@ impl Server {
         }
     }
 
-    /// Sends a key to the target before a command uses it. See [`Export::bring_forward`].
+    /// Sends a key to the target before a command uses it. See [`Export::send_key_early`].
     #[cold]
     pub fn export_key_early(
         &mut self,

@@ -8,7 +8,7 @@ use crate::commands::call::{Call, CommandResult};
 use crate::commands::control::forward_to_python;
 use crate::commands::{Command, help};
 use crate::config::{Config, ConfigError};
-use crate::descriptors::make_room_for;
+use crate::descriptors::raise_descriptor_limit;
 
 /// CONFIG GET pattern [pattern ...]
 fn get(call: &mut Call<'_>) -> CommandResult {
@@ -57,7 +57,7 @@ pub(super) fn change(call: &mut Call<'_>, pairs: Vec<(&[u8], &[u8])>) -> Command
         |error: ConfigError| CommandError::new([b"ERR ".as_slice(), &error.message()].concat());
     let before = call.server.config.clone();
     call.server.change_settings(pairs).map_err(to_command_error)?;
-    if let Err(error) = check_room(&call.server.config, before.maxclients) {
+    if let Err(error) = check_descriptor_limit(&call.server.config, before.maxclients) {
         call.server.config = before;
         return Err(to_command_error(error));
     }
@@ -67,12 +67,12 @@ pub(super) fn change(call: &mut Call<'_>, pairs: Vec<(&[u8], &[u8])>) -> Command
 }
 
 /// Raises the file descriptor limit to fit `maxclients`. Fails if the operating system does not allow it.
-fn check_room(config: &Config, maxclients_before: i64) -> Result<(), ConfigError> {
+fn check_descriptor_limit(config: &Config, maxclients_before: i64) -> Result<(), ConfigError> {
     let wanted = config.maxclients as u64;
     if config.maxclients <= maxclients_before {
         return Ok(());
     }
-    let available = make_room_for(wanted);
+    let available = raise_descriptor_limit(wanted);
     if available >= wanted {
         return Ok(());
     }

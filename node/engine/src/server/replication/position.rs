@@ -1,4 +1,5 @@
-//! The replication position of this node's data, by which `cluster/copies.py` orders the replicas of a shard.
+//! The replication position of this node's data, by which `cluster/replication_position.py` orders the
+//! replicas of a shard.
 //!
 //! A primary keeps no stream while there is no reader, so its offset would not advance. It then counts
 //! keyspace changes instead of bytes, so that newer data still has a higher position.

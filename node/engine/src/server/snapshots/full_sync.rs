@@ -107,7 +107,7 @@ fn begin(keyspace: &mut Keyspace, server: &mut Server, mut replicas: Vec<ClientK
     let sink = ReplicaSink { replicas, framing };
     announce(keyspace, server, &sink);
     let header = super::start::header(keyspace, server, Purpose::Sync, format);
-    keyspace.begin_image(header, server.config.maxmemory_policy);
+    keyspace.begin_snapshot_walk(header, server.config.maxmemory_policy);
     server.snapshots.running = Some(RunningSnapshot::new(Purpose::Sync, Sink::Replicas(sink)));
     server.snapshots.pacer.restart(server.now.monotonic_us);
 }

@@ -31,7 +31,7 @@ pub fn begin_file(
     };
     let sink = FileSink::open(&mut server.snapshots.disk, settings)?;
     let format = if has_field_expiries(keyspace) { Format::Valkey80 } else { Format::Redis10 };
-    keyspace.begin_image(header(keyspace, server, purpose, format), server.config.maxmemory_policy);
+    keyspace.begin_snapshot_walk(header(keyspace, server, purpose, format), server.config.maxmemory_policy);
     server.snapshots.running = Some(RunningSnapshot::new(purpose, Sink::File(sink)));
     server.snapshots.pacer.restart(server.now.monotonic_us);
     Ok(())
