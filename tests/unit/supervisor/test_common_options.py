@@ -37,9 +37,9 @@ def requested(monkeypatch: pytest.MonkeyPatch) -> list[dict[str, str]]:
     return changes
 
 
-def config_with(common: dict[str, str] | None = None, /, **settings: str) -> ClusterConfig:
+def config_with(cluster_wide: dict[str, str] | None = None, /, **settings: str) -> ClusterConfig:
     config = UpOptions(nodes=1, replicas=0, settings=settings).new_config()
-    values = {name: ClusterWideValue(value=value, version=1) for name, value in (common or {}).items()}
+    values = {name: ClusterWideValue(value=value, version=1) for name, value in (cluster_wide or {}).items()}
     return attrs.evolve(config, common=values)
 
 

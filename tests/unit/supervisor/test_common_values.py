@@ -7,7 +7,7 @@ from pycluster.supervisor.directory.node_settings import effective_settings
 from pycluster.supervisor.provisioning.up_options import UpOptions
 
 
-def _common(**values: str) -> ClusterSettings:
+def _cluster_wide(**values: str) -> ClusterSettings:
     entries = [
         ClusterSetting(name=name.replace("_", "-"), value=value, version=7) for name, value in values.items()
     ]
@@ -19,11 +19,11 @@ def _config(**settings: str) -> ClusterConfig:
 
 
 def test_cluster_wide_value_overrides_but_preserves_host_value() -> None:
-    config = _config(maxmemory="100mb", hz="20").with_cluster_wide(_common(maxmemory="200mb"))
+    config = _config(maxmemory="100mb", hz="20").with_cluster_wide(_cluster_wide(maxmemory="200mb"))
     assert (config.settings["maxmemory"], config.settings["hz"]) == ("200mb", "20")
     later = config.with_settings({"maxmemory": "300mb"})
     assert later.settings["maxmemory"] == "200mb"
-    assert later.with_cluster_wide(_common()).settings["maxmemory"] == "300mb"
+    assert later.with_cluster_wide(_cluster_wide()).settings["maxmemory"] == "300mb"
 
 
 def test_cluster_wide_maxmemory_overrides_cache_share() -> None:
@@ -31,14 +31,17 @@ def test_cluster_wide_maxmemory_overrides_cache_share() -> None:
     [node] = config.nodes
     assert effective_settings(config, node)["maxmemory"] == "1024mb"
     assert (
-        effective_settings(config.with_cluster_wide(_common(maxmemory="200mb")), node)["maxmemory"] == "200mb"
+        effective_settings(config.with_cluster_wide(_cluster_wide(maxmemory="200mb")), node)["maxmemory"]
+        == "200mb"
     )
 
 
 def test_cluster_wide_save_enables_stop_writes_on_bgsave_error() -> None:
     config = _config()
     assert config.settings["stop-writes-on-bgsave-error"] == "no"
-    assert config.with_cluster_wide(_common(save="60 1")).settings["stop-writes-on-bgsave-error"] == "yes"
+    assert (
+        config.with_cluster_wide(_cluster_wide(save="60 1")).settings["stop-writes-on-bgsave-error"] == "yes"
+    )
 
 
 def test_config_file_stores_host_and_cluster_wide_values_separately() -> None:

@@ -11,12 +11,12 @@ from pycluster.transfer.backup.saved_settings import (
 )
 
 
-def cluster(given: dict[str, str], common: dict[str, str] | None = None) -> ClusterConfig:
+def cluster(given: dict[str, str], cluster_wide: dict[str, str] | None = None) -> ClusterConfig:
     """Return a cluster with the `given` settings from `up` and cluster-wide settings from `config set`."""
     config = ClusterConfig.new(
         host="127.0.0.1", port=7000, nodes=1, replicas=0, settings=given, log_format="text"
     )
-    values = {name: ClusterWideValue(value=value, version=1) for name, value in (common or {}).items()}
+    values = {name: ClusterWideValue(value=value, version=1) for name, value in (cluster_wide or {}).items()}
     return config.with_cluster_wide_values(values)
 
 
