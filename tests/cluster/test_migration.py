@@ -126,7 +126,7 @@ def digests(cluster: LocalCluster) -> list[set[str]]:
     return list(found.values())
 
 
-def are_copies_equal(cluster: LocalCluster) -> bool:
+def are_replicas_converged(cluster: LocalCluster) -> bool:
     """Return whether all replicas have the same data as their primaries."""
     return all(len(each) == 1 for each in digests(cluster))
 
@@ -157,7 +157,7 @@ def test_slots_migrate_back_and_forth_without_errors_or_lost_writes(
         counts = stop()
     assert contents(client) == expected
     assert {name: int(client.get(name) or 0) for name in counts} == counts
-    wait_until(lambda: are_copies_equal(cluster), "replica convergence")
+    wait_until(lambda: are_replicas_converged(cluster), "replica convergence")
     assert keys_at(cluster, first) + keys_at(cluster, second) == KEYS + 1_000 + len(counts)
 
 
@@ -262,7 +262,7 @@ def test_migration_loses_nothing_when_source_or_target_is_killed(
     owner = next(each for each in client.execute("CLUSTER", "SLOTS") if each[0] <= 100 <= each[1])
     assert owner[2][1] != first
     cluster.wait_serving()
-    wait_until(lambda: are_copies_equal(cluster), "replica convergence")
+    wait_until(lambda: are_replicas_converged(cluster), "replica convergence")
 
 
 def test_cancelled_migration_leaves_slots_intact(cluster: LocalCluster, client: Cluster[str]) -> None:
@@ -274,7 +274,7 @@ def test_cancelled_migration_leaves_slots_intact(cluster: LocalCluster, client: 
         transfer.wait_begun()
     assert contents(client) == expected
     # The migration may have completed just before the cancellation, in which case all keys moved.
-    wait_until(lambda: are_copies_equal(cluster), "replica convergence")
+    wait_until(lambda: are_replicas_converged(cluster), "replica convergence")
     owner = next(each for each in client.execute("CLUSTER", "SLOTS") if each[0] <= 100 <= each[1])
     assert (owner[2][1] == second) == (keys_at(cluster, second) > before)
 
@@ -324,4 +324,4 @@ def test_migration_can_be_retried_after_a_bus_crash(cluster: LocalCluster, clien
 
     wait_until(has_moved, "the migration by the new bus")
     assert contents(client) == expected
-    wait_until(lambda: are_copies_equal(cluster), "replica convergence")
+    wait_until(lambda: are_replicas_converged(cluster), "replica convergence")

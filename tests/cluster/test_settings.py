@@ -150,7 +150,7 @@ def test_up_applies_settings_to_adopted_nodes(up: Up, command_line: CommandLine)
 
 
 @contextmanager
-def _copies_watched(command_line: CommandLine, ports: list[int]) -> Iterator[None]:
+def _watch_ack_replicas(command_line: CommandLine, ports: list[int]) -> Iterator[None]:
     """Check that the bus, which chooses the next primary, never assumes more acks than the nodes wait for."""
     directory, is_over = command_line.directory, Event()
     nodes = [_node(port) for port in ports]
@@ -188,7 +188,7 @@ def test_bus_never_assumes_more_acks_than_nodes_require(
 ) -> None:
     port = up(nodes=3, replicas=2)
     command_line.succeed("up", "--consistency", "acknowledged")
-    with _copies_watched(command_line, [port, port + 1, port + 2]):
+    with _watch_ack_replicas(command_line, [port, port + 1, port + 2]):
         for count in (2, 1):
             if not is_supervised:
                 command_line.kill_supervisor()

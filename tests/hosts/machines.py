@@ -106,7 +106,7 @@ def wait_for_voters(host: Host, count: int) -> None:
     wait_until(lambda: len(host.cluster_map.previous_voters) == count, f"{count} voters")
 
 
-def wait_for_copies(host: Host, count: int) -> None:
+def wait_for_replicas(host: Host, count: int) -> None:
     """Wait until each shard has a primary and at least `count` in-sync replicas."""
     wait_until(
         lambda: all(

@@ -4,7 +4,7 @@ import json
 import re
 
 import pytest
-from hosts.machines import PORT, Host, wait_for_copies, wait_for_voters
+from hosts.machines import PORT, Host, wait_for_replicas, wait_for_voters
 from support.waiting import wait_until
 
 from pycluster.client import Cluster
@@ -19,7 +19,7 @@ def test_administrative_commands_succeed_and_keep_the_data(hosts: tuple[Host, ..
     second.join(first)
     third.join(first)
     wait_for_voters(first, 3)
-    wait_for_copies(first, 2)
+    wait_for_replicas(first, 2)
     assert [first.set(key, value.decode()) for key, value in VALUES.items()] == [""] * len(VALUES)
 
     _change_settings(second, third)
@@ -56,7 +56,7 @@ def _add_shard(host: Host, other: Host, *, is_acknowledged: bool) -> None:
     if is_acknowledged:
         assert f"add-node --replica-of {address}" in host.line.run("rebalance").stderr
     other.line.succeed("add-node", "--replica-of", address)
-    wait_for_copies(other, 1)
+    wait_for_replicas(other, 1)
     other.line.succeed("move-slots", "0-99", "--to", address)
     assert re.search(r"moved \d+ slots", other.line.succeed("rebalance"))
     assert other.node(1).execute_command("CLUSTER FAILOVER")

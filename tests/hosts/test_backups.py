@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 import redis
-from hosts.machines import PORT, Host, connect, wait_for_copies, wait_for_voters
+from hosts.machines import PORT, Host, connect, wait_for_replicas, wait_for_voters
 from support.command_line import CommandLine
 from support.waiting import wait_until
 
@@ -34,7 +34,7 @@ def start(hosts: tuple[Host, ...], consistency: str) -> None:
     for host in others:
         host.join(first)
     wait_for_voters(first, 3)
-    wait_for_copies(first, 2)
+    wait_for_replicas(first, 2)
 
 
 def set_everywhere(host: Host, value: str) -> bool:

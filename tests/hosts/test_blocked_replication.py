@@ -2,7 +2,7 @@
 
 from contextlib import ExitStack
 
-from hosts.machines import PORT, Host, blocked_replication, connect, wait_for_copies, wait_for_voters
+from hosts.machines import PORT, Host, blocked_replication, connect, wait_for_replicas, wait_for_voters
 from support.waiting import wait_until
 
 from pycluster.chaos.namespaces import Lan
@@ -20,7 +20,7 @@ def test_blocked_replication_is_reported_everywhere_and_fails_over_when_that_hel
     second.join(first)
     third.join(first)
     wait_for_voters(first, 3)
-    wait_for_copies(first, 2)
+    wait_for_replicas(first, 2)
     assert first.set("key", "acknowledged") == ""
     assert first.machine.run(lambda: connect(first.machine.address, PLAIN_PORT)).set("key", "plain")
     primaries = {shard.primary_id for shard in first.cluster_map.shards}
@@ -65,7 +65,7 @@ def test_doctor_reports_blocked_replication_in_eventual_mode(hosts: tuple[Host, 
     first, second = hosts[:2]
     first.up("--nodes", "1", "--replicas", "0")
     second.join(first)
-    wait_for_copies(first, 1)
+    wait_for_replicas(first, 1)
     with blocked_replication([second], first):
         assert first.set("key", "unreplicated") == ""
         wait_until(lambda: bool(second.line.status()["replication_stalls"]), "the stall")

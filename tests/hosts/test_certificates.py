@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 import redis
 from hosts.clients import Writer
-from hosts.machines import PORT, Host, connect, wait_for_copies, wait_for_voters
+from hosts.machines import PORT, Host, connect, wait_for_replicas, wait_for_voters
 from support.certificates import Authority
 from support.waiting import wait_until
 
@@ -62,7 +62,7 @@ def test_tls_cluster_sends_no_plaintext_and_survives_a_lost_host(
     for host in (second, third):
         host.join(first, *words(authority.certify(host.machine.address)))
     wait_for_voters(first, 3)
-    wait_for_copies(first, 2)
+    wait_for_replicas(first, 2)
     client = lan.machines[3]
     options = client_options(authority.certify("client"))
     with pytest.raises(redis.RedisError):
@@ -96,7 +96,7 @@ def test_running_cluster_enables_tls_one_host_at_a_time(
     first, second, _ = hosts
     first.up("--nodes", "2", "--replicas", "0")
     second.join(first)
-    wait_for_copies(first, 1)
+    wait_for_replicas(first, 1)
     second.node().execute_command("CLUSTER FAILOVER")
     wait_until(lambda: len(_leading_hosts(first)) == 2, "a primary on each host")
     client = lan.machines[3]

@@ -3,7 +3,7 @@
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from hosts.machines import Host, wait_for_copies, wait_for_voters
+from hosts.machines import Host, wait_for_replicas, wait_for_voters
 from support.waiting import wait_until
 
 from pycluster.chaos.namespaces import Lan
@@ -19,12 +19,12 @@ def test_cluster_wide_settings_reach_joining_and_returning_hosts(lan: Lan, hosts
     first, second, third = hosts
     first.up("--nodes", "1", "--replicas", "0", "--maxmemory", "90mb")
     second.join(first)
-    wait_for_copies(first, 1)
+    wait_for_replicas(first, 1)
     assert second.line.succeed("config", "set", "maxmemory", "80mb") == "set maxmemory to 80mb on all hosts\n"
     third.join(first)
     assert [_maxmemory(host) for host in hosts] == [80 * MIB] * 3
     wait_for_voters(first, 3)
-    wait_for_copies(first, 2)
+    wait_for_replicas(first, 2)
     refused = first.line.run("config", "set", "maxmemory", "10000gb")
     assert refused.stderr.count("OOM killer") == 1
     assert all(f"{host.machine.address}:17000" in refused.stderr for host in hosts)
@@ -59,7 +59,7 @@ def test_later_up_changes_all_hosts_unless_their_settings_differ(
     first, second, _third = hosts
     first.up("--nodes", "1", "--replicas", "0", "--maxmemory", "90mb")
     second.join(first)
-    wait_for_copies(first, 1)
+    wait_for_replicas(first, 1)
     changed = second.line.run("up", "--maxmemory", "80mb", "--user", "ada on >word ~* +@all")
     assert changed.returncode == 0, changed.stderr
     assert changed.stderr.startswith("maxmemory is now 80mb on all hosts\n")

@@ -9,7 +9,7 @@ from functools import partial
 
 import pytest
 from hosts.clients import Writer
-from hosts.machines import PORT, Host, wait_for_copies, wait_for_voters
+from hosts.machines import PORT, Host, wait_for_replicas, wait_for_voters
 from support.waiting import wait_until
 
 from pycluster.chaos.hosts import primary_host_ids
@@ -29,7 +29,7 @@ def cluster_hosts(hosts: tuple[Host, ...]) -> tuple[Host, ...]:
     for host in others:
         host.join(first)
     wait_for_voters(first, 3)
-    wait_for_copies(first, 2)
+    wait_for_replicas(first, 2)
     return hosts
 
 
@@ -69,7 +69,7 @@ def test_writes_resume_on_other_hosts_when_a_host_is_lost(
             wait_until(
                 lambda: others[0].cluster_map.hosts_by_id[lost.host_id].is_fenced, "the host to be fenced"
             )
-        wait_for_copies(others[0], 2)
+        wait_for_replicas(others[0], 2)
         writer.wait_for_all()
     for host in cluster_hosts:
         wait_until(partial(_has_all, host, writer.confirmed), "all acknowledged writes")

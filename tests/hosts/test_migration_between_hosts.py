@@ -4,7 +4,7 @@ import subprocess
 from typing import Any
 
 import redis
-from hosts.machines import Host, connect, wait_for_copies, wait_for_voters
+from hosts.machines import Host, connect, wait_for_replicas, wait_for_voters
 from support.command_line import pycluster
 from support.waiting import wait_until
 
@@ -50,7 +50,7 @@ def test_cross_host_migration_keeps_all_keys_when_the_target_host_is_lost(
     for host in (second, third):
         host.join(first)
     wait_for_voters(first, 3)
-    wait_for_copies(first, 2)
+    wait_for_replicas(first, 2)
     source, other = owner_of(hosts, SLOT), 0 if owner_of(hosts, 0) != owner_of(hosts, SLOT) else 16_383
     port = owner_of(hosts, other)[1]
     replica = next(

@@ -2,7 +2,7 @@
 
 import socket
 
-from hosts.machines import PORT, Host, wait_for_copies
+from hosts.machines import PORT, Host, wait_for_replicas
 from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.chaos.namespaces import Lan
@@ -41,7 +41,7 @@ def test_revoked_credentials_cannot_read_newer_data_on_a_returning_host(
     first, second, _third = hosts
     first.up("--nodes", "1", "--replicas", "0", "--requirepass", "one", *USERS)
     second.join(first)
-    wait_for_copies(first, 1)
+    wait_for_replicas(first, 1)
     # On connected hosts, existing sessions survive a password change.
     earlier = [Session(host, "one") for host in (first, second)]
     first.line.succeed("up", "--requirepass", "two")
@@ -81,7 +81,7 @@ def test_partitioned_host_closes_sessions_of_changed_users_when_it_reconnects(
     first, second, _third = hosts
     first.up("--nodes", "1", "--replicas", "0", "--cluster-node-timeout", "1000", *USERS)
     second.join(first)
-    wait_for_copies(first, 1)
+    wait_for_replicas(first, 1)
     with lan.cut_off(second.machine):
         wait_until(lambda: first.cluster_map.hosts_by_id[second.host_id].is_fenced, "the host to be fenced")
         first.line.succeed("acl", "set", "bob", "resetpass", ">other")

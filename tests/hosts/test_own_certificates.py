@@ -6,7 +6,7 @@ from shutil import copy
 
 import pytest
 import redis
-from hosts.machines import PORT, Host, connect, running_witness, wait_for_copies, wait_for_voters
+from hosts.machines import PORT, Host, connect, running_witness, wait_for_replicas, wait_for_voters
 
 from pycluster.chaos.namespaces import Lan
 
@@ -20,7 +20,7 @@ def test_joining_hosts_get_a_certificate_from_the_cluster_ca(
     authority = str(copy(first.line.path / "tls" / "ca.crt", tmp_path))
     with running_witness(third, first):
         wait_for_voters(first, 3)
-        wait_for_copies(first, 1)
+        wait_for_replicas(first, 1)
         with lan.machines[3].entered():
             for host in (first, second):
                 address = host.machine.address
@@ -34,4 +34,4 @@ def test_joining_hosts_get_a_certificate_from_the_cluster_ca(
                 assert ssl.PEM_cert_to_DER_cert(certificate).count(b"cache.example.org") == 1
         second.line.succeed("down")
         second.line.succeed("up", "--detach")
-        wait_for_copies(first, 1)
+        wait_for_replicas(first, 1)

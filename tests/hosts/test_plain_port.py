@@ -9,7 +9,7 @@ from typing import Any
 import pymemcache
 import pytest
 from hosts.clients import Writer
-from hosts.machines import Host, connect, wait_for_copies, wait_for_voters
+from hosts.machines import Host, connect, wait_for_replicas, wait_for_voters
 from redis.sentinel import Sentinel
 from support.waiting import wait_until
 
@@ -34,7 +34,7 @@ def cluster_hosts(hosts: tuple[Host, ...]) -> tuple[Host, ...]:
         host.line.succeed("up", "--plain-port", f"{PLAIN_PORT},maxmemory=200mb", "--memcached-port", door)
     third.join(first)
     wait_for_voters(first, 3)
-    wait_for_copies(first, 2)
+    wait_for_replicas(first, 2)
     assert [len(host.line.config.nodes) for host in hosts] == [2, 2, 2]
     assert third.line.config.port_settings == {PLAIN_PORT: {"maxmemory": "200mb"}}
     return hosts
@@ -87,7 +87,7 @@ def test_every_host_serves_the_plain_port_and_survives_losing_the_primary(
             # retries.
             assert clients[1].get("by") == "2"
             assert clients[1].config_get("maxmemory") == {"maxmemory": str(200 << 20)}
-        wait_for_copies(others[0], 2)
+        wait_for_replicas(others[0], 2)
         writer.wait_for_all()
     for host in cluster_hosts:
         assert int(plain(host).get("plain")) >= writer.confirmed["plain"]

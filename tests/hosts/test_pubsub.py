@@ -5,7 +5,7 @@ import subprocess
 from functools import partial
 from typing import Any
 
-from hosts.machines import BUS_PORT, Host, wait_for_copies
+from hosts.machines import BUS_PORT, Host, wait_for_replicas
 from support.waiting import WAIT_TIMEOUT_S
 
 from pycluster.chaos.namespaces import Machine
@@ -18,7 +18,7 @@ def test_published_messages_reach_subscribers_on_all_hosts(hosts: tuple[Host, ..
     first.up("--nodes", "1", "--replicas", "0")
     for host in (second, third):
         host.join(first)
-    wait_for_copies(first, 2)
+    wait_for_replicas(first, 2)
     subscribers = []
     for host in hosts:
         subscribers.append(host.node().pubsub())
@@ -36,7 +36,7 @@ def test_message_is_sent_once_per_host_regardless_of_subscribing_nodes(
     first, second, _ = hosts
     first.up("--nodes", "1", "--replicas", "0")
     second.join(first, "--nodes", "3")
-    wait_for_copies(first, 2)
+    wait_for_replicas(first, 2)
     subscribers = [second.node(index).pubsub() for index in range(3)]
     for subscriber in subscribers:
         _subscribe(second.machine, subscriber.subscribe)

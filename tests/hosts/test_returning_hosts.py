@@ -4,7 +4,7 @@ import signal
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
-from hosts.machines import Host, wait_for_copies, wait_for_voters
+from hosts.machines import Host, wait_for_replicas, wait_for_voters
 from support.waiting import wait_until
 
 from pycluster.chaos.hosts import load_persistent_state
@@ -26,7 +26,7 @@ def test_cluster_accepts_a_host_with_stale_state_and_survives_a_full_power_loss(
     second.join(first)
     third.join(first)
     wait_for_voters(first, 3)
-    wait_for_copies(first, 2)
+    wait_for_replicas(first, 2)
 
     state = second.line.path / STATE_NAME
     old = state.read_bytes()
@@ -46,7 +46,7 @@ def test_cluster_accepts_a_host_with_stale_state_and_survives_a_full_power_loss(
     wait_until(lambda: "" in [host.set("key", "other") for host in hosts if _is_up(host)], "a new primary")
 
     leading = next(host for host in hosts if host.host_id == _owner(first))
-    wait_for_copies(first, 2)
+    wait_for_replicas(first, 2)
     for start in range(0, MANY_KEYS, AT_ONCE):
         leading.node().eval(FILL, 1, "{key}", start, start + AT_ONCE - 1)
     assert leading.node().wait(2, 20_000) == 2
@@ -69,7 +69,7 @@ def test_recover_on_the_surviving_host_promotes_the_most_up_to_date_replica(host
     first, second, _ = hosts
     first.up("--nodes", "1", "--replicas", "0")
     second.join(first, "--nodes", "2")
-    wait_for_copies(first, 2)
+    wait_for_replicas(first, 2)
     # Make the first node in the configuration lag.
     behind = second.line.config.nodes[0]
     living = adoption.running_nodes(second.line.directory, second.line.config)

@@ -6,7 +6,7 @@ from pathlib import Path
 import pymemcache
 import pytest
 import redis
-from hosts.machines import Host, connect, wait_for_copies
+from hosts.machines import Host, connect, wait_for_replicas
 from support.certificates import Authority
 
 from pycluster.chaos.namespaces import Lan
@@ -28,7 +28,7 @@ def test_replication_and_remote_clients_require_tls(
     first.up("--nodes", "2", "--replicas", "0", "--tls-auth-clients", "no", *certified(first))
     second.join(first, *certified(second))
     # Plaintext is refused for remote nodes too, so these replicas must have synced over TLS.
-    wait_for_copies(first, 1)
+    wait_for_replicas(first, 1)
     assert first.node().ping()
     for host in (first, second):
         host.line.succeed("up", "--memcached-port", str(MEMCACHED_PORT))

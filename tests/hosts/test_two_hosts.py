@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 import psutil
-from hosts.machines import BUS_PORT, Host, wait_for_copies, wait_for_voters
+from hosts.machines import BUS_PORT, Host, wait_for_replicas, wait_for_voters
 from support.command_line import pycluster
 from support.waiting import wait_until
 
@@ -19,7 +19,7 @@ def test_losing_the_only_voter_allows_reads_and_explains_recovery(lan: Lan, host
     first, second, _ = hosts
     first.up("--nodes", "2", "--replicas", "0")
     second.join(first)
-    wait_for_copies(first, 1)
+    wait_for_replicas(first, 1)
     assert first.set("key", "before") == ""
     wait_until(lambda: second.line.run("status").returncode == 0, "a healthy cluster")
     status = second.line.succeed("status")
@@ -61,7 +61,7 @@ def test_witness_lets_the_cluster_survive_losing_a_data_host(lan: Lan, hosts: tu
         in first.line.run("doctor").stdout
     )
     with _witness(third) as witness:
-        wait_for_copies(first, 1)
+        wait_for_replicas(first, 1)
         wait_until(lambda: third.line.run("status").returncode == 0, "the witness's restart")
         with lan.cut_off(first.machine):
             wait_until(lambda: second.set("key", "value") == "", "the failover to the second host")

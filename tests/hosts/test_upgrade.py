@@ -7,7 +7,7 @@ from pathlib import Path
 import attrs
 import pytest
 from hosts.clients import Counter
-from hosts.machines import PORT, Host, running_witness, wait_for_copies, wait_for_voters
+from hosts.machines import PORT, Host, running_witness, wait_for_replicas, wait_for_voters
 from support.next_version import NEXT, make_next_version
 from support.waiting import wait_until
 
@@ -47,7 +47,7 @@ def test_rolling_restart_upgrades_and_rolls_back_all_hosts_without_client_errors
     second.join(first)
     with running_witness(third, first):
         wait_for_voters(first, 3)
-        wait_for_copies(first, 1)
+        wait_for_replicas(first, 1)
         with Counter(lan.machines[3], (first.machine.address, PORT)).running() as counter:
             # One host keeps its version, because adjacent versions can run together.
             for each in installations[:2]:

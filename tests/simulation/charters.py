@@ -25,14 +25,14 @@ def new_cluster_map(hosts: int, shards: int, replicas: int, *, has_witness: bool
     slots = split_evenly(max(shards - 1, 1))
     for number in range(1, shards + 1):
         shard_id = identifier("5", number)
-        for copy in range(replicas + 1):
-            index = (number - 1) * (replicas + 1) + copy
+        for replica_index in range(replicas + 1):
+            index = (number - 1) * (replicas + 1) + replica_index
             members.append(
                 MemberRecord(
                     node_id=identifier("e", index + 1),
-                    host_id=places[(number - 1 + copy) % len(places)],
+                    host_id=places[(number - 1 + replica_index) % len(places)],
                     shard_id=shard_id,
-                    name=f"{number}.{copy}",
+                    name=f"{number}.{replica_index}",
                     host="",
                     port=7000 + index,
                     bus_host="",

@@ -23,7 +23,7 @@ def main() -> int:
         seed=random.SystemRandom().randrange(2**32) if options.seed is None else options.seed,
         hosts=options.hosts,
         nodes=options.nodes,
-        copies=options.copies,
+        ack_replicas=options.copies,
         steps=options.steps,
         pause_ms=options.pause,
         pace=max(options.nodes / 20, 1.0),

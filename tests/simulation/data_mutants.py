@@ -33,8 +33,8 @@ from pycluster.cluster.messages.peers import Ballot
 from pycluster.cluster.replication_position import is_up_to_date
 
 
-def _is_linked(copy: IncarnationReport | None, leader: Incarnation | None, _owner: object) -> bool:
-    return is_up_to_date(copy, leader, None)
+def _is_linked(replica: IncarnationReport | None, leader: Incarnation | None, _owner: object) -> bool:
+    return is_up_to_date(replica, leader, None)
 
 
 def _was_named(run: Incarnation, _data: object, shard: ShardRecord, *_args: object) -> bool:

@@ -26,26 +26,26 @@ def link_flaps(seed: int) -> None:
     nothing.
     """
     world = started(seed)
-    owner, copy = _first(world)
-    copy.flaps_ms = 40.0
+    owner, replica = _first(world)
+    replica.flaps_ms = 40.0
     world.pass_time(world.rng.uniform(2_500, 2_900))
     world.save_files(owner)
     world.kill(owner.run)
     _next_owner(world, owner)
-    copy.flaps_ms = 0.0
+    replica.flaps_ms = 0.0
     check_healed(world)
 
 
 def host_is_lost_while_link_flaps(seed: int) -> None:
     """Like `link_flaps`, but the primary's host goes down long after the replica has fallen out of sync."""
     world = started(seed)
-    owner, copy = _first(world)
-    copy.flaps_ms = 40.0
+    owner, replica = _first(world)
+    replica.flaps_ms = 40.0
     world.pass_time(3 * NODE_TIMEOUT_MS)
     _cut_power(world, [owner.host_id])
     world.pass_time(4 * NODE_TIMEOUT_MS)
-    demand(not copy.leads, "S5: an out-of-sync replica was promoted")
-    copy.flaps_ms = 0.0
+    demand(not replica.leads, "S5: an out-of-sync replica was promoted")
+    replica.flaps_ms = 0.0
     _have_power(world)
     check_healed(world)
 
@@ -53,14 +53,14 @@ def host_is_lost_while_link_flaps(seed: int) -> None:
 def files_lie(seed: int) -> None:
     """Power fails while a replica is in a full sync, so its stale file has the newest timestamp."""
     world = started(seed, replicas=2)
-    first, copy, other = _first(world, copies=2)
+    first, replica, other = _first(world, replica_count=2)
     world.sync_ms[other.run.node_id] = 1e9
     other.let_go()
     other.log[-5:] = [Removed(frozenset())]
     world.kill(first.run)
     owner = _next_owner(world, first)
     world.pass_time(2 * NODE_TIMEOUT_MS)
-    demand(owner is copy, "S5: a replica with a diverged history was promoted")
+    demand(owner is replica, "S5: a replica with a diverged history was promoted")
     world.save_files(owner)
     world.pass_time(2 * NODE_TIMEOUT_MS)
     world.save_files(other)
@@ -78,25 +78,25 @@ def files_lie(seed: int) -> None:
 def late_copy_meets_the_next_owner(seed: int) -> None:
     """A lagging replica connects to the new primary, which dies before it has sent the missing writes."""
     world = started(seed, replicas=2)
-    first, copy, late = _first(world, copies=2)
+    first, replica, late = _first(world, replica_count=2)
     late.is_slow = True
     world.pass_time(2 * NODE_TIMEOUT_MS)
     world.save_files(first)
     world.load_ms[first.run.node_id] = NODE_TIMEOUT_MS / 2
     world.kill(first.run)
-    wait(world, lambda: late.follows == copy.run.run_id, NODE_TIMEOUT_MS / 2, "the primary was killed")
-    world.files.pop(copy.run.node_id, None)
-    world.kill(copy.run)
-    _next_owner(world, copy)
+    wait(world, lambda: late.follows == replica.run.run_id, NODE_TIMEOUT_MS / 2, "the primary was killed")
+    world.files.pop(replica.run.node_id, None)
+    world.kill(replica.run)
+    _next_owner(world, replica)
     check_healed(world)
 
 
 def deleted_keys_stay_deleted(seed: int) -> None:
     """All keys are deleted while a replica is down, and then the power fails."""
     world = started(seed)
-    owner, copy = _first(world)
-    world.save_files(copy)
-    world.kill(copy.run, restart=False)
+    owner, replica = _first(world)
+    world.save_files(replica)
+    world.kill(replica.run, restart=False)
     world.pass_time(2 * NODE_TIMEOUT_MS)
     world.is_quiet = True
     owner.log.append(Removed(frozenset((*SLOTS, None))))
@@ -110,7 +110,7 @@ def deleted_keys_stay_deleted(seed: int) -> None:
 def confirmed_on_two_disks(seed: int) -> None:
     """The primary and the replica that acknowledged a write are killed together; both have it on disk."""
     world = started(seed, replicas=2, ack_replicas=1, fsync_always=True)
-    owner, quick, slow = _first(world, copies=2)
+    owner, quick, slow = _first(world, replica_count=2)
     slow.is_slow = True
     world.pass_time(600)
     for process in (owner, quick):
@@ -123,18 +123,18 @@ def confirmed_on_two_disks(seed: int) -> None:
 def owner_ends_without_a_copy(seed: int) -> None:
     """`restart` of a primary whose replica has lost its link, or lags slightly and has a full disk."""
     world = started(seed)
-    owner, copy = _first(world)
+    owner, replica = _first(world)
     if seed % 2:
-        copy.is_slow = copy.refuses = True
-        world.hosts[copy.host_id].tell(copy)
+        replica.is_slow = replica.refuses = True
+        world.hosts[replica.host_id].tell(replica)
     else:
-        copy.flaps_ms = 300.0
+        replica.flaps_ms = 300.0
     world.pass_time(world.rng.uniform(400, 800))
     world.end_in_order(owner)
     after = _next_owner(world, owner)
     demand(after.log[: len(owner.log)] == owner.log, "S5: writes of a cleanly shut down primary were lost")
-    copy.is_slow = copy.refuses = False
-    copy.flaps_ms = 0.0
+    replica.is_slow = replica.refuses = False
+    replica.flaps_ms = 0.0
     check_healed(world)
 
 
@@ -192,13 +192,13 @@ def target_dies_after_migration(seed: int) -> None:
     """Slots migrate while the target's replica is lagging or has just exited; then the target dies."""
     world = started(seed)
     source, target = (owner_of(world, shard.shard_id) for shard in world.cluster_map.shards[:2])
-    copy = _copies(world, target)[0]
+    replica = _replicas_of(world, target)[0]
     slot = SLOTS[1]
     wait(world, lambda: slot in contents(source.log, world.slot_of), 9_000, "clients started writing")
     if seed % 2:
-        copy.is_slow = True
+        replica.is_slow = True
     else:
-        world.kill(copy.run, restart=False)
+        world.kill(replica.run, restart=False)
         world.pass_time(2 * NODE_TIMEOUT_MS)
     assert source.shard is not None
     assert target.shard is not None
@@ -213,9 +213,9 @@ def target_dies_after_migration(seed: int) -> None:
         if has_moved():
             break
         world.pass_time(5)
-    copy.is_slow = copy.is_slow and has_moved()
+    replica.is_slow = replica.is_slow and has_moved()
     if not has_moved():
-        world.restart(copy.run.node_id)
+        world.restart(replica.run.node_id)
     wait(world, has_moved, 9_000, "the migration was requested")
     known = contents(target.log, world.slot_of)[slot]
     world.kill(target.run)
@@ -226,9 +226,9 @@ def target_dies_after_migration(seed: int) -> None:
 def full_disk(seed: int) -> None:
     """One replica has a full disk and would reject all writes, so the other one must be promoted."""
     world = started(seed, replicas=2)
-    owner, copy, other = _first(world, copies=2)
-    for process in (copy, other):
-        process.refuses = process.run == max(copy.run, other.run) if seed % 2 else process is copy
+    owner, replica, other = _first(world, replica_count=2)
+    for process in (replica, other):
+        process.refuses = process.run == max(replica.run, other.run) if seed % 2 else process is replica
         world.hosts[process.host_id].tell(process)
     world.kill(owner.run)
     assert owner.shard is not None
@@ -242,29 +242,29 @@ def replica_may_not_lead(seed: int) -> None:
     takes.
     """
     world = started(seed)
-    owner, copy = _first(world)
-    copy.no_failover = True
-    world.hosts[copy.host_id].tell(copy)
+    owner, replica = _first(world)
+    replica.no_failover = True
+    world.hosts[replica.host_id].tell(replica)
     world.pass_time(300)
     world.save_files(owner)
     world.kill(owner.run, restart=False)
     world.pass_time(world.rng.uniform(0, 3 * NODE_TIMEOUT_MS))
-    demand(not copy.leads, "a replica with cluster-replica-no-failover was promoted")
+    demand(not replica.leads, "a replica with cluster-replica-no-failover was promoted")
     world.restart(owner.run.node_id)
     after = _next_owner(world, owner)
     demand(after.run.node_id == owner.run.node_id, "a replica with cluster-replica-no-failover was promoted")
     check_healed(world)
 
 
-def _copies(world: World, owner: Process) -> list[Process]:
+def _replicas_of(world: World, owner: Process) -> list[Process]:
     assert owner.shard is not None
     return [each for each in world.copies_of(owner.shard.shard_id) if each is not owner]
 
 
-def _first(world: World, copies: int = 1) -> tuple[Process, ...]:
-    """Return the primary of the first shard, followed by `copies` of its replicas."""
+def _first(world: World, replica_count: int = 1) -> tuple[Process, ...]:
+    """Return the primary of the first shard, followed by `replica_count` of its replicas."""
     owner = owner_of(world, world.cluster_map.shards[0].shard_id)
-    return owner, *_copies(world, owner)[:copies]
+    return owner, *_replicas_of(world, owner)[:replica_count]
 
 
 def _owner_after(world: World, before: Process) -> Process:

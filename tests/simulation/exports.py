@@ -102,7 +102,7 @@ class Exports:
         export = process.export
         if export is None:
             return None
-        has_copies = export.target.has_confirmed(export.reached)
+        is_replicated = export.target.has_confirmed(export.reached)
         return ExportReport(
             import_id=export.number,
             keys_total=export.total,
@@ -112,7 +112,7 @@ class Exports:
             is_caught_up=bool(process.slots_paused)
             and not export.waiting
             and not export.problem
-            and has_copies,
+            and is_replicated,
             problem=export.problem,
         )
 

@@ -225,10 +225,12 @@ class Invariants:
     def _settle(self, owner: "Process") -> None:
         """Record the log prefix that the primary and all in-sync replicas have."""
         assert owner.shard is not None
-        copies = [self.world.process(run) for run in owner.shard.in_sync_set]
-        follow = [copy for copy in copies if copy is not None and copy.follows == owner.run.run_id]
-        if copies and len(follow) == len(copies):
-            count = min(len(copy.log) for copy in follow)
+        replicas = [self.world.process(run) for run in owner.shard.in_sync_set]
+        follow = [
+            replica for replica in replicas if replica is not None and replica.follows == owner.run.run_id
+        ]
+        if replicas and len(follow) == len(replicas):
+            count = min(len(replica.log) for replica in follow)
             self.settled[owner.shard.shard_id] = (owner.log, min(count, len(owner.log)))
 
     def _check_forward(self, process: "Process", shard_id: ShardId) -> None:

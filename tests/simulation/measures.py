@@ -34,9 +34,9 @@ class Counting:
     _past: OffsetHistory = attrs.field(factory=OffsetHistory)
     _next: float = 0.0
 
-    def handle_follower(self, copy: "Process") -> None:
+    def handle_follower(self, replica: "Process") -> None:
         """Register a replica that has connected."""
-        self._followers[copy.run.run_id] = copy
+        self._followers[replica.run.run_id] = replica
 
     def look(self, owner: "Process", now: float) -> bool:
         """Recompute the up-to-date replicas if a check is due; return whether they changed."""
@@ -47,11 +47,11 @@ class Counting:
         before, needed = self.runs, self._past.in_sync_offset
         self.runs = tuple(
             run_id
-            for run_id, copy in sorted(self._followers.items())
-            if copy.is_alive
-            and copy.follows == owner.run.run_id
+            for run_id, replica in sorted(self._followers.items())
+            if replica.is_alive
+            and replica.follows == owner.run.run_id
             and owner.acked.get(run_id, 0) >= needed
-            and now - copy.blocked_since < SILENT_MS
+            and now - replica.blocked_since < SILENT_MS
         )
         return self.runs != before
 

@@ -11,10 +11,10 @@ from simulation.mutant import Mutant
 from simulation.owner_scenarios import (
     late_acknowledgement,
     lease_before_news,
+    only_lagging_replica_is_reachable,
     owner_hangs_on_return,
     owner_hangs_while_its_bus_restarts,
     pause_outlasts_hand_over,
-    slow_copy_is_left,
 )
 from simulation.processes import Process
 from simulation.runs import Plan
@@ -133,7 +133,7 @@ _decide = InSyncSetTracker.decide
 _look_at = candidates.collect_candidates
 
 NEVER: Callable[[object], bool] = lambda _self: False  # noqa: E731
-ACKNOWLEDGED = Plan(seed=0, copies=1, steps=12, pause_ms=4_000)
+ACKNOWLEDGED = Plan(seed=0, ack_replicas=1, steps=12, pause_ms=4_000)
 EVENTUAL = Plan(seed=0, steps=12, pause_ms=4_000)
 QUICK = attrs.evolve(EVENTUAL, steps=40, pause_ms=700, node_timeout_ms=400)
 
@@ -159,7 +159,7 @@ MUTANTS = (
     Mutant(
         name="replica leaves the in-sync set while only it has acknowledged writes",
         patches=((InSyncSetTracker, "decide", _leave_at_once),),
-        shown_by=slow_copy_is_left,
+        shown_by=only_lagging_replica_is_reachable,
         seed=27,
     ),
     Mutant(

@@ -78,9 +78,9 @@ def stale_news(seed: int) -> None:
     for host in world.hosts.values():
         host.receive(world.coordinator().host_id, news)  # type: ignore[union-attr]
     world.pass_time(1_000)
-    copies = [each for each in world.copies_of(old.shard_id) if each is not new]
+    replicas = [each for each in world.copies_of(old.shard_id) if each is not new]
     demand(
-        all(copy.follows == new.run.run_id for copy in copies),
+        all(replica.follows == new.run.run_id for replica in replicas),
         "L1: a replica does not replicate from the new primary",
     )
 
@@ -90,12 +90,12 @@ def last_copy_restarts(seed: int) -> None:
     world = started(seed)
     shard_id = world.cluster_map.shards[0].shard_id
     owner = owner_of(world, shard_id)
-    copy = next(each for each in world.copies_of(shard_id) if each is not owner)
+    replica = next(each for each in world.copies_of(shard_id) if each is not owner)
     world.pass_time(2_000)
-    world.save_files(copy)
+    world.save_files(replica)
     world.files.pop(owner.run.node_id, None)
-    known = len(copy.log)
-    for process in (copy, owner):
+    known = len(replica.log)
+    for process in (replica, owner):
         world.kill(process.run)
     wait(world, lambda: world.owner(shard_id) is not None, 3 * NODE_TIMEOUT_MS, "all nodes of the shard died")
     demand(len(owner_of(world, shard_id).log) >= known, "S5: the empty node became primary")
@@ -135,21 +135,29 @@ def late_acknowledgement(seed: int) -> None:
     world = started(seed, replicas=2, ack_replicas=1)
     shard_id = world.cluster_map.shards[0].shard_id
     owner = owner_of(world, shard_id)
-    copies = [each for each in world.copies_of(shard_id) if each is not owner]
+    replicas = [each for each in world.copies_of(shard_id) if each is not owner]
     host = world.hosts[owner.host_id]
     # Its clock is frozen and its bus is down, so its lease never appears to expire.
     host.core, host.clock_offset, host.clock_rate, host.wrong_until = None, host.now_ms, 0.0, float("inf")
     wait(
-        world, lambda: any(copy.sealed for copy in copies), 3 * NODE_TIMEOUT_MS, "the primary's bus went down"
+        world,
+        lambda: any(replica.sealed for replica in replicas),
+        3 * NODE_TIMEOUT_MS,
+        "the primary's bus went down",
     )
-    late = next(copy for copy in copies if copy.sealed)
+    late = next(replica for replica in replicas if replica.sealed)
     world.pass_time(1)
     # For a while, one replica does not learn the outcome of the failover.
     others = [other for other in world.hosts if other not in (owner.host_id, late.host_id)]
     world.network.cuts |= {(other, late.host_id) for other in others}
     world.pass_time(3 * NODE_TIMEOUT_MS)
     world.network.cuts.clear()
-    wait(world, lambda: any(copy.may_write for copy in copies), 3 * NODE_TIMEOUT_MS, "the partition healed")
+    wait(
+        world,
+        lambda: any(replica.may_write for replica in replicas),
+        3 * NODE_TIMEOUT_MS,
+        "the partition healed",
+    )
     world.pass_time(1_000)
 
 
@@ -187,7 +195,7 @@ def full_restart(seed: int) -> None:
     wait(world, lambda: is_served(world), 4 * NODE_TIMEOUT_MS, "all hosts restarted")
 
 
-def newest_copy_is_away(seed: int) -> None:
+def newest_replica_is_partitioned(seed: int) -> None:
     """A primary restarts from old files while the replica with newer data is partitioned. Failover waits for
     the replica until the node timeout, however long it has been unreachable.
     """
@@ -295,7 +303,7 @@ def lease_before_news(seed: int) -> None:
     check_healed(world)
 
 
-def slow_copy_is_left(seed: int) -> None:
+def only_lagging_replica_is_reachable(seed: int) -> None:
     """Kafka's unclean leader election: the replica that acknowledged the writes is unreachable, and the other
     one lags.
     """

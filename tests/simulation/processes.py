@@ -267,9 +267,9 @@ class Process:
 
     def _confirm(self) -> None:
         """Reply to the writes that enough replicas have acknowledged."""
-        copies = self.world.ack_replicas
+        ack_replicas = self.world.ack_replicas
         shard = self.shard
-        if not copies or shard is None or not self.world.hosts[self.host_id].lease_lasts:
+        if not ack_replicas or shard is None or not self.world.hosts[self.host_id].lease_lasts:
             return
         members = {run.run_id for run in shard.in_sync_set}
         while self.confirmed < len(self.log) and self._enough(self.confirmed + 1, members):

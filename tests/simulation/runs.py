@@ -40,7 +40,7 @@ class Plan:
     seed: int
     hosts: int = 3
     nodes: int = 6
-    copies: int = 0
+    ack_replicas: int = 0
     steps: int = 30
     pause_ms: int = PAUSE_MS
     pace: float = 1.0
@@ -54,8 +54,8 @@ class Plan:
         options = f"--seed {self.seed} --hosts {self.hosts} --nodes {self.nodes} --steps {self.steps}"
         if self.pause_ms != PAUSE_MS:
             options += f" --pause {self.pause_ms}"
-        if self.copies:
-            options += f" --copies {self.copies}"
+        if self.ack_replicas:
+            options += f" --copies {self.ack_replicas}"
         if self.node_timeout_ms != NODE_TIMEOUT_MS:
             options += f" --node-timeout {self.node_timeout_ms}"
         if self.only:
@@ -110,14 +110,14 @@ def run_plan(plan: Plan) -> Run:
     run.
     """
     # In acknowledged mode, use at least two replicas if there are enough nodes.
-    replicas = max(plan.copies, 2 if plan.copies and plan.nodes >= 9 else 1)
+    replicas = max(plan.ack_replicas, 2 if plan.ack_replicas and plan.nodes >= 9 else 1)
     shards = max(plan.nodes // (replicas + 1), 1)
     world = World(
         plan.seed,
         hosts=plan.hosts,
         shards=shards,
         replicas=replicas,
-        ack_replicas=plan.copies,
+        ack_replicas=plan.ack_replicas,
         pace=plan.pace,
         node_timeout_ms=plan.node_timeout_ms,
         is_mixed=plan.seed % MIXED_EVERY == 0,

@@ -18,7 +18,7 @@ from simulation.data_scenarios import (
     replica_may_not_lead,
     target_dies_after_migration,
 )
-from simulation.hang_scenarios import all_copies_hang, copy_hangs_when_its_owner_dies
+from simulation.hang_scenarios import copy_hangs_when_its_owner_dies, primary_and_replica_hang
 from simulation.migration_scenarios import migration_meets_promotion
 from simulation.owner_scenarios import (
     deadly_command,
@@ -27,14 +27,14 @@ from simulation.owner_scenarios import (
     last_copy_restarts,
     late_acknowledgement,
     lease_before_news,
-    newest_copy_is_away,
+    newest_replica_is_partitioned,
     old_owner_returns,
+    only_lagging_replica_is_reachable,
     owner_dies_while_loading,
     owner_hangs_on_return,
     owner_hangs_while_its_bus_restarts,
     pause_outlasts_hand_over,
     plain_port_loses_its_host,
-    slow_copy_is_left,
     slow_observer,
     stale_news,
 )
@@ -62,13 +62,13 @@ SCENARIOS: tuple[Callable[[int], None], ...] = (
     deaf_host,
     slow_observer,
     full_restart,
-    newest_copy_is_away,
+    newest_replica_is_partitioned,
     pause_outlasts_hand_over,
     owner_hangs_on_return,
     owner_hangs_while_its_bus_restarts,
     lease_before_news,
     voter_restarts,
-    slow_copy_is_left,
+    only_lagging_replica_is_reachable,
     found_version_is_lost,
     forgotten_promise,
     yesterdays_memory,
@@ -89,6 +89,6 @@ SCENARIOS: tuple[Callable[[int], None], ...] = (
     target_dies_after_migration,
     full_disk,
     replica_may_not_lead,
-    all_copies_hang,
+    primary_and_replica_hang,
     copy_hangs_when_its_owner_dies,
 )

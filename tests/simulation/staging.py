@@ -27,7 +27,7 @@ def is_served(world: World) -> bool:
     return all(world.owner(shard.shard_id) is not None for shard in world.cluster_map.shards)
 
 
-def has_copies(world: World) -> bool:
+def all_replicas_in_sync(world: World) -> bool:
     """Whether every replica is in its shard's in-sync set."""
     cluster_map = newest_cluster_map(world)
     return all(

@@ -271,4 +271,4 @@ def test_invariants_detect_a_promotion_without_fencing():
 @pytest.mark.parametrize("seed", range(1, 5))
 def test_invariants_hold_when_blocks_coincide_with_other_faults(seed):
     only = ("block_replication", "block_replication", "kill_node", "kill_bus", "hand_over", "move_slots")
-    run_plan(Plan(seed=seed, nodes=9, copies=1, steps=12, pause_ms=4_000, only=only))
+    run_plan(Plan(seed=seed, nodes=9, ack_replicas=1, steps=12, pause_ms=4_000, only=only))

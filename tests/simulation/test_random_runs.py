@@ -16,17 +16,17 @@ from simulation.runs import PAUSE_MS, Plan, run_plan, shorten
 TESTS = Path(__file__).resolve().parents[1]
 KINDS = [
     Plan(seed=0, hosts=1),
-    Plan(seed=0, hosts=1, copies=1),
+    Plan(seed=0, hosts=1, ack_replicas=1),
     Plan(seed=0, hosts=2),
     Plan(seed=0, hosts=3),
-    Plan(seed=0, hosts=3, copies=1),
-    Plan(seed=0, hosts=3, nodes=9, copies=2),
-    Plan(seed=0, hosts=5, nodes=9, copies=2),
+    Plan(seed=0, hosts=3, ack_replicas=1),
+    Plan(seed=0, hosts=3, nodes=9, ack_replicas=2),
+    Plan(seed=0, hosts=5, nodes=9, ack_replicas=2),
 ]
 
 
 def names(plan: Plan) -> str:
-    return f"{plan.hosts}-hosts-{plan.copies}-acks"
+    return f"{plan.hosts}-hosts-{plan.ack_replicas}-acks"
 
 
 @pytest.mark.parametrize("plan", KINDS, ids=names)

@@ -5,10 +5,10 @@ from simulation.charters import identifier
 from simulation.runs import check_healed
 from simulation.staging import (
     NEWS_OF_CLUSTER_MAPS,
+    all_replicas_in_sync,
     coordinator_of,
     cut_off,
     demand,
-    has_copies,
     have_coordinator,
     is_served,
     newest_cluster_map,
@@ -197,7 +197,7 @@ def hosts_join(seed: int) -> None:
     world = started(seed, hosts=1, replicas=0)
     for number in (2, 3):
         _join(world, identifier("a", number))
-        wait(world, lambda: has_copies(world), 3 * NODE_TIMEOUT_MS, "a host joined")
+        wait(world, lambda: all_replicas_in_sync(world), 3 * NODE_TIMEOUT_MS, "a host joined")
     first = coordinator_of(world)
     wait(
         world,

@@ -12,7 +12,7 @@ from typing import Any
 import attrs
 import pytest
 import redis
-from hosts.machines import PORT, Host, wait_for_copies, wait_for_voters
+from hosts.machines import PORT, Host, wait_for_replicas, wait_for_voters
 from planned.plans import SETTINGS
 from planned.writer import Writer
 from support.command_line import CommandLine
@@ -151,7 +151,7 @@ def test_rolling_upgrade_and_rollback_of_several_hosts_lose_no_writes(
     for host in others:
         host.join(first, "--nodes", "2")
     wait_for_voters(first, 3)
-    wait_for_copies(first, 2)
+    wait_for_replicas(first, 2)
     seeds = [(host.machine.address, PORT) for host in hosts]
     with lan.machines[3].entered(), (writer := Writer(connector(seeds), seed=1)).running():
         # Upgrade two of the three hosts first, because a cluster may run mixed versions for a long time.
@@ -177,7 +177,7 @@ def test_cluster_wide_settings_require_a_supporting_version_on_all_hosts(
     )
     first.up("--nodes", "2", "--replicas", "0")
     second.join(first)
-    wait_for_copies(first, 1)
+    wait_for_replicas(first, 1)
     change = ("config", "set", "hz", "20")
     install(installed[0], HERE / ".venv")
     first.line.succeed("restart", "--rolling", timeout_s=ROLLING_TIMEOUT_S)

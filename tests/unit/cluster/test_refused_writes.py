@@ -23,15 +23,15 @@ def served_shard() -> ClusterMap:
 
 def look(controller: Controller, number: int, *, now_ms: int, primary: str, replica: str, **more) -> bool:
     """Report these write errors for both nodes; return whether the primary is told to pause."""
-    (owner, copy) = run_of(0), run_of(1)
+    (owner, replica_incarnation) = run_of(0), run_of(1)
     runs = (
         IncarnationReport(
             incarnation=owner,
             is_connected=True,
-            data=ReplicationState(up_to_date_replicas=(copy.run_id,), write_error=primary),
+            data=ReplicationState(up_to_date_replicas=(replica_incarnation.run_id,), write_error=primary),
         ),
         IncarnationReport(
-            incarnation=copy,
+            incarnation=replica_incarnation,
             is_connected=True,
             data=ReplicationState(upstream_run_id=owner.run_id, write_error=replica, **more),
         ),

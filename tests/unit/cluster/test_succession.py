@@ -62,7 +62,7 @@ def test_lagging_replica_is_promoted_if_the_restarted_primary_has_less_data() ->
 
 
 def test_replica_offsets_are_awaited_even_after_a_backoff_longer_than_the_node_timeout() -> None:
-    world, owner, copy = served(), (0, 1), (1, 1)
+    world, owner, replica = served(), (0, 1), (1, 1)
     for deaths in range(4):
         # The primary dies soon enough after its promotion to trigger the backoff, and restarts empty.
         world.end(*owner, offset=200, counted=180)
@@ -70,17 +70,25 @@ def test_replica_offsets_are_awaited_even_after_a_backoff_longer_than_the_node_t
         world.start(*back, replication_id=f"new {deaths}")
         world.pass_time(1_000 << deaths >> 1)
         assert world.shard().primary == run_of(*owner)
-        seal(world, copy[0], 150, run=copy[1], replication_id=f"after {deaths}", data_version=5, keys_count=1)
+        seal(
+            world,
+            replica[0],
+            150,
+            run=replica[1],
+            replication_id=f"after {deaths}",
+            data_version=5,
+            keys_count=1,
+        )
         world.pass_time(TIMEOUT_MS)
-        assert world.shard().primary == run_of(*copy)
+        assert world.shard().primary == run_of(*replica)
         world.say(
             *back,
-            upstream_run_id=run_id(*copy),
+            upstream_run_id=run_id(*replica),
             replication_id=f"after {deaths + 1}",
             offset=150,
             keys_count=1,
         )
-        owner, copy = copy, back
+        owner, replica = replica, back
 
 
 def test_lagging_replica_is_promoted_if_the_primary_does_not_return_in_time() -> None:

@@ -30,7 +30,7 @@ def spread(*in_sync_set: Incarnation) -> ClusterMap:
 
 
 def decide(
-    cluster_map: ClusterMap, copies: int, *, ended: bool = False
+    cluster_map: ClusterMap, ack_replicas: int, *, ended: bool = False
 ) -> ChangeInSyncSet | NodeDirective | None:
     """Return the tracker's decision when all live replicas are up to date. If `ended`, node 2 has exited."""
     (shard,), runs = cluster_map.shards, IncarnationTable()
@@ -45,7 +45,7 @@ def decide(
         runs.handle_report(host_id, HostReport(seq=1, incarnations=() if gone else reports, exited=gone))
     members = cluster_map.members_by_shard[shard.shard_id]
     return InSyncSetTracker().decide(
-        shard, runs, members, ack_replicas=copies, lag_timeout_ms=3_000, now_ms=0
+        shard, runs, members, ack_replicas=ack_replicas, lag_timeout_ms=3_000, now_ms=0
     )
 
 

@@ -19,9 +19,11 @@ def engine() -> Iterator[Engine]:
     opened.close()
 
 
-def _news(version: int, *, is_late: bool = True, has_absent_copy: bool = False, **rules: str) -> UsersUpdate:
+def _news(
+    version: int, *, is_late: bool = True, has_fenced_replica: bool = False, **rules: str
+) -> UsersUpdate:
     users = (ClusterSetting(name=f"user {name}", value=each, version=version) for name, each in rules.items())
-    return UsersUpdate(users=tuple(users), missed_change=is_late, has_fenced_replica=has_absent_copy)
+    return UsersUpdate(users=tuple(users), missed_change=is_late, has_fenced_replica=has_fenced_replica)
 
 
 def _users(engine: Engine) -> dict[str, str]:
@@ -65,7 +67,7 @@ def test_missed_change_of_the_default_user_closes_its_connections(engine: Engine
 def test_user_change_disconnects_replicas_if_one_is_on_a_fenced_host(engine: Engine) -> None:
     with socket.create_connection(("127.0.0.1", engine.listen("127.0.0.1", 0))) as replica:
         assert _answer(engine, replica, b"PSYNC ? -1\r\n")
-        ClusterUsers(engine, {}).handle(_news(1, is_late=False, has_absent_copy=True, ada="off"))
+        ClusterUsers(engine, {}).handle(_news(1, is_late=False, has_fenced_replica=True, ada="off"))
         while _answer(engine, replica):
             pass
     assert engine.replication()["replicas"] == []

@@ -17,7 +17,7 @@ from pycluster.node.member.shutdown_coordinator import (
 )
 from pycluster.runtime.shutdown_marker import create_shutdown_marker
 
-LOADING, NO_COPY = SwitchoverOutcome.LOADING.value, SwitchoverOutcome.NO_REPLICA.value
+LOADING, NO_REPLICA = SwitchoverOutcome.LOADING.value, SwitchoverOutcome.NO_REPLICA.value
 
 
 @attrs.define
@@ -48,7 +48,7 @@ class Shard:
         assert not promote_self
         if self.now_s < self.load_s:
             return LOADING
-        return "" if self.catches_up and self.now_s >= self.load_s + self.sync_s else NO_COPY
+        return "" if self.catches_up and self.now_s >= self.load_s + self.sync_s else NO_REPLICA
 
     async def leave(self, exit_notice: CleanShutdown) -> None:
         """Not called in these tests."""
@@ -81,7 +81,7 @@ async def test_wait_for_a_replica_is_bounded(
     shard: dict[str, Any], expected_wait_s: float, tmp_path: Path, autojump_clock: trio.testing.MockClock
 ) -> None:
     here = Shard(**shard)
-    assert await parting(here, tmp_path).switch_over(wait_for_sync=True) in (LOADING, NO_COPY)
+    assert await parting(here, tmp_path).switch_over(wait_for_sync=True) in (LOADING, NO_REPLICA)
     assert expected_wait_s <= here.now_s < expected_wait_s + 0.5
 
 

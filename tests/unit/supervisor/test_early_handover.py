@@ -47,8 +47,8 @@ def test_switchover_promotes_only_an_in_sync_replica_of_a_primary(
     is_promoted: bool,
 ) -> None:
     cluster_map = load_cluster_map(directory)
-    copy = Incarnation(node_id=REPLICA.node_id, run_id="b" * 40)
-    shards = tuple(attrs.evolve(each, in_sync_set=(copy,) * in_sync_count) for each in cluster_map.shards)
+    replica = Incarnation(node_id=REPLICA.node_id, run_id="b" * 40)
+    shards = tuple(attrs.evolve(each, in_sync_set=(replica,) * in_sync_count) for each in cluster_map.shards)
     asked: list[int] = []
 
     def execute(target: Target, _commands: object, *, timeout_s: float) -> list[object]:

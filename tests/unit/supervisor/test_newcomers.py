@@ -26,10 +26,10 @@ def plans_of(wish: NewNodes, config: ClusterConfig) -> tuple[NodePlan, ...]:
 
 def test_new_primary_gets_the_clusters_replica_count() -> None:
     config = cluster()
-    primaries, copies = (plans := plans_of(NewNodes(count=2), config))[:2], plans[2:]
+    primaries, replicas = (plans := plans_of(NewNodes(count=2), config))[:2], plans[2:]
     assert [plan.port for plan in plans] == [config.port + number for number in range(4, 8)]
     assert [plan.replica_of for plan in primaries] == [None, None]
-    assert [plan.replica_of for plan in copies] == [plan.node_id for plan in primaries]
+    assert [plan.replica_of for plan in replicas] == [plan.node_id for plan in primaries]
     (alone,) = plans_of(NewNodes(replicas=0, port=config.port + 9), config)
     assert alone.port == config.port + 9
 

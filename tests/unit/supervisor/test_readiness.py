@@ -8,7 +8,7 @@ from pycluster.supervisor.metrics.readiness import readiness_problems
 
 PRIMARY, REPLICA = planned_view(2, 1).nodes
 OWNER = attrs.evolve(PRIMARY, health=Health.ONLINE, run_id=run_id(0))
-COPY = attrs.evolve(REPLICA, health=Health.ONLINE, run_id=run_id(1), is_in_sync=True)
+IN_SYNC_REPLICA = attrs.evolve(REPLICA, health=Health.ONLINE, run_id=run_id(1), is_in_sync=True)
 LACKING = "7001 is not in sync or not serving yet"
 
 
@@ -17,13 +17,13 @@ def problems(*nodes: NodeRecord, here: int = 1) -> list[str]:
 
 
 def test_host_is_ready_with_primary_or_in_sync_replica():
-    assert problems(OWNER, COPY, here=0) == []
-    assert problems(OWNER, COPY) == []
+    assert problems(OWNER, IN_SYNC_REPLICA, here=0) == []
+    assert problems(OWNER, IN_SYNC_REPLICA) == []
 
 
 def test_host_is_not_ready_while_replica_is_syncing_or_unresponsive():
-    assert problems(OWNER, attrs.evolve(COPY, is_in_sync=False)) == [LACKING]
-    assert problems(OWNER, attrs.evolve(COPY, health=Health.PFAIL)) == [LACKING]
+    assert problems(OWNER, attrs.evolve(IN_SYNC_REPLICA, is_in_sync=False)) == [LACKING]
+    assert problems(OWNER, attrs.evolve(IN_SYNC_REPLICA, health=Health.PFAIL)) == [LACKING]
 
 
 def test_host_is_not_ready_before_primary_is_promoted():
@@ -31,7 +31,7 @@ def test_host_is_not_ready_before_primary_is_promoted():
 
 
 def test_replica_on_its_primarys_host_does_not_block_readiness():
-    nodes = {node.node_id: node for node in (OWNER, attrs.evolve(COPY, is_in_sync=False))}
+    nodes = {node.node_id: node for node in (OWNER, attrs.evolve(IN_SYNC_REPLICA, is_in_sync=False))}
     assert list(readiness_problems(nodes, nodes)) == []
 
 
@@ -42,6 +42,6 @@ def test_node_that_has_not_joined_is_reported():
 def test_nodes_of_one_shard_are_reported_together() -> None:
     nodes = {
         node.node_id: node
-        for node in (attrs.evolve(OWNER, run_id=None), attrs.evolve(COPY, is_in_sync=False))
+        for node in (attrs.evolve(OWNER, run_id=None), attrs.evolve(IN_SYNC_REPLICA, is_in_sync=False))
     }
     assert list(readiness_problems(nodes, nodes)) == ["7000 and 7001 are not in sync or not serving yet"]
