@@ -33,7 +33,7 @@ PROCESS: list[int] = []
 KNOWN: WeakKeyDictionary[FrameStream, CachedView] = WeakKeyDictionary()
 """The view that each fake node has received, by connection."""
 
-FIGURES = NodeStats(keys_count=1, memory_used_bytes=2, clients_count=3)
+STATS = NodeStats(keys_count=1, memory_used_bytes=2, clients_count=3)
 
 
 @asynccontextmanager

@@ -10,9 +10,9 @@ import pytest
 import trio
 import trio.testing
 from unit.cluster.bus_clients import (
-    FIGURES,
     KNOWN,
     PROCESS,
+    STATS,
     connect,
     join,
     next_of,
@@ -176,17 +176,17 @@ async def test_new_incarnation_replaces_the_old_connection(spec: BusSpec) -> Non
         newer, _ = await join(spec, 0, run=2)
         while await receive(older) is not None:
             pass
-        await newer.send(encode(FIGURES))
+        await newer.send(encode(STATS))
         assert (await status(spec)).nodes[0].record.link is LinkState.CONNECTED
 
 
 async def test_bus_status_includes_the_stats_reported_by_nodes(spec: BusSpec) -> None:
     async with running(spec):
         frames, _ = await join(spec, 2)
-        await frames.send(encode(FIGURES))
+        await frames.send(encode(STATS))
         while (report := (await status(spec)).nodes[2]).status is None:
             pass
-        assert (report.status, report.pid) == (FIGURES, PROCESS[0])
+        assert (report.status, report.pid) == (STATS, PROCESS[0])
         assert (await status(spec)).pid == os.getpid()
 
 

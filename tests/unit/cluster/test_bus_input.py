@@ -6,7 +6,7 @@ import attrs
 import pytest
 import trio
 import trio.testing
-from unit.cluster.bus_clients import FIGURES, connect, join, next_of, receive, running
+from unit.cluster.bus_clients import STATS, connect, join, next_of, receive, running
 from unit.cluster.plans import hello, run_id
 
 from pycluster.bus.requests.sessions import UNSUPPORTED_REQUEST
@@ -33,7 +33,7 @@ async def test_unknown_node_is_refused_with_a_reason_and_disconnected(spec: BusS
         {"v": 1, "t": "NodeFarewell"},
         {"v": 4, "t": "BusStatusRequest"},
         {**encode(hello(0)), "port": "7000"},
-        encode(FIGURES),
+        encode(STATS),
         encode(NodeExited(node_id="f" * 40, run_id=run_id(1))),
     ],
 )

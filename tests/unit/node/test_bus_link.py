@@ -57,7 +57,7 @@ UPDATE = TopologyUpdate(
     current_epoch=NEWER.current_epoch,
     nodes=(NEWER.nodes[1],),
 )
-FIGURES = NodeStats(keys_count=1, memory_used_bytes=2, clients_count=3)
+STATS = NodeStats(keys_count=1, memory_used_bytes=2, clients_count=3)
 DATA = ReplicationState(offset=5)
 
 Talk = Callable[[FrameStream], Awaitable[None]]
@@ -68,7 +68,7 @@ class RecordingMember:
 
     def __init__(self) -> None:
         self.hello: NodeHello = hello(0)
-        self.status: NodeStats = FIGURES
+        self.status: NodeStats = STATS
         self._send, self.views = trio.open_memory_channel[ClusterView](100)
 
     def apply(self, view: ClusterView) -> None:
@@ -226,7 +226,7 @@ async def test_node_sends_its_stats_periodically(
     with trio.fail_after(WAIT_TIMEOUT_S):
         await listen(socket_path, nursery, bus)
         start(nursery, socket_path, member)
-        assert [await statuses.receive() for _ in range(3)] == [FIGURES] * 3
+        assert [await statuses.receive() for _ in range(3)] == [STATS] * 3
         nursery.cancel_scope.cancel()
 
 

@@ -27,24 +27,25 @@ PAGE_BYTES_MAX = 60_000
 ODD = "<img src=x onerror=alert(1)>\n\udcff"
 
 
-def figures(role: str = "master", *, run: str = "a", calls: int = 0, hits: int = 0) -> NodeStats:
+def node_stats(role: str = "master", *, run: str = "a", calls: int = 0, hits: int = 0) -> NodeStats:
     info = {"role": role, "run_id": run, "keyspace_hits": str(hits), "keyspace_misses": "0"}
     info |= {"used_memory": "1000", "uptime_in_seconds": "10", "maxmemory": "4000"}
     info |= {"evicted_keys": str(hits), "db0": "keys=3,expires=1", "db12": "keys=4,expires=0"}
     return NodeStats(info=info, cluster={}, histograms={"get": Histogram(calls, ((2, calls),))})
 
 
-def gathered(*figures: NodeStats | None) -> Sample[NodeStats]:
+def gathered(*node_stats: NodeStats | None) -> Sample[NodeStats]:
     answers = [
-        NodeResult(plan=plan, host="h", value=each) for plan, each in zip(CONFIG.nodes, figures, strict=True)
+        NodeResult(plan=plan, host="h", value=each)
+        for plan, each in zip(CONFIG.nodes, node_stats, strict=True)
     ]
     return Sample(config=CONFIG, results=tuple(answers), bus=None)
 
 
 def test_point_aggregates_primary_activity_since_previous_sample() -> None:
     first, second = (plan.node_id for plan in CONFIG.nodes)
-    before = {first: figures(calls=100, hits=50), second: figures("slave", calls=100)}
-    now = gathered(figures(calls=300, hits=150), figures("slave", calls=300))
+    before = {first: node_stats(calls=100, hits=50), second: node_stats("slave", calls=100)}
+    now = gathered(node_stats(calls=300, hits=150), node_stats("slave", calls=300))
     point = point_between(before, now, 10, unix_s=5)
     assert point == Point(
         unix_s=5,
@@ -61,7 +62,7 @@ def test_point_aggregates_primary_activity_since_previous_sample() -> None:
 
 
 def test_point_is_empty_when_no_primary_responds() -> None:
-    assert point_between({}, gathered(None, figures("slave")), 10, unix_s=5) == Point(unix_s=5)
+    assert point_between({}, gathered(None, node_stats("slave")), 10, unix_s=5) == Point(unix_s=5)
 
 
 def test_timeline_keeps_only_the_last_hour() -> None:

@@ -14,8 +14,8 @@ from pycluster.supervisor.stats.hot_keys import ClusterKey, HotKey, HotKeysQuery
 
 
 def reply(name: str, reads: int, writes: int = 0, size: int = 50) -> list[Any]:
-    figures = ["reads-per-second", reads, "writes-per-second", writes, "bytes", size]
-    return ["key", name, "db", 0, "slot", 7, *figures]
+    stats = ["reads-per-second", reads, "writes-per-second", writes, "bytes", size]
+    return ["key", name, "db", 0, "slot", 7, *stats]
 
 
 def test_rates_are_summed_within_a_shard_but_not_across_shards() -> None:

@@ -84,8 +84,8 @@ def test_malformed_field_crashes_no_reader(field):
         with contextlib.suppress(ProbeError):
             StatusProbe(is_plain=True).feed(b"$%d\r\n%s\r\n" % (len(info.encode()), info.encode()))
 
-        figures = NodeStats(info=info_fields(info), cluster={}, histograms={})
-        answer = NodeResult(plan=CONFIG.nodes[0], host="h", value=figures)
+        stats = NodeStats(info=info_fields(info), cluster={}, histograms={})
+        answer = NodeResult(plan=CONFIG.nodes[0], host="h", value=stats)
         now = Sample(config=CONFIG, results=(answer,), bus=None)
         seen, timeline = overview({}, now, 1), Timeline()
         assert seen.lines([], width=100, height=20)
@@ -93,6 +93,6 @@ def test_malformed_field_crashes_no_reader(field):
         json.dumps([seen.to_plain(), timeline.to_plain()], allow_nan=False)
 
         page = MetricsPage()
-        add_node(page, figures, "h:7000")
+        add_node(page, stats, "h:7000")
         assert page.encode().isascii() or field == "role"
         assert list(text_string_to_metric_families(page.encode().decode()))

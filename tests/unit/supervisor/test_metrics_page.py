@@ -19,7 +19,7 @@ def read(page: MetricsPage) -> dict[str, list[tuple[dict[str, str], float]]]:
     return found
 
 
-def figures(info: dict[str, str], histograms: dict[str, Histogram] | None = None) -> NodeStats:
+def node_stats(info: dict[str, str], histograms: dict[str, Histogram] | None = None) -> NodeStats:
     return NodeStats(info=info, cluster={}, histograms=histograms or {})
 
 
@@ -43,7 +43,7 @@ def test_histogram_always_has_all_buckets():
     page = MetricsPage()
     stats = "calls=5,usec=300,usec_per_call=60,rejected_calls=0,failed_calls=0"
     histogram = Histogram(5, ((BOUNDS_US[1], 2), (BOUNDS_US[4], 5)))
-    add_node(page, figures({"cmdstat_get": stats}, {"get": histogram}), "node")
+    add_node(page, node_stats({"cmdstat_get": stats}, {"get": histogram}), "node")
     buckets = [value for _, value in read(page)["redis_commands_latencies_usec_bucket"]]
     assert buckets == [0, 2, 2, 2, *[5] * (len(BOUNDS_US) - 4), 5]
 
@@ -52,7 +52,7 @@ def test_percentile_names_match_redis_exporter():
     page = MetricsPage()
     stats = "calls=5,usec=300,usec_per_call=60,rejected_calls=0,failed_calls=0"
     info = {"cmdstat_get": stats, "latency_percentiles_usec_get": "p50=1.5,p99.9=20.2"}
-    add_node(page, figures(info), "node")
+    add_node(page, node_stats(info), "node")
     found = read(page)["redis_latency_percentiles_usec"]
     assert [(labels["quantile"], value) for labels, value in found] == [("50", 1.5), ("99.9", 20.2)]
 
@@ -62,7 +62,7 @@ def test_series_per_node_are_bounded():
     stats = "calls={},usec=1,usec_per_call=1,rejected_calls=0,failed_calls=0"
     commands = {f"cmdstat_c{number}": stats.format(number) for number in range(1_000)}
     errors = {f"errorstat_E{number}": f"count={number}" for number in range(1_000)}
-    add_node(page, figures({**commands, **errors}), "node")
+    add_node(page, node_stats({**commands, **errors}), "node")
     found = read(page)
     assert len(found["redis_commands_total"]) == COMMANDS_MAX
     assert {labels["err"] for labels, _ in found["redis_errors_total"]} == {
@@ -73,7 +73,7 @@ def test_series_per_node_are_bounded():
 def test_unparsable_fields_drop_only_their_own_samples():
     page = MetricsPage()
     odd = {"errorstat_a": "", "cmdstat_get": "calls=1", "db0": "avg_ttl=x", "connected_slaves": "many"}
-    assert len(add_node(page, figures({**odd, "connected_clients": "3"}), "node")) == len(odd)
+    assert len(add_node(page, node_stats({**odd, "connected_clients": "3"}), "node")) == len(odd)
     found = read(page)
     assert found["redis_connected_clients"] == [({"instance": "node"}, 3)]
     assert "redis_slowlog_last_id" in found

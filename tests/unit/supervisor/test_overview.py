@@ -9,7 +9,7 @@ from pycluster.supervisor.stats.overview import NodeRow, Overview, format_latenc
 from pycluster.supervisor.stats.rates import Rates, percentile
 
 
-def figures(run_id: str = "one", *, calls: int = 0, hits: int = 0, misses: int = 0) -> NodeStats:
+def node_stats(run_id: str = "one", *, calls: int = 0, hits: int = 0, misses: int = 0) -> NodeStats:
     info = {"run_id": run_id, "uptime_in_seconds": "10", "keyspace_hits": hits, "keyspace_misses": misses}
     histograms = {"get": Histogram(calls, ((4, calls),)), "info": Histogram(99, ((1_000, 99),))}
     return NodeStats(
@@ -18,18 +18,18 @@ def figures(run_id: str = "one", *, calls: int = 0, hits: int = 0, misses: int =
 
 
 def test_rates_are_computed_from_difference_between_samples():
-    rates = Rates.between(figures(calls=100, hits=5), figures(calls=300, hits=8, misses=1), seconds=2)
+    rates = Rates.between(node_stats(calls=100, hits=5), node_stats(calls=300, hits=8, misses=1), seconds=2)
     assert rates == Rates(ops_per_s=100, reads_per_s=2, hit_share=0.75, p50_us=3, p99_us=3.98)
 
 
 def test_rates_of_restarted_node_use_only_its_new_process():
-    assert Rates.between(figures("one", calls=900), figures("two", calls=50), seconds=1).ops_per_s == 5
-    assert Rates.between(None, figures(calls=50), seconds=1).ops_per_s == 5
+    assert Rates.between(node_stats("one", calls=900), node_stats("two", calls=50), seconds=1).ops_per_s == 5
+    assert Rates.between(None, node_stats(calls=50), seconds=1).ops_per_s == 5
 
 
 def test_percentiles_are_none_without_calls():
     assert percentile({}, 0.5) is None
-    assert Rates.between(figures(), figures(), seconds=1).p99_us is None
+    assert Rates.between(node_stats(), node_stats(), seconds=1).p99_us is None
 
 
 def busy(name: str, ops_per_s: float, state: str = "ok") -> NodeRow:
