@@ -128,7 +128,7 @@ def assert_all_are_restored(folder: Path, target: LocalCluster) -> None:
         assert restoring.counts.done == len(KEYS)
 
 
-def around_first_image(
+def around_first_snapshot(
     monkeypatch: pytest.MonkeyPatch, pair: Pair, before: Callable[[], None], after: Callable[[], None]
 ) -> None:
     """Call `before` and `after` around the start of the first snapshot of the source shard."""
@@ -161,7 +161,7 @@ def test_backup_includes_keys_migrated_between_two_shard_snapshots(
     pair: Pair, target: LocalCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     pair.open()
-    around_first_image(monkeypatch, pair, partial(pair.move, KEYS[:3]), partial(pair.move, KEYS[3:6]))
+    around_first_snapshot(monkeypatch, pair, partial(pair.move, KEYS[:3]), partial(pair.move, KEYS[3:6]))
     back_up(pair, tmp_path)
     assert_all_are_restored(tmp_path, target)
     assert Manifest.from_bytes((tmp_path / "backup" / "backup.json").read_bytes()).data[0].keys == len(KEYS)
@@ -175,7 +175,7 @@ def test_backup_includes_a_slot_opened_as_its_snapshot_starts(
         pair.open()
         pair.move(KEYS[:6])
 
-    around_first_image(monkeypatch, pair, move_some, pair.move_back if is_closed else lambda: None)
+    around_first_snapshot(monkeypatch, pair, move_some, pair.move_back if is_closed else lambda: None)
     back_up(pair, tmp_path)
     assert_all_are_restored(tmp_path, target)
 
@@ -189,7 +189,7 @@ def test_backup_includes_keys_migrated_back_between_two_snapshots(
 
     pair.open()
     pair.move(KEYS[:6])
-    around_first_image(monkeypatch, pair, lambda: None, move_back_and_open)
+    around_first_snapshot(monkeypatch, pair, lambda: None, move_back_and_open)
     back_up(pair, tmp_path)
     assert_all_are_restored(tmp_path, target)
 

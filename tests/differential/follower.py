@@ -32,7 +32,7 @@ class Follower:
         self._socket.sendall(encode([b"REPLCONF", b"capa", b"eof"]))
         received = self._receive()
         self._socket.sendall(encode([b"PSYNC", b"?", b"-1"]))
-        self._reader.feed(self._skip_image(received))
+        self._reader.feed(self._skip_snapshot(received))
         self._socket.settimeout(ACKNOWLEDGEMENT_S)
         # Until Valkey has reaped the snapshot child, FLUSHALL kills the child and disconnects its replicas.
         self.received()
@@ -74,7 +74,7 @@ class Follower:
     def _acknowledge(self) -> None:
         self._socket.sendall(encode([b"REPLCONF", b"ACK", b"0"]))
 
-    def _skip_image(self, received: bytes) -> bytes:
+    def _skip_snapshot(self, received: bytes) -> bytes:
         """Read to the end of the snapshot and return the bytes received after it."""
         while True:
             line, end, rest = received.partition(b"\r\n")

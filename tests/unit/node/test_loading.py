@@ -31,7 +31,7 @@ class Engine:
         return self.stored
 
 
-def image(path: Path, place: "ReplicationPosition | None") -> None:
+def write_snapshot(path: Path, place: "ReplicationPosition | None") -> None:
     """Write an empty RDB file with this replication position."""
     text = b"" if place is None else ":".join(map(str, place)).encode()
     field = b"\xfa\x0fpycluster-place\x40%c%b" % (len(text), text) if text else b""
@@ -61,7 +61,7 @@ def test_the_latest_data_is_loaded(
     expected_with_aof: str,
     expected_without_aof: str,
 ) -> None:
-    image(tmp_path / DUMP, dump)
+    write_snapshot(tmp_path / DUMP, dump)
     for appendonly, expected in {"yes": expected_with_aof, "no": expected_without_aof}.items():
         engine = Engine(appendonly, {"files": [], "place": aof})
         found = loading.find(engine, tmp_path, is_member=True, former_shards={THERE})
@@ -71,19 +71,19 @@ def test_the_latest_data_is_loaded(
 
 def test_only_a_cluster_member_loads_the_restart_file(tmp_path: Path) -> None:
     assert loading.find(Engine(), tmp_path) is None
-    image(tmp_path / DUMP, (3, FIRST, 9, HERE))
-    image(tmp_path / RESTART_NAME, (3, FIRST, 9, HERE))
+    write_snapshot(tmp_path / DUMP, (3, FIRST, 9, HERE))
+    write_snapshot(tmp_path / RESTART_NAME, (3, FIRST, 9, HERE))
     found = [loading.find(Engine(), tmp_path, is_member=is_member) for is_member in (True, False)]
     assert [each and each.name for each in found] == [RESTART_NAME, DUMP]
     # A stale restart file that could not be deleted loses to a newer snapshot.
-    image(tmp_path / DUMP, (3, FIRST, 10, HERE))
+    write_snapshot(tmp_path / DUMP, (3, FIRST, 10, HERE))
     last = loading.find(Engine(), tmp_path, is_member=True)
     assert last is not None
     assert last.name == DUMP
 
 
 def test_data_of_a_former_shard_is_loaded_if_there_is_nothing_else(tmp_path: Path) -> None:
-    image(tmp_path / DUMP, (3, FIRST, 9, THERE))
+    write_snapshot(tmp_path / DUMP, (3, FIRST, 9, THERE))
     found = loading.find(Engine(), tmp_path, is_member=True, former_shards={THERE})
     assert found is not None
     assert found.shard_id == THERE

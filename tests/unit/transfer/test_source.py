@@ -8,7 +8,7 @@ import pytest
 import trio
 import trio.testing
 from support.waiting import WAIT_TIMEOUT_S
-from unit.transfer.test_stream import ID, IMAGE, MARK, SET
+from unit.transfer.test_stream import ID, MARK, SET, SNAPSHOT
 
 from pycluster.client import Address
 from pycluster.transfer import source as source_module
@@ -30,9 +30,11 @@ async def test_snapshot_counts_as_applied_only_after_target_has_it(
             await stream.send_all(b"" if b"PSYNC" in received else b"+OK\r\n" * received.count(b"*"))
             received = received if b"PSYNC" in received else b""
         # PSYNC is never pipelined. Send the first key now and the rest of the snapshot later.
-        await stream.send_all(b"+FULLRESYNC " + ID.encode() + b" 100\r\n$EOF:" + MARK + b"\r\n" + IMAGE[:-9])
+        await stream.send_all(
+            b"+FULLRESYNC " + ID.encode() + b" 100\r\n$EOF:" + MARK + b"\r\n" + SNAPSHOT[:-9]
+        )
         await may_go_on.wait()
-        await stream.send_all(IMAGE[-9:] + MARK + SET)
+        await stream.send_all(SNAPSHOT[-9:] + MARK + SET)
         await trio.sleep_forever()
 
     listeners = await nursery.start(partial(trio.serve_tcp, serve, 0, host=HOST))
@@ -63,7 +65,7 @@ async def test_source_reconnects_as_long_as_it_makes_progress(
 ) -> None:
     monkeypatch.setattr(source_module, "RETRY_FIRST_S", 0.001)
     monkeypatch.setattr(source_module, "RETRY_MAX_S", 0.001)
-    full = b"+FULLRESYNC " + ID.encode() + b" 100\r\n$EOF:" + MARK + b"\r\n" + IMAGE + MARK
+    full = b"+FULLRESYNC " + ID.encode() + b" 100\r\n$EOF:" + MARK + b"\r\n" + SNAPSHOT + MARK
     # The second connection delivers one complete and one partial command; the third is a full resync.
     answers = [full + SET, b"+CONTINUE\r\n" + SET + SET[:9], full]
     asked: list[bytes] = []
@@ -112,7 +114,7 @@ async def test_source_lost_mid_snapshot_raises_with_cause(
                 received = await stream.receive_some()
                 await stream.send_all(b"" if b"PSYNC" in received else b"+OK\r\n" * received.count(b"*"))
             await stream.send_all(
-                b"+FULLRESYNC " + ID.encode() + b" 100\r\n$EOF:" + MARK + b"\r\n" + IMAGE[:-9]
+                b"+FULLRESYNC " + ID.encode() + b" 100\r\n$EOF:" + MARK + b"\r\n" + SNAPSHOT[:-9]
             )
 
     async def take(batch: Batch) -> None:
@@ -143,7 +145,7 @@ async def test_newline_keepalives_prevent_timeout_while_source_saves(
         await save(stream)
         await stream.send_all(b"+FULLRESYNC " + ID.encode() + b" 100\r\n")
         await save(stream)
-        await stream.send_all(b"$EOF:" + MARK + b"\r\n" + IMAGE + MARK)
+        await stream.send_all(b"$EOF:" + MARK + b"\r\n" + SNAPSHOT + MARK)
         await trio.sleep_forever()
 
     listeners = await nursery.start(partial(trio.serve_tcp, serve, 0, host=HOST))

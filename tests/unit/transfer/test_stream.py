@@ -11,7 +11,7 @@ from pycluster.transfer.translation.stream import KeyRecord, SourceStream, Strea
 ID = "a" * 40
 MARK = b"m" * 40
 # No checksum (zero), one key "k" with the string "v" that expires at 513, in database 0.
-IMAGE = b"REDIS0011\xfe\x00\xfc\x01\x02" + bytes(6) + b"\x00\x01k\x01v\xff" + bytes(8)
+SNAPSHOT = b"REDIS0011\xfe\x00\xfc\x01\x02" + bytes(6) + b"\x00\x01k\x01v\xff" + bytes(8)
 SET = b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$4\r\n\r\n\r\n\r\n"
 PING = b"*1\r\n$4\r\nPING\r\n"
 
@@ -31,7 +31,9 @@ def feed(stream: SourceStream, data: bytes, cuts: list[int] | None = None) -> li
 @given(cuts=st.lists(st.integers(1, 60), max_size=30), marked=st.booleans())
 def test_parsing_is_independent_of_chunk_boundaries(cuts: list[int], marked: bool) -> None:
     stream = SourceStream(start(full=True))
-    framed = b"$EOF:" + MARK + b"\r\n" + IMAGE + MARK if marked else b"$%d\r\n%s" % (len(IMAGE), IMAGE)
+    framed = (
+        b"$EOF:" + MARK + b"\r\n" + SNAPSHOT + MARK if marked else b"$%d\r\n%s" % (len(SNAPSHOT), SNAPSHOT)
+    )
     record, *commands = feed(stream, b"\n\n" + framed + SET + PING, cuts)
     assert isinstance(record, KeyRecord)
     assert (record.db, record.key, record.expiry_ms) == (0, b"k", 513)
@@ -40,7 +42,7 @@ def test_parsing_is_independent_of_chunk_boundaries(cuts: list[int], marked: boo
         StreamCommand([b"SET", b"k", b"\r\n\r\n"], 100 + len(SET)),
         StreamCommand([b"PING"], 100 + len(SET) + len(PING)),
     ]
-    assert (stream.snapshot_done, stream.snapshot_bytes) == (True, len(IMAGE))
+    assert (stream.snapshot_done, stream.snapshot_bytes) == (True, len(SNAPSHOT))
     assert stream.offset == stream.received_offset == 100 + len(SET) + len(PING)
 
 
@@ -63,11 +65,11 @@ def test_encoded_bytes_matches_resp_length(args: list[bytes]) -> None:
         (b"$x\r\n", "invalid snapshot header"),
         (b"x" * 2_000, "invalid snapshot header"),
         (b"$9\r\nREDIS9999", "cannot parse the source's snapshot"),
-        (b"$99\r\n" + IMAGE, "announced length"),
-        (b"$EOF:" + MARK + b"\r\n" + IMAGE + b"n" * 40, "does not end"),
-        (b"$%d\r\n%s" % (len(IMAGE), IMAGE) + b":1\r\n", "expected a command"),
+        (b"$99\r\n" + SNAPSHOT, "announced length"),
+        (b"$EOF:" + MARK + b"\r\n" + SNAPSHOT + b"n" * 40, "does not end"),
+        (b"$%d\r\n%s" % (len(SNAPSHOT), SNAPSHOT) + b":1\r\n", "expected a command"),
         (
-            b"$%d\r\n%s" % (len(IMAGE), IMAGE) + b"nonsense\r\n",
+            b"$%d\r\n%s" % (len(SNAPSHOT), SNAPSHOT) + b"nonsense\r\n",
             "cannot parse the source's replication stream",
         ),
     ],
