@@ -23,13 +23,13 @@ def _kill(identity: ProcessIdentity) -> None:
     assert wait_for_exit([identity], timeout_ms=1_000 * COMMAND_TIMEOUT_S) == []
 
 
-def _nursery_of(supervisor: ProcessIdentity) -> ProcessIdentity:
+def _fork_server_of(supervisor: ProcessIdentity) -> ProcessIdentity:
     """Return the fork server, which is the supervisor's only child."""
     children = Path(f"/proc/{supervisor.pid}/task/{supervisor.pid}/children").read_text()
     (pid,) = map(int, children.split())
-    nursery = ProcessIdentity.of(pid)
-    assert nursery is not None
-    return nursery
+    fork_server = ProcessIdentity.of(pid)
+    assert fork_server is not None
+    return fork_server
 
 
 def _wait_serving(command_line: CommandLine, *killed_pids: int) -> None:
@@ -139,7 +139,7 @@ def test_killed_bus_is_restarted_while_nodes_keep_serving(up: Up, command_line: 
 def test_killed_fork_server_is_replaced_without_affecting_nodes(up: Up, command_line: CommandLine) -> None:
     port = up()
     before = command_line.pids()
-    _kill(_nursery_of(command_line.supervisor))
+    _kill(_fork_server_of(command_line.supervisor))
     assert command_line.pids() == before
     os.kill(before[str(port)], signal.SIGKILL)
     _wait_serving(command_line, before[str(port)])
