@@ -95,17 +95,17 @@ def test_unsubscribed_channel_is_no_longer_delivered(nodes: list[Node]) -> None:
 
 
 def test_shard_channel_messages_reach_subscribers_on_the_replica(nodes: list[Node]) -> None:
-    owner = next(index for index, node in enumerate(nodes[:3]) if _owns(node, "shard"))
+    primary = next(index for index, node in enumerate(nodes[:3]) if _owns(node, "shard"))
     replica = next(
         node
         for node in nodes[3:]
         if node.execute_command("CLUSTER", "MYSHARDID")
-        == nodes[owner].execute_command("CLUSTER", "MYSHARDID")
+        == nodes[primary].execute_command("CLUSTER", "MYSHARDID")
     )
     subscriber = replica.pubsub()
     subscriber.execute_command("SSUBSCRIBE", "shard")
     assert subscriber.parse_response() == [b"ssubscribe", b"shard", 1]
-    nodes[owner].execute_command("SPUBLISH", "shard", "hello")
+    nodes[primary].execute_command("SPUBLISH", "shard", "hello")
     assert subscriber.parse_response() == [b"smessage", b"shard", b"hello"]
     subscriber.close()
 

@@ -99,8 +99,8 @@ def test_clients_survive_a_primary_crash_and_connections_are_never_refused(
         counted, connected = pool.submit(count), pool.submit(connect)
         try:
             for _ in range(2):
-                owner = client.info("server")["process_id"]
-                os.kill(owner, signal.SIGKILL)
+                primary = client.info("server")["process_id"]
+                os.kill(primary, signal.SIGKILL)
                 wait_until(
                     lambda: client.info("replication")["connected_slaves"] == 1, "the replica's reconnect"
                 )
@@ -176,18 +176,18 @@ def test_plain_port_in_use_is_reported_and_nothing_is_created(command_line: Comm
 def test_switchover_replies_to_in_flight_commands(cluster: LocalCluster, client: redis.Redis) -> None:
     port = client.connection_pool.connection_kwargs["port"]
     wait_until(lambda: client.info("replication")["connected_slaves"] == 1, "the replica's connection")
-    owner = client.info("server")["tcp_port"]
+    primary = client.info("server")["tcp_port"]
     with redis.Redis(port=port, retry=Retry(NoBackoff(), 0)) as blocked, ThreadPoolExecutor() as pool:
         popped = pool.submit(blocked.blpop, ["nothing"])
         wait_until(lambda: client.info("clients")["blocked_clients"] == 1, "blocking")
-        restarted = pool.submit(cluster.restart, owner)
+        restarted = pool.submit(cluster.restart, primary)
         # The blocked command returns as if it had timed out, without an error.
         assert popped.result(WAIT_TIMEOUT_S) is None
         for number in range(200):
             client.rpush("list", number)
         restarted.result()
     assert client.lrange("list", 0, -1) == [str(number) for number in range(200)]
-    assert client.info("server")["tcp_port"] != owner
+    assert client.info("server")["tcp_port"] != primary
 
 
 def test_status_shows_the_primary_and_per_database_stats(cluster: LocalCluster, client: redis.Redis) -> None:
@@ -199,12 +199,12 @@ def test_status_shows_the_primary_and_per_database_stats(cluster: LocalCluster, 
         many.execute()
     client.select(0)
     nodes = [node for node in cluster.status().nodes if node.plain_port]
-    owner = next(node for node in nodes if node.role == "primary")
-    assert owner.port == client.info("server")["tcp_port"]
-    found = {each.number: (each.keys_count, each.expires_count) for each in owner.databases}
+    primary = next(node for node in nodes if node.role == "primary")
+    assert primary.port == client.info("server")["tcp_port"]
+    found = {each.number: (each.keys_count, each.expires_count) for each in primary.databases}
     assert (found[0], found[3]) == ((1, 1), (2, 0))
-    assert next(each.commands_per_s for each in owner.databases if each.number == 3) > 1
-    assert [node.databases for node in nodes if node is not owner] == [()]
+    assert next(each.commands_per_s for each in primary.databases if each.number == 3) > 1
+    assert [node.databases for node in nodes if node is not primary] == [()]
 
 
 def test_import_to_a_plain_port_copies_all_databases(

@@ -159,8 +159,8 @@ def test_plain_port_socket_follows_the_primary_after_failover(cluster: LocalClus
         path = f"{socket_path(cluster.directory, plain_port)}:0".encode()
         assert came_by(client, plain_port) == path
         before = client.execute("INFO", "server")
-        owner = next(node for node in cluster.status().nodes if node.plain_port and node.role == "primary")
-        cluster.kill(owner.port)
+        primary = next(node for node in cluster.status().nodes if node.plain_port and node.role == "primary")
+        cluster.kill(primary.port)
         assert client.execute("INFO", "server") != before
         assert came_by(client, plain_port) == path
     cluster.wait_serving()

@@ -72,15 +72,15 @@ def test_blocking_list_queue_processes_every_job_exactly_once(connect: Connect) 
 
 def test_blocked_workers_are_served_in_fifo_order_skipping_disconnected_ones(connect: Connect) -> None:
     client = connect(0)
-    owner = client.get_node_from_key("jobs")
+    primary = client.get_node_from_key("jobs")
 
     def blocked() -> int:
-        return int(client.info("clients", target_nodes=owner)["blocked_clients"])
+        return int(client.info("clients", target_nodes=primary)["blocked_clients"])
 
     waiting: list[Connection] = []
     take, move = ("BLPOP", "jobs", 0), ("BLMOVE", "jobs", "{jobs}:in-hand", "LEFT", "RIGHT", 0)
     for count, command in enumerate((take, take, take, move), start=1):
-        connection = connect(count).get_redis_connection(owner).connection_pool.get_connection()
+        connection = connect(count).get_redis_connection(primary).connection_pool.get_connection()
         connection.send_command(*command)
         wait_until(lambda count=count: blocked() == count, "blocking")  # type: ignore[misc]
         waiting.append(connection)

@@ -15,17 +15,17 @@ SLOT = 8_338
 """The slot of the hash tag `tag`."""
 
 
-def owner_of(hosts: tuple[Host, ...], slot: int) -> tuple[str, int]:
+def primary_address(hosts: tuple[Host, ...], slot: int) -> tuple[str, int]:
     """Return the address of a slot's primary, according to the newest cluster map among `hosts`."""
     cluster_map = max((host.cluster_map for host in hosts), key=lambda cluster_map: cluster_map.version)
     shard = next(each for each in cluster_map.shards if any(slot in slots for slots in each.slots))
-    owner = cluster_map.members_by_id[shard.primary_id]
-    return owner.host, owner.port
+    primary = cluster_map.members_by_id[shard.primary_id]
+    return primary.host, primary.port
 
 
 def primary_of(hosts: tuple[Host, ...], slot: int) -> Any:
     """Return a client for a slot's primary, connected from the machine of the first host."""
-    address, port = owner_of(hosts, slot)
+    address, port = primary_address(hosts, slot)
     return hosts[0].machine.run(lambda: connect(address, port))
 
 
@@ -51,21 +51,24 @@ def test_cross_host_migration_keeps_all_keys_when_the_target_host_is_lost(
         host.join(first)
     wait_for_voters(first, 3)
     wait_for_replicas(first, 2)
-    source, other = owner_of(hosts, SLOT), 0 if owner_of(hosts, 0) != owner_of(hosts, SLOT) else 16_383
-    port = owner_of(hosts, other)[1]
+    source, other = (
+        primary_address(hosts, SLOT),
+        0 if primary_address(hosts, 0) != primary_address(hosts, SLOT) else 16_383,
+    )
+    port = primary_address(hosts, other)[1]
     replica = next(
         node
         for node in map(second.node, range(len(second.line.config.nodes)))
         if node.execute_command("ROLE")[2] == port
     )
     replica.execute_command("CLUSTER", "FAILOVER")
-    wait_until(lambda: owner_of(hosts, other)[0] == second.machine.address, "the switchover")
-    target, node = owner_of(hosts, other), primary_of(hosts, SLOT)
+    wait_until(lambda: primary_address(hosts, other)[0] == second.machine.address, "the switchover")
+    target, node = primary_address(hosts, other), primary_of(hosts, SLOT)
     for number in range(KEYS):
         node.set(f"{{tag}}{number}", "x" * 1_000)
     # This host is not the coordinator, so it forwards the request.
     third.line.succeed("move-slots", str(SLOT), "--to", f"{target[0]}:{target[1]}")
-    assert (owner_of(hosts, SLOT), count(hosts)) == (target, KEYS)
+    assert (primary_address(hosts, SLOT), count(hosts)) == (target, KEYS)
     words = ("move-slots", str(SLOT), "--to", f"{source[0]}:{source[1]}", "--dir", str(third.line.path))
     with subprocess.Popen(
         [*third.machine.command_prefix, *pycluster(), *words], stderr=subprocess.DEVNULL

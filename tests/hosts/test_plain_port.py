@@ -52,7 +52,7 @@ def plain(host: Host) -> Any:
     return connect(host.machine.address, PLAIN_PORT)
 
 
-def owner_of(cluster_hosts: tuple[Host, ...], asked: Host) -> Host:
+def primary_host(cluster_hosts: tuple[Host, ...], asked: Host) -> Host:
     """Return the host that runs the plain port's primary, according to the cluster map of `asked`."""
     cluster_map = asked.cluster_map
     [shard] = [shard for shard in cluster_map.shards if shard.plain_port]
@@ -81,7 +81,9 @@ def test_every_host_serves_the_plain_port_and_survives_losing_the_primary(
     with Writer(lan.machines[3], addresses, ("plain",)).running() as writer:
         writer.wait_for_all()
         with lan.cut_off(lost.machine):
-            wait_until(lambda: owner_of(cluster_hosts, others[0]) in others, "the failover to another host")
+            wait_until(
+                lambda: primary_host(cluster_hosts, others[0]) in others, "the failover to another host"
+            )
             writer.wait_for_all()
             # A client that was relayed through another host is notified that the primary is gone, and
             # retries.

@@ -45,7 +45,7 @@ def test_cluster_accepts_a_host_with_stale_state_and_survives_a_full_power_loss(
     leader.identity.send_signal(signal.SIGKILL)
     wait_until(lambda: "" in [host.set("key", "other") for host in hosts if _is_up(host)], "a new primary")
 
-    leading = next(host for host in hosts if host.host_id == _owner(first))
+    leading = next(host for host in hosts if host.host_id == _primary_host_id(first))
     wait_for_replicas(first, 2)
     for start in range(0, MANY_KEYS, AT_ONCE):
         leading.node().eval(FILL, 1, "{key}", start, start + AT_ONCE - 1)
@@ -103,7 +103,7 @@ def _is_up(host: Host) -> bool:
     return bool(adoption.running_nodes(host.line.directory, host.line.config))
 
 
-def _owner(host: Host) -> str:
+def _primary_host_id(host: Host) -> str:
     (shard,) = host.cluster_map.shards
     return host.cluster_map.members_by_id[shard.primary_id].host_id
 

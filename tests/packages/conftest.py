@@ -31,7 +31,7 @@ def url(server):
     with redis.Redis(port=server.port) as client:
         client.flushall()
     if isinstance(server, PlainPort):
-        server.kill_owner()
+        server.kill_primary()
     return f"redis://127.0.0.1:{server.port}/0"
 
 

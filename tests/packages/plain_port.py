@@ -36,7 +36,7 @@ class PlainPort:
     def __exit__(self, *exc_info):
         self._cluster.stop()
 
-    def kill_owner(self):
+    def kill_primary(self):
         """Kill the primary that serves the port.
 
         Failover and restart back off when nodes crash repeatedly. To reset the backoff, first
@@ -48,9 +48,9 @@ class PlainPort:
                 self._cluster.restart(self._dead)
                 self._cluster.restart(client.info("server")["tcp_port"])
             self._wait_for_replicas(client)
-            owner = client.info("server")
-            os.kill(owner["process_id"], signal.SIGKILL)
-        self._dead = owner["tcp_port"]
+            primary = client.info("server")
+            os.kill(primary["process_id"], signal.SIGKILL)
+        self._dead = primary["tcp_port"]
         self.deaths += 1
 
     def _wait_for_replicas(self, client):

@@ -53,14 +53,14 @@ def has_done(processed, count):
     return len(set(processed)) > count
 
 
-def kill_owners(server, processed, send):
+def kill_primaries(server, processed, send):
     """Kill the primary repeatedly while jobs are being sent and processed."""
     producer = threading.Thread(target=produce, args=(send,), daemon=True)
     producer.start()
     for death in range(DEATHS):
         so_far = death * JOBS // DEATHS
         wait_until(partial(has_done, processed, so_far), "enough jobs to finish before the next kill")
-        server.kill_owner()
+        server.kill_primary()
     producer.join()
 
 
@@ -73,7 +73,7 @@ def test_celery_loses_at_most_one_in_flight_job_per_failover(server, url, client
     app.conf.update(task_acks_late=True, worker_prefetch_multiplier=1, task_ignore_result=True)
     note = app.task(shared=False)(jobs.note)
     with start_worker(app, perform_ping_check=False, pool="threads", concurrency=2, shutdown_timeout=30):
-        kill_owners(server, processed, note.delay)
+        kill_primaries(server, processed, note.delay)
         # Celery pops a job and then records it on the server as unacknowledged. If the connection is lost
         # between the two steps, Celery drops the job.
         wait_until(
@@ -92,7 +92,7 @@ def test_dramatiq_loses_no_job_during_failovers(server, url, client, processed):
         """Count jobs that were delivered to this worker but never received. Another worker will run them."""
         return sum(client.scard(key) for key in client.scan_iter("dramatiq:__acks__*"))
 
-    kill_owners(server, processed, note.send)
+    kill_primaries(server, processed, note.send)
     wait_until(lambda: len(set(processed)) + handed_over() >= JOBS, "the jobs to finish")
     worker.stop()
     broker.close()
@@ -129,7 +129,7 @@ def test_rq_loses_no_job_during_failovers_if_its_worker_is_restarted(server, url
     try:
         with redis.Redis.from_url(url) as connection:
             queue = Queue(connection=connection)
-            kill_owners(
+            kill_primaries(
                 server, processed, lambda number: queue.enqueue(jobs.note, number, job_id=str(number))
             )
         wait_until(lambda: len({*processed} | kept()) == JOBS, "the jobs to finish")

@@ -12,9 +12,9 @@ from simulation.data_scenarios import (
     full_disk,
     host_is_lost_while_link_flaps,
     host_is_restored,
-    late_copy_meets_the_next_owner,
     link_flaps,
-    owner_ends_without_a_copy,
+    new_primary_dies_before_replica_catches_up,
+    primary_restarts_without_in_sync_replica,
     replica_may_not_lead,
     target_dies_after_migration,
 )
@@ -33,7 +33,9 @@ from pycluster.cluster.messages.peers import Ballot
 from pycluster.cluster.replication_position import is_up_to_date
 
 
-def _is_linked(replica: IncarnationReport | None, leader: Incarnation | None, _owner: object) -> bool:
+def _is_linked(
+    replica: IncarnationReport | None, leader: Incarnation | None, _primary_report: object
+) -> bool:
     return is_up_to_date(replica, leader, None)
 
 
@@ -109,13 +111,13 @@ DATA_MUTANTS = (
     Mutant(
         name="primary without an up-to-date replica shuts down without saving",
         patches=((World, "save_files", lambda *_args: None),),
-        shown_by=owner_ends_without_a_copy,
+        shown_by=primary_restarts_without_in_sync_replica,
         seed=1,
     ),
     Mutant(
         name="failover does not wait for a cleanly shut down primary",
         patches=((NodeHealth, "handle_clean_shutdown", lambda *_args: None),),
-        shown_by=owner_ends_without_a_copy,
+        shown_by=primary_restarts_without_in_sync_replica,
         seed=1,
     ),
     Mutant(
@@ -145,7 +147,7 @@ DATA_MUTANTS = (
     Mutant(
         name="connected replica is assumed to have all data of its primary",
         patches=((Process, "began_at", property(lambda _self: 0, lambda *_args: None)),),
-        shown_by=late_copy_meets_the_next_owner,
+        shown_by=new_primary_dies_before_replica_catches_up,
         seed=1,
     ),
     Mutant(

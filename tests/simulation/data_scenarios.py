@@ -11,7 +11,7 @@ from simulation.staging import (
     have_coordinator,
     is_served,
     newest_cluster_map,
-    owner_of,
+    primary_of,
     started,
     wait,
 )
@@ -26,12 +26,12 @@ def link_flaps(seed: int) -> None:
     nothing.
     """
     world = started(seed)
-    owner, replica = _first(world)
+    primary, replica = _first(world)
     replica.flaps_ms = 40.0
     world.pass_time(world.rng.uniform(2_500, 2_900))
-    world.save_files(owner)
-    world.kill(owner.run)
-    _next_owner(world, owner)
+    world.save_files(primary)
+    world.kill(primary.run)
+    _wait_for_new_primary(world, primary)
     replica.flaps_ms = 0.0
     check_healed(world)
 
@@ -39,10 +39,10 @@ def link_flaps(seed: int) -> None:
 def host_is_lost_while_link_flaps(seed: int) -> None:
     """Like `link_flaps`, but the primary's host goes down long after the replica has fallen out of sync."""
     world = started(seed)
-    owner, replica = _first(world)
+    primary, replica = _first(world)
     replica.flaps_ms = 40.0
     world.pass_time(3 * NODE_TIMEOUT_MS)
-    _cut_power(world, [owner.host_id])
+    _cut_power(world, [primary.host_id])
     world.pass_time(4 * NODE_TIMEOUT_MS)
     demand(not replica.leads, "S5: an out-of-sync replica was promoted")
     replica.flaps_ms = 0.0
@@ -58,24 +58,24 @@ def files_lie(seed: int) -> None:
     other.let_go()
     other.log[-5:] = [Removed(frozenset())]
     world.kill(first.run)
-    owner = _next_owner(world, first)
+    primary = _wait_for_new_primary(world, first)
     world.pass_time(2 * NODE_TIMEOUT_MS)
-    demand(owner is replica, "S5: a replica with a diverged history was promoted")
-    world.save_files(owner)
+    demand(primary is replica, "S5: a replica with a diverged history was promoted")
+    world.save_files(primary)
     world.pass_time(2 * NODE_TIMEOUT_MS)
     world.save_files(other)
     _cut_power(world, list(world.hosts))
     world.sync_ms.clear()
     _have_power(world)
     wait(world, lambda: is_served(world), 4 * NODE_TIMEOUT_MS, "power was restored")
-    after = _owner_after(world, owner)
+    after = _current_primary(world, primary)
     demand(
-        after.log[: len(owner.log) // 2] == owner.log[: len(owner.log) // 2],
+        after.log[: len(primary.log) // 2] == primary.log[: len(primary.log) // 2],
         "S5: the node with the oldest data was promoted",
     )
 
 
-def late_copy_meets_the_next_owner(seed: int) -> None:
+def new_primary_dies_before_replica_catches_up(seed: int) -> None:
     """A lagging replica connects to the new primary, which dies before it has sent the missing writes."""
     world = started(seed, replicas=2)
     first, replica, late = _first(world, replica_count=2)
@@ -87,52 +87,54 @@ def late_copy_meets_the_next_owner(seed: int) -> None:
     wait(world, lambda: late.follows == replica.run.run_id, NODE_TIMEOUT_MS / 2, "the primary was killed")
     world.files.pop(replica.run.node_id, None)
     world.kill(replica.run)
-    _next_owner(world, replica)
+    _wait_for_new_primary(world, replica)
     check_healed(world)
 
 
 def deleted_keys_stay_deleted(seed: int) -> None:
     """All keys are deleted while a replica is down, and then the power fails."""
     world = started(seed)
-    owner, replica = _first(world)
+    primary, replica = _first(world)
     world.save_files(replica)
     world.kill(replica.run, restart=False)
     world.pass_time(2 * NODE_TIMEOUT_MS)
     world.is_quiet = True
-    owner.log.append(Removed(frozenset((*SLOTS, None))))
-    world.save_files(owner)
+    primary.log.append(Removed(frozenset((*SLOTS, None))))
+    world.save_files(primary)
     _cut_power(world, list(world.hosts))
     _have_power(world)
     wait(world, lambda: is_served(world), 4 * NODE_TIMEOUT_MS, "power was restored")
-    demand(not contents(_owner_after(world, owner).log, world.slot_of), "S5: deleted keys reappeared")
+    demand(not contents(_current_primary(world, primary).log, world.slot_of), "S5: deleted keys reappeared")
 
 
 def confirmed_on_two_disks(seed: int) -> None:
     """The primary and the replica that acknowledged a write are killed together; both have it on disk."""
     world = started(seed, replicas=2, ack_replicas=1, fsync_always=True)
-    owner, quick, slow = _first(world, replica_count=2)
+    primary, quick, slow = _first(world, replica_count=2)
     slow.is_slow = True
     world.pass_time(600)
-    for process in (owner, quick):
+    for process in (primary, quick):
         world.kill(process.run)
-    _next_owner(world, owner)
+    _wait_for_new_primary(world, primary)
     slow.is_slow = False
     check_healed(world)
 
 
-def owner_ends_without_a_copy(seed: int) -> None:
+def primary_restarts_without_in_sync_replica(seed: int) -> None:
     """`restart` of a primary whose replica has lost its link, or lags slightly and has a full disk."""
     world = started(seed)
-    owner, replica = _first(world)
+    primary, replica = _first(world)
     if seed % 2:
         replica.is_slow = replica.refuses = True
         world.hosts[replica.host_id].tell(replica)
     else:
         replica.flaps_ms = 300.0
     world.pass_time(world.rng.uniform(400, 800))
-    world.end_in_order(owner)
-    after = _next_owner(world, owner)
-    demand(after.log[: len(owner.log)] == owner.log, "S5: writes of a cleanly shut down primary were lost")
+    world.end_in_order(primary)
+    after = _wait_for_new_primary(world, primary)
+    demand(
+        after.log[: len(primary.log)] == primary.log, "S5: writes of a cleanly shut down primary were lost"
+    )
     replica.is_slow = replica.refuses = False
     replica.flaps_ms = 0.0
     check_healed(world)
@@ -162,7 +164,7 @@ def coordinator_restarts_while_a_node_loads(seed: int) -> None:
     first.start()
     wait(world, lambda: is_served(world), 5 * NODE_TIMEOUT_MS, "the coordinator restarted")
     demand(
-        len(owner_of(world, shard_id).log) > len(old[late].log) + 50,
+        len(primary_of(world, shard_id).log) > len(old[late].log) + 50,
         "S5: the most outdated of the three nodes was promoted",
     )
 
@@ -191,7 +193,7 @@ def host_is_restored(seed: int) -> None:
 def target_dies_after_migration(seed: int) -> None:
     """Slots migrate while the target's replica is lagging or has just exited; then the target dies."""
     world = started(seed)
-    source, target = (owner_of(world, shard.shard_id) for shard in world.cluster_map.shards[:2])
+    source, target = (primary_of(world, shard.shard_id) for shard in world.cluster_map.shards[:2])
     replica = _replicas_of(world, target)[0]
     slot = SLOTS[1]
     wait(world, lambda: slot in contents(source.log, world.slot_of), 9_000, "clients started writing")
@@ -219,22 +221,27 @@ def target_dies_after_migration(seed: int) -> None:
     wait(world, has_moved, 9_000, "the migration was requested")
     known = contents(target.log, world.slot_of)[slot]
     world.kill(target.run)
-    after = _next_owner(world, target)
+    after = _wait_for_new_primary(world, target)
     demand(bool(known & contents(after.log, world.slot_of).get(slot, set())), "S4: migrated keys were lost")
 
 
 def full_disk(seed: int) -> None:
     """One replica has a full disk and would reject all writes, so the other one must be promoted."""
     world = started(seed, replicas=2)
-    owner, replica, other = _first(world, replica_count=2)
+    primary, replica, other = _first(world, replica_count=2)
     for process in (replica, other):
         process.refuses = process.run == max(replica.run, other.run) if seed % 2 else process is replica
         world.hosts[process.host_id].tell(process)
-    world.kill(owner.run)
-    assert owner.shard is not None
-    shard_id = owner.shard.shard_id
-    wait(world, lambda: world.owner(shard_id) not in (None, owner), NODE_TIMEOUT_MS, "the primary was killed")
-    demand(not owner_of(world, shard_id).refuses, "L1: the new primary rejects all writes")
+    world.kill(primary.run)
+    assert primary.shard is not None
+    shard_id = primary.shard.shard_id
+    wait(
+        world,
+        lambda: world.primary(shard_id) not in (None, primary),
+        NODE_TIMEOUT_MS,
+        "the primary was killed",
+    )
+    demand(not primary_of(world, shard_id).refuses, "L1: the new primary rejects all writes")
 
 
 def replica_may_not_lead(seed: int) -> None:
@@ -242,44 +249,46 @@ def replica_may_not_lead(seed: int) -> None:
     takes.
     """
     world = started(seed)
-    owner, replica = _first(world)
+    primary, replica = _first(world)
     replica.no_failover = True
     world.hosts[replica.host_id].tell(replica)
     world.pass_time(300)
-    world.save_files(owner)
-    world.kill(owner.run, restart=False)
+    world.save_files(primary)
+    world.kill(primary.run, restart=False)
     world.pass_time(world.rng.uniform(0, 3 * NODE_TIMEOUT_MS))
     demand(not replica.leads, "a replica with cluster-replica-no-failover was promoted")
-    world.restart(owner.run.node_id)
-    after = _next_owner(world, owner)
-    demand(after.run.node_id == owner.run.node_id, "a replica with cluster-replica-no-failover was promoted")
+    world.restart(primary.run.node_id)
+    after = _wait_for_new_primary(world, primary)
+    demand(
+        after.run.node_id == primary.run.node_id, "a replica with cluster-replica-no-failover was promoted"
+    )
     check_healed(world)
 
 
-def _replicas_of(world: World, owner: Process) -> list[Process]:
-    assert owner.shard is not None
-    return [each for each in world.copies_of(owner.shard.shard_id) if each is not owner]
+def _replicas_of(world: World, primary: Process) -> list[Process]:
+    assert primary.shard is not None
+    return [each for each in world.copies_of(primary.shard.shard_id) if each is not primary]
 
 
 def _first(world: World, replica_count: int = 1) -> tuple[Process, ...]:
     """Return the primary of the first shard, followed by `replica_count` of its replicas."""
-    owner = owner_of(world, world.cluster_map.shards[0].shard_id)
-    return owner, *_replicas_of(world, owner)[:replica_count]
+    primary = primary_of(world, world.cluster_map.shards[0].shard_id)
+    return primary, *_replicas_of(world, primary)[:replica_count]
 
 
-def _owner_after(world: World, before: Process) -> Process:
+def _current_primary(world: World, before: Process) -> Process:
     assert before.shard is not None
-    return owner_of(world, before.shard.shard_id)
+    return primary_of(world, before.shard.shard_id)
 
 
-def _next_owner(world: World, before: Process) -> Process:
+def _wait_for_new_primary(world: World, before: Process) -> Process:
     """Wait until another process has replaced `before` and accepted writes; return that process."""
     assert before.shard is not None
     shard_id = before.shard.shard_id
-    is_replaced = lambda: world.owner(shard_id) not in (None, before)  # noqa: E731
+    is_replaced = lambda: world.primary(shard_id) not in (None, before)  # noqa: E731
     wait(world, is_replaced, 8 * NODE_TIMEOUT_MS, "the primary exited")
     world.pass_time(300)
-    return owner_of(world, shard_id)
+    return primary_of(world, shard_id)
 
 
 def _cut_power(world: World, host_ids: list[str]) -> None:

@@ -4,30 +4,30 @@ primary.
 
 from simulation.processes import Process
 from simulation.runs import check_healed
-from simulation.staging import all_replicas_in_sync, demand, owner_of, started, wait
+from simulation.staging import all_replicas_in_sync, demand, primary_of, started, wait
 from simulation.world import NODE_TIMEOUT_MS, World
 
 
 def primary_and_replica_hang(seed: int) -> None:
     """`kill -STOP` of a primary and its replica at nearly the same time; then one of them resumes."""
-    world, shard_id, owner, replica = _shard(seed)
-    owner.is_stopped = True
+    world, shard_id, primary, replica = _shard(seed)
+    primary.is_stopped = True
     world.pass_time(world.rng.uniform(0, NODE_TIMEOUT_MS / 2))
     replica.is_stopped = True
     world.pass_time(2 * NODE_TIMEOUT_MS)
-    demand(owner.is_alive and replica.is_alive, "S5: one of the last nodes with the data was killed")
-    _goes_on(world, shard_id, owner if seed % 2 else replica)
+    demand(primary.is_alive and replica.is_alive, "S5: one of the last nodes with the data was killed")
+    _goes_on(world, shard_id, primary if seed % 2 else replica)
 
 
-def copy_hangs_when_its_owner_dies(seed: int) -> None:
+def primary_dies_while_replica_hangs(seed: int) -> None:
     """The primary dies while its replica hangs. The restarted primary has no current data and must wait."""
-    world, shard_id, owner, replica = _shard(seed)
+    world, shard_id, primary, replica = _shard(seed)
     replica.is_stopped = True
-    world.files.pop(owner.run.node_id, None)
-    world.kill(owner.run)
+    world.files.pop(primary.run.node_id, None)
+    world.kill(primary.run)
     world.pass_time(2 * NODE_TIMEOUT_MS)
     demand(
-        replica.is_alive and world.owner(shard_id) is None, "S5: the last node with the data was abandoned"
+        replica.is_alive and world.primary(shard_id) is None, "S5: the last node with the data was abandoned"
     )
     _goes_on(world, shard_id, replica)
 
@@ -36,12 +36,12 @@ def _shard(seed: int) -> tuple[World, str, Process, Process]:
     world = started(seed, shards=1)
     wait(world, lambda: all_replicas_in_sync(world), NODE_TIMEOUT_MS, "the cluster started")
     shard_id = world.cluster_map.shards[0].shard_id
-    owner = owner_of(world, shard_id)
-    return world, shard_id, owner, next(each for each in world.copies_of(shard_id) if each is not owner)
+    primary = primary_of(world, shard_id)
+    return world, shard_id, primary, next(each for each in world.copies_of(shard_id) if each is not primary)
 
 
 def _goes_on(world: World, shard_id: str, process: Process) -> None:
     process.is_stopped = False
     world.pass_time(NODE_TIMEOUT_MS)
-    demand(world.owner(shard_id) is process, "L1: the node that resumed did not become primary")
+    demand(world.primary(shard_id) is process, "L1: the node that resumed did not become primary")
     check_healed(world)

@@ -54,7 +54,7 @@ class Invariants:
     )
     forward: Forward = attrs.field(default=attrs.Factory(lambda self: Forward(self.world), takes_self=True))
     newest: ClusterMap = attrs.field(init=False)
-    changes_of_owner: int = 0
+    primary_changes: int = 0
     messages: int = 0
     bytes_weighed: int = 0
 
@@ -140,7 +140,7 @@ class Invariants:
         if shard.entry_version > newest:
             self.newest_writer[shard.shard_id] = shard.entry_version
             if process.run.run_id != self.writers.get((shard.shard_id, newest)):
-                self.changes_of_owner += newest > 0
+                self.primary_changes += newest > 0
                 self._check_kept(process, shard.shard_id)
                 self._check_forward(process, shard.shard_id)
                 self.forward.check(process, shard.shard_id)
@@ -184,8 +184,8 @@ class Invariants:
             return
         newest = self.newest_writer.get(shard.shard_id, 0)
         if newest > shard.entry_version and self.writers[shard.shard_id, newest] != process.run.run_id:
-            owner = self.world.process(self.counted[newest].shards_by_id[shard.shard_id].primary)
-            if owner is not None and number not in owner.log:
+            primary = self.world.process(self.counted[newest].shards_by_id[shard.shard_id].primary)
+            if primary is not None and number not in primary.log:
                 raise BrokenRuleError(
                     f"S4: {process.run.run_id[-3:]} acknowledged a write that the new primary lacks"
                 )
@@ -222,16 +222,16 @@ class Invariants:
     def _writes(self, log: Iterable[Entry]) -> set[int]:
         return {number for each in contents(log, self.world.slot_of).values() for number in each}
 
-    def _settle(self, owner: "Process") -> None:
+    def _settle(self, primary: "Process") -> None:
         """Record the log prefix that the primary and all in-sync replicas have."""
-        assert owner.shard is not None
-        replicas = [self.world.process(run) for run in owner.shard.in_sync_set]
+        assert primary.shard is not None
+        replicas = [self.world.process(run) for run in primary.shard.in_sync_set]
         follow = [
-            replica for replica in replicas if replica is not None and replica.follows == owner.run.run_id
+            replica for replica in replicas if replica is not None and replica.follows == primary.run.run_id
         ]
         if replicas and len(follow) == len(replicas):
             count = min(len(replica.log) for replica in follow)
-            self.settled[owner.shard.shard_id] = (owner.log, min(count, len(owner.log)))
+            self.settled[primary.shard.shard_id] = (primary.log, min(count, len(primary.log)))
 
     def _check_forward(self, process: "Process", shard_id: ShardId) -> None:
         """S5: writes that all in-sync replicas had are not lost while a stable node still has them."""

@@ -38,19 +38,19 @@ class Counting:
         """Register a replica that has connected."""
         self._followers[replica.run.run_id] = replica
 
-    def look(self, owner: "Process", now: float) -> bool:
+    def look(self, primary: "Process", now: float) -> bool:
         """Recompute the up-to-date replicas if a check is due; return whether they changed."""
         if now < self._next:
             return False
         self._next = now + LOOK_MS
-        self._past.record(len(owner.log), now_ms=int(now))
+        self._past.record(len(primary.log), now_ms=int(now))
         before, needed = self.runs, self._past.in_sync_offset
         self.runs = tuple(
             run_id
             for run_id, replica in sorted(self._followers.items())
             if replica.is_alive
-            and replica.follows == owner.run.run_id
-            and owner.acked.get(run_id, 0) >= needed
+            and replica.follows == primary.run.run_id
+            and primary.acked.get(run_id, 0) >= needed
             and now - replica.blocked_since < SILENT_MS
         )
         return self.runs != before
@@ -68,28 +68,28 @@ class Forward:
     _writers: dict[ShardId, "Process"] = attrs.field(factory=dict)
     _times: dict[int, float] = attrs.field(factory=dict)
 
-    def handle_write(self, owner: "Process", shard_id: ShardId, number: int) -> None:
+    def handle_write(self, primary: "Process", shard_id: ShardId, number: int) -> None:
         """Record a write that the primary is about to append to its log."""
         now = self._times[number] = self.world.timeline.now
-        self._last[shard_id] = (owner.log, len(owner.log) + 1, now)
-        self._writers[shard_id] = owner
+        self._last[shard_id] = (primary.log, len(primary.log) + 1, now)
+        self._writers[shard_id] = primary
 
-    def check(self, owner: "Process", shard_id: ShardId) -> None:
+    def check(self, primary: "Process", shard_id: ShardId) -> None:
         """Check the log of a new primary at its first write."""
-        log, length, last = self._last.get(shard_id, (owner.log, 0, 0.0))
+        log, length, last = self._last.get(shard_id, (primary.log, 0, 0.0))
         before = self._writers.get(shard_id)
         if before is not None and before.was_unreachable:
             length = min(length, before.confirmed)
         age_ms = max(self.world.rules.node_timeout_ms, MAX_REPLICA_LAG_MS + 3 * LOOK_MS)
         while length > 0 and self._time(log, length) > last - age_ms:
             length -= 1
-        here = _common(owner.log, log, length)
+        here = _common(primary.log, log, length)
         if here == length:
             return
-        for other in self.heard(shard_id, but=owner):
+        for other in self.heard(shard_id, but=primary):
             if _common(other, log, length) > here:
                 raise BrokenRuleError(
-                    f"S5: {owner.run.run_id[-3:]} became primary without old writes that another node has"
+                    f"S5: {primary.run.run_id[-3:]} became primary without old writes that another node has"
                 )
 
     def _time(self, log: list[Entry], length: int) -> float:

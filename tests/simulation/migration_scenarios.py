@@ -6,7 +6,7 @@ from simulation.exports import SLOTS
 from simulation.faults import Faults
 from simulation.processes import Process
 from simulation.runs import check_healed
-from simulation.staging import coordinator_of, cut_off, hand_over, have_coordinator, owner_of, started
+from simulation.staging import coordinator_of, cut_off, hand_over, have_coordinator, primary_of, started
 from simulation.world import World
 
 from pycluster.cluster.map.rebalancing import Transfer
@@ -21,7 +21,7 @@ def migration_meets_promotion(seed: int) -> None:
         world = started(seed)
         first, second = (shard.shard_id for shard in world.cluster_map.shards[:2])
         faults = Faults(world)
-        source, target = owner_of(world, first), owner_of(world, second)
+        source, target = primary_of(world, first), primary_of(world, second)
         _move(world, first, second, SLOTS[1:4])
         _move(world, second, first, SLOTS[-2:])
         world.pass_time(world.rng.uniform(0, 250))

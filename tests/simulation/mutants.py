@@ -11,9 +11,9 @@ from simulation.mutant import Mutant
 from simulation.owner_scenarios import (
     late_acknowledgement,
     lease_before_news,
+    old_primary_hangs_when_partition_heals,
+    old_primary_hangs_while_its_bus_restarts,
     only_lagging_replica_is_reachable,
-    owner_hangs_on_return,
-    owner_hangs_while_its_bus_restarts,
     pause_outlasts_hand_over,
 )
 from simulation.processes import Process
@@ -100,7 +100,7 @@ def _believe_oneself(self: StaleStateCheck, *_args: object) -> None:
     self.may_vote = True
 
 
-def _hear_the_owner_alone(
+def _consider_only_the_primary(
     shard: ShardRecord, members: Iterable[MemberRecord], runs: IncarnationTable, rules: FailoverRules
 ) -> candidates.Candidates:
     return _look_at(shard, [each for each in members if each.node_id == shard.primary_id], runs, rules)
@@ -203,13 +203,13 @@ MUTANTS = (
     Mutant(
         name="host renews its lease before a deposed primary has stepped down",
         patches=((DeposedPrimaries, "has_any", lambda _self, _host: False),),
-        shown_by=owner_hangs_on_return,
+        shown_by=old_primary_hangs_when_partition_heals,
         seed=1,
     ),
     Mutant(
         name="restarted bus renews the lease before running nodes have reported",
         patches=((DeposedPrimaries, "_any_may_be_stale", lambda _self, _host: False),),
-        shown_by=owner_hangs_while_its_bus_restarts,
+        shown_by=old_primary_hangs_while_its_bus_restarts,
         seed=4,
     ),
     Mutant(
@@ -219,7 +219,7 @@ MUTANTS = (
     ),
     Mutant(
         name="restarted primary is promoted from its files despite a live replica",
-        patches=((failover, "collect_candidates", _hear_the_owner_alone),),
+        patches=((failover, "collect_candidates", _consider_only_the_primary),),
         shown_by=attrs.evolve(EVENTUAL, only=("kill_node",)),
     ),
     Mutant(

@@ -12,7 +12,7 @@ from simulation.staging import (
     demand,
     hand_over,
     is_served,
-    owner_of,
+    primary_of,
     replace_owner,
     started,
     wait,
@@ -30,7 +30,7 @@ def plain_port_loses_its_host(seed: int) -> None:
     world = started(seed, replicas=2, ack_replicas=1)
     shard_id = next(shard.shard_id for shard in world.cluster_map.shards if shard.plain_port)
     old = replace_owner(world, shard_id)
-    new = owner_of(world, shard_id)
+    new = primary_of(world, shard_id)
     demand(new.accepts and new.host_id != old.host_id, "L1: no other host accepts clients on the plain port")
 
     def lead_there(hosts: Iterable[SimulatedHost]) -> bool:
@@ -49,20 +49,20 @@ def half_of_the_primaries(seed: int, shards: int = 50) -> None:
     """Valkey issues 2181 and 1018: after many primaries died at once, split votes left shards unavailable."""
     world = started(seed, hosts=5, shards=shards, pace=30.0)
     for shard in world.cluster_map.shards[::2]:
-        world.kill(owner_of(world, shard.shard_id).run)
+        world.kill(primary_of(world, shard.shard_id).run)
     wait(world, lambda: is_served(world), 2 * NODE_TIMEOUT_MS, "half of the primaries died")
     check_healed(world)
 
 
-def old_owner_returns(seed: int) -> None:
+def old_primary_returns(seed: int) -> None:
     """Valkey issue 974: a partitioned primary returned with an equal epoch, which caused a split brain."""
     world = started(seed)
     shard_id = world.cluster_map.shards[0].shard_id
     old = replace_owner(world, shard_id)
-    new = world.owner(shard_id)
+    new = world.primary(shard_id)
     world.network.cuts.clear()
     world.pass_time(3_000)
-    demand(world.owner(shard_id) is new and not old.leads, "S3: the old primary became primary again")
+    demand(world.primary(shard_id) is new and not old.leads, "S3: the old primary became primary again")
 
 
 def stale_news(seed: int) -> None:
@@ -72,9 +72,9 @@ def stale_news(seed: int) -> None:
     world = started(seed)
     old = world.cluster_map.shards[0]
     news = CommittedMap(cluster_map=next(iter(world.hosts.values())).core.cluster_map)  # type: ignore[union-attr]
-    world.kill(owner_of(world, old.shard_id).run)
+    world.kill(primary_of(world, old.shard_id).run)
     world.pass_time(2_000)
-    new = owner_of(world, old.shard_id)
+    new = primary_of(world, old.shard_id)
     for host in world.hosts.values():
         host.receive(world.coordinator().host_id, news)  # type: ignore[union-attr]
     world.pass_time(1_000)
@@ -89,41 +89,43 @@ def last_copy_restarts(seed: int) -> None:
     """Kafka KIP-966, and the Redis manual on primaries without persistence: the empty node became primary."""
     world = started(seed)
     shard_id = world.cluster_map.shards[0].shard_id
-    owner = owner_of(world, shard_id)
-    replica = next(each for each in world.copies_of(shard_id) if each is not owner)
+    primary = primary_of(world, shard_id)
+    replica = next(each for each in world.copies_of(shard_id) if each is not primary)
     world.pass_time(2_000)
     world.save_files(replica)
-    world.files.pop(owner.run.node_id, None)
+    world.files.pop(primary.run.node_id, None)
     known = len(replica.log)
-    for process in (replica, owner):
+    for process in (replica, primary):
         world.kill(process.run)
-    wait(world, lambda: world.owner(shard_id) is not None, 3 * NODE_TIMEOUT_MS, "all nodes of the shard died")
-    demand(len(owner_of(world, shard_id).log) >= known, "S5: the empty node became primary")
+    wait(
+        world, lambda: world.primary(shard_id) is not None, 3 * NODE_TIMEOUT_MS, "all nodes of the shard died"
+    )
+    demand(len(primary_of(world, shard_id).log) >= known, "S5: the empty node became primary")
 
 
-def owner_dies_while_loading(seed: int) -> None:
+def primary_dies_while_loading(seed: int) -> None:
     """All nodes of a shard die, as in a power failure, and the primary crash-loops on its damaged files."""
     world = started(seed)
     shard_id = world.cluster_map.shards[0].shard_id
-    owner = owner_of(world, shard_id)
-    host = world.hosts[owner.host_id]
+    primary = primary_of(world, shard_id)
+    host = world.hosts[primary.host_id]
     host.core = None
     for process in world.copies_of(shard_id):
         world.save_files(process)
-        world.kill(process.run, restart=process is not owner)
+        world.kill(process.run, restart=process is not primary)
     # The primary's exit went unobserved, because its bus was down.
     world.pass_time(10)
     host.start()
     assert host.core is not None
     for number in range(3 * NODE_TIMEOUT_MS // 200):
-        run = Incarnation(node_id=owner.run.node_id, run_id=identifier("d", number))
+        run = Incarnation(node_id=primary.run.node_id, run_id=identifier("d", number))
         host.core.nodes.handle_started(run, 1, unix_ms=0)
         host.act()
         world.pass_time(20)
         host.see_end(run)
         world.pass_time(180)
     demand(
-        world.owner(shard_id) is not None,
+        world.primary(shard_id) is not None,
         "L1: an up-to-date replica keeps waiting for a crash-looping primary",
     )
 
@@ -134,9 +136,9 @@ def late_acknowledgement(seed: int) -> None:
     """
     world = started(seed, replicas=2, ack_replicas=1)
     shard_id = world.cluster_map.shards[0].shard_id
-    owner = owner_of(world, shard_id)
-    replicas = [each for each in world.copies_of(shard_id) if each is not owner]
-    host = world.hosts[owner.host_id]
+    primary = primary_of(world, shard_id)
+    replicas = [each for each in world.copies_of(shard_id) if each is not primary]
+    host = world.hosts[primary.host_id]
     # Its clock is frozen and its bus is down, so its lease never appears to expire.
     host.core, host.clock_offset, host.clock_rate, host.wrong_until = None, host.now_ms, 0.0, float("inf")
     wait(
@@ -148,7 +150,7 @@ def late_acknowledgement(seed: int) -> None:
     late = next(replica for replica in replicas if replica.sealed)
     world.pass_time(1)
     # For a while, one replica does not learn the outcome of the failover.
-    others = [other for other in world.hosts if other not in (owner.host_id, late.host_id)]
+    others = [other for other in world.hosts if other not in (primary.host_id, late.host_id)]
     world.network.cuts |= {(other, late.host_id) for other in others}
     world.pass_time(3 * NODE_TIMEOUT_MS)
     world.network.cuts.clear()
@@ -165,7 +167,7 @@ def slow_observer(seed: int) -> None:
     """HashiCorp's Lifeguard: a slow host accuses healthy ones. L2: no primary changes."""
     world = started(seed, hosts=5, has_witness=True)
     observer = list(world.hosts.values())[-1]
-    owners = {shard.shard_id: world.owner(shard.shard_id) for shard in world.cluster_map.shards}
+    primaries = {shard.shard_id: world.primary(shard.shard_id) for shard in world.cluster_map.shards}
     for what in range(12):
         observer.is_stopped, observer.disk_ms = what % 3 == 0, 400.0 if what % 3 == 1 else 3.0
         if what % 3 == 2:
@@ -174,8 +176,8 @@ def slow_observer(seed: int) -> None:
         world.network.cuts.clear()
         observer.is_stopped = False
         observer.act()
-        now = {shard.shard_id: world.owner(shard.shard_id) for shard in world.cluster_map.shards}
-        demand(now == owners, "L2: a healthy primary was replaced")
+        now = {shard.shard_id: world.primary(shard.shard_id) for shard in world.cluster_map.shards}
+        demand(now == primaries, "L2: a healthy primary was replaced")
 
 
 def full_restart(seed: int) -> None:
@@ -201,18 +203,18 @@ def newest_replica_is_partitioned(seed: int) -> None:
     """
     world = started(seed, hosts=2, node_timeout_ms=400)
     here = coordinator_of(world)
-    owners = {shard.shard_id: owner_of(world, shard.shard_id) for shard in world.cluster_map.shards}
-    shard_id, owner = next(pair for pair in owners.items() if pair[1].host_id == here.host_id)
-    world.save_files(owner)
-    files = world.files[owner.run.node_id]
+    primaries = {shard.shard_id: primary_of(world, shard.shard_id) for shard in world.cluster_map.shards}
+    shard_id, primary = next(pair for pair in primaries.items() if pair[1].host_id == here.host_id)
+    world.save_files(primary)
+    files = world.files[primary.run.node_id]
     world.pass_time(500)
-    cut_off(world, world.hosts[owner.host_id])
+    cut_off(world, world.hosts[primary.host_id])
     world.pass_time(2_000)
-    world.files[owner.run.node_id] = files
-    world.kill(owner.run)
+    world.files[primary.run.node_id] = files
+    world.kill(primary.run)
     wait(
         world,
-        lambda: world.owner(shard_id) is not None,
+        lambda: world.primary(shard_id) is not None,
         3_000,
         "the primary died while its replica was partitioned",
     )
@@ -228,15 +230,15 @@ def pause_outlasts_hand_over(seed: int) -> None:
     """
     world = started(seed)
     shard_id = world.cluster_map.shards[0].shard_id
-    owner = owner_of(world, shard_id)
+    primary = primary_of(world, shard_id)
     hand_over(world, shard_id)
     # A switchover completes within milliseconds.
-    wait(world, lambda: owner.paused > 0, 1_000, "a switchover was requested", step_ms=0.5)
+    wait(world, lambda: primary.paused > 0, 1_000, "a switchover was requested", step_ms=0.5)
     # The primary's bus goes down, but its lease remains valid for a while.
     world.pass_time(2)
-    world.hosts[owner.host_id].core = None
+    world.hosts[primary.host_id].core = None
     world.pass_time(900)
-    world.hosts[owner.host_id].start()
+    world.hosts[primary.host_id].start()
     check_healed(world)
 
 
@@ -248,15 +250,15 @@ def deadly_command(seed: int) -> None:
     shard_id = world.cluster_map.shards[0].shard_id
     killed: list[float] = []
     while world.timeline.now < 20_000:
-        owner = world.owner(shard_id)
-        if owner is not None:
-            world.kill(owner.run)
+        primary = world.primary(shard_id)
+        if primary is not None:
+            world.kill(primary.run)
             killed.append(world.timeline.now)
         world.pass_time(20)
     demand(len(killed) <= 6, f"L1: {len(killed)} processes of a shard died in 17 seconds")
 
 
-def owner_hangs_on_return(seed: int) -> None:
+def old_primary_hangs_when_partition_heals(seed: int) -> None:
     """A partitioned host returns while its old primary hangs, so that node learns late that it was
     replaced.
     """
@@ -271,8 +273,8 @@ def owner_hangs_on_return(seed: int) -> None:
     check_healed(world)
 
 
-def owner_hangs_while_its_bus_restarts(seed: int) -> None:
-    """Like `owner_hangs_on_return`, but the bus restarts and forgets which nodes have yet to step down."""
+def old_primary_hangs_while_its_bus_restarts(seed: int) -> None:
+    """Like `old_primary_hangs_when_partition_heals`, but the bus restarts and forgets which nodes have yet to step down."""
     world = started(seed)
     shard_id = world.cluster_map.shards[0].shard_id
     old = replace_owner(world, shard_id)
@@ -309,13 +311,13 @@ def only_lagging_replica_is_reachable(seed: int) -> None:
     """
     world = started(seed, replicas=2, ack_replicas=1)
     shard_id = world.cluster_map.shards[0].shard_id
-    owner = owner_of(world, shard_id)
-    slow, quick = (each for each in world.copies_of(shard_id) if each is not owner)
+    primary = primary_of(world, shard_id)
+    slow, quick = (each for each in world.copies_of(shard_id) if each is not primary)
     slow.is_slow = True
     world.pass_time(500)
-    world.network.cuts |= {(owner.host_id, quick.host_id), (quick.host_id, owner.host_id)}
+    world.network.cuts |= {(primary.host_id, quick.host_id), (quick.host_id, primary.host_id)}
     world.pass_time(2 * NODE_TIMEOUT_MS)
-    world.kill(owner.run)
+    world.kill(primary.run)
     world.pass_time(2 * NODE_TIMEOUT_MS)
     world.network.cuts.clear()
     check_healed(world)

@@ -182,11 +182,11 @@ class Process:
         """Whether the shard's entry names this exact incarnation as primary."""
         return shard.primary == self.run
 
-    def may_follow(self, owner: "Process") -> bool:
-        """Whether it may replicate from `owner`. Both must have an entry for the shard, and its own must name
-        `owner`.
+    def may_follow(self, primary: "Process") -> bool:
+        """Whether it may replicate from `primary`. Both must have an entry for the shard, and its own must name
+        `primary`.
         """
-        return self.shard is not None and owner.shard is not None and owner.run == self.shard.primary
+        return self.shard is not None and primary.shard is not None and primary.run == self.shard.primary
 
     def handle_directive(self, directive: NodeDirective | ExportDirective) -> None:
         """Carry out a directive from the coordinator."""

@@ -99,7 +99,7 @@ class Run:
         world = self.world
         seconds, hosts = world.timeline.now / 1_000, len(world.hosts)
         return (
-            f"{seconds:.0f} s of virtual time, {world.invariants.changes_of_owner} primary changes, "
+            f"{seconds:.0f} s of virtual time, {world.invariants.primary_changes} primary changes, "
             f"{world.network.messages / hosts / seconds:.1f} messages and "
             f"{world.invariants.bytes_sent / hosts / seconds:.0f} bytes per second per host"
         )
@@ -164,10 +164,10 @@ def check_healed(world: World) -> None:
 def _missing(world: World) -> str:
     """Describe why the cluster has not recovered yet, or return an empty string if it has."""
     for shard in world.cluster_map.shards:
-        owner = world.owner(shard.shard_id)
-        if owner is not None and owner.accepts != bool(shard.plain_port):
+        primary = world.primary(shard.shard_id)
+        if primary is not None and primary.accepts != bool(shard.plain_port):
             return f"no node accepts clients on plain port {shard.plain_port}"
-        if owner is None:
+        if primary is None:
             waits = [host.core.waits for host in world.hosts.values() if host.core and host.leads]
             return f"shard {shard.shard_id[-3:]} is not served: {waits}"
     if paused := {slot for process in world.living() if process.leads for slot in process.paused_slots}:

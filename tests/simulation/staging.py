@@ -24,7 +24,7 @@ def started(seed: int, **options: object) -> World:
 
 def is_served(world: World) -> bool:
     """Whether every shard has a primary that accepts writes."""
-    return all(world.owner(shard.shard_id) is not None for shard in world.cluster_map.shards)
+    return all(world.primary(shard.shard_id) is not None for shard in world.cluster_map.shards)
 
 
 def all_replicas_in_sync(world: World) -> bool:
@@ -65,22 +65,22 @@ def hand_over(world: World, shard_id: str) -> None:
 
 def replace_owner(world: World, shard_id: str) -> Process:
     """Partition the host of a shard's primary and wait for the failover; return the old primary."""
-    old = owner_of(world, shard_id)
+    old = primary_of(world, shard_id)
     cut_off(world, world.hosts[old.host_id])
     wait(
         world,
-        lambda: world.owner(shard_id) not in (None, old),
+        lambda: world.primary(shard_id) not in (None, old),
         3 * NODE_TIMEOUT_MS,
         "the primary was partitioned",
     )
     return old
 
 
-def owner_of(world: World, shard_id: str) -> Process:
+def primary_of(world: World, shard_id: str) -> Process:
     """Return a shard's primary, which must exist."""
-    owner = world.owner(shard_id)
-    assert owner is not None
-    return owner
+    primary = world.primary(shard_id)
+    assert primary is not None
+    return primary
 
 
 def cut_off(world: World, host: SimulatedHost) -> None:

@@ -36,54 +36,54 @@ class Streams:
 
     def _follow(self, process: Process) -> None:
         """Copy a random part of the primary's log that the replica lacks."""
-        owner = self._owner(process)
-        if owner is None:
+        primary = self._reachable_primary(process)
+        if primary is None:
             if process.follows is not None:
                 process.let_go()
                 self._tell(process)
             return
-        if (process.host_id, owner.host_id) in self._world.network.blocked:
+        if (process.host_id, primary.host_id) in self._world.network.blocked:
             # The link, if there is one, still appears to be up.
             process.blocked_since = min(process.blocked_since, self._world.timeline.now)
             return
         process.blocked_since = float("inf")
         is_off = process.flaps_ms > 0 and (self._world.timeline.now // process.flaps_ms) % 2 > 0
-        if process.follows != owner.run.run_id:
-            if is_off or not process.may_follow(owner) or not self._has_synced(process, owner):
+        if process.follows != primary.run.run_id:
+            if is_off or not process.may_follow(primary) or not self._has_synced(process, primary):
                 return
-            process.follows, process.history = owner.run.run_id, owner.history
+            process.follows, process.history = primary.run.run_id, primary.history
             process.is_foreign = False
             process.has_taken_part = True
-            owner.counting.handle_follower(process)
+            primary.counting.handle_follower(process)
             self._tell(process)
         elif is_off:
             # The primary closes the link again, because the pending data exceeds its output buffer limit.
             process.let_go()
             self._tell(process)
             return
-        behind = len(owner.log) - len(process.log)
+        behind = len(primary.log) - len(process.log)
         if behind > 0 and not process.is_slow and not process.flaps_ms:
-            process.log += owner.log[len(process.log) :][: self._world.rng.randrange(behind + 1)]
-        if len(process.log) >= owner.began_at:
-            process.version = max(process.version, owner.version)
-        if owner.acked.get(process.run.run_id) != len(process.log):
-            acknowledge = partial(owner.hear_acknowledgement, process.run.run_id, len(process.log))
+            process.log += primary.log[len(process.log) :][: self._world.rng.randrange(behind + 1)]
+        if len(process.log) >= primary.began_at:
+            process.version = max(process.version, primary.version)
+        if primary.acked.get(process.run.run_id) != len(process.log):
+            acknowledge = partial(primary.hear_acknowledgement, process.run.run_id, len(process.log))
             self._world.timeline.after(self._world.rng.random() * 2, acknowledge)
 
-    def _has_synced(self, process: Process, owner: Process) -> bool:
+    def _has_synced(self, process: Process, primary: Process) -> bool:
         """Whether the replica can continue from the primary's stream. Without a common history, it needs a
         full sync first.
         """
-        if process.history and owner.log[: len(process.log)] == process.log:
+        if process.history and primary.log[: len(process.log)] == process.log:
             return True
         now, (run_id, until) = self._world.timeline.now, process.sync
-        if run_id != owner.run.run_id:
+        if run_id != primary.run.run_id:
             sync_ms = self._world.sync_ms.get(process.run.node_id, 0.0) + self._world.rng.random() * SYNC_MS
-            process.sync = (owner.run.run_id, now + sync_ms)
+            process.sync = (primary.run.run_id, now + sync_ms)
             return False
         if now < until:
             return False
-        process.log, process.version, process.sync = list(owner.log), owner.version, ("", 0.0)
+        process.log, process.version, process.sync = list(primary.log), primary.version, ("", 0.0)
         return True
 
     def drain(self, process: Process) -> None:
@@ -91,10 +91,10 @@ class Streams:
         host.
         """
         shard = process.shard
-        owner = None if shard is None else self._world.process(shard.primary)
-        is_linked = owner is not None and process.follows == owner.run.run_id and not process.flaps_ms
-        if owner is not None and is_linked and owner.host_id == process.host_id:
-            process.log += owner.log[len(process.log) :]
+        primary = None if shard is None else self._world.process(shard.primary)
+        is_linked = primary is not None and process.follows == primary.run.run_id and not process.flaps_ms
+        if primary is not None and is_linked and primary.host_id == process.host_id:
+            process.log += primary.log[len(process.log) :]
 
     def probe(self, process: Process, number: int) -> None:
         """Have a node try to connect to the other nodes of its shard, unless it is probing already."""
@@ -109,8 +109,8 @@ class Streams:
             if world.network.connects(process.host_id, each.host_id)
         }
 
-        if (owner := world.process(process.shard.primary)) is not None:
-            owner.was_unreachable |= owner.run.node_id in peers - reachable
+        if (primary := world.process(process.shard.primary)) is not None:
+            primary.was_unreachable |= primary.run.node_id in peers - reachable
 
         def report() -> None:
             process.is_probing = False
@@ -125,16 +125,16 @@ class Streams:
         process.is_probing = True
         world.timeline.after(1 if reachable == peers else PROBE_TIMEOUT_MS, report)
 
-    def _owner(self, process: Process) -> Process | None:
+    def _reachable_primary(self, process: Process) -> Process | None:
         """Return the replica's primary if it is running and reachable in both directions."""
-        owner = None if process.shard is None else self._world.process(process.shard.primary)
-        if owner is None or not owner.is_running or not owner.leads:
+        primary = None if process.shard is None else self._world.process(process.shard.primary)
+        if primary is None or not primary.is_running or not primary.leads:
             return None
         network = self._world.network
-        is_linked = network.reaches(owner.host_id, process.host_id) and network.reaches(
-            process.host_id, owner.host_id
+        is_linked = network.reaches(primary.host_id, process.host_id) and network.reaches(
+            process.host_id, primary.host_id
         )
-        return owner if is_linked else None
+        return primary if is_linked else None
 
     def _tell(self, process: Process) -> None:
         host = self._world.hosts[process.host_id]

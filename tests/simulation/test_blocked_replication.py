@@ -10,7 +10,7 @@ import pytest
 from simulation.invariants import BrokenRuleError
 from simulation.processes import Process
 from simulation.runs import Plan, run_plan
-from simulation.staging import coordinator_of, hand_over, newest_cluster_map, owner_of, started, wait
+from simulation.staging import coordinator_of, hand_over, newest_cluster_map, primary_of, started, wait
 from simulation.world import World
 
 from pycluster.cluster.controller import partition_failover
@@ -30,7 +30,7 @@ def shard(world: World) -> ShardRecord:
 
 
 def primary(world: World) -> Process:
-    return owner_of(world, shard(world).shard_id)
+    return primary_of(world, shard(world).shard_id)
 
 
 def block(world: World, host_id, *, both_ways=False):
@@ -42,7 +42,7 @@ def block(world: World, host_id, *, both_ways=False):
 def wait_for_failover(world: World, old, most_ms=FAILOVER_MS):
     wait(
         world,
-        lambda: world.owner(shard(world).shard_id) not in (None, old),
+        lambda: world.primary(shard(world).shard_id) not in (None, old),
         most_ms,
         "replication was blocked",
     )

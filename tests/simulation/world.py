@@ -278,7 +278,7 @@ class World:
             and not each.is_foreign
         ]
 
-    def owner(self, shard_id: ShardId) -> Process | None:
+    def primary(self, shard_id: ShardId) -> Process | None:
         """Return the process that accepts writes to a shard, if any."""
         return next((each for each in self.copies_of(shard_id) if each.may_write), None)
 

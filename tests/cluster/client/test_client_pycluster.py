@@ -62,11 +62,13 @@ def test_failover_fails_no_read_and_executes_no_write_twice(
 ) -> None:
     async def scenario(client: Any) -> None:
         await client.delete(tag)
-        (owner,) = {row[2][1] for row in await client.execute("CLUSTER", "SLOTS") if row[0] <= slot <= row[1]}
+        (primary_port,) = {
+            row[2][1] for row in await client.execute("CLUSTER", "SLOTS") if row[0] <= slot <= row[1]
+        }
         confirmed = unsure = 0
         for number in range(600):
             if number == 200:
-                replicated_cluster.kill(str(owner))
+                replicated_cluster.kill(str(primary_port))
             assert await client.set(f"{{{tag}}}:value", number) is True
             assert await client.get(f"{{{tag}}}:value") is not None
             try:

@@ -40,13 +40,13 @@ def test_wait_is_sent_to_the_node_that_received_the_write(shell: str) -> None:
     async def scenario(client: Any) -> None:
         with pytest.raises(UsageError, match="specify the node"):
             await client.execute("wait", 1, 100)
-        assert await client.execute("WAIT", 1, 100, node=await owner(client, "foo")) == 2
+        assert await client.execute("WAIT", 1, 100, node=await primary_of(client, "foo")) == 2
         async with client.pipeline() as pipe:
             pipe.set("foo", "v")
             pipe.queue("WAIT", 1, 100)
             assert await pipe.execute() == [True, 2]
 
-    async def owner(client: Any, key: str) -> Any:
+    async def primary_of(client: Any, key: str) -> Any:
         found = client.primary_of(key)
         return await found if inspect.isawaitable(found) else found
 

@@ -24,8 +24,10 @@ def test_failover_waits_for_replicas_according_to_the_settings_of_the_primary_ho
 ):
     cluster_map = planned_cluster_map(3, 2)
     (shard,) = cluster_map.shards
-    owner_run = run_of(0).run_id
-    shard = attrs.evolve(shard, primary_run_id=owner_run, is_new=False, in_sync_set=(run_of(1), run_of(2)))
+    primary_run_id = run_of(0).run_id
+    shard = attrs.evolve(
+        shard, primary_run_id=primary_run_id, is_new=False, in_sync_set=(run_of(1), run_of(2))
+    )
     controller = Controller(EVENTUAL)
     controller.handle_cluster_map(attrs.evolve(cluster_map, shards=(shard,)))
     data = {1: ReplicationState(fence_version=shard.entry_version, offset=5), 2: None}

@@ -32,7 +32,7 @@ def replica(**data: object) -> IncarnationReport:
     return IncarnationReport(incarnation=run_of(1), is_connected=True, data=ReplicationState(**data))  # type: ignore[arg-type]
 
 
-def owner(counting: tuple[str, ...] | None) -> IncarnationReport:
+def primary(counting: tuple[str, ...] | None) -> IncarnationReport:
     return IncarnationReport(
         incarnation=run_of(0), is_connected=True, data=ReplicationState(up_to_date_replicas=counting)
     )
@@ -40,7 +40,7 @@ def owner(counting: tuple[str, ...] | None) -> IncarnationReport:
 
 @pytest.mark.parametrize(
     ("primary_report", "expected"),
-    [(owner((run_id(1),)), True), (owner(()), False), (owner(None), True), (None, True)],
+    [(primary((run_id(1),)), True), (primary(()), False), (primary(None), True), (None, True)],
     ids=["listed by primary", "not listed by primary", "earlier release", "away"],
 )
 def test_replica_is_up_to_date_if_it_replicates_from_the_primary_without_lag(
@@ -53,6 +53,6 @@ def test_replica_is_up_to_date_if_it_replicates_from_the_primary_without_lag(
 
 def test_replica_is_not_up_to_date_without_a_primary_or_when_disconnected() -> None:
     following = replica(upstream_run_id=run_id(0))
-    assert not is_up_to_date(following, None, owner(None))
-    assert not is_up_to_date(attrs.evolve(following, is_connected=False), run_of(0), owner(None))
-    assert not is_up_to_date(None, run_of(0), owner(None))
+    assert not is_up_to_date(following, None, primary(None))
+    assert not is_up_to_date(attrs.evolve(following, is_connected=False), run_of(0), primary(None))
+    assert not is_up_to_date(None, run_of(0), primary(None))

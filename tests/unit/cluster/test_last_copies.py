@@ -7,7 +7,7 @@ from unit.cluster.plans import node_id, run_of
 from pycluster.cluster.controller.hung_nodes import PRIMARY_SPARE_TIMEOUTS, REPLICA_SPARE_TIMEOUTS
 
 LOOK_MS = 200
-OWNER, REPLICA = 0, 3
+PRIMARY, REPLICA = 0, 3
 
 
 @pytest.fixture(params=[0, 1], ids=["eventual", "acknowledged"])
@@ -20,7 +20,7 @@ def serving(world: OneHost) -> OneHost:
     if not world.shard().in_sync_set:
         # In acknowledged mode, the primary must confirm the in-sync set first.
         world.pass_time(TIMEOUT_MS)
-        world.confirm(OWNER)
+        world.confirm(PRIMARY)
     assert world.shard().in_sync_set == (run_of(REPLICA),)
     hang(world, for_ms=LOOK_MS)
     return world
@@ -37,7 +37,7 @@ def hang(world: OneHost, *indexes: int, for_ms: int = 2 * TIMEOUT_MS) -> None:
 
 def test_shard_whose_nodes_all_hang_waits_and_resumes_unchanged(world: OneHost) -> None:
     before = world.shard()
-    hang(world, OWNER, REPLICA)
+    hang(world, PRIMARY, REPLICA)
     assert list(world.host.waits.values()) == [
         "node-0 or node-3, which are not responding and may hold the only current data; "
         "to recover now and risk losing recent writes, use `kill -9` or `restart --force`"
@@ -46,44 +46,44 @@ def test_shard_whose_nodes_all_hang_waits_and_resumes_unchanged(world: OneHost) 
     assert (world.ended, world.host.waits, world.shard()) == ([], {}, before)
 
 
-@pytest.mark.parametrize("still_hung", [OWNER, REPLICA])
+@pytest.mark.parametrize("still_hung", [PRIMARY, REPLICA])
 def test_hung_node_is_killed_as_soon_as_the_other_one_resumes(world: OneHost, still_hung: int) -> None:
-    hang(world, OWNER, REPLICA)
+    hang(world, PRIMARY, REPLICA)
     hang(world, still_hung, for_ms=LOOK_MS)
     assert world.ended == [run_of(still_hung)]
 
 
 def test_primary_is_killed_first_even_if_the_replica_has_hung_longer(world: OneHost) -> None:
     hang(world, REPLICA, for_ms=TIMEOUT_MS - LOOK_MS)
-    hang(world, OWNER, REPLICA, for_ms=PRIMARY_SPARE_TIMEOUTS * TIMEOUT_MS - LOOK_MS)
+    hang(world, PRIMARY, REPLICA, for_ms=PRIMARY_SPARE_TIMEOUTS * TIMEOUT_MS - LOOK_MS)
     assert world.ended == []
-    hang(world, OWNER, REPLICA, for_ms=LOOK_MS)
-    assert world.ended == [run_of(OWNER)]
-    world.end(OWNER)
+    hang(world, PRIMARY, REPLICA, for_ms=LOOK_MS)
+    assert world.ended == [run_of(PRIMARY)]
+    world.end(PRIMARY)
     hang(world, REPLICA)
-    assert set(world.ended) == {run_of(OWNER), run_of(REPLICA)}
+    assert set(world.ended) == {run_of(PRIMARY), run_of(REPLICA)}
 
 
 def test_hung_primary_is_still_spared_after_its_replica_is_killed(world: OneHost) -> None:
-    hang(world, OWNER, REPLICA)
+    hang(world, PRIMARY, REPLICA)
     world.end(REPLICA)
     world.start(REPLICA, 2)
-    hang(world, OWNER)
+    hang(world, PRIMARY)
     assert world.ended == []
 
 
 def test_hung_primary_is_still_spared_if_a_lagging_replica_resumes() -> None:
     world = serving(OneHost())
-    world.say(OWNER, up_to_date_replicas=())
-    hang(world, OWNER, REPLICA)
-    hang(world, OWNER)
+    world.say(PRIMARY, up_to_date_replicas=())
+    hang(world, PRIMARY, REPLICA)
+    hang(world, PRIMARY)
     assert world.ended == []
 
 
 def test_restarted_primary_waits_for_a_hung_replica(world: OneHost) -> None:
     version = world.shard().entry_version
-    world.end(OWNER)
-    world.start(OWNER, 2)
+    world.end(PRIMARY)
+    world.start(PRIMARY, 2)
     hang(world, REPLICA)
     assert world.ended == []
     assert world.host.waits[world.shard().shard_id].startswith("node-3, which is not responding")
@@ -93,8 +93,8 @@ def test_restarted_primary_waits_for_a_hung_replica(world: OneHost) -> None:
 
 
 def test_files_of_a_killed_hung_replica_are_considered_in_the_failover(world: OneHost) -> None:
-    world.end(OWNER)
-    world.start(OWNER, 2, replication_id="first", offset=1)
+    world.end(PRIMARY)
+    world.start(PRIMARY, 2, replication_id="first", offset=1)
     hang(world, REPLICA, for_ms=REPLICA_SPARE_TIMEOUTS * TIMEOUT_MS)
     assert world.ended == [run_of(REPLICA)]
     world.end(REPLICA)
@@ -104,11 +104,11 @@ def test_files_of_a_killed_hung_replica_are_considered_in_the_failover(world: On
 
 def test_hung_primary_without_a_replica_is_killed_after_the_node_timeout(world: OneHost) -> None:
     world.end(REPLICA)
-    hang(world, OWNER, for_ms=TIMEOUT_MS)
-    assert world.ended == [run_of(OWNER)]
+    hang(world, PRIMARY, for_ms=TIMEOUT_MS)
+    assert world.ended == [run_of(PRIMARY)]
 
 
 def test_no_hung_node_is_spared_with_fsync_always() -> None:
     world = serving(OneHost(fsync_always=True))
-    hang(world, OWNER, REPLICA, for_ms=TIMEOUT_MS)
-    assert world.ended == [run_of(OWNER), run_of(REPLICA)]
+    hang(world, PRIMARY, REPLICA, for_ms=TIMEOUT_MS)
+    assert world.ended == [run_of(PRIMARY), run_of(REPLICA)]

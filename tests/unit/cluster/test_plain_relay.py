@@ -26,13 +26,13 @@ class Cluster:
             trio.Event(),
         )
 
-    def set_owner(self, host_id: str, waits_for: str = "") -> None:
+    def set_primary(self, host_id: str, waits_for: str = "") -> None:
         """Place the primary on the host `host_id`."""
-        other, owner = self.view.nodes
-        owner = attrs.evolve(
-            owner, host="127.0.0.1", slots=(), plain_port=6379, run_id=RUN, waits_for=waits_for
+        other, primary = self.view.nodes
+        primary = attrs.evolve(
+            primary, host="127.0.0.1", slots=(), plain_port=6379, run_id=RUN, waits_for=waits_for
         )
-        self.view = attrs.evolve(self.view, nodes=(other, owner))
+        self.view = attrs.evolve(self.view, nodes=(other, primary))
         hosts = tuple(HostRecord(host_id=each) for each in (HOST_ID, ELSEWHERE))
         members = (self.cluster_map.members[0], attrs.evolve(self.cluster_map.members[1], host_id=host_id))
         self.cluster_map = attrs.evolve(self.cluster_map, hosts=hosts, members=members)
@@ -48,7 +48,7 @@ async def test_relay_receives_a_new_route_as_soon_as_the_primary_changes(
     tmp_path: Path, nursery: trio.Nursery
 ) -> None:
     cluster = Cluster()
-    cluster.set_owner(HOST_ID)
+    cluster.set_primary(HOST_ID)
     guide = RelayRouteSender(
         tmp_path,
         "secret",
@@ -65,7 +65,7 @@ async def test_relay_receives_a_new_route_as_soon_as_the_primary_changes(
             (HOST_ID, "a new primary", "none"),
             (ELSEWHERE, "", f"away 127.0.0.1 7001 {TOKEN}"),
         ):
-            cluster.set_owner(host_id, waits_for)
+            cluster.set_primary(host_id, waits_for)
             # Skip periodic repeats of the previous route.
             while await relay.recv(1024) != f"6379 {expected}\n11211 {expected} memcached\n".encode():
                 pass

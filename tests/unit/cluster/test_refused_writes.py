@@ -23,17 +23,17 @@ def served_shard() -> ClusterMap:
 
 def look(controller: Controller, number: int, *, now_ms: int, primary: str, replica: str, **more) -> bool:
     """Report these write errors for both nodes; return whether the primary is told to pause."""
-    (owner, replica_incarnation) = run_of(0), run_of(1)
+    (primary_incarnation, replica_incarnation) = run_of(0), run_of(1)
     runs = (
         IncarnationReport(
-            incarnation=owner,
+            incarnation=primary_incarnation,
             is_connected=True,
             data=ReplicationState(up_to_date_replicas=(replica_incarnation.run_id,), write_error=primary),
         ),
         IncarnationReport(
             incarnation=replica_incarnation,
             is_connected=True,
-            data=ReplicationState(upstream_run_id=owner.run_id, write_error=replica, **more),
+            data=ReplicationState(upstream_run_id=primary_incarnation.run_id, write_error=replica, **more),
         ),
     )
     controller.handle_report(

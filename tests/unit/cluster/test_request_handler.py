@@ -56,7 +56,7 @@ async def ask(frames: FrameStream, request: Request) -> str:
     return ended.problem
 
 
-async def owners(spec: BusSpec) -> list[FrameStream]:
+async def connect_primaries(spec: BusSpec) -> list[FrameStream]:
     """Connect all nodes and wait until each is the primary of its shard."""
     nodes = [(await join(spec, index))[0] for index in range(3)]
     for frames in nodes:
@@ -106,7 +106,7 @@ async def test_commit_timeout_error_names_the_full_disk(
 
 
 async def test_migration_request_reports_progress_and_can_be_cancelled(spec: BusSpec) -> None:
-    source, *_others = await owners(spec)
+    source, *_others = await connect_primaries(spec)
     asking = await connect(spec)
     await asking.send(encode(TRANSFER))
     wanted = await next_of(source, ExportDirective)
@@ -119,7 +119,7 @@ async def test_migration_request_reports_progress_and_can_be_cancelled(spec: Bus
 
 
 async def test_migration_is_cancelled_when_the_requester_disconnects(spec: BusSpec) -> None:
-    source, *_others = await owners(spec)
+    source, *_others = await connect_primaries(spec)
     async with await connect(spec) as asking:
         await asking.send(encode(TRANSFER))
         await next_of(source, ExportDirective)
@@ -130,7 +130,7 @@ async def test_migration_is_cancelled_when_the_requester_disconnects(spec: BusSp
 
 
 async def test_duplicate_request_id_closes_the_connection(spec: BusSpec) -> None:
-    _nodes = await owners(spec)
+    _nodes = await connect_primaries(spec)
     asking = await connect(spec)
     with trio.fail_after(WAIT_TIMEOUT_S):
         for _ in range(2):

@@ -62,14 +62,14 @@ def test_lagging_replica_is_promoted_if_the_restarted_primary_has_less_data() ->
 
 
 def test_replica_offsets_are_awaited_even_after_a_backoff_longer_than_the_node_timeout() -> None:
-    world, owner, replica = served(), (0, 1), (1, 1)
+    world, primary, replica = served(), (0, 1), (1, 1)
     for deaths in range(4):
         # The primary dies soon enough after its promotion to trigger the backoff, and restarts empty.
-        world.end(*owner, offset=200, counted=180)
-        back = (owner[0], owner[1] + 1)
+        world.end(*primary, offset=200, counted=180)
+        back = (primary[0], primary[1] + 1)
         world.start(*back, replication_id=f"new {deaths}")
         world.pass_time(1_000 << deaths >> 1)
-        assert world.shard().primary == run_of(*owner)
+        assert world.shard().primary == run_of(*primary)
         seal(
             world,
             replica[0],
@@ -88,7 +88,7 @@ def test_replica_offsets_are_awaited_even_after_a_backoff_longer_than_the_node_t
             offset=150,
             keys_count=1,
         )
-        owner, replica = replica, back
+        primary, replica = replica, back
 
 
 def test_lagging_replica_is_promoted_if_the_primary_does_not_return_in_time() -> None:

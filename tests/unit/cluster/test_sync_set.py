@@ -19,12 +19,12 @@ FAR = "f" * 40
 def spread(*in_sync_set: Incarnation) -> ClusterMap:
     """Return a map with node 0 (the primary) and node 1 on one host, and node 2 on another."""
     cluster_map = planned_cluster_map(3, 2)
-    owner, beside, far = cluster_map.members
+    primary, beside, far = cluster_map.members
     (shard,) = cluster_map.shards
     return attrs.evolve(
         cluster_map,
         hosts=(*cluster_map.hosts, HostRecord(host_id=FAR)),
-        members=(owner, beside, attrs.evolve(far, host_id=FAR)),
+        members=(primary, beside, attrs.evolve(far, host_id=FAR)),
         shards=(attrs.evolve(shard, primary_run_id=run_id(0), in_sync_set=in_sync_set, is_new=False),),
     )
 

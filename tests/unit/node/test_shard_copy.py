@@ -19,7 +19,7 @@ from pycluster.node.replication.shard_state import NO_FAILOVER, ShardState
 from pycluster.runtime import clock
 
 HERE, THERE = "5" * 40, "6" * 40
-OWNER, FOLLOWER = "f" * 40, "a" * 40
+PRIMARY_RUN_ID, FOLLOWER = "f" * 40, "a" * 40
 
 
 class CopyingEngine:
@@ -98,11 +98,11 @@ class Node:
 
     def belong(self, shard_id: str, *, leads: bool = False) -> None:
         """Assign the node to a shard. Its link to the previous primary is already down at that point."""
-        self.copy.handle_entry(1, OWNER, ())
+        self.copy.handle_entry(1, PRIMARY_RUN_ID, ())
         self.engine.link, self.link.linked_run_id = "down", None
         self.copy.handle_role(shard_id, is_primary=leads)
 
-    def sync(self, run: str = OWNER) -> None:
+    def sync(self, run: str = PRIMARY_RUN_ID) -> None:
         """Complete a sync with the primary."""
         self.engine.link, self.link.linked_run_id = "up", run
         self.copy.handle_change()
@@ -112,11 +112,11 @@ def test_data_of_a_previous_shard_is_not_reported_until_the_node_has_synced(tmp_
     node = Node(tmp_path, None)
     node.belong(HERE)
     node.sync()
-    assert (node.say().keys_count, node.say().upstream_run_id) == (3, OWNER)
+    assert (node.say().keys_count, node.say().upstream_run_id) == (3, PRIMARY_RUN_ID)
     node.belong(THERE)
     assert node.say() == ReplicationState(entry_version=1)
     node.sync()
-    assert (node.say().keys_count, node.say().upstream_run_id) == (3, OWNER)
+    assert (node.say().keys_count, node.say().upstream_run_id) == (3, PRIMARY_RUN_ID)
 
 
 def test_files_written_before_a_move_are_not_reported_after_a_restart(
@@ -184,11 +184,11 @@ def test_engine_and_controller_use_the_same_lag_limit() -> None:
 
 def test_only_a_changed_entry_triggers_a_new_report(tmp_path: Path) -> None:
     copy = Node(tmp_path, None).copy
-    copy.handle_entry(1, OWNER, [OWNER])
+    copy.handle_entry(1, PRIMARY_RUN_ID, [PRIMARY_RUN_ID])
     before = copy.changed
-    copy.handle_entry(1, OWNER, [OWNER])
+    copy.handle_entry(1, PRIMARY_RUN_ID, [PRIMARY_RUN_ID])
     assert not before.is_set()
-    copy.handle_entry(2, OWNER, [OWNER])
+    copy.handle_entry(2, PRIMARY_RUN_ID, [PRIMARY_RUN_ID])
     assert before.is_set()
 
 
@@ -217,7 +217,7 @@ def test_position_has_the_last_version_in_which_the_data_matched_the_primary(tmp
     node.sync()
     assert node.say().position.version == 1
     # The same primary continues under a later version.
-    node.copy.handle_entry(2, OWNER, ())
+    node.copy.handle_entry(2, PRIMARY_RUN_ID, ())
     node.copy.handle_role(HERE, is_primary=False)
     assert node.say().position.version == 2
     # Another node becomes primary while the link is still to the previous one.

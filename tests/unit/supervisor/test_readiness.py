@@ -7,7 +7,7 @@ from pycluster.cluster.view import Health, NodeRecord
 from pycluster.supervisor.metrics.readiness import readiness_problems
 
 PRIMARY, REPLICA = planned_view(2, 1).nodes
-OWNER = attrs.evolve(PRIMARY, health=Health.ONLINE, run_id=run_id(0))
+ONLINE_PRIMARY = attrs.evolve(PRIMARY, health=Health.ONLINE, run_id=run_id(0))
 IN_SYNC_REPLICA = attrs.evolve(REPLICA, health=Health.ONLINE, run_id=run_id(1), is_in_sync=True)
 LACKING = "7001 is not in sync or not serving yet"
 
@@ -17,31 +17,36 @@ def problems(*nodes: NodeRecord, here: int = 1) -> list[str]:
 
 
 def test_host_is_ready_with_primary_or_in_sync_replica():
-    assert problems(OWNER, IN_SYNC_REPLICA, here=0) == []
-    assert problems(OWNER, IN_SYNC_REPLICA) == []
+    assert problems(ONLINE_PRIMARY, IN_SYNC_REPLICA, here=0) == []
+    assert problems(ONLINE_PRIMARY, IN_SYNC_REPLICA) == []
 
 
 def test_host_is_not_ready_while_replica_is_syncing_or_unresponsive():
-    assert problems(OWNER, attrs.evolve(IN_SYNC_REPLICA, is_in_sync=False)) == [LACKING]
-    assert problems(OWNER, attrs.evolve(IN_SYNC_REPLICA, health=Health.PFAIL)) == [LACKING]
+    assert problems(ONLINE_PRIMARY, attrs.evolve(IN_SYNC_REPLICA, is_in_sync=False)) == [LACKING]
+    assert problems(ONLINE_PRIMARY, attrs.evolve(IN_SYNC_REPLICA, health=Health.PFAIL)) == [LACKING]
 
 
 def test_host_is_not_ready_before_primary_is_promoted():
-    assert problems(attrs.evolve(OWNER, run_id=None), here=0) == ["7000 is not in sync or not serving yet"]
+    assert problems(attrs.evolve(ONLINE_PRIMARY, run_id=None), here=0) == [
+        "7000 is not in sync or not serving yet"
+    ]
 
 
 def test_replica_on_its_primarys_host_does_not_block_readiness():
-    nodes = {node.node_id: node for node in (OWNER, attrs.evolve(IN_SYNC_REPLICA, is_in_sync=False))}
+    nodes = {node.node_id: node for node in (ONLINE_PRIMARY, attrs.evolve(IN_SYNC_REPLICA, is_in_sync=False))}
     assert list(readiness_problems(nodes, nodes)) == []
 
 
 def test_node_that_has_not_joined_is_reported():
-    assert problems(OWNER) == ["node 00000000 has not joined yet"]
+    assert problems(ONLINE_PRIMARY) == ["node 00000000 has not joined yet"]
 
 
 def test_nodes_of_one_shard_are_reported_together() -> None:
     nodes = {
         node.node_id: node
-        for node in (attrs.evolve(OWNER, run_id=None), attrs.evolve(IN_SYNC_REPLICA, is_in_sync=False))
+        for node in (
+            attrs.evolve(ONLINE_PRIMARY, run_id=None),
+            attrs.evolve(IN_SYNC_REPLICA, is_in_sync=False),
+        )
     }
     assert list(readiness_problems(nodes, nodes)) == ["7000 and 7001 are not in sync or not serving yet"]
