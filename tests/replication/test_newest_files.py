@@ -92,22 +92,22 @@ def test_power_loss_during_the_aof_rewrite_after_a_full_sync_keeps_the_old_data(
     shutil.rmtree(after.folder)
     shutil.copytree(replica.folder, after.folder)
     primary.client.save()
-    place, synced = (
+    position, synced = (
         check_aof(after.folder / MANIFEST, False)[-1]["place"],
         rdb_position(primary.folder / "dump.rdb"),
     )
-    assert place is not None
+    assert position is not None
     assert synced is not None
-    assert place[1] != synced[1]
+    assert position[1] != synced[1]
     after.restart()
     assert after.client.keys() == ["old"]
     replica.client.config_set("rdb-key-save-delay", 0)
     wait_until(
         lambda: not replica.client.info("persistence")["aof_rewrite_in_progress"], "the AOF rewrite to finish"
     )
-    place = check_aof(replica.folder / MANIFEST, False)[-1]["place"]
-    assert place is not None
-    assert place[1] == synced[1]
+    position = check_aof(replica.folder / MANIFEST, False)[-1]["place"]
+    assert position is not None
+    assert position[1] == synced[1]
 
 
 @pytest.mark.parametrize("kind", ["valkey", "redis"])

@@ -8,24 +8,24 @@ from pycluster.cluster.messages.incarnations import IncarnationReport, Replicati
 from pycluster.cluster.replication_position import ReplicationPosition, is_up_to_date
 
 
-def place(version: int, history: str, offset: int) -> ReplicationPosition:
+def position(version: int, history: str, offset: int) -> ReplicationPosition:
     return ReplicationPosition(version=version, replication_id=history, offset=offset)
 
 
 def test_offset_decides_within_one_replication_id() -> None:
-    late_to_hear = place(3, "a", 200)
-    assert late_to_hear.is_ahead_of(place(5, "a", 100))
-    assert not place(5, "a", 100).is_ahead_of(late_to_hear)
+    late_to_hear = position(3, "a", 200)
+    assert late_to_hear.is_ahead_of(position(5, "a", 100))
+    assert not position(5, "a", 100).is_ahead_of(late_to_hear)
 
 
 def test_newer_version_is_ahead_regardless_of_offset_across_replication_ids() -> None:
-    emptied = place(7, "b", 10)
-    assert emptied.is_ahead_of(place(5, "a", 1_000_000))
-    assert not place(5, "a", 1_000_000).is_ahead_of(emptied)
+    emptied = position(7, "b", 10)
+    assert emptied.is_ahead_of(position(5, "a", 1_000_000))
+    assert not position(5, "a", 1_000_000).is_ahead_of(emptied)
 
 
 def test_equal_positions_are_not_ahead_of_each_other() -> None:
-    assert not place(5, "a", 7).is_ahead_of(place(5, "a", 7))
+    assert not position(5, "a", 7).is_ahead_of(position(5, "a", 7))
 
 
 def replica(**data: object) -> IncarnationReport:

@@ -31,9 +31,9 @@ class Engine:
         return self.stored
 
 
-def write_snapshot(path: Path, place: "ReplicationPosition | None") -> None:
+def write_snapshot(path: Path, position: "ReplicationPosition | None") -> None:
     """Write an empty RDB file with this replication position."""
-    text = b"" if place is None else ":".join(map(str, place)).encode()
+    text = b"" if position is None else ":".join(map(str, position)).encode()
     field = b"\xfa\x0fpycluster-place\x40%c%b" % (len(text), text) if text else b""
     path.write_bytes(b"REDIS0010" + field + b"\xff" + bytes(8))
 

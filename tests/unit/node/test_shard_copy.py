@@ -40,12 +40,12 @@ class CopyingEngine:
         return self.written
 
     def replication(self) -> Mapping[str, Any]:
-        place = (self.data_version, "history", self.offset, self.shard_id)
+        position = (self.data_version, "history", self.offset, self.shard_id)
         return {
             "role": self.role,
             "link": self.link,
             "offset": self.offset,
-            "place": place,
+            "place": position,
             "counting": [FOLLOWER],
         }
 
@@ -82,9 +82,11 @@ class Node:
         self, directory: Path, written_ms: int | None, kept: str | None = None, shard_id: str = ""
     ) -> None:
         self.engine = CopyingEngine()
-        place = (1, "history", 7, shard_id) if shard_id else None
+        position = (1, "history", 7, shard_id) if shard_id else None
         stored = (
-            None if written_ms is None else StoredData("dump.rdb", directory / "dump.rdb", place, written_ms)
+            None
+            if written_ms is None
+            else StoredData("dump.rdb", directory / "dump.rdb", position, written_ms)
         )
         origin = DataOrigin(directory, stored, kept)
         self.link = Link()
