@@ -82,5 +82,5 @@ class DataFaults:
             self._world.load_ms.pop(node_id, None)
             self._world.sync_ms.pop(node_id, None)
         for process in self._world.living():
-            if process.run.node_id in node_ids:
+            if process.incarnation.node_id in node_ids:
                 process.sync = ("", 0.0)

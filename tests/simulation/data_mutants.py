@@ -39,8 +39,8 @@ def _is_linked(
     return is_up_to_date(replica, leader, None)
 
 
-def _was_named(run: Incarnation, _data: object, shard: ShardRecord, *_args: object) -> bool:
-    return run in shard.in_sync_set
+def _was_named(incarnation: Incarnation, _data: object, shard: ShardRecord, *_args: object) -> bool:
+    return incarnation in shard.in_sync_set
 
 
 def _is_written_later(data: ReplicationState, than: ReplicationState) -> bool:
@@ -68,7 +68,7 @@ def _believe_all_heard(self: HostReporter, number: int) -> None:
 
 
 def _best_of_all(self: candidates.Candidates, _shard: ShardRecord) -> Incarnation:
-    return max(self.reported, key=lambda run: (self.reported[run].offset, run))
+    return max(self.reported, key=lambda incarnation: (self.reported[incarnation].offset, incarnation))
 
 
 def _look_at_all_alike(*args: Any) -> candidates.Candidates:

@@ -30,7 +30,7 @@ def link_flaps(seed: int) -> None:
     replica.flaps_ms = 40.0
     world.pass_time(world.rng.uniform(2_500, 2_900))
     world.save_files(primary)
-    world.kill(primary.run)
+    world.kill(primary.incarnation)
     _wait_for_new_primary(world, primary)
     replica.flaps_ms = 0.0
     check_healed(world)
@@ -54,10 +54,10 @@ def files_lie(seed: int) -> None:
     """Power fails while a replica is in a full sync, so its stale file has the newest timestamp."""
     world = started(seed, replicas=2)
     first, replica, other = _first(world, replica_count=2)
-    world.sync_ms[other.run.node_id] = 1e9
+    world.sync_ms[other.incarnation.node_id] = 1e9
     other.let_go()
     other.log[-5:] = [Removed(frozenset())]
-    world.kill(first.run)
+    world.kill(first.incarnation)
     primary = _wait_for_new_primary(world, first)
     world.pass_time(2 * NODE_TIMEOUT_MS)
     demand(primary is replica, "S5: a replica with a diverged history was promoted")
@@ -82,11 +82,16 @@ def new_primary_dies_before_replica_catches_up(seed: int) -> None:
     late.is_slow = True
     world.pass_time(2 * NODE_TIMEOUT_MS)
     world.save_files(first)
-    world.load_ms[first.run.node_id] = NODE_TIMEOUT_MS / 2
-    world.kill(first.run)
-    wait(world, lambda: late.follows == replica.run.run_id, NODE_TIMEOUT_MS / 2, "the primary was killed")
-    world.files.pop(replica.run.node_id, None)
-    world.kill(replica.run)
+    world.load_ms[first.incarnation.node_id] = NODE_TIMEOUT_MS / 2
+    world.kill(first.incarnation)
+    wait(
+        world,
+        lambda: late.follows == replica.incarnation.run_id,
+        NODE_TIMEOUT_MS / 2,
+        "the primary was killed",
+    )
+    world.files.pop(replica.incarnation.node_id, None)
+    world.kill(replica.incarnation)
     _wait_for_new_primary(world, replica)
     check_healed(world)
 
@@ -96,7 +101,7 @@ def deleted_keys_stay_deleted(seed: int) -> None:
     world = started(seed)
     primary, replica = _first(world)
     world.save_files(replica)
-    world.kill(replica.run, restart=False)
+    world.kill(replica.incarnation, restart=False)
     world.pass_time(2 * NODE_TIMEOUT_MS)
     world.is_quiet = True
     primary.log.append(Removed(frozenset((*SLOTS, None))))
@@ -114,7 +119,7 @@ def confirmed_on_two_disks(seed: int) -> None:
     slow.is_slow = True
     world.pass_time(600)
     for process in (primary, quick):
-        world.kill(process.run)
+        world.kill(process.incarnation)
     _wait_for_new_primary(world, primary)
     slow.is_slow = False
     check_healed(world)
@@ -156,7 +161,7 @@ def coordinator_restarts_while_a_node_loads(seed: int) -> None:
         host.start()
     wait(world, lambda: world.coordinator() is not None, 9_000, "power was restored")
     first = coordinator_of(world)
-    late = copies[first.host_id].run.node_id
+    late = copies[first.host_id].incarnation.node_id
     world.files[late], world.load_ms[late] = old[late], 6_000.0
     _have_power(world)
     world.pass_time(3_000)
@@ -186,7 +191,7 @@ def host_is_restored(seed: int) -> None:
     world.pass_time(NODE_TIMEOUT_MS)
     for process in world.living(host.host_id):
         if process.leads:
-            world.kill(process.run)
+            world.kill(process.incarnation)
     check_healed(world)
 
 
@@ -200,7 +205,7 @@ def target_dies_after_migration(seed: int) -> None:
     if seed % 2:
         replica.is_slow = True
     else:
-        world.kill(replica.run, restart=False)
+        world.kill(replica.incarnation, restart=False)
         world.pass_time(2 * NODE_TIMEOUT_MS)
     assert source.shard is not None
     assert target.shard is not None
@@ -217,10 +222,10 @@ def target_dies_after_migration(seed: int) -> None:
         world.pass_time(5)
     replica.is_slow = replica.is_slow and has_moved()
     if not has_moved():
-        world.restart(replica.run.node_id)
+        world.restart(replica.incarnation.node_id)
     wait(world, has_moved, 9_000, "the migration was requested")
     known = contents(target.log, world.slot_of)[slot]
-    world.kill(target.run)
+    world.kill(target.incarnation)
     after = _wait_for_new_primary(world, target)
     demand(bool(known & contents(after.log, world.slot_of).get(slot, set())), "S4: migrated keys were lost")
 
@@ -230,9 +235,13 @@ def full_disk(seed: int) -> None:
     world = started(seed, replicas=2)
     primary, replica, other = _first(world, replica_count=2)
     for process in (replica, other):
-        process.refuses = process.run == max(replica.run, other.run) if seed % 2 else process is replica
+        process.refuses = (
+            process.incarnation == max(replica.incarnation, other.incarnation)
+            if seed % 2
+            else process is replica
+        )
         world.hosts[process.host_id].tell(process)
-    world.kill(primary.run)
+    world.kill(primary.incarnation)
     assert primary.shard is not None
     shard_id = primary.shard.shard_id
     wait(
@@ -254,13 +263,14 @@ def replica_may_not_lead(seed: int) -> None:
     world.hosts[replica.host_id].tell(replica)
     world.pass_time(300)
     world.save_files(primary)
-    world.kill(primary.run, restart=False)
+    world.kill(primary.incarnation, restart=False)
     world.pass_time(world.rng.uniform(0, 3 * NODE_TIMEOUT_MS))
     demand(not replica.leads, "a replica with cluster-replica-no-failover was promoted")
-    world.restart(primary.run.node_id)
+    world.restart(primary.incarnation.node_id)
     after = _wait_for_new_primary(world, primary)
     demand(
-        after.run.node_id == primary.run.node_id, "a replica with cluster-replica-no-failover was promoted"
+        after.incarnation.node_id == primary.incarnation.node_id,
+        "a replica with cluster-replica-no-failover was promoted",
     )
     check_healed(world)
 
@@ -295,7 +305,7 @@ def _cut_power(world: World, host_ids: list[str]) -> None:
     for host_id in host_ids:
         world.hosts[host_id].core = None
         for process in world.living(host_id):
-            world.kill(process.run, restart=False)
+            world.kill(process.incarnation, restart=False)
 
 
 def _have_power(world: World) -> None:

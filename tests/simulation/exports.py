@@ -83,7 +83,7 @@ class Exports:
         if process.is_untidy and self._world.rng.random() < TIDY_CHANCE:
             self._tidy(process)
         directive = process.export_directive
-        if directive is None or directive.incarnation != process.run:
+        if directive is None or directive.incarnation != process.incarnation:
             return
         found = find_import(process.cluster_map, directive.import_id)
         if found is None:

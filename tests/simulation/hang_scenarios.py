@@ -23,8 +23,8 @@ def primary_dies_while_replica_hangs(seed: int) -> None:
     """The primary dies while its replica hangs. The restarted primary has no current data and must wait."""
     world, shard_id, primary, replica = _shard(seed)
     replica.is_stopped = True
-    world.files.pop(primary.run.node_id, None)
-    world.kill(primary.run)
+    world.files.pop(primary.incarnation.node_id, None)
+    world.kill(primary.incarnation)
     world.pass_time(2 * NODE_TIMEOUT_MS)
     demand(
         replica.is_alive and world.primary(shard_id) is None, "S5: the last node with the data was abandoned"

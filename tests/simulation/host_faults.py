@@ -122,7 +122,7 @@ class HostFaults(Undoing):
     def _crash(self, rng: random.Random, host: SimulatedHost, mend: Callable[[], None]) -> None:
         host.core = None
         for process in self.world.living(host.host_id):
-            self.world.kill(process.run, restart=False)
+            self.world.kill(process.incarnation, restart=False)
 
         def come_back() -> None:
             mend()

@@ -86,7 +86,7 @@ class SimulatedHost:
         self.world.timeline.after(0, partial(self._look, self.core))
         for process in self.world.living(self.host_id):
             # The supervisor reports the processes that it finds alive; they send their hello themselves.
-            self.core.nodes.handle_started(process.run, 1, unix_ms=0)
+            self.core.nodes.handle_started(process.incarnation, 1, unix_ms=0)
             self.world.timeline.after(5 + rng.random() * 20, partial(self.greet, process))
 
     def receive(self, sender: HostId, message: object) -> None:
@@ -108,7 +108,7 @@ class SimulatedHost:
             self.world.timeline.after(50, partial(self.greet, process))
             return
         try:
-            self.core.nodes.handle_hello(process.run, 1, "", 0, unix_ms=0)
+            self.core.nodes.handle_hello(process.incarnation, 1, "", 0, unix_ms=0)
         except HelloRefusedError:
             return
         self.tell(process)
@@ -120,7 +120,7 @@ class SimulatedHost:
         if self.core is not None and data is not None:
             if self.host_id in self.world.older:
                 data = attrs.evolve(data, data_version=0, up_to_date_replicas=None, write_error="")
-            self.core.nodes.handle_data(process.run, data)
+            self.core.nodes.handle_data(process.incarnation, data)
 
     def hear_loaded(self, process: Process) -> None:
         """Report that a node has finished loading its files."""
@@ -128,24 +128,24 @@ class SimulatedHost:
             self.tell(process)
             self.act()
 
-    def see_end(self, run: Incarnation) -> None:
+    def see_end(self, incarnation: Incarnation) -> None:
         """Report that a process on this host has exited."""
         if self.is_stopped:
-            self.world.timeline.after(100, partial(self.see_end, run))
+            self.world.timeline.after(100, partial(self.see_end, incarnation))
         elif self.core is not None:
-            self.core.nodes.handle_exited(run, self._end_of(run), unix_ms=0)
+            self.core.nodes.handle_exited(incarnation, self._end_of(incarnation), unix_ms=0)
             self.act()
 
-    def _end_of(self, run: Incarnation) -> FinalPosition | None:
+    def _end_of(self, incarnation: Incarnation) -> FinalPosition | None:
         """Return the final position from an exited process's heartbeat page. Hosts of an older release do not
         read it.
         """
-        process = self.world.process(run)
+        process = self.world.process(incarnation)
         if process is None or self.host_id in self.world.older:
             return None
         process.past.record(len(process.log), now_ms=int(self.world.timeline.now))
         return FinalPosition(
-            incarnation=run, offset=len(process.log), up_to_date_offset=process.past.in_sync_offset
+            incarnation=incarnation, offset=len(process.log), up_to_date_offset=process.past.in_sync_offset
         )
 
     def act(self) -> None:
@@ -160,7 +160,7 @@ class SimulatedHost:
             self.lease_until_ms = core.lease_until_ms
         self.world.invariants.handle_cluster_map(core.cluster_map)
         for process in self.world.living(self.host_id):
-            shard = core.cluster_map.shard_of(process.run.node_id)
+            shard = core.cluster_map.shard_of(process.incarnation.node_id)
             if shard is None and process.is_running:
                 # The node has left or not yet joined; either way it is not a primary.
                 process.leads = False
@@ -192,8 +192,8 @@ class SimulatedHost:
             self._send(envelope)
         for directive in step.directives:
             self.world.timeline.after(0.3, partial(self._deliver, directive))
-        for run in step.kill:
-            self.end(run)
+        for incarnation in step.kill:
+            self.end(incarnation)
         if step.save is not None:
             self.world.timeline.after(self.disk_ms, partial(self._saved, core, step))
 
@@ -205,9 +205,9 @@ class SimulatedHost:
                 message = attrs.evolve(message, ballot_fingerprint=0)
         self.world.send(self, envelope.to, message)
 
-    def end(self, run: Incarnation) -> None:
+    def end(self, incarnation: Incarnation) -> None:
         """Kill a hung process, so that it cannot resume after it has been replaced."""
-        self.world.kill(run)
+        self.world.kill(incarnation)
 
     def _deliver(self, directive: NodeDirective | ExportDirective) -> None:
         process = self.world.process(directive.incarnation)
@@ -237,7 +237,7 @@ class SimulatedHost:
             for process in self.world.living(self.host_id):
                 process.past.record(len(process.log), now_ms=int(self.world.timeline.now))
                 if process.is_running:
-                    awake.add(process.run.node_id)
+                    awake.add(process.incarnation.node_id)
             core.check_nodes(awake, now_ms=self.now_ms, unix_ms=0)
             self.act()
         self.world.timeline.after(

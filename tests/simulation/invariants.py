@@ -126,20 +126,25 @@ class Invariants:
         shard = process.shard
         assert shard is not None
         key = (shard.shard_id, shard.entry_version)
-        writer = self.writers.setdefault(key, process.run.run_id)
-        if writer != process.run.run_id:
+        writer = self.writers.setdefault(key, process.incarnation.run_id)
+        if writer != process.incarnation.run_id:
             raise BrokenRuleError(f"S2: two incarnations wrote under entry version {shard.entry_version}")
         named = self.counted.get(shard.entry_version)
-        if named is None or named.shards_by_id[shard.shard_id].primary != process.run:
-            raise BrokenRuleError(f"S3: no committed cluster map names {process.run.run_id[-3:]} as primary")
+        if named is None or named.shards_by_id[shard.shard_id].primary != process.incarnation:
+            raise BrokenRuleError(
+                f"S3: no committed cluster map names {process.incarnation.run_id[-3:]} as primary"
+            )
         newest = self.newest_writer.get(shard.shard_id, 0)
-        if shard.entry_version < newest and self.writers[shard.shard_id, newest] != process.run.run_id:
+        if (
+            shard.entry_version < newest
+            and self.writers[shard.shard_id, newest] != process.incarnation.run_id
+        ):
             raise BrokenRuleError(
                 f"S2: a write under entry version {shard.entry_version} followed one under {newest}"
             )
         if shard.entry_version > newest:
             self.newest_writer[shard.shard_id] = shard.entry_version
-            if process.run.run_id != self.writers.get((shard.shard_id, newest)):
+            if process.incarnation.run_id != self.writers.get((shard.shard_id, newest)):
                 self.primary_changes += newest > 0
                 self._check_kept(process, shard.shard_id)
                 self._check_forward(process, shard.shard_id)
@@ -153,9 +158,9 @@ class Invariants:
         """S8: on each host, only the unpaused primary accepts connections on a plain port."""
         shard = process.shard
         assert shard is not None
-        if process.has_paused or shard.primary != process.run:
+        if process.has_paused or shard.primary != process.incarnation:
             raise BrokenRuleError(
-                f"S8: {process.run.run_id[-3:]} accepts plain port clients, but is paused or not the primary"
+                f"S8: {process.incarnation.run_id[-3:]} accepts plain port clients, but is paused or not the primary"
             )
         for other in self.world.copies_of(shard.shard_id):
             if (
@@ -179,15 +184,18 @@ class Invariants:
         if slot is not None:
             if self.slots.lacks(process, slot, number):
                 raise BrokenRuleError(
-                    f"S4: {process.run.run_id[-3:]} acknowledged a write that the new primary lacks"
+                    f"S4: {process.incarnation.run_id[-3:]} acknowledged a write that the new primary lacks"
                 )
             return
         newest = self.newest_writer.get(shard.shard_id, 0)
-        if newest > shard.entry_version and self.writers[shard.shard_id, newest] != process.run.run_id:
+        if (
+            newest > shard.entry_version
+            and self.writers[shard.shard_id, newest] != process.incarnation.run_id
+        ):
             primary = self.world.process(self.counted[newest].shards_by_id[shard.shard_id].primary)
             if primary is not None and number not in primary.log:
                 raise BrokenRuleError(
-                    f"S4: {process.run.run_id[-3:]} acknowledged a write that the new primary lacks"
+                    f"S4: {process.incarnation.run_id[-3:]} acknowledged a write that the new primary lacks"
                 )
 
     def _check_kept(self, process: "Process", shard_id: ShardId) -> None:
@@ -212,7 +220,7 @@ class Invariants:
                     continue
                 if missing & self._writes(log):
                     raise BrokenRuleError(
-                        f"S4: {process.run.run_id[-3:]} became primary without {len(missing)} "
+                        f"S4: {process.incarnation.run_id[-3:]} became primary without {len(missing)} "
                         "acknowledged writes"
                     )
             # No surviving node has these writes: there were more failures than replicas.
@@ -225,9 +233,11 @@ class Invariants:
     def _settle(self, primary: "Process") -> None:
         """Record the log prefix that the primary and all in-sync replicas have."""
         assert primary.shard is not None
-        replicas = [self.world.process(run) for run in primary.shard.in_sync_set]
+        replicas = [self.world.process(incarnation) for incarnation in primary.shard.in_sync_set]
         follow = [
-            replica for replica in replicas if replica is not None and replica.follows == primary.run.run_id
+            replica
+            for replica in replicas
+            if replica is not None and replica.follows == primary.incarnation.run_id
         ]
         if replicas and len(follow) == len(replicas):
             count = min(len(replica.log) for replica in follow)
@@ -241,5 +251,5 @@ class Invariants:
         for other in self.world.copies_of(shard_id):
             if other is not process and other.log[:count] == log[:count] and other.is_steady:
                 raise BrokenRuleError(
-                    f"S5: {process.run.run_id[-3:]} became primary with older data than another node has"
+                    f"S5: {process.incarnation.run_id[-3:]} became primary with older data than another node has"
                 )

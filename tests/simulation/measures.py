@@ -36,7 +36,7 @@ class Counting:
 
     def handle_follower(self, replica: "Process") -> None:
         """Register a replica that has connected."""
-        self._followers[replica.run.run_id] = replica
+        self._followers[replica.incarnation.run_id] = replica
 
     def look(self, primary: "Process", now: float) -> bool:
         """Recompute the up-to-date replicas if a check is due; return whether they changed."""
@@ -49,7 +49,7 @@ class Counting:
             run_id
             for run_id, replica in sorted(self._followers.items())
             if replica.is_alive
-            and replica.follows == primary.run.run_id
+            and replica.follows == primary.incarnation.run_id
             and primary.acked.get(run_id, 0) >= needed
             and now - replica.blocked_since < SILENT_MS
         )
@@ -89,7 +89,7 @@ class Forward:
         for other in self.heard(shard_id, but=primary):
             if _common(other, log, length) > here:
                 raise BrokenRuleError(
-                    f"S5: {primary.run.run_id[-3:]} became primary without old writes that another node has"
+                    f"S5: {primary.incarnation.run_id[-3:]} became primary without old writes that another node has"
                 )
 
     def _time(self, log: list[Entry], length: int) -> float:
@@ -104,10 +104,10 @@ class Forward:
         world = self.world
         _log, _length, last = self._last.get(shard_id, ([], 0, 0.0))
         begun_by = last + world.rules.node_timeout_ms - MARGIN_MS
-        processes = {process.run.node_id: process for process in world.living()}
+        processes = {process.incarnation.node_id: process for process in world.living()}
         for node_id, member in world.members.items():
             host = world.hosts[member.host_id]
-            if member.shard_id != shard_id or node_id == but.run.node_id:
+            if member.shard_id != shard_id or node_id == but.incarnation.node_id:
                 continue
             if not host.is_well or host.steady_since > last - MARGIN_MS:
                 continue

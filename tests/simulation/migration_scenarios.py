@@ -35,7 +35,7 @@ def migration_meets_promotion(seed: int) -> None:
 
 
 def _kill(world: World, process: Process) -> None:
-    world.kill(process.run)
+    world.kill(process.incarnation)
 
 
 def _stop(_world: World, process: Process) -> None:

@@ -83,17 +83,21 @@ def _leave_at_once(self: InSyncSetTracker, shard: ShardRecord, *args: Any, **kwa
     wanted = _decide(self, shard, *args, **kwargs)
     if not isinstance(wanted, NodeDirective) or len(shard.in_sync_set) < kwargs["ack_replicas"]:
         return wanted
-    runs = tuple(run for run in shard.in_sync_set if run.run_id in wanted.proposed_in_sync_set)
-    return ChangeInSyncSet(shard_id=shard.shard_id, entry_version=shard.entry_version, in_sync_set=runs)
+    incarnations = tuple(
+        incarnation for incarnation in shard.in_sync_set if incarnation.run_id in wanted.proposed_in_sync_set
+    )
+    return ChangeInSyncSet(
+        shard_id=shard.shard_id, entry_version=shard.entry_version, in_sync_set=incarnations
+    )
 
 
 def _half_is_enough(self: ClusterMap, hosts: set[str]) -> bool:
     return all(2 * len(hosts.intersection(each)) >= len(each) for each in (self.voters, self.previous_voters))
 
 
-def _call_it_ended(self: SimulatedHost, run: Incarnation) -> None:
+def _call_it_ended(self: SimulatedHost, incarnation: Incarnation) -> None:
     assert self.core is not None
-    self.core.nodes.handle_exited(run, unix_ms=0)
+    self.core.nodes.handle_exited(incarnation, unix_ms=0)
 
 
 def _believe_oneself(self: StaleStateCheck, *_args: object) -> None:
@@ -101,9 +105,11 @@ def _believe_oneself(self: StaleStateCheck, *_args: object) -> None:
 
 
 def _consider_only_the_primary(
-    shard: ShardRecord, members: Iterable[MemberRecord], runs: IncarnationTable, rules: FailoverRules
+    shard: ShardRecord, members: Iterable[MemberRecord], incarnations: IncarnationTable, rules: FailoverRules
 ) -> candidates.Candidates:
-    return _look_at(shard, [each for each in members if each.node_id == shard.primary_id], runs, rules)
+    return _look_at(
+        shard, [each for each in members if each.node_id == shard.primary_id], incarnations, rules
+    )
 
 
 def _own_accepted_map(self: Host) -> ClusterMap:
@@ -111,7 +117,7 @@ def _own_accepted_map(self: Host) -> ClusterMap:
 
 
 def _matches_node_id_only(self: Process, shard: ShardRecord) -> bool:
-    return shard.primary_id == self.run.node_id
+    return shard.primary_id == self.incarnation.node_id
 
 
 def _has_paused_lately(self: Process) -> bool:

@@ -21,9 +21,9 @@ class NodeFaults(Undoing):
         process = _any(rng, self.world.living())
         if process is None:
             return "skip kill_node: no live process"
-        self.world.kill(process.run)
-        leads = process.shard is not None and process.shard.primary == process.run
-        return f"kill {process.run.node_id[-2:]}{', a primary' if leads else ''}"
+        self.world.kill(process.incarnation)
+        leads = process.shard is not None and process.shard.primary == process.incarnation
+        return f"kill {process.incarnation.node_id[-2:]}{', a primary' if leads else ''}"
 
     def stop_node(self, rng: random.Random) -> str:
         """Stop a process, as SIGSTOP does, and resume it later."""
@@ -32,7 +32,7 @@ class NodeFaults(Undoing):
             return "skip stop_node: no running process"
         process.is_stopped = True
         self.later(rng, partial(self._go_on, process), LONG_MS)
-        return f"stop {process.run.node_id[-2:]}"
+        return f"stop {process.incarnation.node_id[-2:]}"
 
     def slow_copy(self, rng: random.Random) -> str:
         """Stall a replica while its link stays up."""
@@ -45,7 +45,7 @@ class NodeFaults(Undoing):
             process.is_slow = False
 
         self.later(rng, hurry, LONG_MS)
-        return f"stall replication on {process.run.node_id[-2:]}"
+        return f"stall replication on {process.incarnation.node_id[-2:]}"
 
     def end_node(self, rng: random.Random) -> str:
         """Restart a node gracefully."""
@@ -53,7 +53,7 @@ class NodeFaults(Undoing):
         if process is None:
             return "skip end_node: no running process"
         self.world.end_in_order(process)
-        return f"restart {process.run.node_id[-2:]}"
+        return f"restart {process.incarnation.node_id[-2:]}"
 
     def flap_link(self, rng: random.Random) -> str:
         """Make a replica's link disconnect repeatedly."""
@@ -61,7 +61,7 @@ class NodeFaults(Undoing):
         if process is None:
             return "skip flap_link: no live process"
         self.later(rng, self.data.flap(process, rng), 2 * LONG_MS)
-        return f"flap the link of {process.run.node_id[-2:]}"
+        return f"flap the link of {process.incarnation.node_id[-2:]}"
 
     def delay_node(self, rng: random.Random) -> str:
         """Slow down file loading and full sync for a node's next incarnation."""
@@ -75,7 +75,7 @@ class NodeFaults(Undoing):
         if process is None:
             return "skip refuse_writes: no live process"
         self.later(rng, self.data.refuse(process), LONG_MS)
-        return f"reject writes on {process.run.node_id[-2:]}"
+        return f"reject writes on {process.incarnation.node_id[-2:]}"
 
     def _go_on(self, process: Process) -> None:
         process.is_stopped, process.steady_since = False, self.world.timeline.now

@@ -35,7 +35,9 @@ def plain_port_loses_its_host(seed: int) -> None:
 
     def lead_there(hosts: Iterable[SimulatedHost]) -> bool:
         cluster_maps = [host.core.cluster_map for host in hosts if host.core is not None]
-        return all(cluster_map.shards_by_id[shard_id].primary == new.run for cluster_map in cluster_maps)
+        return all(
+            cluster_map.shards_by_id[shard_id].primary == new.incarnation for cluster_map in cluster_maps
+        )
 
     others = [host for host in world.hosts.values() if host.host_id != old.host_id]
     wait(world, lambda: lead_there(others), 500, "the failover")
@@ -49,7 +51,7 @@ def half_of_the_primaries(seed: int, shards: int = 50) -> None:
     """Valkey issues 2181 and 1018: after many primaries died at once, split votes left shards unavailable."""
     world = started(seed, hosts=5, shards=shards, pace=30.0)
     for shard in world.cluster_map.shards[::2]:
-        world.kill(primary_of(world, shard.shard_id).run)
+        world.kill(primary_of(world, shard.shard_id).incarnation)
     wait(world, lambda: is_served(world), 2 * NODE_TIMEOUT_MS, "half of the primaries died")
     check_healed(world)
 
@@ -72,7 +74,7 @@ def stale_news(seed: int) -> None:
     world = started(seed)
     old = world.cluster_map.shards[0]
     news = CommittedMap(cluster_map=next(iter(world.hosts.values())).core.cluster_map)  # type: ignore[union-attr]
-    world.kill(primary_of(world, old.shard_id).run)
+    world.kill(primary_of(world, old.shard_id).incarnation)
     world.pass_time(2_000)
     new = primary_of(world, old.shard_id)
     for host in world.hosts.values():
@@ -80,7 +82,7 @@ def stale_news(seed: int) -> None:
     world.pass_time(1_000)
     replicas = [each for each in world.copies_of(old.shard_id) if each is not new]
     demand(
-        all(replica.follows == new.run.run_id for replica in replicas),
+        all(replica.follows == new.incarnation.run_id for replica in replicas),
         "L1: a replica does not replicate from the new primary",
     )
 
@@ -93,10 +95,10 @@ def last_copy_restarts(seed: int) -> None:
     replica = next(each for each in world.copies_of(shard_id) if each is not primary)
     world.pass_time(2_000)
     world.save_files(replica)
-    world.files.pop(primary.run.node_id, None)
+    world.files.pop(primary.incarnation.node_id, None)
     known = len(replica.log)
     for process in (replica, primary):
-        world.kill(process.run)
+        world.kill(process.incarnation)
     wait(
         world, lambda: world.primary(shard_id) is not None, 3 * NODE_TIMEOUT_MS, "all nodes of the shard died"
     )
@@ -112,17 +114,17 @@ def primary_dies_while_loading(seed: int) -> None:
     host.core = None
     for process in world.copies_of(shard_id):
         world.save_files(process)
-        world.kill(process.run, restart=process is not primary)
+        world.kill(process.incarnation, restart=process is not primary)
     # The primary's exit went unobserved, because its bus was down.
     world.pass_time(10)
     host.start()
     assert host.core is not None
     for number in range(3 * NODE_TIMEOUT_MS // 200):
-        run = Incarnation(node_id=primary.run.node_id, run_id=identifier("d", number))
-        host.core.nodes.handle_started(run, 1, unix_ms=0)
+        incarnation = Incarnation(node_id=primary.run.node_id, run_id=identifier("d", number))
+        host.core.nodes.handle_started(incarnation, 1, unix_ms=0)
         host.act()
         world.pass_time(20)
-        host.see_end(run)
+        host.see_end(incarnation)
         world.pass_time(180)
     demand(
         world.primary(shard_id) is not None,
@@ -188,7 +190,7 @@ def full_restart(seed: int) -> None:
     for host in world.hosts.values():
         host.core = None
     for process in world.living():
-        world.kill(process.run, restart=False)
+        world.kill(process.incarnation, restart=False)
     world.pass_time(1_000)
     for host in world.hosts.values():
         host.start()
@@ -206,12 +208,12 @@ def newest_replica_is_partitioned(seed: int) -> None:
     primaries = {shard.shard_id: primary_of(world, shard.shard_id) for shard in world.cluster_map.shards}
     shard_id, primary = next(pair for pair in primaries.items() if pair[1].host_id == here.host_id)
     world.save_files(primary)
-    files = world.files[primary.run.node_id]
+    files = world.files[primary.incarnation.node_id]
     world.pass_time(500)
     cut_off(world, world.hosts[primary.host_id])
     world.pass_time(2_000)
-    world.files[primary.run.node_id] = files
-    world.kill(primary.run)
+    world.files[primary.incarnation.node_id] = files
+    world.kill(primary.incarnation)
     wait(
         world,
         lambda: world.primary(shard_id) is not None,
@@ -252,7 +254,7 @@ def deadly_command(seed: int) -> None:
     while world.timeline.now < 20_000:
         primary = world.primary(shard_id)
         if primary is not None:
-            world.kill(primary.run)
+            world.kill(primary.incarnation)
             killed.append(world.timeline.now)
         world.pass_time(20)
     demand(len(killed) <= 6, f"L1: {len(killed)} processes of a shard died in 17 seconds")
@@ -283,7 +285,7 @@ def old_primary_hangs_while_its_bus_restarts(seed: int) -> None:
     host = world.hosts[old.host_id]
 
     def has_learned() -> bool:
-        return host.disk.acceptor_state.accepted.shards_by_id[shard_id].primary != old.run
+        return host.disk.acceptor_state.accepted.shards_by_id[shard_id].primary != old.incarnation
 
     wait(world, has_learned, NODE_TIMEOUT_MS / 2, "the partition healed")
     host.start()
@@ -317,7 +319,7 @@ def only_lagging_replica_is_reachable(seed: int) -> None:
     world.pass_time(500)
     world.network.cuts |= {(primary.host_id, quick.host_id), (quick.host_id, primary.host_id)}
     world.pass_time(2 * NODE_TIMEOUT_MS)
-    world.kill(primary.run)
+    world.kill(primary.incarnation)
     world.pass_time(2 * NODE_TIMEOUT_MS)
     world.network.cuts.clear()
     check_healed(world)

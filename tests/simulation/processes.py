@@ -41,7 +41,7 @@ class Process:
     """
 
     world: "World"
-    run: Incarnation
+    incarnation: Incarnation
     host_id: str
     log: list[Entry]
     history: str = ""
@@ -159,7 +159,7 @@ class Process:
         self.shard = shard
         leads = self.is_named(shard)
         if leads and not self.leads:
-            self.history, self.follows, self.has_taken_part = self.run.run_id, None, True
+            self.history, self.follows, self.has_taken_part = self.incarnation.run_id, None, True
             self.is_foreign = False
             self.began_at = len(self.log)
             # Earlier primaries may have acknowledged all of these writes.
@@ -180,13 +180,15 @@ class Process:
 
     def is_named(self, shard: ShardRecord) -> bool:
         """Whether the shard's entry names this exact incarnation as primary."""
-        return shard.primary == self.run
+        return shard.primary == self.incarnation
 
     def may_follow(self, primary: "Process") -> bool:
         """Whether it may replicate from `primary`. Both must have an entry for the shard, and its own must name
         `primary`.
         """
-        return self.shard is not None and primary.shard is not None and primary.run == self.shard.primary
+        return (
+            self.shard is not None and primary.shard is not None and primary.incarnation == self.shard.primary
+        )
 
     def handle_directive(self, directive: NodeDirective | ExportDirective) -> None:
         """Carry out a directive from the coordinator."""
@@ -271,7 +273,7 @@ class Process:
         shard = self.shard
         if not ack_replicas or shard is None or not self.world.hosts[self.host_id].lease_lasts:
             return
-        members = {run.run_id for run in shard.in_sync_set}
+        members = {incarnation.run_id for incarnation in shard.in_sync_set}
         while self.confirmed < len(self.log) and self._enough(self.confirmed + 1, members):
             if self.copies and not self._enough(self.confirmed + 1, set(self.copies)):
                 return
@@ -279,14 +281,14 @@ class Process:
             self.was_unreachable = False
             entry = self.log[self.confirmed - 1]
             # The source shard replies to imported writes.
-            if isinstance(entry, int) and self.world.accepted_by[entry] == self.run:
+            if isinstance(entry, int) and self.world.accepted_by[entry] == self.incarnation:
                 self.world.invariants.handle_reply(self, entry)
 
     def has_confirmed(self, length: int) -> bool:
         """Whether enough in-sync replicas have `length` entries of its log. In eventual mode, one is needed
         if there is any.
         """
-        runs = set() if self.shard is None else {run.run_id for run in self.shard.in_sync_set}
+        runs = set() if self.shard is None else {incarnation.run_id for incarnation in self.shard.in_sync_set}
         if not self.world.ack_replicas:
             return not runs or any(self.acked.get(run_id, 0) >= length for run_id in runs)
         return self._enough(length, runs)

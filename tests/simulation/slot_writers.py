@@ -75,7 +75,7 @@ class SlotWriters:
             if taker is None or giver is None or taker.shard_id == giver.shard_id:
                 continue
             self.moves += 1
-            if (giver.primary, taker.primary) != (writer.run, process.run):
+            if (giver.primary, taker.primary) != (writer.incarnation, process.incarnation):
                 continue
             if missing:
                 raise BrokenRuleError(f"S4: the migration of slot {slot} lost {len(missing)} writes")

@@ -48,10 +48,10 @@ class Streams:
             return
         process.blocked_since = float("inf")
         is_off = process.flaps_ms > 0 and (self._world.timeline.now // process.flaps_ms) % 2 > 0
-        if process.follows != primary.run.run_id:
+        if process.follows != primary.incarnation.run_id:
             if is_off or not process.may_follow(primary) or not self._has_synced(process, primary):
                 return
-            process.follows, process.history = primary.run.run_id, primary.history
+            process.follows, process.history = primary.incarnation.run_id, primary.history
             process.is_foreign = False
             process.has_taken_part = True
             primary.counting.handle_follower(process)
@@ -66,8 +66,8 @@ class Streams:
             process.log += primary.log[len(process.log) :][: self._world.rng.randrange(behind + 1)]
         if len(process.log) >= primary.began_at:
             process.version = max(process.version, primary.version)
-        if primary.acked.get(process.run.run_id) != len(process.log):
-            acknowledge = partial(primary.hear_acknowledgement, process.run.run_id, len(process.log))
+        if primary.acked.get(process.incarnation.run_id) != len(process.log):
+            acknowledge = partial(primary.hear_acknowledgement, process.incarnation.run_id, len(process.log))
             self._world.timeline.after(self._world.rng.random() * 2, acknowledge)
 
     def _has_synced(self, process: Process, primary: Process) -> bool:
@@ -77,9 +77,11 @@ class Streams:
         if process.history and primary.log[: len(process.log)] == process.log:
             return True
         now, (run_id, until) = self._world.timeline.now, process.sync
-        if run_id != primary.run.run_id:
-            sync_ms = self._world.sync_ms.get(process.run.node_id, 0.0) + self._world.rng.random() * SYNC_MS
-            process.sync = (primary.run.run_id, now + sync_ms)
+        if run_id != primary.incarnation.run_id:
+            sync_ms = (
+                self._world.sync_ms.get(process.incarnation.node_id, 0.0) + self._world.rng.random() * SYNC_MS
+            )
+            process.sync = (primary.incarnation.run_id, now + sync_ms)
             return False
         if now < until:
             return False
@@ -92,7 +94,9 @@ class Streams:
         """
         shard = process.shard
         primary = None if shard is None else self._world.process(shard.primary)
-        is_linked = primary is not None and process.follows == primary.run.run_id and not process.flaps_ms
+        is_linked = (
+            primary is not None and process.follows == primary.incarnation.run_id and not process.flaps_ms
+        )
         if primary is not None and is_linked and primary.host_id == process.host_id:
             process.log += primary.log[len(process.log) :]
 
@@ -102,15 +106,15 @@ class Streams:
         if process.is_probing or process.shard is None or process.host_id in world.older:
             return
         members = [each for each in world.members.values() if each.shard_id == process.shard.shard_id]
-        peers = {member.node_id for member in members} - {process.run.node_id}
+        peers = {member.node_id for member in members} - {process.incarnation.node_id}
         reachable = peers & {
-            each.run.node_id
+            each.incarnation.node_id
             for each in world.living()
             if world.network.connects(process.host_id, each.host_id)
         }
 
         if (primary := world.process(process.shard.primary)) is not None:
-            primary.was_unreachable |= primary.run.node_id in peers - reachable
+            primary.was_unreachable |= primary.incarnation.node_id in peers - reachable
 
         def report() -> None:
             process.is_probing = False

@@ -168,7 +168,7 @@ def test_no_failover_if_only_a_dead_replica_had_the_last_acknowledged_writes():
     behind.is_slow = True
     world.pass_time(500)
     block(world, old.host_id)
-    world.kill(current.run, restart=False)
+    world.kill(current.incarnation, restart=False)
     behind.is_slow = False
     world.pass_time(20_000)
     assert primary(world) is old

@@ -104,21 +104,21 @@ def measure(seed: int, *, hosts: int, nodes: int) -> Traffic:
 
 def _crash(world: World) -> float:
     """Kill a primary and return the milliseconds until all hosts know of the failover."""
-    run = world.rng.choice([process.run for process in world.living() if process.leads])
+    incarnation = world.rng.choice([process.incarnation for process in world.living() if process.leads])
     began = world.timeline.now
-    world.kill(run)
-    while not all(_knows(host, run) for host in world.hosts.values()):
+    world.kill(incarnation)
+    while not all(_knows(host, incarnation) for host in world.hosts.values()):
         if world.timeline.now - began > KNOWN_WITHIN_MS:
             raise TimeoutError(f"some hosts did not learn of a crash within {KNOWN_WITHIN_MS / 1_000:.0f} s")
         world.pass_time(LOOK_MS)
     return world.timeline.now - began
 
 
-def _knows(host: SimulatedHost, run: Incarnation) -> bool:
+def _knows(host: SimulatedHost, incarnation: Incarnation) -> bool:
     """Whether a host knows that the incarnation has exited and that the shard has a new primary."""
     core = host.core
     if core is None:
         return False
-    life, shard = core.node_states.get(run.node_id), core.cluster_map.shard_of(run.node_id)
-    is_over = life is not None and (life.run_id != run.run_id or life.health is not Health.ONLINE)
-    return is_over and shard is not None and shard.primary not in (None, run)
+    life, shard = core.node_states.get(incarnation.node_id), core.cluster_map.shard_of(incarnation.node_id)
+    is_over = life is not None and (life.run_id != incarnation.run_id or life.health is not Health.ONLINE)
+    return is_over and shard is not None and shard.primary not in (None, incarnation)

@@ -30,7 +30,7 @@ def missed_version(seed: int) -> None:
     """A host misses one version of the cluster map and then receives the delta for the next."""
     world = started(seed)
     host = next(each for each in world.hosts.values() if not each.leads)
-    first, second = (primary_of(world, shard.shard_id).run for shard in world.cluster_map.shards[:2])
+    first, second = (primary_of(world, shard.shard_id).incarnation for shard in world.cluster_map.shards[:2])
     known = newest_cluster_map(world).version
     world.lost = {(host.host_id, kind) for kind in NEWS_OF_CLUSTER_MAPS}
     world.kill(first)
@@ -107,7 +107,7 @@ def found_version_is_lost(seed: int) -> None:
     first = coordinator_of(world)
     others = [host for host in world.hosts.values() if host is not first]
     world.lost = {(host.host_id, kind) for host in others for kind in (Accept, AcceptDelta)}
-    world.kill(primary_of(world, world.cluster_map.shards[0].shard_id).run)
+    world.kill(primary_of(world, world.cluster_map.shards[0].shard_id).incarnation)
     world.pass_time(300)
     first.core = None
     first.start()
@@ -115,7 +115,7 @@ def found_version_is_lost(seed: int) -> None:
     world.pass_time(5)
     first.core = None
     world.lost.clear()
-    world.kill(primary_of(world, world.cluster_map.shards[1].shard_id).run)
+    world.kill(primary_of(world, world.cluster_map.shards[1].shard_id).incarnation)
     world.pass_time(3_000)
     first.start()
     check_healed(world)
@@ -138,7 +138,9 @@ def forgotten_promise(seed: int) -> None:
     world.network.cuts.clear()
     cut_off(world, second)
     voter.start()
-    world.kill(next(each.run for each in world.living() if each.leads and each.host_id != second.host_id))
+    world.kill(
+        next(each.incarnation for each in world.living() if each.leads and each.host_id != second.host_id)
+    )
     world.pass_time(1_000)
     world.network.cuts.clear()
     world.pass_time(2_000)
@@ -207,7 +209,7 @@ def hosts_join(seed: int) -> None:
     )
     first.core = None
     for process in world.living(first.host_id):
-        world.kill(process.run, restart=False)
+        world.kill(process.incarnation, restart=False)
     wait(world, lambda: is_served(world), 3 * NODE_TIMEOUT_MS, "the first host failed")
     first.start()
     for member in world.cluster_map.members:

@@ -146,8 +146,8 @@ class UpOptions:
 
         def end() -> None:
             for process in self.world.living():
-                if process.run.node_id == node_id and node_id not in self.world.members:
-                    self.world.kill(process.run, restart=False)
+                if process.incarnation.node_id == node_id and node_id not in self.world.members:
+                    self.world.kill(process.incarnation, restart=False)
 
         self.world.timeline.after(6_000, end)
         return f"let {node_id[-2:]} {'leave' if shard_id is None else f'move to shard {shard_id[-2:]}'}"

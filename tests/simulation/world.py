@@ -90,8 +90,8 @@ class World:
         self.sync_ms: dict[NodeId, float] = {}
         """Extra time that each node needs for a full sync."""
         self._living: dict[HostId, dict[Incarnation, Process]] = {}
-        self._by_run: dict[Incarnation, Process] = {}
-        self._runs = self._writes = 0
+        self._by_incarnation: dict[Incarnation, Process] = {}
+        self._incarnation_count = self._writes = 0
         self.cluster_map = cluster_map = new_cluster_map(hosts, shards, replicas, has_witness=has_witness)
         """The initial cluster map. Its shards never change, but nodes join and leave."""
         self.invariants.handle_cluster_map(cluster_map)
@@ -145,7 +145,7 @@ class World:
             if places := process.places():
                 self._writes += 1
                 self.slot_of[self._writes] = slot = self.rng.choice(places)
-                self.accepted_by[self._writes] = process.run
+                self.accepted_by[self._writes] = process.incarnation
                 self.invariants.handle_write(process, slot, self._writes)
                 process.write(self._writes)
         self.timeline.after(WRITE_MS * self.pace * self.rng.uniform(0.5, 1.5), self._write)
@@ -176,46 +176,46 @@ class World:
         if process.shard is not None and not process.is_foreign:
             shard_id = process.shard.shard_id
             # A replica in a full sync saves its old data, although the file gets a new timestamp.
-            self.files[process.run.node_id] = Files(
+            self.files[process.incarnation.node_id] = Files(
                 shard_id, tuple(process.log), process.history, now_ms, process.version
             )
 
     def start_node(self, node_id: NodeId) -> Process:
         """Start a new incarnation of a node from its files."""
-        self._runs += 1
-        run = Incarnation(node_id=node_id, run_id=identifier("f", self._runs))
+        self._incarnation_count += 1
+        incarnation = Incarnation(node_id=node_id, run_id=identifier("f", self._incarnation_count))
         host = self.hosts[self.members[node_id].host_id]
         files = self.files.get(node_id, Files())
         self.returns_at.pop(node_id, None)
-        process = Process(self, run, host.host_id, list(files.log), files.history, files.written_ms)
+        process = Process(self, incarnation, host.host_id, list(files.log), files.history, files.written_ms)
         process.is_foreign = files.shard_id not in ("", self.members[node_id].shard_id)
         process.steady_since = self.timeline.now
         process.version = files.version
         if load_ms := self.load_ms.get(node_id, 0.0):
             process.loads_until = self.timeline.now + load_ms
             self.timeline.after(load_ms, partial(host.hear_loaded, process))
-        self._by_run[run] = process
-        self._living.setdefault(host.host_id, {})[run] = process
+        self._by_incarnation[incarnation] = process
+        self._living.setdefault(host.host_id, {})[incarnation] = process
         self.timeline.after(1, partial(host.greet, process))
         return process
 
-    def kill(self, run: Incarnation, *, restart: bool = True) -> None:
+    def kill(self, incarnation: Incarnation, *, restart: bool = True) -> None:
         """Kill a process. Its bus observes the exit and, if `restart` is true, the supervisor starts a new
         one.
         """
-        process = self.process(run)
+        process = self.process(incarnation)
         if process is None or not process.is_alive:
             return
         if self.rules.fsync_always and not process.is_loading:
             self.save_files(process)
         process.is_alive = process.leads = False
-        del self._living[process.host_id][run]
+        del self._living[process.host_id][incarnation]
         host = self.hosts[process.host_id]
-        self.timeline.after(1, partial(host.see_end, run))
+        self.timeline.after(1, partial(host.see_end, incarnation))
         if restart:
             start_ms = START_MS * self.rng.uniform(0.5, 2)
-            self.returns_at[run.node_id] = self.timeline.now + start_ms
-            self.timeline.after(start_ms, partial(self.restart, run.node_id))
+            self.returns_at[incarnation.node_id] = self.timeline.now + start_ms
+            self.timeline.after(start_ms, partial(self.restart, incarnation.node_id))
 
     def end_in_order(self, process: Process) -> None:
         """Restart a node gracefully: a primary switches over, or else saves everything for its next
@@ -241,13 +241,13 @@ class World:
             process.has_parted = True
             self.save_files(process)
             order = CleanShutdown(offset=len(process.log), is_persisted=True)
-            host.core.nodes.handle_clean_shutdown(process.run, order)
-        self.kill(process.run)
+            host.core.nodes.handle_clean_shutdown(process.incarnation, order)
+        self.kill(process.incarnation)
 
     def restart(self, node_id: NodeId) -> None:
         """Start a node unless it already has a process or has left the cluster."""
         if node_id in self.members and not any(
-            run.node_id == node_id for run in self._living[self.members[node_id].host_id]
+            incarnation.node_id == node_id for incarnation in self._living[self.members[node_id].host_id]
         ):
             self.start_node(node_id)
 
@@ -258,9 +258,9 @@ class World:
         """The current members of the cluster."""
         return self.invariants.newest.members_by_id
 
-    def process(self, run: Incarnation | None) -> Process | None:
+    def process(self, incarnation: Incarnation | None) -> Process | None:
         """Return the process of an incarnation, even if it has exited."""
-        return None if run is None else self._by_run.get(run)
+        return None if incarnation is None else self._by_incarnation.get(incarnation)
 
     def living(self, host_id: HostId | None = None) -> list[Process]:
         """Return the live processes of one host, or of all hosts."""
@@ -273,7 +273,7 @@ class World:
         return [
             each
             for each in self.living()
-            if (member := members.get(each.run.node_id)) is not None
+            if (member := members.get(each.incarnation.node_id)) is not None
             and member.shard_id == shard_id
             and not each.is_foreign
         ]

@@ -2,7 +2,7 @@
 
 import random
 
-from unit.cluster.plans import HOST_ID, node_id, planned_cluster_map, run_id, run_of
+from unit.cluster.plans import HOST_ID, incarnation_of, node_id, planned_cluster_map, run_id
 
 from pycluster.cluster.consensus.persistent_state import PersistentState, initial_state
 from pycluster.cluster.host import Host
@@ -57,13 +57,13 @@ class OneHost:
 
     def start(self, index: int, run: int = 1, **data: object) -> None:
         """Send an incarnation's hello and its initial replication state."""
-        self.host.nodes.handle_hello(run_of(index, run), 1, "127.0.0.1", 7000 + index, unix_ms=0)
+        self.host.nodes.handle_hello(incarnation_of(index, run), 1, "127.0.0.1", 7000 + index, unix_ms=0)
         self.settle()
         self.say(index, run, **data)
 
     def say(self, index: int, run: int = 1, **data: object) -> None:
         """Report an incarnation's replication state."""
-        self.host.nodes.handle_data(run_of(index, run), ReplicationState(**data))  # type: ignore[arg-type]
+        self.host.nodes.handle_data(incarnation_of(index, run), ReplicationState(**data))  # type: ignore[arg-type]
         self.settle()
 
     def confirm(self, index: int) -> None:
@@ -71,7 +71,7 @@ class OneHost:
         asked = [
             directive.proposed_in_sync_set
             for directive in self.directives
-            if directive.incarnation == run_of(index) and directive.proposed_in_sync_set
+            if directive.incarnation == incarnation_of(index) and directive.proposed_in_sync_set
         ]
         self.say(index, caught_up_set=asked[-1])
 
@@ -79,13 +79,13 @@ class OneHost:
         """Report that an incarnation has exited. `offset` is its final offset, and `counted` its offset a
         second earlier.
         """
-        run_id = run_of(index, run)
+        incarnation = incarnation_of(index, run)
         end = (
             None
             if offset is None
-            else FinalPosition(incarnation=run_id, offset=offset, up_to_date_offset=counted)
+            else FinalPosition(incarnation=incarnation, offset=offset, up_to_date_offset=counted)
         )
-        self.host.nodes.handle_exited(run_id, end, unix_ms=0)
+        self.host.nodes.handle_exited(incarnation, end, unix_ms=0)
         self.settle()
 
     def shard(self, index: int = 0) -> ShardRecord:

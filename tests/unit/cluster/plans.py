@@ -24,7 +24,7 @@ def run_id(index: int, run: int = 1) -> str:
     return f"{run:020x}{index:020x}"
 
 
-def run_of(index: int, run: int = 1) -> Incarnation:
+def incarnation_of(index: int, run: int = 1) -> Incarnation:
     """Return a node's incarnation number `run`, counted from 1."""
     return Incarnation(node_id=node_id(index), run_id=run_id(index, run))
 

@@ -21,7 +21,7 @@ from unit.cluster.bus_clients import (
     running,
     status,
 )
-from unit.cluster.plans import CLUSTER_ID, hello, node_id, plan, run_id, run_of
+from unit.cluster.plans import CLUSTER_ID, hello, incarnation_of, node_id, plan, run_id
 
 from pycluster.bus.runner import runner as host_runner
 from pycluster.bus.spec import BusSpec
@@ -132,7 +132,7 @@ async def test_stopped_primary_is_killed_and_its_replica_is_promoted(
         other_process.send_signal(signal.SIGSTOP)
         directive = await next_of(replica, NodeDirective)
         assert (directive.incarnation, directive.fence_version) == (
-            run_of(3),
+            incarnation_of(3),
             view.node(node_id(3)).entry_version,
         )
         assert other_process.wait() == -signal.SIGKILL

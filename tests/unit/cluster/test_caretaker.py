@@ -2,7 +2,7 @@
 
 import attrs
 import pytest
-from unit.cluster.plans import HOST_ID, planned_cluster_map, run_of
+from unit.cluster.plans import HOST_ID, incarnation_of, planned_cluster_map
 
 from pycluster.cluster.controller.controller import Controller
 from pycluster.cluster.map.changes import PromotePrimary
@@ -16,7 +16,7 @@ LATER_MS = 60_000
 
 @pytest.mark.parametrize(
     ("ack_replicas", "expected_primary"),
-    [(1, None), (0, run_of(1)), (None, run_of(1))],
+    [(1, None), (0, incarnation_of(1)), (None, incarnation_of(1))],
     ids=["acknowledged", "eventual", "earlier version"],
 )
 def test_failover_waits_for_replicas_according_to_the_settings_of_the_primary_host(
@@ -24,20 +24,24 @@ def test_failover_waits_for_replicas_according_to_the_settings_of_the_primary_ho
 ):
     cluster_map = planned_cluster_map(3, 2)
     (shard,) = cluster_map.shards
-    primary_run_id = run_of(0).run_id
+    primary_run_id = incarnation_of(0).run_id
     shard = attrs.evolve(
-        shard, primary_run_id=primary_run_id, is_new=False, in_sync_set=(run_of(1), run_of(2))
+        shard, primary_run_id=primary_run_id, is_new=False, in_sync_set=(incarnation_of(1), incarnation_of(2))
     )
     controller = Controller(EVENTUAL)
     controller.handle_cluster_map(attrs.evolve(cluster_map, shards=(shard,)))
     data = {1: ReplicationState(fence_version=shard.entry_version, offset=5), 2: None}
     runs = tuple(
-        IncarnationReport(incarnation=run_of(index), is_connected=True, data=shown)
+        IncarnationReport(incarnation=incarnation_of(index), is_connected=True, data=shown)
         for index, shown in data.items()
     )
     files_first = None if ack_replicas is None else False
     report = HostReport(
-        seq=1, incarnations=runs, exited=(run_of(0),), ack_replicas=ack_replicas, fsync_always=files_first
+        seq=1,
+        incarnations=runs,
+        exited=(incarnation_of(0),),
+        ack_replicas=ack_replicas,
+        fsync_always=files_first,
     )
     controller.handle_report(HOST_ID, report)
     controller.reconcile(now_ms=0)

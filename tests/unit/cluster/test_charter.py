@@ -2,7 +2,15 @@
 
 import attrs
 import pytest
-from unit.cluster.plans import CLUSTER_ID, HOST_ID, node_id, plan, planned_cluster_map, run_of, shard_ids
+from unit.cluster.plans import (
+    CLUSTER_ID,
+    HOST_ID,
+    incarnation_of,
+    node_id,
+    plan,
+    planned_cluster_map,
+    shard_ids,
+)
 
 from pycluster.cluster.consensus.persistent_state import initial_cluster_map
 from pycluster.cluster.map.changes import (
@@ -26,7 +34,7 @@ def enter(cluster_map: ClusterMap, index: int, run: int = 1) -> PromotePrimary:
     shard = cluster_map.shard_of(node_id(index))
     assert shard is not None
     return PromotePrimary(
-        shard_id=shard.shard_id, entry_version=shard.entry_version, incarnation=run_of(index, run)
+        shard_id=shard.shard_id, entry_version=shard.entry_version, incarnation=incarnation_of(index, run)
     )
 
 
@@ -97,13 +105,13 @@ def test_promoting_the_same_primary_again_bumps_the_entry_version_but_not_the_ep
 @pytest.mark.parametrize(
     ("change", "reason"),
     [
-        (PromotePrimary(shard_id="f" * 40, entry_version=1, incarnation=run_of(0)), "does not exist"),
+        (PromotePrimary(shard_id="f" * 40, entry_version=1, incarnation=incarnation_of(0)), "does not exist"),
         (
-            PromotePrimary(shard_id=FIRST.shard_id, entry_version=1, incarnation=run_of(1)),
+            PromotePrimary(shard_id=FIRST.shard_id, entry_version=1, incarnation=incarnation_of(1)),
             "not a member of shard",
         ),
         (
-            ChangeInSyncSet(shard_id=FIRST.shard_id, entry_version=1, in_sync_set=(run_of(4),)),
+            ChangeInSyncSet(shard_id=FIRST.shard_id, entry_version=1, in_sync_set=(incarnation_of(4),)),
             "not a member of shard",
         ),
         (SetHostFenced(host_id="f" * 40, is_fenced=True), "not part"),

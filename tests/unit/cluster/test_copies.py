@@ -2,7 +2,7 @@
 
 import attrs
 import pytest
-from unit.cluster.plans import run_id, run_of
+from unit.cluster.plans import incarnation_of, run_id
 
 from pycluster.cluster.messages.incarnations import IncarnationReport, ReplicationState
 from pycluster.cluster.replication_position import ReplicationPosition, is_up_to_date
@@ -29,12 +29,12 @@ def test_equal_positions_are_not_ahead_of_each_other() -> None:
 
 
 def replica(**data: object) -> IncarnationReport:
-    return IncarnationReport(incarnation=run_of(1), is_connected=True, data=ReplicationState(**data))  # type: ignore[arg-type]
+    return IncarnationReport(incarnation=incarnation_of(1), is_connected=True, data=ReplicationState(**data))  # type: ignore[arg-type]
 
 
 def primary(counting: tuple[str, ...] | None) -> IncarnationReport:
     return IncarnationReport(
-        incarnation=run_of(0), is_connected=True, data=ReplicationState(up_to_date_replicas=counting)
+        incarnation=incarnation_of(0), is_connected=True, data=ReplicationState(up_to_date_replicas=counting)
     )
 
 
@@ -46,13 +46,13 @@ def primary(counting: tuple[str, ...] | None) -> IncarnationReport:
 def test_replica_is_up_to_date_if_it_replicates_from_the_primary_without_lag(
     primary_report, expected
 ) -> None:
-    assert is_up_to_date(replica(upstream_run_id=run_id(0)), run_of(0), primary_report) is expected
-    assert not is_up_to_date(replica(), run_of(0), primary_report)
-    assert not is_up_to_date(replica(upstream_run_id=run_id(2)), run_of(0), primary_report)
+    assert is_up_to_date(replica(upstream_run_id=run_id(0)), incarnation_of(0), primary_report) is expected
+    assert not is_up_to_date(replica(), incarnation_of(0), primary_report)
+    assert not is_up_to_date(replica(upstream_run_id=run_id(2)), incarnation_of(0), primary_report)
 
 
 def test_replica_is_not_up_to_date_without_a_primary_or_when_disconnected() -> None:
     following = replica(upstream_run_id=run_id(0))
     assert not is_up_to_date(following, None, primary(None))
-    assert not is_up_to_date(attrs.evolve(following, is_connected=False), run_of(0), primary(None))
-    assert not is_up_to_date(None, run_of(0), primary(None))
+    assert not is_up_to_date(attrs.evolve(following, is_connected=False), incarnation_of(0), primary(None))
+    assert not is_up_to_date(None, incarnation_of(0), primary(None))

@@ -1,7 +1,7 @@
 """How hellos, exits, missed heartbeats and delayed checks affect the health of a host's nodes."""
 
 import pytest
-from unit.cluster.plans import node_id, run_of
+from unit.cluster.plans import incarnation_of, node_id
 
 from pycluster.cluster.controller.node_health import EXITED_INCARNATIONS_MAX, HelloRefusedError, NodeHealth
 from pycluster.cluster.messages.incarnations import ReplicationState
@@ -31,81 +31,83 @@ def look_for(nodes: NodeHealth, awake: set[str], *, since_ms: int, until_ms: int
 def test_member_is_loading_until_its_hello():
     nodes = new_health()
     assert health(nodes, 0) is Health.LOADING
-    nodes.handle_hello(run_of(0), 1, "127.0.0.1", 7000, unix_ms=77)
+    nodes.handle_hello(incarnation_of(0), 1, "127.0.0.1", 7000, unix_ms=77)
     life = nodes.node_states[node_id(0)]
     assert (life.health, life.link, life.incarnation, life.changed_unix_ms) == (
         Health.ONLINE,
         LinkState.CONNECTED,
-        run_of(0),
+        incarnation_of(0),
         77,
     )
 
 
 def test_hello_from_an_unknown_node_is_refused():
     with pytest.raises(HelloRefusedError, match="not a member"):
-        new_health().handle_hello(run_of(7), 1, "127.0.0.1", 7000, unix_ms=0)
+        new_health().handle_hello(incarnation_of(7), 1, "127.0.0.1", 7000, unix_ms=0)
 
 
 def test_exit_fails_the_node_until_a_new_incarnation_connects():
     nodes = new_health()
-    nodes.handle_hello(run_of(1), 1, "127.0.0.1", 7000, unix_ms=0)
-    nodes.handle_exited(run_of(1), unix_ms=5)
+    nodes.handle_hello(incarnation_of(1), 1, "127.0.0.1", 7000, unix_ms=0)
+    nodes.handle_exited(incarnation_of(1), unix_ms=5)
     assert health(nodes, 1) is Health.FAIL
-    nodes.handle_started(run_of(1, 2), 2, unix_ms=6)
+    nodes.handle_started(incarnation_of(1, 2), 2, unix_ms=6)
     assert health(nodes, 1) is Health.FAIL
-    nodes.handle_hello(run_of(1, 2), 2, "127.0.0.1", 7000, unix_ms=9)
+    nodes.handle_hello(incarnation_of(1, 2), 2, "127.0.0.1", 7000, unix_ms=9)
     assert health(nodes, 1) is Health.ONLINE
 
 
 def test_incarnation_known_to_a_previous_bus_has_exited_once_the_next_one_starts():
     nodes = new_health()
-    assert not nodes.has_exited(run_of(1))
-    nodes.handle_started(run_of(1, 2), 2, unix_ms=0)
-    assert (nodes.has_exited(run_of(1)), nodes.has_exited(run_of(1, 2))) == (True, False)
-    nodes.handle_exited(run_of(1, 2), unix_ms=5)
-    assert (nodes.has_exited(run_of(1)), nodes.has_exited(run_of(1, 2))) == (True, True)
-    assert not nodes.has_exited(run_of(0))
+    assert not nodes.has_exited(incarnation_of(1))
+    nodes.handle_started(incarnation_of(1, 2), 2, unix_ms=0)
+    assert (nodes.has_exited(incarnation_of(1)), nodes.has_exited(incarnation_of(1, 2))) == (True, False)
+    nodes.handle_exited(incarnation_of(1, 2), unix_ms=5)
+    assert (nodes.has_exited(incarnation_of(1)), nodes.has_exited(incarnation_of(1, 2))) == (True, True)
+    assert not nodes.has_exited(incarnation_of(0))
 
 
 def test_hello_from_an_exited_incarnation_is_refused():
     nodes = new_health()
-    nodes.handle_exited(run_of(1), unix_ms=0)
+    nodes.handle_exited(incarnation_of(1), unix_ms=0)
     with pytest.raises(HelloRefusedError, match="already exited"):
-        nodes.handle_hello(run_of(1), 1, "127.0.0.1", 7000, unix_ms=0)
+        nodes.handle_hello(incarnation_of(1), 1, "127.0.0.1", 7000, unix_ms=0)
 
 
 def test_late_events_of_an_old_incarnation_do_not_affect_the_current_one():
     nodes = new_health()
-    nodes.handle_hello(run_of(1, 2), 2, "127.0.0.1", 7000, unix_ms=0)
-    nodes.handle_started(run_of(1), 1, unix_ms=0)
-    nodes.handle_exited(run_of(1), unix_ms=0)
-    nodes.handle_link_lost(run_of(1), unix_ms=0)
+    nodes.handle_hello(incarnation_of(1, 2), 2, "127.0.0.1", 7000, unix_ms=0)
+    nodes.handle_started(incarnation_of(1), 1, unix_ms=0)
+    nodes.handle_exited(incarnation_of(1), unix_ms=0)
+    nodes.handle_link_lost(incarnation_of(1), unix_ms=0)
     assert nodes.node_states[node_id(1)].link is LinkState.CONNECTED
     assert health(nodes, 1) is Health.ONLINE
 
 
 def test_hello_marks_the_previous_incarnation_as_exited():
     nodes = new_health()
-    nodes.handle_hello(run_of(1), 1, "127.0.0.1", 7000, unix_ms=0)
-    nodes.handle_hello(run_of(1, 2), 2, "127.0.0.1", 7000, unix_ms=0)
-    assert nodes.has_exited(run_of(1))
+    nodes.handle_hello(incarnation_of(1), 1, "127.0.0.1", 7000, unix_ms=0)
+    nodes.handle_hello(incarnation_of(1, 2), 2, "127.0.0.1", 7000, unix_ms=0)
+    assert nodes.has_exited(incarnation_of(1))
     with pytest.raises(HelloRefusedError, match="already exited"):
-        nodes.handle_hello(run_of(1), 1, "127.0.0.1", 7000, unix_ms=0)
+        nodes.handle_hello(incarnation_of(1), 1, "127.0.0.1", 7000, unix_ms=0)
 
 
 def test_stopped_node_becomes_pfail_and_is_killed_after_the_node_timeout():
     nodes = new_health()
-    nodes.handle_hello(run_of(0), 1, "127.0.0.1", 7000, unix_ms=0)
-    nodes.handle_hello(run_of(1), 1, "127.0.0.1", 7000, unix_ms=0)
+    nodes.handle_hello(incarnation_of(0), 1, "127.0.0.1", 7000, unix_ms=0)
+    nodes.handle_hello(incarnation_of(1), 1, "127.0.0.1", 7000, unix_ms=0)
     assert look_for(nodes, {node_id(0)}, since_ms=0, until_ms=TIMEOUT_MS) == []
     assert health(nodes, 1) is Health.ONLINE
-    assert look_for(nodes, {node_id(0)}, since_ms=TIMEOUT_MS, until_ms=TIMEOUT_MS + LOOK_MS) == [run_of(1)]
+    assert look_for(nodes, {node_id(0)}, since_ms=TIMEOUT_MS, until_ms=TIMEOUT_MS + LOOK_MS) == [
+        incarnation_of(1)
+    ]
     assert (health(nodes, 0), health(nodes, 1)) == (Health.ONLINE, Health.PFAIL)
 
 
 def test_node_that_resumes_within_the_timeout_is_not_suspected():
     nodes = new_health()
-    nodes.handle_hello(run_of(1), 1, "127.0.0.1", 7000, unix_ms=0)
+    nodes.handle_hello(incarnation_of(1), 1, "127.0.0.1", 7000, unix_ms=0)
     look_for(nodes, set(), since_ms=0, until_ms=TIMEOUT_MS)
     look_for(nodes, {node_id(1)}, since_ms=TIMEOUT_MS, until_ms=TIMEOUT_MS + LOOK_MS)
     assert look_for(nodes, set(), since_ms=TIMEOUT_MS + LOOK_MS, until_ms=2 * TIMEOUT_MS) == []
@@ -113,33 +115,33 @@ def test_node_that_resumes_within_the_timeout_is_not_suspected():
 
 def test_check_delayed_by_an_hour_suspects_no_node():
     nodes = new_health()
-    nodes.handle_hello(run_of(1), 1, "127.0.0.1", 7000, unix_ms=0)
+    nodes.handle_hello(incarnation_of(1), 1, "127.0.0.1", 7000, unix_ms=0)
     assert nodes.check(set(), now_ms=3_600_000, unix_ms=0) == []
     assert health(nodes, 1) is Health.ONLINE
 
 
 def test_disconnected_node_with_heartbeats_becomes_pfail_but_is_not_killed():
     nodes = new_health()
-    nodes.handle_started(run_of(1), 1, unix_ms=0)
+    nodes.handle_started(incarnation_of(1), 1, unix_ms=0)
     assert look_for(nodes, {node_id(1)}, since_ms=0, until_ms=2 * TIMEOUT_MS) == []
     assert health(nodes, 1) is Health.PFAIL
-    nodes.handle_hello(run_of(1), 1, "127.0.0.1", 7000, unix_ms=0)
+    nodes.handle_hello(incarnation_of(1), 1, "127.0.0.1", 7000, unix_ms=0)
     assert health(nodes, 1) is Health.ONLINE
 
 
 def test_replication_state_is_dropped_when_the_connection_is_lost():
     nodes = new_health()
-    nodes.handle_hello(run_of(0), 1, "127.0.0.1", 7000, unix_ms=0)
-    nodes.handle_data(run_of(0), ReplicationState(offset=5))
+    nodes.handle_hello(incarnation_of(0), 1, "127.0.0.1", 7000, unix_ms=0)
+    nodes.handle_data(incarnation_of(0), ReplicationState(offset=5))
     assert [report.data for report in nodes.reports()] == [ReplicationState(offset=5)]
-    nodes.handle_link_lost(run_of(0), unix_ms=0)
+    nodes.handle_link_lost(incarnation_of(0), unix_ms=0)
     assert [(report.is_connected, report.data) for report in nodes.reports()] == [(False, None)]
 
 
 def test_list_of_exited_incarnations_is_bounded():
     nodes = new_health()
     for run in range(1, EXITED_INCARNATIONS_MAX + 10):
-        nodes.handle_exited(run_of(1, run), unix_ms=0)
+        nodes.handle_exited(incarnation_of(1, run), unix_ms=0)
     with pytest.raises(HelloRefusedError):
-        nodes.handle_hello(run_of(1, EXITED_INCARNATIONS_MAX + 9), 1, "127.0.0.1", 7000, unix_ms=0)
+        nodes.handle_hello(incarnation_of(1, EXITED_INCARNATIONS_MAX + 9), 1, "127.0.0.1", 7000, unix_ms=0)
     assert len(nodes.node_states[node_id(1)].exited_run_ids) == EXITED_INCARNATIONS_MAX

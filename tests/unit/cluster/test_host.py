@@ -3,7 +3,7 @@
 import attrs
 import pytest
 from unit.cluster.one_host import TIMEOUT_MS, OneHost
-from unit.cluster.plans import node_id, planned_cluster_map, run_id, run_of
+from unit.cluster.plans import incarnation_of, node_id, planned_cluster_map, run_id
 
 from pycluster.cluster.consensus.proposer import COORDINATOR_CHANGED
 from pycluster.cluster.controller.controller import Controller
@@ -28,11 +28,11 @@ def world():
 
 def test_first_primary_of_a_new_shard_is_promoted_once_it_has_loaded():
     world = OneHost()
-    world.host.nodes.handle_hello(run_of(0), 1, "", 7000, unix_ms=0)
+    world.host.nodes.handle_hello(incarnation_of(0), 1, "", 7000, unix_ms=0)
     world.settle()
     assert world.shard().primary is None
     world.say(0)
-    assert world.shard().primary == run_of(0)
+    assert world.shard().primary == incarnation_of(0)
 
 
 def test_replica_joins_the_in_sync_set_once_it_has_synced():
@@ -41,18 +41,18 @@ def test_replica_joins_the_in_sync_set_once_it_has_synced():
     world.start(3)
     assert world.shard().in_sync_set == ()
     world.say(3, upstream_run_id=run_id(0))
-    assert world.shard().in_sync_set == (run_of(3),)
+    assert world.shard().in_sync_set == (incarnation_of(3),)
 
 
 def test_replica_of_a_killed_primary_is_promoted_after_reporting_its_offset(world):
     version = world.shard().entry_version
     world.end(0)
-    assert world.shard().primary == run_of(0)
-    assert world.directives == [NodeDirective(incarnation=run_of(3), fence_version=version)]
+    assert world.shard().primary == incarnation_of(0)
+    assert world.directives == [NodeDirective(incarnation=incarnation_of(3), fence_version=version)]
     world.say(3, fence_version=version, offset=12)
-    assert world.shard().primary == run_of(3)
+    assert world.shard().primary == incarnation_of(3)
     assert world.shard().config_epoch == world.host.cluster_map.version
-    assert world.memory.committed_map.shard_of(node_id(0)).primary == run_of(3)
+    assert world.memory.committed_map.shard_of(node_id(0)).primary == incarnation_of(3)
 
 
 def test_restarted_primary_does_not_regain_the_shard_after_a_failover(world):
@@ -61,7 +61,7 @@ def test_restarted_primary_does_not_regain_the_shard_after_a_failover(world):
     world.say(3, fence_version=version)
     world.start(0, run=2, keys_count=1_000, offset=99)
     world.pass_time(10_000)
-    assert world.shard().primary == run_of(3)
+    assert world.shard().primary == incarnation_of(3)
 
 
 def test_restarted_primary_is_promoted_if_there_is_no_replica():
@@ -69,9 +69,9 @@ def test_restarted_primary_is_promoted_if_there_is_no_replica():
     world.start(0)
     world.end(0)
     world.pass_time(10_000)
-    assert world.shard().primary == run_of(0)
+    assert world.shard().primary == incarnation_of(0)
     world.start(0, run=2)
-    assert world.shard().primary == run_of(0, 2)
+    assert world.shard().primary == incarnation_of(0, 2)
 
 
 def test_replica_that_has_not_synced_is_not_promoted():
@@ -89,16 +89,16 @@ def test_replica_with_the_highest_offset_is_promoted(two_replicas):
     version = two_replicas.shard().entry_version
     two_replicas.say(2, fence_version=version, offset=7)
     two_replicas.say(1, fence_version=version, offset=5)
-    assert two_replicas.shard().primary == run_of(2)
-    assert two_replicas.shard().in_sync_set == (run_of(1),)
+    assert two_replicas.shard().primary == incarnation_of(2)
+    assert two_replicas.shard().in_sync_set == (incarnation_of(1),)
 
 
 def test_eventual_mode_waits_only_briefly_for_a_late_replica(two_replicas):
     two_replicas.end(0)
     two_replicas.say(1, fence_version=two_replicas.shard().entry_version, offset=5)
-    assert two_replicas.shard().primary == run_of(0)
+    assert two_replicas.shard().primary == incarnation_of(0)
     two_replicas.pass_time(50)
-    assert two_replicas.shard().primary == run_of(1)
+    assert two_replicas.shard().primary == incarnation_of(1)
     # The late replica may be ahead of the new primary, so its history may have diverged.
     assert two_replicas.shard().in_sync_set == ()
 
@@ -125,9 +125,9 @@ def test_failover_backs_off_if_the_new_primary_dies_immediately(world):
     world.end(3)
     world.say(0, run=2, fence_version=version, offset=1)
     world.pass_time(900)
-    assert world.shard().primary == run_of(3)
+    assert world.shard().primary == incarnation_of(3)
     world.pass_time(200)
-    assert world.shard().primary == run_of(0, 2)
+    assert world.shard().primary == incarnation_of(0, 2)
 
 
 def test_primary_promoted_before_the_bus_started_is_replaced_without_backoff(world):
@@ -137,7 +137,7 @@ def test_primary_promoted_before_the_bus_started_is_replaced_without_backoff(wor
     version = again.shard().entry_version
     again.end(0)
     again.say(3, fence_version=version)
-    assert again.shard().primary == run_of(3)
+    assert again.shard().primary == incarnation_of(3)
 
 
 def test_stopped_primary_is_killed_before_its_replica_is_promoted(world):
@@ -150,11 +150,11 @@ def test_stopped_primary_is_killed_before_its_replica_is_promoted(world):
         world.now_ms += 200
         world.host.check_nodes(awake, now_ms=world.now_ms, unix_ms=0)
         world.settle()
-    assert world.ended == [run_of(0)]
+    assert world.ended == [incarnation_of(0)]
     assert world.directives == []
     world.end(0)
     world.say(3, fence_version=version)
-    assert world.shard().primary == run_of(3)
+    assert world.shard().primary == incarnation_of(3)
 
 
 def test_replica_stays_in_sync_while_its_primary_hangs(world):
@@ -165,7 +165,7 @@ def test_replica_stays_in_sync_while_its_primary_hangs(world):
         world.now_ms += 200
         world.host.check_nodes(awake, now_ms=world.now_ms, unix_ms=0)
         world.settle()
-    assert world.shard().in_sync_set == (run_of(3),)
+    assert world.shard().in_sync_set == (incarnation_of(3),)
 
 
 def test_replica_leaves_the_in_sync_set_after_a_long_disconnect(world):
@@ -181,15 +181,15 @@ def test_acknowledged_mode_waits_for_a_replica_that_may_be_ahead():
     for index in (1, 2):
         world.say(index, upstream_run_id=run_id(0))
     world.confirm(0)
-    assert world.shard().in_sync_set == (run_of(1), run_of(2))
+    assert world.shard().in_sync_set == (incarnation_of(1), incarnation_of(2))
     world.pass_time(10_000)
     world.end(0)
     version = world.shard().entry_version
     world.say(1, fence_version=version, offset=5)
     world.pass_time(60_000)
-    assert world.shard().primary == run_of(0)
+    assert world.shard().primary == incarnation_of(0)
     world.say(2, fence_version=version, offset=7)
-    assert world.shard().primary == run_of(2)
+    assert world.shard().primary == incarnation_of(2)
     # The other replica lacks acknowledged writes, so it is not in sync until it has caught up.
     assert world.shard().in_sync_set == ()
 
@@ -197,25 +197,25 @@ def test_acknowledged_mode_waits_for_a_replica_that_may_be_ahead():
 def test_node_with_the_highest_offset_is_promoted_after_a_full_restart(world):
     again = OneHost(cluster_map=world.host.cluster_map)
     again.start(0, run=2, replication_id="first", offset=10, keys_count=5)
-    assert again.shard().primary == run_of(0)
+    assert again.shard().primary == incarnation_of(0)
     again.start(3, run=2, replication_id="first", offset=12, keys_count=6)
-    assert again.shard().primary == run_of(3, 2)
+    assert again.shard().primary == incarnation_of(3, 2)
 
 
 def test_full_restart_waits_for_a_missing_node_until_the_node_timeout(world):
     again = OneHost(cluster_map=world.host.cluster_map)
     again.start(0, run=2, replication_id="first", offset=10, keys_count=5)
     again.pass_time(TIMEOUT_MS - 100)
-    assert again.shard().primary == run_of(0)
+    assert again.shard().primary == incarnation_of(0)
     again.pass_time(200)
-    assert again.shard().primary == run_of(0, 2)
+    assert again.shard().primary == incarnation_of(0, 2)
 
 
 def test_empty_node_is_not_promoted_if_another_node_has_data(world):
     again = OneHost(cluster_map=world.host.cluster_map)
     again.start(0, run=2)
     again.start(3, run=2, replication_id="first", offset=10, keys_count=5, written_unix_ms=1)
-    assert again.shard().primary == run_of(3, 2)
+    assert again.shard().primary == incarnation_of(3, 2)
 
 
 def test_fsync_always_waits_for_the_old_primary_to_reload_its_files():
@@ -224,24 +224,24 @@ def test_fsync_always_waits_for_the_old_primary_to_reload_its_files():
     version = world.shard().entry_version
     world.end(0)
     world.say(3, fence_version=version, offset=10)
-    assert world.shard().primary == run_of(0)
+    assert world.shard().primary == incarnation_of(0)
     world.start(0, run=2, offset=11)
-    assert world.shard().primary == run_of(0, 2)
+    assert world.shard().primary == incarnation_of(0, 2)
 
 
 def test_switchover_loses_no_writes(world):
     version = world.shard().entry_version
     switchover = world.host.begin_handover(world.shard().shard_id, None, now_ms=world.now_ms)
     world.settle()
-    assert world.directives == [NodeDirective(incarnation=run_of(0), pause_version=version)]
+    assert world.directives == [NodeDirective(incarnation=incarnation_of(0), pause_version=version)]
     world.say(0, pause_version=version, offset=20)
     assert world.directives[1:] == [
-        NodeDirective(incarnation=run_of(3), fence_version=version, until_offset=20)
+        NodeDirective(incarnation=incarnation_of(3), fence_version=version, until_offset=20)
     ]
-    assert world.shard().primary == run_of(0)
+    assert world.shard().primary == incarnation_of(0)
     world.say(3, fence_version=version, offset=20)
-    assert world.shard().primary == run_of(3)
-    assert world.shard().in_sync_set == (run_of(0),)
+    assert world.shard().primary == incarnation_of(3)
+    assert world.shard().in_sync_set == (incarnation_of(0),)
     assert switchover.outcome is SwitchoverOutcome.DONE
 
 
@@ -252,7 +252,7 @@ def test_timed_out_switchover_reinstates_the_old_primary(world):
     world.say(0, pause_version=version, offset=20)
     world.pass_time(SWITCHOVER_TIMEOUT_MS)
     assert switchover.outcome is SwitchoverOutcome.TIMED_OUT
-    assert world.shard().primary == run_of(0)
+    assert world.shard().primary == incarnation_of(0)
     assert world.shard().entry_version > version
 
 
@@ -265,7 +265,7 @@ def test_second_switchover_request_joins_the_one_in_progress(world):
 def test_primary_paused_by_a_previous_coordinator_is_resumed(world):
     version = world.shard().entry_version
     world.say(0, pause_version=version, offset=20)
-    assert world.shard().primary == run_of(0)
+    assert world.shard().primary == incarnation_of(0)
     assert world.shard().entry_version > version
 
 
@@ -274,16 +274,16 @@ def test_restarted_bus_remembers_the_primaries(world):
     world.end(0)
     world.say(3, fence_version=version)
     again = OneHost(cluster_map=world.memory.committed_map)
-    assert again.shard().primary == run_of(3)
+    assert again.shard().primary == incarnation_of(3)
 
 
 def test_switchover_to_a_disconnected_replica_is_refused(world):
     version = world.shard().entry_version
-    world.host.nodes.handle_link_lost(run_of(3), unix_ms=0)
+    world.host.nodes.handle_link_lost(incarnation_of(3), unix_ms=0)
     world.settle()
     switchover = world.host.begin_handover(world.shard().shard_id, node_id(3), now_ms=world.now_ms)
     assert switchover.outcome is SwitchoverOutcome.NO_REPLICA
-    assert (world.shard().primary, world.shard().entry_version) == (run_of(0), version)
+    assert (world.shard().primary, world.shard().entry_version) == (incarnation_of(0), version)
     assert world.directives == []
 
 
@@ -295,7 +295,7 @@ def test_switchover_does_not_pause_writes_for_a_lagging_replica(world):
     switchover = world.host.begin_handover(world.shard().shard_id, node_id(3), now_ms=world.now_ms)
     world.say(0, up_to_date_replicas=(run_id(3),))
     assert world.directives == [
-        NodeDirective(incarnation=run_of(0), pause_version=world.shard().entry_version)
+        NodeDirective(incarnation=incarnation_of(0), pause_version=world.shard().entry_version)
     ]
 
 
@@ -306,7 +306,7 @@ def test_shard_without_a_primary_does_not_block_the_switchover_of_another(world)
     switchover = world.host.begin_handover(world.shard().shard_id, node_id(3), now_ms=world.now_ms)
     world.say(0, pause_version=version, offset=20)
     world.say(3, fence_version=version, offset=20)
-    assert (switchover.outcome, world.shard().primary) == (SwitchoverOutcome.DONE, run_of(3))
+    assert (switchover.outcome, world.shard().primary) == (SwitchoverOutcome.DONE, incarnation_of(3))
     assert world.host.waits == {world.shard(1).shard_id: "the data files of node-1, node-4 to be loaded"}
 
 
@@ -336,9 +336,9 @@ def test_moved_replica_joins_the_in_sync_set_of_its_new_shard_after_syncing(worl
     world.settle()
     assert (move.has_moved, world.shard(3).shard_id) == (True, there)
     assert world.shard(0).in_sync_set == ()
-    assert world.shard(3).in_sync_set == (run_of(4),)
+    assert world.shard(3).in_sync_set == (incarnation_of(4),)
     world.say(3, upstream_run_id=run_id(1), replication_id="second")
-    assert world.shard(1).in_sync_set == (run_of(3), run_of(4))
+    assert world.shard(1).in_sync_set == (incarnation_of(3), incarnation_of(4))
     assert world.host.cluster_map.members_by_shard[here][0].node_id == node_id(0)
 
 
@@ -389,15 +389,17 @@ def test_replica_needed_for_acknowledgements_is_not_moved():
     move = world.host.begin_move(node_id(2), world.shard(1).shard_id, now_ms=world.now_ms)
     assert move is not None
     world.settle()
-    assert world.directives[0] == NodeDirective(incarnation=run_of(0), proposed_in_sync_set=(run_id(4),))
+    assert world.directives[0] == NodeDirective(
+        incarnation=incarnation_of(0), proposed_in_sync_set=(run_id(4),)
+    )
     assert not move.is_done
     world.say(0, caught_up_set=(run_id(4),))
-    assert (move.has_moved, world.shard(0).in_sync_set) == (True, (run_of(4),))
+    assert (move.has_moved, world.shard(0).in_sync_set) == (True, (incarnation_of(4),))
     # The last replica is still needed.
     move = world.host.begin_move(node_id(4), world.shard(1).shard_id, now_ms=world.now_ms)
     assert move is not None
     world.pass_time(MOVE_TIMEOUT_MS)
-    assert (move.problem, world.shard(0).in_sync_set) == (STILL_NEEDED, (run_of(4),))
+    assert (move.problem, world.shard(0).in_sync_set) == (STILL_NEEDED, (incarnation_of(4),))
 
 
 def test_replica_joins_the_in_sync_set_only_with_all_acknowledged_writes():
@@ -405,9 +407,11 @@ def test_replica_joins_the_in_sync_set_only_with_all_acknowledged_writes():
     world.start(0)
     world.start(3, upstream_run_id=run_id(0))
     assert world.shard().in_sync_set == ()
-    assert world.directives[-1] == NodeDirective(incarnation=run_of(0), proposed_in_sync_set=(run_id(3),))
+    assert world.directives[-1] == NodeDirective(
+        incarnation=incarnation_of(0), proposed_in_sync_set=(run_id(3),)
+    )
     world.confirm(0)
-    assert world.shard().in_sync_set == (run_of(3),)
+    assert world.shard().in_sync_set == (incarnation_of(3),)
 
 
 def test_added_node_becomes_primary_of_its_new_shard_and_a_removed_node_is_refused(world):
@@ -418,7 +422,7 @@ def test_added_node_becomes_primary_of_its_new_shard_and_a_removed_node_is_refus
     world.host.propose(AddMember(member=joined), now_ms=world.now_ms)
     world.settle()
     world.start(6)
-    assert (world.shard(6).primary, world.shard(6).slots) == (run_of(6), ())
+    assert (world.shard(6).primary, world.shard(6).slots) == (incarnation_of(6), ())
     world.host.propose(RemoveShard(shard_id="5" * 40), now_ms=world.now_ms)
     world.settle()
     assert world.host.nodes.node_states.keys() == {node_id(index) for index in range(6)}
@@ -466,9 +470,9 @@ def test_in_sync_replica_is_not_removed_while_the_only_other_one_is_syncing():
     move = world.host.begin_move(node_id(1), None, now_ms=world.now_ms)
     world.pass_time(MOVE_TIMEOUT_MS)
     assert move is not None
-    assert (move.problem, world.shard().in_sync_set) == (NO_OTHER_REPLICA, (run_of(1),))
+    assert (move.problem, world.shard().in_sync_set) == (NO_OTHER_REPLICA, (incarnation_of(1),))
     world.say(2, upstream_run_id=run_id(0))
     move = world.host.begin_move(node_id(1), None, now_ms=world.now_ms)
     world.settle()
     assert move is not None
-    assert (move.has_moved, world.shard().in_sync_set) == (True, (run_of(2),))
+    assert (move.has_moved, world.shard().in_sync_set) == (True, (incarnation_of(2),))

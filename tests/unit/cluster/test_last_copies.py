@@ -2,7 +2,7 @@
 
 import pytest
 from unit.cluster.one_host import TIMEOUT_MS, OneHost
-from unit.cluster.plans import node_id, run_of
+from unit.cluster.plans import incarnation_of, node_id
 
 from pycluster.cluster.controller.hung_nodes import PRIMARY_SPARE_TIMEOUTS, REPLICA_SPARE_TIMEOUTS
 
@@ -21,7 +21,7 @@ def serving(world: OneHost) -> OneHost:
         # In acknowledged mode, the primary must confirm the in-sync set first.
         world.pass_time(TIMEOUT_MS)
         world.confirm(PRIMARY)
-    assert world.shard().in_sync_set == (run_of(REPLICA),)
+    assert world.shard().in_sync_set == (incarnation_of(REPLICA),)
     hang(world, for_ms=LOOK_MS)
     return world
 
@@ -50,7 +50,7 @@ def test_shard_whose_nodes_all_hang_waits_and_resumes_unchanged(world: OneHost) 
 def test_hung_node_is_killed_as_soon_as_the_other_one_resumes(world: OneHost, still_hung: int) -> None:
     hang(world, PRIMARY, REPLICA)
     hang(world, still_hung, for_ms=LOOK_MS)
-    assert world.ended == [run_of(still_hung)]
+    assert world.ended == [incarnation_of(still_hung)]
 
 
 def test_primary_is_killed_first_even_if_the_replica_has_hung_longer(world: OneHost) -> None:
@@ -58,10 +58,10 @@ def test_primary_is_killed_first_even_if_the_replica_has_hung_longer(world: OneH
     hang(world, PRIMARY, REPLICA, for_ms=PRIMARY_SPARE_TIMEOUTS * TIMEOUT_MS - LOOK_MS)
     assert world.ended == []
     hang(world, PRIMARY, REPLICA, for_ms=LOOK_MS)
-    assert world.ended == [run_of(PRIMARY)]
+    assert world.ended == [incarnation_of(PRIMARY)]
     world.end(PRIMARY)
     hang(world, REPLICA)
-    assert set(world.ended) == {run_of(PRIMARY), run_of(REPLICA)}
+    assert set(world.ended) == {incarnation_of(PRIMARY), incarnation_of(REPLICA)}
 
 
 def test_hung_primary_is_still_spared_after_its_replica_is_killed(world: OneHost) -> None:
@@ -89,26 +89,26 @@ def test_restarted_primary_waits_for_a_hung_replica(world: OneHost) -> None:
     assert world.host.waits[world.shard().shard_id].startswith("node-3, which is not responding")
     hang(world, for_ms=LOOK_MS)
     world.say(REPLICA, fence_version=version, replication_id="first", offset=10)
-    assert world.shard().primary == run_of(REPLICA)
+    assert world.shard().primary == incarnation_of(REPLICA)
 
 
 def test_files_of_a_killed_hung_replica_are_considered_in_the_failover(world: OneHost) -> None:
     world.end(PRIMARY)
     world.start(PRIMARY, 2, replication_id="first", offset=1)
     hang(world, REPLICA, for_ms=REPLICA_SPARE_TIMEOUTS * TIMEOUT_MS)
-    assert world.ended == [run_of(REPLICA)]
+    assert world.ended == [incarnation_of(REPLICA)]
     world.end(REPLICA)
     world.start(REPLICA, 2, replication_id="first", offset=5)
-    assert world.shard().primary == run_of(REPLICA, 2)
+    assert world.shard().primary == incarnation_of(REPLICA, 2)
 
 
 def test_hung_primary_without_a_replica_is_killed_after_the_node_timeout(world: OneHost) -> None:
     world.end(REPLICA)
     hang(world, PRIMARY, for_ms=TIMEOUT_MS)
-    assert world.ended == [run_of(PRIMARY)]
+    assert world.ended == [incarnation_of(PRIMARY)]
 
 
 def test_no_hung_node_is_spared_with_fsync_always() -> None:
     world = serving(OneHost(fsync_always=True))
     hang(world, PRIMARY, REPLICA, for_ms=TIMEOUT_MS)
-    assert world.ended == [run_of(PRIMARY), run_of(REPLICA)]
+    assert world.ended == [incarnation_of(PRIMARY), incarnation_of(REPLICA)]

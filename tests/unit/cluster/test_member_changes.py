@@ -2,7 +2,7 @@
 
 import attrs
 import pytest
-from unit.cluster.plans import node_id, planned_cluster_map, run_of
+from unit.cluster.plans import incarnation_of, node_id, planned_cluster_map
 
 from pycluster.cluster.map.changes import ChangeInSyncSet, apply_changes
 from pycluster.cluster.map.cluster_map import ClusterMap, MemberRecord
@@ -54,7 +54,7 @@ def test_adding_an_existing_member_is_rejected() -> None:
 
 def test_only_a_replica_outside_the_in_sync_set_can_be_removed() -> None:
     counts = ChangeInSyncSet(
-        shard_id=FIRST.shard_id, entry_version=FIRST.entry_version, in_sync_set=(run_of(3),)
+        shard_id=FIRST.shard_id, entry_version=FIRST.entry_version, in_sync_set=(incarnation_of(3),)
     )
     cluster_map = amended(CLUSTER_MAP, counts)
     assert refusal(cluster_map, RemoveMember(node_id=node_id(3))).endswith(

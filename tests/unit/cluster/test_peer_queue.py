@@ -1,6 +1,6 @@
 """The send queue for a disconnected host is bounded and drops outdated messages."""
 
-from unit.cluster.plans import HOST_ID, run_of
+from unit.cluster.plans import HOST_ID, incarnation_of
 
 from pycluster.bus.peers.queue import MESSAGES_MAX, STALE_MS, PeerQueue
 from pycluster.cluster.messages.incarnations import NodeDirective
@@ -35,7 +35,7 @@ def test_newer_message_supersedes_an_older_one_on_the_same_subject() -> None:
 def test_directives_gossip_updates_and_replies_do_not_supersede_each_other() -> None:
     queue = PeerQueue()
     messages = [
-        *(NodeDirective(incarnation=run_of(index), fence_version=1) for index in range(2)),
+        *(NodeDirective(incarnation=incarnation_of(index), fence_version=1) for index in range(2)),
         *(GossipUpdate(host_id=HOST_ID, since_seq=number, seq=number + 1, nodes=()) for number in range(2)),
         *(GossipVersionVector(versions=(), is_reply=is_answer) for is_answer in (False, True)),
     ]

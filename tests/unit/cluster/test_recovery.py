@@ -6,7 +6,7 @@ import random
 
 import attrs
 from unit.cluster.one_host import OneHost
-from unit.cluster.plans import HOST_ID, node_id, planned_cluster_map, run_of
+from unit.cluster.plans import HOST_ID, incarnation_of, node_id, planned_cluster_map
 
 from pycluster.bus.hosts import ACCEPTED_FROM_NON_MEMBERS
 from pycluster.cluster.consensus.persistent_state import initial_state
@@ -32,7 +32,10 @@ def spread_cluster_map() -> ClusterMap:
     )
     shards = tuple(
         attrs.evolve(
-            shard, primary_run_id=run_of(index).run_id, in_sync_set=(run_of(index + 3),), is_new=False
+            shard,
+            primary_run_id=incarnation_of(index).run_id,
+            in_sync_set=(incarnation_of(index + 3),),
+            is_new=False,
         )
         for index, shard in enumerate(cluster_map.shards)
     )
@@ -54,12 +57,12 @@ def test_surviving_replicas_take_over_their_shards() -> None:
     assert [shard.slots for shard in lost_shards(cluster_map, {LOST})] == [cluster_map.shards[1].slots]
     assert [shard.primary_id for shard in left.shards] == [node_id(3), node_id(2)]
     # The first shard needs a failover; the other keeps its surviving primary.
-    assert [shard.primary for shard in left.shards] == [None, run_of(2)]
+    assert [shard.primary for shard in left.shards] == [None, incarnation_of(2)]
     one = OneHost(cluster_map=left)
     one.memory = memory
     for index in (2, 3, 5):
         one.start(index, replication_id="first", offset=10, keys_count=1)
-    assert one.shard(3).primary == run_of(3)
+    assert one.shard(3).primary == incarnation_of(3)
 
 
 def test_surviving_replica_with_the_highest_offset_is_promoted() -> None:
@@ -67,7 +70,10 @@ def test_surviving_replica_with_the_highest_offset_is_promoted() -> None:
     first, *others = cluster_map.members
     (shard,) = cluster_map.shards
     shard = attrs.evolve(
-        shard, primary_run_id=run_of(0).run_id, in_sync_set=(run_of(1), run_of(2)), is_new=False
+        shard,
+        primary_run_id=incarnation_of(0).run_id,
+        in_sync_set=(incarnation_of(1), incarnation_of(2)),
+        is_new=False,
     )
     cluster_map = attrs.evolve(
         cluster_map,
@@ -79,7 +85,7 @@ def test_surviving_replica_with_the_highest_offset_is_promoted() -> None:
     one.start(1, replication_id="a", offset=10, data_version=3)
     assert one.shard(1).primary is None
     one.start(2, replication_id="a", offset=12, data_version=3)
-    assert one.shard(1).primary == run_of(2)
+    assert one.shard(1).primary == incarnation_of(2)
 
 
 def test_returning_lost_host_is_neither_coordinator_nor_lease_holder() -> None:
@@ -113,7 +119,7 @@ def test_host_cannot_be_removed_while_it_is_needed() -> None:
     cluster_map = attrs.evolve(cluster_map, voters=(HOST_ID,), previous_voters=(HOST_ID,))
     assert refusal(cluster_map, leave).startswith(f"0-5460: host {LOST:.8} still has the primary")
     taken_over = attrs.evolve(
-        cluster_map.shards[0], primary_id=node_id(3), primary_run_id=run_of(3).run_id, in_sync_set=()
+        cluster_map.shards[0], primary_id=node_id(3), primary_run_id=incarnation_of(3).run_id, in_sync_set=()
     )
     cluster_map = attrs.evolve(cluster_map, shards=(taken_over, *cluster_map.shards[1:]))
     assert refusal(cluster_map, leave) == "5461-10922: no other host has this data"

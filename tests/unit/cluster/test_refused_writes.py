@@ -2,7 +2,7 @@
 
 import attrs
 import pytest
-from unit.cluster.plans import HOST_ID, planned_cluster_map, run_of
+from unit.cluster.plans import HOST_ID, incarnation_of, planned_cluster_map
 
 from pycluster.cluster.controller.controller import Controller
 from pycluster.cluster.controller.write_errors import COOLDOWN_MS, SETTLE_MS
@@ -17,13 +17,15 @@ FULL = "it cannot write its append-only file"
 def served_shard() -> ClusterMap:
     cluster_map = planned_cluster_map(2, 1)
     (shard,) = cluster_map.shards
-    shard = attrs.evolve(shard, primary_run_id=run_of(0).run_id, is_new=False, in_sync_set=(run_of(1),))
+    shard = attrs.evolve(
+        shard, primary_run_id=incarnation_of(0).run_id, is_new=False, in_sync_set=(incarnation_of(1),)
+    )
     return attrs.evolve(cluster_map, shards=(shard,))
 
 
 def look(controller: Controller, number: int, *, now_ms: int, primary: str, replica: str, **more) -> bool:
     """Report these write errors for both nodes; return whether the primary is told to pause."""
-    (primary_incarnation, replica_incarnation) = run_of(0), run_of(1)
+    (primary_incarnation, replica_incarnation) = incarnation_of(0), incarnation_of(1)
     runs = (
         IncarnationReport(
             incarnation=primary_incarnation,
@@ -58,7 +60,7 @@ def test_switchover_starts_after_replicas_have_had_time_to_report_errors_too(con
         directive.incarnation
         for directive in directives
         if isinstance(directive, NodeDirective) and directive.pause_version
-    ] == [run_of(0)]
+    ] == [incarnation_of(0)]
 
 
 @pytest.mark.parametrize(

@@ -8,7 +8,7 @@ from typing import cast
 import attrs
 import pytest
 from unit.cluster.one_host import TIMEOUT_MS
-from unit.cluster.plans import HOST_ID, node_id, planned_cluster_map, run_of
+from unit.cluster.plans import HOST_ID, incarnation_of, node_id, planned_cluster_map
 
 from pycluster.bus.runner.shared_lease import SETTLE_MS, SharedLease, lease_expired_message
 from pycluster.cluster.consensus.leases import LEASE_MS
@@ -60,12 +60,15 @@ def test_new_lease_after_expiry_is_delayed_until_nodes_have_the_latest_map(tmp_p
 
 def test_lease_is_not_extended_until_a_deposed_primary_has_stepped_down(tmp_path: Path) -> None:
     nodes = NodeHealth([node_id(0)], node_timeout_ms=TIMEOUT_MS, now_ms=0)
-    nodes.handle_hello(run_of(0), 1, "127.0.0.1", 7000, unix_ms=0)
+    nodes.handle_hello(incarnation_of(0), 1, "127.0.0.1", 7000, unix_ms=0)
 
-    def entered(before: ClusterMap, run: Incarnation) -> ClusterMap:
+    def entered(before: ClusterMap, incarnation: Incarnation) -> ClusterMap:
         shard = before.shards[0]
         change = PromotePrimary(
-            shard_id=shard.shard_id, entry_version=shard.entry_version, incarnation=run, in_sync_set=()
+            shard_id=shard.shard_id,
+            entry_version=shard.entry_version,
+            incarnation=incarnation,
+            in_sync_set=(),
         )
         return apply_changes(before, [change])[0]
 
@@ -77,12 +80,12 @@ def test_lease_is_not_extended_until_a_deposed_primary_has_stepped_down(tmp_path
     page = LeasePage(tmp_path / PAGE_NAME)
     page.write(1_000)
     lease = SharedLease(page)
-    led = entered(cluster_map_of(VOTER), run_of(0))
-    nodes.handle_data(run_of(0), ReplicationState(entry_version=led.version))
+    led = entered(cluster_map_of(VOTER), incarnation_of(0))
+    nodes.handle_data(incarnation_of(0), ReplicationState(entry_version=led.version))
     assert update(led, 1_100) == 1_100
-    lost = entered(led, run_of(3))
+    lost = entered(led, incarnation_of(3))
     assert update(lost, 1_200) == 1_100
-    nodes.handle_data(run_of(0), ReplicationState(entry_version=lost.version))
+    nodes.handle_data(incarnation_of(0), ReplicationState(entry_version=lost.version))
     assert update(lost, 1_300) == 1_300
 
 
@@ -119,12 +122,12 @@ def test_new_bus_does_not_renew_the_lease_until_running_nodes_have_reported(tmp_
     page = LeasePage(tmp_path / PAGE_NAME)
     page.write(1_000)
     lease = SharedLease(page)
-    nodes.handle_started(run_of(0), 1, unix_ms=0)
+    nodes.handle_started(incarnation_of(0), 1, unix_ms=0)
     assert update(1_100) == 1_000
-    nodes.handle_hello(run_of(0), 1, "127.0.0.1", 7000, unix_ms=0)
-    nodes.handle_data(run_of(0), ReplicationState(entry_version=cluster_map.version))
+    nodes.handle_hello(incarnation_of(0), 1, "127.0.0.1", 7000, unix_ms=0)
+    nodes.handle_data(incarnation_of(0), ReplicationState(entry_version=cluster_map.version))
     assert update(1_200) == 1_200
     # A process started after the bus cannot be a deposed primary.
-    nodes.handle_exited(run_of(0), unix_ms=0)
-    nodes.handle_started(run_of(0, run=2), 2, unix_ms=0)
+    nodes.handle_exited(incarnation_of(0), unix_ms=0)
+    nodes.handle_started(incarnation_of(0, run=2), 2, unix_ms=0)
     assert update(1_300) == 1_300

@@ -2,7 +2,7 @@
 
 import attrs
 import pytest
-from unit.cluster.plans import node_id, planned_cluster_map, run_of
+from unit.cluster.plans import incarnation_of, node_id, planned_cluster_map
 
 from pycluster.cluster.controller.view_builder import build_view, unavailable_shards
 from pycluster.cluster.map.changes import Change, PromotePrimary, apply_changes
@@ -44,7 +44,7 @@ def entered(index: int, cluster_map: ClusterMap, run: int = 1) -> PromotePrimary
     shard = cluster_map.shard_of(node_id(index))
     assert shard is not None
     return PromotePrimary(
-        shard_id=shard.shard_id, entry_version=shard.entry_version, incarnation=run_of(index, run)
+        shard_id=shard.shard_id, entry_version=shard.entry_version, incarnation=incarnation_of(index, run)
     )
 
 

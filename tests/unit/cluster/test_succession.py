@@ -3,7 +3,7 @@
 import attrs
 import pytest
 from unit.cluster.one_host import TIMEOUT_MS, OneHost
-from unit.cluster.plans import planned_cluster_map, run_id, run_of
+from unit.cluster.plans import incarnation_of, planned_cluster_map, run_id
 
 from pycluster.cluster.controller.switchover import SwitchoverOutcome
 from pycluster.cluster.messages.incarnations import CleanShutdown
@@ -36,7 +36,7 @@ def test_replica_within_a_second_of_the_final_offset_is_promoted_immediately() -
     world = served()
     world.end(0, offset=200, counted=150)
     seal(world, 1, 150)
-    assert world.shard().primary == run_of(1)
+    assert world.shard().primary == incarnation_of(1)
 
 
 def test_failover_waits_for_the_loading_primary_if_the_replica_lags() -> None:
@@ -45,12 +45,12 @@ def test_failover_waits_for_the_loading_primary_if_the_replica_lags() -> None:
     seal(world, 1, 149)
     assert "files" in world.host.waits[world.shard().shard_id]
     world.pass_time(TIMEOUT_MS - 100)
-    world.host.nodes.handle_hello(run_of(0, 2), 1, "", 7000, unix_ms=0)
+    world.host.nodes.handle_hello(incarnation_of(0, 2), 1, "", 7000, unix_ms=0)
     world.settle()
     world.pass_time(LONG_MS)
-    assert world.shard().primary == run_of(0)
+    assert world.shard().primary == incarnation_of(0)
     world.say(0, run=2, replication_id="a", offset=199, data_version=1)
-    assert world.shard().primary == run_of(0, 2)
+    assert world.shard().primary == incarnation_of(0, 2)
 
 
 def test_lagging_replica_is_promoted_if_the_restarted_primary_has_less_data() -> None:
@@ -58,7 +58,7 @@ def test_lagging_replica_is_promoted_if_the_restarted_primary_has_less_data() ->
     world.end(0, offset=200, counted=150)
     seal(world, 1, 149, data_version=5)
     world.start(0, run=2, replication_id="b")
-    assert world.shard().primary == run_of(1)
+    assert world.shard().primary == incarnation_of(1)
 
 
 def test_replica_offsets_are_awaited_even_after_a_backoff_longer_than_the_node_timeout() -> None:
@@ -69,7 +69,7 @@ def test_replica_offsets_are_awaited_even_after_a_backoff_longer_than_the_node_t
         back = (primary[0], primary[1] + 1)
         world.start(*back, replication_id=f"new {deaths}")
         world.pass_time(1_000 << deaths >> 1)
-        assert world.shard().primary == run_of(*primary)
+        assert world.shard().primary == incarnation_of(*primary)
         seal(
             world,
             replica[0],
@@ -80,7 +80,7 @@ def test_replica_offsets_are_awaited_even_after_a_backoff_longer_than_the_node_t
             keys_count=1,
         )
         world.pass_time(TIMEOUT_MS)
-        assert world.shard().primary == run_of(*replica)
+        assert world.shard().primary == incarnation_of(*replica)
         world.say(
             *back,
             upstream_run_id=run_id(*replica),
@@ -96,15 +96,17 @@ def test_lagging_replica_is_promoted_if_the_primary_does_not_return_in_time() ->
     world.end(0, offset=200, counted=150)
     seal(world, 1, 149)
     world.pass_time(TIMEOUT_MS - 1)
-    assert world.shard().primary == run_of(0)
+    assert world.shard().primary == incarnation_of(0)
     world.pass_time(1)
-    assert world.shard().primary == run_of(1)
+    assert world.shard().primary == incarnation_of(1)
 
 
 def test_cleanly_shut_down_primary_is_awaited_unless_a_replica_has_all_its_data() -> None:
-    for offset, leader in ((199, run_of(0)), (200, run_of(1))):
+    for offset, leader in ((199, incarnation_of(0)), (200, incarnation_of(1))):
         world = served()
-        world.host.nodes.handle_clean_shutdown(run_of(0), CleanShutdown(offset=200, is_persisted=True))
+        world.host.nodes.handle_clean_shutdown(
+            incarnation_of(0), CleanShutdown(offset=200, is_persisted=True)
+        )
         world.end(0, offset=200, counted=100)
         seal(world, 1, offset)
         world.pass_time(LONG_MS)
@@ -113,18 +115,20 @@ def test_cleanly_shut_down_primary_is_awaited_unless_a_replica_has_all_its_data(
 
 def test_forced_failover_promotes_a_lagging_replica() -> None:
     world = served()
-    world.host.nodes.handle_clean_shutdown(run_of(0), CleanShutdown(offset=200, is_persisted=True))
+    world.host.nodes.handle_clean_shutdown(incarnation_of(0), CleanShutdown(offset=200, is_persisted=True))
     world.end(0, offset=200, counted=100)
     seal(world, 1, 50)
     shard_id = world.shard().shard_id
-    switchover = world.host.begin_handover(shard_id, run_of(1).node_id, is_forced=True, now_ms=world.now_ms)
+    switchover = world.host.begin_handover(
+        shard_id, incarnation_of(1).node_id, is_forced=True, now_ms=world.now_ms
+    )
     world.pass_time(100)
     assert switchover is not None
-    assert (world.shard().primary, switchover.outcome) == (run_of(1), SwitchoverOutcome.DONE)
+    assert (world.shard().primary, switchover.outcome) == (incarnation_of(1), SwitchoverOutcome.DONE)
 
 
 def test_replica_with_a_write_error_is_promoted_only_if_no_other_is_up_to_date() -> None:
-    for other, leader in ((150, run_of(2)), (149, run_of(1))):
+    for other, leader in ((150, incarnation_of(2)), (149, incarnation_of(1))):
         world = served(3)
         world.end(0, offset=200, counted=150)
         seal(world, 1, 200, write_error="disk full")
@@ -139,15 +143,15 @@ def test_no_failover_replica_yields_to_another_replica_or_the_restarted_primary(
     seal(world, 1, 200, no_failover=True)
     seal(world, 2, 150)
     world.pass_time(100)
-    assert world.shard().primary == run_of(2)
+    assert world.shard().primary == incarnation_of(2)
     world = served()
     world.end(0, offset=200, counted=150)
     seal(world, 1, 200, no_failover=True)
     world.pass_time(LONG_MS)
-    assert world.shard().primary == run_of(0)
+    assert world.shard().primary == incarnation_of(0)
     assert "cluster-replica-no-failover" in world.host.waits[world.shard().shard_id]
     world.start(0, run=2, replication_id="b")
-    assert world.shard().primary == run_of(0, 2)
+    assert world.shard().primary == incarnation_of(0, 2)
 
 
 def test_no_failover_replica_is_promoted_when_forced_or_when_the_setting_is_cleared() -> None:
@@ -157,12 +161,12 @@ def test_no_failover_replica_is_promoted_when_forced_or_when_the_setting_is_clea
         seal(world, 1, 200, no_failover=True)
         world.pass_time(LONG_MS)
         if is_wanted:
-            shard_id, node_id = world.shard().shard_id, run_of(1).node_id
+            shard_id, node_id = world.shard().shard_id, incarnation_of(1).node_id
             world.host.begin_handover(shard_id, node_id, is_forced=True, now_ms=world.now_ms)
             world.pass_time(100)
         else:
             seal(world, 1, 200)
-        assert world.shard().primary == run_of(1)
+        assert world.shard().primary == incarnation_of(1)
 
 
 def test_primary_lacking_acknowledged_writes_does_not_displace_a_no_failover_replica() -> None:
@@ -171,15 +175,15 @@ def test_primary_lacking_acknowledged_writes_does_not_displace_a_no_failover_rep
     seal(world, 1, 200, no_failover=True, data_version=1)
     world.start(0, run=2, replication_id="b")
     world.pass_time(LONG_MS)
-    assert world.shard().primary == run_of(0)
+    assert world.shard().primary == incarnation_of(0)
     seal(world, 1, 200)
-    assert world.shard().primary == run_of(1)
+    assert world.shard().primary == incarnation_of(1)
 
 
 def test_switchover_to_a_no_failover_replica_requires_an_explicit_target() -> None:
     for target, leader, outcome in (
         (None, 0, SwitchoverOutcome.BARRED),
-        (run_of(1).node_id, 1, SwitchoverOutcome.DONE),
+        (incarnation_of(1).node_id, 1, SwitchoverOutcome.DONE),
     ):
         world = served()
         world.say(1, upstream_run_id=run_id(0), replication_id="a", offset=100, no_failover=True)
@@ -189,7 +193,7 @@ def test_switchover_to_a_no_failover_replica_requires_an_explicit_target() -> No
             world.say(0, replication_id="a", offset=100, pause_version=world.shard().entry_version)
             seal(world, 1, 100, no_failover=True)
         assert switchover is not None
-        assert (world.shard().primary, switchover.outcome) == (run_of(leader), outcome)
+        assert (world.shard().primary, switchover.outcome) == (incarnation_of(leader), outcome)
 
 
 def test_switchover_is_aborted_if_the_only_replica_reports_a_write_error() -> None:
@@ -199,7 +203,10 @@ def test_switchover_is_aborted_if_the_only_replica_reports_a_write_error() -> No
     world.say(0, replication_id="a", offset=100, pause_version=world.shard().entry_version)
     seal(world, 1, 100, write_error="disk full")
     assert switchover is not None
-    assert (world.shard().primary, switchover.outcome) == (run_of(0), SwitchoverOutcome.REFUSES_WRITES)
+    assert (world.shard().primary, switchover.outcome) == (
+        incarnation_of(0),
+        SwitchoverOutcome.REFUSES_WRITES,
+    )
 
 
 def test_acknowledged_mode_waits_for_a_killed_node_that_has_the_acknowledged_writes() -> None:
@@ -209,9 +216,9 @@ def test_acknowledged_mode_waits_for_a_killed_node_that_has_the_acknowledged_wri
     world.end(1, offset=200, counted=200)
     seal(world, 2, 150)
     world.pass_time(LONG_MS)
-    assert world.shard().primary == run_of(0)
+    assert world.shard().primary == incarnation_of(0)
     world.start(1, run=2, replication_id="a", offset=190, data_version=1)
-    assert world.shard().primary == run_of(1, 2)
+    assert world.shard().primary == incarnation_of(1, 2)
     assert world.shard().in_sync_set == ()
 
 
@@ -220,7 +227,7 @@ def test_acknowledged_mode_promotes_a_complete_replica_without_waiting_for_other
     world.end(0, offset=200, counted=200)
     world.end(1)
     seal(world, 2, 200)
-    assert world.shard().primary == run_of(2)
+    assert world.shard().primary == incarnation_of(2)
 
 
 def test_acknowledged_mode_prefers_files_that_are_ahead_of_an_in_sync_replica() -> None:
@@ -230,7 +237,7 @@ def test_acknowledged_mode_prefers_files_that_are_ahead_of_an_in_sync_replica() 
     world.start(0, run=2, replication_id="a", offset=180, data_version=1)
     seal(world, 1, 100)
     seal(world, 2, 150)
-    assert world.shard().primary == run_of(0, 2)
+    assert world.shard().primary == incarnation_of(0, 2)
 
 
 def test_higher_data_version_wins_over_key_count_and_file_time() -> None:
@@ -240,7 +247,7 @@ def test_higher_data_version_wins_over_key_count_and_file_time() -> None:
         1, run=2, replication_id="a", offset=900, data_version=3, keys_count=100, written_unix_ms=10**12
     )
     again.start(0, run=2, replication_id="b", offset=950, data_version=7)
-    assert again.shard().primary == run_of(0, 2)
+    assert again.shard().primary == incarnation_of(0, 2)
 
 
 def test_out_of_sync_replica_is_promoted_if_its_files_are_newer_than_the_primary_files() -> None:
@@ -250,9 +257,9 @@ def test_out_of_sync_replica_is_promoted_if_its_files_are_newer_than_the_primary
     alone = attrs.evolve(world.shard(), in_sync_set=())
     again = OneHost(cluster_map=attrs.evolve(cluster_map, shards=(alone,)))
     again.start(0, run=2, replication_id="a", offset=10, data_version=2)
-    assert again.shard().primary == run_of(0)
+    assert again.shard().primary == incarnation_of(0)
     again.start(1, run=2, replication_id="a", offset=90, data_version=2)
-    assert again.shard().primary == run_of(1, 2)
+    assert again.shard().primary == incarnation_of(1, 2)
 
 
 @pytest.mark.parametrize("is_flapping", [False, True])
@@ -267,4 +274,4 @@ def test_lagging_replica_leaves_the_in_sync_set_even_if_its_link_flaps(is_flappi
     world.say(1, upstream_run_id=run_id(0), replication_id="a", offset=500)
     assert world.shard().in_sync_set == ()
     world.say(0, replication_id="a", offset=500, up_to_date_replicas=(run_id(1),))
-    assert world.shard().in_sync_set == (run_of(1),)
+    assert world.shard().in_sync_set == (incarnation_of(1),)

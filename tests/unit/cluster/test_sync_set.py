@@ -3,7 +3,7 @@ hosts.
 """
 
 import attrs
-from unit.cluster.plans import HOST_ID, planned_cluster_map, run_id, run_of
+from unit.cluster.plans import HOST_ID, incarnation_of, planned_cluster_map, run_id
 
 from pycluster.cluster.controller.in_sync_set import InSyncSetTracker
 from pycluster.cluster.controller.incarnation_table import IncarnationTable
@@ -33,53 +33,65 @@ def decide(
     cluster_map: ClusterMap, ack_replicas: int, *, ended: bool = False
 ) -> ChangeInSyncSet | NodeDirective | None:
     """Return the tracker's decision when all live replicas are up to date. If `ended`, node 2 has exited."""
-    (shard,), runs = cluster_map.shards, IncarnationTable()
-    there = [run_of(1)] if ended else [run_of(1), run_of(2)]
-    following = {run: ReplicationState(upstream_run_id=run_id(0)) for run in there}
-    for host_id, nodes in ((HOST_ID, (run_of(0), run_of(1))), (FAR, (run_of(2),))):
+    (shard,), incarnations = cluster_map.shards, IncarnationTable()
+    there = [incarnation_of(1)] if ended else [incarnation_of(1), incarnation_of(2)]
+    following = {incarnation: ReplicationState(upstream_run_id=run_id(0)) for incarnation in there}
+    for host_id, nodes in ((HOST_ID, (incarnation_of(0), incarnation_of(1))), (FAR, (incarnation_of(2),))):
         reports = tuple(
-            IncarnationReport(incarnation=run, is_connected=True, data=following.get(run, ReplicationState()))
-            for run in nodes
+            IncarnationReport(
+                incarnation=incarnation,
+                is_connected=True,
+                data=following.get(incarnation, ReplicationState()),
+            )
+            for incarnation in nodes
         )
-        gone = (run_of(2),) if ended and host_id == FAR else ()
-        runs.handle_report(host_id, HostReport(seq=1, incarnations=() if gone else reports, exited=gone))
+        gone = (incarnation_of(2),) if ended and host_id == FAR else ()
+        incarnations.handle_report(
+            host_id, HostReport(seq=1, incarnations=() if gone else reports, exited=gone)
+        )
     members = cluster_map.members_by_shard[shard.shard_id]
     return InSyncSetTracker().decide(
-        shard, runs, members, ack_replicas=ack_replicas, lag_timeout_ms=3_000, now_ms=0
+        shard, incarnations, members, ack_replicas=ack_replicas, lag_timeout_ms=3_000, now_ms=0
     )
 
 
 def test_only_remote_replicas_acknowledge_while_there_are_enough_of_them() -> None:
-    assert decide(spread(run_of(1), run_of(2)), 1) == NodeDirective(
-        incarnation=run_of(0), proposed_in_sync_set=(run_id(2),)
+    assert decide(spread(incarnation_of(1), incarnation_of(2)), 1) == NodeDirective(
+        incarnation=incarnation_of(0), proposed_in_sync_set=(run_id(2),)
     )
-    assert decide(spread(run_of(2)), 1) is None
-    assert decide(spread(run_of(1), run_of(2)), 2) is None
+    assert decide(spread(incarnation_of(2)), 1) is None
+    assert decide(spread(incarnation_of(1), incarnation_of(2)), 2) is None
 
 
 def test_colocated_replica_replaces_an_exited_remote_one() -> None:
-    assert decide(spread(run_of(2)), 1, ended=True) == NodeDirective(
-        incarnation=run_of(0), proposed_in_sync_set=(run_id(1),)
+    assert decide(spread(incarnation_of(2)), 1, ended=True) == NodeDirective(
+        incarnation=incarnation_of(0), proposed_in_sync_set=(run_id(1),)
     )
 
 
 def test_eventual_mode_keeps_all_replicas_in_the_set() -> None:
-    assert decide(spread(run_of(1), run_of(2)), 0) is None
+    assert decide(spread(incarnation_of(1), incarnation_of(2)), 0) is None
 
 
 def test_status_warns_if_only_the_primary_host_acknowledges_writes() -> None:
-    assert single_host_ack_warnings(spread(run_of(2))) == single_host_ack_warnings(spread()) == []
-    (line,) = single_host_ack_warnings(spread(run_of(1)))
+    assert single_host_ack_warnings(spread(incarnation_of(2))) == single_host_ack_warnings(spread()) == []
+    (line,) = single_host_ack_warnings(spread(incarnation_of(1)))
     assert line.startswith("0-16383: acknowledged writes exist only on the primary's host")
 
 
 def test_last_in_sync_replica_may_leave_only_a_shard_without_data() -> None:
-    cluster_map = spread(run_of(2))
-    (shard,), runs, leaving = cluster_map.shards, IncarnationTable(), run_of(2).node_id
+    cluster_map = spread(incarnation_of(2))
+    (shard,), incarnations, leaving = cluster_map.shards, IncarnationTable(), incarnation_of(2).node_id
 
     def decide_for(shard: ShardRecord) -> ChangeInSyncSet | NodeDirective | None:
         return InSyncSetTracker().decide(
-            shard, runs, cluster_map.members, ack_replicas=1, lag_timeout_ms=3_000, now_ms=0, leaving=leaving
+            shard,
+            incarnations,
+            cluster_map.members,
+            ack_replicas=1,
+            lag_timeout_ms=3_000,
+            now_ms=0,
+            leaving=leaving,
         )
 
     assert decide_for(shard) is None

@@ -2,7 +2,7 @@
 
 import attrs
 import pytest
-from unit.cluster.plans import HOST_ID, node_id, planned_cluster_map, run_of
+from unit.cluster.plans import HOST_ID, incarnation_of, node_id, planned_cluster_map
 
 from pycluster.cluster.consensus.distribution import RETAINED_VERSIONS_MAX, MapDistributor
 from pycluster.cluster.consensus.outbox import Outbox
@@ -31,7 +31,7 @@ def entered(cluster_map: ClusterMap, run: int) -> ClusterMap:
     """Return the next version, in which incarnation `run` of node 0 is the primary of its shard."""
     shard = cluster_map.shards[0]
     change = PromotePrimary(
-        shard_id=shard.shard_id, entry_version=shard.entry_version, incarnation=run_of(0, run)
+        shard_id=shard.shard_id, entry_version=shard.entry_version, incarnation=incarnation_of(0, run)
     )
     changed, refused = apply_changes(cluster_map, [change])
     assert not refused
@@ -56,8 +56,12 @@ class Host:
 @pytest.mark.parametrize(
     "change",
     [
-        PromotePrimary(shard_id=FIRST.shard_id, entry_version=FIRST.entry_version, incarnation=run_of(3)),
-        ChangeInSyncSet(shard_id=FIRST.shard_id, entry_version=FIRST.entry_version, in_sync_set=(run_of(3),)),
+        PromotePrimary(
+            shard_id=FIRST.shard_id, entry_version=FIRST.entry_version, incarnation=incarnation_of(3)
+        ),
+        ChangeInSyncSet(
+            shard_id=FIRST.shard_id, entry_version=FIRST.entry_version, in_sync_set=(incarnation_of(3),)
+        ),
         ChangeMemberAddress(member=attrs.evolve(CLUSTER_MAP.members[2], host="10.0.0.2")),
         AddMember(member=attrs.evolve(CLUSTER_MAP.members[0], node_id=node_id(9), shard_id="5" * 40)),
         RemoveMember(node_id=node_id(4)),

@@ -10,7 +10,7 @@ import attrs
 import pytest
 import trio
 from support.waiting import WAIT_TIMEOUT_S
-from unit.cluster.plans import hello, planned_view, run_of
+from unit.cluster.plans import hello, incarnation_of, planned_view
 
 from pycluster.cluster.map.rebalancing import Transfer
 from pycluster.cluster.messages.cached_view import CachedView
@@ -173,7 +173,7 @@ async def test_link_reports_the_replication_state_and_delivers_directives(
     socket_path: Path, member: RecordingMember, nursery: trio.Nursery
 ) -> None:
     reported = trio.Event()
-    directive = NodeDirective(incarnation=run_of(0), fence_version=7)
+    directive = NodeDirective(incarnation=incarnation_of(0), fence_version=7)
 
     async def bus(frames: FrameStream) -> None:
         await receive(frames)

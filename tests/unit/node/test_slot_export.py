@@ -12,7 +12,7 @@ import pytest
 import trio
 import trio.testing
 from support.waiting import WAIT_TIMEOUT_S
-from unit.cluster.plans import node_id, planned_view, run_of
+from unit.cluster.plans import incarnation_of, node_id, planned_view
 
 from pycluster.cluster.messages.incarnations import ExportDirective, ExportReport
 from pycluster.cluster.messages.local import TopologyUpdate
@@ -122,7 +122,7 @@ async def target() -> AsyncIterator[Taker]:
 
 def directive(number: int = 1, pause: int = 0) -> ExportDirective:
     return ExportDirective(
-        incarnation=run_of(0), import_id=number, slots=SLOTS, target=node_id(1), pause_version=pause
+        incarnation=incarnation_of(0), import_id=number, slots=SLOTS, target=node_id(1), pause_version=pause
     )
 
 

@@ -1,7 +1,7 @@
 """The redundancy that a rolling restart waits for before it stops the next process."""
 
 import attrs
-from unit.cluster.plans import node_id, planned_cluster_map, run_id, run_of
+from unit.cluster.plans import incarnation_of, node_id, planned_cluster_map, run_id
 
 from pycluster.cluster.map.cluster_map import HostRecord
 from pycluster.supervisor.report.redundancy import (
@@ -44,7 +44,7 @@ def _look() -> ClusterState:
         cluster_map,
         hosts=(*cluster_map.hosts, HostRecord(host_id=FAR, bus_host="10.0.0.2", bus_port=17000)),
         members=(mine, attrs.evolve(other, host_id=FAR, host="10.0.0.2")),
-        shards=(attrs.evolve(shard, primary_run_id=run_id(0), in_sync_set=(run_of(1),)),),
+        shards=(attrs.evolve(shard, primary_run_id=run_id(0), in_sync_set=(incarnation_of(1),)),),
     )
     bus = ProcessReport(pid=1, state="serving")
     report = ClusterReport(
