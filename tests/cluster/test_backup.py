@@ -89,12 +89,12 @@ class Writing:
         self._client.close()
 
 
-def run(*words: str) -> Any:
-    return run_command(words, timeout_s=COMMAND_TIMEOUT_S)
+def run(*args: str) -> Any:
+    return run_command(args, timeout_s=COMMAND_TIMEOUT_S)
 
 
-def succeed(*words: str) -> str:
-    done = run(*words)
+def succeed(*args: str) -> str:
+    done = run(*args)
     assert done.returncode == 0, done.stderr + done.stdout
     return str(done.stdout)
 
@@ -182,7 +182,7 @@ def test_standalone_server_is_backed_up_and_restored_by_pattern(tmp_path: Path) 
 
 def test_errors_do_not_leak_url_passwords(backup: Path, tmp_path: Path) -> None:
     server_url, folder = f"redis://ada:hunter2@127.0.0.1:{free_port()}", str(tmp_path / "backup")
-    for words in (
+    for args in (
         ("restore", str(backup), "--to", server_url),
         ("restore", server_url),
         ("backup", server_url),
@@ -191,7 +191,7 @@ def test_errors_do_not_leak_url_passwords(backup: Path, tmp_path: Path) -> None:
         ("backup", folder, "--from", "redis://127.0.0.1:1?password=hunter2"),
         ("import", "redis://127.0.0.1:1/0&password=hunter2"),
     ):
-        done = run(*words)
+        done = run(*args)
         assert (done.returncode, "hunter2" in done.stdout + done.stderr) == (2, False), done
 
 

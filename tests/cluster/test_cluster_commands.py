@@ -33,13 +33,13 @@ def ports(cluster: LocalCluster, valkey: ValkeyCluster) -> tuple[int, int]:
     return cluster.addresses[0][1], valkey.address.port
 
 
-def ask(port: int, *words: bytes, resp: int = 2) -> Frame:
+def ask(port: int, *args: bytes, resp: int = 2) -> Frame:
     with Wire(port, resp=resp) as wire:
-        return wire.call(*words)
+        return wire.call(*args)
 
 
-def ask_both(ports: tuple[int, int], *words: bytes, resp: int = 2) -> tuple[Frame, Frame]:
-    ours, theirs = ask(ports[0], *words, resp=resp), ask(ports[1], *words, resp=resp)
+def ask_both(ports: tuple[int, int], *args: bytes, resp: int = 2) -> tuple[Frame, Frame]:
+    ours, theirs = ask(ports[0], *args, resp=resp), ask(ports[1], *args, resp=resp)
     return ours, theirs
 
 

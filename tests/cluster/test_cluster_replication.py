@@ -154,8 +154,8 @@ def test_acknowledged_write_survives_a_primary_crash(tmp_path: Path) -> None:
 
 
 def test_cluster_options_reach_nodes_and_persist_across_restarts(command_line: CommandLine) -> None:
-    words = ("--consistency", "acknowledged", "--ack-replicas", "1", "--save", "900", "1", "--save", "300 10")
-    command_line.succeed("up", "--detach", "--nodes", "2", *words)
+    args = ("--consistency", "acknowledged", "--ack-replicas", "1", "--save", "900", "1", "--save", "300 10")
+    command_line.succeed("up", "--detach", "--nodes", "2", *args)
     command_line.succeed("down")
     command_line.succeed("up", "--detach")
     report = command_line.succeed("status", "--json")

@@ -24,8 +24,8 @@ def _value(port: int, name: str = "maxmemory") -> str:
     return str(_node(port).config_get(name)[name])
 
 
-def _refusal(command_line: CommandLine, *words: str, status: int = 2) -> str:
-    done = command_line.run(*words)
+def _refusal(command_line: CommandLine, *args: str, status: int = 2) -> str:
+    done = command_line.run(*args)
     assert (done.returncode, done.stdout, done.stderr.count("\n")) == (status, "", 1), done
     return done.stderr
 
@@ -69,7 +69,7 @@ def test_cluster_wide_setting_applies_to_all_nodes_and_survives_restarts(
 def test_setting_rejected_by_any_node_changes_no_node(up: Up, command_line: CommandLine) -> None:
     port = up(nodes=2, replicas=1)
     _node(port).set("large", "x" * (20 * MIB))
-    for words, reason in (
+    for args, reason in (
         (("maxmemroy", "1gb"), "did you mean maxmemory?"),
         (("maxmemory", "1gbb"), "argument must be a memory value"),
         (("maxmemory", "1mb"), "leaves almost no memory for data"),
@@ -89,7 +89,7 @@ def test_setting_rejected_by_any_node_changes_no_node(up: Up, command_line: Comm
         ),
         (("hz",), "has no value"),
     ):
-        refused = _refusal(command_line, "config", "set", *words)
+        refused = _refusal(command_line, "config", "set", *args)
         assert reason in refused
         assert "secret" not in refused
     assert "not set cluster-wide" in _refusal(command_line, "config", "unset", "hz")

@@ -29,8 +29,8 @@ def cli(tmp_path_factory: pytest.TempPathFactory) -> Iterator[CommandLine]:
     """A primary and its replica, with the console on the next port."""
     cli = CommandLine(tmp_path_factory.mktemp("console") / "data")
     port = free_port_range(3)
-    words = ("--port", str(port), "--console-port", str(port + 2))
-    told = cli.succeed("up", "--detach", "--nodes", "2", *words)
+    args = ("--port", str(port), "--console-port", str(port + 2))
+    told = cli.succeed("up", "--detach", "--nodes", "2", *args)
     assert f"http://127.0.0.1:{port + 2}/\n" in told
     wait_until(lambda: get(cli).status == 200, "the console startup")
     yield cli

@@ -16,12 +16,12 @@ PROMPT = "Continue? [y/N]"
 CANCELLED = 130
 
 
-def on_terminal(line: CommandLine, answer: str, *words: str) -> tuple[int, str]:
+def on_terminal(line: CommandLine, answer: str, *args: str) -> tuple[int, str]:
     """Run a command on a pseudo-terminal with `answer` typed ahead. Return its status and output."""
     controller, terminal = os.openpty()
     try:
         os.write(controller, f"{answer}\n".encode())
-        command = [*pycluster(), words[0], "--dir", str(line.path), *words[1:]]
+        command = [*pycluster(), args[0], "--dir", str(line.path), *args[1:]]
         done = subprocess.run(
             command, stdin=terminal, stdout=terminal, stderr=terminal, timeout=COMMAND_TIMEOUT_S, check=False
         )
@@ -53,15 +53,15 @@ def test_shrinking_node_memory_warns_and_needs_confirmation_on_a_terminal(comman
     assert f"memory    port {port}: 60 MiB per node, allkeys-s3fifo\n" in output
     with redis.Redis(port=port) as client:
         keys = fill(client, 40)
-        for words in (("add-node",), ("config", "set", "maxmemory", "30mb")):
-            status, output = on_terminal(command_line, "n", *words)
+        for args in (("add-node",), ("config", "set", "maxmemory", "30mb")):
+            status, output = on_terminal(command_line, "n", *args)
             assert (status, PROMPT in output) == (CANCELLED, True), output
             assert f"port {port}: maxmemory will be 30 MiB per node, was 60 MiB per node" in output
-        for refused_words, cause in (
+        for refused_args, cause in (
             (("add-node", "--count", "3"), "--cache 60mb is too small"),
             (("config", "set", "maxmemory", "8mb"), "a node needs at least 16mb"),
         ):
-            refused = command_line.run(*refused_words)
+            refused = command_line.run(*refused_args)
             assert (refused.returncode, refused.stderr.count("\n")) == (2, 1)
             assert cause in refused.stderr
         assert (len(command_line.config.nodes), command_line.config.common) == (1, {})

@@ -14,10 +14,10 @@ from pycluster.supervisor.directory import adoption
 
 def test_follow_reports_each_event_with_its_reason(up: Callable[..., int], command_line: CommandLine) -> None:
     port = up(nodes=2, replicas=1)
-    words = [sys.executable, "-m", "pycluster.supervisor", "history", "--follow", "--json"]
+    args = [sys.executable, "-m", "pycluster.supervisor", "history", "--follow", "--json"]
     with (
         subprocess.Popen(
-            [*words, "--dir", str(command_line.path)], stdout=subprocess.PIPE, text=True
+            [*args, "--dir", str(command_line.path)], stdout=subprocess.PIPE, text=True
         ) as following,
         ExitStack() as ends,
     ):

@@ -45,20 +45,20 @@ def query(command_line: CommandLine, tmp_path: Path) -> Iterator[Callable[[str],
         "scrape_configs": [{"job_name": "pycluster", "honor_labels": True, "static_configs": targets}],
     }
     (tmp_path / "prometheus.yml").write_text(yaml.safe_dump(config))
-    words = [
+    args = [
         prometheus,
         f"--config.file={tmp_path / 'prometheus.yml'}",
         f"--storage.tsdb.path={tmp_path / 'tsdb'}",
     ]
     with (tmp_path / "prometheus.log").open("w") as log:
         server = subprocess.Popen(
-            [*words, f"--web.listen-address=127.0.0.1:{web_port}"], stderr=log, stdout=log
+            [*args, f"--web.listen-address=127.0.0.1:{web_port}"], stderr=log, stdout=log
         )
 
     def ask(expression: str) -> list[Any]:
-        words = urllib.parse.urlencode({"query": expression})
+        args = urllib.parse.urlencode({"query": expression})
         try:
-            with urllib.request.urlopen(f"http://127.0.0.1:{web_port}/api/v1/query?{words}") as answer:
+            with urllib.request.urlopen(f"http://127.0.0.1:{web_port}/api/v1/query?{args}") as answer:
                 found: list[Any] = json.load(answer)["data"]["result"]
                 return found
         except urllib.error.HTTPError as exc:
@@ -120,8 +120,8 @@ def scenario(series: dict[str, str], *alerts: str) -> dict[str, Any]:
 def check_rules(folder: Path, *tests: dict[str, Any]) -> None:
     file = folder / "tests.yml"
     file.write_text(yaml.safe_dump({"rule_files": [str(RULES)], "evaluation_interval": "1m", "tests": tests}))
-    words = [program("promtool"), "test", "rules", str(file)]
-    done = subprocess.run(words, capture_output=True, text=True, check=False)
+    args = [program("promtool"), "test", "rules", str(file)]
+    done = subprocess.run(args, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
 
 

@@ -62,9 +62,9 @@ def write_on(port: int, done: threading.Event) -> None:
                 transaction.execute()
 
 
-def run_import(source: str, cluster: LocalCluster, *words: str) -> subprocess.CompletedProcess[str]:
+def run_import(source: str, cluster: LocalCluster, *args: str) -> subprocess.CompletedProcess[str]:
     host, port = cluster.address
-    return run_command(["import", source, "--to", f"{host}:{port}", *words], timeout_s=COMMAND_TIMEOUT_S)
+    return run_command(["import", source, "--to", f"{host}:{port}", *args], timeout_s=COMMAND_TIMEOUT_S)
 
 
 async def import_here(
@@ -201,8 +201,8 @@ def test_import_follow_cuts_over_on_sigint(tmp_path: Path, cluster: LocalCluster
         source.set("before", 1)
         port = source.connection_pool.connection_kwargs["port"]
         host, target_port = cluster.address
-        words = [f"redis://:secret@127.0.0.1:{port}", "--to", f"{host}:{target_port}", "--follow"]
-        with running([*pycluster(), "import", *words], stdout=subprocess.PIPE) as process:
+        args = [f"redis://:secret@127.0.0.1:{port}", "--to", f"{host}:{target_port}", "--follow"]
+        with running([*pycluster(), "import", *args], stdout=subprocess.PIPE) as process:
             assert process.stdout is not None
             assert any("replicating from the source" in line for line in process.stdout)
             source.set("after", 2)
@@ -219,8 +219,8 @@ def test_imported_transactions_are_atomic(tmp_path: Path, cluster: LocalCluster,
     host, port = cluster.address
     with server(str(oracle_binary()), tmp_path) as source:
         url = f"redis://127.0.0.1:{source.connection_pool.connection_kwargs['port']}"
-        words = [url, "--to", f"{host}:{port}", "--follow"]
-        with running([*pycluster(), "import", *words], stdout=subprocess.PIPE) as process:
+        args = [url, "--to", f"{host}:{port}", "--follow"]
+        with running([*pycluster(), "import", *args], stdout=subprocess.PIPE) as process:
             assert process.stdout is not None
             assert any("replicating from the source" in line for line in process.stdout)
             for number in range(300):
@@ -245,8 +245,8 @@ def test_import_resumes_after_a_disconnect(
         fill(source)
         proxy.target = source.connection_pool.connection_kwargs["port"]
         host, port = cluster.address
-        words = [f"redis://127.0.0.1:{proxy.port}", "--to", f"{host}:{port}", "--follow"]
-        with running([*pycluster(), "import", *words], stdout=subprocess.PIPE) as process:
+        args = [f"redis://127.0.0.1:{proxy.port}", "--to", f"{host}:{port}", "--follow"]
+        with running([*pycluster(), "import", *args], stdout=subprocess.PIPE) as process:
             assert process.stdout is not None
             assert any("replicating from the source" in line for line in process.stdout)
             proxy.target = 0

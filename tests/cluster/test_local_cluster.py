@@ -82,8 +82,8 @@ def test_cluster_stops_when_its_parent_process_is_killed(tmp_path: Path) -> None
         "cluster = LocalCluster(nodes=2, replicas=0, directory=sys.argv[1]).start()\n"
         "print('up', flush=True); sys.stdin.read()"
     )
-    words = [sys.executable, "-c", code, str(tmp_path / "data")]
-    with running(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as user:
+    args = [sys.executable, "-c", code, str(tmp_path / "data")]
+    with running(args, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as user:
         assert user.stdout is not None
         assert user.stdout.readline() == "up\n"
         directory = ClusterDirectory(tmp_path / "data")

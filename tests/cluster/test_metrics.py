@@ -41,8 +41,8 @@ def cli(tmp_path_factory: pytest.TempPathFactory) -> Iterator[CommandLine]:
     """A primary and its replica, with the metrics endpoint on the next port."""
     cli = CommandLine(tmp_path_factory.mktemp("metrics") / "data")
     port = free_port_range(3)
-    words = ("--port", str(port), "--metrics-port", str(port + 2), "--appendonly", "yes")
-    cli.succeed("up", "--detach", "--nodes", "2", *words)
+    args = ("--port", str(port), "--metrics-port", str(port + 2), "--appendonly", "yes")
+    cli.succeed("up", "--detach", "--nodes", "2", *args)
     wait_until(lambda: is_served(port + 2), "the metrics server's startup")
     yield cli
     cli.run("down")
@@ -212,9 +212,9 @@ def test_metrics_server_uses_the_nodes_tls_settings(command_line: CommandLine, t
     authority = Authority.make(tmp_path / "ca")
     settings, mine = authority.certify("server"), authority.certify("client")
     port = free_port_range(2)
-    words = [word for name, value in settings.items() for word in (f"--{name}", value)]
+    args = [word for name, value in settings.items() for word in (f"--{name}", value)]
     ports = ("--port", str(port), "--metrics-port", str(port + 1))
-    command_line.succeed("up", "--detach", "--nodes", "1", "--replicas", "0", *ports, *words)
+    command_line.succeed("up", "--detach", "--nodes", "1", "--replicas", "0", *ports, *args)
     wait_until(lambda: is_served(port + 1), "the metrics server's startup")
     context = ssl.create_default_context(cafile=str(authority.certificate))
     with pytest.raises((ssl.SSLError, ConnectionError)):

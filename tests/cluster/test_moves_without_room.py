@@ -20,10 +20,10 @@ def test_move_slots_is_refused_before_evicting_if_eviction_cannot_free_enough() 
                 client.set(f"{prefix}{number}", "x" * 10_000)
         client.set(b"{b}\xff", 1)
         target = client.get_node_from_key("a")
-        words = ["move-slots", "3300", "--to", str(target.port), "--dir", str(cluster.directory)]
+        args = ["move-slots", "3300", "--to", str(target.port), "--dir", str(cluster.directory)]
 
         def assert_refused() -> None:
-            done = run_command(words, timeout_s=COMMAND_TIMEOUT_S)
+            done = run_command(args, timeout_s=COMMAND_TIMEOUT_S)
             assert (done.returncode, "cannot evict enough" in done.stderr) == (2, True), done.stderr
             assert client.dbsize(target_nodes=target) == 800
 
@@ -32,5 +32,5 @@ def test_move_slots_is_refused_before_evicting_if_eviction_cannot_free_enough() 
         client.config_set("maxmemory-policy", "volatile-lru", target_nodes=target)
         assert_refused()
         client.config_set("maxmemory-policy", "allkeys-lru", target_nodes=target)
-        done = run_command(words, timeout_s=COMMAND_TIMEOUT_S)
+        done = run_command(args, timeout_s=COMMAND_TIMEOUT_S)
         assert (done.returncode, "will evict about" in done.stderr) == (0, True), done.stderr

@@ -50,9 +50,9 @@ class Pair:
 
     def move_back(self) -> None:
         if keys := self.new.execute_command("CLUSTER GETKEYSINSLOT", SLOT, 100):
-            words = ("127.0.0.1", port_of(self.old), "", 0, 30_000, "REPLACE", "KEYS", *keys)
+            args = ("127.0.0.1", port_of(self.old), "", 0, 30_000, "REPLACE", "KEYS", *keys)
             self.old.execute_command("CLUSTER SETSLOT", SLOT, "STABLE")
-            self.new.execute_command("MIGRATE", *words)
+            self.new.execute_command("MIGRATE", *args)
         for node in (self.old, self.new):
             node.execute_command("CLUSTER SETSLOT", SLOT, "STABLE")
 
@@ -223,8 +223,8 @@ def test_import_fails_rather_than_skip_keys_on_a_primary_without_slots(
 ) -> None:
     pair.open()
     pair.move(KEYS[:6])
-    words = ["import", f"127.0.0.1:{port_of(pair.old)}", "--dir", str(target.directory), "--replace"]
-    done = run_command(words, timeout_s=COMMAND_TIMEOUT_S)
+    args = ["import", f"127.0.0.1:{port_of(pair.old)}", "--dir", str(target.directory), "--replace"]
+    done = run_command(args, timeout_s=COMMAND_TIMEOUT_S)
     assert done.returncode == 1
     assert f"keys of slots 3300 are migrating to 127.0.0.1:{port_of(pair.new)}" in done.stderr
 
@@ -235,7 +235,7 @@ def test_import_includes_the_keys_of_an_open_slot(pair: Pair, target: LocalClust
     pair.move(KEYS[:6])
     with redis.Redis(port=target.address[1]) as client:
         client.flushall()
-        words = ["import", f"127.0.0.1:{port_of(pair.old)}", "--dir", str(target.directory)]
-        done = run_command(words, timeout_s=COMMAND_TIMEOUT_S)
+        args = ["import", f"127.0.0.1:{port_of(pair.old)}", "--dir", str(target.directory)]
+        done = run_command(args, timeout_s=COMMAND_TIMEOUT_S)
         assert done.returncode == 0, done.stderr
         assert client.mget(KEYS) == [b"value"] * len(KEYS)

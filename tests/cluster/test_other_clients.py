@@ -14,10 +14,10 @@ TOOL_TIMEOUT_S = 60
 REQUESTS = 20_000
 
 
-def _run_tool(name: str, *words: str, stdin: str = "") -> str:
+def _run_tool(name: str, *args: str, stdin: str = "") -> str:
     """Run a program from Debian's redis-tools and return its output."""
     done = subprocess.run(
-        [installed(name), *words],
+        [installed(name), *args],
         input=stdin,
         capture_output=True,
         text=True,
@@ -56,7 +56,7 @@ def test_redis_cli_cluster_check_passes(cluster: LocalCluster) -> None:
 
 def test_redis_benchmark_runs_in_cluster_mode(cluster: LocalCluster) -> None:
     port = str(cluster.addresses[0][1])
-    words = (
+    args = (
         "--cluster",
         "-p",
         port,
@@ -70,7 +70,7 @@ def test_redis_benchmark_runs_in_cluster_mode(cluster: LocalCluster) -> None:
         "8",
         "--csv",
     )
-    output = _run_tool("redis-benchmark", *words)
+    output = _run_tool("redis-benchmark", *args)
     rows = [line for line in output.splitlines() if line.startswith('"')]
     assert [row.split(",")[0] for row in rows[-3:]] == ['"SET"', '"GET"', '"INCR"']
     assert all(float(row.split(",")[1].strip('"')) > 0 for row in rows[-3:])

@@ -48,8 +48,8 @@ def children(parent: int) -> dict[int, bytes]:
 def test_supervisor_as_pid_1_reaps_orphans(command_line: CommandLine) -> None:
     if shutil.which("unshare") is None or subprocess.run([*CONTAINER, "true"], check=False).returncode:
         pytest.skip("PID namespaces are not permitted here")
-    words = ["up", "--nodes", "1", "--replicas", "0", "--port", str(free_port_range(1))]
-    with running([*CONTAINER, *pycluster(), *words, "--dir", str(command_line.path)]) as container:
+    args = ["up", "--nodes", "1", "--replicas", "0", "--port", str(free_port_range(1))]
+    with running([*CONTAINER, *pycluster(), *args, "--dir", str(command_line.path)]) as container:
         wait_until(lambda: command_line.run("status").returncode == 0, "the cluster's startup")
         [supervisor] = children(container.pid)
         [fork_server] = children(supervisor)

@@ -27,8 +27,8 @@ def _has(port: int, key: str) -> bool:
 
 def test_unreplicated_data_survives_node_restarts_but_not_cluster_shutdown(command_line: CommandLine) -> None:
     port = free_port_range(2)
-    words = ("--nodes", "1", "--replicas", "0", "--port", str(port))
-    command_line.succeed("up", "--detach", *words, "--save", "")
+    args = ("--nodes", "1", "--replicas", "0", "--port", str(port))
+    command_line.succeed("up", "--detach", *args, "--save", "")
     _node(port).set("key", "value")
     command_line.succeed("restart", str(port))
     assert _has(port, "key")
@@ -46,8 +46,8 @@ def test_unreplicated_data_survives_node_restarts_but_not_cluster_shutdown(comma
 
 def test_primary_and_replica_terminated_together_lose_nothing(command_line: CommandLine) -> None:
     port = free_port_range(4)
-    words = ("--nodes", "2", "--replicas", "1", "--port", str(port))
-    command_line.succeed("up", "--detach", *words, "--save", "")
+    args = ("--nodes", "2", "--replicas", "1", "--port", str(port))
+    command_line.succeed("up", "--detach", *args, "--save", "")
     _node(port).set("key", "value")
     pids = [command_line.pids()[str(each)] for each in (port, port + 1)]
     for pid in pids:
@@ -61,8 +61,8 @@ def test_newest_data_file_is_loaded_when_appendonly_is_toggled(
     command_line: CommandLine, first: str, then: str
 ) -> None:
     port = free_port_range(2)
-    words = ("--nodes", "1", "--replicas", "0", "--port", str(port))
-    command_line.succeed("up", "--detach", *words, "--appendonly", first)
+    args = ("--nodes", "1", "--replicas", "0", "--port", str(port))
+    command_line.succeed("up", "--detach", *args, "--appendonly", first)
     _node(port).set("key", "old")
     command_line.succeed("down")
     command_line.succeed("up", "--detach", "--appendonly", then)
@@ -87,8 +87,8 @@ def test_down_warns_that_the_next_start_loads_an_older_snapshot(command_line: Co
 
 def test_primary_that_cannot_save_switches_over_to_a_replica_that_can(command_line: CommandLine) -> None:
     port = free_port_range(4)
-    words = ("--nodes", "2", "--replicas", "1", "--port", str(port))
-    command_line.succeed("up", "--detach", *words, "--save", "3600 1000000")
+    args = ("--nodes", "2", "--replicas", "1", "--port", str(port))
+    command_line.succeed("up", "--detach", *args, "--save", "3600 1000000")
     # A non-empty directory cannot be replaced by the dump file, so saving fails.
     (command_line.path / "nodes" / str(port) / "dump.rdb" / "something").mkdir(parents=True)
     _node(port).bgsave()

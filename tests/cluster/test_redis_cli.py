@@ -38,10 +38,10 @@ def manage(command: str, port: int, *options: str, succeeds: bool = True) -> str
     return output
 
 
-def ask(port: int, *words: object) -> Any:
+def ask(port: int, *args: object) -> Any:
     """Send one command to one node."""
     with redis.Redis(port=port, decode_responses=True) as client:
-        return client.execute_command(*words)
+        return client.execute_command(*args)
 
 
 def slots(port: int) -> dict[int, int]:
@@ -162,8 +162,8 @@ def test_import_copies_a_standalone_server(port: int, tmp_path: Path) -> None:
 def test_del_node_removes_a_replica_and_an_empty_primary(port: int) -> None:
     emptied, replica = node_id(port), node_id(port + 5)
     manage("del-node", port, replica)
-    words = ("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", 0, 5_460, "NODE", node_id(port + 1))
-    assert ask(port, *words) in (True, "OK")
+    args = ("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", 0, 5_460, "NODE", node_id(port + 1))
+    assert ask(port, *args) in (True, "OK")
     wait_until(lambda: port not in slots(port + 1), "the migration of all slots")
     manage("del-node", port + 1, emptied)
     report = manage("check", port + 1)

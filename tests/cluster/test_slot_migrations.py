@@ -16,8 +16,8 @@ def fields(port: int) -> dict[str, object]:
 def migrate(source: int, target: int) -> dict[str, object]:
     """Migrate slots 0 and 1 from `source` to `target`, and wait for the migration to finish."""
     target_id = ask(("127.0.0.1", target), "CLUSTER", "MYID").decode()
-    words = ("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", 0, 1, "NODE", target_id)
-    assert ask(("127.0.0.1", source), *words) == b"OK"
+    args = ("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", 0, 1, "NODE", target_id)
+    assert ask(("127.0.0.1", source), *args) == b"OK"
     wait_until(lambda: fields(source)["state"] in (b"success", b"failed"), "the slot migration")
     return fields(source)
 

@@ -43,7 +43,7 @@ def test_top_shows_node_roles_and_cluster_state(up: Callable[..., int], command_
 
 
 def _ends_with_its_reader(line: CommandLine) -> None:
-    words = [
+    args = [
         sys.executable,
         "-m",
         "pycluster.supervisor",
@@ -54,7 +54,7 @@ def _ends_with_its_reader(line: CommandLine) -> None:
         str(line.path),
     ]
     with (
-        subprocess.Popen(words, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as top,
+        subprocess.Popen(args, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as top,
         ExitStack() as ends,
     ):
         ends.callback(top.kill)

@@ -23,9 +23,9 @@ Up = Callable[..., int]
 
 def test_cluster_survives_a_closed_pipe_and_sighup(command_line: CommandLine) -> None:
     port = free_port_range(1)
-    words = ["up", "--nodes", "1", "--replicas", "0", "--port", str(port), "--dir", str(command_line.path)]
+    args = ["up", "--nodes", "1", "--replicas", "0", "--port", str(port), "--dir", str(command_line.path)]
     pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
-    with running([*pycluster(), *words], **pipes) as process:
+    with running([*pycluster(), *args], **pipes) as process:
         assert process.stdout is not None
         assert process.stderr is not None
         process.stdout.readline()
@@ -103,13 +103,13 @@ def test_down_stops_a_cluster_in_another_pid_namespace(up: Up, command_line: Com
     if shutil.which("unshare") is None or subprocess.run([*elsewhere, "true"], check=False).returncode:
         pytest.skip("PID namespaces are not permitted here")
     port = up(nodes=1)
-    words = [*elsewhere, *pycluster(), "down", "--dir", str(command_line.path)]
+    args = [*elsewhere, *pycluster(), "down", "--dir", str(command_line.path)]
     command_line.kill_supervisor()
-    orphaned = subprocess.run(words, capture_output=True, text=True, check=False)
+    orphaned = subprocess.run(args, capture_output=True, text=True, check=False)
     assert orphaned.returncode == 1
     assert f"cannot stop bus, {port}: run by a process in another PID namespace" in orphaned.stderr
     command_line.succeed("up", "--detach")
-    assert subprocess.run(words, capture_output=True, text=True, check=True).stdout == "stopped\n"
+    assert subprocess.run(args, capture_output=True, text=True, check=True).stdout == "stopped\n"
 
 
 def test_a_cluster_whose_directory_was_deleted_can_be_stopped(up: Up, command_line: CommandLine) -> None:

@@ -87,8 +87,8 @@ def test_most_recent_of_user_and_aclfile_options_wins(
     assert _node(port).acl_users() == ["default"]
     command_line.succeed("up", "--aclfile", str(users))
     users.write_text("user bob on nopass nonsense\n")
-    for words in (("up", "--aclfile", str(users)), ("restart", str(port))):
-        refused = command_line.run(*words)
+    for args in (("up", "--aclfile", str(users)), ("restart", str(port))):
+        refused = command_line.run(*args)
         assert (refused.returncode, refused.stderr.count("\n")) == (2, 1)
         assert _node(port).acl_users() == ["bob", "default"]
 

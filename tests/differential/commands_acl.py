@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from differential.values import Commands, Words, command, maybe, options, some, word
+from differential.values import Arguments, Commands, command, maybe, options, some, word
 from hypothesis import strategies as st
 
 # No test authenticates as these users, and `Pair.reset` deletes them.
@@ -52,11 +52,11 @@ PATTERNS = [b"*", b"a", b"a*", b"b*", b"{a}*", b"?", b"[ab]*", b"*b", b"", b"c"]
 HASH = b"2c26b46b68ffc68ff99b453c1d30413413422d706483bfa0f98a5e886266e7ae"
 
 
-def _with(prefixes: list[bytes], names: list[bytes]) -> Words:
+def _with(prefixes: list[bytes], names: list[bytes]) -> Arguments:
     return st.tuples(st.sampled_from(prefixes), st.sampled_from(names)).map(b"".join)
 
 
-selector_rules: Words = st.one_of(
+selector_rules: Arguments = st.one_of(
     _with([b"+", b"+", b"-"], COMMAND_NAMES),
     _with([b"+@", b"+@", b"-@"], CATEGORIES),
     _with([b"~", b"~", b"%R~", b"%W~", b"%RW~", b"%r~"], PATTERNS),
@@ -80,7 +80,7 @@ selector_rules: Words = st.one_of(
         ]
     ),
 )
-user_rules: Words = st.one_of(
+user_rules: Arguments = st.one_of(
     selector_rules,
     selector_rules,
     selector_rules,
@@ -103,7 +103,7 @@ user_rules: Words = st.one_of(
         ]
     ),
 )
-wrong_rules: Words = st.sampled_from(
+wrong_rules: Arguments = st.sampled_from(
     [
         b"foo",
         b"+foo",
@@ -130,10 +130,10 @@ wrong_rules: Words = st.sampled_from(
         b"&a b",
     ]
 )
-users: Words = st.sampled_from([*USERS, *USERS, *USERS, b"nobody", b"a b", b""])
+users: Arguments = st.sampled_from([*USERS, *USERS, *USERS, b"nobody", b"a b", b""])
 
 
-def _acl(name: bytes, *parts: "bytes | Words | Commands") -> Commands:
+def _acl(name: bytes, *parts: "bytes | Arguments | Commands") -> Commands:
     return command(b"ACL", word(name), *parts)
 
 

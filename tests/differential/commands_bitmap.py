@@ -3,8 +3,8 @@
 from collections.abc import Mapping
 
 from differential.values import (
+    Arguments,
     Commands,
-    Words,
     any_integers,
     command,
     keys,
@@ -66,27 +66,27 @@ NO_FIELD_TYPES = [
     b"i99999999999999999999",
 ]
 
-offsets: Words = st.one_of(
+offsets: Arguments = st.one_of(
     st.integers(0, 200).map(lambda offset: b"%d" % offset),
     st.sampled_from(OFFSETS),
     st.sampled_from(OFFSETS),
     st.sampled_from(NO_OFFSETS),
 )
-field_numbers: Words = st.one_of(
+field_numbers: Arguments = st.one_of(
     st.integers(0, 20).map(lambda number: b"#%d" % number),
     st.sampled_from([b"#-1", b"#9223372036854775807", b"#2305843009213693953", b"#01", b"# 1"]),
 )
-field_offsets: Words = st.one_of(offsets, offsets, offsets, field_numbers)
-field_types: Words = st.one_of(*[st.sampled_from(FIELD_TYPES)] * 4, st.sampled_from(NO_FIELD_TYPES))
-bits: Words = st.sampled_from([b"0", b"1"] * 8 + [b"2", b"-1", b"abc", b"", b"01"])
-ends: Words = st.one_of(st.integers(-90, 90).map(lambda end: b"%d" % end), any_integers)
+field_offsets: Arguments = st.one_of(offsets, offsets, offsets, field_numbers)
+field_types: Arguments = st.one_of(*[st.sampled_from(FIELD_TYPES)] * 4, st.sampled_from(NO_FIELD_TYPES))
+bits: Arguments = st.sampled_from([b"0", b"1"] * 8 + [b"2", b"-1", b"abc", b"", b"01"])
+ends: Arguments = st.one_of(st.integers(-90, 90).map(lambda end: b"%d" % end), any_integers)
 units: Commands = st.sampled_from([(b"BYTE",), (b"bit",), (b"BIT",), (b"Byte",), (b"BITS",), (b"junk",)])
 ranges: Commands = st.one_of(
     st.just(()), command(ends), command(ends, ends), command(ends, ends), command(ends, ends, units)
 )
 gets: Commands = command(word(b"GET"), field_types, field_offsets)
 # The servers differ on very negative values in a saturating field: see the table of known differences.
-set_values: Words = any_integers.filter(lambda value: not value.startswith(b"-92233720368547758"))
+set_values: Arguments = any_integers.filter(lambda value: not value.startswith(b"-92233720368547758"))
 changes: Commands = st.one_of(
     command(word(b"SET"), field_types, field_offsets, set_values),
     command(word(b"INCRBY"), field_types, field_offsets, any_integers),

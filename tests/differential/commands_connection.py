@@ -3,8 +3,8 @@
 from collections.abc import Mapping
 
 from differential.values import (
+    Arguments,
     Commands,
-    Words,
     any_databases,
     any_integers,
     command,
@@ -16,17 +16,17 @@ from differential.values import (
 )
 from hypothesis import strategies as st
 
-names: Words = st.sampled_from(
+names: Arguments = st.sampled_from(
     [b"worker", b"", b"with space", b"new\nline", b"caf\xc3\xa9", b"a" * 100, b"%d", b"\x00"]
 )
-on_off: Words = st.sampled_from([b"ON", b"OFF", b"on", b"off", b"maybe", b""])
+on_off: Arguments = st.sampled_from([b"ON", b"OFF", b"on", b"off", b"maybe", b""])
 # Addresses and IDs that match no connection, so that no client is killed by accident.
-nobody: Words = st.sampled_from(
+nobody: Arguments = st.sampled_from(
     [b"127.0.0.1:1", b"1.2.3.4:5", b"", b"junk", b"999999999", b"0", b"-1", b"abc"]
 )
 
 
-def _client(name: bytes, *parts: "bytes | Words | Commands") -> Commands:
+def _client(name: bytes, *parts: "bytes | Arguments | Commands") -> Commands:
     return command(b"CLIENT", word(name), *parts)
 
 

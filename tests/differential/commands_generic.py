@@ -4,8 +4,8 @@ from collections.abc import Mapping
 
 from differential.commands_string import absolute_times_ms, absolute_times_s
 from differential.values import (
+    Arguments,
     Commands,
-    Words,
     any_databases,
     any_integers,
     bad_times,
@@ -34,7 +34,7 @@ def _expire(name: bytes) -> Commands:
     )
 
 
-def _expire_at(name: bytes, deadlines: Words) -> Commands:
+def _expire_at(name: bytes, deadlines: Arguments) -> Commands:
     return command(name, keys, deadlines | bad_times, conditions)
 
 
@@ -42,7 +42,7 @@ def _object(name: bytes) -> Commands:
     return command(b"OBJECT", word(name), keys)
 
 
-cursors: Words = st.sampled_from(
+cursors: Arguments = st.sampled_from(
     [b"0"] * 8
     + [b"", b"abc", b"-1", b" 0", b"1.5", b"18446744073709551616", b"99999999999999999999999", b"0x0"]
 )

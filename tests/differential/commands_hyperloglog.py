@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from differential.values import Commands, Words, command, keys, maybe, some, values
+from differential.values import Arguments, Commands, command, keys, maybe, some, values
 from hypothesis import strategies as st
 
 HEADER = b"HYLL\x01\x00\x00\x00" + bytes(7) + b"\x80"
@@ -30,7 +30,7 @@ STRINGS = [
     b"hyll\x01" + HEADER[5:] + b"\x7f\xff",
 ]
 
-elements: Words = st.one_of(
+elements: Arguments = st.one_of(
     st.integers(0, 50).map(lambda number: b"%d" % number),
     st.integers(0, 1 << 40).map(lambda number: b"%d" % number),
     values,
@@ -38,7 +38,7 @@ elements: Words = st.one_of(
 many_elements: Commands = st.tuples(st.integers(0, 9), st.integers(1, 700)).map(
     lambda drawn: tuple(b"%d:%d" % (drawn[0], number) for number in range(drawn[1]))
 )
-hyperloglogs: Words = st.sampled_from(STRINGS)
+hyperloglogs: Arguments = st.sampled_from(STRINGS)
 
 COMMANDS: Mapping[str, Commands] = {
     "PFADD": st.one_of(

@@ -5,9 +5,9 @@ Sequences count replies, so subscriptions are tested in test_pubsub.py.
 
 from collections.abc import Mapping
 
-from differential.values import Commands, Words, command, globs, keys, maybe, options, values, word
+from differential.values import Arguments, Commands, command, globs, keys, maybe, options, values, word
 
-channels: Words = keys
+channels: Arguments = keys
 
 COMMANDS: Mapping[str, Commands] = {
     "PUBLISH": command(b"PUBLISH", channels, values),

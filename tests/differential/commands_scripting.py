@@ -2,11 +2,11 @@
 
 from collections.abc import Mapping
 
-from differential.values import Commands, Words, command, keys, options, word
+from differential.values import Arguments, Commands, command, keys, options, word
 from hypothesis import strategies as st
 
-flush_modes: Words = st.sampled_from([b"SYNC", b"async", b"junk"])
-list_options: Words = st.sampled_from([b"LIBRARYNAME", b"withcode", b"lib*", b"junk"])
+flush_modes: Arguments = st.sampled_from([b"SYNC", b"async", b"junk"])
+list_options: Arguments = st.sampled_from([b"LIBRARYNAME", b"withcode", b"lib*", b"junk"])
 
 COMMANDS: Mapping[str, Commands] = {
     "SCRIPT EXISTS": command(b"SCRIPT", word(b"EXISTS"), keys, options(command(keys))),

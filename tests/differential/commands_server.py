@@ -4,8 +4,8 @@ from collections.abc import Mapping
 
 from differential import commands_generic, commands_string
 from differential.values import (
+    Arguments,
     Commands,
-    Words,
     any_integers,
     command,
     keys,
@@ -34,8 +34,10 @@ CONFIG_DEFAULTS: Mapping[bytes, bytes] = {
 }
 """The settings that a generated CONFIG SET may change, with the defaults restored before each sequence."""
 
-settings: Words = st.sampled_from([*CONFIG_DEFAULTS, b"MAXMEMORY-SAMPLES", b"junk", b"", b"maxmemory policy"])
-setting_values: Words = st.sampled_from(
+settings: Arguments = st.sampled_from(
+    [*CONFIG_DEFAULTS, b"MAXMEMORY-SAMPLES", b"junk", b"", b"maxmemory policy"]
+)
+setting_values: Arguments = st.sampled_from(
     [
         b"5",
         b"10",
@@ -51,8 +53,8 @@ setting_values: Words = st.sampled_from(
         b"99999999999999999999",
     ]
 )
-globbed_settings: Words = st.sampled_from([b"maxmemory*", b"hz*", b"[st]imeout", b"nosuch*"])
-command_names: Words = st.sampled_from(
+globbed_settings: Arguments = st.sampled_from([b"maxmemory*", b"hz*", b"[st]imeout", b"nosuch*"])
+command_names: Arguments = st.sampled_from(
     [
         b"get",
         b"SET",
@@ -67,10 +69,10 @@ command_names: Words = st.sampled_from(
 )
 
 
-log_kinds: Words = st.sampled_from([b"slow", b"LARGE-REQUEST", b"large-reply", b"junk", b""])
+log_kinds: Arguments = st.sampled_from([b"slow", b"LARGE-REQUEST", b"large-reply", b"junk", b""])
 
 
-def _with_subcommand(container: bytes, name: bytes, *parts: "bytes | Words | Commands") -> Commands:
+def _with_subcommand(container: bytes, name: bytes, *parts: "bytes | Arguments | Commands") -> Commands:
     return command(container, word(name), *parts)
 
 

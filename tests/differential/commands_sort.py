@@ -3,8 +3,8 @@
 from collections.abc import Mapping
 
 from differential.values import (
+    Arguments,
     Commands,
-    Words,
     any_integers,
     command,
     maybe,
@@ -22,12 +22,12 @@ WEIGHTS = [b"5", b"4", b"-1.5", b"30", b"x", b"y z", b"7", b"inf", b"0", b"1e1"]
 SOURCES = [b"list", b"set", b"zset"]
 TARGETS = [b"to", b"{list}to", b"list", b"set", b"string"]
 
-numbers: Words = st.sampled_from(NUMBERS) | st.integers(-99, 99).map(lambda number: b"%d" % number)
-elements: Words = st.one_of(
+numbers: Arguments = st.sampled_from(NUMBERS) | st.integers(-99, 99).map(lambda number: b"%d" % number)
+elements: Arguments = st.one_of(
     numbers, numbers, numbers, numbers, numbers, st.sampled_from(WORDS), st.sampled_from(NO_NUMBERS)
 )
-sources: Words = st.sampled_from([*SOURCES, *SOURCES, *SOURCES, b"to", b"string", b"missing"])
-patterns: Words = st.sampled_from(
+sources: Arguments = st.sampled_from([*SOURCES, *SOURCES, *SOURCES, b"to", b"string", b"missing"])
+patterns: Arguments = st.sampled_from(
     [
         b"w_*",
         b"h_*->f",

@@ -7,8 +7,8 @@ servers.
 from collections.abc import Mapping
 
 from differential.values import (
+    Arguments,
     Commands,
-    Words,
     any_integers,
     command,
     integers,
@@ -27,15 +27,15 @@ FUTURE_MS = 9_000_000_000_000
 NODE_ENTRIES = [b"0", b"1", b"2", b"3", b"5", b"100"]
 NODE_BYTES = [b"0", b"1", b"64", b"100", b"300", b"4096"]
 
-stream_keys: Words = st.sampled_from([*STREAM_KEYS * 6, b"c", b"nosuch", b"k\r\n\x00\xff"])
-groups: Words = st.sampled_from([b"g"] * 8 + [b"h", b"h", b"nosuch", b"", b"g\x00h"])
-consumers: Words = st.sampled_from([b"alice", b"bob", b"alice", b"bob", b"carol", b"", b"\xff\r\n"])
+stream_keys: Arguments = st.sampled_from([*STREAM_KEYS * 6, b"c", b"nosuch", b"k\r\n\x00\xff"])
+groups: Arguments = st.sampled_from([b"g"] * 8 + [b"h", b"h", b"nosuch", b"", b"g\x00h"])
+consumers: Arguments = st.sampled_from([b"alice", b"bob", b"alice", b"bob", b"carol", b"", b"\xff\r\n"])
 
-plain_ids: Words = st.builds(
+plain_ids: Arguments = st.builds(
     lambda ms, seq: b"%d-%d" % (FUTURE_MS + ms, seq), st.integers(0, 4), st.integers(0, 5)
 )
-partial_ids: Words = st.integers(0, 5).map(lambda ms: b"%d" % (FUTURE_MS + ms))
-odd_ids: Words = st.sampled_from(
+partial_ids: Arguments = st.integers(0, 5).map(lambda ms: b"%d" % (FUTURE_MS + ms))
+odd_ids: Arguments = st.sampled_from(
     [
         b"0",
         b"0-0",
@@ -74,25 +74,25 @@ odd_ids: Words = st.sampled_from(
         b"9" * 130,
     ]
 )
-ids: Words = st.one_of(plain_ids, plain_ids, plain_ids, plain_ids, partial_ids, odd_ids)
-new_ids: Words = st.one_of(
+ids: Arguments = st.one_of(plain_ids, plain_ids, plain_ids, plain_ids, partial_ids, odd_ids)
+new_ids: Arguments = st.one_of(
     plain_ids,
     plain_ids,
     st.integers(0, 6).map(lambda ms: b"%d-*" % (FUTURE_MS + ms)),
     st.integers(0, 6).map(lambda ms: b"%d-*" % (FUTURE_MS + ms)),
     odd_ids,
 )
-range_ids: Words = st.one_of(
+range_ids: Arguments = st.one_of(
     st.sampled_from([b"-", b"+"]),
     ids,
     plain_ids.map(lambda one: b"(" + one),
     partial_ids.map(lambda one: b"(" + one),
 )
-counts: Words = st.sampled_from([b"1", b"2", b"3", b"10", b"100"])
-any_counts: Words = st.one_of(counts, counts, counts, any_integers)
+counts: Arguments = st.sampled_from([b"1", b"2", b"3", b"10", b"100"])
+any_counts: Arguments = st.one_of(counts, counts, counts, any_integers)
 count: Commands = command(word(b"COUNT"), any_counts)
 
-names: Words = st.sampled_from([b"name", b"name", b"value", b"7", b"", b"x" * 70])
+names: Arguments = st.sampled_from([b"name", b"name", b"value", b"7", b"", b"x" * 70])
 fields: Commands = st.one_of(
     command(b"name", values, b"value", values),
     command(b"name", values, b"value", values),
@@ -100,7 +100,7 @@ fields: Commands = st.one_of(
         lambda drawn: tuple(part for pair in drawn for part in pair)
     ),
 )
-lengths: Words = st.one_of(st.integers(0, 12).map(lambda length: b"%d" % length), any_integers)
+lengths: Arguments = st.one_of(st.integers(0, 12).map(lambda length: b"%d" % length), any_integers)
 approximation: Commands = st.sampled_from([(), (b"~",), (b"~",), (b"=",), (b"==",)])
 bounds: Commands = st.one_of(
     command(word(b"MAXLEN"), approximation, lengths), command(word(b"MINID"), approximation, ids)
@@ -109,13 +109,13 @@ limits: Commands = command(word(b"LIMIT"), st.one_of(counts, any_integers))
 trimming: Commands = st.one_of(
     command(bounds), command(bounds), command(bounds, limits), options(bounds, limits, command(b"junk"))
 )
-idle_times: Words = st.sampled_from(
+idle_times: Arguments = st.sampled_from(
     [b"0", b"0", b"0", b"100000", b"100000000", b"-1", b"abc", b"9223372036854775807"]
 )
 
 
 @st.composite
-def _streams(draw: st.DrawFn, starts: Words) -> tuple[bytes, ...]:
+def _streams(draw: st.DrawFn, starts: Arguments) -> tuple[bytes, ...]:
     """Generate keys followed by one ID for each. Sometimes the last ID is missing."""
     chosen = draw(st.lists(stream_keys, min_size=1, max_size=3))
     positions = [draw(starts) for _ in chosen]

@@ -65,7 +65,7 @@ def replies(
             wire = wires[name]
             match kind:
                 case ":":
-                    wire.send_raw(encode(tuple(_id_or_word(word, ids) for word in argv_of(words))))
+                    wire.send_raw(encode(tuple(_id_or_word(arg, ids) for arg in argv_of(words))))
                     reply = shown(wire, 1)
                     protocol += [] if words.split()[0] in unshown else reply
                 case "~":
@@ -92,7 +92,7 @@ def replies(
 
 def argv_of(words: str) -> Argv:
     """Split a command line into arguments. ``""`` stands for the empty string and ``_`` for a space."""
-    return tuple(b"" if word == '""' else word.replace("_", " ").encode() for word in words.split())
+    return tuple(b"" if arg == '""' else arg.replace("_", " ").encode() for arg in words.split())
 
 
 def _with_names(line: str, ids: Mapping[str, bytes]) -> str:
@@ -103,8 +103,8 @@ def _with_names(line: str, ids: Mapping[str, bytes]) -> str:
     return line
 
 
-def _id_or_word(word: bytes, ids: Mapping[str, bytes]) -> bytes:
-    return ids[word[1:].decode()] if word[:1] == b"@" else word
+def _id_or_word(arg: bytes, ids: Mapping[str, bytes]) -> bytes:
+    return ids[arg[1:].decode()] if arg[:1] == b"@" else arg
 
 
 def shown(wire: Wire, count: int) -> list[str]:

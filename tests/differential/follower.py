@@ -58,11 +58,11 @@ class Follower:
         deadline_s = time.monotonic() + REPLY_TIMEOUT_S
         while True:
             while (frame := self._reader.next_frame()) is not None:
-                words = [word.text for word in frame] or [frame.text]
-                if words == mark:
+                args = [word.text for word in frame] or [frame.text]
+                if args == mark:
                     return commands
-                if words[0].upper() not in _UNTOLD:
-                    commands.append(words)
+                if args[0].upper() not in _UNTOLD:
+                    commands.append(args)
             if time.monotonic() > deadline_s:
                 raise WireError(f"the PUBLISH marker was not replicated; received so far: {commands}")
             try:

@@ -187,9 +187,9 @@ CONVERSATIONS: Mapping[str, list[Argv]] = {
         (b"FUNCTION", b"LOAD", MANY),
         (b"SET", b"k", b"5"),
         *[
-            (command, *words)
+            (command, *args)
             for command in (b"FCALL", b"FCALL_RO")
-            for words in [
+            for args in [
                 (b"add", b"1", b"k", b"2"),
                 (b"ADD", b"1", b"k"),
                 (b"read", b"1", b"k"),

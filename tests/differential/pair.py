@@ -135,7 +135,7 @@ def _scan_on(wire: Wire, argv: Argv, first: Frame) -> Frame:
     if len(first.items) != 2:
         return first
     place = _CURSORS[argv[0].upper()]
-    is_of_pairs = argv[0].upper() == b"HSCAN" and b"NOVALUES" not in [word.upper() for word in argv]
+    is_of_pairs = argv[0].upper() == b"HSCAN" and b"NOVALUES" not in [arg.upper() for arg in argv]
     elements = _elements(first, is_of_pairs)
     cursor = first.items[0].text
     for _ in range(SCAN_CALLS_MAX):

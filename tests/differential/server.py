@@ -58,7 +58,7 @@ def subject_command(port: int, options: Mapping[str, str] | None = None) -> list
     settings = {"save": "", **(options or {})}
     if replacement := os.environ.get(SUBJECT_VARIABLE):
         return [*shlex.split(replacement.replace("{port}", str(port))), *_options(settings)]
-    return [sys.executable, "-m", "pycluster.supervisor", *_node_words(port, settings)]
+    return [sys.executable, "-m", "pycluster.supervisor", *_node_args(port, settings)]
 
 
 @attrs.define
@@ -102,9 +102,9 @@ def start_oracle(folder: Path, **options: str) -> Server:
 
 def start_redis(folder: Path, program: str | Path = "redis-server", **options: str) -> Server:
     """Like ``start_oracle``, but for the system's redis-server or the given ``program``."""
-    words = _options({"bind": "127.0.0.1", "save": "", **_with_dashes(options)})
+    args = _options({"bind": "127.0.0.1", "save": "", **_with_dashes(options)})
     return _start(
-        "Redis", folder, lambda port, log: _program([str(program), "--port", str(port), *words], log)
+        "Redis", folder, lambda port, log: _program([str(program), "--port", str(port), *args], log)
     )
 
 
@@ -115,26 +115,26 @@ def start_subject(folder: Path, **options: str) -> Server:
     def begin(port: int, log: Path) -> Process:
         if SUBJECT_VARIABLE in os.environ:
             return _program(subject_command(port, settings), log)
-        return LoadedCommand(_node_words(port, {"save": "", **settings}), (log, log), cwd=log.parent)
+        return LoadedCommand(_node_args(port, {"save": "", **settings}), (log, log), cwd=log.parent)
 
     return _start("pycluster", folder, begin)
 
 
-def _node_words(port: int, settings: Mapping[str, str]) -> list[str]:
+def _node_args(port: int, settings: Mapping[str, str]) -> list[str]:
     return ["node", "--port", str(port), *_options(settings)]
 
 
 def _options(settings: Mapping[str, str]) -> list[str]:
-    return [word for name, value in settings.items() for word in (f"--{name}", value)]
+    return [arg for name, value in settings.items() for arg in (f"--{name}", value)]
 
 
 def _with_dashes(options: Mapping[str, str]) -> dict[str, str]:
     return {name.replace("_", "-"): value for name, value in options.items()}
 
 
-def _program(words: Sequence[str], log: Path) -> subprocess.Popen[bytes]:
+def _program(args: Sequence[str], log: Path) -> subprocess.Popen[bytes]:
     with log.open("wb") as stream:
-        return subprocess.Popen(words, cwd=log.parent, stdout=stream, stderr=subprocess.STDOUT)
+        return subprocess.Popen(args, cwd=log.parent, stdout=stream, stderr=subprocess.STDOUT)
 
 
 def _start(name: str, folder: Path, begin: Callable[[int, Path], Process]) -> Server:

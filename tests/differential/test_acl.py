@@ -97,26 +97,24 @@ DEPENDING = """
 
 def test_key_read_and_write_permissions_match_valkey(pair: Pair) -> None:
     """Run ACL DRYRUN on every command, for users with read-only, write-only and no access to the key."""
-    asked = [
-        tuple(words.encode().split()) for words in DEPENDING.replace("\n", "|").split("|") if words.strip()
-    ]
+    asked = [tuple(args.encode().split()) for args in DEPENDING.replace("\n", "|").split("|") if args.strip()]
     tables = [_arities(server) for server in pair.servers]
     for name in sorted(tables[0].keys() & tables[1].keys()):
-        words, count = name.split(b"|"), abs(tables[1][name])
+        args, count = name.split(b"|"), abs(tables[1][name])
         fillings = [(b"k",), (b"1", b"k")]
-        asked += [(*words, *(list(each) * count)[: count - len(words)]) for each in fillings]
+        asked += [(*args, *(list(each) * count)[: count - len(args)]) for each in fillings]
     users = {b"reader": b"%R~", b"writer": b"%W~", b"stranger": b"~no"}
     rules = [b"on", b"nopass", b"+@all", b"&*", b"alldbs", b"%R~r", b"%W~w"]
     questions: list[Argv] = [
         (b"ACL", b"SETUSER", user, *rules, *(access + key for key in (b"k", b"1")))
         for user, access in users.items()
     ]
-    questions += [(b"ACL", b"DRYRUN", user, *words) for words in asked for user in users]
+    questions += [(b"ACL", b"DRYRUN", user, *args) for args in asked for user in users]
     ours, theirs = (_exchange(server, questions) for server in pair.servers)
     different = [
-        f"{readable(words)}: got {our_reply.raw!r}, Valkey returned {their_reply.raw!r}"
-        for words, our_reply, their_reply in zip(questions, ours, theirs, strict=True)
-        if our_reply.raw != their_reply.raw and not is_lone_merge(words[3:])
+        f"{readable(args)}: got {our_reply.raw!r}, Valkey returned {their_reply.raw!r}"
+        for args, our_reply, their_reply in zip(questions, ours, theirs, strict=True)
+        if our_reply.raw != their_reply.raw and not is_lone_merge(args[3:])
     ]
     pair.reset()
     for server in pair.servers:

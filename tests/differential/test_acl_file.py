@@ -26,13 +26,13 @@ def _servers(tmp_path_factory: pytest.TempPathFactory) -> "Iterator[list[tuple[S
         server.stop()
 
 
-def _ask(server: Server, *words: str) -> bytes:
+def _ask(server: Server, *args: str) -> bytes:
     with server.connect() as wire:
-        return wire.call(*(word.encode() for word in words)).raw
+        return wire.call(*(word.encode() for word in args)).raw
 
 
-def _ask_both(servers: "list[tuple[Server, Path]]", *words: str) -> bytes:
-    ours, theirs = (_ask(server, *words).replace(str(file).encode(), b"FILE") for server, file in servers)
+def _ask_both(servers: "list[tuple[Server, Path]]", *args: str) -> bytes:
+    ours, theirs = (_ask(server, *args).replace(str(file).encode(), b"FILE") for server, file in servers)
     assert ours == theirs
     return ours
 

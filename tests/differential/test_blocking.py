@@ -207,9 +207,9 @@ def test_client_unblock_unblocks_exactly_once(pair: Pair, how: str, resp: int) -
         with server.connect(resp=resp) as waiting, server.connect() as other:
             number = waiting.call(b"CLIENT", b"ID").text
             other.call(b"DEL", b"k")
-            words = [word.encode() for word in (how,) if word]
+            args = [word.encode() for word in (how,) if word]
             waiting.send_raw(b"*3\r\n$5\r\nBLPOP\r\n$1\r\nk\r\n$1\r\n0\r\n")
-            while other.call(b"CLIENT", b"UNBLOCK", number, *words).raw == b":0\r\n":
+            while other.call(b"CLIENT", b"UNBLOCK", number, *args).raw == b":0\r\n":
                 pass
             again = other.call(b"CLIENT", b"UNBLOCK", number).raw
             endings.append((waiting.frames(1)[0].raw, again, waiting.call(b"PING").raw))

@@ -243,9 +243,9 @@ def test_command_list_has_commands_and_subcommands(subject: Server, oracle: Serv
     assert ours - OWN_ROWS == theirs & _listed(subject)
 
 
-def _listed(server: Server, *words: bytes) -> set[bytes]:
+def _listed(server: Server, *args: bytes) -> set[bytes]:
     with server.connect() as wire:
-        return {name.text for name in wire.call(b"COMMAND", b"LIST", *words)}
+        return {name.text for name in wire.call(b"COMMAND", b"LIST", *args)}
 
 
 @pytest.mark.parametrize("command", ["EVAL", "EVALSHA", "EVAL_RO", "EVALSHA_RO", "FCALL", "FCALL_RO"])

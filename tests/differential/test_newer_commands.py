@@ -98,8 +98,8 @@ def test_aggregate_count_sums_the_weights_of_input_sets(client: Any) -> None:
     client.zadd("z2", {"b": 5, "c": 7})
     client.sadd("s", "b")
 
-    def scores(*words: object) -> dict[str, float]:
-        assert client.execute_command(words[0], "out", *words[1:], "AGGREGATE", "COUNT")
+    def scores(*args: object) -> dict[str, float]:
+        assert client.execute_command(args[0], "out", *args[1:], "AGGREGATE", "COUNT")
         return dict(client.zrange("out", 0, -1, withscores=True))
 
     assert scores("ZUNIONSTORE", 3, "z1", "z2", "s") == {"a": 1, "b": 3, "c": 1}

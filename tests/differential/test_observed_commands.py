@@ -73,14 +73,14 @@ def _seen(server: Server, commands: Sequence[Argv]) -> tuple[list[str], list[tup
         client.call(b"ECHO", b"end")
         lines: list[str] = []
         while not lines or '"end"' not in lines[-1]:
-            origin, _, words = monitor.frames(1)[0].text.decode().partition("] ")
-            lines.append(("lua " if origin.endswith(" lua") else "") + words)
+            origin, _, args = monitor.frames(1)[0].text.decode().partition("] ")
+            lines.append(("lua " if origin.endswith(" lua") else "") + args)
         entries = client.call(b"SLOWLOG", b"GET", b"-1").items
         address = client.call(b"CLIENT", b"INFO").text.split(b" addr=")[1].split()[0]
     logged = [[entry.items[place] for place in (3, 4, 5)] for entry in entries]
     shown = [
-        (readable(tuple(word.text for word in words)), origin.text == address, name.text)
-        for words, origin, name in logged
+        (readable(tuple(arg.text for arg in args)), origin.text == address, name.text)
+        for args, origin, name in logged
     ]
     return lines, shown
 
@@ -142,4 +142,4 @@ def _hidden(server: Server, names: Sequence[bytes]) -> set[bytes]:
     with server.connect() as wire:
         wire.exchange([(b"CONFIG", b"SET", name, b"value", b"nosuch", b"value") for name in names])
         logged = [entry.items[3].items for entry in wire.call(b"SLOWLOG", b"GET", b"-1")]
-    return {words[2].text for words in logged if len(words) == 6 and words[3].text == b"(redacted)"}
+    return {args[2].text for args in logged if len(args) == 6 and args[3].text == b"(redacted)"}

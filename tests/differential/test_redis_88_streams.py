@@ -144,11 +144,11 @@ CONVERSATIONS = {
         "XADD s 1-1 a b",
         "SET string x",
         *(
-            f"XCFGSET s {words}"
-            for words in ("", "IDMP-DURATION", "IDMP-DURATION 0", "IDMP-DURATION x", "JUNK 1")
+            f"XCFGSET s {args}"
+            for args in ("", "IDMP-DURATION", "IDMP-DURATION 0", "IDMP-DURATION x", "JUNK 1")
         ),
-        *(f"XCFGSET s {words}" for words in ("IDMP-MAXSIZE 10001", "IDMP-MAXSIZE 5 IDMP-MAXSIZE 6")),
-        *(f"XCFGSET {words}" for words in ("nosuch IDMP-MAXSIZE 0", "string IDMP-MAXSIZE 0", "nosuch")),
+        *(f"XCFGSET s {args}" for args in ("IDMP-MAXSIZE 10001", "IDMP-MAXSIZE 5 IDMP-MAXSIZE 6")),
+        *(f"XCFGSET {args}" for args in ("nosuch IDMP-MAXSIZE 0", "string IDMP-MAXSIZE 0", "nosuch")),
         "XIDMPRECORD s me 1 1-1",
         "XIDMPRECORD s me 1 1-1",
         "XIDMPRECORD s me 2 2-1",
@@ -241,12 +241,9 @@ CONVERSATIONS |= {
         "XNACK string g X IDS 1 1-0",
         "XNACK nosuch g X IDS 1 1-0",
         "XNACK s nosuch X IDS 1 1-0",
-        *(
-            f"XNACK s g {words}"
-            for words in ("X IDS 1 1-0", "IDS 1 1-0 FAIL", "FAIL 1 3-0", "FAIL IDS 2 3-0")
-        ),
+        *(f"XNACK s g {args}" for args in ("X IDS 1 1-0", "IDS 1 1-0 FAIL", "FAIL 1 3-0", "FAIL IDS 2 3-0")),
         *(f"XNACK s g FAIL IDS {count} 3-0" for count in ("0", "-1", "x", "2147483647", "2147483648")),
-        *(f"XNACK s g FAIL IDS 1 {words}" for words in ("x", "-", "3-0 4-0", "3-0 JUNK", "3-0 RETRYCOUNT")),
+        *(f"XNACK s g FAIL IDS 1 {args}" for args in ("x", "-", "3-0 4-0", "3-0 JUNK", "3-0 RETRYCOUNT")),
         *(f"XNACK s g FAIL IDS 1 3-0 RETRYCOUNT {count}" for count in ("x", "-1", "9223372036854775808")),
         "XNACK s g FAIL FORCE RETRYCOUNT 1",
         "XNACK s g FAIL FORCE FORCE IDS",
@@ -271,19 +268,19 @@ CONVERSATIONS |= {
     "invalid XDELEX and XACKDEL arguments": [
         *TWO_GROUPS,
         "SET string x",
-        *(f"XDELEX {key} {words}" for key in ("s", "string", "nosuch") for words in _MISCOUNTED),
+        *(f"XDELEX {key} {args}" for key in ("s", "string", "nosuch") for args in _MISCOUNTED),
         *(
-            f"XACKDEL {key} {words}"
+            f"XACKDEL {key} {args}"
             for key in ("s g", "s nosuch", "string g", "nosuch g")
-            for words in _MISCOUNTED
+            for args in _MISCOUNTED
         ),
         *ASK,
     ],
     "XNACK with an option in place of an ID": [
         *TWO_GROUPS,
         *(
-            f"XNACK s g FAIL IDS {words}"
-            for words in (
+            f"XNACK s g FAIL IDS {args}"
+            for args in (
                 *("2 3-0 RETRYCOUNT 2", "2 x x y", "2 3-0 RETRYCOUNT x", "2 3-0 IDS 1 3-0"),
                 *(
                     "1 x RETRYCOUNT -1",

@@ -212,9 +212,9 @@ def test_replication_stream_matches_valkey(
             follower.received()
         differences = []
         for line in CONVERSATIONS[conversation]:
-            words = line.encode().split()
-            ours.call(*words)
-            theirs.call(*words)
+            args = line.encode().split()
+            ours.call(*args)
+            theirs.call(*args)
             mine, other = (follower.received() for follower in followers)
             same = len(mine) == len(other) and all(map(has_same_words, mine, other))
             if not same:

@@ -190,9 +190,9 @@ def test_group_entries_read_and_lag_match_valkey(pair: Pair, steps: list[tuple[i
             "past": f"{min(number, position)}-1",
             "future": f"{position + 9}-0",
         }
-        words = GROUP_STEPS[step].format(**names).split()
+        args = GROUP_STEPS[step].format(**names).split()
         commands += [
-            tuple(word.encode() for word in words),
+            tuple(word.encode() for word in args),
             (b"XINFO", b"GROUPS", b"s"),
             (b"XPENDING", b"s", b"g", b"-", b"+", b"100"),
         ]
@@ -201,12 +201,12 @@ def test_group_entries_read_and_lag_match_valkey(pair: Pair, steps: list[tuple[i
 
 def test_entriesread_larger_than_stream_matches_valkey(pair: Pair) -> None:
     commands: list[Argv] = [(b"XADD", b"s", b"%d-1" % number, b"f", b"v") for number in (1, 2, 3)]
-    for words in (
+    for args in (
         "CREATE s g 0 ENTRIESREAD 50",
         "SETID s g 1-1 ENTRIESREAD 4",
         "CREATE t g 0 MKSTREAM ENTRIESREAD 5",
     ):
-        subcommand, key, *rest = words.encode().split()
+        subcommand, key, *rest = args.encode().split()
         commands += [(b"XGROUP", subcommand, key, *rest), (b"XINFO", b"GROUPS", key)]
     pair.check(
         [

@@ -6,7 +6,7 @@ from typing import TypeAlias
 from differential.wire import Argv
 from hypothesis import strategies as st
 
-Words: TypeAlias = st.SearchStrategy[bytes]
+Arguments: TypeAlias = st.SearchStrategy[bytes]
 Commands: TypeAlias = st.SearchStrategy[Argv]
 Part: TypeAlias = "bytes | Words | Commands"
 
@@ -177,16 +177,16 @@ GLOBS = [
     b"key *",
 ]
 
-keys: Words = st.sampled_from(KEYS)
-integers: Words = st.sampled_from(INTEGERS) | st.integers(-300, 300).map(lambda number: b"%d" % number)
-any_integers: Words = st.one_of(integers, integers, integers, st.sampled_from(NOT_INTEGERS))
-floats: Words = st.sampled_from(FLOATS) | st.decimals(-1000, 1000, places=3).map(
+keys: Arguments = st.sampled_from(KEYS)
+integers: Arguments = st.sampled_from(INTEGERS) | st.integers(-300, 300).map(lambda number: b"%d" % number)
+any_integers: Arguments = st.one_of(integers, integers, integers, st.sampled_from(NOT_INTEGERS))
+floats: Arguments = st.sampled_from(FLOATS) | st.decimals(-1000, 1000, places=3).map(
     lambda number: f"{number}".encode()
 )
-any_floats: Words = st.one_of(floats, floats, floats, st.sampled_from(NOT_FLOATS))
+any_floats: Arguments = st.one_of(floats, floats, floats, st.sampled_from(NOT_FLOATS))
 # Sample by index: Hypothesis is slow to build the repr of a strategy that contains a megabyte.
-strings: Words = st.sampled_from(range(len(STRINGS))).map(lambda index: STRINGS[index])
-values: Words = st.one_of(
+strings: Arguments = st.sampled_from(range(len(STRINGS))).map(lambda index: STRINGS[index])
+values: Arguments = st.one_of(
     st.sampled_from(STRINGS[:6]),
     integers,
     strings,
@@ -194,18 +194,18 @@ values: Words = st.one_of(
     st.sampled_from(NOT_INTEGERS),
     st.binary(max_size=12),
 )
-globs: Words = st.one_of(
+globs: Arguments = st.one_of(
     st.sampled_from(GLOBS),
     st.lists(
         st.sampled_from([b"*", b"?", b"[", b"]", b"^", b"-", b"\\", b"a", b"b", b"c", b"k", b"\x00"]),
         max_size=8,
     ).map(b"".join),
 )
-relative_times: Words = st.sampled_from(RELATIVE_TIMES)
-bad_times: Words = st.sampled_from(BAD_TIMES)
-databases: Words = st.sampled_from(DATABASES)
-any_databases: Words = st.sampled_from([*DATABASES, b"16", b"-1", b"abc", b"", b"4294967296", b"1.0"])
-junk: Words = st.one_of(
+relative_times: Arguments = st.sampled_from(RELATIVE_TIMES)
+bad_times: Arguments = st.sampled_from(BAD_TIMES)
+databases: Arguments = st.sampled_from(DATABASES)
+any_databases: Arguments = st.sampled_from([*DATABASES, b"16", b"-1", b"abc", b"", b"4294967296", b"1.0"])
+junk: Arguments = st.one_of(
     st.sampled_from([b"", b"junk", b"NX", b"GET", b"COUNT", b"\x00"]), any_integers, values
 )
 
@@ -215,9 +215,9 @@ def command(*parts: Part) -> Commands:
     return st.tuples(*(st.just(part) if isinstance(part, bytes) else part for part in parts)).map(_flat)
 
 
-def some(words: Words, *, least: int = 1, most: int = 4) -> Commands:
+def some(arguments: Arguments, *, least: int = 1, most: int = 4) -> Commands:
     """Return a strategy for ``least`` to ``most`` arguments."""
-    return st.lists(words, min_size=least, max_size=most).map(tuple)
+    return st.lists(arguments, min_size=least, max_size=most).map(tuple)
 
 
 def maybe(*parts: Part) -> Commands:

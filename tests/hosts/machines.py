@@ -25,15 +25,15 @@ class Host:
     machine: Machine
     line: CommandLine
 
-    def up(self, *words: str) -> None:
+    def up(self, *args: str) -> None:
         """Start the host in the background."""
         place = ("--bind", self.machine.address, "--port", str(PORT), "--bus-port", str(BUS_PORT))
-        self.line.succeed("up", "--detach", *place, *words)
+        self.line.succeed("up", "--detach", *place, *args)
 
-    def join(self, other: "Host", *words: str) -> None:
+    def join(self, other: "Host", *args: str) -> None:
         """Start the host and join the cluster of `other`."""
         secret = str(other.line.path / "secret")
-        self.up("--join", f"{other.machine.address}:{BUS_PORT}", "--secret-file", secret, *words)
+        self.up("--join", f"{other.machine.address}:{BUS_PORT}", "--secret-file", secret, *args)
 
     @property
     def cluster_map(self) -> ClusterMap:

@@ -84,8 +84,8 @@ class Container:
     @property
     def is_ready(self) -> bool:
         """Whether the readiness probe succeeds."""
-        words = self._there(self.spec["readinessProbe"]["exec"]["command"])
-        return subprocess.run(words, env=self.environment, capture_output=True, check=False).returncode == 0
+        args = self._there(self.spec["readinessProbe"]["exec"]["command"])
+        return subprocess.run(args, env=self.environment, capture_output=True, check=False).returncode == 0
 
     def translate(self, text: str) -> str:
         """Replace the mount paths in `text` with the local volume folders."""
@@ -107,13 +107,13 @@ class Container:
             found[each["name"]] = self.translate(value)
         return found
 
-    def _there(self, words: Sequence[str]) -> list[str]:
+    def _there(self, args: Sequence[str]) -> list[str]:
         """Wrap a command to run on the container's machine, with an /etc/hosts that resolves the pod
         names.
         """
         with_names = 'mount --bind "$0" /etc/hosts && exec "$@"'
         inside = ["unshare", "--mount", "sh", "-c", with_names, str(self.names_file)]
-        return [*self.machine.command_prefix, *inside, *map(self.translate, words)]
+        return [*self.machine.command_prefix, *inside, *map(self.translate, args)]
 
 
 def values_of(objects: Objects, secret: str) -> dict[str, str]:

@@ -21,7 +21,7 @@ KEYS = ("one", "two")
 TEXT = "what users have stored"
 
 
-def words(settings: dict[str, str]) -> list[str]:
+def to_args(settings: dict[str, str]) -> list[str]:
     return [word for name, value in settings.items() for word in (f"--{name}", value)]
 
 
@@ -58,9 +58,9 @@ def test_tls_cluster_sends_no_plaintext_and_survives_a_lost_host(
 ) -> None:
     authority = Authority.make(tmp_path / "authority")
     first, second, third = hosts
-    first.up("--nodes", "2", "--replicas", "0", *words(authority.certify("first")))
+    first.up("--nodes", "2", "--replicas", "0", *to_args(authority.certify("first")))
     for host in (second, third):
-        host.join(first, *words(authority.certify(host.machine.address)))
+        host.join(first, *to_args(authority.certify(host.machine.address)))
     wait_for_voters(first, 3)
     wait_for_replicas(first, 2)
     client = lan.machines[3]
@@ -104,7 +104,7 @@ def test_running_cluster_enables_tls_one_host_at_a_time(
     with Writer(client, addresses, KEYS).running() as writer:
         for host in hosts[:2]:
             settings = {**authority.certify("host"), "tls-cluster": "no", "tls-required": "no"}
-            host.line.succeed("up", *words(settings))
+            host.line.succeed("up", *to_args(settings))
             writer.wait_for_all()
         for host in hosts[:2]:
             host.line.succeed("up", "--tls-cluster", "yes")

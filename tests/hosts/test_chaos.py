@@ -27,10 +27,10 @@ def temp_dir() -> Iterator[Path]:
         yield Path(folder)
 
 
-def _start(temp_dir: Path, *words: str, before: tuple[str, ...] = ()) -> subprocess.Popen[str]:
+def _start(temp_dir: Path, *args: str, before: tuple[str, ...] = ()) -> subprocess.Popen[str]:
     """Start a chaos run that keeps its temporary files in the given folder."""
     return subprocess.Popen(
-        [*before, *pycluster(), "chaos", "--hosts", "3", *words],
+        [*before, *pycluster(), "chaos", "--hosts", "3", *args],
         env={**os.environ, "TMPDIR": str(temp_dir)},
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,

@@ -70,8 +70,8 @@ def test_tls_pods_recover_after_all_are_rescheduled_and_one_loses_its_volume(
         "auth.aclUsers.default.password=secret,tls.enabled=true,tls.existingSecret=tls,backup.enabled=true"
     )
 
-    def objects(*words: str) -> Objects:
-        return {**render("--set", values, *words), ("Secret", "tls"): {"stringData": secret}}
+    def objects(*args: str) -> Objects:
+        return {**render("--set", values, *args), ("Secret", "tls"): {"stringData": secret}}
 
     tls: dict[str, Any] = {
         "ssl": True,

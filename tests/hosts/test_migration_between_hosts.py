@@ -69,9 +69,9 @@ def test_cross_host_migration_keeps_all_keys_when_the_target_host_is_lost(
     # This host is not the coordinator, so it forwards the request.
     third.line.succeed("move-slots", str(SLOT), "--to", f"{target[0]}:{target[1]}")
     assert (primary_address(hosts, SLOT), count(hosts)) == (target, KEYS)
-    words = ("move-slots", str(SLOT), "--to", f"{source[0]}:{source[1]}", "--dir", str(third.line.path))
+    args = ("move-slots", str(SLOT), "--to", f"{source[0]}:{source[1]}", "--dir", str(third.line.path))
     with subprocess.Popen(
-        [*third.machine.command_prefix, *pycluster(), *words], stderr=subprocess.DEVNULL
+        [*third.machine.command_prefix, *pycluster(), *args], stderr=subprocess.DEVNULL
     ) as moving:
         with lan.cut_off(first.machine):
             wait_until(lambda: is_whole((second, third)), "the remaining hosts to serve the slot")

@@ -83,9 +83,9 @@ def _first_start(host: Host, other: Host) -> tuple[str, ...]:
 
 
 @contextmanager
-def _witness(host: Host, *words: str) -> Iterator[subprocess.Popen[bytes]]:
+def _witness(host: Host, *args: str) -> Iterator[subprocess.Popen[bytes]]:
     """Run a witness on a host's machine until the block exits."""
-    command, *options = words or ("witness",)
+    command, *options = args or ("witness",)
     place = ("--dir", str(host.line.path))
     with subprocess.Popen([*host.machine.command_prefix, *pycluster(), command, *place, *options]) as process:
         try:

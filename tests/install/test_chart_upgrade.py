@@ -19,7 +19,7 @@ def private_discovery_cache(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> 
     monkeypatch.setenv("KUBECACHEDIR", str(tmp_path))
 
 
-def upgrade_error(folder: Path, *words: str, pods: str = "ready ready ready", size: str = "8Gi") -> str:
+def upgrade_error(folder: Path, *args: str, pods: str = "ready ready ready", size: str = "8Gi") -> str:
     """Return the error of an upgrade with these options, or "" if it is accepted."""
     spec = {
         "replicas": 3,
@@ -40,7 +40,7 @@ def upgrade_error(folder: Path, *words: str, pods: str = "ready ready ready", si
             }
             objects.append({"apiVersion": "v1", "kind": "Pod", **pod})
     with existing(objects, folder) as options:
-        done = helm("template", "pycluster", str(CHART), *options, *words)
+        done = helm("template", "pycluster", str(CHART), *options, *args)
     return done.stderr if done.returncode else ""
 
 

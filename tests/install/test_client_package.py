@@ -19,9 +19,9 @@ NEEDED = ("anyio", "attr", "attrs", "hiredis", "idna", "typing_extensions.py")
 """The client's direct and transitive dependencies."""
 
 
-def _run(*words: str | Path, cwd: Path) -> str:
+def _run(*args: str | Path, cwd: Path) -> str:
     done = subprocess.run(
-        [str(word) for word in words],
+        [str(word) for word in args],
         cwd=cwd,
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,

@@ -32,10 +32,10 @@ def _environment() -> dict[str, str]:
     return variables
 
 
-def _run(*words: str | Path, cwd: Path, **variables: str) -> str:
+def _run(*args: str | Path, cwd: Path, **variables: str) -> str:
     """Run a command and return its output. Fail the test with that output if the command fails."""
     done = subprocess.run(
-        [str(word) for word in words],
+        [str(word) for word in args],
         cwd=cwd,
         env={**_environment(), **variables},
         stdout=subprocess.PIPE,
@@ -105,8 +105,8 @@ def source(folder: Path) -> Path:
 @pytest.fixture(scope="module")
 def wheel(folder: Path, source: Path) -> Path:
     """A wheel built from the source distribution."""
-    words = ("wheel", "--no-deps", "--no-build-isolation", "--wheel-dir", folder, source)
-    _run(sys.executable, "-m", "pip", *words, cwd=folder)
+    args = ("wheel", "--no-deps", "--no-build-isolation", "--wheel-dir", folder, source)
+    _run(sys.executable, "-m", "pip", *args, cwd=folder)
     (path,) = folder.glob("*.whl")
     return path
 

@@ -168,9 +168,9 @@ def test_corrupt_aof_aborts_startup_with_file_name_and_offset(folder: Path) -> N
     content = bytearray(path.read_bytes())
     content[content.index(b"RPUSH") - 3] = ord("9")
     path.write_bytes(content)
-    words = ["-m", "pycluster.supervisor", "node", "--port", "0", "--appendonly", "yes"]
+    args = ["-m", "pycluster.supervisor", "node", "--port", "0", "--appendonly", "yes"]
     refused = subprocess.run(
-        [sys.executable, *words], cwd=folder, capture_output=True, text=True, check=False, timeout=60
+        [sys.executable, *args], cwd=folder, capture_output=True, text=True, check=False, timeout=60
     )
     assert refused.returncode == 1
     assert path.name in refused.stderr
@@ -192,11 +192,9 @@ def test_unsupported_command_in_aof_aborts_startup_and_leaves_file_intact(
     run(server, WRITES)
     server.stop()
     path = folder / FOLDER / "appendonly.aof.1.incr.aof"
-    words = command.split()
+    args = command.split()
     whole = path.read_bytes()
-    content = (
-        whole + b"*%d\r\n" % len(words) + b"".join(b"$%d\r\n%s\r\n" % (len(word), word) for word in words)
-    )
+    content = whole + b"*%d\r\n" % len(args) + b"".join(b"$%d\r\n%s\r\n" % (len(arg), arg) for arg in args)
     content += b"*3\r\n$3\r\nSET\r\n$4\r\ntext\r\n$5\r\nother\r\n"
     path.write_bytes(content)
     start = [sys.executable, "-m", "pycluster.supervisor", "node", "--port", "0", "--appendonly", "yes"]
@@ -237,8 +235,8 @@ def test_check_reports_truncated_command_and_fix_removes_it(folder: Path) -> Non
     whole = path.read_bytes()
     path.write_bytes(whole + b"*2\r\n$3\r\nDEL\r\n$4\r\nte")
 
-    def check(*words: str) -> subprocess.CompletedProcess[str]:
-        command = [sys.executable, "-m", "pycluster.supervisor", "check", str(manifest), *words]
+    def check(*args: str) -> subprocess.CompletedProcess[str]:
+        command = [sys.executable, "-m", "pycluster.supervisor", "check", str(manifest), *args]
         return subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
 
     found = check()
@@ -267,7 +265,7 @@ def test_waitaof_matches_valkey(folder: Path, tmp_path: Path) -> None:
                     (b"CONFIG", b"SET", b"appendonly", b"no"),
                     (b"WAITAOF", b"1", b"0", b"0"),
                 ]
-                replies.append([wire.call(*words).raw for words in calls])
+                replies.append([wire.call(*args).raw for args in calls])
         finally:
             server.stop()
     assert replies[0] == replies[1]

@@ -24,8 +24,8 @@ def copy_a_server(trial: Trial) -> None:
 
 @contextmanager
 def _source(port: int, folder: Path) -> Iterator[redis.Redis]:
-    words = ["redis-server", "--port", str(port), "--bind", "127.0.0.1", "--save", "", "--dir", str(folder)]
-    with subprocess.Popen(words, stdout=subprocess.DEVNULL) as process, redis.Redis(port=port) as client:
+    args = ["redis-server", "--port", str(port), "--bind", "127.0.0.1", "--save", "", "--dir", str(folder)]
+    with subprocess.Popen(args, stdout=subprocess.DEVNULL) as process, redis.Redis(port=port) as client:
         try:
             wait_until(lambda: _answers(client), "the Redis server's startup")
             yield client

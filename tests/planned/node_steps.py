@@ -108,13 +108,13 @@ def terminate_both(trial: Trial) -> None:
         _wait_for_another(trial, node)
 
 
-def shut_down(*words: str) -> Callable[[Trial], None]:
+def shut_down(*args: str) -> Callable[[Trial], None]:
     """Return a step that sends SHUTDOWN to the primary. NOSAVE and FORCE may lose unreplicated writes."""
 
     def step(trial: Trial) -> None:
         node = trial.primary
-        trial.accepts_loss = bool({"NOSAVE", "FORCE"}.intersection(words))
-        refusal = trial.redis(node, "SHUTDOWN", *words)
+        trial.accepts_loss = bool({"NOSAVE", "FORCE"}.intersection(args))
+        refusal = trial.redis(node, "SHUTDOWN", *args)
         if "closed" in str(refusal).lower():
             _wait_for_another(trial, node)
 

@@ -50,8 +50,8 @@ def move_here_and_restart(trial: Trial) -> None:
 def reshard(trial: Trial) -> None:
     """Reshard with redis-cli, which migrates key by key."""
     ends = ("--cluster-from", trial.primary.node_id, "--cluster-to", trial.other_primary.node_id)
-    words = ("reshard", f"127.0.0.1:{trial.port}", *ends, "--cluster-slots", RESHARD_SLOTS, "--cluster-yes")
-    done = subprocess.run(["redis-cli", "--cluster", *words], capture_output=True, text=True, check=False)
+    args = ("reshard", f"127.0.0.1:{trial.port}", *ends, "--cluster-slots", RESHARD_SLOTS, "--cluster-yes")
+    done = subprocess.run(["redis-cli", "--cluster", *args], capture_output=True, text=True, check=False)
     trial.log.append(f"redis-cli reshard [{done.returncode}]: {done.stdout[-300:]}{done.stderr}")
 
 

@@ -27,7 +27,7 @@ from pycluster.supervisor.provisioning.ports import free_port_range
 ANSWER_S = 60
 PORTS_TO_GROW = 6
 DISK_BYTES = 64_000_000
-SAID_MAX, WORD_MAX = 300, 60
+SAID_MAX, LOGGED_ARG_MAX = 300, 60
 BEHIND_BYTES, VALUE_BYTES = 24_000_000, 1_000_000
 NODE_TIMEOUT = ("--cluster-node-timeout", "30000")
 """Long enough that a replica can be paused for seconds without being killed as hung."""
@@ -107,26 +107,26 @@ class Trial:
 
     # Actions for steps.
 
-    def command(self, *words: str) -> bool:
+    def command(self, *args: str) -> bool:
         """Run a pycluster command, log it, and return whether it succeeded."""
         begin_s = time.monotonic()
-        done = self.line.run(*words)
+        done = self.line.run(*args)
         took = f"{done.returncode}, {time.monotonic() - begin_s:.1f} s"
-        self.log.append(f"$ {' '.join(words)} [{took}]: {(done.stderr + done.stdout)[-SAID_MAX:].strip()}")
+        self.log.append(f"$ {' '.join(args)} [{took}]: {(done.stderr + done.stdout)[-SAID_MAX:].strip()}")
         return done.returncode == 0
 
-    def redis(self, node: Node, *words: object) -> Any:
+    def redis(self, node: Node, *args: object) -> Any:
         """Run a Redis command and return its reply or exception, such as `ConnectionError` if the node
         exited.
         """
         client = redis.Redis(port=node.port, socket_timeout=ANSWER_S, retry=Retry(NoBackoff(), 0))
         with client:
             try:
-                reply = client.execute_command(*words)
+                reply = client.execute_command(*args)
             except (redis.RedisError, OSError) as exc:
                 reply = exc
         self.log.append(
-            f"{node.name}> {' '.join(str(word)[:WORD_MAX] for word in words)}: {str(reply)[:SAID_MAX]}"
+            f"{node.name}> {' '.join(str(word)[:LOGGED_ARG_MAX] for word in args)}: {str(reply)[:SAID_MAX]}"
         )
         return reply
 

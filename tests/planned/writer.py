@@ -125,18 +125,18 @@ class Writer:
     def _write(self, cluster: Cluster[str]) -> None:
         self._number += 1
         key, value = f"new:{self._number}", str(self._number)
-        words: tuple[str, ...] = ("SET", key, value)
+        args: tuple[str, ...] = ("SET", key, value)
         deleted = self._number % DELETES_EVERY == 0
         if deleted:
             key = f"new:{self._rng.randrange(1, self._number)}"
-            words = ("DEL", key)
+            args = ("DEL", key)
         # The key's state is unknown until the reply arrives.
         self._confirmed.pop(key, None)
         try:
-            cluster.execute(*words)
+            cluster.execute(*args)
         except ClusterError as exc:
             self._in_a_row = 0
-            self.errors.append(f"{words[0]}: {type(exc).__name__}: {exc}")
+            self.errors.append(f"{args[0]}: {type(exc).__name__}: {exc}")
         else:
             self._confirmed[key] = None if deleted else value
             self._in_a_row += 1

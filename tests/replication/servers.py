@@ -41,9 +41,9 @@ class Peer:
         """Whether the server is a replica whose link to its primary is up."""
         return self.info.get("master_link_status") == "up"
 
-    def command(self, *words: str | bytes | int) -> Any:
+    def command(self, *args: str | bytes | int) -> Any:
         """Run a command."""
-        return run(self.client, *words)
+        return run(self.client, *args)
 
     def follow(self, port: int) -> None:
         """Replicate from the server at `port`, and wait until the link is up."""
@@ -92,9 +92,9 @@ def start(kind: str, folder: Path, **options: str) -> Peer:
 StartPeer = Callable[..., Peer]
 
 
-def run(client: redis.Redis, *words: str | bytes | int) -> Any:
+def run(client: redis.Redis, *args: str | bytes | int) -> Any:
     """Run a command for which redis-py has no method."""
-    return client.execute_command(*words)
+    return client.execute_command(*args)
 
 
 def wait_in_sync(primary: Peer, *replicas: Peer) -> None:

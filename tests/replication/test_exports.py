@@ -56,10 +56,10 @@ def share_out(source: ServedEngine, target: ServedEngine, *, moved: bool, import
         node.call(tell)
 
 
-def frame(*words: str) -> bytes:
+def frame(*args: str) -> bytes:
     """Encode a command as RESP."""
-    bulks = (f"${len(word)}\r\n{word}\r\n" for word in words)
-    return f"*{len(words)}\r\n{''.join(bulks)}".encode()
+    bulks = (f"${len(word)}\r\n{word}\r\n" for word in args)
+    return f"*{len(args)}\r\n{''.join(bulks)}".encode()
 
 
 def export(source: ServedEngine, target: ServedEngine) -> None:

@@ -48,14 +48,14 @@ def test_failover_loses_no_writes(start: StartPeer, primary_kind: str, replica_k
 
 def test_failover_validates_arguments_and_ends_on_timeout_or_abort(start: StartPeer) -> None:
     primary, replica = start(), start()
-    for words, error in [
+    for args, error in [
         ((), "requires connected replicas"),
         (("ABORT",), "No failover in progress"),
         (("NOW",), "syntax error"),
         (("TIMEOUT", 0), "must be greater than 0"),
     ]:
         with pytest.raises(redis.ResponseError, match=error):
-            primary.command("FAILOVER", *words)
+            primary.command("FAILOVER", *args)
     replica.follow(primary.port)
     wait_in_sync(primary, replica)
     with pytest.raises(redis.ResponseError, match="is not a replica"):

@@ -43,8 +43,8 @@ def node(files: dict[str, str]) -> Iterator[ServedEngine]:
         yield served
 
 
-def openssl(*words: str) -> None:
-    subprocess.run(("openssl", *words), check=True, capture_output=True)
+def openssl(*args: str) -> None:
+    subprocess.run(("openssl", *args), check=True, capture_output=True)
 
 
 def configure(node: ServedEngine, settings: dict[str, str]) -> None:
@@ -66,16 +66,16 @@ def test_keys_load_with_every_openssl_encryption_scheme(
     new = [("pkcs8", "-topk8", *form.split()) for form in _forms(PKCS8_FORMS)]
     old = [("ec", *form.split()) for form in _forms(OLD_FORMS)]
     unread = []
-    for number, words in enumerate([*new, *old]):
+    for number, args in enumerate([*new, *old]):
         key = str(tmp_path / f"{number}.key")
-        openssl(*words, *LEGACY, "-in", files["tls-key-file"], "-out", key, *PASSWORD)
+        openssl(*args, *LEGACY, "-in", files["tls-key-file"], "-out", key, *PASSWORD)
         assert "ENCRYPTED" in Path(key).read_text()
         with pytest.raises(EngineError, match="tls-key-file-pass does not decrypt"):
             configure(node, {"tls-key-file": key, "tls-key-file-pass": "wrong"})
         try:
             configure(node, {"tls-key-file": key, "tls-key-file-pass": "secret"})
         except EngineError as exc:
-            unread.append((words, str(exc)))
+            unread.append((args, str(exc)))
     assert not unread
     assert ping(node.port, files, files["tls-ca-cert-file"]) == b"+PONG\r\n"
 

@@ -85,9 +85,9 @@ def test_certificate_user_gains_no_permissions_through_reset_or_the_relay(
     assert (reset, user) == ("+RESET", "reader")
     # A relayed client's TLS session terminates at the node.
     node.call(lambda engine: engine.open_plain_port())
-    words = ("AUTH", INTERNAL_USER, "RELAY", "10.0.0.1:5", relay_token(SECRET, "a" * 40))
+    args = ("AUTH", INTERNAL_USER, "RELAY", "10.0.0.1:5", relay_token(SECRET, "a" * 40))
     with socket.create_connection((HOST, node.port)) as plain:
-        plain.sendall(encode(word.encode() for word in words))
+        plain.sendall(encode(word.encode() for word in args))
         assert plain.recv(100) == b"+OK\r\n"
         assert ask(plain, files, "FLUSHALL") == [refused]
 

@@ -154,9 +154,9 @@ def test_clients_without_a_certificate_or_without_tls_are_rejected(
 
 def test_redis_cli_speaks_tls(server: Peer, files: dict[str, str]) -> None:
     certificates = ("--cacert", files["tls-ca-cert-file"], "--cert", files["tls-cert-file"])
-    words = (installed("redis-cli"), "-p", server.options["tls_port"], "--tls", *certificates)
+    args = (installed("redis-cli"), "-p", server.options["tls_port"], "--tls", *certificates)
     done = subprocess.run(
-        (*words, "--key", files["tls-key-file"], "ping"), capture_output=True, text=True, check=True
+        (*args, "--key", files["tls-key-file"], "ping"), capture_output=True, text=True, check=True
     )
     assert done.stdout == "PONG\n"
 
@@ -219,8 +219,8 @@ def test_commands_after_a_large_value_in_the_same_tls_record_are_executed(
 
 def test_relayed_clients_must_use_tls_with_the_node(node: ServedEngine, files: dict[str, str]) -> None:
     node.call(lambda engine: engine.open_plain_port())
-    words = ("AUTH", INTERNAL_USER, "RELAY", "10.0.0.1:5", relay_token(SECRET, "a" * 40))
-    introduction = encode(word.encode() for word in words)
+    args = ("AUTH", INTERNAL_USER, "RELAY", "10.0.0.1:5", relay_token(SECRET, "a" * 40))
+    introduction = encode(word.encode() for word in args)
     for is_secured in (True, False):
         with socket.create_connection((HOST, node.port)) as plain:
             plain.sendall(introduction)

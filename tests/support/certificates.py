@@ -63,5 +63,5 @@ def _subject(name: str) -> tuple[str, str]:
     return "-subj", f"/CN={name}"
 
 
-def _openssl(folder: Path, *words: str) -> None:
-    subprocess.run(("openssl", *words), cwd=folder, check=True, capture_output=True)
+def _openssl(folder: Path, *args: str) -> None:
+    subprocess.run(("openssl", *args), cwd=folder, check=True, capture_output=True)

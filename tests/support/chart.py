@@ -18,25 +18,25 @@ Objects: TypeAlias = Mapping[tuple[str, str], Any]
 """Kubernetes objects by kind and name."""
 
 
-def helm(*words: str) -> subprocess.CompletedProcess[str]:
+def helm(*args: str) -> subprocess.CompletedProcess[str]:
     """Run helm, or skip the test if it is not installed."""
     program = shutil.which("helm") or shutil.which(INSTALLED)
     if program is None:
         pytest.skip("helm is missing; `scripts/test --only pytest` installs it with micromamba")
-    return subprocess.run([program, *words], capture_output=True, text=True, check=False, timeout=60)
+    return subprocess.run([program, *args], capture_output=True, text=True, check=False, timeout=60)
 
 
-def render(*words: str, release: str = "pycluster") -> Objects:
+def render(*args: str, release: str = "pycluster") -> Objects:
     """Render a release with these helm options, such as `--set replicas=1`, and return its objects."""
-    done = helm("template", release, str(CHART), *words)
+    done = helm("template", release, str(CHART), *args)
     assert done.returncode == 0, done.stderr
     return {
         (each["kind"], each["metadata"]["name"]): each for each in yaml.safe_load_all(done.stdout) if each
     }
 
 
-def refusal(*words: str) -> str:
+def refusal(*args: str) -> str:
     """Assert that helm rejects these options, and return its error output."""
-    done = helm("template", "pycluster", str(CHART), *words)
+    done = helm("template", "pycluster", str(CHART), *args)
     assert done.returncode != 0, "helm accepted the options"
     return done.stderr

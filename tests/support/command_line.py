@@ -30,9 +30,9 @@ class CommandLine:
     path: Path
     enter: tuple[str, ...] = ()
 
-    def run(self, *words: str, timeout_s: int = COMMAND_TIMEOUT_S) -> subprocess.CompletedProcess[str]:
+    def run(self, *args: str, timeout_s: int = COMMAND_TIMEOUT_S) -> subprocess.CompletedProcess[str]:
         """Run `pycluster COMMAND --dir PATH ...` and wait for it to exit."""
-        command = [words[0], "--dir", str(self.path), *words[1:]]
+        command = [args[0], "--dir", str(self.path), *args[1:]]
         match self.enter:
             case ():
                 return run_command(command, timeout_s=timeout_s)
@@ -46,9 +46,9 @@ class CommandLine:
             check=False,
         )
 
-    def succeed(self, *words: str, timeout_s: int = COMMAND_TIMEOUT_S) -> str:
+    def succeed(self, *args: str, timeout_s: int = COMMAND_TIMEOUT_S) -> str:
         """Run a command, assert that it succeeds, and return its standard output."""
-        done = self.run(*words, timeout_s=timeout_s)
+        done = self.run(*args, timeout_s=timeout_s)
         assert done.returncode == 0, done.stderr + done.stdout
         return done.stdout
 

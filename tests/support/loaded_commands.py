@@ -30,23 +30,23 @@ class LoadedCommand:
     """A command in a forked process. Provides the subset of `subprocess.Popen` that the tests use.
 
     Args:
-        words: The arguments after `pycluster`.
+        args: The arguments after `pycluster`.
         outputs: The files for standard output and standard error, which may be the same.
         cwd: The working directory.
         network: The network namespace file. Defaults to the namespace of the calling thread.
     """
 
     def __init__(
-        self, words: Sequence[str], outputs: tuple[Path, Path], *, cwd: Path, network: Path | None = None
+        self, args: Sequence[str], outputs: tuple[Path, Path], *, cwd: Path, network: Path | None = None
     ) -> None:
-        self.args = ["pycluster", *words]
+        self.args = ["pycluster", *args]
         for output in outputs:
             output.touch()
         limits = resource.getrlimit(resource.RLIMIT_NOFILE)
         network = network or Path(f"/proc/{os.getpid()}/task/{threading.get_native_id()}/ns/net")
         place = (dict(os.environ), limits, cwd.absolute(), [output.absolute() for output in outputs], network)
         # Without `daemon=True`, the test run would wait at exit for commands that a test left running.
-        self._process = _loaded.Process(target=_run, args=(list(words), *place), daemon=True)
+        self._process = _loaded.Process(target=_run, args=(list(args), *place), daemon=True)
         with _lock:
             self._process.start()
         assert self._process.pid is not None
@@ -80,16 +80,16 @@ class LoadedCommand:
 
 
 def run_command(
-    words: Sequence[str], *, timeout_s: float, network: Path | None = None
+    args: Sequence[str], *, timeout_s: float, network: Path | None = None
 ) -> subprocess.CompletedProcess[str]:
-    """Run a command and capture its output, like `subprocess.run(["pycluster", *words], ...)`.
+    """Run a command and capture its output, like `subprocess.run(["pycluster", *args], ...)`.
 
     Raises:
         TimeoutExpired: The command timed out and was killed.
     """
     with tempfile.TemporaryDirectory() as folder:
         outputs = Path(folder) / "stdout", Path(folder) / "stderr"
-        command = LoadedCommand(words, outputs, cwd=Path.cwd(), network=network)
+        command = LoadedCommand(args, outputs, cwd=Path.cwd(), network=network)
         try:
             status = command.wait(timeout_s)
         finally:
@@ -98,7 +98,7 @@ def run_command(
 
 
 def _run(
-    words: Sequence[str],
+    args: Sequence[str],
     environment: Mapping[str, str],
     descriptor_limits: tuple[int, int],
     cwd: Path,
@@ -118,4 +118,4 @@ def _run(
         opened = os.open(output, os.O_WRONLY | os.O_CREAT | os.O_APPEND)
         os.dup2(opened, descriptor)
         os.close(opened)
-    main(words)
+    main(args)

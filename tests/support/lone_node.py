@@ -28,9 +28,9 @@ def lone_node(
 ) -> Iterator[Any]:
     """Start a single-node cluster and yield a client. `program` selects another pycluster version."""
     place = ("--dir", str(directory), "--port", str(port), "--cluster-port", str(bus_port))
-    words = [*(program or pycluster()), "node", "--cluster-enabled", "yes", *place, *options]
-    words += ["--requirepass", password] if password else []
-    with subprocess.Popen(words, stdout=subprocess.DEVNULL) as process:
+    args = [*(program or pycluster()), "node", "--cluster-enabled", "yes", *place, *options]
+    args += ["--requirepass", password] if password else []
+    with subprocess.Popen(args, stdout=subprocess.DEVNULL) as process:
         client = redis.Redis(port=port, password=password or None, decode_responses=True)
         try:
             wait_until(lambda: _answers(client), "the node's startup")

@@ -14,12 +14,12 @@ END_TIMEOUT_S = 50
 
 
 @contextmanager
-def serving(*words: str, before: Sequence[str] = ()) -> Iterator[subprocess.Popen[str]]:
+def serving(*args: str, before: Sequence[str] = ()) -> Iterator[subprocess.Popen[str]]:
     """Run a server for the duration of the block, which is entered once the server logs that it is ready.
 
     `before` is a prefix for the command.
     """
-    with running([*before, *COMMAND, *words], stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as process:
+    with running([*before, *COMMAND, *args], stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as process:
         assert process.stdout is not None
         said = ""
         while READY not in said:

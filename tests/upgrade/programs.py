@@ -16,10 +16,10 @@ class BuiltLine(CommandLine):
 
     environment: Path = Path(sys.prefix)
 
-    def run(self, *words: str, timeout_s: int = COMMAND_TIMEOUT_S) -> subprocess.CompletedProcess[str]:
+    def run(self, *args: str, timeout_s: int = COMMAND_TIMEOUT_S) -> subprocess.CompletedProcess[str]:
         """Run a command like `CommandLine.run`, but with the interpreter of `environment`."""
         program = (*self.enter, str(self.environment / "bin" / "python"), "-m", "pycluster.supervisor")
-        command = [*program, words[0], "--dir", str(self.path), *words[1:]]
+        command = [*program, args[0], "--dir", str(self.path), *args[1:]]
         return subprocess.run(command, capture_output=True, text=True, timeout=timeout_s, check=False)
 
 

@@ -11,11 +11,11 @@ STRUCTURES: tuple[Structure, ...] = get_args(Structure)
 
 @pytest.mark.parametrize("structure", STRUCTURES)
 def test_writes_create_distinct_members_of_declared_count_and_size(structure: Structure) -> None:
-    words = [word for _, _, *rest in _writes(structure, "k", 1_234) for word in rest]
-    members = words[1::2] if structure == "sorted-set" else words[::2] if structure == "hash" else words
+    args = [arg for _, _, *rest in _writes(structure, "k", 1_234) for arg in rest]
+    members = args[1::2] if structure == "sorted-set" else args[::2] if structure == "hash" else args
     assert len(set(members)) == len(members) == 1_234
     if structure == "hash":
-        assert {len(field) + len(value) for field, value in zip(words[::2], words[1::2], strict=True)} == {
+        assert {len(field) + len(value) for field, value in zip(args[::2], args[1::2], strict=True)} == {
             _member_bytes(structure)
         }
     else:
@@ -24,8 +24,8 @@ def test_writes_create_distinct_members_of_declared_count_and_size(structure: St
 
 @pytest.mark.parametrize("structure", ["hash", "set", "sorted-set"])
 def test_removals_target_written_members(structure: Structure) -> None:
-    written = {word for command in _writes(structure, "k", 500) for word in command[2:]}
-    removed = [word for command in _removals(structure, "k", 200) for word in command[2:]]
+    written = {arg for command in _writes(structure, "k", 500) for arg in command[2:]}
+    removed = [arg for command in _removals(structure, "k", 200) for arg in command[2:]]
     assert len(set(removed)) == 200
     assert written.issuperset(removed)
 

@@ -118,8 +118,8 @@ def source() -> str:
 
 def laid_out(text: str) -> str:
     """Sort the imports and format the text with ruff."""
-    for words in (("check", "--fix", "--select", "I,PYI", "--quiet"), ("format",)):
-        command = [sys.executable, "-m", "ruff", *words, "--stdin-filename", str(TARGET), "-"]
+    for ruff_args in (("check", "--fix", "--select", "I,PYI", "--quiet"), ("format",)):
+        command = [sys.executable, "-m", "ruff", *ruff_args, "--stdin-filename", str(TARGET), "-"]
         done = subprocess.run(command, input=text, capture_output=True, text=True, check=False)
         text = done.stdout or text
     return text

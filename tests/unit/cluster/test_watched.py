@@ -19,8 +19,8 @@ NAMES = b"get\nset\ndebug\n"
 class Node:
     """A dummy process with a heartbeat page that the test writes."""
 
-    def __init__(self, words):
-        self.process = subprocess.Popen(words)
+    def __init__(self, argv):
+        self.process = subprocess.Popen(argv)
         self.page = os.memfd_create("page")
         os.write(self.page, bytes(64) + NAMES)
         identity = ProcessIdentity.of(self.process.pid)

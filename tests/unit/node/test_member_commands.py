@@ -72,10 +72,8 @@ class Node:
 async def run(node: Node | MemberCommands, line: str) -> CommandReply:
     """Run a CLUSTER subcommand. An argument `@N` stands for the id of node N."""
     commands = node.commands() if isinstance(node, Node) else node
-    name, *words = line.split()
-    arguments = tuple(
-        node_id(int(word[1:])).encode() if word.startswith("@") else word.encode() for word in words
-    )
+    name, *args = line.split()
+    arguments = tuple(node_id(int(arg[1:])).encode() if arg.startswith("@") else arg.encode() for arg in args)
     answer = commands.table()[f"CLUSTER {name}"](CommandCall(arguments=arguments))
     return await answer if isawaitable(answer) else answer
 

@@ -56,10 +56,8 @@ class Bus:
 
 def run(commands: MigrationCommands, line: str) -> CommandReply:
     """Run a CLUSTER subcommand. An argument `@N` stands for the id of node N."""
-    name, *words = line.split()
-    arguments = tuple(
-        node_id(int(word[1:])).encode() if word.startswith("@") else word.encode() for word in words
-    )
+    name, *args = line.split()
+    arguments = tuple(node_id(int(arg[1:])).encode() if arg.startswith("@") else arg.encode() for arg in args)
     return cast(CommandReply, commands.table()[f"CLUSTER {name}"](CommandCall(arguments=arguments)))
 
 

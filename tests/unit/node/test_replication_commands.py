@@ -11,8 +11,8 @@ from pycluster.node.replication.primary_link import PrimaryLink
 from pycluster.node.replies import OK, CommandError, SimpleString
 
 
-def call(*words: bytes) -> CommandCall:
-    return CommandCall(arguments=words)
+def call(*args: bytes) -> CommandCall:
+    return CommandCall(arguments=args)
 
 
 def test_standalone_node_starts_and_stops_replicating() -> None:

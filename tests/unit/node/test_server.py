@@ -41,8 +41,8 @@ class Client:
     async def connect(cls, port: int) -> "Client":
         return cls(await trio.open_tcp_stream(HOST, port))
 
-    async def send(self, *words: str) -> None:
-        await self.stream.send_all(encode(word.encode() for word in words))
+    async def send(self, *args: str) -> None:
+        await self.stream.send_all(encode(arg.encode() for arg in args))
 
     async def receive(self) -> object:
         """Return the next reply; raise `EOFError` if the node has closed the connection."""
@@ -53,8 +53,8 @@ class Client:
             self._reader.feed(data)
         return reply
 
-    async def ask(self, *words: str) -> object:
-        await self.send(*words)
+    async def ask(self, *args: str) -> object:
+        await self.send(*args)
         return await self.receive()
 
 

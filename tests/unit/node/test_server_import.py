@@ -26,8 +26,8 @@ class Link:
         self.told.append("stand by")
 
 
-def call(*words):
-    return CommandCall(arguments=tuple(word.encode() for word in words), local_address="")
+def call(*args):
+    return CommandCall(arguments=tuple(arg.encode() for arg in args), local_address="")
 
 
 def test_primary_replicates_from_an_external_server_until_replicaof_no_one():

@@ -53,9 +53,9 @@ class Node:
 
     async def run(self, command: str) -> CommandReply:
         """Run a CLUSTER subcommand. An argument `@N` stands for the id of node N."""
-        name, *words = command.split()
+        name, *args = command.split()
         arguments = tuple(
-            node_id(int(word[1:])).encode() if word.startswith("@") else word.encode() for word in words
+            node_id(int(arg[1:])).encode() if arg.startswith("@") else arg.encode() for arg in args
         )
         handler = SlotCommands(self.standing, self, self.change).table()[f"CLUSTER {name}"]
         return await cast(Awaitable[CommandReply], handler(CommandCall(arguments=arguments)))

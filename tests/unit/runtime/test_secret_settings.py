@@ -37,8 +37,8 @@ from pycluster.runtime.secret_settings import (
     ],
 )
 def test_passwords_are_redacted_from_command_line(typed: str, redacted: str) -> None:
-    words = [word.encode() for word in shlex.split(typed)]
-    assert shlex.join(word.decode() for word in redact_args(words)) == shlex.join(shlex.split(redacted))
+    args = [arg.encode() for arg in shlex.split(typed)]
+    assert shlex.join(arg.decode() for arg in redact_args(args)) == shlex.join(shlex.split(redacted))
 
 
 def test_passwords_are_hidden_in_proc_cmdline_but_kept_in_argv() -> None:
@@ -46,8 +46,8 @@ def test_passwords_are_hidden_in_proc_cmdline_but_kept_in_argv() -> None:
         "import sys; from pycluster.runtime.secret_settings import redact_command_line;"
         "redact_command_line(); print(sys.argv[2], open('/proc/self/cmdline').read())"
     )
-    words = [sys.executable, "-c", program, "--requirepass", "a long password", "--port", "1"]
-    done = subprocess.run(words, capture_output=True, text=True, check=True)
+    args = [sys.executable, "-c", program, "--requirepass", "a long password", "--port", "1"]
+    done = subprocess.run(args, capture_output=True, text=True, check=True)
     assert done.stdout.startswith("a long password ")
     assert done.stdout.rstrip("\0\n").endswith("\0--requirepass\0***\0--port\x001")
 

@@ -55,11 +55,11 @@ def tools(tmp_path: Path) -> Path:
 def run(checkout: Path, tools: Path) -> Run:
     """A function that runs a script in the checkout: `run("pycluster", "status", VARIABLE="value")`."""
 
-    def run_script(script: str, *words: str, **variables: str) -> subprocess.CompletedProcess[str]:
+    def run_script(script: str, *args: str, **variables: str) -> subprocess.CompletedProcess[str]:
         # The scripts also search for Cargo in the home directory, where rustup installs it.
         environment = {"PATH": str(tools), "HOME": str(tools.parent), **variables}
         return subprocess.run(
-            [str(checkout / "scripts" / script), *words],
+            [str(checkout / "scripts" / script), *args],
             env=environment,
             cwd=tools.parent,
             capture_output=True,

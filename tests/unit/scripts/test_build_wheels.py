@@ -23,7 +23,11 @@ def test_sbom_lists_libraries_compiled_into_wheel(monkeypatch: pytest.MonkeyPatc
 def test_unknown_argument_is_rejected_before_build(
     run: Callable[..., subprocess.CompletedProcess[str]],
 ) -> None:
-    for script, word in (("build-wheels", "x86-64"), ("build-image", "--debian"), ("try-install", "dist")):
-        done = run(script, word)
+    for script, argument in (
+        ("build-wheels", "x86-64"),
+        ("build-image", "--debian"),
+        ("try-install", "dist"),
+    ):
+        done = run(script, argument)
         assert done.returncode == 2
-        assert done.stderr == f"pycluster: unknown argument {word}; see scripts/{script} --help\n"
+        assert done.stderr == f"pycluster: unknown argument {argument}; see scripts/{script} --help\n"

@@ -11,9 +11,9 @@ BUILD = 'cd "$root/scripts/lib"; source venv.sh; source commit.sh; build_commit 
 VENV = 'fail() { echo "$*" >&2; exit 2; }\nensure_venv() { echo built >>"$root/builds"; }\n'
 
 
-def git(folder: Path, *words: str) -> str:
+def git(folder: Path, *args: str) -> str:
     author = ("-c", "user.name=test", "-c", "user.email=test@example.org")
-    done = subprocess.run(["git", *author, *words], cwd=folder, capture_output=True, text=True, check=True)
+    done = subprocess.run(["git", *author, *args], cwd=folder, capture_output=True, text=True, check=True)
     return done.stdout.strip()
 
 
@@ -32,9 +32,9 @@ def checkout(tmp_path: Path) -> Path:
 
 
 def build(root: Path, revision: str) -> subprocess.CompletedProcess[str]:
-    words = ["bash", "-c", BUILD, "bash", revision]
+    args = ["bash", "-c", BUILD, "bash", revision]
     return subprocess.run(
-        words, env={"PATH": "/usr/bin:/bin", "root": str(root)}, capture_output=True, text=True
+        args, env={"PATH": "/usr/bin:/bin", "root": str(root)}, capture_output=True, text=True
     )
 
 

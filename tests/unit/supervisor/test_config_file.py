@@ -24,10 +24,10 @@ CLEAN = (
 @click.option("--lifeline", type=int, hidden=True)
 @click.argument("options", nargs=-1, type=click.UNPROCESSED)
 def _command(**options: object) -> object:
-    words = options.pop("options")
-    assert isinstance(words, tuple)
+    args = options.pop("options")
+    assert isinstance(args, tuple)
     given = {name: value for name, value in options.items() if value not in (None, False, ())}
-    return given, parse_options(words)
+    return given, parse_options(args)
 
 
 @pytest.fixture
@@ -36,8 +36,8 @@ def file(tmp_path: Path) -> Path:
     return tmp_path / "cluster.conf"
 
 
-def _read(file: Path, *words: str) -> object:
-    return _command.main(["--config", str(file), *words], standalone_mode=False)
+def _read(file: Path, *args: str) -> object:
+    return _command.main(["--config", str(file), *args], standalone_mode=False)
 
 
 @pytest.mark.parametrize(

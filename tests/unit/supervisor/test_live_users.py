@@ -33,7 +33,7 @@ def test_every_user_is_reset_and_default_user_follows_settings() -> None:
 def test_failed_acl_users_marks_change_as_unapplied(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def execute(_target: object, commands: list[tuple[str, ...]]) -> list[Any]:
         busy = hiredis.ReplyError("BUSY a script runs")
-        return [busy if words == ("ACL", "USERS") else "OK" for words in commands]
+        return [busy if args == ("ACL", "USERS") else "OK" for args in commands]
 
     before = UpOptions(nodes=1, replicas=0).new_config()
     [node] = before.nodes
@@ -52,7 +52,7 @@ def test_per_user_change_leaves_other_users_untouched(
 
     def execute(_target: object, commands: list[tuple[str, ...]]) -> list[Any]:
         told.extend(commands)
-        return [["ada", "bob", "default", "eve"] if words == ("ACL", "USERS") else "OK" for words in commands]
+        return [["ada", "bob", "default", "eve"] if args == ("ACL", "USERS") else "OK" for args in commands]
 
     before = UpOptions(nodes=1, replicas=0).new_config().with_settings({USERS: "ada on\nbob on"})
     [node] = before.nodes

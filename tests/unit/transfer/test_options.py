@@ -31,7 +31,7 @@ def test_a_second_source_or_target_is_refused(command: click.Command, option: st
 
 @pytest.mark.parametrize("end", ["/3", "?db=3", "/x", "x"])
 def test_unsupported_source_url_is_input_error(end: str, tmp_path: Path) -> None:
-    words = [str(tmp_path / "backup"), "--from", f"redis://127.0.0.1:{free_port()}{end}"]
+    args = [str(tmp_path / "backup"), "--from", f"redis://127.0.0.1:{free_port()}{end}"]
     with pytest.raises(InputError):
-        backup.invoke(backup.make_context("backup", words))
+        backup.invoke(backup.make_context("backup", args))
     assert list(tmp_path.iterdir()) == []

@@ -64,7 +64,7 @@ def test_wrong_password_raises_authentication_error() -> None:
 @pytest.mark.parametrize("decode", [True, False], ids=["text", "bytes"])
 def test_internal_user_authenticates_with_decoded_or_raw_replies(decode: bool) -> None:
     greeting = handshake_steps(ClientOptions(username=INTERNAL_USER, password="secret"), NODE)
-    [(*_words, number)] = next(greeting)
+    [(*_args, number)] = next(greeting)
     theirs = "0" * NONCE_DIGITS
     proof = hmac.digest(b"secret", f"pycluster login of the node {number}{theirs}".encode(), "sha256").hex()
     said = [reply if decode else reply.encode() for reply in (theirs, proof)]
