@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 from hypothesis import HealthCheck, settings
-from support.ports import keep_to_own_ports
+from support.ports import use_worker_port_range
 
 # Hypothesis generates the same examples in every run. Deadlines are off because timing depends on the machine
 # and its load.
@@ -22,7 +22,7 @@ settings.register_profile(
 )
 settings.load_profile("any machine")
 
-keep_to_own_ports()
+use_worker_port_range()
 
 # A shell starts background jobs with SIGINT ignored, and child processes would inherit that.
 signal.signal(signal.SIGINT, signal.default_int_handler)

@@ -54,10 +54,10 @@ def bystander(ours: Server) -> Iterator[None]:
 def _starter(start: Callable[..., Server], folder: Path) -> Iterator[StartServer]:
     started: list[Server] = []
 
-    def remembered(**options: str) -> Server:
+    def start_and_track(**options: str) -> Server:
         started.append(start(folder, **options))
         return started[-1]
 
-    yield remembered
+    yield start_and_track
     for server in started:
         server.stop()

@@ -62,7 +62,7 @@ HARMLESS = {
 }
 
 
-def _answers(server: Server, request: bytes) -> bytes:
+def _send_and_read_all(server: Server, request: bytes) -> bytes:
     """Send ``request``, shut down the sending side, and return all bytes received until EOF."""
     received = []
     with socket.create_connection(("127.0.0.1", server.port), timeout=REPLY_TIMEOUT_S) as client:
@@ -80,15 +80,15 @@ def _answers(server: Server, request: bytes) -> bytes:
 def test_protocol_error_matches_valkey(ours: Server, valkey: Server, name: str) -> None:
     # The trailing PING must get no reply, because the server closes the connection.
     request = FATAL[name] + (b"" if "without end" in name else b"\r\nPING\r\n")
-    assert _answers(ours, request) == _answers(valkey, request)
+    assert _send_and_read_all(ours, request) == _send_and_read_all(valkey, request)
 
 
 @pytest.mark.parametrize("name", HARMLESS)
 def test_unusual_request_gets_same_reply_as_valkey(ours: Server, valkey: Server, name: str) -> None:
-    assert _answers(ours, HARMLESS[name]) == _answers(valkey, HARMLESS[name])
+    assert _send_and_read_all(ours, HARMLESS[name]) == _send_and_read_all(valkey, HARMLESS[name])
 
 
-pieces = st.one_of(
+fragments = st.one_of(
     st.sampled_from([b"\r\n", b"\n", b"\r", b" ", b"*", b"$", b"-", b"1", b"3", b'"', b"'", b"\x00"]),
     st.sampled_from(
         [b"*1\r\n", b"*2\r\n", b"$4\r\n", b"$3\r\n", b"$0\r\n", b"PING", b"GET", b"ECHO ", b"PING\r\n"]
@@ -102,6 +102,6 @@ pieces = st.one_of(
 @settings(
     max_examples=200, derandomize=True, database=None, deadline=None, suppress_health_check=list(HealthCheck)
 )
-@given(request=st.lists(pieces, max_size=20).map(b"".join))
+@given(request=st.lists(fragments, max_size=20).map(b"".join))
 def test_random_bytes_get_same_reply_as_valkey(ours: Server, valkey: Server, request: bytes) -> None:
-    assert _answers(ours, request) == _answers(valkey, request)
+    assert _send_and_read_all(ours, request) == _send_and_read_all(valkey, request)

@@ -13,7 +13,7 @@ from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 CLIENTS_WANTED = 10_000
 # File descriptors that a process needs in addition to its connections.
-OTHER_DESCRIPTORS = 200
+RESERVED_DESCRIPTORS = 200
 CLIENT_BYTES_MAX = 32 * 1024
 
 
@@ -21,10 +21,10 @@ CLIENT_BYTES_MAX = 32 * 1024
 def many_descriptors() -> Iterator[int]:
     """Raise the open file limit, which the servers inherit, and yield the number of connections it allows."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    wanted = CLIENTS_WANTED + OTHER_DESCRIPTORS
+    wanted = CLIENTS_WANTED + RESERVED_DESCRIPTORS
     limit = wanted if hard == resource.RLIM_INFINITY else min(wanted, hard)
     resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, limit), hard))
-    yield limit - OTHER_DESCRIPTORS
+    yield limit - RESERVED_DESCRIPTORS
     resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
 
 
@@ -32,14 +32,14 @@ def _connect(server: Server, stack: contextlib.ExitStack) -> socket.socket:
     return stack.enter_context(socket.create_connection(("127.0.0.1", server.port), WAIT_TIMEOUT_S))
 
 
-def _answer(client: socket.socket) -> bytes:
+def _receive(client: socket.socket) -> bytes:
     try:
         return client.recv(1000)
     except ConnectionResetError:
         return b""
 
 
-def _refusal(server: Server) -> tuple[bytes, bytes, bytes]:
+def _exceed_maxclients(server: Server) -> tuple[bytes, bytes, bytes]:
     """Exceed a maxclients of 20.
 
     Return the 21st client's first and second read, and the reply to a new client after another has quit.
@@ -48,21 +48,21 @@ def _refusal(server: Server) -> tuple[bytes, bytes, bytes]:
         clients = [_connect(server, stack) for _ in range(20)]
         for client in clients:
             client.sendall(encode([b"PING"]))
-            assert _answer(client) == b"+PONG\r\n"
+            assert _receive(client) == b"+PONG\r\n"
         refused = _connect(server, stack)
-        words, rest = _answer(refused), _answer(refused)
+        error, rest = _receive(refused), _receive(refused)
         clients[0].sendall(encode([b"QUIT"]))
-        while _answer(clients[0]):
+        while _receive(clients[0]):
             pass
         later = _connect(server, stack)
         later.sendall(encode([b"PING"]))
-        return words, rest, _answer(later)
+        return error, rest, _receive(later)
 
 
 def test_client_over_maxclients_is_rejected_with_valkeys_error(
     start_ours: StartServer, start_valkey: StartServer
 ) -> None:
-    refusals = [_refusal(start(maxclients="20")) for start in (start_ours, start_valkey)]
+    refusals = [_exceed_maxclients(start(maxclients="20")) for start in (start_ours, start_valkey)]
     assert refusals[0] == refusals[1]
     assert refusals[0][1:] == (b"", b"+PONG\r\n")
 
@@ -76,7 +76,7 @@ def test_ten_thousand_clients_are_served_concurrently(start_ours: StartServer, m
         for number, client in enumerate(clients):
             client.sendall(encode([b"ECHO", b"%d" % number]))
         for number, client in enumerate(clients):
-            assert _answer(client) == b"$%d\r\n%d\r\n" % (len(str(number)), number)
+            assert _receive(client) == b"$%d\r\n%d\r\n" % (len(str(number)), number)
         with server.connect() as other:
             lines = other.call(b"INFO", b"clients").text.splitlines()
             assert b"connected_clients:%d" % (len(clients) + 1) in lines

@@ -10,7 +10,7 @@ from differential.wire import Wire, encode
 from support.waiting import wait_until
 
 MEBIBYTE = 1 << 20
-ARGUMENTS_OF_A_HUGE_REQUEST = 1_000_000
+HUGE_REQUEST_ARGUMENTS = 1_000_000
 ANNOUNCING_CLIENTS = 100
 SLOW_CLIENTS = 100
 
@@ -36,7 +36,7 @@ def _received_bytes(wire: Wire) -> int:
 
 
 def test_million_argument_request_gets_same_reply_as_valkey(ours: Server, valkey: Server) -> None:
-    names = [b"key:%d" % number for number in range(ARGUMENTS_OF_A_HUGE_REQUEST - 1)]
+    names = [b"key:%d" % number for number in range(HUGE_REQUEST_ARGUMENTS - 1)]
     request = encode([b"EXISTS", *names])
     answers = []
     for server in (ours, valkey):
@@ -46,14 +46,14 @@ def test_million_argument_request_gets_same_reply_as_valkey(ours: Server, valkey
 
 
 def test_memory_of_million_argument_request_is_freed(ours: Server) -> None:
-    def ask() -> None:
+    def send_huge_request() -> None:
         with ours.connect() as wire:
-            wire.exchange_raw(encode([b"EXISTS"] + [b"k"] * (ARGUMENTS_OF_A_HUGE_REQUEST - 1)), 1)
+            wire.exchange_raw(encode([b"EXISTS"] + [b"k"] * (HUGE_REQUEST_ARGUMENTS - 1)), 1)
 
-    ask()
+    send_huge_request()
     resident_bytes = ours.resident_bytes()
     for _ in range(3):
-        ask()
+        send_huge_request()
     assert ours.resident_bytes() - resident_bytes < 32 * MEBIBYTE
 
 
@@ -100,7 +100,7 @@ def test_clients_sending_one_byte_at_a_time_are_served(ours: Server) -> None:
 def test_disconnect_in_the_middle_of_a_command_leaks_nothing(ours: Server) -> None:
     half = b"*3\r\n$3\r\nSET\r\n$4\r\nlost\r\n$%d\r\n" % (2 * MEBIBYTE) + b"x" * MEBIBYTE
 
-    def lose_connections() -> None:
+    def drop_connections() -> None:
         with ours.connect() as other:
             before, received_bytes = _connected_clients(other), _received_bytes(other)
             # Have all partial requests fully buffered at once, so that later rounds peak no higher than the
@@ -109,16 +109,17 @@ def test_disconnect_in_the_middle_of_a_command_leaks_nothing(ours: Server) -> No
                 for _ in range(50):
                     stack.enter_context(ours.connect()).send_raw(half)
                 wait_until(lambda: _connected_clients(other) == before + 50, "50 more clients")
-                whole_bytes = received_bytes + 50 * len(half)
+                expected_bytes = received_bytes + 50 * len(half)
                 wait_until(
-                    lambda: _received_bytes(other) >= whole_bytes, "the server to read all partial requests"
+                    lambda: _received_bytes(other) >= expected_bytes,
+                    "the server to read all partial requests",
                 )
             wait_until(lambda: _connected_clients(other) == before, "the connections to close")
 
-    lose_connections()
+    drop_connections()
     resident_bytes = ours.resident_bytes()
     for _ in range(3):
-        lose_connections()
+        drop_connections()
     with ours.connect() as wire:
         assert wire.call(b"EXISTS", b"lost").raw == b":0\r\n"
     # Some freed memory is returned to the OS later or kept for reuse. A leak would be 150 MiB.

@@ -358,7 +358,7 @@ STREAMS: Final[list[Idiom]] = [
     lambda r: [r.xdel("x", "1-1", "9-9"), r.xtrim("x", 0, approximate=False), r.xgroup_destroy("x", "g")],
 ]
 
-PLACES: Final[list[Idiom]] = [
+GEO: Final[list[Idiom]] = [
     lambda r: r.geoadd("{g}1", (13.361389, 38.115556, "Palermo", 15.087269, 37.502669, "Catania")),
     lambda r: [
         r.geodist("{g}1", "Palermo", "Catania"),
@@ -404,7 +404,7 @@ IDIOMS: Final = {
     "sets": SETS,
     "sorted sets": SORTED_SETS,
     "streams": STREAMS,
-    "places": PLACES,
+    "places": GEO,
     "scripts": SCRIPTS,
     "pipelines": PIPELINES,
     "transactions": TRANSACTIONS,

@@ -30,8 +30,8 @@ class Blocking:
             return [one async for one in value] if isinstance(value, AsyncIterator) else value
 
         result = self._portal.call(call)
-        passed_on = isinstance(result, (AsyncPipeline, AsyncTransaction, Queued, Script))
-        return Blocking(result, self._portal) if passed_on else result
+        needs_proxy = isinstance(result, (AsyncPipeline, AsyncTransaction, Queued, Script))
+        return Blocking(result, self._portal) if needs_proxy else result
 
 
 async def _awaited(value: Awaitable[Any]) -> Any:

@@ -12,13 +12,13 @@ import hiredis
 
 from pycluster.client import Address
 
-Answer = bytes | None
+Reply = bytes | None
 """The bytes to send. None closes the connection without a reply, and empty bytes send nothing."""
 
 HOST = "127.0.0.1"
 OK = b"+OK\r\n"
-ALONE = b"-ERR This instance has cluster support disabled\r\n"
-GREETINGS: dict[bytes, Answer] = {b"HELLO": b"%1\r\n+proto\r\n:3\r\n", b"CLIENT": OK, b"READONLY": OK}
+CLUSTER_DISABLED = b"-ERR This instance has cluster support disabled\r\n"
+HANDSHAKE_REPLIES: dict[bytes, Reply] = {b"HELLO": b"%1\r\n+proto\r\n:3\r\n", b"CLIENT": OK, b"READONLY": OK}
 
 
 class ScriptedServer:
@@ -29,19 +29,19 @@ class ScriptedServer:
             SLOTS. If it returns an iterator, the reply is sent chunk by chunk.
 
     Attributes:
-        seen: the commands passed to `script`.
-        greetings: the replies to HELLO, CLIENT and READONLY.
+        received: the commands passed to `script`.
+        handshake_replies: the replies to HELLO, CLIENT and READONLY.
         slots: the reply to CLUSTER SLOTS. The default is the error of a standalone server.
-        tables_asked: the number of CLUSTER SLOTS commands received.
+        slots_queries: the number of CLUSTER SLOTS commands received.
         connections: the number of connections accepted.
     """
 
-    def __init__(self, script: Callable[[list[bytes]], Answer | Iterator[bytes]]) -> None:
+    def __init__(self, script: Callable[[list[bytes]], Reply | Iterator[bytes]]) -> None:
         self.script = script
-        self.seen: list[list[bytes]] = []
-        self.slots: Answer = ALONE
-        self.greetings: dict[bytes, Answer] = dict(GREETINGS)
-        self.tables_asked = 0
+        self.received: list[list[bytes]] = []
+        self.slots: Reply = CLUSTER_DISABLED
+        self.handshake_replies: dict[bytes, Reply] = dict(HANDSHAKE_REPLIES)
+        self.slots_queries = 0
         self.connections = 0
         self._listener = socket.create_server((HOST, 0))
         self.address = Address(HOST, self._listener.getsockname()[1])
@@ -66,28 +66,28 @@ class ScriptedServer:
             while chunk := connection.recv(65_536):
                 reader.feed(chunk)
                 while (command := reader.gets()) is not False:
-                    answer = self._answer(command)
-                    if answer is None:
+                    reply = self._reply_to(command)
+                    if reply is None:
                         connection.shutdown(socket.SHUT_RDWR)
                         return
-                    for piece in [answer] if isinstance(answer, bytes) else answer:
-                        connection.sendall(piece)
+                    for part in [reply] if isinstance(reply, bytes) else reply:
+                        connection.sendall(part)
 
-    def _answer(self, command: list[bytes]) -> Answer | Iterator[bytes]:
+    def _reply_to(self, command: list[bytes]) -> Reply | Iterator[bytes]:
         name = command[0].upper()
-        if name in self.greetings:
-            return self.greetings[name]
+        if name in self.handshake_replies:
+            return self.handshake_replies[name]
         if name == b"CLUSTER":
-            self.tables_asked += 1
+            self.slots_queries += 1
             return self.slots
-        self.seen.append(command)
+        self.received.append(command)
         return self.script(command)
 
     def count(self, *command: bytes) -> int:
         """Return how many times `command` was received."""
-        return self.seen.count(list(command))
+        return self.received.count(list(command))
 
-    def say(self, data: bytes) -> None:
+    def push(self, data: bytes) -> None:
         """Send unsolicited data on the newest connection."""
         self._open[-1].sendall(data)
 
@@ -108,7 +108,7 @@ class ScriptedServer:
         self._thread.join()
 
 
-def slots_of(*owners: Address) -> bytes:
+def slots_reply(*owners: Address) -> bytes:
     """Build a CLUSTER SLOTS reply that divides the slots evenly among the given nodes."""
     count = len(owners)
     rows = [
@@ -119,12 +119,12 @@ def slots_of(*owners: Address) -> bytes:
     return b"*%d\r\n" % count + b"".join(rows)
 
 
-def in_turn(*answers: Answer) -> Callable[[list[bytes]], Answer]:
+def reply_sequence(*replies: Reply) -> Callable[[list[bytes]], Reply]:
     """Return a script that sends these replies in order and then repeats the last one."""
-    left: list[Any] = list(answers)
+    remaining: list[Any] = list(replies)
 
-    def script(_: list[bytes]) -> Answer:
-        answer: Answer = left.pop(0) if len(left) > 1 else left[0]
-        return answer
+    def script(_: list[bytes]) -> Reply:
+        reply: Reply = remaining.pop(0) if len(remaining) > 1 else remaining[0]
+        return reply
 
     return script

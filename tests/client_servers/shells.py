@@ -50,18 +50,20 @@ class Awaited:
         return method
 
 
-def _pipeline(made: Any) -> Any:
-    return AwaitedConnection(made) if isinstance(made, Transaction) else AwaitedPipeline(made)
+def _pipeline(pipeline: Any) -> Any:
+    return AwaitedConnection(pipeline) if isinstance(pipeline, Transaction) else AwaitedPipeline(pipeline)
 
 
 def _awaited_transaction(transaction: Callable[..., Any]) -> Callable[..., Awaitable[Any]]:
     async def method(func: Callable[[Any], Any], *watches: Any, **settings: Any) -> Any:
-        return transaction(lambda pipe: _finished(func(AwaitedConnection(pipe))), *watches, **settings)
+        return transaction(
+            lambda pipe: _run_without_loop(func(AwaitedConnection(pipe))), *watches, **settings
+        )
 
     return method
 
 
-def _finished(coroutine: Any) -> Any:
+def _run_without_loop(coroutine: Any) -> Any:
     """Run a coroutine that never suspends, and return its result."""
     try:
         coroutine.send(None)
@@ -88,9 +90,9 @@ class AwaitedPipeline(Awaited):
         self._wrapped.__exit__(*exc_info)
 
 
-def _awaited_connection(open_one: Callable[..., Any]) -> Callable[..., Awaitable[Any]]:
-    async def method(**where: Any) -> Any:
-        return AwaitedConnection(open_one(**where))
+def _awaited_connection(connect: Callable[..., Any]) -> Callable[..., Awaitable[Any]]:
+    async def method(**target: Any) -> Any:
+        return AwaitedConnection(connect(**target))
 
     return method
 
@@ -116,7 +118,7 @@ def run(shell: str, scenario: Scenario, address: tuple[str, int], **settings: An
     assert inspect.iscoroutinefunction(scenario)
     settings = {"timeout_s": TIMEOUT_S, "connect_timeout_s": CONNECT_TIMEOUT_S, **settings}
 
-    async def play() -> None:
+    async def main() -> None:
         if shell == "blocking":
             client = Cluster(*address, **settings)
             try:
@@ -130,4 +132,4 @@ def run(shell: str, scenario: Scenario, address: tuple[str, int], **settings: An
             finally:
                 await async_client.aclose()
 
-    anyio.run(play, backend="asyncio" if shell == "blocking" else shell)
+    anyio.run(main, backend="asyncio" if shell == "blocking" else shell)

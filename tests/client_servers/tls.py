@@ -34,7 +34,7 @@ def make_certificate(directory: Path, names: str = "IP:127.0.0.1,DNS:localhost")
     return certificate, key
 
 
-class TlsFront:
+class TlsProxy:
     """A proxy that terminates TLS and forwards the plaintext to `target`. Use it as a context manager."""
 
     def __init__(self, target: tuple[str, int], certificate: Path, key: Path) -> None:
@@ -56,9 +56,9 @@ class TlsFront:
     def _serve(self, plain: socket.socket) -> None:
         with contextlib.suppress(OSError):
             secured = self._context.wrap_socket(plain, server_side=True)
-            behind = socket.create_connection(self._target)
-            threading.Thread(target=_copy, args=(behind, secured), daemon=True).start()
-            _copy(secured, behind)
+            upstream = socket.create_connection(self._target)
+            threading.Thread(target=_copy, args=(upstream, secured), daemon=True).start()
+            _copy(secured, upstream)
 
     def __enter__(self) -> Self:
         return self
@@ -70,8 +70,8 @@ class TlsFront:
 
 def _copy(source: socket.socket, target: socket.socket) -> None:
     with contextlib.suppress(OSError, ssl.SSLError):
-        while piece := source.recv(65_536):
-            target.sendall(piece)
+        while chunk := source.recv(65_536):
+            target.sendall(chunk)
     for one in (source, target):
         with contextlib.suppress(OSError):
             one.shutdown(socket.SHUT_RDWR)

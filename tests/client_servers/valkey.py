@@ -24,7 +24,7 @@ from pycluster.client.slots import SLOT_COUNT
 HOST = "127.0.0.1"
 
 
-def ask(address: tuple[str, int], *args: str | int) -> Any:
+def send_command(address: tuple[str, int], *args: str | int) -> Any:
     """Run one command on a new connection. Error replies are returned, not raised."""
     reader = hiredis.Reader()
     with socket.create_connection(address, timeout=5) as sock:
@@ -49,10 +49,18 @@ class Server:
     def start(cls, directory: Path, *options: str, port: int | None = None) -> Server:
         """Start a server without waiting for it to listen."""
         port = port or free_port()
-        home = directory / str(port)
-        home.mkdir(exist_ok=True)
-        command = [str(_binary.get_binary_path()), "--port", str(port), "--bind", HOST, "--dir", str(home)]
-        log = home / "log"
+        data_dir = directory / str(port)
+        data_dir.mkdir(exist_ok=True)
+        command = [
+            str(_binary.get_binary_path()),
+            "--port",
+            str(port),
+            "--bind",
+            HOST,
+            "--dir",
+            str(data_dir),
+        ]
+        log = data_dir / "log"
         command += ["--save", "", "--appendonly", "no", "--logfile", str(log), *options]
         return cls(Address(HOST, port), subprocess.Popen(command, stdin=subprocess.DEVNULL), log)
 
@@ -60,7 +68,7 @@ class Server:
         """Return whether the server responds to PING, even if only with NOAUTH. Fail if it has exited."""
         log = self.log.read_text(errors="replace") if self.process.poll() is not None else ""
         assert self.process.poll() is None, f"the server exited: {log[-2_000:]}"
-        reply = ask(self.address, "PING")
+        reply = send_command(self.address, "PING")
         return reply == b"PONG" or str(reply).startswith("NOAUTH")
 
     def stop(self) -> None:
@@ -82,7 +90,7 @@ class Member:
 def _members(server: Server) -> dict[str, Member]:
     """Return the server's CLUSTER NODES by node ID. A migrating slot is listed under its current owner."""
     members = {}
-    for line in ask(server.address, "CLUSTER", "NODES").decode().splitlines():
+    for line in send_command(server.address, "CLUSTER", "NODES").decode().splitlines():
         node_id, _address, flags, primary_id, _sent, _received, epoch, _link, *slots = line.split()
         ranges = [text.partition("-") for text in slots if not text.startswith("[")]
         members[node_id] = Member(
@@ -96,7 +104,7 @@ def _members(server: Server) -> dict[str, Member]:
 
 def _lists_replica(server: Server) -> bool:
     """Return whether the server's CLUSTER SLOTS reply includes a replica."""
-    return any(len(row) > 3 for row in ask(server.address, "CLUSTER", "SLOTS"))
+    return any(len(row) > 3 for row in send_command(server.address, "CLUSTER", "SLOTS"))
 
 
 class ValkeyCluster:
@@ -128,29 +136,31 @@ class ValkeyCluster:
         *primaries, replica = self.servers
         for index, server in enumerate(primaries):
             first, last = index * SLOT_COUNT // 3, (index + 1) * SLOT_COUNT // 3 - 1
-            assert ask(server.address, "CLUSTER", "ADDSLOTSRANGE", first, last) == b"OK"
-            assert ask(server.address, "CLUSTER", "SET-CONFIG-EPOCH", index + 1) == b"OK"
+            assert send_command(server.address, "CLUSTER", "ADDSLOTSRANGE", first, last) == b"OK"
+            assert send_command(server.address, "CLUSTER", "SET-CONFIG-EPOCH", index + 1) == b"OK"
         # Send MEET between all pairs. Gossip would also connect them, but takes a second longer.
         for server, other in itertools.permutations(self.servers, 2):
-            bus_port = int(ask(other.address, "CONFIG", "GET", "cluster-port")[1])
-            assert ask(server.address, "CLUSTER", "MEET", HOST, other.address.port, bus_port) == b"OK"
+            bus_port = int(send_command(other.address, "CONFIG", "GET", "cluster-port")[1])
+            assert (
+                send_command(server.address, "CLUSTER", "MEET", HOST, other.address.port, bus_port) == b"OK"
+            )
         wait_until(lambda: len(_members(primaries[0])) == len(self.servers), "all servers to join")
-        node_id = ask(primaries[0].address, "CLUSTER", "MYID").decode()
+        node_id = send_command(primaries[0].address, "CLUSTER", "MYID").decode()
         wait_until(
-            lambda: ask(replica.address, "CLUSTER", "REPLICATE", node_id) == b"OK",
+            lambda: send_command(replica.address, "CLUSTER", "REPLICATE", node_id) == b"OK",
             "the replica to discover its primary",
         )
-        self.wait_until_agreed()
+        self.wait_until_converged()
 
-    def wait_until_agreed(self) -> None:
+    def wait_until_converged(self) -> None:
         """Wait until all servers have the same view of the cluster, including epochs and the replica.
 
         A slot transfer derives its config epoch from one server's view. If it starts before the previous
         transfer has propagated, it may get the same epoch and permanently lose the conflict.
         """
-        wait_until(self._agreed, "all servers to agree on members, slots and epochs")
+        wait_until(self._has_converged, "all servers to agree on members, slots and epochs")
 
-    def _agreed(self) -> bool:
+    def _has_converged(self) -> bool:
         views = [_members(server) for server in self.servers]
         slots = [slot_range for member in views[0].values() for slot_range in member.slots]
         return (
@@ -168,14 +178,17 @@ class ValkeyCluster:
 
     def owner(self, slot: int) -> Server:
         """Return the primary of a slot, according to the first server."""
-        for start, end, primary, *_ in ask(self.address, "CLUSTER", "SLOTS"):
+        for start, end, primary, *_ in send_command(self.address, "CLUSTER", "SLOTS"):
             if start <= slot <= end:
                 return self._server(primary[1])
         raise AssertionError(f"no server owns slot {slot}")
 
     def primaries(self) -> list[Server]:
         """Return all primaries, according to the first server."""
-        return [self._server(port) for port in {row[2][1] for row in ask(self.address, "CLUSTER", "SLOTS")}]
+        return [
+            self._server(port)
+            for port in {row[2][1] for row in send_command(self.address, "CLUSTER", "SLOTS")}
+        ]
 
     def _server(self, port: int) -> Server:
         return next(server for server in self.servers if server.address.port == port)
@@ -184,26 +197,30 @@ class ValkeyCluster:
         """Return a primary other than `server`."""
         return next(one for one in self.primaries() if one is not server)
 
-    def begin_move(self, slot: int, source: Server, target: Server) -> None:
+    def begin_migration(self, slot: int, source: Server, target: Server) -> None:
         """Open a slot for migration: MIGRATING at its source, IMPORTING at its target."""
-        target_id, source_id = (ask(one.address, "CLUSTER", "MYID").decode() for one in (target, source))
-        assert ask(target.address, "CLUSTER", "SETSLOT", slot, "IMPORTING", source_id) == b"OK"
-        assert ask(source.address, "CLUSTER", "SETSLOT", slot, "MIGRATING", target_id) == b"OK"
+        target_id, source_id = (
+            send_command(one.address, "CLUSTER", "MYID").decode() for one in (target, source)
+        )
+        assert send_command(target.address, "CLUSTER", "SETSLOT", slot, "IMPORTING", source_id) == b"OK"
+        assert send_command(source.address, "CLUSTER", "SETSLOT", slot, "MIGRATING", target_id) == b"OK"
 
-    def move_keys(self, slot: int, source: Server, target: Server) -> None:
+    def migrate_keys(self, slot: int, source: Server, target: Server) -> None:
         """Migrate all keys of an open slot."""
-        while keys := ask(source.address, "CLUSTER", "GETKEYSINSLOT", slot, 100):
+        while keys := send_command(source.address, "CLUSTER", "GETKEYSINSLOT", slot, 100):
             for key in keys:
-                reply = ask(source.address, "MIGRATE", HOST, target.address.port, key.decode(), 0, 5_000)
+                reply = send_command(
+                    source.address, "MIGRATE", HOST, target.address.port, key.decode(), 0, 5_000
+                )
                 assert reply in (b"OK", b"NOKEY")
 
-    def end_move(self, slot: int, source: Server, target: Server) -> None:
+    def finish_migration(self, slot: int, source: Server, target: Server) -> None:
         """Assign the slot to the target, and wait until all servers agree."""
-        target_id = ask(target.address, "CLUSTER", "MYID").decode()
+        target_id = send_command(target.address, "CLUSTER", "MYID").decode()
         others = [one for one in self.primaries() if one not in (source, target)]
         for server in (target, source, *others):
-            assert ask(server.address, "CLUSTER", "SETSLOT", slot, "NODE", target_id) == b"OK"
-        self.wait_until_agreed()
+            assert send_command(server.address, "CLUSTER", "SETSLOT", slot, "NODE", target_id) == b"OK"
+        self.wait_until_converged()
 
     def stop(self) -> None:
         """Kill all servers and remove their files."""
@@ -212,7 +229,7 @@ class ValkeyCluster:
         shutil.rmtree(self._directory, ignore_errors=True)
 
 
-class ValkeyAlone:
+class StandaloneValkey:
     """A standalone Valkey server. Use it as a context manager."""
 
     def __init__(self, *options: str) -> None:

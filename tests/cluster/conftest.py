@@ -15,10 +15,10 @@ from pycluster.supervisor.testing.local_cluster import LocalCluster
 @pytest.fixture
 def command_line(tmp_path: Path) -> Iterator[CommandLine]:
     """A CLI runner for a cluster directory that does not exist yet. Stops the cluster on teardown."""
-    line = CommandLine(tmp_path / "data")
-    yield line
-    if line.directory.config_file.exists():
-        line.run("down")
+    cli = CommandLine(tmp_path / "data")
+    yield cli
+    if cli.directory.config_file.exists():
+        cli.run("down")
 
 
 @pytest.fixture
@@ -48,8 +48,8 @@ def connect(request: pytest.FixtureRequest, cluster: LocalCluster) -> Iterator[C
     """A factory for redis-py cluster clients, seeded with the node at a given index. Flushes on teardown."""
     clients: list[Any] = []
 
-    def connect_at(place: int) -> Any:
-        address = cluster.addresses[place]
+    def connect_at(node_index: int) -> Any:
+        address = cluster.addresses[node_index]
         clients.append(redis.RedisCluster(*address, protocol=request.param, decode_responses=True))
         return clients[-1]
 

@@ -16,9 +16,9 @@ import redis
 from replication.proxy import Proxy
 from support.command_line import COMMAND_TIMEOUT_S, CommandLine
 from support.every_type import assert_equal, fill, value_of
-from support.loaded_commands import LoadedCommand, run_command
+from support.loaded_commands import ForkedCommand, run_command
 from support.ports import free_port
-from support.programs import installed
+from support.programs import require_program
 from support.real_server import server
 from support.waiting import wait_until
 
@@ -51,15 +51,15 @@ def source() -> Iterator[LocalCluster]:
 def backup(source: LocalCluster, tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A backup of `source`, taken under write load."""
     folder = tmp_path_factory.mktemp("backups") / "today"
-    with Writing(source) as writing:
-        before = writing.counters()
+    with BackgroundWriter(source) as writer:
+        before = writer.counters()
         succeed("backup", str(folder), "--dir", str(source.directory))
-        after = writing.counters()
+        after = writer.counters()
     (folder.parent / "counters.json").write_text(json.dumps([before, after]))
     return folder
 
 
-class Writing:
+class BackgroundWriter:
     """A context manager that writes increasing values to counter keys from a background thread."""
 
     def __init__(self, cluster: LocalCluster, prefix: str = "counter") -> None:
@@ -67,19 +67,19 @@ class Writing:
         self._prefix = prefix
         self._done = threading.Event()
         self._thread = threading.Thread(target=self._write, daemon=True)
-        self.turns = 0
+        self.write_count = 0
 
     def _write(self) -> None:
         while not self._done.is_set():
-            self.turns += 1
-            self._client.set(f"{self._prefix}:{self.turns % COUNTERS}", self.turns)
+            self.write_count += 1
+            self._client.set(f"{self._prefix}:{self.write_count % COUNTERS}", self.write_count)
 
     def counters(self) -> list[int]:
         return [int(self._client.get(f"{self._prefix}:{number}") or 0) for number in range(COUNTERS)]
 
-    def __enter__(self) -> "Writing":
+    def __enter__(self) -> "BackgroundWriter":
         self._thread.start()
-        wait_until(lambda: self.turns > COUNTERS, "the first writes")
+        wait_until(lambda: self.write_count > COUNTERS, "the first writes")
         return self
 
     def __exit__(self, *exc_info: object) -> None:
@@ -105,16 +105,18 @@ def test_backup_restores_into_a_different_node_count_under_write_load(
 ) -> None:
     with LocalCluster(nodes=nodes, replicas=0, plain_port=0) as cluster:
         port = cluster.plain_url.rpartition(":")[2].removesuffix("/0")
-        there = ("--dir", str(cluster.directory))
-        with Writing(cluster, "new") as writing:
+        target_args = ("--dir", str(cluster.directory))
+        with BackgroundWriter(cluster, "new") as writer:
             # The writer starts before the restore, and its keys are newer than the backup.
-            done = run("restore", str(backup), *there, "--only", "slots", "--missing")
+            done = run("restore", str(backup), *target_args, "--only", "slots", "--missing")
             assert (done.returncode, "has changed" in done.stderr) == (0, False), done.stderr
             output = done.stdout
             assert "function libraries restored: greetings" in output
             assert "users restored: ada" in output
-            succeed("restore", str(backup), *there, "--only", plain_port_of(source), "--plain-port", port)
-            last = writing.counters()
+            succeed(
+                "restore", str(backup), *target_args, "--only", plain_port_of(source), "--plain-port", port
+            )
+            last = writer.counters()
         with redis.RedisCluster(*source.address) as old, redis.RedisCluster(*cluster.address) as new:
             keys = {key for key in old.scan_iter(count=1_000) if not key.startswith(b"counter:")}
             found = set(new.scan_iter(count=1_000))
@@ -146,13 +148,13 @@ def test_standalone_server_is_backed_up_and_restored_by_pattern(tmp_path: Path) 
     (tmp_path / "old").mkdir()
     (tmp_path / "new").mkdir()
     with (
-        server(installed("redis-server"), tmp_path / "old", password="theirs") as old,
-        server(installed("redis-server"), tmp_path / "new") as new,
+        server(require_program("redis-server"), tmp_path / "old", password="theirs") as old,
+        server(require_program("redis-server"), tmp_path / "new") as new,
     ):
         fill(old)
         old.execute_command("SELECT", 0)
         archive = tmp_path / "backup.zip"
-        command = LoadedCommand(
+        command = ForkedCommand(
             ["backup", "-", "--from", f"redis://:theirs@{address(old)}"],
             (archive, tmp_path / "messages"),
             cwd=tmp_path,
@@ -161,22 +163,22 @@ def test_standalone_server_is_backed_up_and_restored_by_pattern(tmp_path: Path) 
         assert f"wrote {old.dbsize()} keys in " in (tmp_path / "messages").read_text()
         assert f'"source": "redis://{address(old)}"'.encode() in archive.read_bytes()
         assert b"theirs" not in archive.read_bytes()
-        there = (str(archive), "--to", address(new))
-        assert "keys would be restored" in succeed("restore", *there, "--dry-run")
+        target_args = (str(archive), "--to", address(new))
+        assert "keys would be restored" in succeed("restore", *target_args, "--dry-run")
         assert new.dbsize() == 0
-        succeed("restore", *there, "--match", "[hz]*")
+        succeed("restore", *target_args, "--match", "[hz]*")
         assert sorted(new.keys()) == sorted(old.keys("[hz]*"))
         new.flushall()
-        succeed("restore", *there, "--match", "h*", "--match", "z*")
+        succeed("restore", *target_args, "--match", "h*", "--match", "z*")
         assert sorted(new.keys()) == sorted(old.keys("[hz]*"))
-        refused = run("restore", *there)
+        refused = run("restore", *target_args)
         assert refused.returncode == 2
         assert "use --missing" in refused.stderr
         new.delete("hash:3")
         new.set("hash:600", "newer")
-        succeed("restore", *there, "--missing")
+        succeed("restore", *target_args, "--missing")
         assert new.get("hash:600") == b"newer"
-        succeed("restore", *there, "--replace")
+        succeed("restore", *target_args, "--replace")
         assert_equal(old, new)
 
 
@@ -226,19 +228,19 @@ def test_restore_into_too_small_cluster_fails_and_reports_what_changed(backup: P
             )
 
 
-class DeadlyBackup:
+class NodeKillingBackup:
     """A `Backup` wrapper that kills the target's only node after the first dump file has been read."""
 
     def __init__(self, backup: Backup, cluster: LocalCluster) -> None:
-        self._backup, self._cluster, self._is_over = backup, cluster, False
+        self._backup, self._cluster, self._has_killed = backup, cluster, False
         self.manifest, self.warnings = backup.manifest, backup.warnings
 
     records = Backup.records
 
     def chunks(self, name: str) -> Iterator[bytes]:
         yield from self._backup.chunks(name)
-        if not self._is_over:
-            self._is_over = True
+        if not self._has_killed:
+            self._has_killed = True
             with redis.RedisCluster(*self._cluster.address) as client:
                 wait_until(client.dbsize, "the first keys")
             pid = self._cluster.status().nodes[0].pid
@@ -255,10 +257,12 @@ def test_keys_lost_in_a_node_crash_during_restore_are_restored_again(tmp_path: P
             client.flushall()
             client.function_flush()
         with open_backup(str(tmp_path / "backup"), sys.stdin.buffer) as backup:
-            deadly = cast("Backup", DeadlyBackup(backup, cluster))
-            places = [(backup.manifest.data[0], cluster_endpoint(cluster.directory))]
+            killing_backup = cast("Backup", NodeKillingBackup(backup, cluster))
+            targets = [(backup.manifest.data[0], cluster_endpoint(cluster.directory))]
             lines: list[str] = []
-            run = RestoreRun(deadly, RestorePlan(targets=places), lines.append, lambda _done, _total: None)
+            run = RestoreRun(
+                killing_backup, RestorePlan(targets=targets), lines.append, lambda _done, _total: None
+            )
             run.run()
         assert any("keys were restored again" in line for line in lines)
         with redis.RedisCluster(*cluster.address) as client:
@@ -269,23 +273,23 @@ def test_keys_lost_in_a_node_crash_during_restore_are_restored_again(tmp_path: P
 def test_restore_skips_users_if_another_keyspace_of_the_target_has_data(tmp_path: Path) -> None:
     (tmp_path / "server").mkdir()
     with (
-        server(installed("redis-server"), tmp_path / "server", password="theirs") as old,
+        server(require_program("redis-server"), tmp_path / "server", password="theirs") as old,
         LocalCluster(nodes=1, replicas=0, plain_port=0) as cluster,
     ):
         old.set("new", 1)
         succeed("backup", str(tmp_path / "backup"), "--from", f"redis://:theirs@{address(old)}")
-        there = ("restore", str(tmp_path / "backup"), "--dir", str(cluster.directory))
+        target_args = ("restore", str(tmp_path / "backup"), "--dir", str(cluster.directory))
         with (
             redis.RedisCluster(*cluster.address) as slots,
             redis.Redis.from_url(cluster.plain_url) as plain,
         ):
             plain.set("old", 1)
-            assert "users" not in succeed(*there)
+            assert "users" not in succeed(*target_args)
             assert slots.get("new") == b"1"
             plain.flushall()
-            assert "users" not in succeed(*there, "--plain-port", plain_port_of(cluster))
-            with redis.Redis.from_url(cluster.plain_url) as newcomer:
-                assert newcomer.get("new") == b"1"
+            assert "users" not in succeed(*target_args, "--plain-port", plain_port_of(cluster))
+            with redis.Redis.from_url(cluster.plain_url) as new_client:
+                assert new_client.get("new") == b"1"
 
 
 def test_restore_to_older_server_skips_only_unsupported_keys(tmp_path: Path) -> None:
@@ -294,7 +298,7 @@ def test_restore_to_older_server_skips_only_unsupported_keys(tmp_path: Path) -> 
         LocalCluster(nodes=1, replicas=0) as cluster,
         redis.RedisCluster(*cluster.address) as old,
         # Redis 7.0, which does not support hash field expiry.
-        server(installed("redis-server"), tmp_path / "server") as new,
+        server(require_program("redis-server"), tmp_path / "server") as new,
     ):
         fill(old)
         old.hset("young", "field", 1)
@@ -313,8 +317,8 @@ def test_backup_counts_keys_of_a_migrating_slot_once(tmp_path: Path) -> None:
     (tmp_path / "b").mkdir()
     mode = ("--cluster-enabled", "yes")
     with (
-        server(installed("redis-server"), tmp_path / "a", *mode) as old,
-        server(installed("redis-server"), tmp_path / "b", *mode) as new,
+        server(require_program("redis-server"), tmp_path / "a", *mode) as old,
+        server(require_program("redis-server"), tmp_path / "b", *mode) as new,
     ):
         ports = [client.connection_pool.connection_kwargs["port"] for client in (old, new)]
         old.execute_command("CLUSTER ADDSLOTSRANGE", 0, 8191)
@@ -322,7 +326,7 @@ def test_backup_counts_keys_of_a_migrating_slot_once(tmp_path: Path) -> None:
         bus_port = new.config_get("cluster-port")["cluster-port"]
         old.execute_command("CLUSTER MEET", "127.0.0.1", ports[1], bus_port)
         for client in (old, new):
-            wait_until(partial(_serves, client), "slots")
+            wait_until(partial(_is_cluster_ok, client), "slots")
         # Both keys are in slot 5061.
         old.mset({"{bar}1": 1, "{bar}2": 2})
         old_id = old.execute_command("CLUSTER MYID").decode()
@@ -335,7 +339,7 @@ def test_backup_counts_keys_of_a_migrating_slot_once(tmp_path: Path) -> None:
 
 
 def test_backup_reconnects_after_a_disconnect_mid_transfer(tmp_path: Path) -> None:
-    with server(installed("redis-server"), tmp_path) as source, Proxy() as proxy:
+    with server(require_program("redis-server"), tmp_path) as source, Proxy() as proxy:
         source.set("large", "x" * 3_000_000)
         source.config_set("rdbcompression", "no")
         proxy.target = source.connection_pool.connection_kwargs["port"]
@@ -350,10 +354,10 @@ def test_interrupted_backup_leaves_no_files(tmp_path: Path) -> None:
     (tmp_path / "backups").mkdir()
     # The delay makes the source wait for more replicas before it sends the snapshot.
     options = ("--repl-diskless-sync-delay", "3600")
-    with server(installed("redis-server"), tmp_path / "server", *options) as source:
+    with server(require_program("redis-server"), tmp_path / "server", *options) as source:
         folder = tmp_path / "backups" / "today"
         messages = tmp_path / "messages"
-        command = LoadedCommand(
+        command = ForkedCommand(
             ["backup", str(folder), "--from", address(source)], (messages, messages), cwd=tmp_path
         )
         wait_until(lambda: "slave0" in source.info("replication"), "the sync request")
@@ -367,7 +371,7 @@ def test_interrupted_backup_leaves_no_files(tmp_path: Path) -> None:
 def test_backup_reports_a_full_disk(source: LocalCluster) -> None:
     full = Path("/dev/full")
     messages = source.directory / "messages"
-    command = LoadedCommand(
+    command = ForkedCommand(
         ["backup", "-", "--dir", str(source.directory)], (full, messages), cwd=source.directory
     )
     assert command.wait(COMMAND_TIMEOUT_S) == 1
@@ -377,32 +381,32 @@ def test_backup_reports_a_full_disk(source: LocalCluster) -> None:
 
 def test_match_patterns_agree_with_the_keys_command(source: LocalCluster) -> None:
     rng = random.Random(7)
-    signs = "ab-]^[*?\\"
+    alphabet = "ab-]^[*?\\"
     with redis.Redis.from_url(source.plain_url) as client:
-        keys = {"".join(rng.choices(signs, k=rng.randrange(1, 5))) for _ in range(300)}
+        keys = {"".join(rng.choices(alphabet, k=rng.randrange(1, 5))) for _ in range(300)}
         client.mset(dict.fromkeys(keys, 1))
-        patterns = ["".join(rng.choices(signs, k=rng.randrange(1, 7))).encode() for _ in range(1_000)]
+        patterns = ["".join(rng.choices(alphabet, k=rng.randrange(1, 7))).encode() for _ in range(1_000)]
         pipeline = client.pipeline(transaction=False)
         for pattern in patterns:
             pipeline.keys(pattern)
-        everything = {key.encode() for key in keys} | {b"database"}
+        all_keys = {key.encode() for key in keys} | {b"database"}
         for pattern, found in zip(patterns, pipeline.execute(), strict=True):
             matches = matcher(pattern)
-            assert {key for key in everything if matches(key)} == set(found), pattern
+            assert {key for key in all_keys if matches(key)} == set(found), pattern
         client.delete(*keys)
 
 
 def test_restore_settings_applies_cache_size_and_per_port_settings(command_line: CommandLine) -> None:
     port = free_port()
-    place = ("--nodes", "1", "--replicas", "0", "--port", str(free_port()))
+    topology_args = ("--nodes", "1", "--replicas", "0", "--port", str(free_port()))
     command_line.succeed(
-        "up", "--detach", *place, "--cache", "64mb", "--plain-port", f"{port},maxmemory=20mb"
+        "up", "--detach", *topology_args, "--cache", "64mb", "--plain-port", f"{port},maxmemory=20mb"
     )
     folder = str(command_line.path.with_name("backup"))
     command_line.succeed("backup", folder)
     command_line.succeed("up", "--maxmemory", "80mb", "--plain-port", f"{port},maxmemory=30mb")
-    kept = command_line.succeed("restore", folder)
-    assert f"the cluster keeps its own cache and maxmemory of port {port}" in kept
+    output = command_line.succeed("restore", folder)
+    assert f"the cluster keeps its own cache and maxmemory of port {port}" in output
     before = command_line.config
     dry = command_line.succeed("restore", folder, "--settings", "--dry-run")
     assert f"maxmemory of port {port} would be 20mb, currently 30mb\n" in dry
@@ -422,9 +426,9 @@ def test_restore_settings_refuses_to_enable_eviction_and_fails_if_keys_are_evict
     command_line: CommandLine,
 ) -> None:
     port, folder = free_port(), str(command_line.path.with_name("backup"))
-    place = ("--nodes", "1", "--replicas", "0", "--port", str(free_port()))
+    topology_args = ("--nodes", "1", "--replicas", "0", "--port", str(free_port()))
     cache = f"{port},maxmemory=16mb,maxmemory-policy=allkeys-lru"
-    command_line.succeed("up", "--detach", *place, "--plain-port", cache)
+    command_line.succeed("up", "--detach", *topology_args, "--plain-port", cache)
     with redis.Redis(port=port) as client:
         client.set("page", 1)
         command_line.succeed("backup", folder)
@@ -433,8 +437,8 @@ def test_restore_settings_refuses_to_enable_eviction_and_fails_if_keys_are_evict
         for number in range(25):
             client.set(f"job:{number}", bytes(1_000_000))
         before = command_line.config
-        for how in (["--missing"], ["--replace", "--match", "none"], ["--missing", "--dry-run"]):
-            refused = command_line.run("restore", folder, "--settings", *how)
+        for options in (["--missing"], ["--replace", "--match", "none"], ["--missing", "--dry-run"]):
+            refused = command_line.run("restore", folder, "--settings", *options)
             assert refused.returncode != 0
             assert (
                 f"port {port} has data, and the backup's settings would start evicting keys under allkeys-lru"
@@ -448,16 +452,16 @@ def test_restore_settings_refuses_to_enable_eviction_and_fails_if_keys_are_evict
 
 def test_restore_settings_rejects_too_low_maxmemory_before_writing_any_key(command_line: CommandLine) -> None:
     port, folder = free_port(), str(command_line.path.with_name("backup"))
-    place = ("--nodes", "1", "--replicas", "0", "--port", str(free_port()), "--cache", "200mb")
-    command_line.succeed("up", "--detach", *place, "--plain-port", f"{port},maxmemory=16mb")
+    topology_args = ("--nodes", "1", "--replicas", "0", "--port", str(free_port()), "--cache", "200mb")
+    command_line.succeed("up", "--detach", *topology_args, "--plain-port", f"{port},maxmemory=16mb")
     with redis.Redis(port=port) as client:
         client.set("page", 1)
         command_line.succeed("backup", folder)
         command_line.succeed("up", "--plain-port", f"{port},maxmemory=50mb")
         client.delete("page")
         client.set("job", bytes(20_000_000))
-        for how in (["--dry-run"], []):
-            refused = command_line.run("restore", folder, "--settings", "--missing", *how)
+        for options in (["--dry-run"], []):
+            refused = command_line.run("restore", folder, "--settings", "--missing", *options)
             assert (refused.returncode != 0, "eviction is off" in refused.stderr) == (True, True)
         assert not client.exists("page")
     dry = command_line.succeed("restore", folder, "--dry-run", "--match", "none:*")
@@ -485,8 +489,8 @@ def test_url_option_sets_the_ca_certificate_for_a_tls_cluster(
 
 def test_supervisor_takes_scheduled_backups_and_reports_failures(command_line: CommandLine) -> None:
     folder = command_line.path.with_name("backups")
-    place = ("--nodes", "1", "--replicas", "0", "--port", str(free_port()))
-    command_line.succeed("up", "--detach", *place, "--backup-dir", str(folder), "--backup-keep", "1")
+    topology_args = ("--nodes", "1", "--replicas", "0", "--port", str(free_port()))
+    command_line.succeed("up", "--detach", *topology_args, "--backup-dir", str(folder), "--backup-keep", "1")
     wait_until(lambda: any(folder.glob("*Z/backup.json")), "the first backup")
     # The backup directory is replaced by a regular file below, which makes backups fail.
     changed = command_line.run("up", "--backup-dir", str(folder / "nowhere"), "--backup-every", "6h")
@@ -499,5 +503,5 @@ def test_supervisor_takes_scheduled_backups_and_reports_failures(command_line: C
     assert command_line.status()["backup_problem"]
 
 
-def _serves(client: Any) -> bool:
+def _is_cluster_ok(client: Any) -> bool:
     return bool(client.cluster("INFO")["cluster_state"] == "ok")

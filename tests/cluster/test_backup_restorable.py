@@ -11,7 +11,7 @@ from support.command_line import COMMAND_TIMEOUT_S
 from support.every_type import assert_equal, fill
 from support.loaded_commands import run_command
 from support.module_dumps import REFUSED_VALUE, SKIPPED_INDEXES, dump_with_index, dump_with_json
-from support.programs import installed
+from support.programs import require_program
 from support.real_server import server
 from support.redis88 import redis_88_program
 
@@ -114,7 +114,7 @@ def test_rules_for_unknown_commands_are_skipped(cluster: LocalCluster, slots: An
     assert slots.acl_users() == ["ada", "bob", "default"]
     check_ada(slots)
     run("doctor", "--dir", cluster.directory)
-    with server(installed("redis-server"), tmp_path) as older:
+    with server(require_program("redis-server"), tmp_path) as older:
         # Skipping the denied category could give bob more permissions than he had on the source.
         assert (
             "user bob cannot be restored" in run("restore", backup, "--to", address(older), status=1).stderr
@@ -136,7 +136,7 @@ def test_hash_field_expiry_survives_a_backup_of_valkey(
 
 
 def test_bare_rdb_file_is_restored(cluster: LocalCluster, plain: Any, tmp_path: Path) -> None:
-    with server(installed("redis-server"), tmp_path) as source:
+    with server(require_program("redis-server"), tmp_path) as source:
         fill(source)
         # The comment makes Redis compress the code.
         source.function_load(

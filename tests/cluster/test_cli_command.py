@@ -17,9 +17,9 @@ PASSWORD = "s3cret"
 class Shell:
     """Runs `pycluster cli` on a cluster of three shards with a password and a plain port."""
 
-    def __init__(self, line: CommandLine, port: int) -> None:
+    def __init__(self, cli: CommandLine, port: int) -> None:
         self.port, self.plain_port = port, port + 5
-        self.command = [*pycluster(), "cli", "--dir", str(line.path)]
+        self.command = [*pycluster(), "cli", "--dir", str(cli.path)]
 
     def run(self, *args: str, stdin: bytes = b"") -> subprocess.CompletedProcess[bytes]:
         command = [*pycluster(), "cli"] if "--url" in args else self.command
@@ -33,15 +33,15 @@ class Shell:
 
 @pytest.fixture(scope="module")
 def shell(tmp_path_factory) -> Iterator[Shell]:
-    line, port = CommandLine(tmp_path_factory.mktemp("cli") / "data"), free_port_range(6)
+    cli, port = CommandLine(tmp_path_factory.mktemp("cli") / "data"), free_port_range(6)
     try:
-        line.succeed(
+        cli.succeed(
             *("up", "--detach", "--nodes", "3", "--replicas", "0", "--port", str(port)),
             *("--plain-port", str(port + 5), "--requirepass", PASSWORD),
         )
-        yield Shell(line, port)
+        yield Shell(cli, port)
     finally:
-        line.run("down")
+        cli.run("down")
 
 
 def test_arguments_that_start_with_a_dash_belong_to_the_command(shell):

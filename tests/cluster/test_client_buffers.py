@@ -71,7 +71,7 @@ def cache(cluster):
     client.close()
 
 
-LONG_READS: dict[str, list[tuple[bytes, ...]]] = {
+LARGE_READS: dict[str, list[tuple[bytes, ...]]] = {
     "a large collection": [(b"HGETALL", b"big:hash")] * 3,
     "a large string": [(b"GET", b"big:string"), (b"GETRANGE", b"big:string", b"1", b"-1")] * 3,
     "all keys": [(b"KEYS", b"*")],
@@ -88,7 +88,7 @@ LONG_READS: dict[str, list[tuple[bytes, ...]]] = {
 
 def test_large_reads_evict_nothing(cache):
     before = cache.evicted(), cache.redis.dbsize()
-    for name, commands in LONG_READS.items():
+    for name, commands in LARGE_READS.items():
         with Wire(cache.port) as wire:
             replies = wire.exchange(commands)
         assert not any(reply.is_error for reply in replies), name

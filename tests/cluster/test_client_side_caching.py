@@ -20,7 +20,7 @@ def writer(cluster: LocalCluster) -> Iterator[Any]:
         client.flushall()
 
 
-def _reads(client: Any) -> int:
+def _get_call_count(client: Any) -> int:
     """Return the number of GET calls that the cluster has served."""
     stats = client.info("commandstats", target_nodes="all").values()
     return sum(node.get("cmdstat_get", {"calls": 0})["calls"] for node in stats)
@@ -36,9 +36,9 @@ def test_every_node_sends_invalidations(cluster: LocalCluster, writer: Any) -> N
         # The first connection to each node empties redis-py's cache.
         for key in [*keys, *keys]:
             assert caching.get(key) == "old"
-        reads = _reads(writer)
+        reads = _get_call_count(writer)
         assert [caching.get(key) for key in keys] == ["old"] * len(keys)
-        assert _reads(writer) == reads
+        assert _get_call_count(writer) == reads
         for key in keys:
             writer.set(key, "new")
         wait_until(lambda: {caching.get(key) for key in keys} == {"new"}, "the invalidations")

@@ -13,8 +13,8 @@ def test_sockets_and_data_are_inaccessible_to_other_users(command_line: CommandL
     folder.mkdir()
     folder.chmod(0o777)
     port = free_port_range(4)
-    places = ("--port", str(port), "--plain-port", str(port + 2), "--bus-port", str(port + 3))
-    args = ("up", "--dir", str(folder), "--detach", "--nodes", "1", "--replicas", "0", *places)
+    port_args = ("--port", str(port), "--plain-port", str(port + 2), "--bus-port", str(port + 3))
+    args = ("up", "--dir", str(folder), "--detach", "--nodes", "1", "--replicas", "0", *port_args)
     subprocess.run([*pycluster(), *args], umask=0, check=True, capture_output=True)
     modes = {entry.name: entry.lstat().st_mode for entry in folder.iterdir()}
     sockets = [name for name, mode in modes.items() if stat.S_ISSOCK(mode)]

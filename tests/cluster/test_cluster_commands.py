@@ -33,13 +33,13 @@ def ports(cluster: LocalCluster, valkey: ValkeyCluster) -> tuple[int, int]:
     return cluster.addresses[0][1], valkey.address.port
 
 
-def ask(port: int, *args: bytes, resp: int = 2) -> Frame:
+def call(port: int, *args: bytes, resp: int = 2) -> Frame:
     with Wire(port, resp=resp) as wire:
         return wire.call(*args)
 
 
-def ask_both(ports: tuple[int, int], *args: bytes, resp: int = 2) -> tuple[Frame, Frame]:
-    ours, theirs = ask(ports[0], *args, resp=resp), ask(ports[1], *args, resp=resp)
+def call_both(ports: tuple[int, int], *args: bytes, resp: int = 2) -> tuple[Frame, Frame]:
+    ours, theirs = call(ports[0], *args, resp=resp), call(ports[1], *args, resp=resp)
     return ours, theirs
 
 
@@ -55,7 +55,7 @@ def fields_of(reply: Frame) -> dict[bytes, Frame]:
 
 @RESP_VERSIONS
 def test_cluster_slots_matches_valkey_shape_including_metadata(ports: tuple[int, int], resp: int) -> None:
-    ours, theirs = ask_both(ports, b"CLUSTER", b"SLOTS", resp=resp)
+    ours, theirs = call_both(ports, b"CLUSTER", b"SLOTS", resp=resp)
     assert [entry[:2] for entry in slots_entries(ours)] == [
         (b"0", b"5460"),
         (b"5461", b"10922"),
@@ -71,7 +71,7 @@ def test_cluster_slots_matches_valkey_shape_including_metadata(ports: tuple[int,
 
 @RESP_VERSIONS
 def test_cluster_shards_matches_valkey_fields(ports: tuple[int, int], resp: int) -> None:
-    ours, theirs = ask_both(ports, b"CLUSTER", b"SHARDS", resp=resp)
+    ours, theirs = call_both(ports, b"CLUSTER", b"SHARDS", resp=resp)
     their_shard = next(shard for shard in theirs if len(fields_of(shard)[b"nodes"].items) == 2)
     their_nodes = fields_of(their_shard)[b"nodes"].items
     for shard in ours:
@@ -85,7 +85,7 @@ def test_cluster_shards_matches_valkey_fields(ports: tuple[int, int], resp: int)
 
 @RESP_VERSIONS
 def test_cluster_nodes_lines_match_redis_format(ports: tuple[int, int], resp: int) -> None:
-    for reply in ask_both(ports, b"CLUSTER", b"NODES", resp=resp):
+    for reply in call_both(ports, b"CLUSTER", b"NODES", resp=resp):
         assert reply.kind == {2: b"$", 3: b"="}[resp]
         lines = reply.text.decode().removeprefix("txt:").split("\n")
         assert lines.pop() == ""
@@ -96,7 +96,7 @@ def test_cluster_nodes_lines_match_redis_format(ports: tuple[int, int], resp: in
 
 @RESP_VERSIONS
 def test_cluster_info_matches_valkey_fields_and_order(ports: tuple[int, int], resp: int) -> None:
-    ours, theirs = ask_both(ports, b"CLUSTER", b"INFO", resp=resp)
+    ours, theirs = call_both(ports, b"CLUSTER", b"INFO", resp=resp)
     assert ours.kind == theirs.kind
     names, their_names = (
         [line.split(b":")[0] for line in reply.text.removeprefix(b"txt:").split(b"\r\n")]
@@ -112,7 +112,7 @@ def test_cluster_info_matches_valkey_fields_and_order(ports: tuple[int, int], re
 def test_links_myid_and_myshardid_match_valkey_shape(
     ports: tuple[int, int], resp: int, subcommand: bytes
 ) -> None:
-    ours, theirs = ask_both(ports, b"CLUSTER", subcommand, resp=resp)
+    ours, theirs = call_both(ports, b"CLUSTER", subcommand, resp=resp)
     if ours.kind == b"*":
         ours, theirs = ours.items[0], theirs.items[0]
         assert list(fields_of(ours)) == list(fields_of(theirs))
@@ -124,23 +124,23 @@ def test_links_myid_and_myshardid_match_valkey_shape(
 @pytest.mark.parametrize("subcommand", [b"INFO", b"LINKS", b"MYID", b"NODES", b"SLOTS"])
 def test_cluster_replies_in_scripts_match_direct_replies(ports: tuple[int, int], subcommand: bytes) -> None:
     script = b"return redis.call('CLUSTER', ARGV[1])"
-    ours, theirs = ask_both(ports, b"EVAL", script, b"0", subcommand)
+    ours, theirs = call_both(ports, b"EVAL", script, b"0", subcommand)
     assert ours.kind == theirs.kind != b"-"
     if subcommand not in (b"INFO", b"LINKS"):
         # INFO and LINKS contain traffic counters, which change between calls.
-        assert ours.raw == ask(ports[0], b"CLUSTER", subcommand).raw
+        assert ours.raw == call(ports[0], b"CLUSTER", subcommand).raw
 
 
 def test_cluster_replicas_accepts_only_a_primary(ports: tuple[int, int]) -> None:
-    my_id = ask(ports[0], b"CLUSTER", b"MYID").text
-    listed = ask(ports[0], b"CLUSTER", b"REPLICAS", my_id)
+    my_id = call(ports[0], b"CLUSTER", b"MYID").text
+    listed = call(ports[0], b"CLUSTER", b"REPLICAS", my_id)
     assert [NODE_LINE.fullmatch(line.text.decode()) is not None for line in listed] == [True]
-    assert listed.raw == ask(ports[0], b"CLUSTER", b"SLAVES", my_id).raw
+    assert listed.raw == call(ports[0], b"CLUSTER", b"SLAVES", my_id).raw
     replica_id = listed.items[0].text[:40]
     assert (
-        ask(ports[0], b"CLUSTER", b"REPLICAS", replica_id).text == b"ERR The specified node is not a master"
+        call(ports[0], b"CLUSTER", b"REPLICAS", replica_id).text == b"ERR The specified node is not a master"
     )
-    assert ask(ports[0], b"CLUSTER", b"COUNT-FAILURE-REPORTS", replica_id).raw == b":0\r\n"
+    assert call(ports[0], b"CLUSTER", b"COUNT-FAILURE-REPORTS", replica_id).raw == b":0\r\n"
 
 
 @pytest.mark.parametrize(
@@ -165,7 +165,7 @@ def test_cluster_replicas_accepts_only_a_primary(ports: tuple[int, int]) -> None
     ],
 )
 def test_error_replies_match_valkey(ports: tuple[int, int], command: bytes) -> None:
-    ours, theirs = ask_both(ports, *command.split())
+    ours, theirs = call_both(ports, *command.split())
     assert ours.raw == theirs.raw
 
 
@@ -174,16 +174,16 @@ def test_replicate_no_one_creates_an_empty_shard_and_is_reversible(cluster: Loca
 
     def primary() -> bytes:
         """Return the id of the last node's primary, as reported by the first node."""
-        lines = ask(first, b"CLUSTER", b"NODES").text.splitlines()
+        lines = call(first, b"CLUSTER", b"NODES").text.splitlines()
         return next(line.split()[3] for line in lines if b":%d@" % last in line)
 
     before = primary()
-    assert ask(last, b"CLUSTER", b"REPLICATE", b"NO", b"ONE").text == b"OK"
+    assert call(last, b"CLUSTER", b"REPLICATE", b"NO", b"ONE").text == b"OK"
     wait_until(lambda: primary() == b"-", "leading")
-    assert ask(last, b"SET", b"k", b"v").text.startswith(b"MOVED ")
-    assert ask(last, b"CLUSTER", b"REPLICATE", before).text == b"OK"
+    assert call(last, b"SET", b"k", b"v").text.startswith(b"MOVED ")
+    assert call(last, b"CLUSTER", b"REPLICATE", before).text == b"OK"
     wait_until(lambda: primary() == before, "the return to the original primary")
-    wait_until(lambda: b"master_link_status:up" in ask(last, b"INFO", b"replication").text, "the full sync")
+    wait_until(lambda: b"master_link_status:up" in call(last, b"INFO", b"replication").text, "the full sync")
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
@@ -199,5 +199,5 @@ def test_redis_py_parses_all_cluster_replies(cluster: LocalCluster, protocol: in
 
 
 def test_all_nodes_report_the_same_slots(cluster: LocalCluster) -> None:
-    shown = {ask(port, b"CLUSTER", b"SLOTS").raw for _, port in cluster.addresses}
-    assert len(shown) == 1
+    replies = {call(port, b"CLUSTER", b"SLOTS").raw for _, port in cluster.addresses}
+    assert len(replies) == 1

@@ -13,7 +13,7 @@ from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
-HEARD_WITHIN_S = WAIT_TIMEOUT_S
+RECEIVE_TIMEOUT_S = WAIT_TIMEOUT_S
 
 # redis-py's commands and `PubSub` objects are untyped.
 Node: TypeAlias = Any
@@ -29,7 +29,7 @@ def nodes(cluster: LocalCluster) -> Iterator[list[Node]]:
         client.close()
 
 
-def subscribed(node: Node, *channels: str, patterns: tuple[str, ...] = ()) -> PubSub:
+def subscribe(node: Node, *channels: str, patterns: tuple[str, ...] = ()) -> PubSub:
     """Subscribe, wait for the node's confirmations, and return the subscriber."""
     subscriber: PubSub = node.pubsub(ignore_subscribe_messages=False)
     if channels:
@@ -37,15 +37,15 @@ def subscribed(node: Node, *channels: str, patterns: tuple[str, ...] = ()) -> Pu
     if patterns:
         subscriber.psubscribe(*patterns)
     for _ in range(len(channels) + len(patterns)):
-        assert subscriber.get_message(timeout=HEARD_WITHIN_S) is not None
+        assert subscriber.get_message(timeout=RECEIVE_TIMEOUT_S) is not None
     return subscriber
 
 
-def received(subscriber: PubSub, until: bytes) -> list[bytes]:
+def receive_until(subscriber: PubSub, until: bytes) -> list[bytes]:
     """Return all messages received up to and including `until`."""
     messages: list[bytes] = []
     while not messages or messages[-1] != until:
-        message = subscriber.get_message(timeout=HEARD_WITHIN_S)
+        message = subscriber.get_message(timeout=RECEIVE_TIMEOUT_S)
         assert message is not None, f"received {messages}, but not {until!r}"
         messages.append(message["data"])
     return messages
@@ -54,43 +54,43 @@ def received(subscriber: PubSub, until: bytes) -> list[bytes]:
 def test_message_published_right_after_subscribe_confirmation_is_delivered(nodes: list[Node]) -> None:
     for number, (node, other) in enumerate(list(permutations(nodes, 2)) * 10):
         channel = f"fresh.{number}"
-        subscriber = subscribed(node, channel, patterns=(f"{channel}*",))
+        subscriber = subscribe(node, channel, patterns=(f"{channel}*",))
         other.publish(channel, "at once")
         for _ in ("by name", "by pattern"):
-            assert received(subscriber, b"at once") == [b"at once"]
+            assert receive_until(subscriber, b"at once") == [b"at once"]
         subscriber.close()
 
 
 def test_messages_reach_subscribers_on_every_node_in_order(nodes: list[Node]) -> None:
-    subscribers = [subscribed(node, "news") for node in nodes]
+    subscribers = [subscribe(node, "news") for node in nodes]
     numbers = [b"%d" % number for number in range(100)]
     with nodes[0].pipeline(transaction=False) as pipeline:
         for number in numbers:
             pipeline.publish("news", number)
         assert pipeline.execute() == [1] * len(numbers)
     for subscriber in subscribers:
-        assert received(subscriber, numbers[-1]) == numbers
+        assert receive_until(subscriber, numbers[-1]) == numbers
         subscriber.close()
 
 
 def test_pattern_subscribers_receive_messages_from_other_nodes(nodes: list[Node]) -> None:
-    subscriber = subscribed(nodes[4], patterns=("weather.*", "*.rain"))
+    subscriber = subscribe(nodes[4], patterns=("weather.*", "*.rain"))
     nodes[1].publish("weather.rain", "twice")
     nodes[1].publish("weather.sun", "once")
     nodes[1].publish("news", "never")
     nodes[1].publish("traffic.rain", "last")
-    assert received(subscriber, b"last") == [b"twice", b"twice", b"once", b"last"]
+    assert receive_until(subscriber, b"last") == [b"twice", b"twice", b"once", b"last"]
     subscriber.close()
 
 
 def test_unsubscribed_channel_is_no_longer_delivered(nodes: list[Node]) -> None:
-    subscriber = subscribed(nodes[2], "news", "other")
+    subscriber = subscribe(nodes[2], "news", "other")
     subscriber.unsubscribe("news")
-    while (message := subscriber.get_message(timeout=HEARD_WITHIN_S)) and message["type"] != "unsubscribe":
+    while (message := subscriber.get_message(timeout=RECEIVE_TIMEOUT_S)) and message["type"] != "unsubscribe":
         pass
     nodes[0].publish("news", "late")
     nodes[0].publish("other", "last")
-    assert received(subscriber, b"last") == [b"last"]
+    assert receive_until(subscriber, b"last") == [b"last"]
     subscriber.close()
 
 
@@ -111,19 +111,19 @@ def test_shard_channel_messages_reach_subscribers_on_the_replica(nodes: list[Nod
 
 
 def test_delivery_resumes_after_a_node_is_killed(cluster: LocalCluster, nodes: list[Node]) -> None:
-    subscriber = subscribed(nodes[1], "news")
+    subscriber = subscribe(nodes[1], "news")
     cluster.kill(0)
     cluster.wait_serving()
-    with redis.Redis(*cluster.addresses[0]) as reborn:
-        deadline_s = time.monotonic() + HEARD_WITHIN_S
+    with redis.Redis(*cluster.addresses[0]) as restarted:
+        deadline_s = time.monotonic() + RECEIVE_TIMEOUT_S
         while (message := subscriber.get_message(timeout=0.01)) is None or message["data"] != b"reborn":
             assert time.monotonic() < deadline_s
-            reborn.publish("news", "reborn")
+            restarted.publish("news", "reborn")
     subscriber.close()
 
 
 def test_messages_and_subscriptions_survive_a_bus_restart(cluster: LocalCluster, nodes: list[Node]) -> None:
-    subscribers = [subscribed(node, "news") for node in nodes]
+    subscribers = [subscribe(node, "news") for node in nodes]
     for number in range(3):
         pid = cluster.status().bus.pid
         assert pid is not None
@@ -131,39 +131,39 @@ def test_messages_and_subscriptions_survive_a_bus_restart(cluster: LocalCluster,
         publisher = nodes[number]
         publisher.publish("news", f"without {number}")
         # A subscription may be confirmed before the new bus has started, so retry the publish.
-        late = subscribed(nodes[number + 1], f"late.{number}")
-        deadline_s = time.monotonic() + HEARD_WITHIN_S
+        late = subscribe(nodes[number + 1], f"late.{number}")
+        deadline_s = time.monotonic() + RECEIVE_TIMEOUT_S
         while late.get_message(timeout=0.05) is None:
             assert time.monotonic() < deadline_s
             publisher.publish(f"late.{number}", "heard")
         late.close()
     for subscriber in subscribers:
-        assert received(subscriber, b"without 2") == [b"without 0", b"without 1", b"without 2"]
+        assert receive_until(subscriber, b"without 2") == [b"without 0", b"without 1", b"without 2"]
         subscriber.close()
 
 
 def test_large_message_is_delivered_in_order(nodes: list[Node]) -> None:
-    subscriber = subscribed(nodes[1], "news")
+    subscriber = subscribe(nodes[1], "news")
     long = b"x" * (9 << 20)
     for message in (b"before", long, b"behind"):
         nodes[0].publish("news", message)
-    assert received(subscriber, b"behind") == [b"before", long, b"behind"]
+    assert receive_until(subscriber, b"behind") == [b"before", long, b"behind"]
     subscriber.close()
 
 
 def test_bulk_subscription_is_active_cluster_wide_once_confirmed(nodes: list[Node]) -> None:
-    many = [f"channel:{number}" for number in range(50_000)]
+    channels = [f"channel:{number}" for number in range(50_000)]
     subscriber = nodes[1].pubsub()
-    subscriber.execute_command("SUBSCRIBE", *many)
-    for _ in many:
+    subscriber.execute_command("SUBSCRIBE", *channels)
+    for _ in channels:
         assert subscriber.parse_response()[0] == b"subscribe"
-    nodes[0].publish(many[-1], "known")
-    assert subscriber.parse_response() == [b"message", many[-1].encode(), b"known"]
+    nodes[0].publish(channels[-1], "known")
+    assert subscriber.parse_response() == [b"message", channels[-1].encode(), b"known"]
     subscriber.close()
     # A new subscription takes effect immediately, even while other nodes are still removing the old ones.
-    other = subscribed(nodes[2], many[0])
-    nodes[0].publish(many[0], "at once")
-    assert received(other, b"at once") == [b"at once"]
+    other = subscribe(nodes[2], channels[0])
+    nodes[0].publish(channels[0], "at once")
+    assert receive_until(other, b"at once") == [b"at once"]
     other.close()
 
 
@@ -176,25 +176,25 @@ def _owns(node: Node, channel: str) -> bool:
 
 
 def test_nodes_go_idle_after_subscriptions_and_acknowledged_writes(nodes: list[Node]) -> None:
-    subscribers = [subscribed(node, "quiet") for node in nodes]
-    answers: list[object] = []
+    subscribers = [subscribe(node, "quiet") for node in nodes]
+    replies: list[object] = []
     for node in nodes:
         with node.pipeline(transaction=False) as pipeline:
             pipeline.execute_command("CLIENT", "CONSISTENCY", "ACKNOWLEDGED", "1")
             for number in range(20):
                 pipeline.set(f"quiet:{number}", "", px=1)
-            answers += pipeline.execute(raise_on_error=False)
+            replies += pipeline.execute(raise_on_error=False)
     # Each key is accepted by exactly one primary, even if the acknowledgement times out. Other nodes reply
     # MOVED.
-    taken = [answer for answer in answers if not isinstance(answer, redis.exceptions.MovedError)]
-    assert len(taken) == 20 + len(nodes)
-    used_s = time.monotonic()
+    accepted = [answer for answer in replies if not isinstance(answer, redis.exceptions.MovedError)]
+    assert len(accepted) == 20 + len(nodes)
+    last_activity_s = time.monotonic()
 
-    def are_asleep() -> bool:
+    def are_idle() -> bool:
         rates = [node.info("stats")["instantaneous_eventloop_cycles_per_sec"] for node in nodes]
         # After 1.2 s, all timers set by the commands above have expired.
-        return time.monotonic() - used_s > 1.2 and max(rates) < 200
+        return time.monotonic() - last_activity_s > 1.2 and max(rates) < 200
 
-    wait_until(are_asleep, "the nodes' return to idle")
+    wait_until(are_idle, "the nodes' return to idle")
     for subscriber in subscribers:
         subscriber.close()

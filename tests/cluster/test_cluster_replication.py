@@ -38,7 +38,7 @@ def digest(report: NodeReport) -> str:
         return str(client.execute_command("DEBUG", "DIGEST"))
 
 
-def wait_equal(cluster: LocalCluster) -> None:
+def wait_converged(cluster: LocalCluster) -> None:
     """Wait until every replica has the same data as its primary, or fail on timeout."""
 
     def are_equal() -> bool:
@@ -73,7 +73,7 @@ def replicated() -> Iterator[LocalCluster]:
 
 def test_writes_on_primaries_appear_on_replicas(replicated: LocalCluster) -> None:
     write(replicated, "first")
-    wait_equal(replicated)
+    wait_converged(replicated)
     found = 0
     for _, replica in pairs(replicated):
         with node(replica) as client:
@@ -89,18 +89,18 @@ def test_a_killed_replica_catches_up(replicated: LocalCluster) -> None:
     replicated.kill(replica.port)
     write(replicated, "while a replica was away")
     replicated.wait_serving()
-    wait_equal(replicated)
+    wait_converged(replicated)
     assert read(replicated) == {"while a replica was away"}
 
 
 def test_primary_restarted_empty_recovers_data_from_its_replica(replicated: LocalCluster) -> None:
     write(replicated, "before the crash")
-    wait_equal(replicated)
+    wait_converged(replicated)
     for primary, _ in pairs(replicated):
         replicated.kill(primary.port)
     replicated.wait_serving()
     assert read(replicated) == {"before the crash"}
-    wait_equal(replicated)
+    wait_converged(replicated)
 
 
 def test_primary_restarted_with_stale_snapshot_recovers_data_from_its_replica(
@@ -111,12 +111,12 @@ def test_primary_restarted_with_stale_snapshot_recovers_data_from_its_replica(
         with node(primary) as client:
             client.save()
     write(replicated, "after the save")
-    wait_equal(replicated)
+    wait_converged(replicated)
     for primary, _ in pairs(replicated):
         replicated.kill(primary.port)
     replicated.wait_serving()
     assert read(replicated) == {"after the save"}
-    wait_equal(replicated)
+    wait_converged(replicated)
 
 
 def test_suspended_replica_does_not_block_its_primary(replicated: LocalCluster) -> None:
@@ -127,26 +127,26 @@ def test_suspended_replica_does_not_block_its_primary(replicated: LocalCluster) 
         write(replicated, "while a replica slept")
     finally:
         os.kill(replica.pid, signal.SIGCONT)
-    wait_equal(replicated)
+    wait_converged(replicated)
 
 
 def test_aof_preserves_all_data_when_all_nodes_are_killed(tmp_path: Path) -> None:
     settings = {"enable-debug-command": "yes", "appendonly": "yes", "appendfsync": "always"}
     with LocalCluster(nodes=4, replicas=1, directory=tmp_path / "data", settings=settings) as cluster:
         write(cluster, "on disk")
-        wait_equal(cluster)
+        wait_converged(cluster)
         for index in range(4):
             cluster.kill(index)
         cluster.wait_serving()
         assert read(cluster) == {"on disk"}
-        wait_equal(cluster)
+        wait_converged(cluster)
         assert (tmp_path / "data" / "nodes" / cluster.status().nodes[0].name / "appendonlydir").is_dir()
 
 
 def test_acknowledged_write_survives_a_primary_crash(tmp_path: Path) -> None:
     settings = {"enable-debug-command": "yes", "consistency": "acknowledged"}
     with LocalCluster(nodes=2, replicas=1, directory=tmp_path / "data", settings=settings) as cluster:
-        wait_equal(cluster)
+        wait_converged(cluster)
         write(cluster, "acknowledged")
         cluster.kill(0)
         cluster.wait_serving()

@@ -24,7 +24,7 @@ def _value(port: int, name: str = "maxmemory") -> str:
     return str(_node(port).config_get(name)[name])
 
 
-def _refusal(command_line: CommandLine, *args: str, status: int = 2) -> str:
+def _expect_error(command_line: CommandLine, *args: str, status: int = 2) -> str:
     done = command_line.run(*args)
     assert (done.returncode, done.stdout, done.stderr.count("\n")) == (status, "", 1), done
     return done.stderr
@@ -35,8 +35,8 @@ def test_cluster_wide_setting_applies_to_all_nodes_and_survives_restarts(
 ) -> None:
     port = up(nodes=2, replicas=1)
     command_line.succeed("up", "--maxmemory", "90mb")
-    said = command_line.succeed("config", "set", "maxmemory", "0.5gb", "slave-priority", "50")
-    assert said == "set maxmemory to 512mb on all hosts\nset replica-priority to 50 on all hosts\n"
+    output = command_line.succeed("config", "set", "maxmemory", "0.5gb", "slave-priority", "50")
+    assert output == "set maxmemory to 512mb on all hosts\nset replica-priority to 50 on all hosts\n"
     assert [_value(port), _value(port + 1)] == [str(512 * MIB)] * 2
     assert _value(port, "replica-priority") == "50"
     # A per-node value lasts until the next cluster-wide change, even after CONFIG REWRITE.
@@ -89,11 +89,11 @@ def test_setting_rejected_by_any_node_changes_no_node(up: Up, command_line: Comm
         ),
         (("hz",), "has no value"),
     ):
-        refused = _refusal(command_line, "config", "set", *args)
+        refused = _expect_error(command_line, "config", "set", *args)
         assert reason in refused
         assert "secret" not in refused
-    assert "not set cluster-wide" in _refusal(command_line, "config", "unset", "hz")
-    assert "too low for 4000000000 clients" in _refusal(command_line, "up", "--maxclients", "4000000000")
+    assert "not set cluster-wide" in _expect_error(command_line, "config", "unset", "hz")
+    assert "too low for 4000000000 clients" in _expect_error(command_line, "up", "--maxclients", "4000000000")
     name = "client-output-buffer-limit"
     command_line.succeed("config", "set", name, "normal 100mb 50mb 60")
     command_line.succeed("config", "set", name, "pubsub", "64mb", "16mb", "60")
@@ -110,7 +110,7 @@ def test_busy_or_dead_node_applies_the_setting_when_it_recovers(up: Up, command_
     command_line.succeed("config", "set", "busy-reply-threshold", "100")
     with ThreadPoolExecutor(1) as pool:
         script = pool.submit(_node(port).eval, "while true do end", 0)
-        wait_until(lambda: "BUSY" in _said(port), "the BUSY reply")
+        wait_until(lambda: "BUSY" in _ping_status(port), "the BUSY reply")
         done = command_line.run("config", "set", "hz", "20")
         assert (done.returncode, done.stdout) == (0, "set hz to 20 on all hosts\n")
         assert f"{port}: not responding" in done.stderr
@@ -121,11 +121,11 @@ def test_busy_or_dead_node_applies_the_setting_when_it_recovers(up: Up, command_
     wait_until(lambda: _value(port, "hz") == "20", "the setting update on the busy node")
     os.kill(command_line.pids()[str(port)], signal.SIGKILL)
     command_line.succeed("config", "set", "hz", "30")
-    wait_until(lambda: "PONG" in _said(port), "the node restart")
+    wait_until(lambda: "PONG" in _ping_status(port), "the node restart")
     wait_until(lambda: _value(port, "hz") == "30", "the setting update on the restarted node")
 
 
-def _said(port: int) -> str:
+def _ping_status(port: int) -> str:
     try:
         return "PONG" if _node(port).ping() else ""
     except redis.RedisError as exc:
@@ -136,7 +136,9 @@ def test_config_set_fails_without_a_supervisor_and_works_after_up(up: Up, comman
     port = up(nodes=1)
     command_line.succeed("config", "set", "hz", "20")
     command_line.kill_supervisor()
-    assert "run `pycluster up` on its host" in _refusal(command_line, "config", "set", "hz", "30", status=1)
+    assert "run `pycluster up` on its host" in _expect_error(
+        command_line, "config", "set", "hz", "30", status=1
+    )
     command_line.succeed("up", "--detach")
     assert _value(port, "hz") == "20"
     command_line.succeed("config", "set", "hz", "30")
@@ -161,8 +163,8 @@ def test_rebuilt_state_keeps_cluster_wide_settings(up: Up, command_line: Command
 def test_acl_changes_apply_to_all_nodes(up: Up, command_line: CommandLine) -> None:
     port = up(nodes=2)
     command_line.succeed("up", "--user", "eve on >word ~* +@read")
-    said = command_line.succeed("acl", "set", "ada", "on", ">hunter2", "~a*", "+@all", "-@dangerous")
-    assert said == "updated user ada on all nodes\n"
+    output = command_line.succeed("acl", "set", "ada", "on", ">hunter2", "~a*", "+@all", "-@dangerous")
+    assert output == "updated user ada on all nodes\n"
     command_line.succeed("acl", "set", "eve", "+set")
     for each in (port, port + 1):
         assert _node(each).acl_users() == ["ada", "default", "eve"]
@@ -178,9 +180,9 @@ def test_acl_changes_apply_to_all_nodes(up: Up, command_line: CommandLine) -> No
     command_line.succeed("acl", "delete", "eve", "ada")
     command_line.succeed("restart", "--rolling")
     assert [_node(each).acl_users() for each in (port, port + 1)] == [["bob", "default"]] * 2
-    assert "unknown user eve" in _refusal(command_line, "acl", "delete", "eve")
-    assert "cannot be removed" in _refusal(command_line, "acl", "delete", "default")
-    refused = _refusal(command_line, "acl", "set", "ada", "on", ">hunter2", "nonsense")
+    assert "unknown user eve" in _expect_error(command_line, "acl", "delete", "eve")
+    assert "cannot be removed" in _expect_error(command_line, "acl", "delete", "default")
+    refused = _expect_error(command_line, "acl", "set", "ada", "on", ">hunter2", "nonsense")
     assert "Syntax error" in refused
     assert "hunter2" not in refused
 

@@ -21,7 +21,7 @@ from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.provisioning.ports import free_port_range
 
-ODD_KEY = "<img src=x onerror=alert(1)>"
+HTML_KEY = "<img src=x onerror=alert(1)>"
 
 
 @pytest.fixture(scope="module")
@@ -30,8 +30,8 @@ def cli(tmp_path_factory: pytest.TempPathFactory) -> Iterator[CommandLine]:
     cli = CommandLine(tmp_path_factory.mktemp("console") / "data")
     port = free_port_range(3)
     args = ("--port", str(port), "--console-port", str(port + 2))
-    told = cli.succeed("up", "--detach", "--nodes", "2", *args)
-    assert f"http://127.0.0.1:{port + 2}/\n" in told
+    output = cli.succeed("up", "--detach", "--nodes", "2", *args)
+    assert f"http://127.0.0.1:{port + 2}/\n" in output
     wait_until(lambda: get(cli).status == 200, "the console startup")
     yield cli
     cli.run("down")
@@ -47,32 +47,35 @@ def data(cli: CommandLine, **headers: str) -> Any:
     return json.loads(get(cli, **headers).read())
 
 
-def login(name: str) -> str:
+def basic_auth(name: str) -> str:
     return f"Basic {base64.b64encode(f'{name}:secret'.encode()).decode()}"
 
 
 def test_console_shows_nodes_events_slow_commands_and_big_keys(cli: CommandLine) -> None:
     primary, replica = (plan.name for plan in cli.config.nodes)
     with redis.Redis(port=int(primary)) as client:
-        client.set(ODD_KEY, "x" * 100_000)
+        client.set(HTML_KEY, "x" * 100_000)
         client.config_set("slowlog-log-slower-than", 0)
-        client.get(ODD_KEY)
+        client.get(HTML_KEY)
         client.config_set("slowlog-log-slower-than", 10_000)
     wait_until(lambda: data(cli)["state"] == "ok", "a healthy cluster state")
-    seen = data(cli)
-    assert [(row["name"], row["role"]) for row in seen["rows"]] == [
+    payload = data(cli)
+    assert [(row["name"], row["role"]) for row in payload["rows"]] == [
         (primary, "primary"),
         (replica, "replica"),
     ]
-    assert list(seen["slots_of"].values()) == ["0-16383"]
-    assert seen["troubles"] == []
+    assert list(payload["slots_of"].values()) == ["0-16383"]
+    assert payload["troubles"] == []
     # The event appears in the history a second later.
-    leads = f"{primary} became primary of 0-16383"
+    event_text = f"{primary} became primary of 0-16383"
     wait_until(
-        lambda: leads in [each["text"] for each in data(cli)["events"]], "the event for the first primary"
+        lambda: event_text in [each["text"] for each in data(cli)["events"]],
+        "the event for the first primary",
     )
-    wait_until(lambda: f"GET {ODD_KEY}" in [each["call"] for each in data(cli)["slow"]], "the slow log entry")
-    wait_until(lambda: ODD_KEY in [each["key"] for each in data(cli)["big"]], "the big key listing")
+    wait_until(
+        lambda: f"GET {HTML_KEY}" in [each["call"] for each in data(cli)["slow"]], "the slow log entry"
+    )
+    wait_until(lambda: HTML_KEY in [each["key"] for each in data(cli)["big"]], "the big key listing")
 
 
 def test_page_allows_only_its_own_script_and_rejects_path_traversal(cli: CommandLine) -> None:
@@ -82,13 +85,13 @@ def test_page_allows_only_its_own_script_and_rejects_path_traversal(cli: Command
     assert get(cli, "/../cluster.json").status == 404
 
 
-@pytest.mark.parametrize("authorization", ["", "nonsense", login("default"), login("nobody")])
+@pytest.mark.parametrize("authorization", ["", "nonsense", basic_auth("default"), basic_auth("nobody")])
 def test_foreign_host_header_is_rejected(cli: CommandLine, authorization: str) -> None:
     assert get(cli, Host="rebound.example", Authorization=authorization).status == 421
 
 
 def test_failed_login_does_not_fall_back_to_the_default_user(cli: CommandLine) -> None:
-    assert get(cli, Authorization=login("nobody")).status == 401
+    assert get(cli, Authorization=basic_auth("nobody")).status == 401
 
 
 def set_user(cli: CommandLine, name: str, *rules: str) -> None:
@@ -99,7 +102,7 @@ def set_user(cli: CommandLine, name: str, *rules: str) -> None:
 
 def test_key_lists_follow_the_users_current_key_patterns(cli: CommandLine) -> None:
     def big_keys(**headers: str) -> set[str]:
-        return {each["key"] for each in data(cli, **headers)["big"]} - {ODD_KEY}
+        return {each["key"] for each in data(cli, **headers)["big"]} - {HTML_KEY}
 
     with redis.Redis(port=cli.config.port) as client:
         client.set("shop:1", "x" * 100_000)
@@ -109,10 +112,12 @@ def test_key_lists_follow_the_users_current_key_patterns(cli: CommandLine) -> No
         )
     wait_until(lambda: big_keys() == {"shop:1", "payroll:1"}, "the listing of both keys")
     set_user(cli, "shop", "on", ">secret", "~shop:*", "%W~payroll:*", "+info", "+hotkeys|top")
-    assert "payroll" not in str(data(cli, Authorization=login("shop")))
-    wait_until(lambda: big_keys(Authorization=login("shop")) == {"shop:1"}, "the listing of the readable key")
+    assert "payroll" not in str(data(cli, Authorization=basic_auth("shop")))
+    wait_until(
+        lambda: big_keys(Authorization=basic_auth("shop")) == {"shop:1"}, "the listing of the readable key"
+    )
     set_user(cli, "shop", "resetkeys")
-    assert big_keys(Authorization=login("shop")) == set()
+    assert big_keys(Authorization=basic_auth("shop")) == set()
 
 
 @pytest.mark.parametrize(
@@ -131,7 +136,7 @@ def test_revocation_on_any_node_applies_to_the_next_request(
     connection = http.client.HTTPConnection("127.0.0.1", cli.config.console_port, timeout=20)
 
     def status() -> int:
-        connection.request("GET", "/data", headers={"Authorization": login("ada")})
+        connection.request("GET", "/data", headers={"Authorization": basic_auth("ada")})
         response = connection.getresponse()
         response.read()
         return response.status
@@ -145,7 +150,9 @@ def test_revocation_on_any_node_applies_to_the_next_request(
 def test_concurrent_requests_do_not_share_a_login(cli: CommandLine) -> None:
     set_user(cli, "ada", "reset", "on", ">secret", "+info")
     with ThreadPoolExecutor(4) as pool:
-        statuses = pool.map(lambda name: get(cli, Authorization=login(name)).status, ["ada", "nobody"] * 10)
+        statuses = pool.map(
+            lambda name: get(cli, Authorization=basic_auth(name)).status, ["ada", "nobody"] * 10
+        )
         assert list(statuses) == [200, 401] * 10
 
 
@@ -170,9 +177,9 @@ def test_console_hides_data_from_commands_the_user_may_not_run(cli: CommandLine)
         client.execute_command("ACL", "SETUSER", "looker", "on", ">secret", "+info")
         client.execute_command("ACL", "SETUSER", "app", "on", ">secret", "+get")
         client.close()
-    assert get(cli, "/", Authorization=login("app")).status == 401
-    seen = data(cli, Authorization=login("looker"))
-    assert (len(seen["rows"]), seen["slow"], seen["hot"], seen["big"]) == (2, None, None, None)
+    assert get(cli, "/", Authorization=basic_auth("app")).status == 401
+    payload = data(cli, Authorization=basic_auth("looker"))
+    assert (len(payload["rows"]), payload["slow"], payload["hot"], payload["big"]) == (2, None, None, None)
 
 
 def test_console_shows_limits_evictions_and_key_counts(cli: CommandLine) -> None:

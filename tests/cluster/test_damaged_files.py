@@ -16,9 +16,9 @@ def test_replica_is_promoted_if_the_primary_cannot_load_its_files(up: Up, comman
     command_line.succeed("down")
     dump = command_line.path / "nodes" / str(port) / "dump.rdb"
     dump.write_bytes(dump.read_bytes()[:-20])
-    shown = command_line.succeed("up", "--detach")
-    assert "1 node is serving" in shown
-    assert f"{port} keeps crashing" in shown
+    output = command_line.succeed("up", "--detach")
+    assert "1 node is serving" in output
+    assert f"{port} keeps crashing" in output
     assert redis.Redis(port=port + 1).get("key") == b"value"
     assert command_line.status()["state"] == "degraded"
     # Without the corrupt file, the node starts and does a full sync.

@@ -16,12 +16,12 @@ PROMPT = "Continue? [y/N]"
 CANCELLED = 130
 
 
-def on_terminal(line: CommandLine, answer: str, *args: str) -> tuple[int, str]:
+def on_terminal(cli: CommandLine, answer: str, *args: str) -> tuple[int, str]:
     """Run a command on a pseudo-terminal with `answer` typed ahead. Return its status and output."""
     controller, terminal = os.openpty()
     try:
         os.write(controller, f"{answer}\n".encode())
-        command = [*pycluster(), args[0], "--dir", str(line.path), *args[1:]]
+        command = [*pycluster(), args[0], "--dir", str(cli.path), *args[1:]]
         done = subprocess.run(
             command, stdin=terminal, stdout=terminal, stderr=terminal, timeout=COMMAND_TIMEOUT_S, check=False
         )
@@ -42,9 +42,9 @@ def fill(client: redis.Redis, mebibytes: int) -> int:
     return 10 * mebibytes
 
 
-def start(line: CommandLine, *options: str) -> tuple[int, str]:
+def start(cli: CommandLine, *options: str) -> tuple[int, str]:
     port = free_port_range(6)
-    return port, line.succeed("up", "-d", "--nodes", "1", "--replicas", "0", "--port", str(port), *options)
+    return port, cli.succeed("up", "-d", "--nodes", "1", "--replicas", "0", "--port", str(port), *options)
 
 
 def test_shrinking_node_memory_warns_and_needs_confirmation_on_a_terminal(command_line: CommandLine) -> None:

@@ -110,10 +110,10 @@ def test_status_and_down_work_without_a_supervisor(up: Up, command_line: Command
     _kill(command_line.supervisor)
     assert command_line.pids() == before
     # All nodes are serving, but nothing would restart one after a crash.
-    shown, examined = command_line.run("status"), command_line.run("doctor")
-    assert (shown.returncode, examined.returncode) == (1, 1)
-    assert "no supervisor" in shown.stdout
-    assert "supervisor: not running" in examined.stdout
+    status, doctor = command_line.run("status"), command_line.run("doctor")
+    assert (status.returncode, doctor.returncode) == (1, 1)
+    assert "no supervisor" in status.stdout
+    assert "supervisor: not running" in doctor.stdout
     assert "stopped" in command_line.succeed("down")
     assert adoption.running_nodes(command_line.directory, command_line.config) == {}
     assert adoption.running_bus(command_line.directory) is None
@@ -129,11 +129,11 @@ def test_killed_bus_is_restarted_while_nodes_keep_serving(up: Up, command_line: 
         assert client.set("key", "value")
         _wait_serving(command_line, bus.pid)
     assert command_line.pids() == before
-    successor = adoption.running_bus(command_line.directory)
-    assert successor is not None
-    assert successor != bus
-    assert successor.send_signal(signal.SIGSTOP)
-    assert wait_for_exit([successor], timeout_ms=1_000 * COMMAND_TIMEOUT_S) == []
+    new_bus = adoption.running_bus(command_line.directory)
+    assert new_bus is not None
+    assert new_bus != bus
+    assert new_bus.send_signal(signal.SIGSTOP)
+    assert wait_for_exit([new_bus], timeout_ms=1_000 * COMMAND_TIMEOUT_S) == []
 
 
 def test_killed_fork_server_is_replaced_without_affecting_nodes(up: Up, command_line: CommandLine) -> None:

@@ -29,16 +29,16 @@ def test_doctor_fix_closes_an_open_slot_and_rebuilds_lost_state(
     node: Any = redis.Redis(port=port, decode_responses=True)
     node.set("{3560}", "value")
     assert command_line.succeed("doctor") == "no problems found\n"
-    other = node.execute_command("CLUSTER MYID")
-    taker: Any = redis.Redis(port=port + 1)
+    source_id = node.execute_command("CLUSTER MYID")
+    importer: Any = redis.Redis(port=port + 1)
     # Of two nodes, the one that was changed is reported. A restart restores the cluster's password.
-    for changed, name in ((taker, port + 1), (node, port)):
+    for changed, name in ((importer, port + 1), (node, port)):
         changed.config_set("requirepass", "secret")
-        said = command_line.run("doctor").stdout
-        assert said.startswith(f"{name}: the password or rules of")
-        assert f"restart {name} " in said
+        output = command_line.run("doctor").stdout
+        assert output.startswith(f"{name}: the password or rules of")
+        assert f"restart {name} " in output
         changed.config_set("requirepass", "")
-    taker.execute_command("CLUSTER SETSLOT", 0, "IMPORTING", other)
+    importer.execute_command("CLUSTER SETSLOT", 0, "IMPORTING", source_id)
     found = command_line.run("doctor", "--json")
     assert found.returncode == 1
     [finding] = json.loads(found.stdout)["findings"]
@@ -58,24 +58,24 @@ def test_doctor_on_a_directory_without_a_cluster_is_a_usage_error(command_line: 
     assert (refused.returncode, refused.stdout, refused.stderr.count("\n")) == (2, "", 1)
 
 
-def findings(line: CommandLine) -> list[Finding]:
+def findings(cli: CommandLine) -> list[Finding]:
     """Run the checks once, without the two-second wait and second pass of `doctor`."""
-    return run_checks(line.directory, line.config, lambda command: format_command(command, line.path))
+    return run_checks(cli.directory, cli.config, lambda command: format_command(command, cli.path))
 
 
-def apply_remedy(line: CommandLine, problem: str) -> str:
+def apply_remedy(cli: CommandLine, problem: str) -> str:
     """Wait for a finding that mentions `problem`, run the command of its remedy, and return the command."""
     found: list[Finding] = []
 
     def is_reported() -> bool:
-        found[:] = [each for each in findings(line) if problem in str(each)]
+        found[:] = [each for each in findings(cli) if problem in str(each)]
         return bool(found)
 
     wait_until(is_reported, f"the finding {problem!r}")
     for command in found[0].command.split(" && "):
         program, *args = shlex.split(command)
         if program == "pycluster":
-            line.succeed(*args)
+            cli.succeed(*args)
         elif program == "redis-cli":
             _host_flag, host, _port_flag, port, *request = args
             with redis.Redis(host, int(port)) as client:
@@ -85,8 +85,8 @@ def apply_remedy(line: CommandLine, problem: str) -> str:
     return found[0].command
 
 
-def wait_healthy(line: CommandLine) -> None:
-    wait_until(lambda: not findings(line), "a clean doctor report")
+def wait_healthy(cli: CommandLine) -> None:
+    wait_until(lambda: not findings(cli), "a clean doctor report")
 
 
 def test_remedies_work_without_a_supervisor(up: Callable[..., int], command_line: CommandLine) -> None:

@@ -34,30 +34,30 @@ def node(command_line: CommandLine, port: int) -> NodeReport:
     return next(each for each in report(command_line).nodes if each.port == port)
 
 
-def is_whole(command_line: CommandLine) -> bool:
+def is_healthy(command_line: CommandLine) -> bool:
     """Return whether all nodes are serving and all replication links are up."""
     nodes = report(command_line).nodes
     return all(each.state == "serving" and each.link in (None, "up") for each in nodes)
 
 
-def last_change(command_line: CommandLine, before: str) -> FailoverRecord:
+def last_failover(command_line: CommandLine, before: str) -> FailoverRecord:
     """Wait for the failover record of primary `before`, which is logged after the new primary's first
     write.
     """
     path = command_line.directory.path / HISTORY_NAME
 
-    def passages() -> list[FailoverRecord]:
+    def records() -> list[FailoverRecord]:
         return [each for each in read_history(path) if each.before == before]
 
-    wait_until(lambda: bool(passages()), "the failover record")
-    return passages()[-1]
+    wait_until(lambda: bool(records()), "the failover record")
+    return records()[-1]
 
 
 @pytest.fixture
 def port(up: Up, command_line: CommandLine) -> int:
     """The first port of a cluster of two primaries, each with a fully synced replica."""
     port = up(nodes=4, replicas=1)
-    wait_until(lambda: is_whole(command_line), "the initial sync")
+    wait_until(lambda: is_healthy(command_line), "the initial sync")
     return port
 
 
@@ -88,10 +88,10 @@ def test_killed_primary_fails_over_without_data_loss_and_rejoins_as_replica(
     os.kill(command_line.pids()[str(port)], signal.SIGKILL)
     assert [client.get(key) for key in keys] == keys
     client.set(keys[0], "newer")
-    wait_until(lambda: is_whole(command_line), "the restart of the killed node")
+    wait_until(lambda: is_healthy(command_line), "the restart of the killed node")
     assert node(command_line, port).role == "replica"
     assert client.get(keys[0]) == "newer"
-    last = last_change(command_line, str(port))
+    last = last_failover(command_line, str(port))
     assert last.reason == "exited"
     assert f"{port} -> {last.after}: exited" in command_line.succeed("history")
     assert f"({port} exited)" in command_line.succeed("status")
@@ -116,7 +116,7 @@ def test_hung_primary_is_killed_and_replaced(
     os.kill(process.pid, signal.SIGSTOP)
     assert client.set(keys[0], "value")
     assert not process.is_alive()
-    assert last_change(command_line, str(port)).reason == "hung"
+    assert last_failover(command_line, str(port)).reason == "hung"
 
 
 def test_cluster_failover_promotes_the_replica_and_is_rejected_on_a_primary(
@@ -145,13 +145,13 @@ def test_no_failover_replica_is_promoted_only_on_request(
     os.kill(command_line.pids()[str(port)], signal.SIGKILL)
     assert client.get(key) == "value"
     assert node(command_line, port).role == "primary"
-    wait_until(lambda: is_whole(command_line), "the replica's resync")
+    wait_until(lambda: is_healthy(command_line), "the replica's resync")
     client.execute("CLUSTER", "FAILOVER", node=address)
     assert node(command_line, replica.port).role == "primary"
     assert client.get(key) == "value"
 
 
-def new_link(primary: redis.Redis, replica: redis.Redis) -> str:
+def force_reconnect(primary: redis.Redis, replica: redis.Redis) -> str:
     """Force a replica to reconnect, and return its new client id on the primary.
 
     The id is needed because all replicas have the same address over a Unix socket.
@@ -171,11 +171,11 @@ def test_disconnected_replica_is_not_promoted_and_writes_stay_acknowledged(
 ) -> None:
     port = up(nodes=3, replicas=2)
     command_line.succeed("up", "--consistency", "acknowledged", "--repl-backlog-size", "16kb")
-    wait_until(lambda: is_whole(command_line), "the initial sync")
-    primary, cut = (redis.Redis(port=each, socket_timeout=20) for each in (port, port + 1))
+    wait_until(lambda: is_healthy(command_line), "the initial sync")
+    primary, disconnected = (redis.Redis(port=each, socket_timeout=20) for each in (port, port + 1))
     primary.config_set("repl-diskless-sync-delay", 10)
-    link_id = new_link(primary, cut)
-    wait_until(lambda: is_whole(command_line), "the resync on the new link")
+    link_id = force_reconnect(primary, disconnected)
+    wait_until(lambda: is_healthy(command_line), "the resync on the new link")
     with primary.pipeline(transaction=False) as commands:
         commands.execute_command("CLIENT", "KILL", "ID", link_id)
         # Overrun the backlog, so that the replica must wait for a full resync when it reconnects.
@@ -184,19 +184,19 @@ def test_disconnected_replica_is_not_promoted_and_writes_stay_acknowledged(
         commands.execute()
     wait_until(lambda: "wait_bgsave" in str(primary.info("replication")), "the replica's full resync request")
     with ThreadPoolExecutor() as threads:
-        asked = threads.submit(cut.execute_command, "CLUSTER", "FAILOVER")
+        failover = threads.submit(disconnected.execute_command, "CLUSTER", "FAILOVER")
         for count in itertools.count():
             # Raises if the other replica does not acknowledge the write in time.
             primary.set("count", count)
-            if asked.done():
+            if failover.done():
                 break
-    assert "no replica of this shard has all data" in str(asked.exception())
+    assert "no replica of this shard has all data" in str(failover.exception())
     assert node(command_line, port + 1).link == "down"
     primary.config_set("repl-diskless-sync-delay", 0)
-    wait_until(lambda: is_whole(command_line), "the full resync")
-    assert cut.execute_command("CLUSTER", "FAILOVER")
+    wait_until(lambda: is_healthy(command_line), "the full resync")
+    assert disconnected.execute_command("CLUSTER", "FAILOVER")
     wait_until(lambda: node(command_line, port + 1).role == "primary", "the replica's promotion")
-    assert cut.get("count") == str(count).encode()
+    assert disconnected.get("count") == str(count).encode()
 
 
 def test_replica_moved_to_another_shard_can_be_promoted_there(
@@ -209,7 +209,7 @@ def test_replica_moved_to_another_shard_can_be_promoted_there(
         client.set(key, key)
     assert client.execute("CLUSTER", "REPLICATE", primary.node_id, node=("127.0.0.1", moved.port)) == "OK"
     wait_until(lambda: node(command_line, moved.port).primary == str(port + 1), "the replica migration")
-    wait_until(lambda: is_whole(command_line), "the sync with the new primary")
+    wait_until(lambda: is_healthy(command_line), "the sync with the new primary")
     assert client.execute("CLUSTER", "FAILOVER", node=("127.0.0.1", moved.port)) == "OK"
     assert node(command_line, moved.port).role == "primary"
     assert [client.get(key) for key in keys] == keys
@@ -232,18 +232,18 @@ def test_short_chaos_run_violates_no_guarantee(command_line: CommandLine) -> Non
     options = ("--consistency", "acknowledged", "--cluster-node-timeout", "1000", "--save", "")
     command_line.succeed("up", "--detach", "--nodes", "6", "--replicas", "1", "--port", str(port), *options)
     page = command_line.directory.path / "run.html"
-    told = command_line.succeed("chaos", "--seconds", "15", "--html", str(page))
-    assert "0 keys lost an acknowledged write, 0 histories are not linearizable" in told
+    output = command_line.succeed("chaos", "--seconds", "15", "--html", str(page))
+    assert "0 keys lost an acknowledged write, 0 histories are not linearizable" in output
     assert "<svg" in page.read_text()
     history = command_line.directory.path / "run.jsonl"
-    told = command_line.succeed(
+    output = command_line.succeed(
         "chaos", "--scenario", "stale_read_after_slot_move", "--history", str(history)
     )
-    assert "migration of slot" in told
+    assert "migration of slot" in output
     commands = {json.loads(line)["command"] for line in history.read_text().splitlines()}
     assert commands >= {"GET", "SET", "SET IFEQ", "MULTI", "EVAL", "WATCH, MULTI"}
-    told = command_line.succeed("chaos", "--scenario", "stopped_past_its_timeout")
-    assert "the old process has exited" in told
+    output = command_line.succeed("chaos", "--scenario", "stopped_past_its_timeout")
+    assert "the old process has exited" in output
     lines = command_line.succeed("history", "--json").splitlines()
     assert all(json.loads(line)["after"] for line in lines)
 
@@ -251,7 +251,7 @@ def test_short_chaos_run_violates_no_guarantee(command_line: CommandLine) -> Non
 def test_shard_waits_when_primary_and_replica_hang_together(command_line: CommandLine) -> None:
     port = free_port_range(2)
     command_line.succeed("up", "-d", "--nodes", "2", "--port", str(port), "--cluster-node-timeout", "500")
-    wait_until(lambda: is_whole(command_line), "the initial sync")
+    wait_until(lambda: is_healthy(command_line), "the initial sync")
     wait_until(
         lambda: bool(load_cluster_map(command_line.directory).shards[0].in_sync_set), "an in-sync replica"
     )
@@ -273,5 +273,5 @@ def test_shard_waits_when_primary_and_replica_hang_together(command_line: Comman
         for pid in pids.values():
             os.kill(pid, signal.SIGCONT)
         wait_until(lambda: not waits(), "the shard's recovery")
-    wait_until(lambda: is_whole(command_line), "the recovery of both nodes")
+    wait_until(lambda: is_healthy(command_line), "the recovery of both nodes")
     assert [redis.Redis(port=each).dbsize() for each in (port, port + 1)] == [1, 1]

@@ -32,10 +32,10 @@ def _node(port: int) -> Any:
     return redis.Redis(port=port, decode_responses=True)
 
 
-def _lose_all_processes(command_line: CommandLine) -> None:
+def _kill_all_processes(command_line: CommandLine) -> None:
     """Kill the supervisor and all nodes, as a power failure would."""
-    living = adoption.running_nodes(command_line.directory, command_line.config)
-    nodes = [node.identity for node in living.values()]
+    running = adoption.running_nodes(command_line.directory, command_line.config)
+    nodes = [node.identity for node in running.values()]
     command_line.kill_supervisor()
     for node in nodes:
         node.send_signal(signal.SIGKILL)
@@ -45,26 +45,26 @@ def _lose_all_processes(command_line: CommandLine) -> None:
 def test_aof_is_complete_when_up_returns(full_port: int, command_line: CommandLine) -> None:
     command_line.succeed("up", "--appendonly", "yes", "--appendfsync", "always")
     _node(full_port).set("late", "1")
-    _lose_all_processes(command_line)
+    _kill_all_processes(command_line)
     command_line.succeed("up", "--detach")
     assert _node(full_port).dbsize() == KEYS + 1
 
 
 def test_up_status_and_doctor_report_a_failed_aof_rewrite(full_port: int, command_line: CommandLine) -> None:
     [plan] = command_line.config.nodes
-    in_the_way = command_line.directory.node_directory(plan) / "appendonlydir" / "temp-appendonly.aof.base"
-    (in_the_way / "full").mkdir(parents=True)
+    obstacle = command_line.directory.node_directory(plan) / "appendonlydir" / "temp-appendonly.aof.base"
+    (obstacle / "full").mkdir(parents=True)
     done = command_line.run("up", "--appendonly", "yes")
     assert done.returncode == 1
     assert f"{full_port} could not rewrite its append-only file: see " in done.stderr
     for command in ("status", "doctor"):
-        looked = command_line.run(command)
-        assert looked.returncode == 1
-        assert "could not rewrite its append-only file" in looked.stdout
+        result = command_line.run(command)
+        assert result.returncode == 1
+        assert "could not rewrite its append-only file" in result.stdout
     # Repeating the command retries the rewrite, whether or not the obstacle has been removed.
     again = command_line.run("up", "--appendonly", "yes")
     assert (again.returncode, "could not rewrite its append-only file" in again.stderr) == (1, True)
-    shutil.rmtree(in_the_way)
+    shutil.rmtree(obstacle)
     command_line.succeed("up", "--appendonly", "yes")
     assert command_line.status()["state"] == "ok"
     assert "is already running" in command_line.run("up", "--appendonly", "yes").stderr
@@ -90,7 +90,7 @@ def test_snapshot_is_on_disk_when_up_enables_saving(full_port: int, command_line
     command_line.succeed("restart", str(full_port))
     _node(full_port).config_set("rdb-key-save-delay", KEY_DELAY_US)
     command_line.succeed("up", "--save", "3600 1")
-    _lose_all_processes(command_line)
+    _kill_all_processes(command_line)
     command_line.succeed("up", "--detach")
     assert _node(full_port).dbsize() == KEYS
 
@@ -99,16 +99,16 @@ def test_adopted_nodes_save_their_data_when_up_enables_saving(
     full_port: int, command_line: CommandLine
 ) -> None:
     [plan] = command_line.config.nodes
-    in_the_way = command_line.directory.node_directory(plan) / "dump.rdb"
-    in_the_way.unlink(missing_ok=True)
-    (in_the_way / "full").mkdir(parents=True)
+    obstacle = command_line.directory.node_directory(plan) / "dump.rdb"
+    obstacle.unlink(missing_ok=True)
+    (obstacle / "full").mkdir(parents=True)
     command_line.kill_supervisor()
     failed = command_line.run("up", "--detach", "--save", "3600 1")
     assert (failed.returncode, "could not save its data" in failed.stdout) == (1, True)
-    shutil.rmtree(in_the_way)
+    shutil.rmtree(obstacle)
     command_line.succeed("up", "--save", "")
     command_line.kill_supervisor()
     command_line.succeed("up", "--detach", "--save", "3600 1")
-    _lose_all_processes(command_line)
+    _kill_all_processes(command_line)
     command_line.succeed("up", "--detach")
     assert _node(full_port).dbsize() == KEYS

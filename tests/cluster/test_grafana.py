@@ -55,11 +55,11 @@ def query(command_line: CommandLine, tmp_path: Path) -> Iterator[Callable[[str],
             [*args, f"--web.listen-address=127.0.0.1:{web_port}"], stderr=log, stdout=log
         )
 
-    def ask(expression: str) -> list[Any]:
+    def run_query(expression: str) -> list[Any]:
         args = urllib.parse.urlencode({"query": expression})
         try:
-            with urllib.request.urlopen(f"http://127.0.0.1:{web_port}/api/v1/query?{args}") as answer:
-                found: list[Any] = json.load(answer)["data"]["result"]
+            with urllib.request.urlopen(f"http://127.0.0.1:{web_port}/api/v1/query?{args}") as response:
+                found: list[Any] = json.load(response)["data"]["result"]
                 return found
         except urllib.error.HTTPError as exc:
             if exc.code == 503:
@@ -70,7 +70,7 @@ def query(command_line: CommandLine, tmp_path: Path) -> Iterator[Callable[[str],
             # Prometheus is not listening yet.
             return []
 
-    yield ask
+    yield run_query
     server.terminate()
     server.wait()
 
@@ -78,16 +78,16 @@ def query(command_line: CommandLine, tmp_path: Path) -> Iterator[Callable[[str],
 def test_every_dashboard_query_returns_data(
     query: Callable[[str], list[Any]], command_line: CommandLine
 ) -> None:
-    board = json.loads((FOLDER / "pycluster.json").read_text())
-    expressions = [target["expr"] for panel in board["panels"] for target in panel["targets"]]
+    dashboard = json.loads((FOLDER / "pycluster.json").read_text())
+    expressions = [target["expr"] for panel in dashboard["panels"] for target in panel["targets"]]
     assert len(expressions) > 15
     with redis.Redis(port=command_line.config.port) as client:
         client.set("key", 1)
         client.get("key")
         wait_until(lambda: len(query("redis_up == 1")) == 2, "the first scrape")
         for expression in expressions:
-            filled = expression.replace("$__rate_interval", "10s").replace("$instance", ".*")
-            wait_until(lambda filled=filled: query(filled) != [], f"data for {filled}")  # type: ignore[misc]
+            expanded = expression.replace("$__rate_interval", "10s").replace("$instance", ".*")
+            wait_until(lambda expanded=expanded: query(expanded) != [], f"data for {expanded}")  # type: ignore[misc]
     assert query("ALERTS") == []
 
 

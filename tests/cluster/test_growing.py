@@ -44,8 +44,8 @@ def test_added_primary_and_replica_persist_across_a_cluster_restart(
     port = up(nodes=2, replicas=1)
     client = redis.RedisCluster("127.0.0.1", port, decode_responses=True)
     client.set("kept", 1)
-    told = json.loads(command_line.succeed("add-node", "--json"))
-    primary, replica = told["joined"]
+    output = json.loads(command_line.succeed("add-node", "--json"))
+    primary, replica = output["joined"]
     nodes = nodes_of(command_line)
     assert (nodes[primary]["role"], slot_count(nodes[primary])) == ("primary", 0)
     assert (nodes[replica]["role"], nodes[replica]["primary"]) == ("replica", primary)
@@ -81,27 +81,27 @@ class Load:
     lost.
     """
 
-    def __init__(self, port: int, *makers: Callable[[str, int], Any]) -> None:
-        self._is_over = threading.Event()
+    def __init__(self, port: int, *factories: Callable[[str, int], Any]) -> None:
+        self._stop = threading.Event()
         self._port = port
-        self._makers = makers
-        self._pool = ThreadPoolExecutor(len(makers))
+        self._factories = factories
+        self._pool = ThreadPoolExecutor(len(factories))
 
     def __enter__(self) -> Self:
         self._workers = [
-            self._pool.submit(self._work, f"worker-{number}", make("127.0.0.1", self._port))
-            for number, make in enumerate(self._makers)
+            self._pool.submit(self._work, f"worker-{number}", factory("127.0.0.1", self._port))
+            for number, factory in enumerate(self._factories)
         ]
         return self
 
     def __exit__(self, *_: object) -> None:
-        self._is_over.set()
+        self._stop.set()
         self._pool.shutdown()
 
     def _work(self, name: str, client: Any) -> tuple[Any, dict[str, int]]:
         written: dict[str, int] = {}
         number = 0
-        while not self._is_over.is_set():
+        while not self._stop.is_set():
             number += 1
             key = f"{name}-{number % 5_000}"
             assert int(client.incr(key)) == written.get(key, 0) + 1
@@ -110,7 +110,7 @@ class Load:
 
     def check(self) -> int:
         """Stop the clients, check that no write was lost, and return the number of calls."""
-        self._is_over.set()
+        self._stop.set()
         calls = 0
         for worker in self._workers:
             client, written = worker.result(WAIT_TIMEOUT_S)
@@ -154,9 +154,9 @@ def test_interrupted_move_slots_keeps_one_owner_per_slot_and_can_be_resumed(
             "the first batch of slots",
         )
         command.send_signal(signal.SIGINT)
-        _, told = command.communicate(timeout=COMMAND_TIMEOUT_S)
+        _, output = command.communicate(timeout=COMMAND_TIMEOUT_S)
     assert command.returncode == 130
-    assert " slots; resume with `" in told
+    assert " slots; resume with `" in output
     report = command_line.status()
     assert report["state"] == "ok"
     assert slot_count(report["nodes"][0]) > 0
@@ -168,15 +168,15 @@ def test_interrupted_move_slots_keeps_one_owner_per_slot_and_can_be_resumed(
 @pytest.fixture(scope="module")
 def small_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[CommandLine]:
     """Two primaries with one replica each, and a third without slots. Invalid input must not change them."""
-    line = CommandLine(tmp_path_factory.mktemp("small_cluster") / "data")
+    cli = CommandLine(tmp_path_factory.mktemp("small_cluster") / "data")
     port = free_port_range(8)
-    line.succeed("up", "--detach", "--nodes", "4", "--replicas", "1", "--port", str(port), "--save", "")
-    line.succeed("add-node", "--replicas", "0", "--port", str(port + 4))
+    cli.succeed("up", "--detach", "--nodes", "4", "--replicas", "1", "--port", str(port), "--save", "")
+    cli.succeed("add-node", "--replicas", "0", "--port", str(port + 4))
     client = redis.Redis(port=port + 4)
     client.config_set("maxmemory", client.info("memory")["used_memory"] + 1_000)
     Cluster("127.0.0.1", port).mset({f"{{3560}}{number}": "x" * 1_000 for number in range(1_000)})
-    yield line
-    line.succeed("down")
+    yield cli
+    cli.succeed("down")
 
 
 @pytest.mark.parametrize(

@@ -18,9 +18,9 @@ from support.every_type import assert_equal, fill
 from support.loaded_commands import run_command
 from support.ports import free_port
 from support.processes import running
-from support.programs import installed
+from support.programs import require_program
 from support.real_server import server
-from support.waiting import in_time, wait_until
+from support.waiting import attempts_until_timeout, wait_until
 
 from pycluster.client import AsyncCluster
 from pycluster.supervisor.testing.local_cluster import LocalCluster
@@ -32,7 +32,7 @@ from pycluster.transfer.translation.commands import CommandTable
 
 SERVERS = [
     pytest.param(lambda: str(oracle_binary()), id="valkey"),
-    pytest.param(lambda: installed("redis-server"), id="redis"),
+    pytest.param(lambda: require_program("redis-server"), id="redis"),
 ]
 
 
@@ -40,25 +40,25 @@ def _cluster_is_ok(client: Any) -> bool:
     return bool(client.execute_command("CLUSTER INFO")["cluster_state"] == "ok")
 
 
-def write_on(port: int, done: threading.Event) -> None:
+def write_until_done(port: int, done: threading.Event) -> None:
     """Write to a source until `done` is set. Writes block while the source is paused."""
     with redis.Redis(port=port) as client:
-        for turn in range(1_000_000):
+        for iteration in range(1_000_000):
             if done.is_set():
                 return
             client.incr("counter")
-            client.lpush("list:3", turn)
+            client.lpush("list:3", iteration)
             client.ltrim("list:3", 0, 50)
-            client.set(f"live:{turn % 300}", turn, px=3_600_000)
-            client.delete(f"string:{turn % 500}", f"live:{turn % 7}")
-            client.mset({f"pair:{turn % 20}": turn, f"other:{turn % 20}": turn})
-            client.rpush(f"from:{turn % 5}", turn)
-            client.rpoplpush(f"from:{turn % 5}", f"to:{turn % 5}")
-            client.zadd("board", {f"player {turn % 40}": turn})
+            client.set(f"live:{iteration % 300}", iteration, px=3_600_000)
+            client.delete(f"string:{iteration % 500}", f"live:{iteration % 7}")
+            client.mset({f"pair:{iteration % 20}": iteration, f"other:{iteration % 20}": iteration})
+            client.rpush(f"from:{iteration % 5}", iteration)
+            client.rpoplpush(f"from:{iteration % 5}", f"to:{iteration % 5}")
+            client.zadd("board", {f"player {iteration % 40}": iteration})
             client.zunionstore("copy of the board", ["board"])
             with client.pipeline() as transaction:
-                transaction.hset("hash:3", "turn", turn)
-                transaction.sadd("set:3", turn % 90)
+                transaction.hset("hash:3", "turn", iteration)
+                transaction.sadd("set:3", iteration % 90)
                 transaction.execute()
 
 
@@ -67,28 +67,33 @@ def run_import(source: str, cluster: LocalCluster, *args: str) -> subprocess.Com
     return run_command(["import", source, "--to", f"{host}:{port}", *args], timeout_s=COMMAND_TIMEOUT_S)
 
 
-async def import_here(
+async def import_in_process(
     source: Any, cluster: LocalCluster, write: Callable[[], object], *, plan: ImportPlan
 ) -> VerificationResult:
     """Run an import in this process, and call `write` once the cluster is replicating from the source."""
-    end_wanted = trio.Event()
+    cut_over = trio.Event()
     port = source.connection_pool.connection_kwargs["port"]
-    async with AsyncCluster("127.0.0.1", port) as here, AsyncCluster(*cluster.address) as there:
-        return await Import(here, there, plan, WriteWhileFollowed(write, end_wanted), end_wanted).run()
+    async with (
+        AsyncCluster("127.0.0.1", port) as source_client,
+        AsyncCluster(*cluster.address) as target_client,
+    ):
+        return await Import(
+            source_client, target_client, plan, WriteWhileReplicating(write, cut_over), cut_over
+        ).run()
 
 
-class WriteWhileFollowed(PlainProgress):
+class WriteWhileReplicating(PlainProgress):
     """A progress reporter that calls `write` once replication starts, then requests the cut-over."""
 
-    def __init__(self, write: Callable[[], object], end_wanted: trio.Event) -> None:
+    def __init__(self, write: Callable[[], object], cut_over: trio.Event) -> None:
         super().__init__()
         self._write = write
-        self._end_wanted = end_wanted
+        self._cut_over = cut_over
 
     def report(self, text: str) -> None:
         if "replicating from the source" in text:
             self._write()
-            self._end_wanted.set()
+            self._cut_over.set()
 
 
 @pytest.fixture
@@ -105,12 +110,12 @@ def test_import_under_write_load_copies_all_data(
     with server(binary(), tmp_path) as source:
         fill(source)
         port, done = source.connection_pool.connection_kwargs["port"], threading.Event()
-        writer = threading.Thread(target=write_on, args=(port, done), daemon=True)
+        writer = threading.Thread(target=write_until_done, args=(port, done), daemon=True)
         writer.start()
         wait_until(lambda: int(source.get("counter") or 0) > 100, "the first writes")
-        ended = run_import(f"redis://127.0.0.1:{port}", cluster, "--cut-over", "--pause", "300")
-        assert ended.returncode == 0, ended.stderr + ended.stdout
-        assert "both sides are equal" in ended.stdout
+        result = run_import(f"redis://127.0.0.1:{port}", cluster, "--cut-over", "--pause", "300")
+        assert result.returncode == 0, result.stderr + result.stdout
+        assert "both sides are equal" in result.stdout
         # The source is still paused, so it holds exactly the data that was verified.
         assert_equal(source, target)
         done.set()
@@ -120,15 +125,15 @@ def test_import_under_write_load_copies_all_data(
 
 
 def test_import_from_a_tls_server(tmp_path: Path, cluster: LocalCluster, target: Any) -> None:
-    settings = Authority.make(tmp_path / "authority").certify("host")
+    settings = Authority.make(tmp_path / "authority").issue("host")
     port = str(free_port())
     tls = [word for name, path in settings.items() for word in (f"--{name}", path)]
-    with server(installed("redis-server"), tmp_path, "--tls-port", port, *tls) as source:
+    with server(require_program("redis-server"), tmp_path, "--tls-port", port, *tls) as source:
         source.set("key", "value")
         names = ("ssl_certfile", "ssl_keyfile", "ssl_ca_certs")
         files = [f"{name}={path}" for name, path in zip(names, settings.values(), strict=True)]
-        lacking = run_import(f"rediss://127.0.0.1:{port}?{files[0]}", cluster)
-        assert "add ?ssl_ca_certs=FILE&ssl_keyfile=FILE" in lacking.stderr
+        incomplete = run_import(f"rediss://127.0.0.1:{port}?{files[0]}", cluster)
+        assert "add ?ssl_ca_certs=FILE&ssl_keyfile=FILE" in incomplete.stderr
         done = run_import(f"rediss://127.0.0.1:{port}?{'&'.join(files)}", cluster)
         assert done.returncode == 0, done.stderr
         assert target.get("key") == b"value"
@@ -136,7 +141,7 @@ def test_import_from_a_tls_server(tmp_path: Path, cluster: LocalCluster, target:
 
 def test_import_with_dir_authenticates_as_the_internal_user(tmp_path: Path) -> None:
     """Without `--to`, the import authenticates as the cluster's internal user, regardless of its ACLs."""
-    settings = {"requirepass": "theirs", **Authority.make(tmp_path / "authority").certify("host")}
+    settings = {"requirepass": "theirs", **Authority.make(tmp_path / "authority").issue("host")}
     with (
         server(str(oracle_binary()), tmp_path) as source,
         LocalCluster(nodes=2, replicas=0, settings=settings) as cluster,
@@ -157,8 +162,8 @@ def test_import_from_a_single_node_cluster(tmp_path: Path, cluster: LocalCluster
         for number in range(300):
             source.set(f"key:{number}", number)
         port = source.connection_pool.connection_kwargs["port"]
-        ended = run_import(f"redis://127.0.0.1:{port}", cluster)
-        assert ended.returncode == 0, ended.stderr + ended.stdout
+        result = run_import(f"redis://127.0.0.1:{port}", cluster)
+        assert result.returncode == 0, result.stderr + result.stdout
         assert_equal(source, target)
         # The source is no longer paused.
         assert source.set("key:0", "again")
@@ -175,13 +180,13 @@ async def test_flushslot_on_the_source_deletes_the_imported_keys(
             source.set(f"{{tag}}{number}", number)
         source.set("other", 1)
         slot = source.execute_command("CLUSTER", "KEYSLOT", "tag")
-        proof = await import_here(
+        verification = await import_in_process(
             source,
             cluster,
             lambda: source.execute_command("CLUSTER", "FLUSHSLOT", slot),
             plan=ImportPlan(follow=True),
         )
-        assert proof.keys == 1
+        assert verification.keys == 1
         assert_equal(source, target)
 
 
@@ -190,9 +195,9 @@ def test_import_from_a_cluster_copies_all_primaries(cluster: LocalCluster, targe
         for number in range(300):
             source.set(f"key:{number}", number, px=3_600_000 if number % 2 else None)
         host, port = origin.address
-        ended = run_import(f"redis://{host}:{port}", cluster)
-        assert ended.returncode == 0, ended.stderr + ended.stdout
-        assert ended.stdout.count("both are at offset") == 2
+        result = run_import(f"redis://{host}:{port}", cluster)
+        assert result.returncode == 0, result.stderr + result.stdout
+        assert result.stdout.count("both are at offset") == 2
         assert_equal(source, target)
 
 
@@ -206,13 +211,13 @@ def test_import_follow_cuts_over_on_sigint(tmp_path: Path, cluster: LocalCluster
             assert process.stdout is not None
             assert any("replicating from the source" in line for line in process.stdout)
             source.set("after", 2)
-            for _ in in_time("replication of a write"):
+            for _ in attempts_until_timeout("replication of a write"):
                 if target.get("after") == b"2":
                     break
             process.send_signal(signal.SIGINT)
-            said, _ = process.communicate(timeout=COMMAND_TIMEOUT_S)
+            output, _ = process.communicate(timeout=COMMAND_TIMEOUT_S)
         assert process.returncode == 0
-        assert "both sides are equal: 2 keys" in said
+        assert "both sides are equal: 2 keys" in output
 
 
 def test_imported_transactions_are_atomic(tmp_path: Path, cluster: LocalCluster, target: Any) -> None:
@@ -231,8 +236,8 @@ def test_imported_transactions_are_atomic(tmp_path: Path, cluster: LocalCluster,
                 seen = target.mget(*(f"{{tag}}{name}" for name in range(5)))
                 assert len(set(seen)) == 1
             process.send_signal(signal.SIGINT)
-            said, _ = process.communicate(timeout=COMMAND_TIMEOUT_S)
-        assert process.returncode == 0, said
+            output, _ = process.communicate(timeout=COMMAND_TIMEOUT_S)
+        assert process.returncode == 0, output
         assert_equal(source, target)
 
 
@@ -257,8 +262,8 @@ def test_import_resumes_after_a_disconnect(
             proxy.target = source.connection_pool.connection_kwargs["port"]
             wait_until(lambda: target.get("new:99") is not None, "the import's resync")
             process.send_signal(signal.SIGINT)
-            said, _ = process.communicate(timeout=COMMAND_TIMEOUT_S)
-        assert process.returncode == 0, said
+            output, _ = process.communicate(timeout=COMMAND_TIMEOUT_S)
+        assert process.returncode == 0, output
         assert source.info("stats")["sync_full"] == 1 + resyncs
         assert_equal(source, target)
 
@@ -308,13 +313,13 @@ def test_import_fails_if_the_target_evicts_keys(tmp_path: Path) -> None:
 async def test_import_handles_renamed_and_unsupported_commands(
     tmp_path: Path, cluster: LocalCluster, target: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    lacks = {b"rpush", b"incrby", b"zunionstore", b"sort"}
+    hidden_commands = {b"rpush", b"incrby", b"zunionstore", b"sort"}
     read_table = CommandTable.from_reply
     # No available server has commands that the cluster lacks, so hide some of the cluster's from the import.
     monkeypatch.setattr(
         CommandTable,
         "from_reply",
-        lambda reply: read_table(entry for entry in reply if entry[0] not in lacks),
+        lambda reply: read_table(entry for entry in reply if entry[0] not in hidden_commands),
     )
     renamed = ("--rename-command", "SET", "STORE.IT", "--rename-command", "DEL", "")
     with server(str(oracle_binary()), tmp_path, *renamed) as source:
@@ -332,15 +337,15 @@ async def test_import_handles_renamed_and_unsupported_commands(
             source.pexpire("key:1", 1)
 
         source.rpush("list", "first")
-        proof = await import_here(source, cluster, write, plan=ImportPlan(follow=True))
-        assert proof.recopied_keys >= 10
+        verification = await import_in_process(source, cluster, write, plan=ImportPlan(follow=True))
+        assert verification.recopied_keys >= 10
         assert_equal(source, target)
 
 
 async def test_import_repairs_or_reports_concurrent_writes_to_the_target(
     tmp_path: Path, cluster: LocalCluster, target: Any
 ) -> None:
-    def meddle() -> None:
+    def modify_target() -> None:
         target.set("key:1", "something else")
         target.delete("key:2")
 
@@ -348,21 +353,21 @@ async def test_import_repairs_or_reports_concurrent_writes_to_the_target(
     with server(str(oracle_binary()), tmp_path) as source:
         for number in range(300):
             source.set(f"key:{number}", number)
-        proof = await import_here(source, cluster, meddle, plan=plan)
-        assert (proof.keys, proof.recopied_keys) == (300, 2)
+        verification = await import_in_process(source, cluster, modify_target, plan=plan)
+        assert (verification.keys, verification.recopied_keys) == (300, 2)
         assert_equal(source, target)
         target.flushall()
-        strange = pytest.RaisesExc(
+        extra_key_error = pytest.RaisesExc(
             VerificationError, match="b'mine' exists in the cluster but not on the source"
         )
-        with pytest.RaisesGroup(strange, flatten_subgroups=True):
-            await import_here(source, cluster, lambda: target.set("mine", 1), plan=plan)
+        with pytest.RaisesGroup(extra_key_error, flatten_subgroups=True):
+            await import_in_process(source, cluster, lambda: target.set("mine", 1), plan=plan)
 
 
-def _assert_refused(ended: subprocess.CompletedProcess[str], part: str) -> None:
-    assert ended.returncode == 1
-    assert part in ended.stderr
-    assert len(ended.stderr.splitlines()) == 1, ended.stderr
+def _assert_refused(result: subprocess.CompletedProcess[str], part: str) -> None:
+    assert result.returncode == 1
+    assert part in result.stderr
+    assert len(result.stderr.splitlines()) == 1, result.stderr
 
 
 def test_invalid_source_url_is_a_usage_error(command_line: CommandLine) -> None:

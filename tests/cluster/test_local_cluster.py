@@ -65,14 +65,14 @@ def test_invalid_topology_raises_the_same_error_as_the_cli() -> None:
 
 def test_accessors_raise_before_start() -> None:
     cluster = LocalCluster()
-    for ask in (
+    for access in (
         lambda: cluster.addresses,
         cluster.status,
         lambda: cluster.kill(0),
         lambda: cluster.directory,
     ):
         with pytest.raises(SupervisorError, match="not been started"):
-            ask()
+            access()
     cluster.stop()
 
 
@@ -83,15 +83,15 @@ def test_cluster_stops_when_its_parent_process_is_killed(tmp_path: Path) -> None
         "print('up', flush=True); sys.stdin.read()"
     )
     args = [sys.executable, "-c", code, str(tmp_path / "data")]
-    with running(args, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as user:
-        assert user.stdout is not None
-        assert user.stdout.readline() == "up\n"
+    with running(args, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as parent:
+        assert parent.stdout is not None
+        assert parent.stdout.readline() == "up\n"
         directory = ClusterDirectory(tmp_path / "data")
         config = directory.load()
         assert config is not None
         nodes = [node.identity for node in adoption.running_nodes(directory, config).values()]
         assert len(nodes) == 2
-        user.kill()
+        parent.kill()
     assert wait_for_exit(nodes, timeout_ms=1_000 * COMMAND_TIMEOUT_S) == []
 
 

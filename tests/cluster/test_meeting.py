@@ -9,7 +9,7 @@ from typing import Any
 import psutil
 import pytest
 import redis
-from support.lone_node import guessed, lone_node, opens
+from support.lone_node import accepts_secret, legacy_secret, single_node_cluster
 from support.waiting import wait_until
 
 from pycluster.runtime.member_login import INTERNAL_USER
@@ -24,7 +24,7 @@ def nodes(tmp_path: Path) -> Iterator[list[tuple[Any, int, int]]]:
     port = free_port_range(4)
     with ExitStack() as stack:
         yield [
-            (stack.enter_context(lone_node(tmp_path, at, bus_port=at + 2)), at, at + 2)
+            (stack.enter_context(single_node_cluster(tmp_path, at, bus_port=at + 2)), at, at + 2)
             for at in (port, port + 1)
         ]
 
@@ -41,13 +41,13 @@ def test_cluster_meet_joins_two_nodes_and_is_idempotent(nodes: list[tuple[Any, i
 
 def test_cluster_meet_reports_invalid_and_unreachable_addresses(nodes: list[tuple[Any, int, int]]) -> None:
     (first, port, _), _ = nodes
-    for arguments, complaint in (
+    for arguments, message in (
         (("127.0.0.1", "x"), "Invalid base port specified: x"),
         (("127.0.0.1", port, "x"), "Invalid bus port specified: x"),
         (("127.0.0.1", "0"), "Invalid node address specified: 127.0.0.1:0"),
         (("127.0.0.1", port, 1), "cannot reach a cluster bus at 127.0.0.1:1"),
     ):
-        with pytest.raises(redis.ResponseError, match=complaint):
+        with pytest.raises(redis.ResponseError, match=message):
             first.execute_command("CLUSTER", "MEET", *arguments)
 
 
@@ -58,27 +58,31 @@ def secrets_in(directory: Path, port: int) -> dict[str, str]:
 
 def test_internal_secret_cannot_be_derived_from_the_password(tmp_path: Path) -> None:
     port = free_port_range(2)
-    with lone_node(tmp_path, port, bus_port=port + 1) as node:
+    with single_node_cluster(tmp_path, port, bus_port=port + 1) as node:
         for password in ("", PASSWORD):
             node.config_set("requirepass", password)
             for known in ("", PASSWORD):
-                assert not opens(port, guessed("node", known))
-                with redis.Redis(port=port) as stranger, pytest.raises(redis.AuthenticationError):
-                    stranger.execute_command("AUTH", INTERNAL_USER, guessed("node", known))
-        assert opens(port, secrets_in(tmp_path, port)["secret"])
+                assert not accepts_secret(port, legacy_secret("node", known))
+                with redis.Redis(port=port) as unauthenticated, pytest.raises(redis.AuthenticationError):
+                    unauthenticated.execute_command("AUTH", INTERNAL_USER, legacy_secret("node", known))
+        assert accepts_secret(port, secrets_in(tmp_path, port)["secret"])
 
 
 def test_cluster_meet_requires_the_same_password(tmp_path: Path) -> None:
     port = free_port_range(6)
     with ExitStack() as stack:
         first, second, other = (
-            stack.enter_context(lone_node(tmp_path, port + at, bus_port=port + 3 + at, password=password))
+            stack.enter_context(
+                single_node_cluster(tmp_path, port + at, bus_port=port + 3 + at, password=password)
+            )
             for at, password in enumerate((PASSWORD, PASSWORD, "another"))
         )
-        shown = [" ".join(process.info["cmdline"] or ()) for process in psutil.process_iter(["cmdline"])]
-        ours = [words for words in shown if str(tmp_path) in words]
+        command_lines = [
+            " ".join(process.info["cmdline"] or ()) for process in psutil.process_iter(["cmdline"])
+        ]
+        ours = [cmdline for cmdline in command_lines if str(tmp_path) in cmdline]
         assert len(ours) >= 3
-        assert not any(PASSWORD in words for words in ours)
+        assert not any(PASSWORD in cmdline for cmdline in ours)
         with pytest.raises(redis.ResponseError, match="different password"):
             other.execute_command("CLUSTER", "MEET", "127.0.0.1", port, port + 3)
         assert second.execute_command("CLUSTER", "MEET", "127.0.0.1", port, port + 3) == "OK"
@@ -93,28 +97,31 @@ def test_cluster_meet_requires_the_same_password(tmp_path: Path) -> None:
 def test_guessable_secrets_are_rotated_at_startup(tmp_path: Path) -> None:
     port = free_port_range(4)
 
-    def both(stack: ExitStack) -> list[Any]:
+    def start_both(stack: ExitStack) -> list[Any]:
         return [
-            stack.enter_context(lone_node(tmp_path, port + at, bus_port=port + 2 + at, password=PASSWORD))
+            stack.enter_context(
+                single_node_cluster(tmp_path, port + at, bus_port=port + 2 + at, password=PASSWORD)
+            )
             for at in range(2)
         ]
 
     with ExitStack() as stack:
-        _first, second = both(stack)
+        _first, second = start_both(stack)
         second.execute_command("CLUSTER", "MEET", "127.0.0.1", port, port + 2)
-    weak = {"secret": guessed("node", PASSWORD), "bus_secret": guessed("bus", PASSWORD)}
+    weak = {"secret": legacy_secret("node", PASSWORD), "bus_secret": legacy_secret("bus", PASSWORD)}
     for at in range(2):
         file = tmp_path / f"cluster-{port + at}" / "cluster.json"
         config = json.loads(file.read_text()) | weak
         del config["takes_guests"]
         file.write_text(json.dumps(config))
     with ExitStack() as stack:
-        both(stack)
+        start_both(stack)
         wait_until(
-            lambda: not any(opens(port + at, weak["secret"]) for at in range(2)), "the secret rotation"
+            lambda: not any(accepts_secret(port + at, weak["secret"]) for at in range(2)),
+            "the secret rotation",
         )
         wait_until(
             lambda: secrets_in(tmp_path, port) == secrets_in(tmp_path, port + 1),
             "agreement on the new secrets",
         )
-        assert opens(port, secrets_in(tmp_path, port + 1)["secret"])
+        assert accepts_secret(port, secrets_in(tmp_path, port + 1)["secret"])

@@ -28,13 +28,13 @@ def test_memcached_port_can_be_added_to_and_removed_from_a_running_cluster(
 ) -> None:
     first = up(nodes=2, replicas=1)
     port = free_port_range(1)
-    told = command_line.run("up", "--memcached-port", f"{port},maxmemory=100mb")
+    result = command_line.run("up", "--memcached-port", f"{port},maxmemory=100mb")
     served = f"port {port}: maxmemory is now 100mb\nnow serving memcached 127.0.0.1:{port}\n"
     limits = (
         f"memory    ports {first}-{first + 1}: unlimited, noeviction\n"
         f"          port {port}: 100 MiB per node, allkeys-s3fifo\n"
     )
-    assert (told.returncode, told.stderr) == (0, served + limits)
+    assert (result.returncode, result.stderr) == (0, served + limits)
     client = client_of(port)
     assert client.set("kept", b"1", expire=1_000, noreply=False)
     again = command_line.run("up", "--memcached-port", str(port))
@@ -49,18 +49,18 @@ def test_memcached_port_can_be_added_to_and_removed_from_a_running_cluster(
     command_line.succeed("backup", empty)
     command_line.succeed("restore", backup, "--only", str(port))
     assert client.get("kept") == b"1"
-    told = command_line.run("up", "--memcached-port", f"{port},maxmemory=")
-    assert told.stderr == f"port {port}: maxmemory is now 64mb (was 100mb)\n" + limits.replace(
+    result = command_line.run("up", "--memcached-port", f"{port},maxmemory=")
+    assert result.stderr == f"port {port}: maxmemory is now 64mb (was 100mb)\n" + limits.replace(
         "100 MiB", "64 MiB"
     )
     command_line.succeed("down")
     assert f"memcached 127.0.0.1:{port}" in command_line.succeed("up", "--detach")
     assert client_of(port).get("kept") == b"1"
-    told = command_line.run("up", "--memcached-port", "0")
-    assert told.returncode == 0
+    result = command_line.run("up", "--memcached-port", "0")
+    assert result.returncode == 0
     assert re.fullmatch(
         rf"warning: closing port {port} deletes \d+ keys?\nclosed port {port} and deleted its data\n",
-        told.stderr,
+        result.stderr,
     )
     with pytest.raises(ConnectionRefusedError):
         client_of(port).get("kept")
@@ -111,12 +111,12 @@ def test_memcached_port_can_share_a_database_of_a_plain_port(
         }
         assert first.get("from-memcached") == b"a"
         moved = command_line.run("up", "--memcached-port", f"{port}={plain_port}/2")
-        copies = sum(plan.plain_port == plain_port for plan in command_line.config.nodes)
+        node_count = sum(plan.plain_port == plain_port for plan in command_line.config.nodes)
         changes, _, limits = moved.stderr.partition("memory    ")
         assert f"ports {plain_port} and {port}: unlimited, noeviction\n" in limits
         assert changes == (
             f"now serving memcached 127.0.0.1:{port} (database 2 of port {plain_port})\nrestarted "
-            f"{pluralize(copies, 'node')} to apply this change; clients must reconnect\n"
+            f"{pluralize(node_count, 'node')} to apply this change; clients must reconnect\n"
         )
         assert client_of(port).get("elsewhere") == b"c"
         command_line.succeed("up", "--memcached-port", "0")

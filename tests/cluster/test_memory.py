@@ -25,16 +25,16 @@ def test_plain_ports_have_own_limit_and_policy_and_other_nodes_share_the_rest(
 ) -> None:
     port, jobs, cache = up(nodes=2), free_port(), free_port()
     before = command_line.pids()
-    places = (
+    port_args = (
         "--plain-port",
         str(jobs),
         "--plain-port",
         f"{cache},maxmemory=60mb,maxmemory-policy=allkeys-lfu",
     )
-    told = command_line.run("up", "--cache", "180mb", *places)
-    assert told.returncode == 0
-    assert "cache is now 180mb (was none)\n" in told.stderr
-    assert f"port {cache}: maxmemory is now 60mb\n" in told.stderr
+    result = command_line.run("up", "--cache", "180mb", *port_args)
+    assert result.returncode == 0
+    assert "cache is now 180mb (was none)\n" in result.stderr
+    assert f"port {cache}: maxmemory is now 60mb\n" in result.stderr
     assert [limit(each) for each in (port, port + 1, jobs, cache)] == [
         (40, "allkeys-s3fifo"),
         (40, "allkeys-s3fifo"),
@@ -44,8 +44,8 @@ def test_plain_ports_have_own_limit_and_policy_and_other_nodes_share_the_rest(
     refused = command_line.run("up", "--plain-port", f"{cache},maxmemory=170mb")
     assert (refused.returncode, refused.stderr.count("\n")) == (2, 1)
     assert "--cache 180mb is too small: it leaves 3.3 MiB per node" in refused.stderr
-    told = command_line.run("config", "set", "maxmemory", "50mb")
-    assert told.stderr.splitlines() == [
+    result = command_line.run("config", "set", "maxmemory", "50mb")
+    assert result.stderr.splitlines() == [
         f"port {cache} keeps maxmemory 60mb",
         "maxmemory overrides --cache 180mb until you run `config unset maxmemory`",
     ]
@@ -65,6 +65,6 @@ def test_plain_ports_have_own_limit_and_policy_and_other_nodes_share_the_rest(
     assert {name: after[name] for name in before} == before
     assert "% of 20 MiB  allkeys-s3fifo" in command_line.run("status").stdout
     # Leaving cache mode must not make the job queue's port evict.
-    told = command_line.run("up", "--maxmemory", "30mb", "--maxmemory-policy", "allkeys-lru")
-    assert f"port {jobs} keeps noeviction as a per-port override" in told.stderr
+    result = command_line.run("up", "--maxmemory", "30mb", "--maxmemory-policy", "allkeys-lru")
+    assert f"port {jobs} keeps noeviction as a per-port override" in result.stderr
     assert [limit(each) for each in (port, jobs)] == [(30, "allkeys-lru"), (30, "noeviction")]

@@ -23,16 +23,16 @@ from pycluster.supervisor.provisioning.ports import free_port_range
 
 EXPORTER_SERIES = Path(__file__).parents[1] / "data" / "redis_exporter.txt"
 """The series, with label names, that redis_exporter 1.99 exports for Valkey 9.1 in cluster mode."""
-OF_FORKS_AND_MODULES = ("redis_module_", "redis_scripting_engine")
-NOT_HERE = {
+SKIPPED_PREFIXES = ("redis_module_", "redis_scripting_engine")
+UNSUPPORTED_SERIES = {
     # Nodes have no such connections to each other.
-    *(f"redis_cluster_stats_{what}bytes_received" for what in ("", "module_", "pubsub_")),
-    *(f"redis_cluster_stats_{what}bytes_sent" for what in ("", "module_", "pubsub_")),
+    *(f"redis_cluster_stats_{kind}bytes_received" for kind in ("", "module_", "pubsub_")),
+    *(f"redis_cluster_stats_{kind}bytes_sent" for kind in ("", "module_", "pubsub_")),
     "redis_tls_ca_cert_expires_in_seconds",
     "redis_tls_client_cert_expires_in_seconds",
     "redis_tls_certificate_info",
 }
-OF_VALKEY_ALONE = {"valkey_release_stage"}
+VALKEY_ONLY_LABELS = {"valkey_release_stage"}
 """A Valkey-only label of `redis_instance_info`."""
 
 
@@ -78,15 +78,15 @@ def test_redis_exporter_series_are_exported(cli: CommandLine) -> None:
         client.config_set("slowlog-log-slower-than", 10_000)
     status, text = get(cli)
     assert status == 200
-    shown = {series_of(each) for each in text.splitlines() if each.startswith("redis_")}
+    exported = {series_of(each) for each in text.splitlines() if each.startswith("redis_")}
     recorded = EXPORTER_SERIES.read_text().splitlines()
-    expected = [series_of(each) for each in recorded if not each.startswith(OF_FORKS_AND_MODULES)]
+    expected = [series_of(each) for each in recorded if not each.startswith(SKIPPED_PREFIXES)]
     missing = {
         name
         for name, labels in expected
-        if not any(name == other and labels - OF_VALKEY_ALONE <= others for other, others in shown)
+        if not any(name == other and labels - VALKEY_ONLY_LABELS <= others for other, others in exported)
     }
-    assert missing == NOT_HERE
+    assert missing == UNSUPPORTED_SERIES
     assert len(missing) <= 0.05 * len(expected)
 
 
@@ -170,15 +170,15 @@ def test_killed_metrics_process_is_restarted(cli: CommandLine) -> None:
 
 def test_stalled_and_malformed_requests_do_not_block_other_clients(cli: CommandLine) -> None:
     address = ("127.0.0.1", cli.config.metrics_port)
-    silent = [socket.create_connection(address) for _ in range(40)]
-    for each in silent:
+    stalled = [socket.create_connection(address) for _ in range(40)]
+    for each in stalled:
         each.sendall(b"GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n")
-    with socket.create_connection(address, timeout=20) as nonsense:
-        nonsense.sendall(b"\x00nonsense\r\n\r\n")
-        assert nonsense.recv(100).startswith(b"HTTP/1.1 400 ")
+    with socket.create_connection(address, timeout=20) as malformed:
+        malformed.sendall(b"\x00nonsense\r\n\r\n")
+        assert malformed.recv(100).startswith(b"HTTP/1.1 400 ")
     assert get(cli, "/etc/passwd")[0] == 404
     assert get(cli)[0] == 200
-    for each in silent:
+    for each in stalled:
         each.close()
 
 
@@ -186,9 +186,9 @@ def test_hung_node_is_reported_as_down(cli: CommandLine) -> None:
     replica = cli.config.nodes[1]
     node = adoption.running_node(cli.directory, replica)
     assert node is not None
-    is_up = (("instance", f"127.0.0.1:{replica.port}"),)
+    replica_labels = (("instance", f"127.0.0.1:{replica.port}"),)
     node.identity.send_signal(signal.SIGSTOP)
-    wait_until(lambda: samples(get(cli)[1])["redis_up"][is_up] == 0, "redis_up dropping to 0")
+    wait_until(lambda: samples(get(cli)[1])["redis_up"][replica_labels] == 0, "redis_up dropping to 0")
     # The node may already have been replaced.
     node.identity.send_signal(signal.SIGCONT)
 
@@ -210,7 +210,7 @@ def test_metrics_server_can_be_disabled_and_reenabled(cli: CommandLine) -> None:
 
 def test_metrics_server_uses_the_nodes_tls_settings(command_line: CommandLine, tmp_path: Path) -> None:
     authority = Authority.make(tmp_path / "ca")
-    settings, mine = authority.certify("server"), authority.certify("client")
+    settings, client_files = authority.issue("server"), authority.issue("client")
     port = free_port_range(2)
     args = [word for name, value in settings.items() for word in (f"--{name}", value)]
     ports = ("--port", str(port), "--metrics-port", str(port + 1))
@@ -218,11 +218,11 @@ def test_metrics_server_uses_the_nodes_tls_settings(command_line: CommandLine, t
     wait_until(lambda: is_served(port + 1), "the metrics server's startup")
     context = ssl.create_default_context(cafile=str(authority.certificate))
     with pytest.raises((ssl.SSLError, ConnectionError)):
-        get_securely(port + 1, context)
-    context.load_cert_chain(mine["tls-cert-file"], mine["tls-key-file"])
-    text = get_securely(port + 1, context)
-    [left_s] = samples(text)["redis_tls_server_cert_expires_in_seconds"].values()
-    assert 29 * 86_400 < left_s <= 30 * 86_400
+        get_over_tls(port + 1, context)
+    context.load_cert_chain(client_files["tls-cert-file"], client_files["tls-key-file"])
+    text = get_over_tls(port + 1, context)
+    [remaining_s] = samples(text)["redis_tls_server_cert_expires_in_seconds"].values()
+    assert 29 * 86_400 < remaining_s <= 30 * 86_400
 
 
 def is_served(port: int) -> bool:
@@ -230,7 +230,7 @@ def is_served(port: int) -> bool:
         return True
 
 
-def get_securely(port: int, context: ssl.SSLContext) -> str:
+def get_over_tls(port: int, context: ssl.SSLContext) -> str:
     connection = http.client.HTTPSConnection("127.0.0.1", port, context=context, timeout=20)
     connection.request("GET", "/metrics")
     return connection.getresponse().read().decode()

@@ -19,10 +19,10 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
 KEYS = 10_000
-MOVED = SlotRange(0, 5_000)
+MIGRATED_SLOTS = SlotRange(0, 5_000)
 
 
-class Counting(Protocol):
+class CounterClient(Protocol):
     """The interface shared by our client and redis-py's."""
 
     def incr(self, name: str) -> Any:
@@ -75,7 +75,7 @@ def contents(client: Cluster[str]) -> list[object]:
 
 
 @contextmanager
-def load(*clients: Counting) -> Iterator[Callable[[], dict[str, int]]]:
+def load(*clients: CounterClient) -> Iterator[Callable[[], dict[str, int]]]:
     """Have each client increment its own keys in a background thread.
 
     Yields a function that stops the clients and returns the expected value of each key, or raises the first
@@ -83,13 +83,13 @@ def load(*clients: Counting) -> Iterator[Callable[[], dict[str, int]]]:
     """
     counts: dict[str, int] = {}
     errors: list[BaseException] = []
-    over = threading.Event()
+    stopping = threading.Event()
 
-    def count(place: int, client: Counting) -> None:
+    def count(client_index: int, client: CounterClient) -> None:
         number = 0
         try:
-            while not over.is_set():
-                name = f"count:{place}:{number % 500}"
+            while not stopping.is_set():
+                name = f"count:{client_index}:{number % 500}"
                 client.incr(name)
                 counts[name] = counts.get(name, 0) + 1
                 number += 1
@@ -101,7 +101,7 @@ def load(*clients: Counting) -> Iterator[Callable[[], dict[str, int]]]:
         thread.start()
 
     def stop() -> dict[str, int]:
-        over.set()
+        stopping.set()
         for thread in threads:
             thread.join()
         if errors:
@@ -111,7 +111,7 @@ def load(*clients: Counting) -> Iterator[Callable[[], dict[str, int]]]:
     try:
         yield stop
     finally:
-        over.set()
+        stopping.set()
         for thread in threads:
             thread.join()
 
@@ -131,7 +131,7 @@ def are_replicas_converged(cluster: LocalCluster) -> bool:
     return all(len(each) == 1 for each in digests(cluster))
 
 
-def keys_at(cluster: LocalCluster, port: int) -> int:
+def key_count(cluster: LocalCluster, port: int) -> int:
     """Return the node's DBSIZE."""
     with redis.Redis("127.0.0.1", port) as connection:
         return int(connection.dbsize())
@@ -150,7 +150,7 @@ def test_slots_migrate_back_and_forth_without_errors_or_lost_writes(
     ):
         for source, target in ((first, second), (second, first)):
             with SlotTransfer(
-                cluster.directory, (transfer_between(client, source, target, MOVED),)
+                cluster.directory, (transfer_between(client, source, target, MIGRATED_SLOTS),)
             ) as transfer:
                 transfer.wait()
             assert client.execute("CLUSTER", "COUNTKEYSINSLOT", 0, node=("127.0.0.1", source)) == 0
@@ -158,7 +158,7 @@ def test_slots_migrate_back_and_forth_without_errors_or_lost_writes(
     assert contents(client) == expected
     assert {name: int(client.get(name) or 0) for name in counts} == counts
     wait_until(lambda: are_replicas_converged(cluster), "replica convergence")
-    assert keys_at(cluster, first) + keys_at(cluster, second) == KEYS + 1_000 + len(counts)
+    assert key_count(cluster, first) + key_count(cluster, second) == KEYS + 1_000 + len(counts)
 
 
 EACH_TYPE = (
@@ -203,8 +203,8 @@ LONG_STREAM = (
 def test_migration_preserves_keys_of_every_type(cluster: LocalCluster, client: Cluster[str]) -> None:
     first, second = ports(cluster)
     for port in (first, second):
-        for words in ("maxmemory-policy allkeys-lfu", "lfu-decay-time 0"):
-            client.execute("CONFIG", "SET", *words.split(), node=("127.0.0.1", port))
+        for setting in ("maxmemory-policy allkeys-lfu", "lfu-decay-time 0"):
+            client.execute("CONFIG", "SET", *setting.split(), node=("127.0.0.1", port))
     with Cluster(*cluster.address) as reader:
         with reader.pipeline() as pipeline:
             for number in range(1, 1_501):
@@ -223,9 +223,9 @@ def test_migration_preserves_keys_of_every_type(cluster: LocalCluster, client: C
             """
             return [
                 *(
-                    (key, reader.execute(*question, key))
+                    (key, reader.execute(*command, key))
                     for key in sorted(keys)
-                    for question in (("DUMP",), ("PEXPIRETIME",), ("OBJECT", "ENCODING"))
+                    for command in (("DUMP",), ("PEXPIRETIME",), ("OBJECT", "ENCODING"))
                 ),
                 reader.execute("HPEXPIRETIME", "{b}expiring", "FIELDS", "1", "f"),
                 reader.execute("OBJECT", "FREQ", "{b}popular"),
@@ -235,9 +235,11 @@ def test_migration_preserves_keys_of_every_type(cluster: LocalCluster, client: C
             ]
 
         before = details()
-        with SlotTransfer(cluster.directory, (transfer_between(client, first, second, MOVED),)) as transfer:
+        with SlotTransfer(
+            cluster.directory, (transfer_between(client, first, second, MIGRATED_SLOTS),)
+        ) as transfer:
             transfer.wait()
-        assert keys_at(cluster, second) == len(keys) + 3
+        assert key_count(cluster, second) == len(keys) + 3
         assert details() == before
 
 
@@ -254,8 +256,10 @@ def test_migration_loses_nothing_when_source_or_target_is_killed(
         node for node in cluster.status().nodes if node.port == (first if end == "source" else second)
     )
     assert victim.pid is not None
-    with SlotTransfer(cluster.directory, (transfer_between(client, first, second, MOVED),)) as transfer:
-        transfer.wait_begun()
+    with SlotTransfer(
+        cluster.directory, (transfer_between(client, first, second, MIGRATED_SLOTS),)
+    ) as transfer:
+        transfer.wait_started()
         os.kill(victim.pid, signal.SIGKILL)
         transfer.wait()
     assert contents(client) == expected
@@ -269,14 +273,16 @@ def test_cancelled_migration_leaves_slots_intact(cluster: LocalCluster, client: 
     fill(client)
     expected = contents(client)
     first, second = ports(cluster)
-    before = keys_at(cluster, second)
-    with SlotTransfer(cluster.directory, (transfer_between(client, first, second, MOVED),)) as transfer:
-        transfer.wait_begun()
+    before = key_count(cluster, second)
+    with SlotTransfer(
+        cluster.directory, (transfer_between(client, first, second, MIGRATED_SLOTS),)
+    ) as transfer:
+        transfer.wait_started()
     assert contents(client) == expected
     # The migration may have completed just before the cancellation, in which case all keys moved.
     wait_until(lambda: are_replicas_converged(cluster), "replica convergence")
     owner = next(each for each in client.execute("CLUSTER", "SLOTS") if each[0] <= 100 <= each[1])
-    assert (owner[2][1] == second) == (keys_at(cluster, second) > before)
+    assert (owner[2][1] == second) == (key_count(cluster, second) > before)
 
 
 def test_migration_to_a_target_without_enough_memory_fails_and_rolls_back() -> None:
@@ -290,14 +296,16 @@ def test_migration_to_a_target_without_enough_memory_fails_and_rolls_back() -> N
                 pipeline.set(f"key:{number}", "x" * 10_000)
             pipeline.execute()
         first, second = ports(cluster)
-        before = keys_at(cluster, first), keys_at(cluster, second)
-        whole = SlotRange(0, 8_191)
+        before = key_count(cluster, first), key_count(cluster, second)
+        all_source_slots = SlotRange(0, 8_191)
         with (
-            SlotTransfer(cluster.directory, (transfer_between(client, first, second, whole),)) as transfer,
+            SlotTransfer(
+                cluster.directory, (transfer_between(client, first, second, all_source_slots),)
+            ) as transfer,
             pytest.raises(AssertionError, match="OOM command not allowed"),
         ):
             transfer.wait()
-        assert (keys_at(cluster, first), keys_at(cluster, second)) == before
+        assert (key_count(cluster, first), key_count(cluster, second)) == before
         # The keys that already arrived are hidden and freed incrementally.
         with redis.Redis(port=second) as target:
             wait_until(
@@ -312,14 +320,14 @@ def test_migration_can_be_retried_after_a_bus_crash(cluster: LocalCluster, clien
     first, second = ports(cluster)
     bus = adoption.running_bus(ClusterDirectory(cluster.directory))
     assert bus is not None
-    transfer = transfer_between(client, first, second, MOVED)
-    with SlotTransfer(cluster.directory, (transfer,)) as lost:
-        lost.wait_begun()
+    transfer = transfer_between(client, first, second, MIGRATED_SLOTS)
+    with SlotTransfer(cluster.directory, (transfer,)) as interrupted:
+        interrupted.wait_started()
         bus.send_signal(signal.SIGKILL)
 
     def has_moved() -> bool:
-        with SlotTransfer(cluster.directory, (transfer,)) as again:
-            again.wait()
+        with SlotTransfer(cluster.directory, (transfer,)) as retry:
+            retry.wait()
         return True
 
     wait_until(has_moved, "the migration by the new bus")

@@ -62,10 +62,10 @@ def test_node_accepts_redis_options_and_exits_on_sigterm(tmp_path: Path) -> None
 def test_node_listens_on_a_unix_socket(tmp_path: Path) -> None:
     path = tmp_path / "node.sock"
     args = ["--save", "", "--dir", str(tmp_path), "--unixsocket", str(path), "--unixsocketperm", "600"]
-    with _node(*args) as (process, client), redis.Redis(unix_socket_path=str(path)) as near:
-        assert near.set("key", "value")
+    with _node(*args) as (process, client), redis.Redis(unix_socket_path=str(path)) as unix_client:
+        assert unix_client.set("key", "value")
         assert client.get("key") == "value"
-        found = near.client_info()
+        found = unix_client.client_info()
         assert (found["addr"], found["laddr"], found["flags"]) == (f"{path}:0", f"{path}:0", "U")
         assert client.info("server")["listener1"] == {"name": "unix", "bind": str(path)}
         assert path.stat().st_mode & 0o777 == 0o600
@@ -153,8 +153,8 @@ def test_sighup_is_ignored_and_a_deleted_directory_does_not_block_shutdown(tmp_p
 
 
 def test_only_one_node_may_persist_to_a_directory(tmp_path: Path) -> None:
-    always = ["--appendonly", "yes", "--appendfsync", "always"]
-    with _node("--dir", str(tmp_path), *always) as (process, client):
+    aof_args = ["--appendonly", "yes", "--appendfsync", "always"]
+    with _node("--dir", str(tmp_path), *aof_args) as (process, client):
         for args in (["--appendonly", "yes"], ["--save", "60 1"]):
             done = CommandLine(tmp_path).run("node", "--port", "0", *args)
             assert done.returncode == 1

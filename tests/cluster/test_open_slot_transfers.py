@@ -12,7 +12,7 @@ import pytest
 import redis
 from support.command_line import COMMAND_TIMEOUT_S
 from support.loaded_commands import run_command
-from support.programs import installed
+from support.programs import require_program
 from support.real_server import server
 from support.waiting import wait_until
 
@@ -43,9 +43,9 @@ class Pair:
         self.new.execute_command("CLUSTER SETSLOT", SLOT, "IMPORTING", id_of(self.old))
         self.old.execute_command("CLUSTER SETSLOT", SLOT, "MIGRATING", id_of(self.new))
 
-    def move(self, keys: list[str], *how: str) -> None:
+    def move(self, keys: list[str], *options: str) -> None:
         self.old.execute_command(
-            "MIGRATE", "127.0.0.1", port_of(self.new), "", 0, 30_000, *how, "KEYS", *keys
+            "MIGRATE", "127.0.0.1", port_of(self.new), "", 0, 30_000, *options, "KEYS", *keys
         )
 
     def move_back(self) -> None:
@@ -77,7 +77,7 @@ def ours() -> Iterator[Pair]:
 def theirs(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
     """Two Redis servers. The second has just joined and owns no slots."""
     with ExitStack() as stack:
-        start = partial(server, installed("redis-server"))
+        start = partial(server, require_program("redis-server"))
         old, new = (
             stack.enter_context(start(tmp_path_factory.mktemp("server"), "--cluster-enabled", "yes"))
             for _ in range(2)
@@ -122,28 +122,30 @@ def assert_all_are_restored(folder: Path, target: LocalCluster) -> None:
     ):
         client.flushall()
         backup.check()
-        restoring = KeyRestorer(backup, RestoreOptions(existing="replaced"), lambda _done: None)
-        restoring.restore(backup.manifest.data[0], cluster_endpoint(target.directory))
+        restorer = KeyRestorer(backup, RestoreOptions(existing="replaced"), lambda _done: None)
+        restorer.restore(backup.manifest.data[0], cluster_endpoint(target.directory))
         assert client.mget(KEYS) == [b"value"] * len(KEYS)
-        assert restoring.counts.done == len(KEYS)
+        assert restorer.counts.done == len(KEYS)
 
 
 def around_first_snapshot(
     monkeypatch: pytest.MonkeyPatch, pair: Pair, before: Callable[[], None], after: Callable[[], None]
 ) -> None:
     """Call `before` and `after` around the start of the first snapshot of the source shard."""
-    begin, turns = snapshotter.Snapshotter._start_snapshot, [True]
+    start_snapshot, pending = snapshotter.Snapshotter._start_snapshot, [True]
 
-    def begin_amid(self: snapshotter.Snapshotter, origin: Any, primary: Address) -> SnapshotLink:
-        if primary.port != port_of(pair.old) or not turns:
-            return begin(self, origin, primary)
-        turns.clear()
+    def start_snapshot_with_hooks(
+        self: snapshotter.Snapshotter, origin: Any, primary: Address
+    ) -> SnapshotLink:
+        if primary.port != port_of(pair.old) or not pending:
+            return start_snapshot(self, origin, primary)
+        pending.clear()
         before()
-        link = begin(self, origin, primary)
+        link = start_snapshot(self, origin, primary)
         after()
         return link
 
-    monkeypatch.setattr(snapshotter.Snapshotter, "_start_snapshot", begin_amid)
+    monkeypatch.setattr(snapshotter.Snapshotter, "_start_snapshot", start_snapshot_with_hooks)
 
 
 def test_backup_includes_all_keys_of_an_open_slot(pair: Pair, target: LocalCluster, tmp_path: Path) -> None:

@@ -4,7 +4,7 @@ import subprocess
 
 import pytest
 import redis
-from support.programs import installed
+from support.programs import require_program
 
 from pycluster.client import key_slot
 from pycluster.client.slots import SLOT_COUNT
@@ -17,7 +17,7 @@ REQUESTS = 20_000
 def _run_tool(name: str, *args: str, stdin: str = "") -> str:
     """Run a program from Debian's redis-tools and return its output."""
     done = subprocess.run(
-        [installed(name), *args],
+        [require_program(name), *args],
         input=stdin,
         capture_output=True,
         text=True,
@@ -28,7 +28,7 @@ def _run_tool(name: str, *args: str, stdin: str = "") -> str:
     return done.stdout
 
 
-def _a_key_in_every_slot() -> list[str]:
+def _one_key_per_slot() -> list[str]:
     keys: dict[int, str] = {}
     number = 0
     while len(keys) < SLOT_COUNT:
@@ -78,7 +78,7 @@ def test_redis_benchmark_runs_in_cluster_mode(cluster: LocalCluster) -> None:
 
 @pytest.mark.parametrize("protocol", [2, 3])
 def test_redis_py_pipeline_reaches_every_slot(cluster: LocalCluster, protocol: int) -> None:
-    keys = _a_key_in_every_slot()
+    keys = _one_key_per_slot()
     with redis.RedisCluster(*cluster.address, protocol=protocol, decode_responses=True) as client:
         with client.pipeline() as pipeline:
             for key in keys:

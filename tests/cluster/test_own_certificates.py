@@ -11,7 +11,7 @@ from support.command_line import CommandLine
 Up = Callable[..., int]
 
 
-def by_tls(port: int, path: Path) -> bool:
+def ping_over_tls(port: int, path: Path) -> bool:
     """Return whether a node responds over TLS with a certificate signed by the CA in `path`."""
     authority = str(path / "tls" / "ca.crt")
     with redis.Redis(port=port, ssl=True, ssl_ca_certs=authority, ssl_check_hostname=True) as client:
@@ -26,14 +26,14 @@ def test_tls_can_be_enabled_at_runtime_and_survives_moving_the_directory(
     assert changed.returncode == 0, changed.stderr
     authority = command_line.path / "tls" / "ca.crt"
     assert f"redis-cli -c -p {port} --tls --cacert {authority}\n" in changed.stderr
-    assert by_tls(port, command_line.path)
+    assert ping_over_tls(port, command_line.path)
     assert "is already running" in command_line.run("up", "--tls").stderr
     command_line.succeed("down")
     moved = CommandLine(tmp_path / "moved")
     command_line.path.rename(moved.path)
     try:
         moved.succeed("up", "--detach")
-        assert by_tls(port, moved.path)
+        assert ping_over_tls(port, moved.path)
     finally:
         moved.succeed("down")
         moved.path.rename(command_line.path)
@@ -44,7 +44,7 @@ def test_user_supplied_certificates_replace_generated_ones(
 ) -> None:
     port = up(nodes=1)
     command_line.succeed("up", "--tls")
-    files = Authority.make(tmp_path / "authority").certify("host")
+    files = Authority.make(tmp_path / "authority").issue("host")
     both = command_line.run("up", "--tls", "--tls-cert-file", files["tls-cert-file"])
     assert (both.returncode, "cannot be combined with --tls-cert-file" in both.stderr) == (2, True)
     named = command_line.run("up", "--tls-name", "cache.example.org")
@@ -54,7 +54,7 @@ def test_user_supplied_certificates_replace_generated_ones(
     with redis.Redis(port=port) as client:
         assert client.config_get("tls-*")["tls-auth-clients"] == "yes"
     with pytest.raises(redis.ConnectionError):
-        by_tls(port, command_line.path)
+        ping_over_tls(port, command_line.path)
     command_line.succeed("up", "--tls-cert-file", "", "--tls-key-file", "", "--tls-ca-cert-file", "")
     command_line.succeed("up", "--tls")
-    assert by_tls(port, command_line.path)
+    assert ping_over_tls(port, command_line.path)

@@ -36,9 +36,9 @@ def client(cluster: LocalCluster) -> Iterator[redis.Redis]:
     """A client with redis-py's default retries, which a client created from a URL would not have."""
     port = urlsplit(cluster.plain_url).port
     assert port is not None
-    with redis.Redis(port=port, decode_responses=True) as made:
-        yield made
-        made.flushall()
+    with redis.Redis(port=port, decode_responses=True) as connection:
+        yield connection
+        connection.flushall()
 
 
 @pytest.fixture
@@ -48,9 +48,9 @@ def standalone_server(tmp_path: Path) -> Iterator[redis.Redis]:
     command = [str(oracle_binary()), "--port", str(port), "--save", "", "--dir", str(tmp_path)]
     # By default Valkey waits five seconds for more replicas before it starts a full sync.
     command += ["--repl-diskless-sync-delay", "0"]
-    with running(command, stdout=subprocess.DEVNULL), redis.Redis(port=port) as made:
-        wait_until(lambda: bool(made.ping()), "the Valkey server's startup")
-        yield made
+    with running(command, stdout=subprocess.DEVNULL), redis.Redis(port=port) as connection:
+        wait_until(lambda: bool(connection.ping()), "the Valkey server's startup")
+        yield connection
 
 
 def test_plain_port_acts_as_a_standalone_server_hidden_from_cluster_clients(
@@ -72,12 +72,12 @@ def test_plain_port_acts_as_a_standalone_server_hidden_from_cluster_clients(
 def test_clients_survive_a_primary_crash_and_connections_are_never_refused(
     cluster: LocalCluster, client: redis.Redis
 ) -> None:
-    is_over = threading.Event()
+    stop = threading.Event()
 
     def count() -> int:
         """Keep incrementing while primaries are killed, and return the number of calls."""
         calls = 0
-        while not is_over.is_set():
+        while not stop.is_set():
             client.incr("count")
             calls += 1
         return calls
@@ -86,7 +86,7 @@ def test_clients_survive_a_primary_crash_and_connections_are_never_refused(
         """PING over a new connection each time, and return the replies that were not PONG."""
         replies = []
         port = client.connection_pool.connection_kwargs["port"]
-        while not is_over.is_set():
+        while not stop.is_set():
             with socket.create_connection(("127.0.0.1", port)) as connection:
                 connection.sendall(b"PING\r\n")
                 try:
@@ -105,7 +105,7 @@ def test_clients_survive_a_primary_crash_and_connections_are_never_refused(
                     lambda: client.info("replication")["connected_slaves"] == 1, "the replica's reconnect"
                 )
         finally:
-            is_over.set()
+            stop.set()
     # Replication is asynchronous, so each killed primary may lose its last write.
     assert client.incrby("count", 0) >= counted.result() - 2 > 0
     # Only a connection whose command had reached a dying primary is reset.
@@ -117,9 +117,9 @@ def test_plain_port_can_be_added_to_and_removed_from_a_running_cluster(
 ) -> None:
     port = up(nodes=2, replicas=1)
     plain_port = free_port_range(1)
-    told = command_line.run("up", "--plain-port", str(plain_port))
-    assert told.returncode == 0
-    assert told.stderr.splitlines() == [
+    result = command_line.run("up", "--plain-port", str(plain_port))
+    assert result.returncode == 0
+    assert result.stderr.splitlines() == [
         f"now serving redis://127.0.0.1:{plain_port}/0",
         f"memory    ports {port}-{port + 1}: unlimited, noeviction",
         f"          port {plain_port}: unlimited, noeviction",
@@ -131,8 +131,8 @@ def test_plain_port_can_be_added_to_and_removed_from_a_running_cluster(
         command_line.succeed("down")
         assert f"plain     redis://127.0.0.1:{plain_port}/0" in command_line.succeed("up", "--detach")
         assert client.get("kept") == b"1"
-    owners = {(node["slots"] and "slots") or node["plain_port"] for node in command_line.status()["nodes"]}
-    assert plain_port in owners
+    keyspaces = {(node["slots"] and "slots") or node["plain_port"] for node in command_line.status()["nodes"]}
+    assert plain_port in keyspaces
     closed = command_line.run("up", "--plain-port", f"{plain_port}=0")
     assert closed.returncode == 0
     assert closed.stderr.splitlines() == [
@@ -146,9 +146,9 @@ def test_plain_port_can_be_added_to_and_removed_from_a_running_cluster(
 
 def test_databases_cannot_be_reduced_below_a_database_with_keys(command_line: CommandLine) -> None:
     port, plain_port = free_port_range(4), free_port()
-    places = ("--port", str(port), "--plain-port", str(plain_port))
+    port_args = ("--port", str(port), "--plain-port", str(plain_port))
     command_line.succeed(
-        *("up", "--detach", "--nodes", "1", "--replicas", "0", "--databases", "4096", *places)
+        *("up", "--detach", "--nodes", "1", "--replicas", "0", "--databases", "4096", *port_args)
     )
     with redis.Redis(port=plain_port, db=3_000) as client:
         client.set("kept", 1)
@@ -193,10 +193,10 @@ def test_switchover_replies_to_in_flight_commands(cluster: LocalCluster, client:
 def test_status_shows_the_primary_and_per_database_stats(cluster: LocalCluster, client: redis.Redis) -> None:
     client.set("a", 1, ex=100)
     client.select(3)
-    with client.pipeline(transaction=False) as many:
+    with client.pipeline(transaction=False) as pipeline:
         for _ in range(2_000):
-            many.mset({"b": 1, "c": 2})
-        many.execute()
+            pipeline.mset({"b": 1, "c": 2})
+        pipeline.execute()
     client.select(0)
     nodes = [node for node in cluster.status().nodes if node.plain_port]
     primary = next(node for node in nodes if node.role == "primary")
@@ -213,14 +213,14 @@ def test_import_to_a_plain_port_copies_all_databases(
     for database in (0, 5, 15):
         standalone_server.select(database)
         standalone_server.mset({f"{database}-{number}": number for number in range(100)})
-    line = CommandLine(cluster.directory)
+    cli = CommandLine(cluster.directory)
     source = f"redis://127.0.0.1:{standalone_server.connection_pool.connection_kwargs['port']}"
     plain_port = str(client.connection_pool.connection_kwargs["port"])
     client.set("old", 1)
-    refused = line.run("import", source, "--plain-port", plain_port)
+    refused = cli.run("import", source, "--plain-port", plain_port)
     assert (refused.returncode, "--replace" in refused.stderr) == (1, True)
-    told = line.succeed("import", source, "--plain-port", plain_port, "--replace")
-    assert "100 in database 0, 100 in database 5, 100 in database 15" in told
+    result = cli.succeed("import", source, "--plain-port", plain_port, "--replace")
+    assert "100 in database 0, 100 in database 5, 100 in database 15" in result
     assert (client.get("old"), client.get("0-7")) == (None, "7")
     # Both the target and the source accept writes again.
     client.set("new", 1)

@@ -93,9 +93,9 @@ def test_primary_that_cannot_save_switches_over_to_a_replica_that_can(command_li
     (command_line.path / "nodes" / str(port) / "dump.rdb" / "something").mkdir(parents=True)
     _node(port).bgsave()
 
-    def accepts(at: int) -> bool:
+    def accepts(node_port: int) -> bool:
         try:
-            return bool(_node(at).set("key", "value"))
+            return bool(_node(node_port).set("key", "value"))
         except redis.RedisError:
             return False
 

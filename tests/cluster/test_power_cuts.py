@@ -22,10 +22,10 @@ def node(port: int) -> Any:
 def copy(source: Path, target: Path) -> None:
     """Copy the files that a power failure would leave now. Sockets are skipped."""
 
-    def no_files(folder: str, names: list[str]) -> list[str]:
+    def special_files(folder: str, names: list[str]) -> list[str]:
         return [name for name in names if not ((path := Path(folder, name)).is_dir() or path.is_file())]
 
-    shutil.copytree(source, target, ignore=no_files, dirs_exist_ok=True)
+    shutil.copytree(source, target, ignore=special_files, dirs_exist_ok=True)
 
 
 @pytest.fixture
@@ -40,21 +40,21 @@ def test_deleted_keys_are_not_resurrected_by_a_replica_that_was_offline(
     command_line: CommandLine, recovered: CommandLine, tmp_path: Path
 ) -> None:
     port = free_port_range(2)
-    files = ("--appendonly", "yes", "--appendfsync", "always")
-    command_line.succeed("up", "--detach", "--nodes", "2", "--replicas", "1", "--port", str(port), *files)
+    aof_args = ("--appendonly", "yes", "--appendfsync", "always")
+    command_line.succeed("up", "--detach", "--nodes", "2", "--replicas", "1", "--port", str(port), *aof_args)
     primary, replica = node(port), node(port + 1)
     primary.mset({f"{{k}}{number}": "v" for number in range(KEYS)})
     wait_until(lambda: replica.dbsize() == KEYS, "the replica's sync")
     replica.save()
     wait_until(lambda: not replica.info("persistence")["aof_buffer_length"], "the replica's AOF flush")
-    of_replica = Path("nodes", str(port + 1))
-    copy(command_line.path / of_replica, tmp_path / "off")
+    replica_dir = Path("nodes", str(port + 1))
+    copy(command_line.path / replica_dir, tmp_path / "off")
     primary.flushall()
     wait_until(lambda: not primary.info("persistence")["rdb_changes_since_last_save"], "the empty snapshot")
     wait_until(lambda: not primary.info("persistence")["aof_buffer_length"], "the primary's AOF flush")
     copy(command_line.path, recovered.path)
-    shutil.rmtree(recovered.path / of_replica)
-    copy(tmp_path / "off", recovered.path / of_replica)
+    shutil.rmtree(recovered.path / replica_dir)
+    copy(tmp_path / "off", recovered.path / replica_dir)
     command_line.succeed("down")
     recovered.succeed("up", "--detach")
     assert [node(each).dbsize() for each in (port, port + 1)] == [0, 0]

@@ -13,8 +13,8 @@ import redis
 import valkey
 from differential.server import start_redis
 from support.command_line import COMMAND_TIMEOUT_S, CommandLine
-from support.lone_node import lone_node
-from support.programs import installed
+from support.lone_node import single_node_cluster
+from support.programs import require_program
 from support.waiting import wait_until
 
 from pycluster.client import Cluster
@@ -26,7 +26,7 @@ KEYS = 2_000
 def manage(command: str, port: int, *options: str, succeeds: bool = True) -> str:
     """Run `redis-cli --cluster COMMAND 127.0.0.1:PORT ...` and return its output without colour codes."""
     done = subprocess.run(
-        [installed("redis-cli"), "--cluster", command, f"127.0.0.1:{port}", *options],
+        [require_program("redis-cli"), "--cluster", command, f"127.0.0.1:{port}", *options],
         input="yes\n" * 10,
         capture_output=True,
         text=True,
@@ -38,7 +38,7 @@ def manage(command: str, port: int, *options: str, succeeds: bool = True) -> str
     return output
 
 
-def ask(port: int, *args: object) -> Any:
+def call(port: int, *args: object) -> Any:
     """Send one command to one node."""
     with redis.Redis(port=port, decode_responses=True) as client:
         return client.execute_command(*args)
@@ -47,7 +47,7 @@ def ask(port: int, *args: object) -> Any:
 def slots(port: int) -> dict[int, int]:
     """Return the slot count of each primary by port, as reported by the node on `port`."""
     counts: dict[int, int] = {}
-    for start, end, primary, *_ in ask(port, "CLUSTER", "SLOTS"):
+    for start, end, primary, *_ in call(port, "CLUSTER", "SLOTS"):
         counts[primary[1]] = counts.get(primary[1], 0) + end - start + 1
     return counts
 
@@ -58,19 +58,19 @@ def load(port: int) -> Iterator[dict[str, int]]:
     lost.
     """
     ours = Cluster("127.0.0.1", port, decode_responses=True)
-    kinds: list[Any] = [redis.RedisCluster, valkey.ValkeyCluster]
-    others = [kind(host="127.0.0.1", port=port) for kind in kinds]
+    client_classes: list[Any] = [redis.RedisCluster, valkey.ValkeyCluster]
+    others = [client_class(host="127.0.0.1", port=port) for client_class in client_classes]
     counts = {"ours": 0, "redis": 0, "valkey": 0}
-    problems: list[BaseException] = []
-    is_over = threading.Event()
+    errors: list[BaseException] = []
+    stop = threading.Event()
 
     def count(name: str, increment: Callable[[str], object]) -> None:
         try:
-            while not is_over.is_set():
+            while not stop.is_set():
                 increment(f"{name}:{counts[name] % KEYS}")
                 counts[name] += 1
         except BaseException as exc:
-            problems.append(exc)
+            errors.append(exc)
 
     clients = [
         threading.Thread(target=count, args=(name, client.incr))
@@ -82,10 +82,10 @@ def load(port: int) -> Iterator[dict[str, int]]:
         try:
             yield counts
         finally:
-            is_over.set()
+            stop.set()
             for client in clients:
                 client.join()
-        assert not problems, problems
+        assert not errors, errors
         for name, total in counts.items():
             stored = [int(ours.get(f"{name}:{number}") or 0) for number in range(KEYS)]
             assert sum(stored) == total > 0
@@ -105,7 +105,7 @@ def port(command_line: CommandLine) -> int:
 
 def node_id(port: int) -> str:
     """Return the id of the node on `port`."""
-    return str(ask(port, "CLUSTER", "MYID"))
+    return str(call(port, "CLUSTER", "MYID"))
 
 
 def test_reshard_and_rebalance_work_under_load(port: int) -> None:
@@ -126,11 +126,11 @@ def test_reshard_and_rebalance_work_under_load(port: int) -> None:
 
 def test_fix_repairs_open_and_unassigned_slots(port: int) -> None:
     source, target = (port, port + 1)
-    slot = int(str(ask(port, "CLUSTER", "KEYSLOT", "b")))
-    ask(source, "SET", "b", "1")
-    ask(target, "CLUSTER", "SETSLOT", slot, "IMPORTING", node_id(source))
-    ask(source, "CLUSTER", "SETSLOT", slot, "MIGRATING", node_id(target))
-    ask(source, "CLUSTER", "DELSLOTS", 0, 1, 2)
+    slot = int(str(call(port, "CLUSTER", "KEYSLOT", "b")))
+    call(source, "SET", "b", "1")
+    call(target, "CLUSTER", "SETSLOT", slot, "IMPORTING", node_id(source))
+    call(source, "CLUSTER", "SETSLOT", slot, "MIGRATING", node_id(target))
+    call(source, "CLUSTER", "DELSLOTS", 0, 1, 2)
     assert "slots are open" in manage("check", port, succeeds=False)
     assert "Covering slot 0 with" in manage("fix", port)
     assert "[OK] All 16384 slots covered." in manage("check", port)
@@ -151,7 +151,7 @@ def test_import_copies_a_standalone_server(port: int, tmp_path: Path) -> None:
     source = start_redis(tmp_path / "source")
     try:
         for number in range(100):
-            ask(source.port, "SET", f"imported:{number}", number)
+            call(source.port, "SET", f"imported:{number}", number)
         manage("import", port, "--cluster-from", f"127.0.0.1:{source.port}", "--cluster-copy")
     finally:
         source.stop()
@@ -163,7 +163,7 @@ def test_del_node_removes_a_replica_and_an_empty_primary(port: int) -> None:
     emptied, replica = node_id(port), node_id(port + 5)
     manage("del-node", port, replica)
     args = ("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", 0, 5_460, "NODE", node_id(port + 1))
-    assert ask(port, *args) in (True, "OK")
+    assert call(port, *args) in (True, "OK")
     wait_until(lambda: port not in slots(port + 1), "the migration of all slots")
     manage("del-node", port + 1, emptied)
     report = manage("check", port + 1)
@@ -179,7 +179,7 @@ def test_create_and_add_node_work_on_separately_started_nodes(tmp_path: Path) ->
     addresses = [f"127.0.0.1:{port}" for port in ports]
     with ExitStack() as nodes:
         for port in ports:
-            nodes.enter_context(lone_node(tmp_path, port, bus_port=port + len(ports)))
+            nodes.enter_context(single_node_cluster(tmp_path, port, bus_port=port + len(ports)))
         assert "[OK] All 16384 slots covered." in manage("create", ports[0], *addresses[1:3])
         assert sorted(slots(ports[1]).values()) == [5_461, 5_461, 5_462]
         manage("add-node", ports[3], addresses[0])

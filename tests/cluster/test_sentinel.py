@@ -18,7 +18,7 @@ from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
-TRIES_MAX = 100
+RETRIES_MAX = 100
 """Retries are 0.1 s apart."""
 
 
@@ -48,9 +48,9 @@ def kill_primary(port: int) -> None:
 
 def test_cluster_nodes_reject_sentinel_as_an_unknown_command(cluster: LocalCluster) -> None:
     with redis.Redis(port=cluster.address[1]) as client:
-        for words in ("MASTERS", "GET-MASTER-ADDR-BY-NAME main", "CKQUORUM main"):
+        for subcommand in ("MASTERS", "GET-MASTER-ADDR-BY-NAME main", "CKQUORUM main"):
             with pytest.raises(redis.ResponseError, match="unknown command 'SENTINEL'"):
-                client.execute_command("SENTINEL", *words.split())
+                client.execute_command("SENTINEL", *subcommand.split())
 
 
 def test_documented_acl_rules_for_sentinel_clients_are_enforced(port: int) -> None:
@@ -60,31 +60,31 @@ def test_documented_acl_rules_for_sentinel_clients_are_enforced(port: int) -> No
     with redis.Redis(port=port, decode_responses=True) as admin:
         admin.execute_command("ACL", "SETUSER", "finder", "on", ">secret", *rules.split())
         with redis.Redis(port=port, username="finder", password="secret", decode_responses=True) as client:
-            ask = partial(client.execute_command, "SENTINEL")
-            assert ask("MYID") == admin.info("server")["node_id"]
-            assert ask("GET-PRIMARY-ADDR-BY-NAME", "main") == ["127.0.0.1", str(port)]
+            call_sentinel = partial(client.execute_command, "SENTINEL")
+            assert call_sentinel("MYID") == admin.info("server")["node_id"]
+            assert call_sentinel("GET-PRIMARY-ADDR-BY-NAME", "main") == ["127.0.0.1", str(port)]
             for allowed in ("GET-MASTER-ADDR-BY-NAME", "MASTER", "PRIMARY", "REPLICAS", "SENTINELS"):
-                ask(allowed, "main")
+                call_sentinel(allowed, "main")
             for refused in ("MASTERS", "PRIMARIES", "CKQUORUM main"):
                 with pytest.raises(redis.exceptions.NoPermissionError):
-                    ask(*refused.split())
+                    call_sentinel(*refused.split())
 
 
 def test_resubscribed_client_receives_switch_master(port: int) -> None:
-    retry = Retry(ConstantBackoff(0.1), TRIES_MAX)
-    with redis.Redis(port=port, retry=retry) as client, client.pubsub() as news:
-        news.subscribe("+switch-master")
-        assert news.get_message(timeout=WAIT_TIMEOUT_S)["type"] == "subscribe"
+    retry = Retry(ConstantBackoff(0.1), RETRIES_MAX)
+    with redis.Redis(port=port, retry=retry) as client, client.pubsub() as pubsub:
+        pubsub.subscribe("+switch-master")
+        assert pubsub.get_message(timeout=WAIT_TIMEOUT_S)["type"] == "subscribe"
         kill_primary(port)
-        heard = [news.get_message(timeout=WAIT_TIMEOUT_S) for _ in range(3)]
-    place = f"127.0.0.1 {port}"
-    assert [each["data"] for each in heard if each["type"] == "message"] == [
-        f"{name} {place} {place}".encode() for name in ("main", "sessions")
+        messages = [pubsub.get_message(timeout=WAIT_TIMEOUT_S) for _ in range(3)]
+    address = f"127.0.0.1 {port}"
+    assert [each["data"] for each in messages if each["type"] == "message"] == [
+        f"{name} {address} {address}".encode() for name in ("main", "sessions")
     ]
 
 
 def test_redis_py_discovers_the_primary_before_and_after_failover(port: int) -> None:
-    retry = Retry(ConstantBackoff(0.1), TRIES_MAX)
+    retry = Retry(ConstantBackoff(0.1), RETRIES_MAX)
     with Sentinel([("localhost", port)], retry=retry) as sentinel:
         assert sentinel.discover_master("main") == ("127.0.0.1", port)
         with sentinel.master_for("sessions") as primary:
@@ -106,7 +106,7 @@ def test_django_redis_survives_a_failover(port: int) -> None:
         "CLIENT_CLASS": "django_redis.client.SentinelClient",
         "CONNECTION_FACTORY": "django_redis.pool.SentinelConnectionFactory",
         "SENTINELS": [("localhost", port)],
-        "CONNECTION_POOL_KWARGS": {"retry": Retry(ConstantBackoff(0.1), TRIES_MAX)},
+        "CONNECTION_POOL_KWARGS": {"retry": Retry(ConstantBackoff(0.1), RETRIES_MAX)},
     }
     cache = RedisCache("redis://main/1", {"OPTIONS": options})
     cache.set("user", {"name": "Ada"})

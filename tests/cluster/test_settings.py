@@ -104,8 +104,8 @@ def test_up_applies_settings_to_a_running_cluster(up: Up, command_line: CommandL
     assert spec_fields_from_settings(command_line.config.settings)["node_timeout_ms"] == 1_500
     assert adoption.bus_is_current(command_line.directory, command_line.config)
     # A setting that nodes only read at startup.
-    told = command_line.run("up", "--tcp-backlog", "100")
-    assert (told.returncode, "clients must reconnect" in told.stderr) == (0, True)
+    result = command_line.run("up", "--tcp-backlog", "100")
+    assert (result.returncode, "clients must reconnect" in result.stderr) == (0, True)
     after = command_line.pids()
     assert not set(after.values()) & set(before.values())
     assert _node(port, password="secret").config_get("tcp-backlog") == {"tcp-backlog": "100"}
@@ -152,34 +152,34 @@ def test_up_applies_settings_to_adopted_nodes(up: Up, command_line: CommandLine)
 @contextmanager
 def _watch_ack_replicas(command_line: CommandLine, ports: list[int]) -> Iterator[None]:
     """Check that the bus, which chooses the next primary, never assumes more acks than the nodes wait for."""
-    directory, is_over = command_line.directory, Event()
+    directory, stop = command_line.directory, Event()
     nodes = [_node(port) for port in ports]
     seen: set[tuple[int, int]] = set()
 
-    def fewest() -> int:
+    def min_required_acks() -> int:
         settings = [node.config_get("consistency", "ack-replicas") for node in nodes]
-        copies: list[int] = [
+        required_acks: list[int] = [
             int(each["ack-replicas"]) * (each["consistency"] == "acknowledged") for each in settings
         ]
-        return min(copies)
+        return min(required_acks)
 
     def watch() -> None:
-        while not is_over.is_set():
-            before = fewest()
-            counted = read_record(directory.bus_pid_file).get("rules", {}).get("ack_replicas", 0)
-            is_there = adoption.running_bus(directory) is not None
+        while not stop.is_set():
+            before = min_required_acks()
+            assumed = read_record(directory.bus_pid_file).get("rules", {}).get("ack_replicas", 0)
+            is_bus_running = adoption.running_bus(directory) is not None
             # The nodes may have had either value at the moment when the bus's record was read.
-            seen.add((counted if is_there else 0, max(before, fewest())))
+            seen.add((assumed if is_bus_running else 0, max(before, min_required_acks())))
 
     thread = Thread(target=watch)
     thread.start()
     try:
         yield
     finally:
-        is_over.set()
+        stop.set()
         thread.join()
     assert len(seen) > 1
-    assert all(counted <= confirmed for counted, confirmed in seen), seen
+    assert all(assumed <= required for assumed, required in seen), seen
 
 
 @pytest.mark.parametrize("is_supervised", [True, False], ids=["live", "without a supervisor"])

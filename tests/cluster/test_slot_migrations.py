@@ -3,23 +3,23 @@
 from collections.abc import Callable
 
 import redis
-from client_servers.valkey import ValkeyCluster, ask
+from client_servers.valkey import ValkeyCluster, send_command
 from support.waiting import wait_until
 
 
-def fields(port: int) -> dict[str, object]:
+def latest_migration(port: int) -> dict[str, object]:
     """Return the fields of a node's most recent migration."""
-    (job, *_) = ask(("127.0.0.1", port), "CLUSTER", "GETSLOTMIGRATIONS")
+    (job, *_) = send_command(("127.0.0.1", port), "CLUSTER", "GETSLOTMIGRATIONS")
     return {name.decode(): value for name, value in zip(job[::2], job[1::2], strict=True)}
 
 
 def migrate(source: int, target: int) -> dict[str, object]:
     """Migrate slots 0 and 1 from `source` to `target`, and wait for the migration to finish."""
-    target_id = ask(("127.0.0.1", target), "CLUSTER", "MYID").decode()
+    target_id = send_command(("127.0.0.1", target), "CLUSTER", "MYID").decode()
     args = ("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", 0, 1, "NODE", target_id)
-    assert ask(("127.0.0.1", source), *args) == b"OK"
-    wait_until(lambda: fields(source)["state"] in (b"success", b"failed"), "the slot migration")
-    return fields(source)
+    assert send_command(("127.0.0.1", source), *args) == b"OK"
+    wait_until(lambda: latest_migration(source)["state"] in (b"success", b"failed"), "the slot migration")
+    return latest_migration(source)
 
 
 def test_migrateslots_moves_keys_and_getslotmigrations_matches_valkey(up: Callable[..., int]) -> None:
@@ -38,5 +38,5 @@ def test_migrateslots_moves_keys_and_getslotmigrations_matches_valkey(up: Callab
     same = ("operation", "slot_ranges", "state", "message")
     assert {name: ours[name] for name in same} == {name: theirs[name] for name in same}
     assert [type(value) for value in ours.values()] == [type(value) for value in theirs.values()]
-    slots = ask(("127.0.0.1", port + 1), "CLUSTER", "SLOTS")
+    slots = send_command(("127.0.0.1", port + 1), "CLUSTER", "SLOTS")
     assert [tuple(entry[:2]) for entry in slots] == [(0, 1), (2, 8191), (8192, 16383)]

@@ -15,7 +15,7 @@ import trio
 from support.command_line import CommandLine
 from support.loaded_commands import run_command
 from support.ports import free_port
-from support.programs import installed
+from support.programs import require_program
 from support.real_server import server
 from support.shell_blocks import CHECKOUT
 from support.waiting import wait_until
@@ -44,7 +44,7 @@ def start(tmp_path: Path) -> Iterator[Start]:
         def start_one(*options: str) -> Any:
             folder = tmp_path / str(free_port())
             folder.mkdir()
-            return servers.enter_context(server(installed("redis-server"), folder, *options))
+            return servers.enter_context(server(require_program("redis-server"), folder, *options))
 
         yield start_one
 
@@ -58,7 +58,7 @@ def cluster() -> Iterator[LocalCluster]:
 
 
 @contextmanager
-def impatient() -> Iterator[None]:
+def no_retries() -> Iterator[None]:
     """Disable retries and waits, for calls that are expected to fail."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(snapshotter, "ROUNDS_MAX", 1)
@@ -89,7 +89,7 @@ def back_up(source: Address, folder: Path) -> bytes:
 
 
 def assert_refused(source: Address, folder: Path, reason: str) -> None:
-    with impatient(), pytest.raises(SourceError, match=f"may have stale data: .*{reason}"):
+    with no_retries(), pytest.raises(SourceError, match=f"may have stale data: .*{reason}"):
         back_up(source, folder)
     assert not list(folder.parent.glob(f"{folder.name}*"))
 
@@ -124,8 +124,8 @@ def test_backup_refuses_a_fenced_or_replaced_primary(start: Start, tmp_path: Pat
     # In a partition, the old primary still lists the promoted replica. This connection simulates that.
     with primary.client() as link:
         link.execute_command("REPLCONF", "listening-port", address_of(replica).port)
-        facts = primary.info("replication")
-        link.execute_command("PSYNC", facts["master_replid"], facts["master_repl_offset"] + 1)
+        info = primary.info("replication")
+        link.execute_command("PSYNC", info["master_replid"], info["master_repl_offset"] + 1)
         assert_refused(address_of(primary), tmp_path / "replaced", "has gone through a failover")
         link.connection.disconnect()
     primary.config_set("min-replicas-to-write", 1)
@@ -194,10 +194,10 @@ def test_restore_reports_writes_that_were_not_confirmed(cluster: LocalCluster, t
 def test_backup_needs_only_the_documented_permissions(cluster: LocalCluster, tmp_path: Path) -> None:
     [rules] = re.findall(r"^\+ping .*", (CHECKOUT / "docs/guides/backup.md").read_text(), re.MULTILINE)
     source = f"redis://backup:secret@127.0.0.1:{cluster.address[1]}"
-    for name, taken_away, status in (("allowed", [], 0), ("denied", ["-cluster|countkeysinslot"], 1)):
+    for name, revoked, status in (("allowed", [], 0), ("denied", ["-cluster|countkeysinslot"], 1)):
         for node in cluster.status().nodes:
             with redis.Redis(port=node.port) as client:
-                client.execute_command("ACL SETUSER backup on >secret", *rules.split(), *taken_away)
+                client.execute_command("ACL SETUSER backup on >secret", *rules.split(), *revoked)
         done = run_command(["backup", str(tmp_path / name), "--from", source], timeout_s=60)
         assert done.returncode == status, done.stderr
     assert "NOPERM" in done.stderr
@@ -212,27 +212,27 @@ class OnFollow(PlainProgress):
     def __init__(self, action: Callable[[], object]) -> None:
         super().__init__()
         self._action = action
-        self.end_wanted = trio.Event()
+        self.cut_over = trio.Event()
 
     def report(self, text: str) -> None:
         if "replicating from the source" in text:
             self._action()
-            self.end_wanted.set()
+            self.cut_over.set()
 
 
 async def test_cut_over_fails_if_the_source_has_been_demoted(start: Start, cluster: LocalCluster) -> None:
     source = start()
-    successor = replica_of(source, start)
+    new_primary = replica_of(source, start)
 
     def switch_over() -> None:
         source.execute_command("FAILOVER")
         wait_until(lambda: source.info().get("master_link_status") == "up", "the switchover")
-        assert successor.info()["role"] == "master"
+        assert new_primary.info()["role"] == "master"
 
     progress, plan = OnFollow(switch_over), ImportPlan(follow=True, replace=True)
     async with AsyncCluster(*address_of(source)) as old, AsyncCluster(*cluster.address) as new:
-        with impatient(), pytest.RaisesGroup(pytest.RaisesExc(StaleError, match="no longer a primary")):
-            await Import(old, new, plan, progress, progress.end_wanted).run()
+        with no_retries(), pytest.RaisesGroup(pytest.RaisesExc(StaleError, match="no longer a primary")):
+            await Import(old, new, plan, progress, progress.cut_over).run()
 
 
 def test_single_host_is_backed_up_without_its_supervisor_and_bus(command_line: CommandLine) -> None:

@@ -17,7 +17,7 @@ from pycluster.supervisor.directory import adoption
 
 Up = Callable[..., int]
 
-HUNG = """
+HUNG_SUPERVISOR = """
 import os, signal, socket, sys
 from pathlib import Path
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -99,7 +99,9 @@ def test_down_kills_a_hung_supervisor(
     up()
     assert command_line.supervisor.send_signal(signal.SIGKILL)
     monkeypatch.setattr(control, "HEARTBEAT_TIMEOUT_S", 0.2)
-    with running([sys.executable, "-c", HUNG, str(command_line.path)], stdout=subprocess.PIPE) as process:
+    with running(
+        [sys.executable, "-c", HUNG_SUPERVISOR, str(command_line.path)], stdout=subprocess.PIPE
+    ) as process:
         assert process.stdout is not None
         assert process.stdout.readline() == "hangs\n"
         assert stop_cluster(command_line.directory, command_line.config) == []

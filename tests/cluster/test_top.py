@@ -18,15 +18,15 @@ def test_top_shows_node_roles_and_cluster_state(up: Callable[..., int], command_
     port = up(nodes=2, replicas=1)
     with redis.Redis(port=port) as client:
         client.set("key", "value")
-    shown = json.loads(command_line.succeed("top", "--once", "--json"))
-    assert shown["state"] == "ok"
-    assert [(row["name"], row["role"], row["slots"], row["state"]) for row in shown["rows"]] == [
+    report = json.loads(command_line.succeed("top", "--once", "--json"))
+    assert report["state"] == "ok"
+    assert [(row["name"], row["role"], row["slots"], row["state"]) for row in report["rows"]] == [
         (str(port), "primary", 16384, "ok"),
         (str(port + 1), "replica", 0, "ok"),
     ]
-    assert [event["kind"] for event in shown["events"]] == ["primary"]
+    assert [event["kind"] for event in report["events"]] == ["primary"]
 
-    _ends_with_its_reader(command_line)
+    _assert_exits_on_closed_pipe(command_line)
 
     # Without a supervisor, the killed replica is not restarted.
     command_line.kill_supervisor()
@@ -42,7 +42,7 @@ def test_top_shows_node_roles_and_cluster_state(up: Callable[..., int], command_
     assert " is down " in command_line.succeed("top", "--once").splitlines()[0]
 
 
-def _ends_with_its_reader(line: CommandLine) -> None:
+def _assert_exits_on_closed_pipe(cli: CommandLine) -> None:
     args = [
         sys.executable,
         "-m",
@@ -51,13 +51,13 @@ def _ends_with_its_reader(line: CommandLine) -> None:
         "--interval",
         "0.1",
         "--dir",
-        str(line.path),
+        str(cli.path),
     ]
     with (
         subprocess.Popen(args, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as top,
-        ExitStack() as ends,
+        ExitStack() as cleanup,
     ):
-        ends.callback(top.kill)
+        cleanup.callback(top.kill)
         assert top.stdout is not None
         assert top.stderr is not None
         assert " is ok " in top.stdout.readline()

@@ -99,11 +99,11 @@ def test_node_that_cannot_save_refuses_restart_but_stops_on_down(up: Up, command
 
 
 def test_down_stops_a_cluster_in_another_pid_namespace(up: Up, command_line: CommandLine) -> None:
-    elsewhere = ["unshare", "--map-root-user", "--pid", "--fork", "--mount-proc"]
-    if shutil.which("unshare") is None or subprocess.run([*elsewhere, "true"], check=False).returncode:
+    unshare = ["unshare", "--map-root-user", "--pid", "--fork", "--mount-proc"]
+    if shutil.which("unshare") is None or subprocess.run([*unshare, "true"], check=False).returncode:
         pytest.skip("PID namespaces are not permitted here")
     port = up(nodes=1)
-    args = [*elsewhere, *pycluster(), "down", "--dir", str(command_line.path)]
+    args = [*unshare, *pycluster(), "down", "--dir", str(command_line.path)]
     command_line.kill_supervisor()
     orphaned = subprocess.run(args, capture_output=True, text=True, check=False)
     assert orphaned.returncode == 1
@@ -130,8 +130,8 @@ def test_down_reports_why_the_aof_could_not_be_written(up: Up, command_line: Com
     command_line.succeed("up", "--save", "")
     redis.Redis(port=port).set("key", "value")
     [plan] = command_line.config.nodes
-    in_the_way = command_line.directory.node_directory(plan) / "appendonlydir" / "temp-appendonly.aof.base"
-    (in_the_way / "full").mkdir(parents=True)
+    obstacle = command_line.directory.node_directory(plan) / "appendonlydir" / "temp-appendonly.aof.base"
+    (obstacle / "full").mkdir(parents=True)
     assert "could not rewrite its append-only file" in command_line.run("up", "--appendonly", "yes").stderr
     stopped = command_line.run("down")
     assert stopped.returncode == 1

@@ -27,7 +27,7 @@ def cluster() -> Iterator[LocalCluster]:
         yield running
 
 
-def came_by(client: Cluster[bytes], port: int) -> bytes:
+def client_address(client: Cluster[bytes], port: int) -> bytes:
     """Return the client's address as the node on `port` reports it."""
     line: bytes = client.execute("CLIENT", "INFO", node=Address("127.0.0.1", port))
     return line.split(b" addr=")[1].split()[0]
@@ -40,31 +40,33 @@ def by_role(node) -> str:
 def test_clients_prefer_unix_sockets_unless_disabled(cluster: LocalCluster) -> None:
     paths = {port: f"{socket_path(cluster.directory, port)}:0".encode() for _, port in cluster.addresses}
     with Cluster(*cluster.address, password=PASSWORD) as client:
-        assert {port: came_by(client, port) for port in paths} == paths
+        assert {port: client_address(client, port) for port in paths} == paths
 
-    async def ask() -> bytes:
+    async def client_info() -> bytes:
         async with AsyncCluster(*cluster.address, password=PASSWORD) as client:
             line: bytes = await client.execute("CLIENT", "INFO", node=Address(*cluster.address))
             return line
 
     for backend in ("asyncio", "trio"):
-        assert b" addr=/tmp/" in anyio.run(ask, backend=backend)
+        assert b" addr=/tmp/" in anyio.run(client_info, backend=backend)
     with Cluster(*cluster.address, password=PASSWORD, unix_sockets=False) as client:
-        assert came_by(client, cluster.address[1]).startswith(b"127.0.0.1:")
+        assert client_address(client, cluster.address[1]).startswith(b"127.0.0.1:")
     with Cluster.from_url(f"redis://:{PASSWORD}@127.0.0.1:{cluster.address[1]}?unix_sockets=no") as client:
-        assert came_by(client, cluster.address[1]).startswith(b"127.0.0.1:")
+        assert client_address(client, cluster.address[1]).startswith(b"127.0.0.1:")
 
 
 def test_replica_uses_a_unix_socket_but_is_listed_by_its_tcp_address(cluster: LocalCluster) -> None:
-    is_roomy = 2 * int(Path("/proc/sys/net/core/wmem_max").read_text()) >= SEND_BUFFER_BYTES
+    has_large_send_buffer = 2 * int(Path("/proc/sys/net/core/wmem_max").read_text()) >= SEND_BUFFER_BYTES
     primary, replica = sorted((node for node in cluster.status().nodes if not node.plain_port), key=by_role)
     with redis.Redis(port=primary.port, password=PASSWORD, decode_responses=True) as client:
         client.set("key", "value")
         assert client.wait(1, 30_000) == 1
         (link,) = client.client_list(_type="replica")
-        assert link["addr"].startswith(str(socket_folder(cluster.directory)) if is_roomy else "127.0.0.1:")
-        shown = client.info("replication")["slave0"]
-        assert (shown["ip"], shown["port"]) == ("127.0.0.1", replica.port)
+        assert link["addr"].startswith(
+            str(socket_folder(cluster.directory)) if has_large_send_buffer else "127.0.0.1:"
+        )
+        listed = client.info("replication")["slave0"]
+        assert (listed["ip"], listed["port"]) == ("127.0.0.1", replica.port)
 
 
 def test_replica_falls_back_to_tcp_if_the_socket_is_missing_or_foreign(cluster: LocalCluster) -> None:
@@ -73,38 +75,38 @@ def test_replica_falls_back_to_tcp_if_the_socket_is_missing_or_foreign(cluster: 
     path.unlink()
     with redis.Redis(port=primary.port, password=PASSWORD, decode_responses=True) as client:
 
-        def connect_again() -> list[str]:
+        def reconnect() -> list[str]:
             client.client_kill_filter(_type="replica")
             client.set("key", "value")
             assert client.wait(1, 30_000) == 1
             return [link["addr"].partition(":")[0] for link in client.client_list(_type="replica")]
 
-        assert connect_again() == ["127.0.0.1"]
+        assert reconnect() == ["127.0.0.1"]
         with socket.create_server(str(path), family=socket.AF_UNIX):
-            assert connect_again() == ["127.0.0.1"]
+            assert reconnect() == ["127.0.0.1"]
     cluster.restart(primary.port)
 
 
 def test_status_omits_a_socket_directory_with_a_foreign_socket(cluster: LocalCluster) -> None:
     port = cluster.address[1]
     path = socket_path(cluster.directory, port)
-    aside = path.rename(path.with_suffix(".aside"))
+    moved_path = path.rename(path.with_suffix(".aside"))
     try:
         with socket.create_server(str(path), family=socket.AF_UNIX):
-            shown = CommandLine(cluster.directory).run("status").stdout
+            listed = CommandLine(cluster.directory).run("status").stdout
     finally:
-        aside.replace(path)
-    assert str(port) in shown
-    assert str(path.parent) not in shown
+        moved_path.replace(path)
+    assert str(port) in listed
+    assert str(path.parent) not in listed
 
 
 def test_client_falls_back_to_tcp_if_the_socket_is_missing(cluster: LocalCluster) -> None:
     port = cluster.address[1]
     with Cluster(*cluster.address, password=PASSWORD) as client:
-        assert came_by(client, port).startswith(b"/")
+        assert client_address(client, port).startswith(b"/")
         socket_path(cluster.directory, port).unlink()
         client.execute("CLIENT", "KILL", "TYPE", "normal", "SKIPME", "no", node=Address(*cluster.address))
-        assert came_by(client, port).startswith(b"127.0.0.1:")
+        assert client_address(client, port).startswith(b"127.0.0.1:")
     cluster.restart(0)
 
 
@@ -115,15 +117,15 @@ def test_doctor_reports_deleted_sockets_and_their_remedy(cluster: LocalCluster) 
     command_line = CommandLine(cluster.directory)
     path, plain_path = (socket_path(cluster.directory, each) for each in (port, plain_port))
     path.unlink()
-    aside = plain_path.rename(plain_path.with_suffix(".aside"))
+    moved_path = plain_path.rename(plain_path.with_suffix(".aside"))
     try:
-        named = [
+        findings = [
             line for line in command_line.run("doctor").stdout.splitlines() if ".sock is missing" in line
         ]
     finally:
-        aside.replace(plain_path)
-    assert [line.split()[5] for line in named] == [str(path), str(plain_path)]
-    assert f"restart {port}" in named[0]
+        moved_path.replace(plain_path)
+    assert [line.split()[5] for line in findings] == [str(path), str(plain_path)]
+    assert f"restart {port}" in findings[0]
     cluster.restart(port)
     assert path.exists()
 
@@ -135,19 +137,22 @@ def test_restarted_node_listens_on_the_same_socket_path(cluster: LocalCluster) -
         cluster.kill(0)
         client.set("key", 2)
         cluster.wait_serving()
-        wait_until(lambda: came_by(client, port).startswith(b"/"), "a connection to the new process")
+        wait_until(lambda: client_address(client, port).startswith(b"/"), "a connection to the new process")
 
 
 def test_third_party_clients_can_connect_by_socket_path(cluster: LocalCluster) -> None:
     plain_port = urlsplit(cluster.plain_url).port
     assert plain_port is not None
     url = f"unix://{socket_path(cluster.directory, plain_port)}?db=3"
-    with redis.Redis.from_url(url, password=PASSWORD) as near, redis.Redis.from_url(url) as stranger:
-        assert near.set("key", "value")
-        with redis.Redis(port=plain_port, db=3, password=PASSWORD) as far:
-            assert far.get("key") == b"value"
+    with (
+        redis.Redis.from_url(url, password=PASSWORD) as unix_client,
+        redis.Redis.from_url(url) as unauthenticated,
+    ):
+        assert unix_client.set("key", "value")
+        with redis.Redis(port=plain_port, db=3, password=PASSWORD) as tcp_client:
+            assert tcp_client.get("key") == b"value"
         with pytest.raises(redis.AuthenticationError):
-            stranger.get("key")
+            unauthenticated.get("key")
     done = CommandLine(cluster.directory).run("status")
     assert f"redis-cli -s {socket_folder(cluster.directory)}/PORT.sock" in done.stdout
 
@@ -157,12 +162,12 @@ def test_plain_port_socket_follows_the_primary_after_failover(cluster: LocalClus
     assert plain_port is not None
     with Cluster("127.0.0.1", plain_port, password=PASSWORD) as client:
         path = f"{socket_path(cluster.directory, plain_port)}:0".encode()
-        assert came_by(client, plain_port) == path
+        assert client_address(client, plain_port) == path
         before = client.execute("INFO", "server")
         primary = next(node for node in cluster.status().nodes if node.plain_port and node.role == "primary")
         cluster.kill(primary.port)
         assert client.execute("INFO", "server") != before
-        assert came_by(client, plain_port) == path
+        assert client_address(client, plain_port) == path
     cluster.wait_serving()
 
 
@@ -170,7 +175,7 @@ def test_clients_do_not_bypass_a_proxy(cluster: LocalCluster) -> None:
     with Proxy() as proxy:
         proxy.target = cluster.address[1]
         with Cluster("127.0.0.1", proxy.port, password=PASSWORD) as client:
-            assert came_by(client, proxy.port).startswith(b"127.0.0.1:")
+            assert client_address(client, proxy.port).startswith(b"127.0.0.1:")
 
 
 def test_cluster_serves_over_tcp_if_the_socket_directory_is_unusable(tmp_path: Path) -> None:
@@ -180,7 +185,7 @@ def test_cluster_serves_over_tcp_if_the_socket_directory_is_unusable(tmp_path: P
     try:
         with LocalCluster(nodes=1, replicas=0, plain_port=0, directory=data) as cluster:
             with Cluster(*cluster.address) as client:
-                assert came_by(client, cluster.address[1]).startswith(b"127.0.0.1:")
+                assert client_address(client, cluster.address[1]).startswith(b"127.0.0.1:")
             log = (data / "nodes" / str(cluster.address[1]) / "node.log").read_text()
             assert log.count("local clients will use TCP") == 1
         assert folder.read_text() == "not ours"

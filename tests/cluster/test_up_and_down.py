@@ -105,8 +105,8 @@ def test_status_lists_nodes_and_fails_when_the_cluster_is_down(up: Up, command_l
 def test_logs_shows_one_node_or_all_processes(up: Up, command_line: CommandLine) -> None:
     port = up()
     assert f"node:{port}" in command_line.succeed("logs", str(port))
-    everything = command_line.succeed("logs", "-n", "1000")
-    sources = {line.split("|")[0].strip() for line in everything.splitlines()}
+    all_logs = command_line.succeed("logs", "-n", "1000")
+    sources = {line.split("|")[0].strip() for line in all_logs.splitlines()}
     assert {"supervisor", "bus", str(port), str(port + 1)} <= sources
 
 
@@ -127,17 +127,17 @@ def test_cluster_stopped_during_supervisor_reexec_stays_down(
     up: Up, command_line: CommandLine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     up()
-    begun, may_go_on = tmp_path / "begun", tmp_path / "may-go-on"
+    started, may_continue = tmp_path / "begun", tmp_path / "may-go-on"
     usual = ReexecCommand.from_current_environment(command_line.path)
     # During the re-exec, no process holds the lock or responds on the control socket.
-    slow_start = f'touch {begun}; until [ -e {may_go_on} ]; do sleep 0.01; done; exec "$@"'
+    slow_start = f'touch {started}; until [ -e {may_continue} ]; do sleep 0.01; done; exec "$@"'
     slow = attrs.evolve(usual, words=("/bin/sh", "-c", slow_start, "sh", *usual.words))
     monkeypatch.setattr(ReexecCommand, "from_current_environment", lambda _directory: slow)
     with ThreadPoolExecutor(1) as pool:
         replaced = pool.submit(replace_supervisor, command_line.directory)
-        wait_until(begun.exists, "the supervisor's re-exec")
+        wait_until(started.exists, "the supervisor's re-exec")
         assert "stopped" in command_line.succeed("down")
-        may_go_on.touch()
+        may_continue.touch()
         with pytest.raises(SupervisorError, match="the cluster was stopped"):
             replaced.result()
     assert not adoption.is_up(command_line.directory, command_line.config)

@@ -28,8 +28,8 @@ def test_cluster_works_with_the_default_user_disabled(command_line: CommandLine,
     users = tmp_path / "users.acl"
     users.write_text("user default off\r\nuser ada on >secret ~* &* +@all\r\n")
     port = free_port_range(2)
-    places = ("--nodes", "2", "--replicas", "1", "--port", str(port), "--aclfile", str(users))
-    command_line.succeed("up", "--detach", *places)
+    options = ("--nodes", "2", "--replicas", "1", "--port", str(port), "--aclfile", str(users))
+    command_line.succeed("up", "--detach", *options)
     for node_port in (port, port + 1):
         with pytest.raises(redis.exceptions.AuthenticationError):
             _node(node_port).ping()
@@ -51,10 +51,10 @@ def test_cluster_works_with_the_default_user_disabled(command_line: CommandLine,
 def test_up_user_option_replaces_the_configured_users(up: Up, command_line: CommandLine) -> None:
     port = up(nodes=2)
     pids = command_line.pids()
-    said = command_line.run(
+    result = command_line.run(
         "up", "--user", "ada", "on", ">secret", "~a*", "+@all", "--user", "bob off +trimslots"
     )
-    assert (said.returncode, said.stderr) == (0, "user has changed\n")
+    assert (result.returncode, result.stderr) == (0, "user has changed\n")
     assert command_line.pids() == pids
     for node_port in (port, port + 1):
         assert _node(node_port).acl_users() == ["ada", "bob", "default"]
@@ -99,8 +99,8 @@ def test_config_rewrite_persists_users_until_up_replaces_them(up: Up, command_li
     node.execute_command("ACL", "SETUSER", "ada", "on", ">a b", "~a\"b'\\*", "+acl|whoami", "(+get ~x)")
     users = node.acl_list()
     node.config_rewrite()
-    kept = command_line.directory.node_directory(command_line.config.nodes[0]) / "node.conf"
-    assert "user ada on #" in kept.read_text()
+    node_conf = command_line.directory.node_directory(command_line.config.nodes[0]) / "node.conf"
+    assert "user ada on #" in node_conf.read_text()
     command_line.succeed("restart", str(port))
     assert node.acl_list() == users
     assert _node(port, username="ada", password="a b").execute_command("ACL WHOAMI") == "ada"
@@ -112,7 +112,7 @@ def test_config_rewrite_persists_users_until_up_replaces_them(up: Up, command_li
     assert node.acl_users() == ["ada", "default"]
     command_line.succeed("up", "--user", "eve on nopass +@all")
     assert node.acl_users() == ["default", "eve"]
-    assert "user" not in kept.read_text()
+    assert "user" not in node_conf.read_text()
 
 
 def test_busy_node_receives_user_changes_once_it_responds(command_line: CommandLine) -> None:
@@ -126,10 +126,10 @@ def test_busy_node_receives_user_changes_once_it_responds(command_line: CommandL
     with ThreadPoolExecutor(1) as pool:
         script = pool.submit(_node(port).eval, "while true do end", 0)
         for _ in range(2):
-            said = command_line.run(*change)
-            assert (said.returncode, said.stdout) == (0, "")
-            assert f"{port}: not responding" in said.stderr
-            assert "will be applied once it responds" in said.stderr
+            result = command_line.run(*change)
+            assert (result.returncode, result.stdout) == (0, "")
+            assert f"{port}: not responding" in result.stderr
+            assert "will be applied once it responds" in result.stderr
         assert _node(port + 1).acl_users() == ["ada", "default"]
         node.script_kill()
         with pytest.raises(redis.ResponseError, match="killed"):
@@ -146,8 +146,8 @@ def test_config_file_without_users_warns_that_existing_users_remain(
     file.write_text("user bob on >b\nuser cy on >c\n")
     assert "until" not in command_line.run("up", "--config", str(file)).stderr
     file.write_text("# nobody\n")
-    said = command_line.run("up", "--config", str(file)).stderr
-    assert "bob and cy stay until you run `pycluster acl delete bob cy --dir " in said
+    result = command_line.run("up", "--config", str(file)).stderr
+    assert "bob and cy stay until you run `pycluster acl delete bob cy --dir " in result
     command_line.succeed("acl", "delete", "bob", "cy")
     assert "until" not in command_line.run("up", "--config", str(file)).stderr
     assert _node(port).acl_users() == ["default"]

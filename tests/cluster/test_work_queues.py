@@ -4,8 +4,8 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, TypeAlias
 
-from support.threads import side_by_side
-from support.waiting import in_time, wait_until
+from support.threads import run_concurrently
+from support.waiting import attempts_until_timeout, wait_until
 
 # How long a worker blocks before it checks for completion. Shorter than redis-py's reply timeout.
 BLOCK_MS = 200
@@ -24,14 +24,14 @@ STOP = "stop"
 
 def work_on_list(client: Client, worker: str) -> list[str]:
     """Process jobs until `STOP` arrives. Each job stays in the worker's processing list until it is done."""
-    in_hand = f"{{jobs}}:in-hand:{worker}"
+    processing = f"{{jobs}}:in-hand:{worker}"
     taken: list[str] = []
-    for _ in in_time("processing the job queue"):
-        job = client.blmove("{jobs}:waiting", in_hand, BLOCK_S, "LEFT", "RIGHT")
+    for _ in attempts_until_timeout("processing the job queue"):
+        job = client.blmove("{jobs}:waiting", processing, BLOCK_S, "LEFT", "RIGHT")
         if job is None:
             continue
         with client.pipeline(transaction=True) as done:
-            done.lrem(in_hand, 1, job)
+            done.lrem(processing, 1, job)
             done.rpush("{jobs}:done", job)
             assert done.execute()[0] == 1
         if job == STOP:
@@ -41,32 +41,32 @@ def work_on_list(client: Client, worker: str) -> list[str]:
 
 
 def test_blocking_list_queue_processes_every_job_exactly_once(connect: Connect) -> None:
-    producers = [connect(place) for place in range(3)]
-    workers = [connect(place) for place in range(3, 6)]
-    jobs = [[f"{place}-{number:03}" for number in range(60)] for place in range(3)]
+    producers = [connect(node_index) for node_index in range(3)]
+    workers = [connect(node_index) for node_index in range(3, 6)]
+    jobs = [[f"{node_index}-{number:03}" for number in range(60)] for node_index in range(3)]
 
-    def produce(place: int) -> list[str]:
-        for job in jobs[place]:
-            producers[place].rpush("{jobs}:waiting", job)
+    def produce(node_index: int) -> list[str]:
+        for job in jobs[node_index]:
+            producers[node_index].rpush("{jobs}:waiting", job)
         return []
 
     with ThreadPoolExecutor(1) as pool:
         working = pool.submit(
-            side_by_side,
+            run_concurrently,
             *(lambda n=n, client=client: work_on_list(client, str(n)) for n, client in enumerate(workers)),
         )
-        side_by_side(*(lambda place=place: produce(place) for place in range(3)))
+        run_concurrently(*(lambda node_index=node_index: produce(node_index) for node_index in range(3)))
         producers[0].rpush("{jobs}:waiting", *[STOP] * len(workers))
         taken = working.result()
 
-    everything = sorted(job for part in jobs for job in part)
-    assert sorted(job for part in taken for job in part) == everything
-    assert sorted(producers[0].lrange("{jobs}:done", 0, -1)) == everything + [STOP] * len(workers)
+    all_jobs = sorted(job for part in jobs for job in part)
+    assert sorted(job for part in taken for job in part) == all_jobs
+    assert sorted(producers[0].lrange("{jobs}:done", 0, -1)) == all_jobs + [STOP] * len(workers)
     # Each worker receives each producer's jobs in order.
     for part in taken:
         for producer in "012":
-            mine = [job for job in part if job.startswith(producer)]
-            assert mine == sorted(mine)
+            producer_jobs = [job for job in part if job.startswith(producer)]
+            assert producer_jobs == sorted(producer_jobs)
     assert producers[0].exists("{jobs}:waiting", *[f"{{jobs}}:in-hand:{n}" for n in range(3)]) == 0
 
 
@@ -101,13 +101,13 @@ def test_blocked_workers_are_served_in_fifo_order_skipping_disconnected_ones(con
 
 TASKS = "{tasks}"
 DONE = "{tasks}:done"
-CREW = "crew"
+GROUP = "crew"
 Entry: TypeAlias = tuple[str, dict[str, str]]
 
 
 def read_tasks(client: Client, worker: str) -> list[Entry]:
     """Return up to five undelivered tasks, blocking briefly for the first."""
-    reply = client.xreadgroup(CREW, worker, {TASKS: ">"}, count=5, block=BLOCK_MS)
+    reply = client.xreadgroup(GROUP, worker, {TASKS: ">"}, count=5, block=BLOCK_MS)
     if not reply:
         return []
     # redis-py returns streams as a list or, with RESP3, as a dictionary of lists.
@@ -116,16 +116,16 @@ def read_tasks(client: Client, worker: str) -> list[Entry]:
 
 
 def finish_task(client: Client, entry: Entry) -> None:
-    with client.pipeline(transaction=True) as finishing:
-        finishing.xack(TASKS, CREW, entry[0])
-        finishing.hincrby(DONE, entry[1]["task"], 1)
-        assert finishing.execute() == [1, 1]
+    with client.pipeline(transaction=True) as transaction:
+        transaction.xack(TASKS, GROUP, entry[0])
+        transaction.hincrby(DONE, entry[1]["task"], 1)
+        assert transaction.execute() == [1, 1]
 
 
 def work_on_stream(client: Client, worker: str, tasks: int) -> int:
     """Process tasks until the group has finished `tasks` of them. Return how many this worker finished."""
     finished = 0
-    for _ in in_time("processing the task stream"):
+    for _ in attempts_until_timeout("processing the task stream"):
         if client.hlen(DONE) >= tasks:
             break
         for entry in read_tasks(client, worker):
@@ -135,9 +135,9 @@ def work_on_stream(client: Client, worker: str, tasks: int) -> int:
 
 
 def test_stream_queue_loses_no_task_when_a_worker_dies(connect: Connect) -> None:
-    boss = connect(0)
-    assert boss.xgroup_create(TASKS, CREW, id="$", mkstream=True)
-    first = [boss.xadd(TASKS, {"task": f"first-{number}"}) for number in range(5)]
+    admin = connect(0)
+    assert admin.xgroup_create(TASKS, GROUP, id="$", mkstream=True)
+    first = [admin.xadd(TASKS, {"task": f"first-{number}"}) for number in range(5)]
     # The worker that will die is the only consumer, so it receives all five tasks. It finishes two.
     doomed = connect(1)
     read = read_tasks(doomed, "doomed")
@@ -151,32 +151,32 @@ def test_stream_queue_loses_no_task_when_a_worker_dies(connect: Connect) -> None
     def produce(n: int) -> int:
         return len([producers[n].xadd(TASKS, {"task": f"{n}-{number}"}) for number in range(40)])
 
-    finished = side_by_side(
+    finished = run_concurrently(
         *(lambda n=n: work_on_stream(workers[n], f"worker-{n}", tasks=2 + 80) for n in range(3)),
         *(lambda n=n: produce(n) for n in range(2)),
     )
     assert sum(finished[:3]) == 80
     # Only the dead worker's unacknowledged tasks are still pending.
-    pending = boss.xpending(TASKS, CREW)
+    pending = admin.xpending(TASKS, GROUP)
     assert (pending["pending"], pending["min"], pending["max"]) == (3, first[2], first[4])
     assert pending["consumers"] == [{"name": "doomed", "pending": 3}]
 
     start, rescued = "0-0", list[Entry]()
-    for _ in in_time("claiming the pending tasks"):
+    for _ in attempts_until_timeout("claiming the pending tasks"):
         # A small min-idle-time because the test is fast, and a count of 2 to exercise the cursor.
-        start, claimed, gone = boss.xautoclaim(TASKS, CREW, "rescuer", 10, start_id=start, count=2)
+        start, claimed, deleted = admin.xautoclaim(TASKS, GROUP, "rescuer", 10, start_id=start, count=2)
         rescued.extend((entry[0], entry[1]) for entry in claimed)
-        assert gone == []
+        assert deleted == []
         if len(rescued) == 3:
             break
     assert [entry_id for entry_id, _ in rescued] == first[2:]
-    again = boss.xpending_range(TASKS, CREW, "-", "+", 10)
-    assert [(entry["consumer"], entry["times_delivered"]) for entry in again] == [("rescuer", 2)] * 3
+    redelivered = admin.xpending_range(TASKS, GROUP, "-", "+", 10)
+    assert [(entry["consumer"], entry["times_delivered"]) for entry in redelivered] == [("rescuer", 2)] * 3
     for entry in rescued:
-        finish_task(boss, entry)
+        finish_task(admin, entry)
 
-    assert boss.xpending(TASKS, CREW)["pending"] == 0
-    assert boss.hgetall(DONE) == {fields["task"]: "1" for _, fields in boss.xrange(TASKS)}
-    assert boss.hlen(DONE) == 85
-    (about,) = boss.xinfo_groups(TASKS)
-    assert (about["consumers"], about["pending"], about["lag"]) == (5, 0, 0)
+    assert admin.xpending(TASKS, GROUP)["pending"] == 0
+    assert admin.hgetall(DONE) == {fields["task"]: "1" for _, fields in admin.xrange(TASKS)}
+    assert admin.hlen(DONE) == 85
+    (group_info,) = admin.xinfo_groups(TASKS)
+    assert (group_info["consumers"], group_info["pending"], group_info["lag"]) == (5, 0, 0)

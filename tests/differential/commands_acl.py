@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from differential.values import Arguments, Commands, command, maybe, options, some, word
+from differential.values import Arguments, Commands, command, keyword, maybe, options, some
 from hypothesis import strategies as st
 
 # No test authenticates as these users, and `Pair.reset` deletes them.
@@ -52,15 +52,15 @@ PATTERNS = [b"*", b"a", b"a*", b"b*", b"{a}*", b"?", b"[ab]*", b"*b", b"", b"c"]
 HASH = b"2c26b46b68ffc68ff99b453c1d30413413422d706483bfa0f98a5e886266e7ae"
 
 
-def _with(prefixes: list[bytes], names: list[bytes]) -> Arguments:
+def _prefixed(prefixes: list[bytes], names: list[bytes]) -> Arguments:
     return st.tuples(st.sampled_from(prefixes), st.sampled_from(names)).map(b"".join)
 
 
 selector_rules: Arguments = st.one_of(
-    _with([b"+", b"+", b"-"], COMMAND_NAMES),
-    _with([b"+@", b"+@", b"-@"], CATEGORIES),
-    _with([b"~", b"~", b"%R~", b"%W~", b"%RW~", b"%r~"], PATTERNS),
-    _with([b"&"], PATTERNS),
+    _prefixed([b"+", b"+", b"-"], COMMAND_NAMES),
+    _prefixed([b"+@", b"+@", b"-@"], CATEGORIES),
+    _prefixed([b"~", b"~", b"%R~", b"%W~", b"%RW~", b"%r~"], PATTERNS),
+    _prefixed([b"&"], PATTERNS),
     st.sampled_from(
         [
             b"allkeys",
@@ -103,7 +103,7 @@ user_rules: Arguments = st.one_of(
         ]
     ),
 )
-wrong_rules: Arguments = st.sampled_from(
+invalid_rules: Arguments = st.sampled_from(
     [
         b"foo",
         b"+foo",
@@ -134,12 +134,12 @@ users: Arguments = st.sampled_from([*USERS, *USERS, *USERS, b"nobody", b"a b", b
 
 
 def _acl(name: bytes, *parts: "bytes | Arguments | Commands") -> Commands:
-    return command(b"ACL", word(name), *parts)
+    return command(b"ACL", keyword(name), *parts)
 
 
 COMMANDS: Mapping[str, Commands] = {
     "ACL CAT": _acl(b"CAT", maybe(st.sampled_from([b"nosuch", b""]))),
-    "ACL DELUSER": _acl(b"DELUSER", some(st.sampled_from([*USERS, b"nobody", b"default"]), most=3)),
+    "ACL DELUSER": _acl(b"DELUSER", some(st.sampled_from([*USERS, b"nobody", b"default"]), max_size=3)),
     "ACL DRYRUN": _acl(
         b"DRYRUN",
         users,
@@ -169,13 +169,13 @@ COMMANDS: Mapping[str, Commands] = {
     "ACL LOG": _acl(b"LOG", maybe(st.sampled_from([b"RESET", b"0", b"-1", b"x"]))),
     "ACL SAVE": _acl(b"SAVE"),
     "ACL SETUSER": st.one_of(
-        _acl(b"SETUSER", st.sampled_from(USERS), some(user_rules, least=0, most=6)),
-        _acl(b"SETUSER", st.sampled_from(USERS), some(user_rules, least=0, most=6)),
+        _acl(b"SETUSER", st.sampled_from(USERS), some(user_rules, min_size=0, max_size=6)),
+        _acl(b"SETUSER", st.sampled_from(USERS), some(user_rules, min_size=0, max_size=6)),
         _acl(
             b"SETUSER",
             st.sampled_from([*USERS, b"a b"]),
             options(user_rules.map(lambda rule: (rule,))),
-            wrong_rules,
+            invalid_rules,
         ),
     ),
     "ACL USERS": _acl(b"USERS"),

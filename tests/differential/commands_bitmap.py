@@ -8,11 +8,11 @@ from differential.values import (
     any_integers,
     command,
     keys,
+    keyword,
     maybe,
     options,
     some,
     values,
-    word,
 )
 from hypothesis import strategies as st
 
@@ -32,7 +32,7 @@ OFFSETS = [
     b"131072",
     b"1000000",
 ]
-NO_OFFSETS = [
+INVALID_OFFSETS = [
     b"4294967296",
     b"9223372036854775807",
     b"9223372036854775808",
@@ -50,7 +50,7 @@ NO_OFFSETS = [
 FIELD_TYPES = [
     b"%s%d" % (sign, width) for sign in (b"u", b"i") for width in (1, 2, 3, 7, 8, 9, 16, 31, 32, 33, 62, 63)
 ]
-NO_FIELD_TYPES = [
+INVALID_FIELD_TYPES = [
     b"i64",
     b"u64",
     b"i65",
@@ -70,30 +70,35 @@ offsets: Arguments = st.one_of(
     st.integers(0, 200).map(lambda offset: b"%d" % offset),
     st.sampled_from(OFFSETS),
     st.sampled_from(OFFSETS),
-    st.sampled_from(NO_OFFSETS),
+    st.sampled_from(INVALID_OFFSETS),
 )
 field_numbers: Arguments = st.one_of(
     st.integers(0, 20).map(lambda number: b"#%d" % number),
     st.sampled_from([b"#-1", b"#9223372036854775807", b"#2305843009213693953", b"#01", b"# 1"]),
 )
 field_offsets: Arguments = st.one_of(offsets, offsets, offsets, field_numbers)
-field_types: Arguments = st.one_of(*[st.sampled_from(FIELD_TYPES)] * 4, st.sampled_from(NO_FIELD_TYPES))
+field_types: Arguments = st.one_of(*[st.sampled_from(FIELD_TYPES)] * 4, st.sampled_from(INVALID_FIELD_TYPES))
 bits: Arguments = st.sampled_from([b"0", b"1"] * 8 + [b"2", b"-1", b"abc", b"", b"01"])
-ends: Arguments = st.one_of(st.integers(-90, 90).map(lambda end: b"%d" % end), any_integers)
+range_bounds: Arguments = st.one_of(st.integers(-90, 90).map(lambda end: b"%d" % end), any_integers)
 units: Commands = st.sampled_from([(b"BYTE",), (b"bit",), (b"BIT",), (b"Byte",), (b"BITS",), (b"junk",)])
 ranges: Commands = st.one_of(
-    st.just(()), command(ends), command(ends, ends), command(ends, ends), command(ends, ends, units)
+    st.just(()),
+    command(range_bounds),
+    command(range_bounds, range_bounds),
+    command(range_bounds, range_bounds),
+    command(range_bounds, range_bounds, units),
 )
-gets: Commands = command(word(b"GET"), field_types, field_offsets)
+gets: Commands = command(keyword(b"GET"), field_types, field_offsets)
 # The servers differ on very negative values in a saturating field: see the table of known differences.
 set_values: Arguments = any_integers.filter(lambda value: not value.startswith(b"-92233720368547758"))
 changes: Commands = st.one_of(
-    command(word(b"SET"), field_types, field_offsets, set_values),
-    command(word(b"INCRBY"), field_types, field_offsets, any_integers),
-    command(word(b"INCRBY"), field_types, field_offsets, any_integers),
+    command(keyword(b"SET"), field_types, field_offsets, set_values),
+    command(keyword(b"INCRBY"), field_types, field_offsets, any_integers),
+    command(keyword(b"INCRBY"), field_types, field_offsets, any_integers),
 )
 overflows: Commands = command(
-    word(b"OVERFLOW"), st.sampled_from([b"WRAP", b"SAT", b"FAIL", b"sat", b"Fail", b"SAT", b"FAIL", b"junk"])
+    keyword(b"OVERFLOW"),
+    st.sampled_from([b"WRAP", b"SAT", b"FAIL", b"sat", b"Fail", b"SAT", b"FAIL", b"junk"]),
 )
 
 COMMANDS: Mapping[str, Commands] = {
@@ -107,11 +112,11 @@ COMMANDS: Mapping[str, Commands] = {
     "BITPOS": command(b"BITPOS", keys, bits, ranges),
     "BITOP": st.one_of(
         command(b"BITOP", st.sampled_from([b"AND", b"OR", b"XOR", b"and", b"Xor"]), keys, some(keys)),
-        command(b"BITOP", word(b"NOT"), keys, keys, maybe(keys)),
+        command(b"BITOP", keyword(b"NOT"), keys, keys, maybe(keys)),
         command(b"BITOP", st.sampled_from([b"junk", b""]), keys, some(keys)),
     ),
     "BITFIELD": command(
-        b"BITFIELD", keys, options(gets, changes, changes, overflows, command(b"junk"), most=5)
+        b"BITFIELD", keys, options(gets, changes, changes, overflows, command(b"junk"), max_size=5)
     ),
     "BITFIELD_RO": command(b"BITFIELD_RO", keys, options(gets, gets, gets, changes, overflows)),
     "SET": command(b"SET", keys, values),

@@ -9,10 +9,10 @@ from differential.values import (
     any_integers,
     command,
     keys,
+    keyword,
     maybe,
     options,
     values,
-    word,
 )
 from hypothesis import strategies as st
 
@@ -21,18 +21,18 @@ names: Arguments = st.sampled_from(
 )
 on_off: Arguments = st.sampled_from([b"ON", b"OFF", b"on", b"off", b"maybe", b""])
 # Addresses and IDs that match no connection, so that no client is killed by accident.
-nobody: Arguments = st.sampled_from(
+unknown_clients: Arguments = st.sampled_from(
     [b"127.0.0.1:1", b"1.2.3.4:5", b"", b"junk", b"999999999", b"0", b"-1", b"abc"]
 )
 
 
 def _client(name: bytes, *parts: "bytes | Arguments | Commands") -> Commands:
-    return command(b"CLIENT", word(name), *parts)
+    return command(b"CLIENT", keyword(name), *parts)
 
 
 client_filters: Commands = st.one_of(
-    command(b"ADDR", nobody),
-    command(b"LADDR", nobody),
+    command(b"ADDR", unknown_clients),
+    command(b"LADDR", unknown_clients),
     command(b"ID", st.sampled_from([b"999999999", b"0", b"-1", b"abc", b""])),
     command(b"USER", st.sampled_from([b"nobody", b""])),
     command(b"TYPE", st.sampled_from([b"master", b"primary", b"replica", b"slave", b"junk"])),
@@ -51,14 +51,14 @@ COMMANDS: Mapping[str, Commands] = {
         b"HELLO",
         maybe(st.sampled_from([b"2", b"3", b"1", b"4", b"0", b"-3", b"abc", b"", b"3.0"])),
         options(
-            command(word(b"SETNAME"), names),
+            command(keyword(b"SETNAME"), names),
             command(
-                word(b"AUTH"), st.sampled_from([b"default", b"nobody"]), st.sampled_from([b"", b"secret"])
+                keyword(b"AUTH"), st.sampled_from([b"default", b"nobody"]), st.sampled_from([b"", b"secret"])
             ),
             command(b"AUTH", b"default"),
             command(b"SETNAME"),
             command(b"junk"),
-            most=2,
+            max_size=2,
         ),
     ),
     "AUTH": command(
@@ -76,9 +76,9 @@ COMMANDS: Mapping[str, Commands] = {
     "CLIENT INFO": _client(b"INFO"),
     "CLIENT KILL": st.one_of(
         _client(b"KILL", st.sampled_from([b"127.0.0.1:1", b"junk", b""])),
-        _client(b"KILL", b"ADDR", b"127.0.0.1:1", options(client_filters, most=2)),
+        _client(b"KILL", b"ADDR", b"127.0.0.1:1", options(client_filters, max_size=2)),
     ),
-    "CLIENT LIST": _client(b"LIST", options(client_filters, most=1)),
+    "CLIENT LIST": _client(b"LIST", options(client_filters, max_size=1)),
     "CLIENT NO-EVICT": _client(b"NO-EVICT", on_off),
     "CLIENT NO-TOUCH": _client(b"NO-TOUCH", on_off),
     # Only zero and invalid timeouts: a real pause would stall the test sequence itself.

@@ -13,23 +13,25 @@ from differential.values import (
     databases,
     globs,
     keys,
+    keyword,
     maybe,
     options,
     relative_times,
     some,
-    word,
 )
 from hypothesis import strategies as st
 
-conditions: Commands = options(word(b"NX"), word(b"XX"), word(b"GT"), word(b"LT"), command(b"junk"), most=2)
+conditions: Commands = options(
+    keyword(b"NX"), keyword(b"XX"), keyword(b"GT"), keyword(b"LT"), command(b"junk"), max_size=2
+)
 # With a relative TTL, the result of GT and LT depends on the millisecond in which a command runs. They are
 # only combined with absolute times here; test_expire_conditions.py covers relative ones.
-steady_conditions: Commands = options(word(b"NX"), word(b"XX"), command(b"junk"), most=2)
+deterministic_conditions: Commands = options(keyword(b"NX"), keyword(b"XX"), command(b"junk"), max_size=2)
 
 
 def _expire(name: bytes) -> Commands:
     return st.one_of(
-        command(name, keys, relative_times, steady_conditions),
+        command(name, keys, relative_times, deterministic_conditions),
         command(name, keys, bad_times, conditions),
     )
 
@@ -39,7 +41,7 @@ def _expire_at(name: bytes, deadlines: Arguments) -> Commands:
 
 
 def _object(name: bytes) -> Commands:
-    return command(b"OBJECT", word(name), keys)
+    return command(b"OBJECT", keyword(name), keys)
 
 
 cursors: Arguments = st.sampled_from(
@@ -51,12 +53,12 @@ SCAN = command(
     b"SCAN",
     cursors,
     options(
-        command(word(b"MATCH"), globs),
+        command(keyword(b"MATCH"), globs),
         command(
-            word(b"COUNT"),
+            keyword(b"COUNT"),
             st.sampled_from([b"1", b"10", b"1000", b"0", b"-1", b"abc", b"9223372036854775808"]),
         ),
-        command(word(b"TYPE"), st.sampled_from([b"string", b"STRING", b"list", b"hash", b"junk", b""])),
+        command(keyword(b"TYPE"), st.sampled_from([b"string", b"STRING", b"list", b"hash", b"junk", b""])),
         command(b"MATCH"),
         command(b"junk"),
     ),
@@ -70,7 +72,9 @@ COMMANDS: Mapping[str, Commands] = {
         b"COPY",
         keys,
         keys,
-        options(word(b"REPLACE"), command(word(b"DB"), any_databases), command(b"DB"), command(b"junk")),
+        options(
+            keyword(b"REPLACE"), command(keyword(b"DB"), any_databases), command(b"DB"), command(b"junk")
+        ),
     ),
     "EXPIRE": _expire(b"EXPIRE"),
     "EXPIREAT": _expire_at(b"EXPIREAT", absolute_times_s),
@@ -79,7 +83,7 @@ COMMANDS: Mapping[str, Commands] = {
     "MOVE": command(b"MOVE", keys, any_databases),
     "OBJECT ENCODING": _object(b"ENCODING"),
     "OBJECT FREQ": _object(b"FREQ"),
-    "OBJECT HELP": command(b"OBJECT", word(b"HELP")),
+    "OBJECT HELP": command(b"OBJECT", keyword(b"HELP")),
     "OBJECT IDLETIME": _object(b"IDLETIME"),
     "OBJECT REFCOUNT": _object(b"REFCOUNT"),
     "PERSIST": command(b"PERSIST", keys),

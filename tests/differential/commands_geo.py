@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from differential.values import Commands, any_integers, command, keys, maybe, options, some, values, word
+from differential.values import Commands, any_integers, command, keys, keyword, maybe, options, some, values
 from hypothesis import strategies as st
 
 PLACES = [b"Palermo", b"Catania", b"pole", b"antipode", b"date line", b"x" * 70]
@@ -27,9 +27,11 @@ additions: Commands = st.lists(st.tuples(_degrees(180), _degrees(85), places), m
 )
 units = st.sampled_from([b"m", b"km", b"KM", b"ft", b"mi", b"km", b"yd"])
 lengths = st.sampled_from([b"0", b"1", b"100", b"1000", b"5000", b"20000", b"190.5", b"-1", b"abc", b"nan"])
-centers: Commands = st.one_of(command(word(b"FROMMEMBER"), places), command(word(b"FROMLONLAT"), points))
+centers: Commands = st.one_of(
+    command(keyword(b"FROMMEMBER"), places), command(keyword(b"FROMLONLAT"), points)
+)
 shapes: Commands = st.one_of(
-    command(word(b"BYRADIUS"), lengths, units), command(word(b"BYBOX"), lengths, lengths, units)
+    command(keyword(b"BYRADIUS"), lengths, units), command(keyword(b"BYBOX"), lengths, lengths, units)
 )
 polygons: Commands = st.lists(points, min_size=3, max_size=8).map(
     lambda corners: (
@@ -39,17 +41,17 @@ polygons: Commands = st.lists(points, min_size=3, max_size=8).map(
     )
 )
 bad_polygons: Commands = command(
-    word(b"BYPOLYGON"),
+    keyword(b"BYPOLYGON"),
     st.sampled_from([b"0", b"2", b"3", b"4", b"-1", b"x", b"99999999999"]),
     points,
     points,
     points,
 )
 count: Commands = command(
-    word(b"COUNT"), st.sampled_from([b"1", b"2", b"100"]) | any_integers, maybe(word(b"ANY"))
+    keyword(b"COUNT"), st.sampled_from([b"1", b"2", b"100"]) | any_integers, maybe(keyword(b"ANY"))
 )
 details: Commands = options(
-    *(word(name) for name in (b"WITHCOORD", b"WITHDIST", b"WITHHASH", b"ASC", b"DESC", b"ANY")),
+    *(keyword(name) for name in (b"WITHCOORD", b"WITHDIST", b"WITHHASH", b"ASC", b"DESC", b"ANY")),
     count,
     centers,
     shapes,
@@ -58,17 +60,19 @@ details: Commands = options(
 
 circles: Commands = command(lengths, units)
 radius_options: Commands = options(
-    *(word(name) for name in (b"WITHCOORD", b"WITHDIST", b"WITHHASH", b"ASC", b"DESC", b"ANY")),
+    *(keyword(name) for name in (b"WITHCOORD", b"WITHDIST", b"WITHHASH", b"ASC", b"DESC", b"ANY")),
     count,
     command(st.sampled_from([b"STORE", b"STOREDIST", b"storedist"]), geo_keys),
-    most=3,
+    max_size=3,
 )
 
 COMMANDS: Mapping[str, Commands] = {
-    "GEOADD": command(b"GEOADD", geo_keys, options(word(b"NX"), word(b"XX"), word(b"CH"), most=1), additions),
-    "GEOPOS": command(b"GEOPOS", geo_keys, some(places, least=0)),
-    "GEOHASH": command(b"GEOHASH", geo_keys, some(places, least=0)),
-    "GEODIST": command(b"GEODIST", geo_keys, places, places, st.just(()) | some(units, most=1)),
+    "GEOADD": command(
+        b"GEOADD", geo_keys, options(keyword(b"NX"), keyword(b"XX"), keyword(b"CH"), max_size=1), additions
+    ),
+    "GEOPOS": command(b"GEOPOS", geo_keys, some(places, min_size=0)),
+    "GEOHASH": command(b"GEOHASH", geo_keys, some(places, min_size=0)),
+    "GEODIST": command(b"GEODIST", geo_keys, places, places, st.just(()) | some(units, max_size=1)),
     "GEOSEARCH": command(
         b"GEOSEARCH", geo_keys, st.one_of(command(centers, shapes), polygons, bad_polygons), details
     ),
@@ -81,6 +85,6 @@ COMMANDS: Mapping[str, Commands] = {
         geo_keys,
         geo_keys,
         st.one_of(command(centers, shapes), polygons),
-        options(word(b"STOREDIST"), word(b"ASC"), count),
+        options(keyword(b"STOREDIST"), keyword(b"ASC"), count),
     ),
 }

@@ -14,12 +14,12 @@ from differential.values import (
     command,
     globs,
     keys,
+    keyword,
     maybe,
     options,
     relative_times,
     some,
     values,
-    word,
 )
 from hypothesis import strategies as st
 
@@ -36,17 +36,19 @@ pairs: Commands = st.lists(st.tuples(fields, values), min_size=1, max_size=5).ma
 many_pairs: Commands = st.integers(1, 600).map(
     lambda count: tuple(part for number in range(count) for part in (b"f%d" % number, b"v%d" % (number * 7)))
 )
-conditions: Commands = options(word(b"NX"), word(b"XX"), word(b"GT"), word(b"LT"), command(b"junk"), most=2)
+conditions: Commands = options(
+    keyword(b"NX"), keyword(b"XX"), keyword(b"GT"), keyword(b"LT"), command(b"junk"), max_size=2
+)
 counts = st.sampled_from([b"0", b"1", b"2", b"3", b"100", b"-1", b"-5"]) | any_integers.filter(
     lambda text: len(text) < 5
 )
 scan_options: Commands = options(
-    command(word(b"MATCH"), globs),
-    command(word(b"COUNT"), st.sampled_from([b"1", b"10", b"1000", b"0", b"abc"])),
-    word(b"NOVALUES"),
+    command(keyword(b"MATCH"), globs),
+    command(keyword(b"COUNT"), st.sampled_from([b"1", b"10", b"1000", b"0", b"abc"])),
+    keyword(b"NOVALUES"),
     command(b"COUNT"),
     command(b"junk"),
-    most=2,
+    max_size=2,
 )
 
 
@@ -56,9 +58,11 @@ def _counted(draw: st.DrawFn, parts: Commands, width: int) -> tuple[bytes, ...]:
     wrong.
     """
     drawn = draw(parts)
-    right = b"%d" % (len(drawn) // width)
-    number = draw(st.sampled_from([right] * 9 + [b"0", b"-1", b"2", b"7", b"abc", b"9223372036854775807"]))
-    return (*draw(word(b"FIELDS")), number, *drawn)
+    correct_count = b"%d" % (len(drawn) // width)
+    number = draw(
+        st.sampled_from([correct_count] * 9 + [b"0", b"-1", b"2", b"7", b"abc", b"9223372036854775807"])
+    )
+    return (*draw(keyword(b"FIELDS")), number, *drawn)
 
 
 counted_fields: Commands = _counted(some(fields), 1)
@@ -84,7 +88,7 @@ COMMANDS: Mapping[str, Commands] = {
     "HGETALL": command(b"HGETALL", keys),
     "HINCRBY": command(b"HINCRBY", keys, fields, any_integers),
     "HINCRBYFLOAT": command(b"HINCRBYFLOAT", keys, fields, any_floats),
-    "HRANDFIELD": command(b"HRANDFIELD", keys, maybe(counts, maybe(word(b"WITHVALUES")))),
+    "HRANDFIELD": command(b"HRANDFIELD", keys, maybe(counts, maybe(keyword(b"WITHVALUES")))),
     "HSCAN": command(b"HSCAN", keys, st.sampled_from([b"0"] * 8 + [b"abc", b""]), scan_options),
     "HEXPIRE": _expire(b"HEXPIRE", relative_times | bad_times),
     "HPEXPIRE": _expire(b"HPEXPIRE", relative_times | bad_times),
@@ -97,7 +101,7 @@ COMMANDS: Mapping[str, Commands] = {
     "HPEXPIRETIME": command(b"HPEXPIRETIME", keys, counted_fields),
     "HGETDEL": command(b"HGETDEL", keys, counted_fields),
     "HGETEX": command(
-        b"HGETEX", keys, options(deadlines, word(b"PERSIST"), command(b"junk"), most=2), counted_fields
+        b"HGETEX", keys, options(deadlines, keyword(b"PERSIST"), command(b"junk"), max_size=2), counted_fields
     ),
     "HSETEX": command(
         b"HSETEX",
@@ -105,11 +109,11 @@ COMMANDS: Mapping[str, Commands] = {
         options(
             deadlines,
             deadlines,
-            word(b"NX"),
-            word(b"XX"),
-            word(b"FNX"),
-            word(b"FXX"),
-            word(b"KEEPTTL"),
+            keyword(b"NX"),
+            keyword(b"XX"),
+            keyword(b"FNX"),
+            keyword(b"FXX"),
+            keyword(b"KEEPTTL"),
             command(b"junk"),
             command(b"EX"),
         ),

@@ -42,8 +42,8 @@ hyperloglogs: Arguments = st.sampled_from(STRINGS)
 
 COMMANDS: Mapping[str, Commands] = {
     "PFADD": st.one_of(
-        command(b"PFADD", keys, some(elements, least=0, most=8)),
-        command(b"PFADD", keys, some(elements, least=0, most=8)),
+        command(b"PFADD", keys, some(elements, min_size=0, max_size=8)),
+        command(b"PFADD", keys, some(elements, min_size=0, max_size=8)),
         command(b"PFADD", keys, many_elements),
     ),
     "PFCOUNT": command(b"PFCOUNT", some(keys)),

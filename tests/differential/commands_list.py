@@ -7,10 +7,10 @@ from differential.values import (
     any_integers,
     command,
     keys,
+    keyword,
     options,
     some,
     values,
-    word,
 )
 from hypothesis import strategies as st
 
@@ -23,12 +23,12 @@ ELEMENTS = [
 elements = st.one_of(st.sampled_from(ELEMENTS[:10]), st.sampled_from(ELEMENTS), values)
 pushed: Commands = st.one_of(
     some(elements),
-    some(elements, most=40),
+    some(elements, max_size=40),
     st.tuples(st.sampled_from(ELEMENTS), st.integers(1, 60)).map(lambda drawn: (drawn[0],) * drawn[1]),
 )
 indexes = st.integers(-12, 12).map(lambda number: b"%d" % number) | any_integers
 # Valkey truncates the LSET index to 32 bits, so an out-of-range index can match an element.
-indexes_of_int = indexes.filter(lambda index: len(index) < 10 or not index.lstrip(b"-").isdigit())
+int32_indexes = indexes.filter(lambda index: len(index) < 10 or not index.lstrip(b"-").isdigit())
 counts = st.sampled_from([b"0", b"1", b"2", b"3", b"10", b"100"]) | any_integers
 ends = st.sampled_from([b"LEFT", b"RIGHT", b"left", b"Right", b"LEFT", b"RIGHT", b"up", b""])
 
@@ -50,11 +50,11 @@ COMMANDS: Mapping[str, Commands] = {
     "RPUSH": command(b"RPUSH", keys, pushed),
     "LPUSHX": command(b"LPUSHX", keys, pushed),
     "RPUSHX": command(b"RPUSHX", keys, pushed),
-    "LPOP": command(b"LPOP", keys, st.just(()) | some(counts, most=1)),
-    "RPOP": command(b"RPOP", keys, st.just(()) | some(counts, most=1)),
+    "LPOP": command(b"LPOP", keys, st.just(()) | some(counts, max_size=1)),
+    "RPOP": command(b"RPOP", keys, st.just(()) | some(counts, max_size=1)),
     "LLEN": command(b"LLEN", keys),
     "LINDEX": command(b"LINDEX", keys, indexes),
-    "LSET": command(b"LSET", keys, indexes_of_int, elements),
+    "LSET": command(b"LSET", keys, int32_indexes, elements),
     "LRANGE": command(b"LRANGE", keys, indexes, indexes),
     "LTRIM": command(b"LTRIM", keys, indexes, indexes),
     "LREM": command(b"LREM", keys, counts | indexes, elements),
@@ -66,9 +66,9 @@ COMMANDS: Mapping[str, Commands] = {
         keys,
         elements,
         options(
-            command(word(b"RANK"), indexes),
-            command(word(b"COUNT"), counts),
-            command(word(b"MAXLEN"), counts),
+            command(keyword(b"RANK"), indexes),
+            command(keyword(b"COUNT"), counts),
+            command(keyword(b"MAXLEN"), counts),
             command(b"RANK"),
             command(b"junk"),
         ),
@@ -76,6 +76,9 @@ COMMANDS: Mapping[str, Commands] = {
     "LMOVE": command(b"LMOVE", keys, keys, ends, ends),
     "RPOPLPUSH": command(b"RPOPLPUSH", keys, keys),
     "LMPOP": command(
-        b"LMPOP", counted_keys, ends, options(command(word(b"COUNT"), counts), command(b"COUNT"), most=2)
+        b"LMPOP",
+        counted_keys,
+        ends,
+        options(command(keyword(b"COUNT"), counts), command(b"COUNT"), max_size=2),
     ),
 }

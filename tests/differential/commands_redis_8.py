@@ -9,9 +9,9 @@ from differential.values import (
     any_integers,
     command,
     keys,
+    keyword,
     options,
     values,
-    word,
 )
 from hypothesis import strategies as st
 
@@ -20,10 +20,10 @@ DIGESTS = [b"78af5f94892f3950", b"2d06800538d394c2", b"78AF5F94892F3950", b"0" *
 digests = st.sampled_from(DIGESTS)
 
 comparisons: Commands = st.one_of(
-    command(word(b"IFEQ"), values),
-    command(word(b"IFNE"), values),
-    command(word(b"IFDEQ"), digests),
-    command(word(b"IFDNE"), digests),
+    command(keyword(b"IFEQ"), values),
+    command(keyword(b"IFNE"), values),
+    command(keyword(b"IFDEQ"), digests),
+    command(keyword(b"IFDNE"), digests),
 )
 
 COMMANDS: Mapping[str, Commands] = {
@@ -32,24 +32,24 @@ COMMANDS: Mapping[str, Commands] = {
         keys,
         values,
         # Given several conditions, Redis uses the last one, whereas pycluster and Valkey return an error.
-        options(comparisons, most=1),
-        options(deadlines, word(b"GET"), word(b"KEEPTTL")),
+        options(comparisons, max_size=1),
+        options(deadlines, keyword(b"GET"), keyword(b"KEEPTTL")),
     ),
-    "DELEX": command(b"DELEX", keys, options(comparisons, most=1)),
+    "DELEX": command(b"DELEX", keys, options(comparisons, max_size=1)),
     "DIGEST": command(b"DIGEST", keys),
     "INCREX": command(
         b"INCREX",
         keys,
         options(
-            command(word(b"BYINT"), any_integers),
-            command(word(b"BYFLOAT"), any_floats),
-            command(word(b"LBOUND"), any_integers),
-            command(word(b"UBOUND"), any_integers),
-            word(b"SATURATE"),
-            word(b"ENX"),
-            word(b"PERSIST"),
+            command(keyword(b"BYINT"), any_integers),
+            command(keyword(b"BYFLOAT"), any_floats),
+            command(keyword(b"LBOUND"), any_integers),
+            command(keyword(b"UBOUND"), any_integers),
+            keyword(b"SATURATE"),
+            keyword(b"ENX"),
+            keyword(b"PERSIST"),
             deadlines,
-            most=4,
+            max_size=4,
         ),
     ),
     "others": st.one_of(SET_PLAIN, command(b"RPUSH", keys, values), command(b"INCR", keys)),

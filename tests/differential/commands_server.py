@@ -9,12 +9,12 @@ from differential.values import (
     any_integers,
     command,
     keys,
+    keyword,
     mangled,
     maybe,
     options,
     some,
     values,
-    word,
 )
 from hypothesis import strategies as st
 
@@ -73,7 +73,7 @@ log_kinds: Arguments = st.sampled_from([b"slow", b"LARGE-REQUEST", b"large-reply
 
 
 def _with_subcommand(container: bytes, name: bytes, *parts: "bytes | Arguments | Commands") -> Commands:
-    return command(container, word(name), *parts)
+    return command(container, keyword(name), *parts)
 
 
 # These commands take no keys, and a node without replication may not implement them.
@@ -92,11 +92,11 @@ key_commands: Commands = mangled(
 
 COMMANDS: Mapping[str, Commands] = {
     "COMMAND COUNT": _with_subcommand(b"COMMAND", b"COUNT"),
-    "COMMAND DOCS": _with_subcommand(b"COMMAND", b"DOCS", some(command_names, most=2)),
+    "COMMAND DOCS": _with_subcommand(b"COMMAND", b"DOCS", some(command_names, max_size=2)),
     "COMMAND GETKEYS": _with_subcommand(b"COMMAND", b"GETKEYS", key_commands),
     "COMMAND GETKEYSANDFLAGS": _with_subcommand(b"COMMAND", b"GETKEYSANDFLAGS", key_commands),
     "COMMAND HELP": _with_subcommand(b"COMMAND", b"HELP"),
-    "COMMAND INFO": _with_subcommand(b"COMMAND", b"INFO", some(command_names, most=2)),
+    "COMMAND INFO": _with_subcommand(b"COMMAND", b"INFO", some(command_names, max_size=2)),
     "COMMAND LIST": _with_subcommand(
         b"COMMAND",
         b"LIST",
@@ -106,7 +106,7 @@ COMMANDS: Mapping[str, Commands] = {
             command(b"FILTERBY", b"MODULE", st.sampled_from([b"nosuch", b""])),
             command(b"FILTERBY", b"junk", b"junk"),
             command(b"FILTERBY", b"PATTERN"),
-            most=1,
+            max_size=1,
         ),
     ),
     "COMMANDLOG GET": _with_subcommand(
@@ -114,7 +114,7 @@ COMMANDS: Mapping[str, Commands] = {
     ),
     "COMMANDLOG HELP": _with_subcommand(b"COMMANDLOG", b"HELP"),
     "COMMANDLOG RESET": _with_subcommand(b"COMMANDLOG", b"RESET", log_kinds),
-    "CONFIG GET": _with_subcommand(b"CONFIG", b"GET", some(settings | globbed_settings, most=3)),
+    "CONFIG GET": _with_subcommand(b"CONFIG", b"GET", some(settings | globbed_settings, max_size=3)),
     "CONFIG HELP": _with_subcommand(b"CONFIG", b"HELP"),
     "CONFIG RESETSTAT": _with_subcommand(b"CONFIG", b"RESETSTAT"),
     "CONFIG SET": _with_subcommand(
@@ -126,7 +126,9 @@ COMMANDS: Mapping[str, Commands] = {
     "FLUSHDB": command(b"FLUSHDB", maybe(st.sampled_from([b"SYNC", b"async", b"junk"]))),
     "INFO": command(
         b"INFO",
-        options(command(st.sampled_from([b"server", b"KEYSPACE", b"nosuch", b"everything", b""])), most=2),
+        options(
+            command(st.sampled_from([b"server", b"KEYSPACE", b"nosuch", b"everything", b""])), max_size=2
+        ),
     ),
     "LASTSAVE": command(b"LASTSAVE"),
     "LATENCY HELP": _with_subcommand(b"LATENCY", b"HELP"),
@@ -135,7 +137,7 @@ COMMANDS: Mapping[str, Commands] = {
     "LATENCY RESET": _with_subcommand(b"LATENCY", b"RESET", maybe(st.sampled_from([b"command", b"junk"]))),
     "MEMORY HELP": _with_subcommand(b"MEMORY", b"HELP"),
     "MEMORY USAGE": _with_subcommand(
-        b"MEMORY", b"USAGE", keys, options(command(word(b"SAMPLES"), any_integers), most=2)
+        b"MEMORY", b"USAGE", keys, options(command(keyword(b"SAMPLES"), any_integers), max_size=2)
     ),
     "MODULE LIST": _with_subcommand(b"MODULE", b"LIST"),
     "ROLE": command(b"ROLE"),

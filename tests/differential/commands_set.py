@@ -8,11 +8,11 @@ from differential.values import (
     command,
     globs,
     keys,
+    keyword,
     maybe,
     options,
     some,
     values,
-    word,
 )
 from hypothesis import strategies as st
 
@@ -27,8 +27,8 @@ many_integers: Commands = st.tuples(st.integers(-300, 300), st.integers(1, 600))
 many_texts: Commands = st.tuples(st.integers(0, 300), st.integers(1, 200)).map(
     lambda drawn: tuple(b"m%d" % (drawn[0] + number) for number in range(drawn[1]))
 )
-added: Commands = st.one_of(some(members), some(members, most=12), many_integers, many_texts)
-several_keys: Commands = some(keys, most=4)
+added: Commands = st.one_of(some(members), some(members, max_size=12), many_integers, many_texts)
+several_keys: Commands = some(keys, max_size=4)
 counts = st.sampled_from([b"0", b"1", b"2", b"3", b"100", b"-1", b"-5"]) | any_integers.filter(
     lambda text: len(text) < 5
 )
@@ -62,7 +62,7 @@ COMMANDS: Mapping[str, Commands] = {
     "SINTERCARD": command(
         b"SINTERCARD",
         _counted_keys(),
-        options(command(word(b"LIMIT"), counts), command(b"LIMIT"), command(b"junk"), most=2),
+        options(command(keyword(b"LIMIT"), counts), command(b"LIMIT"), command(b"junk"), max_size=2),
     ),
     "SUNION": command(b"SUNION", several_keys),
     "SUNIONSTORE": command(b"SUNIONSTORE", keys, several_keys),
@@ -73,11 +73,11 @@ COMMANDS: Mapping[str, Commands] = {
         keys,
         st.sampled_from([b"0"] * 8 + [b"abc", b""]),
         options(
-            command(word(b"MATCH"), globs),
-            command(word(b"COUNT"), st.sampled_from([b"1", b"10", b"1000", b"0", b"abc"])),
-            word(b"NOVALUES"),
+            command(keyword(b"MATCH"), globs),
+            command(keyword(b"COUNT"), st.sampled_from([b"1", b"10", b"1000", b"0", b"abc"])),
+            keyword(b"NOVALUES"),
             command(b"junk"),
-            most=2,
+            max_size=2,
         ),
     ),
 }

@@ -9,11 +9,11 @@ from differential.values import (
     command,
     globs,
     keys,
+    keyword,
     maybe,
     options,
     some,
     values,
-    word,
 )
 from hypothesis import strategies as st
 
@@ -26,8 +26,8 @@ SCORES = [
 
 members = st.one_of(st.sampled_from(MEMBERS[:6]), st.sampled_from(MEMBERS), values)
 # Arbitrary doubles, to compare how unusual values are formatted.
-odd_scores = st.floats(allow_nan=False).map(lambda number: repr(number).encode())
-scores = st.one_of(st.sampled_from(SCORES), st.sampled_from(SCORES), odd_scores, any_floats)
+arbitrary_scores = st.floats(allow_nan=False).map(lambda number: repr(number).encode())
+scores = st.one_of(st.sampled_from(SCORES), st.sampled_from(SCORES), arbitrary_scores, any_floats)
 pairs: Commands = st.lists(st.tuples(scores, members), min_size=1, max_size=5).map(
     lambda drawn: tuple(part for pair in drawn for part in pair)
 )
@@ -39,24 +39,30 @@ many_pairs: Commands = st.tuples(st.integers(0, 200), st.integers(1, 140)).map(
     )
 )
 conditions: Commands = options(
-    word(b"NX"), word(b"XX"), word(b"GT"), word(b"LT"), word(b"CH"), word(b"INCR"), most=2
+    keyword(b"NX"),
+    keyword(b"XX"),
+    keyword(b"GT"),
+    keyword(b"LT"),
+    keyword(b"CH"),
+    keyword(b"INCR"),
+    max_size=2,
 )
 indexes = st.integers(-8, 8).map(lambda number: b"%d" % number) | any_integers
 counts = st.sampled_from([b"0", b"1", b"2", b"5", b"300"]) | any_integers
 # No huge negative counts: they would only fill memory with billions of repeated members.
 random_counts = st.sampled_from([b"0", b"1", b"2", b"-3", b"-1", b"300", b"abc", b"-9223372036854775808"])
-score_ends = st.one_of(
+score_bounds = st.one_of(
     scores,
     scores.map(lambda score: b"(" + score),
     st.sampled_from([b"-inf", b"+inf", b"(", b"((1", b"", b"["]),
 )
-limit: Commands = command(word(b"LIMIT"), indexes, indexes)
-with_scores = word(b"WITHSCORES")
+limit: Commands = command(keyword(b"LIMIT"), indexes, indexes)
+with_scores = keyword(b"WITHSCORES")
 
 # Lexicographic ranges require all members to have the same score, so they use dedicated keys.
 lex_keys = st.sampled_from([b"lex1", b"lex2"])
 lex_members = st.sampled_from([b"a", b"aa", b"b", b"bb", b"c", b"d", b"x" * 70, b"", b"\xff"])
-lex_ends = st.one_of(
+lex_bounds = st.one_of(
     st.sampled_from([b"-", b"+", b"-", b"+", b"a", b"", b"++"]),
     lex_members.map(lambda member: b"[" + member),
     lex_members.map(lambda member: b"(" + member),
@@ -70,21 +76,24 @@ lex_pairs: Commands = st.lists(lex_members, min_size=1, max_size=6).map(
 def _counted_keys(draw: st.DrawFn) -> tuple[bytes, ...]:
     """Generate ``numkeys`` followed by keys. The count is sometimes wrong."""
     drawn = draw(st.lists(keys, min_size=1, max_size=3))
-    right = b"%d" % len(drawn)
-    return (draw(st.sampled_from([right] * 8 + [b"0", b"-1", b"4", b"abc", b"9223372036854775807"])), *drawn)
+    correct_count = b"%d" % len(drawn)
+    return (
+        draw(st.sampled_from([correct_count] * 8 + [b"0", b"-1", b"4", b"abc", b"9223372036854775807"])),
+        *drawn,
+    )
 
 
 counted_keys: Commands = _counted_keys()
 aggregation: Commands = options(
-    command(word(b"WEIGHTS"), some(scores, most=3)),
-    command(word(b"AGGREGATE"), st.sampled_from([b"SUM", b"MIN", b"MAX", b"max", b"junk"])),
+    command(keyword(b"WEIGHTS"), some(scores, max_size=3)),
+    command(keyword(b"AGGREGATE"), st.sampled_from([b"SUM", b"MIN", b"MAX", b"max", b"junk"])),
     command(b"WEIGHTS"),
-    most=2,
+    max_size=2,
 )
 
 
 def _lex(name: bytes, *rest: Commands) -> Commands:
-    return command(name, lex_keys, lex_ends, lex_ends, *rest)
+    return command(name, lex_keys, lex_bounds, lex_bounds, *rest)
 
 
 COMMANDS: Mapping[str, Commands] = {
@@ -99,42 +108,54 @@ COMMANDS: Mapping[str, Commands] = {
     "ZSCORE": command(b"ZSCORE", keys, members),
     "ZMSCORE": command(b"ZMSCORE", keys, some(members)),
     "ZCARD": command(b"ZCARD", keys),
-    "ZCOUNT": command(b"ZCOUNT", keys, score_ends, score_ends),
+    "ZCOUNT": command(b"ZCOUNT", keys, score_bounds, score_bounds),
     "ZLEXCOUNT": _lex(b"ZLEXCOUNT"),
-    "ZRANK": command(b"ZRANK", keys, members, maybe(word(b"WITHSCORE"))),
-    "ZREVRANK": command(b"ZREVRANK", keys, members, maybe(word(b"WITHSCORE"))),
+    "ZRANK": command(b"ZRANK", keys, members, maybe(keyword(b"WITHSCORE"))),
+    "ZREVRANK": command(b"ZREVRANK", keys, members, maybe(keyword(b"WITHSCORE"))),
     "ZRANGE": st.one_of(
         command(
-            b"ZRANGE", keys, indexes, indexes, options(with_scores, word(b"REV"), limit, command(b"junk"))
+            b"ZRANGE", keys, indexes, indexes, options(with_scores, keyword(b"REV"), limit, command(b"junk"))
         ),
         command(
             b"ZRANGE",
             keys,
-            score_ends,
-            score_ends,
-            word(b"BYSCORE"),
-            options(with_scores, word(b"REV"), limit),
+            score_bounds,
+            score_bounds,
+            keyword(b"BYSCORE"),
+            options(with_scores, keyword(b"REV"), limit),
         ),
-        _lex(b"ZRANGE", word(b"BYLEX"), options(word(b"REV"), limit, with_scores)),
+        _lex(b"ZRANGE", keyword(b"BYLEX"), options(keyword(b"REV"), limit, with_scores)),
     ),
     "ZRANGESTORE": st.one_of(
-        command(b"ZRANGESTORE", keys, keys, indexes, indexes, options(word(b"REV"), with_scores)),
+        command(b"ZRANGESTORE", keys, keys, indexes, indexes, options(keyword(b"REV"), with_scores)),
         command(
-            b"ZRANGESTORE", keys, keys, score_ends, score_ends, word(b"BYSCORE"), options(word(b"REV"), limit)
+            b"ZRANGESTORE",
+            keys,
+            keys,
+            score_bounds,
+            score_bounds,
+            keyword(b"BYSCORE"),
+            options(keyword(b"REV"), limit),
         ),
         command(
-            b"ZRANGESTORE", keys, lex_keys, lex_ends, lex_ends, word(b"BYLEX"), options(word(b"REV"), limit)
+            b"ZRANGESTORE",
+            keys,
+            lex_keys,
+            lex_bounds,
+            lex_bounds,
+            keyword(b"BYLEX"),
+            options(keyword(b"REV"), limit),
         ),
     ),
     "ZREVRANGE": command(b"ZREVRANGE", keys, indexes, indexes, maybe(with_scores)),
-    "ZRANGEBYSCORE": command(b"ZRANGEBYSCORE", keys, score_ends, score_ends, options(with_scores, limit)),
+    "ZRANGEBYSCORE": command(b"ZRANGEBYSCORE", keys, score_bounds, score_bounds, options(with_scores, limit)),
     "ZREVRANGEBYSCORE": command(
-        b"ZREVRANGEBYSCORE", keys, score_ends, score_ends, options(with_scores, limit)
+        b"ZREVRANGEBYSCORE", keys, score_bounds, score_bounds, options(with_scores, limit)
     ),
     "ZRANGEBYLEX": _lex(b"ZRANGEBYLEX", options(limit, with_scores)),
     "ZREVRANGEBYLEX": _lex(b"ZREVRANGEBYLEX", options(limit)),
     "ZREMRANGEBYRANK": command(b"ZREMRANGEBYRANK", keys, indexes, indexes),
-    "ZREMRANGEBYSCORE": command(b"ZREMRANGEBYSCORE", keys, score_ends, score_ends),
+    "ZREMRANGEBYSCORE": command(b"ZREMRANGEBYSCORE", keys, score_bounds, score_bounds),
     "ZREMRANGEBYLEX": _lex(b"ZREMRANGEBYLEX"),
     "ZPOPMIN": command(b"ZPOPMIN", keys, maybe(counts)),
     "ZPOPMAX": command(b"ZPOPMAX", keys, maybe(counts)),
@@ -142,7 +163,7 @@ COMMANDS: Mapping[str, Commands] = {
         b"ZMPOP",
         counted_keys,
         st.sampled_from([b"MIN", b"MAX", b"min", b"junk"]),
-        options(command(word(b"COUNT"), counts), command(b"COUNT"), most=2),
+        options(command(keyword(b"COUNT"), counts), command(b"COUNT"), max_size=2),
     ),
     "ZRANDMEMBER": command(b"ZRANDMEMBER", keys, maybe(random_counts, maybe(with_scores))),
     "ZSCAN": command(
@@ -150,21 +171,23 @@ COMMANDS: Mapping[str, Commands] = {
         keys,
         st.sampled_from([b"0", b"0", b"0", b"abc", b"-1"]),
         options(
-            command(word(b"MATCH"), globs),
-            command(word(b"COUNT"), st.sampled_from([b"1", b"10", b"1000", b"0", b"abc"])),
-            word(b"NOSCORES"),
-            word(b"NOVALUES"),
+            command(keyword(b"MATCH"), globs),
+            command(keyword(b"COUNT"), st.sampled_from([b"1", b"10", b"1000", b"0", b"abc"])),
+            keyword(b"NOSCORES"),
+            keyword(b"NOVALUES"),
         ),
     ),
     # The commands below also accept plain sets as input.
     "SADD": command(b"SADD", keys, some(members)),
     "ZUNION": command(b"ZUNION", counted_keys, aggregation, maybe(with_scores)),
     "ZINTER": command(b"ZINTER", counted_keys, aggregation, maybe(with_scores)),
-    "ZDIFF": command(b"ZDIFF", counted_keys, options(with_scores, command(b"WEIGHTS", b"1"), most=1)),
+    "ZDIFF": command(b"ZDIFF", counted_keys, options(with_scores, command(b"WEIGHTS", b"1"), max_size=1)),
     "ZUNIONSTORE": command(b"ZUNIONSTORE", keys, counted_keys, aggregation),
     "ZINTERSTORE": command(b"ZINTERSTORE", keys, counted_keys, aggregation),
     "ZDIFFSTORE": command(b"ZDIFFSTORE", keys, counted_keys, maybe(with_scores)),
     "ZINTERCARD": command(
-        b"ZINTERCARD", counted_keys, options(command(word(b"LIMIT"), counts), command(b"LIMIT"), most=1)
+        b"ZINTERCARD",
+        counted_keys,
+        options(command(keyword(b"LIMIT"), counts), command(b"LIMIT"), max_size=1),
     ),
 }

@@ -13,11 +13,11 @@ from differential.values import (
     command,
     integers,
     keys,
+    keyword,
     maybe,
     options,
     some,
     values,
-    word,
 )
 from hypothesis import strategies as st
 
@@ -35,7 +35,7 @@ plain_ids: Arguments = st.builds(
     lambda ms, seq: b"%d-%d" % (FUTURE_MS + ms, seq), st.integers(0, 4), st.integers(0, 5)
 )
 partial_ids: Arguments = st.integers(0, 5).map(lambda ms: b"%d" % (FUTURE_MS + ms))
-odd_ids: Arguments = st.sampled_from(
+edge_case_ids: Arguments = st.sampled_from(
     [
         b"0",
         b"0-0",
@@ -74,13 +74,13 @@ odd_ids: Arguments = st.sampled_from(
         b"9" * 130,
     ]
 )
-ids: Arguments = st.one_of(plain_ids, plain_ids, plain_ids, plain_ids, partial_ids, odd_ids)
+ids: Arguments = st.one_of(plain_ids, plain_ids, plain_ids, plain_ids, partial_ids, edge_case_ids)
 new_ids: Arguments = st.one_of(
     plain_ids,
     plain_ids,
     st.integers(0, 6).map(lambda ms: b"%d-*" % (FUTURE_MS + ms)),
     st.integers(0, 6).map(lambda ms: b"%d-*" % (FUTURE_MS + ms)),
-    odd_ids,
+    edge_case_ids,
 )
 range_ids: Arguments = st.one_of(
     st.sampled_from([b"-", b"+"]),
@@ -90,7 +90,7 @@ range_ids: Arguments = st.one_of(
 )
 counts: Arguments = st.sampled_from([b"1", b"2", b"3", b"10", b"100"])
 any_counts: Arguments = st.one_of(counts, counts, counts, any_integers)
-count: Commands = command(word(b"COUNT"), any_counts)
+count: Commands = command(keyword(b"COUNT"), any_counts)
 
 names: Arguments = st.sampled_from([b"name", b"name", b"value", b"7", b"", b"x" * 70])
 fields: Commands = st.one_of(
@@ -103,9 +103,9 @@ fields: Commands = st.one_of(
 lengths: Arguments = st.one_of(st.integers(0, 12).map(lambda length: b"%d" % length), any_integers)
 approximation: Commands = st.sampled_from([(), (b"~",), (b"~",), (b"=",), (b"==",)])
 bounds: Commands = st.one_of(
-    command(word(b"MAXLEN"), approximation, lengths), command(word(b"MINID"), approximation, ids)
+    command(keyword(b"MAXLEN"), approximation, lengths), command(keyword(b"MINID"), approximation, ids)
 )
-limits: Commands = command(word(b"LIMIT"), st.one_of(counts, any_integers))
+limits: Commands = command(keyword(b"LIMIT"), st.one_of(counts, any_integers))
 trimming: Commands = st.one_of(
     command(bounds), command(bounds), command(bounds, limits), options(bounds, limits, command(b"junk"))
 )
@@ -122,7 +122,9 @@ def _streams(draw: st.DrawFn, starts: Arguments) -> tuple[bytes, ...]:
     return (*chosen, *positions[: len(positions) - draw(st.sampled_from([0] * 9 + [1]))])
 
 
-XADD = command(b"XADD", stream_keys, options(word(b"NOMKSTREAM"), bounds, limits, most=2), new_ids, fields)
+XADD = command(
+    b"XADD", stream_keys, options(keyword(b"NOMKSTREAM"), bounds, limits, max_size=2), new_ids, fields
+)
 XADD_PLAIN = command(b"XADD", st.sampled_from(STREAM_KEYS), plain_ids, fields)
 XADD_NEXT = command(
     b"XADD",
@@ -136,7 +138,9 @@ XGROUP_CREATE = command(
     stream_keys,
     groups,
     st.one_of(st.sampled_from([b"0", b"$"]), ids),
-    options(word(b"MKSTREAM"), command(word(b"ENTRIESREAD"), any_integers), command(b"junk"), most=2),
+    options(
+        keyword(b"MKSTREAM"), command(keyword(b"ENTRIESREAD"), any_integers), command(b"junk"), max_size=2
+    ),
 )
 XREADGROUP_NEW = command(
     b"XREADGROUP",
@@ -144,23 +148,23 @@ XREADGROUP_NEW = command(
     groups,
     consumers,
     maybe(count),
-    maybe(word(b"NOACK")),
+    maybe(keyword(b"NOACK")),
     b"STREAMS",
     _streams(st.just(b">")),
 )
 XREADGROUP = command(
-    word(b"XREADGROUP"),
-    options(command(word(b"GROUP"), groups, consumers), most=1),
-    options(count, word(b"NOACK"), command(b"GROUP", groups, consumers), command(b"junk"), most=2),
-    word(b"STREAMS"),
+    keyword(b"XREADGROUP"),
+    options(command(keyword(b"GROUP"), groups, consumers), max_size=1),
+    options(count, keyword(b"NOACK"), command(b"GROUP", groups, consumers), command(b"junk"), max_size=2),
+    keyword(b"STREAMS"),
     _streams(st.one_of(st.sampled_from([b">", b"0"]), ids)),
 )
 
 COMMANDS: Mapping[str, Commands] = {
     "XADD": st.one_of(XADD_PLAIN, XADD_NEXT, XADD_NEXT, XADD_NEXT, XADD),
     "XLEN": command(b"XLEN", stream_keys),
-    "XRANGE": command(b"XRANGE", stream_keys, range_ids, range_ids, options(count, most=2)),
-    "XREVRANGE": command(b"XREVRANGE", stream_keys, range_ids, range_ids, options(count, most=2)),
+    "XRANGE": command(b"XRANGE", stream_keys, range_ids, range_ids, options(count, max_size=2)),
+    "XREVRANGE": command(b"XREVRANGE", stream_keys, range_ids, range_ids, options(count, max_size=2)),
     "XDEL": command(b"XDEL", stream_keys, some(ids)),
     "XTRIM": command(b"XTRIM", stream_keys, trimming),
     "XSETID": command(
@@ -168,15 +172,15 @@ COMMANDS: Mapping[str, Commands] = {
         stream_keys,
         ids,
         options(
-            command(word(b"ENTRIESADDED"), any_integers),
-            command(word(b"MAXDELETEDID"), ids),
+            command(keyword(b"ENTRIESADDED"), any_integers),
+            command(keyword(b"MAXDELETEDID"), ids),
             command(b"junk"),
-            most=2,
+            max_size=2,
         ),
     ),
     "XREAD": command(
         b"XREAD",
-        options(count, command(b"NOACK"), command(b"GROUP", groups, consumers), most=1),
+        options(count, command(b"NOACK"), command(b"GROUP", groups, consumers), max_size=1),
         b"STREAMS",
         _streams(ids),
     ),
@@ -188,7 +192,7 @@ COMMANDS: Mapping[str, Commands] = {
             b"XPENDING",
             stream_keys,
             groups,
-            maybe(word(b"IDLE"), idle_times),
+            maybe(keyword(b"IDLE"), idle_times),
             range_ids,
             range_ids,
             any_counts,
@@ -204,12 +208,12 @@ COMMANDS: Mapping[str, Commands] = {
         idle_times,
         some(ids),
         options(
-            command(word(b"IDLE"), idle_times),
-            command(word(b"TIME"), st.sampled_from([b"1000000", b"9000000000000", b"-1", b"abc"])),
-            command(word(b"RETRYCOUNT"), any_integers),
-            word(b"FORCE"),
-            word(b"JUSTID"),
-            command(word(b"LASTID"), ids),
+            command(keyword(b"IDLE"), idle_times),
+            command(keyword(b"TIME"), st.sampled_from([b"1000000", b"9000000000000", b"-1", b"abc"])),
+            command(keyword(b"RETRYCOUNT"), any_integers),
+            keyword(b"FORCE"),
+            keyword(b"JUSTID"),
+            command(keyword(b"LASTID"), ids),
             command(b"junk"),
         ),
     ),
@@ -220,7 +224,7 @@ COMMANDS: Mapping[str, Commands] = {
         consumers,
         idle_times,
         st.one_of(st.sampled_from([b"0", b"0-0", b"-"]), range_ids),
-        options(count, word(b"JUSTID"), command(b"junk"), most=2),
+        options(count, keyword(b"JUSTID"), command(b"junk"), max_size=2),
     ),
     "XGROUP CREATE": XGROUP_CREATE,
     "XGROUP CREATECONSUMER": command(b"XGROUP", b"CREATECONSUMER", stream_keys, groups, consumers),
@@ -232,14 +236,14 @@ COMMANDS: Mapping[str, Commands] = {
         stream_keys,
         groups,
         st.one_of(st.just(b"$"), ids),
-        maybe(word(b"ENTRIESREAD"), any_integers),
+        maybe(keyword(b"ENTRIESREAD"), any_integers),
     ),
     "XGROUP HELP": st.sampled_from([(b"XGROUP", b"HELP"), (b"XGROUP", b"nosuch"), (b"XGROUP",)]),
     "XINFO STREAM": command(
         b"XINFO",
         b"STREAM",
         stream_keys,
-        st.one_of(st.just(()), command(word(b"FULL"), maybe(count)), command(b"junk")),
+        st.one_of(st.just(()), command(keyword(b"FULL"), maybe(count)), command(b"junk")),
     ),
     "XINFO GROUPS": command(b"XINFO", b"GROUPS", stream_keys),
     "XINFO CONSUMERS": command(b"XINFO", b"CONSUMERS", stream_keys, groups),
@@ -249,7 +253,7 @@ COMMANDS: Mapping[str, Commands] = {
         command(b"CONFIG", b"SET", b"stream-node-max-bytes", st.sampled_from(NODE_BYTES)),
     ),
     "DEL": command(b"DEL", stream_keys),
-    "COPY": command(b"COPY", stream_keys, stream_keys, maybe(word(b"REPLACE"))),
+    "COPY": command(b"COPY", stream_keys, stream_keys, maybe(keyword(b"REPLACE"))),
     "RENAME": command(b"RENAME", stream_keys, stream_keys),
     "SET": command(b"SET", keys, integers),
 }

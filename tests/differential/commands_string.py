@@ -11,12 +11,12 @@ from differential.values import (
     bad_times,
     command,
     keys,
+    keyword,
     maybe,
     options,
     relative_times,
     some,
     values,
-    word,
 )
 from hypothesis import strategies as st
 
@@ -24,10 +24,10 @@ absolute_times_s = st.sampled_from(ABSOLUTE_TIMES_S)
 absolute_times_ms = st.sampled_from(ABSOLUTE_TIMES_MS)
 
 deadlines: Commands = st.one_of(
-    command(word(b"EX"), relative_times | bad_times),
-    command(word(b"PX"), relative_times | bad_times),
-    command(word(b"EXAT"), absolute_times_s | bad_times),
-    command(word(b"PXAT"), absolute_times_ms | bad_times),
+    command(keyword(b"EX"), relative_times | bad_times),
+    command(keyword(b"PX"), relative_times | bad_times),
+    command(keyword(b"EXAT"), absolute_times_s | bad_times),
+    command(keyword(b"PXAT"), absolute_times_ms | bad_times),
 )
 offsets = any_integers
 pairs: Commands = st.lists(st.tuples(keys, values), min_size=1, max_size=4).map(
@@ -39,9 +39,11 @@ pairs: Commands = st.lists(st.tuples(keys, values), min_size=1, max_size=4).map(
 def _counted_pairs(draw: st.DrawFn) -> tuple[bytes, ...]:
     """Generate the count and key-value pairs of MSETEX. The count is sometimes wrong."""
     drawn = draw(pairs)
-    right = b"%d" % (len(drawn) // 2)
+    correct_count = b"%d" % (len(drawn) // 2)
     return (
-        draw(st.sampled_from([right] * 6 + [b"0", b"-1", b"2", b"3", b"abc", b"9223372036854775807"])),
+        draw(
+            st.sampled_from([correct_count] * 6 + [b"0", b"-1", b"2", b"3", b"abc", b"9223372036854775807"])
+        ),
         *drawn,
     )
 
@@ -52,11 +54,11 @@ SET = command(
     values,
     options(
         deadlines,
-        word(b"NX"),
-        word(b"XX"),
-        word(b"GET"),
-        word(b"KEEPTTL"),
-        command(word(b"IFEQ"), values),
+        keyword(b"NX"),
+        keyword(b"XX"),
+        keyword(b"GET"),
+        keyword(b"KEEPTTL"),
+        command(keyword(b"IFEQ"), values),
         command(b"junk"),
         command(b"EX"),
     ),
@@ -72,7 +74,7 @@ COMMANDS: Mapping[str, Commands] = {
     "DECRBY": command(b"DECRBY", keys, any_integers),
     "DELIFEQ": command(b"DELIFEQ", keys, values),
     "GETDEL": command(b"GETDEL", keys),
-    "GETEX": command(b"GETEX", keys, options(deadlines, word(b"PERSIST"), command(b"junk"), most=2)),
+    "GETEX": command(b"GETEX", keys, options(deadlines, keyword(b"PERSIST"), command(b"junk"), max_size=2)),
     "GETRANGE": command(b"GETRANGE", keys, offsets, offsets),
     "GETSET": command(b"GETSET", keys, values),
     "INCR": command(b"INCR", keys),
@@ -83,10 +85,10 @@ COMMANDS: Mapping[str, Commands] = {
         keys,
         keys,
         options(
-            word(b"LEN"),
-            word(b"IDX"),
-            word(b"WITHMATCHLEN"),
-            command(word(b"MINMATCHLEN"), any_integers),
+            keyword(b"LEN"),
+            keyword(b"IDX"),
+            keyword(b"WITHMATCHLEN"),
+            command(keyword(b"MINMATCHLEN"), any_integers),
             command(b"MINMATCHLEN"),
         ),
     ),
@@ -95,7 +97,7 @@ COMMANDS: Mapping[str, Commands] = {
     "MSETEX": command(
         b"MSETEX",
         _counted_pairs(),
-        options(deadlines, word(b"NX"), word(b"XX"), word(b"KEEPTTL"), command(b"junk")),
+        options(deadlines, keyword(b"NX"), keyword(b"XX"), keyword(b"KEEPTTL"), command(b"junk")),
     ),
     "MSETNX": command(b"MSETNX", pairs),
     "PSETEX": command(b"PSETEX", keys, relative_times | bad_times, values),

@@ -23,7 +23,7 @@ _REDIS_8_FIELDS = frozenset(
 )
 """XINFO STREAM fields that pycluster and Redis 8 report but Valkey does not."""
 
-_OWN_POLICIES = re.compile(rb"(?<=, noeviction), volatile-lrm, .*")
+_EXTRA_POLICIES = re.compile(rb"(?<=, noeviction), volatile-lrm, .*")
 """Matches pycluster's extra eviction policies, which follow Valkey's in the error that lists all policies."""
 
 COMPATIBILITY_PAGE = Path(__file__).parents[2] / "docs/reference/compatibility.md"
@@ -80,7 +80,7 @@ def by_rows(ours: Frame, theirs: Frame) -> bool:
     return all(_same_row(one, other) for one, other in zip(ours, theirs, strict=True))
 
 
-def but_times(ours: Frame, theirs: Frame) -> bool:
+def ignoring_times(ours: Frame, theirs: Frame) -> bool:
     """Compare byte for byte, but allow the times of consumers and pending entries to differ by a few seconds.
 
     ``theirs`` may lack the stream fields that Redis 8 reports and Valkey does not.
@@ -91,7 +91,7 @@ def but_times(ours: Frame, theirs: Frame) -> bool:
         return ours == theirs
     for position, (one, other) in enumerate(zip(ours, theirs, strict=True)):
         is_time = _is_consumer_time(ours, position) or _is_pending_time(ours, position)
-        if not (_close_times(one, other) if is_time else but_times(one, other)):
+        if not (_close_times(one, other) if is_time else ignoring_times(one, other)):
             return False
     return True
 
@@ -102,8 +102,10 @@ def without_redis_8_fields(frame: Frame) -> Frame:
     if not any(name.text in _REDIS_8_FIELDS for name in items[::2]):
         return Frame(frame.head, frame.payload, items)
     pairs = zip(items[::2], items[1::2], strict=True)
-    kept = tuple(part for pair in pairs if pair[0].text not in _REDIS_8_FIELDS for part in pair)
-    return Frame(frame.kind + b"%d\r\n" % (len(kept) // (2 if frame.kind == b"%" else 1)), b"", kept)
+    remaining = tuple(part for pair in pairs if pair[0].text not in _REDIS_8_FIELDS for part in pair)
+    return Frame(
+        frame.kind + b"%d\r\n" % (len(remaining) // (2 if frame.kind == b"%" else 1)), b"", remaining
+    )
 
 
 @attrs.frozen
@@ -123,11 +125,11 @@ class Within:
         one, other = int(ours.text), int(theirs.text)
         return one == other or (one > 0 and other > 0 and abs(one - other) <= self.tolerance)
 
-    def widened(self, apart_s: float) -> "Within":
-        """Return a copy with a larger tolerance, for times from servers that ran ``apart_s`` seconds
+    def widened(self, skew_s: float) -> "Within":
+        """Return a copy with a larger tolerance, for times from servers that ran ``skew_s`` seconds
         apart.
         """
-        return Within(round(self.tolerance * (1 + apart_s)))
+        return Within(round(self.tolerance * (1 + skew_s)))
 
 
 def comparison_named(name: str) -> Comparison:
@@ -142,7 +144,7 @@ def comparison_named(name: str) -> Comparison:
         "keys": by_keys,
         "fields": by_fields,
         "rows": by_rows,
-        "times": but_times,
+        "times": ignoring_times,
     }
     if name not in named:
         raise ValueError(f"docs/reference/compatibility.md names an unknown comparison: {name!r}")
@@ -155,7 +157,7 @@ class Rules:
 
     by_command: Mapping[bytes, Comparison]
 
-    def equal(self, argv: Argv, ours: Frame, theirs: Frame, *, apart_s: float = 0.0) -> bool:
+    def equal(self, argv: Argv, ours: Frame, theirs: Frame, *, skew_s: float = 0.0) -> bool:
         """Return whether the two replies are equivalent.
 
         Errors must be equal, except for embedded line feeds and pycluster's extra eviction policies.
@@ -163,11 +165,11 @@ class Rules:
         if ours == theirs:
             return True
         if ours.is_error or theirs.is_error:
-            text = _OWN_POLICIES.sub(b"", ours.text)
+            text = _EXTRA_POLICIES.sub(b"", ours.text)
             return ours.is_error and theirs.is_error and text == theirs.text.replace(b"\n", b" ")
         compare = self.by_command.get(self._name(argv), exact)
         if isinstance(compare, Within):
-            compare = compare.widened(apart_s)
+            compare = compare.widened(skew_s)
         return compare(ours, theirs)
 
     def _name(self, argv: Argv) -> bytes:
@@ -254,7 +256,7 @@ def _sorted(frame: Frame) -> bytes:
 SUBCOMMANDS = 9
 """The index of the subcommands in a COMMAND INFO entry."""
 
-OWN_ROWS = {
+EXTRA_COMMANDS = {
     b"client|consistency",
     b"client|unixsocket",
     b"cluster|importlink",
@@ -288,7 +290,7 @@ def _same_row(ours: Frame, theirs: Frame) -> bool:
 def _same_rows(ours: tuple[Frame, ...], theirs: tuple[Frame, ...]) -> bool:
     """Return whether each of our entries matches their entry of the same name."""
     by_name = {row.items[0].text: row for row in theirs}
-    shared = [row for row in ours if row.items[0].text not in OWN_ROWS]
+    shared = [row for row in ours if row.items[0].text not in EXTRA_COMMANDS]
     return all(row.items[0].text in by_name and _same_row(row, by_name[row.items[0].text]) for row in shared)
 
 
@@ -297,8 +299,8 @@ def _without_notes(frame: Frame) -> Frame:
     if items and items[0].text == b"notes":
         items = items[2:]
         # The header counts elements for an array but pairs for a map.
-        fewer = int(frame.head[1:-2]) - (1 if frame.kind == b"%" else 2)
-        return Frame(b"%s%d\r\n" % (frame.kind, fewer), frame.payload, items)
+        new_count = int(frame.head[1:-2]) - (1 if frame.kind == b"%" else 2)
+        return Frame(b"%s%d\r\n" % (frame.kind, new_count), frame.payload, items)
     return Frame(frame.head, frame.payload, items)
 
 

@@ -23,7 +23,7 @@ class Engines:
     def __init__(self, count: int) -> None:
         self.ports: list[int] = []
         self._calls: SimpleQueue[tuple[Callable[[list[Engine]], Any], Future[Any]]] = SimpleQueue()
-        self._is_over = False
+        self._stopping = False
         self._thread = threading.Thread(target=self._serve, args=(count,), daemon=True)
 
     def call(self, function: Callable[[list[Engine]], Any]) -> Any:
@@ -47,7 +47,7 @@ class Engines:
             slot_owners[2 * slots.start : 2 * slots.stop] = owner.to_bytes(2, "little") * len(slots)
         endpoints = [(HOST, port) for port in self.ports]
 
-        def set_it(engines: list[Engine]) -> None:
+        def apply_topology(engines: list[Engine]) -> None:
             engines[index].set_topology(
                 slot_owners=bytes(slot_owners),
                 endpoints=endpoints,
@@ -57,7 +57,7 @@ class Engines:
                 open_slots=open_slots,
             )
 
-        self.call(set_it)
+        self.call(apply_topology)
 
     def __enter__(self) -> Self:
         self._thread.start()
@@ -67,14 +67,14 @@ class Engines:
         return self
 
     def __exit__(self, *exc_info: object) -> None:
-        self._is_over = True
+        self._stopping = True
         self._thread.join()
 
     def _serve(self, count: int) -> None:
         engines = [
             Engine(cluster=True, node_id=f"{index:040x}", run_id=f"{index:040x}") for index in range(count)
         ]
-        while not self._is_over:
+        while not self._stopping:
             readable, _, _ = select.select([engine.fileno() for engine in engines], [], [], CALL_DELAY_S)
             for engine in engines:
                 if engine.fileno() in readable:

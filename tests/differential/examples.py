@@ -8,12 +8,12 @@ EXAMPLES_VARIABLE = "PYCLUSTER_DIFFERENTIAL_EXAMPLES"
 """Environment variable that sets the number of examples. If unset, every run uses the same small set."""
 
 
-def tries(count: int) -> settings:
+def example_settings(count: int) -> settings:
     """Return Hypothesis settings for ``count`` examples, unless the environment overrides the number."""
-    wanted = os.environ.get(EXAMPLES_VARIABLE)
+    override = os.environ.get(EXAMPLES_VARIABLE)
     return settings(
-        max_examples=int(wanted or count),
-        derandomize=wanted is None,
+        max_examples=int(override or count),
+        derandomize=override is None,
         database=None,
         deadline=None,
         suppress_health_check=list(HealthCheck),

@@ -9,22 +9,22 @@ from differential.server import Server
 from differential.wire import REPLY_TIMEOUT_S, FrameReader, Wire, WireError, encode
 
 RECEIVE_BYTES_MAX = 1 << 20
-ACKNOWLEDGEMENT_S = 0.05
+ACK_INTERVAL_S = 0.05
 MARKER = b"the end of what was replicated"
-_UNTOLD = frozenset([b"PING", b"REPLCONF", b"SELECT", b"MULTI", b"EXEC"])
+_IGNORED_COMMANDS = frozenset([b"PING", b"REPLCONF", b"SELECT", b"MULTI", b"EXEC"])
 
 
 @attrs.define
-class Follower:
+class FakeReplica:
     """A replication connection that has sent PSYNC and skipped the snapshot."""
 
     _server: Server
     _socket: socket.socket = attrs.field(init=False)
     _reader: FrameReader = attrs.field(factory=FrameReader, init=False)
-    _marks: int = attrs.field(default=0, init=False)
+    _marker_count: int = attrs.field(default=0, init=False)
     _publisher: Wire = attrs.field(init=False)
 
-    def __enter__(self) -> "Follower":
+    def __enter__(self) -> "FakeReplica":
         self._publisher = self._server.connect()
         self._socket = socket.create_connection(("127.0.0.1", self._server.port), timeout=REPLY_TIMEOUT_S)
         # By default Valkey waits for more replicas before it creates the snapshot.
@@ -33,7 +33,7 @@ class Follower:
         received = self._receive()
         self._socket.sendall(encode([b"PSYNC", b"?", b"-1"]))
         self._reader.feed(self._skip_snapshot(received))
-        self._socket.settimeout(ACKNOWLEDGEMENT_S)
+        self._socket.settimeout(ACK_INTERVAL_S)
         # Until Valkey has reaped the snapshot child, FLUSHALL kills the child and disconnects its replicas.
         self.received()
         return self
@@ -51,8 +51,8 @@ class Follower:
         """
         # Valkey disconnects a replica that has not acknowledged an offset for a minute.
         self._acknowledge()
-        self._marks += 1
-        mark = [b"PUBLISH", MARKER, b"%d" % self._marks]
+        self._marker_count += 1
+        mark = [b"PUBLISH", MARKER, b"%d" % self._marker_count]
         self._publisher.call(*mark)
         commands: list[list[bytes]] = []
         deadline_s = time.monotonic() + REPLY_TIMEOUT_S
@@ -61,7 +61,7 @@ class Follower:
                 args = [word.text for word in frame] or [frame.text]
                 if args == mark:
                     return commands
-                if args[0].upper() not in _UNTOLD:
+                if args[0].upper() not in _IGNORED_COMMANDS:
                     commands.append(args)
             if time.monotonic() > deadline_s:
                 raise WireError(f"the PUBLISH marker was not replicated; received so far: {commands}")

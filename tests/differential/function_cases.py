@@ -4,7 +4,7 @@ from collections.abc import Mapping
 
 from differential.wire import Argv
 
-MANY = b"""#!lua name=many
+SAMPLE_LIBRARY = b"""#!lua name=many
 local function add(keys, args) return redis.call('INCRBY', keys[1], args[1] or 1) end
 redis.register_function('add', add)
 server.register_function{function_name = 'read', flags = {'no-writes'}, description = 'Reads a key',
@@ -30,9 +30,9 @@ def library(name: str, body: str) -> bytes:
     return f"#!lua name={name}\n{body}".encode()
 
 
-def function(name: str, answer: object = 1) -> str:
-    """Return Lua code that registers a function returning ``answer``."""
-    return f"redis.register_function('{name}', function() return {answer} end)\n"
+def function(name: str, result: object = 1) -> str:
+    """Return Lua code that registers a function returning ``result``."""
+    return f"redis.register_function('{name}', function() return {result} end)\n"
 
 
 def load(name: str, body: str, *options: bytes) -> Argv:
@@ -43,7 +43,7 @@ def load(name: str, body: str, *options: bytes) -> Argv:
 LIST: Argv = (b"FUNCTION", b"LIST", b"WITHCODE")
 
 # Library sources with invalid or unusual shebang lines.
-WRONG_CODE = [
+SHEBANG_CASES = [
     b"",
     b"\n",
     b"return 1",
@@ -119,7 +119,7 @@ BODIES = [
 ]
 
 CONVERSATIONS: Mapping[str, list[Argv]] = {
-    "first lines": [command for code in WRONG_CODE for command in ((b"FUNCTION", b"LOAD", code), LIST)],
+    "first lines": [command for code in SHEBANG_CASES for command in ((b"FUNCTION", b"LOAD", code), LIST)],
     "bodies": [
         command
         for body in BODIES
@@ -144,7 +144,7 @@ CONVERSATIONS: Mapping[str, list[Argv]] = {
         LIST,
     ],
     "list": [
-        (b"FUNCTION", b"LOAD", MANY),
+        (b"FUNCTION", b"LOAD", SAMPLE_LIBRARY),
         load("other", function("f")),
         load("Third", function("third")),
         *[
@@ -184,7 +184,7 @@ CONVERSATIONS: Mapping[str, list[Argv]] = {
         (b"FUNCTION",),
     ],
     "calls": [
-        (b"FUNCTION", b"LOAD", MANY),
+        (b"FUNCTION", b"LOAD", SAMPLE_LIBRARY),
         (b"SET", b"k", b"5"),
         *[
             (command, *args)
@@ -226,7 +226,7 @@ CONVERSATIONS: Mapping[str, list[Argv]] = {
         (b"EXEC",),
     ],
     "memory": [
-        (b"FUNCTION", b"LOAD", MANY),
+        (b"FUNCTION", b"LOAD", SAMPLE_LIBRARY),
         (b"SET", b"k", b"5"),
         (b"CONFIG", b"SET", b"maxmemory", b"1"),
         *[(b"FCALL", name, b"1", b"k") for name in (b"add", b"read", b"lies", b"all_flags", b"echo")],
@@ -238,7 +238,7 @@ CONVERSATIONS: Mapping[str, list[Argv]] = {
 }
 
 
-def restoring(payload: bytes) -> list[Argv]:
+def restore_commands(payload: bytes) -> list[Argv]:
     """Return FUNCTION RESTORE cases for a payload with the libraries ``one`` (``f``) and ``two`` (``g``)."""
     restore: Argv = (b"FUNCTION", b"RESTORE")
     damaged = payload[:-1] + bytes([payload[-1] ^ 1])

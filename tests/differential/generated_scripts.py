@@ -7,7 +7,7 @@ from typing import TypeVar
 from differential.wire import Argv
 
 T = TypeVar("T")
-Maker = Callable[[], str]
+ExpressionFactory = Callable[[], str]
 
 DEPTH_MAX = 4
 SCRIPTS_PER_SEED = 25
@@ -38,14 +38,20 @@ COMMANDS = [
 ]
 
 
-class ScriptWriter:
+class ScriptGenerator:
     """Generates random scripts, deterministically for a given seed."""
 
     def __init__(self, seed: int) -> None:
         self._random = random.Random(seed)
         self._depth = 0
-        number, string, value, table, pick = self.number, self.string, self.value, self.table, self._word
-        self._numbers: Sequence[Maker] = (
+        number, string, value, table, pick = (
+            self.number,
+            self.string,
+            self.value,
+            self.table,
+            self._pick_token,
+        )
+        self._numbers: Sequence[ExpressionFactory] = (
             lambda: f"({number()} {pick('+ - * / % ^')} {number()})",
             lambda: f"math.{pick('floor ceil abs sqrt exp deg')}({number()})",
             lambda: f"math.{pick('fmod max min pow')}({number()}, {number()})",
@@ -58,12 +64,12 @@ class ScriptWriter:
             lambda: f"bit.{pick('band bor bxor lshift rshift arshift rol ror')}({number()}, {number()})",
             lambda: f"select('#', {value()}, {value()})",
         )
-        self._strings: Sequence[Maker] = (
+        self._strings: Sequence[ExpressionFactory] = (
             lambda: f"({string()} .. {value()})",
             lambda: f"string.{pick('upper lower reverse')}({string()})",
             lambda: f"string.sub({string()}, {number()}, {number()})",
-            lambda: f"string.format('{self._word(FORMATS)}', {value()})",
-            lambda: f"(string.gsub({string()}, {self._word(PATTERNS)}, {string()}))",
+            lambda: f"string.format('{self._pick_token(FORMATS)}', {value()})",
+            lambda: f"(string.gsub({string()}, {self._pick_token(PATTERNS)}, {string()}))",
             lambda: f"string.char({self._random.randint(0, 260)}, 65)",
             lambda: f"tostring({number()})",
             lambda: f"table.concat({table()}, {string()})",
@@ -73,12 +79,12 @@ class ScriptWriter:
             lambda: f"cmsgpack.pack({value()}, {value()})",
             lambda: f"type({value()})",
         )
-        self._results: Sequence[Maker] = (
+        self._results: Sequence[ExpressionFactory] = (
             lambda: f"{value()}, {value()}",
             lambda: f"{value()} {pick('== ~= < <= and or')} {value()}",
             lambda: f"string.format('%.17g', {number()})",
-            lambda: f"string.find({string()}, {self._word(PATTERNS)}, {number()})",
-            lambda: f"string.match({string()}, {self._word(PATTERNS)})",
+            lambda: f"string.find({string()}, {self._pick_token(PATTERNS)}, {number()})",
+            lambda: f"string.match({string()}, {self._pick_token(PATTERNS)})",
             lambda: f"string.byte({string()}, 1, 5)",
             lambda: f"math.{pick('modf frexp')}({number()})",
             lambda: f"{pick('unpack next')}({table()})",
@@ -99,7 +105,7 @@ class ScriptWriter:
 
     def value(self) -> str:
         """Return an expression of any type."""
-        kinds: Sequence[Maker] = (
+        kinds: Sequence[ExpressionFactory] = (
             self.number,
             self.number,
             self.string,
@@ -127,40 +133,40 @@ class ScriptWriter:
         return "{" + ", ".join(items) + "}"
 
     def _constant(self) -> str:
-        return self._word("nil true false cjson.null")
+        return self._pick_token("nil true false cjson.null")
 
     def _item(self) -> str:
         kind = self._random.random()
         if kind < 0.7:
             return self.value()
-        name = f"[{self._random.randint(-1, 9)}]" if kind < 0.8 else self._word(FIELDS)
+        name = f"[{self._random.randint(-1, 9)}]" if kind < 0.8 else self._pick_token(FIELDS)
         return f"{name} = {self.value()}"
 
     def _struct(self) -> str:
-        parts = [self._word(LAYOUTS) for _ in range(self._random.randint(1, 4))]
-        values = ", ".join(self._word(STRUCT_VALUES) for _ in parts)
+        parts = [self._pick_token(LAYOUTS) for _ in range(self._random.randint(1, 4))]
+        values = ", ".join(self._pick_token(STRUCT_VALUES) for _ in parts)
         return f"struct.unpack('{''.join(parts)}', struct.pack('{''.join(parts)}', {values}))"
 
     def _call(self) -> str:
         words = ", ".join(self._argument(word) for word in self._one_of(COMMANDS).split())
-        return f"redis.{self._word('call pcall')}({words})"
+        return f"redis.{self._pick_token('call pcall')}({words})"
 
     def _argument(self, word: str) -> str:
         if word == "k":
-            return self._word("KEYS[1] 'other' 'third'")
+            return self._pick_token("KEYS[1] 'other' 'third'")
         if word == "v":
-            return self.value() if self._random.random() < 0.2 else self._word(SCALARS)
+            return self.value() if self._random.random() < 0.2 else self._pick_token(SCALARS)
         return f"'{word}'"
 
-    def _leaf_or(self, leaves: str, makers: Sequence[Maker]) -> str:
+    def _leaf_or(self, leaves: str, factories: Sequence[ExpressionFactory]) -> str:
         if self._depth >= DEPTH_MAX or self._random.random() < 0.6:
-            return self._word(leaves)
+            return self._pick_token(leaves)
         self._depth += 1
-        made = self._one_of(makers)()
+        expression = self._one_of(factories)()
         self._depth -= 1
-        return made
+        return expression
 
-    def _word(self, words: str) -> str:
+    def _pick_token(self, words: str) -> str:
         return self._one_of(words.split())
 
     def _one_of(self, choices: Sequence[T]) -> T:
@@ -169,7 +175,7 @@ class ScriptWriter:
 
 def scripts(seed: int) -> list[Argv]:
     """Return a sequence of EVAL commands that share one keyspace."""
-    writer = ScriptWriter(seed)
+    writer = ScriptGenerator(seed)
     calls = [(b"EVAL", writer.script().encode(), b"1", b"key", b"10") for _ in range(SCRIPTS_PER_SEED)]
     # Compare digests only: Valkey does not integer-encode numbers from scripts, so OBJECT ENCODING differs.
     return [*calls, (b"DEBUG", b"DIGEST"), (b"FLUSHALL",)]

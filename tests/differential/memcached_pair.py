@@ -18,17 +18,15 @@ from pycluster.node._engine import Engine
 HOST = "127.0.0.1"
 END = re.compile(rb"VERSION [^\r]*\r\n\Z")
 """Marks the end of each exchange: the reply to a trailing ``version`` request."""
-LIFETIME = re.compile(rb"(?<= t)\d+")
-NUMBER = re.compile(rb"(^VALUE \S+ \d+ \d+) (\d+)\r|(?<= c)(\d+)", re.MULTILINE)
+TTL = re.compile(rb"(?<= t)\d+")
+CAS_TOKEN = re.compile(rb"(^VALUE \S+ \d+ \d+) (\d+)\r|(?<= c)(\d+)", re.MULTILINE)
 PADDED = re.compile(rb"^(VALUE \S+ \d+|VA) \d+((?: [^\r]*)?)\r\n(\d+) +\r$", re.MULTILINE)
 """Matches a counter that got shorter, which memcached pads with trailing spaces."""
 
 
-def without_padding(answer: bytes) -> bytes:
+def without_padding(reply: bytes) -> bytes:
     """Return the reply with memcached's counter padding removed."""
-    return PADDED.sub(
-        lambda match: b"%s %d%s\r\n%s\r" % (match[1], len(match[3]), match[2], match[3]), answer
-    )
+    return PADDED.sub(lambda match: b"%s %d%s\r\n%s\r" % (match[1], len(match[3]), match[2], match[3]), reply)
 
 
 class MemcachedWire:
@@ -36,7 +34,7 @@ class MemcachedWire:
 
     def __init__(self, port: int) -> None:
         self._socket = socket.create_connection((HOST, port), timeout=30)
-        self.number = b"1"
+        self.cas_token = b"1"
         """The most recently received CAS token."""
 
     def list(self, request: bytes) -> bytes:
@@ -44,31 +42,31 @@ class MemcachedWire:
         list.
         """
         self._socket.sendall(request)
-        answer = b""
-        while not answer.endswith(b"END\r\n"):
+        reply = b""
+        while not reply.endswith(b"END\r\n"):
             received = self._socket.recv(1 << 20)
-            assert received, answer
-            answer += received
-        return answer
+            assert received, reply
+            reply += received
+        return reply
 
-    def ask(self, request: bytes) -> bytes:
+    def exchange(self, request: bytes) -> bytes:
         """Send a request, with ``%N`` replaced by the last CAS token, and return the complete reply.
 
         CAS tokens in the reply are replaced by ``N``. TTLs are rounded to 100 seconds, because the clocks of
         the two servers are not synchronized.
         """
-        self._socket.sendall(request.replace(b"%N", self.number) + b"version\r\n")
-        answer = b""
-        while not END.search(answer):
+        self._socket.sendall(request.replace(b"%N", self.cas_token) + b"version\r\n")
+        reply = b""
+        while not END.search(reply):
             received = self._socket.recv(1 << 20)
             if not received:
-                return answer + b"<closed>"
-            answer += received
-        answer = END.sub(b"", answer)
-        for match in NUMBER.finditer(answer):
-            self.number = match[2] or match[3]
-        answer = LIFETIME.sub(lambda match: b"%d" % (round(int(match[0]) / 100) * 100), answer)
-        return without_padding(NUMBER.sub(lambda match: match[1] + b" N\r" if match[1] else b"N", answer))
+                return reply + b"<closed>"
+            reply += received
+        reply = END.sub(b"", reply)
+        for match in CAS_TOKEN.finditer(reply):
+            self.cas_token = match[2] or match[3]
+        reply = TTL.sub(lambda match: b"%d" % (round(int(match[0]) / 100) * 100), reply)
+        return without_padding(CAS_TOKEN.sub(lambda match: match[1] + b" N\r" if match[1] else b"N", reply))
 
     def close(self) -> None:
         self._socket.close()
@@ -81,10 +79,10 @@ def engine_ports(dump: Path | None = None, **settings: str) -> Iterator[tuple[in
     redis_port = engine.listen(HOST, 0)
     if dump is not None:
         engine.load_rdb(dump)
-    is_over = threading.Event()
+    stopping = threading.Event()
 
     def serve() -> None:
-        while not is_over.is_set():
+        while not stopping.is_set():
             select.select([engine.fileno()], [], [], 0.05)
             engine.turn(budget_us=1_000)
         engine.close()
@@ -98,7 +96,7 @@ def engine_ports(dump: Path | None = None, **settings: str) -> Iterator[tuple[in
         try:
             yield listener.getsockname()[1], redis_port
         finally:
-            is_over.set()
+            stopping.set()
             thread.join()
 
 
@@ -108,11 +106,11 @@ def memcached_port(program: str, *options: str) -> Iterator[int]:
     port = free_port()
     command = [program, "-l", HOST, "-p", str(port), "-U", "0", "-u", "nobody", "-t", "1", *options]
     with running(command, stderr=subprocess.DEVNULL):
-        wait_until(lambda: _answers(port), "memcached to start")
+        wait_until(lambda: _accepts_connections(port), "memcached to start")
         yield port
 
 
-def _answers(port: int) -> bool:
+def _accepts_connections(port: int) -> bool:
     try:
         socket.create_connection((HOST, port)).close()
     except ConnectionRefusedError:

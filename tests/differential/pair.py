@@ -24,7 +24,7 @@ READERS: Mapping[bytes, Argv] = {
     b"set": (b"SMEMBERS",),
 }
 
-FORGET_USERS: Argv = (b"ACL", b"DELUSER", *USERS)
+DELETE_USERS: Argv = (b"ACL", b"DELUSER", *USERS)
 
 # The argument index of the cursor in each scan command.
 _CURSORS: Mapping[bytes, int] = {b"SCAN": 1, b"HSCAN": 2, b"SSCAN": 2, b"ZSCAN": 2}
@@ -54,7 +54,7 @@ class Pair:
         restore = [(b"CONFIG", b"SET", name, value) for name, value in CONFIG_DEFAULTS.items()]
         for server in self.servers:
             with server.connect() as wire:
-                wire.exchange([(b"FLUSHALL",), (b"CLIENT", b"UNPAUSE"), *restore, FORGET_USERS])
+                wire.exchange([(b"FLUSHALL",), (b"CLIENT", b"UNPAUSE"), *restore, DELETE_USERS])
 
     def check(self, commands: Sequence[Argv], *, resp: int = 2) -> None:
         """Flush both servers, run a sequence on new connections, and compare the replies and then all data.
@@ -66,23 +66,25 @@ class Pair:
         started_s = time.monotonic()
         ours, theirs = (run(server, commands, resp=resp) for server in self.servers)
         # On a busy machine one server may run its commands seconds after the other.
-        apart_s = time.monotonic() - started_s
+        skew_s = time.monotonic() - started_s
         for position, (argv, our_reply, their_reply) in enumerate(zip(commands, ours, theirs, strict=True)):
-            if not self.rules.equal(argv, our_reply, their_reply, apart_s=apart_s):
+            if not self.rules.equal(argv, our_reply, their_reply, skew_s=skew_s):
                 conversation = commands[: position + 1]
                 raise MismatchError(
-                    self._describe(conversation, resp, _shown(our_reply), _shown(their_reply))
+                    self._describe(conversation, resp, _format_reply(our_reply), _format_reply(their_reply))
                 )
-        our_data, their_data = (everything(server) for server in self.servers)
+        our_data, their_data = (read_all_data(server) for server in self.servers)
         for database, argv in sorted(our_data.keys() | their_data.keys()):
             one, other = our_data.get((database, argv)), their_data.get((database, argv))
-            if one is None or other is None or not self.rules.equal(argv, one, other, apart_s=apart_s):
+            if one is None or other is None or not self.rules.equal(argv, one, other, skew_s=skew_s):
                 conversation = [*commands, (b"SELECT", database), argv]
-                raise MismatchError(self._describe(conversation, resp, _shown(one), _shown(other)))
+                raise MismatchError(
+                    self._describe(conversation, resp, _format_reply(one), _format_reply(other))
+                )
 
     def _describe(self, commands: Sequence[Argv], resp: int, ours: str, theirs: str) -> str:
         lines = [f"RESP{resp}, {len(commands)} commands; the servers differ after the last one:"]
-        lines += [f"  {position}> {readable(argv)}" for position, argv in enumerate(commands, 1)]
+        lines += [f"  {position}> {format_command(argv)}" for position, argv in enumerate(commands, 1)]
         lines += [f"    {self.subject.name:>10}: {ours}", f"    {self.oracle.name:>10}: {theirs}"]
         return "\n".join(lines)
 
@@ -98,12 +100,12 @@ def run(server: Server, commands: Sequence[Argv], *, resp: int = 2) -> list[Fram
                 frames += wire.exchange(batch)
                 batch = []
                 if argv[0].upper() in _CURSORS:
-                    frames[-1] = _scan_on(wire, argv, frames[-1])
+                    frames[-1] = _complete_scan(wire, argv, frames[-1])
         frames += wire.exchange(batch)
     return frames
 
 
-def everything(server: Server) -> dict[tuple[bytes, Argv], Frame]:
+def read_all_data(server: Server) -> dict[tuple[bytes, Argv], Frame]:
     """Read the type, encoding, expiry and value of every key. Return the replies by database and command."""
     replies: dict[tuple[bytes, Argv], Frame] = {}
     with server.connect() as wire:
@@ -113,37 +115,37 @@ def everything(server: Server) -> dict[tuple[bytes, Argv], Frame]:
                 continue
             names = sorted(item.text for item in listed)
             types = wire.exchange([(b"TYPE", name) for name in names])
-            questions: list[Argv] = []
+            queries: list[Argv] = []
             for name, kind in zip(names, types, strict=True):
-                questions += [(b"TYPE", name), (b"OBJECT", b"ENCODING", name), (b"PEXPIRETIME", name)]
+                queries += [(b"TYPE", name), (b"OBJECT", b"ENCODING", name), (b"PEXPIRETIME", name)]
                 if (reader := READERS.get(kind.text)) is not None:
-                    questions.append((reader[0], name, *reader[1:]))
+                    queries.append((reader[0], name, *reader[1:]))
                 if kind.text == b"stream":
-                    questions.append((b"XINFO", b"STREAM", name, b"FULL", b"COUNT", b"0"))
-            answers = wire.exchange(questions)
-            replies.update({(database, argv): reply for argv, reply in zip(questions, answers, strict=True)})
+                    queries.append((b"XINFO", b"STREAM", name, b"FULL", b"COUNT", b"0"))
+            results = wire.exchange(queries)
+            replies.update({(database, argv): reply for argv, reply in zip(queries, results, strict=True)})
     return replies
 
 
-def readable(argv: Argv) -> str:
+def format_command(argv: Argv) -> str:
     """Format a command as it would be typed, truncating long arguments."""
     return " ".join(_quoted(argument) for argument in argv)
 
 
-def _scan_on(wire: Wire, argv: Argv, first: Frame) -> Frame:
+def _complete_scan(wire: Wire, argv: Argv, first: Frame) -> Frame:
     """Iterate a scan to completion and return all of its elements, sorted, as a single reply."""
     if len(first.items) != 2:
         return first
-    place = _CURSORS[argv[0].upper()]
-    is_of_pairs = argv[0].upper() == b"HSCAN" and b"NOVALUES" not in [arg.upper() for arg in argv]
-    elements = _elements(first, is_of_pairs)
+    cursor_index = _CURSORS[argv[0].upper()]
+    has_pairs = argv[0].upper() == b"HSCAN" and b"NOVALUES" not in [arg.upper() for arg in argv]
+    elements = _elements(first, has_pairs)
     cursor = first.items[0].text
     for _ in range(SCAN_CALLS_MAX):
         if cursor == b"0":
             break
-        reply = wire.call(*argv[:place], cursor, *argv[place + 1 :])
+        reply = wire.call(*argv[:cursor_index], cursor, *argv[cursor_index + 1 :])
         cursor = reply.items[0].text
-        elements |= _elements(reply, is_of_pairs)
+        elements |= _elements(reply, has_pairs)
     ordered = sorted(elements, key=lambda element: [part.raw for part in element])
     flat = tuple(part for element in ordered for part in element)
     return Frame(
@@ -151,10 +153,10 @@ def _scan_on(wire: Wire, argv: Argv, first: Frame) -> Frame:
     )
 
 
-def _elements(reply: Frame, is_of_pairs: bool) -> set[tuple[Frame, ...]]:
+def _elements(reply: Frame, has_pairs: bool) -> set[tuple[Frame, ...]]:
     """Return the elements of one scan reply, either singly or as field-value pairs."""
     parts = reply.items[1].items
-    if is_of_pairs:
+    if has_pairs:
         return set(zip(parts[::2], parts[1::2], strict=True))
     return {(part,) for part in parts}
 
@@ -176,7 +178,7 @@ def _quoted(argument: bytes) -> str:
 _ESCAPES = {ord("\n"): "\\n", ord("\r"): "\\r", ord('"'): '\\"', ord("\\"): "\\\\"}
 
 
-def _shown(frame: Frame | None) -> str:
+def _format_reply(frame: Frame | None) -> str:
     if frame is None:
         return "no such key"
     raw = frame.raw

@@ -23,7 +23,7 @@ from differential import (
     commands_transaction,
 )
 from differential.commands_string import SET_PLAIN
-from differential.values import Commands, is_steady, mangled
+from differential.values import Commands, is_timing_independent, mangled
 from differential.wire import Argv
 from hypothesis import strategies as st
 
@@ -51,7 +51,7 @@ GROUPS: Mapping[str, Mapping[str, Commands]] = {
 # A mangled argument could kill a client, block forever or allocate a 256 MB string.
 NEVER_MANGLED = frozenset({"CLIENT KILL", "CLIENT PAUSE", "WAIT", "WAITAOF", "SETBIT", "BITFIELD"})
 # These close the connection or change the state for later commands, so they are generated rarely.
-SELDOM = frozenset({"QUIT", "RESET", "HELLO", "FLUSHALL", "FLUSHDB", "CONFIG SET", "unknown command"})
+RARE_COMMANDS = frozenset({"QUIT", "RESET", "HELLO", "FLUSHALL", "FLUSHDB", "CONFIG SET", "unknown command"})
 
 # Six short lists instead of one long list, so that long sequences are common and each part can shrink to
 # empty.
@@ -72,15 +72,15 @@ def generators(group: str, supported: frozenset[str]) -> dict[str, Commands]:
 
 def sequences(group: str, supported: frozenset[str]) -> st.SearchStrategy[list[Argv]]:
     """Return a strategy for sequences drawn mostly from one group, on keys populated by string commands."""
-    own = generators(group, supported)
-    common = [strategy for name, strategy in own.items() if name not in SELDOM]
+    group_generators = generators(group, supported)
+    common = [strategy for name, strategy in group_generators.items() if name not in RARE_COMMANDS]
     mixed = st.one_of(
         SET_PLAIN,
         st.one_of(common),
         st.one_of(common),
         st.one_of(common),
         st.one_of(list(generators("string", supported).values())),
-        st.one_of(list(own.values())),
-    ).filter(is_steady)
+        st.one_of(list(group_generators.values())),
+    ).filter(is_timing_independent)
     part = st.lists(mixed, max_size=PART_COMMANDS_MAX)
     return st.tuples(*[part] * PARTS_PER_SEQUENCE).map(lambda parts: list(itertools.chain(*parts)))

@@ -14,10 +14,10 @@ from typing import TypeAlias
 
 import attrs
 from differential.wire import Wire, WireError
-from support.loaded_commands import LoadedCommand
+from support.loaded_commands import ForkedCommand
 from support.ports import free_port
 
-Process: TypeAlias = subprocess.Popen[bytes] | LoadedCommand
+Process: TypeAlias = subprocess.Popen[bytes] | ForkedCommand
 
 START_TIMEOUT_S = 60.0
 START_ATTEMPTS_MAX = 3
@@ -97,14 +97,14 @@ class Server:
 def start_oracle(folder: Path, **options: str) -> Server:
     """Start Valkey and wait until it replies to PING. Underscores in option names become dashes."""
     settings = _with_dashes(options)
-    return _start("Valkey", folder, lambda port, log: _program(oracle_command(port, settings), log))
+    return _start("Valkey", folder, lambda port, log: _spawn_program(oracle_command(port, settings), log))
 
 
 def start_redis(folder: Path, program: str | Path = "redis-server", **options: str) -> Server:
     """Like ``start_oracle``, but for the system's redis-server or the given ``program``."""
     args = _options({"bind": "127.0.0.1", "save": "", **_with_dashes(options)})
     return _start(
-        "Redis", folder, lambda port, log: _program([str(program), "--port", str(port), *args], log)
+        "Redis", folder, lambda port, log: _spawn_program([str(program), "--port", str(port), *args], log)
     )
 
 
@@ -112,12 +112,12 @@ def start_subject(folder: Path, **options: str) -> Server:
     """Like ``start_oracle``, but for pycluster."""
     settings = _with_dashes(options)
 
-    def begin(port: int, log: Path) -> Process:
+    def spawn(port: int, log: Path) -> Process:
         if SUBJECT_VARIABLE in os.environ:
-            return _program(subject_command(port, settings), log)
-        return LoadedCommand(_node_args(port, {"save": "", **settings}), (log, log), cwd=log.parent)
+            return _spawn_program(subject_command(port, settings), log)
+        return ForkedCommand(_node_args(port, {"save": "", **settings}), (log, log), cwd=log.parent)
 
-    return _start("pycluster", folder, begin)
+    return _start("pycluster", folder, spawn)
 
 
 def _node_args(port: int, settings: Mapping[str, str]) -> list[str]:
@@ -132,19 +132,19 @@ def _with_dashes(options: Mapping[str, str]) -> dict[str, str]:
     return {name.replace("_", "-"): value for name, value in options.items()}
 
 
-def _program(args: Sequence[str], log: Path) -> subprocess.Popen[bytes]:
+def _spawn_program(args: Sequence[str], log: Path) -> subprocess.Popen[bytes]:
     with log.open("wb") as stream:
         return subprocess.Popen(args, cwd=log.parent, stdout=stream, stderr=subprocess.STDOUT)
 
 
-def _start(name: str, folder: Path, begin: Callable[[int, Path], Process]) -> Server:
+def _start(name: str, folder: Path, spawn: Callable[[int, Path], Process]) -> Server:
     folder.mkdir(parents=True, exist_ok=True)
     output = ""
     # Another process may take the free port before the server binds it, so retry.
     for _ in range(START_ATTEMPTS_MAX):
         port = free_port()
         log = folder / f"{name}-{port}.log"
-        server = Server(name, port, begin(port, log), log)
+        server = Server(name, port, spawn(port, log), log)
         if _answers_ping(server):
             return server
         server.stop()
@@ -157,10 +157,10 @@ def _answers_ping(server: Server) -> bool:
     while time.monotonic() < deadline_s and server.process.poll() is None:
         try:
             with server.connect() as wire:
-                answer = wire.call(b"PING").raw
+                reply = wire.call(b"PING").raw
             # If another process took the port, ours exits, so check that it is still running.
-            if not answer.startswith(b"-LOADING "):
-                return answer == b"+PONG\r\n" and server.process.poll() is None
+            if not reply.startswith(b"-LOADING "):
+                return reply == b"+PONG\r\n" and server.process.poll() is None
         except (OSError, WireError):
             pass
         time.sleep(0.01)

@@ -8,7 +8,7 @@ import pytest
 import redis
 from differential.commands_acl import selector_rules, user_rules
 from differential.conversations import check_conversation
-from differential.pair import Pair, readable
+from differential.pair import Pair, format_command
 from differential.sequences import GROUPS
 from differential.server import Server
 from differential.wire import Argv, Frame
@@ -39,21 +39,23 @@ def test_generated_users_have_same_permissions_as_in_valkey(pair: Pair) -> None:
         commands=st.lists(every_command, min_size=COMMANDS_PER_USER, max_size=COMMANDS_PER_USER),
     )
     def check(rules: list[bytes], commands: list[Argv]) -> None:
-        questions = [argv for argv in commands if sum(map(len, argv)) < 10_000 and not is_lone_merge(argv)]
-        asked: list[Argv] = [
+        queries = [
+            argv for argv in commands if sum(map(len, argv)) < 10_000 and not is_single_key_pfmerge(argv)
+        ]
+        requests: list[Argv] = [
             (b"ACL", b"DELUSER", b"ada"),
             *((b"ACL", b"SETUSER", b"ada", rule) for rule in rules),
         ]
-        asked += [(b"ACL", b"LIST"), *((b"ACL", b"DRYRUN", b"ada", *argv) for argv in questions)]
-        replies = [_exchange(server, asked) for server in pair.servers]
-        for argv, ours, theirs in zip(asked, *replies, strict=True):
-            said = "\n".join(readable(each) for each in [*asked[: len(rules) + 1], argv])
-            assert pair.rules.equal(argv, ours, theirs), f"{said}\n{ours.raw!r}\n{theirs.raw!r}"
+        requests += [(b"ACL", b"LIST"), *((b"ACL", b"DRYRUN", b"ada", *argv) for argv in queries)]
+        replies = [_exchange(server, requests) for server in pair.servers]
+        for argv, ours, theirs in zip(requests, *replies, strict=True):
+            context = "\n".join(format_command(each) for each in [*requests[: len(rules) + 1], argv])
+            assert pair.rules.equal(argv, ours, theirs), f"{context}\n{ours.raw!r}\n{theirs.raw!r}"
 
     check()
 
 
-def is_lone_merge(argv: Argv) -> bool:
+def is_single_key_pfmerge(argv: Argv) -> bool:
     """Whether this is PFMERGE with a single key. Valkey finds no key in it and so allows it for every
     user.
     """
@@ -82,7 +84,7 @@ def _categories(server: Server) -> dict[bytes, set[bytes]]:
 
 
 # Commands whose key access (read or write) depends on their other arguments.
-DEPENDING = """
+VARIABLE_KEY_ACCESS = """
     BITFIELD k|BITFIELD k GET u8 0 GET u8 8|BITFIELD k OVERFLOW SAT GET u8 0
     BITFIELD k GET u8 0 SET u8 0 1|BITFIELD k INCRBY u8 0 1|BITFIELD k nosuch|BITFIELD k GET u8|SET k v
     SET k v GET|SET k v XX GET EX 10|SET k GET|SORT k|SORT k BY b* GET c*|SORT k STORE w|SORT k STORE
@@ -97,24 +99,28 @@ DEPENDING = """
 
 def test_key_read_and_write_permissions_match_valkey(pair: Pair) -> None:
     """Run ACL DRYRUN on every command, for users with read-only, write-only and no access to the key."""
-    asked = [tuple(args.encode().split()) for args in DEPENDING.replace("\n", "|").split("|") if args.strip()]
+    requests = [
+        tuple(args.encode().split())
+        for args in VARIABLE_KEY_ACCESS.replace("\n", "|").split("|")
+        if args.strip()
+    ]
     tables = [_arities(server) for server in pair.servers]
     for name in sorted(tables[0].keys() & tables[1].keys()):
         args, count = name.split(b"|"), abs(tables[1][name])
-        fillings = [(b"k",), (b"1", b"k")]
-        asked += [(*args, *(list(each) * count)[: count - len(args)]) for each in fillings]
+        filler_args = [(b"k",), (b"1", b"k")]
+        requests += [(*args, *(list(each) * count)[: count - len(args)]) for each in filler_args]
     users = {b"reader": b"%R~", b"writer": b"%W~", b"stranger": b"~no"}
     rules = [b"on", b"nopass", b"+@all", b"&*", b"alldbs", b"%R~r", b"%W~w"]
-    questions: list[Argv] = [
+    queries: list[Argv] = [
         (b"ACL", b"SETUSER", user, *rules, *(access + key for key in (b"k", b"1")))
         for user, access in users.items()
     ]
-    questions += [(b"ACL", b"DRYRUN", user, *args) for args in asked for user in users]
-    ours, theirs = (_exchange(server, questions) for server in pair.servers)
+    queries += [(b"ACL", b"DRYRUN", user, *args) for args in requests for user in users]
+    ours, theirs = (_exchange(server, queries) for server in pair.servers)
     different = [
-        f"{readable(args)}: got {our_reply.raw!r}, Valkey returned {their_reply.raw!r}"
-        for args, our_reply, their_reply in zip(questions, ours, theirs, strict=True)
-        if our_reply.raw != their_reply.raw and not is_lone_merge(args[3:])
+        f"{format_command(args)}: got {our_reply.raw!r}, Valkey returned {their_reply.raw!r}"
+        for args, our_reply, their_reply in zip(queries, ours, theirs, strict=True)
+        if our_reply.raw != their_reply.raw and not is_single_key_pfmerge(args[3:])
     ]
     pair.reset()
     for server in pair.servers:
@@ -258,7 +264,7 @@ CONVERSATIONS = {
 @pytest.mark.parametrize("name", CONVERSATIONS)
 def test_acl_enforcement_matches_valkey(pair: Pair, name: str) -> None:
     lines = [line.strip() for line in CONVERSATIONS[name].strip().splitlines()]
-    check_conversation(pair, lines, unshown={"HELLO"} if name != "HELLO authenticates" else ())
+    check_conversation(pair, lines, ignored={"HELLO"} if name != "HELLO authenticates" else ())
 
 
 def test_acl_log_and_denial_counters_match_valkey(pair: Pair) -> None:
@@ -274,7 +280,7 @@ def test_acl_log_and_denial_counters_match_valkey(pair: Pair) -> None:
         (b"MULTI",),
         (b"GET", b"b"),
     ]
-    seen = []
+    results = []
     for server in pair.servers:
         with server.connect() as admin, server.connect() as client:
             admin.call(b"ACL", b"SETUSER", b"ada", b"on", b">y", b"~a", b"+@all", b"-flushall", b"db=0")
@@ -288,9 +294,9 @@ def test_acl_log_and_denial_counters_match_valkey(pair: Pair) -> None:
             shown = [[*entry[:10], int(entry[15]) - first] for entry in entries]
             users = [entry[13].split(b"user=")[1].split()[0] for entry in entries]
             info = admin.call(b"INFO", b"stats").text.splitlines()
-            seen.append((shown, users, [line for line in info if line.startswith(b"acl_access_denied")]))
+            results.append((shown, users, [line for line in info if line.startswith(b"acl_access_denied")]))
             admin.call(b"ACL", b"DELUSER", b"ada")
-    assert seen[0] == seen[1]
+    assert results[0] == results[1]
 
 
 def test_repeated_failed_auth_uses_little_memory_and_logs_one_entry(subject: Server) -> None:
@@ -314,10 +320,10 @@ def test_redis_py_acl_methods_match_valkey(subject: Server, oracle: Server) -> N
 
 
 def _use_redis_py(server: Server) -> list[Any]:
-    answers: list[Any] = []
+    results: list[Any] = []
     with redis.Redis(port=server.port, decode_responses=True) as admin:
         admin.acl_log_reset()
-        answers += [
+        results += [
             admin.acl_setuser(
                 "ada",
                 enabled=True,
@@ -339,15 +345,15 @@ def _use_redis_py(server: Server) -> list[Any]:
             admin.acl_dryrun("ada", "get", "x"),
         ]
         with redis.Redis(port=server.port, username="ada", password="two", decode_responses=True) as ada:
-            answers += [ada.set("a:1", "x"), ada.get("a:1"), ada.delete("c:1")]
+            results += [ada.set("a:1", "x"), ada.get("a:1"), ada.delete("c:1")]
             with pytest.raises(redis.exceptions.NoPermissionError):
                 ada.get("x")
         entry = admin.acl_log(count=1)[0]
-        answers += [entry["reason"], entry["object"], entry["username"], entry["client-info"]["user"]]
-        answers += [
+        results += [entry["reason"], entry["object"], entry["username"], entry["client-info"]["user"]]
+        results += [
             admin.acl_log_reset(),
             admin.acl_log(),
             admin.acl_deluser("ada", "bob"),
             admin.delete("a:1"),
         ]
-    return answers
+    return results

@@ -22,13 +22,13 @@ def _wrong_counts(pair: Pair) -> list[Argv]:
     known = _arities(pair.oracle)
     wrong: list[Argv] = []
     for name, arity in _arities(pair.subject).items():
-        words = tuple(name.split(b"|"))
-        if words[0].decode() in NOT_CALLED or name not in known:
+        name_parts = tuple(name.split(b"|"))
+        if name_parts[0].decode() in NOT_CALLED or name not in known:
             continue
-        counts = range(len(words), abs(arity))
+        counts = range(len(name_parts), abs(arity))
         if arity > 0:
             counts = [*counts, *range(arity + 1, arity + PADDING_MAX)]  # type: ignore[assignment]
-        wrong += [words + (b"0",) * (count - len(words)) for count in counts]
+        wrong += [name_parts + (b"0",) * (count - len(name_parts)) for count in counts]
     return wrong
 
 

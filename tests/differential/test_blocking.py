@@ -202,15 +202,15 @@ def test_blocking_commands_match_valkey(pair: Pair, name: str, resp: int) -> Non
 @pytest.mark.parametrize("resp", [2, 3])
 @pytest.mark.parametrize("how", ["", "TIMEOUT", "ERROR"])
 def test_client_unblock_unblocks_exactly_once(pair: Pair, how: str, resp: int) -> None:
-    endings = []
+    results = []
     for server in pair.servers:
         with server.connect(resp=resp) as waiting, server.connect() as other:
-            number = waiting.call(b"CLIENT", b"ID").text
+            client_id = waiting.call(b"CLIENT", b"ID").text
             other.call(b"DEL", b"k")
             args = [word.encode() for word in (how,) if word]
             waiting.send_raw(b"*3\r\n$5\r\nBLPOP\r\n$1\r\nk\r\n$1\r\n0\r\n")
-            while other.call(b"CLIENT", b"UNBLOCK", number, *args).raw == b":0\r\n":
+            while other.call(b"CLIENT", b"UNBLOCK", client_id, *args).raw == b":0\r\n":
                 pass
-            again = other.call(b"CLIENT", b"UNBLOCK", number).raw
-            endings.append((waiting.frames(1)[0].raw, again, waiting.call(b"PING").raw))
-    assert endings[0] == endings[1]
+            again = other.call(b"CLIENT", b"UNBLOCK", client_id).raw
+            results.append((waiting.frames(1)[0].raw, again, waiting.call(b"PING").raw))
+    assert results[0] == results[1]

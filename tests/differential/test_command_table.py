@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 
 import pytest
-from differential.compare import OWN_ROWS, SUBCOMMANDS, load_missing, row_fields, unordered
+from differential.compare import EXTRA_COMMANDS, SUBCOMMANDS, load_missing, row_fields, unordered
 from differential.pair import Pair
 from differential.sequences import GROUPS
 from differential.server import Server
@@ -21,7 +21,7 @@ FIELDS = [
     "key specifications",
 ]
 
-PROMISED = """
+REQUIRED_COMMANDS = """
     APPEND DECR DECRBY DELIFEQ GET GETDEL GETEX GETRANGE GETSET INCR INCRBY INCRBYFLOAT LCS MGET
     MSET MSETEX MSETNX PSETEX SET SETEX SETNX SETRANGE STRLEN SUBSTR COPY DEL EXISTS EXPIRE EXPIREAT
     EXPIRETIME KEYS OBJECT OBJECT|ENCODING OBJECT|FREQ OBJECT|HELP OBJECT|IDLETIME OBJECT|REFCOUNT
@@ -89,8 +89,8 @@ NOT_GENERATED = {
 
 
 # Commands whose documented syntax differs on purpose: Valkey's is too verbose or lacks pycluster's options.
-OWN_USAGE = {"bitop", "client|kill", "set", "xadd", "xreadgroup", "xtrim"}
-OWN_USAGE |= {"zinter", "zinterstore", "zunion", "zunionstore"}
+CUSTOM_USAGE = {"bitop", "client|kill", "set", "xadd", "xreadgroup", "xtrim"}
+CUSTOM_USAGE |= {"zinter", "zinterstore", "zunion", "zunionstore"}
 
 
 def _table(server: Server) -> Mapping[str, Frame]:
@@ -135,42 +135,42 @@ def _usage_of(argument: Frame) -> str:
             body = _usage(fields["arguments"])
         case _:
             body = fields["display_text"].text.decode()
-    whole = f"{token} {body}".strip() if token is not None else body
+    usage = f"{token} {body}".strip() if token is not None else body
     if b"multiple" in flags:
-        whole += f" [{whole if b'multiple_token' in flags else body} ...]"
-    return f"[{whole}]" if b"optional" in flags else whole
+        usage += f" [{usage if b'multiple_token' in flags else body} ...]"
+    return f"[{usage}]" if b"optional" in flags else usage
 
 
 def test_command_metadata_matches_valkey(subject: Server, oracle: Server) -> None:
     ours, theirs = _table(subject), _table(oracle)
-    wrong = []
+    mismatches = []
     for name, entry in sorted(ours.items()):
-        if name.encode() in OWN_ROWS:
+        if name.encode() in EXTRA_COMMANDS:
             continue
         if name not in theirs:
-            wrong.append(f"{name}: Valkey has no such command")
+            mismatches.append(f"{name}: Valkey has no such command")
             continue
         for field, one, other in zip(FIELDS, row_fields(entry), row_fields(theirs[name]), strict=True):
             if not unordered(one, other):
-                wrong.append(f"{name}: {field}: {one.raw!r}, but Valkey has {other.raw!r}")
-    assert not wrong, "\n".join(wrong)
+                mismatches.append(f"{name}: {field}: {one.raw!r}, but Valkey has {other.raw!r}")
+    assert not mismatches, "\n".join(mismatches)
 
 
 def test_command_docs_match_valkey_version_group_and_arguments(subject: Server, oracle: Server) -> None:
     ours, theirs = _docs(subject), _docs(oracle)
     assert ours.keys() == _table(subject).keys()
-    wrong = [f"{name}: no summary" for name, entry in ours.items() if not entry["summary"].text]
+    mismatches = [f"{name}: no summary" for name, entry in ours.items() if not entry["summary"].text]
     for name, entry in sorted(ours.items()):
         if name not in theirs:
             continue
         for field in ("since", "group"):
             one, other = entry[field].text.decode(), theirs[name][field].text.decode()
             if one != other:
-                wrong.append(f"{name}: {field}: {one}, but Valkey has {other}")
+                mismatches.append(f"{name}: {field}: {one}, but Valkey has {other}")
         one, other = (_usage(docs.get("arguments")) for docs in (entry, theirs[name]))
-        if one != other and name not in OWN_USAGE:
-            wrong.append(f"{name}: usage: {one}\n    but Valkey has: {other}")
-    assert not wrong, "\n".join(wrong)
+        if one != other and name not in CUSTOM_USAGE:
+            mismatches.append(f"{name}: usage: {one}\n    but Valkey has: {other}")
+    assert not mismatches, "\n".join(mismatches)
 
 
 def test_redis_8_command_metadata_matches_redis(subject: Server, redis_88: Server) -> None:
@@ -187,23 +187,27 @@ def test_redis_8_command_metadata_matches_redis(subject: Server, redis_88: Serve
 
 def test_every_required_command_is_listed(subject: Server) -> None:
     listed = _table(subject)
-    missing = [name for name in PROMISED.split() if name.lower() not in listed]
+    missing = [name for name in REQUIRED_COMMANDS.split() if name.lower() not in listed]
     assert not missing
 
 
 def test_docs_list_exactly_the_missing_valkey_commands(subject: Server, oracle: Server) -> None:
-    ours, theirs, named = _table(subject), _table(oracle), load_missing()
+    ours, theirs, documented = _table(subject), _table(oracle), load_missing()
     # A container command also covers its subcommands.
-    missing = {name for name in theirs if name not in ours and name.partition("|")[0] not in named - {name}}
-    assert missing == named
+    missing = {
+        name for name in theirs if name not in ours and name.partition("|")[0] not in documented - {name}
+    }
+    assert missing == documented
 
 
 def test_docs_list_exactly_the_missing_redis_8_commands(subject: Server, redis_88: Server) -> None:
-    ours, theirs, named = _table(subject), _docs(redis_88), load_missing(table="missing in Redis 8")
+    ours, theirs, documented = _table(subject), _docs(redis_88), load_missing(table="missing in Redis 8")
     # For unsupported data types, the docs name the type rather than each command.
     wanted = {name for name, entry in theirs.items() if entry["group"].text not in (b"array", b"module")}
-    missing = {name for name in wanted if name not in ours and name.partition("|")[0] not in named - {name}}
-    assert missing - load_missing() == named
+    missing = {
+        name for name in wanted if name not in ours and name.partition("|")[0] not in documented - {name}
+    }
+    assert missing - load_missing() == documented
 
 
 def test_reported_version_is_the_newest_whose_core_commands_are_implemented(
@@ -233,14 +237,14 @@ def test_command_info_matches_valkey_for_each_command(
     pair: Pair, supported: frozenset[str], resp: int
 ) -> None:
     names = [name.replace(" ", "|").encode() for name in sorted(supported)]
-    names = [name for name in names if name.lower() not in OWN_ROWS]
+    names = [name for name in names if name.lower() not in EXTRA_COMMANDS]
     pair.check([(b"COMMAND", b"INFO", name) for name in [*names, b"nosuch"]], resp=resp)
 
 
 @pytest.mark.parametrize("args", ["", "FILTERBY PATTERN c*", "FILTERBY ACLCAT slow", "FILTERBY MODULE x"])
 def test_command_list_has_commands_and_subcommands(subject: Server, oracle: Server, args: str) -> None:
     ours, theirs = (_listed(server, *args.encode().split()) for server in (subject, oracle))
-    assert ours - OWN_ROWS == theirs & _listed(subject)
+    assert ours - EXTRA_COMMANDS == theirs & _listed(subject)
 
 
 def _listed(server: Server, *args: bytes) -> set[bytes]:
@@ -250,9 +254,9 @@ def _listed(server: Server, *args: bytes) -> set[bytes]:
 
 @pytest.mark.parametrize("command", ["EVAL", "EVALSHA", "EVAL_RO", "EVALSHA_RO", "FCALL", "FCALL_RO"])
 def test_command_getkeys_finds_keys_of_script_commands(pair: Pair, command: str) -> None:
-    name, ask = command.encode(), (b"COMMAND", b"GETKEYS")
-    endings = [(b"s", b"2", b"a", b"b", b"c"), (b"s", b"0"), (b"s", b"3", b"a"), (b"s", b"x"), ()]
-    pair.check([(*ask, name, *ending) for ending in endings])
+    name, getkeys = command.encode(), (b"COMMAND", b"GETKEYS")
+    arg_lists = [(b"s", b"2", b"a", b"b", b"c"), (b"s", b"0"), (b"s", b"3", b"a"), (b"s", b"x"), ()]
+    pair.check([(*getkeys, name, *ending) for ending in arg_lists])
     pair.check([(b"COMMAND", b"GETKEYSANDFLAGS", name, b"s", b"1", b"a")], resp=3)
 
 

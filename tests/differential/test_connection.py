@@ -68,7 +68,7 @@ def test_connection_receives_same_bytes_as_from_valkey(pair: Pair, name: str, re
 
 
 def test_monitor_output_matches_valkey(pair: Pair) -> None:
-    seen = []
+    results = []
     for server in pair.servers:
         with server.connect() as watcher, server.connect() as actor:
             assert watcher.call(b"MONITOR").raw == b"+OK\r\n"
@@ -83,33 +83,33 @@ def test_monitor_output_matches_valkey(pair: Pair) -> None:
                 ]
             )
             lines = [watcher.exchange_raw(b"", 1)[0].raw for _ in range(3)]
-            seen.append(
+            results.append(
                 [re.sub(rb"\+[\d.]+ \[(\d+) [^]]*\]", rb"+TIME [\1 ADDRESS]", line) for line in lines]
             )
-    assert seen[0] == seen[1]
+    assert results[0] == results[1]
 
 
 def test_client_kill_by_id_closes_connection_and_returns_count(pair: Pair) -> None:
     for server in pair.servers:
         with server.connect() as victim, server.connect() as killer:
-            number = victim.call(b"CLIENT", b"ID").text
-            assert killer.call(b"CLIENT", b"KILL", b"ID", number).raw == b":1\r\n"
+            client_id = victim.call(b"CLIENT", b"ID").text
+            assert killer.call(b"CLIENT", b"KILL", b"ID", client_id).raw == b":1\r\n"
             assert victim.read_to_end() == b""
         with server.connect() as victim, server.connect() as killer:
             victim.call(b"CLIENT", b"SETNAME", b"victim")
-            number = victim.call(b"CLIENT", b"ID").text
-            assert killer.call(b"CLIENT", b"KILL", b"ID", number, b"SKIPME", b"yes").raw == b":1\r\n"
-            assert killer.call(b"CLIENT", b"KILL", b"ID", number).raw == b":0\r\n"
+            client_id = victim.call(b"CLIENT", b"ID").text
+            assert killer.call(b"CLIENT", b"KILL", b"ID", client_id, b"SKIPME", b"yes").raw == b":1\r\n"
+            assert killer.call(b"CLIENT", b"KILL", b"ID", client_id).raw == b":0\r\n"
 
 
 def test_client_that_kills_itself_still_gets_the_reply(pair: Pair) -> None:
-    ends = []
+    results = []
     for server in pair.servers:
         with server.connect() as wire:
-            number = wire.call(b"CLIENT", b"ID").text
-            wire.send_raw(encode([b"CLIENT", b"KILL", b"ID", number, b"SKIPME", b"no"]))
-            ends.append(wire.read_to_end())
-    assert ends == [b":1\r\n", b":1\r\n"]
+            client_id = wire.call(b"CLIENT", b"ID").text
+            wire.send_raw(encode([b"CLIENT", b"KILL", b"ID", client_id, b"SKIPME", b"no"]))
+            results.append(wire.read_to_end())
+    assert results == [b":1\r\n", b":1\r\n"]
 
 
 def test_client_pause_holds_writes_until_unpause(pair: Pair) -> None:

@@ -6,7 +6,7 @@ from differential.pair import Pair
 from differential.server import Server
 
 
-def _answer(server: Server, line: str) -> str:
+def _reply_text(server: Server, line: str) -> str:
     with server.connect() as wire:
         frame = wire.call(*line.encode().split())
     if frame.is_null:
@@ -17,5 +17,5 @@ def _answer(server: Server, line: str) -> str:
 @pytest.mark.parametrize("difference", load_differences(), ids=lambda difference: difference.command)
 def test_documented_difference_matches_actual_replies(pair: Pair, difference: Difference) -> None:
     pair.reset()
-    answers = tuple(_answer(server, difference.command) for server in (pair.oracle, pair.subject))
-    assert answers == (difference.oracle_reply, difference.subject_reply)
+    replies = tuple(_reply_text(server, difference.command) for server in (pair.oracle, pair.subject))
+    assert replies == (difference.oracle_reply, difference.subject_reply)

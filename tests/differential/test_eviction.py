@@ -11,7 +11,7 @@ from differential.server import Server
 from differential.wire import Wire
 
 KEYS_COUNT = 10_000
-KEPT_COUNT = 2_000
+CAPACITY_KEYS = 2_000
 REQUESTS_COUNT = 60_000
 BATCH = 20
 VALUE = b"v" * 2_000
@@ -41,12 +41,12 @@ def _store(wire: Wire, keys: list[bytes]) -> None:
 
 @pytest.fixture
 def limited(pair: Pair) -> Iterator[Pair]:
-    """Flush both servers and set maxmemory to fit ``KEPT_COUNT`` keys. The limit is removed afterwards."""
+    """Flush both servers and set maxmemory to fit ``CAPACITY_KEYS`` keys. The limit is removed afterwards."""
     pair.reset()
     for server in pair.servers:
         with server.connect() as wire:
             before = _used_bytes(wire)
-            _store(wire, [b"key:%d" % index for index in range(KEPT_COUNT)])
+            _store(wire, [b"key:%d" % index for index in range(CAPACITY_KEYS)])
             wire.call(b"CONFIG", b"SET", b"maxmemory", b"%d" % _used_bytes(wire))
             assert _used_bytes(wire) > before
             wire.call(b"FLUSHALL", b"SYNC")
@@ -58,7 +58,7 @@ def limited(pair: Pair) -> Iterator[Pair]:
             wire.exchange([(b"FLUSHALL", b"SYNC"), (b"CONFIG", b"SET", *settings)])
 
 
-def _hit_share(server: Server, policy: bytes, trace: list[bytes]) -> float:
+def _hit_rate(server: Server, policy: bytes, trace: list[bytes]) -> float:
     """Replay the trace and return the hit rate. Missed keys are stored, as in a cache-aside client."""
     hits = 0
     with server.connect() as wire:
@@ -75,5 +75,5 @@ def _hit_share(server: Server, policy: bytes, trace: list[bytes]) -> float:
 @pytest.mark.parametrize("policy", [b"allkeys-lru", b"allkeys-lfu", b"allkeys-random"])
 def test_hit_rate_is_close_to_valkeys(limited: Pair, policy: bytes) -> None:
     trace = _trace(seed=1)
-    ours, theirs = (_hit_share(server, policy, trace) for server in limited.servers)
+    ours, theirs = (_hit_rate(server, policy, trace) for server in limited.servers)
     assert ours > theirs - MARGIN, f"hit rate is {ours:.3f}, but {theirs:.3f} with Valkey"

@@ -51,16 +51,16 @@ def test_expire_conditions_compare_with_existing_ttl(pair: Pair, command: bytes)
 
 
 def test_import_mode_keeps_expired_keys_visible_to_import_source(pair: Pair) -> None:
-    seen: list[Argv] = [(b"TTL", b"over"), (b"GET", b"over"), (b"SCAN", b"0"), (b"KEYS", b"*"), (b"DBSIZE",)]
+    reads: list[Argv] = [(b"TTL", b"over"), (b"GET", b"over"), (b"SCAN", b"0"), (b"KEYS", b"*"), (b"DBSIZE",)]
     pair.check(
         [
             (b"CLIENT", b"IMPORT-SOURCE", b"ON"),
             (b"CONFIG", b"SET", b"import-mode", b"yes"),
             (b"SET", b"over", b"1", b"PXAT", b"1"),
-            *seen,
+            *reads,
             (b"CLIENT", b"IMPORT-SOURCE", b"maybe"),
             (b"CLIENT", b"IMPORT-SOURCE", b"ON"),
-            *seen,
+            *reads,
             (b"INCR", b"over"),
             (b"RANDOMKEY",),
             (b"HSET", b"hash", b"field", b"value"),

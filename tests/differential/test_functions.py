@@ -1,7 +1,7 @@
 """Function libraries are loaded, called, dumped and restored as on Valkey, with the same errors."""
 
 import pytest
-from differential.function_cases import CONVERSATIONS, function, load, restoring
+from differential.function_cases import CONVERSATIONS, function, load, restore_commands
 from differential.pair import Pair
 
 
@@ -23,4 +23,4 @@ def test_function_restore_matches_valkey(pair: Pair) -> None:
         wire.exchange([load("one", function("f")), load("two", function("g", 2))])
         payload = wire.call(b"FUNCTION", b"DUMP").text
         wire.call(b"FUNCTION", b"FLUSH")
-    pair.check(restoring(payload))
+    pair.check(restore_commands(payload))

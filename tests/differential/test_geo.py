@@ -11,9 +11,9 @@ def _corners(rng: random.Random, longitude: float, latitude: float, size: float)
     """Return BYPOLYGON with up to nine vertices around a point, in random order so that edges cross."""
     count = rng.randint(3, 9)
     degrees = [
-        b"%.9f" % min(max(middle + rng.uniform(-size, size), -limit), limit)
+        b"%.9f" % min(max(center + rng.uniform(-size, size), -limit), limit)
         for _ in range(count)
-        for middle, limit in ((longitude, 180.0), (latitude, 85.0))
+        for center, limit in ((longitude, 180.0), (latitude, 85.0))
     ]
     return (b"BYPOLYGON", b"%d" % count, *degrees)
 

@@ -2,7 +2,7 @@
 
 import pytest
 from differential.commands_hash import COMMANDS, FIELDS
-from differential.examples import tries
+from differential.examples import example_settings
 from differential.pair import Pair
 from differential.values import FLOATS, INTEGERS, NOT_FLOATS, NOT_INTEGERS
 from differential.wire import Argv
@@ -21,7 +21,7 @@ changes = st.one_of([COMMANDS[name] for name in CHANGES]).map(
 
 @pytest.mark.parametrize(("entries", "value"), [(b"512", b"64"), (b"3", b"64"), (b"0", b"0"), (b"8", b"5kb")])
 def test_hash_encoding_matches_valkey_after_every_change(pair: Pair, entries: bytes, value: bytes) -> None:
-    @tries(40)
+    @example_settings(40)
     @given(commands=st.lists(changes, min_size=1, max_size=40), resp=st.sampled_from([2, 3]))
     def check(commands: list[Argv], resp: int) -> None:
         sequence: list[Argv] = [
@@ -43,7 +43,7 @@ def test_hash_encoding_matches_valkey_after_every_change(pair: Pair, entries: by
     check()
 
 
-@tries(40)
+@example_settings(40)
 @given(
     commands=st.lists(
         st.one_of(
@@ -56,12 +56,12 @@ def test_hash_encoding_matches_valkey_after_every_change(pair: Pair, entries: by
 def test_listpack_field_order_matches_valkey(pair: Pair, commands: list[Argv]) -> None:
     pair.reset()
     sequence = [(argv[0], b"h", *argv[1:]) for argv in commands]
-    questions: list[Argv] = [(b"HGETALL", b"h"), (b"HKEYS", b"h"), (b"HVALS", b"h"), (b"HSCAN", b"h", b"0")]
-    answers = []
+    queries: list[Argv] = [(b"HGETALL", b"h"), (b"HKEYS", b"h"), (b"HVALS", b"h"), (b"HSCAN", b"h", b"0")]
+    replies = []
     for server in pair.servers:
         with server.connect() as wire:
-            answers.append(wire.exchange([*sequence, *questions]))
-    assert answers[0] == answers[1]
+            replies.append(wire.exchange([*sequence, *queries]))
+    assert replies[0] == replies[1]
 
 
 def test_hincrby_and_hincrbyfloat_parse_numbers_like_valkey(pair: Pair) -> None:

@@ -76,16 +76,16 @@ def test_large_unread_values_do_not_evict_small_hot_keys(
 ) -> None:
     reset_server(cache)
     set_memory_limit(cache, subject.port, 16 << 20, policy)
-    used, misses = [f"used:{number}" for number in range(2_000)], 0
+    hot_keys, misses = [f"used:{number}" for number in range(2_000)], 0
     with redis.Redis(port=subject.port) as client:
-        client.mset(dict.fromkeys(used, "v" * 300))
-        for turn in range(100):
-            for key, value in zip(used, client.mget(used), strict=True):
+        client.mset(dict.fromkeys(hot_keys, "v" * 300))
+        for iteration in range(100):
+            for key, value in zip(hot_keys, client.mget(hot_keys), strict=True):
                 if value is None:
                     misses += 1
                     client.set(key, "v" * 300)
             for number in range(5):
-                client.execute_command(*command.format(f"once:{turn}:{number}").split(), b"x" * 200_000)
+                client.execute_command(*command.format(f"once:{iteration}:{number}").split(), b"x" * 200_000)
     assert misses < 200
 
 

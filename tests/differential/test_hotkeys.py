@@ -52,12 +52,12 @@ def redis(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
 def servers(subject: Server, redis: Server) -> Iterator[tuple[Server, Server]]:
     """Both servers, with HOTKEYS tracking stopped and reset before and after the test."""
     both = subject, redis
-    end = [(b"HOTKEYS", b"STOP"), (b"HOTKEYS", b"RESET"), (b"FLUSHALL",)]
+    cleanup = [(b"HOTKEYS", b"STOP"), (b"HOTKEYS", b"RESET"), (b"FLUSHALL",)]
     for server in both:
-        exchange(server, end, 2)
+        exchange(server, cleanup, 2)
     yield both
     for server in both:
-        exchange(server, end, 2)
+        exchange(server, cleanup, 2)
 
 
 def test_invalid_arguments_get_same_errors_as_redis(servers: tuple[Server, Server]) -> None:
@@ -104,11 +104,11 @@ def test_tracking_session_matches_redis(servers: tuple[Server, Server], resp: in
 def without_times(reply: Frame) -> list[object]:
     """Return the fields of HOTKEYS GET in order, with each timing value replaced by its RESP type."""
     (fields,) = reply
-    said: list[object] = [reply.head, fields.head]
+    normalized: list[object] = [reply.head, fields.head]
     for name, value in zip(fields.items[::2], fields.items[1::2], strict=True):
         is_time = any(word in name.text for word in (b"-us", b"-ms"))
-        said.append((name.text, value.kind if is_time else value.raw))
-    return said
+        normalized.append((name.text, value.kind if is_time else value.raw))
+    return normalized
 
 
 def test_hotkeys_top_reports_hottest_and_biggest_keys_without_a_session(subject: Server) -> None:

@@ -48,7 +48,7 @@ def test_info_for_unknown_section_is_empty(pair: Pair) -> None:
 
 def test_info_keyspace_counts_keys_and_expires(pair: Pair) -> None:
     pair.reset()
-    seen = []
+    results = []
     for server in pair.servers:
         with server.connect() as wire:
             wire.exchange(
@@ -60,8 +60,8 @@ def test_info_keyspace_counts_keys_and_expires(pair: Pair) -> None:
                 ]
             )
         databases = _info(server, b"keyspace")["keyspace"]
-        seen.append({name: re.sub(r"avg_ttl=\d+", "avg_ttl=N", line) for name, line in databases.items()})
-    assert seen[0] == seen[1]
+        results.append({name: re.sub(r"avg_ttl=\d+", "avg_ttl=N", line) for name, line in databases.items()})
+    assert results[0] == results[1]
 
 
 def test_info_counts_hits_and_misses_like_valkey(pair: Pair) -> None:

@@ -4,7 +4,7 @@ limit.
 
 import pytest
 from differential.commands_list import COMMANDS
-from differential.examples import tries
+from differential.examples import example_settings
 from differential.pair import Pair
 from differential.wire import Argv
 from hypothesis import given
@@ -19,7 +19,7 @@ changes = st.one_of([COMMANDS[name] for name in CHANGES]).map(
 
 @pytest.mark.parametrize("size", [b"-2", b"-1", b"-5", b"0", b"1", b"4", b"100"])
 def test_list_encoding_matches_valkey_after_every_change(pair: Pair, size: bytes) -> None:
-    @tries(100)
+    @example_settings(100)
     @given(commands=st.lists(changes, min_size=1, max_size=40))
     def check(commands: list[Argv]) -> None:
         sequence: list[Argv] = [(b"CONFIG", b"SET", b"list-max-listpack-size", size)]

@@ -34,7 +34,7 @@ def lrm(subject: Server, redis_88: Server) -> Iterator[list[Wire]]:
             wire.exchange([(b"CONFIG", b"SET", b"maxmemory-policy", b"noeviction"), (b"FLUSHALL",)])
 
 
-def _is_changed(wire: Wire, value: bytes, command: bytes) -> bool:
+def _resets_idle_time(wire: Wire, value: bytes, command: bytes) -> bool:
     """Return whether the command resets the idle time of a key that has been idle for ``IDLE_S``."""
     wire.exchange([(b"FLUSHALL",), VALUES[value]])
     dump = wire.call(b"DUMP", b"of").payload[:-2]
@@ -46,6 +46,8 @@ def _is_changed(wire: Wire, value: bytes, command: bytes) -> bool:
 @pytest.mark.parametrize("value", VALUES)
 def test_same_commands_count_as_modification_as_in_redis(lrm: list[Wire], value: bytes) -> None:
     commands = [command.strip().encode() for command in COMMANDS[value].split("|")]
-    ours, theirs = ({command: _is_changed(wire, value, command) for command in commands} for wire in lrm)
+    ours, theirs = (
+        {command: _resets_idle_time(wire, value, command) for command in commands} for wire in lrm
+    )
     assert ours == theirs
     assert set(theirs.values()) == {True, False}

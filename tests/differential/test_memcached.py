@@ -15,17 +15,17 @@ SEQUENCES = 20
 REQUESTS = 150
 
 
-COUNTERS_OF_STATS = re.compile(
+STATS_COUNTERS = re.compile(
     rb"STAT ((?:cmd|get|touch|delete|incr|decr|cas|store)_(?:(?!expired|flushed)\w)+ \d+)"
 )
-MEASURED = re.compile(rb"(la|cas|size)=\d+")
+VARIABLE_FIELDS = re.compile(rb"(la|cas|size)=\d+")
 """Fields of `metadump` output that depend on the time or the server."""
 
 Wires = tuple[MemcachedWire, MemcachedWire]
 
 
 @contextmanager
-def both_served(*options: str) -> Iterator[Wires]:
+def start_both_servers(*options: str) -> Iterator[Wires]:
     """Start a node and a memcached, passing ``options`` to memcached, and yield a connection to each."""
     program = shutil.which("memcached")
     if program is None:
@@ -39,7 +39,7 @@ def both_served(*options: str) -> Iterator[Wires]:
 
 @pytest.fixture(scope="module")
 def wires() -> Iterator[Wires]:
-    with both_served() as pair:
+    with start_both_servers() as pair:
         yield pair
 
 
@@ -48,7 +48,7 @@ def new_wires() -> Iterator[Wires]:
     """Connections to fresh servers. memcached's LRU maintainer is off, so its dumps list all items
     immediately.
     """
-    with both_served("-o", "no_lru_maintainer") as pair:
+    with start_both_servers("-o", "no_lru_maintainer") as pair:
         yield pair
 
 
@@ -84,8 +84,8 @@ def meta_request(rng: random.Random) -> str:
 
     def flags(choices: str) -> str:
         words = choices.split()
-        given = rng.sample(words, rng.randrange(min(5, len(words))))
-        return "".join(f" {flag}" for flag in given)
+        chosen = rng.sample(words, rng.randrange(min(5, len(words))))
+        return "".join(f" {flag}" for flag in chosen)
 
     return rng.choice(
         (
@@ -105,15 +105,15 @@ def meta_request(rng: random.Random) -> str:
 @pytest.mark.parametrize("seed", range(SEQUENCES))
 def test_generated_requests_get_identical_replies(wires: Wires, seed: int) -> None:
     rng = random.Random(seed)
-    ask = text_request if seed % 2 else meta_request
-    asked: list[str] = []
+    generate = text_request if seed % 2 else meta_request
+    history: list[str] = []
     for wire in wires:
-        assert wire.ask(b"flush_all\r\n") == b"OK\r\n"
+        assert wire.exchange(b"flush_all\r\n") == b"OK\r\n"
     for _ in range(REQUESTS):
-        request = rng.choice((ask, ask, ask, text_request))(rng)
-        asked.append(request[:100])
-        ours, theirs = (wire.ask(request.encode() + b"\r\n") for wire in wires)
-        assert ours == theirs, "\n".join(asked[-12:])
+        request = rng.choice((generate, generate, generate, text_request))(rng)
+        history.append(request[:100])
+        ours, theirs = (wire.exchange(request.encode() + b"\r\n") for wire in wires)
+        assert ours == theirs, "\n".join(history[-12:])
 
 
 def test_admin_commands_and_edge_cases_get_identical_replies(new_wires: Wires) -> None:
@@ -145,7 +145,9 @@ def test_admin_commands_and_edge_cases_get_identical_replies(new_wires: Wires) -
         "flush_all 1",
         "get k",
     ):
-        ours, theirs = (MEASURED.sub(rb"\1=N", wire.ask(request.encode() + b"\r\n")) for wire in new_wires)
+        ours, theirs = (
+            VARIABLE_FIELDS.sub(rb"\1=N", wire.exchange(request.encode() + b"\r\n")) for wire in new_wires
+        )
         assert ours == theirs, request[:100]
 
 
@@ -162,7 +164,7 @@ def test_dalli_style_requests_get_identical_replies(new_wires: Wires) -> None:
         *(f"ms {key} 1 c b F1 T300 MS\r\nx", f"mg {key} v f b", f"mg {key} v f b k q s\r\nmn", f"md {key} b"),
         *("mg k v f c", "md k C1", "md k C%N", "md k", "md a q\r\nmd a q\r\nmn"),
     ):
-        ours, theirs = (wire.ask(request.encode() + b"\r\n") for wire in new_wires)
+        ours, theirs = (wire.exchange(request.encode() + b"\r\n") for wire in new_wires)
         assert ours == theirs, request
 
 
@@ -172,16 +174,16 @@ def test_noreply_is_honoured_only_by_commands_that_support_it(new_wires: Wires) 
         *("incr k", "incr k 1 1", "touch k", "set k 0", "set k 0 0", "cas k 0 0", "verbosity", "verbosity 1"),
         *("verbosity 1 1", "flush_all", "flush_all 0", "flush_all 0 0", "lru_crawler", "slabs", "shutdown"),
     ):
-        ours, theirs = (wire.ask(f"{request} noreply\r\n".encode()) for wire in new_wires)
+        ours, theirs = (wire.exchange(f"{request} noreply\r\n".encode()) for wire in new_wires)
         assert ours == theirs, request
 
 
 @pytest.mark.parametrize("group", ["items", "slabs"])
 def test_slab_stats_have_same_fields_as_memcached(wires: Wires, group: str) -> None:
     def names(wire: MemcachedWire) -> set[bytes]:
-        wire.ask(b"set k 0 0 1\r\nv\r\n")
-        answer = wire.ask(f"stats {group}\r\n".encode())
-        return set(re.findall(rb"STAT (?:items:)?(?:\d+:)?(\w+) \d+\r\n", answer))
+        wire.exchange(b"set k 0 0 1\r\nv\r\n")
+        reply = wire.exchange(f"stats {group}\r\n".encode())
+        return set(re.findall(rb"STAT (?:items:)?(?:\d+:)?(\w+) \d+\r\n", reply))
 
     ours, theirs = map(names, wires)
     assert ours == theirs
@@ -189,8 +191,10 @@ def test_slab_stats_have_same_fields_as_memcached(wires: Wires, group: str) -> N
 
 def test_metadump_output_matches_memcached(new_wires: Wires) -> None:
     for wire in new_wires:
-        wire.ask(b"set key:1 0 0 1\r\na\r\n")
-    ours, theirs = (MEASURED.sub(rb"\1=N", wire.list(b"lru_crawler metadump all\r\n")) for wire in new_wires)
+        wire.exchange(b"set key:1 0 0 1\r\na\r\n")
+    ours, theirs = (
+        VARIABLE_FIELDS.sub(rb"\1=N", wire.list(b"lru_crawler metadump all\r\n")) for wire in new_wires
+    )
     assert ours == theirs
 
 
@@ -205,15 +209,15 @@ def test_stats_counters_match_memcached(new_wires: Wires) -> None:
         *(f"set b 0 0 2000000\r\n{'x' * 2_000_000}", "flush_all", "flush_all 100"),
     ):
         for wire in new_wires:
-            wire.ask(request.encode() + b"\r\n")
-    ours, theirs = (sorted(COUNTERS_OF_STATS.findall(wire.ask(b"stats\r\n"))) for wire in new_wires)
+            wire.exchange(request.encode() + b"\r\n")
+    ours, theirs = (sorted(STATS_COUNTERS.findall(wire.exchange(b"stats\r\n"))) for wire in new_wires)
     assert ours == theirs
 
 
 def test_stats_conns_format_matches_memcached(new_wires: Wires) -> None:
-    def form(wire: MemcachedWire) -> list[bytes]:
-        answer = re.sub(rb"(?<=[ :])\d+", b"N", wire.ask(b"stats conns\r\n"))
-        return answer.splitlines()[-5:]
+    def normalized_conns(wire: MemcachedWire) -> list[bytes]:
+        reply = re.sub(rb"(?<=[ :])\d+", b"N", wire.exchange(b"stats conns\r\n"))
+        return reply.splitlines()[-5:]
 
-    ours, theirs = map(form, new_wires)
+    ours, theirs = map(normalized_conns, new_wires)
     assert ours == theirs

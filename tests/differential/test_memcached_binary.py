@@ -25,7 +25,7 @@ END_OPAQUE = 0xFFFF_FFFF
 KEYS = (b"a", b"b", b"with blank\r\n\0", b"k" * 250)
 COUNTERS = (b"n", b"m")
 """Kept apart from other keys, because memcached pads a counter that becomes shorter."""
-NEVER_A_TOKEN = 1 << 62
+UNUSED_CAS_TOKEN = 1 << 62
 
 
 class Op(IntEnum):
@@ -44,7 +44,7 @@ class Request:
     cas: int | None = 0
     """`None` stands for the latest token that the server has returned for the key."""
 
-    def encode(self, opaque: int = 7, latest_token: int = NEVER_A_TOKEN) -> bytes:
+    def encode(self, opaque: int = 7, latest_token: int = UNUSED_CAS_TOKEN) -> bytes:
         body = self.extras + self.key + self.value
         cas = latest_token if self.cas is None else self.cas
         return (
@@ -73,10 +73,10 @@ class BinaryWire:
         self._input = self._socket.makefile("rb")
         self._tokens: dict[bytes, int] = {}
 
-    def ask(self, request: Request) -> list[Response | None]:
+    def exchange(self, request: Request) -> list[Response | None]:
         """Send a request and return its responses."""
         return self.send(
-            request.encode(latest_token=self._tokens.get(request.key, NEVER_A_TOKEN)), request.key
+            request.encode(latest_token=self._tokens.get(request.key, UNUSED_CAS_TOKEN)), request.key
         )
 
     def send(self, frames: bytes, key: bytes = b"") -> list[Response | None]:
@@ -121,7 +121,7 @@ def wires(ports: Ports) -> Iterator[Wires]:
     with ExitStack() as stack:
         pair = [stack.enter_context(closing(BinaryWire(port))) for port in ports]
         for wire in pair:
-            assert wire.ask(Request(Op.FLUSHQ)) == []
+            assert wire.exchange(Request(Op.FLUSHQ)) == []
         yield pair
 
 
@@ -137,7 +137,7 @@ def generated_request(rng: random.Random) -> Request:
     # The last value exceeds 30 days, so it is a Unix timestamp, and in the past.
     exptime = struct.pack(">I", rng.choice((0, 0, 0, 1_000, 2_592_000, 2_592_001)))
     flags = struct.pack(">I", rng.choice((0, 1, 0xFFFF_FFFF)))
-    cas = rng.choice((0, 0, 0, None, None, NEVER_A_TOKEN))
+    cas = rng.choice((0, 0, 0, None, None, UNUSED_CAS_TOKEN))
     amounts = struct.pack(">QQ", rng.choice((0, 1, 70, 2**64 - 1)), rng.choice((0, 100, 2**63)))
     creation = rng.choice((exptime, b"\xff" * 4))
     return rng.choice(
@@ -167,7 +167,7 @@ def test_generated_requests_get_identical_responses(wires: Wires, seed: int) -> 
     rng = random.Random(seed)
     requests = [generated_request(rng) for _ in range(500)]
     for index, request in enumerate(requests):
-        ours, theirs = (wire.ask(request) for wire in wires)
+        ours, theirs = (wire.exchange(request) for wire in wires)
         assert ours == theirs, [earlier for earlier in requests[: index + 1] if earlier.key == request.key][
             -8:
         ]
@@ -184,7 +184,7 @@ def test_edge_cases_get_identical_responses(wires: Wires) -> None:
         *(Request(Op.STAT, group) for group in (b"nosuch", b"reset", b"detail off", b"sizes")),
         Request(0x7F, value=oversized),
     ):
-        ours, theirs = (wire.ask(request) for wire in wires)
+        ours, theirs = (wire.exchange(request) for wire in wires)
         assert ours == theirs, request
 
 
@@ -227,10 +227,10 @@ def test_requests_are_counted_identically(wires: Wires) -> None:
 
     def counters(wire: BinaryWire) -> list[bytes]:
         rng = random.Random(0)
-        wire.ask(Request(Op.STAT, b"reset"))
+        wire.exchange(Request(Op.STAT, b"reset"))
         for _ in range(300):
-            wire.ask(generated_request(rng))
-        *stats, end = wire.ask(Request(Op.STAT))
+            wire.exchange(generated_request(rng))
+        *stats, end = wire.exchange(Request(Op.STAT))
         assert end == Response((0x81, Op.STAT, 0, 0, 0, 0, 7), False, b"")
         return sorted(stat.body for stat in stats if stat and stat.key.startswith(prefixes))
 

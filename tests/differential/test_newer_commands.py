@@ -49,8 +49,8 @@ def test_delex_deletes_only_if_condition_holds(client: Any) -> None:
 
 
 def test_increx_enforces_bounds_for_rate_limiting(client: Any) -> None:
-    answers = [client.increx("rate", ubound=3, ex=60, enx=True) for _ in range(5)]
-    assert answers == [[1, 1], [2, 1], [3, 1], [3, 0], [3, 0]]
+    replies = [client.increx("rate", ubound=3, ex=60, enx=True) for _ in range(5)]
+    assert replies == [[1, 1], [2, 1], [3, 1], [3, 0], [3, 0]]
     assert client.increx("rate", byint=-9, lbound=0, saturate=True, persist=True) == [0, -3]
     assert client.ttl("rate") == -1
     value, added = client.increx("rate", byfloat=0.25)
@@ -76,15 +76,15 @@ def test_idempotent_xadd_adds_entry_only_once(client: Any) -> None:
     assert client.xadd("s", {"a": "b"}, idmpauto="you") == client.xadd("s", {"a": "b"}, idmpauto="you")
     assert client.xlen("s") == 2
     assert client.xcfgset("s", idmp_duration=5, idmp_maxsize=10)
-    about = client.xinfo_stream("s")
-    assert (about["idmp-duration"], about["idmp-maxsize"], about["iids-duplicates"]) == (5, 10, 2)
+    info = client.xinfo_stream("s")
+    assert (info["idmp-duration"], info["idmp-maxsize"], info["iids-duplicates"]) == (5, 10, 2)
 
 
 def test_bitop_supports_diff_diff1_andor_and_one(client: Any) -> None:
     for name, value in {"a": "abc", "b": "Bb", "c": "1"}.items():
         client.set(name, value)
-    made = {"DIFF": b"\0\0c", "DIFF1": b"\x12\0\0", "ANDOR": b"ab\0", "ONE": b"\x12\0c"}
-    for operation, expected in made.items():
+    expected_results = {"DIFF": b"\0\0c", "DIFF1": b"\x12\0\0", "ANDOR": b"ab\0", "ONE": b"\x12\0c"}
+    for operation, expected in expected_results.items():
         assert client.execute_command("BITOP", operation, "d", "a", "b", "c") == 3
         assert client.get("d").encode("latin-1") == expected, operation
     assert client.execute_command("BITOP", "ONE", "d", "missing") == 0

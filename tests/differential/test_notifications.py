@@ -4,7 +4,7 @@ import pytest
 from differential.conversations import check_conversation
 from differential.pair import Pair
 
-DEEDS = [
+COMMANDS = [
     "SET k v",
     "SET k v EX 100",
     "GET k",
@@ -250,8 +250,8 @@ DEEDS = [
 @pytest.mark.parametrize(("classes", "resp"), [("KEAm", 2), ("KEAm", 3), ("KEAmn", 2), ("En", 3)])
 def test_every_command_emits_same_events_as_valkey(pair: Pair, classes: str, resp: int) -> None:
     lines = [f"w: CONFIG SET notify-keyspace-events {classes}", "a: PSUBSCRIBE *"]
-    for words in DEEDS:
-        lines += [f"w: {words}", "a?"]
+    for command in COMMANDS:
+        lines += [f"w: {command}", "a?"]
     check_conversation(pair, [*lines, 'w: CONFIG SET notify-keyspace-events ""'], resp=resp)
 
 

@@ -4,7 +4,7 @@ import shlex
 from collections.abc import Iterator, Sequence
 
 import pytest
-from differential.pair import Pair, readable
+from differential.pair import Pair, format_command
 from differential.server import Server
 from differential.wire import Argv
 
@@ -54,13 +54,17 @@ def logging_pair(pair: Pair) -> Iterator[Pair]:
 
 def test_monitor_and_slowlog_show_secrets_and_scripts_like_valkey(logging_pair: Pair) -> None:
     commands = [tuple(map(str.encode, shlex.split(line))) for line in COMMANDS.strip().splitlines()]
-    (ours, our_log), (theirs, their_log) = (_seen(server, commands) for server in logging_pair.servers)
+    (ours, our_log), (theirs, their_log) = (
+        _monitor_and_slowlog(server, commands) for server in logging_pair.servers
+    )
     assert ours == theirs
     assert our_log == their_log
     assert not any("SECRET" in line and not line.startswith('"EVAL"') for line in ours)
 
 
-def _seen(server: Server, commands: Sequence[Argv]) -> tuple[list[str], list[tuple[str, bool, bytes]]]:
+def _monitor_and_slowlog(
+    server: Server, commands: Sequence[Argv]
+) -> tuple[list[str], list[tuple[str, bool, bytes]]]:
     """Run the commands and return the MONITOR lines and the slow log entries.
 
     MONITOR lines for commands called by a script are prefixed with ``lua``. Each slow log entry has the
@@ -77,12 +81,12 @@ def _seen(server: Server, commands: Sequence[Argv]) -> tuple[list[str], list[tup
             lines.append(("lua " if origin.endswith(" lua") else "") + args)
         entries = client.call(b"SLOWLOG", b"GET", b"-1").items
         address = client.call(b"CLIENT", b"INFO").text.split(b" addr=")[1].split()[0]
-    logged = [[entry.items[place] for place in (3, 4, 5)] for entry in entries]
-    shown = [
-        (readable(tuple(arg.text for arg in args)), origin.text == address, name.text)
+    logged = [[entry.items[index] for index in (3, 4, 5)] for entry in entries]
+    slowlog = [
+        (format_command(tuple(arg.text for arg in args)), origin.text == address, name.text)
         for args, origin, name in logged
     ]
-    return lines, shown
+    return lines, slowlog
 
 
 @pytest.mark.parametrize(
@@ -100,12 +104,12 @@ def _seen(server: Server, commands: Sequence[Argv]) -> tuple[list[str], list[tup
 )
 def test_commandstats_for_script_calls_match_valkey(pair: Pair, script: str) -> None:
     pair.reset()
-    ours, theirs = (_counted(server, script.encode()) for server in pair.servers)
+    ours, theirs = (_script_stats(server, script.encode()) for server in pair.servers)
     pair.reset()
     assert ours == theirs
 
 
-def _counted(server: Server, script: bytes) -> dict[str, str]:
+def _script_stats(server: Server, script: bytes) -> dict[str, str]:
     """Run a script as a user limited to one key, and return commandstats and errorstats without timings."""
     with server.connect() as admin, server.connect() as client:
         admin.call(b"RPUSH", b"list", b"x")
@@ -128,7 +132,7 @@ def test_slowlog_redacts_same_settings_as_valkey(logging_pair: Pair) -> None:
     names = [_settings(server) for server in logging_pair.servers]
     known = sorted(names[0] & names[1])
     assert len(known) > 200
-    ours, theirs = (_hidden(server, known) for server in logging_pair.servers)
+    ours, theirs = (_redacted_settings(server, known) for server in logging_pair.servers)
     assert ours == theirs
     assert {b"requirepass", b"masterauth", b"tls-key-file-pass"} <= ours
 
@@ -138,7 +142,7 @@ def _settings(server: Server) -> set[bytes]:
         return {item.text for item in wire.call(b"CONFIG", b"GET", b"*").items[::2]}
 
 
-def _hidden(server: Server, names: Sequence[bytes]) -> set[bytes]:
+def _redacted_settings(server: Server, names: Sequence[bytes]) -> set[bytes]:
     with server.connect() as wire:
         wire.exchange([(b"CONFIG", b"SET", name, b"value", b"nosuch", b"value") for name in names])
         logged = [entry.items[3].items for entry in wire.call(b"SLOWLOG", b"GET", b"-1")]

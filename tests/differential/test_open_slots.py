@@ -8,14 +8,14 @@ from collections.abc import Iterator, Sequence
 from functools import partial
 
 import pytest
-from client_servers.valkey import ValkeyCluster, ask
+from client_servers.valkey import ValkeyCluster, send_command
 from differential.engines import Engines
 from differential.wire import Argv, Wire
 from support.waiting import wait_until
 
-LEAVES, COMES = "b", "c"
+MIGRATING_TAG, IMPORTING_TAG = "b", "c"
 """Hash tags of slots 3300 and 7365. The first primary is migrating the former and importing the latter."""
-SLOTS = {LEAVES: 3_300, COMES: 7_365}
+SLOTS = {MIGRATING_TAG: 3_300, IMPORTING_TAG: 7_365}
 NODES = ("first", "second", "replica")
 
 PRELUDES = ("", "ASKING", "READONLY", "READONLY|ASKING")
@@ -87,15 +87,15 @@ def requests() -> Iterator[tuple[int, str]]:
 def replies(ports: Sequence[int]) -> dict[str, list[bytes]]:
     """Send all requests and return the replies, with ports replaced by node names."""
     names = {str(port).encode(): name.encode() for port, name in zip(ports, NODES, strict=False)}
-    answers = {}
+    results = {}
     for index, text in requests():
         with Wire(ports[index]) as wire:
             frames = wire.exchange([argv_of(command) for command in text.split("|")])
-        answers[f"{NODES[index]}: {text}"] = [
+        results[f"{NODES[index]}: {text}"] = [
             re.sub(rb"(?<=127.0.0.1:)\d+", lambda found: names.get(found[0], found[0]), frame.raw)
             for frame in frames
         ]
-    return answers
+    return results
 
 
 def argv_of(command: str) -> Argv:
@@ -107,13 +107,13 @@ def store(port: int, *keys: str) -> None:
     """Store keys on a node that owns or is importing their slots."""
     with Wire(port) as wire:
         for key in keys:
-            answers = wire.exchange([(b"ASKING",), (b"SET", key.encode(), b"1")])
-            assert answers[1].text == b"OK"
+            results = wire.exchange([(b"ASKING",), (b"SET", key.encode(), b"1")])
+            assert results[1].text == b"OK"
 
 
-def serves(address: tuple[str, int]) -> bool:
+def is_cluster_ok(address: tuple[str, int]) -> bool:
     """Return whether a Valkey server reports ``cluster_state:ok``."""
-    return b"cluster_state:ok" in ask(address, "CLUSTER", "INFO")
+    return b"cluster_state:ok" in send_command(address, "CLUSTER", "INFO")
 
 
 @pytest.fixture
@@ -123,14 +123,14 @@ def valkey_ports() -> Iterator[list[int]]:
     try:
         first, second, _, replica = cluster.servers
         for server in cluster.servers:
-            wait_until(partial(serves, server.address), "serving")
+            wait_until(partial(is_cluster_ok, server.address), "serving")
         store(first.address.port, "{b}here")
         store(second.address.port, "{c}there")
-        cluster.begin_move(SLOTS[LEAVES], first, second)
-        cluster.begin_move(SLOTS[COMES], second, first)
+        cluster.begin_migration(SLOTS[MIGRATING_TAG], first, second)
+        cluster.begin_migration(SLOTS[IMPORTING_TAG], second, first)
         store(first.address.port, "{c}here")
         store(second.address.port, "{b}there")
-        wait_until(lambda: ask(replica.address, "DBSIZE") == 2, "the replica to receive two keys")
+        wait_until(lambda: send_command(replica.address, "DBSIZE") == 2, "the replica to receive two keys")
         yield [first.address.port, second.address.port, replica.address.port]
     finally:
         cluster.stop()
@@ -140,11 +140,11 @@ def valkey_ports() -> Iterator[list[int]]:
 def ports() -> Iterator[list[int]]:
     """Start pycluster engines with the same topology and keys, and yield their ports."""
     with Engines(3) as engines:
-        for port, place in zip(engines.ports, ("here", "there", "here"), strict=True):
-            store(port, "{b}" + place, "{c}" + place)
+        for port, suffix in zip(engines.ports, ("here", "there", "here"), strict=True):
+            store(port, "{b}" + suffix, "{c}" + suffix)
         owners = {range(5_461): 0, range(5_461, 16_384): 1}
-        first = ((SLOTS[LEAVES], 1, False), (SLOTS[COMES], 1, True))
-        second = ((SLOTS[LEAVES], 0, True), (SLOTS[COMES], 0, False))
+        first = ((SLOTS[MIGRATING_TAG], 1, False), (SLOTS[IMPORTING_TAG], 1, True))
+        second = ((SLOTS[MIGRATING_TAG], 0, True), (SLOTS[IMPORTING_TAG], 0, False))
         engines.set_topology(0, owners, mine=0, open_slots=first)
         engines.set_topology(1, owners, mine=1, open_slots=second)
         engines.set_topology(2, owners, mine=0, open_slots=first, replica=True)
@@ -157,8 +157,8 @@ def test_requests_during_slot_migration_get_same_replies_as_in_valkey(
 ) -> None:
     ours, theirs = replies(ports), replies(valkey_ports)
     differing = [
-        f"{text}\n  Valkey    {theirs[text]}\n  pycluster {answer}"
-        for text, answer in ours.items()
-        if answer != theirs[text]
+        f"{text}\n  Valkey    {theirs[text]}\n  pycluster {reply}"
+        for text, reply in ours.items()
+        if reply != theirs[text]
     ]
     assert not differing, "\n".join(differing)

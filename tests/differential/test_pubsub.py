@@ -130,7 +130,7 @@ CONVERSATIONS = {
 @pytest.mark.parametrize("name", CONVERSATIONS)
 def test_pubsub_conversation_matches_valkey(pair: Pair, name: str, resp: int) -> None:
     # The HELLO reply contains the server name, so only its effect on later replies is compared.
-    check_conversation(pair, CONVERSATIONS[name], resp=resp, unshown={"HELLO"})
+    check_conversation(pair, CONVERSATIONS[name], resp=resp, ignored={"HELLO"})
 
 
 NAMES = [b"a", b"b", b"ab", b"", b"\x00\r\n"]

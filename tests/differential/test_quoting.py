@@ -13,7 +13,7 @@ SETUP: list[Argv] = [
 ]
 
 
-def _quoting(arg: bytes) -> list[Argv]:
+def _commands_rejecting(arg: bytes) -> list[Argv]:
     """Return commands that reject ``arg`` as an argument, in various positions."""
     return [
         (arg,),
@@ -64,5 +64,5 @@ def _quoting(arg: bytes) -> list[Argv]:
 @pytest.mark.parametrize("resp", [2, 3])
 def test_errors_quote_arguments_like_valkey(pair: Pair, supported: frozenset[str], resp: int) -> None:
     known = {name.encode() for name in supported} | {b"NOSUCH", *BAD_ARGS}
-    commands = [argv for arg in BAD_ARGS for argv in _quoting(arg) if argv[0] in known]
+    commands = [argv for arg in BAD_ARGS for argv in _commands_rejecting(arg) if argv[0] in known]
     pair.check([*SETUP, *commands], resp=resp)

@@ -16,9 +16,9 @@ from differential.server import (
     subject_command,
 )
 from differential.wire import Argv, Frame, Wire
-from support.programs import installed
+from support.programs import require_program
 
-LATER_MS = b"32503680000000"
+FAR_FUTURE_MS = b"32503680000000"
 Start = Callable[[Path], Server]
 
 
@@ -39,7 +39,7 @@ STRINGS: list[Argv] = [
     (b"SET", b"compressible", b"abc" * 1_000),
     (b"SET", b"large", bytes(range(256)) * 300),
     (b"SET", b"binary\x00\xff\r\n", b"\x00\xff\r\n"),
-    (b"SET", b"expiring", b"value", b"PXAT", LATER_MS),
+    (b"SET", b"expiring", b"value", b"PXAT", FAR_FUTURE_MS),
     (b"APPEND", b"raw", b"appended"),
     (b"PFADD", b"hyperloglog", *_numbered(b"element", 300)),
     (b"SELECT", b"9"),
@@ -62,7 +62,7 @@ COLLECTIONS: list[Argv] = [
     (b"HSET", b"hash", b"a", b"1", b"", b"", b"name", b"two words"),
     (b"HSET", b"large hash", *_pairs(b"field", 700)),
     (b"HSET", b"hash with a long value", b"a", b"v" * 200, b"b", b"1"),
-    (b"PEXPIREAT", b"hash", LATER_MS),
+    (b"PEXPIREAT", b"hash", FAR_FUTURE_MS),
 ]
 STREAMS: list[Argv] = [
     *(
@@ -82,10 +82,10 @@ STREAMS: list[Argv] = [
 ]
 FIELDS: list[Argv] = [
     (b"HSET", b"hash with times", b"a", b"1", b"b", b"2"),
-    (b"HPEXPIREAT", b"hash with times", LATER_MS, b"FIELDS", b"1", b"b"),
+    (b"HPEXPIREAT", b"hash with times", FAR_FUTURE_MS, b"FIELDS", b"1", b"b"),
 ]
 # The queries that describe a key of each type. None of them depends on hash table order.
-QUESTIONS: Mapping[bytes, list[Callable[[bytes], Argv]]] = {
+QUERIES: Mapping[bytes, list[Callable[[bytes], Argv]]] = {
     b"string": [lambda key: (b"GET", key)],
     b"list": [lambda key: (b"LRANGE", key, b"0", b"-1"), lambda key: (b"LLEN", key)],
     b"set": [lambda key: (b"SORT", key, b"ALPHA"), lambda key: (b"SCARD", key)],
@@ -109,21 +109,21 @@ def _keys(wire: Wire) -> list[bytes]:
 def _describe(wire: Wire, key: bytes) -> list[object]:
     """Return the type, encoding, expiry and contents of a key."""
     kind = wire.call(b"TYPE", key).text
-    answers: list[object] = [
+    results: list[object] = [
         kind,
         wire.call(b"OBJECT", b"ENCODING", key).raw,
         wire.call(b"PEXPIRETIME", key).raw,
     ]
-    answers += [without_redis_8_fields(wire.call(*question(key))).raw for question in QUESTIONS[kind]]
+    results += [without_redis_8_fields(wire.call(*query(key))).raw for query in QUERIES[kind]]
     if kind == b"hash":
         fields = list(wire.call(b"HGETALL", key))
         names = sorted(zip(fields[::2], fields[1::2], strict=True), key=lambda pair: pair[0].text)
-        answers += [(name.text, value.text) for name, value in names]
+        results += [(name.text, value.text) for name, value in names]
     if kind == b"stream":
         # Omit the idle time, which keeps increasing.
         pending = wire.call(b"XPENDING", key, b"group", b"-", b"+", b"100")
-        answers += [(entry.items[0].text, entry.items[1].text, entry.items[3].raw) for entry in pending.items]
-    return answers
+        results += [(entry.items[0].text, entry.items[1].text, entry.items[3].raw) for entry in pending.items]
+    return results
 
 
 def _fill(wire: Wire, commands: list[Argv]) -> None:
@@ -147,7 +147,7 @@ def _check_same(one: Wire, other: Wire) -> None:
 def filled(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Server]:
     """A Valkey or Redis server populated with keys of every type and encoding."""
     if request.param == "Redis":
-        installed("redis-server")
+        require_program("redis-server")
         server = start_redis(tmp_path)
     else:
         server = start_oracle(tmp_path, rdbcompression="no" if "without" in request.param else "yes")
@@ -179,20 +179,20 @@ def reloaded(filled: Server, tmp_path: Path) -> Iterator[Server]:
 def test_rdb_file_is_loaded_at_startup(reloaded: Server, tmp_path: Path) -> None:
     subject = start_subject(tmp_path, enable_debug_command="yes")
     try:
-        with reloaded.connect() as there, subject.connect() as here:
+        with reloaded.connect() as theirs, subject.connect() as ours:
             # The server has replied to PING, so it has finished loading.
-            info = here.call(b"INFO", b"persistence").text
+            info = ours.call(b"INFO", b"persistence").text
             assert b"loading:0" in info
             assert b"rdb_last_load_keys_expired:0" in info
-            _check_same(there, here)
-            for wire in (here, there):
+            _check_same(theirs, ours)
+            for wire in (ours, theirs):
                 assert wire.call(b"SELECT", b"0").raw == b"+OK\r\n"
-            for question in (
+            for query in (
                 (b"DEBUG", b"DIGEST"),
                 (b"HPEXPIRETIME", b"hash with times", b"FIELDS", b"2", b"a", b"b"),
                 (b"XINFO", b"STREAM", b"stream", b"FULL", b"COUNT", b"0"),
             ):
-                assert without_redis_8_fields(here.call(*question)).raw == there.call(*question).raw
+                assert without_redis_8_fields(ours.call(*query)).raw == theirs.call(*query).raw
     finally:
         subject.stop()
 
@@ -200,35 +200,35 @@ def test_rdb_file_is_loaded_at_startup(reloaded: Server, tmp_path: Path) -> None
 def test_dump_payloads_are_restored_and_corrupt_ones_rejected(
     filled: Server, reloaded: Server, subject: Server
 ) -> None:
-    with filled.connect() as source, reloaded.connect() as there, subject.connect() as here:
-        here.call(b"FLUSHALL")
+    with filled.connect() as source, reloaded.connect() as theirs, subject.connect() as ours:
+        ours.call(b"FLUSHALL")
         for key in _keys(source):
             payload = source.call(b"DUMP", key).text
             expiry = source.call(b"PEXPIRETIME", key).head[1:-2]
             ttl = expiry if int(expiry) > 0 else b"0"
-            assert here.call(b"RESTORE", key, ttl, payload, b"ABSTTL").raw == b"+OK\r\n", key
-            assert here.call(b"RESTORE", key, b"0", payload).raw.startswith(b"-BUSYKEY")
-            assert _describe(here, key) == _describe(there, key), key
+            assert ours.call(b"RESTORE", key, ttl, payload, b"ABSTTL").raw == b"+OK\r\n", key
+            assert ours.call(b"RESTORE", key, b"0", payload).raw.startswith(b"-BUSYKEY")
+            assert _describe(ours, key) == _describe(theirs, key), key
             # Corruption at any position is rejected and leaves the key unchanged.
-            for place in range(0, len(payload), max(1, len(payload) // 20)):
-                damaged = payload[:place] + bytes([payload[place] ^ 1]) + payload[place + 1 :]
-                reply = here.call(b"RESTORE", key, b"0", damaged, b"REPLACE")
+            for offset in range(0, len(payload), max(1, len(payload) // 20)):
+                damaged = payload[:offset] + bytes([payload[offset] ^ 1]) + payload[offset + 1 :]
+                reply = ours.call(b"RESTORE", key, b"0", damaged, b"REPLACE")
                 assert reply.raw == b"-ERR DUMP payload version or checksum are wrong\r\n"
-        here.call(b"FLUSHALL")
+        ours.call(b"FLUSHALL")
 
 
 def test_corrupt_rdb_file_aborts_startup_with_file_name_and_offset(filled: Server, tmp_path: Path) -> None:
-    with filled.connect() as there:
-        assert there.call(b"SAVE").raw == b"+OK\r\n"
+    with filled.connect() as theirs:
+        assert theirs.call(b"SAVE").raw == b"+OK\r\n"
     filled.stop()
     path = tmp_path / "dump.rdb"
-    whole = path.read_bytes()
-    other_sum = whole[:-1] + bytes([whole[-1] ^ 1])
-    for data, part in ((whole[:-9], "unexpected end of RDB data"), (other_sum, "checksum mismatch")):
+    original = path.read_bytes()
+    bad_checksum = original[:-1] + bytes([original[-1] ^ 1])
+    for data, part in ((original[:-9], "unexpected end of RDB data"), (bad_checksum, "checksum mismatch")):
         path.write_bytes(data)
-        ended = subprocess.run(subject_command(0), cwd=tmp_path, capture_output=True, text=True, timeout=60)
-        assert ended.returncode == 1
-        last = ended.stderr.splitlines()[-1]
+        result = subprocess.run(subject_command(0), cwd=tmp_path, capture_output=True, text=True, timeout=60)
+        assert result.returncode == 1
+        last = result.stderr.splitlines()[-1]
         assert "cannot load dump.rdb" in last
         assert part in last
         assert "at offset" in last
@@ -242,7 +242,7 @@ def _dump(pair: Pair, *setup: Argv) -> Frame:
 
 def test_restore_options_and_errors_match_valkey(pair: Pair) -> None:
     payload = _dump(pair, (b"SET", b"key", b"value")).text
-    never: list[Argv] = [
+    invalid: list[Argv] = [
         (b"RESTORE", b"key", b"0", payload, *options)
         for options in (
             (b"FOO",),
@@ -259,7 +259,7 @@ def test_restore_options_and_errors_match_valkey(pair: Pair) -> None:
     pair.check(
         [
             (b"FLUSHALL",),
-            *never,
+            *invalid,
             (b"RESTORE", b"key", b"-1", payload),
             (b"RESTORE", b"key", b"x", payload),
             (b"RESTORE", b"key", b"0", b"short"),
@@ -282,16 +282,16 @@ def test_restore_options_and_errors_match_valkey(pair: Pair) -> None:
 
 
 def test_newer_payload_version_is_restored_only_with_relaxed_version_check(pair: Pair) -> None:
-    later = b"\x00\x03bar\xde\x00\x0fYUza\xd3\xec\xe0"
+    newer_payload = b"\x00\x03bar\xde\x00\x0fYUza\xd3\xec\xe0"
     pair.check(
         [
-            (b"RESTORE", b"key", b"0", later),
+            (b"RESTORE", b"key", b"0", newer_payload),
             (b"CONFIG", b"SET", b"rdb-version-check", b"relaxed"),
-            (b"RESTORE", b"key", b"0", later),
+            (b"RESTORE", b"key", b"0", newer_payload),
             (b"GET", b"key"),
-            (b"RESTORE", b"key", b"0", later[:-1] + b"?", b"REPLACE"),
+            (b"RESTORE", b"key", b"0", newer_payload[:-1] + b"?", b"REPLACE"),
             (b"CONFIG", b"SET", b"rdb-version-check", b"strict"),
-            (b"RESTORE", b"key", b"0", later, b"REPLACE"),
+            (b"RESTORE", b"key", b"0", newer_payload, b"REPLACE"),
             (b"CONFIG", b"SET", b"rdb-version-check", b"other"),
         ]
     )

@@ -4,8 +4,8 @@ import re
 from collections.abc import Iterator
 
 import pytest
-from differential.compare import but_times, load_rules
-from differential.conversations import argv_of, replies
+from differential.compare import ignoring_times, load_rules
+from differential.conversations import argv_of, run_conversation
 from differential.pair import Pair, run
 from differential.server import Server, start_subject
 from differential.wire import Argv, Frame, Wire
@@ -22,52 +22,52 @@ TWO_GROUPS = [
     "XACK s h 1-0 2-0 3-0 4-0",
 ]
 SMALL_BLOCKS = "CONFIG SET stream-node-max-entries 3"
-ASK = ["XRANGE s - +", "XPENDING s g - + 10", "XPENDING s h - + 10", "XINFO STREAM s"]
+INSPECT = ["XRANGE s - +", "XPENDING s g - + 10", "XPENDING s h - + 10", "XINFO STREAM s"]
 
 CONVERSATIONS = {
     "ACKED trimming": [
         *TWO_GROUPS,
         "XTRIM s MAXLEN 7 ACKED",
-        *ASK,
+        *INSPECT,
         "XTRIM s MAXLEN 3 ACKED",
-        *ASK,
+        *INSPECT,
         "XTRIM s MAXLEN 3 ACKED",
         "XADD s ACKED MAXLEN = 2 9-0 n 9",
-        *ASK,
+        *INSPECT,
     ],
     "approximate ACKED trimming": [
         SMALL_BLOCKS,
         *TWO_GROUPS,
         "XTRIM s MAXLEN ~ 7 ACKED",
-        *ASK,
+        *INSPECT,
         "XTRIM s MAXLEN ~ 4 LIMIT 2 ACKED",
-        *ASK,
+        *INSPECT,
         "XTRIM s MINID ~ 6 ACKED",
-        *ASK,
+        *INSPECT,
         "XADD s MAXLEN ~ 0 ACKED 9-0 n 9",
-        *ASK,
+        *INSPECT,
     ],
     "DELREF trimming": [
         *TWO_GROUPS,
         "XDEL s 3-0",
         "XTRIM s MINID 4 DELREF",
-        *ASK,
+        *INSPECT,
         "XTRIM s MAXLEN 3 KEEPREF",
-        *ASK,
+        *INSPECT,
         "XADD s DELREF MAXLEN 1 9-0 n 9",
-        *ASK,
+        *INSPECT,
         "XTRIM s MAXLEN ~ 0 DELREF",
-        *ASK,
+        *INSPECT,
     ],
     "approximate DELREF trimming": [
         SMALL_BLOCKS,
         *TWO_GROUPS,
         "XTRIM s MAXLEN ~ 6 DELREF",
-        *ASK,
+        *INSPECT,
         "XTRIM s MAXLEN ~ 2 LIMIT 1 DELREF",
-        *ASK,
+        *INSPECT,
         "XTRIM s MINID ~ 8 LIMIT 3 DELREF",
-        *ASK,
+        *INSPECT,
     ],
     "trimming without groups, and invalid arguments": [
         *ENTRIES,
@@ -169,44 +169,44 @@ CONVERSATIONS = {
         "XACKDEL s g ACKED IDS 3 5-0 6-0 8-0",
         "XACKDEL s g DELREF IDS 1 6-0",
         "XACKDEL s nosuch IDS 1 6-0",
-        *ASK,
+        *INSPECT,
     ],
 }
 
 WITH_IDLE = [*TWO_GROUPS, "XCLAIM s g c 0 3-0 IDLE 900000", "XCLAIM s g c 0 5-0 IDLE 600000 JUSTID"]
-ASK_FULL = ["XPENDING s g", "XPENDING s g - + 10", "XINFO STREAM s FULL", "XINFO CONSUMERS s g"]
+INSPECT_FULL = ["XPENDING s g", "XPENDING s g - + 10", "XINFO STREAM s FULL", "XINFO CONSUMERS s g"]
 
 CONVERSATIONS |= {
     "XNACK of pending entries": [
         *WITH_IDLE,
         "XNACK s g FAIL IDS 1 5-0",
-        *ASK_FULL,
+        *INSPECT_FULL,
         "XPENDING s g IDLE 500000 - + 10",
         'XPENDING s g - + 10 ""',
         "XPENDING s g - + 10 c",
         "XNACK s g SILENT IDS 2 6-0 99-0",
         "XNACK s g FATAL IDS 1 3-0",
-        *ASK_FULL,
+        *INSPECT_FULL,
         "COPY s t",
         "XINFO STREAM t FULL",
         "XREADGROUP GROUP g c STREAMS s 0",
         "XNACK s g FAIL IDS 1 6-0",
         "XREADGROUP GROUP g d CLAIM 700000 STREAMS s >",
-        *ASK_FULL,
+        *INSPECT_FULL,
         "XNACK s g SILENT IDS 1 3-0",
         "XNACK s g FAIL RETRYCOUNT 3 IDS 2 5-0 5-0",
         "XCLAIM s g c 9000000 3-0",
         "XAUTOCLAIM s g c 9000000 0",
-        *ASK_FULL,
+        *INSPECT_FULL,
         "XNACK s g FAIL IDS 2 3-0 5-0",
         "XGROUP DELCONSUMER s g c",
         "XACK s g 3-0",
         "XDEL s 5-0",
         "XNACK s g FAIL IDS 1 5-0",
-        *ASK_FULL,
+        *INSPECT_FULL,
         "XDELEX s ACKED IDS 1 6-0",
         "XTRIM s MAXLEN 0 DELREF",
-        *ASK,
+        *INSPECT,
     ],
     "XNACK of entries that are not pending": [
         *ENTRIES,
@@ -215,9 +215,9 @@ CONVERSATIONS |= {
         "XNACK s g FAIL IDS 2 1-0 99-0 FORCE",
         "XNACK s g FATAL FORCE IDS 1 4-0",
         "XNACK s g SILENT IDS 2 5-0 3-0 RETRYCOUNT 7 FORCE",
-        *ASK_FULL,
+        *INSPECT_FULL,
         "XREADGROUP GROUP g c CLAIM 5000 STREAMS s >",
-        *ASK_FULL,
+        *INSPECT_FULL,
     ],
     "XREADGROUP with CLAIM": [
         *WITH_IDLE,
@@ -225,7 +225,7 @@ CONVERSATIONS |= {
         "XREADGROUP GROUP g d CLAIM 500000 STREAMS s >",
         "XREADGROUP GROUP g d CLAIM 500000 STREAMS s >",
         "XREADGROUP GROUP g d CLAIM 500000 BLOCK 1 STREAMS s >",
-        *ASK_FULL,
+        *INSPECT_FULL,
         "XADD s 10-0 a b",
         "XREADGROUP GROUP g d NOACK CLAIM 500000 STREAMS s >",
         "XREADGROUP GROUP g d CLAIM 0 STREAMS s 0",
@@ -233,7 +233,7 @@ CONVERSATIONS |= {
         "XDEL s 3-0",
         "XCLAIM s g d 0 5-0 IDLE 800000 JUSTID",
         "XREADGROUP CLAIM 500000 GROUP g e STREAMS s >",
-        *ASK_FULL,
+        *INSPECT_FULL,
     ],
     "invalid XNACK and CLAIM arguments": [
         *TWO_GROUPS,
@@ -258,7 +258,7 @@ CONVERSATIONS |= {
     ],
 }
 
-_MISCOUNTED = (
+_INVALID_ID_LISTS = (
     *("JUNK 1 9-0", "IDS 0 9-0", "IDS 2 9-0", "IDS 1 x", "IDS 2 9-0 x", "IDS 1 9-0 8-1", "IDS 1 x JUNK"),
     *("IDS 1 x IDS 1 9-0", "IDS 1 9-0 ACKED IDS 2 8-1 1-0", "IDS 2 9-0 8-1 IDS 1 x", "IDS 1 9-0 IDS 1"),
     *("IDS 1 9-0 IDS", "IDS 1 x ACKED ACKED", "ACKED IDS 1 9-0 JUNK"),
@@ -268,13 +268,13 @@ CONVERSATIONS |= {
     "invalid XDELEX and XACKDEL arguments": [
         *TWO_GROUPS,
         "SET string x",
-        *(f"XDELEX {key} {args}" for key in ("s", "string", "nosuch") for args in _MISCOUNTED),
+        *(f"XDELEX {key} {args}" for key in ("s", "string", "nosuch") for args in _INVALID_ID_LISTS),
         *(
             f"XACKDEL {key} {args}"
             for key in ("s g", "s nosuch", "string g", "nosuch g")
-            for args in _MISCOUNTED
+            for args in _INVALID_ID_LISTS
         ),
-        *ASK,
+        *INSPECT,
     ],
     "XNACK with an option in place of an ID": [
         *TWO_GROUPS,
@@ -292,11 +292,11 @@ CONVERSATIONS |= {
                 ),
             )
         ),
-        *ASK,
+        *INSPECT,
     ],
 }
 
-_GIVEN_ID = re.compile(rb"\d{13}-\d+")
+_GENERATED_ID = re.compile(rb"\d{13}-\d+")
 
 
 @pytest.fixture(scope="module")
@@ -314,28 +314,28 @@ def test_stream_commands_match_redis_8(pair: Pair, name: str, resp: int) -> None
     differences = [
         f"{line}\n pycluster: {one.raw!r}\n Redis 8.8: {other.raw!r}"
         for line, argv, one, other in zip(CONVERSATIONS[name], commands, ours, theirs, strict=True)
-        if not (pair.rules.equal(argv, one, other) or but_times(one, other))
+        if not (pair.rules.equal(argv, one, other) or ignoring_times(one, other))
     ]
     assert not differences, "\n".join(differences)
 
 
-A_GROUP = ["w: XADD s 1-0 a b", "w: XADD s 2-0 a b", "w: XGROUP CREATE s g 0"]
-WAITS = {
+GROUP_SETUP = ["w: XADD s 1-0 a b", "w: XADD s 2-0 a b", "w: XGROUP CREATE s g 0"]
+BLOCKING_CONVERSATIONS = {
     "entry becomes idle": [
-        *A_GROUP,
+        *GROUP_SETUP,
         "w: XREADGROUP GROUP g c STREAMS s >",
         "a~ XREADGROUP GROUP g d BLOCK 0 CLAIM 300 STREAMS s >",
         "a< 1",
     ],
     "entry is claimed by another consumer and becomes idle": [
-        *A_GROUP,
+        *GROUP_SETUP,
         "w: XGROUP SETID s g 2-0",
         "a~ XREADGROUP GROUP g d BLOCK 0 CLAIM 300 STREAMS s >",
         "w: XCLAIM s g c 0 1-0 FORCE",
         "a< 1",
     ],
     "entry is released by XNACK": [
-        *A_GROUP,
+        *GROUP_SETUP,
         "w: XREADGROUP GROUP g c STREAMS s >",
         "a~ XREADGROUP GROUP g d BLOCK 0 CLAIM 100000 STREAMS s >",
         "w: XNACK s g FAIL IDS 1 2-0",
@@ -345,11 +345,12 @@ WAITS = {
 _IDLE_MS = re.compile(r":\d{3,}")
 
 
-@pytest.mark.parametrize("name", WAITS)
+@pytest.mark.parametrize("name", BLOCKING_CONVERSATIONS)
 def test_blocked_xreadgroup_claims_same_entries_as_redis_8(pair: Pair, name: str) -> None:
     pair.reset()
     ours, theirs = (
-        [_IDLE_MS.sub(":idle", line) for line in replies(server, WAITS[name])] for server in pair.servers
+        [_IDLE_MS.sub(":idle", line) for line in run_conversation(server, BLOCKING_CONVERSATIONS[name])]
+        for server in pair.servers
     )
     assert ours == theirs
     assert any(":idle" in line for line in ours)
@@ -360,7 +361,7 @@ def _with_numbered_ids(replies: list[Frame]) -> list[Frame]:
     known: dict[bytes, bytes] = {}
 
     def numbered(frame: Frame) -> Frame:
-        if _GIVEN_ID.fullmatch(frame.text):
+        if _GENERATED_ID.fullmatch(frame.text):
             return Frame(b"$id\r\n", known.setdefault(frame.text, b"%d\r\n" % (len(known) + 1)))
         return Frame(frame.head, frame.payload, tuple(map(numbered, frame.items)))
 
@@ -390,29 +391,29 @@ def follower(redis_88: Server, tmp_path_factory: pytest.TempPathFactory) -> Iter
 @pytest.mark.parametrize("name", CONVERSATIONS)
 def test_replica_of_redis_8_has_same_streams(redis_88: Server, follower: Server, name: str) -> None:
     commands = [argv_of(line) for line in CONVERSATIONS[name] if not NOT_REPLICATED.search(line)]
-    with redis_88.connect() as there, follower.connect() as here:
-        there.exchange([(b"FLUSHALL",), (b"CONFIG", b"SET", b"stream-node-max-entries", b"100")])
-        there.exchange(commands)
-        assert there.call(b"WAIT", b"1", b"10000").raw == b":1\r\n"
-        keys = [key.text for key in there.call(b"KEYS", b"*")]
-        assert len(here.call(b"KEYS", b"*").items) == len(keys)
-        streams = [key for key in keys if there.call(b"TYPE", key).text == b"stream"]
+    with redis_88.connect() as primary, follower.connect() as replica:
+        primary.exchange([(b"FLUSHALL",), (b"CONFIG", b"SET", b"stream-node-max-entries", b"100")])
+        primary.exchange(commands)
+        assert primary.call(b"WAIT", b"1", b"10000").raw == b":1\r\n"
+        keys = [key.text for key in primary.call(b"KEYS", b"*")]
+        assert len(replica.call(b"KEYS", b"*").items) == len(keys)
+        streams = [key for key in keys if primary.call(b"TYPE", key).text == b"stream"]
         for key in streams:
-            for question in _questions(there, key):
-                ours, theirs = (wire.call(*question) for wire in (here, there))
-                assert load_rules().equal(question, _without_blocks(ours), _without_blocks(theirs)), question
+            for query in _queries(primary, key):
+                ours, theirs = (wire.call(*query) for wire in (replica, primary))
+                assert load_rules().equal(query, _without_blocks(ours), _without_blocks(theirs)), query
 
 
-def _questions(wire: Wire, key: bytes) -> list[Argv]:
+def _queries(wire: Wire, key: bytes) -> list[Argv]:
     """Return the queries that describe a stream, except for state that is local to a replica."""
     groups = [group.items[1].text for group in wire.call(b"XINFO", b"GROUPS", key)]
     pending = [(b"XPENDING", key, group, b"-", b"+", b"100") for group in groups]
     return [(b"XRANGE", key, b"-", b"+"), (b"XINFO", b"STREAM", key), *pending]
 
 
-def _without_blocks(about: Frame) -> Frame:
+def _without_blocks(reply: Frame) -> Frame:
     """Remove the radix tree sizes from an XINFO STREAM reply, because each server splits blocks
     independently.
     """
-    names = [item.text for item in about.items[::2]]
-    return Frame(about.head, b"", about.items[6:]) if b"radix-tree-keys" in names else about
+    names = [item.text for item in reply.items[::2]]
+    return Frame(reply.head, b"", reply.items[6:]) if b"radix-tree-keys" in names else reply

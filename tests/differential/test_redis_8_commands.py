@@ -5,10 +5,10 @@ from collections.abc import Sequence
 import pytest
 from differential.commands_redis_8 import COMMANDS
 from differential.compare import Rules, by_type, load_rules
-from differential.examples import tries
+from differential.examples import example_settings
 from differential.pair import Pair
 from differential.server import Server
-from differential.values import is_steady
+from differential.values import is_timing_independent
 from differential.wire import Argv
 from hypothesis import given
 from hypothesis import strategies as st
@@ -26,10 +26,10 @@ def newer_pair(subject: Server, redis_88: Server) -> Pair:
 
 def test_generated_commands_match_redis_8(newer_pair: Pair) -> None:
     shrinking = ShrinkingLimit()
-    steady = st.one_of(list(COMMANDS.values())).filter(is_steady)
+    deterministic = st.one_of(list(COMMANDS.values())).filter(is_timing_independent)
 
-    @tries(80)
-    @given(commands=st.lists(steady, max_size=SEQUENCE_COMMANDS_MAX), resp=st.sampled_from([2, 3]))
+    @example_settings(80)
+    @given(commands=st.lists(deterministic, max_size=SEQUENCE_COMMANDS_MAX), resp=st.sampled_from([2, 3]))
     def check(commands: Sequence[Argv], resp: int) -> None:
         shrinking.run((tuple(commands), resp), lambda: newer_pair.check(commands, resp=resp))
 

@@ -11,7 +11,7 @@ from pycluster.node._engine import Engine
 from pycluster.runtime.redis_conf import ConfigFileError, format_line
 from pycluster.server.configuration import Configuration
 
-NO_LINES = {"replicaof", "slaveof"}
+OMITTED_WHEN_EMPTY = {"replicaof", "slaveof"}
 """Settings that must be omitted from the file when they are empty, in Redis too."""
 
 
@@ -22,7 +22,7 @@ def test_every_redis_8_setting_is_accepted_with_its_value(redis_88: Server, tmp_
     refused = {}
     for name, value in zip(items[::2], items[1::2], strict=True):
         try:
-            if name not in NO_LINES:
+            if name not in OMITTED_WHEN_EMPTY:
                 Configuration(tmp_path).read(format_line(name, value))
         except ConfigFileError as exc:
             refused[name] = str(exc)
@@ -38,9 +38,9 @@ def test_every_enum_value_of_redis_8_settings_is_accepted(redis_88: Server, tmp_
             if found := re.search("must be one of the following: (.+)", error):
                 listed[name.decode()] = found[1].split(", ")
     assert "allkeys-lrm" in listed["maxmemory-policy"]
-    for setting, words in listed.items():
-        for word in words:
-            Configuration(tmp_path).read(f"{setting} {word}\n")
+    for setting, choices in listed.items():
+        for choice in choices:
+            Configuration(tmp_path).read(f"{setting} {choice}\n")
 
 
 def test_acl_rules_may_name_any_redis_8_command_or_category(redis_88: Server) -> None:

@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterator
 
 import pytest
-from differential.follower import Follower
+from differential.follower import FakeReplica
 from differential.server import Server, start_oracle, start_subject
 
 TIME = re.compile(rb"\d{13}")
@@ -161,16 +161,20 @@ CONVERSATIONS = {
 @pytest.fixture(scope="module")
 def subject(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
     """A pycluster node with active expiry disabled."""
-    yield from _serving(start_subject(tmp_path_factory.mktemp("subject"), enable_debug_command="yes"))
+    yield from _without_active_expiry(
+        start_subject(tmp_path_factory.mktemp("subject"), enable_debug_command="yes")
+    )
 
 
 @pytest.fixture(scope="module")
 def oracle(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
     """Valkey 9.1 with active expiry disabled."""
-    yield from _serving(start_oracle(tmp_path_factory.mktemp("oracle"), enable_debug_command="yes"))
+    yield from _without_active_expiry(
+        start_oracle(tmp_path_factory.mktemp("oracle"), enable_debug_command="yes")
+    )
 
 
-def _serving(server: Server) -> Iterator[Server]:
+def _without_active_expiry(server: Server) -> Iterator[Server]:
     try:
         # The timing of active expiry, and of its replication, would depend on the server and the machine's
         # load.
@@ -182,13 +186,13 @@ def _serving(server: Server) -> Iterator[Server]:
 
 
 @pytest.fixture(scope="module")
-def followers(subject: Server, oracle: Server) -> Iterator[tuple[Follower, Follower]]:
+def followers(subject: Server, oracle: Server) -> Iterator[tuple[FakeReplica, FakeReplica]]:
     """A fake replica of pycluster and one of Valkey."""
-    with Follower(subject) as ours, Follower(oracle) as theirs:
+    with FakeReplica(subject) as ours, FakeReplica(oracle) as theirs:
         yield ours, theirs
 
 
-def has_same_words(ours: list[bytes], theirs: list[bytes]) -> bool:
+def commands_match(ours: list[bytes], theirs: list[bytes]) -> bool:
     """Return whether two commands are equal, allowing timestamps to differ by ``TIME_TOLERANCE_MS``."""
     if len(ours) != len(theirs):
         return False
@@ -203,7 +207,7 @@ def has_same_words(ours: list[bytes], theirs: list[bytes]) -> bool:
 
 @pytest.mark.parametrize("conversation", CONVERSATIONS)
 def test_replication_stream_matches_valkey(
-    subject: Server, oracle: Server, followers: tuple[Follower, Follower], conversation: str
+    subject: Server, oracle: Server, followers: tuple[FakeReplica, FakeReplica], conversation: str
 ) -> None:
     with subject.connect() as ours, oracle.connect() as theirs:
         for wire in (ours, theirs):
@@ -216,7 +220,7 @@ def test_replication_stream_matches_valkey(
             ours.call(*args)
             theirs.call(*args)
             mine, other = (follower.received() for follower in followers)
-            same = len(mine) == len(other) and all(map(has_same_words, mine, other))
+            same = len(mine) == len(other) and all(map(commands_match, mine, other))
             if not same:
                 differences.append(f"{line}\n pycluster replicates {mine}\n Valkey replicates {other}")
         assert not differences, "\n".join(differences)

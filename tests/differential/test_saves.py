@@ -17,13 +17,13 @@ from support.waiting import wait_until
 FAR_MS = b"4102444800000"
 
 
-def words(count: int, prefix: str = "") -> list[bytes]:
+def sample_strings(count: int, prefix: str = "") -> list[bytes]:
     """Return distinct strings: integers of all sizes, short and long text, and some that compress well."""
-    made = [
+    strings = [
         str(7**index).encode() if index % 3 else f"{prefix}text {index} ".encode() * (index % 40 + 1)
         for index in range(count)
     ]
-    return [word + prefix.encode() for word in made]
+    return [word + prefix.encode() for word in strings]
 
 
 def fill(wire: Wire) -> None:
@@ -37,12 +37,12 @@ def fill(wire: Wire) -> None:
         (b"SET", b"long", bytes(range(256)) * 1_000),
         (b"APPEND", b"appended", b"in place"),
         (b"SET", b"expiring", b"value", b"PXAT", FAR_MS),
-        (b"PFADD", b"hyperloglog", *words(50)),
+        (b"PFADD", b"hyperloglog", *sample_strings(50)),
         (b"SETBIT", b"bits", b"100000", b"1"),
         (b"GEOADD", b"places", b"13.36", b"38.11", b"Palermo", b"15.08", b"37.50", b"Catania"),
     ]
     for name, count in ((b"small", 5), (b"middle", 300), (b"large", 5_000)):
-        members = words(count, name.decode())
+        members = sample_strings(count, name.decode())
         pairs = [word for index, member in enumerate(members) for word in (member, str(index).encode())]
         scored = [word for index, member in enumerate(members) for word in (f"{index / 8}".encode(), member)]
         calls += [
@@ -116,13 +116,13 @@ def test_redis_and_valkey_load_saved_rdb_file(node: Server, tmp_path: Path, comp
         reader = start(folder, enable_debug_command="yes")
         try:
             with reader.connect() as wire:
-                for db, told_here in zip((0, 9), ours, strict=True):
-                    expected = told_here
+                for db, our_contents in zip((0, 9), ours, strict=True):
+                    expected = our_contents
                     found = contents(wire, db)
                     if name == "redis":
                         # Ignore encodings: this Redis version has no listpack encoding for lists and sets.
-                        found = {key: (*answers[:1], *answers[2:]) for key, answers in found.items()}
-                        expected = {key: (*answers[:1], *answers[2:]) for key, answers in expected.items()}
+                        found = {key: (*fields[:1], *fields[2:]) for key, fields in found.items()}
+                        expected = {key: (*fields[:1], *fields[2:]) for key, fields in expected.items()}
                     different = [key for key in expected if found.get(key) != expected[key]]
                     assert [(key, found.get(key), expected[key]) for key in different] == []
                     assert found.keys() == expected.keys()
@@ -163,11 +163,11 @@ def test_crash_during_save_keeps_previous_rdb_file(tmp_path: Path) -> None:
         server.process.wait()
     assert dump.read_bytes() == old
     assert temporary.exists()
-    again = start_subject(tmp_path)
+    restarted = start_subject(tmp_path)
     try:
         assert not temporary.exists()
     finally:
-        again.stop()
+        restarted.stop()
 
 
 def test_full_disk_rejects_writes_until_save_succeeds(tmp_path: Path) -> None:
@@ -209,10 +209,10 @@ def test_bgsave_keeps_client_latency_low(node: Server) -> None:
     with node.connect() as wire:
         wire.call(b"DEBUG", b"POPULATE", b"300000", b"key", b"100")
         # Retry, because a busy machine also causes latency spikes, though not during every save.
-        wait_until(lambda: _longest_wait_during_a_save(wire) < 0.1, "a save without a latency spike")
+        wait_until(lambda: _max_latency_during_save(wire) < 0.1, "a save without a latency spike")
 
 
-def _longest_wait_during_a_save(wire: Wire) -> float:
+def _max_latency_during_save(wire: Wire) -> float:
     """Return the maximum SET latency during a BGSAVE in seconds, or infinity if the save finished before any
     SET.
     """

@@ -4,7 +4,7 @@ import itertools
 
 import pytest
 from differential.commands_set import COMMANDS, INTEGERS, TEXTS
-from differential.examples import tries
+from differential.examples import example_settings
 from differential.pair import Pair
 from differential.wire import Argv
 from hypothesis import given
@@ -15,12 +15,12 @@ DEFAULTS = (b"512", b"128", b"64")
 NAMES = [b"a", b"b", b"c"]
 
 CHANGES = ["SADD", "SADD", "SADD", "SREM", "SMOVE", "SINTERSTORE", "SUNIONSTORE", "SDIFFSTORE"]
-KEYED = {b"SADD": 1, b"SREM": 1, b"SMOVE": 2}
+KEY_COUNTS = {b"SADD": 1, b"SREM": 1, b"SMOVE": 2}
 
 
 def _on_few_keys(argv: Argv) -> Argv:
     """Map the command's keys onto ``NAMES``, so that each set goes through many changes."""
-    last = KEYED.get(argv[0], len(argv) - 1)
+    last = KEY_COUNTS.get(argv[0], len(argv) - 1)
     renamed = [NAMES[sum(word) % len(NAMES)] for word in argv[1 : last + 1]]
     return (argv[0], *renamed, *argv[last + 1 :])
 
@@ -33,7 +33,7 @@ changes = st.one_of([COMMANDS[name] for name in CHANGES]).map(_on_few_keys)
     [DEFAULTS, (b"4", b"3", b"64"), (b"0", b"0", b"0"), (b"1000", b"300", b"2"), (b"3", b"1000", b"9")],
 )
 def test_set_encoding_matches_valkey_after_every_change(pair: Pair, limits: tuple[bytes, ...]) -> None:
-    @tries(40)
+    @example_settings(40)
     @given(commands=st.lists(changes, min_size=1, max_size=30), resp=st.sampled_from([2, 3]))
     def check(commands: list[Argv], resp: int) -> None:
         sequence: list[Argv] = [
@@ -50,7 +50,7 @@ def test_set_encoding_matches_valkey_after_every_change(pair: Pair, limits: tupl
     check()
 
 
-@tries(40)
+@example_settings(40)
 @given(
     commands=st.lists(
         st.tuples(st.sampled_from([b"SADD", b"SADD", b"SREM"]), st.sampled_from([*INTEGERS, *TEXTS[:8]])),
@@ -60,12 +60,12 @@ def test_set_encoding_matches_valkey_after_every_change(pair: Pair, limits: tupl
 def test_small_set_member_order_matches_valkey(pair: Pair, commands: list[Argv]) -> None:
     pair.reset()
     sequence = [(argv[0], b"s", *argv[1:]) for argv in commands]
-    questions: list[Argv] = [(b"SMEMBERS", b"s"), (b"SSCAN", b"s", b"0"), (b"SINTER", b"s")]
-    answers = []
+    queries: list[Argv] = [(b"SMEMBERS", b"s"), (b"SSCAN", b"s", b"0"), (b"SINTER", b"s")]
+    replies = []
     for server in pair.servers:
         with server.connect() as wire:
-            answers.append(wire.exchange([*sequence, *questions]))
-    assert answers[0] == answers[1]
+            replies.append(wire.exchange([*sequence, *queries]))
+    assert replies[0] == replies[1]
 
 
 SETS: dict[bytes, list[bytes]] = {
@@ -85,17 +85,21 @@ def test_set_operations_match_valkey_for_all_encodings(pair: Pair, resp: int) ->
     commands = list(FILL)
     names = [*SETS, b"none"]
     for pair_of_names in itertools.product(names, names):
-        for several in (pair_of_names, (*pair_of_names, b"many-ints"), (*pair_of_names, b"large", b"small")):
+        for source_keys in (
+            pair_of_names,
+            (*pair_of_names, b"many-ints"),
+            (*pair_of_names, b"large", b"small"),
+        ):
             for name in (b"SINTER", b"SUNION", b"SDIFF"):
                 commands += [
-                    (name, *several),
-                    (name + b"STORE", b"result", *several),
+                    (name, *source_keys),
+                    (name + b"STORE", b"result", *source_keys),
                     (b"OBJECT", b"ENCODING", b"result"),
                 ]
-            number = b"%d" % len(several)
+            number = b"%d" % len(source_keys)
             commands += [
-                (b"SINTERCARD", number, *several),
-                (b"SINTERCARD", number, *several, b"LIMIT", b"7"),
+                (b"SINTERCARD", number, *source_keys),
+                (b"SINTERCARD", number, *source_keys, b"LIMIT", b"7"),
             ]
     pair.check(commands, resp=resp)
 
@@ -112,15 +116,15 @@ def test_spop_leaves_same_size_and_encoding_as_valkey(pair: Pair, name: bytes) -
                 (b"SRANDMEMBER", name, b"-%d" % count),
             ]
         )
-        left = []
+        results = []
         for server in pair.servers:
             with server.connect() as wire:
                 popped = wire.call(b"SPOP", name, b"%d" % count)
                 rest = wire.call(b"SMEMBERS", name)
-                about = wire.exchange(
+                metadata = wire.exchange(
                     [(b"OBJECT", b"ENCODING", name), (b"EXPIRETIME", name), (b"SCARD", name)]
                 )
                 members = [item.text for item in (*popped, *rest)]
                 assert sorted(members) == sorted(SETS[name])
-                left.append((len(popped.items), about))
-        assert left[0] == left[1], count
+                results.append((len(popped.items), metadata))
+        assert results[0] == results[1], count

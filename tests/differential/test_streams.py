@@ -10,7 +10,7 @@ from differential.wire import Argv
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-steadily = settings(
+deterministic = settings(
     max_examples=40, derandomize=True, database=None, deadline=None, suppress_health_check=list(HealthCheck)
 )
 
@@ -22,10 +22,10 @@ LONG = [
     for length in (0, 1, 62, 63, 64, 65, 126, 127, 128, 129, 1000, 4094, 4095, 4096, 16378, 16379)
 ]
 
-ASK: list[Argv] = [(b"XINFO", b"STREAM", b"s", b"FULL", b"COUNT", b"0"), (b"XINFO", b"STREAM", b"s")]
+INSPECT: list[Argv] = [(b"XINFO", b"STREAM", b"s", b"FULL", b"COUNT", b"0"), (b"XINFO", b"STREAM", b"s")]
 
 
-def nodes(entries: int, size: int) -> list[Argv]:
+def node_limits(entries: int, size: int) -> list[Argv]:
     return [
         (b"CONFIG", b"SET", b"stream-node-max-entries", b"%d" % entries),
         (b"CONFIG", b"SET", b"stream-node-max-bytes", b"%d" % size),
@@ -34,17 +34,17 @@ def nodes(entries: int, size: int) -> list[Argv]:
 
 @pytest.mark.parametrize("size", [0, 1, 50, 127, 128, 300, 1000, 4096])
 def test_stream_nodes_split_at_same_entries_as_in_valkey(pair: Pair, size: int) -> None:
-    commands = nodes(0, size)
+    commands = node_limits(0, size)
     for position, value in enumerate([*EDGES, *LONG, *EDGES, *LONG]):
         name = LONG[position % 3]
-        commands += [(b"XADD", b"s", b"1-%d" % (position + 1), name, value), *ASK[1:]]
+        commands += [(b"XADD", b"s", b"1-%d" % (position + 1), name, value), *INSPECT[1:]]
     commands += [
         (b"XTRIM", b"s", b"MAXLEN", b"~", b"%d" % length, b"LIMIT", b"0") for length in range(90, 0, -7)
     ]
-    pair.check([*commands, *ASK])
+    pair.check([*commands, *INSPECT])
 
 
-@steadily
+@deterministic
 @given(
     entries=st.integers(0, 5),
     size=st.sampled_from([0, 100, 4096]),
@@ -55,7 +55,7 @@ def test_stream_nodes_split_at_same_entries_as_in_valkey(pair: Pair, size: int) 
 def test_trimming_leaves_same_entries_as_valkey(
     pair: Pair, entries: int, size: int, steps: list[tuple[str, int]]
 ) -> None:
-    commands = nodes(entries, size)
+    commands = node_limits(entries, size)
     for position, (step, number) in enumerate(steps):
         commands.append(
             {
@@ -67,11 +67,11 @@ def test_trimming_leaves_same_entries_as_valkey(
                 "w": (b"XTRIM", b"s", b"MINID", b"~", b"%d" % number),
             }[step]
         )
-        commands += ASK if position % 8 == 0 else ASK[1:]
-    pair.check([*commands, *ASK])
+        commands += INSPECT if position % 8 == 0 else INSPECT[1:]
+    pair.check([*commands, *INSPECT])
 
 
-@steadily
+@deterministic
 @given(
     ids=st.sets(
         st.tuples(
@@ -86,38 +86,45 @@ def test_radix_tree_node_count_matches_valkey(
     pair: Pair, ids: set[tuple[int, int]], removed: set[int]
 ) -> None:
     names = [b"%d-%d" % one for one in sorted(ids)]
-    commands = nodes(1, 0)
+    commands = node_limits(1, 0)
     commands += [(b"XADD", b"s", name, b"f", b"v") for name in names]
     commands += [
-        ASK[1],
+        INSPECT[1],
         *((b"XDEL", b"s", name) for position, name in enumerate(names) if position in removed),
     ]
-    pair.check([*commands, *ASK])
+    pair.check([*commands, *INSPECT])
 
 
 def test_auto_generated_ids_match_valkey(pair: Pair) -> None:
     top = b"18446744073709551615"
     commands: list[Argv] = []
     for last in (b"9000000000000-5", b"9000000000000-" + top, top + b"-5", top + b"-" + top, b"0-1", b"0-5"):
-        for asked in (b"*", b"9000000000000-*", b"9000000000001-*", b"0-*", top + b"-*", b"9000000000000"):
+        for requested_id in (
+            b"*",
+            b"9000000000000-*",
+            b"9000000000001-*",
+            b"0-*",
+            top + b"-*",
+            b"9000000000000",
+        ):
             # After an ID in the past, `*` uses the current time, which differs between the servers.
-            if asked != b"*" or not last.startswith(b"0"):
+            if requested_id != b"*" or not last.startswith(b"0"):
                 commands += [
                     (b"DEL", b"s"),
                     (b"XADD", b"s", last, b"a", b"b"),
-                    (b"XADD", b"s", asked, b"a", b"b"),
-                    (b"XADD", b"s", asked, b"a", b"b"),
-                    *ASK,
+                    (b"XADD", b"s", requested_id, b"a", b"b"),
+                    (b"XADD", b"s", requested_id, b"a", b"b"),
+                    *INSPECT,
                 ]
         commands += [
             (b"XADD", b"none", b"0-*", b"a", b"b"),
             (b"XADD", b"none", b"0-*", b"a", b"b"),
             (b"DEL", b"none"),
         ]
-    for wrong in (b"0-0", b"0", b"00", b"-0", b"0-00", b"-", b"+", b"*-1", b"1-**", b"**", b"$", b">"):
+    for invalid_id in (b"0-0", b"0", b"00", b"-0", b"0-00", b"-", b"+", b"*-1", b"1-**", b"**", b"$", b">"):
         commands += [
-            (b"XADD", b"none", wrong, b"a", b"b"),
-            (b"XADD", b"none", b"NOMKSTREAM", wrong, b"a", b"b"),
+            (b"XADD", b"none", invalid_id, b"a", b"b"),
+            (b"XADD", b"none", b"NOMKSTREAM", invalid_id, b"a", b"b"),
             (b"EXISTS", b"none"),
         ]
     pair.check(commands)
@@ -142,7 +149,7 @@ def test_xrange_matches_valkey_for_all_boundary_ids(pair: Pair) -> None:
         b"(-",
         b"(",
     ]
-    commands = fill + nodes(2, 0)
+    commands = fill + node_limits(2, 0)
     for start, end in itertools.product(edges, edges):
         commands += [(b"XRANGE", b"s", start, end), (b"XREVRANGE", b"s", start, end, b"COUNT", b"2")]
     for resp in (2, 3):
@@ -176,7 +183,7 @@ GROUP_STEPS = [
 ]
 
 
-@steadily
+@deterministic
 @given(
     steps=st.lists(
         st.tuples(st.integers(0, len(GROUP_STEPS) - 1), st.integers(1, 60)), min_size=10, max_size=70
@@ -196,7 +203,7 @@ def test_group_entries_read_and_lag_match_valkey(pair: Pair, steps: list[tuple[i
             (b"XINFO", b"GROUPS", b"s"),
             (b"XPENDING", b"s", b"g", b"-", b"+", b"100"),
         ]
-    pair.check([*commands, *ASK])
+    pair.check([*commands, *INSPECT])
 
 
 def test_entriesread_larger_than_stream_matches_valkey(pair: Pair) -> None:

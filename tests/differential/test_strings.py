@@ -10,7 +10,7 @@ from differential.wire import Argv
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-steadily = settings(
+deterministic = settings(
     max_examples=25, derandomize=True, database=None, deadline=None, suppress_health_check=list(HealthCheck)
 )
 
@@ -74,7 +74,7 @@ def test_incrbyfloat_adds_and_formats_with_long_double_precision(pair: Pair) -> 
     pair.check(commands)
 
 
-@steadily
+@deterministic
 @given(
     numbers=st.lists(
         st.one_of(
@@ -98,7 +98,7 @@ def test_incrbyfloat_matches_valkey_on_generated_numbers(pair: Pair, numbers: li
     pair.check(commands)
 
 
-@steadily
+@deterministic
 @given(
     texts=st.lists(st.text("abc", max_size=12).map(str.encode), min_size=2, max_size=12),
     least=st.integers(-1, 5).map(lambda number: b"%d" % number),
@@ -117,7 +117,7 @@ def test_lcs_finds_the_same_subsequence_and_ranges(pair: Pair, texts: list[bytes
         pair.check(commands, resp=resp)
 
 
-@steadily
+@deterministic
 @given(patterns=st.lists(globs, min_size=50, max_size=100))
 def test_glob_patterns_match_the_same_keys(pair: Pair, patterns: list[bytes]) -> None:
     letters = [bytes(word) for size in (1, 2, 3) for word in itertools.product(b"abc", repeat=size)]
@@ -158,7 +158,7 @@ def test_scan_returns_all_matching_keys_for_any_count(pair: Pair) -> None:
     rng = random.Random(1)
     names = [b"key:%d" % rng.randrange(10**9) for _ in range(2_000)]
     fill: list[Argv] = [(b"MSET", *(word for name in names for word in (name, b"")))]
-    ways: list[Argv] = [
+    scan_options: list[Argv] = [
         (),
         (b"MATCH", b"*7*"),
         (b"COUNT", b"1"),
@@ -166,4 +166,4 @@ def test_scan_returns_all_matching_keys_for_any_count(pair: Pair) -> None:
         (b"TYPE", b"string"),
         (b"TYPE", b"hash"),
     ]
-    pair.check(fill + [(b"SCAN", b"0", *way) for way in ways] + [(b"DBSIZE",)])
+    pair.check(fill + [(b"SCAN", b"0", *options) for options in scan_options] + [(b"DBSIZE",)])

@@ -212,12 +212,12 @@ junk: Arguments = st.one_of(
 
 def command(*parts: Part) -> Commands:
     """Return a strategy that concatenates literal arguments, argument strategies and tuple strategies."""
-    return st.tuples(*(st.just(part) if isinstance(part, bytes) else part for part in parts)).map(_flat)
+    return st.tuples(*(st.just(part) if isinstance(part, bytes) else part for part in parts)).map(_flatten)
 
 
-def some(arguments: Arguments, *, least: int = 1, most: int = 4) -> Commands:
-    """Return a strategy for ``least`` to ``most`` arguments."""
-    return st.lists(arguments, min_size=least, max_size=most).map(tuple)
+def some(arguments: Arguments, *, min_size: int = 1, max_size: int = 4) -> Commands:
+    """Return a strategy for ``min_size`` to ``max_size`` arguments."""
+    return st.lists(arguments, min_size=min_size, max_size=max_size).map(tuple)
 
 
 def maybe(*parts: Part) -> Commands:
@@ -225,12 +225,12 @@ def maybe(*parts: Part) -> Commands:
     return st.just(()) | command(*parts)
 
 
-def options(*choices: Commands, most: int = 3) -> Commands:
-    """Return a strategy for up to ``most`` options in any order, including repeated and conflicting ones."""
-    return st.lists(st.one_of(*choices), max_size=most).map(_flat)
+def options(*choices: Commands, max_size: int = 3) -> Commands:
+    """Return a strategy for up to ``max_size`` options in any order, including repeated and conflicting ones."""
+    return st.lists(st.one_of(*choices), max_size=max_size).map(_flatten)
 
 
-def word(text: bytes) -> Commands:
+def keyword(text: bytes) -> Commands:
     """Return a strategy for a fixed keyword, in varying letter case."""
     return st.sampled_from([(text,), (text,), (text.lower(),), (text.title(),)])
 
@@ -253,7 +253,7 @@ def mangled(draw: st.DrawFn, commands: Commands) -> Argv:
 _MANGLING = st.sampled_from(["none"] * 16 + ["drop", "append", "insert", "exchange"])
 
 
-def _flat(parts: "tuple[bytes | Argv, ...] | list[Argv]") -> Argv:
+def _flatten(parts: "tuple[bytes | Argv, ...] | list[Argv]") -> Argv:
     flat: list[bytes] = []
     for part in parts:
         if isinstance(part, bytes):
@@ -263,7 +263,7 @@ def _flat(parts: "tuple[bytes | Argv, ...] | list[Argv]") -> Argv:
     return tuple(flat)
 
 
-def is_steady(argv: Argv) -> bool:
+def is_timing_independent(argv: Argv) -> bool:
     """Return whether the command is independent of timing, that is, sets no TTL that could expire during the
     test.
 
@@ -271,14 +271,14 @@ def is_steady(argv: Argv) -> bool:
     """
     name = argv[0].upper()
     for previous, argument in itertools.pairwise(argv):
-        if previous.upper() in (b"EX", b"PX") and _is_soon(argument):
+        if previous.upper() in (b"EX", b"PX") and _is_short_ttl(argument):
             return False
     timed = (b"SETEX", b"PSETEX", b"EXPIRE", b"PEXPIRE", b"HEXPIRE", b"HPEXPIRE")
-    takes_time = name in timed and len(argv) > 2
-    return not (takes_time and _is_soon(argv[2]))
+    has_ttl = name in timed and len(argv) > 2
+    return not (has_ttl and _is_short_ttl(argv[2]))
 
 
-def _is_soon(argument: bytes) -> bool:
+def _is_short_ttl(argument: bytes) -> bool:
     try:
         return 0 < int(argument) < int(RELATIVE_TIMES[0])
     except ValueError:

@@ -18,8 +18,8 @@ from pycluster.client.options import Settings
 
 Address = tuple[str, int]
 
-ANSWER_S = 0.3
-PATIENT = Settings(timeout_s=60, connect_timeout_s=10, retries_max=1_000)
+SOCKET_TIMEOUT_S = 0.3
+LONG_TIMEOUTS = Settings(timeout_s=60, connect_timeout_s=10, retries_max=1_000)
 """Generous timeouts for a loaded machine, for tests that do not measure latency."""
 
 
@@ -28,7 +28,7 @@ class BackgroundClient(ABC):
 
     def __init__(self, machine: Machine) -> None:
         self._machine = machine
-        self._is_over = False
+        self._should_stop = False
 
     @contextmanager
     def running(self) -> Iterator[Self]:
@@ -38,12 +38,12 @@ class BackgroundClient(ABC):
         try:
             yield self
         finally:
-            self._is_over = True
+            self._should_stop = True
             thread.join()
 
     @abstractmethod
     def _work(self) -> None:
-        """Run the workload, and return soon after `_is_over` becomes true."""
+        """Run the workload, and return soon after `_should_stop` becomes true."""
 
 
 class Counter(BackgroundClient):
@@ -56,8 +56,8 @@ class Counter(BackgroundClient):
         self.count = 0
 
     def _work(self) -> None:
-        with Cluster(*self._address, **PATIENT) as client:
-            while not self._is_over and not self.errors:
+        with Cluster(*self._address, **LONG_TIMEOUTS) as client:
+            while not self._should_stop and not self.errors:
                 try:
                     client.set("count", self.count + 1)
                     assert int(client.get("count") or 0) == self.count + 1, "a write was lost"
@@ -82,49 +82,49 @@ class Writer(BackgroundClient):
         super().__init__(machine)
         self._options = options
         self._addresses = list(addresses)
-        self._places = dict.fromkeys(keys, self._addresses[0])
+        self._address_by_key = dict.fromkeys(keys, self._addresses[0])
         self._clients: dict[Address, Any] = {}
-        self.confirmed = dict.fromkeys(keys, 0)
-        self._confirmed_s = dict.fromkeys(keys, 0.0)
+        self.acknowledged = dict.fromkeys(keys, 0)
+        self._acknowledged_s = dict.fromkeys(keys, 0.0)
 
     def wait_for_all(self) -> None:
         """Wait until every shard has acknowledged a new write."""
         since_s = time.monotonic()
-        wait_until(lambda: min(self._confirmed_s.values()) > since_s, "writes to all shards")
+        wait_until(lambda: min(self._acknowledged_s.values()) > since_s, "writes to all shards")
 
     def _work(self) -> None:
         number = 0
-        while not self._is_over:
+        while not self._should_stop:
             number += 1
-            for key in self._places:
+            for key in self._address_by_key:
                 if self._set(key, number):
-                    self.confirmed[key], self._confirmed_s[key] = number, time.monotonic()
+                    self.acknowledged[key], self._acknowledged_s[key] = number, time.monotonic()
 
     def _set(self, key: str, number: int) -> bool:
-        place = self._places[key]
+        address = self._address_by_key[key]
         try:
-            client = self._clients.get(place)
+            client = self._clients.get(address)
             if client is None:
                 client = redis.Redis(
-                    *place,
-                    socket_timeout=ANSWER_S,
-                    socket_connect_timeout=ANSWER_S,
+                    *address,
+                    socket_timeout=SOCKET_TIMEOUT_S,
+                    socket_connect_timeout=SOCKET_TIMEOUT_S,
                     retry=Retry(NoBackoff(), 0),
                     **self._options,
                 )
-                self._clients[place] = client
+                self._clients[address] = client
             client.set(key, number)
         except redis.ResponseError as exc:
-            words = str(exc).split()
-            if words[0] == "MOVED":
-                host, _, port = words[2].rpartition(":")
-                self._places[key] = host, int(port)
+            parts = str(exc).split()
+            if parts[0] == "MOVED":
+                host, _, port = parts[2].rpartition(":")
+                self._address_by_key[key] = host, int(port)
                 return False
         except (redis.RedisError, OSError):
             pass
         else:
             return True
         # Try the next seed node, which may know the new primary.
-        index = self._addresses.index(place) if place in self._addresses else -1
-        self._places[key] = self._addresses[(index + 1) % len(self._addresses)]
+        index = self._addresses.index(address) if address in self._addresses else -1
+        self._address_by_key[key] = self._addresses[(index + 1) % len(self._addresses)]
         return False

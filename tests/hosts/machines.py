@@ -23,27 +23,27 @@ class Host:
     """A machine and the CLI for its part of the cluster."""
 
     machine: Machine
-    line: CommandLine
+    cli: CommandLine
 
     def up(self, *args: str) -> None:
         """Start the host in the background."""
-        place = ("--bind", self.machine.address, "--port", str(PORT), "--bus-port", str(BUS_PORT))
-        self.line.succeed("up", "--detach", *place, *args)
+        location_args = ("--bind", self.machine.address, "--port", str(PORT), "--bus-port", str(BUS_PORT))
+        self.cli.succeed("up", "--detach", *location_args, *args)
 
     def join(self, other: "Host", *args: str) -> None:
         """Start the host and join the cluster of `other`."""
-        secret = str(other.line.path / "secret")
+        secret = str(other.cli.path / "secret")
         self.up("--join", f"{other.machine.address}:{BUS_PORT}", "--secret-file", secret, *args)
 
     @property
     def cluster_map(self) -> ClusterMap:
         """The committed cluster map that this host's bus has persisted."""
-        return load_persistent_state(self.line.path).committed_map
+        return load_persistent_state(self.cli.path).committed_map
 
     @property
     def host_id(self) -> str:
         """The host's ID in the cluster map."""
-        return load_persistent_state(self.line.path).host_id
+        return load_persistent_state(self.cli.path).host_id
 
     def node(self, index: int = 0) -> Any:
         """Return a client for one of the host's nodes, connected from the same machine."""
@@ -51,31 +51,33 @@ class Host:
 
     def set(self, key: str, value: str) -> str:
         """Set a key on the local node that serves it. Return "" on success, or else the nodes' errors."""
-        return self._ask(lambda node: node.set(key, value))[1]
+        return self._try_nodes(lambda node: node.set(key, value))[1]
 
     def get(self, key: str) -> str | None:
         """Read a key from this host, from a replica if necessary."""
-        value, problem = self._ask(lambda node: node.readonly() and node.get(key))
-        assert not problem, problem
+        value, error = self._try_nodes(lambda node: node.readonly() and node.get(key))
+        assert not error, error
         return None if value is None else str(value)
 
-    def _ask(self, ask: Callable[[Any], Any]) -> tuple[Any, str]:
-        problems = []
-        for index in range(len(self.line.config.nodes)):
+    def _try_nodes(self, request: Callable[[Any], Any]) -> tuple[Any, str]:
+        errors = []
+        for index in range(len(self.cli.config.nodes)):
             try:
-                return ask(self.node(index)), ""
+                return request(self.node(index)), ""
             except redis.ResponseError as exc:
                 # The key belongs to another node.
-                problems.append(str(exc))
-        return None, "; ".join(problems)
+                errors.append(str(exc))
+        return None, "; ".join(errors)
 
 
 @contextmanager
 def running_witness(host: Host, other: Host) -> Iterator[subprocess.Popen[bytes]]:
     """Run `host` in the foreground as a witness in the cluster of `other`, until the block exits."""
-    join = ("--join", f"{other.machine.address}:{BUS_PORT}", "--secret-file", str(other.line.path / "secret"))
-    place = ("--dir", str(host.line.path), "--bind", host.machine.address)
-    with subprocess.Popen([*host.line.enter, *pycluster(), "witness", *place, *join]) as process:
+    join = ("--join", f"{other.machine.address}:{BUS_PORT}", "--secret-file", str(other.cli.path / "secret"))
+    location_args = ("--dir", str(host.cli.path), "--bind", host.machine.address)
+    with subprocess.Popen(
+        [*host.cli.command_prefix, *pycluster(), "witness", *location_args, *join]
+    ) as process:
         try:
             yield process
         finally:

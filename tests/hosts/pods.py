@@ -16,7 +16,7 @@ from support.waiting import wait_until
 
 from pycluster.chaos.namespaces import Machine
 
-STOP_S = 120
+STOP_TIMEOUT_S = 120
 """Longer than a pod takes to stop on any machine, and shorter than its termination grace period."""
 MEMORY_MIB = 1024
 
@@ -32,31 +32,31 @@ class Container:
     spec: Mapping[str, Any]
     folders: Mapping[str, Path]
     environment: Mapping[str, str]
-    names_file: Path
+    hosts_file: Path
     machine: Machine
 
     @classmethod
-    def make(cls, name: str, pod: Mapping[str, Any], objects: Objects, place: Path, machine: Machine) -> Self:
-        """Create the single container of the pod `name`, with its volumes under `place`."""
+    def make(cls, name: str, pod: Mapping[str, Any], objects: Objects, root: Path, machine: Machine) -> Self:
+        """Create the single container of the pod `name`, with its volumes under `root`."""
         [spec] = pod["containers"]
         # Keep the names short because Unix socket paths are limited in length.
-        own, shared = place / name.rpartition("-")[2], place / "shared"
+        own, shared = root / name.rpartition("-")[2], root / "shared"
         folders = {
             each["mountPath"]: (shared if each["name"] == "backups" else own) / each["name"]
             for each in spec["volumeMounts"]
         }
-        program = place / "bin" / "pycluster"
+        program = root / "bin" / "pycluster"
         if not program.exists():
             program.parent.mkdir(parents=True)
             program.write_text(f'#!/bin/sh\nexec {sys.executable} -m pycluster.supervisor "$@"\n')
             program.chmod(0o755)
-        container = cls(name, spec, folders, {}, place / "hosts", machine)
-        container.fill(pod, objects)
+        container = cls(name, spec, folders, {}, root / "hosts", machine)
+        container.populate_volumes(pod, objects)
         environment = {**os.environ, "PATH": f"{program.parent}:{os.environ['PATH']}"}
         environment |= container._environment(objects)
         return attrs.evolve(container, environment=environment)
 
-    def fill(self, pod: Mapping[str, Any], objects: Objects) -> None:
+    def populate_volumes(self, pod: Mapping[str, Any], objects: Objects) -> None:
         """Create the volume folders and write the ConfigMap and Secret files. Other files are left
         unchanged.
         """
@@ -71,20 +71,20 @@ class Container:
             elif "projected" in volume:
                 public, secret = volume["projected"]["sources"]
                 files = objects["ConfigMap", public["configMap"]["name"]]["data"]
-                files = {**files, **values_of(objects, secret["secret"]["name"])}
+                files = {**files, **secret_values(objects, secret["secret"]["name"])}
             elif "secret" in volume:
-                files = values_of(objects, volume["secret"]["secretName"])
+                files = secret_values(objects, volume["secret"]["secretName"])
             for key, text in files.items():
                 (folder / key).write_text(self.translate(text))
 
     def run(self) -> subprocess.Popen[bytes]:
         """Start the container's process."""
-        return subprocess.Popen(self._there(self.spec["command"]), env=self.environment)
+        return subprocess.Popen(self._wrap_command(self.spec["command"]), env=self.environment)
 
     @property
     def is_ready(self) -> bool:
         """Whether the readiness probe succeeds."""
-        args = self._there(self.spec["readinessProbe"]["exec"]["command"])
+        args = self._wrap_command(self.spec["readinessProbe"]["exec"]["command"])
         return subprocess.run(args, env=self.environment, capture_output=True, check=False).returncode == 0
 
     def translate(self, text: str) -> str:
@@ -97,7 +97,7 @@ class Container:
         for each in self.spec["env"]:
             source = each.get("valueFrom", {})
             if "secretKeyRef" in source:
-                value = values_of(objects, source["secretKeyRef"]["name"])[source["secretKeyRef"]["key"]]
+                value = secret_values(objects, source["secretKeyRef"]["name"])[source["secretKeyRef"]["key"]]
             elif "resourceFieldRef" in source:
                 value = str(MEMORY_MIB)
             elif "fieldRef" in source:
@@ -107,23 +107,23 @@ class Container:
             found[each["name"]] = self.translate(value)
         return found
 
-    def _there(self, args: Sequence[str]) -> list[str]:
+    def _wrap_command(self, args: Sequence[str]) -> list[str]:
         """Wrap a command to run on the container's machine, with an /etc/hosts that resolves the pod
         names.
         """
-        with_names = 'mount --bind "$0" /etc/hosts && exec "$@"'
-        inside = ["unshare", "--mount", "sh", "-c", with_names, str(self.names_file)]
+        mount_hosts_file = 'mount --bind "$0" /etc/hosts && exec "$@"'
+        inside = ["unshare", "--mount", "sh", "-c", mount_hosts_file, str(self.hosts_file)]
         return [*self.machine.command_prefix, *inside, *map(self.translate, args)]
 
 
-def values_of(objects: Objects, secret: str) -> dict[str, str]:
+def secret_values(objects: Objects, secret: str) -> dict[str, str]:
     """Return the decoded values of a rendered Secret."""
     found = objects["Secret", secret]
     encoded = {key: base64.b64decode(value).decode() for key, value in found.get("data", {}).items()}
     return {**encoded, **found.get("stringData", {})}
 
 
-def make_pods(objects: Objects, place: Path, machines: Sequence[Machine]) -> tuple[Container, ...]:
+def make_pods(objects: Objects, root: Path, machines: Sequence[Machine]) -> tuple[Container, ...]:
     """Create the pods of the only StatefulSet, one per machine. The Service resolves to the last pod."""
     [(name, spec)] = [(name, each["spec"]) for (kind, name), each in objects.items() if kind == "StatefulSet"]
     pod, service = spec["template"]["spec"], spec["serviceName"]
@@ -131,10 +131,10 @@ def make_pods(objects: Objects, place: Path, machines: Sequence[Machine]) -> tup
     lines = [
         f"{machine.address} {name}-{number}.{service}.default.svc\n" for number, machine in enumerate(chosen)
     ]
-    place.mkdir(exist_ok=True)
-    (place / "hosts").write_text("".join([*lines, f"{chosen[-1].address} {name}.default.svc\n"]))
+    root.mkdir(exist_ok=True)
+    (root / "hosts").write_text("".join([*lines, f"{chosen[-1].address} {name}.default.svc\n"]))
     return tuple(
-        Container.make(f"{name}-{number}", pod, objects, place, machine)
+        Container.make(f"{name}-{number}", pod, objects, root, machine)
         for number, machine in enumerate(chosen)
     )
 
@@ -152,4 +152,4 @@ def stop(*processes: subprocess.Popen[bytes]) -> None:
     for process in processes:
         process.send_signal(signal.SIGTERM)
     for process in processes:
-        process.wait(STOP_S)
+        process.wait(STOP_TIMEOUT_S)

@@ -25,54 +25,54 @@ def test_administrative_commands_succeed_and_keep_the_data(hosts: tuple[Host, ..
     _change_settings(second, third)
     _add_shard(second, third, is_acknowledged=consistency == "acknowledged")
     _inspect(third)
-    second.line.succeed("restart", str(PORT + 1))
-    wait_until(lambda: second.line.run("status").returncode == 0, "the restart")
+    second.cli.succeed("restart", str(PORT + 1))
+    wait_until(lambda: second.cli.run("status").returncode == 0, "the restart")
     # The primary has replicas on two other hosts, and is the last node of its host.
-    removal = json.loads(first.line.succeed("remove-node", str(PORT), "--json"))
+    removal = json.loads(first.cli.succeed("remove-node", str(PORT), "--json"))
     assert (removal["left"], len(removal["moved"])) == ([str(PORT)], 2)
-    wait_until(lambda: first.line.run("status").returncode == 0, "the moved replicas are in sync")
-    assert len(first.line.status()["elsewhere"]) == 4
+    wait_until(lambda: first.cli.run("status").returncode == 0, "the moved replicas are in sync")
+    assert len(first.cli.status()["elsewhere"]) == 4
 
-    first.line.succeed("down")
+    first.cli.succeed("down")
     wait_until(
         lambda: any(host.is_fenced for host in second.cluster_map.hosts), "the first host to be fenced"
     )
-    third.line.succeed("recover", "--lost", first.machine.address, "--yes")
+    third.cli.succeed("recover", "--lost", first.machine.address, "--yes")
     with second.machine.entered(), Cluster(second.machine.address, PORT) as client:
         assert {key: client.get(key) for key in VALUES} == VALUES
 
 
 def _change_settings(host: Host, other: Host) -> None:
-    host.line.succeed("config", "set", "maxmemory", "200mb")
-    assert "209715200" in other.line.succeed("config", "get", "maxmemory")
-    other.line.succeed("acl", "set", "ada", "on", ">secret", "~*", "+@read")
-    assert "user ada on" in host.line.succeed("acl", "list")
+    host.cli.succeed("config", "set", "maxmemory", "200mb")
+    assert "209715200" in other.cli.succeed("config", "get", "maxmemory")
+    other.cli.succeed("acl", "set", "ada", "on", ">secret", "~*", "+@read")
+    assert "user ada on" in host.cli.succeed("acl", "list")
 
 
 def _add_shard(host: Host, other: Host, *, is_acknowledged: bool) -> None:
     """Add a primary on `host` with a replica on `other`, give it slots, and switch over to the replica."""
     address = f"{host.machine.address}:{PORT + 1}"
-    assert f"--replica-of {address}" in host.line.succeed("add-node", "--replicas", "0")
+    assert f"--replica-of {address}" in host.cli.succeed("add-node", "--replicas", "0")
     if is_acknowledged:
-        assert f"add-node --replica-of {address}" in host.line.run("rebalance").stderr
-    other.line.succeed("add-node", "--replica-of", address)
+        assert f"add-node --replica-of {address}" in host.cli.run("rebalance").stderr
+    other.cli.succeed("add-node", "--replica-of", address)
     wait_for_replicas(other, 1)
-    other.line.succeed("move-slots", "0-99", "--to", address)
-    assert re.search(r"moved \d+ slots", other.line.succeed("rebalance"))
+    other.cli.succeed("move-slots", "0-99", "--to", address)
+    assert re.search(r"moved \d+ slots", other.cli.succeed("rebalance"))
     assert other.node(1).execute_command("CLUSTER FAILOVER")
     wait_until(lambda: _has_primary(other, host), "the switchover")
 
 
 def _inspect(host: Host) -> None:
-    wait_until(lambda: host.line.run("doctor").returncode == 0, "all views agree")
-    wait_until(lambda: "handed over" in host.line.succeed("history"), "the switchover in the history")
-    assert len(json.loads(host.line.succeed("top", "--once", "--json", "--interval", "0.1"))["rows"]) == 5
-    assert "key:" in host.line.succeed("hotkeys", "--big")
-    assert "bus" in host.line.succeed("logs")
+    wait_until(lambda: host.cli.run("doctor").returncode == 0, "all views agree")
+    wait_until(lambda: "handed over" in host.cli.succeed("history"), "the switchover in the history")
+    assert len(json.loads(host.cli.succeed("top", "--once", "--json", "--interval", "0.1"))["rows"]) == 5
+    assert "key:" in host.cli.succeed("hotkeys", "--big")
+    assert "bus" in host.cli.succeed("logs")
 
 
-def _has_primary(host: Host, asked: Host) -> bool:
-    cluster_map = asked.cluster_map
+def _has_primary(host: Host, observer: Host) -> bool:
+    cluster_map = observer.cluster_map
     return any(
         cluster_map.members_by_id[shard.primary_id].host_id == host.host_id for shard in cluster_map.shards
     )

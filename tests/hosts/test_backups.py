@@ -24,7 +24,7 @@ def outside(lan: Lan, tmp_path: Path) -> Iterator[Host]:
     machine = lan.machines[3]
     host = Host(machine, CommandLine(tmp_path / "outside", tuple(machine.command_prefix)))
     yield host
-    host.line.run("down")
+    host.cli.run("down")
 
 
 def start(hosts: tuple[Host, ...], consistency: str) -> None:
@@ -53,8 +53,8 @@ def set_everywhere(host: Host, value: str) -> bool:
     return True
 
 
-def has_primary(host: Host, asked: Host) -> bool:
-    cluster_map = asked.cluster_map
+def has_primary(host: Host, observer: Host) -> bool:
+    cluster_map = observer.cluster_map
     return any(
         cluster_map.members_by_id[shard.primary_id].host_id == host.host_id for shard in cluster_map.shards
     )
@@ -65,7 +65,7 @@ def dumps_with(folder: Path, value: str) -> list[str]:
 
 
 @contextmanager
-def deposed(lan: Lan, hosts: tuple[Host, ...]) -> Iterator[None]:
+def first_host_partitioned(lan: Lan, hosts: tuple[Host, ...]) -> Iterator[None]:
     """Partition the first host from the other two, which take over and accept newer writes."""
     lost, survivor, _third = hosts
     others = [host.machine for host in hosts[1:]]
@@ -77,13 +77,13 @@ def deposed(lan: Lan, hosts: tuple[Host, ...]) -> Iterator[None]:
 
 def assert_all_refused(*commands: tuple[Host, list[str]]) -> None:
     with ThreadPoolExecutor(len(commands)) as pool:
-        for done in pool.map(lambda each: each[0].line.run(*each[1]), commands):
-            assert (done.returncode, done.stdout) == (1, ""), done
-            assert "may have stale data" in done.stderr
-            assert "reaches fewer than 2 of the 3 voting hosts" in done.stderr
+        for result in pool.map(lambda each: each[0].cli.run(*each[1]), commands):
+            assert (result.returncode, result.stdout) == (1, ""), result
+            assert "may have stale data" in result.stderr
+            assert "reaches fewer than 2 of the 3 voting hosts" in result.stderr
 
 
-def backups_of(lost: Host, outside: Host, folder: Path) -> list[tuple[Host, list[str]]]:
+def backup_commands(lost: Host, outside: Host, folder: Path) -> list[tuple[Host, list[str]]]:
     """Return each way to back up a host: locally, and by URL from a machine that reaches all hosts."""
     return [
         (lost, ["backup", str(folder / "local")]),
@@ -99,9 +99,9 @@ def test_partitioned_host_is_not_backed_up_in_acknowledged_mode(
     start(hosts, "acknowledged")
     lost, survivor, _third = hosts
     folder = tmp_path / "backups"
-    with deposed(lan, hosts):
-        assert_all_refused(*backups_of(lost, outside, folder))
-        survivor.line.succeed("backup", str(folder / "majority"))
+    with first_host_partitioned(lan, hosts):
+        assert_all_refused(*backup_commands(lost, outside, folder))
+        survivor.cli.succeed("backup", str(folder / "majority"))
     assert [path.name for path in folder.iterdir()] == ["majority"]
     assert dumps_with(folder / "majority", "after-the-cut") == DUMPS
 
@@ -113,20 +113,20 @@ def test_no_tool_reads_from_a_partitioned_host_in_eventual_mode(
     outside.up("--nodes", "1", "--replicas", "0", "--plain-port", str(PLAIN_PORT))
     lost, survivor, _third = hosts
     folder, address = tmp_path / "backups", lost.machine.address
-    lost.line.succeed("backup", str(folder / "healthy"))
-    with deposed(lan, hosts):
+    lost.cli.succeed("backup", str(folder / "healthy"))
+    with first_host_partitioned(lan, hosts):
         assert_all_refused(
-            *backups_of(lost, outside, folder),
+            *backup_commands(lost, outside, folder),
             (outside, ["import", f"{address}:{PORT}"]),
             (outside, ["import", f"{address}:{PLAIN_PORT}", "--plain-port", str(PLAIN_PORT)]),
             (lost, ["restore", str(folder / "healthy"), "--dry-run"]),
         )
         assert [path.name for path in folder.iterdir()] == ["healthy"]
         # The partitioned host misses the creation of this shard, and never gets a node for it.
-        survivor.line.succeed("up", "--plain-port", str(NEW_PORT))
+        survivor.cli.succeed("up", "--plain-port", str(NEW_PORT))
         survivor.machine.run(lambda: connect(survivor.machine.address, NEW_PORT).set("key", "after-the-cut"))
     wait_until(lambda: len(lost.cluster_map.shards) == 3, "the new shard in the cluster map")
-    wait_until(lambda: not lease_problem(lost.line.directory), "a new lease")
-    assert NEW_PORT not in lost.line.config.plain_ports
-    lost.line.succeed("backup", str(folder / "healed"))
+    wait_until(lambda: not lease_problem(lost.cli.directory), "a new lease")
+    assert NEW_PORT not in lost.cli.config.plain_ports
+    lost.cli.succeed("backup", str(folder / "healed"))
     assert dumps_with(folder / "healed", "after-the-cut") == sorted([*DUMPS, f"port-{NEW_PORT}.rdb"])

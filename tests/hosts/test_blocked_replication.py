@@ -32,10 +32,10 @@ def test_blocked_replication_is_reported_everywhere_and_fails_over_when_that_hel
             stack.enter_context(blocked_replication([first, second], third))
             assert "NOACK" in first.set("other", "unacknowledged")
             wait_until(
-                lambda: all(len(host.line.status()["waits"]) == len(primaries) for host in hosts),
+                lambda: all(len(host.cli.status()["waits"]) == len(primaries) for host in hosts),
                 "the reports of all hosts",
             )
-            status = third.line.run("status")
+            status = third.cli.run("status")
             assert status.returncode == 1
             assert f"port {PLAIN_PORT} cannot accept writes" in status.stdout
             assert f"allow connections to {first.machine.address}:{PORT}" in status.stdout
@@ -45,7 +45,7 @@ def test_blocked_replication_is_reported_everywhere_and_fails_over_when_that_hel
             lambda: primaries.isdisjoint(shard.primary_id for shard in first.cluster_map.shards),
             "the failovers",
         )
-        wait_until(lambda: second.line.run("status").returncode == 0, "the old primaries replicate")
+        wait_until(lambda: second.cli.run("status").returncode == 0, "the old primaries replicate")
         assert second.get("key") == "acknowledged"
         plain = lan.machines[3].run(lambda: connect(second.machine.address, PLAIN_PORT))
         assert plain.get("key") == "plain"
@@ -53,12 +53,12 @@ def test_blocked_replication_is_reported_everywhere_and_fails_over_when_that_hel
         assert "" in (second.set("key", "later"), third.set("key", "later"))
         # A failover is recorded after the new primary's first write, or a second later without one.
         wait_until(
-            lambda: second.line.succeed("history").count("unreachable") == len(primaries), "the history"
+            lambda: second.cli.succeed("history").count("unreachable") == len(primaries), "the history"
         )
 
     for host in hosts:
         host.machine.kill_all()
-    assert first.line.status()["state"] == "down"
+    assert first.cli.status()["state"] == "down"
 
 
 def test_doctor_reports_blocked_replication_in_eventual_mode(hosts: tuple[Host, ...]) -> None:
@@ -68,6 +68,6 @@ def test_doctor_reports_blocked_replication_in_eventual_mode(hosts: tuple[Host, 
     wait_for_replicas(first, 1)
     with blocked_replication([second], first):
         assert first.set("key", "unreplicated") == ""
-        wait_until(lambda: bool(second.line.status()["replication_stalls"]), "the stall")
+        wait_until(lambda: bool(second.cli.status()["replication_stalls"]), "the stall")
         allow = f"remedy: allow connections from {second.machine.address} to {first.machine.address}:{PORT}"
-        wait_until(lambda: allow in first.line.run("doctor").stdout, "doctor to report the blocked link")
+        wait_until(lambda: allow in first.cli.run("doctor").stdout, "doctor to report the blocked link")

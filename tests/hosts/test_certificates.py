@@ -37,7 +37,7 @@ def client_options(settings: dict[str, str]) -> dict[str, Any]:
 
 
 @contextmanager
-def recorded(lan: Lan, machine: Machine, monkeypatch: pytest.MonkeyPatch) -> Iterator[bytearray]:
+def captured_traffic(lan: Lan, machine: Machine, monkeypatch: pytest.MonkeyPatch) -> Iterator[bytearray]:
     """Capture all frames that a machine sends and receives."""
     wire = bytearray()
 
@@ -58,16 +58,16 @@ def test_tls_cluster_sends_no_plaintext_and_survives_a_lost_host(
 ) -> None:
     authority = Authority.make(tmp_path / "authority")
     first, second, third = hosts
-    first.up("--nodes", "2", "--replicas", "0", *to_args(authority.certify("first")))
+    first.up("--nodes", "2", "--replicas", "0", *to_args(authority.issue("first")))
     for host in (second, third):
-        host.join(first, *to_args(authority.certify(host.machine.address)))
+        host.join(first, *to_args(authority.issue(host.machine.address)))
     wait_for_voters(first, 3)
     wait_for_replicas(first, 2)
     client = lan.machines[3]
-    options = client_options(authority.certify("client"))
+    options = client_options(authority.issue("client"))
     with pytest.raises(redis.RedisError):
         client.run(lambda: connect(first.machine.address, PORT))
-    with recorded(lan, second.machine, monkeypatch) as wire:
+    with captured_traffic(lan, second.machine, monkeypatch) as wire:
         subscriber = second.machine.run(lambda: second.node().pubsub())
         second.machine.run(lambda: subscriber.subscribe("news"))
         assert subscriber.get_message(timeout=20)["type"] == "subscribe"
@@ -75,10 +75,10 @@ def test_tls_cluster_sends_no_plaintext_and_survives_a_lost_host(
         first.node().publish("news", TEXT * 100)
         assert subscriber.get_message(timeout=20)["data"] == TEXT * 100
         wait_until(lambda: second.get(KEYS[0]) == TEXT * 100, "the value on the replica")
-        first.line.succeed("move-slots", "0-100", "--to", "7001")
+        first.cli.succeed("move-slots", "0-100", "--to", "7001")
     assert len(wire) > 2 * len(TEXT * 100)
     assert TEXT.encode() not in wire
-    wait_until(lambda: third.line.run("doctor").returncode == 0, "doctor to find no problems")
+    wait_until(lambda: third.cli.run("doctor").returncode == 0, "doctor to find no problems")
     addresses = [(host.machine.address, PORT + index) for host in hosts for index in range(2)]
     with Writer(client, addresses, KEYS, **options).running() as writer:
         writer.wait_for_all()
@@ -98,24 +98,24 @@ def test_running_cluster_enables_tls_one_host_at_a_time(
     second.join(first)
     wait_for_replicas(first, 1)
     second.node().execute_command("CLUSTER FAILOVER")
-    wait_until(lambda: len(_leading_hosts(first)) == 2, "a primary on each host")
+    wait_until(lambda: len(_primary_hosts(first)) == 2, "a primary on each host")
     client = lan.machines[3]
     addresses = [(host.machine.address, PORT + index) for host in hosts[:2] for index in range(2)]
     with Writer(client, addresses, KEYS).running() as writer:
         for host in hosts[:2]:
-            settings = {**authority.certify("host"), "tls-cluster": "no", "tls-required": "no"}
-            host.line.succeed("up", *to_args(settings))
+            settings = {**authority.issue("host"), "tls-cluster": "no", "tls-required": "no"}
+            host.cli.succeed("up", *to_args(settings))
             writer.wait_for_all()
         for host in hosts[:2]:
-            host.line.succeed("up", "--tls-cluster", "yes")
+            host.cli.succeed("up", "--tls-cluster", "yes")
             writer.wait_for_all()
-    with Writer(client, addresses, KEYS, **client_options(authority.certify("client"))).running() as writer:
+    with Writer(client, addresses, KEYS, **client_options(authority.issue("client"))).running() as writer:
         for host in hosts[:2]:
-            host.line.succeed("up", "--tls-required", "yes")
+            host.cli.succeed("up", "--tls-required", "yes")
             writer.wait_for_all()
 
 
-def _leading_hosts(host: Host) -> set[str]:
+def _primary_hosts(host: Host) -> set[str]:
     """Return the IDs of the hosts that run primaries."""
     cluster_map = host.cluster_map
     return {cluster_map.members_by_id[shard.primary_id].host_id for shard in cluster_map.shards}

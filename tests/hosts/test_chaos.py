@@ -27,10 +27,10 @@ def temp_dir() -> Iterator[Path]:
         yield Path(folder)
 
 
-def _start(temp_dir: Path, *args: str, before: tuple[str, ...] = ()) -> subprocess.Popen[str]:
+def _start(temp_dir: Path, *args: str, command_prefix: tuple[str, ...] = ()) -> subprocess.Popen[str]:
     """Start a chaos run that keeps its temporary files in the given folder."""
     return subprocess.Popen(
-        [*before, *pycluster(), "chaos", "--hosts", "3", *args],
+        [*command_prefix, *pycluster(), "chaos", "--hosts", "3", *args],
         env={**os.environ, "TMPDIR": str(temp_dir)},
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
@@ -38,18 +38,18 @@ def _start(temp_dir: Path, *args: str, before: tuple[str, ...] = ()) -> subproce
     )
 
 
-def _is_used(temp_dir: Path) -> bool:
+def _has_leftovers(temp_dir: Path) -> bool:
     """Return whether the folder contains files, or any process has it in its command line."""
     lines = (process.info["cmdline"] or () for process in psutil.process_iter(["cmdline"]))
     return any(temp_dir.iterdir()) or any(str(temp_dir) in word for line in lines for word in line)
 
 
 def test_partition_with_clients_on_both_sides_loses_no_acknowledged_write(lan: Lan, temp_dir: Path) -> None:
-    told, problem = _start(temp_dir, "--scenario", "clients_on_both_sides").communicate()
-    assert problem == ""
-    assert "failover complete" in told
-    assert "0 keys lost an acknowledged write, 0 histories are not linearizable" in told
-    assert not _is_used(temp_dir)
+    output, errors = _start(temp_dir, "--scenario", "clients_on_both_sides").communicate()
+    assert errors == ""
+    assert "failover complete" in output
+    assert "0 keys lost an acknowledged write, 0 histories are not linearizable" in output
+    assert not _has_leftovers(temp_dir)
 
 
 def test_plain_and_memcached_ports_show_no_unacknowledged_write(lan: Lan, temp_dir: Path) -> None:
@@ -67,15 +67,15 @@ def test_interrupted_run_leaves_no_files_or_processes(lan: Lan, temp_dir: Path) 
         run.send_signal(signal.SIGTERM)
         assert run.communicate()[1].strip() == ""
     assert run.returncode == 130
-    assert not _is_used(temp_dir)
+    assert not _has_leftovers(temp_dir)
 
 
 def test_missing_namespace_privileges_give_a_one_line_error(temp_dir: Path) -> None:
     if UNPRIVILEGED and shutil.which(UNPRIVILEGED[0]) is None:
         pytest.skip("setpriv is needed to drop root's privileges")
-    with _start(temp_dir, before=UNPRIVILEGED) as run:
-        problem = run.communicate()[1]
-    assert problem.startswith("pycluster: a multi-host cluster needs network namespaces, which require root")
-    assert problem.count("\n") == 1
+    with _start(temp_dir, command_prefix=UNPRIVILEGED) as run:
+        errors = run.communicate()[1]
+    assert errors.startswith("pycluster: a multi-host cluster needs network namespaces, which require root")
+    assert errors.count("\n") == 1
     assert run.returncode == 1
-    assert not _is_used(temp_dir)
+    assert not _has_leftovers(temp_dir)

@@ -9,7 +9,7 @@ import attrs
 import pytest
 import redis
 from hosts.machines import connect
-from hosts.pods import Container, make_pods, start, stop, values_of
+from hosts.pods import Container, make_pods, secret_values, start, stop
 from support.certificates import Authority
 from support.chart import Objects, render
 from support.waiting import wait_until
@@ -41,7 +41,7 @@ def client(pod: Container, password: str, port: int = PORT, **options: Any) -> A
 
 def test_clients_are_served_while_a_pod_restarts(machines: Sequence[Machine], volumes_dir: Path) -> None:
     objects = render("--set", "auth.aclConfig=user ada on >hunter2 ~* +@all")
-    password = values_of(objects, "pycluster")["default"]
+    password = secret_values(objects, "pycluster")["default"]
     pods = make_pods(objects, volumes_dir, machines)
     processes = start(pods)
     with pytest.raises(redis.AuthenticationError):
@@ -63,7 +63,7 @@ def test_tls_pods_recover_after_all_are_rescheduled_and_one_loses_its_volume(
     machines: Sequence[Machine], volumes_dir: Path
 ) -> None:
     names = "DNS:pycluster.default.svc,DNS:*.pycluster-pods.default.svc"
-    files = Authority.make(volumes_dir / "ca").certify("tls", hosts=names)
+    files = Authority.make(volumes_dir / "ca").issue("tls", hosts=names)
     keys = {"tls.crt": "tls-cert-file", "tls.key": "tls-key-file", "ca.crt": "tls-ca-cert-file"}
     secret = {key: Path(files[setting]).read_text() for key, setting in keys.items()}
     values = (
@@ -107,8 +107,8 @@ def back_up_and_restore(
     [backup] = job.folders["/backups"].iterdir()
     assert machine.run(lambda: server.delete("key")) == 1
     found = objects("--set", f"backup.restore={backup.name}")
-    [restoration] = [each for (kind, _), each in found.items() if kind == "Job"]
-    job = Container.make("restore", restoration["spec"]["template"]["spec"], found, volumes_dir, machine)
+    [restore_job] = [each for (kind, _), each in found.items() if kind == "Job"]
+    job = Container.make("restore", restore_job["spec"]["template"]["spec"], found, volumes_dir, machine)
     assert job.run().wait(60) == 0
     assert machine.run(lambda: server.get("key")) == "value"
 
@@ -127,9 +127,9 @@ def test_volume_from_the_pre_chart_manifest_is_reused_with_a_new_password(
         ("Secret", "old"): {"stringData": {"password": "new", "secret": "that of the buses"}},
     }
     [pod] = make_pods(objects, volumes_dir, machines)
-    where = '--dir /data/pycluster --bind "*" --announce-host $POD_HOST --bus-port 17000'
+    location_args = '--dir /data/pycluster --bind "*" --announce-host $POD_HOST --bus-port 17000'
     settings = "--nodes 3 --replicas 0 --maxmemory 590mb --requirepass old --secret-file $SECRET_FILE"
-    command = ["sh", "-c", f"exec pycluster up {where} {settings}"]
+    command = ["sh", "-c", f"exec pycluster up {location_args} {settings}"]
     before = attrs.evolve(pod, spec={**pod.spec, "command": command}).run()
     wait_until(lambda: is_served(pod, "old"), "the slots are served")
     # This key's slot belongs to the first node.

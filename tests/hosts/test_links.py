@@ -27,7 +27,7 @@ def socket_pair(lan: Lan) -> Iterator[tuple[socket.socket, socket.socket]]:
         yield one, other
 
 
-def _hear(sender: socket.socket, receiver: socket.socket) -> float:
+def _wait_for_delivery(sender: socket.socket, receiver: socket.socket) -> float:
     """Send datagrams until one arrives, and return its latency in seconds."""
     for _ in range(ATTEMPTS_MAX):
         begin = time.monotonic()
@@ -59,18 +59,18 @@ def test_a_link_is_cut_in_one_direction_or_both(
     lan: Lan, socket_pair: tuple[socket.socket, socket.socket]
 ) -> None:
     one, other = socket_pair
-    _hear(one, other)
+    _wait_for_delivery(one, other)
     with lan.outbound_dropped(lan.machines[0]):
         assert _is_cut(one, other)
-        _hear(other, one)
+        _wait_for_delivery(other, one)
     with lan.inbound_dropped(lan.machines[0]):
         assert _is_cut(other, one)
-        _hear(one, other)
+        _wait_for_delivery(one, other)
     with lan.cut_off(lan.machines[0]):
         assert _is_cut(one, other)
         assert _is_cut(other, one)
-    _hear(one, other)
-    _hear(other, one)
+    _wait_for_delivery(one, other)
+    _wait_for_delivery(other, one)
 
 
 def test_all_tcp_ports_but_one_are_cut(lan: Lan) -> None:
@@ -96,6 +96,6 @@ def test_delayed_link_adds_latency_in_both_directions(
 ) -> None:
     one, other = socket_pair
     with lan.delayed(lan.machines[1], DELAY_MS):
-        assert _hear(one, other) >= DELAY_MS / 1_000
-        assert _hear(other, one) >= DELAY_MS / 1_000
-    _hear(one, other)
+        assert _wait_for_delivery(one, other) >= DELAY_MS / 1_000
+        assert _wait_for_delivery(other, one) >= DELAY_MS / 1_000
+    _wait_for_delivery(one, other)

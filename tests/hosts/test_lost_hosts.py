@@ -37,23 +37,23 @@ def _cut_off(lan: Lan, host: Host) -> AbstractContextManager[None]:
     return lan.cut_off(host.machine)
 
 
-def _mute(lan: Lan, host: Host) -> AbstractContextManager[None]:
+def _outbound_dropped(lan: Lan, host: Host) -> AbstractContextManager[None]:
     return lan.outbound_dropped(host.machine)
 
 
 @contextmanager
 def _killed(_lan: Lan, host: Host) -> Iterator[None]:
-    directory, config = host.line.directory, host.line.config
-    processes = [host.line.supervisor, adoption.running_bus(directory)]
+    directory, config = host.cli.directory, host.cli.config
+    processes = [host.cli.supervisor, adoption.running_bus(directory)]
     processes += [node.identity for node in adoption.running_nodes(directory, config).values()]
     for process in processes:
         assert process is not None
         process.send_signal(signal.SIGKILL)
     yield
-    host.line.succeed("up", "--detach")
+    host.cli.succeed("up", "--detach")
 
 
-@pytest.mark.parametrize("fault", [_cut_off, _mute, _killed])
+@pytest.mark.parametrize("fault", [_cut_off, _outbound_dropped, _killed])
 def test_writes_resume_on_other_hosts_when_a_host_is_lost(
     lan: Lan, cluster_hosts: tuple[Host, ...], fault: Callable[[Lan, Host], AbstractContextManager[None]]
 ) -> None:
@@ -72,8 +72,8 @@ def test_writes_resume_on_other_hosts_when_a_host_is_lost(
         wait_for_replicas(others[0], 2)
         writer.wait_for_all()
     for host in cluster_hosts:
-        wait_until(partial(_has_all, host, writer.confirmed), "all acknowledged writes")
+        wait_until(partial(_has_all, host, writer.acknowledged), "all acknowledged writes")
 
 
-def _has_all(host: Host, confirmed: Mapping[str, int]) -> bool:
-    return all(int(host.get(key) or 0) >= number for key, number in confirmed.items())
+def _has_all(host: Host, acknowledged: Mapping[str, int]) -> bool:
+    return all(int(host.get(key) or 0) >= number for key, number in acknowledged.items())

@@ -23,21 +23,21 @@ def primary_address(hosts: tuple[Host, ...], slot: int) -> tuple[str, int]:
     return primary.host, primary.port
 
 
-def primary_of(hosts: tuple[Host, ...], slot: int) -> Any:
+def primary_client(hosts: tuple[Host, ...], slot: int) -> Any:
     """Return a client for a slot's primary, connected from the machine of the first host."""
     address, port = primary_address(hosts, slot)
     return hosts[0].machine.run(lambda: connect(address, port))
 
 
-def count(hosts: tuple[Host, ...]) -> int:
+def count_keys(hosts: tuple[Host, ...]) -> int:
     """Return the number of keys in `SLOT` on its current primary."""
-    return int(primary_of(hosts, SLOT).execute_command("CLUSTER", "COUNTKEYSINSLOT", SLOT))
+    return int(primary_client(hosts, SLOT).execute_command("CLUSTER", "COUNTKEYSINSLOT", SLOT))
 
 
-def is_whole(hosts: tuple[Host, ...]) -> bool:
+def has_all_keys(hosts: tuple[Host, ...]) -> bool:
     """Return whether the slot's primary is reachable and has all keys."""
     try:
-        return count(hosts) == KEYS
+        return count_keys(hosts) == KEYS
     except redis.RedisError:
         return False
 
@@ -58,22 +58,22 @@ def test_cross_host_migration_keeps_all_keys_when_the_target_host_is_lost(
     port = primary_address(hosts, other)[1]
     replica = next(
         node
-        for node in map(second.node, range(len(second.line.config.nodes)))
+        for node in map(second.node, range(len(second.cli.config.nodes)))
         if node.execute_command("ROLE")[2] == port
     )
     replica.execute_command("CLUSTER", "FAILOVER")
     wait_until(lambda: primary_address(hosts, other)[0] == second.machine.address, "the switchover")
-    target, node = primary_address(hosts, other), primary_of(hosts, SLOT)
+    target, node = primary_address(hosts, other), primary_client(hosts, SLOT)
     for number in range(KEYS):
         node.set(f"{{tag}}{number}", "x" * 1_000)
     # This host is not the coordinator, so it forwards the request.
-    third.line.succeed("move-slots", str(SLOT), "--to", f"{target[0]}:{target[1]}")
-    assert (primary_address(hosts, SLOT), count(hosts)) == (target, KEYS)
-    args = ("move-slots", str(SLOT), "--to", f"{source[0]}:{source[1]}", "--dir", str(third.line.path))
+    third.cli.succeed("move-slots", str(SLOT), "--to", f"{target[0]}:{target[1]}")
+    assert (primary_address(hosts, SLOT), count_keys(hosts)) == (target, KEYS)
+    args = ("move-slots", str(SLOT), "--to", f"{source[0]}:{source[1]}", "--dir", str(third.cli.path))
     with subprocess.Popen(
         [*third.machine.command_prefix, *pycluster(), *args], stderr=subprocess.DEVNULL
     ) as moving:
         with lan.cut_off(first.machine):
-            wait_until(lambda: is_whole((second, third)), "the remaining hosts to serve the slot")
+            wait_until(lambda: has_all_keys((second, third)), "the remaining hosts to serve the slot")
         moving.terminate()
-    wait_until(lambda: is_whole(hosts), "the slot to be served after the host returns")
+    wait_until(lambda: has_all_keys(hosts), "the slot to be served after the host returns")

@@ -16,12 +16,12 @@ class Session:
     def __init__(self, host: Host, login: str) -> None:
         address = (host.machine.address, PORT)
         self._socket = host.machine.run(lambda: socket.create_connection(address, WAIT_TIMEOUT_S))
-        self.is_let_in = self.ask(f"AUTH {login}") == "+OK"
+        self.is_authenticated = self.execute(f"AUTH {login}") == "+OK"
 
     def __del__(self) -> None:
         self._socket.close()
 
-    def ask(self, command: str) -> str:
+    def execute(self, command: str) -> str:
         """Send a command and return the last line of the reply, or "" if the connection is closed."""
         try:
             self._socket.sendall(f"{command}\r\n".encode())
@@ -31,8 +31,8 @@ class Session:
 
     def read(self, key: str) -> str:
         """Return the node's value for a key, even on a replica, or the error reply."""
-        self.ask("READONLY")
-        return self.ask(f"GET {key}")
+        self.execute("READONLY")
+        return self.execute(f"GET {key}")
 
 
 def test_revoked_credentials_cannot_read_newer_data_on_a_returning_host(
@@ -44,29 +44,29 @@ def test_revoked_credentials_cannot_read_newer_data_on_a_returning_host(
     wait_for_replicas(first, 1)
     # On connected hosts, existing sessions survive a password change.
     earlier = [Session(host, "one") for host in (first, second)]
-    first.line.succeed("up", "--requirepass", "two")
-    assert [each.ask("PING") for each in earlier] == ["+PONG"] * 2
+    first.cli.succeed("up", "--requirepass", "two")
+    assert [each.execute("PING") for each in earlier] == ["+PONG"] * 2
 
-    second.line.succeed("down")
+    second.cli.succeed("down")
     wait_until(
-        lambda: first.line.run("acl", "delete", "bob").returncode == 0, "the host to be detected as down"
+        lambda: first.cli.run("acl", "delete", "bob").returncode == 0, "the host to be detected as down"
     )
-    first.line.succeed("acl", "set", "default", "resetpass", ">three")
-    assert Session(first, "three").ask("SET key later") == "+OK"
+    first.cli.succeed("acl", "set", "default", "resetpass", ">three")
+    assert Session(first, "three").execute("SET key later") == "+OK"
     with lan.cut_off(second.machine):
-        started = second.line.run("up", "--detach", *USERS[:2])
+        started = second.cli.run("up", "--detach", *USERS[:2])
         assert (started.returncode, "cy stays until" in started.stderr) == (0, True), started.stderr
         revoked, unchanged = [Session(second, "two"), Session(second, "bob b")], Session(second, "cy c")
-        assert all(each.is_let_in for each in revoked), (
+        assert all(each.is_authenticated for each in revoked), (
             "the partitioned host cannot know of the revocation yet"
         )
         # The nodes need no supervisor to catch up.
-        second.line.kill_supervisor()
+        second.cli.kill_supervisor()
     wait_until(lambda: _has_caught_up(unchanged, revoked), "the host to catch up")
-    wait_until(lambda: Session(second, "three").is_let_in, "the new password to be accepted")
-    assert [each.ask("PING") for each in revoked] == ["", ""]
-    assert not any(Session(second, login).is_let_in for login in ("two", "bob b"))
-    assert earlier[0].ask("PING") == "+PONG"
+    wait_until(lambda: Session(second, "three").is_authenticated, "the new password to be accepted")
+    assert [each.execute("PING") for each in revoked] == ["", ""]
+    assert not any(Session(second, login).is_authenticated for login in ("two", "bob b"))
+    assert earlier[0].execute("PING") == "+PONG"
 
 
 def _has_caught_up(unchanged: Session, revoked: list[Session]) -> bool:
@@ -84,10 +84,10 @@ def test_partitioned_host_closes_sessions_of_changed_users_when_it_reconnects(
     wait_for_replicas(first, 1)
     with lan.cut_off(second.machine):
         wait_until(lambda: first.cluster_map.hosts_by_id[second.host_id].is_fenced, "the host to be fenced")
-        first.line.succeed("acl", "set", "bob", "resetpass", ">other")
+        first.cli.succeed("acl", "set", "bob", "resetpass", ">other")
         assert first.set("key", "later") == ""
         revoked, unchanged = Session(second, "bob b"), Session(second, "cy c")
-        assert revoked.is_let_in
+        assert revoked.is_authenticated
     wait_until(lambda: _has_caught_up(unchanged, [revoked]), "the host to catch up")
-    assert revoked.ask("PING") == ""
-    assert Session(second, "bob other").is_let_in
+    assert revoked.execute("PING") == ""
+    assert Session(second, "bob other").is_authenticated

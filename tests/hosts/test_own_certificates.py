@@ -17,7 +17,7 @@ def test_joining_hosts_get_a_certificate_from_the_cluster_ca(
     first, second, third = hosts
     first.up("--nodes", "2", "--replicas", "0", "--tls", "--tls-name", "cache.example.org")
     second.join(first)
-    authority = str(copy(first.line.path / "tls" / "ca.crt", tmp_path))
+    authority = str(copy(first.cli.path / "tls" / "ca.crt", tmp_path))
     with running_witness(third, first):
         wait_for_voters(first, 3)
         wait_for_replicas(first, 1)
@@ -32,6 +32,6 @@ def test_joining_hosts_get_a_certificate_from_the_cluster_ca(
                     assert client.info("cluster")["cluster_enabled"] == 1
                 certificate = ssl.get_server_certificate((address, PORT), ca_certs=authority)
                 assert ssl.PEM_cert_to_DER_cert(certificate).count(b"cache.example.org") == 1
-        second.line.succeed("down")
-        second.line.succeed("up", "--detach")
+        second.cli.succeed("down")
+        second.cli.succeed("up", "--detach")
         wait_for_replicas(first, 1)

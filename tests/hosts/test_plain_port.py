@@ -30,13 +30,15 @@ def cluster_hosts(hosts: tuple[Host, ...]) -> tuple[Host, ...]:
     first.up("--nodes", "1", "--replicas", "0", "--consistency", "acknowledged")
     second.join(first)
     for host in (first, second):
-        door = f"{MEMCACHED_PORT}={PLAIN_PORT}/1"
-        host.line.succeed("up", "--plain-port", f"{PLAIN_PORT},maxmemory=200mb", "--memcached-port", door)
+        memcached_mapping = f"{MEMCACHED_PORT}={PLAIN_PORT}/1"
+        host.cli.succeed(
+            "up", "--plain-port", f"{PLAIN_PORT},maxmemory=200mb", "--memcached-port", memcached_mapping
+        )
     third.join(first)
     wait_for_voters(first, 3)
     wait_for_replicas(first, 2)
-    assert [len(host.line.config.nodes) for host in hosts] == [2, 2, 2]
-    assert third.line.config.port_settings == {PLAIN_PORT: {"maxmemory": "200mb"}}
+    assert [len(host.cli.config.nodes) for host in hosts] == [2, 2, 2]
+    assert third.cli.config.port_settings == {PLAIN_PORT: {"maxmemory": "200mb"}}
     return hosts
 
 
@@ -47,14 +49,14 @@ def outside(lan: Lan) -> Iterator[None]:
         yield
 
 
-def plain(host: Host) -> Any:
+def plain_client(host: Host) -> Any:
     """Return a client that is connected to a host's plain port."""
     return connect(host.machine.address, PLAIN_PORT)
 
 
-def primary_host(cluster_hosts: tuple[Host, ...], asked: Host) -> Host:
-    """Return the host that runs the plain port's primary, according to the cluster map of `asked`."""
-    cluster_map = asked.cluster_map
+def primary_host(cluster_hosts: tuple[Host, ...], observer: Host) -> Host:
+    """Return the host that runs the plain port's primary, according to the cluster map of `observer`."""
+    cluster_map = observer.cluster_map
     [shard] = [shard for shard in cluster_map.shards if shard.plain_port]
     host_id = cluster_map.members_by_id[shard.primary_id].host_id
     return next(host for host in cluster_hosts if host.host_id == host_id)
@@ -65,14 +67,16 @@ def test_every_host_serves_the_plain_port_and_survives_losing_the_primary(
     lan: Lan, cluster_hosts: tuple[Host, ...]
 ) -> None:
     lost, *others = cluster_hosts
-    clients = [plain(host) for host in cluster_hosts]
+    clients = [plain_client(host) for host in cluster_hosts]
     for index, client in enumerate(clients):
         client.set("by", index)
         assert clients[0].get("by") == str(index)
-        by_memcached = pymemcache.Client((cluster_hosts[index].machine.address, MEMCACHED_PORT), timeout=30)
-        assert by_memcached.get("by") == (str(index - 1).encode() if index else None)
-        assert by_memcached.set("by", str(index), noreply=False)
-    relay = adoption.running_relay(others[0].line.directory)
+        memcached_client = pymemcache.Client(
+            (cluster_hosts[index].machine.address, MEMCACHED_PORT), timeout=30
+        )
+        assert memcached_client.get("by") == (str(index - 1).encode() if index else None)
+        assert memcached_client.set("by", str(index), noreply=False)
+    relay = adoption.running_relay(others[0].cli.directory)
     assert relay is not None
     relay.send_signal(signal.SIGKILL)
     # The client reconnects and waits for the restarted relay.
@@ -92,7 +96,7 @@ def test_every_host_serves_the_plain_port_and_survives_losing_the_primary(
         wait_for_replicas(others[0], 2)
         writer.wait_for_all()
     for host in cluster_hosts:
-        assert int(plain(host).get("plain")) >= writer.confirmed["plain"]
+        assert int(plain_client(host).get("plain")) >= writer.acknowledged["plain"]
 
 
 @pytest.mark.usefixtures("outside")

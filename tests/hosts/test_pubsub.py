@@ -66,19 +66,21 @@ def _subscribe(machine: Machine, subscribe: Any) -> None:
 
 def _sent_bytes(machine: Machine) -> int:
     """Return the number of bytes that a machine has transmitted."""
-    shown = subprocess.run(
+    result = subprocess.run(
         [*machine.command_prefix, "ip", "-s", "-j", "link", "show", "dev", "eth0"],
         capture_output=True,
         check=True,
     )
-    return int(json.loads(shown.stdout)[0]["stats64"]["tx"]["bytes"])
+    return int(json.loads(result.stdout)[0]["stats64"]["tx"]["bytes"])
 
 
 def _connections_to_buses(machine: Machine) -> int:
     """Return the number of established connections from a machine to other machines' bus ports."""
     filters = ("state", "established", f"( dport = :{BUS_PORT} )")
-    shown = subprocess.run([*machine.command_prefix, "ss", "-Htn", *filters], capture_output=True, check=True)
-    return len(shown.stdout.splitlines())
+    result = subprocess.run(
+        [*machine.command_prefix, "ss", "-Htn", *filters], capture_output=True, check=True
+    )
+    return len(result.stdout.splitlines())
 
 
 def _next(subscriber: Any) -> dict[str, Any]:

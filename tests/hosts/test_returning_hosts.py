@@ -11,7 +11,7 @@ from pycluster.chaos.hosts import load_persistent_state
 from pycluster.files.initial_state import STATE_NAME
 from pycluster.supervisor.directory import adoption
 
-MANY_KEYS, AT_ONCE = 200_000, 20_000
+MANY_KEYS, BATCH_SIZE = 200_000, 20_000
 """Enough keys for loading to take noticeable time."""
 FILL = "for i = ARGV[1], ARGV[2] do server.call('SET', KEYS[1] .. i, i) end"
 VALUE_BYTES, VALUES = 1_000_000, 40
@@ -28,36 +28,36 @@ def test_cluster_accepts_a_host_with_stale_state_and_survives_a_full_power_loss(
     wait_for_voters(first, 3)
     wait_for_replicas(first, 2)
 
-    state = second.line.path / STATE_NAME
+    state = second.cli.path / STATE_NAME
     old = state.read_bytes()
     for _ in range(2):
         # Each bus start raises the sequence numbers of its reports, and the other hosts remember them.
         _kill_bus(second)
-        wait_until(lambda: second.line.run("status").returncode == 0, "the restarted bus to be accepted")
+        wait_until(lambda: second.cli.run("status").returncode == 0, "the restarted bus to be accepted")
     second.machine.kill_all()
     state.write_bytes(old)
-    second.line.succeed("up", "--detach")
-    wait_until(lambda: second.line.run("status").returncode == 0, "a healthy cluster")
+    second.cli.succeed("up", "--detach")
+    wait_until(lambda: second.cli.run("status").returncode == 0, "a healthy cluster")
     assert second.node().execute_command("CLUSTER", "FAILOVER")
     wait_until(lambda: second.set("key", "value") == "", "writes to be accepted")
     # The failover depends on this host's report, because no other host can see its node exit.
-    (leader,) = adoption.running_nodes(second.line.directory, second.line.config).values()
-    leader.identity.send_signal(signal.SIGKILL)
+    (primary,) = adoption.running_nodes(second.cli.directory, second.cli.config).values()
+    primary.identity.send_signal(signal.SIGKILL)
     wait_until(lambda: "" in [host.set("key", "other") for host in hosts if _is_up(host)], "a new primary")
 
-    leading = next(host for host in hosts if host.host_id == _primary_host_id(first))
+    primary_host = next(host for host in hosts if host.host_id == _primary_host_id(first))
     wait_for_replicas(first, 2)
-    for start in range(0, MANY_KEYS, AT_ONCE):
-        leading.node().eval(FILL, 1, "{key}", start, start + AT_ONCE - 1)
-    assert leading.node().wait(2, 20_000) == 2
-    leading.node().execute_command("WAITAOF", 1, 2, 20_000)
-    count = leading.node().dbsize()
+    for start in range(0, MANY_KEYS, BATCH_SIZE):
+        primary_host.node().eval(FILL, 1, "{key}", start, start + BATCH_SIZE - 1)
+    assert primary_host.node().wait(2, 20_000) == 2
+    primary_host.node().execute_command("WAITAOF", 1, 2, 20_000)
+    count = primary_host.node().dbsize()
     for host in hosts:
         host.machine.kill_all()
     with ThreadPoolExecutor() as threads:
-        starts = [threads.submit(host.line.succeed, "up", "--detach") for host in hosts]
+        starts = [threads.submit(host.cli.succeed, "up", "--detach") for host in hosts]
         wait_until(lambda: any(map(_is_loading, hosts)), "a node to start loading")
-        coordinator = load_persistent_state(first.line.path).acceptor_state.promised.host_id
+        coordinator = load_persistent_state(first.cli.path).acceptor_state.promised.host_id
         _kill_bus(next(host for host in hosts if host.host_id == coordinator))
         for started in starts:
             started.result()
@@ -71,20 +71,20 @@ def test_recover_on_the_surviving_host_promotes_the_most_up_to_date_replica(host
     second.join(first, "--nodes", "2")
     wait_for_replicas(first, 2)
     # Make the first node in the configuration lag.
-    behind = second.line.config.nodes[0]
-    living = adoption.running_nodes(second.line.directory, second.line.config)
-    living[behind.node_id].identity.send_signal(signal.SIGSTOP)
+    lagging = second.cli.config.nodes[0]
+    running_nodes = adoption.running_nodes(second.cli.directory, second.cli.config)
+    running_nodes[lagging.node_id].identity.send_signal(signal.SIGSTOP)
     node = first.node()
     for number in range(VALUES):
         node.set("large", bytes(VALUE_BYTES))
         node.set("key", number)
     first.machine.kill_all()
-    living[behind.node_id].identity.send_signal(signal.SIGCONT)
+    running_nodes[lagging.node_id].identity.send_signal(signal.SIGCONT)
     wait_until(lambda: "run `pycluster recover --lost" in second.set("key", "lost"), "the lease to expire")
-    late = second.node()
-    late.readonly()
-    assert int(late.get("key") or 0) < VALUES - 1
-    second.line.succeed("recover", "--lost", first.machine.address, "--yes")
+    lagging_client = second.node()
+    lagging_client.readonly()
+    assert int(lagging_client.get("key") or 0) < VALUES - 1
+    second.cli.succeed("recover", "--lost", first.machine.address, "--yes")
     wait_until(lambda: second.set("later", "value") == "", "writes to be accepted")
     # `get` reads from the first node, which may not have caught up yet.
     wait_until(lambda: second.get("key") == str(VALUES - 1), "the newest value")
@@ -92,15 +92,15 @@ def test_recover_on_the_surviving_host_promotes_the_most_up_to_date_replica(host
 
 def _kill_bus(host: Host) -> None:
     """Kill the host's bus and wait for the supervisor to restart it."""
-    wait_until(lambda: adoption.running_bus(host.line.directory) is not None, "a running bus")
-    bus = adoption.running_bus(host.line.directory)
+    wait_until(lambda: adoption.running_bus(host.cli.directory) is not None, "a running bus")
+    bus = adoption.running_bus(host.cli.directory)
     assert bus is not None
     bus.send_signal(signal.SIGKILL)
-    wait_until(lambda: adoption.running_bus(host.line.directory) not in (None, bus), "the restarted bus")
+    wait_until(lambda: adoption.running_bus(host.cli.directory) not in (None, bus), "the restarted bus")
 
 
 def _is_up(host: Host) -> bool:
-    return bool(adoption.running_nodes(host.line.directory, host.line.config))
+    return bool(adoption.running_nodes(host.cli.directory, host.cli.config))
 
 
 def _primary_host_id(host: Host) -> str:
@@ -109,7 +109,7 @@ def _primary_host_id(host: Host) -> str:
 
 
 def _is_loading(host: Host) -> bool:
-    log = host.line.directory.node_log(host.line.config.nodes[0]).read_text()
+    log = host.cli.directory.node_log(host.cli.config.nodes[0]).read_text()
     return log.rfind(" loading ") > log.rfind(" loaded ")
 
 

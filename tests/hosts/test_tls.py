@@ -20,18 +20,18 @@ def test_replication_and_remote_clients_require_tls(
     first, second, _ = hosts
     authority = Authority.make(tmp_path / "authority")
 
-    def certified(host: Host) -> list[str]:
+    def certificate_args(host: Host) -> list[str]:
         name = f"host-{host.machine.address}"
-        files = authority.certify(name, hosts=f"IP:{host.machine.address}")
+        files = authority.issue(name, hosts=f"IP:{host.machine.address}")
         return [word for setting, path in files.items() for word in (f"--{setting}", path)]
 
-    first.up("--nodes", "2", "--replicas", "0", "--tls-auth-clients", "no", *certified(first))
-    second.join(first, *certified(second))
+    first.up("--nodes", "2", "--replicas", "0", "--tls-auth-clients", "no", *certificate_args(first))
+    second.join(first, *certificate_args(second))
     # Plaintext is refused for remote nodes too, so these replicas must have synced over TLS.
     wait_for_replicas(first, 1)
     assert first.node().ping()
     for host in (first, second):
-        host.line.succeed("up", "--memcached-port", str(MEMCACHED_PORT))
+        host.cli.succeed("up", "--memcached-port", str(MEMCACHED_PORT))
     with lan.machines[3].entered():
         for host in (first, second):
             with pytest.raises(redis.RedisError, match="takes TLS connections only"):
@@ -44,6 +44,6 @@ def test_replication_and_remote_clients_require_tls(
         context.check_hostname = False
         for host in (first, second):
             address = (host.machine.address, MEMCACHED_PORT)
-            by_memcached = pymemcache.Client(address, tls_context=context, timeout=30)
-            assert by_memcached.get("by") == (None if host is first else b"first")
-            assert by_memcached.set("by", "first", noreply=False)
+            memcached_client = pymemcache.Client(address, tls_context=context, timeout=30)
+            assert memcached_client.get("by") == (None if host is first else b"first")
+            assert memcached_client.set("by", "first", noreply=False)

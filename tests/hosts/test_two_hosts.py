@@ -21,24 +21,24 @@ def test_losing_the_only_voter_allows_reads_and_explains_recovery(lan: Lan, host
     second.join(first)
     wait_for_replicas(first, 1)
     assert first.set("key", "before") == ""
-    wait_until(lambda: second.line.run("status").returncode == 0, "a healthy cluster")
-    status = second.line.succeed("status")
+    wait_until(lambda: second.cli.run("status").returncode == 0, "a healthy cluster")
+    status = second.cli.succeed("status")
     assert f"{first.machine.address}:7000" in status
     assert "is the only voter" in status
     exposed = f"anyone who can reach {second.machine.address} can connect without a password"
     assert exposed in status
-    assert exposed in second.line.run("doctor").stderr
-    assert exposed in (second.line.path / "supervisor.log").read_text()
+    assert exposed in second.cli.run("doctor").stderr
+    assert exposed in (second.cli.path / "supervisor.log").read_text()
     with lan.cut_off(first.machine):
         assert second.get("key") == "before"
         wait_until(
             lambda: "run `pycluster recover --lost" in second.set("key", "lost"), "the lease to expire"
         )
-        assert "cannot reach host" in second.line.run("status").stdout
-        refused = second.line.run("recover", "--lost", first.machine.address)
+        assert "cannot reach host" in second.cli.run("status").stdout
+        refused = second.cli.run("recover", "--lost", first.machine.address)
         assert refused.returncode != 0
         assert "will they stay off?" in refused.stderr
-        second.line.succeed("recover", "--lost", first.machine.address, "--yes")
+        second.cli.succeed("recover", "--lost", first.machine.address, "--yes")
         wait_until(lambda: second.set("key", "after") == "", "writes to be accepted")
     wait_until(
         lambda: "no longer part of the cluster" in first.set("key", "late"),
@@ -52,20 +52,20 @@ def test_witness_lets_the_cluster_survive_losing_a_data_host(lan: Lan, hosts: tu
     first.up("--nodes", "2", "--replicas", "0")
     second.join(first)
     # A failed start leaves no state that would break the next attempt.
-    assert "Cannot assign" in third.line.run(*_first_start(third, first), "--bind", "192.0.2.1").stderr
-    with _witness(third, *_first_start(third, first)):
+    assert "Cannot assign" in third.cli.run(*_first_start_args(third, first), "--bind", "192.0.2.1").stderr
+    with _witness(third, *_first_start_args(third, first)):
         wait_for_voters(first, 3)
-    wait_until(lambda: first.line.run("status").returncode == 1, "the witness to be detected as down")
+    wait_until(lambda: first.cli.run("status").returncode == 1, "the witness to be detected as down")
     assert (
         f"at {third.machine.address}:17000: unreachable from the other hosts"
-        in first.line.run("doctor").stdout
+        in first.cli.run("doctor").stdout
     )
     with _witness(third) as witness:
         wait_for_replicas(first, 1)
-        wait_until(lambda: third.line.run("status").returncode == 0, "the witness's restart")
+        wait_until(lambda: third.cli.run("status").returncode == 0, "the witness's restart")
         with lan.cut_off(first.machine):
             wait_until(lambda: second.set("key", "value") == "", "the failover to the second host")
-            second.line.succeed("recover", "--lost", first.machine.address, "--yes")
+            second.cli.succeed("recover", "--lost", first.machine.address, "--yes")
             assert first.host_id not in second.cluster_map.hosts_by_id
             assert second.set("key", "later") == ""
         wait_until(
@@ -75,9 +75,9 @@ def test_witness_lets_the_cluster_survive_losing_a_data_host(lan: Lan, hosts: tu
         assert psutil.Process(witness.pid).memory_info().rss < WITNESS_MIB_MAX * 2**20
 
 
-def _first_start(host: Host, other: Host) -> tuple[str, ...]:
+def _first_start_args(host: Host, other: Host) -> tuple[str, ...]:
     """Return the arguments for the first start of a witness."""
-    secret = str(other.line.path / "secret")
+    secret = str(other.cli.path / "secret")
     join = f"{other.machine.address}:{BUS_PORT}"
     return ("witness", "--join", join, "--secret-file", secret, "--bind", host.machine.address)
 
@@ -86,8 +86,10 @@ def _first_start(host: Host, other: Host) -> tuple[str, ...]:
 def _witness(host: Host, *args: str) -> Iterator[subprocess.Popen[bytes]]:
     """Run a witness on a host's machine until the block exits."""
     command, *options = args or ("witness",)
-    place = ("--dir", str(host.line.path))
-    with subprocess.Popen([*host.machine.command_prefix, *pycluster(), command, *place, *options]) as process:
+    dir_args = ("--dir", str(host.cli.path))
+    with subprocess.Popen(
+        [*host.machine.command_prefix, *pycluster(), command, *dir_args, *options]
+    ) as process:
         try:
             yield process
         finally:

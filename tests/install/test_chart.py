@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 import yaml
-from support.chart import CHART, ROOT, Objects, helm, refusal, render
+from support.chart import CHART, ROOT, Objects, helm, render, render_error
 
 EVERYTHING = (
     "cluster.enabled=true,tls.enabled=true,tls.certManager.enabled=true,metrics.podMonitor.enabled=true,"
@@ -24,16 +24,16 @@ def everything() -> Objects:
 
 
 def test_helm_lint_passes() -> None:
-    done = helm("lint", "--strict", str(CHART), "--set", EVERYTHING)
-    assert done.returncode == 0, done.stdout
+    result = helm("lint", "--strict", str(CHART), "--set", EVERYTHING)
+    assert result.returncode == 0, result.stdout
 
 
 def test_references_between_objects_resolve(everything: Objects) -> None:
-    made_by_others = {("Secret", "pycluster-tls"), ("Secret", "pycluster-authority")}
-    there = {*everything, *made_by_others}
+    external = {("Secret", "pycluster-tls"), ("Secret", "pycluster-authority")}
+    existing = {*everything, *external}
     for found in everything.values():
         for kind, name in references(found):
-            assert (kind, name) in there, f"{found['kind']} refers to missing {kind} {name}"
+            assert (kind, name) in existing, f"{found['kind']} refers to missing {kind} {name}"
     spec = everything["StatefulSet", "pycluster"]["spec"]
     labels = spec["template"]["metadata"]["labels"]
     for kind, name in (("Service", "pycluster"), ("Service", spec["serviceName"])):
@@ -78,7 +78,7 @@ def references(found: Any) -> list[tuple[str, str]]:
     ],
 )
 def test_invalid_values_are_rejected_with_the_reason(values: str, reason: str) -> None:
-    assert reason in refusal("--set", values)
+    assert reason in render_error("--set", values)
 
 
 @pytest.mark.parametrize("limit", ["2.2G", "3e9", "3000000000", "null"])
@@ -207,13 +207,15 @@ def test_name_that_fits_is_not_shortened() -> None:
     assert ("CronJob", f"{'a' * 45}-backup") in render("--set", f"{EVERYTHING},fullnameOverride={'a' * 45}")
 
 
-def emptied(values: Any, depth: int, kept: dict[str, Any]) -> Any:
-    """Return `values` with every key at this depth set to null, except for the values in `kept`."""
+def emptied(values: Any, depth: int, overrides: dict[str, Any]) -> Any:
+    """Return `values` with every key at this depth set to null, except for the values in `overrides`."""
     result = {}
     for key, value in values.items():
-        if key in kept:
+        if key in overrides:
             result[key] = (
-                emptied(value, max(depth - 1, 1), kept[key]) if isinstance(value, dict) else kept[key]
+                emptied(value, max(depth - 1, 1), overrides[key])
+                if isinstance(value, dict)
+                else overrides[key]
             )
         elif depth == 1:
             result[key] = None

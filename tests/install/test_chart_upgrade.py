@@ -40,8 +40,8 @@ def upgrade_error(folder: Path, *args: str, pods: str = "ready ready ready", siz
             }
             objects.append({"apiVersion": "v1", "kind": "Pod", **pod})
     with existing(objects, folder) as options:
-        done = helm("template", "pycluster", str(CHART), *options, *args)
-    return done.stderr if done.returncode else ""
+        result = helm("template", "pycluster", str(CHART), *options, *args)
+    return result.stderr if result.returncode else ""
 
 
 @pytest.mark.parametrize(

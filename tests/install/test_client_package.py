@@ -13,14 +13,14 @@ import pytest
 CHECKOUT = Path(__file__).resolve().parents[2]
 CLIENT = CHECKOUT / "deploy" / "client"
 PIP_TIMEOUT_S = 120
-WHOLE = ("pycluster/__init__.py", "pycluster/client/__init__.py")
+FULL_PACKAGE_FILES = ("pycluster/__init__.py", "pycluster/client/__init__.py")
 """A stand-in for the full package, which takes minutes to compile."""
-NEEDED = ("anyio", "attr", "attrs", "hiredis", "idna", "typing_extensions.py")
+DEPENDENCIES = ("anyio", "attr", "attrs", "hiredis", "idna", "typing_extensions.py")
 """The client's direct and transitive dependencies."""
 
 
 def _run(*args: str | Path, cwd: Path) -> str:
-    done = subprocess.run(
+    result = subprocess.run(
         [str(word) for word in args],
         cwd=cwd,
         stdout=subprocess.PIPE,
@@ -29,10 +29,10 @@ def _run(*args: str | Path, cwd: Path) -> str:
         timeout=PIP_TIMEOUT_S,
         check=False,
     )
-    if "connection broken by" in done.stdout and done.returncode:
+    if "connection broken by" in result.stdout and result.returncode:
         pytest.skip("the package index cannot be reached")
-    assert done.returncode == 0, done.stdout
-    return done.stdout
+    assert result.returncode == 0, result.stdout
+    return result.stdout
 
 
 @pytest.fixture(scope="module")
@@ -48,12 +48,12 @@ def packages(tmp_path: Path) -> Path:
     """A folder that contains only the client's dependencies."""
     folder = tmp_path / "packages"
     folder.mkdir()
-    for name in NEEDED:
+    for name in DEPENDENCIES:
         (folder / name).symlink_to(Path(sysconfig.get_path("purelib")) / name)
     return folder
 
 
-def _found(packages: Path) -> str:
+def _import_client(packages: Path) -> str:
     """Import the client in a fresh interpreter, and return its path followed by all loaded modules."""
     program = (
         f"import sys; sys.path.append({str(packages)!r}); import pycluster.client; "
@@ -63,22 +63,22 @@ def _found(packages: Path) -> str:
 
 
 def test_client_and_full_package_metadata_agree() -> None:
-    whole, client = (
+    full, client = (
         tomllib.loads((folder / "pyproject.toml").read_text())["project"] for folder in (CHECKOUT, CLIENT)
     )
     for name in ("version", "requires-python", "license"):
-        assert client[name] == whole[name]
-    assert set(client["dependencies"]) < set(whole["dependencies"])
-    assert client["optional-dependencies"]["cache"] == whole["optional-dependencies"]["cache"]
+        assert client[name] == full[name]
+    assert set(client["dependencies"]) < set(full["dependencies"])
+    assert client["optional-dependencies"]["cache"] == full["optional-dependencies"]["cache"]
     assert (CLIENT / "LICENSE").read_text() == (CHECKOUT / "LICENSE").read_text()
 
 
 def test_wheel_contains_the_complete_client_and_only_its_support_files(wheel: zipfile.ZipFile) -> None:
-    place = "pycluster_client/pycluster/client/"
+    prefix = "pycluster_client/pycluster/client/"
     names = {name for name in wheel.namelist() if "dist-info" not in name}
     sources = (path for path in (CHECKOUT / "client").rglob("*") if path.suffix in (".py", ".pyi"))
-    assert {f"{place}{path.relative_to(CHECKOUT / 'client')}" for path in sources} < names
-    others = {name for name in names if not name.startswith(place)}
+    assert {f"{prefix}{path.relative_to(CHECKOUT / 'client')}" for path in sources} < names
+    others = {name for name in names if not name.startswith(prefix)}
     assert {Path(name).name for name in others} == {
         "pycluster.py",
         "pycluster_client.pth",
@@ -93,7 +93,7 @@ def test_client_imports_with_only_declared_dependencies_and_without_trio(
     wheel: zipfile.ZipFile, packages: Path
 ) -> None:
     wheel.extractall(packages)
-    path, *modules = _found(packages).split()
+    path, *modules = _import_client(packages).split()
     assert path == f"{packages}/pycluster_client/pycluster/client/__init__.py"
     assert "trio" not in modules
 
@@ -103,12 +103,12 @@ def test_each_package_works_after_the_other_is_uninstalled(wheel: zipfile.ZipFil
     assert not [name for name in wheel.namelist() if name.startswith("pycluster/")]
     wheel.extractall(packages)
     (packages / "pycluster" / "client").mkdir(parents=True)
-    for name in WHOLE:
+    for name in FULL_PACKAGE_FILES:
         (packages / name).touch()
-    assert _found(packages).startswith(f"{packages}/pycluster/client/")
-    for name in WHOLE:
+    assert _import_client(packages).startswith(f"{packages}/pycluster/client/")
+    for name in FULL_PACKAGE_FILES:
         (packages / name).unlink()
-    assert _found(packages).startswith(f"{packages}/pycluster_client/")
+    assert _import_client(packages).startswith(f"{packages}/pycluster_client/")
 
 
 def test_client_works_with_the_lowest_declared_dependency_versions(

@@ -5,7 +5,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from support.shell_blocks import CHECKOUT, type_in, typed_lines
+from support.shell_blocks import CHECKOUT, run_shell_lines, shell_lines
 
 START_CLUSTER = "pycluster up --detach"
 """Setup for the pages that assume a running cluster."""
@@ -23,7 +23,7 @@ START_CLUSTER = "pycluster up --detach"
     ids=["troubleshooting", "upgrading", "production-checklist", "sizing", "eviction"],
 )
 def test_commands_of_the_page_succeed(tmp_path: Path, page: str, setup: list[str], expected: str) -> None:
-    lines = typed_lines(CHECKOUT / "docs" / page, samples=True)
+    lines = shell_lines(CHECKOUT / "docs" / page, samples=True)
     assert lines
     use_this_environment = f"PATH={shlex.quote(str(Path(sys.executable).parent))}:$PATH"
-    assert expected in type_in([use_this_environment, *setup, *lines], tmp_path, timeout_s=180)
+    assert expected in run_shell_lines([use_this_environment, *setup, *lines], tmp_path, timeout_s=180)

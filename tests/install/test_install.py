@@ -34,7 +34,7 @@ def _environment() -> dict[str, str]:
 
 def _run(*args: str | Path, cwd: Path, **variables: str) -> str:
     """Run a command and return its output. Fail the test with that output if the command fails."""
-    done = subprocess.run(
+    result = subprocess.run(
         [str(word) for word in args],
         cwd=cwd,
         env={**_environment(), **variables},
@@ -44,10 +44,10 @@ def _run(*args: str | Path, cwd: Path, **variables: str) -> str:
         timeout=COMMAND_TIMEOUT_S,
         check=False,
     )
-    if "connection broken by" in done.stdout and done.returncode:
+    if "connection broken by" in result.stdout and result.returncode:
         pytest.skip("the package index cannot be reached")
-    assert done.returncode == 0, done.stdout
-    return done.stdout
+    assert result.returncode == 0, result.stdout
+    return result.stdout
 
 
 def _latest_python() -> tuple[str, str]:
@@ -63,7 +63,7 @@ def _latest_python() -> tuple[str, str]:
     return sys.executable, f"3.{sys.version_info.minor}"
 
 
-def _use_cluster(*program: str | Path, cwd: Path, **variables: str) -> None:
+def _smoke_test_cluster(*program: str | Path, cwd: Path, **variables: str) -> None:
     """Start and stop a cluster twice, and check that a value survives the restart."""
     port = free_port_range(1)
     options = ("--detach", "--nodes", "1", "--replicas", "0", "--port", str(port), "--appendonly", "yes")
@@ -77,10 +77,10 @@ def _use_cluster(*program: str | Path, cwd: Path, **variables: str) -> None:
                 _run(*program, "down", cwd=cwd, **variables)
 
 
-def _made_from_sources(folder: str, names: list[str]) -> set[str]:
+def _ignored_names(folder: str, names: list[str]) -> set[str]:
     """Return the names in a checkout folder that are build artifacts or not part of the distribution."""
-    made = shutil.ignore_patterns(".*", "__pycache__", "target", "*.so", "*.egg-info")(folder, names)
-    return made | {"build"} if Path(folder) == CHECKOUT else made
+    ignored = shutil.ignore_patterns(".*", "__pycache__", "target", "*.so", "*.egg-info")(folder, names)
+    return ignored | {"build"} if Path(folder) == CHECKOUT else ignored
 
 
 @pytest.fixture(scope="module")
@@ -95,7 +95,7 @@ def source(folder: Path) -> Path:
     # Build from a copy: setuptools writes metadata next to the sources, where other tests read the installed
     # version.
     copy = folder / "checkout"
-    shutil.copytree(CHECKOUT, copy, ignore=_made_from_sources)
+    shutil.copytree(CHECKOUT, copy, ignore=_ignored_names)
     script = f"from setuptools.build_meta import build_sdist; build_sdist({str(folder)!r})"
     _run(sys.executable, "-c", script, cwd=copy)
     (path,) = folder.glob("*.tar.gz")
@@ -149,7 +149,7 @@ def test_a_wheel_runs_a_cluster_with_the_latest_python(wheel: Path, tmp_path: Pa
         "--no-compile",
     )
     _run(sys.executable, "-m", "pip", "install", *options, wheel, cwd=tmp_path)
-    _use_cluster(python, "-m", "pycluster", cwd=tmp_path, PYTHONPATH=str(tmp_path / "lib"))
+    _smoke_test_cluster(python, "-m", "pycluster", cwd=tmp_path, PYTHONPATH=str(tmp_path / "lib"))
 
 
 def test_a_git_url_installs_the_commands(repository: str, tmp_path: Path) -> None:
@@ -165,5 +165,5 @@ def test_a_git_url_installs_the_commands(repository: str, tmp_path: Path) -> Non
     pip = (sys.executable, "-m", "pip", "--python", tmp_path / "env" / "bin" / "python")
     options = ("--no-build-isolation", "--no-deps", "--ignore-installed", "--no-compile")
     _run(*pip, "install", *options, repository, cwd=tmp_path, GIT_TEMPLATE_DIR=str(hooks.parent))
-    _use_cluster(tmp_path / "env" / "bin" / "pycluster", cwd=tmp_path)
+    _smoke_test_cluster(tmp_path / "env" / "bin" / "pycluster", cwd=tmp_path)
     _run(tmp_path / "env" / "bin" / "pycluster-server", "--version", cwd=tmp_path)

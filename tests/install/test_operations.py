@@ -5,8 +5,8 @@ import shlex
 import sys
 from pathlib import Path
 
-from support.programs import installed
-from support.shell_blocks import CHECKOUT, type_in, typed_lines
+from support.programs import require_program
+from support.shell_blocks import CHECKOUT, run_shell_lines, shell_lines
 
 QUICK_START = CHECKOUT / "docs/getting-started/quickstart.md"
 PAGES = (
@@ -24,7 +24,7 @@ def _quick_start_script() -> list[str]:
     """Return the quick start as shell lines, with the steps that a reader performs outside the shell."""
     examples = re.findall(r"^```python\n(.*?)^```", QUICK_START.read_text(), re.MULTILINE | re.DOTALL)
     lines: list[str] = []
-    for line in typed_lines(QUICK_START, samples=True):
+    for line in shell_lines(QUICK_START, samples=True):
         if line.startswith("kill "):
             # The Python examples precede the failover. A primary younger than 3 s is replaced with a backoff.
             lines += [*(shlex.join([sys.executable, "-c", code]) for code in examples), "sleep 3", line]
@@ -43,7 +43,7 @@ def _quick_start_script() -> list[str]:
 def test_quick_start_runs_without_redis_cli(tmp_path: Path) -> None:
     lines = _quick_start_script()
     assert not any("redis-cli" in line for line in lines)
-    output = type_in(lines, tmp_path, timeout_s=120)
+    output = run_shell_lines(lines, tmp_path, timeout_s=120)
     assert re.search(r"7002 -> 7005: exited, 0 B lost", output)
     printed = output.splitlines()
     assert printed.count("hello") == 2, "the key must be readable before and after the failover"
@@ -52,9 +52,9 @@ def test_quick_start_runs_without_redis_cli(tmp_path: Path) -> None:
 
 
 def test_shell_examples_of_the_guides_run_in_order(tmp_path: Path) -> None:
-    installed("redis-cli")
-    lines = [line for page in PAGES for line in typed_lines(CHECKOUT / "docs" / page, samples=True)]
+    require_program("redis-cli")
+    lines = [line for page in PAGES for line in shell_lines(CHECKOUT / "docs" / page, samples=True)]
     assert len(lines) > 20
-    output = type_in(lines, tmp_path, timeout_s=220)
+    output = run_shell_lines(lines, tmp_path, timeout_s=220)
     for expected in ("7006 and 7007 have joined", "moved 4096 slots", "7006 and 7007 have left", "PONG"):
         assert expected in output

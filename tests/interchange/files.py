@@ -7,7 +7,7 @@ from differential.server import Server
 from differential.wire import Argv, Wire
 from support.waiting import wait_until
 
-FOLDER = "appendonlydir"
+AOF_DIR = "appendonlydir"
 
 
 def run(server: Server, commands: list[Argv]) -> None:
@@ -42,6 +42,6 @@ def info(wire: Wire, field: str) -> str:
     return next(line.partition(":")[2] for line in lines if line.startswith(f"{field}:"))
 
 
-def with_file(start: Callable[..., Server], folder: Path, **options: str) -> Server:
+def start_with_aof(start: Callable[..., Server], folder: Path, **options: str) -> Server:
     """Start a server with AOF enabled."""
     return start(folder, appendonly="yes", enable_debug_command="yes", **options)

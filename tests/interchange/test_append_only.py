@@ -14,8 +14,8 @@ from pathlib import Path
 import pytest
 from differential.server import Server, start_oracle, start_redis, start_subject
 from differential.wire import Argv
-from interchange.files import FOLDER, digest, rewrite, run, with_file
-from support.programs import installed
+from interchange.files import AOF_DIR, digest, rewrite, run, start_with_aof
+from support.programs import require_program
 from support.redis88 import redis_88_program
 from support.waiting import wait_until
 
@@ -45,7 +45,7 @@ WRITES: list[Argv] = [
     (b"EXPIRE", b"number", b"100000"),
     (b"RENAME", b"hash", b"renamed"),
 ]
-MORE: list[Argv] = [(b"SELECT", b"2"), (b"SET", b"more", b"1"), (b"LPUSH", b"list", b"x")]
+MORE_WRITES: list[Argv] = [(b"SELECT", b"2"), (b"SET", b"more", b"1"), (b"LPUSH", b"list", b"x")]
 
 
 @pytest.fixture(params=["valkey", *(["redis"] if shutil.which("redis-server") else [])])
@@ -62,31 +62,36 @@ def folder(tmp_path: Path) -> Path:
     return path
 
 
-def ended(server: Server) -> None:
+def stop_cleanly(server: Server) -> None:
     """Send SIGTERM and assert that the server exits cleanly."""
     server.process.terminate()
     assert server.process.wait(20) == 0
 
 
-AS_COMMANDS = {"aof_use_rdb_preamble": "no", "aof_timestamp_enabled": "yes"}
+NO_RDB_PREAMBLE = {"aof_use_rdb_preamble": "no", "aof_timestamp_enabled": "yes"}
 
 
-@pytest.mark.parametrize(("rewritten", "options"), [(False, {}), (True, {}), (True, AS_COMMANDS)])
+@pytest.mark.parametrize(("rewritten", "options"), [(False, {}), (True, {}), (True, NO_RDB_PREAMBLE)])
 def test_pycluster_and_reference_server_continue_each_others_aof(
     start_real: Callable[..., Server], folder: Path, rewritten: bool, options: dict[str, str]
 ) -> None:
     held = None
-    turns = [(start_subject, WRITES), (start_real, MORE), (start_subject, MORE), (start_real, MORE)]
-    for start, commands in turns:
-        server = with_file(start, folder, **options)
+    rounds = [
+        (start_subject, WRITES),
+        (start_real, MORE_WRITES),
+        (start_subject, MORE_WRITES),
+        (start_real, MORE_WRITES),
+    ]
+    for start, commands in rounds:
+        server = start_with_aof(start, folder, **options)
         try:
             assert held is None or digest(server) == held, server.name
             run(server, commands)
             if rewritten:
                 rewrite(server)
-                run(server, MORE)
+                run(server, MORE_WRITES)
             held = digest(server)
-            ended(server)
+            stop_cleanly(server)
         finally:
             server.stop()
 
@@ -96,48 +101,48 @@ def test_legacy_single_file_aof_is_upgraded_to_base_file(
 ) -> None:
     old = b"*3\r\n$3\r\nSET\r\n$3\r\nold\r\n$1\r\n1\r\n" * 3
     digests = []
-    for start, place in [(start_real, tmp_path / "there"), (start_subject, folder)]:
-        place.mkdir(exist_ok=True)
-        (place / "appendonly.aof").write_bytes(old)
-        server = with_file(start, place)
+    for start, data_dir in [(start_real, tmp_path / "there"), (start_subject, folder)]:
+        data_dir.mkdir(exist_ok=True)
+        (data_dir / "appendonly.aof").write_bytes(old)
+        server = start_with_aof(start, data_dir)
         digests.append(digest(server))
         server.stop()
-        names = sorted(path.name for path in (place / FOLDER).iterdir())
+        names = sorted(path.name for path in (data_dir / AOF_DIR).iterdir())
         assert names == ["appendonly.aof", "appendonly.aof.1.incr.aof", "appendonly.aof.manifest"]
-        manifest = (place / FOLDER / "appendonly.aof.manifest").read_text()
+        manifest = (data_dir / AOF_DIR / "appendonly.aof.manifest").read_text()
         assert manifest.startswith("file appendonly.aof seq 1 type b\n")
     assert digests[0] == digests[1]
 
 
 def test_redis_check_aof_accepts_our_files(folder: Path) -> None:
-    server = with_file(start_subject, folder)
+    server = start_with_aof(start_subject, folder)
     run(server, WRITES)
     rewrite(server)
-    run(server, MORE)
+    run(server, MORE_WRITES)
     server.stop()
-    manifest = folder / FOLDER / "appendonly.aof.manifest"
+    manifest = folder / AOF_DIR / "appendonly.aof.manifest"
     checked = subprocess.run(
-        [installed("redis-check-aof"), str(manifest)], capture_output=True, text=True, check=False
+        [require_program("redis-check-aof"), str(manifest)], capture_output=True, text=True, check=False
     )
     assert checked.returncode == 0
     assert "All AOF files and manifest are valid" in checked.stdout
 
 
 def test_aof_with_timestamps_can_be_truncated_to_a_point_in_time(folder: Path) -> None:
-    path = folder / FOLDER / "appendonly.aof.1.incr.aof"
+    path = folder / AOF_DIR / "appendonly.aof.1.incr.aof"
 
-    def seconds() -> list[int]:
+    def timestamps() -> list[int]:
         return [int(second) for second in re.findall(rb"#TS:(\d+)\r\n", path.read_bytes())]
 
-    server = with_file(start_subject, folder, aof_timestamp_enabled="yes")
+    server = start_with_aof(start_subject, folder, aof_timestamp_enabled="yes")
     with server.connect() as wire:
         wire.call(b"SET", b"early", b"1")
         early = digest(server)
-        wait_until(lambda: len(seconds()) > 0, "the first timestamp annotation")
-        wait_until(lambda: time.time() >= seconds()[0] + 1, "the next second")
+        wait_until(lambda: len(timestamps()) > 0, "the first timestamp annotation")
+        wait_until(lambda: time.time() >= timestamps()[0] + 1, "the next second")
         wire.call(b"SET", b"late", b"1")
     server.stop()
-    first, *_, last = seconds()
+    first, *_, last = timestamps()
     checked = subprocess.run(
         [sys.executable, "-m", "pycluster.supervisor", "check", "--json", str(path)],
         capture_output=True,
@@ -145,26 +150,26 @@ def test_aof_with_timestamps_can_be_truncated_to_a_point_in_time(folder: Path) -
         timeout=60,
     )
     assert json.loads(checked.stdout)["files"][0]["seconds"] == [first, last]
-    manifest = folder / FOLDER / "appendonly.aof.manifest"
+    manifest = folder / AOF_DIR / "appendonly.aof.manifest"
     cut = subprocess.run(
-        [installed("redis-check-aof"), "--truncate-to-timestamp", str(first), str(manifest)],
+        [require_program("redis-check-aof"), "--truncate-to-timestamp", str(first), str(manifest)],
         capture_output=True,
         text=True,
         check=False,
     )
     assert "Successfully truncated" in cut.stdout
-    again = with_file(start_subject, folder)
+    restarted = start_with_aof(start_subject, folder)
     try:
-        assert digest(again) == early
+        assert digest(restarted) == early
     finally:
-        again.stop()
+        restarted.stop()
 
 
 def test_corrupt_aof_aborts_startup_with_file_name_and_offset(folder: Path) -> None:
-    server = with_file(start_subject, folder)
+    server = start_with_aof(start_subject, folder)
     run(server, WRITES)
     server.stop()
-    path = folder / FOLDER / "appendonly.aof.1.incr.aof"
+    path = folder / AOF_DIR / "appendonly.aof.1.incr.aof"
     content = bytearray(path.read_bytes())
     content[content.index(b"RPUSH") - 3] = ord("9")
     path.write_bytes(content)
@@ -188,19 +193,19 @@ def test_corrupt_aof_aborts_startup_with_file_name_and_offset(folder: Path) -> N
 def test_unsupported_command_in_aof_aborts_startup_and_leaves_file_intact(
     folder: Path, command: bytes, reason: str
 ) -> None:
-    server = with_file(start_subject, folder)
+    server = start_with_aof(start_subject, folder)
     run(server, WRITES)
     server.stop()
-    path = folder / FOLDER / "appendonly.aof.1.incr.aof"
+    path = folder / AOF_DIR / "appendonly.aof.1.incr.aof"
     args = command.split()
-    whole = path.read_bytes()
-    content = whole + b"*%d\r\n" % len(args) + b"".join(b"$%d\r\n%s\r\n" % (len(arg), arg) for arg in args)
+    original = path.read_bytes()
+    content = original + b"*%d\r\n" % len(args) + b"".join(b"$%d\r\n%s\r\n" % (len(arg), arg) for arg in args)
     content += b"*3\r\n$3\r\nSET\r\n$4\r\ntext\r\n$5\r\nother\r\n"
     path.write_bytes(content)
     start = [sys.executable, "-m", "pycluster.supervisor", "node", "--port", "0", "--appendonly", "yes"]
     refused = subprocess.run(start, cwd=folder, capture_output=True, text=True, check=False, timeout=60)
     assert refused.returncode == 1
-    assert f"at offset {len(whole)} of the append only file" in refused.stderr
+    assert f"at offset {len(original)} of the append only file" in refused.stderr
     assert reason in refused.stderr
     assert "--fix" not in refused.stderr
     assert path.read_bytes() == content
@@ -211,7 +216,7 @@ def test_high_database_numbers_survive_aof_round_trip(
 ) -> None:
     held = None
     for start in (start_subject, start_real, start_subject):
-        server = with_file(start, folder, databases="65536")
+        server = start_with_aof(start, folder, databases="65536")
         try:
             assert held is None or digest(server) == held, server.name
             run(
@@ -221,19 +226,19 @@ def test_high_database_numbers_survive_aof_round_trip(
             rewrite(server)
             run(server, [(b"SELECT", b"65535"), (b"APPEND", b"k", b"v")])
             held = digest(server)
-            ended(server)
+            stop_cleanly(server)
         finally:
             server.stop()
 
 
 def test_check_reports_truncated_command_and_fix_removes_it(folder: Path) -> None:
-    server = with_file(start_subject, folder)
+    server = start_with_aof(start_subject, folder)
     run(server, WRITES)
     server.stop()
-    manifest = folder / FOLDER / "appendonly.aof.manifest"
-    path = folder / FOLDER / "appendonly.aof.1.incr.aof"
-    whole = path.read_bytes()
-    path.write_bytes(whole + b"*2\r\n$3\r\nDEL\r\n$4\r\nte")
+    manifest = folder / AOF_DIR / "appendonly.aof.manifest"
+    path = folder / AOF_DIR / "appendonly.aof.1.incr.aof"
+    original = path.read_bytes()
+    path.write_bytes(original + b"*2\r\n$3\r\nDEL\r\n$4\r\nte")
 
     def check(*args: str) -> subprocess.CompletedProcess[str]:
         command = [sys.executable, "-m", "pycluster.supervisor", "check", str(manifest), *args]
@@ -241,16 +246,16 @@ def test_check_reports_truncated_command_and_fix_removes_it(folder: Path) -> Non
 
     found = check()
     assert found.returncode == 1
-    assert f"valid up to offset {len(whole)}: the file ends in the middle of a command" in found.stdout
+    assert f"valid up to offset {len(original)}: the file ends in the middle of a command" in found.stdout
     assert check("--fix").returncode == 0
-    assert path.read_bytes() == whole
+    assert path.read_bytes() == original
     assert check().returncode == 0
 
 
 def test_waitaof_matches_valkey(folder: Path, tmp_path: Path) -> None:
     replies = []
-    for start, place in [(start_oracle, tmp_path / "there"), (start_subject, folder)]:
-        server = with_file(start, place)
+    for start, data_dir in [(start_oracle, tmp_path / "there"), (start_subject, folder)]:
+        server = start_with_aof(start, data_dir)
         try:
             with server.connect() as wire:
                 wire.call(b"SET", b"k", b"v")
@@ -301,15 +306,15 @@ def test_pycluster_and_redis_8_continue_each_others_stream_aof(folder: Path) -> 
         return [entries.raw, *((entry.items[0], entry.items[1], entry.items[3]) for entry in pending)]
 
     before = None
-    turns = [(start_redis_88, first), (start_subject, second), (start_redis_88, second), (start_subject, [])]
-    for start, commands in turns:
-        server = with_file(start, folder, **AS_COMMANDS)
+    rounds = [(start_redis_88, first), (start_subject, second), (start_redis_88, second), (start_subject, [])]
+    for start, commands in rounds:
+        server = start_with_aof(start, folder, **NO_RDB_PREAMBLE)
         try:
             assert before is None or held(server) == before, server.name
             run(server, commands)
             rewrite(server)
             run(server, commands[-1:])
             before = held(server)
-            ended(server)
+            stop_cleanly(server)
         finally:
             server.stop()

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import attrs
 import pytest
 from differential.compare import without_redis_8_fields
-from differential.examples import tries
+from differential.examples import example_settings
 from differential.server import Server, start_oracle, start_redis, start_subject
 from differential.wire import Argv, Wire
 from hypothesis import example, given
@@ -87,7 +87,7 @@ def target(request: pytest.FixtureRequest) -> Target:
     return found
 
 
-def long(word: bytes, length: int) -> bytes:
+def repeat_to_length(word: bytes, length: int) -> bytes:
     """Repeat ``word`` to fill ``length`` bytes. The result compresses well if ``word`` is short."""
     return (word * (length // max(1, len(word)) + 1))[:length]
 
@@ -96,8 +96,14 @@ texts = st.one_of(
     st.binary(max_size=12),
     st.integers(-(2**63), 2**63 - 1).map(lambda value: b"%d" % value),
     st.integers(-300, 300).map(lambda value: b"%d" % value),
-    st.builds(long, st.binary(min_size=1, max_size=4), st.sampled_from([19, 20, 21, 63, 64, 65, 127, 200])),
-    st.builds(long, st.binary(min_size=1, max_size=40), st.sampled_from([300, 4_095, 4_096, 17_000])),
+    st.builds(
+        repeat_to_length,
+        st.binary(min_size=1, max_size=4),
+        st.sampled_from([19, 20, 21, 63, 64, 65, 127, 200]),
+    ),
+    st.builds(
+        repeat_to_length, st.binary(min_size=1, max_size=40), st.sampled_from([300, 4_095, 4_096, 17_000])
+    ),
 )
 counts = st.sampled_from([1, 2, 5, 30, 127, 128, 129, 300, 513])
 scores = st.one_of(
@@ -176,34 +182,34 @@ def build(wire: Wire, commands: list[Argv]) -> None:
         assert not reply.is_error, reply.raw
 
 
-def facts(wire: Wire, encodings: dict[tuple[bytes, bytes], bytes]) -> list[bytes]:
+def describe_key(wire: Wire, encodings: dict[tuple[bytes, bytes], bytes]) -> list[bytes]:
     """Return the properties to compare: type, encoding, contents and, for a stream, its groups."""
     kind = wire.call(b"TYPE", KEY).text
     encoding = wire.call(b"OBJECT", b"ENCODING", KEY).text
-    answers = [kind, encodings.get((kind, encoding), encoding)]
+    properties = [kind, encodings.get((kind, encoding), encoding)]
     if kind == b"zset":
         # Redis 7.0 formats scores differently, which also changes its digests.
         scored = [frame.text for frame in wire.call(b"ZRANGE", KEY, b"0", b"-1", b"WITHSCORES")]
-        answers += [
+        properties += [
             name + struct.pack("d", float(score))
             for name, score in zip(scored[::2], scored[1::2], strict=True)
         ]
     else:
-        answers.append(wire.call(b"DEBUG", b"DIGEST-VALUE", KEY).raw)
+        properties.append(wire.call(b"DEBUG", b"DIGEST-VALUE", KEY).raw)
     if kind == b"stream":
         # Skip the memory layout, which is implementation-specific, and consumer times, which keep changing.
-        whole = without_redis_8_fields(wire.call(b"XINFO", b"STREAM", KEY))
-        fields = dict(zip(whole.items[::2], whole.items[1::2], strict=True))
-        answers += [fields[name].raw for name in fields if not name.text.startswith(NOT_IN_PAYLOADS)]
+        info = without_redis_8_fields(wire.call(b"XINFO", b"STREAM", KEY))
+        fields = dict(zip(info.items[::2], info.items[1::2], strict=True))
+        properties += [fields[name].raw for name in fields if not name.text.startswith(NOT_IN_PAYLOADS)]
         for group in wire.call(b"XINFO", b"GROUPS", KEY):
             name = group.items[1].text
-            answers.append(group.raw)
-            answers.append(wire.call(b"XPENDING", KEY, name).raw)
-            answers += [
+            properties.append(group.raw)
+            properties.append(wire.call(b"XPENDING", KEY, name).raw)
+            properties += [
                 consumer.items[1].raw + consumer.items[3].raw
                 for consumer in wire.call(b"XINFO", b"CONSUMERS", KEY, name)
             ]
-    return answers
+    return properties
 
 
 def restore(source: Wire, target: Wire, ttl_ms: int = 0) -> None:
@@ -216,7 +222,7 @@ def restore(source: Wire, target: Wire, ttl_ms: int = 0) -> None:
 def test_reference_servers_restore_our_payloads(subject: Server, target: Target) -> None:
     with subject.connect() as ours, target.server.connect() as theirs:
 
-        @tries(60)
+        @example_settings(60)
         @given(commands=values, compress=st.sampled_from([b"yes", b"no"]))
         @example(commands=[(b"RPUSH", KEY, b"x" * 20_000, b"y", b"z" * 9_000)], compress=b"yes")
         @example(commands=[(b"SADD", KEY, *numbered(b"", 3_000))], compress=b"no")
@@ -224,7 +230,7 @@ def test_reference_servers_restore_our_payloads(subject: Server, target: Target)
             build(ours, [(b"CONFIG", b"SET", b"rdbcompression", compress), *commands])
             build(theirs, [])
             restore(ours, theirs)
-            assert facts(theirs, target.encodings) == facts(ours, target.encodings)
+            assert describe_key(theirs, target.encodings) == describe_key(ours, target.encodings)
 
         check()
 
@@ -232,13 +238,13 @@ def test_reference_servers_restore_our_payloads(subject: Server, target: Target)
 def test_payloads_of_reference_servers_are_restored(subject: Server, target: Target) -> None:
     with subject.connect() as ours, target.server.connect() as theirs:
 
-        @tries(60)
+        @example_settings(60)
         @given(commands=values)
         def check(commands: list[Argv]) -> None:
             build(ours, [])
             build(theirs, commands)
             restore(theirs, ours)
-            assert facts(theirs, target.encodings) == facts(ours, target.encodings)
+            assert describe_key(theirs, target.encodings) == describe_key(ours, target.encodings)
 
         check()
 
@@ -247,13 +253,13 @@ def test_payloads_of_ordered_encodings_are_byte_identical_to_valkeys(subject: Se
     with subject.connect() as ours, valkey.server.connect() as theirs:
         uncompressed: Argv = (b"CONFIG", b"SET", b"rdbcompression", b"no")
 
-        @tries(60)
+        @example_settings(60)
         @given(commands=values)
         def check(commands: list[Argv]) -> None:
             build(ours, [uncompressed, *commands])
             build(theirs, [uncompressed, *commands])
             our_payload, their_payload = ours.call(b"DUMP", KEY).text, theirs.call(b"DUMP", KEY).text
-            assert facts(ours, {}) == facts(theirs, {})
+            assert describe_key(ours, {}) == describe_key(theirs, {})
             if our_payload[0] == HASH_LISTPACK and len(our_payload) > ORDERED_HASH_BYTES_MAX:
                 assert sorted(our_payload[:-FOOTER_BYTES]) == sorted(their_payload[:-FOOTER_BYTES])
             elif our_payload[0] in SAME_BYTES_TYPES:
@@ -270,10 +276,10 @@ def test_hash_field_expiry_survives_dump_and_restore(subject: Server, valkey: Ta
         ours.call(b"HPEXPIREAT", KEY, far_ms, b"FIELDS", b"100", *names[:100])
         build(theirs, [])
         restore(ours, theirs)
-        ask = (b"HPEXPIRETIME", KEY, b"FIELDS", b"200", *names)
-        times = [reply.raw for reply in theirs.call(*ask)]
+        query = (b"HPEXPIRETIME", KEY, b"FIELDS", b"200", *names)
+        times = [reply.raw for reply in theirs.call(*query)]
         assert times == [b":%s\r\n" % far_ms] * 100 + [b":-1\r\n"] * 100
-        assert facts(theirs, {}) == facts(ours, {})
+        assert describe_key(theirs, {}) == describe_key(ours, {})
 
 
 def test_restored_key_keeps_its_ttl(subject: Server, target: Target) -> None:
@@ -287,7 +293,7 @@ def test_restored_key_keeps_its_ttl(subject: Server, target: Target) -> None:
 def test_debug_digest_matches_valkey(subject: Server, valkey: Target) -> None:
     with subject.connect() as ours, valkey.server.connect() as theirs:
 
-        @tries(60)
+        @example_settings(60)
         @given(
             entries=st.lists(
                 st.tuples(st.sampled_from([b"a", b"b", b"\xff" * 300]), st.sampled_from([b"0", b"9"]), values)
@@ -296,9 +302,9 @@ def test_debug_digest_matches_valkey(subject: Server, valkey: Target) -> None:
         )
         def check(entries: list[tuple[bytes, bytes, list[Argv]]], expires: bool) -> None:
             commands: list[Argv] = []
-            for key, db, made in entries:
+            for key, db, value_commands in entries:
                 commands += [(b"SELECT", db), (b"DEL", key)]
-                commands += [tuple(key if word is KEY else word for word in argv) for argv in made]
+                commands += [tuple(key if word is KEY else word for word in argv) for argv in value_commands]
                 commands += [(b"EXPIRE", key, b"1000")] if expires else []
             for wire in (ours, theirs):
                 build(wire, [*commands, (b"SELECT", b"0")])

@@ -9,21 +9,21 @@ from pathlib import Path
 import pytest
 from differential.server import Server, start_subject, subject_command
 from differential.wire import Wire, encode
-from interchange.files import digest, info, with_file
+from interchange.files import digest, info, start_with_aof
 from support.ports import free_port
 from support.waiting import wait_until
 
 WRITERS = 8
 KILLS = 4
 DISK_BYTES = 6 << 20
-NO_ROOM = b"-MISCONF Errors writing to the AOF file: No space left on device\r\n"
+DISK_FULL_ERROR = b"-MISCONF Errors writing to the AOF file: No space left on device\r\n"
 
 
-def write_until_killed(server: Server, answered: list[int], index: int) -> None:
+def write_until_killed(server: Server, acknowledged: list[int], index: int) -> None:
     """Increment a counter until the server dies, recording the last acknowledged value."""
     with server.connect() as wire:
         while (reply := wire.call(b"INCR", b"counter:%d" % index)).kind == b":":
-            answered[index] = int(reply.raw[1:])
+            acknowledged[index] = int(reply.raw[1:])
 
 
 def save_until_killed(server: Server) -> None:
@@ -33,17 +33,17 @@ def save_until_killed(server: Server) -> None:
             wire.exchange([(b"BGSAVE",), (b"BGREWRITEAOF",)])
 
 
-def kill_while_it_loads(folder: Path, options: dict[str, str]) -> None:
+def kill_during_load(folder: Path, options: dict[str, str]) -> None:
     """Start a node and kill it as soon as it sends any reply."""
     port = free_port()
     process = subprocess.Popen(subject_command(port, options), cwd=folder, stderr=subprocess.DEVNULL)
 
-    def answers() -> bool:
+    def responds() -> bool:
         with Wire(port) as wire:
             return bool(wire.call(b"PING").kind)
 
     try:
-        wait_until(answers, "the first reply")
+        wait_until(responds, "the first reply")
     finally:
         process.kill()
         process.wait()
@@ -51,34 +51,34 @@ def kill_while_it_loads(folder: Path, options: dict[str, str]) -> None:
 
 def test_acknowledged_writes_survive_repeated_crashes(tmp_path: Path) -> None:
     rng = random.Random(9)
-    answered = [0] * WRITERS
+    acknowledged = [0] * WRITERS
     options = {"appendfsync": "always", "auto_aof_rewrite_min_size": "20kb"}
     for kill in range(KILLS):
-        server = with_file(start_subject, tmp_path, **options)
+        server = start_with_aof(start_subject, tmp_path, **options)
         with server.connect() as wire:
             if kill == 0:
                 # Add enough data for snapshots and loading to take a while.
                 wire.call(b"DEBUG", b"POPULATE", b"50000", b"key", b"100")
                 wire.call(b"BGREWRITEAOF")
-            for index, count in enumerate(answered):
+            for index, count in enumerate(acknowledged):
                 held = int(wire.call(b"INCR", b"counter:%d" % index).raw[1:]) - 1
                 # One more increment may have been persisted without its reply being sent.
                 assert count <= held <= count + 1
-                answered[index] = held + 1
+                acknowledged[index] = held + 1
         threads = [
-            threading.Thread(target=write_until_killed, args=(server, answered, index))
+            threading.Thread(target=write_until_killed, args=(server, acknowledged, index))
             for index in range(WRITERS)
         ]
         threads.append(threading.Thread(target=save_until_killed, args=(server,)))
         for thread in threads:
             thread.start()
-        enough = sum(answered) + rng.randrange(100, 2_000)
-        wait_until(lambda enough=enough: sum(answered) > enough, "enough acknowledged writes")  # type: ignore[misc]
+        enough = sum(acknowledged) + rng.randrange(100, 2_000)
+        wait_until(lambda enough=enough: sum(acknowledged) > enough, "enough acknowledged writes")  # type: ignore[misc]
         server.process.kill()
         for thread in threads:
             thread.join()
         server.process.wait()
-        kill_while_it_loads(tmp_path, {"appendonly": "yes"})
+        kill_during_load(tmp_path, {"appendonly": "yes"})
 
 
 @pytest.fixture
@@ -97,15 +97,15 @@ def small_disk(tmp_path: Path) -> Iterator[Path]:
         subprocess.run(["umount", str(folder)], check=True)
 
 
-def assert_kept(held: bytes, server: Server, start_again: Callable[[], Server]) -> None:
+def assert_survives_crash(expected_digest: bytes, server: Server, restart: Callable[[], Server]) -> None:
     """Kill the server, restart it on the same files, and assert that the digest is unchanged."""
     server.process.kill()
     server.process.wait()
-    again = start_again()
+    restarted = restart()
     try:
-        assert digest(again) == held
+        assert digest(restarted) == expected_digest
     finally:
-        again.stop()
+        restarted.stop()
 
 
 @pytest.mark.parametrize("appendfsync", ["always", "everysec"])
@@ -113,7 +113,7 @@ def test_full_disk_rejects_writes_until_space_is_freed(
     tmp_path: Path, small_disk: Path, appendfsync: str
 ) -> None:
     options = {"dir": str(small_disk), "appendfsync": appendfsync}
-    server = with_file(start_subject, tmp_path, **options)
+    server = start_with_aof(start_subject, tmp_path, **options)
     try:
         with server.connect() as wire, server.connect() as other:
             assert wire.call(b"SET", b"before", b"1").raw == b"+OK\r\n"
@@ -121,7 +121,7 @@ def test_full_disk_rejects_writes_until_space_is_freed(
                 other.send_raw(encode([b"SET", b"large:%d" % number, b"x" * 100_000]))
             wait_until(lambda: info(wire, "aof_last_write_status") == "err", "the AOF write to fail")
             for command in [(b"SET", b"k", b"v"), (b"PING",)]:
-                assert wire.call(*command).raw == NO_ROOM
+                assert wire.call(*command).raw == DISK_FULL_ERROR
             assert wire.call(b"GET", b"before").raw == b"$1\r\n1\r\n"
             (small_disk / "ballast").unlink()
             wait_until(
@@ -129,10 +129,10 @@ def test_full_disk_rejects_writes_until_space_is_freed(
             )
             assert info(wire, "aof_last_write_status") == "ok"
             # Writes that ran before the error was detected get their replies now, in order.
-            assert {reply.raw for reply in other.frames(20)} <= {b"+OK\r\n", NO_ROOM}
+            assert {reply.raw for reply in other.frames(20)} <= {b"+OK\r\n", DISK_FULL_ERROR}
             wait_until(lambda: info(wire, "aof_buffer_length") == "0", "the AOF buffer to drain")
             held = digest(server)
-        assert_kept(held, server, lambda: with_file(start_subject, tmp_path, **options))
+        assert_survives_crash(held, server, lambda: start_with_aof(start_subject, tmp_path, **options))
     finally:
         server.stop()
 
@@ -159,7 +159,7 @@ def test_save_on_full_disk_rejects_writes_until_automatic_retry_succeeds(
             (small_disk / "ballast").unlink()
             wait_until(lambda: info(wire, "rdb_last_bgsave_status") == "ok", "the next save to succeed")
             assert wire.call(b"DEL", b"nosuchkey").raw == b":0\r\n"
-        assert_kept(held, server, lambda: start_subject(tmp_path, **options))
+        assert_survives_crash(held, server, lambda: start_subject(tmp_path, **options))
     finally:
         server.stop()
 
@@ -167,7 +167,7 @@ def test_save_on_full_disk_rejects_writes_until_automatic_retry_succeeds(
 @pytest.mark.parametrize("has_space", [False, True])
 def test_aof_rewrite_on_full_disk_loses_no_data(tmp_path: Path, small_disk: Path, has_space: bool) -> None:
     options = {"dir": str(small_disk), "appendfsync": "always"}
-    server = with_file(start_subject, tmp_path, **options)
+    server = start_with_aof(start_subject, tmp_path, **options)
     try:
         with server.connect() as wire:
             fill(wire)
@@ -179,6 +179,6 @@ def test_aof_rewrite_on_full_disk_loses_no_data(tmp_path: Path, small_disk: Path
             # The AOF is on the same disk, so it may also have run out of space briefly.
             wait_until(lambda: wire.call(b"INCR", b"counter").kind == b":", "writes to be accepted again")
             held = digest(server)
-        assert_kept(held, server, lambda: with_file(start_subject, tmp_path, **options))
+        assert_survives_crash(held, server, lambda: start_with_aof(start_subject, tmp_path, **options))
     finally:
         server.stop()

@@ -6,7 +6,7 @@ import pytest
 import redis
 from differential.memcached_pair import MemcachedWire, engine_ports
 from differential.server import oracle_binary
-from support.programs import installed
+from support.programs import require_program
 from support.real_server import server
 from support.waiting import wait_until
 
@@ -18,22 +18,22 @@ def store_all(port: int) -> dict[bytes, bytes]:
     wire = MemcachedWire(port)
     for index, (key, value) in enumerate(VALUES.items()):
         exptime = 1_000 if key == b"expiring" else 0
-        wire.ask(b"set %s %d %d %d\r\n%s\r\n" % (key, index, exptime, len(value), value))
-    wire.ask(b"mg expiring N9 R2000\r\n")
-    told = {key: wire.ask(b"mg %s v f c\r\n" % key) + wire.number for key in VALUES}
+        wire.exchange(b"set %s %d %d %d\r\n%s\r\n" % (key, index, exptime, len(value), value))
+    wire.exchange(b"mg expiring N9 R2000\r\n")
+    expected = {key: wire.exchange(b"mg %s v f c\r\n" % key) + wire.cas_token for key in VALUES}
     wire.close()
-    return told
+    return expected
 
 
 @pytest.fixture(params=["valkey", "redis"])
 def program(request: pytest.FixtureRequest) -> str:
     """The executable of each reference server."""
-    return str(oracle_binary()) if request.param == "valkey" else installed("redis-server")
+    return str(oracle_binary()) if request.param == "valkey" else require_program("redis-server")
 
 
 def test_rdb_file_keeps_flags_and_cas_tokens_and_loads_in_other_servers(program: str, tmp_path: Path) -> None:
     with engine_ports(dir=str(tmp_path)) as (port, redis_port):
-        told = store_all(port)
+        expected = store_all(port)
         redis.Redis(port=redis_port).save()
     with server(program, tmp_path) as client:
         assert {key: client.get(key) for key in VALUES} == VALUES
@@ -42,7 +42,7 @@ def test_rdb_file_keeps_flags_and_cas_tokens_and_loads_in_other_servers(program:
         loaded = redis.Redis(port=redis_port)
         wait_until(lambda: not loaded.info("persistence")["loading"], "the RDB file to load")
         wire = MemcachedWire(port)
-        assert {key: wire.ask(b"mg %s v f c\r\n" % key) + wire.number for key in VALUES} == told
+        assert {key: wire.exchange(b"mg %s v f c\r\n" % key) + wire.cas_token for key in VALUES} == expected
         wire.close()
 
 

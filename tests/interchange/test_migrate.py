@@ -58,19 +58,19 @@ def _fill(client: redis.Redis) -> None:
     ],
 )
 def test_migrate_moves_keys_of_every_type(servers: dict[str, redis.Redis], source: str, target: str) -> None:
-    here, there = servers[source], servers[target]
-    _fill(here)
-    keys = sorted(key.decode() for key in here.scan_iter())
-    assert here.migrate(HOST, _port(there), ["string"], 3, 5_000) == b"OK"
+    source_client, target_client = servers[source], servers[target]
+    _fill(source_client)
+    keys = sorted(key.decode() for key in source_client.scan_iter())
+    assert source_client.migrate(HOST, _port(target_client), ["string"], 3, 5_000) == b"OK"
     others = [key for key in keys if key != "string"]
-    assert here.migrate(HOST, _port(there), [*others, "missing"], 0, 5_000) == b"OK"
-    assert here.keys() == []
-    assert there.dbsize() == len(others)
-    assert there.lrange("list", 0, -1) == [b"%d" % number for number in range(500)]
-    assert there.hgetall("hash") == {b"a": b"1", b"b": b"x" * 5_000}
-    assert there.get("large") == b"x" * 3_000_000
-    assert there.xrange("stream") == [(b"1-1", {b"a": b"b"})]
-    with redis.Redis(port=_port(there), db=3) as third:
+    assert source_client.migrate(HOST, _port(target_client), [*others, "missing"], 0, 5_000) == b"OK"
+    assert source_client.keys() == []
+    assert target_client.dbsize() == len(others)
+    assert target_client.lrange("list", 0, -1) == [b"%d" % number for number in range(500)]
+    assert target_client.hgetall("hash") == {b"a": b"1", b"b": b"x" * 5_000}
+    assert target_client.get("large") == b"x" * 3_000_000
+    assert target_client.xrange("stream") == [(b"1-1", {b"a": b"b"})]
+    with redis.Redis(port=_port(target_client), db=3) as third:
         assert third.get("string") == b"v"
         assert 0 < third.pttl("string") <= 500_000
 
@@ -106,53 +106,55 @@ def test_migrate_replies_and_remaining_keys_match_valkey(servers: dict[str, redi
         target.set("a", "older")
         for key in "abcdefg":
             source.set(key, key)
-        seen: list[object] = []
+        results: list[object] = []
         for call in CALLS:
             try:
-                seen.append(source.execute_command("MIGRATE", HOST, _port(target), *call))
+                results.append(source.execute_command("MIGRATE", HOST, _port(target), *call))
             except redis.ResponseError as error:
-                seen.append(str(error))
-            seen.append((sorted(source.keys()), sorted(target.keys())))
-        return seen
+                results.append(str(error))
+            results.append((sorted(source.keys()), sorted(target.keys())))
+        return results
 
     assert conversation(servers["source"]) == conversation(servers["valkey"])
 
 
 def test_migrate_authenticates_to_target(servers: dict[str, redis.Redis]) -> None:
-    here, there = servers["source"], servers["valkey"]
-    here.mset({"a": 1, "b": 2, "c": 3})
-    there.config_set("requirepass", "secret")
+    source_client, target_client = servers["source"], servers["valkey"]
+    source_client.mset({"a": 1, "b": 2, "c": 3})
+    target_client.config_set("requirepass", "secret")
     try:
         with pytest.raises(redis.ResponseError, match="NOAUTH"):
-            here.migrate(HOST, _port(there), ["a"], 0, 1_000)
+            source_client.migrate(HOST, _port(target_client), ["a"], 0, 1_000)
         with pytest.raises(redis.ResponseError, match="WRONGPASS"):
-            here.migrate(HOST, _port(there), ["a"], 0, 1_000, auth="wrong")
-        assert here.migrate(HOST, _port(there), ["a"], 0, 1_000, auth="secret") == b"OK"
-        assert here.execute_command(
-            "MIGRATE", HOST, _port(there), "b", 0, 1_000, "AUTH2", "default", "secret"
+            source_client.migrate(HOST, _port(target_client), ["a"], 0, 1_000, auth="wrong")
+        assert source_client.migrate(HOST, _port(target_client), ["a"], 0, 1_000, auth="secret") == b"OK"
+        assert source_client.execute_command(
+            "MIGRATE", HOST, _port(target_client), "b", 0, 1_000, "AUTH2", "default", "secret"
         )
-        assert here.keys() == [b"c"]
+        assert source_client.keys() == [b"c"]
     finally:
-        there.config_set("requirepass", "")
+        target_client.config_set("requirepass", "")
 
 
 def test_other_clients_are_served_while_migrate_waits_for_target(servers: dict[str, redis.Redis]) -> None:
-    here = servers["source"]
-    here.mset({"moving": "old", "other": 1})
+    source_client = servers["source"]
+    source_client.mset({"moving": "old", "other": 1})
     with socket.create_server((HOST, 0)) as silent:
-        answers: list[object] = []
+        replies: list[object] = []
         moving = threading.Thread(
-            target=lambda: answers.append(here.migrate(HOST, silent.getsockname()[1], ["moving"], 0, 10_000))
+            target=lambda: replies.append(
+                source_client.migrate(HOST, silent.getsockname()[1], ["moving"], 0, 10_000)
+            )
         )
         moving.start()
         connection, _ = silent.accept()
-        with connection, redis.Redis(port=_port(here), socket_timeout=10) as client:
+        with connection, redis.Redis(port=_port(source_client), socket_timeout=10) as client:
             assert b"RESTORE" in connection.recv(1_000)
             # The migrating key can be read and other keys can be written, but a write to the migrating key
             # blocks.
             assert client.get("moving") == b"old"
             assert client.incr("other") == 2
-            with redis.Redis(port=_port(here)) as writer:
+            with redis.Redis(port=_port(source_client)) as writer:
                 changed: list[object] = []
                 writing = threading.Thread(target=lambda: changed.append(writer.setnx("moving", "new")))
                 writing.start()
@@ -164,19 +166,19 @@ def test_other_clients_are_served_while_migrate_waits_for_target(servers: dict[s
                 # SETNX succeeded, so it ran after MIGRATE had deleted the old value.
                 assert changed == [True]
         moving.join()
-    assert answers == [b"OK"]
-    assert here.get("moving") == b"new"
+    assert replies == [b"OK"]
+    assert source_client.get("moving") == b"new"
 
 
 def test_migrate_fails_on_unresponsive_target_and_inside_transaction(servers: dict[str, redis.Redis]) -> None:
-    here = servers["source"]
-    here.set("k", "v")
+    source_client = servers["source"]
+    source_client.set("k", "v")
     with socket.create_server((HOST, 0)) as silent:
         port = silent.getsockname()[1]
         with pytest.raises(redis.ResponseError, match="IOERR error or timeout reading to target instance"):
-            here.migrate(HOST, port, ["k"], 0, 20)
+            source_client.migrate(HOST, port, ["k"], 0, 20)
     with pytest.raises(redis.ResponseError, match="IOERR error or timeout writing to target instance"):
-        here.migrate(HOST, port, ["k"], 0, 1_000)
-    assert here.get("k") == b"v"
+        source_client.migrate(HOST, port, ["k"], 0, 1_000)
+    assert source_client.get("k") == b"v"
     with pytest.raises(redis.ResponseError, match="not allowed in a transaction or script"):
-        here.pipeline().execute_command("MIGRATE", HOST, port, "k", 0, 20).execute()
+        source_client.pipeline().execute_command("MIGRATE", HOST, port, "k", 0, 20).execute()

@@ -9,8 +9,8 @@ def fail():
     raise ValueError("expected failure")
 
 
-noted: list[int] = []
+processed: list[int] = []
 
 
-def note(number):
-    noted.append(number)
+def record(number):
+    processed.append(number)

@@ -54,7 +54,7 @@ def use_python_memcached(port: int) -> Store:
     return lambda value: client.set("python-memcached", value)
 
 
-class MendedClient(aiomcache.Client):
+class PatchedClient(aiomcache.Client):
     """Works around aiomcache 0.8.2, which busy-loops forever if the connection closes before the reply."""
 
     async def _execute_simple_command(self, conn: Connection, raw_command: bytes) -> bytes:
@@ -67,7 +67,7 @@ class MendedClient(aiomcache.Client):
 
 def use_aiomcache(port: int) -> Store:
     loop = asyncio.new_event_loop()
-    client = MendedClient("127.0.0.1", port)
+    client = PatchedClient("127.0.0.1", port)
     return lambda value: loop.run_until_complete(client.set(b"aiomcache", value.encode()))
 
 
@@ -75,13 +75,13 @@ CLIENTS = (use_pymemcache, use_several_hosts, use_pylibmc, use_python_memcached,
 
 
 def test_all_memcached_clients_recover_quickly_after_a_failover(cluster: MemcachedCluster) -> None:
-    is_over = threading.Event()
-    last_answers_s = {connect.__name__: 0.0 for connect in CLIENTS}
+    stop = threading.Event()
+    last_success_s = {connect.__name__: 0.0 for connect in CLIENTS}
 
     def write(connect: Callable[[int], Store]) -> float:
         """Write continuously, and return the longest gap between two successful writes."""
-        store, longest_s, answered_s = connect(cluster.port), 0.0, time.monotonic()
-        while not is_over.is_set():
+        store, longest_s, succeeded_s = connect(cluster.port), 0.0, time.monotonic()
+        while not stop.is_set():
             try:
                 is_stored = store("value")
             except Exception:
@@ -89,11 +89,11 @@ def test_all_memcached_clients_recover_quickly_after_a_failover(cluster: Memcach
                 is_stored = False
             if is_stored:
                 now_s = time.monotonic()
-                longest_s, answered_s = max(longest_s, now_s - answered_s), now_s
-                last_answers_s[connect.__name__] = now_s
+                longest_s, succeeded_s = max(longest_s, now_s - succeeded_s), now_s
+                last_success_s[connect.__name__] = now_s
             else:
                 time.sleep(0.001)
-        return max(longest_s, time.monotonic() - answered_s)
+        return max(longest_s, time.monotonic() - succeeded_s)
 
     with ThreadPoolExecutor(len(CLIENTS)) as pool:
         gaps = {connect.__name__: pool.submit(write, connect) for connect in CLIENTS}
@@ -106,10 +106,12 @@ def test_all_memcached_clients_recover_quickly_after_a_failover(cluster: Memcach
                 )
             cluster.kill_primary()
             cluster.wait_for_replica().close()
-            whole_s = time.monotonic()
-            wait_until(lambda: min(last_answers_s.values()) > whole_s, "a successful write from every client")
+            recovered_s = time.monotonic()
+            wait_until(
+                lambda: min(last_success_s.values()) > recovered_s, "a successful write from every client"
+            )
         finally:
-            is_over.set()
+            stop.set()
     longest_s = {name: gap.result() for name, gap in gaps.items()}
     print({name: f"{1_000 * gap_s:.0f} ms" for name, gap_s in longest_s.items()})
     assert max(longest_s.values()) < GAP_S_MAX, longest_s

@@ -37,13 +37,13 @@ class MemcachedCluster:
         """Wait until the primary has a replica, and return a client connected to the primary's node port."""
         found: list[redis.Redis] = []
 
-        def look() -> bool:
+        def has_replica() -> bool:
             nodes = self._cluster.status().nodes
             ports = [node.port for node in nodes if node.plain_port and node.role == "primary"]
             found[:] = [redis.Redis(port=port) for port in ports]
             return bool(found) and found[0].info("replication")["connected_slaves"] == 1
 
-        wait_until(look, "a replica")
+        wait_until(has_replica, "a replica")
         return found[0]
 
     def kill_primary(self) -> None:
@@ -58,11 +58,11 @@ def memcached(*options: str) -> Iterator[int]:
     port = free_port()
     command = ["memcached", "-l", "127.0.0.1", "-p", str(port), "-U", "0", "-u", "nobody", "-t", "1"]
     with running([*command, *options], stdout=subprocess.DEVNULL):
-        wait_until(lambda: _answers(port), "memcached")
+        wait_until(lambda: _is_responding(port), "memcached")
         yield port
 
 
-def _answers(port: int) -> bool:
+def _is_responding(port: int) -> bool:
     try:
         with socket.create_connection(("127.0.0.1", port), timeout=1) as connection:
             connection.sendall(b"version\r\n")

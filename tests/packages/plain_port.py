@@ -17,16 +17,16 @@ class PlainPort:
 
     Attributes:
         port: the plain port.
-        deaths: the number of primaries killed so far.
+        kills: the number of primaries killed so far.
     """
 
     def __init__(self):
         self._cluster = LocalCluster(
             nodes=6, replicas=REPLICAS, plain_port=0, settings={"consistency": "acknowledged"}
         )
-        self._dead = 0
+        self._last_killed_port = 0
         self.port = 0
-        self.deaths = 0
+        self.kills = 0
 
     def __enter__(self):
         self._cluster.start()
@@ -43,15 +43,15 @@ class PlainPort:
         restart the previously killed node and the current primary gracefully.
         """
         with redis.Redis(port=self.port) as client:
-            if self._dead:
+            if self._last_killed_port:
                 self._wait_for_replicas(client)
-                self._cluster.restart(self._dead)
+                self._cluster.restart(self._last_killed_port)
                 self._cluster.restart(client.info("server")["tcp_port"])
             self._wait_for_replicas(client)
             primary = client.info("server")
             os.kill(primary["process_id"], signal.SIGKILL)
-        self._dead = primary["tcp_port"]
-        self.deaths += 1
+        self._last_killed_port = primary["tcp_port"]
+        self.kills += 1
 
     def _wait_for_replicas(self, client):
         wait_until(lambda: client.info("replication")["connected_slaves"] == REPLICAS, "both replicas")

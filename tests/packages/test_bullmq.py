@@ -7,12 +7,12 @@ from bullmq import Queue, Worker
 
 def test_bullmq_runs_immediate_delayed_retried_and_prioritized_jobs(url):
     async def work():
-        results, done, tries = {}, asyncio.Event(), []
+        results, done, attempts = {}, asyncio.Event(), []
 
         async def process(job, token):
             if job.name == "flaky":
-                tries.append(job.id)
-                if len(tries) < 2:
+                attempts.append(job.id)
+                if len(attempts) < 2:
                     raise ValueError("once more")
             results[job.name] = job.data["number"] * 2
             if len(results) == 4:

@@ -21,7 +21,7 @@ def app(url):
 
 
 def test_tasks_chords_and_retries(app):
-    tries = []  # shared tasks would persist from the previous parametrized run
+    attempts = []  # shared tasks would persist from the previous parametrized run
 
     @app.task(shared=False)
     def add(first, second):
@@ -33,8 +33,8 @@ def test_tasks_chords_and_retries(app):
 
     @app.task(shared=False, bind=True, max_retries=3)
     def flaky(self):
-        tries.append(1)
-        if len(tries) < 2:
+        attempts.append(1)
+        if len(attempts) < 2:
             raise self.retry(countdown=0)
         return "done"
 

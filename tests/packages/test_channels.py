@@ -9,7 +9,7 @@ from channels_redis.pubsub import RedisPubSubChannelLayer
 
 @pytest.mark.parametrize("layer_class", [RedisChannelLayer, RedisPubSubChannelLayer])
 def test_messages_reach_channels_and_groups(url, layer_class):
-    async def talk():
+    async def main():
         layer = layer_class(hosts=[url])
         one, other = await layer.new_channel(), await layer.new_channel()
         await layer.send(one, {"type": "hello", "text": "one"})
@@ -26,4 +26,4 @@ def test_messages_reach_channels_and_groups(url, layer_class):
         if hasattr(layer, "close_pools"):
             await layer.close_pools()
 
-    asyncio.run(asyncio.wait_for(talk(), 20))
+    asyncio.run(asyncio.wait_for(main(), 20))

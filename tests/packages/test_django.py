@@ -13,15 +13,15 @@ if not settings.configured:  # the tests of our own backend may have configured 
 
 @pytest.fixture(scope="module", autouse=True)
 def site(server):
-    place = f"redis://127.0.0.1:{server.port}"
+    base_url = f"redis://127.0.0.1:{server.port}"
     backends = {
         "default": ("django.core.cache.backends.redis.RedisCache", 1),
         "more": ("django_redis.cache.RedisCache", 2),
     }
-    chosen = {
-        name: {"BACKEND": backend, "LOCATION": f"{place}/{db}"} for name, (backend, db) in backends.items()
+    cache_settings = {
+        name: {"BACKEND": backend, "LOCATION": f"{base_url}/{db}"} for name, (backend, db) in backends.items()
     }
-    with override_settings(CACHES=chosen):
+    with override_settings(CACHES=cache_settings):
         yield
 
 

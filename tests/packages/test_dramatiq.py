@@ -22,7 +22,7 @@ def broker(url):
 
 
 def test_actors_groups_and_retries(broker):
-    tries = []
+    attempts = []
 
     @dramatiq.actor(store_results=True)
     def add(first, second):
@@ -30,8 +30,8 @@ def test_actors_groups_and_retries(broker):
 
     @dramatiq.actor(store_results=True, max_retries=3, min_backoff=1)
     def flaky():
-        tries.append(1)
-        if len(tries) < 2:
+        attempts.append(1)
+        if len(attempts) < 2:
             raise ValueError("once more")
         return "done"
 

@@ -19,7 +19,7 @@ from rq.timeouts import TimerDeathPenalty
 from support.waiting import wait_until
 
 JOBS = 300
-DEATHS = 3
+FAILOVERS = 3
 
 pytestmark = pytest.mark.parametrize("server", ["plain port"], indirect=True)
 
@@ -34,8 +34,8 @@ def client(url):
 
 @pytest.fixture
 def processed():
-    jobs.noted.clear()
-    return jobs.noted
+    jobs.processed.clear()
+    return jobs.processed
 
 
 def produce(send):
@@ -57,9 +57,9 @@ def kill_primaries(server, processed, send):
     """Kill the primary repeatedly while jobs are being sent and processed."""
     producer = threading.Thread(target=produce, args=(send,), daemon=True)
     producer.start()
-    for death in range(DEATHS):
-        so_far = death * JOBS // DEATHS
-        wait_until(partial(has_done, processed, so_far), "enough jobs to finish before the next kill")
+    for failover in range(FAILOVERS):
+        threshold = failover * JOBS // FAILOVERS
+        wait_until(partial(has_done, processed, threshold), "enough jobs to finish before the next kill")
         server.kill_primary()
     producer.join()
 
@@ -71,29 +71,30 @@ def test_celery_loses_at_most_one_in_flight_job_per_failover(server, url, client
     monkeypatch.setattr(Transport, "connection_errors", errors)
     app = Celery("shop", broker=url)
     app.conf.update(task_acks_late=True, worker_prefetch_multiplier=1, task_ignore_result=True)
-    note = app.task(shared=False)(jobs.note)
+    task = app.task(shared=False)(jobs.record)
     with start_worker(app, perform_ping_check=False, pool="threads", concurrency=2, shutdown_timeout=30):
-        kill_primaries(server, processed, note.delay)
+        kill_primaries(server, processed, task.delay)
         # Celery pops a job and then records it on the server as unacknowledged. If the connection is lost
         # between the two steps, Celery drops the job.
         wait_until(
-            lambda: len(set(processed)) >= JOBS - DEATHS and not client.llen("celery"), "the jobs to finish"
+            lambda: len(set(processed)) >= JOBS - FAILOVERS and not client.llen("celery"),
+            "the jobs to finish",
         )
     app.close()
 
 
 def test_dramatiq_loses_no_job_during_failovers(server, url, client, processed):
     broker = RedisBroker(url=url)
-    note = dramatiq.actor(broker=broker)(jobs.note)
+    task = dramatiq.actor(broker=broker)(jobs.record)
     worker = dramatiq.Worker(broker, worker_timeout=100, worker_threads=2)
     worker.start()
 
-    def handed_over():
+    def count_unacknowledged():
         """Count jobs that were delivered to this worker but never received. Another worker will run them."""
         return sum(client.scard(key) for key in client.scan_iter("dramatiq:__acks__*"))
 
-    kill_primaries(server, processed, note.send)
-    wait_until(lambda: len(set(processed)) + handed_over() >= JOBS, "the jobs to finish")
+    kill_primaries(server, processed, task.send)
+    wait_until(lambda: len(set(processed)) + count_unacknowledged() >= JOBS, "the jobs to finish")
     worker.stop()
     broker.close()
 
@@ -108,20 +109,21 @@ def test_rq_loses_no_job_during_failovers_if_its_worker_is_restarted(server, url
         def _install_signal_handlers(self):
             """Do nothing: signal handlers can only be installed in the main thread."""
 
-    is_over = threading.Event()
+    stop = threading.Event()
 
     def work():
-        while not is_over.is_set():
+        while not stop.is_set():
             with contextlib.suppress(redis.RedisError), redis.Redis.from_url(url) as connection:
                 Worker(["default"], connection=connection).work(burst=True, logging_level="CRITICAL")
 
-    def kept():
+    def abandoned_jobs():
         """Return the jobs in progress when a worker lost its connection. RQ recovers them after a few
         minutes.
         """
-        begun = client.zrange("rq:wip:default", 0, -1)
+        started = client.zrange("rq:wip:default", 0, -1)
         return {
-            int(name.split(":")[0]) for name in begun + client.lrange("rq:queue:default:intermediate", 0, -1)
+            int(name.split(":")[0])
+            for name in started + client.lrange("rq:queue:default:intermediate", 0, -1)
         }
 
     worker = threading.Thread(target=work, daemon=True)
@@ -130,9 +132,9 @@ def test_rq_loses_no_job_during_failovers_if_its_worker_is_restarted(server, url
         with redis.Redis.from_url(url) as connection:
             queue = Queue(connection=connection)
             kill_primaries(
-                server, processed, lambda number: queue.enqueue(jobs.note, number, job_id=str(number))
+                server, processed, lambda number: queue.enqueue(jobs.record, number, job_id=str(number))
             )
-        wait_until(lambda: len({*processed} | kept()) == JOBS, "the jobs to finish")
+        wait_until(lambda: len({*processed} | abandoned_jobs()) == JOBS, "the jobs to finish")
     finally:
-        is_over.set()
+        stop.set()
     worker.join()

@@ -34,7 +34,7 @@ def test_pyrate_limiter_enforces_the_limit(url):
 
 
 def test_cashews_caches_and_rate_limits(url):
-    async def use():
+    async def main():
         cache = Cache()
         cache.setup(url)
         calls = []
@@ -59,4 +59,4 @@ def test_cashews_caches_and_rate_limits(url):
         assert calls == [7, 7]
         await cache.close()
 
-    asyncio.run(asyncio.wait_for(use(), 20))
+    asyncio.run(asyncio.wait_for(main(), 20))

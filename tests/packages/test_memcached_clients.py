@@ -23,7 +23,7 @@ from packages.memcached_server import MemcachedCluster, memcached
 from pymemcache.client.hash import HashClient
 from pymemcache.serde import pickle_serde
 
-TOGETHER = {"one": 1, "two": "zwei", "three": [3, 3.5]}
+SAMPLE_VALUES = {"one": 1, "two": "zwei", "three": [3, 3.5]}
 
 
 @pytest.fixture(scope="module", params=["memcached", "pycluster"])
@@ -52,8 +52,8 @@ def host(port: int) -> str:
 
 def test_pymemcache_commands_work(port: int) -> None:
     client = pymemcache.Client(("127.0.0.1", port), serde=pickle_serde)
-    assert client.set_many(TOGETHER) == []
-    assert client.get_many([*TOGETHER, "none"]) == TOGETHER
+    assert client.set_many(SAMPLE_VALUES) == []
+    assert client.get_many([*SAMPLE_VALUES, "none"]) == SAMPLE_VALUES
     value, token = client.gets("two")
     assert (value, client.cas("two", "changed", token)) == ("zwei", True)
     assert client.cas("two", "changed again", token) is False
@@ -76,18 +76,18 @@ def test_pymemcache_commands_work(port: int) -> None:
 
 
 def test_hash_client_works_because_every_host_serves_every_key(port: int) -> None:
-    places = [("127.0.0.1", port), ("localhost", port)]
-    client = HashClient(places, use_pooling=True)
+    servers = [("127.0.0.1", port), ("localhost", port)]
+    client = HashClient(servers, use_pooling=True)
     assert client.set_many({f"key{number}": str(number) for number in range(50)}, noreply=False) == []
-    other = HashClient(places[::-1])
+    other = HashClient(servers[::-1])
     assert len(other.get_many([f"key{number}" for number in range(50)])) == 50
 
 
 @pytest.mark.parametrize("binary", [False, True])
 def test_pylibmc_commands_work(host: str, binary: bool) -> None:
     client = pylibmc.Client([host], binary=binary)
-    assert client.set_multi(TOGETHER) == []
-    assert client.get_multi([*TOGETHER, "none"]) == TOGETHER
+    assert client.set_multi(SAMPLE_VALUES) == []
+    assert client.get_multi([*SAMPLE_VALUES, "none"]) == SAMPLE_VALUES
     client.behaviors = {"cas": True}
     value, token = client.gets("two")
     assert (value, client.cas("two", "changed", token)) == ("zwei", True)
@@ -108,8 +108,8 @@ def test_pylibmc_commands_work(host: str, binary: bool) -> None:
 
 def test_python_memcached_commands_work(host: str) -> None:
     client = memcache.Client([host], cache_cas=True)
-    assert client.set_multi(TOGETHER) == []
-    assert client.get_multi([*TOGETHER, "none"]) == TOGETHER
+    assert client.set_multi(SAMPLE_VALUES) == []
+    assert client.get_multi([*SAMPLE_VALUES, "none"]) == SAMPLE_VALUES
     assert client.gets("two") == "zwei"
     assert client.cas("two", "changed")
     assert client.set("count", 9)
@@ -121,7 +121,7 @@ def test_python_memcached_commands_work(host: str) -> None:
 
 
 def test_aiomcache_commands_work(port: int) -> None:
-    async def use() -> None:
+    async def main() -> None:
         client = aiomcache.Client("127.0.0.1", port)
         assert await client.set(b"key", b"value", exptime=100)
         assert await client.multi_get(b"key", b"none") == (b"value", None)
@@ -132,14 +132,14 @@ def test_aiomcache_commands_work(port: int) -> None:
         assert (await client.version()).count(b".") == 2
         await client.close()
 
-    asyncio.run(use())
+    asyncio.run(main())
 
 
 @pytest.mark.parametrize("backend", [PyMemcacheCache, PyLibMCCache])
 def test_django_memcached_backends_work(host: str, backend: type[PyMemcacheCache | PyLibMCCache]) -> None:
     cache = backend(host, {"TIMEOUT": 60})
-    cache.set_many(TOGETHER, version=2)
-    assert cache.get_many([*TOGETHER, "none"], version=2) == TOGETHER
+    cache.set_many(SAMPLE_VALUES, version=2)
+    assert cache.get_many([*SAMPLE_VALUES, "none"], version=2) == SAMPLE_VALUES
     assert (cache.add("one", 1), cache.add("one", 2), cache.get("one")) == (True, False, 1)
     assert (cache.incr("one", 4), cache.decr("one")) == (5, 4)
     with pytest.raises(ValueError, match="not found"):
@@ -189,8 +189,8 @@ def test_dogpile_caches_with_a_distributed_lock(host: str, port: int, backend: s
 
     assert [load(4), load(4)] == [8, 8]
     assert calls == [4]
-    region.set_multi(TOGETHER)
-    assert region.get_multi([*TOGETHER, "none"]) == [*TOGETHER.values(), NO_VALUE]
+    region.set_multi(SAMPLE_VALUES)
+    assert region.get_multi([*SAMPLE_VALUES, "none"]) == [*SAMPLE_VALUES.values(), NO_VALUE]
 
 
 def test_beaker_caches_and_removes_values(host: str, tmp_path: object) -> None:
@@ -201,7 +201,7 @@ def test_beaker_caches_and_removes_values(host: str, tmp_path: object) -> None:
         "cache.lock_dir": str(tmp_path),
     }
     cache = CacheManager(**parse_cache_config_options(settings)).get_cache("pages", expire=60)
-    made = [cache.get(key="home", createfunc=time.monotonic) for _ in range(2)]
-    assert made[0] == made[1]
+    values = [cache.get(key="home", createfunc=time.monotonic) for _ in range(2)]
+    assert values[0] == values[1]
     cache.remove_value("home")
-    assert cache.get(key="home", createfunc=time.monotonic) != made[0]
+    assert cache.get(key="home", createfunc=time.monotonic) != values[0]

@@ -23,31 +23,31 @@ class Visitors:
     """Threads that call the services in a loop and record the responses."""
 
     def __init__(self):
-        self.answers: Counter[tuple[str, object]] = Counter()
+        self.responses: Counter[tuple[str, object]] = Counter()
         self.slow: Counter[str] = Counter()
-        self.over = threading.Event()
+        self.stopping = threading.Event()
         self.threads: list[threading.Thread] = []
 
     def send(self, name, visit):
         def repeat():
-            while not self.over.is_set():
-                began_s = time.monotonic()
-                self.answers[name, visit()] += 1
-                self.slow[name] += time.monotonic() - began_s > SLOW_S
+            while not self.stopping.is_set():
+                start_s = time.monotonic()
+                self.responses[name, visit()] += 1
+                self.slow[name] += time.monotonic() - start_s > SLOW_S
 
         self.threads.append(threading.Thread(target=repeat))
         self.threads[-1].start()
 
     def wait_for_more(self):
         """Wait until each service has returned several more responses."""
-        before = Counter(self.answers)
+        before = Counter(self.responses)
         wait_until(
-            lambda: all(self.answers[key] > before[key] + 5 for key in before),
+            lambda: all(self.responses[key] > before[key] + 5 for key in before),
             "more responses from all services",
         )
 
     def stop(self):
-        self.over.set()
+        self.stopping.set()
         for thread in self.threads:
             thread.join()
 
@@ -66,7 +66,7 @@ def test_services_keep_working_through_cache_startup_failover_and_shutdown(monke
         visitors.send("shop", lambda: browser.get("/products/7").status_code)
         visitors.send("blog", lambda: Client().get("/articles/1").json()["title"])
         visitors.send("blog", lambda: Client().get("/readers").status_code)
-        wait_until(lambda: len(visitors.answers) == 4, "responses before the cache has started")
+        wait_until(lambda: len(visitors.responses) == 4, "responses before the cache has started")
 
         jobs = threading.Thread(target=worker.work, args=(20,))
         jobs.start()
@@ -85,6 +85,6 @@ def test_services_keep_working_through_cache_startup_failover_and_shutdown(monke
                     continue
             visitors.wait_for_more()
         visitors.wait_for_more()  # the cache is down again
-    assert set(visitors.answers) == {("shop", 5.0), ("shop", 404), ("blog", "On caches"), ("blog", 200)}
+    assert set(visitors.responses) == {("shop", 5.0), ("shop", 404), ("blog", "On caches"), ("blog", 200)}
     assert worker.invoices == {"0": 1, "1": 2, "2": 3}
     assert sum(visitors.slow.values()) <= 4  # at most one slow request per visitor

@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from planned.plans import Plan, random_plan, shorten
-from planned.runs import play
+from planned.runs import run_plan
 from planned.states import STATES
 from planned.steps import STEPS, fits
 
@@ -29,10 +29,10 @@ def main() -> int:
     options = parser.parse_args()
     if options.plans:
         return int(sum(map(_fails, options.plans)) > 0)
-    end_s = time.monotonic() + options.seconds
+    deadline_s = time.monotonic() + options.seconds
     with ThreadPoolExecutor(JOBS) as threads:
-        works = [_made_up(f"{options.seed}/{job}", end_s) for job in range(JOBS)]
-        return int(any(list(threads.map(_play_all, works))))
+        plan_streams = [_random_plans(f"{options.seed}/{job}", deadline_s) for job in range(JOBS)]
+        return int(any(list(threads.map(_run_all, plan_streams))))
 
 
 def _plan(text: str) -> Plan:
@@ -49,14 +49,14 @@ def _plan(text: str) -> Plan:
     return plan
 
 
-def _made_up(seed: str, end_s: float) -> Iterator[Plan]:
+def _random_plans(seed: str, deadline_s: float) -> Iterator[Plan]:
     """Yield random plans until the deadline. The same seed yields the same plans."""
     rng = random.Random(seed)
-    while time.monotonic() < end_s:
+    while time.monotonic() < deadline_s:
         yield random_plan(rng, fits, (list(STATES), list(STEPS)))
 
 
-def _play_all(plans: Iterable[Plan]) -> bool:
+def _run_all(plans: Iterable[Plan]) -> bool:
     """Run the plans, shrink each one that fails, and return whether any failed."""
     failed = False
     for plan in plans:
@@ -71,7 +71,7 @@ def _fails(plan: Plan) -> bool:
     begin_s = time.monotonic()
     with tempfile.TemporaryDirectory(prefix="pycluster-storm-") as folder:
         try:
-            play(plan, Path(folder))
+            run_plan(plan, Path(folder))
         except Exception as exc:
             notes = "\n".join(getattr(exc, "__notes__", ()))
             print(f"FAILED {plan}: {type(exc).__name__}: {exc}\n{notes}", flush=True)

@@ -9,7 +9,7 @@ from planned.stops import cut_power
 from planned.trial import Trial
 from support.waiting import wait_until
 
-STANDSTILL_S = 10
+REPLICA_PAUSE_S = 10
 WAIT_MS = 1_000
 SYNC_DELAY_S = 60
 QUIET_S = 3
@@ -25,25 +25,25 @@ def kill_primary(trial: Trial) -> None:
         trial.send_signal(primary, signal.SIGKILL)
 
 
-def kill_who_confirmed(trial: Trial) -> None:
+def kill_acknowledging_nodes(trial: Trial) -> None:
     """While one replica lags, kill the primary and the other replica. Both restart from their files."""
     primary = trial.primary
-    other, late = [node for node in trial.nodes() if node.primary == primary.name][:2]
-    trial.leave_behind(late)
-    trial.writer.wait_served()
+    other, lagging = [node for node in trial.nodes() if node.primary == primary.name][:2]
+    trial.make_replica_lag(lagging)
+    trial.writer.wait_until_writable()
     for node in (primary, other):
         trial.send_signal(node, signal.SIGKILL)
-    trial.send_signal(late, signal.SIGCONT)
+    trial.send_signal(lagging, signal.SIGCONT)
 
 
 def move_and_kill(trial: Trial) -> None:
     """Move slots to a primary whose replica lags, and kill that primary as soon as it owns them."""
     target, replica, slots = trial.primary, trial.replica, some_slots(trial.other_primary)
-    trial.leave_behind(replica)
+    trial.make_replica_lag(replica)
     with ThreadPoolExecutor(max_workers=1) as threads:
         moving = threads.submit(trial.command, "move-slots", slots, "--to", str(target.port))
         # The migration may wait for the replica.
-        is_done = bool(wait([moving], STANDSTILL_S).done)
+        is_done = bool(wait([moving], REPLICA_PAUSE_S).done)
         if not is_done:
             trial.send_signal(replica, signal.SIGCONT)
             moving.result()
@@ -63,8 +63,8 @@ def cut_power_in_rewrite(trial: Trial) -> None:
     trial.redis(primary, "CONFIG", "SET", "repl-ping-replica-period", SYNC_DELAY_S)
     trial.send_signal(replica, signal.SIGKILL)
     for _ in range(2):
-        trial.redis(primary, "SET", trial.key_at(primary), bytes(BACKLOG_BYTES))
-    trial.writer.wait_served()
+        trial.redis(primary, "SET", trial.key_for(primary), bytes(BACKLOG_BYTES))
+    trial.writer.wait_until_writable()
     with trial.writer.paused():
         wait_until(lambda: "slave0" in trial.info(primary), "the replica's sync request")
         trial.redis(replica, "CONFIG", "SET", "rdb-key-save-delay", SLOW_SAVE_US)

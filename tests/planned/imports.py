@@ -12,13 +12,13 @@ from support.waiting import wait_until
 KEYS = 2_000
 
 
-def copy_a_server(trial: Trial) -> None:
+def import_from_redis(trial: Trial) -> None:
     """Run `import`. If it reports success, all keys must have been copied."""
-    with _source(trial.spare_port, trial.line.path.parent) as source:
+    with _source(trial.spare_port, trial.cli.path.parent) as source:
         data = {f"copied:{number}": str(number) for number in range(KEYS)}
         source.mset(data)
-        place = ("--plain-port", str(trial.plain_port)) if trial.plan.is_plain else ()
-        if trial.command("import", f"redis://127.0.0.1:{trial.spare_port}", "--replace", *place):
+        target_args = ("--plain-port", str(trial.plain_port)) if trial.plan.is_plain else ()
+        if trial.command("import", f"redis://127.0.0.1:{trial.spare_port}", "--replace", *target_args):
             trial.writer.expect(data)
 
 
@@ -27,13 +27,13 @@ def _source(port: int, folder: Path) -> Iterator[redis.Redis]:
     args = ["redis-server", "--port", str(port), "--bind", "127.0.0.1", "--save", "", "--dir", str(folder)]
     with subprocess.Popen(args, stdout=subprocess.DEVNULL) as process, redis.Redis(port=port) as client:
         try:
-            wait_until(lambda: _answers(client), "the Redis server's startup")
+            wait_until(lambda: _responds_to_ping(client), "the Redis server's startup")
             yield client
         finally:
             process.kill()
 
 
-def _answers(client: redis.Redis) -> bool:
+def _responds_to_ping(client: redis.Redis) -> bool:
     try:
         return bool(client.ping())
     except redis.ConnectionError:

@@ -14,7 +14,7 @@ INTERRUPTED_AFTER_S = 0.4
 Step = Callable[[Trial], object]
 
 
-def meanwhile(first: Step, second: Step) -> Callable[[Trial], None]:
+def overlapping(first: Step, second: Step) -> Callable[[Trial], None]:
     """Combine two steps so that the second starts while the first is still running."""
 
     def step(trial: Trial) -> None:
@@ -27,19 +27,19 @@ def meanwhile(first: Step, second: Step) -> Callable[[Trial], None]:
     return step
 
 
-def ask_restart(trial: Trial) -> None:
+def try_restart(trial: Trial) -> None:
     """Run `restart` on the primary. It may fail if another command interferes."""
     trial.command("restart", str(trial.primary.port))
 
 
-def supervisor_dies(trial: Trial) -> None:
+def kill_supervisor(trial: Trial) -> None:
     """Kill the supervisor with SIGKILL and run `up` again."""
-    trial.line.supervisor.send_signal(signal.SIGKILL)
-    trial.line.succeed("up", "--detach")
+    trial.cli.supervisor.send_signal(signal.SIGKILL)
+    trial.cli.succeed("up", "--detach")
 
 
-def bus_dies(trial: Trial) -> None:
+def kill_bus(trial: Trial) -> None:
     """Kill the bus with SIGKILL. The supervisor restarts it."""
-    bus = adoption.running_bus(trial.line.directory)
+    bus = adoption.running_bus(trial.cli.directory)
     assert bus is not None
     bus.send_signal(signal.SIGKILL)

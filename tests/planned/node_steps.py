@@ -36,8 +36,8 @@ def restart_both(trial: Trial) -> None:
 def restart(trial: Trial, node: Node) -> None:
     """Run `restart`, and check that the node's pid changed if and only if the command reported success."""
     is_done = trial.command("restart", str(node.port))
-    now = next(each for each in trial.nodes() if each.port == node.port)
-    assert is_done == (now.pid != node.pid), (
+    current = next(each for each in trial.nodes() if each.port == node.port)
+    assert is_done == (current.pid != node.pid), (
         f"the exit status of `restart {node.port}` does not match its effect"
     )
 
@@ -47,7 +47,7 @@ def rolling(trial: Trial) -> None:
     trial.command("restart", "--rolling")
 
 
-def change_restarting(trial: Trial) -> None:
+def change_startup_setting(trial: Trial) -> None:
     """Change a setting that requires a node restart."""
     value = str(600 + len(trial.log))
     if trial.command("up", "--tcp-backlog", value):
@@ -55,14 +55,14 @@ def change_restarting(trial: Trial) -> None:
             assert trial.setting(node, "tcp-backlog") == value, "tcp-backlog was not changed"
 
 
-def change_live(trial: Trial) -> None:
+def change_runtime_setting(trial: Trial) -> None:
     """Change a setting that nodes apply at runtime."""
     value = str(10 + len(trial.log))
     if trial.command("up", "--hz", value):
         assert {trial.setting(node, "hz") for node in trial.nodes()} == {value}, "hz was not changed"
 
 
-def change_bus(trial: Trial) -> None:
+def change_bus_setting(trial: Trial) -> None:
     """Change a setting that the bus reads at startup."""
     assert trial.command("up", "--cluster-node-timeout", str(2_000 + len(trial.log)))
 
@@ -82,7 +82,7 @@ def fail_over_and_restart(trial: Trial) -> None:
     restart(trial, replica)
 
 
-def force_over(trial: Trial) -> None:
+def force_failover(trial: Trial) -> None:
     """Force a failover to the replica, even if it lags."""
     trial.accepts_loss = True
     trial.redis(trial.replica, "CLUSTER", "FAILOVER", "FORCE")
@@ -94,7 +94,7 @@ def terminate(find: Callable[[Trial], Node]) -> Callable[[Trial], None]:
     def step(trial: Trial) -> None:
         node = find(trial)
         trial.send_signal(node, signal.SIGTERM)
-        _wait_for_another(trial, node)
+        _wait_for_restart(trial, node)
 
     return step
 
@@ -105,7 +105,7 @@ def terminate_both(trial: Trial) -> None:
     for node in nodes:
         trial.send_signal(node, signal.SIGTERM)
     for node in nodes:
-        _wait_for_another(trial, node)
+        _wait_for_restart(trial, node)
 
 
 def shut_down(*args: str) -> Callable[[Trial], None]:
@@ -114,18 +114,18 @@ def shut_down(*args: str) -> Callable[[Trial], None]:
     def step(trial: Trial) -> None:
         node = trial.primary
         trial.accepts_loss = bool({"NOSAVE", "FORCE"}.intersection(args))
-        refusal = trial.redis(node, "SHUTDOWN", *args)
-        if "closed" in str(refusal).lower():
-            _wait_for_another(trial, node)
+        reply = trial.redis(node, "SHUTDOWN", *args)
+        if "closed" in str(reply).lower():
+            _wait_for_restart(trial, node)
 
     return step
 
 
-def _wait_for_another(trial: Trial, node: Node) -> None:
+def _wait_for_restart(trial: Trial, node: Node) -> None:
     """Wait until the node runs in a new process."""
 
     def has_changed() -> bool:
-        now = next(each for each in trial.nodes() if each.port == node.port)
-        return now.pid not in (None, node.pid)
+        current = next(each for each in trial.nodes() if each.port == node.port)
+        return current.pid not in (None, node.pid)
 
     wait_until(has_changed, f"the restart of {node.name}")

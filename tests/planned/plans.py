@@ -84,19 +84,19 @@ class Plan:
         return 1 if self.is_plain else int(self.shape[-1])
 
     @property
-    def keeps_over_a_stop(self) -> bool:
+    def survives_shutdown(self) -> bool:
         """Whether the data survives a clean shutdown of all nodes."""
         return self.settings not in ("nosave", "ack")
 
     @property
-    def keeps_over_a_crash(self) -> bool:
+    def survives_crash(self) -> bool:
         """Whether the data survives all nodes being killed at once, as in a power loss."""
         return "--appendonly" in SETTINGS[self.settings]
 
     @property
-    def has_dumps_alone(self) -> bool:
+    def is_rdb_only(self) -> bool:
         """Whether nodes have RDB save points and no AOF."""
-        return "--save" not in SETTINGS[self.settings] and not self.keeps_over_a_crash
+        return "--save" not in SETTINGS[self.settings] and not self.survives_crash
 
     def shorter(self) -> Iterator[Self]:
         """Yield simpler plans: with one event removed, or with one event starting from a healthy cluster."""

@@ -5,13 +5,13 @@ from pathlib import Path
 from planned.plans import Event, Plan
 from planned.states import STATES
 from planned.steps import STEPS
-from planned.trial import NotHereError, Trial
+from planned.trial import NoSuchNodeError, Trial
 from support.waiting import wait_until
 
 LOG_LINES = 30
 
 
-def play(plan: Plan, folder: Path, *, seed: int = 1) -> list[str]:
+def run_plan(plan: Plan, folder: Path, *, seed: int = 1) -> list[str]:
     """Run a plan and return its log.
 
     Raises:
@@ -22,14 +22,14 @@ def play(plan: Plan, folder: Path, *, seed: int = 1) -> list[str]:
     try:
         with trial.running():
             for event in plan.events:
-                happen(trial, event)
+                run_event(trial, event)
     except Exception as exc:
         exc.add_note("\n".join((*trial.log[-LOG_LINES:], f"to reproduce: scripts/storm {plan}")))
         raise
     return trial.log
 
 
-def happen(trial: Trial, event: Event) -> None:
+def run_event(trial: Trial, event: Event) -> None:
     """Run one event, then check that all shards serve, the cluster is healthy and no acknowledged write is
     lost.
     """
@@ -40,23 +40,24 @@ def happen(trial: Trial, event: Event) -> None:
         with state.enter(trial):
             STEPS[event.step].act(trial)
             if state.is_writable:
-                trial.writer.wait_served()
-    except NotHereError as exc:
+                trial.writer.wait_until_writable()
+    except NoSuchNodeError as exc:
         # An earlier event may have removed the node that this one needs.
         trial.log.append(str(exc))
-    trial.writer.wait_served()
-    wait_until(lambda: trial.line.run("status").returncode == 0, f"a healthy cluster after {event}")
+    trial.writer.wait_until_writable()
+    wait_until(lambda: trial.cli.run("status").returncode == 0, f"a healthy cluster after {event}")
     with trial.writer.paused():
-        lost = trial.writer.lost()
+        lost = trial.writer.describe_losses()
         assert not lost or trial.accepts_loss, f"{event}: {lost}"
         if lost:
             trial.writer.forget()
         wait_until(
-            lambda: _are_equal(trial), f"replicas to match their primaries after {event}, as `status` claims"
+            lambda: _key_counts_match(trial),
+            f"replicas to match their primaries after {event}, as `status` claims",
         )
 
 
-def _are_equal(trial: Trial) -> bool:
+def _key_counts_match(trial: Trial) -> bool:
     nodes = {node.name: node for node in trial.nodes()}
     keys = {name: trial.info(node).get("db0") for name, node in nodes.items()}
     return all(keys[name] == keys[node.primary] for name, node in nodes.items() if node.primary)

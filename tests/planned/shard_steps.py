@@ -31,28 +31,35 @@ def remove_replica(trial: Trial) -> None:
     trial.command("remove-node", str(trial.replica.port), "--force")
 
 
-def move_away(trial: Trial) -> None:
+def move_slots_out(trial: Trial) -> None:
     """Move slots from the degraded shard to the other shard."""
     trial.command("move-slots", some_slots(trial.primary), "--to", str(trial.other_primary.port))
 
 
-def move_here(trial: Trial) -> None:
+def move_slots_in(trial: Trial) -> None:
     """Move slots from the other shard to the degraded shard."""
     trial.command("move-slots", some_slots(trial.other_primary), "--to", str(trial.primary.port))
 
 
-def move_here_and_restart(trial: Trial) -> None:
+def move_slots_in_and_restart(trial: Trial) -> None:
     """Move slots to the degraded shard and immediately restart its primary."""
-    move_here(trial)
+    move_slots_in(trial)
     restart(trial, trial.primary)
 
 
 def reshard(trial: Trial) -> None:
     """Reshard with redis-cli, which migrates key by key."""
-    ends = ("--cluster-from", trial.primary.node_id, "--cluster-to", trial.other_primary.node_id)
-    args = ("reshard", f"127.0.0.1:{trial.port}", *ends, "--cluster-slots", RESHARD_SLOTS, "--cluster-yes")
-    done = subprocess.run(["redis-cli", "--cluster", *args], capture_output=True, text=True, check=False)
-    trial.log.append(f"redis-cli reshard [{done.returncode}]: {done.stdout[-300:]}{done.stderr}")
+    endpoints = ("--cluster-from", trial.primary.node_id, "--cluster-to", trial.other_primary.node_id)
+    args = (
+        "reshard",
+        f"127.0.0.1:{trial.port}",
+        *endpoints,
+        "--cluster-slots",
+        RESHARD_SLOTS,
+        "--cluster-yes",
+    )
+    result = subprocess.run(["redis-cli", "--cluster", *args], capture_output=True, text=True, check=False)
+    trial.log.append(f"redis-cli reshard [{result.returncode}]: {result.stdout[-300:]}{result.stderr}")
 
 
 def replicate_another(trial: Trial) -> None:

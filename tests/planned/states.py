@@ -10,12 +10,12 @@ from contextlib import AbstractContextManager, contextmanager, suppress
 from threading import Thread
 
 import attrs
-from planned.trial import Node, NotHereError, Trial
+from planned.trial import Node, NoSuchNodeError, Trial
 from support.waiting import wait_until
 
 SYNC_DELAY_S = 3
 """Long enough for any step to start before the sync does."""
-BEHIND_S = 0.6
+LAG_S = 0.6
 LARGE_BYTES = 12_000_000
 SMALL_BUFFER = "replica 2mb 2mb 1"
 BALLAST_BYTES = 65_536
@@ -26,7 +26,7 @@ BUSY_SCRIPT = "local x = 0 for i = 1, 2e8 do x = x + i end return server.call('S
 
 
 @contextmanager
-def whole(trial: Trial) -> Iterator[None]:
+def healthy(trial: Trial) -> Iterator[None]:
     """The cluster is healthy."""
     yield
 
@@ -42,16 +42,16 @@ def syncing(trial: Trial) -> Iterator[None]:
 
 
 @contextmanager
-def behind(trial: Trial) -> Iterator[None]:
+def lagging(trial: Trial) -> Iterator[None]:
     """The replica is paused and lags, but too briefly for failure detection."""
     replica = trial.replica
-    trial.leave_behind(replica)
-    go_on = Thread(target=_go_on, args=(trial, replica))
-    go_on.start()
+    trial.make_replica_lag(replica)
+    resume_thread = Thread(target=_resume_later, args=(trial, replica))
+    resume_thread.start()
     try:
         yield
     finally:
-        go_on.join()
+        resume_thread.join()
 
 
 @contextmanager
@@ -62,12 +62,12 @@ def stopped(trial: Trial) -> Iterator[None]:
 
 
 @contextmanager
-def cut(trial: Trial) -> Iterator[None]:
+def output_buffer_overrun(trial: Trial) -> Iterator[None]:
     """The replica was just sent a value that exceeds its output buffer limit on the primary."""
     for node in trial.nodes():
         trial.redis(node, "CONFIG", "SET", "client-output-buffer-limit", SMALL_BUFFER)
     primary = trial.primary
-    assert trial.redis(primary, "SET", trial.key_at(primary), bytes(LARGE_BYTES)) is True
+    assert trial.redis(primary, "SET", trial.key_for(primary), bytes(LARGE_BYTES)) is True
     yield
 
 
@@ -84,7 +84,7 @@ def saving(trial: Trial) -> Iterator[None]:
 def loading(trial: Trial) -> Iterator[None]:
     """The replica was killed after a save and is loading a large RDB file."""
     primary, replica = trial.primary, trial.replica
-    trial.redis(primary, "EVAL", FILL_SCRIPT, 1, f"{{{trial.key_at(primary)}}}", MANY_KEYS)
+    trial.redis(primary, "EVAL", FILL_SCRIPT, 1, f"{{{trial.key_for(primary)}}}", MANY_KEYS)
     trial.redis(primary, "WAIT", 1, 0)
     trial.redis(replica, "SAVE")
     trial.send_signal(replica, signal.SIGKILL)
@@ -94,9 +94,9 @@ def loading(trial: Trial) -> Iterator[None]:
 
 
 @contextmanager
-def full(trial: Trial) -> Iterator[None]:
+def disk_full(trial: Trial) -> Iterator[None]:
     """The disk is full."""
-    ballast = trial.line.path / "ballast"
+    ballast = trial.cli.path / "ballast"
     with ballast.open("wb", buffering=0) as file, suppress(OSError):
         while file.write(bytes(BALLAST_BYTES)):
             pass
@@ -110,10 +110,10 @@ def full(trial: Trial) -> Iterator[None]:
 
 
 @contextmanager
-def script(trial: Trial) -> Iterator[None]:
+def busy_script(trial: Trial) -> Iterator[None]:
     """The primary is running a script that takes seconds."""
     primary = trial.primary
-    key = trial.key_at(primary)
+    key = trial.key_for(primary)
     busy = Thread(target=trial.redis, args=(primary, "EVAL", BUSY_SCRIPT, 1, key))
     busy.start()
     try:
@@ -128,20 +128,20 @@ class State:
 
     enter: Callable[[Trial], AbstractContextManager[None]]
     replicas: int = 0
-    takes_root: bool = False
+    needs_root: bool = False
     is_writable: bool = True
 
 
 STATES: Mapping[str, State] = {
-    "whole": State(whole),
+    "whole": State(healthy),
     "syncing": State(syncing, replicas=1),
-    "behind": State(behind, replicas=1),
+    "behind": State(lagging, replicas=1),
     "stopped": State(stopped, replicas=1),
-    "cut": State(cut, replicas=1),
+    "cut": State(output_buffer_overrun, replicas=1),
     "loading": State(loading, replicas=1),
     "saving": State(saving),
-    "full": State(full, takes_root=True, is_writable=False),
-    "script": State(script),
+    "full": State(disk_full, needs_root=True, is_writable=False),
+    "script": State(busy_script),
 }
 
 
@@ -160,7 +160,7 @@ def _setting(trial: Trial, nodes: list[Node], name: str, value: object) -> Itera
             trial.redis(node, "CONFIG", "SET", name, before)
 
 
-def _go_on(trial: Trial, replica: Node) -> None:
-    time.sleep(BEHIND_S)
-    with suppress(NotHereError):
+def _resume_later(trial: Trial, replica: Node) -> None:
+    time.sleep(LAG_S)
+    with suppress(NoSuchNodeError):
         trial.send_signal(replica, signal.SIGCONT)

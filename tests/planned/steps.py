@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 
 import attrs
 from planned import deaths, imports, interruptions, node_steps, shard_steps, stops
-from planned.interruptions import ask_restart, meanwhile
+from planned.interruptions import overlapping, try_restart
 from planned.plans import Plan
 from planned.states import STATES
 from planned.trial import Trial
@@ -19,8 +19,8 @@ class Step:
     act: Callable[[Trial], None]
     shards: int = 1
     replicas: int = 0
-    has_slots: bool = False
-    has_aof: bool = False
+    needs_slots: bool = False
+    needs_aof: bool = False
 
 
 STEPS: Mapping[str, Step] = {
@@ -30,12 +30,12 @@ STEPS: Mapping[str, Step] = {
     "restart-each": Step(node_steps.restart_each),
     "restart-both": Step(node_steps.restart_both, replicas=1),
     "rolling": Step(node_steps.rolling),
-    "up-restarting": Step(node_steps.change_restarting),
-    "up-live": Step(node_steps.change_live),
-    "up-bus": Step(node_steps.change_bus),
+    "up-restarting": Step(node_steps.change_startup_setting),
+    "up-live": Step(node_steps.change_runtime_setting),
+    "up-bus": Step(node_steps.change_bus_setting),
     "failover": Step(node_steps.fail_over, replicas=1),
     "failover-restart": Step(node_steps.fail_over_and_restart, replicas=1),
-    "failover-force": Step(node_steps.force_over, replicas=1),
+    "failover-force": Step(node_steps.force_failover, replicas=1),
     "sigterm-primary": Step(node_steps.terminate(lambda trial: trial.primary)),
     "sigterm-replica": Step(node_steps.terminate(lambda trial: trial.replica), replicas=1),
     "sigterm-both": Step(node_steps.terminate_both, replicas=1),
@@ -44,52 +44,52 @@ STEPS: Mapping[str, Step] = {
     "shutdown-nosave": Step(node_steps.shut_down("NOSAVE")),
     "shutdown-now": Step(node_steps.shut_down("NOW")),
     "shutdown-force": Step(node_steps.shut_down("FORCE")),
-    "add-rebalance": Step(shard_steps.add_and_rebalance, has_slots=True),
-    "add-replica-restart": Step(shard_steps.add_replica_and_restart, has_slots=True),
-    "remove-primary": Step(shard_steps.remove_primary, has_slots=True, shards=2),
-    "remove-replica": Step(shard_steps.remove_replica, has_slots=True, replicas=1),
-    "move-away": Step(shard_steps.move_away, has_slots=True, shards=2),
-    "move-here": Step(shard_steps.move_here, has_slots=True, shards=2),
-    "move-here-restart": Step(shard_steps.move_here_and_restart, has_slots=True, shards=2),
-    "reshard": Step(shard_steps.reshard, has_slots=True, shards=2),
-    "replicate-other": Step(shard_steps.replicate_another, has_slots=True, shards=2, replicas=1),
+    "add-rebalance": Step(shard_steps.add_and_rebalance, needs_slots=True),
+    "add-replica-restart": Step(shard_steps.add_replica_and_restart, needs_slots=True),
+    "remove-primary": Step(shard_steps.remove_primary, needs_slots=True, shards=2),
+    "remove-replica": Step(shard_steps.remove_replica, needs_slots=True, replicas=1),
+    "move-away": Step(shard_steps.move_slots_out, needs_slots=True, shards=2),
+    "move-here": Step(shard_steps.move_slots_in, needs_slots=True, shards=2),
+    "move-here-restart": Step(shard_steps.move_slots_in_and_restart, needs_slots=True, shards=2),
+    "reshard": Step(shard_steps.reshard, needs_slots=True, shards=2),
+    "replicate-other": Step(shard_steps.replicate_another, needs_slots=True, shards=2, replicas=1),
     "kill-primary": Step(deaths.kill_primary),
-    "kill-who-confirmed": Step(deaths.kill_who_confirmed, replicas=2),
-    "move-here-kill": Step(deaths.move_and_kill, has_slots=True, shards=2, replicas=1),
-    "power-cut-in-rewrite": Step(deaths.cut_power_in_rewrite, replicas=1, has_aof=True),
+    "kill-who-confirmed": Step(deaths.kill_acknowledging_nodes, replicas=2),
+    "move-here-kill": Step(deaths.move_and_kill, needs_slots=True, shards=2, replicas=1),
+    "power-cut-in-rewrite": Step(deaths.cut_power_in_rewrite, replicas=1, needs_aof=True),
     "down": Step(stops.down_and_up),
-    "sigterm-supervisor": Step(stops.end_supervisor(signal.SIGTERM)),
-    "sigint-supervisor": Step(stops.end_supervisor(signal.SIGINT)),
+    "sigterm-supervisor": Step(stops.stop_supervisor(signal.SIGTERM)),
+    "sigint-supervisor": Step(stops.stop_supervisor(signal.SIGINT)),
     "sigterm-all": Step(stops.terminate_all),
     "power-cut": Step(stops.power_cut),
     "flush-power-cut": Step(stops.flush_and_power_cut),
     "restart-power-cut": Step(stops.then_power_cut(node_steps.restart_primary)),
     "failover-power-cut": Step(stops.then_power_cut(node_steps.fail_over), replicas=1),
-    "import": Step(imports.copy_a_server),
-    "restart-in-import": Step(meanwhile(imports.copy_a_server, ask_restart)),
-    "down-in-restart": Step(meanwhile(ask_restart, stops.down_and_up)),
-    "down-in-rolling": Step(meanwhile(node_steps.rolling, stops.down_and_up)),
-    "up-in-restart": Step(meanwhile(ask_restart, node_steps.change_restarting)),
-    "bus-dies-in-restart": Step(meanwhile(ask_restart, interruptions.bus_dies)),
-    "supervisor-dies-in-restart": Step(meanwhile(ask_restart, interruptions.supervisor_dies)),
-    "restart-in-rebalance": Step(meanwhile(shard_steps.add_and_rebalance, ask_restart), has_slots=True),
+    "import": Step(imports.import_from_redis),
+    "restart-in-import": Step(overlapping(imports.import_from_redis, try_restart)),
+    "down-in-restart": Step(overlapping(try_restart, stops.down_and_up)),
+    "down-in-rolling": Step(overlapping(node_steps.rolling, stops.down_and_up)),
+    "up-in-restart": Step(overlapping(try_restart, node_steps.change_startup_setting)),
+    "bus-dies-in-restart": Step(overlapping(try_restart, interruptions.kill_bus)),
+    "supervisor-dies-in-restart": Step(overlapping(try_restart, interruptions.kill_supervisor)),
+    "restart-in-rebalance": Step(overlapping(shard_steps.add_and_rebalance, try_restart), needs_slots=True),
     "bus-dies-in-rebalance": Step(
-        meanwhile(shard_steps.add_and_rebalance, interruptions.bus_dies), has_slots=True
+        overlapping(shard_steps.add_and_rebalance, interruptions.kill_bus), needs_slots=True
     ),
     "supervisor-dies-in-rebalance": Step(
-        meanwhile(shard_steps.add_and_rebalance, interruptions.supervisor_dies), has_slots=True
+        overlapping(shard_steps.add_and_rebalance, interruptions.kill_supervisor), needs_slots=True
     ),
 }
 
 
 def fits(plan: Plan) -> bool:
     """Return whether the plan's cluster meets the requirements of all its states and steps."""
-    if any(STATES[event.state].takes_root for event in plan.events) and os.geteuid():
+    if any(STATES[event.state].needs_root for event in plan.events) and os.geteuid():
         return False
     steps = [STEPS[event.step] for event in plan.events]
-    if plan.is_plain and any(step.has_slots for step in steps):
+    if plan.is_plain and any(step.needs_slots for step in steps):
         return False
-    if not plan.keeps_over_a_crash and any(step.has_aof for step in steps):
+    if not plan.survives_crash and any(step.needs_aof for step in steps):
         return False
     replicas = [STATES[event.state].replicas for event in plan.events] + [step.replicas for step in steps]
     return plan.shards >= max(step.shards for step in steps) and plan.replicas >= max(replicas)

@@ -7,49 +7,49 @@ from planned.trial import Trial
 
 from pycluster.supervisor.processes.process import wait_for_exit
 
-END_S = 60
+EXIT_TIMEOUT_S = 60
 
 
 def down_and_up(trial: Trial) -> None:
     """Run `down` and `up`. The data must survive if persistence is on and `down` reported success."""
     with trial.writer.paused():
-        if not trial.command("down") or not trial.plan.keeps_over_a_stop:
+        if not trial.command("down") or not trial.plan.survives_shutdown:
             trial.writer.forget()
-        trial.line.succeed("up", "--detach")
+        trial.cli.succeed("up", "--detach")
 
 
-def end_supervisor(number: signal.Signals) -> Callable[[Trial], None]:
+def stop_supervisor(signal_number: signal.Signals) -> Callable[[Trial], None]:
     """Return a step that stops the supervisor with SIGTERM (service manager) or SIGINT (Ctrl-C), then runs
     `up`.
     """
 
     def step(trial: Trial) -> None:
-        supervisor = trial.line.supervisor
+        supervisor = trial.cli.supervisor
         with trial.writer.paused():
-            supervisor.send_signal(number)
-            assert wait_for_exit([supervisor], timeout_ms=1_000 * END_S) == [], (
-                f"the supervisor is still running after {number.name}"
+            supervisor.send_signal(signal_number)
+            assert wait_for_exit([supervisor], timeout_ms=1_000 * EXIT_TIMEOUT_S) == [], (
+                f"the supervisor is still running after {signal_number.name}"
             )
-            if not trial.plan.keeps_over_a_stop:
+            if not trial.plan.survives_shutdown:
                 trial.writer.forget()
-            trial.line.succeed("up", "--detach")
+            trial.cli.succeed("up", "--detach")
 
     return step
 
 
 def terminate_all(trial: Trial) -> None:
     """Send SIGTERM to all processes at once, as a system shutdown does."""
-    directory = trial.line.directory
+    directory = trial.cli.directory
     with trial.writer.paused():
         processes = trial.processes()
         for process in processes:
             process.send_signal(signal.SIGTERM)
-        assert wait_for_exit(processes, timeout_ms=1_000 * END_S) == [], (
+        assert wait_for_exit(processes, timeout_ms=1_000 * EXIT_TIMEOUT_S) == [], (
             f"processes of {directory.path} are still running after SIGTERM"
         )
-        if not trial.plan.keeps_over_a_stop:
+        if not trial.plan.survives_shutdown:
             trial.writer.forget()
-        trial.line.succeed("up", "--detach")
+        trial.cli.succeed("up", "--detach")
 
 
 def power_cut(trial: Trial) -> None:
@@ -64,11 +64,11 @@ def flush_and_power_cut(trial: Trial) -> None:
         nodes = trial.nodes()
         for node in nodes:
             trial.redis(node, "SAVE")
-        primaries = [node for node in nodes if node.leads]
+        primaries = [node for node in nodes if node.is_serving_primary]
         trial.writer.flush(lambda: [trial.redis(node, "FLUSHALL") for node in primaries])
-        if trial.plan.has_dumps_alone:
+        if trial.plan.is_rdb_only:
             # The RDB files are already empty when FLUSHALL replies.
-            start_after_kill(trial)
+            kill_and_restart(trial)
         else:
             cut_power(trial)
 
@@ -85,16 +85,16 @@ def then_power_cut(step: Callable[[Trial], None]) -> Callable[[Trial], None]:
 
 def cut_power(trial: Trial) -> None:
     """Kill all processes and restart the cluster. The caller must have paused the writer."""
-    if trial.plan.keeps_over_a_crash:
+    if trial.plan.survives_crash:
         for node in trial.nodes():
-            if node.leads:
+            if node.is_serving_primary:
                 trial.redis(node, "WAITAOF", 1, 0, 0)
     else:
         trial.writer.forget()
-    start_after_kill(trial)
+    kill_and_restart(trial)
 
 
-def start_after_kill(trial: Trial) -> None:
+def kill_and_restart(trial: Trial) -> None:
     """Kill all processes without waiting for an fsync, and restart the cluster."""
     trial.kill_all()
-    trial.line.succeed("up", "--detach")
+    trial.cli.succeed("up", "--detach")

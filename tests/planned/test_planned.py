@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 from planned.plans import Plan
-from planned.runs import play
+from planned.runs import run_plan
 
 PLANS = {
     "a setting change restarts nodes without replicas": "1x0/nosave/whole+up-restarting",
@@ -21,4 +21,4 @@ PLANS = {
 
 @pytest.mark.parametrize("plan", PLANS.values(), ids=PLANS)
 def test_acknowledged_writes_survive_when(plan: str, tmp_path: Path) -> None:
-    play(Plan.parse(plan), tmp_path)
+    run_plan(Plan.parse(plan), tmp_path)

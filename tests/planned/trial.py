@@ -24,11 +24,11 @@ from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.processes.process import wait_for_exit
 from pycluster.supervisor.provisioning.ports import free_port_range
 
-ANSWER_S = 60
-PORTS_TO_GROW = 6
+TIMEOUT_S = 60
+SPARE_PORTS = 6
 DISK_BYTES = 64_000_000
-SAID_MAX, LOGGED_ARG_MAX = 300, 60
-BEHIND_BYTES, VALUE_BYTES = 24_000_000, 1_000_000
+LOGGED_OUTPUT_MAX, LOGGED_ARG_MAX = 300, 60
+LAG_BYTES, VALUE_BYTES = 24_000_000, 1_000_000
 NODE_TIMEOUT = ("--cluster-node-timeout", "30000")
 """Long enough that a replica can be paused for seconds without being killed as hung."""
 
@@ -48,23 +48,25 @@ class Node:
     plain_port: int
 
     @property
-    def leads(self) -> bool:
+    def is_serving_primary(self) -> bool:
         """Whether the node is a primary that serves slots or a plain port."""
         return self.role == "primary" and bool(self.slots or self.plain_port)
 
 
 @contextmanager
-def small_disk(place: Path) -> Iterator[None]:
+def small_disk(mount_point: Path) -> Iterator[None]:
     """Mount a small tmpfs for the cluster. Requires root."""
-    place.mkdir()
-    subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={DISK_BYTES}", "tmpfs", str(place)], check=True)
+    mount_point.mkdir()
+    subprocess.run(
+        ["mount", "-t", "tmpfs", "-o", f"size={DISK_BYTES}", "tmpfs", str(mount_point)], check=True
+    )
     try:
         yield
     finally:
-        subprocess.run(["umount", "--lazy", str(place)], check=True)
+        subprocess.run(["umount", "--lazy", str(mount_point)], check=True)
 
 
-class NotHereError(Exception):
+class NoSuchNodeError(Exception):
     """The cluster has no node that the step could apply to."""
 
 
@@ -79,11 +81,11 @@ class Trial:
 
     def __init__(self, folder: Path, plan: Plan, seed: int) -> None:
         self.plan = plan
-        self.line = CommandLine(folder / "data")
+        self.cli = CommandLine(folder / "data")
         self.log: list[str] = []
         self._nodes_count = plan.shards * (plan.replicas + 1)
-        self.port = free_port_range(2 + 2 * self._nodes_count + PORTS_TO_GROW)
-        self.plain_port = self.port + 2 * self._nodes_count + PORTS_TO_GROW
+        self.port = free_port_range(2 + 2 * self._nodes_count + SPARE_PORTS)
+        self.plain_port = self.port + 2 * self._nodes_count + SPARE_PORTS
         self.spare_port = self.plain_port + 1
         ports = [self.plain_port] if plan.is_plain else range(self.port, self.port + self._nodes_count)
         self.writer = Writer(connector([("127.0.0.1", port) for port in ports]), seed)
@@ -97,12 +99,12 @@ class Trial:
         shape = ["--nodes", nodes, "--replicas", replicas, "--port", str(self.port)]
         if self.plan.is_plain:
             shape += ["--plain-port", str(self.plain_port)]
-        with ExitStack() as rests:
+        with ExitStack() as stack:
             if any(event.state == "full" for event in self.plan.events):
-                rests.enter_context(small_disk(self.line.path))
-            rests.callback(self.kill_all)
-            self.line.succeed("up", "--detach", *shape, *NODE_TIMEOUT, *SETTINGS[self.plan.settings])
-            rests.enter_context(self.writer.running())
+                stack.enter_context(small_disk(self.cli.path))
+            stack.callback(self.kill_all)
+            self.cli.succeed("up", "--detach", *shape, *NODE_TIMEOUT, *SETTINGS[self.plan.settings])
+            stack.enter_context(self.writer.running())
             yield
 
     # Actions for steps.
@@ -110,23 +112,25 @@ class Trial:
     def command(self, *args: str) -> bool:
         """Run a pycluster command, log it, and return whether it succeeded."""
         begin_s = time.monotonic()
-        done = self.line.run(*args)
-        took = f"{done.returncode}, {time.monotonic() - begin_s:.1f} s"
-        self.log.append(f"$ {' '.join(args)} [{took}]: {(done.stderr + done.stdout)[-SAID_MAX:].strip()}")
-        return done.returncode == 0
+        result = self.cli.run(*args)
+        took = f"{result.returncode}, {time.monotonic() - begin_s:.1f} s"
+        self.log.append(
+            f"$ {' '.join(args)} [{took}]: {(result.stderr + result.stdout)[-LOGGED_OUTPUT_MAX:].strip()}"
+        )
+        return result.returncode == 0
 
     def redis(self, node: Node, *args: object) -> Any:
         """Run a Redis command and return its reply or exception, such as `ConnectionError` if the node
         exited.
         """
-        client = redis.Redis(port=node.port, socket_timeout=ANSWER_S, retry=Retry(NoBackoff(), 0))
+        client = redis.Redis(port=node.port, socket_timeout=TIMEOUT_S, retry=Retry(NoBackoff(), 0))
         with client:
             try:
                 reply = client.execute_command(*args)
             except (redis.RedisError, OSError) as exc:
                 reply = exc
         self.log.append(
-            f"{node.name}> {' '.join(str(word)[:LOGGED_ARG_MAX] for word in args)}: {str(reply)[:SAID_MAX]}"
+            f"{node.name}> {' '.join(str(word)[:LOGGED_ARG_MAX] for word in args)}: {str(reply)[:LOGGED_OUTPUT_MAX]}"
         )
         return reply
 
@@ -144,24 +148,24 @@ class Trial:
             except (redis.RedisError, OSError):
                 return {}
 
-    def send_signal(self, node: Node, number: signal.Signals) -> None:
-        """Send a signal to a node's process. Raises `NotHereError` if it has exited."""
+    def send_signal(self, node: Node, signal_number: signal.Signals) -> None:
+        """Send a signal to a node's process. Raises `NoSuchNodeError` if it has exited."""
         process = ProcessIdentity.of(node.pid) if node.pid is not None else None
-        if process is None or not process.send_signal(number):
-            raise NotHereError(f"{node.name} has exited")
-        self.log.append(f"{number.name} to {node.name}")
+        if process is None or not process.send_signal(signal_number):
+            raise NoSuchNodeError(f"{node.name} has exited")
+        self.log.append(f"{signal_number.name} to {node.name}")
 
-    def leave_behind(self, replica: Node) -> None:
+    def make_replica_lag(self, replica: Node) -> None:
         """Pause a replica, and write more to its primary than the socket buffers between them can hold."""
         self.send_signal(replica, signal.SIGSTOP)
         primary = next(node for node in self.nodes() if node.name == replica.primary)
-        key = self.key_at(primary)
-        for _ in range(BEHIND_BYTES // VALUE_BYTES):
+        key = self.key_for(primary)
+        for _ in range(LAG_BYTES // VALUE_BYTES):
             self.redis(primary, "SET", key, bytes(VALUE_BYTES))
 
     def processes(self) -> list[ProcessIdentity]:
         """Return the running supervisor, bus and node processes."""
-        directory, config = self.line.directory, self.line.directory.load()
+        directory, config = self.cli.directory, self.cli.directory.load()
         if config is None:
             return []
         others = (adoption.running_supervisor(directory), adoption.running_bus(directory))
@@ -173,34 +177,34 @@ class Trial:
         processes = self.processes()
         for process in processes:
             process.send_signal(signal.SIGKILL)
-        assert wait_for_exit(processes, timeout_ms=1_000 * ANSWER_S) == []
+        assert wait_for_exit(processes, timeout_ms=1_000 * TIMEOUT_S) == []
 
     # Node selection.
 
     def nodes(self) -> list[Node]:
         """Return the current state of the nodes that the plan targets."""
         fields = attrs.fields_dict(Node)
-        nodes = [Node(**{name: node[name] for name in fields}) for node in self.line.status()["nodes"]]
+        nodes = [Node(**{name: node[name] for name in fields}) for node in self.cli.status()["nodes"]]
         return [node for node in nodes if bool(node.plain_port) == self.plan.is_plain]
 
     @property
     def primary(self) -> Node:
         """The first primary that serves clients."""
-        return self._first([node for node in self.nodes() if node.leads])
+        return self._first([node for node in self.nodes() if node.is_serving_primary])
 
     @property
     def replica(self) -> Node:
         """The first replica of `primary`."""
         nodes = self.nodes()
-        primary = self._first([node for node in nodes if node.leads])
+        primary = self._first([node for node in nodes if node.is_serving_primary])
         return self._first([node for node in nodes if node.primary == primary.name])
 
     @property
     def other_primary(self) -> Node:
         """The primary of another shard."""
-        return self._first([node for node in self.nodes() if node.leads][1:])
+        return self._first([node for node in self.nodes() if node.is_serving_primary][1:])
 
-    def key_at(self, node: Node) -> str:
+    def key_for(self, node: Node) -> str:
         """Return a key in one of the node's slots, or any key if the node is behind a plain port."""
         if node.plain_port:
             return "at:0"
@@ -209,5 +213,5 @@ class Trial:
 
     def _first(self, nodes: list[Node]) -> Node:
         if not nodes:
-            raise NotHereError("the cluster has no matching node")
+            raise NoSuchNodeError("the cluster has no matching node")
         return nodes[0]

@@ -14,10 +14,10 @@ from pycluster.client import Cluster, ClusterError
 
 PAUSE_S = 0.002
 DELETES_EVERY = 7
-READ_AT_ONCE = 500
+BATCH_SIZE = 500
 OLD_KEYS = 3_000
 OLD_VALUE = "." * 200
-SERVED_AFTER = 40
+SUCCESS_STREAK_MIN = 40
 """This many consecutive successful writes show that all shards are available."""
 
 
@@ -34,30 +34,30 @@ class Writer:
         self._rng = random.Random(seed)
         self.errors: list[str] = []
         self._number = 0
-        self._in_a_row = 0
+        self._success_streak = 0
         self._may_write = threading.Event()
-        self._is_over = threading.Event()
+        self._should_stop = threading.Event()
         self._lock = threading.Lock()
-        self._confirmed: dict[str, str | None] = {}
+        self._acknowledged: dict[str, str | None] = {}
         """The acknowledged value of each key, or None if it was deleted."""
 
     @contextmanager
     def running(self) -> Iterator[None]:
         """Store some initial data, then keep writing until the block exits."""
         with self._connect() as cluster:
-            for first in range(0, OLD_KEYS, READ_AT_ONCE):
+            for first in range(0, OLD_KEYS, BATCH_SIZE):
                 with cluster.pipeline() as pipeline:
-                    for number in range(first, first + READ_AT_ONCE):
+                    for number in range(first, first + BATCH_SIZE):
                         pipeline.set(f"old:{number}", OLD_VALUE)
                     pipeline.execute()
-        self._confirmed = {f"old:{number}": OLD_VALUE for number in range(OLD_KEYS)}
+        self._acknowledged = {f"old:{number}": OLD_VALUE for number in range(OLD_KEYS)}
         thread = threading.Thread(target=self._run)
         self._may_write.set()
         thread.start()
         try:
             yield
         finally:
-            self._is_over.set()
+            self._should_stop.set()
             self._may_write.set()
             thread.join()
 
@@ -69,54 +69,54 @@ class Writer:
             yield
         self._may_write.set()
 
-    def wait_served(self) -> None:
+    def wait_until_writable(self) -> None:
         """Wait until all shards accept new writes."""
-        self._in_a_row = 0
-        wait_until(lambda: self._in_a_row >= SERVED_AFTER, "writes to all shards")
+        self._success_streak = 0
+        wait_until(lambda: self._success_streak >= SUCCESS_STREAK_MIN, "writes to all shards")
 
     def forget(self) -> None:
         """Stop tracking the writes acknowledged so far, so they may be lost. The caller must have paused the
         writer.
         """
-        self._confirmed.clear()
+        self._acknowledged.clear()
 
     def expect(self, data: Mapping[str, str]) -> None:
         """Also track `data`, whose writes were acknowledged to another client."""
         with self._lock:
-            self._confirmed.update(data)
+            self._acknowledged.update(data)
 
     def flush(self, flush: Callable[[], object]) -> None:
         """Call `flush` and expect all keys to stay deleted. The caller must have paused the writer."""
-        self._confirmed = dict.fromkeys(self._confirmed)
+        self._acknowledged = dict.fromkeys(self._acknowledged)
         flush()
 
-    def lost(self) -> str:
+    def describe_losses(self) -> str:
         """Describe the acknowledged writes that were lost, or return "". The caller must have paused the
         writer.
         """
         with self._connect() as cluster:
-            found = dict(self._found(cluster))
-        wrong = [key for key, value in self._confirmed.items() if found[key] != value]
-        gone = [key for key in wrong if found[key] is None]
-        back = [key for key in wrong if self._confirmed[key] is None]
+            found = dict(self._read_all(cluster))
+        wrong = [key for key, value in self._acknowledged.items() if found[key] != value]
+        missing = [key for key in wrong if found[key] is None]
+        resurrected = [key for key in wrong if self._acknowledged[key] is None]
         parts = {
-            f"{len(gone)} of {len(found)} acknowledged keys are lost": gone,
-            f"{len(back)} deleted keys have reappeared": back,
-            f"{len(wrong) - len(gone) - len(back)} keys have stale values": len(wrong)
-            - len(gone)
-            - len(back),
+            f"{len(missing)} of {len(found)} acknowledged keys are lost": missing,
+            f"{len(resurrected)} deleted keys have reappeared": resurrected,
+            f"{len(wrong) - len(missing) - len(resurrected)} keys have stale values": len(wrong)
+            - len(missing)
+            - len(resurrected),
         }
         return ", ".join(text for text, keys in parts.items() if keys)
 
-    def _found(self, cluster: Cluster[str]) -> Iterator[tuple[str, str | None]]:
-        keys = list(self._confirmed)
-        for first in range(0, len(keys), READ_AT_ONCE):
-            some = keys[first : first + READ_AT_ONCE]
-            yield from zip(some, retry(partial(_read, cluster, some)), strict=True)
+    def _read_all(self, cluster: Cluster[str]) -> Iterator[tuple[str, str | None]]:
+        keys = list(self._acknowledged)
+        for first in range(0, len(keys), BATCH_SIZE):
+            batch = keys[first : first + BATCH_SIZE]
+            yield from zip(batch, retry(partial(_read, cluster, batch)), strict=True)
 
     def _run(self) -> None:
         with self._connect() as cluster:
-            while not self._is_over.is_set():
+            while not self._should_stop.is_set():
                 self._may_write.wait()
                 with self._lock:
                     self._write(cluster)
@@ -131,15 +131,15 @@ class Writer:
             key = f"new:{self._rng.randrange(1, self._number)}"
             args = ("DEL", key)
         # The key's state is unknown until the reply arrives.
-        self._confirmed.pop(key, None)
+        self._acknowledged.pop(key, None)
         try:
             cluster.execute(*args)
         except ClusterError as exc:
-            self._in_a_row = 0
+            self._success_streak = 0
             self.errors.append(f"{args[0]}: {type(exc).__name__}: {exc}")
         else:
-            self._confirmed[key] = None if deleted else value
-            self._in_a_row += 1
+            self._acknowledged[key] = None if deleted else value
+            self._success_streak += 1
 
 
 def _read(cluster: Cluster[str], keys: list[str]) -> list[str | None]:

@@ -44,8 +44,8 @@ def test_host_survives_arbitrary_peer_messages(messages: list[tuple[str, object,
         initial_state(cluster_map, HOST_ID), FailoverRules(node_timeout_ms=2_000), random.Random(1), now_ms=0
     )
     now_ms = 0
-    for sender, message, passed_ms in messages:
-        now_ms += passed_ms
+    for sender, message, elapsed_ms in messages:
+        now_ms += elapsed_ms
         host.handle_message(sender, message, now_ms=now_ms)
         while (step := host.poll_step()) is not None:
             if step.save is not None:

@@ -34,19 +34,19 @@ def even_shards(count: int, empty: int = 0) -> list[WeightedShard]:
 
 
 @st.composite
-def clusters(draw: st.DrawFn, *, least: int = 1) -> list[WeightedShard]:
+def clusters(draw: st.DrawFn, *, minimum: int = 1) -> list[WeightedShard]:
     """Generate shards with varying weights that together own all slots, in arbitrary ranges."""
-    count = draw(st.integers(least, 6))
+    count = draw(st.integers(minimum, 6))
     cuts = sorted(draw(st.sets(st.integers(1, SLOT_COUNT - 1), max_size=12)))
-    pieces = list(itertools.pairwise([0, *cuts, SLOT_COUNT]))
-    owners = draw(st.lists(st.integers(0, count - 1), min_size=len(pieces), max_size=len(pieces)))
+    ranges = list(itertools.pairwise([0, *cuts, SLOT_COUNT]))
+    owners = draw(st.lists(st.integers(0, count - 1), min_size=len(ranges), max_size=len(ranges)))
     weights = draw(st.lists(st.sampled_from([0.0, 0.5, 1.0, 1.0, 1.0, 3.0]), min_size=count, max_size=count))
     return [
         WeightedShard(
             shard_id=shard_id(number),
             slots=compress(
                 slot
-                for (start, end), owner in zip(pieces, owners, strict=True)
+                for (start, end), owner in zip(ranges, owners, strict=True)
                 if owner == number
                 for slot in range(start, end)
             ),
@@ -56,7 +56,7 @@ def clusters(draw: st.DrawFn, *, least: int = 1) -> list[WeightedShard]:
     ]
 
 
-def after(shards: Sequence[WeightedShard], transfers: Sequence[Transfer]) -> list[WeightedShard]:
+def apply_transfers(shards: Sequence[WeightedShard], transfers: Sequence[Transfer]) -> list[WeightedShard]:
     """Return the shards after the transfers, checking that each source owns the slots it transfers."""
     held = {shard.shard_id: {slot for each in shard.slots for slot in each} for shard in shards}
     for transfer in transfers:
@@ -79,17 +79,17 @@ def cost(shard: WeightedShard, costs: Sequence[int]) -> int:
 @settings(max_examples=25)
 def test_rebalance_meets_each_quota_and_moves_the_fewest_slots(shards: list[WeightedShard]) -> None:
     transfers = rebalance(shards)
-    result = after(shards, transfers)
+    result = apply_transfers(shards, transfers)
     weights = sum(shard.weight for shard in shards)
     quotas = [SLOT_COUNT * shard.weight / weights for shard in shards]
     assert all(abs(count(shard) - quota) < 1 for shard, quota in zip(result, quotas, strict=True))
     possible = itertools.product(*({int(quota), -int(-quota // 1)} for quota in quotas))
-    least = min(
+    minimum = min(
         sum(max(count(shard) - share, 0) for shard, share in zip(shards, shares, strict=True))
         for shares in possible
         if sum(shares) == SLOT_COUNT
     )
-    assert sum(transfer.slot_count for transfer in transfers) == least
+    assert sum(transfer.slot_count for transfer in transfers) == minimum
     assert rebalance(result) == ()
 
 
@@ -100,23 +100,25 @@ def test_the_order_of_the_shards_does_not_matter(shards: list[WeightedShard], se
     assert rebalance(shuffled) == rebalance(shards)
 
 
-@given(clusters(least=2), st.integers(1, 5))
+@given(clusters(minimum=2), st.integers(1, 5))
 @settings(max_examples=25)
 def test_drain_moves_only_the_slots_of_the_drained_shards(shards: list[WeightedShard], leaving: int) -> None:
     shards = [attrs.evolve(shard, weight=1.0) for shard in shards]
-    gone = [shard.shard_id for shard in shards[: min(leaving, len(shards) - 1)]]
-    result = after(shards, transfers := plan_drain(shards, gone))
-    assert not any(count(shard) for shard in result if shard.shard_id in gone)
-    assert {transfer.source for transfer in transfers} <= {*gone}
+    drained = [shard.shard_id for shard in shards[: min(leaving, len(shards) - 1)]]
+    result = apply_transfers(shards, transfers := plan_drain(shards, drained))
+    assert not any(count(shard) for shard in result if shard.shard_id in drained)
+    assert {transfer.source for transfer in transfers} <= {*drained}
     # A shard that received slots ends up with at most one more than the smallest remaining shard.
-    stay = [
-        (count(new), count(old)) for old, new in zip(shards, result, strict=True) if old.shard_id not in gone
+    remaining = [
+        (count(new), count(old))
+        for old, new in zip(shards, result, strict=True)
+        if old.shard_id not in drained
     ]
-    grown = [new for new, old in stay if new > old]
-    assert max(grown, default=0) <= min(new for new, _ in stay) + 1
+    grown = [new for new, old in remaining if new > old]
+    assert max(grown, default=0) <= min(new for new, _ in remaining) + 1
 
 
-@given(clusters(least=2), st.integers(0, 99))
+@given(clusters(minimum=2), st.integers(0, 99))
 @settings(max_examples=15)
 def test_cost_based_rebalance_never_increases_the_imbalance(shards: list[WeightedShard], seed: int) -> None:
     rng = random.Random(seed)
@@ -124,9 +126,9 @@ def test_cost_based_rebalance_never_increases_the_imbalance(shards: list[Weighte
     costs = [rng.choice([1, 1, 2, 5, 40]) for _ in range(SLOT_COUNT)]
     costs[rng.randrange(SLOT_COUNT)] = 30_000
     share = sum(costs) / len(shards)
-    result = after(shards, rebalance(shards, costs))
-    off = [sum(abs(cost(shard, costs) - share) for shard in each) for each in (shards, result)]
-    assert off[1] <= off[0]
+    result = apply_transfers(shards, rebalance(shards, costs))
+    imbalance = [sum(abs(cost(shard, costs) - share) for shard in each) for each in (shards, result)]
+    assert imbalance[1] <= imbalance[0]
     assert rebalance(result, costs) == ()
 
 
@@ -136,7 +138,7 @@ def test_scaling_from_three_to_five_shards_moves_only_surplus_slots() -> None:
     assert sum(transfer.slot_count for transfer in transfers) == SLOT_COUNT * 2 // 5
     assert {transfer.target for transfer in transfers} == {shard_id(3), shard_id(4)}
     # Ranges stay contiguous, which keeps the clients' slot map short.
-    assert sum(len(shard.slots) for shard in after(shards, transfers)) <= 3 + 4
+    assert sum(len(shard.slots) for shard in apply_transfers(shards, transfers)) <= 3 + 4
 
 
 def test_hot_slot_moves_alone_to_the_least_loaded_shard() -> None:

@@ -15,9 +15,9 @@ def shard(number: int, *hosts: str) -> ShardPlacement:
     return ShardPlacement(shard_id=str(number), primary=f"{number}-0", hosts=nodes)
 
 
-def loads(shards: list[ShardPlacement], leaders: dict[str, str]) -> Counter[str]:
+def loads(shards: list[ShardPlacement], primaries: dict[str, str]) -> Counter[str]:
     counts = Counter({host: 0 for each in shards for host in each.hosts.values()})
-    counts.update(each.hosts[leaders.get(each.shard_id, each.primary)] for each in shards)
+    counts.update(each.hosts[primaries.get(each.shard_id, each.primary)] for each in shards)
     return counts
 
 
@@ -29,11 +29,11 @@ def test_balancing_minimizes_the_maximum_primaries_per_host(placements: list[lis
     shards = [shard(number, *hosts) for number, hosts in enumerate(placements)]
     changed = balance_primaries(shards)
     assert all(node_id != each.primary for each in shards if (node_id := changed.get(each.shard_id)))
-    least = min(
-        max(loads(shards, dict(zip((each.shard_id for each in shards), leaders, strict=True))).values())
-        for leaders in itertools.product(*(each.hosts for each in shards))
+    minimum = min(
+        max(loads(shards, dict(zip((each.shard_id for each in shards), primaries, strict=True))).values())
+        for primaries in itertools.product(*(each.hosts for each in shards))
     )
-    assert max(loads(shards, changed).values()) == least
+    assert max(loads(shards, changed).values()) == minimum
     assert balance_primaries(shards[::-1]) == changed
 
 

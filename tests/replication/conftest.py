@@ -14,12 +14,12 @@ def start(tmp_path: Path) -> Iterator[StartPeer]:
     """A factory that starts an `ours`, `valkey` or `redis` server and stops it after the test."""
     started: list[Peer] = []
 
-    def begin(kind: str = "ours", **options: str) -> Peer:
+    def start_server(kind: str = "ours", **options: str) -> Peer:
         peer = start_peer(kind, tmp_path / f"{kind}-{len(started)}", **options)
         started.append(peer)
         return peer
 
-    yield begin
+    yield start_server
     for peer in started:
         peer.client.close()
         peer.process.stop()

@@ -22,9 +22,9 @@ class Proxy:
         self.bytes_to_client_max: int | None = None
         """Cut connections once this many bytes have arrived from the target. None means no limit."""
         self._cuts_once = False
-        self.acknowledges = threading.Event()
+        self.acks_allowed = threading.Event()
         """While this event is clear, the client's REPLCONF ACK is held back."""
-        self.acknowledges.set()
+        self.acks_allowed.set()
 
     @property
     def port(self) -> int:
@@ -40,7 +40,7 @@ class Proxy:
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         self._listener.close()
-        self.acknowledges.set()
+        self.acks_allowed.set()
         self.cut()
 
     def cut(self) -> None:
@@ -72,10 +72,10 @@ class Proxy:
                 continue
             with self._lock:
                 self._sockets += [client, target]
-            threading.Thread(target=self._carry, args=(client, target, False), daemon=True).start()
-            threading.Thread(target=self._carry, args=(target, client, True), daemon=True).start()
+            threading.Thread(target=self._forward, args=(client, target, False), daemon=True).start()
+            threading.Thread(target=self._forward, args=(target, client, True), daemon=True).start()
 
-    def _carry(self, source: socket.socket, sink: socket.socket, to_client: bool) -> None:
+    def _forward(self, source: socket.socket, sink: socket.socket, to_client: bool) -> None:
         try:
             while data := source.recv(RECEIVE_BYTES):
                 if to_client:
@@ -86,7 +86,7 @@ class Proxy:
                             self.bytes_to_client_max = None
                         break
                 elif b"\r\nACK\r\n" in data:
-                    self.acknowledges.wait()
+                    self.acks_allowed.wait()
                 sink.sendall(data)
         except OSError:
             pass

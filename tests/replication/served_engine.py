@@ -33,9 +33,9 @@ class ServedEngine:
         self._engine.set_secret(SECRET)
         self.port = self._engine.listen(HOST, 0)
         self._calls: SimpleQueue[Callable[[], None] | None] = SimpleQueue()
-        self._ours, self._theirs = socket.socketpair()
-        self._theirs.setblocking(False)
-        self._engine.watch(self._theirs.fileno())
+        self._wakeup_sender, self._wakeup_receiver = socket.socketpair()
+        self._wakeup_receiver.setblocking(False)
+        self._engine.watch(self._wakeup_receiver.fileno())
         self._thread = threading.Thread(target=self._serve, name=f"engine {digit}")
 
     def __enter__(self) -> Self:
@@ -46,11 +46,11 @@ class ServedEngine:
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         self._calls.put(None)
-        self._ours.send(b"x")
+        self._wakeup_sender.send(b"x")
         self._thread.join()
         self._engine.close()
-        self._ours.close()
-        self._theirs.close()
+        self._wakeup_sender.close()
+        self._wakeup_receiver.close()
 
     def call(self, work: Callable[[Engine], T]) -> T:
         """Run `work` on the engine's thread between two event-loop iterations, and return its result."""
@@ -63,7 +63,7 @@ class ServedEngine:
                 result.set_exception(error)
 
         self._calls.put(run)
-        self._ours.send(b"x")
+        self._wakeup_sender.send(b"x")
         return result.result(timeout=30)
 
     def client(self, **options: Any) -> redis.Redis:
@@ -76,7 +76,7 @@ class ServedEngine:
             for request in self._engine.turn(budget_us=1_000):
                 self._engine.reply(request.id, None)
             try:
-                self._theirs.recv(1_000)
+                self._wakeup_receiver.recv(1_000)
             except BlockingIOError:
                 continue
             while not self._calls.empty():

@@ -8,7 +8,7 @@ from typing import Any
 import attrs
 import redis
 from differential import server as processes
-from support.programs import installed
+from support.programs import require_program
 from support.redis88 import redis_88_program
 from support.waiting import wait_until
 
@@ -45,7 +45,7 @@ class Peer:
         """Run a command."""
         return run(self.client, *args)
 
-    def follow(self, port: int) -> None:
+    def replicate_from(self, port: int) -> None:
         """Replicate from the server at `port`, and wait until the link is up."""
         self.command("REPLICAOF", "127.0.0.1", port)
         self.wait_linked()
@@ -54,7 +54,7 @@ class Peer:
         """Wait until the link to the primary is up."""
         wait_until(lambda: self.is_linked, f"the replication link of {self.process.name}")
 
-    def lead(self) -> None:
+    def promote(self) -> None:
         """Promote the server with `REPLICAOF NO ONE`."""
         self.command("REPLICAOF", "NO", "ONE")
 
@@ -67,8 +67,8 @@ class Peer:
         """Stop the server if it is running, and restart it from its files on a new port."""
         self.process.stop()
         self.client.close()
-        again = start(self.kind, self.folder, **self.options)
-        self.process, self.client = again.process, again.client
+        restarted = start(self.kind, self.folder, **self.options)
+        self.process, self.client = restarted.process, restarted.client
 
 
 def start(kind: str, folder: Path, **options: str) -> Peer:
@@ -83,7 +83,7 @@ def start(kind: str, folder: Path, **options: str) -> Peer:
             program = redis_88_program()
             process = processes.start_redis(folder, program, repl_diskless_sync_delay="0", **options)
         case _:
-            installed("redis-server")
+            require_program("redis-server")
             process = processes.start_redis(folder, repl_diskless_sync_delay="0", **options)
     client = redis.Redis(port=process.port, decode_responses=True, socket_timeout=30)
     return Peer(process, client, kind, folder, options)
@@ -120,8 +120,8 @@ def contents(peer: Peer) -> dict[int, str]:
         with redis.Redis(port=peer.port, db=db, decode_responses=False, socket_timeout=30) as client:
             keys = sorted(client.scan_iter(count=1_000))
             digests = run(client, "DEBUG", "DIGEST-VALUE", *keys) if keys else []
-            ages = [client.pexpiretime(key) for key in keys if counts["expires"]]
-        found[db] = repr((list(zip(keys, digests, strict=True)), ages))
+            expiry_times = [client.pexpiretime(key) for key in keys if counts["expires"]]
+        found[db] = repr((list(zip(keys, digests, strict=True)), expiry_times))
     return found
 
 
@@ -145,7 +145,7 @@ def fill(peer: Peer, count: int = 200) -> None:
             pipe.execute()
 
 
-def change(peer: Peer, rounds: int = 3) -> None:
+def run_writes(peer: Peer, rounds: int = 3) -> None:
     """Run varied writes. Some are replicated verbatim, and others are rewritten for replication."""
     client = peer.client
     for number in range(rounds):

@@ -11,13 +11,13 @@ from contextlib import ExitStack, contextmanager, suppress
 import attrs
 import redis
 from replication.proxy import Proxy
-from replication.servers import Peer, StartPeer, change, contents, fill
+from replication.servers import Peer, StartPeer, contents, fill, run_writes
 from support.waiting import wait_until
 
-CALM_ACTIONS = 6
+ACTIONS_PER_ROUND = 6
 """The number of actions between two comparisons."""
 PAUSE_MAX_S = 0.3
-FILES: tuple[dict[str, str], ...] = (
+PERSISTENCE_OPTIONS: tuple[dict[str, str], ...] = (
     {},
     {"save": "3600 1"},
     {"appendonly": "yes"},
@@ -31,25 +31,25 @@ class Member:
 
     name: str
     peer: Peer
-    door: Proxy
+    proxy: Proxy
     """Forwards to the server's current port."""
     primary: "Member | None" = None
 
-    def follow(self, primary: "Member | None") -> None:
+    def replicate_from(self, primary: "Member | None") -> None:
         """Replicate from another member, or become a primary if `primary` is None."""
         self.primary = primary
         if primary is None:
             self.peer.options.pop("replicaof", None)
-            self.peer.lead()
+            self.peer.promote()
         else:
-            self.peer.options["replicaof"] = f"127.0.0.1 {primary.door.port}"
-            self.peer.command("REPLICAOF", "127.0.0.1", primary.door.port)
+            self.peer.options["replicaof"] = f"127.0.0.1 {primary.proxy.port}"
+            self.peer.command("REPLICAOF", "127.0.0.1", primary.proxy.port)
 
     def restart(self) -> None:
         """Stop the server if it is running, and start it again."""
-        self.door.target = 0
+        self.proxy.target = 0
         self.peer.restart()
-        self.door.target = self.peer.port
+        self.proxy.target = self.peer.port
 
 
 class Storm:
@@ -62,22 +62,22 @@ class Storm:
 
     def __init__(self, start: StartPeer, seed: int) -> None:
         self._rng = random.Random(seed)
-        self._rests = ExitStack()
+        self._exit_stack = ExitStack()
         self._log: list[str] = []
         limits = {"repl_backlog_size": self._rng.choice(("64kb", "1mb", "10mb"))}
         if self._rng.random() < 0.5:
             limits["client_output_buffer_limit"] = "replica 4mb 0 0"
         self.members: list[Member] = []
         for number in range(4):
-            files = self._rng.choice(FILES)
-            peer = start("ours", **files, **limits)
-            door = self._rests.enter_context(Proxy())
-            door.target = peer.port
-            self.members.append(Member(f"node {number} with {files or 'no files'}", peer, door))
+            persistence = self._rng.choice(PERSISTENCE_OPTIONS)
+            peer = start("ours", **persistence, **limits)
+            proxy = self._exit_stack.enter_context(Proxy())
+            proxy.target = peer.port
+            self.members.append(Member(f"node {number} with {persistence or 'no files'}", peer, proxy))
         first, second, third, fourth = self.members
-        second.follow(first)
-        third.follow(first)
-        fourth.follow(second)
+        second.replicate_from(first)
+        third.replicate_from(first)
+        fourth.replicate_from(second)
 
     @property
     def primary(self) -> Member:
@@ -89,19 +89,19 @@ class Storm:
         actions: list[Callable[[], None]] = [
             self._cut_a_link,
             self._cut_a_link_later,
-            self._stop_a_replica,
+            self._pause_a_replica,
             self._kill_one,
             self._restart_one,
             self._promote_one,
             self._write_files,
-            self._replace_everything,
-            self._follow_another,
+            self._flush_and_refill,
+            self._change_primary,
         ]
-        end_s = time.monotonic() + seconds
-        with self._rests:
-            while time.monotonic() < end_s:
+        deadline_s = time.monotonic() + seconds
+        with self._exit_stack:
+            while time.monotonic() < deadline_s:
                 with self._writes():
-                    for _ in range(CALM_ACTIONS):
+                    for _ in range(ACTIONS_PER_ROUND):
                         self._rng.choice(actions)()
                         time.sleep(self._rng.random() * PAUSE_MAX_S)
                 self._compare()
@@ -118,7 +118,7 @@ class Storm:
             while not done.is_set():
                 # The server may have exited or been demoted.
                 with suppress(redis.RedisError, OSError):
-                    change(self.primary.peer, rounds=1)
+                    run_writes(self.primary.peer, rounds=1)
 
         writer = threading.Thread(target=write)
         writer.start()
@@ -151,23 +151,23 @@ class Storm:
                 assert contents(member.peer) == contents(primary), member.name
             raise
 
-    def _any(self, *, replica: bool = False) -> Member:
+    def _random_member(self, *, replica: bool = False) -> Member:
         return self._rng.choice([member for member in self.members if member.primary or not replica])
 
     def _cut_a_link(self) -> None:
-        member = self._any()
+        member = self._random_member()
         self._note("links cut", member)
-        member.door.cut()
+        member.proxy.cut()
 
     def _cut_a_link_later(self) -> None:
         """Cut a link after a random number of bytes, wherever that falls in the stream."""
-        member = self._any()
+        member = self._random_member()
         count = self._rng.randrange(200_000)
         self._note(f"links to be cut after {count} bytes", member)
-        member.door.cut_after(count)
+        member.proxy.cut_after(count)
 
-    def _stop_a_replica(self) -> None:
-        member = self._any(replica=True)
+    def _pause_a_replica(self) -> None:
+        member = self._random_member(replica=True)
         self._note("paused", member)
         os.kill(member.peer.process.pid, signal.SIGSTOP)
         try:
@@ -176,13 +176,13 @@ class Storm:
             os.kill(member.peer.process.pid, signal.SIGCONT)
 
     def _kill_one(self) -> None:
-        member = self._any()
+        member = self._random_member()
         self._note("killed", member)
         member.peer.kill()
         member.restart()
 
     def _restart_one(self) -> None:
-        member = self._any()
+        member = self._random_member()
         self._note("restarted", member)
         member.restart()
 
@@ -191,13 +191,13 @@ class Storm:
         old = self.primary
         new = self._rng.choice([member for member in self.members if member.primary is old])
         self._note("promoted", new)
-        new.follow(None)
-        old.follow(new)
+        new.replicate_from(None)
+        old.replicate_from(new)
         for member in self.members:
             if member.primary is old and member is not new:
-                member.follow(new)
+                member.replicate_from(new)
 
-    def _follow_another(self) -> None:
+    def _change_primary(self) -> None:
         """Move a replica that has no replicas of its own to another primary."""
         followed = {id(member.primary) for member in self.members}
         member = self._rng.choice(
@@ -205,17 +205,17 @@ class Storm:
         )
         primary = self._rng.choice([each for each in self.members if each is not member])
         self._note(f"now replicates from {primary.name}", member)
-        member.follow(primary)
+        member.replicate_from(primary)
 
     def _write_files(self) -> None:
-        member = self._any()
+        member = self._random_member()
         self._note("BGSAVE and BGREWRITEAOF", member)
         with suppress(redis.ResponseError):
             member.peer.client.bgsave()
         with suppress(redis.ResponseError):
             member.peer.client.bgrewriteaof()
 
-    def _replace_everything(self) -> None:
+    def _flush_and_refill(self) -> None:
         self._note("flushed and filled", self.primary)
         self.primary.peer.client.flushall()
         fill(self.primary.peer, self._rng.randrange(10, 100))

@@ -12,7 +12,7 @@ from replication.servers import Peer, StartPeer, wait_in_sync
 
 
 @contextmanager
-def stopped(peer: Peer) -> Iterator[None]:
+def paused(peer: Peer) -> Iterator[None]:
     """Pause a server with SIGSTOP for the duration of the block."""
     os.kill(peer.process.pid, signal.SIGSTOP)
     try:
@@ -24,13 +24,13 @@ def stopped(peer: Peer) -> Iterator[None]:
 @pytest.mark.parametrize("replica_kind", ["ours", "valkey", "redis"])
 def test_wait_returns_how_many_replicas_have_the_writes(start: StartPeer, replica_kind: str) -> None:
     primary, one, other = start(), start(replica_kind), start()
-    one.follow(primary.port)
-    other.follow(primary.port)
+    one.replicate_from(primary.port)
+    other.replicate_from(primary.port)
     wait_in_sync(primary, one, other)
     primary.client.set("k", "v")
     assert primary.client.wait(2, 10_000) == 2
     assert (one.client.get("k"), other.client.get("k")) == ("v", "v")
-    with stopped(other):
+    with paused(other):
         primary.client.set("k", "w")
         assert primary.client.wait(1, 10_000) >= 1
         assert primary.client.wait(2, 50) == 1
@@ -43,7 +43,7 @@ def test_wait_returns_how_many_replicas_have_the_writes(start: StartPeer, replic
 @pytest.mark.parametrize("replica_kind", ["ours", "valkey", "redis"])
 def test_acknowledged_write_is_already_on_the_replica(start: StartPeer, replica_kind: str) -> None:
     primary, replica = start(consistency="acknowledged", ack_timeout="30000"), start(replica_kind)
-    replica.follow(primary.port)
+    replica.replicate_from(primary.port)
     wait_in_sync(primary, replica)
     for number in range(100):
         primary.client.set("k", number)
@@ -59,11 +59,11 @@ def test_acknowledged_write_is_already_on_the_replica(start: StartPeer, replica_
 
 def test_unacknowledged_write_returns_an_error_after_ack_timeout(start: StartPeer) -> None:
     primary, replica = start(ack_timeout="30000"), start()
-    replica.follow(primary.port)
+    replica.replicate_from(primary.port)
     wait_in_sync(primary, replica)
     assert primary.command("CLIENT", "CONSISTENCY", "ACKNOWLEDGED", 1) in (True, "OK")
     assert primary.client.set("k", "v")
-    with stopped(replica):
+    with paused(replica):
         primary.client.config_set("ack-timeout", 100)
         with pytest.raises(
             redis.ResponseError, match="the write is confirmed by 0 of 1 replicas within 100 ms"
@@ -80,11 +80,11 @@ def test_unacknowledged_write_returns_an_error_after_ack_timeout(start: StartPee
 
 def test_replies_after_a_held_reply_stay_in_order(start: StartPeer) -> None:
     primary, replica = start(ack_timeout="30000"), start()
-    replica.follow(primary.port)
+    replica.replicate_from(primary.port)
     wait_in_sync(primary, replica)
     received: list[object] = []
 
-    def talk() -> None:
+    def send_pipeline() -> None:
         with (
             redis.Redis(port=primary.port, decode_responses=True) as client,
             client.pipeline(transaction=False) as pipe,
@@ -95,8 +95,8 @@ def test_replies_after_a_held_reply_stay_in_order(start: StartPeer) -> None:
             pipe.ping()
             received.extend(pipe.execute())
 
-    with stopped(replica):
-        thread = threading.Thread(target=talk)
+    with paused(replica):
+        thread = threading.Thread(target=send_pipeline)
         thread.start()
         # The write has been executed and is visible to other clients, but is not acknowledged yet.
         while primary.client.get("a") is None:
@@ -108,7 +108,7 @@ def test_replies_after_a_held_reply_stay_in_order(start: StartPeer) -> None:
 
 def test_blocking_pop_is_replicated_before_its_reply(start: StartPeer) -> None:
     primary, replica = start(consistency="acknowledged", ack_timeout="30000"), start()
-    replica.follow(primary.port)
+    replica.replicate_from(primary.port)
     wait_in_sync(primary, replica)
     popped: list[object] = []
 
@@ -130,7 +130,7 @@ def test_min_replicas_to_write_rejects_writes_until_a_replica_is_online(start: S
     primary, replica = start(min_replicas_to_write="1"), start()
     with pytest.raises(redis.ResponseError, match="Not enough good replicas to write"):
         primary.client.set("k", "v")
-    replica.follow(primary.port)
+    replica.replicate_from(primary.port)
     primary.command("WAIT", 1, 10_000)
     while primary.info["min_slaves_good_slaves"] < 1:
         pass

@@ -36,27 +36,29 @@ def target() -> Iterator[ServedEngine]:
         yield engine
 
 
-def share_out(source: ServedEngine, target: ServedEngine, *, moved: bool, importing: bool) -> None:
+def assign_slots(source: ServedEngine, target: ServedEngine, *, moved: bool, importing: bool) -> None:
     """Set the slot owners on both engines. The target goes first because writes are paused on the source."""
     owners = array("H", (int(moved and slot in MOVED) for slot in range(SLOT_COUNT))).tobytes()
     endpoints = [(HOST, source.port), (HOST, target.port)]
     for index, node in ((1, target), (0, source)):
-        on_their_way = MOVED if importing and node is target else frozenset()
+        importing_slots = MOVED if importing and node is target else frozenset()
 
-        def tell(engine: Engine, index: int = index, on_their_way: frozenset[int] = on_their_way) -> None:
+        def set_topology(
+            engine: Engine, index: int = index, importing_slots: frozenset[int] = importing_slots
+        ) -> None:
             engine.set_topology(
                 slot_owners=owners,
                 endpoints=endpoints,
                 mine=index,
                 replica=False,
                 down_reason=None,
-                importing=bitmap(on_their_way),
+                importing=bitmap(importing_slots),
             )
 
-        node.call(tell)
+        node.call(set_topology)
 
 
-def frame(*args: str) -> bytes:
+def encode_command(*args: str) -> bytes:
     """Encode a command as RESP."""
     bulks = (f"${len(word)}\r\n{word}\r\n" for word in args)
     return f"*{len(args)}\r\n{''.join(bulks)}".encode()
@@ -64,14 +66,14 @@ def frame(*args: str) -> bytes:
 
 def export(source: ServedEngine, target: ServedEngine) -> None:
     """Start exporting the slots to the target."""
-    login = frame("AUTH", INTERNAL_USER, SECRET)
-    with socket.create_connection((HOST, target.port)) as link, link.makefile("rb") as answers:
-        link.sendall(login + frame("CLUSTER", "IMPORTLINK", "1"))
-        assert [answers.readline(), answers.readline()] == [b"+OK\r\n"] * 2
+    login = encode_command("AUTH", INTERNAL_USER, SECRET)
+    with socket.create_connection((HOST, target.port)) as link, link.makefile("rb") as replies:
+        link.sendall(login + encode_command("CLUSTER", "IMPORTLINK", "1"))
+        assert [replies.readline(), replies.readline()] == [b"+OK\r\n"] * 2
         source.call(lambda engine: engine.export_slots(link.fileno(), slots=bitmap(MOVED), received=b""))
 
 
-def change(client: redis.Redis, rng: random.Random) -> None:
+def random_write(client: redis.Redis, rng: random.Random) -> None:
     """Run one random write on a migrating slot."""
     tag, number = rng.choice(TAGS), rng.randrange(50)
     member, value = f"m{rng.randrange(30)}", "v" * rng.randrange(200)
@@ -121,17 +123,17 @@ class Writer(threading.Thread):
         super().__init__(name=f"writer {seed}")
         self.node, self.seed = node, seed
         self.changes = 0
-        self.ended_by: Exception | None = None
+        self.final_error: Exception | None = None
 
     def run(self) -> None:
         rng = random.Random(self.seed)
         with self.node.client() as client:
             try:
                 while True:
-                    change(client, rng)
+                    random_write(client, rng)
                     self.changes += 1
             except redis.RedisError as error:
-                self.ended_by = error
+                self.final_error = error
 
 
 def digests(node: ServedEngine) -> dict[bytes, tuple[str, bool]]:
@@ -146,11 +148,11 @@ def digests(node: ServedEngine) -> dict[bytes, tuple[str, bool]]:
 def test_slots_migrate_intact_while_clients_write(
     source: ServedEngine, target: ServedEngine, seed: int
 ) -> None:
-    share_out(source, target, moved=False, importing=True)
+    assign_slots(source, target, moved=False, importing=True)
     with source.client() as client:
         rng = random.Random(seed)
         for _ in range(3_000):
-            change(client, rng)
+            random_write(client, rng)
         client.sadd("u{a}large", *range(50_000))
     writers = [Writer(source, 100 * seed + index) for index in range(3)]
     for writer in writers:
@@ -168,10 +170,10 @@ def test_slots_migrate_intact_while_clients_write(
     source.call(lambda engine: engine.pause_slots())
     wait_until(lambda: state()["is_level"] is True, "the target to catch up")
     expected = digests(source)
-    share_out(source, target, moved=True, importing=False)
+    assign_slots(source, target, moved=True, importing=False)
     for writer in writers:
         writer.join()
-        assert isinstance(writer.ended_by, redis.exceptions.MovedError)
+        assert isinstance(writer.final_error, redis.exceptions.MovedError)
     source.call(lambda engine: engine.end_export())
     assert digests(target) == expected
     wait_until(
@@ -183,7 +185,7 @@ def test_slots_migrate_intact_while_clients_write(
 def test_export_of_unowned_slots_or_a_malformed_bitmap_is_refused(
     source: ServedEngine, target: ServedEngine
 ) -> None:
-    share_out(source, target, moved=True, importing=False)
+    assign_slots(source, target, moved=True, importing=False)
     with pytest.raises(EngineError, match="does not serve slot"):
         source.call(lambda engine: engine.export_slots(0, slots=bitmap(ALL_SLOTS), received=b""))
     with pytest.raises(EngineError, match="2048 bytes, not 3"):

@@ -8,11 +8,11 @@ from contextlib import suppress
 import pytest
 import redis
 from replication.servers import Peer, StartPeer, fill, wait_in_sync
-from replication.test_partial import syncs
+from replication.test_partial import sync_counts
 from support.waiting import wait_until
 
 
-def wait_over(peer: Peer) -> None:
+def wait_for_failover_end(peer: Peer) -> None:
     wait_until(lambda: peer.info["master_failover_state"] == "no-failover", "the failover to finish")
 
 
@@ -23,7 +23,7 @@ def test_failover_loses_no_writes(start: StartPeer, primary_kind: str, replica_k
     primary, replica, other = start(primary_kind), start(replica_kind), start()
     fill(primary, 20)
     for each in (replica, other):
-        each.follow(primary.port)
+        each.replicate_from(primary.port)
     wait_in_sync(primary, replica, other)
     written = 0
 
@@ -38,12 +38,12 @@ def test_failover_loses_no_writes(start: StartPeer, primary_kind: str, replica_k
     wait_until(lambda: written > 100, "writes")
     primary.command("FAILOVER", "TO", "127.0.0.1", replica.port, "TIMEOUT", 20_000)
     writer.join()
-    wait_over(primary)
-    other.follow(replica.port)
+    wait_for_failover_end(primary)
+    other.replicate_from(replica.port)
     wait_in_sync(replica, primary, other)
     assert (primary.info["role"], replica.info["role"]) == ("slave", "master")
     assert int(replica.client.get("counter") or 0) == written
-    assert syncs(replica) == (0, 2)
+    assert sync_counts(replica) == (0, 2)
 
 
 def test_failover_validates_arguments_and_ends_on_timeout_or_abort(start: StartPeer) -> None:
@@ -56,7 +56,7 @@ def test_failover_validates_arguments_and_ends_on_timeout_or_abort(start: StartP
     ]:
         with pytest.raises(redis.ResponseError, match=error):
             primary.command("FAILOVER", *args)
-    replica.follow(primary.port)
+    replica.replicate_from(primary.port)
     wait_in_sync(primary, replica)
     with pytest.raises(redis.ResponseError, match="is not a replica"):
         primary.command("FAILOVER", "TO", "127.0.0.1", 1)
@@ -67,7 +67,7 @@ def test_failover_validates_arguments_and_ends_on_timeout_or_abort(start: StartP
     os.kill(replica.process.pid, signal.SIGSTOP)
     try:
         primary.command("FAILOVER", "TIMEOUT", 100)
-        wait_over(primary)
+        wait_for_failover_end(primary)
         primary.command("FAILOVER")
         assert primary.info["master_failover_state"] == "waiting-for-sync"
         with pytest.raises(redis.ResponseError, match="not allowed while failing over"):
@@ -77,12 +77,12 @@ def test_failover_validates_arguments_and_ends_on_timeout_or_abort(start: StartP
     finally:
         os.kill(replica.process.pid, signal.SIGCONT)
     wait_in_sync(primary, replica)
-    assert syncs(primary) == (1, 0)
+    assert sync_counts(primary) == (1, 0)
 
 
 def test_forced_failover_waits_for_a_paused_replica(start: StartPeer) -> None:
     primary, replica = start(), start()
-    replica.follow(primary.port)
+    replica.replicate_from(primary.port)
     wait_in_sync(primary, replica)
     os.kill(replica.process.pid, signal.SIGSTOP)
     try:
@@ -93,6 +93,6 @@ def test_forced_failover_waits_for_a_paused_replica(start: StartPeer) -> None:
         assert primary.info["role"] == "slave"
     finally:
         os.kill(replica.process.pid, signal.SIGCONT)
-    wait_over(primary)
+    wait_for_failover_end(primary)
     wait_in_sync(replica, primary)
     assert replica.info["role"] == "master"

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 import redis
-from replication.servers import StartPeer, change, fill, wait_in_sync
+from replication.servers import StartPeer, fill, run_writes, wait_in_sync
 from support.waiting import wait_until
 
 
@@ -19,28 +19,28 @@ def test_replica_has_the_same_data_as_its_primary(
     primary, replica = start(primary_kind), start(replica_kind)
     replica.client.set("of its own", "is gone afterwards")
     fill(primary)
-    replica.follow(primary.port)
+    replica.replicate_from(primary.port)
     wait_in_sync(primary, replica)
-    change(primary)
+    run_writes(primary)
     wait_in_sync(primary, replica)
     primary.client.swapdb(0, 3)
     primary.client.flushdb()
-    change(primary, rounds=1)
+    run_writes(primary, rounds=1)
     wait_in_sync(primary, replica)
 
 
 def test_chained_replicas_share_the_replication_id_and_offset(start: StartPeer) -> None:
     first, second, third = start(), start(), start()
     fill(first, 20)
-    second.follow(first.port)
+    second.replicate_from(first.port)
     # The replication stream has a non-default database selected when the third server connects.
     first.command("SELECT", 9)
     first.client.set("in nine", "1")
     wait_in_sync(first, second)
-    third.follow(second.port)
+    third.replicate_from(second.port)
     first.client.set("in nine", "2")
     first.command("SELECT", 0)
-    change(first)
+    run_writes(first)
     wait_in_sync(first, second, third)
     ids = {peer.info["master_replid"] for peer in (first, second, third)}
     offsets = {peer.info["master_repl_offset"] for peer in (first, second, third)}
@@ -55,7 +55,7 @@ def test_replicas_that_connect_together_share_a_snapshot(start: StartPeer) -> No
         replica.command("REPLICAOF", "127.0.0.1", primary.port)
     for replica in replicas:
         replica.wait_linked()
-    change(primary)
+    run_writes(primary)
     wait_in_sync(primary, *replicas)
     assert primary.client.info("stats")["sync_full"] == 3
 
@@ -74,7 +74,7 @@ def test_writes_during_a_full_sync_are_replicated(start: StartPeer) -> None:
 
 def test_replica_is_read_only_and_reports_its_primary(start: StartPeer) -> None:
     primary, replica = start(), start()
-    replica.follow(primary.port)
+    replica.replicate_from(primary.port)
     with pytest.raises(redis.ReadOnlyError):
         replica.client.set("k", "v")
     assert replica.command("ROLE")[:4] == ["slave", "127.0.0.1", primary.port, "connected"]
@@ -88,7 +88,7 @@ def test_replica_is_read_only_and_reports_its_primary(start: StartPeer) -> None:
 
 def test_replica_deletes_expired_keys_only_when_the_primary_does(start: StartPeer) -> None:
     primary, replica = start(), start()
-    replica.follow(primary.port)
+    replica.replicate_from(primary.port)
     primary.command("DEBUG", "SET-ACTIVE-EXPIRE", 0)
     primary.client.set("k", "v", px=1)
     # Do not access the key on the primary yet, because that would expire it.

@@ -12,18 +12,18 @@ def test_functions_are_replicated_persisted_and_passed_to_replicas(
 ) -> None:
     source, ours, last = start("valkey"), start(**options), start("valkey")
     source.command("FUNCTION", "LOAD", CODE.replace("lib", "first"))
-    ours.follow(source.port)
+    ours.replicate_from(source.port)
     source.command("FUNCTION", "LOAD", CODE.replace("answer", "other"))
     source.command("FUNCTION", "DELETE", "first")
     source.command("FUNCTION", "LOAD", "REPLACE", CODE)
     wait_in_sync(source, ours)
-    ours.lead()
+    ours.promote()
     ours.client.set("a", "change")
     ours.restart()
     (library,) = ours.command("FUNCTION", "LIST", "WITHCODE")
     assert CODE in library.values() if isinstance(library, dict) else CODE in library
     assert ours.command("FCALL", "answer", 0) == 42
-    last.follow(ours.port)
+    last.replicate_from(ours.port)
     wait_in_sync(ours, last)
-    last.lead()
+    last.promote()
     assert last.command("FCALL", "answer", 0) == 42

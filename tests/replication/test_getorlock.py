@@ -12,7 +12,7 @@ from support.waiting import wait_until
 LONG_MS = 600_000
 
 
-def _only_reads(client: redis.Redis) -> None:
+def _assert_only_reads(client: redis.Redis) -> None:
     assert run(client, "GETORLOCK", "there", "lock", LONG_MS) == "value"
     assert run(client, "GETORLOCK", "missing", "lock", LONG_MS) is None
     assert not client.exists("missing")
@@ -31,7 +31,7 @@ def test_first_miss_takes_the_lock_and_is_replicated_as_set(
     node: Peer, start: StartPeer, replica_kind: str
 ) -> None:
     replica = start(replica_kind)
-    replica.follow(node.port)
+    replica.replicate_from(node.port)
     assert node.command("GETORLOCK", "k", "first", LONG_MS) == 1
     assert node.command("GETORLOCK", "k", "second", 1) == "first"
     assert 0 < node.client.pttl("k") <= LONG_MS
@@ -80,11 +80,11 @@ def test_miss_takes_no_lock_when_a_write_would_block_or_fail(
     if "{other}" in command:
         other = start()
         other.client.set("there", "value")
-        node.follow(other.port)
+        node.replicate_from(other.port)
     else:
         node.command(*command.split())
     errors = node.client.info("errorstats")
-    _only_reads(node.client)
+    _assert_only_reads(node.client)
     assert node.client.info("errorstats") == errors
     node.command("CLIENT", "UNPAUSE")
 
@@ -95,7 +95,7 @@ def test_miss_takes_no_lock_after_a_failed_save(node: Peer) -> None:
     (Path(folder) / "dump.rdb").mkdir()  # makes the save fail
     node.command("BGSAVE")
     wait_until(lambda: node.client.info()["rdb_last_bgsave_status"] == "err", "the save to fail")
-    _only_reads(node.client)
+    _assert_only_reads(node.client)
     node.command("CONFIG", "SET", "save", "")
 
 
@@ -105,7 +105,7 @@ def test_user_without_set_permission_only_reads_and_gets_no_acl_error(node: Peer
     with redis.Redis(port=node.port, username="ada", password="secret", decode_responses=True) as client:
         client.exists("there")
         node.command("ACL", "LOG", "RESET")
-        _only_reads(client)
+        _assert_only_reads(client)
     assert not node.client.acl_log()
 
 
@@ -135,7 +135,11 @@ def test_rejected_call_stores_nothing(node: Peer, args: tuple[str | int, ...], e
 
 def test_getorlock_has_the_acl_categories_of_get(node: Peer) -> None:
     categories = {name: node.client.acl_cat(str(name)) for name in node.client.acl_cat()}
-    assert {name for name, has in categories.items() if "getorlock" in has} == {"read", "string", "fast"}
+    assert {name for name, commands in categories.items() if "getorlock" in commands} == {
+        "read",
+        "string",
+        "fast",
+    }
 
 
 def test_getorlock_is_not_allowed_in_a_transaction(node: Peer) -> None:

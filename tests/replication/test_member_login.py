@@ -8,7 +8,7 @@ from replication.served_engine import HOST, SECRET, ServedEngine
 from pycluster.supervisor.connections.node_login import log_in_blocking
 
 
-class Recorded(socket.socket):
+class RecordingSocket(socket.socket):
     """A socket that records the data it sends."""
 
     def __init__(self, port: int) -> None:
@@ -24,7 +24,11 @@ class Recorded(socket.socket):
 
 def test_login_does_not_send_the_secret_and_cannot_be_replayed() -> None:
     with ServedEngine("a", requirepass="password") as node:
-        with Recorded(node.port) as member, Recorded(node.port) as other, Recorded(node.port) as thief:
+        with (
+            RecordingSocket(node.port) as member,
+            RecordingSocket(node.port) as other,
+            RecordingSocket(node.port) as replayer,
+        ):
             log_in_blocking(member, SECRET)
             member.sendall(b"CLUSTER IMPORTLINK 1\r\n")
             assert member.recv(100).startswith(b"-TRYAGAIN ")
@@ -32,9 +36,9 @@ def test_login_does_not_send_the_secret_and_cannot_be_replayed() -> None:
             with pytest.raises(PermissionError, match="does not know the cluster's secret"):
                 log_in_blocking(other, "another")
             for data in member.sent[:2]:
-                thief.sendall(data)
-                reply = thief.recv(200)
+                replayer.sendall(data)
+                reply = replayer.recv(200)
             assert reply.startswith(b"-WRONGPASS ")
-            thief.sendall(b"PING\r\n")
-            assert thief.recv(100).startswith(b"-NOAUTH ")
+            replayer.sendall(b"PING\r\n")
+            assert replayer.recv(100).startswith(b"-NOAUTH ")
         assert node.call(lambda engine: engine.info("stats"))["acl_access_denied_auth"] == "2"

@@ -84,7 +84,7 @@ def test_power_loss_during_the_aof_rewrite_after_a_full_sync_keeps_the_old_data(
         primary.client.set(f"k{number}", "v")
     # Slow down the rewrite so that it is incomplete at the simulated power loss.
     replica.client.config_set("rdb-key-save-delay", 1_000_000)
-    replica.follow(primary.port)
+    replica.replicate_from(primary.port)
     wait_in_sync(primary, replica)
     assert replica.client.info("persistence")["aof_rewrite_in_progress"]
     after = start(appendonly="yes")

@@ -12,7 +12,7 @@ def _stats(peer: Peer, name: str) -> int:
     return int(peer.client.info("stats")[name])
 
 
-def _said(peer: Peer) -> str:
+def _log_text(peer: Peer) -> str:
     return "".join(path.read_text() for path in Path(peer.folder).rglob("*.log"))
 
 
@@ -22,7 +22,7 @@ def _add_vector(primary: Peer) -> None:
 
 def test_unsupported_replicated_command_triggers_a_full_resync(start: StartPeer) -> None:
     primary, replica = start("redis 8.8"), start()
-    replica.follow(primary.port)
+    replica.replicate_from(primary.port)
     with primary.client.pipeline(transaction=True) as pipe:
         pipe.incr("counter")
         pipe.execute_command("VADD", "vector", "VALUES", 2, 1, 1, "element")
@@ -34,12 +34,12 @@ def test_unsupported_replicated_command_triggers_a_full_resync(start: StartPeer)
     assert replica.client.get("counter") == "1"
     assert _stats(replica, "unexpected_error_replies") == 1
     assert replica.info["master_commands_not_run"] == 1
-    assert "VADD on key vector can't be run: pycluster has no vector sets" in _said(replica)
+    assert "VADD on key vector can't be run: pycluster has no vector sets" in _log_text(replica)
 
 
 def test_replication_stops_when_a_full_resync_does_not_help(start: StartPeer) -> None:
     primary, replica = start("redis 8.8"), start()
-    replica.follow(primary.port)
+    replica.replicate_from(primary.port)
     primary.client.set("before", "1")
     _add_vector(primary)
     wait_until(lambda: "has stopped" in str(replica.info.get("master_link_problem")), "replication to stop")
@@ -58,9 +58,9 @@ def test_replication_stops_when_a_full_resync_does_not_help(start: StartPeer) ->
 def test_replicas_without_redis_8_commands_stay_in_sync(start: StartPeer, kind: str) -> None:
     primary, replica, ours = start(), start(kind), start()
     fill(primary, 20)
-    ours.follow(primary.port)
+    ours.replicate_from(primary.port)
     # A chained replica receives the stream that the middle server got from its own primary.
-    replica.follow(ours.port)
+    replica.replicate_from(ours.port)
     client = primary.client
     for number in range(30):
         primary.command("XADD", "jobs", "IDMP", "worker", "i" * number + "1", "*", "n", number)
@@ -76,16 +76,16 @@ def test_replicas_without_redis_8_commands_stay_in_sync(start: StartPeer, kind: 
     assert (replica.client.xlen("jobs"), replica.client.zscore("counted", "one")) == (30, 2)
     assert _stats(replica, "unexpected_error_replies") == 0
     # XCFGSET cleared the producers' idempotency records on both servers.
-    again = primary.command("XADD", "jobs", "IDMP", "worker", "1", "*", "n", 0)
+    entry_id = primary.command("XADD", "jobs", "IDMP", "worker", "1", "*", "n", 0)
     wait_in_sync(primary, ours)
-    ours.lead()
-    assert ours.command("XADD", "jobs", "IDMP", "worker", "1", "*", "n", 0) == again
+    ours.promote()
+    assert ours.command("XADD", "jobs", "IDMP", "worker", "1", "*", "n", 0) == entry_id
 
 
 def test_high_database_numbers_replicate_or_stop_a_replica_with_too_few(start: StartPeer) -> None:
     primary, replica, few = start(databases="65536"), start("valkey", databases="65536"), start()
-    replica.follow(primary.port)
-    few.follow(primary.port)
+    replica.replicate_from(primary.port)
+    few.replicate_from(primary.port)
     with redis.Redis(port=primary.port, db=65_535) as client:
         client.set("k", "v")
         client.move("k", 20_000)
@@ -94,7 +94,7 @@ def test_high_database_numbers_replicate_or_stop_a_replica_with_too_few(start: S
     wait_until(lambda: "has stopped" in str(few.info.get("master_link_problem")), "replication to stop")
     # The write was not applied to a different database.
     assert few.client.info("keyspace") == {}
-    assert "16 databases here" in _said(few)
+    assert "16 databases here" in _log_text(few)
 
 
 def test_replica_that_cannot_load_the_snapshot_is_logged_and_backed_off(start: StartPeer) -> None:
@@ -103,9 +103,9 @@ def test_replica_that_cannot_load_the_snapshot_is_logged_and_backed_off(start: S
     primary.command("HEXPIRE", "h", 1_000, "FIELDS", 1, "f")
     replica.command("REPLICAOF", "127.0.0.1", primary.port)
     wait_until(lambda: _stats(primary, "sync_full") == 4, "the fourth full sync")
-    said = f"replica 127.0.0.1:{replica.port} disconnected 2 times in a row before completing a full sync"
-    wait_until(lambda: said in _said(primary), "the warning in the log")
-    assert (_said(primary).count("in a row"), "hash field expiry" in _said(primary)) == (1, True)
+    warning = f"replica 127.0.0.1:{replica.port} disconnected 2 times in a row before completing a full sync"
+    wait_until(lambda: warning in _log_text(primary), "the warning in the log")
+    assert (_log_text(primary).count("in a row"), "hash field expiry" in _log_text(primary)) == (1, True)
     primary.command("HPERSIST", "h", "FIELDS", 1, "f")
     replica.wait_linked()
     wait_in_sync(primary, replica)

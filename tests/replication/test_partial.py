@@ -5,11 +5,11 @@ import signal
 
 import pytest
 from replication.proxy import Proxy
-from replication.servers import Peer, StartPeer, change, fill, wait_in_sync
+from replication.servers import Peer, StartPeer, fill, run_writes, wait_in_sync
 from support.waiting import wait_until
 
 
-def syncs(peer: Peer) -> tuple[int, int]:
+def sync_counts(peer: Peer) -> tuple[int, int]:
     """Return the number of full and partial resyncs that a server has served."""
     stats = peer.client.info("stats")
     return stats["sync_full"], stats["sync_partial_ok"]
@@ -24,24 +24,24 @@ def test_brief_disconnect_uses_partial_resync(
     primary, replica = start(primary_kind), start(replica_kind)
     fill(primary, 20)
     proxy.target = primary.port
-    replica.follow(proxy.port)
+    replica.replicate_from(proxy.port)
     wait_in_sync(primary, replica)
     for number in range(3):
         proxy.target = 0
         proxy.cut()
         wait_until(lambda: not replica.is_linked, "the replica to detect the disconnect")
-        change(primary)
+        run_writes(primary)
         proxy.target = primary.port
         replica.wait_linked()
-        change(primary, rounds=1)
+        run_writes(primary, rounds=1)
         wait_in_sync(primary, replica)
-        assert syncs(primary) == (1, number + 1)
+        assert sync_counts(primary) == (1, number + 1)
 
 
 def test_disconnect_inside_a_transaction_keeps_it_atomic(start: StartPeer, proxy: Proxy) -> None:
     primary, replica = start(), start()
     proxy.target = primary.port
-    replica.follow(proxy.port)
+    replica.replicate_from(proxy.port)
     wait_in_sync(primary, replica)
     for extra in range(0, 200, 17):
         proxy.bytes_to_client, proxy.bytes_to_client_max = 0, 40 + extra
@@ -53,13 +53,13 @@ def test_disconnect_inside_a_transaction_keeps_it_atomic(start: StartPeer, proxy
         assert len(values) == 1
         proxy.bytes_to_client_max = None
         wait_in_sync(primary, replica)
-    assert syncs(primary)[0] == 1
+    assert sync_counts(primary)[0] == 1
 
 
 def test_backlog_overrun_forces_full_resync(start: StartPeer, proxy: Proxy) -> None:
     primary, replica = start(repl_backlog_size="16kb"), start()
     proxy.target = primary.port
-    replica.follow(proxy.port)
+    replica.replicate_from(proxy.port)
     wait_in_sync(primary, replica)
     proxy.target = 0
     proxy.cut()
@@ -68,69 +68,69 @@ def test_backlog_overrun_forces_full_resync(start: StartPeer, proxy: Proxy) -> N
     proxy.target = primary.port
     replica.wait_linked()
     wait_in_sync(primary, replica)
-    assert syncs(primary) == (2, 0)
+    assert sync_counts(primary) == (2, 0)
 
 
 def test_other_servers_use_partial_resync_after_a_promotion(start: StartPeer) -> None:
     primary, promoted, other = start(), start(), start()
     fill(primary, 20)
     for replica in (promoted, other):
-        replica.follow(primary.port)
-    change(primary)
+        replica.replicate_from(primary.port)
+    run_writes(primary)
     wait_in_sync(primary, promoted, other)
     old_id = primary.info["master_replid"]
-    promoted.lead()
-    other.follow(promoted.port)
-    primary.follow(promoted.port)
-    change(promoted)
+    promoted.promote()
+    other.replicate_from(promoted.port)
+    primary.replicate_from(promoted.port)
+    run_writes(promoted)
     wait_in_sync(promoted, other, primary)
-    assert syncs(promoted) == (0, 2)
+    assert sync_counts(promoted) == (0, 2)
     assert promoted.info["master_replid2"] == old_id
     assert other.info["master_replid"] == promoted.info["master_replid"]
 
 
 def test_diverged_primary_gets_a_full_resync_when_demoted(start: StartPeer) -> None:
     primary, promoted = start(), start()
-    promoted.follow(primary.port)
-    change(primary)
+    promoted.replicate_from(primary.port)
+    run_writes(primary)
     wait_in_sync(primary, promoted)
-    promoted.lead()
+    promoted.promote()
     primary.client.set("lost", "write")
     primary.client.set("lost", "again")
-    primary.follow(promoted.port)
+    primary.replicate_from(promoted.port)
     wait_in_sync(promoted, primary)
-    assert syncs(promoted) == (1, 0)
+    assert sync_counts(promoted) == (1, 0)
     assert not primary.client.exists("lost")
 
 
 def test_chained_replica_uses_partial_resync_after_its_primary_is_promoted(start: StartPeer) -> None:
     first, second, third = start(), start(), start()
     fill(first, 10)
-    second.follow(first.port)
-    third.follow(second.port)
+    second.replicate_from(first.port)
+    third.replicate_from(second.port)
     wait_in_sync(first, second, third)
-    second.lead()
-    change(second)
+    second.promote()
+    run_writes(second)
     wait_in_sync(second, third)
-    assert syncs(second) == (1, 1)
+    assert sync_counts(second) == (1, 1)
 
 
 def test_full_resync_propagates_to_chained_replicas(start: StartPeer) -> None:
     first, other, second, third = start(), start(), start(), start()
     fill(first, 10)
     fill(other, 30)
-    second.follow(first.port)
-    third.follow(second.port)
+    second.replicate_from(first.port)
+    third.replicate_from(second.port)
     wait_in_sync(first, second, third)
-    second.follow(other.port)
-    change(other)
+    second.replicate_from(other.port)
+    run_writes(other)
     wait_in_sync(other, second, third)
 
 
 def test_primary_crash_during_full_sync_leaves_no_partial_data(start: StartPeer) -> None:
     old, primary, replica = start(), start(), start()
     fill(old, 10)
-    replica.follow(old.port)
+    replica.replicate_from(old.port)
     wait_in_sync(old, replica)
     primary.command("DEBUG", "POPULATE", 200_000, "key", 500)
     replica.command("REPLICAOF", "127.0.0.1", primary.port)
@@ -149,14 +149,14 @@ def test_replica_that_crashes_during_full_sync_is_dropped(start: StartPeer) -> N
     wait_until(lambda: primary.info["connected_slaves"] == 1, "the sync to start")
     replica.kill()
     wait_until(lambda: primary.info["connected_slaves"] == 0, "the replica to be dropped")
-    other.follow(primary.port)
+    other.replicate_from(primary.port)
     wait_in_sync(primary, other)
 
 
 def test_paused_replica_is_disconnected_at_its_buffer_limit_and_resyncs(start: StartPeer) -> None:
     primary = start(client_output_buffer_limit="replica 4mb 0 0", repl_backlog_size="1mb")
     replica = start()
-    replica.follow(primary.port)
+    replica.replicate_from(primary.port)
     wait_in_sync(primary, replica)
     os.kill(replica.process.pid, signal.SIGSTOP)
     try:
@@ -174,7 +174,7 @@ def test_paused_replica_is_disconnected_at_its_buffer_limit_and_resyncs(start: S
 def test_snapshot_may_exceed_the_replica_output_buffer_limit(start: StartPeer) -> None:
     primary, replica = start(client_output_buffer_limit="replica 1mb 0 0"), start()
     primary.command("DEBUG", "POPULATE", 100, "key", 500_000)
-    replica.follow(primary.port)
+    replica.replicate_from(primary.port)
     wait_in_sync(primary, replica)
     assert primary.client.info("stats")["client_output_buffer_limit_disconnections"] == 0
 
@@ -183,7 +183,7 @@ def test_command_above_the_output_buffer_limit_replicates_without_a_resync(
     start: StartPeer,
 ) -> None:
     primary, replica = start(client_output_buffer_limit="replica 1mb 0 0", repl_backlog_size="16kb"), start()
-    replica.follow(primary.port)
+    replica.replicate_from(primary.port)
     wait_in_sync(primary, replica)
     primary.client.set("large", "x" * 8_000_000)
     primary.client.mset({f"k{number}": "x" * 400_000 for number in range(10)})
@@ -192,4 +192,4 @@ def test_command_above_the_output_buffer_limit_replicates_without_a_resync(
             pipe.append(f"k{number}", "x" * 400_000)
         pipe.execute()
     wait_in_sync(primary, replica)
-    assert syncs(primary) == (1, 0)
+    assert sync_counts(primary) == (1, 0)

@@ -7,12 +7,12 @@ from pathlib import Path
 import pytest
 import redis
 from replication.proxy import Proxy
-from replication.servers import Peer, StartPeer, change, fill, wait_in_sync
-from replication.test_partial import syncs
+from replication.servers import Peer, StartPeer, fill, run_writes, wait_in_sync
+from replication.test_partial import sync_counts
 from support.waiting import wait_until
 
-FILES = {"dump": {"save": "3600 1"}, "append-only file": {"appendonly": "yes", "save": ""}}
-files = pytest.mark.parametrize("options", FILES.values(), ids=FILES)
+PERSISTENCE_OPTIONS = {"dump": {"save": "3600 1"}, "append-only file": {"appendonly": "yes", "save": ""}}
+each_persistence = pytest.mark.parametrize("options", PERSISTENCE_OPTIONS.values(), ids=PERSISTENCE_OPTIONS)
 
 
 def restart(peer: Peer, proxy: Proxy) -> None:
@@ -23,7 +23,7 @@ def restart(peer: Peer, proxy: Proxy) -> None:
     proxy.target = peer.port
 
 
-@files
+@each_persistence
 @pytest.mark.parametrize(
     ("primary_kind", "replica_kind"), [("ours", "ours"), ("valkey", "ours"), ("ours", "valkey")]
 )
@@ -31,24 +31,24 @@ def test_restarted_replica_resumes_from_its_saved_position(
     start: StartPeer, options: dict[str, str], primary_kind: str, replica_kind: str
 ) -> None:
     # Valkey's AOF does not record the replication position.
-    needs_everything = replica_kind == "valkey" and "appendonly" in options
+    needs_full_resync = replica_kind == "valkey" and "appendonly" in options
     primary, replica = start(primary_kind), start(replica_kind, **options)
     fill(primary, 20)
-    replica.follow(primary.port)
-    change(primary)
+    replica.replicate_from(primary.port)
+    run_writes(primary)
     wait_in_sync(primary, replica)
     replica.options["replicaof"] = f"127.0.0.1 {primary.port}"
     for number in range(2):
         replica.process.stop()
-        change(primary)
+        run_writes(primary)
         replica.restart()
         replica.wait_linked()
-        change(primary)
+        run_writes(primary)
         wait_in_sync(primary, replica)
-        assert syncs(primary) == ((number + 2, 0) if needs_everything else (1, number + 1))
+        assert sync_counts(primary) == ((number + 2, 0) if needs_full_resync else (1, number + 1))
 
 
-@files
+@each_persistence
 @pytest.mark.parametrize("replica_kind", ["ours", "valkey"])
 def test_replicas_use_partial_resync_after_a_primary_restart(
     start: StartPeer, proxy: Proxy, options: dict[str, str], replica_kind: str
@@ -56,47 +56,47 @@ def test_replicas_use_partial_resync_after_a_primary_restart(
     primary, replica, chained = start(**options), start(replica_kind), start()
     fill(primary, 20)
     proxy.target = primary.port
-    replica.follow(proxy.port)
-    chained.follow(replica.port)
+    replica.replicate_from(proxy.port)
+    chained.replicate_from(replica.port)
     for _ in range(2):
-        change(primary)
+        run_writes(primary)
         old_id = primary.info["master_replid"]
         restart(primary, proxy)
         assert primary.info["master_replid2"] == old_id
         replica.wait_linked()
-        change(primary)
+        run_writes(primary)
         wait_in_sync(primary, replica, chained)
-        assert syncs(primary) == (0, 1)
+        assert sync_counts(primary) == (0, 1)
 
 
 def test_lagging_replica_catches_up_from_a_restarted_primarys_aof(start: StartPeer, proxy: Proxy) -> None:
     primary, replica = start(appendonly="yes"), start()
     fill(primary, 20)
     proxy.target = primary.port
-    replica.follow(proxy.port)
+    replica.replicate_from(proxy.port)
     wait_in_sync(primary, replica)
     proxy.target = 0
     proxy.cut()
-    change(primary)
+    run_writes(primary)
     restart(primary, proxy)
     wait_in_sync(primary, replica)
-    assert syncs(primary) == (0, 1)
+    assert sync_counts(primary) == (0, 1)
 
 
-def cut_before(folder: Path, word: bytes) -> None:
+def truncate_aof_before(folder: Path, word: bytes) -> None:
     """Truncate the AOF before the last command that contains `word`, as a power loss would."""
     [path] = (folder / "appendonlydir").glob("*.incr.aof")
     content = path.read_bytes()
     path.write_bytes(content[: content.rindex(b"*3", 0, content.rindex(word))])
 
 
-@files
+@each_persistence
 def test_primary_that_lost_writes_forces_a_full_resync(
     start: StartPeer, proxy: Proxy, options: dict[str, str]
 ) -> None:
     primary, replica = start(**options), start()
     proxy.target = primary.port
-    replica.follow(proxy.port)
+    replica.replicate_from(proxy.port)
     fill(primary, 20)
     wait_in_sync(primary, replica)
     primary.restart()
@@ -107,38 +107,38 @@ def test_primary_that_lost_writes_forces_a_full_resync(
     wait_in_sync(primary, replica)
     primary.kill()
     if "appendonly" in options:
-        cut_before(primary.folder, b"lost")
+        truncate_aof_before(primary.folder, b"lost")
     restart(primary, proxy)
     # Write as many bytes as the lost write had, so that the offsets match but the data differs.
     primary.client.set("else", "by the files")
     wait_in_sync(primary, replica)
-    assert syncs(primary)[0] == 1
+    assert sync_counts(primary)[0] == 1
 
 
 def test_aof_restores_the_replication_position_after_a_crash(start: StartPeer, proxy: Proxy) -> None:
     primary, replica = start(appendonly="yes"), start(appendonly="yes")
     proxy.target = primary.port
-    replica.follow(proxy.port)
+    replica.replicate_from(proxy.port)
     fill(primary, 20)
     wait_in_sync(primary, replica)
     primary.kill()
     restart(primary, proxy)
-    change(primary)
+    run_writes(primary)
     wait_in_sync(primary, replica)
     replica.options["replicaof"] = f"127.0.0.1 {proxy.port}"
     replica.kill()
-    change(primary)
+    run_writes(primary)
     replica.restart()
     replica.wait_linked()
-    change(primary)
+    run_writes(primary)
     wait_in_sync(primary, replica)
-    assert syncs(primary) == (0, 2)
+    assert sync_counts(primary) == (0, 2)
 
 
 def test_aof_extended_by_another_server_forces_a_full_resync(start: StartPeer, proxy: Proxy) -> None:
     primary, replica = start(appendonly="yes"), start()
     proxy.target = primary.port
-    replica.follow(proxy.port)
+    replica.replicate_from(proxy.port)
     fill(primary, 20)
     wait_in_sync(primary, replica)
     proxy.target = 0
@@ -151,22 +151,22 @@ def test_aof_extended_by_another_server_forces_a_full_resync(start: StartPeer, p
     restart(primary, proxy)
     wait_in_sync(primary, replica)
     assert replica.client.get("from") == "another server"
-    assert syncs(primary)[0] == 1
+    assert sync_counts(primary)[0] == 1
 
 
 def test_replica_aof_keeps_the_selected_database_across_a_rewrite(start: StartPeer) -> None:
     primary, replica = start(), start(appendonly="yes")
-    replica.follow(primary.port)
+    replica.replicate_from(primary.port)
     primary.command("SELECT", 5)
     primary.client.set("before", "the rewrite")
     wait_in_sync(primary, replica)
 
-    def rewrites_nothing() -> bool:
+    def is_rewrite_done() -> bool:
         return not replica.client.info("persistence")["aof_rewrite_in_progress"]
 
-    wait_until(rewrites_nothing, "the AOF rewrite after the full sync")
+    wait_until(is_rewrite_done, "the AOF rewrite after the full sync")
     replica.client.bgrewriteaof()
-    wait_until(rewrites_nothing, "the rewrite")
+    wait_until(is_rewrite_done, "the rewrite")
     primary.client.set("behind", "the rewrite")
     wait_in_sync(primary, replica)
     replica.kill()
@@ -177,12 +177,12 @@ def test_replica_aof_keeps_the_selected_database_across_a_rewrite(start: StartPe
 def test_primary_waits_for_replicas_on_shutdown(start: StartPeer, proxy: Proxy) -> None:
     primary, replica = start(save="3600 1"), start()
     proxy.target = primary.port
-    replica.follow(proxy.port)
+    replica.replicate_from(proxy.port)
     for number in range(200):
         primary.client.set(f"k{number}", "x" * 100_000)
     restart(primary, proxy)
     wait_in_sync(primary, replica)
-    assert syncs(primary) == (0, 1)
+    assert sync_counts(primary) == (0, 1)
 
 
 @pytest.mark.parametrize("replica_kind", ["ours", "valkey"])
@@ -191,19 +191,19 @@ def test_shutdown_waits_for_a_replica_that_has_not_acknowledged_its_full_sync(
 ) -> None:
     primary, replica = start(), start(replica_kind)
     proxy.target = primary.port
-    proxy.acknowledges.clear()
-    replica.follow(proxy.port)
+    proxy.acks_allowed.clear()
+    replica.replicate_from(proxy.port)
     primary.client.set("behind", "the copy")
     primary.process.process.terminate()
     wait_until(lambda: "for replicas to catch up" in primary.process.log.read_text(), "the shutdown to start")
-    proxy.acknowledges.set()
+    proxy.acks_allowed.set()
     assert primary.process.process.wait(30) == 0
     assert replica.client.get("behind") == "the copy"
 
 
 def test_shutdown_that_waits_for_a_replica_can_be_aborted(start: StartPeer) -> None:
     primary, replica = start(), start()
-    replica.follow(primary.port)
+    replica.replicate_from(primary.port)
     os.kill(replica.process.pid, signal.SIGSTOP)
     try:
         primary.client.set("not", "acknowledged")

@@ -14,29 +14,29 @@ kinds = pytest.mark.parametrize("kind", ["ours", "valkey"])
 
 
 @contextmanager
-def waiting(peer: Peer, *args: str | int) -> Iterator[tuple[int, Callable[[], Any]]]:
+def blocked_client(peer: Peer, *args: str | int) -> Iterator[tuple[int, Callable[[], Any]]]:
     """Write a key, then block a client in this command. Yield its ID and a function that returns the
     reply.
     """
     with redis.Redis(port=peer.port, decode_responses=True, single_connection_client=True) as client:
         client.set("written", "just now")
-        client_id, answers = int(client.client_id()), list[Any]()
+        client_id, replies = int(client.client_id()), list[Any]()
 
         def wait() -> None:
             try:
-                answers.append(run(client, *args))
+                replies.append(run(client, *args))
             except redis.ResponseError as exc:
-                answers.append(str(exc))
+                replies.append(str(exc))
 
         thread = threading.Thread(target=wait)
         thread.start()
 
-        def answer() -> Any:
+        def get_reply() -> Any:
             thread.join(WAIT_TIMEOUT_S)
-            return answers[0]
+            return replies[0]
 
         wait_until(lambda: peer.client.info("clients")["blocked_clients"] == 1, "the client to block")
-        yield client_id, answer
+        yield client_id, get_reply
 
 
 @kinds
@@ -50,17 +50,17 @@ def test_client_unblock_ends_wait_and_waitaof(
         (("TIMEOUT",), reply),
         (("ERROR",), "UNBLOCKED client unblocked via CLIENT UNBLOCK"),
     ]:
-        with waiting(peer, *args) as (client_id, answered):
+        with blocked_client(peer, *args) as (client_id, get_reply):
             assert peer.command("CLIENT", "UNBLOCK", client_id, *how) == 1
-            assert answered() == expected
+            assert get_reply() == expected
 
 
 @kinds
 def test_waitaof_fails_when_appendonly_is_turned_off(start: StartPeer, kind: str) -> None:
     peer = start(kind, appendonly="yes", appendfsync="no")
-    with waiting(peer, "WAITAOF", 1, 0, 0) as (_, answered):
+    with blocked_client(peer, "WAITAOF", 1, 0, 0) as (_, get_reply):
         peer.client.config_set("appendonly", "no")
-        assert "numlocal is set but appendonly is disabled" in answered()
+        assert "numlocal is set but appendonly is disabled" in get_reply()
 
 
 @pytest.mark.parametrize(
@@ -72,7 +72,7 @@ def test_waitaof_counts_the_fsync_of_a_replica(
 ) -> None:
     primary = start(primary_kind, appendonly="yes", appendfsync="always")
     replica = start(replica_kind, appendonly="yes", appendfsync=appendfsync)
-    replica.follow(primary.port)
+    replica.replicate_from(primary.port)
     wait_in_sync(primary, replica)
     for number in range(3):
         primary.client.set("k", number)

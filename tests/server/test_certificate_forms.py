@@ -23,7 +23,7 @@ PKCS8_FORMS = """
     -v1 PBE-SHA1-3DES|-v1 PBE-SHA1-2DES|-v1 PBE-MD5-DES|-v1 PBE-SHA1-RC2-40
 """
 # Options for `openssl ec`: the traditional format with `Proc-Type: 4,ENCRYPTED`.
-OLD_FORMS = "-aes128|-aes256|-des3|-camellia192|-aria256|-des"
+TRADITIONAL_FORMS = "-aes128|-aes256|-des3|-camellia192|-aria256|-des"
 LEGACY = ("-provider", "legacy", "-provider", "default")
 
 
@@ -34,7 +34,7 @@ def authority(tmp_path_factory: pytest.TempPathFactory) -> Authority:
 
 @pytest.fixture(scope="module")
 def files(authority: Authority) -> dict[str, str]:
-    return authority.certify("node")
+    return authority.issue("node")
 
 
 @pytest.fixture(scope="module")
@@ -64,8 +64,8 @@ def test_keys_load_with_every_openssl_encryption_scheme(
     node: ServedEngine, files: dict[str, str], tmp_path: Path
 ) -> None:
     new = [("pkcs8", "-topk8", *form.split()) for form in _forms(PKCS8_FORMS)]
-    old = [("ec", *form.split()) for form in _forms(OLD_FORMS)]
-    unread = []
+    old = [("ec", *form.split()) for form in _forms(TRADITIONAL_FORMS)]
+    failures = []
     for number, args in enumerate([*new, *old]):
         key = str(tmp_path / f"{number}.key")
         openssl(*args, *LEGACY, "-in", files["tls-key-file"], "-out", key, *PASSWORD)
@@ -75,8 +75,8 @@ def test_keys_load_with_every_openssl_encryption_scheme(
         try:
             configure(node, {"tls-key-file": key, "tls-key-file-pass": "secret"})
         except EngineError as exc:
-            unread.append((args, str(exc)))
-    assert not unread
+            failures.append((args, str(exc)))
+    assert not failures
     assert ping(node.port, files, files["tls-ca-cert-file"]) == b"+PONG\r\n"
 
 
@@ -87,26 +87,26 @@ def _forms(text: str) -> list[str]:
 def test_server_sends_intermediate_cas_to_clients_that_trust_only_the_root(
     node: ServedEngine, authority: Authority, files: dict[str, str], tmp_path: Path
 ) -> None:
-    region = authority.vouch_for(tmp_path / "region")
-    department = region.vouch_for(tmp_path / "department")
-    server = department.certify("server")
+    region = authority.make_intermediate(tmp_path / "region")
+    department = region.make_intermediate(tmp_path / "department")
+    server = department.issue("server")
     known = tmp_path / "known.crt"
     known.write_text("".join(each.certificate.read_text() for each in (authority, department, region)))
     configure(node, {**server, "tls-ca-cert-file": str(known), "tls-key-file-pass": ""})
     assert ping(node.port, files, authority.certificate) == b"+PONG\r\n"
 
 
-MARK = "\ufeff"
+BOM = "\ufeff"
 
 
 @pytest.mark.parametrize(
     "change",
     [
-        lambda text: MARK + text.replace("-----END CERTIFICATE-----\n", "-----END CERTIFICATE-----\n" + MARK),
-        lambda text: MARK + text.replace("-----END CERTIFICATE-----\n", "-----END CERTIFICATE-----" + MARK),
+        lambda text: BOM + text.replace("-----END CERTIFICATE-----\n", "-----END CERTIFICATE-----\n" + BOM),
+        lambda text: BOM + text.replace("-----END CERTIFICATE-----\n", "-----END CERTIFICATE-----" + BOM),
         lambda text: text.replace("\n", "\r\n"),
         lambda text: text.replace(" CERTIFICATE", " X509 CERTIFICATE"),
-        lambda text: (MARK + text).encode("utf-16-le"),
+        lambda text: (BOM + text).encode("utf-16-le"),
     ],
     ids=["marks", "BOM instead of newline", "CRLF", "X509", "UTF-16"],
 )
@@ -120,12 +120,12 @@ def test_pem_files_with_bom_crlf_or_utf16_load_completely(
 
     others = [Authority.make(tmp_path / name) for name in ("first", "second")]
     authorities = "".join(each.certificate.read_text() for each in (others[0], authority, others[1]))
-    own = authority.certify("own")
+    own = authority.issue("own")
     settings = {name: rewritten(name, Path(path).read_text()) for name, path in own.items()}
     settings["tls-ca-cert-file"] = rewritten("authorities", authorities)
     configure(node, {**settings, "tls-key-file-pass": ""})
     for each in (authority, *others):
-        assert ping(node.port, each.certify("client"), authority.certificate) == b"+PONG\r\n"
+        assert ping(node.port, each.issue("client"), authority.certificate) == b"+PONG\r\n"
     # OpenSSL reads the same files for connections between hosts.
     between = TlsFiles.between_hosts(settings)
     assert between is not None
@@ -161,15 +161,15 @@ def test_mismatched_key_during_rotation_is_refused_and_keeps_the_old_certificate
         "tls-key-file": str(live[1]),
         "tls-ca-cert-file": str(authority.certificate),
     }
-    client = authority.certify("client")
+    client = authority.issue("client")
     with ServedEngine("b", **settings) as node:
         copy(pairs[1][0], live[0])
         with pytest.raises(EngineError, match="the key does not match the certificate in"):
             configure(node, settings)
-        assert _shown(node.port, client) == _der(pairs[0][0])
+        assert _server_certificate(node.port, client) == _der(pairs[0][0])
         copy(pairs[1][1], live[1])
         configure(node, settings)
-        assert _shown(node.port, client) == _der(pairs[1][0])
+        assert _server_certificate(node.port, client) == _der(pairs[1][0])
 
 
 def _pair(authority: Authority, stem: Path, version: int) -> tuple[Path, Path]:
@@ -186,12 +186,12 @@ def _pair(authority: Authority, stem: Path, version: int) -> tuple[Path, Path]:
     )
     extensions = stem.with_suffix(".ext")
     extensions.write_text("subjectAltName=IP:127.0.0.1\n")
-    terms = ("-extfile", str(extensions)) if version == 3 else ()
-    openssl("x509", "-req", "-in", str(request), *signed_by, *terms, "-out", str(certificate))
+    extension_args = ("-extfile", str(extensions)) if version == 3 else ()
+    openssl("x509", "-req", "-in", str(request), *signed_by, *extension_args, "-out", str(certificate))
     return certificate, key
 
 
-def _shown(port: int, files: dict[str, str]) -> bytes | None:
+def _server_certificate(port: int, files: dict[str, str]) -> bytes | None:
     context = ssl.create_default_context(cafile=files["tls-ca-cert-file"])
     context.check_hostname = False
     context.load_cert_chain(files["tls-cert-file"], files["tls-key-file"])

@@ -26,29 +26,29 @@ def authority(tmp_path_factory: pytest.TempPathFactory) -> Authority:
 @pytest.fixture(scope="module")
 def node(authority: Authority) -> Iterator[ServedEngine]:
     """A cluster node with two enabled users and one disabled user."""
-    with ServedEngine("a", **authority.certify("node")) as served:
+    with ServedEngine("a", **authority.issue("node")) as served:
         with served.client() as client:
             for name, state in (("reader", "on"), ("spiffe://test/writer", "on"), ("retired", "off")):
                 client.execute_command("ACL", "SETUSER", name, state, ">secret", "~*", "+get", "+acl|whoami")
         yield served
 
 
-def who_is(node: ServedEngine, files: dict[str, str], *commands: str) -> list[str]:
+def run_with_whoami(node: ServedEngine, files: dict[str, str], *commands: str) -> list[str]:
     """Send the commands and ACL WHOAMI right after the handshake with this certificate, and return the
     replies.
     """
     with socket.create_connection((HOST, node.port)) as plain:
-        return ask(plain, files, *commands, "ACL WHOAMI")
+        return send_over_tls(plain, files, *commands, "ACL WHOAMI")
 
 
-def ask(plain: socket.socket, files: dict[str, str], *commands: str) -> list[str]:
+def send_over_tls(plain: socket.socket, files: dict[str, str], *commands: str) -> list[str]:
     context = ssl.create_default_context(cafile=files["tls-ca-cert-file"])
     context.load_cert_chain(files["tls-cert-file"], files["tls-key-file"])
     with closing(context.wrap_socket(plain, server_hostname=HOST)) as client:
         client.sendall("".join(f"{command}\r\n" for command in commands).encode())
-        answers = client.makefile("r", newline="\r\n")
-        lines = [answers.readline().rstrip() for _ in commands]
-        return [*lines[:-1], answers.readline().rstrip()] if lines[-1].startswith("$") else lines
+        replies = client.makefile("r", newline="\r\n")
+        lines = [replies.readline().rstrip() for _ in commands]
+        return [*lines[:-1], replies.readline().rstrip()] if lines[-1].startswith("$") else lines
 
 
 @pytest.mark.parametrize(
@@ -66,10 +66,10 @@ def test_certificate_authenticates_the_named_user_if_enabled(
     node: ServedEngine, authority: Authority, setting: str, name: str, user: str
 ) -> None:
     node.call(lambda engine: engine.config_set({"tls-auth-clients-user": setting}))
-    files = authority.certify(name, hosts=URIS if name == "reader" else "DNS:localhost")
+    files = authority.issue(name, hosts=URIS if name == "reader" else "DNS:localhost")
     with node.client() as client:
         client.execute_command("ACL", "LOG", "RESET")
-        assert who_is(node, files) == [user]
+        assert run_with_whoami(node, files) == [user]
         refused = [(entry["reason"], entry["username"]) for entry in client.acl_log()]
     is_refused = setting != "off" and user == "default" and name != "nameless"
     assert refused == ([("tls-cert", name)] if is_refused else [])
@@ -79,8 +79,8 @@ def test_certificate_user_gains_no_permissions_through_reset_or_the_relay(
     node: ServedEngine, authority: Authority
 ) -> None:
     node.call(lambda engine: engine.config_set({"tls-auth-clients-user": "CN"}))
-    files = authority.certify("reader")
-    refused, reset, again, user = who_is(node, files, "FLUSHALL", "RESET", "FLUSHALL")
+    files = authority.issue("reader")
+    refused, reset, again, user = run_with_whoami(node, files, "FLUSHALL", "RESET", "FLUSHALL")
     assert refused == again == "-NOPERM User reader has no permissions to run the 'flushall' command"
     assert (reset, user) == ("+RESET", "reader")
     # A relayed client's TLS session terminates at the node.
@@ -89,7 +89,7 @@ def test_certificate_user_gains_no_permissions_through_reset_or_the_relay(
     with socket.create_connection((HOST, node.port)) as plain:
         plain.sendall(encode(word.encode() for word in args))
         assert plain.recv(100) == b"+OK\r\n"
-        assert ask(plain, files, "FLUSHALL") == [refused]
+        assert send_over_tls(plain, files, "FLUSHALL") == [refused]
 
 
 def test_tls_auth_clients_user_requires_client_certificates_and_a_valid_field(

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 import redis
 from support.ports import free_port
-from support.server_program import serving
+from support.server_program import running_server
 
 REGION_KB = 32 << 10
 
@@ -30,12 +30,12 @@ def add_a_region_of_keys(client: redis.Redis, prefix: str) -> None:
 def test_only_memory_allocated_while_enabled_uses_huge_pages() -> None:
     port = free_port()
     with (
-        serving("--port", str(port), "--save", "", "--huge-pages", "no") as node,
+        running_server("--port", str(port), "--save", "", "--huge-pages", "no") as node,
         redis.Redis(port=port) as client,
     ):
-        at_first_kb = advised_kb(node.pid)
+        initial_kb = advised_kb(node.pid)
         add_a_region_of_keys(client, "small")
-        assert advised_kb(node.pid) == at_first_kb
+        assert advised_kb(node.pid) == initial_kb
         client.config_set("huge-pages", "yes")
         add_a_region_of_keys(client, "huge")
-        assert advised_kb(node.pid) >= at_first_kb + REGION_KB
+        assert advised_kb(node.pid) >= initial_kb + REGION_KB

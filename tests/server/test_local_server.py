@@ -23,8 +23,8 @@ def test_context_manager_starts_a_server_and_cleans_up() -> None:
             assert client.set("key", "value")
             assert client.config_get("maxmemory") == {"maxmemory": str(20 * 2**20)}
             assert client.config_get("save") == {"save": ""}
-            with redis.Redis(unix_socket_path=str(server.unix_socket), password="a/b c") as near:
-                assert near.get("key") == b"value"
+            with redis.Redis(unix_socket_path=str(server.unix_socket), password="a/b c") as unix_client:
+                assert unix_client.get("key") == b"value"
             server.empty()
             assert client.dbsize() == 0
         folder = server.unix_socket.parent
@@ -55,11 +55,11 @@ def test_server_exits_when_its_parent_is_killed(tmp_path: Path) -> None:
         "import sys; from pycluster.supervisor import LocalServer\n"
         "print(LocalServer().start().unix_socket, flush=True); sys.stdin.read()"
     )
-    with running([sys.executable, "-c", code], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as user:
-        assert user.stdout is not None
-        path = Path(user.stdout.readline().strip())
+    with running([sys.executable, "-c", code], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as parent:
+        assert parent.stdout is not None
+        path = Path(parent.stdout.readline().strip())
         assert path.exists()
-        user.kill()
+        parent.kill()
     wait_until(lambda: not path.exists(), "the server to exit")
     path.parent.rmdir()
 

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 import redis
-from support.programs import installed
-from support.server_program import COMMAND, END_TIMEOUT_S, READY, executable, serving
+from support.programs import require_program
+from support.server_program import COMMAND, EXIT_TIMEOUT_S, READY, executable, running_server
 from support.waiting import wait_until
 
 from pycluster.runtime.processes import ProcessIdentity
@@ -20,7 +20,7 @@ from pycluster.supervisor.provisioning.ports import free_port_range
 pytest_plugins = ["pytester"]
 
 
-def near(path: Path) -> redis.Redis:
+def unix_client(path: Path) -> redis.Redis:
     """Return a client that connects over a Unix socket."""
     return redis.Redis(unix_socket_path=str(path), decode_responses=True)
 
@@ -41,8 +41,8 @@ def test_pytest_redis_can_use_it_as_redis_server(pytester: pytest.Pytester, tmp_
     )
     # The Unix socket path would be too long inside `tmp_path`.
     with tempfile.TemporaryDirectory() as folder:
-        done = pytester.runpytest_subprocess("-p", "no:cacheprovider", f"--basetemp={folder}/base")
-    done.assert_outcomes(passed=2)
+        result = pytester.runpytest_subprocess("-p", "no:cacheprovider", f"--basetemp={folder}/base")
+    result.assert_outcomes(passed=2)
 
 
 def test_daemon_is_ready_when_its_parent_exits_and_stops_via_its_pid_file(tmp_path: Path) -> None:
@@ -63,12 +63,12 @@ list-max-ziplist-entries 512
 proc-title-template "{{title}} {{listen-addr}} {{server-mode}}"
 """
     )
-    subprocess.run([*COMMAND, str(config)], check=True, timeout=END_TIMEOUT_S, cwd="/")
+    subprocess.run([*COMMAND, str(config)], check=True, timeout=EXIT_TIMEOUT_S, cwd="/")
     pid = int((tmp_path / "data" / "redis.pid").read_text())
     daemon = ProcessIdentity.of(pid)
     assert daemon is not None
     try:
-        with near(tmp_path / "data" / "redis.sock") as client:
+        with unix_client(tmp_path / "data" / "redis.sock") as client:
             assert client.set("key", "value")
             found = client.info("server")
             assert (found["process_id"], found["tcp_port"], found["config_file"]) == (pid, 0, str(config))
@@ -83,38 +83,38 @@ proc-title-template "{{title}} {{listen-addr}} {{server-mode}}"
 
 
 def test_daemon_startup_failure_is_reported(tmp_path: Path) -> None:
-    with serving("--port", "0", "--unixsocket", str(tmp_path / "a.sock"), "--dir", str(tmp_path)):
+    with running_server("--port", "0", "--unixsocket", str(tmp_path / "a.sock"), "--dir", str(tmp_path)):
         args = ["--port", "0", "--unixsocket", str(tmp_path / "a.sock"), "--daemonize", "yes"]
         args += ["--pidfile", str(tmp_path / "a.pid")]
-        done = subprocess.run(
-            [*COMMAND, *args], capture_output=True, text=True, timeout=END_TIMEOUT_S, check=False
+        result = subprocess.run(
+            [*COMMAND, *args], capture_output=True, text=True, timeout=EXIT_TIMEOUT_S, check=False
         )
-    assert done.returncode == 1
-    assert "in use" in done.stdout
+    assert result.returncode == 1
+    assert "in use" in result.stdout
 
 
 def test_redis_cli_connects_over_the_unix_socket(tmp_path: Path) -> None:
     path = tmp_path / "a.sock"
-    with serving("--port", "0", "--unixsocket", str(path), "--save", ""):
-        args = [installed("redis-cli"), "-s", str(path)]
-        for command, answer in (
+    with running_server("--port", "0", "--unixsocket", str(path), "--save", ""):
+        args = [require_program("redis-cli"), "-s", str(path)]
+        for command, reply in (
             ("SET key value", "OK"),
             ("GET key", "value"),
             ("CONFIG GET port", "port\n0"),
         ):
-            done = subprocess.run([*args, *command.split()], capture_output=True, text=True, check=True)
-            assert done.stdout.strip() == answer
+            result = subprocess.run([*args, *command.split()], capture_output=True, text=True, check=True)
+            assert result.stdout.strip() == reply
 
 
 def test_sigint_saves_the_data_for_the_next_start(tmp_path: Path) -> None:
     port = str(free_port_range(1))
     args = ["--dir", str(tmp_path), "--port", port, "--bind", "127.0.0.1", "-::1", "--save 900 1"]
     for _ in range(2):
-        with serving(*args) as process, redis.Redis(port=int(port), decode_responses=True) as client:
+        with running_server(*args) as process, redis.Redis(port=int(port), decode_responses=True) as client:
             assert client.get("key") in (None, "value")
             client.set("key", "value")
             process.send_signal(signal.SIGINT)
-            assert process.wait(END_TIMEOUT_S) == 0
+            assert process.wait(EXIT_TIMEOUT_S) == 0
             assert (tmp_path / "dump.rdb").exists()
 
 
@@ -124,25 +124,25 @@ def test_read_only_directory_disables_saving_and_allows_a_clean_exit(tmp_path: P
     before = [] if os.geteuid() else ["setpriv", "--bounding-set=-dac_override"]
     with tempfile.TemporaryDirectory() as folder:
         args = ("--port", "0", "--unixsocket", f"{folder}/redis.sock", "--dir", str(tmp_path / "closed"))
-        with serving(*args, before=before) as server:
-            with near(Path(folder) / "redis.sock") as client:
+        with running_server(*args, command_prefix=before) as server:
+            with unix_client(Path(folder) / "redis.sock") as client:
                 client.set("key", "value")
                 assert client.config_get("save") == {"save": ""}
             server.terminate()
-            assert server.wait(END_TIMEOUT_S) == 0
+            assert server.wait(EXIT_TIMEOUT_S) == 0
 
 
 def test_second_sigint_exits_without_waiting_for_the_save(tmp_path: Path) -> None:
     path = tmp_path / "a.sock"
     args = ["--port", "0", "--unixsocket", str(path), "--dir", str(tmp_path), "--save", "900", "1"]
-    with serving(*args, "--rdb-key-save-delay", "10000000") as process, near(path) as client:
+    with running_server(*args, "--rdb-key-save-delay", "10000000") as process, unix_client(path) as client:
         for key in range(9):
             client.set(str(key), "value")
         process.send_signal(signal.SIGINT)
         assert process.stdout is not None
         assert any("saving all keys" in line for line in process.stdout)
         process.send_signal(signal.SIGINT)
-        assert process.wait(END_TIMEOUT_S) == 1
+        assert process.wait(EXIT_TIMEOUT_S) == 1
         assert not (tmp_path / "dump.rdb").exists()
 
 
@@ -150,7 +150,7 @@ def test_rename_command_renames_and_disables_commands(tmp_path: Path) -> None:
     config, path = tmp_path / "redis.conf", tmp_path / "a.sock"
     config.write_text(f"port 0\nunixsocket {path}\ndir {tmp_path}\nappendonly yes\nrename-command SET put\n")
     for _ in range(2):
-        with serving(str(config), "--rename-command", "FLUSHALL", ""), near(path) as client:
+        with running_server(str(config), "--rename-command", "FLUSHALL", ""), unix_client(path) as client:
             assert client.get("key") in (None, "value")
             assert client.execute_command("PUT", "key", "value")
             for name in ("SET", "FLUSHALL"):
@@ -164,14 +164,14 @@ def test_admin_commands_can_be_renamed(tmp_path: Path) -> None:
     lines = "".join(f"rename-command {name} {new}\n" for name, new in (names | {"SHUTDOWN": "halt"}).items())
     (tmp_path / "users.acl").write_text("")
     config.write_text(f'port 0\nunixsocket {path}\ndir {tmp_path}\nsave ""\naclfile users.acl\n{lines}')
-    with serving(str(config)) as process, near(path) as client:
+    with running_server(str(config)) as process, unix_client(path) as client:
         for command in ("cfg rewrite", "users save", "users load", "follow no one", "obey no one"):
             assert client.execute_command(*command.split()) in (True, "OK"), command
         with pytest.raises(redis.ResponseError, match="FAILOVER requires connected replicas"):
             client.execute_command("swap")
         with pytest.raises(redis.ConnectionError):
             client.execute_command("halt", "nosave")
-        assert process.wait(END_TIMEOUT_S) == 0
+        assert process.wait(EXIT_TIMEOUT_S) == 0
     assert lines in config.read_text()
 
 
@@ -179,7 +179,7 @@ def test_users_from_the_config_file_can_log_in_and_survive_config_rewrite(tmp_pa
     config, path = tmp_path / "redis.conf", tmp_path / "a.sock"
     config.write_text(f'port 0\nunixsocket {path}\nsave ""\nuser alice on >secret ~a* +@read\n')
     for _ in range(2):
-        with serving(str(config)), near(path) as client:
+        with running_server(str(config)), unix_client(path) as client:
             assert client.config_rewrite()
             assert client.execute_command("AUTH", "alice", "secret") in (True, "OK")
             assert client.get("a") is None
@@ -205,10 +205,13 @@ timeout 0
 """
     )
     before = config.read_text()
-    with serving(str(config)), near(path) as client:
+    with running_server(str(config)), unix_client(path) as client:
         assert client.config_rewrite()
         assert config.read_text() == before
-    with serving(str(config), "--maxclients", "90", "--dir", str(tmp_path)), near(path) as client:
+    with (
+        running_server(str(config), "--maxclients", "90", "--dir", str(tmp_path)),
+        unix_client(path) as client,
+    ):
         assert client.config_set("save", "60 1", "replica-read-only", "yes", "timeout", "7")
         assert client.config_set("repl-backlog-size", str(3 << 20), "primaryauth", "1024")
         assert client.execute_command("REPLICAOF", "localhost", "1")
@@ -231,7 +234,7 @@ timeout 0
             "primaryauth 1024",
             "repl-backlog-size 3mb",
         ]
-    with serving(str(config)), near(path) as client:
+    with running_server(str(config)), unix_client(path) as client:
         assert client.config_get("save", "timeout") == {"save": "60 1", "timeout": "7"}
         assert client.info("replication")["master_host"] == "localhost"
         assert client.execute_command("REPLICAOF", "NO", "ONE")
@@ -253,10 +256,10 @@ def test_startup_does_not_import_heavy_modules() -> None:
     ],
 )
 def test_version_and_help_do_not_start_a_server(args: list[str], expected: str) -> None:
-    done = subprocess.run(
-        [*COMMAND, *args], capture_output=True, text=True, timeout=END_TIMEOUT_S, check=True
+    result = subprocess.run(
+        [*COMMAND, *args], capture_output=True, text=True, timeout=EXIT_TIMEOUT_S, check=True
     )
-    assert re.fullmatch(expected, done.stdout)
+    assert re.fullmatch(expected, result.stdout)
 
 
 @pytest.mark.parametrize(
@@ -269,13 +272,13 @@ def test_version_and_help_do_not_start_a_server(args: list[str], expected: str) 
     ],
 )
 def test_startup_errors_are_reported(args: list[str], expected: str) -> None:
-    done = subprocess.run(
+    result = subprocess.run(
         [*COMMAND, *args],
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
         text=True,
-        timeout=END_TIMEOUT_S,
+        timeout=EXIT_TIMEOUT_S,
         check=False,
     )
-    assert done.returncode == 1
-    assert expected in done.stdout
+    assert result.returncode == 1
+    assert expected in result.stdout

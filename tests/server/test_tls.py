@@ -16,7 +16,7 @@ from replication.served_engine import INTERNAL_USER, SECRET, ServedEngine
 from replication.servers import Peer, run, start
 from support.certificates import Authority
 from support.ports import free_port
-from support.programs import installed
+from support.programs import require_program
 from support.waiting import wait_until
 
 from pycluster.bus.plain.relay import relay_token
@@ -33,7 +33,7 @@ def authority(tmp_path_factory: pytest.TempPathFactory) -> Authority:
 @pytest.fixture(scope="module")
 def files(authority: Authority) -> dict[str, str]:
     """The certificate files, shared by the server and its clients."""
-    return authority.certify("server")
+    return authority.issue("server")
 
 
 @pytest.fixture(scope="module", params=["ours", "redis"])
@@ -48,7 +48,7 @@ def server(
     peer.process.stop()
 
 
-def secured(port: int | str, files: dict[str, str], **options: Any) -> redis.Redis:
+def tls_client(port: int | str, files: dict[str, str], **options: Any) -> redis.Redis:
     """Return a TLS client that presents a certificate."""
     return redis.Redis(
         port=int(port),
@@ -63,22 +63,22 @@ def secured(port: int | str, files: dict[str, str], **options: Any) -> redis.Red
 
 def context(files: dict[str, str]) -> ssl.SSLContext:
     """Return an SSL context with a client certificate, for raw sockets."""
-    made = ssl.create_default_context(cafile=files["tls-ca-cert-file"])
-    made.load_cert_chain(files["tls-cert-file"], files["tls-key-file"])
-    return made
+    ssl_context = ssl.create_default_context(cafile=files["tls-ca-cert-file"])
+    ssl_context.load_cert_chain(files["tls-cert-file"], files["tls-key-file"])
+    return ssl_context
 
 
 def test_tls_1_2_uses_only_the_configured_ciphers(server: Peer, files: dict[str, str]) -> None:
     def cipher(offered: str) -> str:
-        made = context(files)
-        made.maximum_version = ssl.TLSVersion.TLSv1_2
-        made.set_ciphers(offered)
+        ssl_context = context(files)
+        ssl_context.maximum_version = ssl.TLSVersion.TLSv1_2
+        ssl_context.set_ciphers(offered)
         plain = socket.create_connection((HOST, int(server.options["tls_port"])))
-        with closing(made.wrap_socket(plain, server_hostname=HOST)) as connection:
+        with closing(ssl_context.wrap_socket(plain, server_hostname=HOST)) as connection:
             used = connection.cipher()
             return used[0] if used else ""
 
-    with secured(server.options["tls_port"], files) as client:
+    with tls_client(server.options["tls_port"], files) as client:
         run(client, "CONFIG", "SET", "tls-ciphers", "ECDHE+AES256:!CHACHA20")
         try:
             assert cipher("ECDHE+AESGCM:ECDHE+CHACHA20").endswith("AES256-GCM-SHA384")
@@ -90,7 +90,7 @@ def test_tls_1_2_uses_only_the_configured_ciphers(server: Peer, files: dict[str,
 
 def test_large_values_and_pipelines_arrive_intact(server: Peer, files: dict[str, str]) -> None:
     value = os.urandom(3_000_000)
-    with secured(server.options["tls_port"], files) as client:
+    with tls_client(server.options["tls_port"], files) as client:
         client.set("long", value)
         assert client.get("long") == value
         with client.pipeline(transaction=False) as pipeline:
@@ -110,7 +110,7 @@ def test_pubsub_monitor_blocking_commands_and_client_kill_work_over_tls(
 ) -> None:
     with ExitStack() as stack:
         first, second = (
-            stack.enter_context(secured(server.options["tls_port"], files, decode_responses=True))
+            stack.enter_context(tls_client(server.options["tls_port"], files, decode_responses=True))
             for _ in range(2)
         )
         monitor = stack.enter_context(first.monitor())
@@ -137,11 +137,11 @@ def test_clients_without_a_certificate_or_without_tls_are_rejected(
     server: Peer, files: dict[str, str]
 ) -> None:
     port = int(server.options["tls_port"])
-    stranger = ssl.create_default_context(cafile=files["tls-ca-cert-file"])
+    anonymous_context = ssl.create_default_context(cafile=files["tls-ca-cert-file"])
     with (
         socket.create_connection((HOST, port)) as plain,
         # With TLS 1.3, the client sees the rejection on its first read.
-        stranger.wrap_socket(plain, server_hostname=HOST) as connection,
+        anonymous_context.wrap_socket(plain, server_hostname=HOST) as connection,
         pytest.raises(OSError, match="certificate"),
     ):
         connection.recv(1_000)
@@ -154,7 +154,7 @@ def test_clients_without_a_certificate_or_without_tls_are_rejected(
 
 def test_redis_cli_speaks_tls(server: Peer, files: dict[str, str]) -> None:
     certificates = ("--cacert", files["tls-ca-cert-file"], "--cert", files["tls-cert-file"])
-    args = (installed("redis-cli"), "-p", server.options["tls_port"], "--tls", *certificates)
+    args = (require_program("redis-cli"), "-p", server.options["tls_port"], "--tls", *certificates)
     done = subprocess.run(
         (*args, "--key", files["tls-key-file"], "ping"), capture_output=True, text=True, check=True
     )
@@ -164,12 +164,12 @@ def test_redis_cli_speaks_tls(server: Peer, files: dict[str, str]) -> None:
 @pytest.fixture
 def node(authority: Authority) -> Iterator[ServedEngine]:
     """A cluster node that has its own certificate and does not require client certificates."""
-    with ServedEngine("a", **authority.certify("node"), **{"tls-auth-clients": "no"}) as served:
+    with ServedEngine("a", **authority.issue("node"), **{"tls-auth-clients": "no"}) as served:
         yield served
 
 
 def test_cluster_node_port_accepts_tls_and_local_plaintext(node: ServedEngine, files: dict[str, str]) -> None:
-    with node.client() as plain, secured(node.port, files) as client:
+    with node.client() as plain, tls_client(node.port, files) as client:
         assert plain.ping()
         assert client.ping()
         settings = plain.config_get("tls-*")
@@ -211,21 +211,21 @@ def test_commands_after_a_large_value_in_the_same_tls_record_are_executed(
         connection.sendall(value[:10] + b"\r\n" + pings)
         for _ in range(300):
             connection.sendall(b"PING\r\n")
-        answers = connection.makefile("rb")
-        assert answers.readline() == b"$%d\r\n" % len(value)
-        assert answers.read(len(value) + 2) == value + b"\r\n"
-        assert answers.read(7 * 3_000) == b"+PONG\r\n" * 3_000
+        replies = connection.makefile("rb")
+        assert replies.readline() == b"$%d\r\n" % len(value)
+        assert replies.read(len(value) + 2) == value + b"\r\n"
+        assert replies.read(7 * 3_000) == b"+PONG\r\n" * 3_000
 
 
 def test_relayed_clients_must_use_tls_with_the_node(node: ServedEngine, files: dict[str, str]) -> None:
     node.call(lambda engine: engine.open_plain_port())
     args = ("AUTH", INTERNAL_USER, "RELAY", "10.0.0.1:5", relay_token(SECRET, "a" * 40))
-    introduction = encode(word.encode() for word in args)
-    for is_secured in (True, False):
+    relay_login = encode(word.encode() for word in args)
+    for uses_tls in (True, False):
         with socket.create_connection((HOST, node.port)) as plain:
-            plain.sendall(introduction)
+            plain.sendall(relay_login)
             assert plain.recv(100) == b"+OK\r\n"
-            if is_secured:
+            if uses_tls:
                 with context(files).wrap_socket(plain, server_hostname=HOST) as client:
                     client.sendall(b"PING\r\n")
                     assert client.recv(100) == b"+PONG\r\n"
@@ -239,30 +239,30 @@ def test_stalled_handshakes_do_not_block_other_clients(node: ServedEngine, files
         for _ in range(100):
             silent = stack.enter_context(socket.create_connection((HOST, node.port)))
             silent.sendall(b"\x16\x03\x01\x02")
-        clients = [stack.enter_context(secured(node.port, files)) for _ in range(50)]
+        clients = [stack.enter_context(tls_client(node.port, files)) for _ in range(50)]
         assert all(client.ping() for client in clients)
 
 
 def test_certificate_reload_keeps_existing_connections(
     node: ServedEngine, authority: Authority, files: dict[str, str]
 ) -> None:
-    def shown() -> bytes | None:
+    def certificate() -> bytes | None:
         plain = socket.create_connection((HOST, node.port))
         with closing(context(files).wrap_socket(plain, server_hostname=HOST)) as connection:
             return connection.getpeercert(binary_form=True)
 
-    with secured(node.port, files) as client:
-        number, before = client.client_id(), shown()
-        newer = authority.certify("newer")
+    with tls_client(node.port, files) as client:
+        number, before = client.client_id(), certificate()
+        newer = authority.issue("newer")
         run(client, "CONFIG", "SET", *(word for pair in newer.items() for word in pair))
-        assert shown() != before
+        assert certificate() != before
         assert client.client_id() == number
 
 
 def test_invalid_tls_settings_are_reported_and_change_nothing(
     node: ServedEngine, authority: Authority, tmp_path: Path
 ) -> None:
-    other, encrypted, empty = authority.certify("other"), tmp_path / "encrypted.key", tmp_path / "empty"
+    other, encrypted, empty = authority.issue("other"), tmp_path / "encrypted.key", tmp_path / "empty"
     subprocess.run(
         (
             "openssl",
@@ -305,31 +305,41 @@ def test_invalid_tls_settings_are_reported_and_change_nothing(
 def test_certificates_made_with_openssl_defaults_are_trusted(
     authority: Authority, tmp_path: Path, form: str
 ) -> None:
-    key, request, shown = (str(tmp_path / name) for name in ("server.key", "server.csr", "server.crt"))
+    key, request, certificate = (str(tmp_path / name) for name in ("server.key", "server.csr", "server.crt"))
     new = ("openssl", "req", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=node", "-keyout", key)
     commands: list[tuple[str, ...]]
     if form == "self-signed":
-        commands, trusted = [(*new, "-x509", "-out", shown)], shown
+        commands, trusted = [(*new, "-x509", "-out", certificate)], certificate
     else:
         signed_by = ("-CA", str(authority.certificate), "-CAkey", str(authority.folder / "ca.key"))
-        signing = ("openssl", "x509", "-req", "-in", request, *signed_by, "-CAcreateserial", "-out", shown)
+        signing = (
+            "openssl",
+            "x509",
+            "-req",
+            "-in",
+            request,
+            *signed_by,
+            "-CAcreateserial",
+            "-out",
+            certificate,
+        )
         commands, trusted = [(*new, "-out", request), signing], str(authority.certificate)
     for command in commands:
         subprocess.run(command, check=True, capture_output=True)
-    files = {"tls-cert-file": shown, "tls-key-file": key, "tls-ca-cert-file": trusted}
-    strangers = {**files, "tls-ca-cert-file": str(Authority.make(tmp_path / "other").certificate)}
-    for settings, is_trusted in ((files, True), (strangers, False)):
+    files = {"tls-cert-file": certificate, "tls-key-file": key, "tls-ca-cert-file": trusted}
+    untrusted_files = {**files, "tls-ca-cert-file": str(Authority.make(tmp_path / "other").certificate)}
+    for settings, is_trusted in ((files, True), (untrusted_files, False)):
         with ServedEngine("a", **settings) as node, socket.create_connection((HOST, node.port)) as plain:
             link = Engine(config={**settings, "tls-replication": "yes"})
             link.listen(HOST, 0)
             tls = link.connect_tls(HOST)
             plain.sendall(tls.encrypt(b"PING\r\n"))
-            answer = b""
-            while not answer and tls.problem is None:
-                answer, records = tls.decrypt(plain.recv(65_536))
+            reply = b""
+            while not reply and tls.problem is None:
+                reply, records = tls.decrypt(plain.recv(65_536))
                 plain.sendall(records)
             link.close()
-        assert (answer == b"+PONG\r\n") == is_trusted
+        assert (reply == b"+PONG\r\n") == is_trusted
 
 
 def test_node_with_a_tls_port_but_no_certificate_fails_to_start() -> None:

@@ -18,9 +18,9 @@ def new_cluster_map(hosts: int, shards: int, replicas: int, *, has_witness: bool
     If there are several shards, the last one is served through a plain port and has no slots.
     """
     host_ids = [identifier("a", number) for number in range(1, hosts + 1)]
-    places = host_ids[:-1] if has_witness else host_ids
-    votes = min(hosts - (hosts + 1) % 2, 5) or 1
-    voters = tuple(host_ids[-votes:])
+    data_hosts = host_ids[:-1] if has_witness else host_ids
+    voter_count = min(hosts - (hosts + 1) % 2, 5) or 1
+    voters = tuple(host_ids[-voter_count:])
     members, records = [], []
     slots = split_evenly(max(shards - 1, 1))
     for number in range(1, shards + 1):
@@ -30,7 +30,7 @@ def new_cluster_map(hosts: int, shards: int, replicas: int, *, has_witness: bool
             members.append(
                 MemberRecord(
                     node_id=identifier("e", index + 1),
-                    host_id=places[(number - 1 + replica_index) % len(places)],
+                    host_id=data_hosts[(number - 1 + replica_index) % len(data_hosts)],
                     shard_id=shard_id,
                     name=f"{number}.{replica_index}",
                     host="",

@@ -6,16 +6,16 @@ import sys
 import time
 
 import attrs
-from simulation.faults import KINDS
-from simulation.invariants import BrokenRuleError
-from simulation.runs import PAUSE_MS, Plan, run_plan, shorten
+from simulation.faults import FAULT_KINDS
+from simulation.invariants import InvariantViolationError
+from simulation.runs import PAUSE_MS, Plan, run_plan, shrink
 from simulation.traffic import measure
 from simulation.world import NODE_TIMEOUT_MS
 
 
 def main() -> int:
     """Run the simulation that the command line describes; return 1 if an invariant is violated."""
-    options = _options()
+    options = _parse_options()
     if options.traffic:
         print(measure(options.seed or 0, hosts=options.hosts, nodes=options.nodes))
         return 0
@@ -28,63 +28,73 @@ def main() -> int:
         pause_ms=options.pause,
         pace=max(options.nodes / 20, 1.0),
         node_timeout_ms=options.node_timeout,
-        kept=options.keep,
+        kept_faults=options.keep,
         only=options.only,
     )
     for number in range(options.runs):
-        each = attrs.evolve(plan, seed=plan.seed + number)
-        began = time.process_time()
+        seeded_plan = attrs.evolve(plan, seed=plan.seed + number)
+        cpu_start = time.process_time()
         try:
-            run = run_plan(each)
-        except BrokenRuleError as exc:
+            run = run_plan(seeded_plan)
+        except InvariantViolationError as exc:
             print(f"{exc}\n{_notes(exc)}")
             if options.shrink:
-                _shorten(each)
+                _print_shrunk(seeded_plan)
             return 1
         if options.verbose:
             print("\n".join(run.log))
-        print(f"{each.command}\n    {run.summary()}, {time.process_time() - began:.1f} s of CPU", flush=True)
+        print(
+            f"{seeded_plan.command}\n    {run.summary()}, {time.process_time() - cpu_start:.1f} s of CPU",
+            flush=True,
+        )
     return 0
 
 
-def _shorten(plan: Plan) -> None:
+def _print_shrunk(plan: Plan) -> None:
     print("\nshrinking the fault sequence", flush=True)
-    found = shorten(plan)
+    found = shrink(plan)
     if found is not None:
         print(f"\n{found[1]}\n{_notes(found[1])}")
 
 
-def _notes(error: BrokenRuleError) -> str:
+def _notes(error: InvariantViolationError) -> str:
     return "\n".join(getattr(error, "__notes__", ()))
 
 
-def _options() -> argparse.Namespace:
+def _parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(
         prog="scripts/simulate",
         description="Simulate the cluster protocol under injected faults. A seed replays a run exactly.",
     )
-    parser.add_argument("--seed", type=_count, help="seed of the run (default: random)")
-    parser.add_argument("--runs", type=_count, default=1, help="number of runs, with consecutive seeds")
-    parser.add_argument("--hosts", type=_count, default=3)
-    parser.add_argument("--nodes", type=_count, default=6)
-    parser.add_argument("--steps", type=_count, default=30, help="number of faults to inject")
+    parser.add_argument("--seed", type=_non_negative_int, help="seed of the run (default: random)")
     parser.add_argument(
-        "--pause", type=_count, default=PAUSE_MS, help="mean time between faults, in milliseconds"
+        "--runs", type=_non_negative_int, default=1, help="number of runs, with consecutive seeds"
+    )
+    parser.add_argument("--hosts", type=_non_negative_int, default=3)
+    parser.add_argument("--nodes", type=_non_negative_int, default=6)
+    parser.add_argument("--steps", type=_non_negative_int, default=30, help="number of faults to inject")
+    parser.add_argument(
+        "--pause", type=_non_negative_int, default=PAUSE_MS, help="mean time between faults, in milliseconds"
     )
     parser.add_argument(
         "--copies",
-        type=_count,
+        type=_non_negative_int,
         default=0,
         help="use acknowledged mode: replicas that must acknowledge a write",
     )
     parser.add_argument(
-        "--only", type=_names, default=(), help="inject only these fault kinds, such as kill_node,cut_link"
+        "--only",
+        type=_fault_kinds,
+        default=(),
+        help="inject only these fault kinds, such as kill_node,cut_link",
     )
     parser.add_argument(
-        "--node-timeout", type=_count, default=NODE_TIMEOUT_MS, help="node timeout in milliseconds"
+        "--node-timeout", type=_non_negative_int, default=NODE_TIMEOUT_MS, help="node timeout in milliseconds"
     )
     parser.add_argument(
-        "--keep", type=_numbers, help="inject only the faults with these numbers, as printed by --shrink"
+        "--keep",
+        type=_fault_numbers,
+        help="inject only the faults with these numbers, as printed by --shrink",
     )
     parser.add_argument(
         "--shrink",
@@ -105,22 +115,22 @@ def _options() -> argparse.Namespace:
     return options
 
 
-def _count(text: str) -> int:
+def _non_negative_int(text: str) -> int:
     number = int(text)
     if number < 0:
         raise ValueError(text)
     return number
 
 
-def _names(text: str) -> tuple[str, ...]:
+def _fault_kinds(text: str) -> tuple[str, ...]:
     names = tuple(text.split(","))
-    if not KINDS.issuperset(names):
+    if not FAULT_KINDS.issuperset(names):
         raise ValueError(text)
     return names
 
 
-def _numbers(text: str) -> tuple[int, ...]:
-    return tuple(_count(part) for part in text.split(",") if part)
+def _fault_numbers(text: str) -> tuple[int, ...]:
+    return tuple(_non_negative_int(part) for part in text.split(",") if part)
 
 
 if __name__ == "__main__":

@@ -5,8 +5,8 @@ from collections.abc import Callable
 
 import attrs
 from simulation.hosts import SimulatedHost
-from simulation.processes import Process
-from simulation.world import Files, World
+from simulation.processes import SimulatedNode
+from simulation.world import DataFiles, World
 
 from pycluster.cluster.consensus.persistent_state import PersistentState
 from pycluster.cluster.view import NodeId
@@ -19,24 +19,24 @@ class Backups:
     """The most recent periodic backup of every host's disk."""
 
     world: World
-    memories: dict[str, PersistentState] = attrs.field(factory=dict)
-    files: dict[NodeId, Files] = attrs.field(factory=dict)
-    made: float = 0.0
+    states: dict[str, PersistentState] = attrs.field(factory=dict)
+    files: dict[NodeId, DataFiles] = attrs.field(factory=dict)
+    taken_at: float = 0.0
 
-    def make(self) -> None:
+    def take(self) -> None:
         """Take a backup now and schedule the next one."""
-        self.memories = {host_id: host.disk for host_id, host in self.world.hosts.items()}
-        self.files, self.made = dict(self.world.files), self.world.timeline.now
-        self.world.timeline.after(BACKUP_MS, self.make)
+        self.states = {host_id: host.disk for host_id, host in self.world.hosts.items()}
+        self.files, self.taken_at = dict(self.world.files), self.world.timeline.now
+        self.world.timeline.after(BACKUP_MS, self.take)
 
     def restore(self, host: SimulatedHost) -> None:
         """Restore `host` from the backup, but only if all other hosts are healthy and have been up since it
         was taken.
         """
         others = [other for other in self.world.hosts.values() if other is not host]
-        if not all(other.is_well and other.began < self.made for other in others):
+        if not all(other.is_healthy and other.started_at < self.taken_at for other in others):
             return
-        host.disk = self.memories.get(host.host_id, host.disk)
+        host.disk = self.states.get(host.host_id, host.disk)
         for node_id, member in self.world.members.items():
             if member.host_id == host.host_id and node_id in self.files:
                 self.world.files[node_id] = self.files[node_id]
@@ -48,39 +48,39 @@ class DataFaults:
     def __init__(self, world: World) -> None:
         self._world = world
 
-    def flap(self, process: Process, rng: random.Random) -> Callable[[], None]:
+    def flap(self, process: SimulatedNode, rng: random.Random) -> Callable[[], None]:
         """Make a replica's link disconnect repeatedly without transferring any data."""
-        process.flaps_ms = rng.uniform(30, 600)
+        process.flap_interval_ms = rng.uniform(30, 600)
 
-        def mend() -> None:
-            process.flaps_ms = 0.0
+        def undo() -> None:
+            process.flap_interval_ms = 0.0
 
-        return mend
+        return undo
 
-    def refuse(self, process: Process) -> Callable[[], None]:
+    def reject_writes(self, process: SimulatedNode) -> Callable[[], None]:
         """Make a node reject writes because its disk is full."""
-        process.refuses = True
+        process.rejects_writes = True
 
-        def mend() -> None:
-            process.refuses = False
+        def undo() -> None:
+            process.rejects_writes = False
 
-        return mend
+        return undo
 
     def delay(self, node_id: NodeId, rng: random.Random) -> Callable[[], None]:
         """Slow down a node's file loading and full sync, possibly beyond every timeout."""
         self._world.load_ms[node_id] = rng.uniform(200, 8_000)
         self._world.sync_ms[node_id] = rng.choice((2_000, 10_000, 1e9))
 
-        def mend() -> None:
-            self.hurry([node_id])
+        def undo() -> None:
+            self.reset_speed([node_id])
 
-        return mend
+        return undo
 
-    def hurry(self, node_ids: list[NodeId]) -> None:
+    def reset_speed(self, node_ids: list[NodeId]) -> None:
         """Restore the normal loading and sync speed of these nodes."""
         for node_id in node_ids:
             self._world.load_ms.pop(node_id, None)
             self._world.sync_ms.pop(node_id, None)
-        for process in self._world.living():
+        for process in self._world.live_processes():
             if process.incarnation.node_id in node_ids:
-                process.sync = ("", 0.0)
+                process.full_sync = ("", 0.0)

@@ -5,21 +5,21 @@ from typing import Any
 
 import attrs
 from simulation.data_scenarios import (
-    confirmed_on_two_disks,
     coordinator_restarts_while_a_node_loads,
     deleted_keys_stay_deleted,
-    files_lie,
-    full_disk,
     host_is_lost_while_link_flaps,
     host_is_restored,
     link_flaps,
     new_primary_dies_before_replica_catches_up,
+    only_replica_has_no_failover,
+    primary_and_acking_replica_die_together,
     primary_restarts_without_in_sync_replica,
-    replica_may_not_lead,
+    replica_has_full_disk,
+    stale_file_has_newest_timestamp,
     target_dies_after_migration,
 )
 from simulation.mutant import Mutant
-from simulation.processes import Process
+from simulation.processes import SimulatedNode
 from simulation.world import World
 
 from pycluster.cluster.controller import candidates, failover, incarnation_table
@@ -34,132 +34,132 @@ from pycluster.cluster.replication_position import is_up_to_date
 
 
 def _is_linked(
-    replica: IncarnationReport | None, leader: Incarnation | None, _primary_report: object
+    replica: IncarnationReport | None, primary: Incarnation | None, _primary_report: object
 ) -> bool:
-    return is_up_to_date(replica, leader, None)
+    return is_up_to_date(replica, primary, None)
 
 
-def _was_named(incarnation: Incarnation, _data: object, shard: ShardRecord, *_args: object) -> bool:
+def _was_in_sync_set(incarnation: Incarnation, _data: object, shard: ShardRecord, *_args: object) -> bool:
     return incarnation in shard.in_sync_set
 
 
-def _is_written_later(data: ReplicationState, than: ReplicationState) -> bool:
-    if data.replication_id == than.replication_id:
-        return data.offset > than.offset
-    return (data.written_unix_ms or 0) > (than.written_unix_ms or 0) + FILE_TIME_TOLERANCE_MS
+def _is_written_later(data: ReplicationState, other: ReplicationState) -> bool:
+    if data.replication_id == other.replication_id:
+        return data.offset > other.offset
+    return (data.written_unix_ms or 0) > (other.written_unix_ms or 0) + FILE_TIME_TOLERANCE_MS
 
 
-def _has_more_keys(data: ReplicationState, than: ReplicationState) -> bool:
-    return data.keys_count > than.keys_count
+def _has_more_keys(data: ReplicationState, other: ReplicationState) -> bool:
+    return data.keys_count > other.keys_count
 
 
-def _wait_for_nobody(*_args: object) -> Iterator[object]:
+def _await_no_nodes(*_args: object) -> Iterator[object]:
     return iter(())
 
 
-def _forget_ballots(
+def _ignore_ballot_number(
     self: HostReporter, nodes: NodeHealth, cluster_map: Any, ballot: Ballot, **kwargs: int
 ) -> None:
-    _report(self, nodes, cluster_map, Ballot(number=0, host_id=ballot.host_id), **kwargs)
+    _original_handle_time(self, nodes, cluster_map, Ballot(number=0, host_id=ballot.host_id), **kwargs)
 
 
-def _believe_all_heard(self: HostReporter, number: int) -> None:
-    self._acked_seq = max(self._acked_seq, number)
+def _accept_any_ack(self: HostReporter, seq: int) -> None:
+    self._acked_seq = max(self._acked_seq, seq)
 
 
-def _best_of_all(self: candidates.Candidates, _shard: ShardRecord) -> Incarnation:
+def _pick_highest_offset(self: candidates.Candidates, _shard: ShardRecord) -> Incarnation:
     return max(self.reported, key=lambda incarnation: (self.reported[incarnation].offset, incarnation))
 
 
-def _look_at_all_alike(*args: Any) -> candidates.Candidates:
+def _ignore_no_failover(*args: Any) -> candidates.Candidates:
     return attrs.evolve(candidates.collect_candidates(*args), barred=frozenset())
 
 
-_report = HostReporter.handle_time
+_original_handle_time = HostReporter.handle_time
 
 DATA_MUTANTS = (
     Mutant(
         name="lagging replica is promoted immediately",
-        patches=((candidates, "_was_up_to_date", _was_named),),
-        shown_by=link_flaps,
+        patches=((candidates, "_was_up_to_date", _was_in_sync_set),),
+        caught_by=link_flaps,
         seed=1,
     ),
     Mutant(
         name="replica with a flapping link is considered up to date",
         patches=((incarnation_table, "is_up_to_date", _is_linked),),
-        shown_by=host_is_lost_while_link_flaps,
+        caught_by=host_is_lost_while_link_flaps,
         seed=1,
     ),
     Mutant(
         name="most recently written files are assumed to have the newest data",
         patches=((candidates, "is_ahead", _is_written_later),),
-        shown_by=files_lie,
+        caught_by=stale_file_has_newest_timestamp,
         seed=3,
     ),
     Mutant(
         name="node with more keys is assumed to be ahead",
         patches=((candidates, "is_ahead", _has_more_keys),),
-        shown_by=deleted_keys_stay_deleted,
+        caught_by=deleted_keys_stay_deleted,
         seed=1,
     ),
     Mutant(
         name="failover does not wait for restarting nodes",
-        patches=((failover.Failover, "_awaited", _wait_for_nobody),),
-        shown_by=confirmed_on_two_disks,
+        patches=((failover.Failover, "_awaited", _await_no_nodes),),
+        caught_by=primary_and_acking_replica_die_together,
         seed=1,
     ),
     Mutant(
         name="primary without an up-to-date replica shuts down without saving",
         patches=((World, "save_files", lambda *_args: None),),
-        shown_by=primary_restarts_without_in_sync_replica,
+        caught_by=primary_restarts_without_in_sync_replica,
         seed=1,
     ),
     Mutant(
         name="failover does not wait for a cleanly shut down primary",
         patches=((NodeHealth, "handle_clean_shutdown", lambda *_args: None),),
-        shown_by=primary_restarts_without_in_sync_replica,
+        caught_by=primary_restarts_without_in_sync_replica,
         seed=1,
     ),
     Mutant(
         name="host does not resend its report to a restarted coordinator",
-        patches=((HostReporter, "handle_time", _forget_ballots),),
-        shown_by=coordinator_restarts_while_a_node_loads,
+        patches=((HostReporter, "handle_time", _ignore_ballot_number),),
+        caught_by=coordinator_restarts_while_a_node_loads,
         seed=1,
     ),
     Mutant(
         name="restored host keeps using stale report sequence numbers",
-        patches=((HostReporter, "handle_ack", _believe_all_heard),),
-        shown_by=host_is_restored,
+        patches=((HostReporter, "handle_ack", _accept_any_ack),),
+        caught_by=host_is_restored,
         seed=1,
     ),
     Mutant(
         name="migration completes before a replica of the target has the keys",
-        patches=((Process, "has_confirmed", lambda *_args: True),),
-        shown_by=target_dies_after_migration,
+        patches=((SimulatedNode, "is_replicated", lambda *_args: True),),
+        caught_by=target_dies_after_migration,
         seed=1,
     ),
     Mutant(
         name="migration completes while the only replica of the target is restarting",
         patches=((MigrationScheduler, "_has_replica", lambda *_args: True),),
-        shown_by=target_dies_after_migration,
+        caught_by=target_dies_after_migration,
         seed=2,
     ),
     Mutant(
         name="connected replica is assumed to have all data of its primary",
-        patches=((Process, "began_at", property(lambda _self: 0, lambda *_args: None)),),
-        shown_by=new_primary_dies_before_replica_catches_up,
+        patches=((SimulatedNode, "promotion_offset", property(lambda _self: 0, lambda *_args: None)),),
+        caught_by=new_primary_dies_before_replica_catches_up,
         seed=1,
     ),
     Mutant(
         name="replica that rejects writes is promoted",
-        patches=((candidates.Candidates, "best", _best_of_all),),
-        shown_by=full_disk,
+        patches=((candidates.Candidates, "best", _pick_highest_offset),),
+        caught_by=replica_has_full_disk,
         seed=3,
     ),
     Mutant(
         name="replica with no-failover is promoted",
-        patches=((failover, "collect_candidates", _look_at_all_alike),),
-        shown_by=replica_may_not_lead,
+        patches=((failover, "collect_candidates", _ignore_no_failover),),
+        caught_by=only_replica_has_no_failover,
         seed=1,
     ),
 )

@@ -2,17 +2,17 @@
 data.
 """
 
-from simulation.exports import SLOTS, Removed, contents
-from simulation.processes import Process
+from simulation.exports import WRITTEN_SLOTS, SlotDeletion, writes_by_slot
+from simulation.processes import SimulatedNode
 from simulation.runs import check_healed
 from simulation.staging import (
     coordinator_of,
-    demand,
-    have_coordinator,
     is_served,
     newest_cluster_map,
+    on_coordinator,
     primary_of,
-    started,
+    require,
+    start_cluster,
     wait,
 )
 from simulation.world import NODE_TIMEOUT_MS, World
@@ -25,68 +25,68 @@ def link_flaps(seed: int) -> None:
     """A value exceeds the replica output buffer limit, so the link reconnects forever and transfers
     nothing.
     """
-    world = started(seed)
-    primary, replica = _first(world)
-    replica.flaps_ms = 40.0
-    world.pass_time(world.rng.uniform(2_500, 2_900))
+    world = start_cluster(seed)
+    primary, replica = _first_shard_processes(world)
+    replica.flap_interval_ms = 40.0
+    world.advance(world.rng.uniform(2_500, 2_900))
     world.save_files(primary)
     world.kill(primary.incarnation)
     _wait_for_new_primary(world, primary)
-    replica.flaps_ms = 0.0
+    replica.flap_interval_ms = 0.0
     check_healed(world)
 
 
 def host_is_lost_while_link_flaps(seed: int) -> None:
     """Like `link_flaps`, but the primary's host goes down long after the replica has fallen out of sync."""
-    world = started(seed)
-    primary, replica = _first(world)
-    replica.flaps_ms = 40.0
-    world.pass_time(3 * NODE_TIMEOUT_MS)
+    world = start_cluster(seed)
+    primary, replica = _first_shard_processes(world)
+    replica.flap_interval_ms = 40.0
+    world.advance(3 * NODE_TIMEOUT_MS)
     _cut_power(world, [primary.host_id])
-    world.pass_time(4 * NODE_TIMEOUT_MS)
-    demand(not replica.leads, "S5: an out-of-sync replica was promoted")
-    replica.flaps_ms = 0.0
-    _have_power(world)
+    world.advance(4 * NODE_TIMEOUT_MS)
+    require(not replica.is_primary, "S5: an out-of-sync replica was promoted")
+    replica.flap_interval_ms = 0.0
+    _restore_power(world)
     check_healed(world)
 
 
-def files_lie(seed: int) -> None:
+def stale_file_has_newest_timestamp(seed: int) -> None:
     """Power fails while a replica is in a full sync, so its stale file has the newest timestamp."""
-    world = started(seed, replicas=2)
-    first, replica, other = _first(world, replica_count=2)
+    world = start_cluster(seed, replicas=2)
+    first, replica, other = _first_shard_processes(world, replica_count=2)
     world.sync_ms[other.incarnation.node_id] = 1e9
-    other.let_go()
-    other.log[-5:] = [Removed(frozenset())]
+    other.disconnect_from_primary()
+    other.log[-5:] = [SlotDeletion(frozenset())]
     world.kill(first.incarnation)
     primary = _wait_for_new_primary(world, first)
-    world.pass_time(2 * NODE_TIMEOUT_MS)
-    demand(primary is replica, "S5: a replica with a diverged history was promoted")
+    world.advance(2 * NODE_TIMEOUT_MS)
+    require(primary is replica, "S5: a replica with a diverged history was promoted")
     world.save_files(primary)
-    world.pass_time(2 * NODE_TIMEOUT_MS)
+    world.advance(2 * NODE_TIMEOUT_MS)
     world.save_files(other)
     _cut_power(world, list(world.hosts))
     world.sync_ms.clear()
-    _have_power(world)
+    _restore_power(world)
     wait(world, lambda: is_served(world), 4 * NODE_TIMEOUT_MS, "power was restored")
-    after = _current_primary(world, primary)
-    demand(
-        after.log[: len(primary.log) // 2] == primary.log[: len(primary.log) // 2],
+    new_primary = _current_primary(world, primary)
+    require(
+        new_primary.log[: len(primary.log) // 2] == primary.log[: len(primary.log) // 2],
         "S5: the node with the oldest data was promoted",
     )
 
 
 def new_primary_dies_before_replica_catches_up(seed: int) -> None:
     """A lagging replica connects to the new primary, which dies before it has sent the missing writes."""
-    world = started(seed, replicas=2)
-    first, replica, late = _first(world, replica_count=2)
-    late.is_slow = True
-    world.pass_time(2 * NODE_TIMEOUT_MS)
+    world = start_cluster(seed, replicas=2)
+    first, replica, lagging = _first_shard_processes(world, replica_count=2)
+    lagging.is_slow = True
+    world.advance(2 * NODE_TIMEOUT_MS)
     world.save_files(first)
     world.load_ms[first.incarnation.node_id] = NODE_TIMEOUT_MS / 2
     world.kill(first.incarnation)
     wait(
         world,
-        lambda: late.follows == replica.incarnation.run_id,
+        lambda: lagging.upstream_run_id == replica.incarnation.run_id,
         NODE_TIMEOUT_MS / 2,
         "the primary was killed",
     )
@@ -98,27 +98,29 @@ def new_primary_dies_before_replica_catches_up(seed: int) -> None:
 
 def deleted_keys_stay_deleted(seed: int) -> None:
     """All keys are deleted while a replica is down, and then the power fails."""
-    world = started(seed)
-    primary, replica = _first(world)
+    world = start_cluster(seed)
+    primary, replica = _first_shard_processes(world)
     world.save_files(replica)
     world.kill(replica.incarnation, restart=False)
-    world.pass_time(2 * NODE_TIMEOUT_MS)
-    world.is_quiet = True
-    primary.log.append(Removed(frozenset((*SLOTS, None))))
+    world.advance(2 * NODE_TIMEOUT_MS)
+    world.is_idle = True
+    primary.log.append(SlotDeletion(frozenset((*WRITTEN_SLOTS, None))))
     world.save_files(primary)
     _cut_power(world, list(world.hosts))
-    _have_power(world)
+    _restore_power(world)
     wait(world, lambda: is_served(world), 4 * NODE_TIMEOUT_MS, "power was restored")
-    demand(not contents(_current_primary(world, primary).log, world.slot_of), "S5: deleted keys reappeared")
+    require(
+        not writes_by_slot(_current_primary(world, primary).log, world.slot_of), "S5: deleted keys reappeared"
+    )
 
 
-def confirmed_on_two_disks(seed: int) -> None:
+def primary_and_acking_replica_die_together(seed: int) -> None:
     """The primary and the replica that acknowledged a write are killed together; both have it on disk."""
-    world = started(seed, replicas=2, ack_replicas=1, fsync_always=True)
-    primary, quick, slow = _first(world, replica_count=2)
+    world = start_cluster(seed, replicas=2, ack_replicas=1, fsync_always=True)
+    primary, fast, slow = _first_shard_processes(world, replica_count=2)
     slow.is_slow = True
-    world.pass_time(600)
-    for process in (primary, quick):
+    world.advance(600)
+    for process in (primary, fast):
         world.kill(process.incarnation)
     _wait_for_new_primary(world, primary)
     slow.is_slow = False
@@ -127,120 +129,124 @@ def confirmed_on_two_disks(seed: int) -> None:
 
 def primary_restarts_without_in_sync_replica(seed: int) -> None:
     """`restart` of a primary whose replica has lost its link, or lags slightly and has a full disk."""
-    world = started(seed)
-    primary, replica = _first(world)
+    world = start_cluster(seed)
+    primary, replica = _first_shard_processes(world)
     if seed % 2:
-        replica.is_slow = replica.refuses = True
-        world.hosts[replica.host_id].tell(replica)
+        replica.is_slow = replica.rejects_writes = True
+        world.hosts[replica.host_id].deliver_state(replica)
     else:
-        replica.flaps_ms = 300.0
-    world.pass_time(world.rng.uniform(400, 800))
-    world.end_in_order(primary)
-    after = _wait_for_new_primary(world, primary)
-    demand(
-        after.log[: len(primary.log)] == primary.log, "S5: writes of a cleanly shut down primary were lost"
+        replica.flap_interval_ms = 300.0
+    world.advance(world.rng.uniform(400, 800))
+    world.restart_gracefully(primary)
+    new_primary = _wait_for_new_primary(world, primary)
+    require(
+        new_primary.log[: len(primary.log)] == primary.log,
+        "S5: writes of a cleanly shut down primary were lost",
     )
-    replica.is_slow = replica.refuses = False
-    replica.flaps_ms = 0.0
+    replica.is_slow = replica.rejects_writes = False
+    replica.flap_interval_ms = 0.0
     check_healed(world)
 
 
 def coordinator_restarts_while_a_node_loads(seed: int) -> None:
     """After a power failure, the coordinator restarts and forgets the reports of the two up-to-date nodes."""
-    world = started(seed, replicas=2)
+    world = start_cluster(seed, replicas=2)
     shard_id = world.cluster_map.shards[0].shard_id
-    copies = {each.host_id: each for each in world.copies_of(shard_id)}
-    for process in copies.values():
+    processes_by_host = {each.host_id: each for each in world.processes_of(shard_id)}
+    for process in processes_by_host.values():
         world.save_files(process)
     old = dict(world.files)
-    world.pass_time(2 * NODE_TIMEOUT_MS)
-    for process in world.living():
+    world.advance(2 * NODE_TIMEOUT_MS)
+    for process in world.live_processes():
         world.save_files(process)
     _cut_power(world, list(world.hosts))
     for host in world.hosts.values():
         host.start()
     wait(world, lambda: world.coordinator() is not None, 9_000, "power was restored")
     first = coordinator_of(world)
-    late = copies[first.host_id].incarnation.node_id
-    world.files[late], world.load_ms[late] = old[late], 6_000.0
-    _have_power(world)
-    world.pass_time(3_000)
+    slow_node_id = processes_by_host[first.host_id].incarnation.node_id
+    world.files[slow_node_id], world.load_ms[slow_node_id] = old[slow_node_id], 6_000.0
+    _restore_power(world)
+    world.advance(3_000)
     first.core = None
     first.start()
     wait(world, lambda: is_served(world), 5 * NODE_TIMEOUT_MS, "the coordinator restarted")
-    demand(
-        len(primary_of(world, shard_id).log) > len(old[late].log) + 50,
+    require(
+        len(primary_of(world, shard_id).log) > len(old[slow_node_id].log) + 50,
         "S5: the most outdated of the three nodes was promoted",
     )
 
 
 def host_is_restored(seed: int) -> None:
     """A host restarts from an old state file, so its reports reuse sequence numbers."""
-    world = started(seed)
+    world = start_cluster(seed)
     coordinator = coordinator_of(world)
     host = next(each for each in world.hosts.values() if each is not coordinator)
     old = host.disk
     for _ in range(2):
-        world.pass_time(500)
+        world.advance(500)
         host.core = None
         host.start()
-    world.pass_time(NODE_TIMEOUT_MS)
+    world.advance(NODE_TIMEOUT_MS)
     _cut_power(world, [host.host_id])
     host.disk = old
-    _have_power(world)
-    world.pass_time(NODE_TIMEOUT_MS)
-    for process in world.living(host.host_id):
-        if process.leads:
+    _restore_power(world)
+    world.advance(NODE_TIMEOUT_MS)
+    for process in world.live_processes(host.host_id):
+        if process.is_primary:
             world.kill(process.incarnation)
     check_healed(world)
 
 
 def target_dies_after_migration(seed: int) -> None:
     """Slots migrate while the target's replica is lagging or has just exited; then the target dies."""
-    world = started(seed)
+    world = start_cluster(seed)
     source, target = (primary_of(world, shard.shard_id) for shard in world.cluster_map.shards[:2])
     replica = _replicas_of(world, target)[0]
-    slot = SLOTS[1]
-    wait(world, lambda: slot in contents(source.log, world.slot_of), 9_000, "clients started writing")
+    slot = WRITTEN_SLOTS[1]
+    wait(world, lambda: slot in writes_by_slot(source.log, world.slot_of), 9_000, "clients started writing")
     if seed % 2:
         replica.is_slow = True
     else:
         world.kill(replica.incarnation, restart=False)
-        world.pass_time(2 * NODE_TIMEOUT_MS)
+        world.advance(2 * NODE_TIMEOUT_MS)
     assert source.shard is not None
     assert target.shard is not None
-    taker = target.shard.shard_id
-    transfer = Transfer(source=source.shard.shard_id, target=taker, slots=compress([slot]))
-    have_coordinator(world, lambda core, now_ms: core.begin_migration(transfer, now_ms=now_ms))
+    target_shard_id = target.shard.shard_id
+    transfer = Transfer(source=source.shard.shard_id, target=target_shard_id, slots=compress([slot]))
+    on_coordinator(world, lambda core, now_ms: core.begin_migration(transfer, now_ms=now_ms))
 
     def has_moved() -> bool:
-        return any(slot in slots for slots in newest_cluster_map(world).shards_by_id[taker].slots)
+        return any(slot in slots for slots in newest_cluster_map(world).shards_by_id[target_shard_id].slots)
 
     for _ in range(120):
         if has_moved():
             break
-        world.pass_time(5)
+        world.advance(5)
     replica.is_slow = replica.is_slow and has_moved()
     if not has_moved():
         world.restart(replica.incarnation.node_id)
     wait(world, has_moved, 9_000, "the migration was requested")
-    known = contents(target.log, world.slot_of)[slot]
+    migrated = writes_by_slot(target.log, world.slot_of)[slot]
     world.kill(target.incarnation)
-    after = _wait_for_new_primary(world, target)
-    demand(bool(known & contents(after.log, world.slot_of).get(slot, set())), "S4: migrated keys were lost")
+    new_primary = _wait_for_new_primary(world, target)
+    require(
+        bool(migrated & writes_by_slot(new_primary.log, world.slot_of).get(slot, set())),
+        "S4: migrated keys were lost",
+    )
 
 
-def full_disk(seed: int) -> None:
+def replica_has_full_disk(seed: int) -> None:
     """One replica has a full disk and would reject all writes, so the other one must be promoted."""
-    world = started(seed, replicas=2)
-    primary, replica, other = _first(world, replica_count=2)
+    world = start_cluster(seed, replicas=2)
+    primary, replica, other = _first_shard_processes(world, replica_count=2)
     for process in (replica, other):
-        process.refuses = (
+        process.rejects_writes = (
             process.incarnation == max(replica.incarnation, other.incarnation)
             if seed % 2
             else process is replica
         )
-        world.hosts[process.host_id].tell(process)
+        world.hosts[process.host_id].deliver_state(process)
     world.kill(primary.incarnation)
     assert primary.shard is not None
     shard_id = primary.shard.shard_id
@@ -250,65 +256,65 @@ def full_disk(seed: int) -> None:
         NODE_TIMEOUT_MS,
         "the primary was killed",
     )
-    demand(not primary_of(world, shard_id).refuses, "L1: the new primary rejects all writes")
+    require(not primary_of(world, shard_id).rejects_writes, "L1: the new primary rejects all writes")
 
 
-def replica_may_not_lead(seed: int) -> None:
+def only_replica_has_no_failover(seed: int) -> None:
     """The only replica has `cluster-replica-no-failover`: the shard waits for its primary, however long it
     takes.
     """
-    world = started(seed)
-    primary, replica = _first(world)
+    world = start_cluster(seed)
+    primary, replica = _first_shard_processes(world)
     replica.no_failover = True
-    world.hosts[replica.host_id].tell(replica)
-    world.pass_time(300)
+    world.hosts[replica.host_id].deliver_state(replica)
+    world.advance(300)
     world.save_files(primary)
     world.kill(primary.incarnation, restart=False)
-    world.pass_time(world.rng.uniform(0, 3 * NODE_TIMEOUT_MS))
-    demand(not replica.leads, "a replica with cluster-replica-no-failover was promoted")
+    world.advance(world.rng.uniform(0, 3 * NODE_TIMEOUT_MS))
+    require(not replica.is_primary, "a replica with cluster-replica-no-failover was promoted")
     world.restart(primary.incarnation.node_id)
-    after = _wait_for_new_primary(world, primary)
-    demand(
-        after.incarnation.node_id == primary.incarnation.node_id,
+    new_primary = _wait_for_new_primary(world, primary)
+    require(
+        new_primary.incarnation.node_id == primary.incarnation.node_id,
         "a replica with cluster-replica-no-failover was promoted",
     )
     check_healed(world)
 
 
-def _replicas_of(world: World, primary: Process) -> list[Process]:
+def _replicas_of(world: World, primary: SimulatedNode) -> list[SimulatedNode]:
     assert primary.shard is not None
-    return [each for each in world.copies_of(primary.shard.shard_id) if each is not primary]
+    return [each for each in world.processes_of(primary.shard.shard_id) if each is not primary]
 
 
-def _first(world: World, replica_count: int = 1) -> tuple[Process, ...]:
+def _first_shard_processes(world: World, replica_count: int = 1) -> tuple[SimulatedNode, ...]:
     """Return the primary of the first shard, followed by `replica_count` of its replicas."""
     primary = primary_of(world, world.cluster_map.shards[0].shard_id)
     return primary, *_replicas_of(world, primary)[:replica_count]
 
 
-def _current_primary(world: World, before: Process) -> Process:
-    assert before.shard is not None
-    return primary_of(world, before.shard.shard_id)
+def _current_primary(world: World, old_primary: SimulatedNode) -> SimulatedNode:
+    assert old_primary.shard is not None
+    return primary_of(world, old_primary.shard.shard_id)
 
 
-def _wait_for_new_primary(world: World, before: Process) -> Process:
-    """Wait until another process has replaced `before` and accepted writes; return that process."""
-    assert before.shard is not None
-    shard_id = before.shard.shard_id
-    is_replaced = lambda: world.primary(shard_id) not in (None, before)  # noqa: E731
+def _wait_for_new_primary(world: World, old_primary: SimulatedNode) -> SimulatedNode:
+    """Wait until another process has replaced `old_primary` and accepted writes; return that process."""
+    assert old_primary.shard is not None
+    shard_id = old_primary.shard.shard_id
+    is_replaced = lambda: world.primary(shard_id) not in (None, old_primary)  # noqa: E731
     wait(world, is_replaced, 8 * NODE_TIMEOUT_MS, "the primary exited")
-    world.pass_time(300)
+    world.advance(300)
     return primary_of(world, shard_id)
 
 
 def _cut_power(world: World, host_ids: list[str]) -> None:
     for host_id in host_ids:
         world.hosts[host_id].core = None
-        for process in world.living(host_id):
+        for process in world.live_processes(host_id):
             world.kill(process.incarnation, restart=False)
 
 
-def _have_power(world: World) -> None:
+def _restore_power(world: World) -> None:
     for host in world.hosts.values():
         if host.core is None:
             host.start()

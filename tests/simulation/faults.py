@@ -7,31 +7,34 @@ from collections.abc import Callable
 
 from simulation.host_faults import HostFaults
 from simulation.node_faults import NodeFaults
-from simulation.wishes import UpOptions
+from simulation.wishes import OperatorActions
 from simulation.world import World
 
-KINDS = frozenset(
-    name for part in (NodeFaults, HostFaults, UpOptions) for name in vars(part) if not name.startswith("_")
+FAULT_KINDS = frozenset(
+    name
+    for source in (NodeFaults, HostFaults, OperatorActions)
+    for name in vars(source)
+    if not name.startswith("_")
 )
 """The fault names that `--only` accepts."""
 
 
-class Faults:
+class FaultInjector:
     """Injects faults into a world and undoes them. If `only` is not empty, it restricts the fault kinds."""
 
     def __init__(self, world: World, only: tuple[str, ...] = ()) -> None:
         self.world = world
-        self._nodes, hosts, wishes = NodeFaults(world), HostFaults(world), UpOptions(world)
+        self._nodes, hosts, operator = NodeFaults(world), HostFaults(world), OperatorActions(world)
         self._kinds: list[Callable[[random.Random], str]] = [
             self._nodes.kill_node,
             self._nodes.kill_node,
             self._nodes.stop_node,
             self._nodes.slow_copy,
-            wishes.hand_over,
-            wishes.join_node,
-            wishes.leave_node,
-            wishes.move_node,
-            wishes.change_settings,
+            operator.hand_over,
+            operator.join_node,
+            operator.leave_node,
+            operator.move_node,
+            operator.change_settings,
             hosts.kill_bus,
             hosts.stop_host,
             hosts.crash_host,
@@ -43,7 +46,7 @@ class Faults:
             self._nodes.refuse_writes,
         ]
         if sum(not shard.plain_port for shard in world.cluster_map.shards) > 1:
-            self._kinds += [wishes.move_slots, wishes.move_slots]
+            self._kinds += [operator.move_slots, operator.move_slots]
         if len(world.hosts) > 1:
             # Network faults need more than one host.
             self._kinds += [
@@ -52,32 +55,34 @@ class Faults:
                 hosts.cut_off_host,
                 hosts.block_replication,
                 hosts.bad_network,
-                wishes.change_voters,
+                operator.change_voters,
                 hosts.restore_host,
             ]
         if only:
-            parts = (self._nodes, hosts, wishes)
-            self._kinds = [getattr(part, name) for name in only for part in parts if hasattr(part, name)]
+            sources = (self._nodes, hosts, operator)
+            self._kinds = [
+                getattr(source, name) for name in only for source in sources if hasattr(source, name)
+            ]
 
-    def happen(self, rng: random.Random) -> str:
+    def inject(self, rng: random.Random) -> str:
         """Inject one random fault and return its description."""
         return rng.choice(self._kinds)(rng)
 
-    def end(self) -> None:
+    def heal_all(self) -> None:
         """Undo all faults that are still active."""
         world = self.world
         world.network.cuts.clear()
         world.network.blocked.clear()
-        world.network.loss = world.network.repeats = 0.0
+        world.network.loss_rate = world.network.duplicate_rate = 0.0
         world.network.delay_ms = 1.0
         for host in world.hosts.values():
             host.disk_ms, host.is_disk_full, host.is_stopped = 3.0, False, False
             if host.core is None:
                 host.start()
-            host.act()
-        for process in world.living():
-            process.is_stopped = process.is_slow = process.refuses = False
-            process.flaps_ms = 0.0
-        self._nodes.data.hurry(list(world.members))
+            host.run_core()
+        for process in world.live_processes():
+            process.is_stopped = process.is_slow = process.rejects_writes = False
+            process.flap_interval_ms = 0.0
+        self._nodes.data.reset_speed(list(world.members))
         for node_id in tuple(world.members):
             world.restart(node_id)

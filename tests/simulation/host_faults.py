@@ -6,46 +6,46 @@ from functools import partial
 
 from simulation.data_faults import Backups
 from simulation.hosts import SimulatedHost
-from simulation.undoing import LONG_MS, Undoing
+from simulation.undoing import FAULT_DURATION_MAX_MS, TemporaryFaults
 from simulation.world import World
 
 
-class HostFaults(Undoing):
+class HostFaults(TemporaryFaults):
     """One method per fault kind. Each returns a description for the log."""
 
     def __init__(self, world: World) -> None:
         super().__init__(world)
         self._backups = Backups(world)
-        self._backups.make()
+        self._backups.take()
 
     def kill_bus(self, rng: random.Random) -> str:
         """Kill a host's bus and restart it later."""
-        host = self._host(rng)
+        host = self._pick_host(rng)
         host.core = None
-        self.later(rng, partial(self._start, host), 500)
+        self.undo_later(rng, partial(self._start, host), 500)
         return f"kill the bus of {host.host_id[-2:]}"
 
     def stop_host(self, rng: random.Random) -> str:
         """Freeze a host while its clock keeps running."""
-        host = self._host(rng)
+        host = self._pick_host(rng)
         self._stop(rng, host, lambda: None)
         return f"stop host {host.host_id[-2:]}"
 
     def suspend_host(self, rng: random.Random) -> str:
         """Suspend a host like a virtual machine: its clock stops too."""
-        host, since = self._host(rng), self.world.timeline.now
+        host, since = self._pick_host(rng), self.world.timeline.now
         self._stop(rng, host, lambda: host.set_clock_back(self.world.timeline.now - since))
         return f"suspend host {host.host_id[-2:]}"
 
     def crash_host(self, rng: random.Random) -> str:
         """Cut a host's power and boot it again later."""
-        host = self._host(rng)
+        host = self._pick_host(rng)
         self._crash(rng, host, lambda: None)
         return f"crash host {host.host_id[-2:]}"
 
     def restore_host(self, rng: random.Random) -> str:
         """Crash a host and restore its disk from a backup."""
-        host = self._host(rng)
+        host = self._pick_host(rng)
         if host.core is None or len(host.core.cluster_map.voters) < 3:
             return "skip restore_host: the host is down or there are fewer than 3 voters"
         self._crash(rng, host, partial(self._backups.restore, host))
@@ -59,7 +59,7 @@ class HostFaults(Undoing):
 
     def cut_off_host(self, rng: random.Random) -> str:
         """Partition a host from all other hosts."""
-        host = self._host(rng).host_id
+        host = self._pick_host(rng).host_id
         others = [other for other in self.world.hosts if other != host]
         self._cut(rng, {pair for other in others for pair in ((host, other), (other, host))})
         return f"cut off {host[-2:]}"
@@ -68,86 +68,86 @@ class HostFaults(Undoing):
         """Drop the traffic to a host's node ports, and sometimes also from them, as a firewall would. Its bus
         still works.
         """
-        host, network = self._host(rng).host_id, self.world.network
+        host, network = self._pick_host(rng).host_id, self.world.network
         pairs = {(other, host) for other in self.world.hosts if other != host}
         is_both_ways = rng.random() < 0.5
         if is_both_ways:
             pairs |= {(server, client) for client, server in pairs}
         network.blocked |= pairs
-        self.later(rng, lambda: network.blocked.difference_update(pairs), 3 * LONG_MS)
+        self.undo_later(rng, lambda: network.blocked.difference_update(pairs), 3 * FAULT_DURATION_MAX_MS)
         return f"block replication {'with' if is_both_ways else 'from'} {host[-2:]}"
 
     def slow_disk(self, rng: random.Random) -> str:
         """Make a host's disk slow."""
-        host = self._host(rng)
+        host = self._pick_host(rng)
         host.disk_ms = 400.0
 
-        def mend() -> None:
+        def undo() -> None:
             host.disk_ms = 3.0
 
-        self.later(rng, mend, LONG_MS)
+        self.undo_later(rng, undo, FAULT_DURATION_MAX_MS)
         return f"slow disk of {host.host_id[-2:]}"
 
     def fill_disk(self, rng: random.Random) -> str:
         """Fill a host's disk."""
-        host = self._host(rng)
+        host = self._pick_host(rng)
         host.is_disk_full = True
 
-        def mend() -> None:
+        def undo() -> None:
             host.is_disk_full = False
 
-        self.later(rng, mend, LONG_MS)
+        self.undo_later(rng, undo, FAULT_DURATION_MAX_MS)
         return f"full disk of {host.host_id[-2:]}"
 
     def bad_network(self, rng: random.Random) -> str:
         """Drop, duplicate and delay messages."""
         network = self.world.network
-        network.loss, network.repeats, network.delay_ms = 0.2, 0.1, 20.0
+        network.loss_rate, network.duplicate_rate, network.delay_ms = 0.2, 0.1, 20.0
 
-        def mend() -> None:
-            network.loss, network.repeats, network.delay_ms = 0.0, 0.0, 1.0
+        def undo() -> None:
+            network.loss_rate, network.duplicate_rate, network.delay_ms = 0.0, 0.0, 1.0
 
-        self.later(rng, mend, LONG_MS)
+        self.undo_later(rng, undo, FAULT_DURATION_MAX_MS)
         return "bad network"
 
-    def _host(self, rng: random.Random) -> SimulatedHost:
+    def _pick_host(self, rng: random.Random) -> SimulatedHost:
         host = rng.choice(list(self.world.hosts.values()))
-        self.disturb(host)
+        self.mark_unstable(host)
         return host
 
     def _start(self, host: SimulatedHost) -> None:
         if host.core is None:
             host.start()
 
-    def _crash(self, rng: random.Random, host: SimulatedHost, mend: Callable[[], None]) -> None:
+    def _crash(self, rng: random.Random, host: SimulatedHost, before_boot: Callable[[], None]) -> None:
         host.core = None
-        for process in self.world.living(host.host_id):
+        for process in self.world.live_processes(host.host_id):
             self.world.kill(process.incarnation, restart=False)
 
-        def come_back() -> None:
-            mend()
+        def boot() -> None:
+            before_boot()
             self._start(host)
             for member in self.world.members.values():
                 if member.host_id == host.host_id:
                     self.world.restart(member.node_id)
 
-        self.later(rng, come_back, LONG_MS)
+        self.undo_later(rng, boot, FAULT_DURATION_MAX_MS)
 
-    def _stop(self, rng: random.Random, host: SimulatedHost, wake_up: Callable[[], None]) -> None:
+    def _stop(self, rng: random.Random, host: SimulatedHost, on_resume: Callable[[], None]) -> None:
         if host.is_stopped:
             # Resuming twice would set its clock back by more than the time that it was suspended.
             return
         host.is_stopped = True
 
-        def go_on() -> None:
+        def resume() -> None:
             if host.is_stopped:
-                wake_up()
+                on_resume()
                 host.is_stopped = False
-                host.act()
+                host.run_core()
 
-        self.later(rng, go_on, LONG_MS)
+        self.undo_later(rng, resume, FAULT_DURATION_MAX_MS)
 
     def _cut(self, rng: random.Random, cuts: set[tuple[str, str]]) -> None:
         self.world.network.cuts |= cuts
-        self.disturb(*self.world.hosts.values())
-        self.later(rng, lambda: self.world.network.cuts.difference_update(cuts), LONG_MS)
+        self.mark_unstable(*self.world.hosts.values())
+        self.undo_later(rng, lambda: self.world.network.cuts.difference_update(cuts), FAULT_DURATION_MAX_MS)

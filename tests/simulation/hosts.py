@@ -5,7 +5,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 import attrs
-from simulation.processes import Process
+from simulation.processes import SimulatedNode
 
 from pycluster.cluster.consensus.leases import LEASE_MS
 from pycluster.cluster.consensus.outbox import Envelope
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 class SimulatedHost:
     """One machine: a bus that may be down, a disk, and a drifting clock.
 
-    `wrong_until` is set after the clock was suspended: until then, the host's nodes may rely on an expired
+    `lease_unsafe_until` is set after the clock was suspended: until then, the host's nodes may rely on an expired
     lease.
     """
 
@@ -36,9 +36,9 @@ class SimulatedHost:
     core: Host | None = None
     clock_rate: float = 1.0
     clock_offset: float = 0.0
-    wrong_until: float = 0.0
-    steady_since: float = 0.0
-    began: float = 0.0
+    lease_unsafe_until: float = 0.0
+    stable_since: float = 0.0
+    started_at: float = 0.0
     disk_ms: float = 3.0
     is_disk_full: bool = False
     is_stopped: bool = False
@@ -52,42 +52,42 @@ class SimulatedHost:
         return int(self.world.timeline.now * self.clock_rate + self.clock_offset)
 
     @property
-    def lease_lasts(self) -> bool:
+    def has_valid_lease(self) -> bool:
         """Whether the lease that the bus last wrote to the shared page is still valid."""
         return self.lease_until_ms is None or self.now_ms < self.lease_until_ms
 
     @property
-    def leads(self) -> bool:
+    def is_coordinator(self) -> bool:
         """Whether this host is the acting coordinator."""
         return self.core is not None and self.core.is_coordinator and not self.is_stopped
 
     @property
-    def is_well(self) -> bool:
+    def is_healthy(self) -> bool:
         """Whether other hosts can receive reports about this host's nodes. A fault may last for many node
         timeouts.
         """
         network = self.world.network
         # With a short node timeout, consecutive losses can drop everything that the host sends in that time.
-        is_cut = network.loss > 0 or any(self.host_id in pair for pair in network.cuts)
+        is_cut = network.loss_rate > 0 or any(self.host_id in pair for pair in network.cuts)
         return self.core is not None and not (self.is_stopped or self.is_disk_full or is_cut)
 
     def set_clock_back(self, milliseconds: float) -> None:
         """Set the clock back by the time that the host was suspended."""
         self.clock_offset -= milliseconds * self.clock_rate
-        self.wrong_until = self.world.timeline.now + 1.1 * LEASE_MS
+        self.lease_unsafe_until = self.world.timeline.now + 1.1 * LEASE_MS
 
     def start(self) -> None:
         """Start the bus from the state on disk."""
-        self.steady_since = self.began = self.world.timeline.now
+        self.stable_since = self.started_at = self.world.timeline.now
         rng = random.Random(self.world.rng.random())
         self._deposed = DeposedPrimaries()
         self.core = Host(self.disk, self.world.rules, rng, now_ms=self.now_ms)
-        self.act()
-        self.world.timeline.after(0, partial(self._look, self.core))
-        for process in self.world.living(self.host_id):
+        self.run_core()
+        self.world.timeline.after(0, partial(self._check_nodes, self.core))
+        for process in self.world.live_processes(self.host_id):
             # The supervisor reports the processes that it finds alive; they send their hello themselves.
             self.core.nodes.handle_started(process.incarnation, 1, unix_ms=0)
-            self.world.timeline.after(5 + rng.random() * 20, partial(self.greet, process))
+            self.world.timeline.after(5 + rng.random() * 20, partial(self.deliver_hello, process))
 
     def receive(self, sender: HostId, message: object) -> None:
         """Deliver a message from another bus."""
@@ -98,83 +98,85 @@ class SimulatedHost:
             self.world.timeline.after(100, partial(self.receive, sender, message))
             return
         self.core.handle_message(sender, message, now_ms=self.now_ms)
-        self.act()
+        self.run_core()
 
-    def greet(self, process: Process) -> None:
+    def deliver_hello(self, process: SimulatedNode) -> None:
         """Deliver a node's hello to the bus."""
         if self.core is None or not process.is_alive:
             return
         if self.is_stopped or not process.is_running:
-            self.world.timeline.after(50, partial(self.greet, process))
+            self.world.timeline.after(50, partial(self.deliver_hello, process))
             return
         try:
             self.core.nodes.handle_hello(process.incarnation, 1, "", 0, unix_ms=0)
         except HelloRefusedError:
             return
-        self.tell(process)
-        self.act()
+        self.deliver_state(process)
+        self.run_core()
 
-    def tell(self, process: Process) -> None:
+    def deliver_state(self, process: SimulatedNode) -> None:
         """Deliver a node's replication state to the bus."""
-        data = process.data()
+        data = process.replication_state()
         if self.core is not None and data is not None:
-            if self.host_id in self.world.older:
+            if self.host_id in self.world.older_hosts:
                 data = attrs.evolve(data, data_version=0, up_to_date_replicas=None, write_error="")
             self.core.nodes.handle_data(process.incarnation, data)
 
-    def hear_loaded(self, process: Process) -> None:
+    def handle_loaded(self, process: SimulatedNode) -> None:
         """Report that a node has finished loading its files."""
         if process.is_alive:
-            self.tell(process)
-            self.act()
+            self.deliver_state(process)
+            self.run_core()
 
-    def see_end(self, incarnation: Incarnation) -> None:
+    def handle_exit(self, incarnation: Incarnation) -> None:
         """Report that a process on this host has exited."""
         if self.is_stopped:
-            self.world.timeline.after(100, partial(self.see_end, incarnation))
+            self.world.timeline.after(100, partial(self.handle_exit, incarnation))
         elif self.core is not None:
-            self.core.nodes.handle_exited(incarnation, self._end_of(incarnation), unix_ms=0)
-            self.act()
+            self.core.nodes.handle_exited(incarnation, self._final_position(incarnation), unix_ms=0)
+            self.run_core()
 
-    def _end_of(self, incarnation: Incarnation) -> FinalPosition | None:
+    def _final_position(self, incarnation: Incarnation) -> FinalPosition | None:
         """Return the final position from an exited process's heartbeat page. Hosts of an older release do not
         read it.
         """
         process = self.world.process(incarnation)
-        if process is None or self.host_id in self.world.older:
+        if process is None or self.host_id in self.world.older_hosts:
             return None
-        process.past.record(len(process.log), now_ms=int(self.world.timeline.now))
+        process.offset_history.record(len(process.log), now_ms=int(self.world.timeline.now))
         return FinalPosition(
-            incarnation=incarnation, offset=len(process.log), up_to_date_offset=process.past.in_sync_offset
+            incarnation=incarnation,
+            offset=len(process.log),
+            up_to_date_offset=process.offset_history.in_sync_offset,
         )
 
-    def act(self) -> None:
+    def run_core(self) -> None:
         """Execute the core's pending steps and pass the resulting cluster map to the nodes."""
         core = self.core
         if core is None or self.is_stopped:
             return
         core.handle_time(now_ms=self.now_ms)
         while (step := core.poll_step()) is not None:
-            self._do(core, step)
+            self._execute_step(core, step)
         if not self._deposed.has_any(core) or core.lease_until_ms is None:
             self.lease_until_ms = core.lease_until_ms
         self.world.invariants.handle_cluster_map(core.cluster_map)
-        for process in self.world.living(self.host_id):
+        for process in self.world.live_processes(self.host_id):
             shard = core.cluster_map.shard_of(process.incarnation.node_id)
             if shard is None and process.is_running:
                 # The node has left or not yet joined; either way it is not a primary.
-                process.leads = False
+                process.is_primary = False
             elif shard is not None and process.shard is not shard and process.is_running:
                 process.handle_shard(shard)
-                self.tell(process)
+                self.deliver_state(process)
             if process.cluster_map is not core.cluster_map and process.is_running:
                 process.handle_cluster_map(core.cluster_map)
         deadline_ms = core.next_deadline_ms()
         if deadline_ms is not None:
-            self._wake((deadline_ms + 1 - self.clock_offset) / self.clock_rate)
+            self._schedule_wakeup((deadline_ms + 1 - self.clock_offset) / self.clock_rate)
 
-    def _wake(self, when: float) -> None:
-        """Schedule `act` for the core's next deadline."""
+    def _schedule_wakeup(self, when: float) -> None:
+        """Schedule `run_core` for the core's next deadline."""
         when = max(when, self.world.timeline.now + 0.5)
         if self._wake_at <= when:
             return
@@ -183,29 +185,29 @@ class SimulatedHost:
         def wake() -> None:
             if self._wake_at == when:
                 self._wake_at = float("inf")
-                self.act()
+                self.run_core()
 
         self.world.timeline.at(when, wake)
 
-    def _do(self, core: Host, step: Step) -> None:
+    def _execute_step(self, core: Host, step: Step) -> None:
         for envelope in step.send:
             self._send(envelope)
         for directive in step.directives:
             self.world.timeline.after(0.3, partial(self._deliver, directive))
         for incarnation in step.kill:
-            self.end(incarnation)
+            self.kill_hung(incarnation)
         if step.save is not None:
-            self.world.timeline.after(self.disk_ms, partial(self._saved, core, step))
+            self.world.timeline.after(self.disk_ms, partial(self._finish_save, core, step))
 
     def _send(self, envelope: Envelope) -> None:
         message = envelope.message
-        if not self.world.older.isdisjoint((self.host_id, envelope.to)):
+        if not self.world.older_hosts.isdisjoint((self.host_id, envelope.to)):
             message = envelope.fallback or message
             if isinstance(message, LeaseRequest):
                 message = attrs.evolve(message, ballot_fingerprint=0)
         self.world.send(self, envelope.to, message)
 
-    def end(self, incarnation: Incarnation) -> None:
+    def kill_hung(self, incarnation: Incarnation) -> None:
         """Kill a hung process, so that it cannot resume after it has been replaced."""
         self.world.kill(incarnation)
 
@@ -213,33 +215,33 @@ class SimulatedHost:
         process = self.world.process(directive.incarnation)
         if process is not None and process.is_running and self.core is not None:
             process.handle_directive(directive)
-            self.tell(process)
-            self.act()
+            self.deliver_state(process)
+            self.run_core()
 
-    def _saved(self, core: Host, step: Step) -> None:
+    def _finish_save(self, core: Host, step: Step) -> None:
         if self.core is not core or step.save is None:
             return
         if self.is_disk_full or self.is_stopped:
-            self.world.timeline.after(200, partial(self._saved, core, step))
+            self.world.timeline.after(200, partial(self._finish_save, core, step))
             return
         self.disk = step.save
         self.world.invariants.handle_disk(self.host_id, step.save)
         for envelope in step.then_send:
             self._send(envelope)
         core.handle_saved(now_ms=self.now_ms)
-        self.act()
+        self.run_core()
 
-    def _look(self, core: Host) -> None:
+    def _check_nodes(self, core: Host) -> None:
         if self.core is not core:
             return
         if not self.is_stopped:
-            awake = set()
-            for process in self.world.living(self.host_id):
-                process.past.record(len(process.log), now_ms=int(self.world.timeline.now))
+            responsive = set()
+            for process in self.world.live_processes(self.host_id):
+                process.offset_history.record(len(process.log), now_ms=int(self.world.timeline.now))
                 if process.is_running:
-                    awake.add(process.incarnation.node_id)
-            core.check_nodes(awake, now_ms=self.now_ms, unix_ms=0)
-            self.act()
+                    responsive.add(process.incarnation.node_id)
+            core.check_nodes(responsive, now_ms=self.now_ms, unix_ms=0)
+            self.run_core()
         self.world.timeline.after(
-            self.world.rules.node_timeout_ms / CHECKS_PER_TIMEOUT, partial(self._look, core)
+            self.world.rules.node_timeout_ms / CHECKS_PER_TIMEOUT, partial(self._check_nodes, core)
         )

@@ -5,9 +5,9 @@ from typing import TYPE_CHECKING
 
 import attrs
 import cbor2
-from simulation.exports import Entry, contents, written
-from simulation.measures import Forward
-from simulation.slot_writers import BrokenRuleError as BrokenRuleError
+from simulation.exports import LogEntry, writes_by_slot, written_slots_in
+from simulation.measures import RollbackCheck
+from simulation.slot_writers import InvariantViolationError as InvariantViolationError
 from simulation.slot_writers import SlotWriters
 
 from pycluster.cluster.consensus.persistent_state import PersistentState
@@ -18,13 +18,13 @@ from pycluster.cluster.view import ShardId
 from pycluster.runtime.frames import FRAME_BYTES_MAX
 
 if TYPE_CHECKING:
-    from simulation.processes import Process
+    from simulation.processes import SimulatedNode
     from simulation.world import World
 
-WAITING_MAX = 2_000
+IN_FLIGHT_MAX = 2_000
 """Limit on the messages in flight from one host to another."""
 
-WEIGHED_EVERY = 250
+SIZE_SAMPLE_INTERVAL = 250
 """One message in this many is encoded to sample its size."""
 
 
@@ -33,43 +33,45 @@ class Invariants:
     """Checks the invariants of a world as events occur.
 
     Attributes:
-        counted: Every cluster map that a quorum stored or a host adopted, by version.
+        committed: Every cluster map that a quorum stored or a host adopted, by version.
         writers: The run id that wrote under each version of a shard's entry.
-        replies: Writes acknowledged to clients in acknowledged mode, by slot, or by shard for a plain port.
-        settled: For each shard, a log and the length of its prefix that all in-sync replicas had.
+        acked_writes: Writes acknowledged to clients in acknowledged mode, by slot, or by shard for a plain port.
+        replicated_prefix: For each shard, a log and the length of its prefix that all in-sync replicas had.
         settings: For each cluster-wide setting, the version in which its last change was confirmed.
     """
 
     world: "World"
-    counted: dict[int, ClusterMap] = attrs.field(factory=dict)
+    committed: dict[int, ClusterMap] = attrs.field(factory=dict)
     accepted_by: dict[tuple[Ballot, int], set[HostId]] = attrs.field(factory=dict)
     promised: dict[HostId, Ballot] = attrs.field(factory=dict)
     writers: dict[tuple[ShardId, int], str] = attrs.field(factory=dict)
     newest_writer: dict[ShardId, int] = attrs.field(factory=dict)
-    replies: dict[ShardId | int, list[int]] = attrs.field(factory=dict)
-    settled: dict[ShardId, tuple[list[Entry], int]] = attrs.field(factory=dict)
+    acked_writes: dict[ShardId | int, list[int]] = attrs.field(factory=dict)
+    replicated_prefix: dict[ShardId, tuple[list[LogEntry], int]] = attrs.field(factory=dict)
     settings: dict[str, int] = attrs.field(factory=dict)
     slots: SlotWriters = attrs.field(
         default=attrs.Factory(lambda self: SlotWriters(self.world), takes_self=True)
     )
-    forward: Forward = attrs.field(default=attrs.Factory(lambda self: Forward(self.world), takes_self=True))
+    rollback_check: RollbackCheck = attrs.field(
+        default=attrs.Factory(lambda self: RollbackCheck(self.world), takes_self=True)
+    )
     newest: ClusterMap = attrs.field(init=False)
     primary_changes: int = 0
     messages: int = 0
-    bytes_weighed: int = 0
+    bytes_sampled: int = 0
 
     @property
     def bytes_sent(self) -> int:
         """Estimated total size of all messages, extrapolated from the sampled ones."""
-        return self.bytes_weighed * WEIGHED_EVERY
+        return self.bytes_sampled * SIZE_SAMPLE_INTERVAL
 
     def handle_cluster_map(self, cluster_map: ClusterMap) -> None:
         """S1: at most one cluster map is committed for each version."""
-        if not self.counted or cluster_map.version > self.newest.version:
+        if not self.committed or cluster_map.version > self.newest.version:
             self.newest = cluster_map
-        known = self.counted.setdefault(cluster_map.version, cluster_map)
+        known = self.committed.setdefault(cluster_map.version, cluster_map)
         if known is not cluster_map and known != cluster_map:
-            raise BrokenRuleError(
+            raise InvariantViolationError(
                 f"S1: two different cluster maps were committed as version {cluster_map.version}"
             )
         if known is cluster_map:
@@ -85,53 +87,63 @@ class Invariants:
         versions = {each.name: each.version for each in cluster_map.settings.entries}
         for name, version in self.settings.items():
             if cluster_map.version >= version > versions.get(name, 0):
-                raise BrokenRuleError(
+                raise InvariantViolationError(
                     f"S9: version {cluster_map.version} lost the setting {name}, confirmed in version "
                     f"{version}"
                 )
 
-    def handle_disk(self, host_id: HostId, memory: PersistentState) -> None:
+    def handle_disk(self, host_id: HostId, state: PersistentState) -> None:
         """Record a saved state. A cluster map is committed once a quorum has stored it, even if no host knows
         that yet.
         """
-        vote = memory.acceptor_state
-        hosts = self.accepted_by.setdefault((vote.accepted_ballot, vote.accepted.version), set())
+        acceptor_state = state.acceptor_state
+        hosts = self.accepted_by.setdefault(
+            (acceptor_state.accepted_ballot, acceptor_state.accepted.version), set()
+        )
         if host_id not in hosts:
             hosts.add(host_id)
-            if vote.accepted.has_quorum(hosts):
-                self.handle_cluster_map(vote.accepted)
+            if acceptor_state.accepted.has_quorum(hosts):
+                self.handle_cluster_map(acceptor_state.accepted)
 
     def handle_message(self, sender: HostId, receiver: HostId, message: object) -> None:
         """S6: no voter breaks a promise. S7: message queues and message sizes are bounded."""
         if isinstance(message, Promise | Accepted):
             known = self.promised.get(sender)
             if known is not None and message.ballot < known:
-                raise BrokenRuleError(f"S6: voter {sender[-2:]} broke its promise for ballot {known.number}")
+                raise InvariantViolationError(
+                    f"S6: voter {sender[-2:]} broke its promise for ballot {known.number}"
+                )
             self.promised[sender] = message.ballot
         self.messages += 1
-        if self.world.network.waiting.get((sender, receiver), 0) > WAITING_MAX:
-            raise BrokenRuleError(f"S7: more than {WAITING_MAX} messages are queued between two hosts")
-        if self.messages % WEIGHED_EVERY == 0:
+        if self.world.network.in_flight.get((sender, receiver), 0) > IN_FLIGHT_MAX:
+            raise InvariantViolationError(
+                f"S7: more than {IN_FLIGHT_MAX} messages are queued between two hosts"
+            )
+        if self.messages % SIZE_SAMPLE_INTERVAL == 0:
             size = len(cbor2.dumps(encode(message)))
-            self.bytes_weighed += size
+            self.bytes_sampled += size
             if size > FRAME_BYTES_MAX:
-                raise BrokenRuleError(f"S7: a {type(message).__name__} message is too large: {size} bytes")
+                raise InvariantViolationError(
+                    f"S7: a {type(message).__name__} message is too large: {size} bytes"
+                )
 
-    def handle_write(self, process: "Process", slot: int | None, number: int) -> None:
+    def handle_write(self, process: "SimulatedNode", slot: int | None, write_id: int) -> None:
         """S2: a shard has one writer at a time. S3: a committed cluster map names that writer as primary."""
-        if self.world.hosts[process.host_id].wrong_until > self.world.timeline.now:
+        if self.world.hosts[process.host_id].lease_unsafe_until > self.world.timeline.now:
             # The host's clock was suspended, so only acknowledged writes have any guarantee.
-            self.slots.unwatched.add(number)
+            self.slots.unchecked.add(write_id)
             return
         shard = process.shard
         assert shard is not None
         key = (shard.shard_id, shard.entry_version)
         writer = self.writers.setdefault(key, process.incarnation.run_id)
         if writer != process.incarnation.run_id:
-            raise BrokenRuleError(f"S2: two incarnations wrote under entry version {shard.entry_version}")
-        named = self.counted.get(shard.entry_version)
-        if named is None or named.shards_by_id[shard.shard_id].primary != process.incarnation:
-            raise BrokenRuleError(
+            raise InvariantViolationError(
+                f"S2: two incarnations wrote under entry version {shard.entry_version}"
+            )
+        cluster_map = self.committed.get(shard.entry_version)
+        if cluster_map is None or cluster_map.shards_by_id[shard.shard_id].primary != process.incarnation:
+            raise InvariantViolationError(
                 f"S3: no committed cluster map names {process.incarnation.run_id[-3:]} as primary"
             )
         newest = self.newest_writer.get(shard.shard_id, 0)
@@ -139,51 +151,51 @@ class Invariants:
             shard.entry_version < newest
             and self.writers[shard.shard_id, newest] != process.incarnation.run_id
         ):
-            raise BrokenRuleError(
+            raise InvariantViolationError(
                 f"S2: a write under entry version {shard.entry_version} followed one under {newest}"
             )
         if shard.entry_version > newest:
             self.newest_writer[shard.shard_id] = shard.entry_version
             if process.incarnation.run_id != self.writers.get((shard.shard_id, newest)):
                 self.primary_changes += newest > 0
-                self._check_kept(process, shard.shard_id)
-                self._check_forward(process, shard.shard_id)
-                self.forward.check(process, shard.shard_id)
-        self.forward.handle_write(process, shard.shard_id, number)
+                self._check_acked_writes_survive(process, shard.shard_id)
+                self._check_replicated_prefix_survives(process, shard.shard_id)
+                self.rollback_check.check(process, shard.shard_id)
+        self.rollback_check.handle_write(process, shard.shard_id, write_id)
         if slot is not None:
-            self.slots.handle_write(process, slot, number)
-        self._settle(process)
+            self.slots.handle_write(process, slot, write_id)
+        self._record_replicated_prefix(process)
 
-    def handle_accept(self, process: "Process") -> None:
+    def handle_accept(self, process: "SimulatedNode") -> None:
         """S8: on each host, only the unpaused primary accepts connections on a plain port."""
         shard = process.shard
         assert shard is not None
-        if process.has_paused or shard.primary != process.incarnation:
-            raise BrokenRuleError(
+        if process.is_paused or shard.primary != process.incarnation:
+            raise InvariantViolationError(
                 f"S8: {process.incarnation.run_id[-3:]} accepts plain port clients, but is paused or not the primary"
             )
-        for other in self.world.copies_of(shard.shard_id):
+        for other in self.world.processes_of(shard.shard_id):
             if (
                 other is not process
                 and other.host_id == process.host_id
-                and other.accepts
+                and other.accepts_plain_port
                 and other.is_running
             ):
-                raise BrokenRuleError(
+                raise InvariantViolationError(
                     f"S8: two processes on host {process.host_id[-2:]} accept on the same plain port"
                 )
 
-    def handle_reply(self, process: "Process", number: int) -> None:
+    def handle_reply(self, process: "SimulatedNode", write_id: int) -> None:
         """S4: when a write is acknowledged, the current primary has it, even if a failover has happened
         since.
         """
         shard = process.shard
         assert shard is not None
-        slot = self.world.slot_of[number]
-        self.replies.setdefault(shard.shard_id if slot is None else slot, []).append(number)
+        slot = self.world.slot_of[write_id]
+        self.acked_writes.setdefault(shard.shard_id if slot is None else slot, []).append(write_id)
         if slot is not None:
-            if self.slots.lacks(process, slot, number):
-                raise BrokenRuleError(
+            if self.slots.new_primary_lacks(process, slot, write_id):
+                raise InvariantViolationError(
                     f"S4: {process.incarnation.run_id[-3:]} acknowledged a write that the new primary lacks"
                 )
             return
@@ -192,64 +204,66 @@ class Invariants:
             newest > shard.entry_version
             and self.writers[shard.shard_id, newest] != process.incarnation.run_id
         ):
-            primary = self.world.process(self.counted[newest].shards_by_id[shard.shard_id].primary)
-            if primary is not None and number not in primary.log:
-                raise BrokenRuleError(
+            primary = self.world.process(self.committed[newest].shards_by_id[shard.shard_id].primary)
+            if primary is not None and write_id not in primary.log:
+                raise InvariantViolationError(
                     f"S4: {process.incarnation.run_id[-3:]} acknowledged a write that the new primary lacks"
                 )
 
-    def _check_kept(self, process: "Process", shard_id: ShardId) -> None:
+    def _check_acked_writes_survive(self, process: "SimulatedNode", shard_id: ShardId) -> None:
         """S4: a new primary has every acknowledged write that any available node has."""
         shard = process.shard
         assert shard is not None
-        places = [shard_id] if shard.plain_port else sorted(written(shard.slots))
-        replies = {number for place in places for number in self.replies.get(place, ())}
-        if not replies:
+        keys = [shard_id] if shard.plain_port else sorted(written_slots_in(shard.slots))
+        acked = {write_id for key in keys for write_id in self.acked_writes.get(key, ())}
+        if not acked:
             return
-        here = self._writes(process.log)
-        if missing := replies - here:
+        present = self._writes(process.log)
+        if missing := acked - present:
             logs = [
                 other.log
-                for other in self.world.copies_of(shard_id)
-                if other is not process and (other.has_taken_part or other.is_steady)
+                for other in self.world.processes_of(shard_id)
+                if other is not process and (other.has_replicated or other.is_stable)
             ]
             # Failover also waits for the files of a process that has just started or is about to.
-            for log in (*logs, *self.forward.heard(shard_id, but=process)):
+            for log in (*logs, *self.rollback_check.available_logs(shard_id, exclude=process)):
                 if list(log) == process.log[: len(log)]:
                     # This log is a prefix of the new primary's, so it only lacks later slot deletions.
                     continue
                 if missing & self._writes(log):
-                    raise BrokenRuleError(
+                    raise InvariantViolationError(
                         f"S4: {process.incarnation.run_id[-3:]} became primary without {len(missing)} "
                         "acknowledged writes"
                     )
             # No surviving node has these writes: there were more failures than replicas.
-            for place in places:
-                self.replies[place] = [number for number in self.replies.get(place, ()) if number in here]
+            for key in keys:
+                self.acked_writes[key] = [
+                    write_id for write_id in self.acked_writes.get(key, ()) if write_id in present
+                ]
 
-    def _writes(self, log: Iterable[Entry]) -> set[int]:
-        return {number for each in contents(log, self.world.slot_of).values() for number in each}
+    def _writes(self, log: Iterable[LogEntry]) -> set[int]:
+        return {write_id for each in writes_by_slot(log, self.world.slot_of).values() for write_id in each}
 
-    def _settle(self, primary: "Process") -> None:
+    def _record_replicated_prefix(self, primary: "SimulatedNode") -> None:
         """Record the log prefix that the primary and all in-sync replicas have."""
         assert primary.shard is not None
         replicas = [self.world.process(incarnation) for incarnation in primary.shard.in_sync_set]
-        follow = [
+        connected = [
             replica
             for replica in replicas
-            if replica is not None and replica.follows == primary.incarnation.run_id
+            if replica is not None and replica.upstream_run_id == primary.incarnation.run_id
         ]
-        if replicas and len(follow) == len(replicas):
-            count = min(len(replica.log) for replica in follow)
-            self.settled[primary.shard.shard_id] = (primary.log, min(count, len(primary.log)))
+        if replicas and len(connected) == len(replicas):
+            count = min(len(replica.log) for replica in connected)
+            self.replicated_prefix[primary.shard.shard_id] = (primary.log, min(count, len(primary.log)))
 
-    def _check_forward(self, process: "Process", shard_id: ShardId) -> None:
+    def _check_replicated_prefix_survives(self, process: "SimulatedNode", shard_id: ShardId) -> None:
         """S5: writes that all in-sync replicas had are not lost while a stable node still has them."""
-        log, count = self.settled.pop(shard_id, (process.log, 0))
+        log, count = self.replicated_prefix.pop(shard_id, (process.log, 0))
         if process.log[:count] == log[:count]:
             return
-        for other in self.world.copies_of(shard_id):
-            if other is not process and other.log[:count] == log[:count] and other.is_steady:
-                raise BrokenRuleError(
+        for other in self.world.processes_of(shard_id):
+            if other is not process and other.log[:count] == log[:count] and other.is_stable:
+                raise InvariantViolationError(
                     f"S5: {process.incarnation.run_id[-3:]} became primary with older data than another node has"
                 )

@@ -18,19 +18,19 @@ class Mutant:
 
     name: str
     patches: tuple[tuple[object, str, object], ...]
-    shown_by: Plan | Callable[[int], None]
+    caught_by: Plan | Callable[[int], None]
     seed: int = 0
 
     def run(self, seed: int) -> None:
-        """Run one seed with the patches applied; raise `BrokenRuleError` if the mutant is caught."""
-        with self.at_work():
-            if isinstance(self.shown_by, Plan):
-                run_plan(attrs.evolve(self.shown_by, seed=seed))
+        """Run one seed with the patches applied; raise `InvariantViolationError` if the mutant is caught."""
+        with self.applied():
+            if isinstance(self.caught_by, Plan):
+                run_plan(attrs.evolve(self.caught_by, seed=seed))
             else:
-                self.shown_by(seed)
+                self.caught_by(seed)
 
     @contextmanager
-    def at_work(self) -> Iterator[None]:
+    def applied(self) -> Iterator[None]:
         """Apply the patches for the duration of the block."""
         with ExitStack() as stack:
             for target, name, value in self.patches:

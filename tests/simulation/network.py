@@ -15,11 +15,11 @@ class Timeline:
         self.now = 0.0
         """True time in milliseconds, which no host knows exactly."""
         self._events: list[tuple[float, int, Callable[[], None]]] = []
-        self._numbers = itertools.count()
+        self._sequence = itertools.count()
 
     def at(self, when: float, action: Callable[[], None]) -> None:
         """Schedule `action` for the time `when`, or for now if that has passed."""
-        heapq.heappush(self._events, (max(when, self.now), next(self._numbers), action))
+        heapq.heappush(self._events, (max(when, self.now), next(self._sequence), action))
 
     def after(self, delay: float, action: Callable[[], None]) -> None:
         """Schedule `action` to run after `delay` milliseconds."""
@@ -40,15 +40,15 @@ class Network:
 
     timeline: Timeline
     rng: random.Random
-    loss: float = 0.0
-    repeats: float = 0.0
+    loss_rate: float = 0.0
+    duplicate_rate: float = 0.0
     delay_ms: float = 1.0
     cuts: set[tuple[str, str]] = attrs.field(factory=set)
     blocked: set[tuple[str, str]] = attrs.field(factory=set)
     """Pairs of a client host and a server host between whose node ports all packets are silently dropped.
     The buses are not affected."""
     messages: int = 0
-    waiting: dict[tuple[str, str], int] = attrs.field(factory=dict)
+    in_flight: dict[tuple[str, str], int] = attrs.field(factory=dict)
     """The number of messages in flight for each pair of sender and receiver."""
 
     def reaches(self, sender: str, receiver: str) -> bool:
@@ -63,14 +63,14 @@ class Network:
     def send(self, sender: str, receiver: str, deliver: Callable[[], None]) -> None:
         """Schedule a delivery, which may be dropped, duplicated or reordered."""
         self.messages += 1
-        if not self.reaches(sender, receiver) or self.rng.random() < self.loss:
+        if not self.reaches(sender, receiver) or self.rng.random() < self.loss_rate:
             return
         pair = (sender, receiver)
 
         def arrive() -> None:
-            self.waiting[pair] -= 1
+            self.in_flight[pair] -= 1
             deliver()
 
-        for _ in range(2 if self.rng.random() < self.repeats else 1):
-            self.waiting[pair] = self.waiting.get(pair, 0) + 1
+        for _ in range(2 if self.rng.random() < self.duplicate_rate else 1):
+            self.in_flight[pair] = self.in_flight.get(pair, 0) + 1
             self.timeline.after(0.1 + self.rng.expovariate(1 / self.delay_ms), arrive)

@@ -4,12 +4,12 @@ import random
 from functools import partial
 
 from simulation.data_faults import DataFaults
-from simulation.processes import Process
-from simulation.undoing import LONG_MS, Undoing
+from simulation.processes import SimulatedNode
+from simulation.undoing import FAULT_DURATION_MAX_MS, TemporaryFaults
 from simulation.world import World
 
 
-class NodeFaults(Undoing):
+class NodeFaults(TemporaryFaults):
     """One method per fault kind. Each returns a description for the log."""
 
     def __init__(self, world: World) -> None:
@@ -18,68 +18,68 @@ class NodeFaults(Undoing):
 
     def kill_node(self, rng: random.Random) -> str:
         """Kill a process; the supervisor restarts it."""
-        process = _any(rng, self.world.living())
+        process = _pick(rng, self.world.live_processes())
         if process is None:
             return "skip kill_node: no live process"
         self.world.kill(process.incarnation)
-        leads = process.shard is not None and process.shard.primary == process.incarnation
-        return f"kill {process.incarnation.node_id[-2:]}{', a primary' if leads else ''}"
+        is_primary = process.shard is not None and process.shard.primary == process.incarnation
+        return f"kill {process.incarnation.node_id[-2:]}{', a primary' if is_primary else ''}"
 
     def stop_node(self, rng: random.Random) -> str:
         """Stop a process, as SIGSTOP does, and resume it later."""
-        process = _any(rng, [process for process in self.world.living() if process.is_running])
+        process = _pick(rng, [process for process in self.world.live_processes() if process.is_running])
         if process is None:
             return "skip stop_node: no running process"
         process.is_stopped = True
-        self.later(rng, partial(self._go_on, process), LONG_MS)
+        self.undo_later(rng, partial(self._resume, process), FAULT_DURATION_MAX_MS)
         return f"stop {process.incarnation.node_id[-2:]}"
 
     def slow_copy(self, rng: random.Random) -> str:
         """Stall a replica while its link stays up."""
-        process = _any(rng, self.world.living())
+        process = _pick(rng, self.world.live_processes())
         if process is None:
             return "skip slow_copy: no live process"
         process.is_slow = True
 
-        def hurry() -> None:
+        def undo() -> None:
             process.is_slow = False
 
-        self.later(rng, hurry, LONG_MS)
+        self.undo_later(rng, undo, FAULT_DURATION_MAX_MS)
         return f"stall replication on {process.incarnation.node_id[-2:]}"
 
     def end_node(self, rng: random.Random) -> str:
         """Restart a node gracefully."""
-        process = _any(rng, [process for process in self.world.living() if process.is_running])
+        process = _pick(rng, [process for process in self.world.live_processes() if process.is_running])
         if process is None:
             return "skip end_node: no running process"
-        self.world.end_in_order(process)
+        self.world.restart_gracefully(process)
         return f"restart {process.incarnation.node_id[-2:]}"
 
     def flap_link(self, rng: random.Random) -> str:
         """Make a replica's link disconnect repeatedly."""
-        process = _any(rng, self.world.living())
+        process = _pick(rng, self.world.live_processes())
         if process is None:
             return "skip flap_link: no live process"
-        self.later(rng, self.data.flap(process, rng), 2 * LONG_MS)
+        self.undo_later(rng, self.data.flap(process, rng), 2 * FAULT_DURATION_MAX_MS)
         return f"flap the link of {process.incarnation.node_id[-2:]}"
 
     def delay_node(self, rng: random.Random) -> str:
         """Slow down file loading and full sync for a node's next incarnation."""
         node_id = rng.choice(sorted(self.world.members))
-        self.later(rng, self.data.delay(node_id, rng), 2 * LONG_MS)
+        self.undo_later(rng, self.data.delay(node_id, rng), 2 * FAULT_DURATION_MAX_MS)
         return f"slow down loading on {node_id[-2:]}"
 
     def refuse_writes(self, rng: random.Random) -> str:
         """Make a node reject writes because it cannot save."""
-        process = _any(rng, self.world.living())
+        process = _pick(rng, self.world.live_processes())
         if process is None:
             return "skip refuse_writes: no live process"
-        self.later(rng, self.data.refuse(process), LONG_MS)
+        self.undo_later(rng, self.data.reject_writes(process), FAULT_DURATION_MAX_MS)
         return f"reject writes on {process.incarnation.node_id[-2:]}"
 
-    def _go_on(self, process: Process) -> None:
-        process.is_stopped, process.steady_since = False, self.world.timeline.now
+    def _resume(self, process: SimulatedNode) -> None:
+        process.is_stopped, process.stable_since = False, self.world.timeline.now
 
 
-def _any(rng: random.Random, processes: list[Process]) -> Process | None:
+def _pick(rng: random.Random, processes: list[SimulatedNode]) -> SimulatedNode | None:
     return rng.choice(processes) if processes else None

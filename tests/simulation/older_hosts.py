@@ -7,14 +7,14 @@ import attrs
 from pycluster.cluster.map.cluster_map import ClusterMap
 from pycluster.cluster.map.cluster_settings import NO_SETTINGS
 
-VERSION_KNOWN_MAX = 2
+OLDER_PROTOCOL_VERSION = 2
 
 
-def as_heard(message: Any) -> Any:
+def decode_as_older_host(message: Any) -> Any:
     """Return the message without the fields that an older host does not know, or None if that host ignores
     it.
     """
-    if getattr(message, "protocol_version", 1) > VERSION_KNOWN_MAX:
+    if getattr(message, "protocol_version", 1) > OLDER_PROTOCOL_VERSION:
         return None
     for name in ("cluster_map", "accepted"):
         cluster_map = getattr(message, name, None)

@@ -3,8 +3,8 @@
 from typing import TYPE_CHECKING
 
 import attrs
-from simulation.exports import Entry, Export, Removed, find_import, written
-from simulation.measures import Counting
+from simulation.exports import Export, LogEntry, SlotDeletion, find_import, written_slots_in
+from simulation.measures import ReplicaLagTracker
 
 from pycluster.bus.runner.watched_process import OffsetHistory
 from pycluster.cluster.map.cluster_map import ClusterMap, Incarnation, ShardRecord
@@ -22,20 +22,20 @@ if TYPE_CHECKING:
 
 
 @attrs.define(eq=False)
-class Process:
+class SimulatedNode:
     """One incarnation of a node.
 
     Attributes:
         log: The node's data: the ids of the writes that it has applied.
         acked: The log length that each replica has acknowledged, by run id.
-        accepts: Whether it accepts the clients of its shard's plain port.
-        is_foreign: Whether its data still belongs to the shard that it was moved from.
-        slots_paused: The version in which it was told to pause writes to `paused_slots`.
-        version: The newest version of its shard's entry in which its data matched the primary's.
-        began_at: The length of its log when it became primary.
-        flaps_ms: If not 0, its replication link breaks at this interval and transfers nothing.
-        sync: The run id of the source of its full sync, and the time at which the sync completes.
-        has_parted: Whether it is shutting down and accepts no more writes.
+        accepts_plain_port: Whether it accepts the clients of its shard's plain port.
+        has_foreign_data: Whether its data still belongs to the shard that it was moved from.
+        slots_pause_version: The version in which it was told to pause writes to `paused_slots`.
+        data_version: The newest version of its shard's entry in which its data matched the primary's.
+        promotion_offset: The length of its log when it became primary.
+        flap_interval_ms: If not 0, its replication link breaks at this interval and transfers nothing.
+        full_sync: The run id of the source of its full sync, and the time at which the sync completes.
+        is_shutting_down: Whether it is shutting down and accepts no more writes.
         blocked_since: When the packets between it and its primary began to be dropped.
         was_unreachable: Whether, as a primary, it failed a probe and has acknowledged no write since.
     """
@@ -43,46 +43,46 @@ class Process:
     world: "World"
     incarnation: Incarnation
     host_id: str
-    log: list[Entry]
-    history: str = ""
+    log: list[LogEntry]
+    replication_id: str = ""
     written_ms: int | None = None
     is_stopped: bool = False
     is_slow: bool = False
-    has_taken_part: bool = False
+    has_replicated: bool = False
     is_alive: bool = True
     shard: ShardRecord | None = None
-    leads: bool = False
-    sealed: int = 0
-    paused: int = 0
-    follows: str | None = None
-    copies: tuple[str, ...] = ()
+    is_primary: bool = False
+    fence_version: int = 0
+    pause_version: int = 0
+    upstream_run_id: str | None = None
+    proposed_in_sync_set: tuple[str, ...] = ()
     acked: dict[str, int] = attrs.field(factory=dict)
-    confirmed: int = 0
+    confirmed_offset: int = 0
     paused_at: float = 0.0
-    steady_since: float = 0.0
-    accepts: bool = False
-    is_foreign: bool = False
+    stable_since: float = 0.0
+    accepts_plain_port: bool = False
+    has_foreign_data: bool = False
     cluster_map: ClusterMap | None = None
     export_directive: ExportDirective | None = None
     export: Export | None = None
-    export_told: ExportReport | None = None
-    slots_paused: int = 0
+    last_export_report: ExportReport | None = None
+    slots_pause_version: int = 0
     paused_slots: frozenset[int] = frozenset()
-    is_untidy: bool = False
-    version: int = 0
-    began_at: int = 0
+    needs_cleanup: bool = False
+    data_version: int = 0
+    promotion_offset: int = 0
     loads_until: float = 0.0
-    flaps_ms: float = 0.0
-    sync: tuple[str, float] = ("", 0.0)
-    refuses: bool = False
+    flap_interval_ms: float = 0.0
+    full_sync: tuple[str, float] = ("", 0.0)
+    rejects_writes: bool = False
     no_failover: bool = False
-    has_parted: bool = False
+    is_shutting_down: bool = False
     blocked_since: float = float("inf")
     was_unreachable: bool = False
     is_probing: bool = False
     probe: ProbeReport | None = None
-    counting: Counting = attrs.field(factory=Counting)
-    past: OffsetHistory = attrs.field(factory=OffsetHistory)
+    lag_tracker: ReplicaLagTracker = attrs.field(factory=ReplicaLagTracker)
+    offset_history: OffsetHistory = attrs.field(factory=OffsetHistory)
 
     @property
     def is_running(self) -> bool:
@@ -90,43 +90,49 @@ class Process:
         return self.is_alive and not self.is_stopped and not self.world.hosts[self.host_id].is_stopped
 
     @property
-    def is_steady(self) -> bool:
+    def is_stable(self) -> bool:
         """Whether it and its host have been healthy for so long that the other hosts must know about it."""
         host = self.world.hosts[self.host_id]
-        since = max(self.steady_since, host.steady_since)
+        since = max(self.stable_since, host.stable_since)
         return (
             self.is_running
-            and host.is_well
+            and host.is_healthy
             and self.world.timeline.now - since > 3 * self.world.rules.node_timeout_ms
         )
 
-    def data(self) -> ReplicationState | None:
+    def replication_state(self) -> ReplicationState | None:
         """Return the replication state that it reports, or None while it loads its files."""
         if self.is_loading:
             return None
         shard = self.shard
-        version = 0 if shard is None else shard.entry_version
-        if self.is_foreign:
+        entry_version = 0 if shard is None else shard.entry_version
+        if self.has_foreign_data:
             return ReplicationState(
-                fence_version=self.sealed, pause_version=self.paused, entry_version=version
+                fence_version=self.fence_version,
+                pause_version=self.pause_version,
+                entry_version=entry_version,
             )
-        are_there = bool(self.copies) and shard is not None and self._enough(self.confirmed, set(self.copies))
+        is_caught_up = (
+            bool(self.proposed_in_sync_set)
+            and shard is not None
+            and self._has_enough_acks(self.confirmed_offset, set(self.proposed_in_sync_set))
+        )
         return ReplicationState(
-            upstream_run_id=self.follows,
-            replication_id=self.history,
+            upstream_run_id=self.upstream_run_id,
+            replication_id=self.replication_id,
             offset=len(self.log),
             # All keys are deleted at once only while clients are idle.
-            keys_count=0 if self.log and isinstance(self.log[-1], Removed) else len(self.log),
+            keys_count=0 if self.log and isinstance(self.log[-1], SlotDeletion) else len(self.log),
             written_unix_ms=self.written_ms,
-            fence_version=self.sealed,
-            pause_version=self.paused,
-            caught_up_set=self.copies if are_there else (),
+            fence_version=self.fence_version,
+            pause_version=self.pause_version,
+            caught_up_set=self.proposed_in_sync_set if is_caught_up else (),
             supports_migration=True,
             export=self.world.exports.report(self),
-            entry_version=version,
-            data_version=self.version,
-            up_to_date_replicas=self.counting.runs if self.leads else None,
-            write_error="disk full" if self.refuses else "",
+            entry_version=entry_version,
+            data_version=self.data_version,
+            up_to_date_replicas=self.lag_tracker.up_to_date if self.is_primary else None,
+            write_error="disk full" if self.rejects_writes else "",
             no_failover=self.no_failover,
             probe=self.probe,
         )
@@ -139,15 +145,15 @@ class Process:
     def handle_cluster_map(self, cluster_map: ClusterMap) -> None:
         """Adopt a committed cluster map. The bus calls `handle_shard` first."""
         self.cluster_map = cluster_map
-        found = find_import(cluster_map, self.export.number) if self.export is not None else None
-        if self.slots_paused and self.may_resume(None if found is None else found[1]):
-            self.slots_paused, self.paused_slots = 0, frozenset()
+        found = find_import(cluster_map, self.export.import_id) if self.export is not None else None
+        if self.slots_pause_version and self.may_resume(None if found is None else found[1]):
+            self.slots_pause_version, self.paused_slots = 0, frozenset()
         if found is None:
             self.export = None
 
-    def may_resume(self, known: SlotImport | None) -> bool:
+    def may_resume(self, slot_import: SlotImport | None) -> bool:
         """Whether the cluster map allows writes again to the slots that were paused for a migration."""
-        return known is None or known.pause_version > self.slots_paused
+        return slot_import is None or slot_import.pause_version > self.slots_pause_version
 
     def handle_shard(self, shard: ShardRecord) -> None:
         """Adopt its shard's entry from the cluster map."""
@@ -155,34 +161,38 @@ class Process:
             return
         is_new = self.shard is None or shard.entry_version > self.shard.entry_version
         if self.shard is not None and self.shard.shard_id != shard.shard_id:
-            self.is_foreign = True
+            self.has_foreign_data = True
         self.shard = shard
-        leads = self.is_named(shard)
-        if leads and not self.leads:
-            self.history, self.follows, self.has_taken_part = self.incarnation.run_id, None, True
-            self.is_foreign = False
-            self.began_at = len(self.log)
+        is_primary = self.is_named_primary(shard)
+        if is_primary and not self.is_primary:
+            self.replication_id, self.upstream_run_id, self.has_replicated = (
+                self.incarnation.run_id,
+                None,
+                True,
+            )
+            self.has_foreign_data = False
+            self.promotion_offset = len(self.log)
             # Earlier primaries may have acknowledged all of these writes.
-            self.confirmed = len(self.log)
-        self.leads = leads
-        if leads:
-            self.version = shard.entry_version
-        self.is_untidy |= is_new
+            self.confirmed_offset = len(self.log)
+        self.is_primary = is_primary
+        if is_primary:
+            self.data_version = shard.entry_version
+        self.needs_cleanup |= is_new
         if is_new:
-            self.sealed = self.paused = 0
-            self.copies = ()
-        if self.follows != shard.primary_run_id:
-            self.let_go()
-        if leads:
-            self.accepts = shard.plain_port > 0
+            self.fence_version = self.pause_version = 0
+            self.proposed_in_sync_set = ()
+        if self.upstream_run_id != shard.primary_run_id:
+            self.disconnect_from_primary()
+        if is_primary:
+            self.accepts_plain_port = shard.plain_port > 0
         else:
-            self.close_port()
+            self.close_plain_port()
 
-    def is_named(self, shard: ShardRecord) -> bool:
+    def is_named_primary(self, shard: ShardRecord) -> bool:
         """Whether the shard's entry names this exact incarnation as primary."""
         return shard.primary == self.incarnation
 
-    def may_follow(self, primary: "Process") -> bool:
+    def may_replicate_from(self, primary: "SimulatedNode") -> bool:
         """Whether it may replicate from `primary`. Both must have an entry for the shard, and its own must name
         `primary`.
         """
@@ -202,51 +212,51 @@ class Process:
             self.world.streams.probe(self, directive.probe)
             return
         if directive.pause_version >= shard.entry_version:
-            self.close_port()
-            self.paused, self.paused_at = directive.pause_version, self.world.timeline.now
+            self.close_plain_port()
+            self.pause_version, self.paused_at = directive.pause_version, self.world.timeline.now
         if directive.proposed_in_sync_set:
-            self.copies = directive.proposed_in_sync_set
-        if directive.fence_version >= shard.entry_version and self.sealed != directive.fence_version:
+            self.proposed_in_sync_set = directive.proposed_in_sync_set
+        if directive.fence_version >= shard.entry_version and self.fence_version != directive.fence_version:
             self.world.streams.drain(self)
             if not directive.until_offset or len(self.log) >= directive.until_offset:
-                self.sealed = directive.fence_version
-                self.let_go()
+                self.fence_version = directive.fence_version
+                self.disconnect_from_primary()
 
-    def close_port(self) -> None:
+    def close_plain_port(self) -> None:
         """Stop accepting clients on the plain port."""
-        self.accepts = False
+        self.accepts_plain_port = False
 
-    def let_go(self) -> None:
+    def disconnect_from_primary(self) -> None:
         """Drop the link to the primary, and record that the data was current until now."""
-        if self.follows is not None:
-            self.follows, self.written_ms = None, int(self.world.timeline.now)
+        if self.upstream_run_id is not None:
+            self.upstream_run_id, self.written_ms = None, int(self.world.timeline.now)
 
     @property
-    def takes_nothing(self) -> bool:
+    def is_fenced(self) -> bool:
         """Whether it is fenced: it has reported its offset and waits for the next version of its shard's
         entry.
         """
-        return bool(self.sealed)
+        return bool(self.fence_version)
 
     @property
-    def has_paused(self) -> bool:
+    def is_paused(self) -> bool:
         """Whether it has paused writes for a switchover."""
-        return bool(self.paused)
+        return bool(self.pause_version)
 
     @property
     def may_write(self) -> bool:
         """Whether it accepts writes now: it is an unpaused primary and its host's lease is valid."""
         host = self.world.hosts[self.host_id]
-        is_open = self.leads and not self.has_paused and not self.has_parted
-        return is_open and self.is_running and host.lease_lasts
+        is_open = self.is_primary and not self.is_paused and not self.is_shutting_down
+        return is_open and self.is_running and host.has_valid_lease
 
-    def places(self) -> list[int | None]:
+    def writable_slots(self) -> list[int | None]:
         """Return the slots that it accepts writes to now. None stands for the plain port."""
-        if not self.may_write or self.shard is None or self.refuses:
+        if not self.may_write or self.shard is None or self.rejects_writes:
             return []
         if self.shard.plain_port:
             return [None]
-        return [slot for slot in sorted(written(self.shard.slots)) if not self.is_paused_for(slot)]
+        return [slot for slot in sorted(written_slots_in(self.shard.slots)) if not self.is_paused_for(slot)]
 
     def is_paused_for(self, slot: int) -> bool:
         """Whether writes to `slot` are paused until its migration completes or the cluster map resumes
@@ -254,44 +264,50 @@ class Process:
         """
         return slot in self.paused_slots
 
-    def write(self, number: int) -> None:
+    def write(self, write_id: int) -> None:
         """Accept a write."""
-        self.log.append(number)
-        if self.export is not None and self.world.slot_of[number] in self.export.slots:
-            self.export.waiting.append(number)
-        self._confirm()
+        self.log.append(write_id)
+        if self.export is not None and self.world.slot_of[write_id] in self.export.slots:
+            self.export.pending.append(write_id)
+        self._release_replies()
 
-    def hear_acknowledgement(self, run_id: str, length: int) -> None:
+    def handle_ack(self, run_id: str, length: int) -> None:
         """Record the log length that a replica has acknowledged."""
-        if self.is_running and self.leads:
+        if self.is_running and self.is_primary:
             self.acked[run_id] = max(self.acked.get(run_id, 0), length)
-            self._confirm()
+            self._release_replies()
 
-    def _confirm(self) -> None:
+    def _release_replies(self) -> None:
         """Reply to the writes that enough replicas have acknowledged."""
         ack_replicas = self.world.ack_replicas
         shard = self.shard
-        if not ack_replicas or shard is None or not self.world.hosts[self.host_id].lease_lasts:
+        if not ack_replicas or shard is None or not self.world.hosts[self.host_id].has_valid_lease:
             return
         members = {incarnation.run_id for incarnation in shard.in_sync_set}
-        while self.confirmed < len(self.log) and self._enough(self.confirmed + 1, members):
-            if self.copies and not self._enough(self.confirmed + 1, set(self.copies)):
+        while self.confirmed_offset < len(self.log) and self._has_enough_acks(
+            self.confirmed_offset + 1, members
+        ):
+            if self.proposed_in_sync_set and not self._has_enough_acks(
+                self.confirmed_offset + 1, set(self.proposed_in_sync_set)
+            ):
                 return
-            self.confirmed += 1
+            self.confirmed_offset += 1
             self.was_unreachable = False
-            entry = self.log[self.confirmed - 1]
+            entry = self.log[self.confirmed_offset - 1]
             # The source shard replies to imported writes.
             if isinstance(entry, int) and self.world.accepted_by[entry] == self.incarnation:
                 self.world.invariants.handle_reply(self, entry)
 
-    def has_confirmed(self, length: int) -> bool:
+    def is_replicated(self, length: int) -> bool:
         """Whether enough in-sync replicas have `length` entries of its log. In eventual mode, one is needed
         if there is any.
         """
-        runs = set() if self.shard is None else {incarnation.run_id for incarnation in self.shard.in_sync_set}
+        run_ids = (
+            set() if self.shard is None else {incarnation.run_id for incarnation in self.shard.in_sync_set}
+        )
         if not self.world.ack_replicas:
-            return not runs or any(self.acked.get(run_id, 0) >= length for run_id in runs)
-        return self._enough(length, runs)
+            return not run_ids or any(self.acked.get(run_id, 0) >= length for run_id in run_ids)
+        return self._has_enough_acks(length, run_ids)
 
-    def _enough(self, length: int, runs: set[str]) -> bool:
-        return sum(self.acked.get(run_id, 0) >= length for run_id in runs) >= self.world.ack_replicas
+    def _has_enough_acks(self, length: int, run_ids: set[str]) -> bool:
+        return sum(self.acked.get(run_id, 0) >= length for run_id in run_ids) >= self.world.ack_replicas

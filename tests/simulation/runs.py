@@ -5,8 +5,8 @@ recovers.
 import random
 
 import attrs
-from simulation.faults import Faults
-from simulation.invariants import BrokenRuleError
+from simulation.faults import FaultInjector
+from simulation.invariants import InvariantViolationError
 from simulation.world import NODE_TIMEOUT_MS, World
 
 from pycluster.cluster.controller.failover import BACKOFF_MAX_MS
@@ -14,7 +14,7 @@ from pycluster.cluster.controller.node_health import LocalNodeState
 from pycluster.cluster.controller.view_builder import build_view
 from pycluster.cluster.messages.peers import NodeGossip
 
-BEGIN_MS = 3_000
+FIRST_FAULT_MS = 3_000
 HEAL_MS = 2 * NODE_TIMEOUT_MS
 """Time allowed for every shard to be served again after the faults end, in addition to the failover
 backoff.
@@ -22,7 +22,7 @@ backoff.
 
 FAULTS_SHOWN = 15
 PAUSE_MS = 1_500
-MIXED_EVERY = 4
+MIXED_VERSION_INTERVAL = 4
 """One seed in this many runs a mixed-version cluster."""
 
 
@@ -33,7 +33,7 @@ class Plan:
     Attributes:
         steps: The number of faults.
         pause_ms: The mean time between faults.
-        kept: The numbers of the faults to inject, or None for all.
+        kept_faults: The numbers of the faults to inject, or None for all.
         only: The fault kinds to choose from, by their names in `KINDS`. Empty means all.
     """
 
@@ -45,7 +45,7 @@ class Plan:
     pause_ms: int = PAUSE_MS
     pace: float = 1.0
     node_timeout_ms: int = NODE_TIMEOUT_MS
-    kept: tuple[int, ...] | None = None
+    kept_faults: tuple[int, ...] | None = None
     only: tuple[str, ...] = ()
 
     @property
@@ -60,8 +60,8 @@ class Plan:
             options += f" --node-timeout {self.node_timeout_ms}"
         if self.only:
             options += f" --only {','.join(self.only)}"
-        if self.kept is not None:
-            options += f" --keep {','.join(map(str, self.kept))}"
+        if self.kept_faults is not None:
+            options += f" --keep {','.join(map(str, self.kept_faults))}"
         return f"scripts/simulate {options}"
 
 
@@ -73,23 +73,23 @@ class Run:
     world: World
     log: list[str] = attrs.field(factory=list)
 
-    def happen(self) -> None:
-        """Inject the faults and check recovery; raise `BrokenRuleError` if an invariant is violated."""
+    def execute(self) -> None:
+        """Inject the faults and check recovery; raise `InvariantViolationError` if an invariant is violated."""
         plan, world = self.plan, self.world
-        faults, when = Faults(world, plan.only), float(BEGIN_MS)
+        faults, when = FaultInjector(world, plan.only), float(FIRST_FAULT_MS)
         try:
             for number in range(plan.steps):
                 # Each fault has its own generator, so that omitting other faults does not change it.
                 rng = random.Random(f"{plan.seed}/{number}")
                 when += rng.expovariate(1 / plan.pause_ms)
-                if plan.kept is None or number in plan.kept:
-                    world.run(when)
+                if plan.kept_faults is None or number in plan.kept_faults:
+                    world.run_until(when)
                     now = world.timeline.now
-                    self.log.append(f"{now:9.0f} ms  {number:3} {faults.happen(rng)}")
-            faults.end()
+                    self.log.append(f"{now:9.0f} ms  {number:3} {faults.inject(rng)}")
+            faults.heal_all()
             self.log.append(f"{world.timeline.now:9.0f} ms      faults end")
             check_healed(world)
-        except BrokenRuleError as exc:
+        except InvariantViolationError as exc:
             exc.add_note("\n".join(self.log[-FAULTS_SHOWN:]))
             exc.add_note(f"{world.timeline.now:9.0f} ms      {exc}\n\nto replay: {plan.command}")
             raise
@@ -106,7 +106,7 @@ class Run:
 
 
 def run_plan(plan: Plan) -> Run:
-    """Execute a plan. If an invariant is violated, raise `BrokenRuleError` with the command that replays the
+    """Execute a plan. If an invariant is violated, raise `InvariantViolationError` with the command that replays the
     run.
     """
     # In acknowledged mode, use at least two replicas if there are enough nodes.
@@ -120,32 +120,32 @@ def run_plan(plan: Plan) -> Run:
         ack_replicas=plan.ack_replicas,
         pace=plan.pace,
         node_timeout_ms=plan.node_timeout_ms,
-        is_mixed=plan.seed % MIXED_EVERY == 0,
+        has_mixed_versions=plan.seed % MIXED_VERSION_INTERVAL == 0,
     )
     run = Run(plan, world)
-    run.happen()
+    run.execute()
     return run
 
 
-def shorten(plan: Plan) -> tuple[Plan, BrokenRuleError] | None:
+def shrink(plan: Plan) -> tuple[Plan, InvariantViolationError] | None:
     """Shrink a failing plan by removing faults while it still fails. Return None if the plan does not
     fail.
     """
-    found = _fails(plan)
+    found = _violation_of(plan)
     if found is None:
         return None
-    kept = list(range(plan.steps) if plan.kept is None else plan.kept)
-    size = max(len(kept) // 2, 1)
+    kept_faults = list(range(plan.steps) if plan.kept_faults is None else plan.kept_faults)
+    size = max(len(kept_faults) // 2, 1)
     while True:
         start = 0
-        while start < len(kept):
-            fewer = kept[:start] + kept[start + size :]
-            shorter = attrs.evolve(plan, kept=tuple(fewer))
-            error = _fails(shorter)
+        while start < len(kept_faults):
+            fewer = kept_faults[:start] + kept_faults[start + size :]
+            shorter = attrs.evolve(plan, kept_faults=tuple(fewer))
+            error = _violation_of(shorter)
             if error is None:
                 start += size
             else:
-                kept, found, plan = fewer, error, shorter
+                kept_faults, found, plan = fewer, error, shorter
         if size == 1:
             return plan, found
         size //= 2
@@ -155,26 +155,31 @@ def check_healed(world: World) -> None:
     """L1: every shard is eventually served, and all hosts converge."""
     # If a primary died soon after its promotion, the next failover is delayed by a backoff.
     end_ms = world.timeline.now + HEAL_MS + BACKOFF_MAX_MS
-    while missing := _missing(world):
+    while problem := _recovery_problem(world):
         if world.timeline.now >= end_ms:
-            raise BrokenRuleError(f"L1: {missing}")
-        world.pass_time(250)
+            raise InvariantViolationError(f"L1: {problem}")
+        world.advance(250)
 
 
-def _missing(world: World) -> str:
+def _recovery_problem(world: World) -> str:
     """Describe why the cluster has not recovered yet, or return an empty string if it has."""
     for shard in world.cluster_map.shards:
         primary = world.primary(shard.shard_id)
-        if primary is not None and primary.accepts != bool(shard.plain_port):
+        if primary is not None and primary.accepts_plain_port != bool(shard.plain_port):
             return f"no node accepts clients on plain port {shard.plain_port}"
         if primary is None:
-            waits = [host.core.waits for host in world.hosts.values() if host.core and host.leads]
+            waits = [host.core.waits for host in world.hosts.values() if host.core and host.is_coordinator]
             return f"shard {shard.shard_id[-3:]} is not served: {waits}"
-    if paused := {slot for process in world.living() if process.leads for slot in process.paused_slots}:
+    if paused := {
+        slot for process in world.live_processes() if process.is_primary for slot in process.paused_slots
+    }:
         return f"writes to {len(paused)} slots are paused"
     cores = [host.core for host in world.hosts.values() if host.core]
     if faulty := [
-        life for core in cores for life in core.node_states.values() if _blocks_writes(world, life)
+        node_state
+        for core in cores
+        for node_state in core.node_states.values()
+        if _blocks_writes(world, node_state)
     ]:
         return f"{faulty[0].node_id[-3:]} is reported as unable to acknowledge writes"
     versions = {core.cluster_map.version for core in cores}
@@ -185,17 +190,17 @@ def _missing(world: World) -> str:
     return f"hosts disagree about the state of nodes {sorted(different)}" if different else ""
 
 
-def _blocks_writes(world: World, life: LocalNodeState | NodeGossip) -> bool:
+def _blocks_writes(world: World, node_state: LocalNodeState | NodeGossip) -> bool:
     """Whether a primary is reported to block writes although its shard has enough replicas."""
-    member, fault = world.members.get(life.node_id), life.replication_fault
+    member, fault = world.members.get(node_state.node_id), node_state.replication_fault
     if member is None or fault is None:
         return False
-    return fault.blocks_writes and len(world.copies_of(member.shard_id)) > world.ack_replicas
+    return fault.blocks_writes and len(world.processes_of(member.shard_id)) > world.ack_replicas
 
 
-def _fails(plan: Plan) -> BrokenRuleError | None:
+def _violation_of(plan: Plan) -> InvariantViolationError | None:
     try:
         run_plan(plan)
-    except BrokenRuleError as exc:
+    except InvariantViolationError as exc:
         return exc
     return None

@@ -3,22 +3,22 @@
 from collections.abc import Callable
 
 from simulation.hosts import SimulatedHost
-from simulation.invariants import BrokenRuleError
-from simulation.processes import Process
+from simulation.invariants import InvariantViolationError
+from simulation.processes import SimulatedNode
 from simulation.world import NODE_TIMEOUT_MS, World
 
 from pycluster.cluster.host import Host
 from pycluster.cluster.map.cluster_map import ClusterMap
 from pycluster.cluster.messages.peers import Accept, AcceptDelta, CommittedDelta, CommittedMap, Prepare
 
-NEWS_OF_CLUSTER_MAPS = (Accept, AcceptDelta, CommittedDelta, CommittedMap, Prepare)
+CLUSTER_MAP_MESSAGES = (Accept, AcceptDelta, CommittedDelta, CommittedMap, Prepare)
 
 
-def started(seed: int, **options: object) -> World:
+def start_cluster(seed: int, **options: object) -> World:
     """Return a started cluster in which all slots are served. `options` are passed to :class:`World`."""
     world = World(seed, **options)  # type: ignore[arg-type]
-    world.run(3_000)
-    demand(is_served(world), "L1: the cluster did not start")
+    world.run_until(3_000)
+    require(is_served(world), "L1: the cluster did not start")
     return world
 
 
@@ -50,23 +50,23 @@ def coordinator_of(world: World) -> SimulatedHost:
     return host
 
 
-def have_coordinator(world: World, do: Callable[[Host, int], object]) -> None:
-    """Call `do` with the coordinator's core and its current time, then execute the resulting steps."""
+def on_coordinator(world: World, action: Callable[[Host, int], object]) -> None:
+    """Call `action` with the coordinator's core and its current time, then execute the resulting steps."""
     host = coordinator_of(world)
     assert host.core is not None
-    do(host.core, host.now_ms)
-    host.act()
+    action(host.core, host.now_ms)
+    host.run_core()
 
 
-def hand_over(world: World, shard_id: str) -> None:
+def request_switchover(world: World, shard_id: str) -> None:
     """Request a switchover of a shard."""
-    have_coordinator(world, lambda core, now_ms: core.begin_handover(shard_id, None, now_ms=now_ms))
+    on_coordinator(world, lambda core, now_ms: core.begin_handover(shard_id, None, now_ms=now_ms))
 
 
-def replace_owner(world: World, shard_id: str) -> Process:
+def fail_over_by_partition(world: World, shard_id: str) -> SimulatedNode:
     """Partition the host of a shard's primary and wait for the failover; return the old primary."""
     old = primary_of(world, shard_id)
-    cut_off(world, world.hosts[old.host_id])
+    isolate(world, world.hosts[old.host_id])
     wait(
         world,
         lambda: world.primary(shard_id) not in (None, old),
@@ -76,31 +76,33 @@ def replace_owner(world: World, shard_id: str) -> Process:
     return old
 
 
-def primary_of(world: World, shard_id: str) -> Process:
+def primary_of(world: World, shard_id: str) -> SimulatedNode:
     """Return a shard's primary, which must exist."""
     primary = world.primary(shard_id)
     assert primary is not None
     return primary
 
 
-def cut_off(world: World, host: SimulatedHost) -> None:
+def isolate(world: World, host: SimulatedHost) -> None:
     """Partition `host` from all other hosts, in both directions."""
     for other in world.hosts:
         if other != host.host_id:
             world.network.cuts |= {(other, host.host_id), (host.host_id, other)}
 
 
-def wait(world: World, is_so: Callable[[], bool], most_ms: float, after: str, *, step_ms: float = 5) -> None:
-    """Advance time until `is_so` returns true; raise `BrokenRuleError` if that takes longer than
-    `most_ms`.
+def wait(
+    world: World, condition: Callable[[], bool], timeout_ms: float, after: str, *, step_ms: float = 5
+) -> None:
+    """Advance time until `condition` returns true; raise `InvariantViolationError` if that takes longer than
+    `timeout_ms`.
     """
-    end_ms = world.timeline.now + most_ms
-    while not is_so():
-        demand(world.timeline.now < end_ms, f"L1: timed out {most_ms} ms after {after}")
-        world.pass_time(step_ms)
+    end_ms = world.timeline.now + timeout_ms
+    while not condition():
+        require(world.timeline.now < end_ms, f"L1: timed out {timeout_ms} ms after {after}")
+        world.advance(step_ms)
 
 
-def demand(is_so: bool, otherwise: str) -> None:
-    """Raise `BrokenRuleError` with the message `otherwise` unless `is_so` is true."""
-    if not is_so:
-        raise BrokenRuleError(otherwise)
+def require(condition: bool, message: str) -> None:
+    """Raise `InvariantViolationError` with the message `message` unless `condition` is true."""
+    if not condition:
+        raise InvariantViolationError(message)

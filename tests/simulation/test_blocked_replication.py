@@ -7,10 +7,17 @@ time and that no acknowledged write is lost.
 from unittest.mock import patch
 
 import pytest
-from simulation.invariants import BrokenRuleError
-from simulation.processes import Process
+from simulation.invariants import InvariantViolationError
+from simulation.processes import SimulatedNode
 from simulation.runs import Plan, run_plan
-from simulation.staging import coordinator_of, hand_over, newest_cluster_map, primary_of, started, wait
+from simulation.staging import (
+    coordinator_of,
+    newest_cluster_map,
+    primary_of,
+    request_switchover,
+    start_cluster,
+    wait,
+)
 from simulation.world import World
 
 from pycluster.cluster.controller import partition_failover
@@ -22,14 +29,14 @@ FAILOVER_MS = 9_000
 
 def cluster(seed: int = 1, **options: object) -> World:
     """A world with one shard, by default in acknowledged mode with one node on each of three hosts."""
-    return started(seed, **{"shards": 1, "replicas": 2, "ack_replicas": 1, **options})
+    return start_cluster(seed, **{"shards": 1, "replicas": 2, "ack_replicas": 1, **options})
 
 
 def shard(world: World) -> ShardRecord:
     return newest_cluster_map(world).shards[-1]
 
 
-def primary(world: World) -> Process:
+def primary(world: World) -> SimulatedNode:
     return primary_of(world, shard(world).shard_id)
 
 
@@ -39,11 +46,11 @@ def block(world: World, host_id, *, both_ways=False):
         world.network.blocked |= {(other, host_id), (host_id, other)} if both_ways else {(other, host_id)}
 
 
-def wait_for_failover(world: World, old, most_ms=FAILOVER_MS):
+def wait_for_failover(world: World, old, timeout_ms=FAILOVER_MS):
     wait(
         world,
         lambda: world.primary(shard(world).shard_id) not in (None, old),
-        most_ms,
+        timeout_ms,
         "replication was blocked",
     )
 
@@ -51,7 +58,7 @@ def wait_for_failover(world: World, old, most_ms=FAILOVER_MS):
 def wait_for_acknowledged_write(world: World):
     node = primary(world)
     length = len(node.log)
-    wait(world, lambda: node.confirmed > length, 5_000, "a write")
+    wait(world, lambda: node.confirmed_offset > length, 5_000, "a write")
 
 
 def reports(world: World):
@@ -79,18 +86,18 @@ def test_unreachable_primary_is_replaced_once(options, both_ways):
     wait_for_failover(world, old)
     new = primary(world)
     wait_for_acknowledged_write(world)
-    world.pass_time(12_000)
+    world.advance(12_000)
     assert primary(world) is new
     assert all(not waits and bool(stalls) == both_ways for waits, stalls in reports(world))
 
 
 def test_idle_cluster_fails_over_before_the_next_write():
     world = cluster()
-    world.is_quiet, old = True, primary(world)
-    world.pass_time(1_000)
+    world.is_idle, old = True, primary(world)
+    world.advance(1_000)
     block(world, old.host_id, both_ways=True)
     wait_for_failover(world, old)
-    world.is_quiet = False
+    world.is_idle = False
     wait_for_acknowledged_write(world)
 
 
@@ -98,7 +105,7 @@ def test_sole_replica_is_promoted_only_if_the_old_primary_can_reach_it():
     world = cluster(replicas=1, has_witness=True)
     old, version = primary(world), shard(world).entry_version
     block(world, old.host_id, both_ways=True)
-    world.pass_time(15_000)
+    world.advance(15_000)
     assert shard(world).entry_version == version
     world.network.blocked.clear()
     block(world, old.host_id)
@@ -111,7 +118,7 @@ def test_every_host_reports_noack_and_nothing_changes_if_no_placement_can_work()
     version = shard(world).entry_version
     for host_id in world.hosts:
         block(world, host_id)
-    world.pass_time(30_000)
+    world.advance(30_000)
     assert shard(world).entry_version == version
     for (text,), stalls in reports(world):
         assert "(NOACK): replication from 1.0 to 1.1, 1.2 is blocked" in text
@@ -124,7 +131,7 @@ def test_eventual_mode_reports_the_stall_on_every_host_without_failover():
     world = cluster(ack_replicas=0)
     old = primary(world)
     block(world, old.host_id)
-    world.pass_time(15_000)
+    world.advance(15_000)
     assert primary(world) is old
     for waits, (stall,) in reports(world):
         assert stall.startswith("slots 0-16383: replication from 1.0 to 1.1, 1.2 is blocked")
@@ -135,7 +142,7 @@ def test_replica_on_the_primary_host_acknowledges_instead_of_a_failover():
     world = cluster(replicas=3)
     old = primary(world)
     block(world, old.host_id, both_ways=True)
-    world.pass_time(15_000)
+    world.advance(15_000)
     assert primary(world) is old
     wait_for_acknowledged_write(world)
     assert all(stalls and not waits for waits, stalls in reports(world))
@@ -144,9 +151,9 @@ def test_replica_on_the_primary_host_acknowledges_instead_of_a_failover():
 def test_slow_replicas_cause_no_failover():
     world = cluster()
     version = shard(world).entry_version
-    for node in world.living():
+    for node in world.live_processes():
         node.is_slow = True
-    world.pass_time(20_000)
+    world.advance(20_000)
     assert shard(world).entry_version == version
     assert all(waits for waits, _stalls in reports(world))
 
@@ -155,32 +162,32 @@ def test_brief_block_causes_no_failover():
     world = cluster()
     old = primary(world)
     block(world, old.host_id)
-    world.pass_time(3_000)
+    world.advance(3_000)
     world.network.blocked.clear()
-    world.pass_time(10_000)
+    world.advance(10_000)
     assert primary(world) is old
 
 
 def test_no_failover_if_only_a_dead_replica_had_the_last_acknowledged_writes():
     world = cluster()
     old = primary(world)
-    behind, current = (node for node in world.living() if node is not old)
+    behind, current = (node for node in world.live_processes() if node is not old)
     behind.is_slow = True
-    world.pass_time(500)
+    world.advance(500)
     block(world, old.host_id)
     world.kill(current.incarnation, restart=False)
     behind.is_slow = False
-    world.pass_time(20_000)
+    world.advance(20_000)
     assert primary(world) is old
 
 
 def test_replicas_with_no_failover_are_not_promoted():
     world = cluster()
     old = primary(world)
-    for node in world.living():
+    for node in world.live_processes():
         node.no_failover = True
     block(world, old.host_id)
-    world.pass_time(15_000)
+    world.advance(15_000)
     assert primary(world) is old
 
 
@@ -188,8 +195,8 @@ def test_refused_switchover_does_not_stop_the_probes():
     world = cluster()
     old = primary(world)
     block(world, old.host_id)
-    world.pass_time(1_400)
-    hand_over(world, shard(world).shard_id)
+    world.advance(1_400)
+    request_switchover(world, shard(world).shard_id)
     wait_for_failover(world, old)
 
 
@@ -210,13 +217,13 @@ def test_repeated_failovers_back_off_exponentially():
 def test_replicas_of_the_previous_release_cause_no_failover():
     world = cluster()
     old = primary(world)
-    world.older |= world.hosts.keys() - {old.host_id}
+    world.older_hosts |= world.hosts.keys() - {old.host_id}
     block(world, old.host_id)
-    world.pass_time(15_000)
+    world.advance(15_000)
     assert primary(world) is old
 
 
-def _block_while_the_primary_ignores_directives(world: World) -> Process:
+def _block_while_the_primary_ignores_directives(world: World) -> SimulatedNode:
     """Block a primary that does not pause; returns when the coordinator has ended its attempt."""
     old, version = primary(world), shard(world).entry_version
     handle_directive = type(old).handle_directive
@@ -242,7 +249,7 @@ def test_new_coordinator_completes_an_interrupted_failover():
     world = cluster(hosts=5)
     old = primary(world)
     block(world, old.host_id)
-    wait(world, lambda: old.has_paused, FAILOVER_MS, "replication was blocked", step_ms=0.1)
+    wait(world, lambda: old.is_paused, FAILOVER_MS, "replication was blocked", step_ms=0.1)
     coordinator_of(world).start()
     wait_for_failover(world, old, 15_000)
     wait_for_acknowledged_write(world)
@@ -257,13 +264,13 @@ def test_invariants_detect_a_promotion_without_fencing():
         with patch.object(
             type(old), "handle_shard", lambda node, entry: node is old or handle_shard(node, entry)
         ):
-            world.pass_time(FAILOVER_MS)
+            world.advance(FAILOVER_MS)
 
-    handle_shard = Process.handle_shard
+    handle_shard = SimulatedNode.handle_shard
     run()
     with (
         patch.object(partition_failover, "_is_fenced", return_value=True),
-        pytest.raises(BrokenRuleError, match="S2"),
+        pytest.raises(InvariantViolationError, match="S2"),
     ):
         run()
 

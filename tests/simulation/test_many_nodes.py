@@ -15,7 +15,7 @@ def test_hundred_nodes_survive_minutes_of_faults_with_little_traffic():
 
 def test_many_hosts_have_low_idle_traffic_and_learn_of_a_crash_quickly():
     traffic = measure(1, hosts=25, nodes=100)
-    assert traffic.most_mbit < 1
+    assert traffic.max_mbit < 1
     assert max(traffic.crash_ms) < 1_000
     # The full cluster map is 30 KB, and without deltas it would be sent to each host several times.
     assert traffic.crash_mbytes < 0.1
@@ -24,14 +24,14 @@ def test_many_hosts_have_low_idle_traffic_and_learn_of_a_crash_quickly():
 def test_non_voters_send_empty_voter_reports():
     reports = {}
 
-    class Listening(MeteredWorld):
+    class RecordingWorld(MeteredWorld):
         def send(self, sender, receiver, message):
             if isinstance(message, HeartbeatReply):
                 reports[sender.host_id] = message.report
             super().send(sender, receiver, message)
 
-    world = Listening(1, hosts=9, nodes=18)
-    world.run(5_000)
+    world = RecordingWorld(1, hosts=9, nodes=18)
+    world.run_until(5_000)
     voters = set(world.invariants.newest.voters)
     assert len(reports) == 8
     assert all((report == VoterReport()) == (host not in voters) for host, report in reports.items())

@@ -1,21 +1,21 @@
 """Mutation tests of the invariants: disabling any one rule of the protocol must cause a violation."""
 
 import pytest
-from simulation.invariants import BrokenRuleError
+from simulation.invariants import InvariantViolationError
 from simulation.mutant import Mutant
 from simulation.mutants import MUTANTS
 
-TRIES = 100
+SEEDS_MAX = 100
 
 
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.name.replace(" ", "-"))
 def test_mutant_violates_an_invariant(mutant):
-    assert any(breaks(mutant, seed) for seed in range(mutant.seed, mutant.seed + TRIES))
+    assert any(is_caught(mutant, seed) for seed in range(mutant.seed, mutant.seed + SEEDS_MAX))
 
 
-def breaks(mutant: Mutant, seed: int) -> bool:
+def is_caught(mutant: Mutant, seed: int) -> bool:
     try:
         mutant.run(seed)
-    except BrokenRuleError:
+    except InvariantViolationError:
         return True
     return False

@@ -11,10 +11,10 @@ from pathlib import Path
 
 import attrs
 import pytest
-from simulation.runs import PAUSE_MS, Plan, run_plan, shorten
+from simulation.runs import PAUSE_MS, Plan, run_plan, shrink
 
 TESTS = Path(__file__).resolve().parents[1]
-KINDS = [
+PLANS = [
     Plan(seed=0, hosts=1),
     Plan(seed=0, hosts=1, ack_replicas=1),
     Plan(seed=0, hosts=2),
@@ -25,16 +25,16 @@ KINDS = [
 ]
 
 
-def names(plan: Plan) -> str:
+def plan_id(plan: Plan) -> str:
     return f"{plan.hosts}-hosts-{plan.ack_replicas}-acks"
 
 
-@pytest.mark.parametrize("plan", KINDS, ids=names)
+@pytest.mark.parametrize("plan", PLANS, ids=plan_id)
 def test_invariants_hold_under_random_faults(plan):
     # With the short pause, faults arrive before the cluster has recovered from the previous one.
     for seed, pause_ms in ((1, PAUSE_MS), (2, PAUSE_MS), (3, 400), (4, 400), (5, 400)):
         run = run_plan(attrs.evolve(plan, seed=seed, pause_ms=pause_ms))
-        assert run.world.invariants.counted
+        assert run.world.invariants.committed
 
 
 def test_seed_replays_a_run_exactly():
@@ -59,4 +59,4 @@ def test_seed_replays_a_run_exactly():
 
 
 def test_shrinking_a_passing_plan_returns_none():
-    assert shorten(Plan(seed=1, steps=3)) is None
+    assert shrink(Plan(seed=1, steps=3)) is None

@@ -14,11 +14,11 @@ from pycluster.cluster.view import Health
 
 START_MS = 5_000
 """Time allowed for the cluster to become idle."""
-REST_MS = 5_000
+IDLE_MS = 5_000
 CRASHES = 5
 KINDS_SHOWN = 5
-LOOK_MS = 10
-KNOWN_WITHIN_MS = 30_000
+POLL_MS = 10
+PROPAGATION_TIMEOUT_MS = 30_000
 BETWEEN_CRASHES_MS = 2_000
 PACKET_BYTES = 2 * 66
 """Ethernet, IP and TCP headers of a message, and the same again for its TCP ACK."""
@@ -43,7 +43,7 @@ class MeteredWorld(World):
         self.kinds[type(message).__name__] += size
         super().send(sender, receiver, message)
 
-    def forget_traffic(self) -> None:
+    def reset_counters(self) -> None:
         """Reset the counters."""
         for counts in (self.sent, self.received, self.kinds):
             counts.clear()
@@ -55,14 +55,14 @@ class Traffic:
 
     Attributes:
         mean_mbit: Mean Mbit/s that an idle host sends. It receives the same amount.
-        most_mbit: Mbit/s that the busiest idle host sends or receives.
+        max_mbit: Mbit/s that the busiest idle host sends or receives.
         kinds: Each message type's share of the idle traffic, largest first.
         crash_ms: For each crash of a primary, the time until all hosts knew of it and of the new primary.
         crash_mbytes: The most megabytes that any host sent during one such interval.
     """
 
     mean_mbit: float
-    most_mbit: float
+    max_mbit: float
     kinds: tuple[tuple[str, float], ...]
     crash_ms: tuple[float, ...]
     crash_mbytes: float
@@ -70,7 +70,7 @@ class Traffic:
     def __str__(self) -> str:
         kinds = ", ".join(f"{kind} {share:.0%}" for kind, share in self.kinds[:KINDS_SHOWN])
         return (
-            f"idle: {self.mean_mbit:.2f} Mbit/s per host, {self.most_mbit:.2f} on the busiest\n    "
+            f"idle: {self.mean_mbit:.2f} Mbit/s per host, {self.max_mbit:.2f} on the busiest\n    "
             f"{kinds}\nprimary crash: all hosts know after at most {max(self.crash_ms):.0f} ms, "
             f"median {statistics.median(self.crash_ms):.0f} ms\n    the busiest host sends "
             f"{self.crash_mbytes:.1f} MB in that time"
@@ -80,22 +80,22 @@ class Traffic:
 def measure(seed: int, *, hosts: int, nodes: int) -> Traffic:
     """Start a cluster, measure its idle traffic, then kill primaries one at a time."""
     world = MeteredWorld(seed, hosts=hosts, nodes=nodes)
-    world.run(START_MS)
-    world.forget_traffic()
-    world.pass_time(REST_MS)
+    world.run_until(START_MS)
+    world.reset_counters()
+    world.advance(IDLE_MS)
     total = world.sent.total()
-    mbit = 8 / 1_000_000 / (REST_MS / 1_000)
-    mean, most = total / hosts * mbit, max([*world.sent.values(), *world.received.values()], default=0) * mbit
+    mbit = 8 / 1_000_000 / (IDLE_MS / 1_000)
+    mean, peak = total / hosts * mbit, max([*world.sent.values(), *world.received.values()], default=0) * mbit
     kinds = tuple((kind, size / total) for kind, size in world.kinds.most_common())
     crash_ms, crash_bytes = [], 0
     for _ in range(CRASHES):
-        world.forget_traffic()
+        world.reset_counters()
         crash_ms.append(_crash(world))
         crash_bytes = max([crash_bytes, *world.sent.values()])
-        world.pass_time(BETWEEN_CRASHES_MS)
+        world.advance(BETWEEN_CRASHES_MS)
     return Traffic(
         mean_mbit=mean,
-        most_mbit=most,
+        max_mbit=peak,
         kinds=kinds,
         crash_ms=tuple(crash_ms),
         crash_mbytes=crash_bytes / 1_000_000,
@@ -104,21 +104,30 @@ def measure(seed: int, *, hosts: int, nodes: int) -> Traffic:
 
 def _crash(world: World) -> float:
     """Kill a primary and return the milliseconds until all hosts know of the failover."""
-    incarnation = world.rng.choice([process.incarnation for process in world.living() if process.leads])
-    began = world.timeline.now
+    incarnation = world.rng.choice(
+        [process.incarnation for process in world.live_processes() if process.is_primary]
+    )
+    start_ms = world.timeline.now
     world.kill(incarnation)
-    while not all(_knows(host, incarnation) for host in world.hosts.values()):
-        if world.timeline.now - began > KNOWN_WITHIN_MS:
-            raise TimeoutError(f"some hosts did not learn of a crash within {KNOWN_WITHIN_MS / 1_000:.0f} s")
-        world.pass_time(LOOK_MS)
-    return world.timeline.now - began
+    while not all(_knows_of_failover(host, incarnation) for host in world.hosts.values()):
+        if world.timeline.now - start_ms > PROPAGATION_TIMEOUT_MS:
+            raise TimeoutError(
+                f"some hosts did not learn of a crash within {PROPAGATION_TIMEOUT_MS / 1_000:.0f} s"
+            )
+        world.advance(POLL_MS)
+    return world.timeline.now - start_ms
 
 
-def _knows(host: SimulatedHost, incarnation: Incarnation) -> bool:
+def _knows_of_failover(host: SimulatedHost, incarnation: Incarnation) -> bool:
     """Whether a host knows that the incarnation has exited and that the shard has a new primary."""
     core = host.core
     if core is None:
         return False
-    life, shard = core.node_states.get(incarnation.node_id), core.cluster_map.shard_of(incarnation.node_id)
-    is_over = life is not None and (life.run_id != incarnation.run_id or life.health is not Health.ONLINE)
-    return is_over and shard is not None and shard.primary not in (None, incarnation)
+    node_state, shard = (
+        core.node_states.get(incarnation.node_id),
+        core.cluster_map.shard_of(incarnation.node_id),
+    )
+    has_exited = node_state is not None and (
+        node_state.run_id != incarnation.run_id or node_state.health is not Health.ONLINE
+    )
+    return has_exited and shard is not None and shard.primary not in (None, incarnation)

@@ -6,25 +6,25 @@ from collections.abc import Callable
 from simulation.hosts import SimulatedHost
 from simulation.world import World
 
-LONG_MS = 6_000
+FAULT_DURATION_MAX_MS = 6_000
 
 
-class Undoing:
+class TemporaryFaults:
     """Schedules the undoing of faults, and tracks since when each host has been stable."""
 
     def __init__(self, world: World) -> None:
         self.world = world
 
-    def later(self, rng: random.Random, undo: Callable[[], None], most_ms: float) -> None:
-        """Call `undo` after a random delay of at most `most_ms`."""
+    def undo_later(self, rng: random.Random, undo: Callable[[], None], max_delay_ms: float) -> None:
+        """Call `undo` after a random delay of at most `max_delay_ms`."""
 
-        def mend() -> None:
+        def finish() -> None:
             undo()
-            self.disturb(*self.world.hosts.values())
+            self.mark_unstable(*self.world.hosts.values())
 
-        self.world.timeline.after(rng.uniform(50, most_ms), mend)
+        self.world.timeline.after(rng.uniform(50, max_delay_ms), finish)
 
-    def disturb(self, *hosts: SimulatedHost) -> None:
+    def mark_unstable(self, *hosts: SimulatedHost) -> None:
         """Restart the stability period of these hosts."""
         for host in hosts:
-            host.steady_since = self.world.timeline.now
+            host.stable_since = self.world.timeline.now

@@ -5,7 +5,7 @@ from functools import partial
 
 import attrs
 from simulation.charters import identifier
-from simulation.exports import written
+from simulation.exports import written_slots_in
 from simulation.world import World
 
 from pycluster.cluster.consensus.proposer import Proposal
@@ -17,7 +17,7 @@ from pycluster.cluster.slots import compress
 from pycluster.cluster.view import ShardId
 
 
-class UpOptions:
+class OperatorActions:
     """One method per kind of action. Each returns a description for the log."""
 
     def __init__(self, world: World) -> None:
@@ -31,7 +31,7 @@ class UpOptions:
         if host is None or host.core is None:
             return "skip hand_over: no coordinator"
         host.core.begin_handover(shard.shard_id, None, now_ms=host.now_ms)
-        host.act()
+        host.run_core()
         return f"switch over shard {shard.shard_id[-2:]}"
 
     def join_node(self, rng: random.Random) -> str:
@@ -43,23 +43,23 @@ class UpOptions:
             or len(self.world.members) >= 2 * len(self.world.cluster_map.members)
         ):
             return "skip join_node: no coordinator, or too many nodes"
-        place = rng.choice(self.world.cluster_map.members)
+        template = rng.choice(self.world.cluster_map.members)
         self._joined += 1
         node_id = identifier("d", self._joined)
-        member = attrs.evolve(place, node_id=node_id, shard_id=shard.shard_id, name=node_id[-2:])
+        member = attrs.evolve(template, node_id=node_id, shard_id=shard.shard_id, name=node_id[-2:])
         host.core.propose(AddMember(member=member), now_ms=host.now_ms)
-        host.act()
+        host.run_core()
         self.world.timeline.after(100, partial(self.world.restart, node_id))
         return f"add a node to shard {shard.shard_id[-2:]}"
 
     def leave_node(self, rng: random.Random) -> str:
         """Remove a replica from the cluster and stop its process."""
-        return self._send_away(rng, None)
+        return self._move_or_remove_replica(rng, None)
 
     def move_node(self, rng: random.Random) -> str:
         """Move a replica to another shard."""
         shards = [shard.shard_id for shard in self.world.cluster_map.shards if not shard.plain_port]
-        return self._send_away(rng, rng.choice(shards) if shards else None)
+        return self._move_or_remove_replica(rng, rng.choice(shards) if shards else None)
 
     def move_slots(self, rng: random.Random) -> str:
         """Migrate random slots between two shards."""
@@ -68,11 +68,11 @@ class UpOptions:
             return "skip move_slots: no coordinator"
         shards = [shard for shard in host.core.cluster_map.shards if not shard.plain_port]
         source, target = rng.sample(shards, 2)
-        owned = sorted(written(source.slots))
+        owned = sorted(written_slots_in(source.slots))
         slots = rng.sample(owned, rng.randrange(len(owned) + 1))
         transfer = Transfer(source=source.shard_id, target=target.shard_id, slots=compress(slots))
         host.core.begin_migration(transfer, now_ms=host.now_ms)
-        host.act()
+        host.run_core()
         return f"move {len(slots)} slots from shard {source.shard_id[-2:]} to {target.shard_id[-2:]}"
 
     def change_voters(self, rng: random.Random) -> str:
@@ -80,7 +80,7 @@ class UpOptions:
         coordinator = self.world.coordinator()
         if coordinator is None or coordinator.core is None:
             return "skip change_voters: no coordinator"
-        wanted = []
+        toggled = []
         for _ in range(2):
             core = coordinator.core
             voters = core.cluster_map.voters
@@ -90,10 +90,10 @@ class UpOptions:
             core.propose(
                 ChangeVoter(host_id=host_id, is_voter=host_id not in voters), now_ms=coordinator.now_ms
             )
-            coordinator.act()
-            wanted.append(host_id[-2:])
-            self.world.pass_time(rng.uniform(0, 50))
-        return f"toggle voters: {' '.join(wanted)}"
+            coordinator.run_core()
+            toggled.append(host_id[-2:])
+            self.world.advance(rng.uniform(0, 50))
+        return f"toggle voters: {' '.join(toggled)}"
 
     def _keeps_majority(self, voters: set[str]) -> bool:
         """Whether at least two `voters` remain, and most of them can vote: a restored voter cannot."""
@@ -104,13 +104,13 @@ class UpOptions:
     def change_settings(self, rng: random.Random) -> str:
         """Change a cluster-wide setting."""
         host = self.world.coordinator()
-        if host is None or host.core is None or self.world.older:
+        if host is None or host.core is None or self.world.older_hosts:
             # Settings cannot be changed while any host runs a release that does not support them.
             return "skip change_settings: no coordinator, or a host runs an older release"
         name, value = rng.choice(("hz", "maxmemory", "timeout")), str(rng.randrange(1_000))
         change = ChangeSettings(since=host.core.cluster_map.settings.version, given={name: value})
         proposal = host.core.propose(change, now_ms=host.now_ms)
-        host.act()
+        host.run_core()
         if proposal is not None:
             self._await_setting(proposal, name, value)
         return f"set {name} to {value}"
@@ -124,7 +124,7 @@ class UpOptions:
             versions = [each.version for each in entries if (each.name, each.value) == (name, value)]
             self.world.invariants.handle_setting(name, max(versions, default=0))
 
-    def _send_away(self, rng: random.Random, shard_id: ShardId | None) -> str:
+    def _move_or_remove_replica(self, rng: random.Random, shard_id: ShardId | None) -> str:
         """Move a spare replica to the shard `shard_id`, or remove it from the cluster if that is None."""
         host = self.world.coordinator()
         if host is None or host.core is None:
@@ -142,12 +142,12 @@ class UpOptions:
             return "skip moving or removing a replica: no shard has a spare one"
         node_id = rng.choice(replicas)
         host.core.begin_move(node_id, shard_id, now_ms=host.now_ms)
-        host.act()
+        host.run_core()
 
-        def end() -> None:
-            for process in self.world.living():
+        def kill_if_removed() -> None:
+            for process in self.world.live_processes():
                 if process.incarnation.node_id == node_id and node_id not in self.world.members:
                     self.world.kill(process.incarnation, restart=False)
 
-        self.world.timeline.after(6_000, end)
+        self.world.timeline.after(6_000, kill_if_removed)
         return f"let {node_id[-2:]} {'leave' if shard_id is None else f'move to shard {shard_id[-2:]}'}"

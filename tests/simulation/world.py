@@ -6,13 +6,13 @@ from functools import partial
 
 import attrs
 from simulation.charters import identifier, new_cluster_map
-from simulation.exports import Entry, Exports
+from simulation.exports import Exports, LogEntry
 from simulation.hosts import SimulatedHost
 from simulation.invariants import Invariants
 from simulation.network import Network, Timeline
-from simulation.older_hosts import as_heard
-from simulation.processes import Process
-from simulation.streams import Streams
+from simulation.older_hosts import decode_as_older_host
+from simulation.processes import SimulatedNode
+from simulation.streams import ReplicationStreams
 
 from pycluster.cluster.consensus.persistent_state import initial_state
 from pycluster.cluster.controller.switchover import Switchover
@@ -28,14 +28,14 @@ START_MS = 150.0
 
 
 @attrs.frozen
-class Files:
+class DataFiles:
     """The contents of a node's data files: its log at the time of the last save."""
 
     shard_id: ShardId = ""
-    log: tuple[Entry, ...] = ()
-    history: str = ""
+    log: tuple[LogEntry, ...] = ()
+    replication_id: str = ""
     written_ms: int | None = None
-    version: int = 0
+    data_version: int = 0
 
 
 class World:
@@ -51,7 +51,7 @@ class World:
             cheaper.
         has_witness: Whether the last host is a witness: a voter without nodes.
         node_timeout_ms: How long a process or host may be unresponsive before it is considered failed.
-        is_mixed: Whether some hosts understand only the messages of the first release.
+        has_mixed_versions: Whether some hosts understand only the messages of the first release.
         fsync_always: Whether every write is on disk before its reply.
     """
 
@@ -66,7 +66,7 @@ class World:
         pace: float = 1.0,
         has_witness: bool = False,
         node_timeout_ms: int = NODE_TIMEOUT_MS,
-        is_mixed: bool = False,
+        has_mixed_versions: bool = False,
         fsync_always: bool = False,
     ) -> None:
         self.rng = random.Random(seed)
@@ -78,25 +78,27 @@ class World:
             ack_replicas=ack_replicas, node_timeout_ms=node_timeout_ms, fsync_always=fsync_always
         )
         self.invariants = Invariants(self)
-        self.lost: set[tuple[HostId, type]] = set()
+        self.dropped_messages: set[tuple[HostId, type]] = set()
         """Pairs of a receiving host and a message type that is dropped on the way to it."""
-        self.files: dict[NodeId, Files] = {}
-        self.is_quiet = False
+        self.files: dict[NodeId, DataFiles] = {}
+        self.is_idle = False
         """While true, clients do not write."""
-        self.returns_at: dict[NodeId, float] = {}
+        self.restarts_at: dict[NodeId, float] = {}
         """When each exited node will be restarted, if a restart is scheduled."""
         self.load_ms: dict[NodeId, float] = {}
         """How long each node takes to load its files. The default is no time."""
         self.sync_ms: dict[NodeId, float] = {}
         """Extra time that each node needs for a full sync."""
-        self._living: dict[HostId, dict[Incarnation, Process]] = {}
-        self._by_incarnation: dict[Incarnation, Process] = {}
-        self._incarnation_count = self._writes = 0
+        self._live: dict[HostId, dict[Incarnation, SimulatedNode]] = {}
+        self._by_incarnation: dict[Incarnation, SimulatedNode] = {}
+        self._incarnation_count = self._write_count = 0
         self.cluster_map = cluster_map = new_cluster_map(hosts, shards, replicas, has_witness=has_witness)
         """The initial cluster map. Its shards never change, but nodes join and leave."""
         self.invariants.handle_cluster_map(cluster_map)
         versions = random.Random(f"{seed}/versions")
-        self.older = {host.host_id for host in cluster_map.hosts if is_mixed and versions.random() < 0.5}
+        self.older_hosts = {
+            host.host_id for host in cluster_map.hosts if has_mixed_versions and versions.random() < 0.5
+        }
         self.hosts = {
             host.host_id: SimulatedHost(self, host.host_id, initial_state(cluster_map, host.host_id))
             for host in cluster_map.hosts
@@ -105,7 +107,7 @@ class World:
         """The slot of each write, or None for a write through a plain port."""
         self.accepted_by: dict[int, Incarnation] = {}
         self.exports = Exports(self)
-        self.streams = Streams(self)
+        self.streams = ReplicationStreams(self)
         for host in self.hosts.values():
             # Clocks have an arbitrary offset and drift by at most 2%.
             host.clock_offset = self.rng.randrange(1_000_000)
@@ -118,41 +120,45 @@ class World:
 
     # Background activity
 
-    def run(self, until: float) -> None:
+    def run_until(self, until: float) -> None:
         """Run events until the virtual time reaches `until`."""
         while self.timeline.now < until and self.timeline.step():
             pass
 
-    def pass_time(self, milliseconds: float) -> None:
+    def advance(self, milliseconds: float) -> None:
         """Advance the virtual time by `milliseconds`."""
-        self.run(self.timeline.now + milliseconds)
+        self.run_until(self.timeline.now + milliseconds)
 
     def send(self, sender: SimulatedHost, receiver: HostId, message: object) -> None:
         """Send a message from one bus to another."""
         self.invariants.handle_message(sender.host_id, receiver, message)
-        if receiver in self.older:
-            message = as_heard(message)
-        if message is None or receiver not in self.hosts or (receiver, type(message)) in self.lost:
+        if receiver in self.older_hosts:
+            message = decode_as_older_host(message)
+        if (
+            message is None
+            or receiver not in self.hosts
+            or (receiver, type(message)) in self.dropped_messages
+        ):
             return
         host = self.hosts[receiver]
         self.network.send(sender.host_id, receiver, partial(host.receive, sender.host_id, message))
 
     def _write(self) -> None:
         """Send one client write to every process that accepts writes, and schedule the next round."""
-        for process in [] if self.is_quiet else self.living():
-            if process.accepts and process.is_running:
+        for process in [] if self.is_idle else self.live_processes():
+            if process.accepts_plain_port and process.is_running:
                 self.invariants.handle_accept(process)
-            if places := process.places():
-                self._writes += 1
-                self.slot_of[self._writes] = slot = self.rng.choice(places)
-                self.accepted_by[self._writes] = process.incarnation
-                self.invariants.handle_write(process, slot, self._writes)
-                process.write(self._writes)
+            if slots := process.writable_slots():
+                self._write_count += 1
+                self.slot_of[self._write_count] = slot = self.rng.choice(slots)
+                self.accepted_by[self._write_count] = process.incarnation
+                self.invariants.handle_write(process, slot, self._write_count)
+                process.write(self._write_count)
         self.timeline.after(WRITE_MS * self.pace * self.rng.uniform(0.5, 1.5), self._write)
 
     def _save_files(self) -> None:
         """Save the files of a random node, and schedule the next save."""
-        processes = self.living()
+        processes = self.live_processes()
         if processes:
             process = self.rng.choice(processes)
             if process.is_running:
@@ -170,33 +176,35 @@ class World:
         for member in members:
             self.start_node(member.node_id)
 
-    def save_files(self, process: Process) -> None:
+    def save_files(self, process: SimulatedNode) -> None:
         """Save a node's current log to its files."""
         now_ms = int(self.timeline.now)
-        if process.shard is not None and not process.is_foreign:
+        if process.shard is not None and not process.has_foreign_data:
             shard_id = process.shard.shard_id
             # A replica in a full sync saves its old data, although the file gets a new timestamp.
-            self.files[process.incarnation.node_id] = Files(
-                shard_id, tuple(process.log), process.history, now_ms, process.version
+            self.files[process.incarnation.node_id] = DataFiles(
+                shard_id, tuple(process.log), process.replication_id, now_ms, process.data_version
             )
 
-    def start_node(self, node_id: NodeId) -> Process:
+    def start_node(self, node_id: NodeId) -> SimulatedNode:
         """Start a new incarnation of a node from its files."""
         self._incarnation_count += 1
         incarnation = Incarnation(node_id=node_id, run_id=identifier("f", self._incarnation_count))
         host = self.hosts[self.members[node_id].host_id]
-        files = self.files.get(node_id, Files())
-        self.returns_at.pop(node_id, None)
-        process = Process(self, incarnation, host.host_id, list(files.log), files.history, files.written_ms)
-        process.is_foreign = files.shard_id not in ("", self.members[node_id].shard_id)
-        process.steady_since = self.timeline.now
-        process.version = files.version
+        files = self.files.get(node_id, DataFiles())
+        self.restarts_at.pop(node_id, None)
+        process = SimulatedNode(
+            self, incarnation, host.host_id, list(files.log), files.replication_id, files.written_ms
+        )
+        process.has_foreign_data = files.shard_id not in ("", self.members[node_id].shard_id)
+        process.stable_since = self.timeline.now
+        process.data_version = files.data_version
         if load_ms := self.load_ms.get(node_id, 0.0):
             process.loads_until = self.timeline.now + load_ms
-            self.timeline.after(load_ms, partial(host.hear_loaded, process))
+            self.timeline.after(load_ms, partial(host.handle_loaded, process))
         self._by_incarnation[incarnation] = process
-        self._living.setdefault(host.host_id, {})[incarnation] = process
-        self.timeline.after(1, partial(host.greet, process))
+        self._live.setdefault(host.host_id, {})[incarnation] = process
+        self.timeline.after(1, partial(host.deliver_hello, process))
         return process
 
     def kill(self, incarnation: Incarnation, *, restart: bool = True) -> None:
@@ -208,46 +216,51 @@ class World:
             return
         if self.rules.fsync_always and not process.is_loading:
             self.save_files(process)
-        process.is_alive = process.leads = False
-        del self._living[process.host_id][incarnation]
+        process.is_alive = process.is_primary = False
+        del self._live[process.host_id][incarnation]
         host = self.hosts[process.host_id]
-        self.timeline.after(1, partial(host.see_end, incarnation))
+        self.timeline.after(1, partial(host.handle_exit, incarnation))
         if restart:
             start_ms = START_MS * self.rng.uniform(0.5, 2)
-            self.returns_at[incarnation.node_id] = self.timeline.now + start_ms
+            self.restarts_at[incarnation.node_id] = self.timeline.now + start_ms
             self.timeline.after(start_ms, partial(self.restart, incarnation.node_id))
 
-    def end_in_order(self, process: Process) -> None:
+    def restart_gracefully(self, process: SimulatedNode) -> None:
         """Restart a node gracefully: a primary switches over, or else saves everything for its next
         incarnation.
         """
         shard, coordinator = process.shard, self.coordinator()
-        if process.leads and shard is not None and coordinator is not None and coordinator.core is not None:
+        if (
+            process.is_primary
+            and shard is not None
+            and coordinator is not None
+            and coordinator.core is not None
+        ):
             now_ms = coordinator.now_ms
             switchover = coordinator.core.begin_handover(shard.shard_id, None, now_ms=now_ms)
-            coordinator.act()
-            self._part(process, switchover)
+            coordinator.run_core()
+            self._shut_down(process, switchover)
         else:
-            self._part(process, None)
+            self._shut_down(process, None)
 
-    def _part(self, process: Process, switchover: Switchover | None) -> None:
+    def _shut_down(self, process: SimulatedNode, switchover: Switchover | None) -> None:
         if not process.is_alive:
             return
         if not process.is_running or (switchover is not None and switchover.outcome is None):
-            self.timeline.after(20, partial(self._part, process, switchover))
+            self.timeline.after(20, partial(self._shut_down, process, switchover))
             return
         host = self.hosts[process.host_id]
         if process.may_write and host.core is not None:
-            process.has_parted = True
+            process.is_shutting_down = True
             self.save_files(process)
-            order = CleanShutdown(offset=len(process.log), is_persisted=True)
-            host.core.nodes.handle_clean_shutdown(process.incarnation, order)
+            shutdown = CleanShutdown(offset=len(process.log), is_persisted=True)
+            host.core.nodes.handle_clean_shutdown(process.incarnation, shutdown)
         self.kill(process.incarnation)
 
     def restart(self, node_id: NodeId) -> None:
         """Start a node unless it already has a process or has left the cluster."""
         if node_id in self.members and not any(
-            incarnation.node_id == node_id for incarnation in self._living[self.members[node_id].host_id]
+            incarnation.node_id == node_id for incarnation in self._live[self.members[node_id].host_id]
         ):
             self.start_node(node_id)
 
@@ -258,30 +271,30 @@ class World:
         """The current members of the cluster."""
         return self.invariants.newest.members_by_id
 
-    def process(self, incarnation: Incarnation | None) -> Process | None:
+    def process(self, incarnation: Incarnation | None) -> SimulatedNode | None:
         """Return the process of an incarnation, even if it has exited."""
         return None if incarnation is None else self._by_incarnation.get(incarnation)
 
-    def living(self, host_id: HostId | None = None) -> list[Process]:
+    def live_processes(self, host_id: HostId | None = None) -> list[SimulatedNode]:
         """Return the live processes of one host, or of all hosts."""
-        hosts = self._living if host_id is None else [host_id]
-        return [process for host in hosts for process in self._living.get(host, {}).values()]
+        hosts = self._live if host_id is None else [host_id]
+        return [process for host in hosts for process in self._live.get(host, {}).values()]
 
-    def copies_of(self, shard_id: ShardId) -> list[Process]:
+    def processes_of(self, shard_id: ShardId) -> list[SimulatedNode]:
         """Return the live processes that hold a shard's data, including the primary."""
         members = self.members
         return [
             each
-            for each in self.living()
+            for each in self.live_processes()
             if (member := members.get(each.incarnation.node_id)) is not None
             and member.shard_id == shard_id
-            and not each.is_foreign
+            and not each.has_foreign_data
         ]
 
-    def primary(self, shard_id: ShardId) -> Process | None:
+    def primary(self, shard_id: ShardId) -> SimulatedNode | None:
         """Return the process that accepts writes to a shard, if any."""
-        return next((each for each in self.copies_of(shard_id) if each.may_write), None)
+        return next((each for each in self.processes_of(shard_id) if each.may_write), None)
 
     def coordinator(self) -> SimulatedHost | None:
         """Return a host that considers itself the coordinator, if any."""
-        return next((host for host in self.hosts.values() if host.leads), None)
+        return next((host for host in self.hosts.values() if host.is_coordinator), None)

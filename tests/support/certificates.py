@@ -28,7 +28,7 @@ class Authority:
         """The path of the CA certificate, which peers need in order to trust this CA."""
         return self.folder / "ca.crt"
 
-    def vouch_for(self, folder: Path) -> Self:
+    def make_intermediate(self, folder: Path) -> Self:
         """Create an intermediate CA that is signed by this one."""
         folder.mkdir(parents=True)
         _openssl(folder, "req", *NEW_KEY, *_subject(folder.name), *_files("ca", "csr"))
@@ -37,7 +37,7 @@ class Authority:
         _openssl(folder, "x509", "-req", "-in", "ca.csr", *signed_by, "-extfile", "ca.ext", "-out", "ca.crt")
         return type(self)(folder)
 
-    def certify(self, name: str, *, days: int = 30, hosts: str = ANY_HOST, usage: str = "") -> dict[str, str]:
+    def issue(self, name: str, *, days: int = 30, hosts: str = ANY_HOST, usage: str = "") -> dict[str, str]:
         """Issue a certificate and key, and return their paths keyed by Redis setting name.
 
         With `days=0`, the certificate is already expired.
@@ -46,8 +46,8 @@ class Authority:
         (self.folder / f"{name}.ext").write_text(extensions)
         _openssl(self.folder, "req", *NEW_KEY, *_subject(name), *_files(name, "csr"))
         signed = ("-in", f"{name}.csr", "-CA", "ca.crt", "-CAkey", "ca.key", "-CAcreateserial")
-        terms = ("-days", str(days), "-extfile", f"{name}.ext", "-out", f"{name}.crt")
-        _openssl(self.folder, "x509", "-req", *signed, *terms)
+        cert_args = ("-days", str(days), "-extfile", f"{name}.ext", "-out", f"{name}.crt")
+        _openssl(self.folder, "x509", "-req", *signed, *cert_args)
         return {
             "tls-cert-file": str(self.folder / f"{name}.crt"),
             "tls-key-file": str(self.folder / f"{name}.key"),

@@ -28,15 +28,15 @@ def helm(*args: str) -> subprocess.CompletedProcess[str]:
 
 def render(*args: str, release: str = "pycluster") -> Objects:
     """Render a release with these helm options, such as `--set replicas=1`, and return its objects."""
-    done = helm("template", release, str(CHART), *args)
-    assert done.returncode == 0, done.stderr
+    result = helm("template", release, str(CHART), *args)
+    assert result.returncode == 0, result.stderr
     return {
-        (each["kind"], each["metadata"]["name"]): each for each in yaml.safe_load_all(done.stdout) if each
+        (each["kind"], each["metadata"]["name"]): each for each in yaml.safe_load_all(result.stdout) if each
     }
 
 
-def refusal(*args: str) -> str:
+def render_error(*args: str) -> str:
     """Assert that helm rejects these options, and return its error output."""
-    done = helm("template", "pycluster", str(CHART), *args)
-    assert done.returncode != 0, "helm accepted the options"
-    return done.stderr
+    result = helm("template", "pycluster", str(CHART), *args)
+    assert result.returncode != 0, "helm accepted the options"
+    return result.stderr

@@ -24,22 +24,22 @@ COMMAND_TIMEOUT_S = 150
 class CommandLine:
     """The CLI, bound to one cluster directory.
 
-    `enter` is a command prefix, such as `nsenter`, that sets up the environment in which commands run.
+    `command_prefix` is a command prefix, such as `nsenter`, that sets up the environment in which commands run.
     """
 
     path: Path
-    enter: tuple[str, ...] = ()
+    command_prefix: tuple[str, ...] = ()
 
     def run(self, *args: str, timeout_s: int = COMMAND_TIMEOUT_S) -> subprocess.CompletedProcess[str]:
         """Run `pycluster COMMAND --dir PATH ...` and wait for it to exit."""
         command = [args[0], "--dir", str(self.path), *args[1:]]
-        match self.enter:
+        match self.command_prefix:
             case ():
                 return run_command(command, timeout_s=timeout_s)
             case ("nsenter", option) if option.startswith("--net="):
                 return run_command(command, timeout_s=timeout_s, network=Path(option.removeprefix("--net=")))
         return subprocess.run(
-            [*self.enter, *pycluster(), *command],
+            [*self.command_prefix, *pycluster(), *command],
             capture_output=True,
             text=True,
             timeout=timeout_s,
@@ -48,9 +48,9 @@ class CommandLine:
 
     def succeed(self, *args: str, timeout_s: int = COMMAND_TIMEOUT_S) -> str:
         """Run a command, assert that it succeeds, and return its standard output."""
-        done = self.run(*args, timeout_s=timeout_s)
-        assert done.returncode == 0, done.stderr + done.stdout
-        return done.stdout
+        result = self.run(*args, timeout_s=timeout_s)
+        assert result.returncode == 0, result.stderr + result.stdout
+        return result.stdout
 
     def status(self) -> dict[str, Any]:
         """Return the parsed output of `status --json`, even if the cluster is unhealthy."""

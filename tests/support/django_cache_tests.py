@@ -9,7 +9,7 @@ from pathlib import Path
 
 from packages.memcached_server import MemcachedCluster, memcached
 
-PLACE = "MEMCACHED_PLACE"
+LOCATION_VARIABLE = "MEMCACHED_PLACE"
 BACKENDS = ("PyMemcacheCache", "PyLibMCCache")
 
 DATABASES = {name: {"ENGINE": "django.db.backends.sqlite3"} for name in ("default", "other")}
@@ -20,7 +20,7 @@ CACHES = {
     **{
         name: {
             "BACKEND": f"django.core.cache.backends.memcached.{name}",
-            "LOCATION": os.environ.get(PLACE, ""),
+            "LOCATION": os.environ.get(LOCATION_VARIABLE, ""),
         }
         for name in BACKENDS
     },
@@ -42,7 +42,9 @@ def main(suite: str, name: str = "pycluster") -> int:
     command = [sys.executable, str(Path(suite) / "tests/runtests.py"), "--settings", __spec__.name]
     command += ["--parallel", "1", *(f"cache.tests.{backend}Tests" for backend in BACKENDS)]
     with _server(name) as port:
-        return subprocess.run(command, env={**os.environ, PLACE: f"127.0.0.1:{port}"}, check=False).returncode
+        return subprocess.run(
+            command, env={**os.environ, LOCATION_VARIABLE: f"127.0.0.1:{port}"}, check=False
+        ).returncode
 
 
 if __name__ == "__main__":

@@ -15,18 +15,18 @@ from pycluster.chaos.namespaces import enter_network
 from pycluster.supervisor.cli import COMMANDS, main
 
 # The fork server preloads all command modules, and these modules that `up` and `node` import lazily.
-LATER = (
+LAZY_IMPORTS = (
     "pycluster.supervisor.supervision.run",
     "pycluster.supervisor.supervision.display",
     "pycluster.node.standalone",
 )
-_loaded = multiprocessing.get_context("forkserver")
-_loaded.set_forkserver_preload([*(module for module, _ in COMMANDS.values()), *LATER])
+_fork_server = multiprocessing.get_context("forkserver")
+_fork_server.set_forkserver_preload([*(module for module, _ in COMMANDS.values()), *LAZY_IMPORTS])
 # A process's exit status can be read only once, and starting another process also polls for it.
 _lock = threading.Lock()
 
 
-class LoadedCommand:
+class ForkedCommand:
     """A command in a forked process. Provides the subset of `subprocess.Popen` that the tests use.
 
     Args:
@@ -44,9 +44,15 @@ class LoadedCommand:
             output.touch()
         limits = resource.getrlimit(resource.RLIMIT_NOFILE)
         network = network or Path(f"/proc/{os.getpid()}/task/{threading.get_native_id()}/ns/net")
-        place = (dict(os.environ), limits, cwd.absolute(), [output.absolute() for output in outputs], network)
+        context = (
+            dict(os.environ),
+            limits,
+            cwd.absolute(),
+            [output.absolute() for output in outputs],
+            network,
+        )
         # Without `daemon=True`, the test run would wait at exit for commands that a test left running.
-        self._process = _loaded.Process(target=_run, args=(list(args), *place), daemon=True)
+        self._process = _fork_server.Process(target=_run, args=(list(args), *context), daemon=True)
         with _lock:
             self._process.start()
         assert self._process.pid is not None
@@ -65,10 +71,10 @@ class LoadedCommand:
                 raise subprocess.TimeoutExpired(self.args, timeout)
         return status
 
-    def send_signal(self, number: int) -> None:
+    def send_signal(self, signal_number: int) -> None:
         """Send a signal, unless the command has exited."""
         if self.poll() is None:
-            os.kill(self.pid, number)
+            os.kill(self.pid, signal_number)
 
     def terminate(self) -> None:
         """Send SIGTERM."""
@@ -89,7 +95,7 @@ def run_command(
     """
     with tempfile.TemporaryDirectory() as folder:
         outputs = Path(folder) / "stdout", Path(folder) / "stderr"
-        command = LoadedCommand(args, outputs, cwd=Path.cwd(), network=network)
+        command = ForkedCommand(args, outputs, cwd=Path.cwd(), network=network)
         try:
             status = command.wait(timeout_s)
         finally:

@@ -17,7 +17,7 @@ from pycluster.supervisor.connections.node_login import log_in_blocking
 
 
 @contextmanager
-def lone_node(
+def single_node_cluster(
     directory: Path,
     port: int,
     *,
@@ -27,31 +27,31 @@ def lone_node(
     program: Sequence[str] = (),
 ) -> Iterator[Any]:
     """Start a single-node cluster and yield a client. `program` selects another pycluster version."""
-    place = ("--dir", str(directory), "--port", str(port), "--cluster-port", str(bus_port))
-    args = [*(program or pycluster()), "node", "--cluster-enabled", "yes", *place, *options]
+    location_args = ("--dir", str(directory), "--port", str(port), "--cluster-port", str(bus_port))
+    args = [*(program or pycluster()), "node", "--cluster-enabled", "yes", *location_args, *options]
     args += ["--requirepass", password] if password else []
     with subprocess.Popen(args, stdout=subprocess.DEVNULL) as process:
         client = redis.Redis(port=port, password=password or None, decode_responses=True)
         try:
-            wait_until(lambda: _answers(client), "the node's startup")
+            wait_until(lambda: _responds_to_ping(client), "the node's startup")
             yield client
         finally:
             process.send_signal(signal.SIGTERM)
 
 
-def _answers(client: Any) -> bool:
+def _responds_to_ping(client: Any) -> bool:
     try:
         return bool(client.ping())
     except redis.ConnectionError:
         return False
 
 
-def guessed(purpose: str, password: str) -> str:
+def legacy_secret(purpose: str, password: str) -> str:
     """Return the secret that older versions derived from a password."""
     return sha256(f"pycluster {purpose} {password}".encode()).hexdigest()
 
 
-def opens(port: int, secret: str) -> bool:
+def accepts_secret(port: int, secret: str) -> bool:
     """Return whether the node accepts `secret` for an internal cluster login."""
     with socket.create_connection(("127.0.0.1", port), timeout=30) as connection:
         try:

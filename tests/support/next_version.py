@@ -5,7 +5,7 @@ from pathlib import Path
 
 from pycluster.runtime import release
 
-NEXT = "99.0"
+NEXT_VERSION = "99.0"
 PACKAGES = ("bus", "cluster", "files", "node", "runtime", "supervisor")
 
 MESSAGE = """
@@ -28,25 +28,25 @@ def make_next_version(folder: Path) -> None:
         shutil.copytree(sources / name, package / name, ignore=ignored)
     for engine in (sources / "node").glob("*.so"):
         (package / "node" / engine.name).symlink_to(engine.resolve())
-    facts = folder / f"pycluster-{NEXT}.dist-info" / "METADATA"
-    facts.parent.mkdir()
-    facts.write_text(f"Metadata-Version: 2.1\nName: pycluster\nVersion: {NEXT}\n")
+    metadata = folder / f"pycluster-{NEXT_VERSION}.dist-info" / "METADATA"
+    metadata.parent.mkdir()
+    metadata.write_text(f"Metadata-Version: 2.1\nName: pycluster\nVersion: {NEXT_VERSION}\n")
 
     cluster_map = package / "cluster/map/cluster_map.py"
-    _edit(cluster_map, "    is_fenced: bool = False\n", '    zone: str = "north"\n')
-    _edit(package / "cluster/messages/versions.py", "import LATER\n", MESSAGE)
+    _insert_after(cluster_map, "    is_fenced: bool = False\n", '    zone: str = "north"\n')
+    _insert_after(package / "cluster/messages/versions.py", "import LATER\n", MESSAGE)
     links = package / "bus/peers/links.py"
-    _edit(links, "import PeerQueue\n", "from pycluster.cluster.messages.versions import Greeting\n")
-    _edit(
+    _insert_after(links, "import PeerQueue\n", "from pycluster.cluster.messages.versions import Greeting\n")
+    _insert_after(
         links,
         "        link.wakeup.set()\n",
         "        link.queue.put(Greeting(), now_ms=clock.monotonic_ms())\n",
     )
 
 
-def _edit(file: Path, behind: str, added: str) -> None:
-    """Insert `added` into a file after the text `behind`, which must occur exactly once."""
-    before, found, after = file.read_text().partition(behind)
-    assert found, f"{file.name} no longer contains {behind!r}"
-    assert behind not in after, f"{file.name} contains {behind!r} more than once"
-    file.write_text(before + behind + added + after)
+def _insert_after(file: Path, anchor: str, added: str) -> None:
+    """Insert `added` into a file after the text `anchor`, which must occur exactly once."""
+    before, found, after = file.read_text().partition(anchor)
+    assert found, f"{file.name} no longer contains {anchor!r}"
+    assert anchor not in after, f"{file.name} contains {anchor!r} more than once"
+    file.write_text(before + anchor + added + after)

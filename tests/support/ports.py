@@ -10,7 +10,7 @@ def free_port() -> int:
     return ports.free_port_range(1)
 
 
-def keep_to_own_ports() -> None:
+def use_worker_port_range() -> None:
     """Give each pytest-xdist worker a separate range of server ports."""
     worker, workers = os.environ.get("PYTEST_XDIST_WORKER"), os.environ.get("PYTEST_XDIST_WORKER_COUNT")
     if worker is not None and workers is not None:

@@ -7,12 +7,12 @@ from typing import Any
 
 
 @contextmanager
-def running(args: Sequence[str], **settings: Any) -> Iterator[subprocess.Popen[str]]:
+def running(args: Sequence[str], **popen_options: Any) -> Iterator[subprocess.Popen[str]]:
     """Run a program for the duration of the block, and kill it on exit if it is still running.
 
     The `Popen` context manager waits instead, so a failed assertion would hang until the test times out.
     """
-    with subprocess.Popen(args, text=True, **settings) as process:
+    with subprocess.Popen(args, text=True, **popen_options) as process:
         try:
             yield process
         finally:

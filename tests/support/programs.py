@@ -5,7 +5,7 @@ import shutil
 import pytest
 
 
-def installed(name: str) -> str:
+def require_program(name: str) -> str:
     """Return the path of a Redis program, or skip the test if it is not installed."""
     program = shutil.which(name)
     if program is None:

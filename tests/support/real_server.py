@@ -26,11 +26,11 @@ def server(binary: str, folder: Path, *options: str, password: str = "") -> Iter
         running(command, stdout=subprocess.DEVNULL),
         redis.Redis(port=port, password=password or None) as client,
     ):
-        wait_until(lambda: _answers(client), "the server's startup")
+        wait_until(lambda: _responds_to_ping(client), "the server's startup")
         yield client
 
 
-def _answers(client: Any) -> bool:
+def _responds_to_ping(client: Any) -> bool:
     try:
         return bool(client.ping())
     except redis.ConnectionError:

@@ -10,22 +10,24 @@ from support.processes import running
 
 COMMAND = [sys.executable, "-m", "pycluster.server"]
 READY = "Ready to accept connections"
-END_TIMEOUT_S = 50
+EXIT_TIMEOUT_S = 50
 
 
 @contextmanager
-def serving(*args: str, before: Sequence[str] = ()) -> Iterator[subprocess.Popen[str]]:
+def running_server(*args: str, command_prefix: Sequence[str] = ()) -> Iterator[subprocess.Popen[str]]:
     """Run a server for the duration of the block, which is entered once the server logs that it is ready.
 
-    `before` is a prefix for the command.
+    `command_prefix` is a prefix for the command.
     """
-    with running([*before, *COMMAND, *args], stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as process:
+    with running(
+        [*command_prefix, *COMMAND, *args], stdout=subprocess.PIPE, stderr=subprocess.STDOUT
+    ) as process:
         assert process.stdout is not None
-        said = ""
-        while READY not in said:
+        output = ""
+        while READY not in output:
             line = process.stdout.readline()
-            assert line, f"the server exited during startup: {said}"
-            said += line
+            assert line, f"the server exited during startup: {output}"
+            output += line
         yield process
 
 

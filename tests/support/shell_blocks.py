@@ -12,7 +12,7 @@ _BLOCK = re.compile(r"^(<!-- not run: .+ -->\n)?```(\w*)\n(.*?)^```$", re.MULTIL
 """Matches a code block. A preceding `not run:` HTML comment excludes the block and gives the reason."""
 
 
-def typed_lines(document: Path, *, samples: bool = False) -> list[str]:
+def shell_lines(document: Path, *, samples: bool = False) -> list[str]:
     """Return the lines of all `sh` blocks. With `samples`, also include `$ ` lines from unlabelled blocks."""
     lines: list[str] = []
     for mark, kind, text in _BLOCK.findall(document.read_text()):
@@ -23,7 +23,7 @@ def typed_lines(document: Path, *, samples: bool = False) -> list[str]:
     return lines
 
 
-def type_in(lines: list[str], folder: Path, *, timeout_s: float) -> str:
+def run_shell_lines(lines: list[str], folder: Path, *, timeout_s: float) -> str:
     """Run the lines in `folder`, stopping at the first failure, and return their output.
 
     They run in a separate network namespace because they use the default ports.
@@ -39,7 +39,7 @@ def type_in(lines: list[str], folder: Path, *, timeout_s: float) -> str:
         f'timeout --kill-after=5 {timeout_s} bash -exo pipefail -c "$1"; status=$?; '
         "scripts/pycluster down; exit $status"
     )
-    done = subprocess.run(
+    result = subprocess.run(
         ["unshare", "--net", "bash", "-c", script, "bash", "\n".join(lines)],
         cwd=folder,
         stdout=subprocess.PIPE,
@@ -47,5 +47,5 @@ def type_in(lines: list[str], folder: Path, *, timeout_s: float) -> str:
         text=True,
         check=False,
     )
-    assert done.returncode == 0, done.stdout
-    return done.stdout
+    assert result.returncode == 0, result.stdout
+    return result.stdout

@@ -18,16 +18,20 @@ class ShrinkingLimit:
 
     _max_s: float = SHRINKING_S_MAX
     _failed: set[Hashable] = attrs.field(factory=set, init=False)
-    _end_s: float | None = attrs.field(default=None, init=False)
+    _deadline_s: float | None = attrs.field(default=None, init=False)
 
     def run(self, example: Hashable, check: Callable[[], None]) -> None:
         """Run `check` for the example identified by `example`. Skipped examples count as passed."""
-        if self._end_s is not None and time.monotonic() > self._end_s and example not in self._failed:
+        if (
+            self._deadline_s is not None
+            and time.monotonic() > self._deadline_s
+            and example not in self._failed
+        ):
             return
         try:
             check()
         except Exception:
             self._failed.add(example)
-            if self._end_s is None:
-                self._end_s = time.monotonic() + self._max_s
+            if self._deadline_s is None:
+                self._deadline_s = time.monotonic() + self._max_s
             raise

@@ -13,7 +13,7 @@ from pycluster.cluster.messages.requests import RequestDone, TransferProgress, T
 from pycluster.cluster.slots import SlotRange
 from pycluster.runtime.frames import FrameDecoder, encode_frame
 
-ANSWER_S = 60.0
+REPLY_TIMEOUT_S = 60.0
 
 
 class SlotTransfer:
@@ -22,7 +22,7 @@ class SlotTransfer:
     def __init__(self, directory: Path, transfers: tuple[Transfer, ...]) -> None:
         self._decoder = FrameDecoder()
         self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
-        self._socket.settimeout(ANSWER_S)
+        self._socket.settimeout(REPLY_TIMEOUT_S)
         self._socket.connect(str(directory / SOCKET_NAME))
         self._socket.sendall(encode_frame(encode(TransferSlots(request_id=1, transfers=transfers))))
 
@@ -38,7 +38,7 @@ class SlotTransfer:
         for _ in self.progress():
             pass
 
-    def wait_begun(self) -> None:
+    def wait_started(self) -> None:
         """Wait until the first keys have been sent."""
         for progress in self.progress():
             if any(each.keys_sent or each.has_moved for each in progress.states):

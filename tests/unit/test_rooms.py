@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-TOP = Path(__file__).parents[2]
+ROOT = Path(__file__).parents[2]
 
 MAY_IMPORT = {
     "runtime": (),
@@ -23,26 +23,26 @@ MAY_IMPORT = {
     "chaos": ("client", "supervisor", "bus", "files", "cluster", "runtime"),
     "bench": ("client", "supervisor", "bus", "runtime"),
 }
-MADE_LATE = {("cluster", "patterns"), ("async_cluster", "patterns")}
+LAZY_IMPORTS = {("cluster", "patterns"), ("async_cluster", "patterns")}
 """Allowed cycles. A client's `lock()` creates a pattern, which itself uses clients, so the call imports it
 lazily.
 """
-DOES_IO = {"asyncio", "mmap", "os", "pathlib", "signal", "socket", "ssl", "subprocess", "time", "trio"}
+IO_MODULES = {"asyncio", "mmap", "os", "pathlib", "signal", "socket", "ssl", "subprocess", "time", "trio"}
 
 
 def test_no_package_imports_one_above_it():
-    too_high = {
-        (str(path.relative_to(TOP)), module)
+    violations = {
+        (str(path.relative_to(ROOT)), module)
         for package, allowed in MAY_IMPORT.items()
         for path in files(package)
         for module in imported(path)
         if is_ours(module) and module.split(".")[1] not in (package, *allowed)
     }
-    assert too_high == set()
+    assert violations == set()
 
 
 def test_every_package_has_a_layer():
-    assert {path.parent.name for path in TOP.glob("*/__init__.py")} == set(MAY_IMPORT)
+    assert {path.parent.name for path in ROOT.glob("*/__init__.py")} == set(MAY_IMPORT)
 
 
 @pytest.mark.parametrize("package", ["cluster", "bus", "node", "supervisor", "client", "client.patterns"])
@@ -50,30 +50,32 @@ def test_subpackages_have_no_import_cycles(package: str):
     """A top-level module counts as a subpackage of its own: it is either below the others or combines
     them.
     """
-    rooms: dict[str, set[str]] = {}
+    dependencies: dict[str, set[str]] = {}
     depth = package.count(".") + 1
     for path in files(package):
-        room = room_of(path.relative_to(TOP).with_suffix("").parts, depth)
+        subpackage = subpackage_of(path.relative_to(ROOT).with_suffix("").parts, depth)
         ours = (module.split(".")[1:] for module in imported(path) if is_ours(module, f"{package}."))
-        needed = {room_of(tuple(parts), depth) for parts in ours} - {room, "__init__"}
-        rooms.setdefault(room, set()).update(each for each in needed if (room, each) not in MADE_LATE)
-    assert list(graphlib.TopologicalSorter(rooms).static_order())
+        needed = {subpackage_of(tuple(parts), depth) for parts in ours} - {subpackage, "__init__"}
+        dependencies.setdefault(subpackage, set()).update(
+            each for each in needed if (subpackage, each) not in LAZY_IMPORTS
+        )
+    assert list(graphlib.TopologicalSorter(dependencies).static_order())
 
 
 def test_cluster_package_imports_no_io_modules():
     found = {
-        str(path.relative_to(TOP)): names
+        str(path.relative_to(ROOT)): names
         for path in files("cluster")
-        if (names := {module.split(".")[0] for module in imported(path)} & DOES_IO)
+        if (names := {module.split(".")[0] for module in imported(path)} & IO_MODULES)
     }
     assert found == {}
 
 
 def files(package: str) -> Iterator[Path]:
-    return TOP.joinpath(*package.split(".")).rglob("*.py")
+    return ROOT.joinpath(*package.split(".")).rglob("*.py")
 
 
-def room_of(parts: tuple[str, ...], depth: int) -> str:
+def subpackage_of(parts: tuple[str, ...], depth: int) -> str:
     """Return the subpackage that contains a module, or the module itself if it is top-level. `depth` is the
     number of components in the parent package's name.
     """
@@ -87,14 +89,14 @@ def is_ours(module: str, package: str = "") -> bool:
 def imported(path: Path) -> Iterator[str]:
     """Yield the modules that a file imports at runtime, excluding `TYPE_CHECKING` blocks."""
     tree = ast.parse(path.read_text(encoding="utf-8"))
-    for_types = {
+    type_checking_nodes = {
         id(inner)
         for node in ast.walk(tree)
         if isinstance(node, ast.If) and ast.unparse(node.test) == "TYPE_CHECKING"
         for inner in ast.walk(node)
     }
     for node in ast.walk(tree):
-        if id(node) in for_types:
+        if id(node) in type_checking_nodes:
             continue
         if isinstance(node, ast.Import):
             yield from (name.name for name in node.names)

@@ -16,9 +16,9 @@ from hosts.machines import PORT, Host, wait_for_replicas, wait_for_voters
 from planned.plans import SETTINGS
 from planned.writer import Writer
 from support.command_line import CommandLine
-from support.lone_node import guessed, lone_node, opens
+from support.lone_node import accepts_secret, legacy_secret, single_node_cluster
 from support.waiting import wait_until
-from upgrade.programs import BuiltLine, builds_of_nodes
+from upgrade.programs import VenvCommandLine, builds_of_nodes
 
 from pycluster.chaos.namespaces import Lan
 from pycluster.chaos.workload import connector
@@ -28,7 +28,7 @@ from pycluster.supervisor.provisioning.ports import free_port_range
 NODES, REPLICAS = 4, 1
 PASSWORD = "a password"
 ROLLING_TIMEOUT_S = 600
-HERE = Path(__file__).resolve().parents[2]
+CHECKOUT = Path(__file__).resolve().parents[2]
 CLUSTER_SETTINGS_MODULES = ("cluster/charter/common_settings.py", "cluster/map/cluster_settings.py")
 """The module that implements cluster-wide settings: its path in release 36cf50a3, and in later versions."""
 
@@ -39,10 +39,10 @@ def test_running_process_can_import_the_new_modules_after_an_in_place_upgrade(
 ) -> None:
     if not (before / "supervisor/tree/run.py").exists():
         pytest.skip("the list of deferred imports is that of release 36cf50a3")
-    command = [before / ".venv/bin/python", Path(__file__).with_name("late_imports.py"), process, HERE]
+    command = [before / ".venv/bin/python", Path(__file__).with_name("late_imports.py"), process, CHECKOUT]
     done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
     assert done.returncode == 0, done.stderr
-    assert any(line.startswith(f"{HERE}/bus/") for line in done.stdout.splitlines())
+    assert any(cli.startswith(f"{CHECKOUT}/bus/") for cli in done.stdout.splitlines())
 
 
 @pytest.mark.timeout(0)
@@ -53,10 +53,10 @@ def test_single_host_upgrade_and_rollback_lose_no_writes(before: Path, tmp_path:
         if incompatible_nodes(new.directory, new.config):
             pytest.skip("nodes of the old version cannot be upgraded online")
         with writer.running():
-            for line, build in ((new, HERE), (old, before), (new, HERE)):
-                line.succeed("restart", "--rolling", timeout_s=ROLLING_TIMEOUT_S)
+            for cli, build in ((new, CHECKOUT), (old, before), (new, CHECKOUT)):
+                cli.succeed("restart", "--rolling", timeout_s=ROLLING_TIMEOUT_S)
                 assert builds_of_nodes(new) == {build}
-                check(new, writer)
+                assert_healthy(new, writer)
     finally:
         new.run("down")
 
@@ -76,7 +76,7 @@ def test_incompatible_nodes_refuse_online_upgrade_and_keep_their_data(before: Pa
                     assert refused.returncode != 0
                 new.succeed("down")
                 new.succeed("up", "--detach")
-            check(new, writer)
+            assert_healthy(new, writer)
     finally:
         new.run("down")
 
@@ -89,9 +89,9 @@ def test_individually_started_nodes_rotate_secrets_once_all_are_upgraded(
     old = (str(before / ".venv/bin/python"), "-m", "pycluster.supervisor")
     ada = ("--user", "ada", "on", ">secret", "~*", "+@all")
 
-    def node(at: int, *, program: tuple[str, ...] = (), options: tuple[str, ...] = ()) -> Any:
-        place: dict[str, Any] = {"bus_port": port + 2 + at, "password": PASSWORD}
-        return lone_node(tmp_path, port + at, **place, program=program, options=options)
+    def node(index: int, *, program: tuple[str, ...] = (), options: tuple[str, ...] = ()) -> Any:
+        place: dict[str, Any] = {"bus_port": port + 2 + index, "password": PASSWORD}
+        return single_node_cluster(tmp_path, port + index, **place, program=program, options=options)
 
     with ExitStack() as first, ExitStack() as second:
         primary = first.enter_context(node(0, program=old, options=ada))
@@ -100,37 +100,42 @@ def test_individually_started_nodes_rotate_secrets_once_all_are_upgraded(
         primary.execute_command("CLUSTER", "ADDSLOTSRANGE", 0, 16_383)
         wait_until(lambda: len(replica.execute_command("CLUSTER NODES")) == 2, "both nodes in CLUSTER NODES")
         replica.execute_command("CLUSTER", "REPLICATE", primary.execute_command("CLUSTER", "MYID"))
-        wait_until(lambda: follows(replica), "the replication link")
+        wait_until(lambda: is_replica_connected(replica), "the replication link")
         primary.set("key", "value")
         assert primary.wait(1, 10_000) == 1
         second.close()
         replica = second.enter_context(node(1))
-        wait_until(lambda: follows(replica), "the upgraded replica's link")
+        wait_until(lambda: is_replica_connected(replica), "the upgraded replica's link")
         first.close()
         first.enter_context(node(0))
-        wait_until(lambda: not any(opens(port + at, guessed("node", PASSWORD)) for at in range(2)), "secrets")
+        wait_until(
+            lambda: (
+                not any(accepts_secret(port + index, legacy_secret("node", PASSWORD)) for index in range(2))
+            ),
+            "secrets",
+        )
         # Either node may be the primary now.
-        both = [redis.Redis(port=port + at, password=PASSWORD) for at in range(2)]
-        wait_until(lambda: any(map(follows, both)), "a shard with a replica")
-        for at in range(2):
-            user = redis.Redis(port=port + at, username="ada", password="secret", decode_responses=True)
+        both = [redis.Redis(port=port + index, password=PASSWORD) for index in range(2)]
+        wait_until(lambda: any(map(is_replica_connected, both)), "a shard with a replica")
+        for index in range(2):
+            user = redis.Redis(port=port + index, username="ada", password="secret", decode_responses=True)
             assert user.execute_command("READONLY")
             assert user.acl_whoami() == "ada"
             assert user.dbsize() == 1
 
 
-def follows(node: Any) -> bool:
+def is_replica_connected(node: Any) -> bool:
     """Return whether the node is a replica whose link to its primary is up."""
     return bool(node.info("replication").get("master_link_status") == "up")
 
 
-def start(before: Path, folder: Path, *settings: str) -> tuple[BuiltLine, BuiltLine, Writer]:
+def start(before: Path, folder: Path, *settings: str) -> tuple[VenvCommandLine, VenvCommandLine, Writer]:
     """Start a cluster of the old version. Return the old CLI, the new CLI and a writer."""
-    old = BuiltLine(folder / "data", environment=before / ".venv")
+    old = VenvCommandLine(folder / "data", environment=before / ".venv")
     port = free_port_range(NODES)
     shape = ("--nodes", str(NODES), "--replicas", str(REPLICAS), "--port", str(port))
     old.succeed("up", "--detach", *shape, *settings)
-    addresses = [("127.0.0.1", port + place) for place in range(NODES)]
+    addresses = [("127.0.0.1", port + index) for index in range(NODES)]
     return old, attrs.evolve(old, environment=Path(sys.prefix)), Writer(connector(addresses), seed=1)
 
 
@@ -143,7 +148,7 @@ def test_rolling_upgrade_and_rollback_of_several_hosts_lose_no_writes(
     for place in installed:
         place.symlink_to(before / ".venv")
     hosts = tuple(
-        attrs.evolve(host, line=BuiltLine(host.line.path, host.line.enter, place))
+        attrs.evolve(host, cli=VenvCommandLine(host.cli.path, host.cli.command_prefix, place))
         for host, place in zip(hosts, installed, strict=True)
     )
     first, *others = hosts
@@ -155,13 +160,13 @@ def test_rolling_upgrade_and_rollback_of_several_hosts_lose_no_writes(
     seeds = [(host.machine.address, PORT) for host in hosts]
     with lan.machines[3].entered(), (writer := Writer(connector(seeds), seed=1)).running():
         # Upgrade two of the three hosts first, because a cluster may run mixed versions for a long time.
-        for changed, environment in ((installed[:2], HERE), (installed, HERE), (installed, before)):
+        for changed, environment in ((installed[:2], CHECKOUT), (installed, CHECKOUT), (installed, before)):
             for place in changed:
                 install(place, environment / ".venv")
-            first.line.succeed("restart", "--rolling", "--all-hosts", timeout_s=ROLLING_TIMEOUT_S)
+            first.cli.succeed("restart", "--rolling", "--all-hosts", timeout_s=ROLLING_TIMEOUT_S)
             for host, place in zip(hosts, installed, strict=True):
-                assert builds_of_nodes(host.line) == {place.resolve().parent}
-            check(first.line, writer)
+                assert builds_of_nodes(host.cli) == {place.resolve().parent}
+            assert_healthy(first.cli, writer)
 
 
 @pytest.mark.timeout(0)
@@ -172,53 +177,53 @@ def test_cluster_wide_settings_require_a_supporting_version_on_all_hosts(
     for place in installed:
         place.symlink_to(before / ".venv")
     first, second = (
-        attrs.evolve(host, line=BuiltLine(host.line.path, host.line.enter, place))
+        attrs.evolve(host, cli=VenvCommandLine(host.cli.path, host.cli.command_prefix, place))
         for host, place in zip(hosts, installed, strict=False)
     )
     first.up("--nodes", "2", "--replicas", "0")
     second.join(first)
     wait_for_replicas(first, 1)
     change = ("config", "set", "hz", "20")
-    install(installed[0], HERE / ".venv")
-    first.line.succeed("restart", "--rolling", timeout_s=ROLLING_TIMEOUT_S)
+    install(installed[0], CHECKOUT / ".venv")
+    first.cli.succeed("restart", "--rolling", timeout_s=ROLLING_TIMEOUT_S)
     if any((before / module).exists() for module in CLUSTER_SETTINGS_MODULES):
         # The old version supports cluster-wide settings, so it must apply them, and a rollback is allowed.
-        first.line.succeed(*change)
+        first.cli.succeed(*change)
         assert second.node().config_get("hz") == {"hz": "20"}
         install(installed[0], before / ".venv")
-        first.line.succeed("restart", "--rolling", timeout_s=ROLLING_TIMEOUT_S)
-        assert builds_of_nodes(first.line) == {before.resolve()}
+        first.cli.succeed("restart", "--rolling", timeout_s=ROLLING_TIMEOUT_S)
+        assert builds_of_nodes(first.cli) == {before.resolve()}
         assert first.node().config_get("hz") == {"hz": "20"}
         return
-    refused = first.line.run(*change)
+    refused = first.cli.run(*change)
     assert refused.returncode == 2, refused.stderr
     # The reason may come from a process of either version.
     assert "older version" in refused.stderr or "earlier version" in refused.stderr, refused.stderr
-    install(installed[1], HERE / ".venv")
-    second.line.succeed("restart", "--rolling", timeout_s=ROLLING_TIMEOUT_S)
-    first.line.succeed(*change)
+    install(installed[1], CHECKOUT / ".venv")
+    second.cli.succeed("restart", "--rolling", timeout_s=ROLLING_TIMEOUT_S)
+    first.cli.succeed(*change)
     assert second.node().config_get("hz") == {"hz": "20"}
     install(installed[1], before / ".venv")
-    refused = second.line.run("restart", "--rolling", timeout_s=ROLLING_TIMEOUT_S)
+    refused = second.cli.run("restart", "--rolling", timeout_s=ROLLING_TIMEOUT_S)
     # This message comes from the old version.
     assert (refused.returncode, "only a later version knows" in refused.stderr) == (2, True), refused.stderr
-    assert builds_of_nodes(BuiltLine(second.line.path, environment=HERE / ".venv")) == {HERE}
+    assert builds_of_nodes(VenvCommandLine(second.cli.path, environment=CHECKOUT / ".venv")) == {CHECKOUT}
 
 
-def install(place: Path, environment: Path) -> None:
-    """Point the symlink `place` at another environment. Running processes keep their version."""
-    new = place.with_suffix(".new")
+def install(symlink: Path, environment: Path) -> None:
+    """Point the symlink `symlink` at another environment. Running processes keep their version."""
+    new = symlink.with_suffix(".new")
     new.symlink_to(environment)
-    new.replace(place)
+    new.replace(symlink)
 
 
-def check(line: CommandLine, writer: Writer) -> None:
+def assert_healthy(cli: CommandLine, writer: Writer) -> None:
     """Check that clients saw no errors and lost no writes, and that each slot has exactly one primary."""
-    writer.wait_served()
-    wait_until(lambda: line.run("status").returncode == 0, "a healthy cluster")
+    writer.wait_until_writable()
+    wait_until(lambda: cli.run("status").returncode == 0, "a healthy cluster")
     with writer.paused():
-        assert (writer.errors, writer.lost()) == ([], "")
-    status = line.status()
+        assert (writer.errors, writer.describe_losses()) == ([], "")
+    status = cli.status()
     slots = [
         slot
         for node in (*status["nodes"], *status["elsewhere"])

@@ -3,7 +3,7 @@ from collections.abc import Iterator
 import pytest
 import redis
 from client_servers.shells import SHELLS
-from client_servers.valkey import ValkeyCluster, ask
+from client_servers.valkey import ValkeyCluster, send_command
 
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
@@ -39,7 +39,7 @@ def address(request: pytest.FixtureRequest) -> tuple[str, int]:
 @pytest.fixture
 def scripted(address: tuple[str, int]) -> tuple[str, int]:
     """Like `address`, but skips the test if the server does not support scripts."""
-    if str(ask(address, "EVAL", "return 1", 0)).startswith("ERR unknown command"):
+    if str(send_command(address, "EVAL", "return 1", 0)).startswith("ERR unknown command"):
         pytest.skip("this server does not support EVAL")
     return address
 

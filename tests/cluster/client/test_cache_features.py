@@ -40,10 +40,10 @@ def test_cache_hit_returns_an_instance_of_the_annotated_type(address: tuple[str,
             assert cache.get_or_load("loaded", lambda: 1, 60) == 1
         # Near-cache hits are counted too.
         assert (cache.counts.hits, cache.counts.misses) == (6, 3)
-        odd = User(1, friends=(User(2, []),))  # type: ignore[arg-type]
+        mistyped = User(1, friends=(User(2, []),))  # type: ignore[arg-type]
         with pytest.raises(SerializationError, match=r"User cannot be cached: .*tuple") as caught:
-            cache.cached(ttl=60, key="odd")(returning(odd))()
-        assert caught.value.value is odd
+            cache.cached(ttl=60, key="odd")(returning(mistyped))()
+        assert caught.value.value is mistyped
 
 
 def test_get_or_load_uses_the_return_annotation_of_the_loader(address: tuple[str, int]) -> None:
@@ -72,10 +72,10 @@ def returning(user: User) -> Callable[[], User]:
 
 def test_get_or_load_many_loads_all_misses_in_one_call(address: tuple[str, int]) -> None:
     with Cluster(*address) as cluster:
-        cache, asked = Cache(cluster, prefix="many:"), []
+        cache, requested = Cache(cluster, prefix="many:"), []
 
         def load(numbers: Sequence[int]) -> dict[int, str]:
-            asked.append(list(numbers))
+            requested.append(list(numbers))
             return {number: f"user {number}" for number in numbers if number < 100}
 
         def users(*numbers: int) -> dict[int, str]:
@@ -84,12 +84,12 @@ def test_get_or_load_many_loads_all_misses_in_one_call(address: tuple[str, int])
         assert users(3, 1, 100) == {3: "user 3", 1: "user 1"}
         assert users(1, 2, 3) == {1: "user 1", 2: "user 2", 3: "user 3"}
         assert users() == {}
-        assert asked == [[3, 1, 100], [2]]
+        assert requested == [[3, 1, 100], [2]]
         assert cache.get("user:2") == "user 2"
         assert cluster.exists("many:user:100") == 0  # no load lock is left
         cache.invalidate("users")
         assert users(1, 2) == {1: "user 1", 2: "user 2"}
-        assert asked[2:] == [[1, 2]]
+        assert requested[2:] == [[1, 2]]
         with pytest.raises(ZeroDivisionError):
             cache.get_or_load_many([7], lambda _: {7: 1 // 0}, 60)
         assert cache.get_or_load("7", lambda: 7, 60) == 7
@@ -99,22 +99,22 @@ def test_concurrent_batch_misses_load_each_key_once(address: tuple[str, int]) ->
     """The threads use two clients, to simulate two processes."""
     with Cluster(*address) as cluster, Cluster(*address) as other, ThreadPoolExecutor(12) as pool:
         caches = [Cache(one, prefix="storm:") for one in (cluster, other)]
-        asked: list[int] = []
-        calling = threading.Barrier(12)
+        requested: list[int] = []
+        barrier = threading.Barrier(12)
 
         def load(numbers: Sequence[int]) -> dict[int, int]:
-            asked.extend(numbers)
+            requested.extend(numbers)
             time.sleep(0.2)
             return {number: -number for number in numbers if number != 9}
 
         def call(caller: int) -> dict[int, int]:
-            calling.wait(10)
+            barrier.wait(10)
             wanted = [caller % 3, caller % 3 + 1, 9]  # the batches overlap
             return caches[caller % 2].get_or_load_many(wanted, load, 60, absent_ttl=30)
 
         found = list(pool.map(call, range(12)))
         assert found == [{n: -n for n in (caller % 3, caller % 3 + 1)} for caller in range(12)]
-        assert sorted(asked) == [0, 1, 2, 3, 9]
+        assert sorted(requested) == [0, 1, 2, 3, 9]
         assert cluster.pttl("storm:9") <= 30_000
         assert caches[0].get("9", "none") == "none"
         assert caches[0].get_or_load("9", lambda: 9, 60) == 9  # another loader may find a value
@@ -125,10 +125,10 @@ def test_batch_load_error_is_shared_only_with_callers_that_requested_all_its_key
     address: tuple[str, int],
 ) -> None:
     with Cluster(*address) as cluster, ThreadPoolExecutor(3) as pool:
-        cache, loading, asked = Cache(cluster, prefix="partly:"), threading.Event(), []
+        cache, loading, requested = Cache(cluster, prefix="partly:"), threading.Event(), []
 
         def load(numbers: Sequence[int]) -> dict[int, int]:
-            asked.append(list(numbers))
+            requested.append(list(numbers))
             loading.set()
             time.sleep(0.2)
             return {number: 1 // number for number in numbers}
@@ -141,7 +141,7 @@ def test_batch_load_error_is_shared_only_with_callers_that_requested_all_its_key
             with pytest.raises(ZeroDivisionError):
                 one.result()
         assert good.result() == {1: 1}
-        assert [1] in asked
+        assert [1] in requested
 
 
 def test_get_or_load_many_serves_old_values_if_the_refresh_fails(address: tuple[str, int]) -> None:
@@ -175,9 +175,9 @@ def test_batch_loader_can_recursively_request_keys_it_is_loading(address: tuple[
             found = cache.get_or_load_many(parents, load, 60)
             return {number: 1 + found.get(number - 1, 0) for number in numbers}
 
-        began = time.monotonic()
+        start_s = time.monotonic()
         assert cache.get_or_load_many([1, 2, 3], load, 60) == {1: 1, 2: 2, 3: 3}
-        assert time.monotonic() - began < 2
+        assert time.monotonic() - start_s < 2
         assert cache.get("3") == 3
 
 
@@ -231,19 +231,19 @@ def test_disabled_cache_needs_no_server() -> None:
 
 @pytest.mark.parametrize("backend", ["trio", "asyncio"])
 def test_async_cache_supports_batch_loads_and_disabling(address: tuple[str, int], backend: str) -> None:
-    async def play() -> None:
+    async def main() -> None:
         async with AsyncCluster(*address) as cluster:
-            cache, asked = AsyncCache(cluster, prefix=f"many:{backend}:"), []
+            cache, requested = AsyncCache(cluster, prefix=f"many:{backend}:"), []
 
             async def load(numbers: Sequence[int]) -> dict[int, int]:
-                asked.append(list(numbers))
+                requested.append(list(numbers))
                 return {number: -number for number in numbers}
 
             assert await cache.get_or_load_many([1, 2], load, 60) == {1: -1, 2: -2}
             assert await cache.get_or_load_many([2, 3], load, 60) == {2: -2, 3: -3}
-            assert asked == [[1, 2], [3]]
+            assert requested == [[1, 2], [3]]
             cache.enabled = False
             assert await cache.get_or_load_many([2], load, 60) == {2: -2}
-            assert asked[2:] == [[2]]
+            assert requested[2:] == [[2]]
 
-    anyio.run(play, backend=backend)
+    anyio.run(main, backend=backend)

@@ -13,7 +13,7 @@ from typing import Any
 
 import anyio
 import pytest
-from client_servers.valkey import ValkeyAlone, ask
+from client_servers.valkey import StandaloneValkey, send_command
 from starlette.exceptions import HTTPException
 from support.ports import free_port
 from support.waiting import wait_until
@@ -31,11 +31,11 @@ from pycluster.client.patterns import (
 BACKENDS = ("trio", "asyncio")
 
 
-class NothingThereError(LookupError):
+class NotFoundError(LookupError):
     """The exception raised by the loaders in these tests."""
 
 
-def _process(address: tuple[str, int], key: str, threads: int, start: Any) -> None:
+def _run_worker(address: tuple[str, int], key: str, threads: int, start: Any) -> None:
     with Cluster(*address) as cluster:
         cache = Cache(cluster)
 
@@ -52,7 +52,7 @@ def _process(address: tuple[str, int], key: str, threads: int, start: Any) -> No
 def test_concurrent_misses_across_threads_and_processes_load_once(address: tuple[str, int]) -> None:
     forked = multiprocessing.get_context("fork")
     start = forked.Barrier(3)
-    workers = [forked.Process(target=_process, args=(tuple(address), "once", 40, start)) for _ in range(3)]
+    workers = [forked.Process(target=_run_worker, args=(tuple(address), "once", 40, start)) for _ in range(3)]
     for worker in workers:
         worker.start()
     for worker in workers:
@@ -97,7 +97,7 @@ def test_results_are_cached_per_argument_until_invalidated(address: tuple[str, i
 def test_waiting_task_takes_over_a_shared_load_when_the_loader_is_cancelled(
     address: tuple[str, int], backend: str
 ) -> None:
-    async def play() -> None:
+    async def main() -> None:
         async with AsyncCluster(*address) as cluster:
             cache = AsyncCache(cluster, prefix=backend)
             loading = anyio.Event()
@@ -127,14 +127,14 @@ def test_waiting_task_takes_over_a_shared_load_when_the_loader_is_cancelled(
             results[0].append(7)
             assert results[1] == [2]  # each caller gets its own copy
 
-    anyio.run(play, backend=backend)
+    anyio.run(main, backend=backend)
 
 
 def test_loader_exception_reaches_all_waiters_and_is_not_cached(address: tuple[str, int]) -> None:
     with Cluster(*address) as cluster:
         cache = Cache(cluster)
-        answers = iter([NothingThereError("a"), "there"])
-        calling = threading.Barrier(10)
+        answers = iter([NotFoundError("a"), "there"])
+        barrier = threading.Barrier(10)
 
         def load() -> str:
             time.sleep(0.3)
@@ -144,10 +144,10 @@ def test_loader_exception_reaches_all_waiters_and_is_not_cached(address: tuple[s
             return str(answer)
 
         def call(_: int) -> str:
-            calling.wait()
+            barrier.wait()
             try:
                 return cache.get_or_load("raising", load, 60)
-            except NothingThereError as exc:
+            except NotFoundError as exc:
                 return f"raised {exc}"
 
         with ThreadPoolExecutor(10) as pool:
@@ -159,13 +159,13 @@ def test_absent_errors_are_cached_for_absent_ttl(address: tuple[str, int]) -> No
     with Cluster(*address) as cluster:
         calls = []
 
-        @Cache(cluster).cached(ttl=60, absent_ttl=30, absent_errors=(NothingThereError,))
+        @Cache(cluster).cached(ttl=60, absent_ttl=30, absent_errors=(NotFoundError,))
         def find(name: str) -> str:
             calls.append(name)
-            raise NothingThereError(name)
+            raise NotFoundError(name)
 
         for _ in range(3):
-            with pytest.raises(NothingThereError, match="ada"):
+            with pytest.raises(NotFoundError, match="ada"):
                 find("ada")
         assert calls == ["ada"]
         assert 29_000 < cluster.pttl(find.key("ada")) <= 30_000
@@ -198,18 +198,18 @@ def test_unserializable_exception_is_raised_intact_in_each_process(address: tupl
     failing = threading.Event()
 
     def load() -> str:
-        error = NothingThereError("no user")
+        error = NotFoundError("no user")
         error.response = object()  # type: ignore[attr-defined]
         failing.set()
         time.sleep(0.1)
         raise error
 
     def call(settings: dict[str, Any]) -> bool:
-        with Cluster(*address) as other, pytest.raises(NothingThereError) as caught:
+        with Cluster(*address) as other, pytest.raises(NotFoundError) as caught:
             Cache(other).get_or_load("unkept", load, 60, **settings)
         return type(caught.value.response) is object  # type: ignore[attr-defined]
 
-    for settings in ({}, {"absent_errors": NothingThereError}):
+    for settings in ({}, {"absent_errors": NotFoundError}):
         failing.clear()
         with ThreadPoolExecutor(2) as pool:
             first = pool.submit(call, settings)
@@ -258,11 +258,11 @@ def test_key_of_the_wrong_type_is_preserved_and_bypasses_the_cache(
 
 def test_hung_loader_blocks_other_callers_only_until_the_load_timeout(address: tuple[str, int]) -> None:
     with Cluster(*address) as cluster:
-        cache, started, end = Cache(cluster), threading.Event(), threading.Event()
+        cache, started, finish = Cache(cluster), threading.Event(), threading.Event()
 
         def hang() -> int:
             started.set()
-            end.wait()
+            finish.wait()
             return 1
 
         with ThreadPoolExecutor(1) as pool:
@@ -272,43 +272,43 @@ def test_hung_loader_blocks_other_callers_only_until_the_load_timeout(address: t
                 cache.get_or_load("hanging", lambda: 2, 60, load_timeout=0.2)
             # A second `Cache`, like another process, sees only the load lock, which has expired.
             assert Cache(cluster).get_or_load("hanging", lambda: 3, 60, load_timeout=0.2) == 3
-            end.set()
+            finish.set()
             assert hanging.result() == 1
         assert cache.get("hanging") == 3
 
 
 @pytest.mark.parametrize("backend", BACKENDS)
 def test_hung_async_loader_is_cancelled(address: tuple[str, int], backend: str) -> None:
-    async def play() -> None:
+    async def main() -> None:
         async with AsyncCluster(*address) as cluster:
             cache = AsyncCache(cluster, prefix=backend)
             with pytest.raises(LoadTimeoutError):
                 await cache.get_or_load("asleep", anyio.sleep_forever, 60, load_timeout=0.05)
-            assert await cache.get_or_load("asleep", functools.partial(_soon, 5), 60) == 5
+            assert await cache.get_or_load("asleep", functools.partial(_async_identity, 5), 60) == 5
 
-    anyio.run(play, backend=backend)
+    anyio.run(main, backend=backend)
 
 
-async def _soon(value: int) -> int:
+async def _async_identity(value: int) -> int:
     return value
 
 
 def test_stale_value_is_served_during_the_background_refresh(address: tuple[str, int]) -> None:
     with Cluster(*address) as cluster, Cache(cluster) as cache:
-        end = threading.Event()
+        finish = threading.Event()
         calls: list[int] = []
 
         @cache.cached(ttl=0.05, stale=60, early=0)
         def count() -> int:
             calls.append(len(calls))
             if len(calls) == 2:
-                end.wait()
+                finish.wait()
             return len(calls)
 
         assert count() == 1
         wait_until(lambda: count() == 1 and len(calls) == 2, "the value to become stale")
         assert [count() for _ in range(20)] == [1] * 20
-        end.set()
+        finish.set()
         wait_until(lambda: count() > 1, "the new value")
     assert not [thread for thread in threading.enumerate() if thread.name.startswith("pycluster-cache")]
 
@@ -324,11 +324,11 @@ def test_old_value_is_served_if_refresh_ahead_fails(address: tuple[str, int]) ->
 
 
 def _fail() -> int:
-    raise NothingThereError
+    raise NotFoundError
 
 
 def test_cache_calls_the_loader_directly_during_an_outage(caplog: pytest.LogCaptureFixture) -> None:
-    with ValkeyAlone() as valkey, Cluster(*valkey.address, timeout_s=5, retries_max=0) as cluster:
+    with StandaloneValkey() as valkey, Cluster(*valkey.address, timeout_s=5, retries_max=0) as cluster:
         cache = Cache(cluster)
         assert cache.get_or_load("a", lambda: 1, 60, tags=["t"]) == 1
         valkey.server.stop()
@@ -340,7 +340,7 @@ def test_cache_calls_the_loader_directly_during_an_outage(caplog: pytest.LogCapt
 
 def test_mixing_sync_and_async_functions_caches_or_clients_is_rejected(address: tuple[str, int]) -> None:
     with Cluster(*address) as cluster, pytest.raises(UsageError, match="use AsyncCache instead"):
-        Cache(cluster).cached(60)(_soon)
+        Cache(cluster).cached(60)(_async_identity)
     with pytest.raises(UsageError, match="expected a Cluster, got AsyncCluster"):
         Cache(AsyncCluster(*address))  # type: ignore[arg-type]
     with pytest.raises(UsageError, match="use Cache instead"):
@@ -376,7 +376,7 @@ def test_server_without_conditional_set_falls_back_to_a_script(tmp_path: Path) -
     ]
     with subprocess.Popen(command, stdout=subprocess.DEVNULL) as redis:
         try:
-            wait_until(lambda: ask(("127.0.0.1", port), "PING") == b"PONG", "redis-server to start")
+            wait_until(lambda: send_command(("127.0.0.1", port), "PING") == b"PONG", "redis-server to start")
             with Cluster("127.0.0.1", port) as cluster:
                 cache = Cache(cluster)
                 assert cache.get_or_load("a", lambda: 1, 60, refresh_ahead=59.999, tags=["t"]) == 1
@@ -386,7 +386,7 @@ def test_server_without_conditional_set_falls_back_to_a_script(tmp_path: Path) -
                 )
                 cache.invalidate("t")
                 assert cache.get_or_load("a", lambda: 3, 60, tags=["t"]) == 3
-                with pytest.raises(NothingThereError):
+                with pytest.raises(NotFoundError):
                     cache.get_or_load("b", _fail, 60)
                 assert cache.get_or_load("b", lambda: 4, 60) == 4
         finally:
@@ -395,11 +395,11 @@ def test_server_without_conditional_set_falls_back_to_a_script(tmp_path: Path) -
 
 def test_forked_child_does_not_join_the_in_flight_load_of_its_parent(address: tuple[str, int]) -> None:
     with Cluster(*address) as cluster, ThreadPoolExecutor(1) as pool:
-        cache, started, end = Cache(cluster), threading.Event(), threading.Event()
+        cache, started, finish = Cache(cluster), threading.Event(), threading.Event()
 
         def load() -> int:
             started.set()
-            end.wait()
+            finish.wait()
             return 1
 
         loading = pool.submit(cache.get_or_load, "parents", load, 60)
@@ -410,7 +410,7 @@ def test_forked_child_does_not_join_the_in_flight_load_of_its_parent(address: tu
                 os.write(writing, b"%d" % cache.get_or_load("parents", lambda: 2, 60))
             finally:
                 os._exit(0)
-        end.set()
+        finish.set()
         assert os.read(reading, 9) == b"1"
         os.waitpid(child, 0)
         os.close(reading)
@@ -451,11 +451,11 @@ def test_methods_are_cached_by_their_key_template(address: tuple[str, int]) -> N
 
 def test_waiting_for_a_remote_load_does_not_exhaust_the_connection_pool(address: tuple[str, int]) -> None:
     with Cluster(*address, pool_size_max=2) as cluster, Cluster(*address) as other:
-        started, end = threading.Event(), threading.Event()
+        started, finish = threading.Event(), threading.Event()
 
         def load() -> int:
             started.set()
-            end.wait()
+            finish.wait()
             return 1
 
         with ThreadPoolExecutor(21) as pool:
@@ -465,10 +465,10 @@ def test_waiting_for_a_remote_load_does_not_exhaust_the_connection_pool(address:
             cache = Cache(cluster)
             waiting = [pool.submit(cache.get_or_load, f"busy{n}", lambda: 2, 60) for n in range(10)]
             wait_until(lambda: len(cache._read_through.flights) == 10, "all callers to be waiting")
-            began_s = time.monotonic()
+            start_s = time.monotonic()
             for _ in range(20):
                 cluster.ping()
             # The pings did not queue behind the waiters, each of which blocks for one second at a time.
-            assert time.monotonic() - began_s < 5
-            end.set()
+            assert time.monotonic() - start_s < 5
+            finish.set()
             assert {one.result() for one in (*loads, *waiting)} == {1}

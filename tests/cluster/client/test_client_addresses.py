@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 from client_servers import shells
-from client_servers.scripted import HOST, ScriptedServer, in_turn
+from client_servers.scripted import HOST, ScriptedServer, reply_sequence
 from support.ports import free_port
 
 from pycluster.client.connections import dialing
@@ -21,7 +21,7 @@ NAME = "node.example"
 
 
 @contextlib.contextmanager
-def silent_port() -> Iterator[int]:
+def unresponsive_port() -> Iterator[int]:
     """Yield a port that neither accepts nor refuses connections, because its listen backlog is full."""
     with contextlib.ExitStack() as stack:
         listener = stack.enter_context(socket.socket())
@@ -54,8 +54,8 @@ def test_unresponsive_address_does_not_block_connecting_to_the_next(
         assert await client.get("k") == b"v"
         assert ATTEMPT_DELAY_MS / 1_000 <= time.monotonic() - start_s < shells.CONNECT_TIMEOUT_S
 
-    with ScriptedServer(in_turn(b"+v\r\n")) as server, silent_port() as silent:
-        resolve_to(monkeypatch, silent, server.address.port)
+    with ScriptedServer(reply_sequence(b"+v\r\n")) as server, unresponsive_port() as unresponsive:
+        resolve_to(monkeypatch, unresponsive, server.address.port)
         shells.run(shell, scenario, (NAME, 1))
 
 
@@ -65,7 +65,7 @@ def test_refused_address_is_skipped_immediately(shell: str, monkeypatch: pytest.
 
     # With this delay, waiting before the next attempt would use up the entire connect timeout.
     monkeypatch.setattr(dialing, "ATTEMPT_DELAY_MS", round(1_000 * shells.CONNECT_TIMEOUT_S))
-    with ScriptedServer(in_turn(b"+v\r\n")) as server:
+    with ScriptedServer(reply_sequence(b"+v\r\n")) as server:
         resolve_to(monkeypatch, free_port(), free_port(), server.address.port)
         shells.run(shell, scenario, (NAME, 1))
 
@@ -82,8 +82,8 @@ def test_connect_fails_within_the_timeout_if_no_address_responds(
         ((_, cause),) = caught.value.causes
         assert isinstance(cause, ConnectionFailedError | DeadlineExceededError)
 
-    with silent_port() as silent:
-        resolve_to(monkeypatch, silent, silent)
+    with unresponsive_port() as unresponsive:
+        resolve_to(monkeypatch, unresponsive, unresponsive)
         shells.run(shell, scenario, (name, 1), connect_timeout_s=0.3)
 
 

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 from client_servers import shells
-from client_servers.valkey import ValkeyAlone, ValkeyCluster, ask
+from client_servers.valkey import StandaloneValkey, ValkeyCluster, send_command
 
 from pycluster.client import Cluster, ReadFrom, key_slot
 from pycluster.client.errors import (
@@ -165,9 +165,9 @@ def test_command_can_target_one_node_or_all_nodes(shell: str, valkey_cluster: Va
                 {b"port": str(node.port).encode()},
             )
         assert set(await client.execute_all("DBSIZE")) == set(client.primaries)
-        everywhere = await client.execute_all("PING", replicas=True)
-        assert set(everywhere) == {*client.primaries, *client.replicas}
-        assert set(everywhere.values()) == {b"PONG"}
+        replies_by_node = await client.execute_all("PING", replicas=True)
+        assert set(replies_by_node) == {*client.primaries, *client.replicas}
+        assert set(replies_by_node.values()) == {b"PONG"}
         with pytest.raises(ResponseError):
             await client.execute("GET", node=client.primaries[0])
 
@@ -237,17 +237,17 @@ def test_read_from_replica_routes_reads_to_a_replica(shell: str, valkey_cluster:
         (replica,) = client.replicas
         # Only the first third of the slots has a replica.
         key = next(f"replica:{number}" for number in range(100) if key_slot(b"replica:%d" % number) < 5_000)
-        before = _reads(replica)
+        before = _count_get_calls(replica)
         await client.set(key, "v")
         for _ in range(5):
             await client.get(key)
-        assert _reads(replica) - before == 5
+        assert _count_get_calls(replica) - before == 5
 
     shells.run(shell, scenario, valkey_cluster.address, read_from=ReadFrom.REPLICA)
 
 
-def _reads(address: Any) -> int:
-    stats = ask(address, "INFO", "commandstats").decode()
+def _count_get_calls(address: Any) -> int:
+    stats = send_command(address, "INFO", "commandstats").decode()
     for line in stats.splitlines():
         if line.startswith("cmdstat_get:"):
             return int(line.split("calls=")[1].split(",")[0])
@@ -266,26 +266,26 @@ def test_standalone_server_is_treated_as_a_single_node_cluster(shell: str) -> No
         assert await client.dbsize() == 0
         assert len(client.primaries) == 1
 
-    with ValkeyAlone() as alone:
-        shells.run(shell, scenario, alone.address, database=3, client_name="somebody", read_from="any")
-        assert ask(alone.address, "DBSIZE") == 0
+    with StandaloneValkey() as standalone:
+        shells.run(shell, scenario, standalone.address, database=3, client_name="somebody", read_from="any")
+        assert send_command(standalone.address, "DBSIZE") == 0
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
 def test_authentication_requires_the_correct_password(shell: str, protocol: int) -> None:
-    async def right(client: Any) -> None:
+    async def accepted(client: Any) -> None:
         assert await client.ping() is True
 
-    async def wrong(client: Any) -> None:
+    async def rejected(client: Any) -> None:
         with pytest.raises(NoNodeReachableError) as caught:
             await client.get("k")
         ((_, cause),) = caught.value.causes
         assert isinstance(cause, AuthenticationError)
 
-    with ValkeyAlone("--requirepass", "secret") as alone:
-        shells.run(shell, right, alone.address, password="secret", protocol=protocol)
-        shells.run(shell, wrong, alone.address, password="wrong", protocol=protocol)
-        shells.run(shell, wrong, alone.address, protocol=protocol)
+    with StandaloneValkey("--requirepass", "secret") as standalone:
+        shells.run(shell, accepted, standalone.address, password="secret", protocol=protocol)
+        shells.run(shell, rejected, standalone.address, password="wrong", protocol=protocol)
+        shells.run(shell, rejected, standalone.address, protocol=protocol)
 
 
 def test_from_url_applies_seeds_and_options(valkey_cluster: ValkeyCluster) -> None:
@@ -300,7 +300,7 @@ def test_from_url_applies_seeds_and_options(valkey_cluster: ValkeyCluster) -> No
 
 def test_built_in_command_table_matches_the_server(valkey_cluster: ValkeyCluster) -> None:
     known: dict[str, tuple[frozenset[bytes], int]] = {}
-    for entry in ask(valkey_cluster.address, "COMMAND"):
+    for entry in send_command(valkey_cluster.address, "COMMAND"):
         for name, _, flags, first, *_ in (entry, *entry[9]):
             known[name.decode().upper()] = (
                 frozenset(flag.encode() if isinstance(flag, str) else flag for flag in flags),

@@ -68,17 +68,17 @@ def test_partially_sent_batch_is_reported_as_maybe_executed(
         async with await client.dedicated() as connection:
             with pytest.raises(ConnectionLostError):
                 await connection.execute_many(commands)
-        server.script = read_no_further
+        server.script = stop_reading
         async with await client.dedicated() as connection:
             with pytest.raises(DeadlineExceededError) as caught:
                 await connection.execute_many(commands, timeout_s=0.2)
             assert caught.value.maybe_executed
-            over.set()
+            done.set()
 
-    def read_no_further(_: Any) -> None:
-        over.wait(60)
+    def stop_reading(_: Any) -> None:
+        done.wait(60)
 
-    over = threading.Event()
+    done = threading.Event()
     with ScriptedServer(lambda _: None) as server:
         shells.run(shell, scenario, server.address)
         wait_until(lambda: server.count(b"INCR", b"k") == 2, "the second INCR to arrive")

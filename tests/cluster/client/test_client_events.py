@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 from client_servers import shells
-from client_servers.scripted import OK, ScriptedServer, in_turn, slots_of
+from client_servers.scripted import OK, ScriptedServer, reply_sequence, slots_reply
 from opentelemetry import metrics, trace
 from opentelemetry.sdk.metrics import MeterProvider
 from opentelemetry.sdk.metrics.export import InMemoryMetricReader
@@ -24,29 +24,29 @@ def test_redirects_retries_and_reconnects_emit_events(shell: str) -> None:
         assert events == [Redirected(12_182, one.address, two.address, asking=False)]
         events.clear()
         one.slots = two.slots  # the client may refresh its slot map from this node
-        two.script = in_turn(None, b"+v\r\n")
+        two.script = reply_sequence(None, b"+v\r\n")
         assert await client.get("foo") == b"v"
         kinds = [type(event) for event in events]
         assert kinds[0] is Retried
         assert Reconnected in kinds
 
     events: list[Event] = []
-    with ScriptedServer(in_turn(b"")) as one, ScriptedServer(in_turn(b"+v\r\n")) as two:
-        one.script = in_turn(b"-MOVED 12182 %s\r\n" % str(two.address).encode())
-        one.slots = slots_of(one.address)
-        two.slots = slots_of(two.address)
+    with ScriptedServer(reply_sequence(b"")) as one, ScriptedServer(reply_sequence(b"+v\r\n")) as two:
+        one.script = reply_sequence(b"-MOVED 12182 %s\r\n" % str(two.address).encode())
+        one.slots = slots_reply(one.address)
+        two.slots = slots_reply(two.address)
         shells.run(shell, scenario, one.address, on_event=events.append)
 
 
 @pytest.fixture(scope="module")
 def exported() -> tuple[InMemorySpanExporter, InMemoryMetricReader]:
     """Install in-memory exporters. Module-scoped, because OpenTelemetry can be set up once per process."""
-    spans, figures = InMemorySpanExporter(), InMemoryMetricReader()
+    spans, metric_reader = InMemorySpanExporter(), InMemoryMetricReader()
     provider = TracerProvider()
     provider.add_span_processor(SimpleSpanProcessor(spans))
     trace.set_tracer_provider(provider)
-    metrics.set_meter_provider(MeterProvider([figures]))
-    return spans, figures
+    metrics.set_meter_provider(MeterProvider([metric_reader]))
+    return spans, metric_reader
 
 
 def test_commands_produce_spans_with_error_codes_and_duration_metrics(
@@ -55,17 +55,17 @@ def test_commands_produce_spans_with_error_codes_and_duration_metrics(
     async def scenario(client: Any) -> None:
         spans.clear()
         await client.set("k", "v")
-        server.script = in_turn(b"-WRONGTYPE no\r\n")
+        server.script = reply_sequence(b"-WRONGTYPE no\r\n")
         with pytest.raises(ResponseError):
             await client.incr("k")
-        server.script = in_turn(b"+v\r\n")
+        server.script = reply_sequence(b"+v\r\n")
         async with client.pipeline() as pipe:
             pipe.get("a")
             pipe.get("b")
             await pipe.execute()
 
-    spans, figures = exported
-    with ScriptedServer(in_turn(OK)) as server:
+    spans, metric_reader = exported
+    with ScriptedServer(reply_sequence(OK)) as server:
         shells.run(shell, scenario, server.address)
     done, failed, queued = spans.get_finished_spans()
     assert [span.name for span in (done, failed, queued)] == ["SET", "INCRBY", "PIPELINE"]
@@ -73,7 +73,7 @@ def test_commands_produce_spans_with_error_codes_and_duration_metrics(
     assert failed.attributes["db.response.status_code"] == "WRONGTYPE"
     assert queued.attributes is not None
     assert queued.attributes["db.operation.batch.size"] == 2
-    data = figures.get_metrics_data()
+    data = metric_reader.get_metrics_data()
     assert data is not None
     metrics_by_name = {one.name: one for one in data.resource_metrics[0].scope_metrics[0].metrics}
     point: Any = next(iter(metrics_by_name["db.client.operation.duration"].data.data_points))
@@ -96,7 +96,7 @@ def test_spans_record_errors_of_pipelines_split_commands_and_transactions(
 
     spans, _ = exported
     spans.clear()
-    with ScriptedServer(in_turn(OK, b"-OOM no\r\n")) as server:
+    with ScriptedServer(reply_sequence(OK, b"-OOM no\r\n")) as server:
         shells.run(shell, scenario, server.address)
     seen = {span.name: dict(span.attributes or {}) for span in spans.get_finished_spans()}
     for name in ("PIPELINE", "MSET", "MULTI"):
@@ -115,7 +115,7 @@ def test_single_command_produces_one_span_on_every_code_path(
                 await pipe.get("a")
 
     spans, _ = exported
-    with ScriptedServer(in_turn(b"*2\r\n$-1\r\n$-1\r\n", OK, b"-WRONGTYPE no\r\n")) as server:
+    with ScriptedServer(reply_sequence(b"*2\r\n$-1\r\n$-1\r\n", OK, b"-WRONGTYPE no\r\n")) as server:
         spans.clear()
         shells.run(shell, scenario, server.address)
     seen = [(span.name, dict(span.attributes or {})) for span in spans.get_finished_spans()]

@@ -61,5 +61,5 @@ print("done")
 def test_waiting_greenlet_does_not_block_other_greenlets(address: tuple[str, int]) -> None:
     pytest.importorskip("gevent")
     command = [sys.executable, "-c", PROGRAM, address[0], str(address[1])]
-    ended = subprocess.run(command, capture_output=True, text=True, timeout=120, env=dict(os.environ))
-    assert (ended.returncode, ended.stdout) == (0, "done\n"), ended.stderr
+    result = subprocess.run(command, capture_output=True, text=True, timeout=120, env=dict(os.environ))
+    assert (result.returncode, result.stdout) == (0, "done\n"), result.stderr

@@ -36,10 +36,10 @@ def test_blocking_client_results_match_redis_py(
     settings: dict[str, Any] = {"decode_responses": decode, "protocol": protocol}
     expected = _expected(family, valkey_cluster.address, decode=decode)
     with Cluster(*valkey_cluster.address, **settings) as ours:
-        for mine, theirs in zip(_results(ours, IDIOMS[family]), expected, strict=True):
-            assert mine == theirs
+        for actual, theirs in zip(_results(ours, IDIOMS[family]), expected, strict=True):
+            assert actual == theirs
             # Compare the types too, since 1 == True == 1.0.
-            assert repr(mine) == repr(theirs) or "{" in repr(mine)
+            assert repr(actual) == repr(theirs) or "{" in repr(actual)
 
 
 @pytest.mark.parametrize("backend", ["asyncio", "trio"])

@@ -15,7 +15,7 @@ from types import FrameType
 from typing import Any
 
 import pytest
-from client_servers.scripted import ScriptedServer, in_turn, slots_of
+from client_servers.scripted import ScriptedServer, reply_sequence, slots_reply
 from support.waiting import wait_until
 
 from pycluster import client as client_package
@@ -78,38 +78,38 @@ def test_interrupt_at_any_instruction_leaks_no_connection_or_stale_reply(
     work: Callable[[Cluster[bytes]], object], stride: int
 ) -> None:
     with ScriptedServer(echo) as one, ScriptedServer(echo) as two:
-        one.slots = two.slots = slots_of(one.address, two.address)
+        one.slots = two.slots = slots_reply(one.address, two.address)
         with Cluster(*one.address, pool_size_max=1, timeout_s=30) as client:
             for step in itertools.count(1, stride):
-                is_over = not interrupt(lambda: work(client), step)
+                completed = not interrupt(lambda: work(client), step)
                 # "a" and "b" are on different nodes.
                 assert (client.get("a"), client.get("b")) == (b"a", b"b"), f"after step {step}"
-                if is_over:
+                if completed:
                     break
             assert step > 100
 
 
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
 def test_interrupted_task_leaks_no_connection() -> None:
-    async def pipeline_of(client: AsyncCluster[bytes]) -> None:
+    async def run_pipeline(client: AsyncCluster[bytes]) -> None:
         async with client.pipeline() as pipe:
             for number in range(3):
                 pipe.get(f"piped{number}")
             assert await pipe.execute() == [b"piped0", b"piped1", b"piped2"]
 
-    async def values_of(client: AsyncCluster[bytes]) -> list[bytes | None]:
+    async def read_values(client: AsyncCluster[bytes]) -> list[bytes | None]:
         return [await client.get("a"), await client.get("b")]  # on different nodes
 
     with ScriptedServer(echo) as one, ScriptedServer(echo) as two, asyncio.Runner() as runner:
-        one.slots = two.slots = slots_of(one.address, two.address)
+        one.slots = two.slots = slots_reply(one.address, two.address)
         client = AsyncCluster(*one.address, pool_size_max=1, timeout_s=30)
         runner.run(client.connect())
         for step in itertools.count(1, 23):
-            is_over = False
+            completed = False
             with contextlib.suppress(RuntimeError):  # raised by a partially entered cancel scope
-                is_over = not interrupt(lambda: runner.run(pipeline_of(client)), step)
-            assert runner.run(values_of(client)) == [b"a", b"b"], f"after step {step}"
-            if is_over:
+                completed = not interrupt(lambda: runner.run(run_pipeline(client)), step)
+            assert runner.run(read_values(client)) == [b"a", b"b"], f"after step {step}"
+            if completed:
                 break
         runner.run(client.aclose())
         assert step > 500
@@ -119,11 +119,11 @@ def test_multiplexer_resumes_sending_after_an_interrupt(monkeypatch: pytest.Monk
     original = AsyncioMultiplexer._send_all
     interrupted: list[AsyncioMultiplexer] = []
 
-    def send_all(line: AsyncioMultiplexer) -> None:
-        if line._sending and not interrupted:
-            interrupted.append(line)
+    def send_all(multiplexer: AsyncioMultiplexer) -> None:
+        if multiplexer._sending and not interrupted:
+            interrupted.append(multiplexer)
             raise TimeLimitError
-        original(line)
+        original(multiplexer)
 
     async def main() -> None:
         async with AsyncCluster(*server.address, timeout_s=30) as client:
@@ -142,13 +142,13 @@ def test_interrupt_during_connect_or_retry_leaks_no_connection() -> None:
 
     with ScriptedServer(echo) as server:
         for step in itertools.count(1, 43):
-            server.script = in_turn(None, b"$1\r\nk\r\n")
+            server.script = reply_sequence(None, b"$1\r\nk\r\n")
             client = Cluster(*server.address, pool_size_max=1, timeout_s=30)
-            is_over = not interrupt(first_command, step)
+            completed = not interrupt(first_command, step)
             server.script = echo
             assert client.get("again") == b"again", f"after step {step}"
             client.close()
-            if is_over:
+            if completed:
                 break
         assert step > 500
 
@@ -175,16 +175,16 @@ def test_signal_interrupts_a_blocked_read_immediately() -> None:
 
 
 def test_waiting_thread_gets_the_pool_slot_of_an_interrupted_command() -> None:
-    answers: list[bytes | None] = []
+    replies: list[bytes | None] = []
 
     def handle(*_: object) -> None:
         server.script = echo
         raise TimeLimitError
 
     def wait_for_connection() -> None:
-        wait_until(lambda: bool(server.seen), "the command that will be interrupted")
+        wait_until(lambda: bool(server.received), "the command that will be interrupted")
         signal.setitimer(signal.ITIMER_REAL, 0.05)
-        answers.append(client.get("mine"))
+        replies.append(client.get("mine"))
 
     previous = signal.signal(signal.SIGALRM, handle)
     try:
@@ -194,6 +194,6 @@ def test_waiting_thread_gets_the_pool_slot_of_an_interrupted_command() -> None:
             with pytest.raises(TimeLimitError):
                 client.get("k")
             waiter.join()
-            assert answers == [b"mine"]
+            assert replies == [b"mine"]
     finally:
         signal.signal(signal.SIGALRM, previous)

@@ -10,7 +10,7 @@ from typing import Any
 import anyio
 import pytest
 from client_servers import shells
-from client_servers.scripted import ScriptedServer, in_turn
+from client_servers.scripted import ScriptedServer, reply_sequence
 from support.waiting import wait_until
 
 from pycluster.client import AsyncCluster, Cluster
@@ -32,24 +32,24 @@ def test_closed_client_raises_closed_error(shell: str) -> None:
             with pytest.raises(ClosedError):
                 await pipe.execute()
 
-    with ScriptedServer(in_turn(b"+PONG\r\n")) as server:
+    with ScriptedServer(reply_sequence(b"+PONG\r\n")) as server:
         shells.run(shell, scenario, server.address)
 
 
 def test_close_aborts_commands_in_retry_backoff() -> None:
     errors: list[Exception] = []
 
-    def ask() -> None:
+    def get_until_closed() -> None:
         try:
             client.get("k")
         except ClosedError as exc:
             errors.append(exc)
 
-    with ScriptedServer(in_turn(b"-CLUSTERDOWN The cluster is down\r\n")) as server:
+    with ScriptedServer(reply_sequence(b"-CLUSTERDOWN The cluster is down\r\n")) as server:
         client = Cluster(*server.address, timeout_s=60)
-        thread = threading.Thread(target=ask)
+        thread = threading.Thread(target=get_until_closed)
         thread.start()
-        wait_until(lambda: len(server.seen) > 3, "several retries")
+        wait_until(lambda: len(server.received) > 3, "several retries")
         client.close()
         thread.join(5)
         assert len(errors) == 1
@@ -64,7 +64,7 @@ def test_pipeline_depth_is_limited(shell: str) -> None:
                 pipe.get("k")
             assert await pipe.execute() == [b"v"] * 3
 
-    with ScriptedServer(in_turn(b"+v\r\n")) as server:
+    with ScriptedServer(reply_sequence(b"+v\r\n")) as server:
         shells.run(shell, scenario, server.address, pipeline_depth_max=3)
 
 
@@ -74,31 +74,34 @@ def test_unexecuted_pipeline_commands_are_discarded_on_exit(shell: str) -> None:
             pipe.get("k")
         assert await pipe.execute() == []
 
-    with ScriptedServer(in_turn(b"+v\r\n")) as server:
+    with ScriptedServer(reply_sequence(b"+v\r\n")) as server:
         shells.run(shell, scenario, server.address)
-        assert server.seen == []
+        assert server.received == []
 
 
 def test_threads_share_a_bounded_number_of_connections() -> None:
-    with ScriptedServer(in_turn(b"+v\r\n")) as server, Cluster(*server.address, pool_size_max=2) as client:
+    with (
+        ScriptedServer(reply_sequence(b"+v\r\n")) as server,
+        Cluster(*server.address, pool_size_max=2) as client,
+    ):
         threads = [threading.Thread(target=lambda: [client.get("k") for _ in range(50)]) for _ in range(8)]
         for thread in threads:
             thread.start()
         for thread in threads:
             thread.join()
-        assert len(server.seen) == 400
+        assert len(server.received) == 400
         assert server.connections <= 2
 
 
 def test_waiting_for_a_free_connection_respects_the_timeout() -> None:
-    with ScriptedServer(in_turn(b"")) as server, Cluster(*server.address, pool_size_max=1) as client:
+    with ScriptedServer(reply_sequence(b"")) as server, Cluster(*server.address, pool_size_max=1) as client:
         holder = threading.Thread(target=_take_the_only_connection, args=(client,))
         holder.start()
-        wait_until(lambda: len(server.seen) == 1, "the first command")
+        wait_until(lambda: len(server.received) == 1, "the first command")
         with pytest.raises(DeadlineExceededError, match="free connection") as caught:
             client.execute("GET", "k", timeout_s=0.1)
         assert not caught.value.maybe_executed
-        server.say(b"+v\r\n")
+        server.push(b"+v\r\n")
         holder.join()
 
 
@@ -118,9 +121,9 @@ def test_tasks_share_a_bounded_number_of_connections(backend: str) -> None:
             for _ in range(8):
                 group.start_soon(work)
 
-    with ScriptedServer(in_turn(b"+v\r\n")) as server:
+    with ScriptedServer(reply_sequence(b"+v\r\n")) as server:
         anyio.run(main, backend=backend)
-        assert len(server.seen) == 200
+        assert len(server.received) == 200
         assert server.connections <= 2
 
 
@@ -130,19 +133,19 @@ def test_reply_to_a_cancelled_command_is_not_returned_to_the_next_command(backen
         async with AsyncCluster(*server.address) as client:
             async with anyio.create_task_group() as group:
                 group.start_soon(client.get, "late")
-                while not server.seen:  # noqa: ASYNC110 - the server's thread sets no event of this loop
+                while not server.received:  # noqa: ASYNC110 - the server's thread sets no event of this loop
                     await anyio.sleep(0.01)
                 group.cancel_scope.cancel()
-            server.script = in_turn(b"+late\r\n+mine\r\n")
+            server.script = reply_sequence(b"+late\r\n+mine\r\n")
             assert await client.get("k") == b"mine"
 
-    with ScriptedServer(in_turn(b"")) as server:
+    with ScriptedServer(reply_sequence(b"")) as server:
         anyio.run(main, backend=backend)
         assert server.connections == 2
 
 
 def test_forked_child_opens_its_own_connections() -> None:
-    with ScriptedServer(in_turn(b"+v\r\n")) as server, Cluster(*server.address) as client:
+    with ScriptedServer(reply_sequence(b"+v\r\n")) as server, Cluster(*server.address) as client:
         assert client.get("k") == b"v"
         child = os.fork()
         if child == 0:

@@ -29,13 +29,13 @@ def app(environ, start):
 def test_gunicorn_workers_can_use_a_client_created_before_the_fork(
     tmp_path: Path, valkey_cluster: ValkeyCluster
 ) -> None:
-    def ask() -> tuple[str, int, str]:
+    def fetch() -> tuple[str, int, str]:
         with urllib.request.urlopen(f"http://127.0.0.1:{port}", timeout=WAIT_TIMEOUT_S) as reply:
             pid, count, made = reply.read().decode().split(" ", 2)
         return pid, int(count), made
 
-    def workers_that_answer() -> set[str]:
-        pids.add(ask()[0])
+    def responding_workers() -> set[str]:
+        pids.add(fetch()[0])
         return pids
 
     host, cluster_port = valkey_cluster.address
@@ -46,11 +46,11 @@ def test_gunicorn_workers_can_use_a_client_created_before_the_fork(
     environment = {**os.environ, "HOME": str(tmp_path)}
     with subprocess.Popen([*command, "--bind", f"127.0.0.1:{port}", "webapp:app"], env=environment) as server:
         try:
-            wait_until(lambda: bool(ask()), "gunicorn to start")
-            wait_until(lambda: len(workers_that_answer()) == 2, "both workers")
-            answers = [ask() for _ in range(20)]
-            counts = [count for _pid, count, _made in answers]
+            wait_until(lambda: bool(fetch()), "gunicorn to start")
+            wait_until(lambda: len(responding_workers()) == 2, "both workers")
+            responses = [fetch() for _ in range(20)]
+            counts = [count for _pid, count, _made in responses]
             assert counts == list(range(counts[0], counts[0] + 20))
-            assert {made for _pid, _count, made in answers} == {"before the fork"}
+            assert {made for _pid, _count, made in responses} == {"before the fork"}
         finally:
             server.terminate()

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 from client_servers import shells
-from client_servers.valkey import ValkeyAlone, ValkeyCluster
+from client_servers.valkey import StandaloneValkey, ValkeyCluster
 
 from pycluster.client import Cluster, UsageError, key_slot
 
@@ -29,51 +29,51 @@ def test_channel_pattern_and_sharded_subscriptions_receive_messages(
             await subscriber.psubscribe("n*")
             assert await subscriber.get_message(timeout=5) == _message("psubscribe", b"n*", 2)
             await client.publish("news", "hello")
-            heard = [await subscriber.get_message(timeout=5) for _ in range(2)]
-            assert _message("message", b"news", b"hello") in heard
-            assert _message("pmessage", b"news", b"hello", b"n*") in heard
+            received = [await subscriber.get_message(timeout=5) for _ in range(2)]
+            assert _message("message", b"news", b"hello") in received
+            assert _message("pmessage", b"news", b"hello", b"n*") in received
             channels = [f"sharded:{number}" for number in range(9)]
             await subscriber.ssubscribe(*channels)
             confirmed = [await subscriber.get_message(timeout=5) for _ in channels]
             assert {message["channel"].decode() for message in confirmed} == set(channels)
             for channel in channels:
                 assert await client.spublish(channel, "x") == 1
-            heard = [await subscriber.get_message(timeout=5) for _ in channels]
-            assert {message["channel"].decode() for message in heard} == set(channels)
+            received = [await subscriber.get_message(timeout=5) for _ in channels]
+            assert {message["channel"].decode() for message in received} == set(channels)
             await subscriber.sunsubscribe("sharded:1")
             assert (await subscriber.get_message(timeout=5))["type"] == "sunsubscribe"
             assert await client.spublish("sharded:1", "x") == 0
             assert await subscriber.get_message() is None
             await subscriber.subscribe("more")
             await client.publish("more", "x")
-            heard = [await subscriber.get_message(ignore_subscribe_messages=True, timeout=5)]
-            assert heard == [_message("message", b"more", b"x")]
+            received = [await subscriber.get_message(ignore_subscribe_messages=True, timeout=5)]
+            assert received == [_message("message", b"more", b"x")]
 
     shells.run(shell, scenario, address, protocol=protocol)
 
 
 def test_a_handler_gets_the_messages_of_its_channel(shell: str, valkey_cluster: Any) -> None:
     async def scenario(client: Any) -> None:
-        heard: list[Any] = []
+        received: list[Any] = []
         async with client.pubsub(ignore_subscribe_messages=True) as subscriber:
-            await subscriber.subscribe("other", handled=heard.append)
+            await subscriber.subscribe("other", handled=received.append)
             await subscriber.get_message(timeout=0.1)
             await client.publish("handled", "1")
             await client.publish("other", "2")
             assert await subscriber.get_message(timeout=5) == _message("message", b"other", b"2")
-            while not heard:
+            while not received:
                 await subscriber.get_message(timeout=0.01)
-            assert heard == [_message("message", b"handled", b"1")]
+            assert received == [_message("message", b"handled", b"1")]
 
     shells.run(shell, scenario, valkey_cluster.address)
 
 
 def test_a_thread_handles_messages_until_it_is_stopped(address: tuple[str, int]) -> None:
-    heard: queue.Queue[Any] = queue.Queue()
+    received: queue.Queue[Any] = queue.Queue()
     errors: queue.Queue[BaseException] = queue.Queue()
 
     def handle(message: dict[str, Any]) -> None:
-        heard.put(message["data"])
+        received.put(message["data"])
         if message["data"] == b"wrong":
             raise ValueError
 
@@ -83,7 +83,7 @@ def test_a_thread_handles_messages_until_it_is_stopped(address: tuple[str, int])
         thread = subscriber.run_in_thread(daemon=True, exception_handler=lambda exc, *_: errors.put(exc))
         for data in (b"wrong", b"right"):
             cluster.publish("threaded", data)
-            assert heard.get(timeout=10) == data
+            assert received.get(timeout=10) == data
         assert isinstance(errors.get(timeout=10), ValueError)
         thread.stop()
         assert not thread.is_alive()
@@ -106,7 +106,7 @@ def test_subscriptions_are_restored_after_a_restart_and_report_missed_messages(s
             assert await client.publish("news", "again") == 1
             assert await subscriber.get_message(timeout=5) == _message("message", b"news", b"again")
 
-    with ValkeyAlone() as server:
+    with StandaloneValkey() as server:
         shells.run(shell, scenario, server.address)
 
 
@@ -115,7 +115,7 @@ def test_sharded_subscription_follows_its_slot_migration(shell: str, valkey_clus
         async with client.pubsub() as subscriber:
             await subscriber.ssubscribe("moving")
             assert (await subscriber.get_message(timeout=5))["type"] == "ssubscribe"
-            valkey_cluster.end_move(slot, source, target)
+            valkey_cluster.finish_migration(slot, source, target)
             assert await subscriber.get_message(timeout=10) == _message("missed", b"moving", None)
             assert await client.spublish("moving", "x") == 1
             assert await subscriber.get_message(timeout=5) == _message("smessage", b"moving", b"x")
@@ -123,9 +123,9 @@ def test_sharded_subscription_follows_its_slot_migration(shell: str, valkey_clus
     slot = key_slot(b"moving")
     source = valkey_cluster.owner(slot)
     target = valkey_cluster.other_primary(source)
-    valkey_cluster.begin_move(slot, source, target)
+    valkey_cluster.begin_migration(slot, source, target)
     try:
         shells.run(shell, scenario, valkey_cluster.address)
     finally:
-        valkey_cluster.begin_move(slot, target, source)
-        valkey_cluster.end_move(slot, target, source)
+        valkey_cluster.begin_migration(slot, target, source)
+        valkey_cluster.finish_migration(slot, target, source)

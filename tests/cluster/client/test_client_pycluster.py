@@ -65,7 +65,7 @@ def test_failover_fails_no_read_and_executes_no_write_twice(
         (primary_port,) = {
             row[2][1] for row in await client.execute("CLUSTER", "SLOTS") if row[0] <= slot <= row[1]
         }
-        confirmed = unsure = 0
+        confirmed = indeterminate = 0
         for number in range(600):
             if number == 200:
                 replicated_cluster.kill(str(primary_port))
@@ -75,9 +75,9 @@ def test_failover_fails_no_read_and_executes_no_write_twice(
                 await client.incr(tag)
                 confirmed += 1
             except ConnectionLostError:
-                unsure += 1
-        assert confirmed <= int(await client.get(tag)) <= confirmed + unsure
-        assert unsure <= 1
+                indeterminate += 1
+        assert confirmed <= int(await client.get(tag)) <= confirmed + indeterminate
+        assert indeterminate <= 1
 
     # Each kind of client uses its own shard, because failover is delayed if a primary dies soon after it
     # starts serving.

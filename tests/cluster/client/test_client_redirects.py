@@ -11,7 +11,7 @@ import anyio
 import anyio.lowlevel
 import pytest
 from client_servers import shells
-from client_servers.valkey import Server, ValkeyAlone, ValkeyCluster, ask
+from client_servers.valkey import Server, StandaloneValkey, ValkeyCluster, send_command
 from support.waiting import wait_until
 
 from pycluster.client import Cluster, key_slot
@@ -19,20 +19,20 @@ from pycluster.client.errors import ConnectionLostError
 
 
 @contextmanager
-def moving(cluster: ValkeyCluster, slot: int) -> Iterator[tuple[Server, Server]]:
+def migrating(cluster: ValkeyCluster, slot: int) -> Iterator[tuple[Server, Server]]:
     """Start migrating a slot and yield its source and target. On exit, move the slot back."""
     source = cluster.owner(slot)
     target = cluster.other_primary(source)
-    cluster.begin_move(slot, source, target)
+    cluster.begin_migration(slot, source, target)
     try:
         yield source, target
     finally:
         if cluster.owner(slot) is source:
-            cluster.move_keys(slot, source, target)
-            cluster.end_move(slot, source, target)
-        cluster.begin_move(slot, target, source)
-        cluster.move_keys(slot, target, source)
-        cluster.end_move(slot, target, source)
+            cluster.migrate_keys(slot, source, target)
+            cluster.finish_migration(slot, source, target)
+        cluster.begin_migration(slot, target, source)
+        cluster.migrate_keys(slot, target, source)
+        cluster.finish_migration(slot, target, source)
 
 
 def test_migrating_slot_is_served_by_both_source_and_target(
@@ -42,10 +42,10 @@ def test_migrating_slot_is_served_by_both_source_and_target(
         tag = f"{{ask:{shell}}}"
         slot = key_slot(tag.encode())
         await client.set(f"{tag}old", "at the source")
-        with moving(valkey_cluster, slot) as (source, target):
+        with migrating(valkey_cluster, slot) as (source, target):
             await client.set(f"{tag}new", "at the target")
-            assert ask(target.address, "CLUSTER", "COUNTKEYSINSLOT", slot) == 1
-            assert ask(source.address, "CLUSTER", "COUNTKEYSINSLOT", slot) == 1
+            assert send_command(target.address, "CLUSTER", "COUNTKEYSINSLOT", slot) == 1
+            assert send_command(source.address, "CLUSTER", "COUNTKEYSINSLOT", slot) == 1
             assert await client.get(f"{tag}old") == b"at the source"
             assert await client.get(f"{tag}new") == b"at the target"
             async with client.pipeline() as pipe:
@@ -54,9 +54,9 @@ def test_migrating_slot_is_served_by_both_source_and_target(
                 pipe.set(f"{tag}newer", 1)
                 pipe.get("elsewhere")
                 assert (await pipe.execute())[:3] == [b"at the source", b"at the target", True]
-            valkey_cluster.move_keys(slot, source, target)
+            valkey_cluster.migrate_keys(slot, source, target)
             assert await client.get(f"{tag}old") == b"at the source"
-            valkey_cluster.end_move(slot, source, target)
+            valkey_cluster.finish_migration(slot, source, target)
             assert await client.get(f"{tag}old") == b"at the source"
             async with client.pipeline() as pipe:
                 pipe.incr(f"{tag}newer")
@@ -74,12 +74,12 @@ def test_multi_key_command_is_retried_on_tryagain_during_migration(
         tag = f"{{tryagain:{shell}}}"
         slot = key_slot(tag.encode())
         await client.set(f"{tag}a", 1)
-        with moving(valkey_cluster, slot) as (source, target):
+        with migrating(valkey_cluster, slot) as (source, target):
             await client.set(f"{tag}b", 2)
 
             def finish() -> None:
-                valkey_cluster.move_keys(slot, source, target)
-                valkey_cluster.end_move(slot, source, target)
+                valkey_cluster.migrate_keys(slot, source, target)
+                valkey_cluster.finish_migration(slot, source, target)
 
             # The server replies TRYAGAIN until the timer thread has migrated the remaining key.
             timer = threading.Timer(0.1, finish)
@@ -100,7 +100,8 @@ def test_client_follows_a_failover_to_the_promoted_replica(shell: str, valkey_cl
         slot = key_slot(key.encode())
         await client.set(key, "before")
         wait_until(
-            lambda: ask(replica, "CLUSTER", "FAILOVER") == b"OK", "the replica to accept CLUSTER FAILOVER"
+            lambda: send_command(replica, "CLUSTER", "FAILOVER") == b"OK",
+            "the replica to accept CLUSTER FAILOVER",
         )
         wait_until(lambda: valkey_cluster.owner(slot).address == replica, "the failover")
         assert await client.get(key) == b"before"
@@ -108,31 +109,31 @@ def test_client_follows_a_failover_to_the_promoted_replica(shell: str, valkey_cl
         assert replica in client.primaries
 
     shells.run(shell, scenario, valkey_cluster.address)
-    valkey_cluster.wait_until_agreed()
+    valkey_cluster.wait_until_converged()
 
 
 def test_read_reconnects_transparently_after_a_server_restart(shell: str) -> None:
     async def scenario(client: Any) -> None:
         assert await client.incr("n") == 1
-        alone.restart()
+        standalone.restart()
         assert await client.get("n") is None
         assert await client.incr("n") == 1
 
-    with ValkeyAlone() as alone:
-        shells.run(shell, scenario, alone.address)
+    with StandaloneValkey() as standalone:
+        shells.run(shell, scenario, standalone.address)
 
 
 def test_client_retries_through_a_brief_server_outage(shell: str) -> None:
     async def scenario(client: Any) -> None:
         await client.set("k", "v")
-        alone.server.stop()
-        timer = threading.Timer(0.3, alone.restart)
+        standalone.server.stop()
+        timer = threading.Timer(0.3, standalone.restart)
         timer.start()
         assert await client.set("k", "w") is True
         timer.join()
 
-    with ValkeyAlone() as alone:
-        shells.run(shell, scenario, alone.address)
+    with StandaloneValkey() as standalone:
+        shells.run(shell, scenario, standalone.address)
 
 
 def test_threads_sharing_a_client_lose_no_writes_during_slot_migration(valkey_cluster: ValkeyCluster) -> None:
@@ -151,7 +152,7 @@ def test_threads_sharing_a_client_lose_no_writes_during_slot_migration(valkey_cl
         for thread in threads:
             thread.start()
         try:
-            with moving(valkey_cluster, slot):
+            with migrating(valkey_cluster, slot):
                 pass
         finally:
             stop.set()
@@ -181,7 +182,7 @@ def test_tasks_sharing_a_client_lose_no_writes_during_slot_migration(
             async with anyio.create_task_group() as group:
                 for _ in range(8):
                     group.start_soon(work)
-                with moving(valkey_cluster, key_slot(b"tasks")):
+                with migrating(valkey_cluster, key_slot(b"tasks")):
                     await anyio.lowlevel.checkpoint()
             assert await client.getdel(key) == str(done).encode() == b"480"
 
@@ -189,7 +190,7 @@ def test_tasks_sharing_a_client_lose_no_writes_during_slot_migration(
 
 
 def test_in_flight_write_raises_connection_lost_if_the_server_dies() -> None:
-    with ValkeyAlone() as alone, Cluster(*alone.address) as client:
+    with StandaloneValkey() as standalone, Cluster(*standalone.address) as client:
         client.set("k", 1)
         failed: list[Exception] = []
 
@@ -201,7 +202,10 @@ def test_in_flight_write_raises_connection_lost_if_the_server_dies() -> None:
 
         thread = threading.Thread(target=block)
         thread.start()
-        wait_until(lambda: b"blocked_clients:1" in ask(alone.address, "INFO", "clients"), "BLPOP to block")
-        alone.restart()
+        wait_until(
+            lambda: b"blocked_clients:1" in send_command(standalone.address, "INFO", "clients"),
+            "BLPOP to block",
+        )
+        standalone.restart()
         thread.join()
         assert [type(exc) for exc in failed] == [ConnectionLostError]

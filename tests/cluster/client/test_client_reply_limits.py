@@ -61,7 +61,7 @@ async def subscription(client: Any, _timeout_s: float | None) -> None:
         await subscriber.get_message(timeout=None)
 
 
-def answering(reply: Callable[[], bytes | Iterator[bytes]]) -> ScriptedServer:
+def server_replying(reply: Callable[[], bytes | Iterator[bytes]]) -> ScriptedServer:
     return ScriptedServer(lambda args: b"+PONG\r\n" if args == [b"PING"] else reply())
 
 
@@ -72,7 +72,7 @@ def test_oversized_reply_raises_protocol_error(shell: str, reply: str) -> None:
             with pytest.raises(ProtocolError):
                 await use(client, None)
 
-    with answering(OVERSIZED[reply]) as server:
+    with server_replying(OVERSIZED[reply]) as server:
         shells.run(shell, scenario, server.address)
 
 
@@ -88,7 +88,7 @@ def test_timeout_applies_while_data_keeps_arriving(shell: str, reply: str) -> No
                 await use(client, SHORT_S)
             assert time.monotonic() - start_s < LONG_S
 
-    with answering(ENDLESS[reply]) as server:
+    with server_replying(ENDLESS[reply]) as server:
         shells.run(shell, scenario, server.address)
 
 
@@ -104,7 +104,7 @@ def test_shared_connection_is_replaced_if_a_timed_out_reply_does_not_end(
             await client.incr("k")
         assert await client.execute("PING") == b"PONG"
 
-    with answering(ENDLESS["map"]) as server:
+    with server_replying(ENDLESS["map"]) as server:
         shells.run(shell, scenario, server.address, timeout_s=2)
 
 
@@ -116,5 +116,5 @@ def test_subscriber_returns_at_its_timeout_while_a_message_keeps_arriving(shell:
             assert await subscriber.get_message(timeout=SHORT_S) is None
             assert time.monotonic() - start_s < LONG_S
 
-    with answering(endless(SUBSCRIBED + b">3\r\n%90000000\r\n", b":1\r\n")) as server:
+    with server_replying(endless(SUBSCRIBED + b">3\r\n%90000000\r\n", b":1\r\n")) as server:
         shells.run(shell, scenario, server.address)

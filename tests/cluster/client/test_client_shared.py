@@ -9,7 +9,7 @@ from typing import Any
 
 import anyio
 import pytest
-from client_servers.scripted import ScriptedServer, in_turn, slots_of
+from client_servers.scripted import ScriptedServer, reply_sequence, slots_reply
 
 from pycluster.client import AsyncCluster
 from pycluster.client.connections.async_connection import AsyncConnection
@@ -29,7 +29,7 @@ async def _gather(*calls: Any) -> list[Any]:
     """Await the calls concurrently, and return their results or exceptions in order."""
     results: list[Any] = [None] * len(calls)
 
-    async def note(index: int, call: Any) -> None:
+    async def record(index: int, call: Any) -> None:
         try:
             results[index] = await call
         except Exception as exc:
@@ -37,7 +37,7 @@ async def _gather(*calls: Any) -> list[Any]:
 
     async with anyio.create_task_group() as group:
         for index, call in enumerate(calls):
-            group.start_soon(note, index, call)
+            group.start_soon(record, index, call)
     return results
 
 
@@ -92,7 +92,7 @@ def reads(*keys: str) -> list[Request[Any]]:
 def test_run_each_sends_concurrently_and_returns_errors_in_order(backend: str) -> None:
     arrived = threading.Barrier(2, timeout=20)
 
-    def meet(command: list[bytes]) -> bytes:
+    def rendezvous(command: list[bytes]) -> bytes:
         """Reply only after the other server has received its command too."""
         if command[-1] in (b"foo", b"bar"):
             arrived.wait()
@@ -104,8 +104,8 @@ def test_run_each_sends_concurrently_and_returns_errors_in_order(backend: str) -
             results = await client.run_each(reads("foo", "odd", "bar"))
             assert [results[0], type(results[1]), results[2]] == [b"foo", WrongTypeError, b"bar"]
 
-    with ScriptedServer(meet) as one, ScriptedServer(meet) as two:
-        one.slots = two.slots = slots_of(two.address, one.address)
+    with ScriptedServer(rendezvous) as one, ScriptedServer(rendezvous) as two:
+        one.slots = two.slots = slots_reply(two.address, one.address)
         anyio.run(main, backend=backend)
 
 
@@ -120,8 +120,8 @@ def test_run_each_retries_redirected_and_lost_commands(backend: str) -> None:
             assert await client.run_each(reads("{foo}3", "{foo}4")) == [b"{foo}3", b"{foo}4"]
 
     with ScriptedServer(echo) as old, ScriptedServer(echo) as new:
-        old.slots = slots_of(old.address)
-        new.slots = slots_of(new.address)
+        old.slots = slots_reply(old.address)
+        new.slots = slots_reply(new.address)
         anyio.run(main, backend=backend)
 
 
@@ -130,7 +130,7 @@ def test_cancelled_run_each_does_not_misalign_later_replies(backend: str) -> Non
     async def main() -> None:
         async with AsyncCluster(*server.address, timeout_s=30) as client:
             assert await client.get("a") == b"a"
-            server.script = in_turn(b"")
+            server.script = reply_sequence(b"")
             with anyio.move_on_after(0.05) as scope:
                 await client.run_each(reads("b", "c", "d"))
             assert scope.cancelled_caught
@@ -146,10 +146,10 @@ def test_cancelled_run_each_does_not_misalign_later_replies(backend: str) -> Non
 @BACKENDS
 def test_unresponsive_node_times_out_one_task_and_reads_move_to_the_new_primary(backend: str) -> None:
     async def main() -> None:
-        async with AsyncCluster(*silent.address, timeout_s=5, connect_timeout_s=2) as client:
+        async with AsyncCluster(*unresponsive.address, timeout_s=5, connect_timeout_s=2) as client:
             assert await client.get("foo") == b"1"
-            silent.script, silent.slots = in_turn(b""), b""
-            successor.slots = slots_of(successor.address)
+            unresponsive.script, unresponsive.slots = reply_sequence(b""), b""
+            new_primary.slots = slots_reply(new_primary.address)
             gets = [client.get("foo") for _ in range(50)]
             writes = [client.incr("foo") for _ in range(50)]
             results = await _gather(*gets, *writes)
@@ -159,9 +159,12 @@ def test_unresponsive_node_times_out_one_task_and_reads_move_to_the_new_primary(
             assert kinds.count(ConnectionLostError) == 49
             assert await client.incr("foo") == 2
 
-    with ScriptedServer(in_turn(b":2\r\n")) as successor, ScriptedServer(in_turn(b"$1\r\n1\r\n")) as silent:
-        successor.script = lambda command: b"$1\r\n2\r\n" if command[0] == b"GET" else b":2\r\n"
-        successor.slots = silent.slots = slots_of(successor.address, silent.address)
+    with (
+        ScriptedServer(reply_sequence(b":2\r\n")) as new_primary,
+        ScriptedServer(reply_sequence(b"$1\r\n1\r\n")) as unresponsive,
+    ):
+        new_primary.script = lambda command: b"$1\r\n2\r\n" if command[0] == b"GET" else b":2\r\n"
+        new_primary.slots = unresponsive.slots = slots_reply(new_primary.address, unresponsive.address)
         anyio.run(main, backend=backend)
 
 
@@ -169,21 +172,21 @@ def test_unresponsive_node_times_out_one_task_and_reads_move_to_the_new_primary(
 def test_client_is_reusable_by_successive_event_loops_and_forked_children(backend: str) -> None:
     client = AsyncCluster(*(server := ScriptedServer(echo)).address)
 
-    async def ask() -> None:
+    async def get_both() -> None:
         assert await _gather(client.get("a"), client.get("b")) == [b"a", b"b"]
 
     with server:
-        anyio.run(ask, backend=backend)
-        anyio.run(ask, backend=backend)
+        anyio.run(get_both, backend=backend)
+        anyio.run(get_both, backend=backend)
         pid = os.fork()
         if pid == 0:
             try:
-                anyio.run(ask, backend=backend)
+                anyio.run(get_both, backend=backend)
                 os._exit(0)
             finally:
                 os._exit(1)
         assert os.waitpid(pid, 0)[1] == 0
-        anyio.run(ask, backend=backend)
+        anyio.run(get_both, backend=backend)
 
 
 def test_fork_inside_an_event_loop_does_not_affect_the_parent_connections() -> None:
@@ -205,12 +208,12 @@ def test_using_a_client_from_two_running_event_loops_is_rejected() -> None:
     async def main() -> None:
         assert await client.get("a") == b"a"
         with pytest.raises(UsageError, match="another event loop"):
-            await anyio.to_thread.run_sync(lambda: asyncio.run(_once(client)))
+            await anyio.to_thread.run_sync(lambda: asyncio.run(_get_once(client)))
 
     with ScriptedServer(echo) as server:
         client = AsyncCluster(*server.address)
         asyncio.run(main())
 
 
-async def _once(client: AsyncCluster[bytes]) -> None:
+async def _get_once(client: AsyncCluster[bytes]) -> None:
     await client.get("a")

@@ -11,9 +11,9 @@ from typing import Any
 
 import pytest
 from client_servers import shells
-from client_servers.scripted import HOST, ScriptedServer, in_turn, slots_of
+from client_servers.scripted import HOST, ScriptedServer, reply_sequence, slots_reply
 from support.ports import free_port
-from support.waiting import in_time, wait_until
+from support.waiting import attempts_until_timeout, wait_until
 
 from pycluster.client import Address
 from pycluster.client.errors import (
@@ -31,71 +31,77 @@ these tests.
 
 
 def test_unresponsive_server_times_out_at_the_deadline(shell: str) -> None:
-    async def fall_silent(client: Any) -> None:
+    async def connect_then_hang(client: Any) -> None:
         """Connect, then stop replying. Connecting may take longer than the short command timeout."""
-        server.script = in_turn(b":1\r\n")
+        server.script = reply_sequence(b":1\r\n")
         assert await client.incr("k") == 1
-        server.script = in_turn(b"")
+        server.script = reply_sequence(b"")
 
     async def scenario(client: Any) -> None:
-        await fall_silent(client)
+        await connect_then_hang(client)
         start_s = time.monotonic()
         with pytest.raises(DeadlineExceededError) as caught:
             await client.execute("INCR", "k", timeout_s=SHORT_S)
         # Deadlines have millisecond resolution.
         assert SHORT_S - 0.001 <= time.monotonic() - start_s < LONG_S
         assert caught.value.maybe_executed
-        await fall_silent(client)
+        await connect_then_hang(client)
         async with client.pipeline(raise_on_error=False) as pipe:
             pipe.incr("k")
             pipe.get("k")
             assert [type(one) for one in await pipe.execute(timeout_s=0.05)] == [DeadlineExceededError] * 2
 
-    with ScriptedServer(in_turn(b"")) as server:
+    with ScriptedServer(reply_sequence(b"")) as server:
         shells.run(shell, scenario, server.address)
 
 
 def test_timeout_makes_the_next_command_refresh_the_slot_map_from_other_nodes(shell: str) -> None:
     async def scenario(client: Any) -> None:
         assert await client.incr("foo") == 1  # foo hashes to the upper half of the slots
-        silent.script, silent.slots = in_turn(b""), b""
-        silent.greetings = dict.fromkeys(silent.greetings, b"")
+        hung.script, hung.slots = reply_sequence(b""), b""
+        hung.handshake_replies = dict.fromkeys(hung.handshake_replies, b"")
         with pytest.raises(DeadlineExceededError):
             await client.execute("INCR", "foo", timeout_s=SHORT_S)
-        successor.slots = slots_of(successor.address)
-        asked = len(silent.seen)
+        new_primary.slots = slots_reply(new_primary.address)
+        received_before = len(hung.received)
         assert await client.incr("foo") == 2
-        assert len(silent.seen) == asked
-        assert client.primaries == (successor.address,)
+        assert len(hung.received) == received_before
+        assert client.primaries == (new_primary.address,)
 
-    with ScriptedServer(in_turn(b":2\r\n")) as successor, ScriptedServer(in_turn(b":1\r\n")) as silent:
-        successor.slots = silent.slots = slots_of(successor.address, silent.address)
-        shells.run(shell, scenario, silent.address)
+    with (
+        ScriptedServer(reply_sequence(b":2\r\n")) as new_primary,
+        ScriptedServer(reply_sequence(b":1\r\n")) as hung,
+    ):
+        new_primary.slots = hung.slots = slots_reply(new_primary.address, hung.address)
+        shells.run(shell, scenario, hung.address)
 
 
 def test_connect_timeout_leaves_time_to_discover_the_new_primary(shell: str) -> None:
     async def scenario(client: Any) -> None:
         assert await client.incr("foo") == 1
-        silent.script, silent.slots = in_turn(b""), b""
-        silent.greetings = dict.fromkeys(silent.greetings, b"")
+        hung.script, hung.slots = reply_sequence(b""), b""
+        hung.handshake_replies = dict.fromkeys(hung.handshake_replies, b"")
         with pytest.raises(DeadlineExceededError):
             await client.execute("INCR", "foo", timeout_s=SHORT_S)
 
         # The slot map still lists the hung node. Connecting to it times out early enough for another refresh.
-        table_asked = successor.tables_asked
+        queries_before = new_primary.slots_queries
 
-        def notice() -> None:
-            wait_until(lambda: successor.tables_asked > table_asked, "a slot map refresh")
-            successor.slots = slots_of(successor.address)
+        def fail_over_after_refresh() -> None:
+            wait_until(lambda: new_primary.slots_queries > queries_before, "a slot map refresh")
+            new_primary.slots = slots_reply(new_primary.address)
 
-        thread = threading.Thread(target=notice)
+        thread = threading.Thread(target=fail_over_after_refresh)
         thread.start()
         assert await client.incr("foo") == 2
         thread.join()
 
-    with ScriptedServer(in_turn(b":2\r\n")) as successor, ScriptedServer(in_turn(b":1\r\n")) as silent:
-        successor.slots = silent.slots = slots_of(successor.address, silent.address)
-        shells.run(shell, scenario, silent.address, connect_timeout_s=1)
+    with (
+        ScriptedServer(reply_sequence(b":2\r\n")) as new_primary,
+        ScriptedServer(reply_sequence(b":1\r\n")) as hung,
+    ):
+        new_primary.slots = hung.slots = slots_reply(new_primary.address, hung.address)
+        shells.run(shell, scenario, hung.address, connect_timeout_s=1)
 
 
 def test_trickling_reply_does_not_extend_the_deadline(shell: str) -> None:
@@ -106,12 +112,12 @@ def test_trickling_reply_does_not_extend_the_deadline(shell: str) -> None:
             await client.execute("GET", "k", timeout_s=SHORT_S)
         assert time.monotonic() - start_s < LONG_S
 
-    over = threading.Event()
+    done = threading.Event()
 
     def drip() -> None:
         with contextlib.suppress(OSError):  # the client disconnects
-            while not over.wait(0.02):
-                server.say(b"x")
+            while not done.wait(0.02):
+                server.push(b"x")
 
     def begin(_: list[bytes]) -> bytes:
         threading.Thread(target=drip, daemon=True).start()
@@ -119,14 +125,14 @@ def test_trickling_reply_does_not_extend_the_deadline(shell: str) -> None:
 
     with ScriptedServer(begin) as server:
         shells.run(shell, scenario, server.address)
-        over.set()
+        done.set()
 
 
 def test_clusterdown_is_retried_until_the_deadline(shell: str) -> None:
     async def scenario(client: Any) -> None:
         assert await client.incr("k") == 1
-        server.script = in_turn(b"-CLUSTERDOWN The cluster is down\r\n")
-        for _ in in_time("a CLUSTERDOWN error before the deadline"):
+        server.script = reply_sequence(b"-CLUSTERDOWN The cluster is down\r\n")
+        for _ in attempts_until_timeout("a CLUSTERDOWN error before the deadline"):
             with pytest.raises((ClusterDownError, DeadlineExceededError)) as caught:
                 await client.execute("INCR", "k", timeout_s=SHORT_S)
             # On a loaded machine, the deadline may expire while a retry is in flight.
@@ -134,7 +140,7 @@ def test_clusterdown_is_retried_until_the_deadline(shell: str) -> None:
                 break
         assert caught.value.__notes__
 
-    with ScriptedServer(in_turn(*[b"-CLUSTERDOWN The cluster is down\r\n"] * 4, b":1\r\n")) as server:
+    with ScriptedServer(reply_sequence(*[b"-CLUSTERDOWN The cluster is down\r\n"] * 4, b":1\r\n")) as server:
         shells.run(shell, scenario, server.address)
 
 
@@ -142,10 +148,13 @@ def test_unresponsive_seed_is_skipped(shell: str) -> None:
     async def scenario(client: Any) -> None:
         assert await client.get("k") == b"v"
 
-    with ScriptedServer(in_turn(b"$1\r\nv\r\n")) as server, ScriptedServer(in_turn(b"")) as mute:
-        mute.greetings = dict.fromkeys(mute.greetings, b"")
+    with (
+        ScriptedServer(reply_sequence(b"$1\r\nv\r\n")) as server,
+        ScriptedServer(reply_sequence(b"")) as hung,
+    ):
+        hung.handshake_replies = dict.fromkeys(hung.handshake_replies, b"")
         seeds = [(HOST, free_port()), server.address]
-        shells.run(shell, scenario, mute.address, seeds=seeds, connect_timeout_s=1)
+        shells.run(shell, scenario, hung.address, seeds=seeds, connect_timeout_s=1)
 
 
 def test_first_command_fails_fast_with_the_cause_if_no_node_is_reachable(shell: str) -> None:
@@ -155,12 +164,12 @@ def test_first_command_fails_fast_with_the_cause_if_no_node_is_reachable(shell: 
             await client.get("k")
         assert time.monotonic() - start_s < LONG_S
         ((address, cause),) = caught.value.causes
-        assert address == nobody
+        assert address == closed_address
         assert isinstance(cause, ConnectionFailedError)
         assert cause.reason == os.strerror(errno.ECONNREFUSED)
 
-    nobody = (HOST, free_port())
-    shells.run(shell, scenario, nobody)
+    closed_address = (HOST, free_port())
+    shells.run(shell, scenario, closed_address)
 
 
 def test_unresolvable_hostname_raises_no_node_reachable(shell: str) -> None:
@@ -174,12 +183,12 @@ def test_unresolvable_hostname_raises_no_node_reachable(shell: str) -> None:
 def test_unreachable_node_triggers_a_slot_map_refresh(shell: str) -> None:
     async def scenario(client: Any) -> None:
         await client.connect()
-        assert client.primaries == (gone,)
-        server.slots = slots_of(server.address)
+        assert client.primaries == (unreachable,)
+        server.slots = slots_reply(server.address)
         assert await client.incr("foo") == 1
         assert client.primaries == (server.address,)
 
-    gone = Address(HOST, free_port())
-    with ScriptedServer(in_turn(b":1\r\n")) as server:
-        server.slots = slots_of(gone)
+    unreachable = Address(HOST, free_port())
+    with ScriptedServer(reply_sequence(b":1\r\n")) as server:
+        server.slots = slots_reply(unreachable)
         shells.run(shell, scenario, server.address)

@@ -10,7 +10,7 @@ from typing import Any
 import anyio
 import pytest
 from client_servers import shells
-from client_servers.scripted import OK, ScriptedServer, slots_of
+from client_servers.scripted import OK, ScriptedServer, slots_reply
 
 from pycluster.client import AsyncCluster, Cluster
 from pycluster.client.errors import DeadlineExceededError, NoScriptError, UnansweredError, UsageError
@@ -50,15 +50,15 @@ def test_wait_is_sent_to_the_node_that_received_the_write(shell: str) -> None:
         found = client.primary_of(key)
         return await found if inspect.isawaitable(found) else found
 
-    def answer(command: list[bytes]) -> bytes:
+    def reply(command: list[bytes]) -> bytes:
         return b":2\r\n" if command[0] == b"WAIT" else OK
 
-    with ScriptedServer(answer) as other, ScriptedServer(answer) as owning:
-        other.slots = owning.slots = slots_of(other.address, owning.address)
+    with ScriptedServer(reply) as other, ScriptedServer(reply) as owning:
+        other.slots = owning.slots = slots_reply(other.address, owning.address)
         shells.run(shell, scenario, other.address)
-    assert not other.seen
+    assert not other.received
     # Each WAIT is preceded by a write, because WAIT applies to the last write on its connection.
-    assert [command[0] for command in owning.seen] == [b"SET", b"WAIT", b"SET", b"WAIT"]
+    assert [command[0] for command in owning.received] == [b"SET", b"WAIT", b"SET", b"WAIT"]
 
 
 @pytest.mark.parametrize("backend", ["asyncio", "trio"])
@@ -67,17 +67,17 @@ def test_indefinitely_blocked_task_does_not_block_other_tasks(backend: str, addr
         async with AsyncCluster(*address) as client, anyio.create_task_group() as group:
             await client.delete("for ever")
             found: list[Any] = []
-            over = anyio.Event()
+            done = anyio.Event()
 
             async def wait() -> None:
                 found.append(await client.blpop("for ever"))
-                over.set()
+                done.set()
 
             group.start_soon(wait)
             await anyio.sleep(0.05)
             with anyio.fail_after(20):
                 assert await client.rpush("for ever", "came") == 1
-            await over.wait()
+            await done.wait()
             assert found == [(b"for ever", b"came")]
 
     anyio.run(main, backend=backend)
@@ -90,11 +90,11 @@ def test_script_is_reloaded_after_noscript(shell: str, scripted: tuple[str, int]
             client._wrapped.register_script(SCRIPT) if shell == "blocking" else client.register_script(SCRIPT)
         )
 
-        async def call(**where: Any) -> Any:
+        async def call(**options: Any) -> Any:
             return (
-                add(["scripted"], [2], **where)
+                add(["scripted"], [2], **options)
                 if shell == "blocking"
-                else await add(["scripted"], [2], **where)
+                else await add(["scripted"], [2], **options)
             )
 
         assert await call() == 2
@@ -125,12 +125,12 @@ def test_registered_script_is_queued_in_an_empty_pipeline(scripted: tuple[str, i
 @pytest.mark.parametrize("backend", ["asyncio", "trio"])
 @pytest.mark.parametrize("transaction", [False, True])
 def test_result_of_a_cancelled_pipeline_is_reported_as_maybe_executed(backend: str, transaction: Any) -> None:
-    came, may_answer = threading.Event(), threading.Event()
+    received, may_reply = threading.Event(), threading.Event()
 
-    def answer(command: list[bytes]) -> bytes:
+    def reply(command: list[bytes]) -> bytes:
         if command[0].startswith(b"INCR"):
-            came.set()
-            may_answer.wait(20)
+            received.set()
+            may_reply.wait(20)
         return OK
 
     async def main(node: tuple[str, int]) -> None:
@@ -138,13 +138,13 @@ def test_result_of_a_cancelled_pipeline_is_reported_as_maybe_executed(backend: s
             pipe = client.pipeline(transaction)
             handles.append(pipe.incr("counter"))
             group.start_soon(pipe.execute)
-            assert await anyio.to_thread.run_sync(came.wait, 20)
+            assert await anyio.to_thread.run_sync(received.wait, 20)
             group.cancel_scope.cancel()
 
     handles: list[Any] = []
-    with ScriptedServer(answer) as server:
-        server.slots = slots_of(server.address)
+    with ScriptedServer(reply) as server:
+        server.slots = slots_reply(server.address)
         anyio.run(main, server.address, backend=backend)
-        may_answer.set()
+        may_reply.set()
     with pytest.raises(UnansweredError, match="may have been executed"):
         handles[0].result()

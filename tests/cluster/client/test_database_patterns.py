@@ -13,7 +13,7 @@ from typing import Any
 
 import anyio
 import pytest
-from client_servers.valkey import ValkeyAlone
+from client_servers.valkey import StandaloneValkey
 from support.waiting import wait_until
 
 from pycluster.client import AsyncCluster, Cluster
@@ -103,7 +103,7 @@ def test_changes_invalidates_the_cache_only_after_the_commit(
 
 
 def test_failed_invalidation_raises_stale_cache_error(database: Database) -> None:
-    with ValkeyAlone() as valkey, Cluster(*valkey.address, timeout_s=5, retries_max=0) as cluster:
+    with StandaloneValkey() as valkey, Cluster(*valkey.address, timeout_s=5, retries_max=0) as cluster:
         cache = Cache(cluster)
         cache.set("row:a", 1, 60)
         valkey.server.stop()
@@ -170,14 +170,14 @@ def test_set_after_the_with_block_warns_and_is_flushed_by_the_next_block(
     scripted: tuple[str, int], database: Database, caplog: pytest.LogCaptureFixture
 ) -> None:
     with Cluster(*scripted) as cluster:
-        behind = WriteBehind(Cache(cluster), "ended", database.write_all, ttl=60)
-        with behind:
-            behind.set("ended", 1)
+        write_behind = WriteBehind(Cache(cluster), "ended", database.write_all, ttl=60)
+        with write_behind:
+            write_behind.set("ended", 1)
         assert "after the with block" not in caplog.text
-        behind.set("ended", 2)
+        write_behind.set("ended", 2)
         assert "after the with block" in caplog.text
         assert database.read("ended") == 1
-        with behind:
+        with write_behind:
             pass
         assert database.read("ended") == 2
 
@@ -195,15 +195,15 @@ def test_journal_of_a_killed_process_is_flushed_by_the_next_process(
 
         with (
             Cluster(*scripted) as cluster,
-            WriteBehind(Cache(cluster), "killed", hang, ttl=60, interval=0) as behind,
+            WriteBehind(Cache(cluster), "killed", hang, ttl=60, interval=0) as write_behind,
         ):
-            behind.set("left", 7)
+            write_behind.set("left", 7)
 
-    doomed = multiprocessing.get_context("fork").Process(target=work)
-    doomed.start()
+    worker = multiprocessing.get_context("fork").Process(target=work)
+    worker.start()
     writing.wait()
-    doomed.kill()
-    doomed.join()
+    worker.kill()
+    worker.join()
     with Cluster(*scripted) as cluster, WriteBehind(Cache(cluster), "killed", database.write_all, ttl=60):
         pass
     assert database.read("left") == 7
@@ -214,9 +214,9 @@ def test_concurrent_write_behind_keeps_cache_and_database_consistent(
 ) -> None:
     with Cluster(*scripted) as cluster:
         cache = Cache(cluster)
-        behind = WriteBehind(cache, "same", database.write_all, ttl=60, interval=0)
-        with behind, ThreadPoolExecutor(8) as pool:
-            done = [pool.submit(behind.set, f"same{number % 3}", number) for number in range(300)]
+        write_behind = WriteBehind(cache, "same", database.write_all, ttl=60, interval=0)
+        with write_behind, ThreadPoolExecutor(8) as pool:
+            done = [pool.submit(write_behind.set, f"same{number % 3}", number) for number in range(300)]
             assert [one.result() for one in done] == [None] * 300
         for number in range(3):
             assert cache.get(f"same{number}") == database.read(f"same{number}")
@@ -224,11 +224,11 @@ def test_concurrent_write_behind_keeps_cache_and_database_consistent(
 
 def interrupted(steps: Steps[None], meanwhile: Callable[[], None]) -> Steps[None]:
     """Run `steps`, and call `meanwhile` after the first step."""
-    answer = yield next(steps)
+    reply = yield next(steps)
     meanwhile()
     with contextlib.suppress(StopIteration):
         while True:
-            answer = yield steps.send(answer)
+            reply = yield steps.send(reply)
 
 
 def test_delayed_cache_update_does_not_overwrite_a_newer_change(
@@ -237,11 +237,11 @@ def test_delayed_cache_update_does_not_overwrite_a_newer_change(
     with Cluster(*scripted) as cluster:
         cache = Cache(cluster, prefix="late:")
         journal = Journal("late:journal", cache.store.values.codec, 100, 1, 100)
-        accepting = ChangeIntake(journal, cache.store, 60_000)
-        earlier, later = accepting.accept("a", 1, ()), accepting.accept("a", 2, ())
+        intake = ChangeIntake(journal, cache.store, 60_000)
+        earlier, later = intake.accept("a", 1, ()), intake.accept("a", 2, ())
         cache.run(interrupted(earlier, lambda: cache.run(later)))
         assert cache.get("a") == 2
-        cache.run(accepting.accept("a", 3, ()))
+        cache.run(intake.accept("a", 3, ()))
         assert cache.get("a") == 3
 
 
@@ -259,26 +259,26 @@ def test_write_behind_loses_nothing_while_the_database_disk_is_full(
     caplog.set_level(logging.WARNING)
     with Cluster(*scripted) as cluster:
         cache = Cache(cluster)
-        behind = WriteBehind(cache, "full", write, ttl=60, interval=0, pending_max=5)
+        write_behind = WriteBehind(cache, "full", write, ttl=60, interval=0, pending_max=5)
 
         def fill() -> None:
-            with behind:
+            with write_behind:
                 for number in range(5):
-                    behind.set(f"full{number}", number)
+                    write_behind.set(f"full{number}", number)
                 wait_until(lambda: "disk is full" in caplog.text, "the first failure")
                 with pytest.raises(JournalFullError, match="5 changes are waiting"):
-                    behind.set("full5", 5)
+                    write_behind.set("full5", 5)
                 assert cache.get("full5") is None
 
         with pytest.raises(WriteBehindError, match=r"5 changes could not be written.*disk is full"):
             fill()
         full.clear()
-        with behind:
+        with write_behind:
             wait_until(
                 lambda: database.read("full4") == 4,
                 "the journal to be flushed after the disk has space again",
             )
-            behind.set("full5", 5)
+            write_behind.set("full5", 5)
         assert database.read("full5") == 5
 
 
@@ -292,7 +292,7 @@ def test_async_write_through_changes_and_write_behind(scripted: tuple[str, int],
     async def save_all(changes: Sequence[Change]) -> None:
         written.update({change.key: change.value for change in changes})
 
-    async def play() -> None:
+    async def main() -> None:
         async with AsyncCluster(*scripted) as cluster:
             cache = AsyncCache(cluster, prefix=backend)
             await AsyncWriteThrough(cache, save, 60).set("a", 1)
@@ -300,12 +300,12 @@ def test_async_write_through_changes_and_write_behind(scripted: tuple[str, int],
             async with AsyncChanges(cache) as changes:
                 changes.delete("a")
             assert await cache.get("a") is None
-            async with AsyncWriteBehind(cache, "rows", save_all, ttl=60, interval=0) as behind:
-                await behind.set("b", 2)
+            async with AsyncWriteBehind(cache, "rows", save_all, ttl=60, interval=0) as write_behind:
+                await write_behind.set("b", 2)
                 assert await cache.get("b") == 2
             assert written == {"a": 1, "b": 2}
 
-    anyio.run(play, backend=backend)
+    anyio.run(main, backend=backend)
 
 
 @pytest.mark.parametrize("backend", ["trio", "asyncio"])
@@ -317,7 +317,7 @@ def test_changes_of_a_cancelled_writer_are_flushed_by_the_next_writer(
     async def save_all(changes: Sequence[Change]) -> None:
         written.update({change.key: change.value for change in changes})
 
-    async def play() -> None:
+    async def main() -> None:
         hanging = anyio.Event()
 
         async def hang(changes: Sequence[Change]) -> None:
@@ -328,16 +328,16 @@ def test_changes_of_a_cancelled_writer_are_flushed_by_the_next_writer(
             cache = AsyncCache(cluster, prefix=f"cancelled-{backend}")
 
             async def work() -> None:
-                async with AsyncWriteBehind(cache, "rows", hang, ttl=60, interval=0) as behind:
-                    await behind.set("a", 1)
+                async with AsyncWriteBehind(cache, "rows", hang, ttl=60, interval=0) as write_behind:
+                    await write_behind.set("a", 1)
                     await anyio.sleep_forever()
 
             async with anyio.create_task_group() as group:
                 group.start_soon(work)
                 await hanging.wait()
                 group.cancel_scope.cancel()
-            async with AsyncWriteBehind(cache, "rows", save_all, ttl=60, interval=0) as behind:
-                await behind.set("b", 2)
+            async with AsyncWriteBehind(cache, "rows", save_all, ttl=60, interval=0) as write_behind:
+                await write_behind.set("b", 2)
         assert written == {"a": 1, "b": 2}
 
-    anyio.run(play, backend=backend)
+    anyio.run(main, backend=backend)

@@ -39,9 +39,9 @@ django.setup()
 
 @pytest.fixture
 def cache(scripted: tuple[str, int]) -> Iterator[ClusterCache]:
-    made = ClusterCache(url(scripted), {"KEY_PREFIX": "site[1]", **PICKLE})
-    yield made
-    made.clear()
+    backend = ClusterCache(url(scripted), {"KEY_PREFIX": "site[1]", **PICKLE})
+    yield backend
+    backend.clear()
 
 
 def url(address: tuple[str, int]) -> str:
@@ -182,7 +182,7 @@ def test_cache_lock_is_exclusive(cache: ClusterCache) -> None:
 
 
 def test_async_methods_match_the_sync_methods(cache: ClusterCache) -> None:
-    async def play() -> None:
+    async def main() -> None:
         await cache.aset("a", {"b": 1})
         assert cache.get("a") == {"b": 1} == await cache.aget("a")
         await cache.aset_many({"n": 1, "m": 2})
@@ -203,7 +203,7 @@ def test_async_methods_match_the_sync_methods(cache: ClusterCache) -> None:
         await cache.aclear()
 
     for _ in range(2):  # each run has its own event loop
-        anyio.run(play, backend="asyncio")
+        anyio.run(main, backend="asyncio")
 
 
 def test_arbitrary_objects_require_opting_in_to_pickle(scripted: tuple[str, int]) -> None:
@@ -283,13 +283,13 @@ def test_touch_extends_the_ttl_of_all_parts_of_a_large_value(
     cache.set("large", bytes(2_500_000), timeout=60)
     assert cache.touch("large", 600)
     with Cluster(*scripted) as cluster:
-        lives = {cluster.pttl(key) // 100_000 for key in cluster.scan_iter("site?1?:1:large*")}
-    assert lives == {5}
+        ttls = {cluster.pttl(key) // 100_000 for key in cluster.scan_iter("site?1?:1:large*")}
+    assert ttls == {5}
 
 
 def test_location_accepts_several_urls_in_one_string(scripted: tuple[str, int]) -> None:
-    for between in (",", ";", ", "):
-        cache = ClusterCache(f"redis://127.0.0.1:1{between}{url(scripted)}", {"KEY_PREFIX": "several"})
+    for separator in (",", ";", ", "):
+        cache = ClusterCache(f"redis://127.0.0.1:1{separator}{url(scripted)}", {"KEY_PREFIX": "several"})
         cache.set("a", 1)
         assert cache.get("a") == 1
         cache.clear()
@@ -313,19 +313,19 @@ def test_ignore_exceptions_returns_defaults_during_an_outage() -> None:
 
 def test_sessions_can_be_saved_during_an_outage() -> None:
     location = f"redis://127.0.0.1:{free_port()}"
-    here = {"default": {"BACKEND": BACKEND, "LOCATION": location, "OPTIONS": {"ignore_exceptions": True}}}
+    caches = {"default": {"BACKEND": BACKEND, "LOCATION": location, "OPTIONS": {"ignore_exceptions": True}}}
 
-    async def save_awaited() -> None:
+    async def save_async() -> None:
         session = SessionStore()
         await session.aset("user", 7)
         await session.asave()
 
-    with override_settings(CACHES=here):
+    with override_settings(CACHES=caches):
         session = SessionStore()
         session["user"] = 7
         session.save()
         assert SessionStore(session.session_key).get("user") is None
-        asyncio.run(save_awaited())
+        asyncio.run(save_async())
         assert default_cache.add("a", 1)
 
 

@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 import anyio
 import pytest
-from client_servers.valkey import ValkeyCluster, ask
+from client_servers.valkey import ValkeyCluster, send_command
 from support.waiting import wait_until
 
 from pycluster.client import AsyncCluster, Cluster
@@ -21,20 +21,20 @@ CACHE = "pycluster.client.patterns.cache"
 COUNTED = ("get", "getorlock", "set", "delifeq")
 
 
-def _commands(node: tuple[str, int], act: Callable[[], object]) -> Counter[str]:
+def _count_commands(node: tuple[str, int], act: Callable[[], object]) -> Counter[str]:
     """Count the `COUNTED` commands and the errors that a node handles while `act` runs."""
 
-    def so_far() -> Counter[str]:
+    def read_counts() -> Counter[str]:
         counts = Counter[str]()
-        for line in ask(node, "INFO", "commandstats", "errorstats").decode().splitlines():
+        for line in send_command(node, "INFO", "commandstats", "errorstats").decode().splitlines():
             name, _, fields = line.partition(":")
             if name.removeprefix("cmdstat_") in COUNTED or name in ("errorstat_ERR", "errorstat_NOPERM"):
                 counts[name.partition("_")[2]] = int(fields.partition(",")[0].partition("=")[2])
         return counts
 
-    before = so_far()
+    before = read_counts()
     act()
-    return so_far() - before
+    return read_counts() - before
 
 
 def test_miss_takes_two_commands_and_hit_takes_one(
@@ -48,8 +48,8 @@ def test_miss_takes_two_commands_and_hit_takes_one(
         def get() -> None:
             assert cache.get_or_load("counted", lambda: 7, 60, early=0) == 7
 
-        assert _commands(node, get) == {"getorlock": 1, "set": 1}
-        assert _commands(node, get) == {"getorlock": 1}
+        assert _count_commands(node, get) == {"getorlock": 1, "set": 1}
+        assert _count_commands(node, get) == {"getorlock": 1}
 
 
 @pytest.mark.parametrize("tags", [[], ["{unknown}"]], ids=["plain", "tagged"])
@@ -63,26 +63,28 @@ def test_getorlock_is_not_tried_again_on_a_server_that_lacks_it(
             cache.delete("unknown")
             assert [cache.get_or_load("unknown", lambda: 7, 60, tags=tags), cache.get("unknown")] == [7, 7]
 
-        assert _commands(node, miss)["ERR"] > 0
-        assert _commands(node, miss).keys() == {"get", "set"}
+        assert _count_commands(node, miss)["ERR"] > 0
+        assert _count_commands(node, miss).keys() == {"get", "set"}
     assert not caplog.records
 
 
 def test_getorlock_is_not_tried_again_after_noperm(
     pycluster_cluster: LocalCluster, caplog: pytest.LogCaptureFixture
 ) -> None:
-    with Cluster(*pycluster_cluster.address) as owner:
-        node = owner.primary_of("refused")
-    assert ask(node, "ACL", "SETUSER", "earlier", "on", ">secret", "~*", "+@all", "-getorlock") == b"OK"
+    with Cluster(*pycluster_cluster.address) as admin:
+        node = admin.primary_of("refused")
+    assert (
+        send_command(node, "ACL", "SETUSER", "earlier", "on", ">secret", "~*", "+@all", "-getorlock") == b"OK"
+    )
     with Cluster(*node, username="earlier", password="secret") as cluster:
         cache = Cache(cluster)
 
         def get() -> None:
             assert cache.get_or_load("refused", lambda: 7, 60, early=0) == 7
 
-        assert _commands(node, get) == {"NOPERM": 1, "get": 1, "set": 2}
-        assert _commands(node, get) == {"get": 1}
-    ask(node, "ACL", "DELUSER", "earlier")
+        assert _count_commands(node, get) == {"NOPERM": 1, "get": 1, "set": 2}
+        assert _count_commands(node, get) == {"get": 1}
+    send_command(node, "ACL", "DELUSER", "earlier")
     assert not caplog.records
 
 
@@ -91,13 +93,13 @@ def test_orphaned_granted_lock_expires_before_the_holder_timeout(
 ) -> None:
     with Cluster(*pycluster_cluster.address) as cluster:
         assert cluster.execute("GETORLOCK", "unheard", Grants(clock.monotonic_ms).offer(), GRANT_MS) == 1
-        began_s = time.monotonic()
+        start_s = time.monotonic()
         assert Cache(cluster).get_or_load("unheard", lambda: 7, 60) == 7
-        assert time.monotonic() - began_s < HOLDER_TIMEOUT_MS / 1_000
+        assert time.monotonic() - start_s < HOLDER_TIMEOUT_MS / 1_000
 
 
 def _is_renewed(node: tuple[str, int], key: str) -> bool:
-    return bool(ask(node, "PTTL", key) > int(GRANT_MS))
+    return bool(send_command(node, "PTTL", key) > int(GRANT_MS))
 
 
 def test_threads_and_tasks_renew_a_granted_lock_early(
@@ -112,9 +114,9 @@ def test_threads_and_tasks_renew_a_granted_lock_early(
 
         Cache(cluster).get_or_load("{early}:thread", lambda: load("{early}:thread"), 60)
 
-    async def play() -> None:
+    async def main() -> None:
         async with AsyncCluster(*node) as cluster:
             key = "{early}:task"
             await AsyncCache(cluster).get_or_load(key, lambda: anyio.to_thread.run_sync(load, key), 60)
 
-    anyio.run(play)
+    anyio.run(main)

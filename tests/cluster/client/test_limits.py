@@ -100,7 +100,7 @@ def test_invalid_limiter_arguments_are_rejected(scripted: tuple[str, int]) -> No
 
 @pytest.mark.parametrize("backend", ["trio", "asyncio"])
 def test_async_limiters_enforce_their_limits(scripted: tuple[str, int], backend: str) -> None:
-    async def play() -> None:
+    async def main() -> None:
         async with AsyncCluster(*scripted) as cluster:
             window = AsyncSlidingWindow(cluster, backend, limit=1, period=60)
             bucket = AsyncTokenBucket(cluster, backend + "bucket", rate=1, size=1)
@@ -109,4 +109,4 @@ def test_async_limiters_enforce_their_limits(scripted: tuple[str, int], backend:
             with pytest.raises(RateLimitedError):
                 await bucket.require()
 
-    anyio.run(play, backend=backend)
+    anyio.run(main, backend=backend)

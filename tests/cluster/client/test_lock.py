@@ -50,8 +50,8 @@ def test_lock_is_renewed_while_held_and_expires_when_abandoned(scripted: tuple[s
             first_ms = held.until_ms
             wait_until(lambda: held.until_ms > first_ms, "a renewal")
             held.check()
-        dead = Lock(cluster, "long", ttl=0.2).acquire()  # never renewed or released
-        assert Lock(cluster, "long").acquire().token > dead.token
+        abandoned = Lock(cluster, "long", ttl=0.2).acquire()  # never renewed or released
+        assert Lock(cluster, "long").acquire().token > abandoned.token
 
 
 def test_lost_lock_raises_lock_lost_error(scripted: tuple[str, int]) -> None:
@@ -78,7 +78,7 @@ def test_exception_in_the_block_propagates_and_releases_the_lock(scripted: tuple
 
 @pytest.mark.parametrize("backend", BACKENDS)
 def test_an_async_block_is_cancelled_when_its_lock_is_lost(scripted: tuple[str, int], backend: str) -> None:
-    async def play() -> None:
+    async def main() -> None:
         async with AsyncCluster(*scripted) as cluster:
 
             async def lose() -> None:
@@ -92,7 +92,7 @@ def test_an_async_block_is_cancelled_when_its_lock_is_lost(scripted: tuple[str, 
                 async with AsyncLock(cluster, "lost-" + backend):
                     raise KeyError
 
-    anyio.run(play, backend=backend)
+    anyio.run(main, backend=backend)
 
 
 @pytest.mark.parametrize("backend", BACKENDS)
@@ -114,7 +114,7 @@ def test_async_block_is_cancelled_when_the_lock_expires_during_an_outage(
 
 @pytest.mark.parametrize("backend", BACKENDS)
 def test_cancelled_task_releases_the_lock(scripted: tuple[str, int], backend: str) -> None:
-    async def play() -> None:
+    async def main() -> None:
         async with AsyncCluster(*scripted) as cluster:
             held = anyio.Event()
 
@@ -136,4 +136,4 @@ def test_cancelled_task_releases_the_lock(scripted: tuple[str, int], backend: st
             async with AsyncLock(cluster, backend + "cancel", wait=0):
                 pass
 
-    anyio.run(play, backend=backend)
+    anyio.run(main, backend=backend)

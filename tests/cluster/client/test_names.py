@@ -1,6 +1,6 @@
 """Locks, rate limiters and cached values with the same name do not interfere with each other."""
 
-from client_servers.valkey import ask
+from client_servers.valkey import send_command
 
 from pycluster.client import Cluster
 from pycluster.client.patterns import Cache, Lock, SlidingWindow, TokenBucket
@@ -35,7 +35,7 @@ def test_cached_value_does_not_overwrite_a_redis_py_lock(scripted: tuple[str, in
     with Cluster(*scripted) as cluster:
         cache = Cache(cluster)
         for token in ("0123456789abcdef", "0123456789abcdef" * 2):
-            ask(cluster.primary_of("theirs"), "SET", "theirs", token)
+            send_command(cluster.primary_of("theirs"), "SET", "theirs", token)
             assert cache.get_or_load("theirs", lambda: 1, 60) == 1
             assert cluster.get("theirs") == token.encode()
 

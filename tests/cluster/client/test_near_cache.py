@@ -6,7 +6,7 @@ import threading
 
 import anyio
 import pytest
-from client_servers.valkey import ValkeyAlone, ValkeyCluster
+from client_servers.valkey import StandaloneValkey, ValkeyCluster
 from support.waiting import wait_until
 
 from pycluster.client import AsyncCluster, Cluster, key_slot
@@ -67,7 +67,7 @@ def test_resp2_client_receives_invalidations(address: tuple[str, int]) -> None:
 
 
 def test_async_resp2_client_receives_invalidations(address: tuple[str, int]) -> None:
-    async def play() -> None:
+    async def main() -> None:
         async with (
             AsyncCluster(*address, protocol=2) as cluster,
             AsyncNearCache(cluster, hot_reads=0, bound=600) as near,
@@ -79,11 +79,11 @@ def test_async_resp2_client_receives_invalidations(address: tuple[str, int]) -> 
                 wait_until, lambda: near.lookup("resp2") is MISSING, "the invalidation"
             )
 
-    anyio.run(play)
+    anyio.run(main)
 
 
 def test_entries_expire_if_the_server_refuses_tracking() -> None:
-    with ValkeyAlone() as valkey, Cluster(*valkey.address) as cluster:
+    with StandaloneValkey() as valkey, Cluster(*valkey.address) as cluster:
         cluster.execute("ACL", "SETUSER", "default", "-client|tracking")
         with NearCache(cluster, hot_reads=0, bound=1) as near:
             cluster.set("untold", 1)
@@ -106,7 +106,7 @@ def test_only_hot_keys_are_cached_locally(address: tuple[str, int]) -> None:
 def test_entries_of_a_frozen_server_expire_after_the_staleness_bound() -> None:
     settings: Settings = {"timeout_s": 2, "retries_max": 0}
     with (
-        ValkeyAlone() as valkey,
+        StandaloneValkey() as valkey,
         Cluster(*valkey.address, **settings) as cluster,
         NearCache(cluster, hot_reads=0, bound=0.4) as near,
     ):
@@ -131,17 +131,17 @@ def test_entries_are_invalidated_when_their_slot_migrates(valkey_cluster: Valkey
         with NearCache(cluster, hot_reads=0, bound=0.4) as near:
             other.set(key, 1)
             assert near.get(key) == b"1"
-            for giver, taker, value in ((source, target, b"2"), (target, source, b"3")):
-                valkey_cluster.begin_move(slot, giver, taker)
-                valkey_cluster.move_keys(slot, giver, taker)
-                valkey_cluster.end_move(slot, giver, taker)
+            for exporter, importer, value in ((source, target, b"2"), (target, source, b"3")):
+                valkey_cluster.begin_migration(slot, exporter, importer)
+                valkey_cluster.migrate_keys(slot, exporter, importer)
+                valkey_cluster.finish_migration(slot, exporter, importer)
                 other.set(key, value)
                 wait_until(lambda value=value: near.get(key) == value, "the value from the slot's new owner")  # type: ignore[misc]
 
 
 @pytest.mark.parametrize("backend", BACKENDS)
 def test_async_near_cache_serves_and_invalidates_entries(address: tuple[str, int], backend: str) -> None:
-    async def play() -> None:
+    async def main() -> None:
         async with AsyncCluster(*address) as cluster, AsyncCluster(*address) as other:
             async with AsyncNearCache(cluster, hot_reads=0, bound=600) as near:
                 cache = AsyncCache(cluster, prefix=backend, near=near)
@@ -165,7 +165,7 @@ def test_async_near_cache_serves_and_invalidates_entries(address: tuple[str, int
                 assert [await near.get(backend), near.lookup(backend)] == [b"1", b"1"]
             assert len(near) == 0
 
-    anyio.run(play, backend=backend)
+    anyio.run(main, backend=backend)
 
 
 def _work(number: int) -> bool:

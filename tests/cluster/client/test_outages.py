@@ -11,7 +11,7 @@ from typing import Any
 
 import anyio
 import pytest
-from client_servers.valkey import ValkeyAlone
+from client_servers.valkey import StandaloneValkey
 from support.ports import free_port
 from support.waiting import wait_until
 
@@ -33,12 +33,12 @@ BACKENDS = ("trio", "asyncio")
 
 
 @pytest.fixture
-def valkey() -> Iterator[ValkeyAlone]:
-    with ValkeyAlone() as alone:
-        yield alone
+def valkey() -> Iterator[StandaloneValkey]:
+    with StandaloneValkey() as standalone:
+        yield standalone
 
 
-def test_threads_block_only_once_during_an_outage(valkey: ValkeyAlone) -> None:
+def test_threads_block_only_once_during_an_outage(valkey: StandaloneValkey) -> None:
     with Cluster(*valkey.address) as cluster:
         cache = Cache(cluster)
 
@@ -52,9 +52,9 @@ def test_threads_block_only_once_during_an_outage(valkey: ValkeyAlone) -> None:
 
         def work(thread: int) -> None:
             for call in range(50):
-                began_s = time.monotonic()
+                start_s = time.monotonic()
                 assert price(thread * 100 + call + 1) == thread * 100 + call + 1
-                waited_s.append(time.monotonic() - began_s)
+                waited_s.append(time.monotonic() - start_s)
 
         threads = [threading.Thread(target=work, args=(number,)) for number in range(4)]
         for thread in threads:
@@ -67,11 +67,11 @@ def test_threads_block_only_once_during_an_outage(valkey: ValkeyAlone) -> None:
 
 @pytest.mark.parametrize("backend", BACKENDS)
 def test_service_starts_during_an_outage(backend: str) -> None:
-    async def play() -> None:
+    async def main() -> None:
         async with AsyncCluster("127.0.0.1", port) as cluster, AsyncCache(cluster) as cache:
             with anyio.fail_after(10):
                 for number in range(100):
-                    loader = functools.partial(soon, number)
+                    loader = functools.partial(async_identity, number)
                     assert await cache.get_or_load(f"{number}", loader, 60) == number
                 limit = AsyncSlidingWindow(cluster, "a", limit=1, period=60, outage="allow")
                 assert await limit.allow()
@@ -81,14 +81,14 @@ def test_service_starts_during_an_outage(backend: str) -> None:
                 await cluster.get("k")
 
     port = free_port()
-    anyio.run(play, backend=backend)
+    anyio.run(main, backend=backend)
 
 
-async def soon(value: int) -> int:
+async def async_identity(value: int) -> int:
     return value
 
 
-def test_cache_is_used_again_after_the_server_recovers(valkey: ValkeyAlone) -> None:
+def test_cache_is_used_again_after_the_server_recovers(valkey: StandaloneValkey) -> None:
     with Cluster(*valkey.address) as cluster:
         cache = Cache(cluster)
         valkey.server.stop()
@@ -99,14 +99,14 @@ def test_cache_is_used_again_after_the_server_recovers(valkey: ValkeyAlone) -> N
         )
 
 
-def test_get_returns_the_default_and_blocks_only_once_during_an_outage(valkey: ValkeyAlone) -> None:
+def test_get_returns_the_default_and_blocks_only_once_during_an_outage(valkey: StandaloneValkey) -> None:
     with Cluster(*valkey.address) as cluster:
         cache = Cache(cluster)
         cache.set("a", 1, 60)
         valkey.server.process.send_signal(signal.SIGSTOP)
-        began_s = time.monotonic()
+        start_s = time.monotonic()
         assert [cache.get("a", 7) for _ in range(50)] == [7] * 50
-        assert time.monotonic() - began_s < 4
+        assert time.monotonic() - start_s < 4
         valkey.server.process.send_signal(signal.SIGCONT)
         wait_until(lambda: cache.get("a") == 1, "the stored value")
 
@@ -123,8 +123,8 @@ def test_lock_logs_one_warning_only_if_it_is_bypassed_during_an_outage(
         for _ in range(50):
             with Lock(cluster, "a", outage="allow") as held:
                 assert held.token == 0
-        (said,) = caplog.messages
-        assert "continuing without lock" in said
+        (message,) = caplog.messages
+        assert "continuing without lock" in message
 
 
 def test_limiters_and_locks_follow_their_outage_policy() -> None:

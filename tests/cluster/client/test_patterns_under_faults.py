@@ -30,7 +30,7 @@ BUSY_KEYS = ("faults-lock", "faults:row0", "journal:faults")
 
 
 @attrs.define
-class Work:
+class Workload:
     """A workload that runs during fault injection and records its results."""
 
     cluster: Cluster[bytes]
@@ -41,33 +41,33 @@ class Work:
     inside: int = 0
     written: dict[str, int] = attrs.field(factory=dict)
     accepted: dict[str, int] = attrs.field(factory=dict)
-    over: threading.Event = attrs.field(factory=threading.Event)
+    stop: threading.Event = attrs.field(factory=threading.Event)
 
     def write(self, changes: Sequence[Change]) -> None:
         for change in changes:
             self.written[change.key] = change.value
 
-    def run(self, disturb: Callable[[], None]) -> None:
-        """Run all jobs concurrently until `disturb` has returned and each job has made progress since."""
+    def run(self, inject_faults: Callable[[], None]) -> None:
+        """Run all jobs concurrently until `inject_faults` has returned and each job has made progress since."""
         jobs = [self._read, self._read, self._lock, self._lock, self._limit, self._spread]
         threads = [threading.Thread(target=self._repeat, args=(job,)) for job in jobs]
-        with WriteBehind(Cache(self.cluster), "faults", self.write, ttl=60, interval=0) as behind:
-            threads.append(threading.Thread(target=self._repeat, args=(lambda: self._change(behind),)))
+        with WriteBehind(Cache(self.cluster), "faults", self.write, ttl=60, interval=0) as write_behind:
+            threads.append(threading.Thread(target=self._repeat, args=(lambda: self._change(write_behind),)))
             for thread in threads:
                 thread.start()
             try:
-                disturb()
+                inject_faults()
                 before = Counter(self.done)
                 wait_until(
                     lambda: all(self.done[name] > before[name] for name in JOBS), "every job to make progress"
                 )
             finally:
-                self.over.set()
+                self.stop.set()
                 for thread in threads:
                     thread.join()
 
     def _repeat(self, job: Callable[[], None]) -> None:
-        while not self.over.is_set():
+        while not self.stop.is_set():
             try:
                 job()
             except ClusterError as exc:  # a typed error is acceptable; the next iteration retries
@@ -104,9 +104,9 @@ class Work:
         assert keys.get("spread") in (b"1", None)
         self.done["spread"] += 1
 
-    def _change(self, behind: WriteBehind) -> None:
+    def _change(self, write_behind: WriteBehind) -> None:
         number = self.done["change"] + 1
-        behind.set(f"k{number % 5}", number)
+        write_behind.set(f"k{number % 5}", number)
         self.accepted[f"k{number % 5}"] = number
         self.done["change"] = number
 
@@ -122,7 +122,7 @@ def test_patterns_stay_correct_while_primaries_are_killed(local_cluster: LocalCl
         Cluster(*local_cluster.address, timeout_s=5) as cluster,
         NearCache(cluster, hot_reads=0, bound=0.5) as near,
     ):
-        work = Work(cluster, near)
+        work = Workload(cluster, near)
 
         def kill() -> None:
             for key in BUSY_KEYS:
@@ -138,7 +138,7 @@ def test_patterns_stay_correct_while_primaries_are_killed(local_cluster: LocalCl
 def test_patterns_stay_correct_during_pycluster_slot_migration(local_cluster: LocalCluster) -> None:
     command_line = CommandLine(local_cluster.directory)
     with Cluster(*local_cluster.address) as cluster, NearCache(cluster, hot_reads=0, bound=0.5) as near:
-        work = Work(cluster, near)
+        work = Workload(cluster, near)
 
         def move() -> None:
             slots = ",".join(str(key_slot(key.encode())) for key in BUSY_KEYS)
@@ -153,17 +153,17 @@ def test_patterns_stay_correct_during_pycluster_slot_migration(local_cluster: Lo
 
 def test_patterns_stay_correct_during_valkey_slot_migration(valkey_cluster: ValkeyCluster) -> None:
     with Cluster(*valkey_cluster.address) as cluster, NearCache(cluster, hot_reads=0, bound=0.5) as near:
-        work = Work(cluster, near)
+        work = Workload(cluster, near)
 
         def move() -> None:
             for key in BUSY_KEYS:
                 slot = key_slot(key.encode())
                 source = valkey_cluster.owner(slot)
                 target = valkey_cluster.other_primary(source)
-                for giver, taker in ((source, target), (target, source)):
-                    valkey_cluster.begin_move(slot, giver, taker)
-                    valkey_cluster.move_keys(slot, giver, taker)
-                    valkey_cluster.end_move(slot, giver, taker)
+                for exporter, importer in ((source, target), (target, source)):
+                    valkey_cluster.begin_migration(slot, exporter, importer)
+                    valkey_cluster.migrate_keys(slot, exporter, importer)
+                    valkey_cluster.finish_migration(slot, exporter, importer)
 
         work.run(move)
     assert work.errors == []

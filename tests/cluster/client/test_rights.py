@@ -6,7 +6,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any
 
 import pytest
-from client_servers.valkey import ask
+from client_servers.valkey import send_command
 from support.type_checkers import CHECKOUT
 from support.waiting import wait_until
 
@@ -30,75 +30,81 @@ RULES = {
 }
 USER, PASSWORD = "shopper", "secret"
 
-Waits = Callable[[], int]
+StartWaiter = Callable[[], int]
 
 
-class Shop:
-    """Creates clients for a restricted ACL user, and holds an unrestricted client as `owner`."""
+class RestrictedUser:
+    """Creates clients for a restricted ACL user, and holds an unrestricted client as `admin`."""
 
-    def __init__(self, owner: Cluster[Any]) -> None:
-        self.owner, self.clients = owner, list[Cluster[Any]]()
+    def __init__(self, admin: Cluster[Any]) -> None:
+        self.admin, self.clients = admin, list[Cluster[Any]]()
 
     def client(self) -> Cluster[Any]:
-        self.clients.append(Cluster(*self.owner.primaries[0], username=USER, password=PASSWORD))
+        self.clients.append(Cluster(*self.admin.primaries[0], username=USER, password=PASSWORD))
         return self.clients[-1]
 
-    def both(self, key: str, first: Callable[[Waits], Any], second: Callable[[], Any]) -> tuple[Any, Any]:
+    def run_contended(
+        self, key: str, first: Callable[[StartWaiter], Any], second: Callable[[], Any]
+    ) -> tuple[Any, Any]:
         """Run two contending callers and return both results.
 
         `first` receives a function that starts `second` and returns once it is blocked on the key's server.
         """
-        node, begun = self.owner.primary_of(key), list[Future[Any]]()
+        node, futures = self.admin.primary_of(key), list[Future[Any]]()
 
-        def until_it_waits() -> int:
-            begun.append(pool.submit(second))
+        def start_waiter() -> int:
+            futures.append(pool.submit(second))
             wait_until(
-                lambda: begun[0].done() or b"blocked_clients:0" not in ask(node, "INFO", "clients"),
+                lambda: (
+                    futures[0].done() or b"blocked_clients:0" not in send_command(node, "INFO", "clients")
+                ),
                 "the second caller to block",
             )
             return 7
 
         with ThreadPoolExecutor() as pool:
-            return first(until_it_waits), begun[0].result()
+            return first(start_waiter), futures[0].result()
 
 
 @pytest.fixture
-def shop(scripted: tuple[str, int], request: pytest.FixtureRequest) -> Iterator[Shop]:
+def shop(scripted: tuple[str, int], request: pytest.FixtureRequest) -> Iterator[RestrictedUser]:
     """Set up a user with the documented ACL rules, and check afterwards that no required command was
     denied.
     """
-    with Cluster(*scripted) as owner:
+    with Cluster(*scripted) as admin:
         connecting = [rule for rule in RULES["Cluster"] if rule.startswith("+")]
         rules = ["reset", "on", f">{PASSWORD}", *connecting, *RULES[request.param]]
-        for node in owner.primaries:
-            assert ask(node, "ACL", "SETUSER", USER, *rules) == b"OK"
-            ask(node, "ACL", "LOG", "RESET")
-        made = Shop(owner)
-        yield made
-        refused = [
-            entry[entry.index(b"object") + 1] for node in owner.primaries for entry in ask(node, "ACL", "LOG")
+        for node in admin.primaries:
+            assert send_command(node, "ACL", "SETUSER", USER, *rules) == b"OK"
+            send_command(node, "ACL", "LOG", "RESET")
+        user = RestrictedUser(admin)
+        yield user
+        denied = [
+            entry[entry.index(b"object") + 1]
+            for node in admin.primaries
+            for entry in send_command(node, "ACL", "LOG")
         ]
-        for client in made.clients:
+        for client in user.clients:
             client.close()
-        for node in owner.primaries:
-            ask(node, "ACL", "DELUSER", USER)
-    assert set(refused) <= {b"client|setinfo", b"client|unixsocket"}  # optional commands
+        for node in admin.primaries:
+            send_command(node, "ACL", "DELUSER", USER)
+    assert set(denied) <= {b"client|setinfo", b"client|unixsocket"}  # optional commands
 
 
-def rights_of(*names: str) -> pytest.MarkDecorator:
+def with_acl_for(*names: str) -> pytest.MarkDecorator:
     return pytest.mark.parametrize("shop", names, indirect=True)
 
 
-@rights_of("Cluster")
-def test_documented_acl_allows_connecting(shop: Shop) -> None:
+@with_acl_for("Cluster")
+def test_documented_acl_allows_connecting(shop: RestrictedUser) -> None:
     assert shop.client().execute("CLUSTER", "SLOTS")
 
 
-@rights_of("Cache")
-def test_documented_acl_allows_cache_with_waiting_callers(shop: Shop) -> None:
+@with_acl_for("Cache")
+def test_documented_acl_allows_cache_with_waiting_callers(shop: RestrictedUser) -> None:
     one, other = (Cache(shop.client(), prefix="shop:") for _ in range(2))
     for key in ("plain", "{tag}", "odd{"):
-        assert shop.both(
+        assert shop.run_contended(
             f"shop:{key}",
             lambda load, key=key: one.get_or_load(key, load, 60, tags=["all"]),  # type: ignore[misc]
             lambda key=key: other.get_or_load(key, lambda: 8, 60, tags=["all"]),  # type: ignore[misc]
@@ -110,31 +116,31 @@ def test_documented_acl_allows_cache_with_waiting_callers(shop: Shop) -> None:
     one.invalidate("all")
 
 
-@rights_of("WriteThrough", "WriteBehind")
-def test_documented_acl_allows_write_through_and_write_behind(shop: Shop) -> None:
+@with_acl_for("WriteThrough", "WriteBehind")
+def test_documented_acl_allows_write_through_and_write_behind(shop: RestrictedUser) -> None:
     cache, saved = Cache(shop.client(), prefix="shop:"), dict[str, int]()
     WriteThrough(cache, saved.__setitem__, ttl=60).set("a", 1)
     with WriteBehind(
         cache, "rights", lambda changes: saved.update({one.key: one.value for one in changes}), ttl=60
-    ) as later:
-        later.set("b", 2)
+    ) as write_behind:
+        write_behind.set("b", 2)
     assert (saved, cache.get("a"), cache.get("b")) == ({"a": 1, "b": 2}, 1, 2)
 
 
-@rights_of("Lock")
-def test_documented_acl_allows_a_contended_lock(shop: Shop) -> None:
+@with_acl_for("Lock")
+def test_documented_acl_allows_a_contended_lock(shop: RestrictedUser) -> None:
     one, other = (Lock(shop.client(), "shop:till") for _ in range(2))
 
-    def hold(waits: Waits) -> None:
+    def hold(start_waiter: StartWaiter) -> None:
         with one as held:
-            waits()
+            start_waiter()
             one.renew(held)
 
-    shop.both("shop:till", hold, lambda: other.release(other.acquire()))
+    shop.run_contended("shop:till", hold, lambda: other.release(other.acquire()))
 
 
-@rights_of("SlidingWindow", "TokenBucket")
-def test_documented_acl_allows_rate_limiters(shop: Shop) -> None:
+@with_acl_for("SlidingWindow", "TokenBucket")
+def test_documented_acl_allows_rate_limiters(shop: RestrictedUser) -> None:
     for limit in (
         SlidingWindow(shop.client(), "shop", limit=5, period=1),
         TokenBucket(shop.client(), "shop", rate=5, size=5),
@@ -143,16 +149,16 @@ def test_documented_acl_allows_rate_limiters(shop: Shop) -> None:
         assert limit.allow("odd{")
 
 
-@rights_of("SpreadKeys")
-def test_documented_acl_allows_spread_keys(shop: Shop) -> None:
+@with_acl_for("SpreadKeys")
+def test_documented_acl_allows_spread_keys(shop: RestrictedUser) -> None:
     spread = SpreadKeys(shop.client())
     spread.set("shop:a", "1", 60)
     assert spread.get("shop:a") == b"1"
     spread.delete("shop:a")
 
 
-@rights_of("NearCache")
-def test_documented_acl_allows_near_cache(shop: Shop) -> None:
-    shop.owner.set("shop:near", 1, ex=60)
+@with_acl_for("NearCache")
+def test_documented_acl_allows_near_cache(shop: RestrictedUser) -> None:
+    shop.admin.set("shop:near", 1, ex=60)
     with NearCache(shop.client(), hot_reads=0) as near:
         wait_until(lambda: near.get("shop:near") == b"1" and len(near) == 1, "a near-cache entry")

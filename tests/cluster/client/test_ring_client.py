@@ -1,7 +1,7 @@
 """`RingClient` shards keys over independent servers and survives the loss of one."""
 
 import pytest
-from client_servers.valkey import ValkeyAlone
+from client_servers.valkey import StandaloneValkey
 
 from pycluster.client.errors import ClusterError, NoNodeReachableError, UsageError
 from pycluster.client.patterns import RingClient
@@ -10,7 +10,7 @@ KEYS = [f"key:{number}" for number in range(60)]
 
 
 def test_keys_are_sharded_and_remapped_when_a_server_dies() -> None:
-    with ValkeyAlone() as first, ValkeyAlone() as second:
+    with StandaloneValkey() as first, StandaloneValkey() as second:
         servers = [first, second]
         nodes = [server.address for server in servers]
         with RingClient(nodes, timeout_s=2) as ring, RingClient(nodes, copies=2, timeout_s=2) as copying:
@@ -26,9 +26,9 @@ def test_keys_are_sharded_and_remapped_when_a_server_dies() -> None:
             copying.set("twice", 2)
 
             second.server.stop()
-            kept = [ring.get(key) for key in KEYS]
-            assert sum(value is not None for value in kept) == sizes[0]
-            lost = KEYS[kept.index(None)]
+            values = [ring.get(key) for key in KEYS]
+            assert sum(value is not None for value in values) == sizes[0]
+            lost = KEYS[values.index(None)]
             ring.set(lost, "again")
             assert ring.get(lost) == b"again"
             with pytest.raises(ClusterError):

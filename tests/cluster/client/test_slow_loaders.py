@@ -48,7 +48,7 @@ def test_result_is_cached_even_if_loading_exceeds_load_timeout(address: tuple[st
 def test_async_result_is_cached_even_if_loading_exceeds_load_timeout(
     address: tuple[str, int], backend: str
 ) -> None:
-    async def play() -> None:
+    async def main() -> None:
         async with AsyncCluster(*address) as cluster:
             calls = []
 
@@ -61,16 +61,16 @@ def test_async_result_is_cached_even_if_loading_exceeds_load_timeout(
             assert [await report(), await report()] == ["figures"] * 2
             assert len(calls) == 1
 
-    anyio.run(play, backend=backend)
+    anyio.run(main, backend=backend)
 
 
 def _in_processes(count: int, work: Callable[[Any], None]) -> list[Any]:
     """Run `work` in `count` concurrent processes, and return the item that each puts in the queue."""
-    answers = FORKED.Queue()
-    processes = [FORKED.Process(target=work, args=(answers,)) for _ in range(count)]
+    results = FORKED.Queue()
+    processes = [FORKED.Process(target=work, args=(results,)) for _ in range(count)]
     for process in processes:
         process.start()
-    found = [answers.get(timeout=30) for _ in processes]
+    found = [results.get(timeout=30) for _ in processes]
     for process in processes:
         process.join()
     return found
@@ -86,7 +86,7 @@ def test_load_lock_is_renewed_while_the_loader_runs(valkey_cluster: ValkeyCluste
             return cluster.incr("long:calls")
 
         assert (
-            _in_processes(3, lambda answers: answers.put(Cache(cluster).get_or_load("long", load, 60)))
+            _in_processes(3, lambda results: results.put(Cache(cluster).get_or_load("long", load, 60)))
             == [1] * 3
         )
 
@@ -94,19 +94,19 @@ def test_load_lock_is_renewed_while_the_loader_runs(valkey_cluster: ValkeyCluste
 def test_loader_exception_is_raised_in_waiting_processes(address: tuple[str, int]) -> None:
     with Cluster(*address) as cluster:
         cluster.delete("raising", "raising:calls")
-        together = FORKED.Barrier(4)
+        barrier = FORKED.Barrier(4)
 
         def load() -> int:
             cluster.incr("raising:calls")
             time.sleep(0.5)
             raise NoReportError("ada", code=7)
 
-        def work(answers: Any) -> None:
-            together.wait()
+        def work(results: Any) -> None:
+            barrier.wait()
             try:
                 Cache(cluster).get_or_load("raising", load, 60)
             except NoReportError as exc:
-                answers.put((str(exc), exc.code))
+                results.put((str(exc), exc.code))
 
         assert _in_processes(4, work) == [("ada has none", 7)] * 4
         assert cluster.get("raising:calls") == b"1"
@@ -121,17 +121,17 @@ def test_waiter_takes_over_from_a_killed_loader_before_load_timeout(valkey_clust
             os.write(writing, b".")
             threading.Event().wait()
 
-        doomed = FORKED.Process(target=lambda: Cache(cluster).get_or_load("killed", hang, 60))
-        doomed.start()
+        loader_process = FORKED.Process(target=lambda: Cache(cluster).get_or_load("killed", hang, 60))
+        loader_process.start()
         os.read(reading, 1)
         with ThreadPoolExecutor(1) as pool:
             waiting = pool.submit(Cache(cluster).get_or_load, "killed", lambda: 1, 60)
-            assert doomed.pid is not None
-            os.kill(doomed.pid, signal.SIGKILL)
-            began_s = time.monotonic()
+            assert loader_process.pid is not None
+            os.kill(loader_process.pid, signal.SIGKILL)
+            start_s = time.monotonic()
             assert waiting.result() == 1
-        assert time.monotonic() - began_s < 9  # load_timeout is 10 s
-        doomed.join()
+        assert time.monotonic() - start_s < 9  # load_timeout is 10 s
+        loader_process.join()
         os.close(reading)
         os.close(writing)
 
@@ -139,15 +139,15 @@ def test_waiter_takes_over_from_a_killed_loader_before_load_timeout(valkey_clust
 def test_uncached_result_is_still_shared_with_all_waiters(address: tuple[str, int]) -> None:
     with Cluster(*address) as cluster:
         cluster.delete("none", "none:calls")
-        together = FORKED.Barrier(4)
+        barrier = FORKED.Barrier(4)
 
         def load() -> None:
             cluster.incr("none:calls")
             time.sleep(0.5)
 
-        def work(answers: Any) -> None:
-            together.wait()
-            answers.put(Cache(cluster).get_or_load("none", load, 60, absent_ttl=0))
+        def work(results: Any) -> None:
+            barrier.wait()
+            results.put(Cache(cluster).get_or_load("none", load, 60, absent_ttl=0))
 
         assert _in_processes(4, work) == [None] * 4
         assert (cluster.get("none:calls"), cluster.exists("none")) == (b"1", 0)

@@ -35,13 +35,13 @@ def test_near_cache_caches_a_key_that_the_server_reports_as_hot(cluster_address:
         near = stack.enter_context(NearCache(cluster, hot_reads=HOT_READS, bound=0.4))
         other.set("shared", 1)
 
-        def is_copied() -> bool:
+        def is_cached_locally() -> bool:
             read_often(other, "shared")
             # Far too few reads to make the key hot in this process alone.
             assert near.get("shared") == near.get("shared") == b"1"
             return len(near) == 1
 
-        wait_until(is_copied, "a near-cache entry")
+        wait_until(is_cached_locally, "a near-cache entry")
         assert (near.counts.told, near.counts.silent) == (1, 0)
         other.set("shared", 2)
         wait_until(lambda: near.get("shared") == b"2", "the new value")
@@ -53,7 +53,7 @@ def test_async_near_cache_caches_a_key_that_the_server_reports_as_hot(
 ) -> None:
     key = f"shared:{backend}"
 
-    async def play() -> None:
+    async def main() -> None:
         async with (
             AsyncCluster(*cluster_address) as cluster,
             AsyncNearCache(cluster, hot_reads=HOT_READS, bound=0.4) as near,
@@ -67,4 +67,4 @@ def test_async_near_cache_caches_a_key_that_the_server_reports_as_hot(
 
     with Cluster(*cluster_address) as other:
         other.set(key, 1)
-        anyio.run(play, backend=backend)
+        anyio.run(main, backend=backend)

@@ -25,16 +25,16 @@ def save(changes: object) -> None:
 
 def work(jobs: int) -> None:
     """Process `jobs` jobs, retrying through cluster outages."""
-    with WriteBehind(cache, "invoices", save, ttl=60, interval=0) as behind:
+    with WriteBehind(cache, "invoices", save, ttl=60, interval=0) as write_behind:
         done = 0
         while done < jobs:
             try:
-                taken = cluster.blpop("jobs", timeout=1)
-                if taken is None:
+                popped = cluster.blpop("jobs", timeout=1)
+                if popped is None:
                     continue
-                job = json.loads(taken[1])
+                job = json.loads(popped[1])
                 with Lock(cluster, f"customer:{job['customer']}", outage="allow"):
-                    behind.set(job["customer"], total(job["customer"], tuple(job["amounts"])))
+                    write_behind.set(job["customer"], total(job["customer"], tuple(job["amounts"])))
             except ClusterError as exc:
                 print(f"again: {exc}", file=sys.stderr)
                 continue

@@ -20,7 +20,7 @@ ROUNDS_MAX = 60
 
 # The possible outcomes of a command. The two "lost" outcomes drop the connection before or after executing
 # it.
-MOODS = (
+OUTCOMES = (
     "execute",
     "execute",
     "execute",
@@ -34,7 +34,7 @@ MOODS = (
 
 
 @attrs.define
-class Cluster:
+class SimulatedCluster:
     """A simulated cluster whose slot owners may differ from the client's slot map.
 
     Attributes:
@@ -47,37 +47,37 @@ class Cluster:
     draw: Any
     executed: list[int] = attrs.field(factory=list)
 
-    def answer(
-        self, share: NodeBatch, numbers: dict[int, int]
+    def execute(
+        self, node_batch: NodeBatch, numbers: dict[int, int]
     ) -> tuple[list[Any], ConnectionLostError | None]:
         replies: list[Any] = []
         asking = False
-        for item in share.items:
+        for item in node_batch.items:
             if item is None:
                 asking = True
                 replies.append(b"OK")
                 continue
-            reply = self._answer_one(item, share.address, asking, numbers[id(item)])
+            reply = self._execute_one(item, node_batch.address, asking, numbers[id(item)])
             if reply is None:
-                return replies, ConnectionLostError(share.address, "reset")
+                return replies, ConnectionLostError(node_batch.address, "reset")
             replies.append(reply)
             asking = False
         return replies, None
 
-    def _answer_one(self, item: BatchItem, address: Address, asking: bool, number: int) -> Any:
+    def _execute_one(self, item: BatchItem, address: Address, asking: bool, number: int) -> Any:
         assert item.slot is not None
         owner = self.owners[item.slot]
         if address != owner and not asking:
             return error_from_reply(f"MOVED {item.slot} {owner}")
-        mood = self.draw(st.sampled_from(MOODS))
-        if mood == "ASK" and not asking:
+        outcome = self.draw(st.sampled_from(OUTCOMES))
+        if outcome == "ASK" and not asking:
             return error_from_reply(f"ASK {item.slot} {self.draw(st.sampled_from(NODES))}")
-        if mood in ("LOADING", "TRYAGAIN", "CLUSTERDOWN"):
-            return error_from_reply(f"{mood} later")
-        if mood == "lost":
+        if outcome in ("LOADING", "TRYAGAIN", "CLUSTERDOWN"):
+            return error_from_reply(f"{outcome} later")
+        if outcome == "lost":
             return None
         self.executed.append(number)
-        return None if mood == "lost executed" else number
+        return None if outcome == "lost executed" else number
 
 
 commands = st.lists(
@@ -92,15 +92,15 @@ def test_every_command_gets_its_own_reply_or_an_error_and_no_write_runs_twice(
     batch = Batch(router(), deadline_ms=10**9)
     items = [batch.add_request(Request(("X", key), key, access)) for key, access in specs]
     slots = sorted({item.slot for item in items if item.slot is not None})
-    cluster = Cluster({slot: data.draw(st.sampled_from(NODES)) for slot in slots}, data.draw)
+    cluster = SimulatedCluster({slot: data.draw(st.sampled_from(NODES)) for slot in slots}, data.draw)
     numbers = {id(item): number for number, item in enumerate(items)}
     now_ms = rounds = 0
     while batch.pending:
         rounds += 1
         assert rounds < ROUNDS_MAX, "the batch did not finish within the retry limit"
         now_ms += batch.wait_ms(now_ms)
-        for share in batch.node_batches(now_ms):
-            batch.handle_replies(share, *cluster.answer(share, numbers), now_ms=now_ms)
+        for node_batch in batch.node_batches(now_ms):
+            batch.handle_replies(node_batch, *cluster.execute(node_batch, numbers), now_ms=now_ms)
     for number, (item, (_, access)) in enumerate(zip(items, specs, strict=True)):
         times = cluster.executed.count(number)
         if isinstance(item.reply, Exception):
@@ -121,11 +121,11 @@ def test_commands_on_one_slot_keep_their_order_through_moved(
     def always_execute(_: object) -> str:
         return "execute"
 
-    cluster = Cluster({slot: data.draw(st.sampled_from(NODES)) for slot in slots}, always_execute)
+    cluster = SimulatedCluster({slot: data.draw(st.sampled_from(NODES)) for slot in slots}, always_execute)
     numbers = {id(item): number for number, item in enumerate(items)}
     while batch.pending:
-        for share in batch.node_batches(0):
-            batch.handle_replies(share, *cluster.answer(share, numbers), now_ms=0)
+        for node_batch in batch.node_batches(0):
+            batch.handle_replies(node_batch, *cluster.execute(node_batch, numbers), now_ms=0)
     assert [item.reply for item in items] == list(range(len(items)))
     for slot in slots:
         order = [number for number in cluster.executed if items[number].slot == slot]

@@ -12,7 +12,7 @@ import anyio.lowlevel
 import hiredis
 import pytest
 from anyio.abc import SocketStream
-from client_servers.scripted import GREETINGS, HOST, slots_of
+from client_servers.scripted import HANDSHAKE_REPLIES, HOST, slots_reply
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -31,39 +31,39 @@ actions = st.lists(
 )
 
 
-class Peer:
+class EchoServer:
     """A server on the test's event loop that echoes keys, and sends reply bytes only when the test says
     so.
     """
 
     def __init__(self, port: int) -> None:
-        self.greetings = {**GREETINGS, b"CLUSTER": slots_of(Address(HOST, port))}
-        self.owed: dict[SocketStream, bytes] = {}
+        self.handshake_replies = {**HANDSHAKE_REPLIES, b"CLUSTER": slots_reply(Address(HOST, port))}
+        self.pending: dict[SocketStream, bytes] = {}
 
     async def serve(self, stream: SocketStream) -> None:
-        self.owed[stream] = b""
+        self.pending[stream] = b""
         reader = hiredis.Reader()
         with contextlib.suppress(anyio.EndOfStream, anyio.BrokenResourceError):
             while True:
                 reader.feed(await stream.receive())
                 while (command := reader.gets()) is not False:
-                    if greeting := self.greetings.get(command[0]):
-                        await stream.send(greeting)
+                    if reply := self.handshake_replies.get(command[0]):
+                        await stream.send(reply)
                         continue
                     keys = [b"$%d\r\n%s\r\n" % (len(key), key) for key in command[1:]]
-                    self.owed[stream] += (
+                    self.pending[stream] += (
                         b"*%d\r\n" % len(keys) if command[0] == b"MGET" else b""
                     ) + b"".join(keys)
 
-    async def answer(self, count: int) -> None:
+    async def send_pending(self, count: int) -> None:
         """Send up to `count` pending bytes on each connection."""
-        for stream in tuple(self.owed):
-            now, self.owed[stream] = self.owed[stream][:count], self.owed[stream][count:]
-            if now:
-                await stream.send(now)
+        for stream in tuple(self.pending):
+            chunk, self.pending[stream] = self.pending[stream][:count], self.pending[stream][count:]
+            if chunk:
+                await stream.send(chunk)
 
 
-async def ask(client: AsyncCluster[bytes], kind: str, keys: list[str]) -> list[Any]:
+async def read_keys(client: AsyncCluster[bytes], kind: str, keys: list[str]) -> list[Any]:
     if kind == "command":
         return [await client.get(key) for key in keys]
     if kind == "each":
@@ -76,19 +76,19 @@ async def ask(client: AsyncCluster[bytes], kind: str, keys: list[str]) -> list[A
     return await pipeline.execute()
 
 
-async def play(todo: list[tuple[str, int]]) -> None:
+async def run_actions(todo: list[tuple[str, int]]) -> None:
     """Perform the actions, then send all pending replies and check the results."""
     listener = await anyio.create_tcp_listener(local_host=HOST)
-    peer = Peer(port := listener.extra(anyio.abc.SocketAttribute.local_port))
+    server = EchoServer(port := listener.extra(anyio.abc.SocketAttribute.local_port))
     scopes: list[anyio.CancelScope] = []
     unfinished: set[anyio.CancelScope] = set()
-    wrong: list[Any] = []
+    mismatches: list[Any] = []
 
     async def work(kind: str, keys: list[str], scope: anyio.CancelScope) -> None:
         with scope:
-            results = await ask(client, kind, keys)
+            results = await read_keys(client, kind, keys)
             if results != [key.encode() for key in keys]:
-                wrong.append((kind, keys, results))
+                mismatches.append((kind, keys, results))
         unfinished.remove(scope)
 
     def begin(kind: str, count: int) -> None:
@@ -99,20 +99,20 @@ async def play(todo: list[tuple[str, int]]) -> None:
     async def finish() -> None:
         while unfinished:
             await anyio.lowlevel.checkpoint()
-            await peer.answer(1_000)
+            await server.send_pending(1_000)
 
     async with anyio.create_task_group() as tasks:
-        tasks.start_soon(listener.serve, peer.serve)
+        tasks.start_soon(listener.serve, server.serve)
         async with AsyncCluster(HOST, port, timeout_s=60) as client:
             begin("command", 1)
             begin("pipeline", 1)
             await finish()
-            connections = len(peer.owed)
+            connections = len(server.pending)
             for kind, count in todo:
                 if kind == "cancel":
                     scopes[-min(count, len(scopes))].cancel()
                 elif kind == "answer":
-                    await peer.answer(count)
+                    await server.send_pending(count)
                 elif kind == "turns":
                     for _ in range(count):
                         await anyio.lowlevel.checkpoint()
@@ -121,8 +121,8 @@ async def play(todo: list[tuple[str, int]]) -> None:
             begin("command", 1)
             begin("pipeline", 1)
             await finish()
-            assert wrong == []
-            assert len(peer.owed) == connections
+            assert mismatches == []
+            assert len(server.pending) == connections
         tasks.cancel_scope.cancel()
 
 
@@ -132,4 +132,4 @@ async def play(todo: list[tuple[str, int]]) -> None:
 def test_cancelling_any_task_does_not_misalign_the_replies_of_other_tasks(
     backend: str, todo: list[tuple[str, int]]
 ) -> None:
-    anyio.run(play, todo, backend=backend)
+    anyio.run(run_actions, todo, backend=backend)

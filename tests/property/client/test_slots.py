@@ -38,14 +38,14 @@ changes = st.one_of(
 
 @given(st.lists(changes, max_size=20), st.lists(st.integers(0, SLOT_COUNT - 1), min_size=1, max_size=20))
 def test_slot_cache_matches_a_dict_model(changes: list[tuple[str, int, Address]], queried: list[int]) -> None:
-    cache, twin = SlotCache(), dict[int, Address]()
+    cache, model = SlotCache(), dict[int, Address]()
     for kind, slot, node in changes:
         if kind == "move":
             cache.move(slot, node)
-            twin[slot] = node
+            model[slot] = node
         else:
             cache.replace([SlotRange(slot, SLOT_COUNT - 1, Shard(node))])
-            twin = dict.fromkeys(range(slot, SLOT_COUNT), node)
+            model = dict.fromkeys(range(slot, SLOT_COUNT), node)
     for slot in [*queried, *(slot for _, slot, _ in changes)]:
-        assert cache.primary(slot) == twin.get(slot)
-    assert set(cache.primaries()) >= set(twin.values())
+        assert cache.primary(slot) == model.get(slot)
+    assert set(cache.primaries()) >= set(model.values())

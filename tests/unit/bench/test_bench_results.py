@@ -9,12 +9,12 @@ from pycluster.bench.definitions.kinds import IdleNode, Metric
 from pycluster.bench.results import Comparison, MetricResult, row_result
 
 
-def figure_result(subject: tuple[float, ...], peer: tuple[float, ...], **figure: Any) -> MetricResult:
+def metric_result(subject: tuple[float, ...], peer: tuple[float, ...], **figure: Any) -> MetricResult:
     return MetricResult(figure=Metric(name="f", unit="us", **figure), subject=subject, peer=peer)
 
 
 def test_ratio_is_computed_from_medians() -> None:
-    result = figure_result((1.0, 9.0, 2.0), (4.0, 4.0, 100.0))
+    result = metric_result((1.0, 9.0, 2.0), (4.0, 4.0, 100.0))
     assert result.ratio == 0.5
 
 
@@ -22,23 +22,23 @@ def test_ratio_is_computed_from_medians() -> None:
     ("subject", "verdict"), [(4.0, "target"), (5.0, "target"), (9.0, "floor"), (10.1, "missed")]
 )
 def test_lower_is_better_verdict_uses_ratio_to_peer(subject: float, verdict: str) -> None:
-    assert figure_result((subject,), (10.0,), floor=1.0, target=0.5).verdict == verdict
+    assert metric_result((subject,), (10.0,), floor=1.0, target=0.5).verdict == verdict
 
 
 @pytest.mark.parametrize(("subject", "verdict"), [(13.0, "target"), (10.0, "floor"), (9.9, "missed")])
 def test_higher_is_better_verdict_inverts_comparison(subject: float, verdict: str) -> None:
-    assert figure_result((subject,), (10.0,), better="higher", floor=1.0, target=1.3).verdict == verdict
+    assert metric_result((subject,), (10.0,), better="higher", floor=1.0, target=1.3).verdict == verdict
 
 
 def test_absolute_limits_need_no_peer() -> None:
-    assert figure_result((3.5,), (), limits="value", floor=3.0, target=1.0).verdict == "missed"
-    assert figure_result((2.0,), (), limits="value", floor=3.0, target=1.0).verdict == "floor"
+    assert metric_result((3.5,), (), limits="value", floor=3.0, target=1.0).verdict == "missed"
+    assert metric_result((2.0,), (), limits="value", floor=3.0, target=1.0).verdict == "floor"
 
 
 def test_verdict_is_empty_without_limits_or_ratio() -> None:
-    assert figure_result((1.0,), (2.0,)).verdict == ""
-    assert figure_result((1.0,), (), floor=1.0).verdict == ""
-    assert figure_result((1.0,), (0.0,), floor=1.0).verdict == ""
+    assert metric_result((1.0,), (2.0,)).verdict == ""
+    assert metric_result((1.0,), (), floor=1.0).verdict == ""
+    assert metric_result((1.0,), (0.0,), floor=1.0).verdict == ""
 
 
 @pytest.mark.parametrize(
@@ -51,8 +51,8 @@ def test_numbers_are_formatted_to_about_three_digits(value: float | None, text: 
 
 def comparison() -> Comparison:
     figures = (Metric(name="RSS", unit="MB", limits="value", floor=40.0), Metric(name="CPU", unit="%"))
-    work = IdleNode(name="idle", title="a node, idle", figures=figures)
-    row = row_result(work, [{"RSS": 20.0, "CPU": 1.0}], [{"RSS": 10.0, "CPU": 1.0}])
+    benchmark = IdleNode(name="idle", title="a node, idle", figures=figures)
+    row = row_result(benchmark, [{"RSS": 20.0, "CPU": 1.0}], [{"RSS": 10.0, "CPU": 1.0}])
     return Comparison(
         subject="a 1", peer="b 2", date="2026-01-01", machine="m", rounds=1, quick=False, rows=(row,)
     )
@@ -81,9 +81,11 @@ def test_markdown_includes_documented_metric_without_limits() -> None:
 
 
 def with_two_peers() -> Comparison:
-    work = IdleNode(name="idle", title="t", figures=(Metric(name="RSS", unit="MB", floor=1.0),))
-    both = row_result(work, [{"RSS": 20.0}], [{"RSS": 40.0}], [{"RSS": 10.0}])
-    return attrs.evolve(comparison(), further_peers=("c 3",), rows=(both, row_result(work, [{"RSS": 20.0}])))
+    benchmark = IdleNode(name="idle", title="t", figures=(Metric(name="RSS", unit="MB", floor=1.0),))
+    both = row_result(benchmark, [{"RSS": 20.0}], [{"RSS": 40.0}], [{"RSS": 10.0}])
+    return attrs.evolve(
+        comparison(), further_peers=("c 3",), rows=(both, row_result(benchmark, [{"RSS": 20.0}]))
+    )
 
 
 def test_each_peer_gets_a_ratio_and_verdict_uses_first_peer() -> None:

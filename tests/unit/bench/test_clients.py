@@ -6,10 +6,10 @@ from pycluster.bench.clients.unix_socket import UNIX_SOCKET_LOADS
 
 
 def test_every_client_benchmark_has_a_load_and_limits() -> None:
-    judged = [work for work in BENCHMARKS if work.name not in BARE_LOADS]
-    assert len(judged) + len(BARE_LOADS) == len(BENCHMARKS)
-    assert [work.name for work in judged] == [*LOADS, *PATTERN_LOADS, *UNIX_SOCKET_LOADS]
-    for work in judged:
-        (figure,) = work.figures
-        assert figure.floor is not None
-        assert figure.target is not None
+    with_limits = [benchmark for benchmark in BENCHMARKS if benchmark.name not in BARE_LOADS]
+    assert len(with_limits) + len(BARE_LOADS) == len(BENCHMARKS)
+    assert [benchmark.name for benchmark in with_limits] == [*LOADS, *PATTERN_LOADS, *UNIX_SOCKET_LOADS]
+    for benchmark in with_limits:
+        (metric,) = benchmark.figures
+        assert metric.floor is not None
+        assert metric.target is not None

@@ -8,7 +8,7 @@ from pycluster.bench.hitrate.recorded import read_recording
 from pycluster.bench.hitrate.traces import fixed_traces
 from pycluster.bench.servers import BenchError
 
-MONITORED = rb"""OK
+MONITOR_OUTPUT = rb"""OK
 1766570400.100000 [0 127.0.0.1:50000] "GET" "a"
 1766570400.200000 [0 127.0.0.1:50000] "SET" "a" "value \"quoted\""
 1766570400.300000 [0 [::1]:50000] "mget" "b" "a b"
@@ -32,7 +32,7 @@ def test_plain_recording_has_one_key_per_line(tmp_path: Path) -> None:
 
 
 def test_monitor_recording_includes_only_read_keys(tmp_path: Path) -> None:
-    recording = read_recording(_write(tmp_path, MONITORED))
+    recording = read_recording(_write(tmp_path, MONITOR_OUTPUT))
     assert list(recording.trace.keys) == [0, 1, 2, 3, 0]
     assert (recording.malformed_lines, recording.first_malformed_line) == (1, 7)
 
@@ -43,10 +43,10 @@ def test_monitor_recording_includes_only_read_keys(tmp_path: Path) -> None:
         (b"", "no key"),
         (b"\n\n", "no key"),
         (
-            MONITORED.splitlines()[1] + b"\nx\ny\nz\n",
+            MONITOR_OUTPUT.splitlines()[1] + b"\nx\ny\nz\n",
             "3 of 4 lines are not MONITOR output, starting at line 2",
         ),
-        (MONITORED.splitlines()[5], "no key"),
+        (MONITOR_OUTPUT.splitlines()[5], "no key"),
     ],
 )
 def test_file_without_requests_is_rejected(tmp_path: Path, content: bytes, reason: str) -> None:

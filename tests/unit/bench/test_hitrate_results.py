@@ -19,16 +19,16 @@ def test_mean_covers_only_traces_replayed_by_all_caches() -> None:
         ReplayResult("sizes", 1_000, {"ours": 90.0}),
     ]
     console = Console(width=80)
-    with console.capture() as shown:
+    with console.capture() as capture:
         console.print(table(rows, ["ours", "theirs"]))
-    lines = [line.split() for line in shown.get().splitlines()]
+    lines = [line.split() for line in capture.get().splitlines()]
     assert lines[-2:] == [["sizes", "1,000", "90.0", "-"], ["mean", "20.0", "35.0"]]
 
 
 def test_unsupported_picture_format_is_rejected_before_replay() -> None:
-    done = CliRunner().invoke(main, ["--picture", "rates.txt"])
-    assert done.exit_code == 2
-    assert "--picture must be an .svg or .png file" in done.output
+    result = CliRunner().invoke(main, ["--picture", "rates.txt"])
+    assert result.exit_code == 2
+    assert "--picture must be an .svg or .png file" in result.output
 
 
 def test_trace_option_selects_traces_and_rejects_unknown_names(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -16,7 +16,7 @@ SUMMARY: LatencySummary = {
     "p9999_us": 1_250.0,
     "max_us": 1_300.0,
 }
-NONE = cast(LatencySummary, dict.fromkeys(SUMMARY, 0))
+EMPTY_SUMMARY = cast(LatencySummary, dict.fromkeys(SUMMARY, 0))
 
 
 def settings(**changes: Any) -> LoadSettings:
@@ -62,14 +62,14 @@ def report(**changes: Any) -> LoadReport:
         "latency": SUMMARY,
         "read_latency": SUMMARY,
         "write_latency": SUMMARY,
-        "lateness": NONE,
+        "lateness": EMPTY_SUMMARY,
         "cpu_s": 0.5,
         "primaries": 3,
     }
     return cast(LoadReport, values | changes)
 
 
-def text_of(settings: LoadSettings, report: LoadReport, *, width: int = 200) -> str:
+def render(settings: LoadSettings, report: LoadReport, *, width: int = 200) -> str:
     console = Console(width=width)
     with console.capture() as capture:
         for part in to_tables(settings, report):
@@ -78,7 +78,7 @@ def text_of(settings: LoadSettings, report: LoadReport, *, width: int = 200) -> 
 
 
 def test_a_clean_run_is_reported_without_warnings() -> None:
-    text = text_of(settings(), report())
+    text = render(settings(), report())
     assert "h:7000, 3 primaries: open loop at 1,000/s" in text
     assert "38.2" in text
     assert "1,250" in text
@@ -86,27 +86,27 @@ def test_a_clean_run_is_reported_without_warnings() -> None:
 
 
 def test_numbers_are_not_truncated_on_narrow_terminal() -> None:
-    assert "\u2026" not in text_of(settings(), report(), width=40)
+    assert "\u2026" not in render(settings(), report(), width=40)
 
 
 def test_saturated_server_causes_warning() -> None:
-    text = text_of(settings(), report(saturated=True, ops_shed=77))
+    text = render(settings(), report(saturated=True, ops_shed=77))
     assert "warning: the server fell behind: 77 operations waited longer than 1 s" in text
 
 
 def test_errors_and_generator_lag_cause_warnings() -> None:
     late = SUMMARY | {"p99_us": 500.0}
-    text = text_of(settings(), report(errors={"OOM": 5, "unanswered": 9}, lateness=late))
+    text = render(settings(), report(errors={"OOM": 5, "unanswered": 9}, lateness=late))
     assert text.index("9 operations failed: unanswered") < text.index("5 operations failed: OOM")
     assert "the load generator fell behind" in text
 
 
 def test_missed_rate_causes_warning() -> None:
-    assert "rate was not reached" in text_of(settings(), report(rate_per_s=980.0))
-    assert "rate was not reached" not in text_of(settings(), report(rate_per_s=995.0))
+    assert "rate was not reached" in render(settings(), report(rate_per_s=980.0))
+    assert "rate was not reached" not in render(settings(), report(rate_per_s=995.0))
 
 
 def test_closed_loop_report_omits_lateness() -> None:
-    text = text_of(settings(rate=None, pipeline=16), report())
+    text = render(settings(rate=None, pipeline=16), report())
     assert "closed loop, pipeline 16" in text
     assert "late by" not in text

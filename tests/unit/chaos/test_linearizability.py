@@ -67,7 +67,7 @@ def test_many_unacknowledged_writes_are_checked_quickly():
     )
 
 
-def explains(order):
+def is_valid_order(order):
     """Return whether `order` is consistent with all replies and with real-time order."""
     value = None
     for index, each in enumerate(order):
@@ -80,13 +80,13 @@ def explains(order):
     return True
 
 
-def by_trying_all_orders(history):
+def brute_force(history):
     """Check linearizability by trying every permutation (the reference implementation)."""
-    answered = [each for each in history if each.end != NEVER]
+    completed = [each for each in history if each.end != NEVER]
     open_writes = [each for each in history if each.end == NEVER and each.is_write]
     for count in range(2 ** len(open_writes)):
-        happened = [each for bit, each in enumerate(open_writes) if count >> bit & 1]
-        if any(explains(order) for order in permutations([*answered, *happened])):
+        applied = [each for bit, each in enumerate(open_writes) if count >> bit & 1]
+        if any(is_valid_order(order) for order in permutations([*completed, *applied])):
             return True
     return False
 
@@ -105,4 +105,4 @@ operations = st.builds(
 @settings(deadline=None, max_examples=300)
 @given(st.lists(operations, max_size=5))
 def test_checker_agrees_with_brute_force(history):
-    assert is_linearizable(history) == by_trying_all_orders(history)
+    assert is_linearizable(history) == brute_force(history)

@@ -54,7 +54,7 @@ class FakeProcess:
         return True
 
 
-def _stage(path: Path, client: FakeClient, faults: Any) -> ScenarioContext:
+def _context(path: Path, client: FakeClient, faults: Any) -> ScenarioContext:
     config = UpOptions(nodes=2, replicas=1).new_config()
     return ScenarioContext(
         directory=ClusterDirectory(path),
@@ -67,12 +67,12 @@ def _stage(path: Path, client: FakeClient, faults: Any) -> ScenarioContext:
 def test_failover_slower_than_limit_fails_scenario(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(scenarios, "process_of", lambda _node: FakeProcess())
     faults, client = FakeFaults(), FakeClient(failures=2)
-    stage = _stage(tmp_path, client, faults)
-    stage.signal_and_check_failover(PRIMARY, signal.SIGKILL, within_ms=60_000)
+    context = _context(tmp_path, client, faults)
+    context.signal_and_check_failover(PRIMARY, signal.SIGKILL, within_ms=60_000)
     assert faults.texts[0] == "sent SIGKILL to the primary 7000!"
     assert all(a <= key_slot(key.encode()) <= b for key in client.keys for a, b in PRIMARY.slots)
     with pytest.raises(UnexpectedError, match="slots of 7000 were unavailable for"):
-        _stage(tmp_path, FakeClient(failures=1), faults).signal_and_check_failover(
+        _context(tmp_path, FakeClient(failures=1), faults).signal_and_check_failover(
             PRIMARY, signal.SIGKILL, within_ms=1
         )
 
@@ -82,5 +82,5 @@ def test_disk_full_scenario_is_skipped_on_shared_file_system(
 ) -> None:
     monkeypatch.setattr(scenarios, "DISK_BYTES_MAX", 0)
     with pytest.raises(SkippedError, match="not on a small, dedicated file system"):
-        disk_full(_stage(tmp_path, FakeClient(0), FakeFaults()))
+        disk_full(_context(tmp_path, FakeClient(0), FakeFaults()))
     assert list(tmp_path.iterdir()) == []

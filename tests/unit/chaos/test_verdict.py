@@ -8,7 +8,7 @@ from pycluster.chaos.verdict import Verdict, check_run
 FAULT_S = 100.0
 
 
-def _judge_lost(begin: float, end: float, *, acknowledged: bool) -> Verdict:
+def _lost_write_verdict(begin: float, end: float, *, acknowledged: bool) -> Verdict:
     """Return the verdict for a run in which one acknowledged write was lost."""
     write = Operation(begin=begin, end=end, is_write=True, value="1")
     return check_run({"key": [write]}, {"key": None}, [], [FAULT_S], acknowledged=acknowledged)
@@ -21,10 +21,10 @@ def _judge_lost(begin: float, end: float, *, acknowledged: bool) -> Verdict:
 def test_eventual_mode_tolerates_loss_just_before_fault_and_during_lease(
     begin: float, end: float, passes: bool
 ) -> None:
-    verdict = _judge_lost(begin, end, acknowledged=False)
+    verdict = _lost_write_verdict(begin, end, acknowledged=False)
     assert verdict.lost == ("key",)
     assert verdict.passed == passes
 
 
 def test_acknowledged_mode_tolerates_no_lost_write() -> None:
-    assert not _judge_lost(99.9, 100.0, acknowledged=True).passed
+    assert not _lost_write_verdict(99.9, 100.0, acknowledged=True).passed

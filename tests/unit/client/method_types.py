@@ -28,7 +28,7 @@ def _families() -> Iterator[tuple[str, ast.Module]]:
             yield node.module, ast.parse((COMMANDS / f"{node.module.rpartition('.')[2]}.py").read_text())
 
 
-def _origins(module_name: str, module: ast.Module) -> dict[str, str]:
+def _import_sources(module_name: str, module: ast.Module) -> dict[str, str]:
     """Map each name that a command module's annotations may use to the module to import it from."""
     found: dict[str, str] = {}
     for node in module.body:
@@ -49,13 +49,13 @@ def _decorators(method: ast.FunctionDef) -> dict[str, ast.expr]:
 
 def _renamed(method: ast.FunctionDef, names: dict[str, str]) -> ast.FunctionDef:
     """Return a copy of the method that uses redis-py's parameter names."""
-    twin = copy.deepcopy(method)
-    for parameter in (*twin.args.args, *twin.args.kwonlyargs):
+    alias = copy.deepcopy(method)
+    for parameter in (*alias.args.args, *alias.args.kwonlyargs):
         parameter.arg = names.get(parameter.arg, parameter.arg)
-    return twin
+    return alias
 
 
-def _typed(method: ast.FunctionDef, flavour: str, *, overloaded: bool, documented: bool) -> str:
+def _render_signature(method: ast.FunctionDef, flavour: str, *, overloaded: bool, documented: bool) -> str:
     """Render one method signature for the given client flavour."""
     one = copy.deepcopy(method)
     one.decorator_list = []
@@ -82,12 +82,14 @@ def _methods(family: ast.ClassDef, flavour: str) -> Iterator[str]:
         variants = signatures.pop(method.name, [method])
         renaming = decorators.get("keyword_aliases")
         if isinstance(renaming, ast.Call):
-            names = {word.value.value: str(word.arg) for word in renaming.keywords}  # type: ignore[attr-defined]
+            names = {keyword.value.value: str(keyword.arg) for keyword in renaming.keywords}  # type: ignore[attr-defined]
             variants = [*variants, *(_renamed(variant, names) for variant in variants)]
         for variant in variants:
-            shown = copy.deepcopy(variant)
-            shown.body = method.body
-            yield _typed(shown, flavour, overloaded=len(variants) > 1, documented=variant is variants[0])
+            documented_variant = copy.deepcopy(variant)
+            documented_variant.body = method.body
+            yield _render_signature(
+                documented_variant, flavour, overloaded=len(variants) > 1, documented=variant is variants[0]
+            )
 
 
 def source() -> str:
@@ -99,7 +101,7 @@ def source() -> str:
     origins |= {"overload": "typing", "Generic": "typing"}
     classes, bases = [], []
     for module_name, module in _families():
-        origins |= _origins(module_name, module)
+        origins |= _import_sources(module_name, module)
         for family in module.body:
             if isinstance(family, ast.ClassDef):
                 bases.append(family.name)
@@ -108,15 +110,17 @@ def source() -> str:
                     indented = "\n".join(f"    {line}" for line in body.splitlines())
                     classes.append(f"class _{flavour}{family.name}(Generic[V]):\n{indented}\n")
     for flavour in FLAVOURS:
-        mine = ", ".join(f"_{flavour}{base}[V]" for base in bases)
-        classes.append(f"class {flavour}Commands({mine}, Generic[V]):\n    scripts: dict[str, Argument]\n")
+        base_list = ", ".join(f"_{flavour}{base}[V]" for base in bases)
+        classes.append(
+            f"class {flavour}Commands({base_list}, Generic[V]):\n    scripts: dict[str, Argument]\n"
+        )
     text = "\n".join(classes)
     used = {node.id for node in ast.walk(ast.parse(text)) if isinstance(node, ast.Name)}
     lines = [f"from {origins[name]} import {name}" for name in sorted(used & origins.keys())]
     return "\n".join([HEADER, *lines, "", text])
 
 
-def laid_out(text: str) -> str:
+def format_with_ruff(text: str) -> str:
     """Sort the imports and format the text with ruff."""
     for ruff_args in (("check", "--fix", "--select", "I,PYI", "--quiet"), ("format",)):
         command = [sys.executable, "-m", "ruff", *ruff_args, "--stdin-filename", str(TARGET), "-"]
@@ -126,4 +130,4 @@ def laid_out(text: str) -> str:
 
 
 if __name__ == "__main__":
-    TARGET.write_text(laid_out(source()))
+    TARGET.write_text(format_with_ruff(source()))

@@ -8,7 +8,7 @@ from pycluster.client.address import Address
 from pycluster.client.errors import error_from_reply
 from pycluster.client.patterns import errors as pattern_errors
 
-ASKED = Address("10.0.0.1", 7000)
+NODE = Address("10.0.0.1", 7000)
 
 
 @pytest.mark.parametrize(
@@ -39,13 +39,13 @@ def test_error_prefix_determines_the_exception_class(message: str, kind: type[Ex
 def test_redirect_carries_its_slot_and_target_address() -> None:
     error = error_from_reply("MOVED 3999 127.0.0.1:6381")
     assert isinstance(error, errors.MovedError)
-    assert (error.slot, error.address(ASKED)) == (3999, ("127.0.0.1", 6381))
+    assert (error.slot, error.address(NODE)) == (3999, ("127.0.0.1", 6381))
 
 
 def test_redirect_without_a_host_uses_the_host_that_replied() -> None:
     error = error_from_reply("ASK 3999 :6381")
     assert isinstance(error, errors.AskError)
-    assert error.address(ASKED) == ("10.0.0.1", 6381)
+    assert error.address(NODE) == ("10.0.0.1", 6381)
 
 
 @pytest.mark.parametrize("message", ["MOVED", "MOVED 3999", "MOVED x 127.0.0.1:1", "ASK 1 a:1 more"])
@@ -54,20 +54,20 @@ def test_malformed_redirect_is_a_plain_response_error(message: str) -> None:
 
 
 def test_deadline_error_is_a_timeout_error() -> None:
-    error = errors.DeadlineExceededError("the reply", ASKED, maybe_executed=True)
+    error = errors.DeadlineExceededError("the reply", NODE, maybe_executed=True)
     assert isinstance(error, TimeoutError)
     assert str(error) == "timed out waiting for the reply (node 10.0.0.1:7000)"
 
 
 def test_no_node_reachable_names_every_cause_once() -> None:
     causes = [
-        (ASKED, errors.ConnectionFailedError(ASKED, "refused")),
-        (ASKED, errors.LoadingError("LOADING")),
+        (NODE, errors.ConnectionFailedError(NODE, "refused")),
+        (NODE, errors.LoadingError("LOADING")),
     ]
     assert str(errors.NoNodeReachableError(causes)).endswith("10.0.0.1:7000: refused; 10.0.0.1:7000: LOADING")
 
 
-REFUSED = errors.ConnectionFailedError(ASKED, "refused")
+REFUSED = errors.ConnectionFailedError(NODE, "refused")
 EXAMPLES: list[errors.ClusterError] = [
     errors.ArgumentError(1, None),
     errors.InvalidCallError("invalid call"),
@@ -81,8 +81,8 @@ EXAMPLES: list[errors.ClusterError] = [
     errors.SlotNotCoveredError(7),
     REFUSED,
     errors.UnexpectedReplyError("GET", "a map"),
-    errors.NoNodeReachableError([(ASKED, REFUSED)]),
-    errors.DeadlineExceededError("the reply", ASKED, maybe_executed=True),
+    errors.NoNodeReachableError([(NODE, REFUSED)]),
+    errors.DeadlineExceededError("the reply", NODE, maybe_executed=True),
     errors.PipelineError(1, "GET", REFUSED, [1, REFUSED]),
     pattern_errors.LoadTimeoutError("k", 1.5),
     pattern_errors.StaleCacheError(["k"], REFUSED),
@@ -94,6 +94,6 @@ EXAMPLES: list[errors.ClusterError] = [
 
 @pytest.mark.parametrize("error", EXAMPLES, ids=lambda error: type(error).__name__)
 def test_errors_survive_pickling_and_copying(error: errors.ClusterError) -> None:
-    for again in (pickle.loads(pickle.dumps(error)), copy.copy(error)):
-        assert (type(again), str(again)) == (type(error), str(error))
-        assert repr(vars(again)) == repr(vars(error))
+    for restored in (pickle.loads(pickle.dumps(error)), copy.copy(error)):
+        assert (type(restored), str(restored)) == (type(error), str(error))
+        assert repr(vars(restored)) == repr(vars(error))

@@ -11,8 +11,8 @@ from pycluster.client.errors import ConnectionFailedError, ResponseError
 from pycluster.client.unix_sockets import UnixSockets, own_address
 
 NODE = Address("127.0.0.1", 7000)
-US = "127.0.0.1:5000"
-RUN = "a" * 40
+CLIENT_ADDRESS = "127.0.0.1:5000"
+RUN_ID = "a" * 40
 
 
 @contextlib.contextmanager
@@ -21,14 +21,14 @@ def listening(path: Path) -> Iterator[list[object]]:
     with socket.socket(socket.AF_UNIX) as server:
         server.bind(str(path))
         server.listen()
-        yield [str(path).encode(), os.geteuid(), RUN.encode(), US.encode()]
+        yield [str(path).encode(), os.geteuid(), RUN_ID.encode(), CLIENT_ADDRESS.encode()]
 
 
 def test_client_connects_to_the_unix_socket_that_the_node_advertises(tmp_path: Path) -> None:
     sockets = UnixSockets()
     with listening(tmp_path / "a") as reply:
         assert sockets.connect(NODE) is None
-        sockets.handle_discovery_reply(NODE, reply, US)
+        sockets.handle_discovery_reply(NODE, reply, CLIENT_ADDRESS)
         connected = sockets.connect(NODE)
         assert connected is not None
         with connected:
@@ -48,15 +48,15 @@ def test_unix_socket_owned_by_another_user_is_not_used(tmp_path: Path) -> None:
     sockets = UnixSockets()
     with listening(tmp_path / "a") as [path, user, *rest]:
         assert isinstance(user, int)
-        sockets.handle_discovery_reply(NODE, [path, user + 1, *rest], US)
+        sockets.handle_discovery_reply(NODE, [path, user + 1, *rest], CLIENT_ADDRESS)
         assert sockets.connect(NODE) is None
 
 
 def test_different_node_on_the_same_socket_path_is_rejected(tmp_path: Path) -> None:
     sockets = UnixSockets()
     with listening(tmp_path / "a") as reply:
-        sockets.handle_discovery_reply(NODE, reply, US)
-        [path, user, _run, address] = reply
+        sockets.handle_discovery_reply(NODE, reply, CLIENT_ADDRESS)
+        [path, user, _run_id, address] = reply
         for other in ([path, user, b"b" * 40, address], ResponseError("ERR unknown"), None):
             with pytest.raises(ConnectionFailedError, match="another process is listening"):
                 sockets.handle_discovery_reply(NODE, other, str(tmp_path / "a"))
@@ -65,7 +65,7 @@ def test_different_node_on_the_same_socket_path_is_rejected(tmp_path: Path) -> N
 @pytest.mark.parametrize("reply", [None, b"OK", [], [b"/a"], ResponseError("ERR unknown subcommand")])
 def test_server_without_a_unix_socket_is_reached_over_tcp(reply: object) -> None:
     sockets = UnixSockets()
-    sockets.handle_discovery_reply(NODE, reply, US)
+    sockets.handle_discovery_reply(NODE, reply, CLIENT_ADDRESS)
     assert sockets.connect(NODE) is None
 
 

@@ -29,15 +29,15 @@ from pycluster.runtime.frames import FrameStream
 
 M = TypeVar("M")
 
-PROCESS: list[int] = []
-KNOWN: WeakKeyDictionary[FrameStream, CachedView] = WeakKeyDictionary()
+NODE_PIDS: list[int] = []
+VIEWS: WeakKeyDictionary[FrameStream, CachedView] = WeakKeyDictionary()
 """The view that each fake node has received, by connection."""
 
 STATS = NodeStats(keys_count=1, memory_used_bytes=2, clients_count=3)
 
 
 @asynccontextmanager
-async def running(spec: BusSpec) -> AsyncIterator[None]:
+async def running_bus(spec: BusSpec) -> AsyncIterator[None]:
     async with trio.open_nursery() as nursery:
         with trio.fail_after(WAIT_TIMEOUT_S):
             await nursery.start(partial(serve, spec))
@@ -59,11 +59,11 @@ async def join(
 ) -> tuple[FrameStream, ClusterView]:
     """Connect and send a node's hello; return the connection and the view from the welcome."""
     frames = await connect(spec)
-    said = hello(index, run, PROCESS[0])
-    await frames.send(encode(said if port is None else attrs.evolve(said, port=port)))
+    message = hello(index, run, NODE_PIDS[0])
+    await frames.send(encode(message if port is None else attrs.evolve(message, port=port)))
     welcome = await receive(frames)
     assert isinstance(welcome, NodeWelcome)
-    KNOWN[frames] = CachedView(welcome.view)
+    VIEWS[frames] = CachedView(welcome.view)
     return frames, welcome.view
 
 
@@ -73,19 +73,19 @@ async def next_of(frames: FrameStream, kind: type[M]) -> M:
         message = await receive(frames)
         assert message is not None
         if isinstance(message, TopologyUpdate):
-            KNOWN[frames].update(message)
+            VIEWS[frames].update(message)
         if isinstance(message, kind):
             return message
 
 
 async def next_view(frames: FrameStream) -> ClusterView:
     await next_of(frames, TopologyUpdate)
-    return KNOWN[frames].view
+    return VIEWS[frames].view
 
 
 async def status(spec: BusSpec) -> BusStatus:
     async with await connect(spec) as frames:
         await frames.send(encode(BusStatusRequest()))
-        answer = await receive(frames)
-        assert isinstance(answer, BusStatus)
-        return answer
+        reply = await receive(frames)
+        assert isinstance(reply, BusStatus)
+        return reply

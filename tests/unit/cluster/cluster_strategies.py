@@ -45,8 +45,8 @@ _BY_NAME: dict[str, st.SearchStrategy[Any]] = {
 
 def records(**fixed: st.SearchStrategy[Any]) -> st.SearchStrategy[NodeRecord]:
     """Generate node records, with the strategies in `fixed` for some fields. A replica owns no slots."""
-    anything = {field.name: for_field(NodeRecord, field.name) for field in attrs.fields(NodeRecord)}
-    return st.fixed_dictionaries({**anything, **fixed}).map(_record)
+    defaults = {field.name: for_field(NodeRecord, field.name) for field in attrs.fields(NodeRecord)}
+    return st.fixed_dictionaries({**defaults, **fixed}).map(_record)
 
 
 def _record(fields: dict[str, Any]) -> NodeRecord:
@@ -64,8 +64,8 @@ def views(draw: st.DrawFn) -> ClusterView:
         owned |= slots
         for index in range(draw(st.integers(1, 3))):
             role = Role.REPLICA if index else Role.PRIMARY
-            holds = () if index else compress(slots)
-            record = records(shard_id=st.just(shard_id), role=st.just(role), slots=st.just(holds))
+            node_slots = () if index else compress(slots)
+            record = records(shard_id=st.just(shard_id), role=st.just(role), slots=st.just(node_slots))
             nodes.append(
                 draw(record.filter(lambda node: not any(node.node_id == other.node_id for other in nodes)))
             )

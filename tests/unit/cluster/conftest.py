@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from unit.cluster.bus_clients import PROCESS
+from unit.cluster.bus_clients import NODE_PIDS
 from unit.cluster.plans import CLUSTER_ID, plan
 
 from pycluster.bus.spec import BusSpec
@@ -23,6 +23,6 @@ def spec(tmp_path: Path) -> BusSpec:
 def fake_node_process() -> Iterator[None]:
     """Run a dummy process for the fake nodes to report as theirs, because the bus watches node processes."""
     with subprocess.Popen(["sleep", "600"]) as process:
-        PROCESS[:] = [process.pid]
+        NODE_PIDS[:] = [process.pid]
         yield
         process.kill()

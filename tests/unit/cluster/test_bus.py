@@ -10,15 +10,15 @@ import pytest
 import trio
 import trio.testing
 from unit.cluster.bus_clients import (
-    KNOWN,
-    PROCESS,
+    NODE_PIDS,
     STATS,
+    VIEWS,
     connect,
     join,
     next_of,
     next_view,
     receive,
-    running,
+    running_bus,
     status,
 )
 from unit.cluster.plans import CLUSTER_ID, hello, incarnation_of, node_id, plan, run_id
@@ -50,14 +50,14 @@ pytestmark = pytest.mark.usefixtures("fake_node_process")
 
 
 async def test_welcome_contains_a_view_in_which_the_node_is_online(spec: BusSpec) -> None:
-    async with running(spec):
+    async with running_bus(spec):
         _, view = await join(spec, 0)
         assert view.node(node_id(0)).health is Health.ONLINE
         assert view.slots_assigned_count == 16_384
 
 
 async def test_view_changes_are_broadcast_to_connected_nodes(spec: BusSpec) -> None:
-    async with running(spec):
+    async with running_bus(spec):
         first, view = await join(spec, 0)
         await join(spec, 1)
         later = await next_view(first)
@@ -66,7 +66,7 @@ async def test_view_changes_are_broadcast_to_connected_nodes(spec: BusSpec) -> N
 
 
 async def test_exit_reported_by_the_supervisor_is_broadcast_immediately(spec: BusSpec) -> None:
-    async with running(spec):
+    async with running_bus(spec):
         node, _ = await join(spec, 0)
         supervisor = await connect(spec)
         await supervisor.send(encode(NodeExited(node_id=node_id(1), run_id=run_id(1), exit_status=-9)))
@@ -74,7 +74,7 @@ async def test_exit_reported_by_the_supervisor_is_broadcast_immediately(spec: Bu
 
 
 async def test_lost_connection_marks_the_link_disconnected(spec: BusSpec) -> None:
-    async with running(spec):
+    async with running_bus(spec):
         node, _ = await join(spec, 0)
         other, _ = await join(spec, 1)
         assert (await next_view(node)).node(node_id(1)).link is LinkState.CONNECTED
@@ -84,7 +84,7 @@ async def test_lost_connection_marks_the_link_disconnected(spec: BusSpec) -> Non
 
 
 async def test_silent_node_becomes_pfail_after_the_node_timeout(spec: BusSpec) -> None:
-    async with running(attrs.evolve(spec, node_timeout_ms=50)):
+    async with running_bus(attrs.evolve(spec, node_timeout_ms=50)):
         node, view = await join(spec, 0)
         while view.node(node_id(1)).health is not Health.PFAIL:
             view = await next_view(node)
@@ -92,22 +92,22 @@ async def test_silent_node_becomes_pfail_after_the_node_timeout(spec: BusSpec) -
 
 
 async def test_nodes_require_a_lease_when_other_hosts_vote(spec: BusSpec) -> None:
-    state_file, memory = load(spec.directory / STATE_NAME)
-    assert isinstance(memory, PersistentState)
-    cluster_map, other = memory.committed_map, HostRecord(host_id="b" * 40)
-    voters = (memory.host_id, other.host_id)
+    state_file, state = load(spec.directory / STATE_NAME)
+    assert isinstance(state, PersistentState)
+    cluster_map, other = state.committed_map, HostRecord(host_id="b" * 40)
+    voters = (state.host_id, other.host_id)
     shared = attrs.evolve(
         cluster_map, hosts=(*cluster_map.hosts, other), voters=voters, previous_voters=voters
     )
-    state_file.save(attrs.evolve(memory, acceptor_state=attrs.evolve(memory.acceptor_state, accepted=shared)))
+    state_file.save(attrs.evolve(state, acceptor_state=attrs.evolve(state.acceptor_state, accepted=shared)))
     # The bus has no port for other hosts, as if an old cluster.json had been restored.
-    async with running(spec):
+    async with running_bus(spec):
         assert read_page(spec.directory)[0] is not None
         await join(spec, 0)
         # Without the lease page, a node would assume a single-host cluster that needs no lease.
         (spec.directory / PAGE_NAME).unlink()
         node = await connect(spec)
-        await node.send(encode(hello(1, 1, PROCESS[0])))
+        await node.send(encode(hello(1, 1, NODE_PIDS[0])))
         assert await receive(node) is None
 
 
@@ -121,7 +121,7 @@ def other_process() -> Iterator[subprocess.Popen[bytes]]:
 async def test_stopped_primary_is_killed_and_its_replica_is_promoted(
     spec: BusSpec, other_process: subprocess.Popen[bytes]
 ) -> None:
-    async with running(attrs.evolve(spec, node_timeout_ms=50)):
+    async with running_bus(attrs.evolve(spec, node_timeout_ms=50)):
         primary = await connect(spec)
         await primary.send(encode(hello(0, 1, other_process.pid)))
         await primary.send(encode(ReplicationStateUpdate(data=ReplicationState())))
@@ -146,7 +146,7 @@ async def test_stopped_primary_is_killed_and_its_replica_is_promoted(
 
 async def test_only_one_of_two_concurrent_switchover_requests_succeeds(spec: BusSpec) -> None:
     create_state(spec.directory, CLUSTER_ID, plan(3, 2))
-    async with running(spec):
+    async with running_bus(spec):
         primary, _ = await join(spec, 0)
         await primary.send(encode(ReplicationStateUpdate(data=ReplicationState())))
         replicas = [(await join(spec, index))[0] for index in (1, 2)]
@@ -166,12 +166,12 @@ async def test_only_one_of_two_concurrent_switchover_requests_succeeds(spec: Bus
         await replicas[0].send(
             encode(ReplicationStateUpdate(data=ReplicationState(fence_version=version, offset=5)))
         )
-        answers = [await next_of(replica, SwitchoverReply) for replica in replicas]
-        assert [answer.problem for answer in answers] == ["", "another replica was promoted"]
+        replies = [await next_of(replica, SwitchoverReply) for replica in replicas]
+        assert [reply.problem for reply in replies] == ["", "another replica was promoted"]
 
 
 async def test_new_incarnation_replaces_the_old_connection(spec: BusSpec) -> None:
-    async with running(spec):
+    async with running_bus(spec):
         older, _ = await join(spec, 0)
         newer, _ = await join(spec, 0, run=2)
         while await receive(older) is not None:
@@ -181,12 +181,12 @@ async def test_new_incarnation_replaces_the_old_connection(spec: BusSpec) -> Non
 
 
 async def test_bus_status_includes_the_stats_reported_by_nodes(spec: BusSpec) -> None:
-    async with running(spec):
+    async with running_bus(spec):
         frames, _ = await join(spec, 2)
         await frames.send(encode(STATS))
         while (report := (await status(spec)).nodes[2]).status is None:
             pass
-        assert (report.status, report.pid) == (STATS, PROCESS[0])
+        assert (report.status, report.pid) == (STATS, NODE_PIDS[0])
         assert (await status(spec)).pid == os.getpid()
 
 
@@ -195,10 +195,10 @@ async def test_only_source_and_target_learn_of_moved_slots_until_clients_are_red
 ) -> None:
     monkeypatch.setattr(host_runner, "BROADCAST_DELAY_MAX_S", 60)
     moved = (SlotRange(0, 99),)
-    async with running(spec), trio.open_nursery() as tasks:
+    async with running_bus(spec), trio.open_nursery() as tasks:
         source, target, other = [(await join(spec, index))[0] for index in range(3)]
 
-        async def say(frames: FrameStream, **export: object) -> None:
+        async def report_export(frames: FrameStream, **export: object) -> None:
             report = ExportReport(**export) if export else None  # type: ignore[arg-type]
             await frames.send(
                 encode(ReplicationStateUpdate(data=ReplicationState(supports_migration=True, export=report)))
@@ -206,31 +206,31 @@ async def test_only_source_and_target_learn_of_moved_slots_until_clients_are_red
 
         def owner_of_moved(frames: FrameStream) -> str:
             """Return the owner of the moved slots in this connection's view."""
-            owner = KNOWN[frames].view.owner_of(0)
+            owner = VIEWS[frames].view.owner_of(0)
             return "" if owner is None else owner.node_id
 
         for frames in (source, target, other):
-            await say(frames)
-        view = KNOWN[other].view
+            await report_export(frames)
+        view = VIEWS[other].view
         while not all(view.node(node_id(index)).run_id for index in (0, 1)):
             view = await next_view(other)
-        asking = await connect(spec)
+        requester = await connect(spec)
         shards = [view.node(node_id(index)).shard_id for index in (0, 1)]
         transfer = Transfer(source=shards[0], target=shards[1], slots=moved)
-        await asking.send(encode(TransferSlots(request_id=1, transfers=(transfer,))))
+        await requester.send(encode(TransferSlots(request_id=1, transfers=(transfer,))))
         number = (await next_of(source, ExportDirective)).import_id
         # This message type is never sent, so the task keeps applying view updates until the test ends.
         tasks.start_soon(next_of, other, ClusterView)
-        await say(source, import_id=number)
+        await report_export(source, import_id=number)
         pause = (await next_of(source, ExportDirective)).pause_version
-        await say(source, import_id=number, pause_version=pause, is_caught_up=True)
+        await report_export(source, import_id=number, pause_version=pause, is_caught_up=True)
         for frames in (source, target):
             while owner_of_moved(frames) != node_id(1):
                 await next_view(frames)
         await trio.testing.wait_all_tasks_blocked()
-        assert KNOWN[other].view.node(node_id(1)).imports
-        await say(source)
-        assert not (await next_of(asking, RequestDone)).problem
+        assert VIEWS[other].view.node(node_id(1)).imports
+        await report_export(source)
+        assert not (await next_of(requester, RequestDone)).problem
         await trio.testing.wait_all_tasks_blocked()
         assert owner_of_moved(other) == node_id(1)
         tasks.cancel_scope.cancel()

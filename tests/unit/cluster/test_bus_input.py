@@ -6,7 +6,7 @@ import attrs
 import pytest
 import trio
 import trio.testing
-from unit.cluster.bus_clients import STATS, connect, join, next_of, receive, running
+from unit.cluster.bus_clients import STATS, connect, join, next_of, receive, running_bus
 from unit.cluster.plans import hello, run_id
 
 from pycluster.bus.requests.sessions import UNSUPPORTED_REQUEST
@@ -19,7 +19,7 @@ pytestmark = pytest.mark.usefixtures("fake_node_process")
 
 
 async def test_unknown_node_is_refused_with_a_reason_and_disconnected(spec: BusSpec) -> None:
-    async with running(spec), await connect(spec) as frames:
+    async with running_bus(spec), await connect(spec) as frames:
         await frames.send(encode(attrs.evolve(hello(0), node_id="f" * 40)))
         refusal = await receive(frames)
         assert isinstance(refusal, HelloRefused)
@@ -40,7 +40,7 @@ async def test_unknown_node_is_refused_with_a_reason_and_disconnected(spec: BusS
 async def test_invalid_message_closes_only_its_own_connection(
     spec: BusSpec, frame: dict[str, object]
 ) -> None:
-    async with running(spec):
+    async with running_bus(spec):
         async with await connect(spec) as frames:
             await frames.send(frame)
             assert await receive(frames) is None
@@ -59,7 +59,7 @@ async def test_invalid_message_closes_only_its_own_connection(
 async def test_malformed_frame_logs_one_line_and_the_bus_keeps_serving(
     spec: BusSpec, data: bytes, caplog: pytest.LogCaptureFixture
 ) -> None:
-    async with running(spec):
+    async with running_bus(spec):
         stream = await trio.open_unix_socket(spec.directory / "bus.sock")
         await stream.send_all(data)
         stream.socket.shutdown(socket.SHUT_WR)
@@ -69,14 +69,14 @@ async def test_malformed_frame_logs_one_line_and_the_bus_keeps_serving(
 
 
 async def test_node_that_sends_a_non_node_message_is_disconnected(spec: BusSpec) -> None:
-    async with running(spec):
+    async with running_bus(spec):
         frames, _ = await join(spec, 0)
         await frames.send(encode(BusStatusRequest()))
         assert await receive(frames) is None
 
 
 async def test_unknown_notifications_are_ignored_and_unknown_requests_are_rejected(spec: BusSpec) -> None:
-    async with running(spec):
+    async with running_bus(spec):
         frames, _ = await join(spec, 0)
         await frames.send({"v": 2, "t": "NodeMood", "mood": "good"})
         await frames.send({"v": 2, "t": "NodeWish", "number": 7})

@@ -10,7 +10,7 @@ import pytest
 import trio
 import trio.testing
 from support.waiting import WAIT_TIMEOUT_S
-from unit.cluster.bus_clients import join, next_view, running
+from unit.cluster.bus_clients import join, next_view, running_bus
 from unit.cluster.plans import CLUSTER_ID, node_id
 
 from pycluster.bus import process as bus
@@ -26,9 +26,9 @@ pytestmark = pytest.mark.usefixtures("fake_node_process")
 
 
 async def test_restarted_bus_keeps_its_shards_and_uses_higher_view_versions(spec: BusSpec) -> None:
-    async with running(spec):
+    async with running_bus(spec):
         _, before = await join(spec, 0)
-    async with running(spec):
+    async with running_bus(spec):
         _, after = await join(spec, 0)
     assert after.version > before.version
     assert [node.shard_id for node in after.nodes] == [node.shard_id for node in before.nodes]
@@ -36,7 +36,7 @@ async def test_restarted_bus_keeps_its_shards_and_uses_higher_view_versions(spec
 
 
 async def test_port_change_is_saved_before_it_is_broadcast(spec: BusSpec) -> None:
-    async with running(spec):
+    async with running_bus(spec):
         node, view = await join(spec, 0, port=7999)
         while view.node(node_id(0)).port != 7999:
             view = await next_view(node)
@@ -50,12 +50,12 @@ async def test_change_is_not_broadcast_until_saving_succeeds(
     failures = iter([OSError("disk full"), OSError("disk full")])
     save = StateFile.save
 
-    def failing_twice(file: StateFile, memory: PersistentState) -> None:
+    def failing_twice(file: StateFile, state: PersistentState) -> None:
         for failure in failures:
             raise failure
-        save(file, memory)
+        save(file, state)
 
-    async with running(spec):
+    async with running_bus(spec):
         node, _ = await join(spec, 1)
         monkeypatch.setattr(StateFile, "save", failing_twice)
         await join(spec, 0, port=7999)
@@ -66,22 +66,22 @@ async def test_change_is_not_broadcast_until_saving_succeeds(
 
 
 def _saved_port(spec: BusSpec) -> int:
-    memory = load(spec.directory / STATE_NAME)[1]
-    assert isinstance(memory, PersistentState)
-    return memory.committed_map.members_by_id[node_id(0)].port
+    state = load(spec.directory / STATE_NAME)[1]
+    assert isinstance(state, PersistentState)
+    return state.committed_map.members_by_id[node_id(0)].port
 
 
 async def test_state_file_of_the_first_release_loads_with_its_slot_owners(spec: BusSpec) -> None:
     data = Path(__file__).parents[2] / "data" / "bus-version-1.state"
     (spec.directory / STATE_NAME).write_bytes(data.read_bytes())
-    async with running(spec):
+    async with running_bus(spec):
         _, view = await join(spec, 0)
     assert [str(owner.slots[0]) for owner in view.slot_owners] == ["0-5460", "5461-10922", "10923-16383"]
     assert [owner.config_epoch for owner in view.slot_owners] == [1, 2, 3]
 
 
 async def test_state_file_of_another_cluster_is_rejected(spec: BusSpec) -> None:
-    async with running(spec):
+    async with running_bus(spec):
         pass
     with pytest.raises(BusError, match=f"belongs to cluster {CLUSTER_ID}"):
         await serve(attrs.evolve(spec, cluster_id="d" * 40))
@@ -100,7 +100,7 @@ async def test_missing_state_file_is_an_error(spec: BusSpec) -> None:
 
 
 async def test_second_bus_in_the_same_directory_is_rejected(spec: BusSpec) -> None:
-    async with running(spec):
+    async with running_bus(spec):
         with pytest.raises(BusError, match="another bus is already listening"):
             await serve(spec)
 
@@ -108,7 +108,7 @@ async def test_second_bus_in_the_same_directory_is_rejected(spec: BusSpec) -> No
 async def test_stale_socket_does_not_prevent_startup(spec: BusSpec) -> None:
     dead = listen_privately(spec.directory / "bus.sock")
     dead.close()
-    async with running(spec):
+    async with running_bus(spec):
         await join(spec, 0)
 
 

@@ -31,17 +31,17 @@ def test_failover_waits_for_replicas_according_to_the_settings_of_the_primary_ho
     controller = Controller(EVENTUAL)
     controller.handle_cluster_map(attrs.evolve(cluster_map, shards=(shard,)))
     data = {1: ReplicationState(fence_version=shard.entry_version, offset=5), 2: None}
-    runs = tuple(
-        IncarnationReport(incarnation=incarnation_of(index), is_connected=True, data=shown)
-        for index, shown in data.items()
+    reports = tuple(
+        IncarnationReport(incarnation=incarnation_of(index), is_connected=True, data=state)
+        for index, state in data.items()
     )
-    files_first = None if ack_replicas is None else False
+    fsync_always = None if ack_replicas is None else False
     report = HostReport(
         seq=1,
-        incarnations=runs,
+        incarnations=reports,
         exited=(incarnation_of(0),),
         ack_replicas=ack_replicas,
-        fsync_always=files_first,
+        fsync_always=fsync_always,
     )
     controller.handle_report(HOST_ID, report)
     controller.reconcile(now_ms=0)

@@ -29,7 +29,7 @@ CLUSTER_MAP = planned_cluster_map()
 FIRST = CLUSTER_MAP.shards[0]
 
 
-def enter(cluster_map: ClusterMap, index: int, run: int = 1) -> PromotePrimary:
+def promote(cluster_map: ClusterMap, index: int, run: int = 1) -> PromotePrimary:
     """Return a change that promotes the node at `index` to primary of its shard."""
     shard = cluster_map.shard_of(node_id(index))
     assert shard is not None
@@ -71,8 +71,8 @@ def test_invalid_plan_is_rejected(invalid_plan, error):
 
 
 def test_batch_of_changes_increments_the_version_once():
-    cluster_map, refused = apply_changes(CLUSTER_MAP, [enter(CLUSTER_MAP, index) for index in (0, 1, 5)])
-    assert not refused
+    cluster_map, rejected = apply_changes(CLUSTER_MAP, [promote(CLUSTER_MAP, index) for index in (0, 1, 5)])
+    assert not rejected
     assert cluster_map.version == CLUSTER_MAP.version + 1
     assert [shard.primary_id for shard in cluster_map.shards] == [node_id(0), node_id(1), node_id(5)]
     # Only the last shard gets a different primary node, and therefore a new epoch.
@@ -80,24 +80,24 @@ def test_batch_of_changes_increments_the_version_once():
 
 
 def test_change_based_on_an_older_entry_version_is_rejected():
-    late = enter(CLUSTER_MAP, 3)
-    cluster_map, _ = apply_changes(CLUSTER_MAP, [enter(CLUSTER_MAP, 0)])
-    same, refused = apply_changes(cluster_map, [late])
+    stale = promote(CLUSTER_MAP, 3)
+    cluster_map, _ = apply_changes(CLUSTER_MAP, [promote(CLUSTER_MAP, 0)])
+    same, rejected = apply_changes(cluster_map, [stale])
     assert same is cluster_map
-    assert [reason for _, reason in refused] == [
+    assert [reason for _, reason in rejected] == [
         f"shard {FIRST.shard_id} was changed concurrently, in version 4"
     ]
 
 
 def test_first_of_two_conflicting_changes_wins():
-    cluster_map, refused = apply_changes(CLUSTER_MAP, [enter(CLUSTER_MAP, 3), enter(CLUSTER_MAP, 0)])
+    cluster_map, rejected = apply_changes(CLUSTER_MAP, [promote(CLUSTER_MAP, 3), promote(CLUSTER_MAP, 0)])
     assert cluster_map.shards[0].primary_id == node_id(3)
-    assert len(refused) == 1
+    assert len(rejected) == 1
 
 
 def test_promoting_the_same_primary_again_bumps_the_entry_version_but_not_the_epoch():
-    once, _ = apply_changes(CLUSTER_MAP, [enter(CLUSTER_MAP, 0)])
-    twice, _ = apply_changes(once, [enter(once, 0)])
+    once, _ = apply_changes(CLUSTER_MAP, [promote(CLUSTER_MAP, 0)])
+    twice, _ = apply_changes(once, [promote(once, 0)])
     assert twice.shards[0].entry_version == once.shards[0].entry_version + 1
     assert twice.shards[0].config_epoch == once.shards[0].config_epoch
 
@@ -126,19 +126,19 @@ def test_promoting_the_same_primary_again_bumps_the_entry_version_but_not_the_ep
     ],
 )
 def test_invalid_change_is_rejected_with_a_reason(change, reason):
-    same, refused = apply_changes(CLUSTER_MAP, [change])
+    same, rejected = apply_changes(CLUSTER_MAP, [change])
     assert same is CLUSTER_MAP
-    assert reason in refused[0][1]
+    assert reason in rejected[0][1]
 
 
 def test_voters_change_one_at_a_time():
     hosts = [HostRecord(host_id=letter * 40) for letter in "bc"]
-    cluster_map, refused = apply_changes(CLUSTER_MAP, [AddHost(host=host) for host in hosts])
-    assert not refused
+    cluster_map, rejected = apply_changes(CLUSTER_MAP, [AddHost(host=host) for host in hosts])
+    assert not rejected
     changes = [ChangeVoter(host_id=host.host_id, is_voter=True) for host in hosts]
-    cluster_map, refused = apply_changes(cluster_map, changes)
+    cluster_map, rejected = apply_changes(cluster_map, changes)
     assert cluster_map.voters == (HOST_ID, "b" * 40)
-    assert refused[0][1] == "only one voter can be added or removed at a time"
+    assert rejected[0][1] == "only one voter can be added or removed at a time"
     # A joint quorum needs a majority of both the old and the new voters, which here means both hosts.
     assert not cluster_map.has_quorum({HOST_ID})
     assert cluster_map.has_quorum({HOST_ID, "b" * 40})

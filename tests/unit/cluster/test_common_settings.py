@@ -3,7 +3,7 @@
 import attrs
 import pytest
 import trio
-from unit.cluster.bus_clients import connect, next_of, running
+from unit.cluster.bus_clients import connect, next_of, running_bus
 from unit.cluster.plans import planned_cluster_map
 
 from pycluster.bus.spec import BusSpec
@@ -28,11 +28,11 @@ CLUSTER_MAP = planned_cluster_map()
 BALLOT = Ballot(number=1, host_id="a" * 40)
 
 
-def given(cluster_map: ClusterMap, **settings: str) -> ClusterMap:
+def apply_settings(cluster_map: ClusterMap, **settings: str) -> ClusterMap:
     """Return the next version of the cluster map, with these settings applied."""
     change = ChangeSettings(since=cluster_map.settings.version, given=settings)
-    changed, refused = apply_changes(cluster_map, [change])
-    assert not refused
+    changed, rejected = apply_changes(cluster_map, [change])
+    assert not rejected
     return changed
 
 
@@ -42,24 +42,24 @@ def values(cluster_map: ClusterMap) -> dict[str, str]:
 
 
 def test_settings_persist_in_later_versions() -> None:
-    first = given(CLUSTER_MAP, maxmemory="1gb", hz="20")
-    second = given(first, hz="30")
+    first = apply_settings(CLUSTER_MAP, maxmemory="1gb", hz="20")
+    second = apply_settings(first, hz="30")
     assert values(second) == {"hz": "30", "maxmemory": "1gb"}
     assert [each.version for each in second.settings.entries] == [second.version, first.version]
     with_host, _ = apply_changes(second, [AddHost(host=HostRecord(host_id="b" * 40))])
     assert with_host.settings == second.settings
-    alone = without_hosts(initial_state(with_host, "a" * 40), {"b" * 40}).committed_map
-    assert alone.settings == second.settings
+    single_host = without_hosts(initial_state(with_host, "a" * 40), {"b" * 40}).committed_map
+    assert single_host.settings == second.settings
 
 
 def test_setting_the_same_value_bumps_the_version() -> None:
-    first = given(CLUSTER_MAP, hz="20")
-    assert given(first, hz="20").settings.version > first.settings.version
+    first = apply_settings(CLUSTER_MAP, hz="20")
+    assert apply_settings(first, hz="20").settings.version > first.settings.version
 
 
 def test_change_based_on_outdated_settings_is_rejected() -> None:
-    late = ChangeSettings(since=0, given={"hz": "20"})
-    same, [(_, reason)] = apply_changes(given(CLUSTER_MAP, hz="10"), [late])
+    stale = ChangeSettings(since=0, given={"hz": "20"})
+    same, [(_, reason)] = apply_changes(apply_settings(CLUSTER_MAP, hz="10"), [stale])
     assert values(same) == {"hz": "10"}
     assert reason == SETTINGS_CONFLICT
 
@@ -75,31 +75,31 @@ def test_change_based_on_outdated_settings_is_rejected() -> None:
     ],
 )
 def test_invalid_settings_change_is_rejected(change: ChangeSettings, reason: str) -> None:
-    same, refused = apply_changes(CLUSTER_MAP, [change])
+    same, rejected = apply_changes(CLUSTER_MAP, [change])
     assert same is CLUSTER_MAP
-    assert reason in refused[0][1]
+    assert reason in rejected[0][1]
 
 
 def test_removing_all_settings_keeps_the_settings_version() -> None:
-    first = given(CLUSTER_MAP, hz="20", maxmemory="1gb")
+    first = apply_settings(CLUSTER_MAP, hz="20", maxmemory="1gb")
     change = ChangeSettings(since=first.settings.version, taken_back=("hz", "maxmemory"))
     second, _ = apply_changes(first, [change])
     assert (values(second), second.settings.version) == ({}, second.version)
 
 
 def test_delta_includes_settings_only_if_they_changed() -> None:
-    first = given(CLUSTER_MAP, hz="20")
-    news = compute_delta(CLUSTER_MAP, first)
-    assert news.settings == first.settings
-    assert apply_delta(CLUSTER_MAP, news) == first
+    first = apply_settings(CLUSTER_MAP, hz="20")
+    delta = compute_delta(CLUSTER_MAP, first)
+    assert delta.settings == first.settings
+    assert apply_delta(CLUSTER_MAP, delta) == first
     with_host, _ = apply_changes(first, [AddHost(host=HostRecord(host_id="b" * 40))])
-    news = compute_delta(first, with_host)
-    assert news.settings is None
-    assert apply_delta(first, news) == with_host
+    delta = compute_delta(first, with_host)
+    assert delta.settings is None
+    assert apply_delta(first, delta) == with_host
 
 
 def test_delta_stripped_of_its_settings_does_not_apply() -> None:
-    with_settings = given(CLUSTER_MAP, hz="20")
+    with_settings = apply_settings(CLUSTER_MAP, hz="20")
     assert (
         apply_delta(CLUSTER_MAP, attrs.evolve(compute_delta(CLUSTER_MAP, with_settings), settings=None))
         is None
@@ -107,7 +107,10 @@ def test_delta_stripped_of_its_settings_does_not_apply() -> None:
 
 
 def test_messages_with_settings_use_a_protocol_version_that_older_hosts_ignore() -> None:
-    for cluster_map, version in ((CLUSTER_MAP, 1), (given(CLUSTER_MAP, hz="20"), VERSION_WITH_SETTINGS)):
+    for cluster_map, version in (
+        (CLUSTER_MAP, 1),
+        (apply_settings(CLUSTER_MAP, hz="20"), VERSION_WITH_SETTINGS),
+    ):
         for message in (
             CommittedMap(cluster_map=cluster_map),
             Accept(ballot=BALLOT, cluster_map=cluster_map),
@@ -118,21 +121,21 @@ def test_messages_with_settings_use_a_protocol_version_that_older_hosts_ignore()
 
 
 async def test_bus_notifies_the_supervisor_of_settings_changes(spec: BusSpec) -> None:
-    async with running(spec):
-        supervisor, asking = await connect(spec), await connect(spec)
+    async with running_bus(spec):
+        supervisor, requester = await connect(spec), await connect(spec)
         await supervisor.send(encode(BusStatusRequest(with_nodes=False)))
         await supervisor.send(encode(WatchSettings(request_id=0)))
         assert (await next_of(supervisor, SettingsUpdate)).settings.entries == ()
         for value in ("20", "30"):
             with trio.fail_after(10):
-                await asking.send(
+                await requester.send(
                     encode(
                         ChangeSettingsRequest(
                             request_id=1, change=ChangeSettings(since=0, given={"hz": value})
                         )
                     )
                 )
-                problem = (await next_of(asking, RequestDone)).problem
+                problem = (await next_of(requester, RequestDone)).problem
             assert (SETTINGS_CONFLICT in problem) == (value == "30")
         [setting] = (await next_of(supervisor, SettingsUpdate)).settings.entries
         assert (setting.name, setting.value) == ("hz", "20")

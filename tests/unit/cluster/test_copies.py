@@ -8,14 +8,14 @@ from pycluster.cluster.messages.incarnations import IncarnationReport, Replicati
 from pycluster.cluster.replication_position import ReplicationPosition, is_up_to_date
 
 
-def position(version: int, history: str, offset: int) -> ReplicationPosition:
-    return ReplicationPosition(version=version, replication_id=history, offset=offset)
+def position(version: int, replication_id: str, offset: int) -> ReplicationPosition:
+    return ReplicationPosition(version=version, replication_id=replication_id, offset=offset)
 
 
 def test_offset_decides_within_one_replication_id() -> None:
-    late_to_hear = position(3, "a", 200)
-    assert late_to_hear.is_ahead_of(position(5, "a", 100))
-    assert not position(5, "a", 100).is_ahead_of(late_to_hear)
+    older_version = position(3, "a", 200)
+    assert older_version.is_ahead_of(position(5, "a", 100))
+    assert not position(5, "a", 100).is_ahead_of(older_version)
 
 
 def test_newer_version_is_ahead_regardless_of_offset_across_replication_ids() -> None:
@@ -32,9 +32,11 @@ def replica(**data: object) -> IncarnationReport:
     return IncarnationReport(incarnation=incarnation_of(1), is_connected=True, data=ReplicationState(**data))  # type: ignore[arg-type]
 
 
-def primary(counting: tuple[str, ...] | None) -> IncarnationReport:
+def primary(up_to_date: tuple[str, ...] | None) -> IncarnationReport:
     return IncarnationReport(
-        incarnation=incarnation_of(0), is_connected=True, data=ReplicationState(up_to_date_replicas=counting)
+        incarnation=incarnation_of(0),
+        is_connected=True,
+        data=ReplicationState(up_to_date_replicas=up_to_date),
     )
 
 

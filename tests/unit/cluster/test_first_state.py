@@ -35,9 +35,9 @@ def promoted_view():
 
 def cluster_map_in(directory):
     """Return the committed cluster map from the state file in `directory`."""
-    memory = load(directory / STATE_NAME)[1]
-    assert isinstance(memory, PersistentState)
-    return memory.committed_map
+    state = load(directory / STATE_NAME)[1]
+    assert isinstance(state, PersistentState)
+    return state.committed_map
 
 
 def test_lost_state_is_rebuilt_from_the_newest_saved_view(tmp_path):
@@ -74,7 +74,7 @@ def test_rebuild_is_refused_in_a_multi_host_cluster(tmp_path):
     assert not (tmp_path / STATE_NAME).exists()
 
 
-def behind_port(first, plain_port=6379):
+def plain_port_nodes(first, plain_port=6379):
     """Return a primary and a replica for a plain port, with the indexes `first` and `first + 1`."""
     return tuple(
         PlannedNode(
@@ -93,7 +93,7 @@ def test_adding_a_plain_port_shard_is_idempotent(tmp_path):
     create_state(tmp_path, CLUSTER_ID, plan())
     before = cluster_map_in(tmp_path)
     for _ in range(2):
-        add_members(tmp_path, (*plan(), *behind_port(6)))
+        add_members(tmp_path, (*plan(), *plain_port_nodes(6)))
     cluster_map = cluster_map_in(tmp_path)
     assert cluster_map.version == before.version + 1
     assert cluster_map.shards[:-1] == before.shards
@@ -101,11 +101,11 @@ def test_adding_a_plain_port_shard_is_idempotent(tmp_path):
     assert (added.primary_id, added.slots, added.plain_port, added.is_new) == (node_id(6), (), 6379, True)
     assert added.config_epoch == cluster_map.version
     with pytest.raises(PlanError, match="plain port has two owners"):
-        add_members(tmp_path, (*plan(), *behind_port(8)))
+        add_members(tmp_path, (*plan(), *plain_port_nodes(8)))
 
 
 def test_plain_port_shard_gets_no_slots(tmp_path):
-    create_state(tmp_path, CLUSTER_ID, (*plan(), *behind_port(6)))
+    create_state(tmp_path, CLUSTER_ID, (*plan(), *plain_port_nodes(6)))
     cluster_map = cluster_map_in(tmp_path)
     assert [shard.display_name for shard in cluster_map.shards] == [
         "0-5460",
@@ -116,7 +116,9 @@ def test_plain_port_shard_gets_no_slots(tmp_path):
 
 
 def test_rebuilt_state_keeps_the_plain_port(tmp_path):
-    cluster_map = initial_cluster_map(CLUSTER_ID, (*plan(), *behind_port(6)), HOST_ID, new_id=shard_ids())
+    cluster_map = initial_cluster_map(
+        CLUSTER_ID, (*plan(), *plain_port_nodes(6)), HOST_ID, new_id=shard_ids()
+    )
     save_view(tmp_path, build_view(cluster_map, {}, version=1))
     rebuild_state(tmp_path, CLUSTER_ID, dict.fromkeys(map(node_id, range(8)), tmp_path))
     shard = cluster_map_in(tmp_path).shard_of(node_id(7))

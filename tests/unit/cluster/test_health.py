@@ -8,7 +8,7 @@ from pycluster.cluster.messages.incarnations import ReplicationState
 from pycluster.cluster.view import Health, LinkState
 
 TIMEOUT_MS = 2_000
-LOOK_MS = 200
+CHECK_INTERVAL_MS = 200
 
 
 def new_health() -> NodeHealth:
@@ -19,12 +19,12 @@ def health(nodes: NodeHealth, index: int) -> Health:
     return nodes.node_states[node_id(index)].health
 
 
-def look_for(nodes: NodeHealth, awake: set[str], *, since_ms: int, until_ms: int) -> list[object]:
+def run_checks(nodes: NodeHealth, responsive: set[str], *, since_ms: int, until_ms: int) -> list[object]:
     """Run the health check at its regular interval; return the incarnations that were found to be hung."""
     return [
         run
-        for now_ms in range(since_ms, until_ms, LOOK_MS)
-        for run in nodes.check(awake, now_ms=now_ms, unix_ms=now_ms)
+        for now_ms in range(since_ms, until_ms, CHECK_INTERVAL_MS)
+        for run in nodes.check(responsive, now_ms=now_ms, unix_ms=now_ms)
     ]
 
 
@@ -32,8 +32,8 @@ def test_member_is_loading_until_its_hello():
     nodes = new_health()
     assert health(nodes, 0) is Health.LOADING
     nodes.handle_hello(incarnation_of(0), 1, "127.0.0.1", 7000, unix_ms=77)
-    life = nodes.node_states[node_id(0)]
-    assert (life.health, life.link, life.incarnation, life.changed_unix_ms) == (
+    node_state = nodes.node_states[node_id(0)]
+    assert (node_state.health, node_state.link, node_state.incarnation, node_state.changed_unix_ms) == (
         Health.ONLINE,
         LinkState.CONNECTED,
         incarnation_of(0),
@@ -97,9 +97,9 @@ def test_stopped_node_becomes_pfail_and_is_killed_after_the_node_timeout():
     nodes = new_health()
     nodes.handle_hello(incarnation_of(0), 1, "127.0.0.1", 7000, unix_ms=0)
     nodes.handle_hello(incarnation_of(1), 1, "127.0.0.1", 7000, unix_ms=0)
-    assert look_for(nodes, {node_id(0)}, since_ms=0, until_ms=TIMEOUT_MS) == []
+    assert run_checks(nodes, {node_id(0)}, since_ms=0, until_ms=TIMEOUT_MS) == []
     assert health(nodes, 1) is Health.ONLINE
-    assert look_for(nodes, {node_id(0)}, since_ms=TIMEOUT_MS, until_ms=TIMEOUT_MS + LOOK_MS) == [
+    assert run_checks(nodes, {node_id(0)}, since_ms=TIMEOUT_MS, until_ms=TIMEOUT_MS + CHECK_INTERVAL_MS) == [
         incarnation_of(1)
     ]
     assert (health(nodes, 0), health(nodes, 1)) == (Health.ONLINE, Health.PFAIL)
@@ -108,9 +108,9 @@ def test_stopped_node_becomes_pfail_and_is_killed_after_the_node_timeout():
 def test_node_that_resumes_within_the_timeout_is_not_suspected():
     nodes = new_health()
     nodes.handle_hello(incarnation_of(1), 1, "127.0.0.1", 7000, unix_ms=0)
-    look_for(nodes, set(), since_ms=0, until_ms=TIMEOUT_MS)
-    look_for(nodes, {node_id(1)}, since_ms=TIMEOUT_MS, until_ms=TIMEOUT_MS + LOOK_MS)
-    assert look_for(nodes, set(), since_ms=TIMEOUT_MS + LOOK_MS, until_ms=2 * TIMEOUT_MS) == []
+    run_checks(nodes, set(), since_ms=0, until_ms=TIMEOUT_MS)
+    run_checks(nodes, {node_id(1)}, since_ms=TIMEOUT_MS, until_ms=TIMEOUT_MS + CHECK_INTERVAL_MS)
+    assert run_checks(nodes, set(), since_ms=TIMEOUT_MS + CHECK_INTERVAL_MS, until_ms=2 * TIMEOUT_MS) == []
 
 
 def test_check_delayed_by_an_hour_suspects_no_node():
@@ -123,7 +123,7 @@ def test_check_delayed_by_an_hour_suspects_no_node():
 def test_disconnected_node_with_heartbeats_becomes_pfail_but_is_not_killed():
     nodes = new_health()
     nodes.handle_started(incarnation_of(1), 1, unix_ms=0)
-    assert look_for(nodes, {node_id(1)}, since_ms=0, until_ms=2 * TIMEOUT_MS) == []
+    assert run_checks(nodes, {node_id(1)}, since_ms=0, until_ms=2 * TIMEOUT_MS) == []
     assert health(nodes, 1) is Health.PFAIL
     nodes.handle_hello(incarnation_of(1), 1, "127.0.0.1", 7000, unix_ms=0)
     assert health(nodes, 1) is Health.ONLINE

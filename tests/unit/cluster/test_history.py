@@ -4,7 +4,7 @@ import json
 from typing import Any
 
 import attrs
-from unit.cluster.one_host import OneHost
+from unit.cluster.one_host import HostHarness
 from unit.cluster.plans import run_id
 
 from pycluster.bus.runner.runner import primary_change_reason
@@ -20,7 +20,7 @@ from pycluster.files.history import (
 )
 from pycluster.supervisor.commands.history import format_failover
 
-SEEN: dict[str, Any] = {
+OBSERVED: dict[str, Any] = {
     "unix_ms": 0,
     "reason": "exited",
     "command": "debug",
@@ -29,35 +29,35 @@ SEEN: dict[str, Any] = {
 }
 
 
-def promoted():
+def fail_over():
     """Kill a primary and let its replica be promoted; return the primary change and the cluster map."""
-    world = OneHost()
-    world.serve()
+    world = HostHarness()
+    world.start_all()
     world.host.take_primary_changes()
     version = world.shard().entry_version
-    world.end(0)
+    world.exit_node(0)
     world.now_ms += 5
-    world.say(3, fence_version=version, offset=12)
+    world.report_state(3, fence_version=version, offset=12)
     (change,) = world.host.take_primary_changes()
     return change, world.host.cluster_map
 
 
 def test_failover_record_has_the_reason_offsets_and_timings():
-    change, cluster_map = promoted()
+    change, cluster_map = fail_over()
     assert (change.old_primary.run_id, change.new_primary.run_id, change.is_planned) == (
         run_id(0),
         run_id(3),
         False,
     )
-    line = failover_record(change, cluster_map, **SEEN)
-    assert (line.before, line.after, line.slots, line.offsets) == (
+    record = failover_record(change, cluster_map, **OBSERVED)
+    assert (record.before, record.after, record.slots, record.offsets) == (
         "node-0",
         "node-3",
         "0-5460",
         {"node-3": 12},
     )
-    assert line.decided_ms == 5
-    text = format_failover(line)
+    assert record.decided_ms == 5
+    text = format_failover(record)
     assert (
         "0-5460  node-0 -> node-3: exited in DEBUG, 7 B lost; elected after 5 ms, committed after 9 ms"
         in text
@@ -65,61 +65,61 @@ def test_failover_record_has_the_reason_offsets_and_timings():
 
 
 def test_nodes_with_the_same_name_on_different_hosts_are_shown_by_address():
-    change, cluster_map = promoted()
+    change, cluster_map = fail_over()
     other = HostRecord(host_id="b" * 40)
     moved = attrs.evolve(
         cluster_map.members[3], name="node-0", host="10.0.0.2", port=7000, host_id=other.host_id
     )
     members = tuple(moved if each.node_id == moved.node_id else each for each in cluster_map.members)
-    line = failover_record(
-        change, attrs.evolve(cluster_map, hosts=(*cluster_map.hosts, other), members=members), **SEEN
+    record = failover_record(
+        change, attrs.evolve(cluster_map, hosts=(*cluster_map.hosts, other), members=members), **OBSERVED
     )
-    assert (line.before, line.after) == ("node-0", "node-0")
-    assert "127.0.0.1:7000 -> 10.0.0.2:7000: exited" in format_failover(line)
-    assert line.offsets == {"10.0.0.2:7000": 12}
+    assert (record.before, record.after) == ("node-0", "node-0")
+    assert "127.0.0.1:7000 -> 10.0.0.2:7000: exited" in format_failover(record)
+    assert record.offsets == {"10.0.0.2:7000": 12}
 
 
 def test_reason_after_a_full_cluster_restart_is_started():
-    world = OneHost()
-    world.serve()
-    again = OneHost(cluster_map=world.host.cluster_map)
+    world = HostHarness()
+    world.start_all()
+    restarted = HostHarness(cluster_map=world.host.cluster_map)
     for index in range(6):
-        again.start(index, run=2, replication_id="first", offset=10)
-    changes = again.host.take_primary_changes()
+        restarted.start(index, run=2, replication_id="first", offset=10)
+    changes = restarted.host.take_primary_changes()
     assert len(changes) == 3
     for change in changes:
         assert change.old_primary is not None
-        assert primary_change_reason(change, None, again.host.cluster_map) == "started"
+        assert primary_change_reason(change, None, restarted.host.cluster_map) == "started"
         other = attrs.evolve(change, old_primary=attrs.evolve(change.old_primary, node_id="f" * 40))
-        assert primary_change_reason(other, None, again.host.cluster_map) == "stopped"
+        assert primary_change_reason(other, None, restarted.host.cluster_map) == "stopped"
 
 
 def test_reason_is_not_exited_if_the_primary_host_is_fenced():
-    change, cluster_map = promoted()
+    change, cluster_map = fail_over()
     assert primary_change_reason(change, None, cluster_map) == "exited"
-    silent = attrs.evolve(cluster_map, hosts=(attrs.evolve(cluster_map.hosts[0], is_fenced=True),))
-    assert primary_change_reason(change, None, silent) == "not heard"
+    fenced = attrs.evolve(cluster_map, hosts=(attrs.evolve(cluster_map.hosts[0], is_fenced=True),))
+    assert primary_change_reason(change, None, fenced) == "not heard"
 
 
 def test_single_host_writes_records_that_the_first_release_can_read(tmp_path):
-    HistoryFile(tmp_path / HISTORY_NAME).append(failover_record(*promoted(), **SEEN))
+    HistoryFile(tmp_path / HISTORY_NAME).append(failover_record(*fail_over(), **OBSERVED))
     fields = json.loads((tmp_path / HISTORY_NAME).read_text())
     assert not fields.keys() & {"before_id", "after_id", "before_at", "after_at"}
 
 
 def test_truncated_last_record_is_skipped(tmp_path):
-    line = failover_record(*promoted(), **SEEN)
+    record = failover_record(*fail_over(), **OBSERVED)
     file = HistoryFile(tmp_path / HISTORY_NAME)
-    file.append(line)
-    file.append(line)
+    file.append(record)
+    file.append(record)
     with file.path.open("a") as raw:
         raw.write('{"unix_ms": 1')
-    assert read_history(file.path) == [line, line]
+    assert read_history(file.path) == [record, record]
 
 
 def test_legacy_history_file_is_read_too(tmp_path):
-    line = failover_record(*promoted(), **SEEN)
-    earlier, later = attrs.evolve(line, unix_ms=1), attrs.evolve(line, unix_ms=2)
+    record = failover_record(*fail_over(), **OBSERVED)
+    earlier, later = attrs.evolve(record, unix_ms=1), attrs.evolve(record, unix_ms=2)
     HistoryFile(tmp_path / LEGACY_HISTORY_NAME).append(earlier)
     path = tmp_path / HISTORY_NAME
     assert read_history(path) == parse_failover_records(newest_lines(path, 10_000)) == [earlier]

@@ -2,7 +2,7 @@
 
 import attrs
 import pytest
-from unit.cluster.one_host import TIMEOUT_MS, OneHost
+from unit.cluster.one_host import TIMEOUT_MS, HostHarness
 from unit.cluster.plans import incarnation_of, node_id, planned_cluster_map, run_id
 
 from pycluster.cluster.consensus.proposer import COORDINATOR_CHANGED
@@ -21,26 +21,26 @@ from pycluster.cluster.slots import SlotRange
 
 @pytest.fixture
 def world():
-    world = OneHost()
-    world.serve()
+    world = HostHarness()
+    world.start_all()
     return world
 
 
 def test_first_primary_of_a_new_shard_is_promoted_once_it_has_loaded():
-    world = OneHost()
+    world = HostHarness()
     world.host.nodes.handle_hello(incarnation_of(0), 1, "", 7000, unix_ms=0)
     world.settle()
     assert world.shard().primary is None
-    world.say(0)
+    world.report_state(0)
     assert world.shard().primary == incarnation_of(0)
 
 
 def test_replica_joins_the_in_sync_set_once_it_has_synced():
-    world = OneHost()
+    world = HostHarness()
     world.start(0)
     world.start(3)
     assert world.shard().in_sync_set == ()
-    world.say(3, upstream_run_id=run_id(0))
+    world.report_state(3, upstream_run_id=run_id(0))
     assert world.shard().in_sync_set == (incarnation_of(3),)
 
 
@@ -49,37 +49,37 @@ def test_replica_of_a_killed_primary_is_promoted_after_reporting_its_offset(worl
     world.end(0)
     assert world.shard().primary == incarnation_of(0)
     assert world.directives == [NodeDirective(incarnation=incarnation_of(3), fence_version=version)]
-    world.say(3, fence_version=version, offset=12)
+    world.report_state(3, fence_version=version, offset=12)
     assert world.shard().primary == incarnation_of(3)
     assert world.shard().config_epoch == world.host.cluster_map.version
-    assert world.memory.committed_map.shard_of(node_id(0)).primary == incarnation_of(3)
+    assert world.saved_state.committed_map.shard_of(node_id(0)).primary == incarnation_of(3)
 
 
 def test_restarted_primary_does_not_regain_the_shard_after_a_failover(world):
     version = world.shard().entry_version
     world.end(0)
-    world.say(3, fence_version=version)
+    world.report_state(3, fence_version=version)
     world.start(0, run=2, keys_count=1_000, offset=99)
-    world.pass_time(10_000)
+    world.advance(10_000)
     assert world.shard().primary == incarnation_of(3)
 
 
 def test_restarted_primary_is_promoted_if_there_is_no_replica():
-    world = OneHost()
+    world = HostHarness()
     world.start(0)
-    world.end(0)
-    world.pass_time(10_000)
+    world.exit_node(0)
+    world.advance(10_000)
     assert world.shard().primary == incarnation_of(0)
     world.start(0, run=2)
     assert world.shard().primary == incarnation_of(0, 2)
 
 
 def test_replica_that_has_not_synced_is_not_promoted():
-    world = OneHost()
+    world = HostHarness()
     world.start(0)
     world.start(3)
-    world.end(0)
-    world.pass_time(60_000)
+    world.exit_node(0)
+    world.advance(60_000)
     assert world.shard().primary_id == node_id(0)
     assert "files" in world.host.waits[world.shard().shard_id]
 
@@ -87,17 +87,17 @@ def test_replica_that_has_not_synced_is_not_promoted():
 def test_replica_with_the_highest_offset_is_promoted(two_replicas):
     two_replicas.end(0)
     version = two_replicas.shard().entry_version
-    two_replicas.say(2, fence_version=version, offset=7)
-    two_replicas.say(1, fence_version=version, offset=5)
+    two_replicas.report_state(2, fence_version=version, offset=7)
+    two_replicas.report_state(1, fence_version=version, offset=5)
     assert two_replicas.shard().primary == incarnation_of(2)
     assert two_replicas.shard().in_sync_set == (incarnation_of(1),)
 
 
 def test_eventual_mode_waits_only_briefly_for_a_late_replica(two_replicas):
     two_replicas.end(0)
-    two_replicas.say(1, fence_version=two_replicas.shard().entry_version, offset=5)
+    two_replicas.report_state(1, fence_version=two_replicas.shard().entry_version, offset=5)
     assert two_replicas.shard().primary == incarnation_of(0)
-    two_replicas.pass_time(50)
+    two_replicas.advance(50)
     assert two_replicas.shard().primary == incarnation_of(1)
     # The late replica may be ahead of the new primary, so its history may have diverged.
     assert two_replicas.shard().in_sync_set == ()
@@ -105,12 +105,12 @@ def test_eventual_mode_waits_only_briefly_for_a_late_replica(two_replicas):
 
 @pytest.fixture
 def two_replicas():
-    world = OneHost(cluster_map=planned_cluster_map(3, 2))
+    world = HostHarness(cluster_map=planned_cluster_map(3, 2))
     for index in range(3):
         world.start(index)
     for index in (1, 2):
-        world.say(index, upstream_run_id=run_id(0))
-    world.pass_time(10_000)
+        world.report_state(index, upstream_run_id=run_id(0))
+    world.advance(10_000)
     return world
 
 
@@ -118,112 +118,112 @@ def test_failover_backs_off_if_the_new_primary_dies_immediately(world):
     """A command that crashes its server must not reach all replicas within moments."""
     version = world.shard().entry_version
     world.end(0)
-    world.say(3, fence_version=version)
+    world.report_state(3, fence_version=version)
     world.start(0, run=2)
-    world.say(0, run=2, upstream_run_id=run_id(3))
+    world.report_state(0, run=2, upstream_run_id=run_id(3))
     version = world.shard().entry_version
     world.end(3)
-    world.say(0, run=2, fence_version=version, offset=1)
-    world.pass_time(900)
+    world.report_state(0, run=2, fence_version=version, offset=1)
+    world.advance(900)
     assert world.shard().primary == incarnation_of(3)
-    world.pass_time(200)
+    world.advance(200)
     assert world.shard().primary == incarnation_of(0, 2)
 
 
 def test_primary_promoted_before_the_bus_started_is_replaced_without_backoff(world):
-    again = OneHost(cluster_map=world.host.cluster_map)
+    restarted = HostHarness(cluster_map=world.host.cluster_map)
     for index in range(6):
-        again.start(index, upstream_run_id=run_id(index - 3) if index > 2 else None)
-    version = again.shard().entry_version
-    again.end(0)
-    again.say(3, fence_version=version)
-    assert again.shard().primary == incarnation_of(3)
+        restarted.start(index, upstream_run_id=run_id(index - 3) if index > 2 else None)
+    version = restarted.shard().entry_version
+    restarted.exit_node(0)
+    restarted.report_state(3, fence_version=version)
+    assert restarted.shard().primary == incarnation_of(3)
 
 
 def test_stopped_primary_is_killed_before_its_replica_is_promoted(world):
     version = world.shard().entry_version
-    awake = {node_id(index) for index in range(6)}
-    world.host.check_nodes(awake, now_ms=world.now_ms, unix_ms=0)
-    awake.remove(node_id(0))
+    responsive = {node_id(index) for index in range(6)}
+    world.host.check_nodes(responsive, now_ms=world.now_ms, unix_ms=0)
+    responsive.remove(node_id(0))
     for _ in range(TIMEOUT_MS // 200):
-        assert world.ended == []
+        assert world.killed == []
         world.now_ms += 200
-        world.host.check_nodes(awake, now_ms=world.now_ms, unix_ms=0)
+        world.host.check_nodes(responsive, now_ms=world.now_ms, unix_ms=0)
         world.settle()
-    assert world.ended == [incarnation_of(0)]
+    assert world.killed == [incarnation_of(0)]
     assert world.directives == []
     world.end(0)
-    world.say(3, fence_version=version)
+    world.report_state(3, fence_version=version)
     assert world.shard().primary == incarnation_of(3)
 
 
 def test_replica_stays_in_sync_while_its_primary_hangs(world):
     """The replica's link is down only because the primary hangs, and the failover needs that replica."""
-    awake = {node_id(index) for index in range(1, 6)}
-    world.say(3)
+    responsive = {node_id(index) for index in range(1, 6)}
+    world.report_state(3)
     for _ in range(2 * TIMEOUT_MS // 200):
         world.now_ms += 200
-        world.host.check_nodes(awake, now_ms=world.now_ms, unix_ms=0)
+        world.host.check_nodes(responsive, now_ms=world.now_ms, unix_ms=0)
         world.settle()
     assert world.shard().in_sync_set == (incarnation_of(3),)
 
 
 def test_replica_leaves_the_in_sync_set_after_a_long_disconnect(world):
-    world.say(3)
-    world.pass_time(2 * TIMEOUT_MS)
+    world.report_state(3)
+    world.advance(2 * TIMEOUT_MS)
     assert world.shard().in_sync_set == ()
 
 
 def test_acknowledged_mode_waits_for_a_replica_that_may_be_ahead():
-    world = OneHost(ack_replicas=1, cluster_map=planned_cluster_map(3, 2))
+    world = HostHarness(ack_replicas=1, cluster_map=planned_cluster_map(3, 2))
     for index in range(3):
         world.start(index)
     for index in (1, 2):
-        world.say(index, upstream_run_id=run_id(0))
-    world.confirm(0)
+        world.report_state(index, upstream_run_id=run_id(0))
+    world.confirm_in_sync_set(0)
     assert world.shard().in_sync_set == (incarnation_of(1), incarnation_of(2))
-    world.pass_time(10_000)
-    world.end(0)
+    world.advance(10_000)
+    world.exit_node(0)
     version = world.shard().entry_version
-    world.say(1, fence_version=version, offset=5)
-    world.pass_time(60_000)
+    world.report_state(1, fence_version=version, offset=5)
+    world.advance(60_000)
     assert world.shard().primary == incarnation_of(0)
-    world.say(2, fence_version=version, offset=7)
+    world.report_state(2, fence_version=version, offset=7)
     assert world.shard().primary == incarnation_of(2)
     # The other replica lacks acknowledged writes, so it is not in sync until it has caught up.
     assert world.shard().in_sync_set == ()
 
 
 def test_node_with_the_highest_offset_is_promoted_after_a_full_restart(world):
-    again = OneHost(cluster_map=world.host.cluster_map)
-    again.start(0, run=2, replication_id="first", offset=10, keys_count=5)
-    assert again.shard().primary == incarnation_of(0)
-    again.start(3, run=2, replication_id="first", offset=12, keys_count=6)
-    assert again.shard().primary == incarnation_of(3, 2)
+    restarted = HostHarness(cluster_map=world.host.cluster_map)
+    restarted.start(0, run=2, replication_id="first", offset=10, keys_count=5)
+    assert restarted.shard().primary == incarnation_of(0)
+    restarted.start(3, run=2, replication_id="first", offset=12, keys_count=6)
+    assert restarted.shard().primary == incarnation_of(3, 2)
 
 
 def test_full_restart_waits_for_a_missing_node_until_the_node_timeout(world):
-    again = OneHost(cluster_map=world.host.cluster_map)
-    again.start(0, run=2, replication_id="first", offset=10, keys_count=5)
-    again.pass_time(TIMEOUT_MS - 100)
-    assert again.shard().primary == incarnation_of(0)
-    again.pass_time(200)
-    assert again.shard().primary == incarnation_of(0, 2)
+    restarted = HostHarness(cluster_map=world.host.cluster_map)
+    restarted.start(0, run=2, replication_id="first", offset=10, keys_count=5)
+    restarted.advance(TIMEOUT_MS - 100)
+    assert restarted.shard().primary == incarnation_of(0)
+    restarted.advance(200)
+    assert restarted.shard().primary == incarnation_of(0, 2)
 
 
 def test_empty_node_is_not_promoted_if_another_node_has_data(world):
-    again = OneHost(cluster_map=world.host.cluster_map)
-    again.start(0, run=2)
-    again.start(3, run=2, replication_id="first", offset=10, keys_count=5, written_unix_ms=1)
-    assert again.shard().primary == incarnation_of(3, 2)
+    restarted = HostHarness(cluster_map=world.host.cluster_map)
+    restarted.start(0, run=2)
+    restarted.start(3, run=2, replication_id="first", offset=10, keys_count=5, written_unix_ms=1)
+    assert restarted.shard().primary == incarnation_of(3, 2)
 
 
 def test_fsync_always_waits_for_the_old_primary_to_reload_its_files():
-    world = OneHost(fsync_always=True)
-    world.serve()
+    world = HostHarness(fsync_always=True)
+    world.start_all()
     version = world.shard().entry_version
-    world.end(0)
-    world.say(3, fence_version=version, offset=10)
+    world.exit_node(0)
+    world.report_state(3, fence_version=version, offset=10)
     assert world.shard().primary == incarnation_of(0)
     world.start(0, run=2, offset=11)
     assert world.shard().primary == incarnation_of(0, 2)
@@ -234,12 +234,12 @@ def test_switchover_loses_no_writes(world):
     switchover = world.host.begin_handover(world.shard().shard_id, None, now_ms=world.now_ms)
     world.settle()
     assert world.directives == [NodeDirective(incarnation=incarnation_of(0), pause_version=version)]
-    world.say(0, pause_version=version, offset=20)
+    world.report_state(0, pause_version=version, offset=20)
     assert world.directives[1:] == [
         NodeDirective(incarnation=incarnation_of(3), fence_version=version, until_offset=20)
     ]
     assert world.shard().primary == incarnation_of(0)
-    world.say(3, fence_version=version, offset=20)
+    world.report_state(3, fence_version=version, offset=20)
     assert world.shard().primary == incarnation_of(3)
     assert world.shard().in_sync_set == (incarnation_of(0),)
     assert switchover.outcome is SwitchoverOutcome.DONE
@@ -249,8 +249,8 @@ def test_timed_out_switchover_reinstates_the_old_primary(world):
     version = world.shard().entry_version
     switchover = world.host.begin_handover(world.shard().shard_id, None, now_ms=world.now_ms)
     world.settle()
-    world.say(0, pause_version=version, offset=20)
-    world.pass_time(SWITCHOVER_TIMEOUT_MS)
+    world.report_state(0, pause_version=version, offset=20)
+    world.advance(SWITCHOVER_TIMEOUT_MS)
     assert switchover.outcome is SwitchoverOutcome.TIMED_OUT
     assert world.shard().primary == incarnation_of(0)
     assert world.shard().entry_version > version
@@ -264,7 +264,7 @@ def test_second_switchover_request_joins_the_one_in_progress(world):
 
 def test_primary_paused_by_a_previous_coordinator_is_resumed(world):
     version = world.shard().entry_version
-    world.say(0, pause_version=version, offset=20)
+    world.report_state(0, pause_version=version, offset=20)
     assert world.shard().primary == incarnation_of(0)
     assert world.shard().entry_version > version
 
@@ -272,9 +272,9 @@ def test_primary_paused_by_a_previous_coordinator_is_resumed(world):
 def test_restarted_bus_remembers_the_primaries(world):
     version = world.shard().entry_version
     world.end(0)
-    world.say(3, fence_version=version)
-    again = OneHost(cluster_map=world.memory.committed_map)
-    assert again.shard().primary == incarnation_of(3)
+    world.report_state(3, fence_version=version)
+    restarted = HostHarness(cluster_map=world.saved_state.committed_map)
+    assert restarted.shard().primary == incarnation_of(3)
 
 
 def test_switchover_to_a_disconnected_replica_is_refused(world):
@@ -288,12 +288,12 @@ def test_switchover_to_a_disconnected_replica_is_refused(world):
 
 
 def test_switchover_does_not_pause_writes_for_a_lagging_replica(world):
-    world.say(0, up_to_date_replicas=())
+    world.report_state(0, up_to_date_replicas=())
     switchover = world.host.begin_handover(world.shard().shard_id, node_id(3), now_ms=world.now_ms)
-    world.pass_time(1_000)
+    world.advance(1_000)
     assert (switchover.outcome, world.directives) == (SwitchoverOutcome.NO_REPLICA, [])
     switchover = world.host.begin_handover(world.shard().shard_id, node_id(3), now_ms=world.now_ms)
-    world.say(0, up_to_date_replicas=(run_id(3),))
+    world.report_state(0, up_to_date_replicas=(run_id(3),))
     assert world.directives == [
         NodeDirective(incarnation=incarnation_of(0), pause_version=world.shard().entry_version)
     ]
@@ -304,8 +304,8 @@ def test_shard_without_a_primary_does_not_block_the_switchover_of_another(world)
     world.end(1)
     version = world.shard().entry_version
     switchover = world.host.begin_handover(world.shard().shard_id, node_id(3), now_ms=world.now_ms)
-    world.say(0, pause_version=version, offset=20)
-    world.say(3, fence_version=version, offset=20)
+    world.report_state(0, pause_version=version, offset=20)
+    world.report_state(3, fence_version=version, offset=20)
     assert (switchover.outcome, world.shard().primary) == (SwitchoverOutcome.DONE, incarnation_of(3))
     assert world.host.waits == {world.shard(1).shard_id: "the data files of node-1, node-4 to be loaded"}
 
@@ -313,33 +313,33 @@ def test_shard_without_a_primary_does_not_block_the_switchover_of_another(world)
 def test_reports_from_an_exited_incarnation_are_ignored(world):
     version = world.shard().entry_version
     world.end(0)
-    world.say(3, fence_version=version)
+    world.report_state(3, fence_version=version)
     cluster_map = world.host.cluster_map
-    world.say(0, fence_version=version, offset=1_000_000)
+    world.report_state(0, fence_version=version, offset=1_000_000)
     world.end(0)
     assert world.host.cluster_map is cluster_map
 
 
 @pytest.mark.parametrize("unix_ms", [0, 4_000_000_000_000])
 def test_wall_clock_jump_kills_no_node(world, unix_ms):
-    cluster_map, awake = world.host.cluster_map, {node_id(index) for index in range(6)}
+    cluster_map, responsive = world.host.cluster_map, {node_id(index) for index in range(6)}
     for now_unix_ms in (1_700_000_000_000, unix_ms):
         world.now_ms += 200
-        world.host.check_nodes(awake, now_ms=world.now_ms, unix_ms=now_unix_ms)
+        world.host.check_nodes(responsive, now_ms=world.now_ms, unix_ms=now_unix_ms)
         world.settle()
-    assert (world.host.cluster_map, world.ended) == (cluster_map, [])
+    assert (world.host.cluster_map, world.killed) == (cluster_map, [])
 
 
 def test_moved_replica_joins_the_in_sync_set_of_its_new_shard_after_syncing(world):
-    here, there = world.shard(0).shard_id, world.shard(1).shard_id
-    move = world.host.begin_move(node_id(3), there, now_ms=world.now_ms)
+    old_shard_id, new_shard_id = world.shard(0).shard_id, world.shard(1).shard_id
+    move = world.host.begin_move(node_id(3), new_shard_id, now_ms=world.now_ms)
     world.settle()
-    assert (move.has_moved, world.shard(3).shard_id) == (True, there)
+    assert (move.has_moved, world.shard(3).shard_id) == (True, new_shard_id)
     assert world.shard(0).in_sync_set == ()
     assert world.shard(3).in_sync_set == (incarnation_of(4),)
-    world.say(3, upstream_run_id=run_id(1), replication_id="second")
+    world.report_state(3, upstream_run_id=run_id(1), replication_id="second")
     assert world.shard(1).in_sync_set == (incarnation_of(3), incarnation_of(4))
-    assert world.host.cluster_map.members_by_shard[here][0].node_id == node_id(0)
+    assert world.host.cluster_map.members_by_shard[old_shard_id][0].node_id == node_id(0)
 
 
 def test_removed_replica_leaves_the_in_sync_set_and_the_cluster(world):
@@ -350,41 +350,41 @@ def test_removed_replica_leaves_the_in_sync_set_and_the_cluster(world):
 
 
 def test_orphaned_primary_gets_a_replica_from_a_shard_that_has_two():
-    world = OneHost(cluster_map=planned_cluster_map(6, 2))
+    world = HostHarness(cluster_map=planned_cluster_map(6, 2))
     for index in range(6):
         world.start(index)
     for index in range(2, 6):
-        world.say(index, upstream_run_id=run_id(index % 2))
+        world.report_state(index, upstream_run_id=run_id(index % 2))
     for index in (3, 5):
-        world.end(index)
-    world.pass_time(ORPHAN_TIMEOUT_MS - 100)
+        world.exit_node(index)
+    world.advance(ORPHAN_TIMEOUT_MS - 100)
     assert world.shard(2).shard_id == world.shard(0).shard_id
     # A replica that restarts in time prevents the reassignment.
     world.start(3, run=2)
-    world.pass_time(ORPHAN_TIMEOUT_MS)
+    world.advance(ORPHAN_TIMEOUT_MS)
     assert world.shard(2).shard_id == world.shard(0).shard_id
-    world.end(3, run=2)
-    world.pass_time(ORPHAN_TIMEOUT_MS + 100)
+    world.exit_node(3, run=2)
+    world.advance(ORPHAN_TIMEOUT_MS + 100)
     assert world.shard(2).shard_id == world.shard(1).shard_id
     assert world.shard(4).shard_id == world.shard(0).shard_id
 
 
 def test_shard_never_donates_its_only_replica(world):
     world.end(3)
-    world.pass_time(10 * ORPHAN_TIMEOUT_MS)
+    world.advance(10 * ORPHAN_TIMEOUT_MS)
     assert world.shard(4).shard_id == world.shard(1).shard_id
     assert world.shard(0).shard_id != world.shard(1).shard_id
 
 
 def test_replica_needed_for_acknowledgements_is_not_moved():
-    world = OneHost(ack_replicas=1, cluster_map=planned_cluster_map(6, 2))
+    world = HostHarness(ack_replicas=1, cluster_map=planned_cluster_map(6, 2))
     for index in range(6):
         world.start(index)
     for index in range(2, 6):
-        world.say(index, upstream_run_id=run_id(index % 2))
-    world.confirm(0)
-    world.confirm(1)
-    world.pass_time(10_000)
+        world.report_state(index, upstream_run_id=run_id(index % 2))
+    world.confirm_in_sync_set(0)
+    world.confirm_in_sync_set(1)
+    world.advance(10_000)
     world.directives.clear()
     move = world.host.begin_move(node_id(2), world.shard(1).shard_id, now_ms=world.now_ms)
     assert move is not None
@@ -393,24 +393,24 @@ def test_replica_needed_for_acknowledgements_is_not_moved():
         incarnation=incarnation_of(0), proposed_in_sync_set=(run_id(4),)
     )
     assert not move.is_done
-    world.say(0, caught_up_set=(run_id(4),))
+    world.report_state(0, caught_up_set=(run_id(4),))
     assert (move.has_moved, world.shard(0).in_sync_set) == (True, (incarnation_of(4),))
     # The last replica is still needed.
     move = world.host.begin_move(node_id(4), world.shard(1).shard_id, now_ms=world.now_ms)
     assert move is not None
-    world.pass_time(MOVE_TIMEOUT_MS)
+    world.advance(MOVE_TIMEOUT_MS)
     assert (move.problem, world.shard(0).in_sync_set) == (STILL_NEEDED, (incarnation_of(4),))
 
 
 def test_replica_joins_the_in_sync_set_only_with_all_acknowledged_writes():
-    world = OneHost(ack_replicas=1)
+    world = HostHarness(ack_replicas=1)
     world.start(0)
     world.start(3, upstream_run_id=run_id(0))
     assert world.shard().in_sync_set == ()
     assert world.directives[-1] == NodeDirective(
         incarnation=incarnation_of(0), proposed_in_sync_set=(run_id(3),)
     )
-    world.confirm(0)
+    world.confirm_in_sync_set(0)
     assert world.shard().in_sync_set == (incarnation_of(3),)
 
 
@@ -446,7 +446,7 @@ def test_pending_requests_fail_when_the_coordinator_is_replaced():
 def test_coordinator_tracks_hosts_with_an_outdated_cluster_map():
     other = HostRecord(host_id="b" * 40, bus_host="10.0.0.2", bus_port=17000)
     cluster_map = planned_cluster_map()
-    world = OneHost(cluster_map=attrs.evolve(cluster_map, hosts=(*cluster_map.hosts, other)))
+    world = HostHarness(cluster_map=attrs.evolve(cluster_map, hosts=(*cluster_map.hosts, other)))
     host = world.host
     assert host.is_coordinator
     assert host.outdated_hosts == (other,)
@@ -457,21 +457,21 @@ def test_coordinator_tracks_hosts_with_an_outdated_cluster_map():
 def test_replica_can_be_moved_while_it_is_down(world):
     world.end(3)
     move = world.host.begin_move(node_id(3), world.shard(1).shard_id, now_ms=world.now_ms)
-    world.pass_time(1_000)
+    world.advance(1_000)
     assert move.has_moved
     assert world.shard(3) == world.shard(1)
 
 
 def test_in_sync_replica_is_not_removed_while_the_only_other_one_is_syncing():
-    world = OneHost(cluster_map=planned_cluster_map(3, 2))
+    world = HostHarness(cluster_map=planned_cluster_map(3, 2))
     for index in range(3):
         world.start(index)
-    world.say(1, upstream_run_id=run_id(0))
+    world.report_state(1, upstream_run_id=run_id(0))
     move = world.host.begin_move(node_id(1), None, now_ms=world.now_ms)
-    world.pass_time(MOVE_TIMEOUT_MS)
+    world.advance(MOVE_TIMEOUT_MS)
     assert move is not None
     assert (move.problem, world.shard().in_sync_set) == (NO_OTHER_REPLICA, (incarnation_of(1),))
-    world.say(2, upstream_run_id=run_id(0))
+    world.report_state(2, upstream_run_id=run_id(0))
     move = world.host.begin_move(node_id(1), None, now_ms=world.now_ms)
     world.settle()
     assert move is not None

@@ -26,7 +26,7 @@ from pycluster.runtime.frames import FrameDecoder
 A, B, C = "a" * 40, "b" * 40, "c" * 40
 
 
-def told(state: SubscriptionTable, node_id: str) -> list[object]:
+def drain(state: SubscriptionTable, node_id: str) -> list[object]:
     """Take and decode all pending messages for a node, in the order in which the bus sends them."""
     frames = FrameDecoder()
     while (listed := state.next_listing_frame(node_id)) is not None:
@@ -69,47 +69,47 @@ def state() -> SubscriptionTable:
         state.handle_begin(node_id, SubscriptionsBegin(link=f"node-{node_id[:1]}.sock"))
         state.handle_complete(node_id)
     for node_id in (A, B, C):
-        told(state, node_id)
+        drain(state, node_id)
     return state
 
 
 def test_subscription_changes_are_sent_to_all_other_nodes(state: SubscriptionTable) -> None:
     subscribe(state, A, b"x", b"y")
     subscribe(state, A, removed=(b"x",))
-    heard = [
+    expected = [
         PeerSubscriptions(node_id=A, topic=SubscriptionKind.CHANNEL, added=(b"x", b"y")),
         PeerSubscriptions(node_id=A, topic=SubscriptionKind.CHANNEL, removed=(b"x",)),
     ]
-    assert told(state, B) == told(state, C) == heard
-    assert told(state, A) == []
+    assert drain(state, B) == drain(state, C) == expected
+    assert drain(state, A) == []
 
 
 def test_shard_channel_subscriptions_are_sent_only_within_the_shard(state: SubscriptionTable) -> None:
     subscribe(state, A, b"x", topic=SubscriptionKind.SHARD)
-    assert told(state, B) == [PeerSubscriptions(node_id=A, topic=SubscriptionKind.SHARD, added=(b"x",))]
-    assert told(state, C) == []
+    assert drain(state, B) == [PeerSubscriptions(node_id=A, topic=SubscriptionKind.SHARD, added=(b"x",))]
+    assert drain(state, C) == []
     state.handle_connected(C, "two")
-    assert names_known(told(state, C), A) == set()
+    assert names_known(drain(state, C), A) == set()
 
 
 def test_connecting_node_receives_a_full_listing(state: SubscriptionTable) -> None:
     subscribe(state, A, b"x", b"y")
     subscribe(state, A, removed=(b"x",))
     state.handle_connected(B, "one")
-    assert told(state, B) == [
+    assert drain(state, B) == [
         PeerListingBegin(node_id=A, link="node-a.sock"),
         PeerSubscriptions(node_id=A, topic=SubscriptionKind.CHANNEL, added=(b"y",)),
         PeerListingComplete(node_id=A),
         PeerListingBegin(node_id=C, link="node-c.sock"),
         PeerListingComplete(node_id=C),
     ]
-    assert told(state, A) == [PeerDisconnected(node_id=B)]
+    assert drain(state, A) == [PeerDisconnected(node_id=B)]
 
 
 def test_changes_during_a_long_listing_converge(state: SubscriptionTable) -> None:
     names = [b"%d" % number for number in range(5 * CHUNK_NAMES_MAX)]
-    for portion in chunk_names(names):
-        subscribe(state, A, *portion)
+    for chunk in chunk_names(names):
+        subscribe(state, A, *chunk)
     state.handle_connected(B, "one")
     decoder, messages = FrameDecoder(), []
     for step in range(100):
@@ -122,38 +122,38 @@ def test_changes_during_a_long_listing_converge(state: SubscriptionTable) -> Non
             decoder.feed(change)
     while (frame := decoder.next_frame()) is not None:
         messages.append(decode(frame))
-    messages += told(state, B)
-    gone = {names[number] for number in range(1_000) if number % 10}
-    assert names_known(messages, A) == set(names) - gone | {b"new:%d" % step for step in range(100)}
+    messages += drain(state, B)
+    removed = {names[number] for number in range(1_000) if number % 10}
+    assert names_known(messages, A) == set(names) - removed | {b"new:%d" % step for step in range(100)}
     assert messages.count(PeerListingComplete(node_id=A)) == 1
 
 
 def test_subscriptions_of_a_lost_node_are_withdrawn_and_freed_incrementally(
     state: SubscriptionTable,
 ) -> None:
-    for portion in chunk_names(b"%d" % number for number in range(10_000)):
-        subscribe(state, A, *portion)
-    told(state, B)
+    for chunk in chunk_names(b"%d" % number for number in range(10_000)):
+        subscribe(state, A, *chunk)
+    drain(state, B)
     state.handle_lost(A)
-    assert told(state, B) == [PeerDisconnected(node_id=A)]
+    assert drain(state, B) == [PeerDisconnected(node_id=A)]
     steps = 0
     while state.free_incrementally():
         steps += 1
     assert steps > 500
     state.handle_lost(A)
-    assert told(state, B) == []
+    assert drain(state, B) == []
 
 
 def test_new_listing_replaces_the_old_one_and_completes_on_request(state: SubscriptionTable) -> None:
     subscribe(state, A, b"old")
-    told(state, B)
+    drain(state, B)
     state.handle_begin(A, SubscriptionsBegin(link="elsewhere.sock"))
     subscribe(state, A, b"new")
-    assert told(state, B)[0] == PeerListingBegin(node_id=A, link="elsewhere.sock")
+    assert drain(state, B)[0] == PeerListingBegin(node_id=A, link="elsewhere.sock")
     state.handle_complete(A)
-    assert told(state, B) == [PeerListingComplete(node_id=A)]
+    assert drain(state, B) == [PeerListingComplete(node_id=A)]
     state.handle_connected(C, "two")
-    assert names_known(told(state, C), A) == {b"new"}
+    assert names_known(drain(state, C), A) == {b"new"}
 
 
 def test_names_beyond_the_limit_are_rejected(
@@ -162,7 +162,7 @@ def test_names_beyond_the_limit_are_rejected(
     monkeypatch.setattr(subscription_table, "NAMES_PER_NODE_MAX", 1)
     with pytest.raises(TooManyNamesError, match="limit by 1 "):
         subscribe(state, A, b"x", b"y")
-    assert names_known(told(state, B), A) == {b"x"}
+    assert names_known(drain(state, B), A) == {b"x"}
 
 
 def test_node_is_backlogged_once_its_pending_bytes_exceed_the_limit(
@@ -174,7 +174,7 @@ def test_node_is_backlogged_once_its_pending_bytes_exceed_the_limit(
     subscribe(state, A, b"y" * 500)
     assert state.is_backlogged(B)
     assert not state.is_backlogged(A)
-    told(state, B)
+    drain(state, B)
     assert not state.is_backlogged(B)
 
 
@@ -193,27 +193,27 @@ def test_link_name_must_be_a_socket_in_the_cluster_directory(name: str) -> None:
 
 def test_chunks_keep_the_order_and_fit_into_frames() -> None:
     names = [b"%d" % number for number in range(CHUNK_NAMES_MAX + 1)]
-    assert [len(portion) for portion in chunk_names(names)] == [CHUNK_NAMES_MAX, 1]
+    assert [len(chunk) for chunk in chunk_names(names)] == [CHUNK_NAMES_MAX, 1]
     long = b"x" * (CHUNK_BYTES_MAX + 1)
     assert list(chunk_names([b"a", long, b"b"])) == [(b"a",), (long,), (b"b",)]
     assert list(chunk_names(())) == []
 
 
 def test_hosts_receive_only_the_subscriptions_of_local_nodes(state: SubscriptionTable) -> None:
-    host, far = "d" * 40, "e" * 40
+    host, remote_node = "d" * 40, "e" * 40
     state.handle_connected(host, "", PeerKind.HOST)
-    state.handle_connected(far, "one", PeerKind.REMOTE_NODE)
-    state.handle_begin(far, SubscriptionsBegin(link="hosts.sock"))
-    subscribe(state, far, b"news")
-    subscribe(state, far, b"inner", topic=SubscriptionKind.SHARD)
+    state.handle_connected(remote_node, "one", PeerKind.REMOTE_NODE)
+    state.handle_begin(remote_node, SubscriptionsBegin(link="hosts.sock"))
+    subscribe(state, remote_node, b"news")
+    subscribe(state, remote_node, b"inner", topic=SubscriptionKind.SHARD)
     subscribe(state, A, b"sports")
     subscribe(state, A, b"inner", topic=SubscriptionKind.SHARD)
-    assert {each: names_known(told(state, each), far) for each in (A, C, host)} == {
+    assert {each: names_known(drain(state, each), remote_node) for each in (A, C, host)} == {
         A: {b"news", b"inner"},
         C: {b"news"},
         host: set(),
     }
     # A host also receives shard channels, because it may have a node of any shard.
     state.handle_connected(host, "", PeerKind.HOST)
-    assert names_known(told(state, host), A) == {b"sports", b"inner"}
-    assert told(state, far) == []
+    assert names_known(drain(state, host), A) == {b"sports", b"inner"}
+    assert drain(state, remote_node) == []

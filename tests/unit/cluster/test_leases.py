@@ -20,9 +20,9 @@ def two_hosts():
     return cluster_map
 
 
-def ask(giver, cluster_map, now_ms, **fields):
+def request_lease(grantor, cluster_map, now_ms, **fields):
     request = LeaseRequest(round=1, version=cluster_map.version, **fields)
-    giver.handle_request(OTHER, request, cluster_map, now_ms=now_ms)
+    grantor.handle_request(OTHER, request, cluster_map, now_ms=now_ms)
 
 
 def test_lease_is_measured_from_when_the_request_was_sent():
@@ -34,39 +34,41 @@ def test_lease_is_measured_from_when_the_request_was_sent():
 
 
 def test_host_that_receives_no_replies_is_reported_unreachable():
-    cluster_map, giver = two_hosts(), LeaseGrantor(Outbox(), now_ms=0)
+    cluster_map, grantor = two_hosts(), LeaseGrantor(Outbox(), now_ms=0)
     for now_ms in range(0, 3_000, 250):
-        ask(giver, cluster_map, now_ms, got_recent_reply=now_ms < 500)
-    report = giver.report(cluster_map, node_timeout_ms=2_000, now_ms=3_000)
+        request_lease(grantor, cluster_map, now_ms, got_recent_reply=now_ms < 500)
+    report = grantor.report(cluster_map, node_timeout_ms=2_000, now_ms=3_000)
     assert OTHER in report.unreachable
 
 
 def test_new_voter_waits_a_node_timeout_before_reporting_hosts_unreachable():
-    cluster_map, giver = two_hosts(), LeaseGrantor(Outbox(), now_ms=0)
-    assert giver.report(cluster_map, node_timeout_ms=2_000, now_ms=1_000).unreachable == ()
+    cluster_map, grantor = two_hosts(), LeaseGrantor(Outbox(), now_ms=0)
+    assert grantor.report(cluster_map, node_timeout_ms=2_000, now_ms=1_000).unreachable == ()
     changed = attrs.evolve(cluster_map, voters_version=cluster_map.version)
-    assert giver.report(changed, node_timeout_ms=2_000, now_ms=9_000).unreachable == ()
-    assert OTHER in giver.report(changed, node_timeout_ms=2_000, now_ms=11_000).unreachable
+    assert grantor.report(changed, node_timeout_ms=2_000, now_ms=9_000).unreachable == ()
+    assert OTHER in grantor.report(changed, node_timeout_ms=2_000, now_ms=11_000).unreachable
 
 
 def test_fenced_host_is_unfenced_only_when_a_majority_reaches_it():
     cluster_map = attrs.evolve(two_hosts(), voters=(HOST_ID, OTHER), previous_voters=(HOST_ID, OTHER))
-    out, _ = apply_changes(cluster_map, [SetHostFenced(host_id=OTHER, is_fenced=True)])
-    health, givers = HostHealth(), {voter: LeaseGrantor(Outbox(), now_ms=0) for voter in out.voters}
-    assert health.verdict(out).changes == ()
-    for now_ms, heard_by in ((100, []), (200, [HOST_ID]), (300, out.voters)):
-        for voter, giver in givers.items():
-            if voter in heard_by:
-                ask(giver, out, now_ms)
-            health.handle_report(voter, giver.report(out, node_timeout_ms=2_000, now_ms=now_ms))
-        is_in = len(heard_by) == len(givers)
-        assert health.verdict(out).changes == (SetHostFenced(host_id=OTHER, is_fenced=False),) * is_in
+    fenced, _ = apply_changes(cluster_map, [SetHostFenced(host_id=OTHER, is_fenced=True)])
+    health, grantors = HostHealth(), {voter: LeaseGrantor(Outbox(), now_ms=0) for voter in fenced.voters}
+    assert health.verdict(fenced).changes == ()
+    for now_ms, reached_by in ((100, []), (200, [HOST_ID]), (300, fenced.voters)):
+        for voter, grantor in grantors.items():
+            if voter in reached_by:
+                request_lease(grantor, fenced, now_ms)
+            health.handle_report(voter, grantor.report(fenced, node_timeout_ms=2_000, now_ms=now_ms))
+        is_unfenced = len(reached_by) == len(grantors)
+        assert (
+            health.verdict(fenced).changes == (SetHostFenced(host_id=OTHER, is_fenced=False),) * is_unfenced
+        )
 
 
 def test_lease_is_reported_expired_only_after_the_last_grant_has_run_out():
-    cluster_map, giver = two_hosts(), LeaseGrantor(Outbox(), now_ms=0)
-    ask(giver, cluster_map, 5_000)
-    out, _ = apply_changes(cluster_map, [SetHostFenced(host_id=OTHER, is_fenced=True)])
-    ask(giver, out, 5_500)
-    assert giver.report(out, node_timeout_ms=2_000, now_ms=5_000 + GRANT_MS - 1).lease_expired == ()
-    assert giver.report(out, node_timeout_ms=2_000, now_ms=5_000 + GRANT_MS).lease_expired == (OTHER,)
+    cluster_map, grantor = two_hosts(), LeaseGrantor(Outbox(), now_ms=0)
+    request_lease(grantor, cluster_map, 5_000)
+    fenced, _ = apply_changes(cluster_map, [SetHostFenced(host_id=OTHER, is_fenced=True)])
+    request_lease(grantor, fenced, 5_500)
+    assert grantor.report(fenced, node_timeout_ms=2_000, now_ms=5_000 + GRANT_MS - 1).lease_expired == ()
+    assert grantor.report(fenced, node_timeout_ms=2_000, now_ms=5_000 + GRANT_MS).lease_expired == (OTHER,)

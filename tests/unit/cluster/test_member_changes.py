@@ -13,21 +13,21 @@ FIRST = CLUSTER_MAP.shards[0]
 NEW_SHARD = "5" * 40
 
 
-def newcomer(index: int = 6, shard_id: str = NEW_SHARD) -> MemberRecord:
+def new_member(index: int = 6, shard_id: str = NEW_SHARD) -> MemberRecord:
     """Return the record of a node that has not joined yet."""
     return attrs.evolve(
         CLUSTER_MAP.members[0], node_id=node_id(index), shard_id=shard_id, name=str(index), port=7000 + index
     )
 
 
-def amended(cluster_map: ClusterMap, *changes: object) -> ClusterMap:
+def apply(cluster_map: ClusterMap, *changes: object) -> ClusterMap:
     """Apply changes that must all be accepted."""
     changed, refused = apply_changes(cluster_map, changes)  # type: ignore[arg-type]
     assert not refused
     return changed
 
 
-def refusal(cluster_map: ClusterMap, change: object) -> str:
+def rejection_reason(cluster_map: ClusterMap, change: object) -> str:
     """Return the reason why `change` is rejected."""
     same, refused = apply_changes(cluster_map, [change])  # type: ignore[list-item]
     assert same is cluster_map
@@ -35,7 +35,7 @@ def refusal(cluster_map: ClusterMap, change: object) -> str:
 
 
 def test_first_node_creates_a_shard_without_slots_and_the_second_is_its_replica() -> None:
-    cluster_map = amended(CLUSTER_MAP, AddMember(member=newcomer()), AddMember(member=newcomer(7)))
+    cluster_map = apply(CLUSTER_MAP, AddMember(member=new_member()), AddMember(member=new_member(7)))
     shard = cluster_map.shards_by_id[NEW_SHARD]
     assert (shard.primary_id, shard.slots, shard.plain_port, shard.is_new) == (node_id(6), (), 0, True)
     assert shard.config_epoch == shard.entry_version == cluster_map.version == CLUSTER_MAP.version + 1
@@ -44,44 +44,46 @@ def test_first_node_creates_a_shard_without_slots_and_the_second_is_its_replica(
 
 
 def test_new_replica_is_not_added_to_the_in_sync_set() -> None:
-    cluster_map = amended(CLUSTER_MAP, AddMember(member=newcomer(6, FIRST.shard_id)))
+    cluster_map = apply(CLUSTER_MAP, AddMember(member=new_member(6, FIRST.shard_id)))
     assert cluster_map.shard_of(node_id(6)) == FIRST
 
 
 def test_adding_an_existing_member_is_rejected() -> None:
-    assert refusal(CLUSTER_MAP, AddMember(member=CLUSTER_MAP.members[0])).endswith("is already a member")
+    assert rejection_reason(CLUSTER_MAP, AddMember(member=CLUSTER_MAP.members[0])).endswith(
+        "is already a member"
+    )
 
 
 def test_only_a_replica_outside_the_in_sync_set_can_be_removed() -> None:
-    counts = ChangeInSyncSet(
+    in_sync = ChangeInSyncSet(
         shard_id=FIRST.shard_id, entry_version=FIRST.entry_version, in_sync_set=(incarnation_of(3),)
     )
-    cluster_map = amended(CLUSTER_MAP, counts)
-    assert refusal(cluster_map, RemoveMember(node_id=node_id(3))).endswith(
+    cluster_map = apply(CLUSTER_MAP, in_sync)
+    assert rejection_reason(cluster_map, RemoveMember(node_id=node_id(3))).endswith(
         f"primary or an in-sync replica of shard {FIRST.shard_id}"
     )
-    assert refusal(cluster_map, RemoveMember(node_id=node_id(0))).endswith(
+    assert rejection_reason(cluster_map, RemoveMember(node_id=node_id(0))).endswith(
         f"primary or an in-sync replica of shard {FIRST.shard_id}"
     )
-    without = amended(CLUSTER_MAP, RemoveMember(node_id=node_id(3)))
+    without = apply(CLUSTER_MAP, RemoveMember(node_id=node_id(3)))
     assert without.members == (*CLUSTER_MAP.members[:3], *CLUSTER_MAP.members[4:])
-    assert refusal(without, RemoveMember(node_id=node_id(3))).endswith("is not a member")
+    assert rejection_reason(without, RemoveMember(node_id=node_id(3))).endswith("is not a member")
 
 
 def test_shard_is_removed_with_its_nodes_only_if_it_has_no_slots() -> None:
-    assert refusal(CLUSTER_MAP, RemoveShard(shard_id=FIRST.shard_id)).endswith("still holds 0-5460")
-    grown = amended(CLUSTER_MAP, AddMember(member=newcomer()), AddMember(member=newcomer(7)))
-    shrunk = amended(grown, RemoveShard(shard_id=NEW_SHARD))
+    assert rejection_reason(CLUSTER_MAP, RemoveShard(shard_id=FIRST.shard_id)).endswith("still holds 0-5460")
+    grown = apply(CLUSTER_MAP, AddMember(member=new_member()), AddMember(member=new_member(7)))
+    shrunk = apply(grown, RemoveShard(shard_id=NEW_SHARD))
     assert (shrunk.members, shrunk.shards) == (CLUSTER_MAP.members, CLUSTER_MAP.shards)
-    assert refusal(shrunk, RemoveShard(shard_id=NEW_SHARD)) == f"shard {NEW_SHARD} does not exist"
+    assert rejection_reason(shrunk, RemoveShard(shard_id=NEW_SHARD)) == f"shard {NEW_SHARD} does not exist"
 
 
 def test_removing_a_plain_port_shard_requires_drops_data() -> None:
-    cluster_map = amended(CLUSTER_MAP, AddMember(member=newcomer(), plain_port=6379))
-    assert refusal(cluster_map, RemoveShard(shard_id=NEW_SHARD)).endswith("still holds port 6379")
-    shrunk = amended(cluster_map, RemoveShard(shard_id=NEW_SHARD, drops_data=True))
+    cluster_map = apply(CLUSTER_MAP, AddMember(member=new_member(), plain_port=6379))
+    assert rejection_reason(cluster_map, RemoveShard(shard_id=NEW_SHARD)).endswith("still holds port 6379")
+    shrunk = apply(cluster_map, RemoveShard(shard_id=NEW_SHARD, drops_data=True))
     assert (shrunk.members, shrunk.shards) == (CLUSTER_MAP.members, CLUSTER_MAP.shards)
-    assert refusal(CLUSTER_MAP, RemoveShard(shard_id=FIRST.shard_id, drops_data=True)).endswith(
+    assert rejection_reason(CLUSTER_MAP, RemoveShard(shard_id=FIRST.shard_id, drops_data=True)).endswith(
         "still holds 0-5460"
     )
 
@@ -89,9 +91,11 @@ def test_removing_a_plain_port_shard_requires_drops_data() -> None:
 @pytest.mark.parametrize("port", [-1, 65_536])
 def test_plain_port_out_of_range_is_rejected(port: int) -> None:
     with pytest.raises(ValueError, match="plain_port"):
-        AddMember(member=newcomer(), plain_port=port)
+        AddMember(member=new_member(), plain_port=port)
 
 
 def test_member_on_an_unknown_host_is_rejected() -> None:
-    stranger = attrs.evolve(newcomer(), host_id="b" * 40)
-    assert "host or shard that does not exist" in refusal(CLUSTER_MAP, AddMember(member=stranger))
+    on_unknown_host = attrs.evolve(new_member(), host_id="b" * 40)
+    assert "host or shard that does not exist" in rejection_reason(
+        CLUSTER_MAP, AddMember(member=on_unknown_host)
+    )

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 import trio
-from unit.cluster.bus_clients import join, next_of, next_view, receive, running
+from unit.cluster.bus_clients import join, next_of, next_view, receive, running_bus
 from unit.cluster.plans import CLUSTER_ID, node_id, plan
 
 from pycluster.bus.spec import BusSpec
@@ -18,7 +18,7 @@ from pycluster.runtime.frames import FrameStream
 
 pytestmark = pytest.mark.usefixtures("fake_node_process")
 
-NEWCOMERS = (
+NEW_NODES = (
     PlannedNode(node_id=node_id(6), name="node-6", host="127.0.0.1", port=7006),
     PlannedNode(node_id=node_id(7), name="node-7", host="127.0.0.1", port=7007, replica_of=node_id(6)),
 )
@@ -29,22 +29,22 @@ async def spec(tmp_path: Path) -> AsyncIterator[BusSpec]:
     """A running bus with six nodes."""
     create_state(tmp_path, CLUSTER_ID, plan())
     spec = BusSpec(cluster_id=CLUSTER_ID, directory=tmp_path, node_timeout_ms=60_000)
-    async with running(spec):
+    async with running_bus(spec):
         yield spec
 
 
-async def ask(spec: BusSpec, message: object) -> str:
+async def send_request(spec: BusSpec, message: object) -> str:
     """Send a membership request as the supervisor; return its error, or an empty string on success."""
     async with FrameStream(await trio.open_unix_socket(spec.directory / "bus.sock")) as frames:
         await frames.send(encode(message))
-        answer = await receive(frames)
-    assert isinstance(answer, MembershipReply)
-    return answer.problem
+        reply = await receive(frames)
+    assert isinstance(reply, MembershipReply)
+    return reply.problem
 
 
 async def test_added_and_removed_nodes_appear_in_view_updates(spec: BusSpec) -> None:
     old, before = await join(spec, 0)
-    assert await ask(spec, AddNodesRequest(nodes=NEWCOMERS)) == ""
+    assert await send_request(spec, AddNodesRequest(nodes=NEW_NODES)) == ""
     view = await next_view(old)
     while len(view.nodes) < 8:
         view = await next_view(old)
@@ -53,7 +53,7 @@ async def test_added_and_removed_nodes_appear_in_view_updates(spec: BusSpec) -> 
     assert (primary.role, primary.slots, replica.role) == (Role.PRIMARY, (), Role.REPLICA)
     assert view.primary_of(replica) == primary
     new, _ = await join(spec, 6)
-    assert await ask(spec, RemoveNodesRequest(nodes=(node_id(6), node_id(7)))) == ""
+    assert await send_request(spec, RemoveNodesRequest(nodes=(node_id(6), node_id(7)))) == ""
     while not (update := await next_of(new, TopologyUpdate)).removed:
         pass
     assert set(update.removed) == {node_id(6), node_id(7)}
@@ -62,18 +62,19 @@ async def test_added_and_removed_nodes_appear_in_view_updates(spec: BusSpec) -> 
 
 async def test_adding_and_removing_nodes_is_idempotent(spec: BusSpec) -> None:
     for _ in range(2):
-        assert await ask(spec, AddNodesRequest(nodes=NEWCOMERS)) == ""
+        assert await send_request(spec, AddNodesRequest(nodes=NEW_NODES)) == ""
     for _ in range(2):
-        assert await ask(spec, RemoveNodesRequest(nodes=(node_id(6), node_id(7)))) == ""
+        assert await send_request(spec, RemoveNodesRequest(nodes=(node_id(6), node_id(7)))) == ""
 
 
 async def test_primary_with_slots_or_remaining_replicas_cannot_be_removed(spec: BusSpec) -> None:
     assert (
-        await ask(spec, RemoveNodesRequest(nodes=(node_id(0),))) == "node-3 would be left without a primary"
+        await send_request(spec, RemoveNodesRequest(nodes=(node_id(0),)))
+        == "node-3 would be left without a primary"
     )
-    assert (await ask(spec, RemoveNodesRequest(nodes=(node_id(0), node_id(3))))).endswith(
+    assert (await send_request(spec, RemoveNodesRequest(nodes=(node_id(0), node_id(3))))).endswith(
         "still holds 0-5460"
     )
-    assert await ask(spec, AddNodesRequest(nodes=NEWCOMERS[:1])) == ""
+    assert await send_request(spec, AddNodesRequest(nodes=NEW_NODES[:1])) == ""
     _, view = await join(spec, 0)
     assert len(view.nodes) == 7

@@ -89,9 +89,9 @@ def test_arbitrary_field_value_decodes_or_raises_message_error(message: Any, dat
         decoded = decode(frame)
     except MessageError:
         return
-    heard = {name: value for name, value in frame.items() if name in encode(message)} | {"v": 1}
+    received = {name: value for name, value in frame.items() if name in encode(message)} | {"v": 1}
     # A field added in a later release is omitted on encoding if it has its default value.
-    assert encode(decoded).keys() <= heard.keys()
+    assert encode(decoded).keys() <= received.keys()
     assert decode(encode(decoded)) == decoded
 
 

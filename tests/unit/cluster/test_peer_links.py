@@ -9,8 +9,8 @@ from pycluster.runtime.frames import encode_frame
 
 
 def test_broadcast_cluster_map_is_encoded_only_once():
-    frames, news = CachingEncoder(), CommittedMap(cluster_map=planned_cluster_map())
-    first = frames.encode_message(news)
-    assert first == encode_frame(encode(news))
-    assert frames.encode_message(PromiseQuery()) == encode_frame(encode(PromiseQuery()))
-    assert frames.encode_message(news) is first
+    encoder, message = CachingEncoder(), CommittedMap(cluster_map=planned_cluster_map())
+    first = encoder.encode_message(message)
+    assert first == encode_frame(encode(message))
+    assert encoder.encode_message(PromiseQuery()) == encode_frame(encode(PromiseQuery()))
+    assert encoder.encode_message(message) is first

@@ -13,11 +13,11 @@ from pycluster.cluster.messages.peers import (
 )
 
 
-def beat(version: int) -> Heartbeat:
+def heartbeat(version: int) -> Heartbeat:
     return Heartbeat(ballot=Ballot(number=1, host_id=HOST_ID), version=version)
 
 
-def taken(queue: PeerQueue, *, now_ms: int = 0) -> list[object]:
+def drain(queue: PeerQueue, *, now_ms: int = 0) -> list[object]:
     messages = []
     while (message := queue.take(now_ms=now_ms)) is not None:
         messages.append(message)
@@ -26,10 +26,10 @@ def taken(queue: PeerQueue, *, now_ms: int = 0) -> list[object]:
 
 def test_newer_message_supersedes_an_older_one_on_the_same_subject() -> None:
     queue = PeerQueue()
-    heard = HostReportAck(seq=1)
-    for message in (beat(1), heard, beat(2)):
+    ack = HostReportAck(seq=1)
+    for message in (heartbeat(1), ack, heartbeat(2)):
         queue.put(message, now_ms=0)
-    assert taken(queue) == [heard, beat(2)]
+    assert drain(queue) == [ack, heartbeat(2)]
 
 
 def test_directives_gossip_updates_and_replies_do_not_supersede_each_other() -> None:
@@ -37,26 +37,26 @@ def test_directives_gossip_updates_and_replies_do_not_supersede_each_other() -> 
     messages = [
         *(NodeDirective(incarnation=incarnation_of(index), fence_version=1) for index in range(2)),
         *(GossipUpdate(host_id=HOST_ID, since_seq=number, seq=number + 1, nodes=()) for number in range(2)),
-        *(GossipVersionVector(versions=(), is_reply=is_answer) for is_answer in (False, True)),
+        *(GossipVersionVector(versions=(), is_reply=is_reply) for is_reply in (False, True)),
     ]
     for message in messages:
         queue.put(message, now_ms=0)
-    assert taken(queue) == messages
+    assert drain(queue) == messages
 
 
 def test_stale_messages_are_dropped() -> None:
     queue = PeerQueue()
-    queue.put(beat(1), now_ms=0)
+    queue.put(heartbeat(1), now_ms=0)
     queue.put(HostReportAck(seq=1), now_ms=STALE_MS)
-    assert taken(queue, now_ms=STALE_MS + 1) == [HostReportAck(seq=1)]
+    assert drain(queue, now_ms=STALE_MS + 1) == [HostReportAck(seq=1)]
 
 
 def test_oldest_messages_are_dropped_when_the_queue_is_full() -> None:
     queue = PeerQueue()
-    news = [
+    updates = [
         GossipUpdate(host_id=HOST_ID, since_seq=0, seq=number, nodes=())
         for number in range(1, MESSAGES_MAX + 3)
     ]
-    for message in news:
+    for message in updates:
         queue.put(message, now_ms=0)
-    assert taken(queue) == news[2:]
+    assert drain(queue) == updates[2:]

@@ -18,8 +18,8 @@ from pycluster.bus.peers.stream import PeerStream, accept_peer, call
 from pycluster.bus.peers.tls import NO_TLS, ONLY_TLS, UNEXPECTED_TLS, HostTls, TlsStream
 
 SECRET = "of all hosts"
-CALLER, CALLEE = (PeerIdentity(host_id=digit * 40) for digit in "ab")
-WORDS = "what users have stored"
+CLIENT, SERVER = (PeerIdentity(host_id=digit * 40) for digit in "ab")
+PLAINTEXT = "what users have stored"
 
 
 @pytest.fixture(scope="module")
@@ -31,11 +31,11 @@ def authority(tmp_path_factory: pytest.TempPathFactory) -> Authority:
 @pytest.fixture(scope="module")
 def settings(authority: Authority) -> dict[str, str]:
     """The TLS settings of one host."""
-    return authority.certify("host")
+    return authority.issue("host")
 
 
 @asynccontextmanager
-async def host(settings: dict[str, str], secret: str = SECRET) -> AsyncIterator[tuple[int, list[str]]]:
+async def echo_server(settings: dict[str, str], secret: str = SECRET) -> AsyncIterator[tuple[int, list[str]]]:
     """Run an echo server for peers; yield its port and a list that collects its rejection reasons."""
     refused: list[str] = []
     tls = HostTls(settings)
@@ -43,7 +43,7 @@ async def host(settings: dict[str, str], secret: str = SECRET) -> AsyncIterator[
     async def serve(stream: trio.SocketStream) -> None:
         async with stream:
             try:
-                peer = await accept_peer(stream, CALLEE, secret, tls, lambda _: "")
+                peer = await accept_peer(stream, SERVER, secret, tls, lambda _: "")
                 while (frame := await peer.receive()) is not None:
                     await peer.send(frame)
             except (PeerError, trio.BrokenResourceError) as exc:
@@ -56,11 +56,11 @@ async def host(settings: dict[str, str], secret: str = SECRET) -> AsyncIterator[
         tasks.cancel_scope.cancel()
 
 
-async def reach(port: int, settings: dict[str, str], secret: str = SECRET) -> PeerStream:
-    return await call("127.0.0.1", port, CALLER, secret, HostTls(settings))
+async def connect(port: int, settings: dict[str, str], secret: str = SECRET) -> PeerStream:
+    return await call("127.0.0.1", port, CLIENT, secret, HostTls(settings))
 
 
-async def talk(peer: PeerStream, frame: dict[str, Any]) -> None:
+async def assert_echoed(peer: PeerStream, frame: dict[str, Any]) -> None:
     """Send a frame and check that it is echoed."""
     async with peer, trio.open_nursery() as tasks:
         tasks.start_soon(peer.send, frame)
@@ -89,45 +89,49 @@ async def test_large_frames_are_encrypted_in_both_directions(
             self._incoming.write(data) if data else self._incoming.write_eof()
 
     monkeypatch.setattr("pycluster.bus.peers.tls.TlsStream", Recorded)
-    async with host(settings) as (port, _):
-        peer = await reach(port, settings)
-        await talk(peer, {"said": WORDS, "data": os.urandom(1_000_000)})
+    async with echo_server(settings) as (port, _):
+        peer = await connect(port, settings)
+        await assert_echoed(peer, {"said": PLAINTEXT, "data": os.urandom(1_000_000)})
     assert len(wire) > 2_000_000
-    assert WORDS.encode() not in wire
-    assert CALLER.host_id.encode() not in wire
+    assert PLAINTEXT.encode() not in wire
+    assert CLIENT.host_id.encode() not in wire
 
 
 async def test_valid_certificate_does_not_replace_the_cluster_secret(settings: dict[str, str]) -> None:
-    async with host(settings) as (port, _):
+    async with echo_server(settings) as (port, _):
         with pytest.raises(PeerError, match=WRONG_SECRET):
-            await reach(port, settings, "another")
+            await connect(port, settings, "another")
 
 
 async def test_both_sides_report_why_a_certificate_is_rejected(
     authority: Authority, settings: dict[str, str], tmp_path: Path
 ) -> None:
-    foreign = Authority.make(tmp_path / "theirs").certify("foreign")
-    expired = authority.certify("expired", days=0)
-    believer = {**foreign, "tls-ca-cert-file": settings["tls-ca-cert-file"]}
-    async with host(settings) as (port, refused):
-        for theirs, theirs_say, ours_say in (
+    foreign = Authority.make(tmp_path / "theirs").issue("foreign")
+    expired = authority.issue("expired", days=0)
+    foreign_trusting_our_ca = {**foreign, "tls-ca-cert-file": settings["tls-ca-cert-file"]}
+    async with echo_server(settings) as (port, refused):
+        for client_settings, client_error, server_error in (
             (expired, "rejected this host's certificate: certificate expired", "has expired"),
-            (believer, "rejected this host's certificate: unknown ca", "unable to get local issuer"),
+            (
+                foreign_trusting_our_ca,
+                "rejected this host's certificate: unknown ca",
+                "unable to get local issuer",
+            ),
             (foreign, "peer's certificate was rejected: ", "unknown ca"),
         ):
-            with pytest.raises(PeerError, match=theirs_say):
-                await reach(port, theirs)
-            assert ours_say in await until_refused(refused)
+            with pytest.raises(PeerError, match=client_error):
+                await connect(port, client_settings)
+            assert server_error in await until_refused(refused)
 
 
 async def test_both_sides_report_a_mismatch_between_tls_and_plaintext(settings: dict[str, str]) -> None:
-    async with host(settings) as (port, refused):
+    async with echo_server(settings) as (port, refused):
         with pytest.raises(PeerError, match=ONLY_TLS):
-            await reach(port, {})
+            await connect(port, {})
         assert await until_refused(refused) == ONLY_TLS
-    async with host({}) as (port, refused):
+    async with echo_server({}) as (port, refused):
         with pytest.raises(PeerError, match=NO_TLS):
-            await reach(port, settings)
+            await connect(port, settings)
         assert await until_refused(refused) == UNEXPECTED_TLS
 
 
@@ -135,34 +139,37 @@ async def test_hosts_stay_connectable_during_a_rolling_switch_to_tls(settings: d
     steps = [{}, {**settings, "tls-cluster": "no"}, {**settings, "tls-required": "no"}, settings]
     # During the rollout, hosts are at most one step apart.
     for before, after in pairwise(steps):
-        for ours, theirs in ((before, after), (after, before)):
-            async with host(ours) as (port, _):
-                await talk(await reach(port, theirs), {"said": WORDS})
+        for server_settings, client_settings in ((before, after), (after, before)):
+            async with echo_server(server_settings) as (port, _):
+                await assert_echoed(await connect(port, client_settings), {"said": PLAINTEXT})
 
 
 async def test_renewed_certificate_is_used_for_new_connections(
     authority: Authority, settings: dict[str, str]
 ) -> None:
-    renewed = authority.certify("renewed", days=0)
-    async with host(renewed) as (port, _):
+    renewed = authority.issue("renewed", days=0)
+    async with echo_server(renewed) as (port, _):
         with pytest.raises(PeerError, match="certificate has expired"):
-            await reach(port, settings)
+            await connect(port, settings)
         await trio.Path(renewed["tls-key-file"]).write_text("half of a ke")
         with pytest.raises(PeerError, match="certificate has expired"):
-            await reach(port, settings)
-        authority.certify("renewed")
-        await talk(await reach(port, settings), {"said": WORDS})
+            await connect(port, settings)
+        authority.issue("renewed")
+        await assert_echoed(await connect(port, settings), {"said": PLAINTEXT})
 
 
 async def test_stalled_tls_handshake_times_out(
     settings: dict[str, str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(peer_stream, "HANDSHAKE_TIMEOUT_S", 0.1)
-    async with host(settings) as (port, refused), await trio.open_tcp_stream("127.0.0.1", port) as silent:
+    async with (
+        echo_server(settings) as (port, refused),
+        await trio.open_tcp_stream("127.0.0.1", port) as silent,
+    ):
         await silent.send_all(b"\x16\x03\x01")
         assert "did not authenticate within" in await until_refused(refused)
     async with trio.open_nursery() as tasks:
         listeners = await trio.open_tcp_listeners(0, host="127.0.0.1")
         with pytest.raises(PeerError, match="bus handshake timed out"):
-            await reach(listeners[0].socket.getsockname()[1], settings)
+            await connect(listeners[0].socket.getsockname()[1], settings)
         tasks.cancel_scope.cancel()

@@ -62,7 +62,7 @@ def spec_of(directory: Path, port: int, secret: str = SECRET) -> BusSpec:
 
 
 @asynccontextmanager
-async def running(spec: BusSpec) -> AsyncIterator[None]:
+async def running_bus(spec: BusSpec) -> AsyncIterator[None]:
     async with trio.open_nursery() as nursery:
         await nursery.start(partial(serve, spec))
         yield
@@ -74,13 +74,13 @@ def cluster_map_in(spec: BusSpec) -> ClusterMap:
     return to_persistent_state(load(spec.directory / STATE_NAME)[1], lambda: "").committed_map
 
 
-async def until(is_so: Callable[[], bool]) -> None:
+async def until(condition: Callable[[], bool]) -> None:
     with trio.fail_after(WAIT_TIMEOUT_S):
-        while not is_so():  # noqa: ASYNC110 - the files of other processes raise no event
+        while not condition():  # noqa: ASYNC110 - the files of other processes raise no event
             await trio.sleep(0.02)
 
 
-def are_placed(specs: tuple[BusSpec, ...]) -> bool:
+def have_converged(specs: tuple[BusSpec, ...]) -> bool:
     """Whether these hosts have the same cluster map, and it has an address for every host."""
     cluster_maps = [cluster_map_in(spec) for spec in specs]
     ports = {host.bus_port for host in cluster_maps[0].hosts}
@@ -88,18 +88,18 @@ def are_placed(specs: tuple[BusSpec, ...]) -> bool:
 
 
 async def test_buses_reach_consensus_and_tolerate_the_loss_of_one_host(specs: tuple[BusSpec, ...]) -> None:
-    async with running(specs[1]), running(specs[2]):
-        async with running(specs[0]):
-            await until(lambda: are_placed(specs))
+    async with running_bus(specs[1]), running_bus(specs[2]):
+        async with running_bus(specs[0]):
+            await until(lambda: have_converged(specs))
         await until(lambda: cluster_map_in(specs[1]).hosts_by_id[HOSTS[0]].is_fenced)
-        async with running(specs[0]):
+        async with running_bus(specs[0]):
             await until(
-                lambda: are_placed(specs) and not cluster_map_in(specs[0]).hosts_by_id[HOSTS[0]].is_fenced
+                lambda: have_converged(specs) and not cluster_map_in(specs[0]).hosts_by_id[HOSTS[0]].is_fenced
             )
 
 
 async def test_bus_reports_the_versions_of_the_other_hosts(specs: tuple[BusSpec, ...]) -> None:
-    async with running(specs[0]), running(specs[1]):
+    async with running_bus(specs[0]), running_bus(specs[1]):
         versions = Versions(hosts={}, is_led=False)
         with trio.fail_after(WAIT_TIMEOUT_S):
             while not (versions.hosts and versions.is_led):
@@ -110,31 +110,31 @@ async def test_bus_reports_the_versions_of_the_other_hosts(specs: tuple[BusSpec,
 
 
 async def test_lost_host_can_be_removed_permanently(specs: tuple[BusSpec, ...]) -> None:
-    async def release() -> str:
+    async def remove_host() -> str:
         socket = specs[1].directory / "bus.sock"
         return (
             await query_bus(socket, RemoveHostRequest(host_id=HOSTS[2]), MembershipReply, timeout_s=30)
         ).problem
 
-    async with running(specs[0]), running(specs[1]):
-        async with running(specs[2]):
-            await until(lambda: are_placed(specs))
-            assert "is not lost" in await release()
+    async with running_bus(specs[0]), running_bus(specs[1]):
+        async with running_bus(specs[2]):
+            await until(lambda: have_converged(specs))
+            assert "is not lost" in await remove_host()
         await until(lambda: cluster_map_in(specs[1]).hosts_by_id[HOSTS[2]].is_fenced)
-        assert await release() == ""
+        assert await remove_host() == ""
         await until(lambda: {host.host_id for host in cluster_map_in(specs[1]).hosts} == {*HOSTS[:2]})
-        assert await release() == ""
-        async with running(specs[2]):
+        assert await remove_host() == ""
+        async with running_bus(specs[2]):
             # The removed host learns of its removal.
             await until(lambda: HOSTS[2] not in cluster_map_in(specs[2]).hosts_by_id)
 
 
 async def test_host_keeps_its_identity_when_its_address_changes(specs: tuple[BusSpec, ...]) -> None:
-    async with running(specs[0]), running(specs[1]):
-        async with running(specs[2]):
-            await until(lambda: are_placed(specs))
+    async with running_bus(specs[0]), running_bus(specs[1]):
+        async with running_bus(specs[2]):
+            await until(lambda: have_converged(specs))
         moved = attrs.evolve(specs[2], bus_port=free_port_range(1))
-        async with running(moved):
+        async with running_bus(moved):
             await until(lambda: cluster_map_in(specs[0]).hosts_by_id[HOSTS[2]].bus_port == moved.bus_port)
 
 
@@ -153,7 +153,7 @@ async def test_host_keeps_its_identity_when_its_address_changes(specs: tuple[Bus
 async def test_rejected_peer_receives_the_reason(
     specs: tuple[BusSpec, ...], me: PeerIdentity, secret: str, error: str
 ) -> None:
-    async with running(specs[0]):
+    async with running_bus(specs[0]):
         with pytest.raises(PeerError, match=error):
             await call("127.0.0.1", specs[0].bus_port, me, secret, NO_TLS)
 
@@ -162,10 +162,10 @@ async def test_idle_or_invalid_connections_do_not_block_other_peers(
     specs: tuple[BusSpec, ...], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("pycluster.bus.peers.listener.UNAUTHENTICATED_MAX", 4)
-    async with running(specs[0]), AsyncExitStack() as strangers:
+    async with running_bus(specs[0]), AsyncExitStack() as connections:
         for number in range(20):
             stream = await trio.open_tcp_stream("127.0.0.1", specs[0].bus_port)
-            await strangers.enter_async_context(stream)
+            await connections.enter_async_context(stream)
             if number % 2:
                 await stream.send_all(b"PING\r\n")
                 assert await stream.receive_some(1) == b""

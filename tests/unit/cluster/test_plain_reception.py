@@ -12,7 +12,7 @@ from pycluster.bus.plain import loading_responder as plain_reception
 from pycluster.bus.plain.loading_responder import LOADING_REPLY, MEMCACHED_LOADING_REPLY, LoadingResponder
 
 
-class Cluster:
+class FakeCluster:
     """A changeable view in which the last primary serves the plain port."""
 
     def __init__(self, port):
@@ -27,10 +27,10 @@ class Cluster:
         self.changed = trio.Event()
 
 
-async def talk(port, words=b"PING\r\n"):
+async def send_request(port, request=b"PING\r\n"):
     """Connect, send a request and return everything received until EOF."""
     async with await trio.open_tcp_stream("127.0.0.1", port) as stream:
-        await stream.send_all(words)
+        await stream.send_all(request)
         return b"".join([piece async for piece in stream])
 
 
@@ -39,19 +39,19 @@ async def test_clients_get_loading_errors_only_while_there_is_no_primary(monkeyp
     with socket.create_server(("127.0.0.1", 0)) as server:
         server.setblocking(False)
         port = server.getsockname()[1]
-        cluster = Cluster(port)
-        reception = LoadingResponder([server.dup().detach()], lambda: cluster.view, lambda: cluster.changed)
-        nursery.start_soon(reception.run)
+        cluster = FakeCluster(port)
+        responder = LoadingResponder([server.dup().detach()], lambda: cluster.view, lambda: cluster.changed)
+        nursery.start_soon(responder.run)
         with trio.fail_after(WAIT_TIMEOUT_S):
             # An idle client does not block the others.
             async with await trio.open_tcp_stream("127.0.0.1", port):
-                assert await talk(port) == LOADING_REPLY
-                assert await talk(port, b"SET k " + b"v" * 100_000) == LOADING_REPLY
+                assert await send_request(port) == LOADING_REPLY
+                assert await send_request(port, b"SET k " + b"v" * 100_000) == LOADING_REPLY
             cluster.set(waits_for="")
-            while reception._served:
+            while responder._served:
                 await trio.lowlevel.checkpoint()
         with trio.move_on_after(0.05) as waiting:
-            await talk(port)
+            await send_request(port)
         assert waiting.cancelled_caught
         nursery.cancel_scope.cancel()
 
@@ -61,14 +61,14 @@ async def test_memcached_clients_get_the_error_in_their_own_protocol(monkeypatch
     with socket.create_server(("127.0.0.1", 0)) as server:
         server.setblocking(False)
         port, plain_port = server.getsockname()[1], 6379
-        cluster = Cluster(plain_port)
-        reception = LoadingResponder(
+        cluster = FakeCluster(plain_port)
+        responder = LoadingResponder(
             [server.dup().detach()], lambda: cluster.view, lambda: cluster.changed, {port: plain_port}
         )
-        nursery.start_soon(reception.run)
+        nursery.start_soon(responder.run)
         with trio.fail_after(WAIT_TIMEOUT_S):
-            assert await talk(port, b"get key\r\n") == MEMCACHED_LOADING_REPLY
-            response = await talk(port, b"\x80\x0a" + bytes(10) + b"opaq" + bytes(8))
+            assert await send_request(port, b"get key\r\n") == MEMCACHED_LOADING_REPLY
+            response = await send_request(port, b"\x80\x0a" + bytes(10) + b"opaq" + bytes(8))
             header = b"\x81\x0a\0\0\0\0\0\x86\0\0\0\x18opaq" + bytes(8)
             assert response == header + b"the data is being loaded"
         nursery.cancel_scope.cancel()

@@ -11,12 +11,12 @@ from unit.cluster.plans import HOST_ID, planned_cluster_map, planned_view
 from pycluster.bus.plain.relay import CONTROL_NAME, RelayRouteSender, relay_token
 from pycluster.cluster.map.cluster_map import HostRecord
 
-ELSEWHERE, RUN = "c" * 40, "f" * 40
+OTHER_HOST_ID, RUN_ID = "c" * 40, "f" * 40
 TOKEN = "db92b269731f6e3cba5b571194274fef9ba098b66809092b8ed1e7fe821eb746"
 """The same test vector as in node/engine/src/clients/challenge.rs."""
 
 
-class Cluster:
+class FakeCluster:
     """A changeable cluster map and view in which the last primary serves the plain port."""
 
     def __init__(self) -> None:
@@ -30,10 +30,10 @@ class Cluster:
         """Place the primary on the host `host_id`."""
         other, primary = self.view.nodes
         primary = attrs.evolve(
-            primary, host="127.0.0.1", slots=(), plain_port=6379, run_id=RUN, waits_for=waits_for
+            primary, host="127.0.0.1", slots=(), plain_port=6379, run_id=RUN_ID, waits_for=waits_for
         )
         self.view = attrs.evolve(self.view, nodes=(other, primary))
-        hosts = tuple(HostRecord(host_id=each) for each in (HOST_ID, ELSEWHERE))
+        hosts = tuple(HostRecord(host_id=each) for each in (HOST_ID, OTHER_HOST_ID))
         members = (self.cluster_map.members[0], attrs.evolve(self.cluster_map.members[1], host_id=host_id))
         self.cluster_map = attrs.evolve(self.cluster_map, hosts=hosts, members=members)
         self.changed.set()
@@ -41,15 +41,15 @@ class Cluster:
 
 
 def test_relay_token_matches_the_engine_test_vector() -> None:
-    assert relay_token("secret", RUN) == TOKEN
+    assert relay_token("secret", RUN_ID) == TOKEN
 
 
 async def test_relay_receives_a_new_route_as_soon_as_the_primary_changes(
     tmp_path: Path, nursery: trio.Nursery
 ) -> None:
-    cluster = Cluster()
+    cluster = FakeCluster()
     cluster.set_primary(HOST_ID)
-    guide = RelayRouteSender(
+    sender = RelayRouteSender(
         tmp_path,
         "secret",
         HOST_ID,
@@ -59,11 +59,11 @@ async def test_relay_receives_a_new_route_as_soon_as_the_primary_changes(
     )
     with trio.socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as relay, trio.fail_after(WAIT_TIMEOUT_S):
         await relay.bind(str(tmp_path / CONTROL_NAME))
-        nursery.start_soon(guide.run)
+        nursery.start_soon(sender.run)
         for host_id, waits_for, expected in (
             (HOST_ID, "", f"here 127.0.0.1 7001 {TOKEN}"),
             (HOST_ID, "a new primary", "none"),
-            (ELSEWHERE, "", f"away 127.0.0.1 7001 {TOKEN}"),
+            (OTHER_HOST_ID, "", f"away 127.0.0.1 7001 {TOKEN}"),
         ):
             cluster.set_primary(host_id, waits_for)
             # Skip periodic repeats of the previous route.

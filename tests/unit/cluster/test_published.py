@@ -8,7 +8,7 @@ from pycluster.cluster.messages.published_view import changed_nodes, switchover_
 from pycluster.cluster.view import Health, Role
 
 
-def views(**of_the_old_primary):
+def views(**old_primary_changes):
     """Return views of three shards with two replicas each, before and after a promotion in the first
     shard.
     """
@@ -22,7 +22,7 @@ def views(**of_the_old_primary):
     new = before.replicas_of(old)[0]
     changed = {node.node_id: node for node in nodes}
     changed[new.node_id] = attrs.evolve(new, role=Role.PRIMARY, slots=old.slots)
-    changed[old.node_id] = attrs.evolve(old, role=Role.REPLICA, slots=(), **of_the_old_primary)
+    changed[old.node_id] = attrs.evolve(old, role=Role.REPLICA, slots=(), **old_primary_changes)
     return before, attrs.evolve(before, nodes=tuple(changed.values()))
 
 

@@ -16,39 +16,39 @@ from pycluster.bus.pubsub.relay import RELAY_NAME
 from pycluster.cluster.messages.local import encode
 from pycluster.cluster.messages.pubsub import PeerDisconnected, PeerListingBegin
 
-HERE, FAR = "a" * 40, "b" * 40
+LOCAL_HOST, REMOTE_HOST = "a" * 40, "b" * 40
 OLD_NODE, NEW_NODE = "c" * 40, "d" * 40
 
 
-class Runner:
+class FakeRunner:
     """A fake runner whose cluster map has nodes on the remote host."""
 
     def __init__(self, *node_ids: str) -> None:
-        self.host = SimpleNamespace(host_id=HERE, cluster_map=None)
+        self.host = SimpleNamespace(host_id=LOCAL_HOST, cluster_map=None)
         self._changed = trio.Event()
-        self.name(*node_ids)
+        self.set_nodes(*node_ids)
 
-    def name(self, *node_ids: str) -> None:
+    def set_nodes(self, *node_ids: str) -> None:
         """Install a new cluster map with these nodes."""
-        members = {node_id: SimpleNamespace(host_id=FAR, shard_id="shard") for node_id in node_ids}
+        members = {node_id: SimpleNamespace(host_id=REMOTE_HOST, shard_id="shard") for node_id in node_ids}
         self.host.cluster_map = SimpleNamespace(members=tuple(members.values()), members_by_id=members)
         self._changed.set()
         self._changed = trio.Event()
 
-    async def wait_until(self, is_so: Callable[[], bool]) -> None:
-        while not is_so():
+    async def wait_until(self, condition: Callable[[], bool]) -> None:
+        while not condition():
             await self._changed.wait()
 
 
-class FarHost:
+class FakePeerStream:
     """A fake connection to the remote host that delivers the messages that the test injects."""
 
-    peer = SimpleNamespace(host_id=FAR)
+    peer = SimpleNamespace(host_id=REMOTE_HOST)
 
     def __init__(self) -> None:
-        self._say, self._said = trio.open_memory_channel[Any](0)
+        self._sender, self._receiver = trio.open_memory_channel[Any](0)
 
-    async def __aenter__(self) -> "FarHost":
+    async def __aenter__(self) -> "FakePeerStream":
         return self
 
     async def __aexit__(self, *_: object) -> None:
@@ -58,10 +58,10 @@ class FarHost:
         """Discard the message."""
 
     async def receive(self) -> Any:
-        return await self._said.receive()
+        return await self._receiver.receive()
 
-    async def say(self, message: object) -> None:
-        await self._say.send(encode(message))
+    async def inject(self, message: object) -> None:
+        await self._sender.send(encode(message))
         await trio.testing.wait_all_tasks_blocked()
 
 
@@ -74,12 +74,12 @@ async def test_reconnect_backoff_resets_when_the_remote_host_connects(
         await calls.send(trio.current_time())
         raise ConnectionRefusedError
 
-    runner: Any = Runner(OLD_NODE)
+    runner: Any = FakeRunner(OLD_NODE)
     hosts = PubSubBridge(PubSubHub(()), runner, tmp_path, call, random.Random(1))
     nursery.start_soon(hosts.run)
     called_at_s = [await called.receive() for _ in range(10)]
     assert called_at_s[-1] - called_at_s[-2] > 5 * RECONNECT_FIRST_S
-    caller: Any = FarHost()
+    caller: Any = FakePeerStream()
     nursery.start_soon(hosts.serve, caller, SubscriptionsRequest())
     assert await called.receive() - called_at_s[-1] <= RECONNECT_FIRST_S
     nursery.cancel_scope.cancel()
@@ -89,21 +89,21 @@ async def test_connection_survives_nodes_that_are_not_in_the_cluster_map(
     tmp_path: Path, nursery: trio.Nursery
 ) -> None:
     calls: list[str] = []
-    far: Any = FarHost()
+    remote: Any = FakePeerStream()
 
     async def call(host_id: str) -> PeerStream:
         calls.append(host_id)
-        stream: PeerStream = far
+        stream: PeerStream = remote
         return stream
 
-    runner: Any = Runner(OLD_NODE)
+    runner: Any = FakeRunner(OLD_NODE)
     hub = PubSubHub(())
     nursery.start_soon(PubSubBridge(hub, runner, tmp_path, call, random.Random(1)).run)
-    await far.say(PeerListingBegin(node_id=OLD_NODE, link="node-1.sock"))
-    await far.say(PeerListingBegin(node_id=NEW_NODE, link="node-2.sock"))
+    await remote.inject(PeerListingBegin(node_id=OLD_NODE, link="node-1.sock"))
+    await remote.inject(PeerListingBegin(node_id=NEW_NODE, link="node-2.sock"))
     assert (hub.link_of(OLD_NODE), hub.link_of(NEW_NODE)) == (RELAY_NAME, None)
     runner.name(NEW_NODE)
-    await far.say(PeerDisconnected(node_id=OLD_NODE))
+    await remote.inject(PeerDisconnected(node_id=OLD_NODE))
     assert (hub.link_of(OLD_NODE), hub.link_of(NEW_NODE)) == (None, RELAY_NAME)
-    assert calls == [FAR]
+    assert calls == [REMOTE_HOST]
     nursery.cancel_scope.cancel()

@@ -13,11 +13,11 @@ from pycluster.bus.pubsub.relay import RELAY_NAME, PubSubRelay
 from pycluster.cluster.pubsub.frames import hello
 from pycluster.runtime.private_socket import listen_privately
 
-HERE, FAR = "a" * 40, "b" * 40
+LOCAL_NODE, REMOTE_NODE = "a" * 40, "b" * 40
 HELLO = hello("host")
 
 
-class Relay:
+class RelayHarness:
     """A relay with the listening socket of one local node, and a record of the messages forwarded to other
     hosts.
     """
@@ -25,15 +25,15 @@ class Relay:
     def __init__(self, directory: Path) -> None:
         self.directory = directory
         self.sent: list[tuple[list[str], bytes]] = []
-        self.something = trio.Event()
-        self.relay = PubSubRelay(directory, "host", {HERE: "node-1.sock"}.get, self.send_away)
+        self.has_sent = trio.Event()
+        self.relay = PubSubRelay(directory, "host", {LOCAL_NODE: "node-1.sock"}.get, self.forward)
         self.node = trio.SocketListener(
             trio.socket.from_stdlib_socket(listen_privately(directory / "node-1.sock"))
         )
 
-    def send_away(self, node_ids: Sequence[str], messages: bytes) -> None:
+    def forward(self, node_ids: Sequence[str], messages: bytes) -> None:
         self.sent.append((list(node_ids), messages))
-        self.something.set()
+        self.has_sent.set()
 
     async def received(self, length: int) -> tuple[trio.SocketStream, bytes]:
         """Accept the next link to the node; return it with its first `length` bytes."""
@@ -44,22 +44,22 @@ class Relay:
 
 
 @pytest.fixture
-def relay(tmp_path: Path) -> Relay:
-    return Relay(tmp_path)
+def relay(tmp_path: Path) -> RelayHarness:
+    return RelayHarness(tmp_path)
 
 
-async def test_messages_for_remote_nodes_are_forwarded(relay: Relay, nursery: trio.Nursery) -> None:
+async def test_messages_for_remote_nodes_are_forwarded(relay: RelayHarness, nursery: trio.Nursery) -> None:
     with trio.fail_after(WAIT_TIMEOUT_S):
         await nursery.start(relay.relay.run)
         async with await trio.open_unix_socket(relay.directory / RELAY_NAME) as stream:
-            await stream.send_all(HELLO + batch(f"{FAR} {HERE}".encode(), b"messages"))
-            await relay.something.wait()
-        assert relay.sent == [([FAR, HERE], b"messages")]
+            await stream.send_all(HELLO + batch(f"{REMOTE_NODE} {LOCAL_NODE}".encode(), b"messages"))
+            await relay.has_sent.wait()
+        assert relay.sent == [([REMOTE_NODE, LOCAL_NODE], b"messages")]
         nursery.cancel_scope.cancel()
 
 
 async def test_invalid_frame_closes_only_that_link(
-    relay: Relay, nursery: trio.Nursery, caplog: pytest.LogCaptureFixture
+    relay: RelayHarness, nursery: trio.Nursery, caplog: pytest.LogCaptureFixture
 ) -> None:
     with trio.fail_after(WAIT_TIMEOUT_S):
         await nursery.start(relay.relay.run)
@@ -68,23 +68,23 @@ async def test_invalid_frame_closes_only_that_link(
             assert await stream.receive_some() == b""
         assert "node (unknown) closed: received an unexpected frame of kind 80" in caplog.text
         async with await trio.open_unix_socket(relay.directory / RELAY_NAME) as stream:
-            await stream.send_all(HELLO + batch(FAR.encode(), b"x"))
-            await relay.something.wait()
+            await stream.send_all(HELLO + batch(REMOTE_NODE.encode(), b"x"))
+            await relay.has_sent.wait()
         nursery.cancel_scope.cancel()
 
 
 async def test_messages_are_delivered_to_a_local_node_also_after_it_restarts(
-    relay: Relay, nursery: trio.Nursery
+    relay: RelayHarness, nursery: trio.Nursery
 ) -> None:
     with trio.fail_after(WAIT_TIMEOUT_S):
         await nursery.start(relay.relay.run)
-        relay.relay.deliver([HERE, FAR], b"one")
-        relay.relay.deliver([HERE], b"two")
+        relay.relay.deliver([LOCAL_NODE, REMOTE_NODE], b"one")
+        relay.relay.deliver([LOCAL_NODE], b"two")
         stream, data = await relay.received(len(HELLO) + 6)
         assert data == HELLO + b"onetwo"
         await stream.aclose()
         await trio.testing.wait_all_tasks_blocked()
-        relay.relay.deliver([HERE], b"three")
+        relay.relay.deliver([LOCAL_NODE], b"three")
         stream, data = await relay.received(len(HELLO) + 5)
         assert data == HELLO + b"three"
         await stream.aclose()

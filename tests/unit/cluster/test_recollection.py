@@ -21,19 +21,19 @@ def two_voters():
     return cluster_map
 
 
-def started(cluster_map):
+def start_check(cluster_map):
     promised = Ballot(number=5, host_id=HOST_ID)
-    vote = AcceptorState(promised=promised, accepted_ballot=promised, accepted=cluster_map)
-    return StaleStateCheck(vote, HOST_ID, Outbox(), now_ms=0)
+    state = AcceptorState(promised=promised, accepted_ballot=promised, accepted=cluster_map)
+    return StaleStateCheck(state, HOST_ID, Outbox(), now_ms=0)
 
 
 def test_sole_voter_may_vote_immediately():
-    assert started(planned_cluster_map()).may_vote
+    assert start_check(planned_cluster_map()).may_vote
 
 
 def test_voter_may_vote_once_the_others_know_no_newer_promise():
     cluster_map = two_voters()
-    voter = started(cluster_map)
+    voter = start_check(cluster_map)
     voter.handle_time(cluster_map, now_ms=0)
     assert not voter.may_vote
     voter.handle_reply(OTHER, PromiseQueryReply(promised=Ballot(number=5, host_id=HOST_ID)))
@@ -43,7 +43,7 @@ def test_voter_may_vote_once_the_others_know_no_newer_promise():
 
 def test_voter_that_lost_a_promise_may_not_vote():
     cluster_map = two_voters()
-    voter = started(cluster_map)
+    voter = start_check(cluster_map)
     voter.handle_reply(OTHER, PromiseQueryReply(promised=Ballot(number=6, host_id=OTHER)))
     voter.handle_time(cluster_map, now_ms=60_000)
     assert voter.is_stale
@@ -51,7 +51,7 @@ def test_voter_that_lost_a_promise_may_not_vote():
 
 
 def test_leases_are_granted_after_the_holdoff_unless_the_state_is_stale():
-    voter = started(two_voters())
+    voter = start_check(two_voters())
     assert not voter.may_grant_leases(now_ms=LEASE_HOLDOFF_MS - 1)
     assert voter.may_grant_leases(now_ms=LEASE_HOLDOFF_MS)
     voter.handle_reply(OTHER, PromiseQueryReply(promised=Ballot(number=6, host_id=OTHER)))

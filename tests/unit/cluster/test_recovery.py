@@ -5,7 +5,7 @@ hosts committed.
 import random
 
 import attrs
-from unit.cluster.one_host import OneHost
+from unit.cluster.one_host import HostHarness
 from unit.cluster.plans import HOST_ID, incarnation_of, node_id, planned_cluster_map
 
 from pycluster.bus.hosts import ACCEPTED_FROM_NON_MEMBERS
@@ -20,14 +20,14 @@ from pycluster.cluster.rules import FailoverRules
 LOST = "b" * 40
 
 
-def spread_cluster_map() -> ClusterMap:
+def two_host_cluster_map() -> ClusterMap:
     """Return a map in which primaries 0 and 1 and replica 4 are on the host that will be lost, which is the
     only voter.
     """
     cluster_map = planned_cluster_map()
-    elsewhere = {node_id(index) for index in (0, 1, 4)}
+    on_lost_host = {node_id(index) for index in (0, 1, 4)}
     members = (
-        attrs.evolve(each, host_id=LOST) if each.node_id in elsewhere else each
+        attrs.evolve(each, host_id=LOST) if each.node_id in on_lost_host else each
         for each in cluster_map.members
     )
     shards = tuple(
@@ -51,18 +51,18 @@ def spread_cluster_map() -> ClusterMap:
 
 
 def test_surviving_replicas_take_over_their_shards() -> None:
-    cluster_map = spread_cluster_map()
-    memory = without_hosts(initial_state(cluster_map, HOST_ID), {LOST})
-    left = memory.committed_map
+    cluster_map = two_host_cluster_map()
+    state = without_hosts(initial_state(cluster_map, HOST_ID), {LOST})
+    surviving = state.committed_map
     assert [shard.slots for shard in lost_shards(cluster_map, {LOST})] == [cluster_map.shards[1].slots]
-    assert [shard.primary_id for shard in left.shards] == [node_id(3), node_id(2)]
+    assert [shard.primary_id for shard in surviving.shards] == [node_id(3), node_id(2)]
     # The first shard needs a failover; the other keeps its surviving primary.
-    assert [shard.primary for shard in left.shards] == [None, incarnation_of(2)]
-    one = OneHost(cluster_map=left)
-    one.memory = memory
+    assert [shard.primary for shard in surviving.shards] == [None, incarnation_of(2)]
+    harness = HostHarness(cluster_map=surviving)
+    harness.saved_state = state
     for index in (2, 3, 5):
-        one.start(index, replication_id="first", offset=10, keys_count=1)
-    assert one.shard(3).primary == incarnation_of(3)
+        harness.start(index, replication_id="first", offset=10, keys_count=1)
+    assert harness.shard(3).primary == incarnation_of(3)
 
 
 def test_surviving_replica_with_the_highest_offset_is_promoted() -> None:
@@ -81,56 +81,60 @@ def test_surviving_replica_with_the_highest_offset_is_promoted() -> None:
         members=(attrs.evolve(first, host_id=LOST), *others),
         shards=(shard,),
     )
-    one = OneHost(cluster_map=without_hosts(initial_state(cluster_map, HOST_ID), {LOST}).committed_map)
-    one.start(1, replication_id="a", offset=10, data_version=3)
-    assert one.shard(1).primary is None
-    one.start(2, replication_id="a", offset=12, data_version=3)
-    assert one.shard(1).primary == incarnation_of(2)
+    harness = HostHarness(
+        cluster_map=without_hosts(initial_state(cluster_map, HOST_ID), {LOST}).committed_map
+    )
+    harness.start(1, replication_id="a", offset=10, data_version=3)
+    assert harness.shard(1).primary is None
+    harness.start(2, replication_id="a", offset=12, data_version=3)
+    assert harness.shard(1).primary == incarnation_of(2)
 
 
 def test_returning_lost_host_is_neither_coordinator_nor_lease_holder() -> None:
-    cluster_map = spread_cluster_map()
+    cluster_map = two_host_cluster_map()
     rules = FailoverRules(node_timeout_ms=2_000)
-    back = Host(initial_state(cluster_map, LOST), rules, random.Random(1), now_ms=0)
-    left = Host(without_hosts(initial_state(cluster_map, HOST_ID), {LOST}), rules, random.Random(1), now_ms=0)
+    returned = Host(initial_state(cluster_map, LOST), rules, random.Random(1), now_ms=0)
+    surviving = Host(
+        without_hosts(initial_state(cluster_map, HOST_ID), {LOST}), rules, random.Random(1), now_ms=0
+    )
     now_ms = 0
     for now_ms in range(0, 2_000, 50):
-        for host, other in ((back, left), (left, back)):
+        for host, other in ((returned, surviving), (surviving, returned)):
             host.handle_time(now_ms=now_ms)
             while (step := host.poll_step()) is not None:
                 for envelope in (*step.send, *step.then_send):
-                    if other is back or isinstance(envelope.message, ACCEPTED_FROM_NON_MEMBERS):
+                    if other is returned or isinstance(envelope.message, ACCEPTED_FROM_NON_MEMBERS):
                         other.handle_message(host.host_id, envelope.message, now_ms=now_ms)
                 if step.save is not None:
                     host.handle_saved(now_ms=now_ms)
-    assert (left.is_coordinator, back.is_coordinator) == (True, False)
-    assert LOST not in back.cluster_map.hosts_by_id
-    lease_until_ms = back.lease_until_ms
+    assert (surviving.is_coordinator, returned.is_coordinator) == (True, False)
+    assert LOST not in returned.cluster_map.hosts_by_id
+    lease_until_ms = returned.lease_until_ms
     assert lease_until_ms is not None
     assert lease_until_ms <= now_ms
 
 
 def test_host_cannot_be_removed_while_it_is_needed() -> None:
-    cluster_map = spread_cluster_map()
-    leave = RemoveHost(host_id=LOST)
-    assert "is not lost" in refusal(cluster_map, leave)
+    cluster_map = two_host_cluster_map()
+    removal = RemoveHost(host_id=LOST)
+    assert "is not lost" in rejection_reason(cluster_map, removal)
     cluster_map = apply_changes(cluster_map, [SetHostFenced(host_id=LOST, is_fenced=True)])[0]
-    assert "still a voter" in refusal(cluster_map, leave)
+    assert "still a voter" in rejection_reason(cluster_map, removal)
     cluster_map = attrs.evolve(cluster_map, voters=(HOST_ID,), previous_voters=(HOST_ID,))
-    assert refusal(cluster_map, leave).startswith(f"0-5460: host {LOST:.8} still has the primary")
+    assert rejection_reason(cluster_map, removal).startswith(f"0-5460: host {LOST:.8} still has the primary")
     taken_over = attrs.evolve(
         cluster_map.shards[0], primary_id=node_id(3), primary_run_id=incarnation_of(3).run_id, in_sync_set=()
     )
     cluster_map = attrs.evolve(cluster_map, shards=(taken_over, *cluster_map.shards[1:]))
-    assert refusal(cluster_map, leave) == "5461-10922: no other host has this data"
+    assert rejection_reason(cluster_map, removal) == "5461-10922: no other host has this data"
     emptied = attrs.evolve(cluster_map.shards[1], slots=())
     cluster_map = attrs.evolve(cluster_map, shards=(cluster_map.shards[0], emptied, cluster_map.shards[2]))
-    left, refused = apply_changes(cluster_map, [leave])
+    surviving, refused = apply_changes(cluster_map, [removal])
     assert not refused
-    assert [shard.primary_id for shard in left.shards] == [node_id(3), node_id(2)]
-    assert {member.host_id for member in left.members} == {HOST_ID}
+    assert [shard.primary_id for shard in surviving.shards] == [node_id(3), node_id(2)]
+    assert {member.host_id for member in surviving.members} == {HOST_ID}
 
 
-def refusal(cluster_map: ClusterMap, change: Change) -> str:
+def rejection_reason(cluster_map: ClusterMap, change: Change) -> str:
     """Return the reason why `change` is rejected."""
     return apply_changes(cluster_map, [change])[1][0][1]

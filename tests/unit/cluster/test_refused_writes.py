@@ -11,7 +11,7 @@ from pycluster.cluster.messages.incarnations import IncarnationReport, NodeDirec
 from pycluster.cluster.messages.peers import HostReport
 from pycluster.cluster.rules import FailoverRules
 
-FULL = "it cannot write its append-only file"
+WRITE_ERROR = "it cannot write its append-only file"
 
 
 def served_shard() -> ClusterMap:
@@ -23,10 +23,12 @@ def served_shard() -> ClusterMap:
     return attrs.evolve(cluster_map, shards=(shard,))
 
 
-def look(controller: Controller, number: int, *, now_ms: int, primary: str, replica: str, **more) -> bool:
+def starts_switchover(
+    controller: Controller, seq: int, *, now_ms: int, primary: str, replica: str, **replica_state
+) -> bool:
     """Report these write errors for both nodes; return whether the primary is told to pause."""
     (primary_incarnation, replica_incarnation) = incarnation_of(0), incarnation_of(1)
-    runs = (
+    reports = (
         IncarnationReport(
             incarnation=primary_incarnation,
             is_connected=True,
@@ -35,11 +37,13 @@ def look(controller: Controller, number: int, *, now_ms: int, primary: str, repl
         IncarnationReport(
             incarnation=replica_incarnation,
             is_connected=True,
-            data=ReplicationState(upstream_run_id=primary_incarnation.run_id, write_error=replica, **more),
+            data=ReplicationState(
+                upstream_run_id=primary_incarnation.run_id, write_error=replica, **replica_state
+            ),
         ),
     )
     controller.handle_report(
-        HOST_ID, HostReport(seq=number, incarnations=runs, exited=(), ack_replicas=0, fsync_always=False)
+        HOST_ID, HostReport(seq=seq, incarnations=reports, exited=(), ack_replicas=0, fsync_always=False)
     )
     _changes, directives = controller.reconcile(now_ms=now_ms)
     return any(isinstance(directive, NodeDirective) and directive.pause_version for directive in directives)
@@ -53,7 +57,7 @@ def controller() -> Controller:
 
 
 def test_switchover_starts_after_replicas_have_had_time_to_report_errors_too(controller):
-    assert not look(controller, 1, now_ms=0, primary=FULL, replica="")
+    assert not starts_switchover(controller, 1, now_ms=0, primary=WRITE_ERROR, replica="")
     assert controller.next_deadline_ms() == SETTLE_MS
     _changes, directives = controller.reconcile(now_ms=SETTLE_MS)
     assert [
@@ -67,24 +71,26 @@ def test_switchover_starts_after_replicas_have_had_time_to_report_errors_too(con
     "state",
     [
         {"primary": "", "replica": ""},
-        {"primary": "", "replica": FULL},
-        {"primary": FULL, "replica": FULL},
-        {"primary": FULL, "replica": "", "no_failover": True},
+        {"primary": "", "replica": WRITE_ERROR},
+        {"primary": WRITE_ERROR, "replica": WRITE_ERROR},
+        {"primary": WRITE_ERROR, "replica": "", "no_failover": True},
     ],
     ids=["no errors", "replica has an error", "both have errors", "replica has no-failover"],
 )
 def test_no_switchover_unless_only_the_primary_has_an_error_and_the_replica_is_eligible(controller, state):
-    assert not look(controller, 1, now_ms=0, **state)
-    assert not look(controller, 2, now_ms=SETTLE_MS, **state)
+    assert not starts_switchover(controller, 1, now_ms=0, **state)
+    assert not starts_switchover(controller, 2, now_ms=SETTLE_MS, **state)
 
 
 def test_cooldown_prevents_repeated_switchovers_when_all_disks_fill_up(controller):
-    look(controller, 1, now_ms=0, primary=FULL, replica="")
-    assert look(controller, 2, now_ms=SETTLE_MS, primary=FULL, replica="")
+    starts_switchover(controller, 1, now_ms=0, primary=WRITE_ERROR, replica="")
+    assert starts_switchover(controller, 2, now_ms=SETTLE_MS, primary=WRITE_ERROR, replica="")
     # The target replica fails too, so the old primary is reinstated, still with its full disk.
-    (care,) = controller._shard_controllers.values()
-    care.switchover = None
-    assert not look(controller, 3, now_ms=2 * SETTLE_MS, primary=FULL, replica=FULL)
-    assert not look(controller, 4, now_ms=3 * SETTLE_MS, primary=FULL, replica="")
-    assert not look(controller, 5, now_ms=5 * SETTLE_MS, primary=FULL, replica="")
-    assert look(controller, 6, now_ms=SETTLE_MS + COOLDOWN_MS, primary=FULL, replica="")
+    (shard_controller,) = controller._shard_controllers.values()
+    shard_controller.switchover = None
+    assert not starts_switchover(
+        controller, 3, now_ms=2 * SETTLE_MS, primary=WRITE_ERROR, replica=WRITE_ERROR
+    )
+    assert not starts_switchover(controller, 4, now_ms=3 * SETTLE_MS, primary=WRITE_ERROR, replica="")
+    assert not starts_switchover(controller, 5, now_ms=5 * SETTLE_MS, primary=WRITE_ERROR, replica="")
+    assert starts_switchover(controller, 6, now_ms=SETTLE_MS + COOLDOWN_MS, primary=WRITE_ERROR, replica="")

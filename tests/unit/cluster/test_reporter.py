@@ -9,7 +9,7 @@ from pycluster.cluster.messages.peers import Ballot, HostReport
 from pycluster.cluster.rules import FailoverRules
 
 
-class Reports:
+class ReporterHarness:
     """Captures the reports that one host sends to the coordinator."""
 
     def __init__(self) -> None:
@@ -18,7 +18,7 @@ class Reports:
             0, self.outbox, FailoverRules(ack_replicas=1, node_timeout_ms=1_000), now_ms=0
         )
 
-    def at(self, now_ms: int, ballot: int = 1) -> list[int]:
+    def sent_at(self, now_ms: int, ballot: int = 1) -> list[int]:
         """Return the sequence numbers of the reports sent at `now_ms`."""
         coordinator = Ballot(number=ballot, host_id=HOST_ID)
         self.reporter.handle_time(self.nodes, planned_cluster_map(), coordinator, now_ms=now_ms)
@@ -27,20 +27,20 @@ class Reports:
 
 
 def test_report_is_resent_for_a_new_ballot_even_from_the_same_host() -> None:
-    reports = Reports()
-    (first,) = reports.at(0)
+    reports = ReporterHarness()
+    (first,) = reports.sent_at(0)
     reports.reporter.handle_ack(first)
-    assert reports.at(10_000) == []
-    (second,) = reports.at(10_001, ballot=2)
+    assert reports.sent_at(10_000) == []
+    (second,) = reports.sent_at(10_001, ballot=2)
     # An ack for an earlier report does not cover this one.
     reports.reporter.handle_ack(first)
-    assert reports.at(20_000, ballot=2) == [second]
+    assert reports.sent_at(20_000, ballot=2) == [second]
     reports.reporter.handle_ack(second)
-    assert reports.at(30_000, ballot=2) == []
+    assert reports.sent_at(30_000, ballot=2) == []
 
 
 def test_sequence_number_jumps_past_a_higher_acknowledged_one() -> None:
-    reports = Reports()
-    reports.at(0)
+    reports = ReporterHarness()
+    reports.sent_at(0)
     reports.reporter.handle_ack(700)
-    assert reports.at(1) == [701]
+    assert reports.sent_at(1) == [701]

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 import trio
 from support.waiting import WAIT_TIMEOUT_S
-from unit.cluster.bus_clients import connect, join, next_of, next_view, running
+from unit.cluster.bus_clients import connect, join, next_of, next_view, running_bus
 from unit.cluster.plans import CLUSTER_ID, node_id, plan, shard_ids
 
 from pycluster.bus.requests import request_handler
@@ -44,16 +44,16 @@ async def spec(tmp_path: Path) -> AsyncIterator[BusSpec]:
     """A running bus with three primaries."""
     StateFile(tmp_path / STATE_NAME).save(initial_state(CLUSTER_MAP, "a" * 40))
     spec = BusSpec(cluster_id=CLUSTER_ID, directory=tmp_path, node_timeout_ms=60_000)
-    async with running(spec):
+    async with running_bus(spec):
         yield spec
 
 
-async def ask(frames: FrameStream, request: Request) -> str:
+async def send_request(frames: FrameStream, request: Request) -> str:
     """Send a request; return its error, or an empty string on success."""
     await frames.send(encode(request))
-    ended = await next_of(frames, RequestDone)
-    assert ended.request_id == request.request_id
-    return ended.problem
+    done = await next_of(frames, RequestDone)
+    assert done.request_id == request.request_id
+    return done.problem
 
 
 async def connect_primaries(spec: BusSpec) -> list[FrameStream]:
@@ -68,12 +68,12 @@ async def connect_primaries(spec: BusSpec) -> list[FrameStream]:
 
 async def test_slots_are_reassigned_in_one_version(spec: BusSpec) -> None:
     node, _ = await join(spec, 0)
-    given = ChangeSlots(
+    change = ChangeSlots(
         request_id=1,
         unassign=(UnassignSlots(slots=MOVED),),
         assign=(AssignSlots(shard_id=SECOND, slots=MOVED),),
     )
-    assert await ask(await connect(spec), given) == ""
+    assert await send_request(await connect(spec), change) == ""
     view = await next_view(node)
     while view.slots_assigned_count < 16_384 or view.nodes[1].slot_count == 5462:
         view = await next_view(node)
@@ -82,46 +82,46 @@ async def test_slots_are_reassigned_in_one_version(spec: BusSpec) -> None:
 
 async def test_partly_invalid_slot_change_has_no_effect(spec: BusSpec) -> None:
     node, before = await join(spec, 0)
-    half = ChangeSlots(
+    partly_invalid = ChangeSlots(
         request_id=2,
         unassign=(UnassignSlots(slots=MOVED),),
         assign=(AssignSlots(shard_id=SECOND, slots=(SlotRange(9, 10),)),),
     )
-    assert await ask(node, half) == "Slot 10 is already busy"
+    assert await send_request(node, partly_invalid) == "Slot 10 is already busy"
     assert (await join(spec, 1))[1].nodes[0].slots == before.nodes[0].slots
 
 
 async def test_commit_timeout_error_names_the_full_disk(
     spec: BusSpec, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def save(_file: StateFile, _memory: object) -> None:
+    def save(_file: StateFile, _state: object) -> None:
         raise OSError(errno.ENOSPC, "No space left on device")
 
     node, _ = await join(spec, 0)
     monkeypatch.setattr(StateFile, "save", save)
     monkeypatch.setattr(request_handler, "COMMIT_TIMEOUT_S", 1.0)
-    problem = await ask(node, ChangeSlots(request_id=3, unassign=(UnassignSlots(slots=MOVED),)))
+    problem = await send_request(node, ChangeSlots(request_id=3, unassign=(UnassignSlots(slots=MOVED),)))
     path = spec.directory / STATE_NAME
     assert problem == f"the cluster could not decide: cannot write {path}: No space left on device"
 
 
 async def test_migration_request_reports_progress_and_can_be_cancelled(spec: BusSpec) -> None:
     source, *_others = await connect_primaries(spec)
-    asking = await connect(spec)
-    await asking.send(encode(TRANSFER))
-    wanted = await next_of(source, ExportDirective)
-    assert (wanted.slots, wanted.target) == (MOVED, node_id(1))
-    assert not (await next_of(asking, TransferProgress)).states[0].has_moved
-    await asking.send(encode(CancelTransfer(request_id=TRANSFER.request_id)))
-    assert (await next_of(asking, RequestDone)).problem == CANCELLED
+    requester = await connect(spec)
+    await requester.send(encode(TRANSFER))
+    directive = await next_of(source, ExportDirective)
+    assert (directive.slots, directive.target) == (MOVED, node_id(1))
+    assert not (await next_of(requester, TransferProgress)).states[0].has_moved
+    await requester.send(encode(CancelTransfer(request_id=TRANSFER.request_id)))
+    assert (await next_of(requester, RequestDone)).problem == CANCELLED
     while any(node.imports for node in (await next_view(source)).nodes):
         pass
 
 
 async def test_migration_is_cancelled_when_the_requester_disconnects(spec: BusSpec) -> None:
     source, *_others = await connect_primaries(spec)
-    async with await connect(spec) as asking:
-        await asking.send(encode(TRANSFER))
+    async with await connect(spec) as requester:
+        await requester.send(encode(TRANSFER))
         await next_of(source, ExportDirective)
     view = await next_view(source)
     while any(node.imports for node in view.nodes):
@@ -131,9 +131,9 @@ async def test_migration_is_cancelled_when_the_requester_disconnects(spec: BusSp
 
 async def test_duplicate_request_id_closes_the_connection(spec: BusSpec) -> None:
     _nodes = await connect_primaries(spec)
-    asking = await connect(spec)
+    requester = await connect(spec)
     with trio.fail_after(WAIT_TIMEOUT_S):
         for _ in range(2):
-            await asking.send(encode(TRANSFER))
-        while await asking.receive() is not None:
+            await requester.send(encode(TRANSFER))
+        while await requester.receive() is not None:
             pass

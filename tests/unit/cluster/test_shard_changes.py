@@ -10,14 +10,14 @@ from pycluster.cluster.map.shard_changes import CreateShard, DissolveShard
 NEW = "e" * 40
 
 
-def make(cluster_map: ClusterMap, change: Change) -> ClusterMap:
+def apply(cluster_map: ClusterMap, change: Change) -> ClusterMap:
     """Apply a change that must be accepted."""
     changed, refused = apply_changes(cluster_map, [change])
     assert not refused
     return changed
 
 
-def refusal(cluster_map: ClusterMap, change: Change) -> str:
+def rejection_reason(cluster_map: ClusterMap, change: Change) -> str:
     """Return the reason why `change` is rejected."""
     same, refused = apply_changes(cluster_map, [change])
     assert same is cluster_map
@@ -26,13 +26,13 @@ def refusal(cluster_map: ClusterMap, change: Change) -> str:
 
 def test_replica_can_create_an_empty_shard_and_dissolve_it():
     cluster_map = planned_cluster_map()
-    begun = make(cluster_map, CreateShard(node_id=node_id(3), shard_id=NEW))
-    shard = begun.shard_of(node_id(3))
+    created = apply(cluster_map, CreateShard(node_id=node_id(3), shard_id=NEW))
+    shard = created.shard_of(node_id(3))
     assert shard is not None
     assert (shard.shard_id, shard.primary_id, shard.slots) == (NEW, node_id(3), ())
-    assert refusal(begun, CreateShard(node_id=node_id(4), shard_id=NEW)).endswith("already exists")
+    assert rejection_reason(created, CreateShard(node_id=node_id(4), shard_id=NEW)).endswith("already exists")
     second = cluster_map.shards[1].shard_id
-    joined = make(begun, DissolveShard(node_id=node_id(3), shard_id=second))
+    joined = apply(created, DissolveShard(node_id=node_id(3), shard_id=second))
     assert NEW not in joined.shards_by_id
     assert joined.members_by_id[node_id(3)].shard_id == second
     assert joined.shards_by_id[second].entry_version == joined.version
@@ -41,8 +41,10 @@ def test_replica_can_create_an_empty_shard_and_dissolve_it():
 def test_shard_with_slots_or_replicas_cannot_be_dissolved():
     cluster_map = planned_cluster_map()
     first, second, _ = cluster_map.shards
-    give_up = DissolveShard(node_id=first.primary_id, shard_id=second.shard_id)
-    assert "still holds 0-5460" in refusal(cluster_map, give_up)
+    dissolve = DissolveShard(node_id=first.primary_id, shard_id=second.shard_id)
+    assert "still holds 0-5460" in rejection_reason(cluster_map, dissolve)
     empty = attrs.evolve(cluster_map, shards=(attrs.evolve(first, slots=()), *cluster_map.shards[1:]))
-    assert "left without a primary" in refusal(empty, give_up)
-    assert "still the primary" in refusal(cluster_map, CreateShard(node_id=first.primary_id, shard_id=NEW))
+    assert "left without a primary" in rejection_reason(empty, dissolve)
+    assert "still the primary" in rejection_reason(
+        cluster_map, CreateShard(node_id=first.primary_id, shard_id=NEW)
+    )

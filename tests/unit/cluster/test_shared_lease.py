@@ -62,7 +62,7 @@ def test_lease_is_not_extended_until_a_deposed_primary_has_stepped_down(tmp_path
     nodes = NodeHealth([node_id(0)], node_timeout_ms=TIMEOUT_MS, now_ms=0)
     nodes.handle_hello(incarnation_of(0), 1, "127.0.0.1", 7000, unix_ms=0)
 
-    def entered(before: ClusterMap, incarnation: Incarnation) -> ClusterMap:
+    def promote(before: ClusterMap, incarnation: Incarnation) -> ClusterMap:
         shard = before.shards[0]
         change = PromotePrimary(
             shard_id=shard.shard_id,
@@ -80,13 +80,13 @@ def test_lease_is_not_extended_until_a_deposed_primary_has_stepped_down(tmp_path
     page = LeasePage(tmp_path / PAGE_NAME)
     page.write(1_000)
     lease = SharedLease(page)
-    led = entered(cluster_map_of(VOTER), incarnation_of(0))
-    nodes.handle_data(incarnation_of(0), ReplicationState(entry_version=led.version))
-    assert update(led, 1_100) == 1_100
-    lost = entered(led, incarnation_of(3))
-    assert update(lost, 1_200) == 1_100
-    nodes.handle_data(incarnation_of(0), ReplicationState(entry_version=lost.version))
-    assert update(lost, 1_300) == 1_300
+    as_primary = promote(cluster_map_of(VOTER), incarnation_of(0))
+    nodes.handle_data(incarnation_of(0), ReplicationState(entry_version=as_primary.version))
+    assert update(as_primary, 1_100) == 1_100
+    deposed = promote(as_primary, incarnation_of(3))
+    assert update(deposed, 1_200) == 1_100
+    nodes.handle_data(incarnation_of(0), ReplicationState(entry_version=deposed.version))
+    assert update(deposed, 1_300) == 1_300
 
 
 def test_reopening_the_page_preserves_its_contents(tmp_path: Path) -> None:

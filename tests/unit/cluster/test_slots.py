@@ -43,7 +43,7 @@ def test_keys_with_the_same_tag_share_a_slot(tag: bytes, before: bytes, after: b
 @given(st.sets(st.integers(0, SLOT_COUNT - 1), max_size=200))
 def test_compressed_ranges_hold_exactly_the_slots(slots: set[int]) -> None:
     ranges = compress(slots)
-    assert {slot for run in ranges for slot in run} == slots
+    assert {slot for slot_range in ranges for slot in slot_range} == slots
     assert are_normalized(ranges)
 
 
@@ -60,8 +60,8 @@ def test_out_of_bounds_or_reversed_range_is_rejected(start: int, end: int) -> No
 
 
 def test_even_split_matches_redis_cli() -> None:
-    assert [str(run) for run in split_evenly(3)] == ["0-5460", "5461-10922", "10923-16383"]
-    assert [str(run) for run in split_evenly(5)] == [
+    assert [str(slot_range) for slot_range in split_evenly(3)] == ["0-5460", "5461-10922", "10923-16383"]
+    assert [str(slot_range) for slot_range in split_evenly(5)] == [
         "0-3276",
         "3277-6553",
         "6554-9829",

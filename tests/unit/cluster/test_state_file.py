@@ -22,7 +22,7 @@ def version_1_state():
     return (Path(__file__).parents[2] / "data" / "bus-version-1.state").read_bytes()
 
 
-def memory(number: int) -> PersistentState:
+def nth_state(number: int) -> PersistentState:
     """Return the state of a bus that has started `number` times."""
     return attrs.evolve(FIRST, incarnation=number)
 
@@ -35,27 +35,27 @@ def path(tmp_path):
 def test_load_returns_the_latest_state_and_saving_continues_from_it(path):
     file = StateFile(path)
     for number in range(5):
-        file.save(memory(number))
-        assert load(path)[1] == memory(number)
-    again, saved = load(path)
-    assert saved == memory(4)
-    again.save(memory(5))
-    assert load(path)[1] == memory(5)
+        file.save(nth_state(number))
+        assert load(path)[1] == nth_state(number)
+    reopened, saved = load(path)
+    assert saved == nth_state(4)
+    reopened.save(nth_state(5))
+    assert load(path)[1] == nth_state(5)
 
 
 def test_saving_allocates_no_disk_space(path):
     file = StateFile(path)
-    file.save(memory(0))
+    file.save(nth_state(0))
     before = path.stat()
     for number in range(1, 4):
-        file.save(memory(number))
+        file.save(nth_state(number))
     after = path.stat()
     assert (after.st_size, after.st_blocks, after.st_ino) == (before.st_size, before.st_blocks, before.st_ino)
 
 
 def test_file_grows_for_a_larger_state(path):
     file = StateFile(path)
-    file.save(memory(0))
+    file.save(nth_state(0))
     small = path.stat().st_size
     large = initial_state(planned_cluster_map(600, 1), HOST_ID)
     file.save(large)
@@ -65,18 +65,18 @@ def test_file_grows_for_a_larger_state(path):
 
 def test_torn_write_leaves_the_previous_or_the_new_state(path):
     file = StateFile(path)
-    file.save(memory(1))
-    whole = path.read_bytes()
-    file.save(memory(2))
+    file.save(nth_state(1))
+    older = path.read_bytes()
+    file.save(nth_state(2))
     newer = path.read_bytes()
-    changed = [index for index in range(len(whole)) if whole[index] != newer[index]]
+    changed = [index for index in range(len(older)) if older[index] != newer[index]]
     for cut in range(changed[0] + 1, changed[-1] + 1, 97):
-        path.write_bytes(newer[:cut] + whole[cut:])
-        assert load(path)[1] in (memory(1), memory(2))
+        path.write_bytes(newer[:cut] + older[cut:])
+        assert load(path)[1] in (nth_state(1), nth_state(2))
 
 
 def test_truncation_is_detected(path):
-    StateFile(path).save(memory(1))
+    StateFile(path).save(nth_state(1))
     content = path.read_bytes()
     for length in [*range(200), *range(200, len(content), 911), len(content) - 1]:
         with pytest.raises(StateFileError):
@@ -86,7 +86,7 @@ def test_truncation_is_detected(path):
 @settings(deadline=None, max_examples=200)
 @given(position=st.integers(0, 40_000), flip=st.integers(1, 255))
 def test_corrupted_byte_in_the_only_state_is_detected(position, flip):
-    body = state_format.encode_body(memory(1))
+    body = state_format.encode_body(nth_state(1))
     good = (
         state_format.encode_header(65_536)
         + state_format.encode_area(0, body).ljust(65_536, b"\0")
@@ -107,7 +107,7 @@ def test_random_bytes_are_rejected(data):
 
 
 def test_newer_format_version_is_rejected_and_named_in_the_error(path):
-    StateFile(path).save(memory(1))
+    StateFile(path).save(nth_state(1))
     content = bytearray(path.read_bytes())
     content[11] = 9
     with pytest.raises(StateFileError, match=r"unknown format version 9: .* up to 3"):

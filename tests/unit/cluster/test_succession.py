@@ -2,7 +2,7 @@
 
 import attrs
 import pytest
-from unit.cluster.one_host import TIMEOUT_MS, OneHost
+from unit.cluster.one_host import TIMEOUT_MS, HostHarness
 from unit.cluster.plans import incarnation_of, planned_cluster_map, run_id
 
 from pycluster.cluster.controller.switchover import SwitchoverOutcome
@@ -11,52 +11,52 @@ from pycluster.cluster.messages.incarnations import CleanShutdown
 LONG_MS = 60_000
 
 
-def served(nodes: int = 2, **options: object) -> OneHost:
+def served(nodes: int = 2, **options: object) -> HostHarness:
     """Return a harness with one shard, in which node 0 is primary and all other nodes are in sync."""
-    world = OneHost(cluster_map=planned_cluster_map(nodes, nodes - 1), **options)  # type: ignore[arg-type]
+    world = HostHarness(cluster_map=planned_cluster_map(nodes, nodes - 1), **options)  # type: ignore[arg-type]
     for index in range(nodes):
         world.start(index, replication_id="a", offset=100, data_version=1)
     for index in range(1, nodes):
-        world.say(index, upstream_run_id=run_id(0), replication_id="a", offset=100)
+        world.report_state(index, upstream_run_id=run_id(0), replication_id="a", offset=100)
     if options.get("ack_replicas"):
-        world.confirm(0)
-    world.pass_time(10_000)
+        world.confirm_in_sync_set(0)
+    world.advance(10_000)
     world.directives.clear()
     assert len(world.shard().in_sync_set) == nodes - 1
     return world
 
 
-def seal(world: OneHost, index: int, offset: int, **data: object) -> None:
+def report_fenced(world: HostHarness, index: int, offset: int, **data: object) -> None:
     """Report a replica's offset in reply to the fence."""
-    shown = {"fence_version": world.shard().entry_version, "replication_id": "a", "offset": offset, **data}
-    world.say(index, **shown)  # type: ignore[arg-type]
+    state = {"fence_version": world.shard().entry_version, "replication_id": "a", "offset": offset, **data}
+    world.report_state(index, **state)  # type: ignore[arg-type]
 
 
 def test_replica_within_a_second_of_the_final_offset_is_promoted_immediately() -> None:
     world = served()
-    world.end(0, offset=200, counted=150)
-    seal(world, 1, 150)
+    world.exit_node(0, offset=200, counted=150)
+    report_fenced(world, 1, 150)
     assert world.shard().primary == incarnation_of(1)
 
 
 def test_failover_waits_for_the_loading_primary_if_the_replica_lags() -> None:
     world = served()
-    world.end(0, offset=200, counted=150)
-    seal(world, 1, 149)
+    world.exit_node(0, offset=200, counted=150)
+    report_fenced(world, 1, 149)
     assert "files" in world.host.waits[world.shard().shard_id]
-    world.pass_time(TIMEOUT_MS - 100)
+    world.advance(TIMEOUT_MS - 100)
     world.host.nodes.handle_hello(incarnation_of(0, 2), 1, "", 7000, unix_ms=0)
     world.settle()
-    world.pass_time(LONG_MS)
+    world.advance(LONG_MS)
     assert world.shard().primary == incarnation_of(0)
-    world.say(0, run=2, replication_id="a", offset=199, data_version=1)
+    world.report_state(0, run=2, replication_id="a", offset=199, data_version=1)
     assert world.shard().primary == incarnation_of(0, 2)
 
 
 def test_lagging_replica_is_promoted_if_the_restarted_primary_has_less_data() -> None:
     world = served()
-    world.end(0, offset=200, counted=150)
-    seal(world, 1, 149, data_version=5)
+    world.exit_node(0, offset=200, counted=150)
+    report_fenced(world, 1, 149, data_version=5)
     world.start(0, run=2, replication_id="b")
     assert world.shard().primary == incarnation_of(1)
 
@@ -65,12 +65,12 @@ def test_replica_offsets_are_awaited_even_after_a_backoff_longer_than_the_node_t
     world, primary, replica = served(), (0, 1), (1, 1)
     for deaths in range(4):
         # The primary dies soon enough after its promotion to trigger the backoff, and restarts empty.
-        world.end(*primary, offset=200, counted=180)
-        back = (primary[0], primary[1] + 1)
-        world.start(*back, replication_id=f"new {deaths}")
-        world.pass_time(1_000 << deaths >> 1)
+        world.exit_node(*primary, offset=200, counted=180)
+        restarted_primary = (primary[0], primary[1] + 1)
+        world.start(*restarted_primary, replication_id=f"new {deaths}")
+        world.advance(1_000 << deaths >> 1)
         assert world.shard().primary == incarnation_of(*primary)
-        seal(
+        report_fenced(
             world,
             replica[0],
             150,
@@ -79,75 +79,75 @@ def test_replica_offsets_are_awaited_even_after_a_backoff_longer_than_the_node_t
             data_version=5,
             keys_count=1,
         )
-        world.pass_time(TIMEOUT_MS)
+        world.advance(TIMEOUT_MS)
         assert world.shard().primary == incarnation_of(*replica)
-        world.say(
-            *back,
+        world.report_state(
+            *restarted_primary,
             upstream_run_id=run_id(*replica),
             replication_id=f"after {deaths + 1}",
             offset=150,
             keys_count=1,
         )
-        primary, replica = replica, back
+        primary, replica = replica, restarted_primary
 
 
 def test_lagging_replica_is_promoted_if_the_primary_does_not_return_in_time() -> None:
     world = served()
-    world.end(0, offset=200, counted=150)
-    seal(world, 1, 149)
-    world.pass_time(TIMEOUT_MS - 1)
+    world.exit_node(0, offset=200, counted=150)
+    report_fenced(world, 1, 149)
+    world.advance(TIMEOUT_MS - 1)
     assert world.shard().primary == incarnation_of(0)
-    world.pass_time(1)
+    world.advance(1)
     assert world.shard().primary == incarnation_of(1)
 
 
 def test_cleanly_shut_down_primary_is_awaited_unless_a_replica_has_all_its_data() -> None:
-    for offset, leader in ((199, incarnation_of(0)), (200, incarnation_of(1))):
+    for offset, expected_primary in ((199, incarnation_of(0)), (200, incarnation_of(1))):
         world = served()
         world.host.nodes.handle_clean_shutdown(
             incarnation_of(0), CleanShutdown(offset=200, is_persisted=True)
         )
-        world.end(0, offset=200, counted=100)
-        seal(world, 1, offset)
-        world.pass_time(LONG_MS)
-        assert world.shard().primary == leader
+        world.exit_node(0, offset=200, counted=100)
+        report_fenced(world, 1, offset)
+        world.advance(LONG_MS)
+        assert world.shard().primary == expected_primary
 
 
 def test_forced_failover_promotes_a_lagging_replica() -> None:
     world = served()
     world.host.nodes.handle_clean_shutdown(incarnation_of(0), CleanShutdown(offset=200, is_persisted=True))
-    world.end(0, offset=200, counted=100)
-    seal(world, 1, 50)
+    world.exit_node(0, offset=200, counted=100)
+    report_fenced(world, 1, 50)
     shard_id = world.shard().shard_id
     switchover = world.host.begin_handover(
         shard_id, incarnation_of(1).node_id, is_forced=True, now_ms=world.now_ms
     )
-    world.pass_time(100)
+    world.advance(100)
     assert switchover is not None
     assert (world.shard().primary, switchover.outcome) == (incarnation_of(1), SwitchoverOutcome.DONE)
 
 
 def test_replica_with_a_write_error_is_promoted_only_if_no_other_is_up_to_date() -> None:
-    for other, leader in ((150, incarnation_of(2)), (149, incarnation_of(1))):
+    for other, expected_primary in ((150, incarnation_of(2)), (149, incarnation_of(1))):
         world = served(3)
-        world.end(0, offset=200, counted=150)
-        seal(world, 1, 200, write_error="disk full")
-        seal(world, 2, other)
-        world.pass_time(100)
-        assert world.shard().primary == leader
+        world.exit_node(0, offset=200, counted=150)
+        report_fenced(world, 1, 200, write_error="disk full")
+        report_fenced(world, 2, other)
+        world.advance(100)
+        assert world.shard().primary == expected_primary
 
 
 def test_no_failover_replica_yields_to_another_replica_or_the_restarted_primary() -> None:
     world = served(3)
-    world.end(0, offset=200, counted=150)
-    seal(world, 1, 200, no_failover=True)
-    seal(world, 2, 150)
-    world.pass_time(100)
+    world.exit_node(0, offset=200, counted=150)
+    report_fenced(world, 1, 200, no_failover=True)
+    report_fenced(world, 2, 150)
+    world.advance(100)
     assert world.shard().primary == incarnation_of(2)
     world = served()
-    world.end(0, offset=200, counted=150)
-    seal(world, 1, 200, no_failover=True)
-    world.pass_time(LONG_MS)
+    world.exit_node(0, offset=200, counted=150)
+    report_fenced(world, 1, 200, no_failover=True)
+    world.advance(LONG_MS)
     assert world.shard().primary == incarnation_of(0)
     assert "cluster-replica-no-failover" in world.host.waits[world.shard().shard_id]
     world.start(0, run=2, replication_id="b")
@@ -155,53 +155,53 @@ def test_no_failover_replica_yields_to_another_replica_or_the_restarted_primary(
 
 
 def test_no_failover_replica_is_promoted_when_forced_or_when_the_setting_is_cleared() -> None:
-    for is_wanted in (True, False):
+    for is_forced in (True, False):
         world = served()
-        world.end(0, offset=200, counted=150)
-        seal(world, 1, 200, no_failover=True)
-        world.pass_time(LONG_MS)
-        if is_wanted:
+        world.exit_node(0, offset=200, counted=150)
+        report_fenced(world, 1, 200, no_failover=True)
+        world.advance(LONG_MS)
+        if is_forced:
             shard_id, node_id = world.shard().shard_id, incarnation_of(1).node_id
             world.host.begin_handover(shard_id, node_id, is_forced=True, now_ms=world.now_ms)
-            world.pass_time(100)
+            world.advance(100)
         else:
-            seal(world, 1, 200)
+            report_fenced(world, 1, 200)
         assert world.shard().primary == incarnation_of(1)
 
 
 def test_primary_lacking_acknowledged_writes_does_not_displace_a_no_failover_replica() -> None:
     world = served(ack_replicas=1)
-    world.end(0, offset=200, counted=200)
-    seal(world, 1, 200, no_failover=True, data_version=1)
+    world.exit_node(0, offset=200, counted=200)
+    report_fenced(world, 1, 200, no_failover=True, data_version=1)
     world.start(0, run=2, replication_id="b")
-    world.pass_time(LONG_MS)
+    world.advance(LONG_MS)
     assert world.shard().primary == incarnation_of(0)
-    seal(world, 1, 200)
+    report_fenced(world, 1, 200)
     assert world.shard().primary == incarnation_of(1)
 
 
 def test_switchover_to_a_no_failover_replica_requires_an_explicit_target() -> None:
-    for target, leader, outcome in (
+    for target, expected_primary, outcome in (
         (None, 0, SwitchoverOutcome.BARRED),
         (incarnation_of(1).node_id, 1, SwitchoverOutcome.DONE),
     ):
         world = served()
-        world.say(1, upstream_run_id=run_id(0), replication_id="a", offset=100, no_failover=True)
+        world.report_state(1, upstream_run_id=run_id(0), replication_id="a", offset=100, no_failover=True)
         switchover = world.host.begin_handover(world.shard().shard_id, target, now_ms=world.now_ms)
         if target is not None:
-            world.pass_time(10)
-            world.say(0, replication_id="a", offset=100, pause_version=world.shard().entry_version)
-            seal(world, 1, 100, no_failover=True)
+            world.advance(10)
+            world.report_state(0, replication_id="a", offset=100, pause_version=world.shard().entry_version)
+            report_fenced(world, 1, 100, no_failover=True)
         assert switchover is not None
-        assert (world.shard().primary, switchover.outcome) == (incarnation_of(leader), outcome)
+        assert (world.shard().primary, switchover.outcome) == (incarnation_of(expected_primary), outcome)
 
 
 def test_switchover_is_aborted_if_the_only_replica_reports_a_write_error() -> None:
     world = served()
     switchover = world.host.begin_handover(world.shard().shard_id, None, now_ms=world.now_ms)
-    world.pass_time(10)
-    world.say(0, replication_id="a", offset=100, pause_version=world.shard().entry_version)
-    seal(world, 1, 100, write_error="disk full")
+    world.advance(10)
+    world.report_state(0, replication_id="a", offset=100, pause_version=world.shard().entry_version)
+    report_fenced(world, 1, 100, write_error="disk full")
     assert switchover is not None
     assert (world.shard().primary, switchover.outcome) == (
         incarnation_of(0),
@@ -212,10 +212,10 @@ def test_switchover_is_aborted_if_the_only_replica_reports_a_write_error() -> No
 def test_acknowledged_mode_waits_for_a_killed_node_that_has_the_acknowledged_writes() -> None:
     """Both killed nodes have the writes on disk and restart quickly."""
     world = served(3, ack_replicas=1, fsync_always=True)
-    world.end(0, offset=200, counted=200)
-    world.end(1, offset=200, counted=200)
-    seal(world, 2, 150)
-    world.pass_time(LONG_MS)
+    world.exit_node(0, offset=200, counted=200)
+    world.exit_node(1, offset=200, counted=200)
+    report_fenced(world, 2, 150)
+    world.advance(LONG_MS)
     assert world.shard().primary == incarnation_of(0)
     world.start(1, run=2, replication_id="a", offset=190, data_version=1)
     assert world.shard().primary == incarnation_of(1, 2)
@@ -224,54 +224,54 @@ def test_acknowledged_mode_waits_for_a_killed_node_that_has_the_acknowledged_wri
 
 def test_acknowledged_mode_promotes_a_complete_replica_without_waiting_for_others() -> None:
     world = served(3, ack_replicas=1)
-    world.end(0, offset=200, counted=200)
-    world.end(1)
-    seal(world, 2, 200)
+    world.exit_node(0, offset=200, counted=200)
+    world.exit_node(1)
+    report_fenced(world, 2, 200)
     assert world.shard().primary == incarnation_of(2)
 
 
 def test_acknowledged_mode_prefers_files_that_are_ahead_of_an_in_sync_replica() -> None:
     """The extra writes were either unacknowledged or acknowledged to clients that required no replica."""
     world = served(3, ack_replicas=1)
-    world.end(0, offset=200, counted=200)
+    world.exit_node(0, offset=200, counted=200)
     world.start(0, run=2, replication_id="a", offset=180, data_version=1)
-    seal(world, 1, 100)
-    seal(world, 2, 150)
+    report_fenced(world, 1, 100)
+    report_fenced(world, 2, 150)
     assert world.shard().primary == incarnation_of(0, 2)
 
 
 def test_higher_data_version_wins_over_key_count_and_file_time() -> None:
     world = served()
-    again = OneHost(cluster_map=world.host.cluster_map)
-    again.start(
+    restarted = HostHarness(cluster_map=world.host.cluster_map)
+    restarted.start(
         1, run=2, replication_id="a", offset=900, data_version=3, keys_count=100, written_unix_ms=10**12
     )
-    again.start(0, run=2, replication_id="b", offset=950, data_version=7)
-    assert again.shard().primary == incarnation_of(0, 2)
+    restarted.start(0, run=2, replication_id="b", offset=950, data_version=7)
+    assert restarted.shard().primary == incarnation_of(0, 2)
 
 
 def test_out_of_sync_replica_is_promoted_if_its_files_are_newer_than_the_primary_files() -> None:
     """A replica that was resyncing when the power failed has more data than the primary's last snapshot."""
     world = served()
     cluster_map = world.host.cluster_map
-    alone = attrs.evolve(world.shard(), in_sync_set=())
-    again = OneHost(cluster_map=attrs.evolve(cluster_map, shards=(alone,)))
-    again.start(0, run=2, replication_id="a", offset=10, data_version=2)
-    assert again.shard().primary == incarnation_of(0)
-    again.start(1, run=2, replication_id="a", offset=90, data_version=2)
-    assert again.shard().primary == incarnation_of(1, 2)
+    without_replicas = attrs.evolve(world.shard(), in_sync_set=())
+    restarted = HostHarness(cluster_map=attrs.evolve(cluster_map, shards=(without_replicas,)))
+    restarted.start(0, run=2, replication_id="a", offset=10, data_version=2)
+    assert restarted.shard().primary == incarnation_of(0)
+    restarted.start(1, run=2, replication_id="a", offset=90, data_version=2)
+    assert restarted.shard().primary == incarnation_of(1, 2)
 
 
 @pytest.mark.parametrize("is_flapping", [False, True])
 def test_lagging_replica_leaves_the_in_sync_set_even_if_its_link_flaps(is_flapping) -> None:
     world = served()
-    world.say(0, replication_id="a", offset=500, up_to_date_replicas=())
+    world.report_state(0, replication_id="a", offset=500, up_to_date_replicas=())
     for number in range(2 * TIMEOUT_MS // 100):
-        follows = run_id(0) if is_flapping and number % 2 else None
-        world.say(1, upstream_run_id=follows, replication_id="a", offset=100)
-        world.pass_time(100)
+        upstream = run_id(0) if is_flapping and number % 2 else None
+        world.report_state(1, upstream_run_id=upstream, replication_id="a", offset=100)
+        world.advance(100)
     assert world.shard().in_sync_set == ()
-    world.say(1, upstream_run_id=run_id(0), replication_id="a", offset=500)
+    world.report_state(1, upstream_run_id=run_id(0), replication_id="a", offset=500)
     assert world.shard().in_sync_set == ()
-    world.say(0, replication_id="a", offset=500, up_to_date_replicas=(run_id(1),))
+    world.report_state(0, replication_id="a", offset=500, up_to_date_replicas=(run_id(1),))
     assert world.shard().in_sync_set == (incarnation_of(1),)

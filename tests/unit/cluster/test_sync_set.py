@@ -13,41 +13,42 @@ from pycluster.cluster.messages.incarnations import IncarnationReport, NodeDirec
 from pycluster.cluster.messages.peers import HostReport
 from pycluster.supervisor.diagnostics.hosts import single_host_ack_warnings
 
-FAR = "f" * 40
+REMOTE_HOST = "f" * 40
 
 
-def spread(*in_sync_set: Incarnation) -> ClusterMap:
+def two_host_map(*in_sync_set: Incarnation) -> ClusterMap:
     """Return a map with node 0 (the primary) and node 1 on one host, and node 2 on another."""
     cluster_map = planned_cluster_map(3, 2)
-    primary, beside, far = cluster_map.members
+    primary, colocated, remote = cluster_map.members
     (shard,) = cluster_map.shards
     return attrs.evolve(
         cluster_map,
-        hosts=(*cluster_map.hosts, HostRecord(host_id=FAR)),
-        members=(primary, beside, attrs.evolve(far, host_id=FAR)),
+        hosts=(*cluster_map.hosts, HostRecord(host_id=REMOTE_HOST)),
+        members=(primary, colocated, attrs.evolve(remote, host_id=REMOTE_HOST)),
         shards=(attrs.evolve(shard, primary_run_id=run_id(0), in_sync_set=in_sync_set, is_new=False),),
     )
 
 
 def decide(
-    cluster_map: ClusterMap, ack_replicas: int, *, ended: bool = False
+    cluster_map: ClusterMap, ack_replicas: int, *, remote_exited: bool = False
 ) -> ChangeInSyncSet | NodeDirective | None:
-    """Return the tracker's decision when all live replicas are up to date. If `ended`, node 2 has exited."""
+    """Return the tracker's decision when all live replicas are up to date. If `remote_exited`, node 2 has exited."""
     (shard,), incarnations = cluster_map.shards, IncarnationTable()
-    there = [incarnation_of(1)] if ended else [incarnation_of(1), incarnation_of(2)]
-    following = {incarnation: ReplicationState(upstream_run_id=run_id(0)) for incarnation in there}
-    for host_id, nodes in ((HOST_ID, (incarnation_of(0), incarnation_of(1))), (FAR, (incarnation_of(2),))):
+    live_replicas = [incarnation_of(1)] if remote_exited else [incarnation_of(1), incarnation_of(2)]
+    states = {incarnation: ReplicationState(upstream_run_id=run_id(0)) for incarnation in live_replicas}
+    for host_id, nodes in (
+        (HOST_ID, (incarnation_of(0), incarnation_of(1))),
+        (REMOTE_HOST, (incarnation_of(2),)),
+    ):
         reports = tuple(
             IncarnationReport(
-                incarnation=incarnation,
-                is_connected=True,
-                data=following.get(incarnation, ReplicationState()),
+                incarnation=incarnation, is_connected=True, data=states.get(incarnation, ReplicationState())
             )
             for incarnation in nodes
         )
-        gone = (incarnation_of(2),) if ended and host_id == FAR else ()
+        exited = (incarnation_of(2),) if remote_exited and host_id == REMOTE_HOST else ()
         incarnations.handle_report(
-            host_id, HostReport(seq=1, incarnations=() if gone else reports, exited=gone)
+            host_id, HostReport(seq=1, incarnations=() if exited else reports, exited=exited)
         )
     members = cluster_map.members_by_shard[shard.shard_id]
     return InSyncSetTracker().decide(
@@ -56,31 +57,35 @@ def decide(
 
 
 def test_only_remote_replicas_acknowledge_while_there_are_enough_of_them() -> None:
-    assert decide(spread(incarnation_of(1), incarnation_of(2)), 1) == NodeDirective(
+    assert decide(two_host_map(incarnation_of(1), incarnation_of(2)), 1) == NodeDirective(
         incarnation=incarnation_of(0), proposed_in_sync_set=(run_id(2),)
     )
-    assert decide(spread(incarnation_of(2)), 1) is None
-    assert decide(spread(incarnation_of(1), incarnation_of(2)), 2) is None
+    assert decide(two_host_map(incarnation_of(2)), 1) is None
+    assert decide(two_host_map(incarnation_of(1), incarnation_of(2)), 2) is None
 
 
 def test_colocated_replica_replaces_an_exited_remote_one() -> None:
-    assert decide(spread(incarnation_of(2)), 1, ended=True) == NodeDirective(
+    assert decide(two_host_map(incarnation_of(2)), 1, remote_exited=True) == NodeDirective(
         incarnation=incarnation_of(0), proposed_in_sync_set=(run_id(1),)
     )
 
 
 def test_eventual_mode_keeps_all_replicas_in_the_set() -> None:
-    assert decide(spread(incarnation_of(1), incarnation_of(2)), 0) is None
+    assert decide(two_host_map(incarnation_of(1), incarnation_of(2)), 0) is None
 
 
 def test_status_warns_if_only_the_primary_host_acknowledges_writes() -> None:
-    assert single_host_ack_warnings(spread(incarnation_of(2))) == single_host_ack_warnings(spread()) == []
-    (line,) = single_host_ack_warnings(spread(incarnation_of(1)))
+    assert (
+        single_host_ack_warnings(two_host_map(incarnation_of(2)))
+        == single_host_ack_warnings(two_host_map())
+        == []
+    )
+    (line,) = single_host_ack_warnings(two_host_map(incarnation_of(1)))
     assert line.startswith("0-16383: acknowledged writes exist only on the primary's host")
 
 
 def test_last_in_sync_replica_may_leave_only_a_shard_without_data() -> None:
-    cluster_map = spread(incarnation_of(2))
+    cluster_map = two_host_map(incarnation_of(2))
     (shard,), incarnations, leaving = cluster_map.shards, IncarnationTable(), incarnation_of(2).node_id
 
     def decide_for(shard: ShardRecord) -> ChangeInSyncSet | NodeDirective | None:

@@ -18,15 +18,17 @@ def test_other_settings_cause_no_user_update() -> None:
 
 
 def test_update_is_marked_missed_unless_the_host_recently_validated_that_change() -> None:
-    def is_late(change: ChangeSettings, *, now_ms: int = 0, is_new_node: bool = False) -> bool:
-        tried = ValidatedChanges()
-        tried.record(change, now_ms=0)
-        news = tried.user_update(None if is_new_node else BEFORE.settings, AFTER, node_id(0), now_ms=now_ms)
-        assert news is not None
-        return news.missed_change
+    def is_missed(change: ChangeSettings, *, now_ms: int = 0, is_new_node: bool = False) -> bool:
+        validated = ValidatedChanges()
+        validated.record(change, now_ms=0)
+        update = validated.user_update(
+            None if is_new_node else BEFORE.settings, AFTER, node_id(0), now_ms=now_ms
+        )
+        assert update is not None
+        return update.missed_change
 
-    assert not is_late(CHANGE)
-    assert is_late(CHANGE, now_ms=COMMIT_WINDOW_MS + 1)
-    assert is_late(CHANGE, is_new_node=True)
-    assert is_late(ChangeSettings(since=0, given={"user ada": "on"}))
-    assert is_late(ChangeSettings(since=1, given=CHANGE.given))
+    assert not is_missed(CHANGE)
+    assert is_missed(CHANGE, now_ms=COMMIT_WINDOW_MS + 1)
+    assert is_missed(CHANGE, is_new_node=True)
+    assert is_missed(ChangeSettings(since=0, given={"user ada": "on"}))
+    assert is_missed(ChangeSettings(since=1, given=CHANGE.given))

@@ -27,7 +27,7 @@ CLUSTER_MAP = apply_changes(planned_cluster_map(), [AddHost(host=HostRecord(host
 FIRST = CLUSTER_MAP.shards[0]
 
 
-def entered(cluster_map: ClusterMap, run: int) -> ClusterMap:
+def promote(cluster_map: ClusterMap, run: int) -> ClusterMap:
     """Return the next version, in which incarnation `run` of node 0 is the primary of its shard."""
     shard = cluster_map.shards[0]
     change = PromotePrimary(
@@ -38,18 +38,18 @@ def entered(cluster_map: ClusterMap, run: int) -> ClusterMap:
     return changed
 
 
-class Host:
+class FakeHost:
     """A host with a cluster map and its distributor."""
 
     def __init__(self, host_id: str, cluster_map: ClusterMap) -> None:
         self.cluster_map, self.outbox = cluster_map, Outbox()
-        self.versions = MapDistributor(host_id, cluster_map, self.outbox)
+        self.distributor = MapDistributor(host_id, cluster_map, self.outbox)
 
-    def follow(self, cluster_map: ClusterMap) -> None:
+    def adopt(self, cluster_map: ClusterMap) -> None:
         self.cluster_map = cluster_map
-        self.versions.record(cluster_map)
+        self.distributor.record(cluster_map)
 
-    def said(self) -> list[object]:
+    def take_sent(self) -> list[object]:
         return [each.message for each in self.outbox.take_ready()]
 
 
@@ -81,52 +81,55 @@ def test_delta_reproduces_the_new_map_on_another_host(change: Change) -> None:
 
 def test_delta_does_not_apply_to_a_different_base_map() -> None:
     with_another_host, _ = apply_changes(CLUSTER_MAP, [AddHost(host=HostRecord(host_id="d" * 40))])
-    assert apply_delta(CLUSTER_MAP, compute_delta(with_another_host, entered(with_another_host, 1))) is None
+    assert apply_delta(CLUSTER_MAP, compute_delta(with_another_host, promote(with_another_host, 1))) is None
 
 
 def test_new_version_is_broadcast_as_a_delta() -> None:
-    teller, listener = Host(HOST_ID, CLUSTER_MAP), Host(OTHER, CLUSTER_MAP)
-    teller.follow(entered(CLUSTER_MAP, 1))
-    teller.versions.broadcast()
-    (news,) = teller.said()
-    assert isinstance(news, CommittedDelta)
-    assert listener.versions.handle_delta(HOST_ID, news.delta) == teller.cluster_map
-    assert listener.said() == []
+    sender, receiver = FakeHost(HOST_ID, CLUSTER_MAP), FakeHost(OTHER, CLUSTER_MAP)
+    sender.adopt(promote(CLUSTER_MAP, 1))
+    sender.distributor.broadcast()
+    (message,) = sender.take_sent()
+    assert isinstance(message, CommittedDelta)
+    assert receiver.distributor.handle_delta(HOST_ID, message.delta) == sender.cluster_map
+    assert receiver.take_sent() == []
 
 
 def test_host_that_missed_a_version_requests_and_receives_a_catch_up_delta() -> None:
-    teller, listener = Host(HOST_ID, CLUSTER_MAP), Host(OTHER, CLUSTER_MAP)
-    teller.follow(entered(CLUSTER_MAP, 1))
-    joined = apply_changes(teller.cluster_map, [AddHost(host=HostRecord(host_id="d" * 40))])[0]
-    teller.follow(joined)
-    teller.versions.broadcast()
-    news = teller.said()[0]
-    assert isinstance(news, CommittedDelta)
-    assert listener.versions.handle_delta(HOST_ID, news.delta) is None
-    assert listener.said() == [MapRequest(version=CLUSTER_MAP.version)]
-    teller.versions.catch_up(OTHER, CLUSTER_MAP.version)
-    (news,) = teller.said()
-    assert isinstance(news, CommittedDelta)
-    assert listener.versions.handle_delta(HOST_ID, news.delta) == joined
+    sender, receiver = FakeHost(HOST_ID, CLUSTER_MAP), FakeHost(OTHER, CLUSTER_MAP)
+    sender.adopt(promote(CLUSTER_MAP, 1))
+    joined = apply_changes(sender.cluster_map, [AddHost(host=HostRecord(host_id="d" * 40))])[0]
+    sender.adopt(joined)
+    sender.distributor.broadcast()
+    message = sender.take_sent()[0]
+    assert isinstance(message, CommittedDelta)
+    assert receiver.distributor.handle_delta(HOST_ID, message.delta) is None
+    assert receiver.take_sent() == [MapRequest(version=CLUSTER_MAP.version)]
+    sender.distributor.catch_up(OTHER, CLUSTER_MAP.version)
+    (message,) = sender.take_sent()
+    assert isinstance(message, CommittedDelta)
+    assert receiver.distributor.handle_delta(HOST_ID, message.delta) == joined
 
 
 def test_diverged_or_far_behind_host_receives_the_full_map() -> None:
-    teller = Host(HOST_ID, CLUSTER_MAP)
-    astray = Host(OTHER, attrs.evolve(CLUSTER_MAP, members=CLUSTER_MAP.members[::-1]))
+    sender = FakeHost(HOST_ID, CLUSTER_MAP)
+    diverged = FakeHost(OTHER, attrs.evolve(CLUSTER_MAP, members=CLUSTER_MAP.members[::-1]))
     for run in range(1, RETAINED_VERSIONS_MAX + 1):
-        teller.versions.broadcast()
-        teller.follow(entered(teller.cluster_map, run))
-    teller.said()
-    assert astray.versions.handle_delta(HOST_ID, compute_delta(CLUSTER_MAP, entered(CLUSTER_MAP, 1))) is None
-    assert astray.said() == [MapRequest(version=0)]
+        sender.distributor.broadcast()
+        sender.adopt(promote(sender.cluster_map, run))
+    sender.take_sent()
+    assert (
+        diverged.distributor.handle_delta(HOST_ID, compute_delta(CLUSTER_MAP, promote(CLUSTER_MAP, 1)))
+        is None
+    )
+    assert diverged.take_sent() == [MapRequest(version=0)]
     for version in (0, CLUSTER_MAP.version):
-        teller.versions.catch_up(OTHER, version)
-    assert teller.said() == [CommittedMap(cluster_map=teller.cluster_map)] * 2
+        sender.distributor.catch_up(OTHER, version)
+    assert sender.take_sent() == [CommittedMap(cluster_map=sender.cluster_map)] * 2
 
 
 def test_fallback_for_the_first_release_is_the_full_map() -> None:
-    teller = Host(HOST_ID, CLUSTER_MAP)
-    teller.follow(entered(CLUSTER_MAP, 1))
-    teller.versions.broadcast()
-    (envelope,) = teller.outbox.take_ready()
-    assert envelope.fallback == CommittedMap(cluster_map=teller.cluster_map)
+    sender = FakeHost(HOST_ID, CLUSTER_MAP)
+    sender.adopt(promote(CLUSTER_MAP, 1))
+    sender.distributor.broadcast()
+    (envelope,) = sender.outbox.take_ready()
+    assert envelope.fallback == CommittedMap(cluster_map=sender.cluster_map)

@@ -119,6 +119,6 @@ def test_update_lists_added_and_removed_nodes() -> None:
     update = decode(decoder.next_frame() or {})
     assert isinstance(update, TopologyUpdate)
     assert (update.nodes, update.removed) == ((newcomer,), (node_id(4),))
-    known = CachedView(before)
-    assert known.update(update)
-    assert known.view == after
+    cached = CachedView(before)
+    assert cached.update(update)
+    assert cached.view == after

@@ -21,11 +21,11 @@ def cluster_map_of(hosts: int, *voters: HostId) -> ClusterMap:
     return attrs.evolve(planned_cluster_map(), hosts=records, voters=voters, previous_voters=voters)
 
 
-def decide(cluster_map: ClusterMap, *present: HostId, now_ms: int = 10_000) -> Change | None:
-    keeper = VoterSelector()
-    for host_id in present:
-        keeper.record_contact(host_id, now_ms=now_ms)
-    return keeper.decide(cluster_map, HOST_ID, now_ms=now_ms)
+def decide(cluster_map: ClusterMap, *reachable: HostId, now_ms: int = 10_000) -> Change | None:
+    selector = VoterSelector()
+    for host_id in reachable:
+        selector.record_contact(host_id, now_ms=now_ms)
+    return selector.decide(cluster_map, HOST_ID, now_ms=now_ms)
 
 
 @pytest.mark.parametrize(("hosts", "voters"), [(1, 1), (2, 1), (3, 3), (4, 3), (5, 5), (6, 5), (125, 5)])
@@ -53,13 +53,13 @@ def test_coordinator_stays_a_voter_when_there_are_too_many() -> None:
 
 
 def test_long_unreachable_voter_is_removed_only_if_a_replacement_exists() -> None:
-    for hosts, wanted in ((4, ChangeVoter(host_id=OTHERS[1], is_voter=False)), (3, None)):
+    for hosts, expected in ((4, ChangeVoter(host_id=OTHERS[1], is_voter=False)), (3, None)):
         cluster_map = cluster_map_of(hosts, HOST_ID, *OTHERS[:2])
-        keeper, now_ms = VoterSelector(), 0
+        selector, now_ms = VoterSelector(), 0
         while now_ms < REPLACE_AFTER_MS:
             for host_id in (OTHERS[0], OTHERS[2]):
-                keeper.record_contact(host_id, now_ms=now_ms)
-            assert keeper.decide(cluster_map, HOST_ID, now_ms=now_ms) is None
+                selector.record_contact(host_id, now_ms=now_ms)
+            assert selector.decide(cluster_map, HOST_ID, now_ms=now_ms) is None
             now_ms += CHECK_INTERVAL_MS
-        keeper.record_contact(OTHERS[2], now_ms=now_ms)
-        assert keeper.decide(cluster_map, HOST_ID, now_ms=now_ms) == wanted
+        selector.record_contact(OTHERS[2], now_ms=now_ms)
+        assert selector.decide(cluster_map, HOST_ID, now_ms=now_ms) == expected

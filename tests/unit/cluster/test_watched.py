@@ -13,23 +13,23 @@ from pycluster.bus.runner.watched_process import WatchedProcess
 from pycluster.files.heartbeat_page import HeartbeatPage
 from pycluster.runtime.processes import ProcessIdentity
 
-NAMES = b"get\nset\ndebug\n"
+COMMAND_NAMES = b"get\nset\ndebug\n"
 
 
-class Node:
+class FakeNode:
     """A dummy process with a heartbeat page that the test writes."""
 
     def __init__(self, argv):
         self.process = subprocess.Popen(argv)
         self.page = os.memfd_create("page")
-        os.write(self.page, bytes(64) + NAMES)
+        os.write(self.page, bytes(64) + COMMAND_NAMES)
         identity = ProcessIdentity.of(self.process.pid)
         assert identity is not None
         self.watched = WatchedProcess(identity, HeartbeatPage(os.getpid(), self.page))
 
-    def sign(self, turns, command, stream_end=0, counted_end=0):
+    def write_heartbeat(self, turns, command, replication_offset=0, up_to_date_offset=0):
         """Write these values to the heartbeat page."""
-        numbers = (turns, command, stream_end, counted_end)
+        numbers = (turns, command, replication_offset, up_to_date_offset)
         os.pwrite(self.page, b"".join(number.to_bytes(8, sys.byteorder) for number in numbers), 0)
 
     def close(self):
@@ -42,7 +42,7 @@ class Node:
 
 @pytest.fixture
 def sleeping():
-    node = Node(["sleep", "600"])
+    node = FakeNode(["sleep", "600"])
     # While it starts, the process uses the CPU and may wait for the disk, so it counts as busy.
     stat = Path(f"/proc/{node.process.pid}/stat")
     wait_until(lambda: stat.read_text().split()[1:3] == ["(sleep)", "S"], "the process to sleep")
@@ -52,7 +52,7 @@ def sleeping():
 
 @pytest.fixture
 def computing():
-    node = Node([sys.executable, "-c", "while True: pass"])
+    node = FakeNode([sys.executable, "-c", "while True: pass"])
     yield node
     node.close()
 
@@ -89,8 +89,8 @@ def test_heartbeat_page_is_readable_after_the_process_has_exited(sleeping):
     sleeping.sign(5, 3, 99, 90)
     sleeping.process.kill()
     sleeping.process.wait()
-    signs = sleeping.watched.read_heartbeat()
-    assert (signs.command, signs.replication_offset, signs.up_to_date_offset) == ("debug", 99, 90)
+    heartbeat = sleeping.watched.read_heartbeat()
+    assert (heartbeat.command, heartbeat.replication_offset, heartbeat.up_to_date_offset) == ("debug", 99, 90)
 
 
 def test_closed_page_returns_no_heartbeat(sleeping):

@@ -12,39 +12,39 @@ from pycluster.node.process.shutdown import ShutdownRequest
 from pycluster.node.replies import NO_REPLY, OK, CommandError, CommandReply
 
 
-class Stops:
+class FakeShutdown:
     """Records shutdown requests, and reports whether the keys could be saved."""
 
     def __init__(self) -> None:
-        self.asked: list[ShutdownRequest] = []
+        self.requests: list[ShutdownRequest] = []
         self.can_save = True
-        self.waits = False
+        self.is_waiting = False
 
     async def begin(self, request: ShutdownRequest) -> bool:
-        self.asked.append(request)
+        self.requests.append(request)
         return self.can_save or request.force
 
     def abort(self) -> bool:
-        return self.waits
+        return self.is_waiting
 
 
 @pytest.fixture
-def shutdowns() -> Stops:
-    return Stops()
+def shutdowns() -> FakeShutdown:
+    return FakeShutdown()
 
 
 @pytest.fixture
-def shutdown(shutdowns: Stops) -> Handler:
+def shutdown(shutdowns: FakeShutdown) -> Handler:
     return AdminCommands(shutdowns).table()["SHUTDOWN"]
 
 
 def run(handler: Handler, *args: bytes) -> CommandReply:
     """Call the handler with these arguments and return its reply."""
 
-    async def answer() -> CommandReply:
+    async def call() -> CommandReply:
         return await cast(Awaitable[CommandReply], handler(CommandCall(arguments=args)))
 
-    return trio.run(answer)
+    return trio.run(call)
 
 
 @pytest.mark.parametrize(
@@ -59,10 +59,10 @@ def run(handler: Handler, *args: bytes) -> CommandReply:
     ],
 )
 def test_shutdown_passes_on_its_options_and_sends_no_reply(
-    args: tuple[bytes, ...], expected: ShutdownRequest, shutdown: Handler, shutdowns: Stops
+    args: tuple[bytes, ...], expected: ShutdownRequest, shutdown: Handler, shutdowns: FakeShutdown
 ) -> None:
     assert run(shutdown, *args) == NO_REPLY
-    assert shutdowns.asked == [expected]
+    assert shutdowns.requests == [expected]
 
 
 @pytest.mark.parametrize(
@@ -76,20 +76,22 @@ def test_shutdown_passes_on_its_options_and_sends_no_reply(
     ],
 )
 def test_invalid_shutdown_returns_an_error_and_stops_nothing(
-    args: tuple[bytes, ...], error: str, shutdown: Handler, shutdowns: Stops
+    args: tuple[bytes, ...], error: str, shutdown: Handler, shutdowns: FakeShutdown
 ) -> None:
     with pytest.raises(CommandError) as raised:
         run(shutdown, *args)
-    assert (str(raised.value), shutdowns.asked) == (error, [])
+    assert (str(raised.value), shutdowns.requests) == (error, [])
 
 
-def test_failed_save_prevents_the_shutdown_unless_forced(shutdown: Handler, shutdowns: Stops) -> None:
+def test_failed_save_prevents_the_shutdown_unless_forced(shutdown: Handler, shutdowns: FakeShutdown) -> None:
     shutdowns.can_save = False
     with pytest.raises(CommandError, match="Errors trying to SHUTDOWN"):
         run(shutdown, b"SAVE")
     assert run(shutdown, b"SAVE", b"FORCE") == NO_REPLY
 
 
-def test_a_shutdown_that_waits_for_replicas_can_be_aborted(shutdown: Handler, shutdowns: Stops) -> None:
-    shutdowns.waits = True
-    assert (run(shutdown, b"ABORT"), shutdowns.asked) == (OK, [])
+def test_a_shutdown_that_waits_for_replicas_can_be_aborted(
+    shutdown: Handler, shutdowns: FakeShutdown
+) -> None:
+    shutdowns.is_waiting = True
+    assert (run(shutdown, b"ABORT"), shutdowns.requests) == (OK, [])

@@ -60,7 +60,7 @@ UPDATE = TopologyUpdate(
 STATS = NodeStats(keys_count=1, memory_used_bytes=2, clients_count=3)
 DATA = ReplicationState(offset=5)
 
-Talk = Callable[[FrameStream], Awaitable[None]]
+BusScript = Callable[[FrameStream], Awaitable[None]]
 
 
 class RecordingMember:
@@ -72,12 +72,12 @@ class RecordingMember:
         self._send, self.views = trio.open_memory_channel[ClusterView](100)
 
     def apply(self, view: ClusterView) -> None:
-        self._known = CachedView(view)
+        self._cached = CachedView(view)
         self._send.send_nowait(view)
 
     def update(self, update: TopologyUpdate) -> None:
-        self._known.update(update)
-        self._send.send_nowait(self._known.view)
+        self._cached.update(update)
+        self._send.send_nowait(self._cached.view)
 
 
 async def receive(frames: FrameStream) -> object:
@@ -85,8 +85,8 @@ async def receive(frames: FrameStream) -> object:
     return None if frame is None else decode(frame)
 
 
-async def listen(path: Path, nursery: trio.Nursery, talk: Talk) -> None:
-    """Start a fake bus that runs `talk` for each connection and then closes it."""
+async def listen(path: Path, nursery: trio.Nursery, script: BusScript) -> None:
+    """Start a fake bus that runs `script` for each connection and then closes it."""
     server = trio.socket.socket(trio.socket.AF_UNIX, trio.socket.SOCK_STREAM)
     await server.bind(str(path))
     server.listen()
@@ -94,7 +94,7 @@ async def listen(path: Path, nursery: trio.Nursery, talk: Talk) -> None:
     async def serve(stream: trio.SocketStream) -> None:
         async with FrameStream(stream) as frames:
             with suppress(trio.BrokenResourceError):
-                await talk(frames)
+                await script(frames)
 
     await nursery.start(partial(trio.serve_listeners, serve, [trio.SocketListener(server)]))
 
@@ -112,20 +112,20 @@ def member() -> RecordingMember:
     return RecordingMember()
 
 
-class SilentPubSub:
+class RecordingPubSub:
     """A fake pub/sub link that sends nothing and records the messages that it receives."""
 
     def __init__(self) -> None:
-        self.heard: list[object] = []
+        self.received: list[object] = []
 
     async def send(self, send: Callable[[object], Awaitable[None]]) -> None:
         await trio.sleep_forever()
 
     def handle(self, message: FromBus) -> None:
-        self.heard.append(message)
+        self.received.append(message)
 
 
-class LoadedCopy:
+class FakeShardState:
     """A fake shard state that reports a constant replication state and passes directives to the test."""
 
     def __init__(self) -> None:
@@ -143,10 +143,12 @@ def start(
     nursery: trio.Nursery,
     path: Path,
     member: RecordingMember,
-    pubsub: SilentPubSub | None = None,
-    copy: LoadedCopy | None = None,
+    pubsub: RecordingPubSub | None = None,
+    shard_state: FakeShardState | None = None,
 ) -> BusLink:
-    link = BusLink(path, member, random.Random(1), pubsub or SilentPubSub(), copy or LoadedCopy())
+    link = BusLink(
+        path, member, random.Random(1), pubsub or RecordingPubSub(), shard_state or FakeShardState()
+    )
     nursery.start_soon(link.run)
     return link
 
@@ -186,9 +188,9 @@ async def test_link_reports_the_replication_state_and_delivers_directives(
 
     with trio.fail_after(WAIT_TIMEOUT_S):
         await listen(socket_path, nursery, bus)
-        copy = LoadedCopy()
-        start(nursery, socket_path, member, copy=copy)
-        assert await copy.directives.receive() == directive
+        shard_state = FakeShardState()
+        start(nursery, socket_path, member, shard_state=shard_state)
+        assert await shard_state.directives.receive() == directive
         await reported.wait()
         nursery.cancel_scope.cancel()
 
@@ -214,14 +216,14 @@ async def test_unknown_messages_from_a_newer_bus_are_ignored(
 async def test_node_sends_its_stats_periodically(
     socket_path: Path, member: RecordingMember, nursery: trio.Nursery
 ) -> None:
-    told, statuses = trio.open_memory_channel[object](0)
+    sender, statuses = trio.open_memory_channel[object](0)
 
     async def bus(frames: FrameStream) -> None:
         await receive(frames)
         await frames.send(encode(NodeWelcome(view=VIEW)))
         while True:
             if isinstance(message := await receive(frames), NodeStats):
-                await told.send(message)
+                await sender.send(message)
 
     with trio.fail_after(WAIT_TIMEOUT_S):
         await listen(socket_path, nursery, bus)
@@ -248,7 +250,7 @@ async def test_link_waits_for_the_bus_to_start(
         nursery.cancel_scope.cancel()
 
 
-async def end_at_once(frames: FrameStream) -> None:
+async def close_immediately(frames: FrameStream) -> None:
     """Close the connection immediately, like a bus that is killed."""
 
 
@@ -256,29 +258,29 @@ async def refuse(frames: FrameStream) -> None:
     await frames.send(encode(HelloRefused(reason="already exited")))
 
 
-async def talk_nonsense(frames: FrameStream) -> None:
+async def send_unknown_message(frames: FrameStream) -> None:
     await frames.send({"v": 1, "t": "Nonsense"})
 
 
-async def answer_something_else(frames: FrameStream) -> None:
+async def send_update_before_welcome(frames: FrameStream) -> None:
     await frames.send(encode(UPDATE))
 
 
-async def send_no_frame(frames: FrameStream) -> None:
+async def send_invalid_frame(frames: FrameStream) -> None:
     await frames._stream.send_all(b"\xff\xff\xff\xff")
 
 
-async def skip_a_change(frames: FrameStream) -> None:
+async def skip_a_version(frames: FrameStream) -> None:
     await frames.send(encode(NodeWelcome(view=VIEW)))
     await frames.send(encode(attrs.evolve(UPDATE, since_version=VIEW.version + 1, version=VIEW.version + 2)))
 
 
-async def send_parts_that_do_not_fit(frames: FrameStream) -> None:
+async def send_inconsistent_view_parts(frames: FrameStream) -> None:
     await frames.send(encode(ViewPart(nodes=VIEW.nodes[:1])))
     await frames.send(encode(NodeWelcome(view=VIEW)))
 
 
-async def welcome_and_talk_nonsense(frames: FrameStream) -> None:
+async def refuse_after_welcome(frames: FrameStream) -> None:
     await frames.send(encode(NodeWelcome(view=VIEW)))
     await frames.send(encode(HelloRefused(reason="too late")))
 
@@ -286,18 +288,18 @@ async def welcome_and_talk_nonsense(frames: FrameStream) -> None:
 @pytest.mark.parametrize(
     "fault",
     [
-        end_at_once,
+        close_immediately,
         refuse,
-        talk_nonsense,
-        answer_something_else,
-        send_no_frame,
-        welcome_and_talk_nonsense,
-        skip_a_change,
-        send_parts_that_do_not_fit,
+        send_unknown_message,
+        send_update_before_welcome,
+        send_invalid_frame,
+        refuse_after_welcome,
+        skip_a_version,
+        send_inconsistent_view_parts,
     ],
 )
 async def test_link_reconnects_after_every_kind_of_failure(
-    fault: Talk, socket_path: Path, member: RecordingMember, nursery: trio.Nursery
+    fault: BusScript, socket_path: Path, member: RecordingMember, nursery: trio.Nursery
 ) -> None:
     faults_left = 3
 
@@ -344,17 +346,17 @@ async def test_repeated_connection_failures_are_logged_once(
 async def test_pubsub_messages_are_passed_to_the_pubsub_link(
     socket_path: Path, member: RecordingMember, nursery: trio.Nursery
 ) -> None:
-    said = [
+    messages = [
         PeerDisconnected(node_id="b" * 40),
         SubscriptionBarrier(number=1),
         SubscriptionBarrierAck(number=1),
     ]
-    pubsub = SilentPubSub()
+    pubsub = RecordingPubSub()
 
     async def bus(frames: FrameStream) -> None:
         await receive(frames)
         await frames.send(encode(NodeWelcome(view=VIEW)))
-        for message in said:
+        for message in messages:
             await frames.send(encode(message))
         await frames.send(encode(UPDATE))
         await trio.sleep_forever()
@@ -364,7 +366,7 @@ async def test_pubsub_messages_are_passed_to_the_pubsub_link(
         start(nursery, socket_path, member, pubsub)
         assert await member.views.receive() == VIEW
         assert await member.views.receive() == NEWER
-        assert pubsub.heard == said
+        assert pubsub.received == messages
         nursery.cancel_scope.cancel()
 
 

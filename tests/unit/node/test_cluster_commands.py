@@ -14,72 +14,74 @@ from pycluster.node.commands.cluster_replies import ClusterReplies, LinkCounters
 from pycluster.node.commands.handling import CommandCall
 from pycluster.node.replies import OK, CommandError, CommandReply, VerbatimString
 
-SHOWN = ClusterReplies(planned_view(), node_id(0))
-STANDING = ClusterState(replies=SHOWN, has_view=True, serving=True, counters=LinkCounters(), offsets=dict)
-UNHEARD = ClusterState(replies=SHOWN, has_view=False, serving=False, counters=LinkCounters(), offsets=dict)
+REPLIES = ClusterReplies(planned_view(), node_id(0))
+STATE = ClusterState(replies=REPLIES, has_view=True, serving=True, counters=LinkCounters(), offsets=dict)
+STATE_WITHOUT_VIEW = ClusterState(
+    replies=REPLIES, has_view=False, serving=False, counters=LinkCounters(), offsets=dict
+)
 
 
-PROBLEMS: list[str] = []
+SWITCHOVER_ERRORS: list[str] = []
 """Errors that the fake bus returns for the next switchover requests. When the list is empty, they succeed."""
 
 
-async def hand_over(*, promote_self: bool, is_forced: bool = False) -> str:
+async def switch_over(*, promote_self: bool, is_forced: bool = False) -> str:
     assert promote_self
-    return PROBLEMS.pop() if PROBLEMS and not is_forced else ""
+    return SWITCHOVER_ERRORS.pop() if SWITCHOVER_ERRORS and not is_forced else ""
 
 
-def ask(subcommand: str, *arguments: bytes, standing: ClusterState = STANDING) -> CommandReply:
-    handler = ClusterCommands(lambda: standing, hand_over).table()[f"CLUSTER {subcommand}"]
+def execute(subcommand: str, *arguments: bytes, state: ClusterState = STATE) -> CommandReply:
+    handler = ClusterCommands(lambda: state, switch_over).table()[f"CLUSTER {subcommand}"]
     return cast(CommandReply, handler(CommandCall(arguments=arguments, local_address="127.0.0.1")))
 
 
 def test_each_subcommand_returns_its_rendered_reply() -> None:
-    assert ask("SLOTS") == SHOWN.slots("127.0.0.1")
-    assert ask("SHARDS") == SHOWN.shards("127.0.0.1", {})
-    assert ask("NODES") == VerbatimString(SHOWN.nodes("127.0.0.1"))
-    assert ask("INFO") == VerbatimString(SHOWN.info(serving=True, counters=LinkCounters()))
-    assert ask("LINKS") == SHOWN.links()
-    assert ask("MYID") == node_id(0)
-    assert ask("MYSHARDID") == SHOWN.me.shard_id
+    assert execute("SLOTS") == REPLIES.slots("127.0.0.1")
+    assert execute("SHARDS") == REPLIES.shards("127.0.0.1", {})
+    assert execute("NODES") == VerbatimString(REPLIES.nodes("127.0.0.1"))
+    assert execute("INFO") == VerbatimString(REPLIES.info(serving=True, counters=LinkCounters()))
+    assert execute("LINKS") == REPLIES.links()
+    assert execute("MYID") == node_id(0)
+    assert execute("MYSHARDID") == REPLIES.me.shard_id
 
 
 @pytest.mark.parametrize("subcommand", ["REPLICAS", "SLAVES"])
 def test_replicas_of_a_primary_are_listed(subcommand: str) -> None:
-    listed = SHOWN.replicas(SHOWN.view.nodes[0], "127.0.0.1")
-    assert ask(subcommand, node_id(0).encode()) == listed != []
+    listed = REPLIES.replicas(REPLIES.view.nodes[0], "127.0.0.1")
+    assert execute(subcommand, node_id(0).encode()) == listed != []
 
 
 def test_replicas_of_a_replica_is_an_error() -> None:
     with pytest.raises(CommandError, match=r"^ERR The specified node is not a master$"):
-        ask("REPLICAS", node_id(3).encode())
+        execute("REPLICAS", node_id(3).encode())
 
 
 @pytest.mark.parametrize("subcommand", ["REPLICAS", "SLAVES", "COUNT-FAILURE-REPORTS"])
 def test_unknown_node_error_includes_the_id(subcommand: str) -> None:
     with pytest.raises(CommandError, match=r"^ERR Unknown node x\ufffdy$"):
-        ask(subcommand, b"x\xffy")
+        execute(subcommand, b"x\xffy")
 
 
 def test_failure_report_count_is_one_for_a_failed_node_and_zero_otherwise() -> None:
-    view = SHOWN.view.with_node(attrs.evolve(SHOWN.view.nodes[1], health=Health.FAIL))
-    standing = attrs.evolve(STANDING, replies=ClusterReplies(view, node_id(0)))
-    reports = [ask("COUNT-FAILURE-REPORTS", node_id(index).encode(), standing=standing) for index in (1, 2)]
+    view = REPLIES.view.with_node(attrs.evolve(REPLIES.view.nodes[1], health=Health.FAIL))
+    state = attrs.evolve(STATE, replies=ClusterReplies(view, node_id(0)))
+    reports = [execute("COUNT-FAILURE-REPORTS", node_id(index).encode(), state=state) for index in (1, 2)]
     assert reports == [1, 0]
 
 
 def test_myshardid_returns_clusterdown_before_the_first_view() -> None:
-    assert ask("MYID", standing=UNHEARD) == node_id(0)
+    assert execute("MYID", state=STATE_WITHOUT_VIEW) == node_id(0)
     with pytest.raises(CommandError, match=r"^CLUSTERDOWN The cluster is down"):
-        ask("MYSHARDID", standing=UNHEARD)
+        execute("MYSHARDID", state=STATE_WITHOUT_VIEW)
 
 
-AS_REPLICA = attrs.evolve(STANDING, replies=ClusterReplies(planned_view(), node_id(3)))
+AS_REPLICA = attrs.evolve(STATE, replies=ClusterReplies(planned_view(), node_id(3)))
 
 
-async def fail_over(*args: bytes, standing: ClusterState = AS_REPLICA) -> CommandReply:
-    answer = ask("FAILOVER", *args, standing=standing)
-    assert isinstance(answer, Awaitable)
-    return cast(CommandReply, await answer)
+async def fail_over(*args: bytes, state: ClusterState = AS_REPLICA) -> CommandReply:
+    reply = execute("FAILOVER", *args, state=state)
+    assert isinstance(reply, Awaitable)
+    return cast(CommandReply, await reply)
 
 
 @pytest.mark.parametrize("args", [(), (b"force",), (b"TAKEOVER",)])
@@ -89,12 +91,12 @@ async def test_failover_on_a_replica_returns_ok(args):
 
 async def test_failover_errors_match_redis():
     with pytest.raises(CommandError, match="You should send CLUSTER FAILOVER to a replica"):
-        await fail_over(standing=STANDING)
+        await fail_over(state=STATE)
     with pytest.raises(CommandError, match="syntax error"):
         await fail_over(b"NOW")
-    PROBLEMS.append(SwitchoverOutcome.PRIMARY_DOWN.value)
+    SWITCHOVER_ERRORS.append(SwitchoverOutcome.PRIMARY_DOWN.value)
     with pytest.raises(CommandError, match="please use CLUSTER FAILOVER FORCE"):
         await fail_over()
-    PROBLEMS.append("no replica caught up before the timeout")
+    SWITCHOVER_ERRORS.append("no replica caught up before the timeout")
     with pytest.raises(CommandError, match="ERR no replica caught up before the timeout"):
         await fail_over()

@@ -11,7 +11,7 @@ from pycluster.cluster.topology import EndpointType, build_topology
 from pycluster.cluster.view import AnnouncedAddress, ClusterView, Health, LinkState, OpenSlot
 from pycluster.node.commands.cluster_replies import CACHED_REPLIES_MAX, ClusterReplies, LinkCounters
 
-HERE = "10.0.0.9"
+LOCAL_ADDRESS = "10.0.0.9"
 COUNTERS = LinkCounters(sent_count=5, received_count=7)
 
 
@@ -32,12 +32,12 @@ def replies(view: ClusterView | None = None, me: int = 0) -> ClusterReplies:
     return ClusterReplies(view or online_view(), node_id(me))
 
 
-def slots(view: ClusterView, address: str = HERE) -> Any:
+def slots(view: ClusterView, address: str = LOCAL_ADDRESS) -> Any:
     return replies(view).slots(address)
 
 
 def shards(view: ClusterView) -> Any:
-    return replies(view).shards(HERE, {node_id(0): 42})
+    return replies(view).shards(LOCAL_ADDRESS, {node_id(0): 42})
 
 
 def test_slots_lists_ranges_with_primary_and_replicas() -> None:
@@ -72,8 +72,8 @@ def test_slots_omits_a_failing_replica_but_not_a_failing_primary() -> None:
 def test_wildcard_host_is_replaced_by_the_address_that_the_client_connected_to(wildcard: str) -> None:
     view = with_change(online_view(), 0, host=wildcard)
     assert slots(view, "10.0.0.8")[0][2][0] == "10.0.0.8"
-    assert slots(view, HERE)[0][2][0] == HERE
-    assert f"{HERE}:7000@17000 " in replies(view).nodes(HERE)
+    assert slots(view, LOCAL_ADDRESS)[0][2][0] == LOCAL_ADDRESS
+    assert f"{LOCAL_ADDRESS}:7000@17000 " in replies(view).nodes(LOCAL_ADDRESS)
 
 
 @pytest.mark.parametrize(
@@ -93,20 +93,20 @@ def test_nodes_are_shown_with_their_announced_addresses(
 ) -> None:
     announced = AnnouncedAddress(ip="10.9.9.9", port=777, hostname="one.example")
     view = with_change(online_view(), 0, announced=announced)
-    shown = ClusterReplies(view, node_id(1), endpoint_type)
-    first, second, _ = cast(Any, shown.slots(HERE))
+    renderer = ClusterReplies(view, node_id(1), endpoint_type)
+    first, second, _ = cast(Any, renderer.slots(LOCAL_ADDRESS))
     assert first[2] == [endpoints[0], 777, node_id(0), others[0]]
     assert second[2] == [endpoints[1], 7001, node_id(1), others[1]]
-    node = cast(Any, shown.shards(HERE, {}))[0]["nodes"][0]
+    node = cast(Any, renderer.shards(LOCAL_ADDRESS, {}))[0]["nodes"][0]
     assert (node["ip"], node["port"], node["hostname"]) == ("10.9.9.9", 777, "one.example")
     assert node["endpoint"] == (endpoints[0] or "")
-    assert f"{node_id(0)} 10.9.9.9:777@17000,one.example master" in shown.nodes(HERE)
+    assert f"{node_id(0)} 10.9.9.9:777@17000,one.example master" in renderer.nodes(LOCAL_ADDRESS)
     assert build_topology(view, node_id(1), endpoint_type=endpoint_type).endpoints[0] == (endpoints[0], 777)
 
 
 def test_rendered_replies_are_cached_and_the_cache_is_bounded() -> None:
-    shown = replies()
-    assert shown.slots("10.0.0.1") is shown.slots("10.0.0.2")
+    renderer = replies()
+    assert renderer.slots("10.0.0.1") is renderer.slots("10.0.0.2")
     wild = replies(with_change(online_view(), 0, host=""))
     assert wild.slots("10.0.0.1") is wild.slots("10.0.0.1")
     for number in range(CACHED_REPLIES_MAX + 1):
@@ -148,7 +148,7 @@ def test_shards_includes_shards_without_slots_or_primary() -> None:
 
 
 def test_nodes_has_one_line_per_node_in_redis_format() -> None:
-    lines = replies().nodes(HERE).split("\n")
+    lines = replies().nodes(LOCAL_ADDRESS).split("\n")
     assert lines[0] == f"{node_id(0)} 127.0.0.1:7000@17000 myself,master - 0 0 1 connected 0-5460"
     assert lines[1] == f"{node_id(1)} 127.0.0.1:7001@17000 master - 0 1234 2 connected 5461-10922"
     assert lines[3] == f"{node_id(3)} 127.0.0.1:7003@17000 slave {node_id(0)} 0 1234 1 connected"
@@ -162,32 +162,32 @@ def test_nodes_shows_open_slots_only_for_myself() -> None:
     )
     view = with_change(online_view(), 0, open_slots=opened)
     marks = f" [7->-{node_id(1)}] [9000-<-{node_id(2)}]"
-    assert replies(view).nodes(HERE).split("\n")[0].endswith(f"connected 0-5460{marks}")
-    assert marks not in replies(view, me=1).nodes(HERE)
+    assert replies(view).nodes(LOCAL_ADDRESS).split("\n")[0].endswith(f"connected 0-5460{marks}")
+    assert marks not in replies(view, me=1).nodes(LOCAL_ADDRESS)
 
 
 def test_nodes_flags_failing_nodes() -> None:
     view = with_change(online_view(), 1, health=Health.PFAIL, link=LinkState.DISCONNECTED)
     view = with_change(view, 4, health=Health.FAIL, link=LinkState.DISCONNECTED)
-    lines = replies(view).nodes(HERE).split("\n")
+    lines = replies(view).nodes(LOCAL_ADDRESS).split("\n")
     assert lines[1].endswith("7001@17000 master,fail? - 1234 1234 2 disconnected 5461-10922")
     assert lines[4].endswith(f"7004@17000 slave,fail {node_id(1)} 1234 1234 2 disconnected")
 
 
 def test_nodes_never_flags_myself_as_failing() -> None:
     view = with_change(online_view(), 1, health=Health.FAIL, link=LinkState.DISCONNECTED)
-    assert " myself,master - 0 0 2 connected " in replies(view, me=1).nodes(HERE)
+    assert " myself,master - 0 0 2 connected " in replies(view, me=1).nodes(LOCAL_ADDRESS)
 
 
 def test_nodes_shows_a_single_slot_without_a_range() -> None:
     view = with_change(online_view(), 2, slots=compress([10923, 10924, 16002]))
-    assert replies(view).nodes(HERE).split("\n")[2].endswith(" connected 10923-10924 16002")
+    assert replies(view).nodes(LOCAL_ADDRESS).split("\n")[2].endswith(" connected 10923-10924 16002")
 
 
 def test_replicas_returns_node_lines_without_line_feeds() -> None:
     view = online_view()
     line = f"{node_id(4)} 127.0.0.1:7004@17000 slave {node_id(1)} 0 1234 2 connected"
-    assert replies(view).replicas(view.nodes[1], HERE) == [line]
+    assert replies(view).replicas(view.nodes[1], LOCAL_ADDRESS) == [line]
 
 
 def test_links_lists_both_directions_for_each_connected_node() -> None:
@@ -231,6 +231,6 @@ def test_info_counts_failing_slots_and_nodes() -> None:
     view = with_change(with_change(view, 2, health=Health.PFAIL), 4, health=Health.FAIL)
     info = info_of(view, me=3, serving=False)
     assert (info["cluster_state"], info["cluster_my_epoch"]) == ("fail", "1")
-    assert [info[f"cluster_slots_{what}"] for what in ("ok", "pfail", "fail")] == ["5461", "5461", "5462"]
-    assert [info[f"cluster_nodes_{what}"] for what in ("pfail", "fail")] == ["1", "2"]
-    assert [info[f"cluster_voting_nodes_{what}"] for what in ("pfail", "fail")] == ["1", "1"]
+    assert [info[f"cluster_slots_{state}"] for state in ("ok", "pfail", "fail")] == ["5461", "5461", "5462"]
+    assert [info[f"cluster_nodes_{state}"] for state in ("pfail", "fail")] == ["1", "2"]
+    assert [info[f"cluster_voting_nodes_{state}"] for state in ("pfail", "fail")] == ["1", "1"]

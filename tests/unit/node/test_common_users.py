@@ -19,11 +19,11 @@ def engine() -> Iterator[Engine]:
     opened.close()
 
 
-def _news(
-    version: int, *, is_late: bool = True, has_fenced_replica: bool = False, **rules: str
+def _update(
+    version: int, *, missed_change: bool = True, has_fenced_replica: bool = False, **rules: str
 ) -> UsersUpdate:
     users = (ClusterSetting(name=f"user {name}", value=each, version=version) for name, each in rules.items())
-    return UsersUpdate(users=tuple(users), missed_change=is_late, has_fenced_replica=has_fenced_replica)
+    return UsersUpdate(users=tuple(users), missed_change=missed_change, has_fenced_replica=has_fenced_replica)
 
 
 def _users(engine: Engine) -> dict[str, str]:
@@ -32,18 +32,18 @@ def _users(engine: Engine) -> dict[str, str]:
 
 def test_node_applies_only_the_changes_that_it_missed(engine: Engine) -> None:
     users, before = ClusterUsers(engine, {"user ada": 5}), _users(engine)
-    users.handle(_news(5, ada="off"))
-    users.handle(_news(6, is_late=False, ada="off"))
+    users.handle(_update(5, ada="off"))
+    users.handle(_update(6, missed_change=False, ada="off"))
     # A restarted bus resends the same version.
-    users.handle(_news(6, ada="off"))
+    users.handle(_update(6, ada="off"))
     assert _users(engine) == before
-    users.handle(_news(7, ada="", eve='on nopass "~it\'s" (~a* +get)'))
+    users.handle(_update(7, ada="", eve='on nopass "~it\'s" (~a* +get)'))
     after = _users(engine)
     assert (set(after), after["bob"]) == ({"bob", "default", "eve"}, before["bob"])
     assert "~it's" in after["eve"]
 
 
-def _answer(engine: Engine, client: socket.socket, line: bytes = b"") -> bytes:
+def _exchange(engine: Engine, client: socket.socket, line: bytes = b"") -> bytes:
     """Send `line` and return the next bytes received, or empty bytes if the connection is closed."""
     client.sendall(line)
     client.setblocking(False)
@@ -55,19 +55,19 @@ def _answer(engine: Engine, client: socket.socket, line: bytes = b"") -> bytes:
 
 def test_missed_change_of_the_default_user_closes_its_connections(engine: Engine) -> None:
     address = ("127.0.0.1", engine.listen("127.0.0.1", 0))
-    with socket.create_connection(address) as nameless, socket.create_connection(address) as ada:
-        assert _answer(engine, nameless, b"PING\r\n") == b"+PONG\r\n"
-        assert _answer(engine, ada, b"AUTH ada any\r\n") == b"+OK\r\n"
-        ClusterUsers(engine, {}).handle(_news(1, default="on >new +ping"))
-        assert _answer(engine, nameless) == b""
-        assert _answer(engine, ada, b"AUTH default new\r\n") == b"+OK\r\n"
+    with socket.create_connection(address) as default_user, socket.create_connection(address) as ada:
+        assert _exchange(engine, default_user, b"PING\r\n") == b"+PONG\r\n"
+        assert _exchange(engine, ada, b"AUTH ada any\r\n") == b"+OK\r\n"
+        ClusterUsers(engine, {}).handle(_update(1, default="on >new +ping"))
+        assert _exchange(engine, default_user) == b""
+        assert _exchange(engine, ada, b"AUTH default new\r\n") == b"+OK\r\n"
     assert _users(engine)["default"].endswith("+ping")
 
 
 def test_user_change_disconnects_replicas_if_one_is_on_a_fenced_host(engine: Engine) -> None:
     with socket.create_connection(("127.0.0.1", engine.listen("127.0.0.1", 0))) as replica:
-        assert _answer(engine, replica, b"PSYNC ? -1\r\n")
-        ClusterUsers(engine, {}).handle(_news(1, is_late=False, has_fenced_replica=True, ada="off"))
-        while _answer(engine, replica):
+        assert _exchange(engine, replica, b"PSYNC ? -1\r\n")
+        ClusterUsers(engine, {}).handle(_update(1, missed_change=False, has_fenced_replica=True, ada="off"))
+        while _exchange(engine, replica):
             pass
     assert engine.replication()["replicas"] == []

@@ -154,10 +154,10 @@ async def test_async_handler_does_not_block_other_requests(make: MakeControl, re
             raise CommandError("ERR failed after waiting")
         return "waited"
 
-    running = make({"WAIT": wait, "ASK": lambda _call: "at once"})
-    running.handle(request(b"WAIT", id=1))
-    running.handle(request(b"WAIT", b"x", id=2))
-    running.handle(request(b"ASK", id=3))
+    dispatcher = make({"WAIT": wait, "ASK": lambda _call: "at once"})
+    dispatcher.handle(request(b"WAIT", id=1))
+    dispatcher.handle(request(b"WAIT", b"x", id=2))
+    dispatcher.handle(request(b"ASK", id=3))
     assert replies.sent == [(3, "at once")]
     gate.set()
     with trio.fail_after(WAIT_TIMEOUT_S):
@@ -176,15 +176,15 @@ async def test_pending_async_handlers_are_bounded(
         await gate.wait()
         return "waited"
 
-    running = make({"WAIT": wait})
+    dispatcher = make({"WAIT": wait})
     for number in (1, 2, 3):
-        running.handle(request(b"WAIT", id=number))
+        dispatcher.handle(request(b"WAIT", id=number))
     assert [(number, reply.kind) for number, reply in replies.sent] == [(3, "error")]
     gate.set()
     with trio.fail_after(WAIT_TIMEOUT_S):
         while len(replies.sent) < 3:
             await trio.lowlevel.checkpoint()
-        running.handle(request(b"WAIT", id=4))
+        dispatcher.handle(request(b"WAIT", id=4))
         while len(replies.sent) < 4:
             await trio.lowlevel.checkpoint()
     assert replies.sent[-1] == (4, "waited")
@@ -194,12 +194,12 @@ async def test_script_can_call_sync_handlers_but_not_async_ones(make: MakeContro
     async def wait(_call: CommandCall) -> CommandReply:
         raise AssertionError("the handler must not be started")
 
-    running = make({"CLUSTER FAILOVER": wait, "CLUSTER MYID": lambda _call: "me"})
+    dispatcher = make({"CLUSTER FAILOVER": wait, "CLUSTER MYID": lambda _call: "me"})
     for number, name in enumerate((b"MYID", b"FAILOVER")):
-        asked = Request([b"CLUSTER", name], number, is_from_script=True)
-        running.handle(cast(ControlRequest, asked))
-    refusal = "ERR CLUSTER FAILOVER is a blocking command and cannot be called from a script"
-    assert replies.sent == [(0, "me"), (1, VisibleReply("error", refusal))]
+        from_script = Request([b"CLUSTER", name], number, is_from_script=True)
+        dispatcher.handle(cast(ControlRequest, from_script))
+    error = "ERR CLUSTER FAILOVER is a blocking command and cannot be called from a script"
+    assert replies.sent == [(0, "me"), (1, VisibleReply("error", error))]
 
 
 async def test_async_handlers_of_one_client_run_in_order(make: MakeControl, replies: Replies) -> None:

@@ -14,14 +14,14 @@ HOST = "127.0.0.1"
 
 
 def test_engine_commands_are_served_and_python_commands_are_deferred() -> None:
-    engine, told = Engine(), []
+    engine, events = Engine(), []
     with socket.create_connection((HOST, engine.listen(HOST, 0))) as client:
-        with StartupLoop(engine, lambda: told.append("loaded")) as early:
+        with StartupLoop(engine, lambda: events.append("loaded")) as startup_loop:
             client.sendall(b"PING\r\nROLE\r\nCONFIG REWRITE\r\nPING\r\n")
             expected = b"+PONG\r\n*3\r\n$6\r\nmaster\r\n:0\r\n*0\r\n"
             assert client.recv(len(expected), socket.MSG_WAITALL) == expected
-        assert (told, early.is_loaded) == (["loaded"], True)
-        (request,) = early.pending_requests
+        assert (events, startup_loop.is_loaded) == (["loaded"], True)
+        (request,) = startup_loop.pending_requests
         engine.reply(request.id, 7)
         assert client.recv(11, socket.MSG_WAITALL) == b":7\r\n+PONG\r\n"
     engine.close()
@@ -30,12 +30,12 @@ def test_engine_commands_are_served_and_python_commands_are_deferred() -> None:
 def test_engine_error_is_raised_when_the_block_exits(tmp_path: Path) -> None:
     damaged = tmp_path / "dump.rdb"
     damaged.write_bytes(b"REDIS0010" + b"\xff" * 100)
-    engine, told = Engine(), []
+    engine, events = Engine(), []
     engine.load_rdb(damaged)
-    with pytest.raises(EngineError), StartupLoop(engine, lambda: told.append("loaded")):
+    with pytest.raises(EngineError), StartupLoop(engine, lambda: events.append("loaded")):
         wait_until(
             lambda: "early turns" not in {each.name for each in threading.enumerate()},
             "the startup loop to fail",
         )
-    assert told == []
+    assert events == []
     engine.close()

@@ -13,7 +13,7 @@ from pycluster.node.process.turns import TurnNotifier
 
 
 @attrs.define
-class Engine:
+class FakeEngine:
     """A fake engine whose saves complete immediately. With `is_full`, they fail as on a full disk."""
 
     role: str = "primary"
@@ -58,16 +58,16 @@ class Engine:
 
 
 @attrs.define
-class Cluster:
+class FakeCluster:
     """A fake cluster in which a switchover succeeds unless `problem` is set."""
 
-    engine: Engine
+    engine: FakeEngine
     problem: str = "no replica is up to date"
     is_cluster_stopping: bool = False
     has_primary: bool = True
     file_name: str | None = "restart.rdb"
-    heard: list[tuple[int, bool]] = attrs.field(factory=list)
-    settled: Callable[[], None] = lambda: None
+    exit_notices: list[tuple[int, bool]] = attrs.field(factory=list)
+    on_settle: Callable[[], None] = lambda: None
 
     async def switch_over(self, *, wait_for_sync: bool) -> str:
         if not self.problem:
@@ -75,123 +75,127 @@ class Cluster:
         return self.problem
 
     async def settle(self) -> None:
-        self.settled()
+        self.on_settle()
 
     async def leave(self, *, offset: int, is_persisted: bool) -> None:
-        self.heard.append((offset, is_persisted))
+        self.exit_notices.append((offset, is_persisted))
 
 
-def end(
-    engine: Engine,
-    cluster: Cluster | None,
+def shut_down(
+    engine: FakeEngine,
+    cluster: FakeCluster | None,
     request: ShutdownRequest | None = None,
     clock: MockClock | None = None,
 ) -> bool:
     """Request a shutdown and return whether it proceeds."""
-    ending = Shutdown(engine, TurnNotifier(), cluster)
-    return trio.run(ending.begin, request or ShutdownRequest(), clock=clock)
+    shutdown = Shutdown(engine, TurnNotifier(), cluster)
+    return trio.run(shutdown.begin, request or ShutdownRequest(), clock=clock)
 
 
 def test_primary_without_a_replica_saves_a_restart_file_even_without_save_points() -> None:
-    engine = Engine()
-    cluster = Cluster(engine)
-    assert end(engine, cluster)
-    assert (engine.saved, engine.paused, cluster.heard) == (["restart.rdb"], ["shutdown"], [(42, True)])
+    engine = FakeEngine()
+    cluster = FakeCluster(engine)
+    assert shut_down(engine, cluster)
+    assert (engine.saved, engine.paused, cluster.exit_notices) == (
+        ["restart.rdb"],
+        ["shutdown"],
+        [(42, True)],
+    )
 
 
 def test_nothing_is_saved_after_a_switchover() -> None:
-    engine = Engine()
-    cluster = Cluster(engine, problem="")
-    assert end(engine, cluster)
-    assert (engine.saved, cluster.heard) == ([], [(42, False)])
+    engine = FakeEngine()
+    cluster = FakeCluster(engine, problem="")
+    assert shut_down(engine, cluster)
+    assert (engine.saved, cluster.exit_notices) == ([], [(42, False)])
 
 
 def test_complete_aof_needs_no_restart_file() -> None:
-    engine = Engine(settings={"appendonly": "yes"})
-    cluster = Cluster(engine)
-    assert end(engine, cluster)
-    assert (engine.saved, cluster.heard) == ([], [(42, True)])
+    engine = FakeEngine(settings={"appendonly": "yes"})
+    cluster = FakeCluster(engine)
+    assert shut_down(engine, cluster)
+    assert (engine.saved, cluster.exit_notices) == ([], [(42, True)])
 
 
 def test_save_points_cause_a_regular_snapshot_instead_of_a_restart_file() -> None:
-    engine = Engine(settings={"save": "3600 1"})
-    cluster = Cluster(engine)
-    assert end(engine, cluster)
-    assert (engine.saved, cluster.heard) == ([None], [(42, True)])
+    engine = FakeEngine(settings={"save": "3600 1"})
+    cluster = FakeCluster(engine)
+    assert shut_down(engine, cluster)
+    assert (engine.saved, cluster.exit_notices) == ([None], [(42, True)])
 
 
 def test_cluster_wide_stop_saves_nothing_without_save_points() -> None:
-    engine = Engine()
-    assert end(engine, Cluster(engine, is_cluster_stopping=True))
+    engine = FakeEngine()
+    assert shut_down(engine, FakeCluster(engine, is_cluster_stopping=True))
     assert engine.saved == []
 
 
 def test_standalone_node_saves_nothing_without_save_points() -> None:
-    engine = Engine()
-    assert end(engine, None)
+    engine = FakeEngine()
+    assert shut_down(engine, None)
     assert engine.saved == []
 
 
 def test_aof_write_error_prevents_the_shutdown_unless_nosave() -> None:
-    engine = Engine(settings={"appendonly": "yes"}, is_full=True)
-    assert not end(engine, None)
-    assert not end(engine, Cluster(engine, is_cluster_stopping=True))
-    assert end(engine, None, ShutdownRequest(save=False))
+    engine = FakeEngine(settings={"appendonly": "yes"}, is_full=True)
+    assert not shut_down(engine, None)
+    assert not shut_down(engine, FakeCluster(engine, is_cluster_stopping=True))
+    assert shut_down(engine, None, ShutdownRequest(save=False))
 
 
 def test_nosave_skips_the_restart_file() -> None:
-    engine = Engine()
-    cluster = Cluster(engine)
-    assert end(engine, cluster, ShutdownRequest(save=False))
-    assert (engine.saved, cluster.heard) == ([], [(42, False)])
+    engine = FakeEngine()
+    cluster = FakeCluster(engine)
+    assert shut_down(engine, cluster, ShutdownRequest(save=False))
+    assert (engine.saved, cluster.exit_notices) == ([], [(42, False)])
 
 
 def test_now_skips_the_switchover_and_saves_a_restart_file() -> None:
-    engine = Engine()
-    cluster = Cluster(engine, problem="")
-    assert end(engine, cluster, ShutdownRequest(now=True))
-    assert (engine.role, engine.saved, cluster.heard) == ("primary", ["restart.rdb"], [(42, True)])
+    engine = FakeEngine()
+    cluster = FakeCluster(engine, problem="")
+    assert shut_down(engine, cluster, ShutdownRequest(now=True))
+    assert (engine.role, engine.saved, cluster.exit_notices) == ("primary", ["restart.rdb"], [(42, True)])
 
 
 @pytest.mark.parametrize("settings", [{}, {"appendonly": "yes"}, {"save": "3600 1"}])
 def test_shutdown_is_refused_unless_forced_if_both_switchover_and_save_fail(settings: dict[str, str]) -> None:
-    engine = Engine(settings=settings, is_full=True)
-    cluster = Cluster(engine)
-    assert not end(engine, cluster)
-    assert (cluster.heard, engine.paused) == ([], [])
-    assert end(engine, cluster, ShutdownRequest(force=True))
-    assert cluster.heard == [(42, False)]
+    engine = FakeEngine(settings=settings, is_full=True)
+    cluster = FakeCluster(engine)
+    assert not shut_down(engine, cluster)
+    assert (cluster.exit_notices, engine.paused) == ([], [])
+    assert shut_down(engine, cluster, ShutdownRequest(force=True))
+    assert cluster.exit_notices == [(42, False)]
 
 
 @pytest.mark.parametrize("role", ["primary", "replica"])
 def test_failed_save_is_tolerated_if_the_current_primary_has_all_data(role: str) -> None:
-    engine = Engine(role=role, settings={"save": "3600 1"}, is_full=True)
-    cluster = Cluster(engine, problem="")
-    assert end(engine, cluster, clock=MockClock(autojump_threshold=0))
-    assert cluster.heard == [(42, False)]
-    assert not end(engine, cluster, ShutdownRequest(save=True), clock=MockClock(autojump_threshold=0))
-    assert not end(
+    engine = FakeEngine(role=role, settings={"save": "3600 1"}, is_full=True)
+    cluster = FakeCluster(engine, problem="")
+    assert shut_down(engine, cluster, clock=MockClock(autojump_threshold=0))
+    assert cluster.exit_notices == [(42, False)]
+    assert not shut_down(engine, cluster, ShutdownRequest(save=True), clock=MockClock(autojump_threshold=0))
+    assert not shut_down(
         engine, attrs.evolve(cluster, is_cluster_stopping=True), clock=MockClock(autojump_threshold=0)
     )
     engine.link = "down"
-    assert not end(engine, cluster, clock=MockClock(autojump_threshold=0))
+    assert not shut_down(engine, cluster, clock=MockClock(autojump_threshold=0))
 
 
 def test_replica_promoted_during_its_shutdown_saves_a_restart_file() -> None:
-    engine = Engine(role="replica")
-    chosen = iter([lambda: None, lambda: setattr(engine, "role", "primary")])
-    cluster = Cluster(engine, settled=lambda: next(chosen, lambda: None)())
-    assert end(engine, cluster)
-    assert (engine.saved, cluster.heard) == (["restart.rdb"], [(42, True)])
+    engine = FakeEngine(role="replica")
+    settle_actions = iter([lambda: None, lambda: setattr(engine, "role", "primary")])
+    cluster = FakeCluster(engine, on_settle=lambda: next(settle_actions, lambda: None)())
+    assert shut_down(engine, cluster)
+    assert (engine.saved, cluster.exit_notices) == (["restart.rdb"], [(42, True)])
 
 
 def test_replica_of_a_shard_without_a_primary_saves_a_restart_file() -> None:
-    engine = Engine(role="replica")
-    assert end(engine, Cluster(engine, has_primary=False))
+    engine = FakeEngine(role="replica")
+    assert shut_down(engine, FakeCluster(engine, has_primary=False))
     assert engine.saved == ["restart.rdb"]
 
 
 def test_loading_node_does_not_overwrite_its_files() -> None:
-    engine = Engine(is_loading=True, settings={"save": "3600 1"})
-    assert end(engine, Cluster(engine))
+    engine = FakeEngine(is_loading=True, settings={"save": "3600 1"})
+    assert shut_down(engine, FakeCluster(engine))
     assert engine.saved == []

@@ -23,20 +23,20 @@ signal.pause()
 def test_memory_holder_keeps_only_a_pidfd_and_exits_after_the_node_is_killed() -> None:
     with subprocess.Popen([sys.executable, "-c", NODE], stdout=subprocess.PIPE, text=True) as node:
         assert node.stdout is not None
-        keeper = int(node.stdout.readline())
-        end = select.poll()
-        end.register(descriptor := os.pidfd_open(keeper), select.POLLIN)
+        holder_pid = int(node.stdout.readline())
+        exit_poll = select.poll()
+        exit_poll.register(descriptor := os.pidfd_open(holder_pid), select.POLLIN)
         try:
-            while len(descriptors := list(Path(f"/proc/{keeper}/fd").iterdir())) > 1:
+            while len(descriptors := list(Path(f"/proc/{holder_pid}/fd").iterdir())) > 1:
                 pass
             assert str(descriptors[0].readlink()) == "anon_inode:[pidfd]"
-            os.kill(keeper, signal.SIGTERM)
-            assert end.poll(0) == []
+            os.kill(holder_pid, signal.SIGTERM)
+            assert exit_poll.poll(0) == []
             node.kill()
             # The memory holder does not keep the pipe open, so this read reaches EOF.
             assert node.stdout.read() == ""
-            assert end.poll(1_000 * WAIT_TIMEOUT_S)
+            assert exit_poll.poll(1_000 * WAIT_TIMEOUT_S)
         finally:
             os.close(descriptor)
             # The memory holder is a child of the node's parent, which is this process.
-            os.waitpid(keeper, 0)
+            os.waitpid(holder_pid, 0)

@@ -15,9 +15,9 @@ from pycluster.runtime.redis_conf import KEPT_NAME, ConfigFileError
 
 def test_only_settings_changed_by_clients_differ_from_the_baseline() -> None:
     engine = Engine(config={"maxmemory": "1mb", "hz": "20"})
-    given = engine.config_get("*")
-    baseline = Baseline(given, given)
-    baseline.record_startup_adjustments({**given, "maxclients": "4000"})
+    initial = engine.config_get("*")
+    baseline = Baseline(initial, initial)
+    baseline.record_startup_adjustments({**initial, "maxclients": "4000"})
     assert baseline.differences({**engine.config_get("*"), "maxclients": "4000"}) == {}
     engine.config_set({"slave-priority": "7", "maxmemory": "2mb", "hz": "10", "requirepass": "a\0b\udcff"})
     changed = {"replica-priority": "7", "maxmemory": "2097152", "hz": "10", "requirepass": "a\0b\udcff"}

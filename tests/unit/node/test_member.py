@@ -22,7 +22,7 @@ from pycluster.node.replication.primary_link import PrimaryAddress
 from pycluster.runtime.frames import HEADER_BYTES, decode_body
 
 COUNTERS = LinkCounters()
-NOBODY = PrimaryAddress("", 0)
+STANDING_BY = PrimaryAddress("", 0)
 
 
 class FakeReplication:
@@ -38,17 +38,17 @@ class FakeReplication:
         self.primaries.append(None)
 
     def stand_by(self) -> None:
-        self.primaries.append(NOBODY)
+        self.primaries.append(STANDING_BY)
 
 
-class FakeCopy:
+class FakeShardState:
     """A fake shard state that records the calls that it receives, in order."""
 
-    def __init__(self, *, is_sealed: bool = False) -> None:
-        self.is_fenced = is_sealed
+    def __init__(self, *, is_fenced: bool = False) -> None:
+        self.is_fenced = is_fenced
         self.entries: list[tuple[int, str | None]] = []
         self.pauses_ended: list[int] = []
-        self.places: list[tuple[str, bool]] = []
+        self.roles: list[tuple[str, bool]] = []
         self.in_sync_sets: list[list[str]] = []
 
     def handle_entry(
@@ -58,7 +58,7 @@ class FakeCopy:
         self.in_sync_sets.append(list(in_sync_set))
 
     def handle_role(self, shard_id: str, *, is_primary: bool) -> None:
-        self.places.append((shard_id, is_primary))
+        self.roles.append((shard_id, is_primary))
 
     def end_pause(self, entry_version: int) -> None:
         self.pauses_ended.append(entry_version)
@@ -74,26 +74,26 @@ def served_view() -> ClusterView:
 
 def test_member_without_a_view_serves_nothing_and_lists_only_itself() -> None:
     engine = FakeEngine()
-    standing = Member(node_spec(), 1, engine, FakeReplication(), FakeCopy()).cluster_state(COUNTERS)
+    state = Member(node_spec(), 1, engine, FakeReplication(), FakeShardState()).cluster_state(COUNTERS)
     assert engine.topologies == [EMPTY_TOPOLOGY]
-    assert (standing.has_view, standing.serving) == (False, False)
-    assert standing.replies.nodes("") == f"{node_id(0)} 127.0.0.1:7000@0 myself,master - 0 0 0 connected\n"
-    assert standing.replies.slots("") == []
+    assert (state.has_view, state.serving) == (False, False)
+    assert state.replies.nodes("") == f"{node_id(0)} 127.0.0.1:7000@0 myself,master - 0 0 0 connected\n"
+    assert state.replies.slots("") == []
 
 
 def test_member_serves_after_its_first_view() -> None:
     engine = FakeEngine()
-    member = Member(node_spec(), 1, engine, FakeReplication(), FakeCopy())
+    member = Member(node_spec(), 1, engine, FakeReplication(), FakeShardState())
     member.apply(served_view())
     assert engine.topologies[1:] == [build_topology(served_view(), node_id(0))]
-    standing = member.cluster_state(COUNTERS)
-    assert (standing.has_view, standing.serving) == (True, True)
-    assert standing.replies.view == served_view()
+    state = member.cluster_state(COUNTERS)
+    assert (state.has_view, state.serving) == (True, True)
+    assert state.replies.view == served_view()
 
 
 def test_view_without_routing_changes_does_not_update_the_engine() -> None:
     engine = FakeEngine()
-    member = Member(node_spec(), 1, engine, FakeReplication(), FakeCopy())
+    member = Member(node_spec(), 1, engine, FakeReplication(), FakeShardState())
     member.apply(served_view())
     view = served_view()
     member.apply(view.with_node(attrs.evolve(view.nodes[4], health=Health.FAIL)))
@@ -105,7 +105,7 @@ def test_incremental_updates_have_the_same_effect_as_full_views() -> None:
     before, after = served_view(), served_view()
     engines, replications = [FakeEngine(), FakeEngine()], [FakeReplication(), FakeReplication()]
     members = [
-        Member(node_spec(3), 1, engine, replication, FakeCopy())
+        Member(node_spec(3), 1, engine, replication, FakeShardState())
         for engine, replication in zip(engines, replications, strict=True)
     ]
     for member in members:
@@ -147,7 +147,7 @@ def test_incremental_updates_have_the_same_effect_as_full_views() -> None:
 )
 def test_inconsistent_update_is_rejected_without_effect(change: dict[str, Any]) -> None:
     view = served_view()
-    member = Member(node_spec(3), 1, FakeEngine(), FakeReplication(), FakeCopy())
+    member = Member(node_spec(3), 1, FakeEngine(), FakeReplication(), FakeShardState())
     member.apply(view)
     update = TopologyUpdate(
         since_version=view.version, version=view.version + 1, current_epoch=view.current_epoch, nodes=()
@@ -165,7 +165,7 @@ def test_full_coverage_setting_decides_whether_the_node_serves(
     settings: dict[str, str], serving: bool
 ) -> None:
     engine = FakeEngine()
-    member = Member(node_spec(settings=settings), 1, engine, FakeReplication(), FakeCopy())
+    member = Member(node_spec(settings=settings), 1, engine, FakeReplication(), FakeShardState())
     view = served_view()
     member.apply(view.with_node(attrs.evolve(view.nodes[1], health=Health.FAIL)))
     assert member.cluster_state(COUNTERS).serving is serving
@@ -173,19 +173,21 @@ def test_full_coverage_setting_decides_whether_the_node_serves(
 
 
 def test_removed_node_redirects_clients_to_the_remaining_nodes() -> None:
-    whole = served_view()
-    rest = attrs.evolve(whole, version=whole.version + 1, nodes=whole.nodes[:3])
+    full_view = served_view()
+    remaining_view = attrs.evolve(full_view, version=full_view.version + 1, nodes=full_view.nodes[:3])
     for is_update in (False, True):
         engine, replication = FakeEngine(), FakeReplication()
-        member = Member(node_spec(3), 1, engine, replication, FakeCopy())
-        member.apply(whole)
+        member = Member(node_spec(3), 1, engine, replication, FakeShardState())
+        member.apply(full_view)
         if is_update:
-            update = decode(decode_body(PublishedView(rest).update_frame_since(whole)[HEADER_BYTES:]))
+            update = decode(
+                decode_body(PublishedView(remaining_view).update_frame_since(full_view)[HEADER_BYTES:])
+            )
             assert isinstance(update, TopologyUpdate)
             member.update(update)
         else:
-            member.apply(rest)
-        assert engine.topologies[-1] == build_topology(rest, node_id(3))
+            member.apply(remaining_view)
+        assert engine.topologies[-1] == build_topology(remaining_view, node_id(3))
         assert (engine.topologies[-1].mine, engine.topologies[-1].down_reason) == (None, None)
         assert replication.primaries[-1] is None
         lines = member.cluster_state(COUNTERS).replies.nodes("").splitlines()
@@ -194,7 +196,7 @@ def test_removed_node_redirects_clients_to_the_remaining_nodes() -> None:
 
 def test_lease_page_is_reopened_with_each_welcome(tmp_path: Path) -> None:
     engine = FakeEngine()
-    member = Member(node_spec(0, tmp_path), 1, engine, FakeReplication(), FakeCopy())
+    member = Member(node_spec(0, tmp_path), 1, engine, FakeReplication(), FakeShardState())
     member.apply(served_view())
     page = LeasePage(tmp_path / PAGE_NAME)
     page.write(7)
@@ -205,7 +207,7 @@ def test_lease_page_is_reopened_with_each_welcome(tmp_path: Path) -> None:
 
 def test_replica_follows_address_changes_of_its_primary() -> None:
     replication = FakeReplication()
-    member = Member(node_spec(3), 1, FakeEngine(), replication, FakeCopy())
+    member = Member(node_spec(3), 1, FakeEngine(), replication, FakeShardState())
     view = served_view()
     member.apply(view)
     for host in ("10.0.0.1", "0.0.0.0", "::"):
@@ -221,42 +223,42 @@ def test_replica_follows_address_changes_of_its_primary() -> None:
 
 def test_primary_does_not_replicate() -> None:
     replication = FakeReplication()
-    Member(node_spec(0), 1, FakeEngine(), replication, FakeCopy()).apply(served_view())
+    Member(node_spec(0), 1, FakeEngine(), replication, FakeShardState()).apply(served_view())
     assert replication.primaries == [None]
 
 
 def test_node_becomes_primary_only_when_the_view_names_its_run_id() -> None:
-    engine, replication, copy = FakeEngine(), FakeReplication(), FakeCopy()
-    member = Member(node_spec(0), 1, engine, replication, copy)
+    engine, replication, shard_state = FakeEngine(), FakeReplication(), FakeShardState()
+    member = Member(node_spec(0), 1, engine, replication, shard_state)
     member.apply(planned_view())
-    assert (engine.topologies[-1].down_reason, replication.primaries) == (NO_PRIMARY_YET, [NOBODY])
+    assert (engine.topologies[-1].down_reason, replication.primaries) == (NO_PRIMARY_YET, [STANDING_BY])
     assert not member.cluster_state(COUNTERS).serving
     member.apply(served_view())
-    assert (engine.topologies[-1].down_reason, replication.primaries) == (None, [NOBODY, None])
-    assert copy.entries == [(1, None), (1, run_id(0))]
+    assert (engine.topologies[-1].down_reason, replication.primaries) == (None, [STANDING_BY, None])
+    assert shard_state.entries == [(1, None), (1, run_id(0))]
 
 
 def test_replica_stands_by_while_its_shard_has_no_primary() -> None:
     replication = FakeReplication()
-    Member(node_spec(3), 1, FakeEngine(), replication, FakeCopy()).apply(planned_view())
-    assert replication.primaries == [NOBODY]
+    Member(node_spec(3), 1, FakeEngine(), replication, FakeShardState()).apply(planned_view())
+    assert replication.primaries == [STANDING_BY]
 
 
 def test_fenced_replica_does_not_resume_replication() -> None:
-    replication, copy = FakeReplication(), FakeCopy(is_sealed=True)
-    Member(node_spec(3), 1, FakeEngine(), replication, copy).apply(served_view())
+    replication, shard_state = FakeReplication(), FakeShardState(is_fenced=True)
+    Member(node_spec(3), 1, FakeEngine(), replication, shard_state).apply(served_view())
     assert replication.primaries == []
-    assert copy.pauses_ended == [1]
+    assert shard_state.pauses_ended == [1]
 
 
 def test_primary_reports_the_offsets_of_its_replicas() -> None:
-    member = Member(node_spec(0), 1, FakeEngine(), FakeReplication(), FakeCopy())
+    member = Member(node_spec(0), 1, FakeEngine(), FakeReplication(), FakeShardState())
     member.apply(served_view())
     assert member.cluster_state(COUNTERS).offsets() == {node_id(0): 42, node_id(3): 40}
 
 
 def test_hello_and_stats_describe_this_process() -> None:
-    member = Member(node_spec(1), 1001, FakeEngine(), FakeReplication(), FakeCopy())
+    member = Member(node_spec(1), 1001, FakeEngine(), FakeReplication(), FakeShardState())
     assert member.hello == attrs.evolve(hello(1, pid=1001), heartbeat_page_fd=3)
     status = member.status
     assert (status.keys_count, status.memory_used_bytes, status.clients_count) == (7, 1000, 3)
@@ -264,7 +266,7 @@ def test_hello_and_stats_describe_this_process() -> None:
 
 def test_down_reason_includes_the_wait_reason_of_the_shard() -> None:
     engine, view = FakeEngine(), planned_view()
-    member = Member(node_spec(0), 1, engine, FakeReplication(), FakeCopy())
+    member = Member(node_spec(0), 1, engine, FakeReplication(), FakeShardState())
     member.apply(view.with_node(attrs.evolve(view.nodes[0], waits_for="the offsets of 7003")))
     reason = "The cluster is down: this shard is waiting for the offsets of 7003"
     assert engine.topologies[-1].down_reason == reason

@@ -26,7 +26,7 @@ from pycluster.node.replies import OK, CommandError, CommandReply
 VIEW = planned_view()
 
 
-def standing(index: int = 0, **changes: Any) -> ClusterState:
+def cluster_state(index: int = 0, **changes: Any) -> ClusterState:
     """Return the cluster state of a node in a cluster of three shards, with `changes` applied to its
     record.
     """
@@ -35,22 +35,22 @@ def standing(index: int = 0, **changes: Any) -> ClusterState:
     return ClusterState(replies=replies, has_view=True, serving=True, counters=LinkCounters(), offsets=dict)
 
 
-class Bus:
-    """A fake bus whose transfers finish when the test sets `ended`."""
+class FakeBus:
+    """A fake bus whose transfers finish when the test sets `finished`."""
 
     def __init__(self) -> None:
-        self.begun: list[Transfer] = []
+        self.started: list[Transfer] = []
         self.on_progress: Callable[[TransferProgress], None] | None = None
-        self.ended = trio.Event()
+        self.finished = trio.Event()
         self.problem = ""
 
     async def transfer(
         self, transfers: tuple[Transfer, ...], on_progress: Callable[[TransferProgress], None]
     ) -> str:
         """Stand in for `BusLink.transfer_slots`."""
-        self.begun += transfers
+        self.started += transfers
         self.on_progress = on_progress
-        await self.ended.wait()
+        await self.finished.wait()
         return self.problem
 
 
@@ -68,8 +68,8 @@ def states(commands: MigrationCommands) -> list[tuple[str, str]]:
 
 
 async def test_migration_is_listed_with_its_state_from_start_to_success(nursery: trio.Nursery) -> None:
-    bus = Bus()
-    commands = MigrationCommands(standing, bus.transfer)
+    bus = FakeBus()
+    commands = MigrationCommands(cluster_state, bus.transfer)
     nursery.start_soon(commands.run)
     await trio.testing.wait_all_tasks_blocked()
     assert run(commands, "MIGRATESLOTS SLOTSRANGE 0 4 9 9 NODE @1") == OK
@@ -77,17 +77,17 @@ async def test_migration_is_listed_with_its_state_from_start_to_success(nursery:
     await trio.testing.wait_all_tasks_blocked()
     shards = [VIEW.node(node_id(index)).shard_id for index in (0, 1)]
     slots = (SlotRange(0, 4), SlotRange(9, 9))
-    assert bus.begun == [Transfer(source=shards[0], target=shards[1], slots=slots)]
+    assert bus.started == [Transfer(source=shards[0], target=shards[1], slots=slots)]
     assert bus.on_progress is not None
     bus.on_progress(TransferProgress(request_id=1, states=(TransferState(keys_total=5, keys_sent=5),)))
     assert states(commands) == [("0-4 9-9", "replicating")]
-    bus.ended.set()
+    bus.finished.set()
     await trio.testing.wait_all_tasks_blocked()
     assert states(commands) == [("0-4 9-9", "success")]
 
 
 async def test_a_cancelled_migration_stays_in_the_list(nursery: trio.Nursery) -> None:
-    commands = MigrationCommands(standing, Bus().transfer)
+    commands = MigrationCommands(cluster_state, FakeBus().transfer)
     nursery.start_soon(commands.run)
     await trio.testing.wait_all_tasks_blocked()
     run(commands, "MIGRATESLOTS SLOTSRANGE 0 4 NODE @1 SLOTSRANGE 7 7 NODE @2")
@@ -103,14 +103,14 @@ async def test_migrations_beyond_the_job_limit_are_rejected(
     nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(migration_commands, "JOBS_MAX", 1)
-    commands = MigrationCommands(standing, Bus().transfer)
+    commands = MigrationCommands(cluster_state, FakeBus().transfer)
     nursery.start_soon(commands.run)
     await trio.testing.wait_all_tasks_blocked()
     with pytest.raises(CommandError, match="too many slot migrations"):
         run(commands, "MIGRATESLOTS SLOTSRANGE 0 0 NODE @1 SLOTSRANGE 1 1 NODE @1")
 
 
-MISTAKES = {
+ERRORS = {
     "RANGE 1 2 NODE @1": "syntax error",
     "SLOTSRANGE NODE @1 1 2": "No slot ranges specified",
     "SLOTSRANGE 1 2 3 NODE @1": "Invalid or out of range slot",
@@ -129,19 +129,19 @@ MISTAKES = {
 }
 
 
-@pytest.mark.parametrize("arguments", MISTAKES)
+@pytest.mark.parametrize("arguments", ERRORS)
 def test_errors_match_valkey(arguments: str) -> None:
-    commands = MigrationCommands(standing, Bus().transfer)
+    commands = MigrationCommands(cluster_state, FakeBus().transfer)
     with pytest.raises(CommandError) as raised:
         run(commands, f"MIGRATESLOTS {arguments}")
-    assert str(raised.value) == f"ERR {MISTAKES[arguments]}"
+    assert str(raised.value) == f"ERR {ERRORS[arguments]}"
 
 
 def test_migrateslots_is_rejected_with_open_slots_or_on_a_replica() -> None:
     opened = (OpenSlot(slot=7, peer_id=node_id(1), is_import=False),)
-    for stands, words in (
-        (partial(standing, open_slots=opened), "Slots are being manually migrated"),
-        (partial(standing, 3), r"Slot migration can only be used on primary nodes\."),
+    for get_state, message in (
+        (partial(cluster_state, open_slots=opened), "Slots are being manually migrated"),
+        (partial(cluster_state, 3), r"Slot migration can only be used on primary nodes\."),
     ):
-        with pytest.raises(CommandError, match=f"^ERR {words}$"):
-            run(MigrationCommands(stands, Bus().transfer), "MIGRATESLOTS SLOTSRANGE 1 1 NODE @1")
+        with pytest.raises(CommandError, match=f"^ERR {message}$"):
+            run(MigrationCommands(get_state, FakeBus().transfer), "MIGRATESLOTS SLOTSRANGE 1 1 NODE @1")

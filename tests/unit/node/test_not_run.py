@@ -4,21 +4,21 @@ from pycluster.node.replication.apply_failures import FULL_SYNCS_MAX, ApplyFailu
 
 
 def test_same_command_triggers_only_one_full_sync() -> None:
-    not_run = ApplyFailures()
-    not_run.record("VADD")
-    assert (not_run.needs_full_sync, not_run.has_given_up) == (True, False)
-    not_run.record_synced()
-    assert not not_run.needs_full_sync
-    not_run.record("ARSET")
-    assert not not_run.has_given_up
-    not_run.record("VADD")
-    assert (not_run.needs_full_sync, not_run.has_given_up) == (True, True)
+    failures = ApplyFailures()
+    failures.record("VADD")
+    assert (failures.needs_full_sync, failures.has_given_up) == (True, False)
+    failures.record_synced()
+    assert not failures.needs_full_sync
+    failures.record("ARSET")
+    assert not failures.has_given_up
+    failures.record("VADD")
+    assert (failures.needs_full_sync, failures.has_given_up) == (True, True)
 
 
 def test_full_syncs_for_different_commands_are_bounded() -> None:
-    not_run = ApplyFailures()
+    failures = ApplyFailures()
     syncs = 0
-    while not not_run.has_given_up:
-        not_run.record(f"NEW{syncs}")
+    while not failures.has_given_up:
+        failures.record(f"NEW{syncs}")
         syncs += 1
     assert syncs == FULL_SYNCS_MAX + 1

@@ -21,7 +21,7 @@ LOADING, NO_REPLICA = SwitchoverOutcome.LOADING.value, SwitchoverOutcome.NO_REPL
 
 
 @attrs.define
-class Shard:
+class FakeShard:
     """A fake engine, bus link and shard state, in which a replica loads its files, syncs, and then is in
     sync.
     """
@@ -32,11 +32,11 @@ class Shard:
     is_settled: bool = True
     states: list[str] = attrs.field(factory=list)
     changed: trio.Event = attrs.field(factory=trio.Event)
-    began_s: float = attrs.field(factory=trio.current_time)
+    started_s: float = attrs.field(factory=trio.current_time)
 
     @property
     def now_s(self) -> float:
-        return trio.current_time() - self.began_s
+        return trio.current_time() - self.started_s
 
     def replication(self) -> dict[str, Any]:
         return {"replicas": [{"state": "send_bulk"}] if self.now_s >= self.load_s and self.sync_s else []}
@@ -54,15 +54,15 @@ class Shard:
         """Not called in these tests."""
 
 
-def parting(shard: Shard, path: Path) -> ShutdownCoordinator:
+def coordinator_for(shard: FakeShard, path: Path) -> ShutdownCoordinator:
     return ShutdownCoordinator(shard, shard, shard, path)
 
 
 async def test_shutdown_waits_for_a_replica_that_loads_and_syncs(
     tmp_path: Path, autojump_clock: trio.testing.MockClock
 ) -> None:
-    shard = Shard(load_s=15, sync_s=10)
-    assert await parting(shard, tmp_path).switch_over(wait_for_sync=True) == ""
+    shard = FakeShard(load_s=15, sync_s=10)
+    assert await coordinator_for(shard, tmp_path).switch_over(wait_for_sync=True) == ""
     assert 25 <= shard.now_s < 26
     assert shard.states == ["waiting-for-sync", "no-failover"]
 
@@ -80,28 +80,28 @@ async def test_shutdown_waits_for_a_replica_that_loads_and_syncs(
 async def test_wait_for_a_replica_is_bounded(
     shard: dict[str, Any], expected_wait_s: float, tmp_path: Path, autojump_clock: trio.testing.MockClock
 ) -> None:
-    here = Shard(**shard)
-    assert await parting(here, tmp_path).switch_over(wait_for_sync=True) in (LOADING, NO_REPLICA)
-    assert expected_wait_s <= here.now_s < expected_wait_s + 0.5
+    fake = FakeShard(**shard)
+    assert await coordinator_for(fake, tmp_path).switch_over(wait_for_sync=True) in (LOADING, NO_REPLICA)
+    assert expected_wait_s <= fake.now_s < expected_wait_s + 0.5
 
 
 async def test_no_wait_if_not_requested_or_if_the_cluster_is_stopping(
     tmp_path: Path, autojump_clock: trio.testing.MockClock
 ) -> None:
-    shard = Shard(load_s=15)
-    assert await parting(shard, tmp_path).switch_over(wait_for_sync=False) == LOADING
+    shard = FakeShard(load_s=15)
+    assert await coordinator_for(shard, tmp_path).switch_over(wait_for_sync=False) == LOADING
     create_shutdown_marker(tmp_path)
-    assert await parting(shard, tmp_path).switch_over(wait_for_sync=True) == LOADING
+    assert await coordinator_for(shard, tmp_path).switch_over(wait_for_sync=True) == LOADING
     assert (shard.now_s, shard.states) == (0, [])
 
 
 async def test_switchover_fails_quickly_without_a_bus(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, autojump_clock: trio.testing.MockClock
 ) -> None:
-    async def away(*, promote_self: bool) -> str:
+    async def disconnected(*, promote_self: bool) -> str:
         return BUS_DISCONNECTED
 
-    shard = Shard()
-    monkeypatch.setattr(Shard, "switch_over", staticmethod(away))
-    assert await parting(shard, tmp_path).switch_over(wait_for_sync=True) == BUS_DISCONNECTED
+    shard = FakeShard()
+    monkeypatch.setattr(FakeShard, "switch_over", staticmethod(disconnected))
+    assert await coordinator_for(shard, tmp_path).switch_over(wait_for_sync=True) == BUS_DISCONNECTED
     assert shard.now_s < 1

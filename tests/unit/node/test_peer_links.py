@@ -23,17 +23,17 @@ class RecordingEngine:
     """A fake engine that records attached links and forgotten peers."""
 
     def __init__(self) -> None:
-        self.ended: list[tuple[str, bool, str]] = []
+        self.closed: list[tuple[str, bool, str]] = []
         self.outgoing: list[str] = []
         self.connected_at_s: list[float] = []
         self.incoming_count = 0
         self.forgotten: list[str] = []
-        self.last: set[str] = set()
+        self.last_on_link: set[str] = set()
         """Nodes that are the last subscribers on their link, so that forgetting them closes it."""
 
     def take_closed_links(self) -> list[tuple[str, bool, str]]:
-        ended, self.ended = self.ended, []
-        return ended
+        closed, self.closed = self.closed, []
+        return closed
 
     def attach_outgoing_link(self, fd: int, link: str) -> None:
         assert fd >= 0
@@ -46,7 +46,7 @@ class RecordingEngine:
 
     def forget_peer(self, node_id: str) -> bool:
         self.forgotten.append(node_id)
-        return node_id in self.last
+        return node_id in self.last_on_link
 
 
 @pytest.fixture
@@ -86,7 +86,7 @@ async def test_nodes_on_one_socket_share_a_link_until_the_last_is_forgotten(
     links.ensure_link("b")
     links.forget("a")
     assert engine.outgoing == [NAME]
-    engine.last = {"b"}
+    engine.last_on_link = {"b"}
     links.forget("b")
     links.ensure_link("c")
     assert engine.outgoing == [NAME, NAME]
@@ -105,17 +105,17 @@ async def test_closed_link_is_reopened_with_exponential_backoff(
     nursery.start_soon(links.run)
     delays_s = []
     for _ in range(10):
-        engine.ended = [(NAME, True, "the send queue is full")]
+        engine.closed = [(NAME, True, "the send queue is full")]
         links.handle_closed_links()
-        ended_at_s = trio.current_time()
+        closed_at_s = trio.current_time()
         await trio.sleep(2)
-        delays_s.append(engine.connected_at_s[-1] - ended_at_s)
+        delays_s.append(engine.connected_at_s[-1] - closed_at_s)
     assert 0 < delays_s[0] <= 0.01
     assert 0.5 <= delays_s[-1] <= 1
     assert len(engine.outgoing) == 11
     # A link that was stable for a while is reopened immediately.
     await trio.sleep(peer_links.STABLE_LINK_MS / 1_000 + 1)
-    engine.ended = [(NAME, True, "the peer closed the link")]
+    engine.closed = [(NAME, True, "the peer closed the link")]
     links.handle_closed_links()
     await trio.sleep(0.02)
     assert len(engine.outgoing) == 12
@@ -142,7 +142,7 @@ async def test_unreachable_node_is_retried_while_the_bus_lists_it(
         assert engine.outgoing == [NAME]
     # The bus connection is lost, and then the node goes away.
     links.handle_bus_lost()
-    engine.ended = [(NAME, True, "the peer closed the link")]
+    engine.closed = [(NAME, True, "the peer closed the link")]
     links.handle_closed_links()
     await trio.sleep(2)
     assert engine.forgotten == [OTHER]
@@ -168,7 +168,7 @@ async def test_link_socket_is_private_and_hands_connections_to_the_engine(
 def test_close_reason_from_the_engine_is_logged(
     engine: RecordingEngine, links: PeerLinks, caplog: pytest.LogCaptureFixture
 ) -> None:
-    engine.ended = [(OTHER, False, ""), (OTHER, False, "duplicate hello"), ("", False, "nonsense")]
+    engine.closed = [(OTHER, False, ""), (OTHER, False, "duplicate hello"), ("", False, "nonsense")]
     links.handle_closed_links()
     assert [record.message for record in caplog.records] == [
         f"pub/sub link from {OTHER} closed: duplicate hello",

@@ -28,32 +28,32 @@ class RecordingEngine:
     """A fake engine that returns the batches queued by the test and records its calls."""
 
     def __init__(self) -> None:
-        self.portions: list[SubscriptionBatch] = []
-        self.told: list[object] = []
+        self.batches: list[SubscriptionBatch] = []
+        self.calls: list[object] = []
 
     def announce_subscriptions(self) -> None:
-        self.portions = [(True, [("channel", [b"old"], []), ("pattern", [b"o*"], [])], False, 0)]
-        self.portions.append((False, [], True, 1))
+        self.batches = [(True, [("channel", [b"old"], []), ("pattern", [b"o*"], [])], False, 0)]
+        self.batches.append((False, [], True, 1))
 
     def bus_lost(self) -> None:
-        self.told.append("bus lost")
+        self.calls.append("bus lost")
 
     def take_subscriptions(self) -> SubscriptionBatch | None:
-        return self.portions.pop(0) if self.portions else None
+        return self.batches.pop(0) if self.batches else None
 
     def confirm_subscriptions(self, number: int) -> None:
-        self.told.append(number)
+        self.calls.append(number)
 
     def update_peer_subscriptions(
         self, node_id: str, link: str, topic: str, added: Sequence[bytes], removed: Sequence[bytes]
     ) -> None:
-        self.told.append((node_id, link, topic, tuple(added), tuple(removed)))
+        self.calls.append((node_id, link, topic, tuple(added), tuple(removed)))
 
     def begin_peer_resync(self, node_id: str) -> None:
-        self.told.append(("resync", node_id))
+        self.calls.append(("resync", node_id))
 
     def finish_peer_resync(self, node_id: str) -> None:
-        self.told.append(("complete", node_id))
+        self.calls.append(("complete", node_id))
 
 
 class RecordingLinks:
@@ -62,34 +62,34 @@ class RecordingLinks:
     name = "node-7000.sock"
 
     def __init__(self) -> None:
-        self.told: list[tuple[str, ...]] = []
+        self.calls: list[tuple[str, ...]] = []
 
     def add_node(self, node_id: str, name: str) -> None:
-        self.told.append(("add", node_id, name))
+        self.calls.append(("add", node_id, name))
 
     def link_to(self, node_id: str) -> str | None:
-        return f"to-{node_id}" if ("add", node_id, "node-7001.sock") in self.told else None
+        return f"to-{node_id}" if ("add", node_id, "node-7001.sock") in self.calls else None
 
     def ensure_link(self, node_id: str) -> None:
-        self.told.append(("ensure", node_id))
+        self.calls.append(("ensure", node_id))
 
     def forget(self, node_id: str) -> None:
-        self.told.append(("forget", node_id))
+        self.calls.append(("forget", node_id))
 
     def handle_bus_lost(self) -> None:
-        self.told.append(("bus lost",))
+        self.calls.append(("bus lost",))
 
     def handle_closed_links(self) -> None:
-        self.told.append(("closed",))
+        self.calls.append(("closed",))
 
 
 async def test_bus_receives_a_full_listing_and_then_incremental_changes(nursery: trio.Nursery) -> None:
     engine, links = RecordingEngine(), RecordingLinks()
     link = PubSubLink(engine, links)
-    outgoing, said = trio.open_memory_channel[object](100)
+    outgoing, sent = trio.open_memory_channel[object](100)
     nursery.start_soon(link.send, outgoing.send)
     with trio.fail_after(WAIT_TIMEOUT_S):
-        assert [await said.receive() for _ in range(5)] == [
+        assert [await sent.receive() for _ in range(5)] == [
             SubscriptionsBegin(link="node-7000.sock"),
             NodeSubscriptions(topic=SubscriptionKind.CHANNEL, added=(b"old",)),
             NodeSubscriptions(topic=SubscriptionKind.PATTERN, added=(b"o*",)),
@@ -97,38 +97,38 @@ async def test_bus_receives_a_full_listing_and_then_incremental_changes(nursery:
             SubscriptionBarrier(number=1),
         ]
         # Unsubscribing needs no barrier.
-        engine.portions = [(False, [("shard", [], [b"s"])], False, 2)]
+        engine.batches = [(False, [("shard", [], [b"s"])], False, 2)]
         link.handle_engine_changes()
-        assert await said.receive() == NodeSubscriptions(topic=SubscriptionKind.SHARD, removed=(b"s",))
-        engine.portions = [(False, [("shard", [b"t"], [b"u"])], False, 4)]
+        assert await sent.receive() == NodeSubscriptions(topic=SubscriptionKind.SHARD, removed=(b"s",))
+        engine.batches = [(False, [("shard", [b"t"], [b"u"])], False, 4)]
         link.handle_engine_changes()
-        assert [await said.receive() for _ in range(3)] == [
+        assert [await sent.receive() for _ in range(3)] == [
             NodeSubscriptions(topic=SubscriptionKind.SHARD, removed=(b"u",)),
             NodeSubscriptions(topic=SubscriptionKind.SHARD, added=(b"t",)),
             SubscriptionBarrier(number=4),
         ]
         link.handle(SubscriptionBarrier(number=7))
-        assert await said.receive() == SubscriptionBarrierAck(number=7)
-    assert links.told == [("closed",)] * 2
+        assert await sent.receive() == SubscriptionBarrierAck(number=7)
+    assert links.calls == [("closed",)] * 2
     nursery.cancel_scope.cancel()
 
 
 async def test_barrier_received_before_the_listing_is_acknowledged(nursery: trio.Nursery) -> None:
     link = PubSubLink(RecordingEngine(), RecordingLinks())
-    outgoing, said = trio.open_memory_channel[object](100)
+    outgoing, sent = trio.open_memory_channel[object](100)
     link.handle(SubscriptionBarrier(number=3))
     nursery.start_soon(link.send, outgoing.send)
     with trio.fail_after(WAIT_TIMEOUT_S):
-        assert await said.receive() == SubscriptionBarrierAck(number=3)
+        assert await sent.receive() == SubscriptionBarrierAck(number=3)
     nursery.cancel_scope.cancel()
 
 
 async def test_lost_bus_is_reported_to_the_engine_and_the_links() -> None:
     engine, links = RecordingEngine(), RecordingLinks()
-    outgoing, _said = trio.open_memory_channel[object](100)
+    outgoing, _sent = trio.open_memory_channel[object](100)
     with trio.move_on_after(0):
         await PubSubLink(engine, links).send(outgoing.send)
-    assert (engine.told, links.told) == (["bus lost"], [("bus lost",)])
+    assert (engine.calls, links.calls) == (["bus lost"], [("bus lost",)])
 
 
 def test_peer_subscriptions_update_the_engine_and_open_links() -> None:
@@ -144,11 +144,11 @@ def test_peer_subscriptions_update_the_engine_and_open_links() -> None:
     link.handle(PeerListingComplete(node_id=OTHER))
     link.handle(SubscriptionBarrierAck(number=3))
     link.handle(PeerDisconnected(node_id=OTHER))
-    assert engine.told == [
+    assert engine.calls == [
         ("resync", OTHER),
         (OTHER, f"to-{OTHER}", "pattern", (b"p*",), (b"q",)),
         (OTHER, f"to-{OTHER}", "channel", (), (b"x",)),
         ("complete", OTHER),
         3,
     ]
-    assert links.told == [("add", OTHER, "node-7001.sock"), ("ensure", OTHER), ("forget", OTHER)]
+    assert links.calls == [("add", OTHER, "node-7001.sock"), ("ensure", OTHER), ("forget", OTHER)]

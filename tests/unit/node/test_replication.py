@@ -27,19 +27,19 @@ SETTINGS = {
     "tls-replication": "no",
 }
 
-Talk = Callable[[trio.SocketStream], Awaitable[None]]
+PrimaryScript = Callable[[trio.SocketStream], Awaitable[None]]
 
 
 @attrs.define
-class FollowingEngine:
+class FakeReplicaEngine:
     """A fake engine that records its calls and returns the events queued by the test."""
 
-    told: list[tuple[object, ...]] = attrs.field(factory=list)
+    calls: list[tuple[object, ...]] = attrs.field(factory=list)
     events: list[tuple[str, ...]] = attrs.field(factory=list)
     settings: dict[str, str] = attrs.field(factory=lambda: dict(SETTINGS))
     state: dict[str, str | int] = attrs.field(factory=lambda: {"replication_id": ID, "offset": 0})
-    problems: list[str] = attrs.field(factory=list)
-    followed: trio.Event = attrs.field(factory=trio.Event)
+    link_errors: list[str] = attrs.field(factory=list)
+    attached: trio.Event = attrs.field(factory=trio.Event)
     connection: socket.socket | None = None
     secret: str = ""
 
@@ -52,10 +52,10 @@ class FollowingEngine:
         return taken
 
     def set_primary(self, host: str, port: int) -> None:
-        self.told.append(("set_primary", host, port))
+        self.calls.append(("set_primary", host, port))
 
     def become_primary(self) -> None:
-        self.told.append(("become_primary",))
+        self.calls.append(("become_primary",))
 
     def attach_primary_link(
         self,
@@ -68,17 +68,17 @@ class FollowingEngine:
         data_version: int | None = None,
         version_since: int = 0,
     ) -> None:
-        self.told.append(("attach", replication_id, offset, full, received))
+        self.calls.append(("attach", replication_id, offset, full, received))
         self.close()
         self.connection = socket.socket(fileno=os.dup(fd))
-        self.followed.set()
-        self.followed = trio.Event()
+        self.attached.set()
+        self.attached = trio.Event()
 
     def replication(self) -> dict[str, str | int]:
         return self.state
 
     def set_link_error(self, problem: str) -> None:
-        self.problems.append(problem)
+        self.link_errors.append(problem)
 
     def config_get(self, pattern: str) -> dict[str, str]:
         return {pattern: self.settings[pattern]}
@@ -96,13 +96,13 @@ class FollowingEngine:
 
 
 @attrs.define
-class Primary:
-    """A fake primary that runs the next of `talks` for each connection, and repeats the last one."""
+class FakePrimary:
+    """A fake primary that runs the next of `scripts` for each connection, and repeats the last one."""
 
     nursery: trio.Nursery
-    talks: list[Talk]
+    scripts: list[PrimaryScript]
     port: int = 0
-    arrivals: int = 0
+    connection_count: int = 0
 
     async def start(self) -> PrimaryAddress:
         (listener,) = await trio.open_tcp_listeners(0, host=HOST)
@@ -111,21 +111,21 @@ class Primary:
         return PrimaryAddress(HOST, self.port)
 
     async def _serve(self, stream: trio.SocketStream) -> None:
-        self.arrivals += 1
+        self.connection_count += 1
         async with stream:
-            talk = self.talks.pop(0) if len(self.talks) > 1 else self.talks[0]
+            script = self.scripts.pop(0) if len(self.scripts) > 1 else self.scripts[0]
             try:
-                await talk(stream)
+                await script(stream)
             except trio.BrokenResourceError:
                 return
 
 
-def answering(last: bytes) -> Talk:
+def replying(last: bytes) -> PrimaryScript:
     """Return a script that replies `last` to PSYNC and OK to every other command, and then waits."""
 
-    async def talk(stream: trio.SocketStream) -> None:
+    async def script(stream: trio.SocketStream) -> None:
         commands = 0
-        while commands < COMMANDS:
+        while commands < HANDSHAKE_COMMAND_COUNT:
             data = await stream.receive_some()
             if not data:
                 return
@@ -135,48 +135,48 @@ def answering(last: bytes) -> Talk:
             await stream.send_all(b"+OK\r\n" * (new - psync) + (last if psync else b""))
         await trio.sleep_forever()
 
-    return talk
+    return script
 
 
-FULL = b"+FULLRESYNC " + ID.encode() + b" 10\r\n$EOF:"
-COMMANDS = 5
+FULLRESYNC_REPLY = b"+FULLRESYNC " + ID.encode() + b" 10\r\n$EOF:"
+HANDSHAKE_COMMAND_COUNT = 5
 """The commands of the handshake: PING, three REPLCONFs and PSYNC."""
-LATER = b"-LOADING later\r\n"
+LOADING_REPLY = b"-LOADING later\r\n"
 
 
 async def hang_up(stream: trio.SocketStream) -> None:
     """Close the connection immediately, like a primary that is killed."""
 
 
-async def say_nothing(stream: trio.SocketStream) -> None:
+async def stay_silent(stream: trio.SocketStream) -> None:
     await trio.sleep_forever()
 
 
 @pytest.fixture
-def engine(monkeypatch: pytest.MonkeyPatch) -> Iterator[FollowingEngine]:
+def engine(monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeReplicaEngine]:
     monkeypatch.setattr(primary_link, "RETRY_FIRST_MS", 1)
     monkeypatch.setattr(primary_link, "RETRY_MAX_MS", 4)
-    engine = FollowingEngine()
+    engine = FakeReplicaEngine()
     yield engine
     engine.close()
 
 
 @pytest.fixture
-def link(engine: FollowingEngine, nursery: trio.Nursery) -> PrimaryLink:
+def link(engine: FakeReplicaEngine, nursery: trio.Nursery) -> PrimaryLink:
     link = PrimaryLink(engine, 7001, random.Random(1))
     nursery.start_soon(link.run)
     return link
 
 
 async def test_socket_is_passed_to_the_engine_with_the_bytes_after_the_psync_reply(
-    engine: FollowingEngine, link: PrimaryLink, nursery: trio.Nursery
+    engine: FakeReplicaEngine, link: PrimaryLink, nursery: trio.Nursery
 ) -> None:
-    address = await Primary(nursery, [answering(FULL)]).start()
+    address = await FakePrimary(nursery, [replying(FULLRESYNC_REPLY)]).start()
     with trio.fail_after(WAIT_TIMEOUT_S):
-        followed = engine.followed
+        attached = engine.attached
         link.replicate_from(address)
-        await followed.wait()
-    assert engine.told == [("set_primary", HOST, address.port), ("attach", ID, 10, True, b"$EOF:")]
+        await attached.wait()
+    assert engine.calls == [("set_primary", HOST, address.port), ("attach", ID, 10, True, b"$EOF:")]
     assert engine.connection is not None
     assert engine.connection.getpeername() == (HOST, address.port)
     assert not os.get_blocking(engine.connection.fileno())
@@ -184,146 +184,146 @@ async def test_socket_is_passed_to_the_engine_with_the_bytes_after_the_psync_rep
 
 
 @pytest.mark.parametrize(
-    "fault", [hang_up, answering(LATER), answering(b"-ERR no\r\n"), answering(b"+WHAT\r\n")]
+    "fault", [hang_up, replying(LOADING_REPLY), replying(b"-ERR no\r\n"), replying(b"+WHAT\r\n")]
 )
 async def test_failed_handshake_is_retried(
-    fault: Talk, engine: FollowingEngine, link: PrimaryLink, nursery: trio.Nursery
+    fault: PrimaryScript, engine: FakeReplicaEngine, link: PrimaryLink, nursery: trio.Nursery
 ) -> None:
-    primary = Primary(nursery, [fault, fault, fault, answering(FULL)])
+    primary = FakePrimary(nursery, [fault, fault, fault, replying(FULLRESYNC_REPLY)])
     address = await primary.start()
     with trio.fail_after(WAIT_TIMEOUT_S):
-        followed = engine.followed
+        attached = engine.attached
         link.replicate_from(address)
-        await followed.wait()
-    assert primary.arrivals == 4
+        await attached.wait()
+    assert primary.connection_count == 4
     nursery.cancel_scope.cancel()
 
 
 async def test_lost_link_reconnects_from_the_current_offset(
-    engine: FollowingEngine, link: PrimaryLink, nursery: trio.Nursery
+    engine: FakeReplicaEngine, link: PrimaryLink, nursery: trio.Nursery
 ) -> None:
-    address = await Primary(nursery, [answering(FULL), answering(b"+CONTINUE\r\n")]).start()
+    address = await FakePrimary(nursery, [replying(FULLRESYNC_REPLY), replying(b"+CONTINUE\r\n")]).start()
     with trio.fail_after(WAIT_TIMEOUT_S):
-        followed = engine.followed
+        attached = engine.attached
         link.replicate_from(address)
-        await followed.wait()
+        await attached.wait()
         engine.state = {"replication_id": ID, "offset": 25}
-        followed = engine.followed
+        attached = engine.attached
         engine.events.append(("link-down", "connection reset"))
         link.handle_events()
-        await followed.wait()
-    assert engine.told[-1] == ("attach", ID, 25, False, b"")
+        await attached.wait()
+    assert engine.calls[-1] == ("attach", ID, 25, False, b"")
     nursery.cancel_scope.cancel()
 
 
 async def test_flapping_link_is_logged_once_and_shown_in_info(
-    engine: FollowingEngine,
+    engine: FakeReplicaEngine,
     link: PrimaryLink,
     nursery: trio.Nursery,
     caplog: pytest.LogCaptureFixture,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    address = await Primary(nursery, [answering(b"+CONTINUE\r\n")]).start()
+    address = await FakePrimary(nursery, [replying(b"+CONTINUE\r\n")]).start()
     caplog.set_level("INFO")
     with trio.fail_after(WAIT_TIMEOUT_S):
-        followed = engine.followed
+        attached = engine.attached
         link.replicate_from(address)
         for number in range(5):
-            await followed.wait()
-            followed = engine.followed
+            await attached.wait()
+            attached = engine.attached
             if number == 4:
                 monkeypatch.setattr(primary_link, "STABLE_LINK_MS", 1)
             engine.events.append(("link-down", "connection closed"))
             link.handle_events()
-        await followed.wait()
-        while engine.problems[-1]:
+        await attached.wait()
+        while engine.link_errors[-1]:
             await trio.lowlevel.checkpoint()
     problem = f"lost the connection to primary {address}: connection closed"
     # The error is cleared when the link reconnects after a single loss.
-    assert engine.problems == [problem, "", *[problem] * 4, ""]
+    assert engine.link_errors == [problem, "", *[problem] * 4, ""]
     assert caplog.text.count("lost the connection to primary") == 1
     nursery.cancel_scope.cancel()
 
 
 async def test_unappliable_command_triggers_one_full_sync_and_then_stops_replication(
-    engine: FollowingEngine, link: PrimaryLink, nursery: trio.Nursery
+    engine: FakeReplicaEngine, link: PrimaryLink, nursery: trio.Nursery
 ) -> None:
-    asked: list[bytes] = []
+    requested_ids: list[bytes] = []
 
-    async def talk(stream: trio.SocketStream) -> None:
+    async def script(stream: trio.SocketStream) -> None:
         async def receive_some(max_bytes: int | None = None) -> bytes:
             data = await trio.SocketStream.receive_some(stream, max_bytes)
-            asked.extend(line for line in data.split(b"\r\n") if line in (ID.encode(), b"?"))
+            requested_ids.extend(line for line in data.split(b"\r\n") if line in (ID.encode(), b"?"))
             return bytes(data)
 
         stream.receive_some = receive_some  # type: ignore[method-assign]
-        await answering(FULL)(stream)
+        await replying(FULLRESYNC_REPLY)(stream)
 
-    primary = Primary(nursery, [talk])
+    primary = FakePrimary(nursery, [script])
     address = await primary.start()
     with trio.fail_after(WAIT_TIMEOUT_S):
         for events in ([("not-run", "VADD")], [("synced",), ("not-run", "VADD")]):
-            followed = engine.followed
+            attached = engine.attached
             link.replicate_from(address)
-            await followed.wait()
+            await attached.wait()
             await trio.testing.wait_all_tasks_blocked()
             engine.events = [*events, ("link-down", "VADD on key v can't be run")]
             link.handle_events()
         await trio.testing.wait_all_tasks_blocked()
-    assert (asked, primary.arrivals, link.is_stopped) == ([ID.encode(), b"?"], 2, True)
-    assert "has stopped" in engine.problems[-1]
-    assert "VADD on key v" in engine.problems[-1]
+    assert (requested_ids, primary.connection_count, link.is_stopped) == ([ID.encode(), b"?"], 2, True)
+    assert "has stopped" in engine.link_errors[-1]
+    assert "VADD on key v" in engine.link_errors[-1]
     with trio.fail_after(WAIT_TIMEOUT_S):
-        followed = engine.followed
+        attached = engine.attached
         link.replicate_from(address)
         assert link.is_stopped
         link.replicate_from(address, retry_if_stopped=True)
-        await followed.wait()
-    assert (asked[2:], link.is_stopped) == ([b"?"], False)
+        await attached.wait()
+    assert (requested_ids[2:], link.is_stopped) == ([b"?"], False)
     nursery.cancel_scope.cancel()
 
 
 async def test_new_primary_cancels_the_handshake_with_the_previous_one(
-    engine: FollowingEngine, link: PrimaryLink, nursery: trio.Nursery
+    engine: FakeReplicaEngine, link: PrimaryLink, nursery: trio.Nursery
 ) -> None:
-    mute = await Primary(nursery, [say_nothing]).start()
-    other = await Primary(nursery, [answering(FULL)]).start()
+    silent = await FakePrimary(nursery, [stay_silent]).start()
+    other = await FakePrimary(nursery, [replying(FULLRESYNC_REPLY)]).start()
     with trio.fail_after(WAIT_TIMEOUT_S):
-        followed = engine.followed
-        link.replicate_from(mute)
+        attached = engine.attached
+        link.replicate_from(silent)
         await trio.testing.wait_all_tasks_blocked()
         link.replicate_from(other)
         link.replicate_from(other)
-        await followed.wait()
-    kinds = [told[0] for told in engine.told]
+        await attached.wait()
+    kinds = [calls[0] for calls in engine.calls]
     assert kinds == ["set_primary", "set_primary", "attach"]
     nursery.cancel_scope.cancel()
 
 
 async def test_becoming_primary_stops_reconnection_attempts(
-    engine: FollowingEngine, link: PrimaryLink, nursery: trio.Nursery
+    engine: FakeReplicaEngine, link: PrimaryLink, nursery: trio.Nursery
 ) -> None:
-    primary = Primary(nursery, [answering(LATER)])
+    primary = FakePrimary(nursery, [replying(LOADING_REPLY)])
     address = await primary.start()
     link.become_primary()
     with trio.fail_after(WAIT_TIMEOUT_S):
         link.replicate_from(address)
-        while not primary.arrivals:
+        while not primary.connection_count:
             await trio.lowlevel.checkpoint()
         link.become_primary()
         await trio.testing.wait_all_tasks_blocked(0.02)
-        arrivals = primary.arrivals
+        connection_count = primary.connection_count
         await trio.testing.wait_all_tasks_blocked(0.02)
-    assert primary.arrivals == arrivals
-    assert [told[0] for told in engine.told] == ["set_primary", "become_primary"]
+    assert primary.connection_count == connection_count
+    assert [calls[0] for calls in engine.calls] == ["set_primary", "become_primary"]
     nursery.cancel_scope.cancel()
 
 
 async def test_silent_primary_times_out_after_repl_timeout(
-    engine: FollowingEngine, link: PrimaryLink, nursery: trio.Nursery, caplog: pytest.LogCaptureFixture
+    engine: FakeReplicaEngine, link: PrimaryLink, nursery: trio.Nursery, caplog: pytest.LogCaptureFixture
 ) -> None:
     engine.settings["repl-timeout"] = "0"
-    address = await Primary(nursery, [say_nothing]).start()
+    address = await FakePrimary(nursery, [stay_silent]).start()
     caplog.set_level("INFO")
     with trio.fail_after(WAIT_TIMEOUT_S):
         link.replicate_from(address)

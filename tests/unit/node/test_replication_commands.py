@@ -3,7 +3,7 @@
 import random
 
 import pytest
-from unit.node.test_replication import FollowingEngine
+from unit.node.test_replication import FakeReplicaEngine
 
 from pycluster.node.commands.handling import CommandCall
 from pycluster.node.commands.replication import ReplicationCommands
@@ -16,18 +16,18 @@ def call(*args: bytes) -> CommandCall:
 
 
 def test_standalone_node_starts_and_stops_replicating() -> None:
-    engine = FollowingEngine()
+    engine = FakeReplicaEngine()
     replicaof = ReplicationCommands(PrimaryLink(engine, 1, random.Random(1))).table()["SLAVEOF"]
     assert replicaof(call(b"no", b"ONE")) == OK
     assert replicaof(call(b"there", b"7000")) == OK
     assert replicaof(call(b"there", b"7000")) == SimpleString("OK Already connected to specified master")
     assert replicaof(call(b"NO", b"one")) == OK
-    assert engine.told == [("set_primary", "there", 7000), ("become_primary",)]
+    assert engine.calls == [("set_primary", "there", 7000), ("become_primary",)]
 
 
 @pytest.mark.parametrize("port", [b"x", b"", b"65536", b"-1", b"07", b" 7"])
 def test_invalid_port_is_rejected(port: bytes) -> None:
-    commands = ReplicationCommands(PrimaryLink(FollowingEngine(), 1, random.Random(1)))
+    commands = ReplicationCommands(PrimaryLink(FakeReplicaEngine(), 1, random.Random(1)))
     with pytest.raises(CommandError, match=r"^ERR Invalid master port$"):
         commands.replicaof(call(b"there", port))
 

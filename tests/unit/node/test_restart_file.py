@@ -13,7 +13,7 @@ from pycluster.node.process.turns import TurnNotifier
 
 
 @attrs.define
-class Engine:
+class FakeEngine:
     """A fake engine that has just loaded its files."""
 
     settings: dict[str, str] = attrs.field(factory=dict)
@@ -27,7 +27,7 @@ class Engine:
         return self.state
 
 
-class Copy:
+class FakeShardState:
     """A fake shard state."""
 
     def __init__(self) -> None:
@@ -53,13 +53,17 @@ async def test_restart_file_is_kept_until_the_data_is_stored_elsewhere(
     settings: dict[str, str], state: dict[str, Any], remaining: list[str], tmp_path: Path
 ) -> None:
     (tmp_path / "restart.rdb").write_bytes(b"")
-    engine, copy, turns = Engine(settings, is_aof_base_missing=True), Copy(), TurnNotifier()
+    engine, shard_state, turns = (
+        FakeEngine(settings, is_aof_base_missing=True),
+        FakeShardState(),
+        TurnNotifier(),
+    )
     async with trio.open_nursery() as tasks:
-        tasks.start_soon(RestartFile(tmp_path, engine, copy, turns).run)
+        tasks.start_soon(RestartFile(tmp_path, engine, shard_state, turns).run)
         await wait_all_tasks_blocked()
         assert names(tmp_path) == ["restart.rdb"]
         engine.state = state
-        copy.changed.set()
+        shard_state.changed.set()
         await wait_all_tasks_blocked()
         assert names(tmp_path) == remaining
         engine.is_aof_base_missing = False

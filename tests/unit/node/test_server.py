@@ -53,7 +53,7 @@ class Client:
             self._reader.feed(data)
         return reply
 
-    async def ask(self, *args: str) -> object:
+    async def execute(self, *args: str) -> object:
         await self.send(*args)
         return await self.receive()
 
@@ -86,7 +86,7 @@ def bus_spec(tmp_path: Path, ports: list[int]) -> BusSpec:
     return BusSpec(cluster_id=CLUSTER_ID, directory=tmp_path)
 
 
-def node_alone(settings: Mapping[str, str] | None = None) -> ListeningNode:
+def standalone_node(settings: Mapping[str, str] | None = None) -> ListeningNode:
     """Open a standalone node on a free port."""
     return open_standalone(StandaloneSpec(settings=settings or {}, bind=HOST, port=0))
 
@@ -102,7 +102,7 @@ async def background() -> AsyncIterator[trio.Nursery]:
         nursery.cancel_scope.cancel()
 
 
-async def serving(spec: NodeSpec, nursery: trio.Nursery) -> Client:
+async def start_member(spec: NodeSpec, nursery: trio.Nursery) -> Client:
     """Start a member, and return a connection once it serves."""
     await nursery.start(serve_member, spec)
     client = await Client.connect(spec.port)
@@ -112,7 +112,7 @@ async def serving(spec: NodeSpec, nursery: trio.Nursery) -> Client:
 
 
 async def info(client: Client) -> bytes:
-    reply = await client.ask("CLUSTER", "INFO")
+    reply = await client.execute("CLUSTER", "INFO")
     assert isinstance(reply, bytes)
     return reply
 
@@ -126,10 +126,10 @@ async def test_member_without_a_view_returns_clusterdown_with_the_reason(specs: 
     async with background() as nursery:
         await nursery.start(serve_member, specs[0])
         client = await Client.connect(specs[0].port)
-        refusal = await client.ask("GET", "x")
-        assert str(refusal).startswith("CLUSTERDOWN The cluster is down: this node has not received")
+        error = await client.execute("GET", "x")
+        assert str(error).startswith("CLUSTERDOWN The cluster is down: this node has not received")
         assert b"cluster_state:fail" in await info(client)
-        assert await client.ask("CLUSTER", "MYID") == node_id(0).encode()
+        assert await client.execute("CLUSTER", "MYID") == node_id(0).encode()
 
 
 async def test_members_serve_their_slots_and_redirect_other_keys(
@@ -137,39 +137,39 @@ async def test_members_serve_their_slots_and_redirect_other_keys(
 ) -> None:
     async with background() as nursery:
         await nursery.start(bus.serve, bus_spec)
-        first, second, replica = [await serving(spec, nursery) for spec in specs]
+        first, second, replica = [await start_member(spec, nursery) for spec in specs]
         low, high = key_of(low=True), key_of(low=False)
-        assert await first.ask("SET", low, "1") == b"OK"
-        assert await second.ask("SET", high, "2") == b"OK"
-        moved = await second.ask("GET", low)
+        assert await first.execute("SET", low, "1") == b"OK"
+        assert await second.execute("SET", high, "2") == b"OK"
+        moved = await second.execute("GET", low)
         assert str(moved) == f"MOVED {key_slot(low.encode())} {HOST}:{specs[0].port}"
-        assert str(await replica.ask("GET", low)) == str(moved)
-        assert await replica.ask("READONLY") == b"OK"
+        assert str(await replica.execute("GET", low)) == str(moved)
+        assert await replica.execute("READONLY") == b"OK"
         # The replica gets the key asynchronously from node 0.
-        while await replica.ask("GET", low) != b"1":
+        while await replica.execute("GET", low) != b"1":
             await trio.lowlevel.checkpoint()
-        assert str(await replica.ask("SET", low, "3")) == str(moved)
+        assert str(await replica.execute("SET", low, "3")) == str(moved)
 
 
 async def test_member_keeps_serving_while_the_bus_is_down(specs: list[NodeSpec], bus_spec: BusSpec) -> None:
     async with background() as nursery:
         async with background() as buses:
             await buses.start(bus.serve, bus_spec)
-            client = await serving(specs[0], nursery)
-        assert await client.ask("SET", key_of(low=True), "1") == b"OK"
+            client = await start_member(specs[0], nursery)
+        assert await client.execute("SET", key_of(low=True), "1") == b"OK"
         assert b"cluster_state:ok" in await info(client)
         await nursery.start(bus.serve, bus_spec)
-        await serving(specs[1], nursery)
-        while b"master - 0" not in str(await client.ask("CLUSTER", "NODES")).encode():
+        await start_member(specs[1], nursery)
+        while b"master - 0" not in str(await client.execute("CLUSTER", "NODES")).encode():
             await trio.lowlevel.checkpoint()
 
 
 async def test_shutdown_replies_to_earlier_commands_and_closes_connections(specs: list[NodeSpec]) -> None:
     with trio.fail_after(WAIT_TIMEOUT_S):
         async with trio.open_nursery() as nursery:
-            port = await nursery.start(serve_standalone, node_alone())
+            port = await nursery.start(serve_standalone, standalone_node())
             client, other = await Client.connect(port), await Client.connect(port)
-            assert await other.ask("PING") == b"PONG"
+            assert await other.execute("PING") == b"PONG"
             for number in range(100):
                 await client.send("SET", f"key-{number}", "value")
             await client.send("SHUTDOWN", "NOSAVE")
@@ -185,9 +185,9 @@ async def test_shutdown_replies_to_earlier_commands_and_closes_connections(specs
 async def test_a_signal_stops_a_node_gracefully(signum: signal.Signals) -> None:
     with trio.fail_after(WAIT_TIMEOUT_S):
         async with trio.open_nursery() as nursery:
-            port = await nursery.start(serve_standalone, node_alone())
+            port = await nursery.start(serve_standalone, standalone_node())
             client = await Client.connect(port)
-            assert await client.ask("PING") == b"PONG"
+            assert await client.execute("PING") == b"PONG"
             await client.send("SET", "a", "1")
             os.kill(os.getpid(), signum)
             assert await client.receive() == b"OK"
@@ -198,7 +198,7 @@ async def test_a_signal_stops_a_node_gracefully(signum: signal.Signals) -> None:
 async def test_flooding_client_does_not_delay_the_shutdown() -> None:
     with trio.fail_after(WAIT_TIMEOUT_S):
         async with trio.open_nursery() as nursery:
-            port = await nursery.start(serve_standalone, node_alone())
+            port = await nursery.start(serve_standalone, standalone_node())
             client = await Client.connect(port)
 
             async def flood() -> None:
@@ -213,21 +213,21 @@ async def test_flooding_client_does_not_delay_the_shutdown() -> None:
 
             nursery.start_soon(flood)
             nursery.start_soon(read)
-            assert await (await Client.connect(port)).ask("PING") == b"PONG"
+            assert await (await Client.connect(port)).execute("PING") == b"PONG"
             os.kill(os.getpid(), signal.SIGTERM)
 
 
 async def test_standalone_node_has_cluster_support_disabled() -> None:
     async with background() as nursery:
-        port = await nursery.start(serve_standalone, node_alone())
+        port = await nursery.start(serve_standalone, standalone_node())
         client = await Client.connect(port)
-        refusal = await client.ask("CLUSTER", "SLOTS")
-        assert str(refusal) == "ERR This instance has cluster support disabled"
+        error = await client.execute("CLUSTER", "SLOTS")
+        assert str(error) == "ERR This instance has cluster support disabled"
 
 
 def test_standalone_node_with_an_unknown_setting_does_not_start() -> None:
     with pytest.raises(EngineError, match="no-such-option"):
-        node_alone({"no-such-option": "1"})
+        standalone_node({"no-such-option": "1"})
 
 
 def test_member_startup_failure_prints_one_line(

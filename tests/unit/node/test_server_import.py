@@ -10,20 +10,20 @@ from pycluster.node.replies import OK, CommandError
 SOURCE, OTHER = PrimaryAddress("old", 6379), PrimaryAddress("127.0.0.1", 7007)
 
 
-class Link:
+class FakeLink:
     """A fake link that records its calls."""
 
     def __init__(self):
-        self.told = []
+        self.calls = []
 
     def replicate_from(self, primary):
-        self.told.append(primary)
+        self.calls.append(primary)
 
     def become_primary(self):
-        self.told.append("primary")
+        self.calls.append("primary")
 
     def stand_by(self):
-        self.told.append("stand by")
+        self.calls.append("stand by")
 
 
 def call(*args):
@@ -31,28 +31,28 @@ def call(*args):
 
 
 def test_primary_replicates_from_an_external_server_until_replicaof_no_one():
-    link = Link()
-    owner = ImportCapableLink(link)
-    owner.become_primary()
-    assert owner.replicaof(call("old", "6379")) is OK
+    link = FakeLink()
+    import_link = ImportCapableLink(link)
+    import_link.become_primary()
+    assert import_link.replicaof(call("old", "6379")) is OK
     # A new version of the shard's entry does not interrupt the import.
-    owner.become_primary()
-    assert owner.replicaof(call("no", "one")) is OK
-    assert link.told == ["primary", SOURCE, "primary"]
+    import_link.become_primary()
+    assert import_link.replicaof(call("no", "one")) is OK
+    assert link.calls == ["primary", SOURCE, "primary"]
 
 
 def test_failover_ends_the_import():
-    link = Link()
-    owner = ImportCapableLink(link)
-    owner.become_primary()
-    owner.replicaof(call("old", "6379"))
-    owner.replicate_from(OTHER)
-    owner.become_primary()
-    assert link.told == ["primary", SOURCE, OTHER, "primary"]
+    link = FakeLink()
+    import_link = ImportCapableLink(link)
+    import_link.become_primary()
+    import_link.replicaof(call("old", "6379"))
+    import_link.replicate_from(OTHER)
+    import_link.become_primary()
+    assert link.calls == ["primary", SOURCE, OTHER, "primary"]
 
 
 def test_replicaof_is_rejected_on_a_replica():
-    owner = ImportCapableLink(Link())
-    owner.replicate_from(OTHER)
+    import_link = ImportCapableLink(FakeLink())
+    import_link.replicate_from(OTHER)
     with pytest.raises(CommandError, match="not allowed in cluster mode"):
-        owner.replicaof(call("old", "6379"))
+        import_link.replicaof(call("old", "6379"))

@@ -18,11 +18,11 @@ from pycluster.node.replication.data_origin import DataOrigin
 from pycluster.node.replication.shard_state import NO_FAILOVER, ShardState
 from pycluster.runtime import clock
 
-HERE, THERE = "5" * 40, "6" * 40
-PRIMARY_RUN_ID, FOLLOWER = "f" * 40, "a" * 40
+SHARD, OTHER_SHARD = "5" * 40, "6" * 40
+PRIMARY_RUN_ID, REPLICA_RUN_ID = "f" * 40, "a" * 40
 
 
-class CopyingEngine:
+class FakeEngine:
     """A fake replica engine whose link state the test controls."""
 
     def __init__(self) -> None:
@@ -31,13 +31,13 @@ class CopyingEngine:
         self.offset = 7
         self.data_version, self.shard_id = 0, ""
         self.settings = {"save": "3600 1", "stop-writes-on-bgsave-error": "yes", NO_FAILOVER: "no"}
-        self.written = {"rdb_last_bgsave_status": "ok", "aof_last_write_status": "ok"}
+        self.persistence_info = {"rdb_last_bgsave_status": "ok", "aof_last_write_status": "ok"}
 
     def config_get(self, pattern: str) -> dict[str, str]:
         return self.settings
 
     def info(self, *sections: str) -> dict[str, str]:
-        return self.written
+        return self.persistence_info
 
     def replication(self) -> Mapping[str, Any]:
         position = (self.data_version, "history", self.offset, self.shard_id)
@@ -46,7 +46,7 @@ class CopyingEngine:
             "link": self.link,
             "offset": self.offset,
             "place": position,
-            "counting": [FOLLOWER],
+            "counting": [REPLICA_RUN_ID],
         }
 
     def set_shard(self, shard_id: str) -> None:
@@ -69,115 +69,115 @@ class CopyingEngine:
     def resume_writes(self, reason: str) -> None: ...
 
 
-class Link:
+class FakeLink:
     linked_run_id: str | None = None
 
     def stand_by(self) -> None: ...
 
 
-class Node:
+class NodeHarness:
     """One incarnation of a node, with files written at `written_ms` that may record their `shard_id`."""
 
     def __init__(
-        self, directory: Path, written_ms: int | None, kept: str | None = None, shard_id: str = ""
+        self, directory: Path, written_ms: int | None, saved_shard_id: str | None = None, shard_id: str = ""
     ) -> None:
-        self.engine = CopyingEngine()
+        self.engine = FakeEngine()
         position = (1, "history", 7, shard_id) if shard_id else None
         stored = (
             None
             if written_ms is None
             else StoredData("dump.rdb", directory / "dump.rdb", position, written_ms)
         )
-        origin = DataOrigin(directory, stored, kept)
-        self.link = Link()
-        self.copy = ShardState(self.engine, self.link, TurnNotifier(), origin, written_ms)
-        self.copy._is_loaded = True
+        origin = DataOrigin(directory, stored, saved_shard_id)
+        self.link = FakeLink()
+        self.shard_state = ShardState(self.engine, self.link, TurnNotifier(), origin, written_ms)
+        self.shard_state._is_loaded = True
 
-    def say(self) -> ReplicationState:
-        data = self.copy.data()
+    def report(self) -> ReplicationState:
+        data = self.shard_state.data()
         assert data is not None
         return data
 
-    def belong(self, shard_id: str, *, leads: bool = False) -> None:
+    def assign(self, shard_id: str, *, is_primary: bool = False) -> None:
         """Assign the node to a shard. Its link to the previous primary is already down at that point."""
-        self.copy.handle_entry(1, PRIMARY_RUN_ID, ())
+        self.shard_state.handle_entry(1, PRIMARY_RUN_ID, ())
         self.engine.link, self.link.linked_run_id = "down", None
-        self.copy.handle_role(shard_id, is_primary=leads)
+        self.shard_state.handle_role(shard_id, is_primary=is_primary)
 
-    def sync(self, run: str = PRIMARY_RUN_ID) -> None:
+    def sync(self, run_id: str = PRIMARY_RUN_ID) -> None:
         """Complete a sync with the primary."""
-        self.engine.link, self.link.linked_run_id = "up", run
-        self.copy.handle_change()
+        self.engine.link, self.link.linked_run_id = "up", run_id
+        self.shard_state.handle_change()
 
 
 def test_data_of_a_previous_shard_is_not_reported_until_the_node_has_synced(tmp_path: Path) -> None:
-    node = Node(tmp_path, None)
-    node.belong(HERE)
+    node = NodeHarness(tmp_path, None)
+    node.assign(SHARD)
     node.sync()
-    assert (node.say().keys_count, node.say().upstream_run_id) == (3, PRIMARY_RUN_ID)
-    node.belong(THERE)
-    assert node.say() == ReplicationState(entry_version=1)
+    assert (node.report().keys_count, node.report().upstream_run_id) == (3, PRIMARY_RUN_ID)
+    node.assign(OTHER_SHARD)
+    assert node.report() == ReplicationState(entry_version=1)
     node.sync()
-    assert (node.say().keys_count, node.say().upstream_run_id) == (3, PRIMARY_RUN_ID)
+    assert (node.report().keys_count, node.report().upstream_run_id) == (3, PRIMARY_RUN_ID)
 
 
 def test_files_written_before_a_move_are_not_reported_after_a_restart(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(clock, "unix_ms", lambda: 1_000)
-    node = Node(tmp_path, 500)
-    for shard_id in (HERE, THERE):
-        node.belong(shard_id)
-    assert Node(tmp_path, 900).say() == ReplicationState()
+    node = NodeHarness(tmp_path, 500)
+    for shard_id in (SHARD, OTHER_SHARD):
+        node.assign(shard_id)
+    assert NodeHarness(tmp_path, 900).report() == ReplicationState()
     node.sync()
-    assert Node(tmp_path, 900).say() == ReplicationState()
-    assert Node(tmp_path, 1_100).say().keys_count == 3
+    assert NodeHarness(tmp_path, 900).report() == ReplicationState()
+    assert NodeHarness(tmp_path, 1_100).report().keys_count == 3
 
 
 def test_shard_id_in_the_files_decides_whether_they_are_reported(tmp_path: Path) -> None:
-    node = Node(tmp_path, 1, shard_id=HERE)
-    for shard_id in (HERE, THERE):
-        node.belong(shard_id)
+    node = NodeHarness(tmp_path, 1, shard_id=SHARD)
+    for shard_id in (SHARD, OTHER_SHARD):
+        node.assign(shard_id)
     node.sync()
-    assert node.engine.shard_id == THERE
+    assert node.engine.shard_id == OTHER_SHARD
     late_ms = 1 << 50
     # The time at which the files were written is irrelevant.
-    assert Node(tmp_path, late_ms, shard_id=HERE).say() == ReplicationState()
-    assert Node(tmp_path, 1, shard_id=THERE).say().keys_count == 3
+    assert NodeHarness(tmp_path, late_ms, shard_id=SHARD).report() == ReplicationState()
+    assert NodeHarness(tmp_path, 1, shard_id=OTHER_SHARD).report().keys_count == 3
     # An operator has copied in a snapshot from another cluster.
-    other = Node(tmp_path, 1, kept=THERE, shard_id="7" * 40)
-    other.belong(THERE)
-    assert other.say().keys_count == 3
-    back = Node(tmp_path, 1, kept=THERE, shard_id=THERE)
-    back.belong(HERE)
-    assert back.say() == ReplicationState(entry_version=1)
-    assert Node(tmp_path, 1, shard_id=HERE).say().keys_count == 3
+    other = NodeHarness(tmp_path, 1, saved_shard_id=OTHER_SHARD, shard_id="7" * 40)
+    other.assign(OTHER_SHARD)
+    assert other.report().keys_count == 3
+    moved_back = NodeHarness(tmp_path, 1, saved_shard_id=OTHER_SHARD, shard_id=OTHER_SHARD)
+    moved_back.assign(SHARD)
+    assert moved_back.report() == ReplicationState(entry_version=1)
+    assert NodeHarness(tmp_path, 1, shard_id=SHARD).report().keys_count == 3
 
 
 def test_node_moved_while_down_reports_no_data_for_its_new_shard(tmp_path: Path) -> None:
-    node = Node(tmp_path, 1, kept=HERE)
-    node.belong(THERE)
-    assert node.say() == ReplicationState(entry_version=1)
+    node = NodeHarness(tmp_path, 1, saved_shard_id=SHARD)
+    node.assign(OTHER_SHARD)
+    assert node.report() == ReplicationState(entry_version=1)
     node.sync()
-    assert node.say().keys_count == 3
+    assert node.report().keys_count == 3
 
 
 def test_unmoved_node_writes_no_origin_file_and_a_primary_always_reports_its_data(
     tmp_path: Path,
 ) -> None:
-    node = Node(tmp_path, None)
-    node.belong(HERE)
-    node.belong(HERE)
+    node = NodeHarness(tmp_path, None)
+    node.assign(SHARD)
+    node.assign(SHARD)
     assert not any(tmp_path.iterdir())
-    node.belong(THERE, leads=True)
-    assert node.say().keys_count == 3
+    node.assign(OTHER_SHARD, is_primary=True)
+    assert node.report().keys_count == 3
 
 
 def test_only_a_primary_reports_up_to_date_replicas(tmp_path: Path) -> None:
-    node = Node(tmp_path, None)
-    assert node.say().up_to_date_replicas == ()
+    node = NodeHarness(tmp_path, None)
+    assert node.report().up_to_date_replicas == ()
     node.engine.role = "primary"
-    assert node.say().up_to_date_replicas == (FOLLOWER,)
+    assert node.report().up_to_date_replicas == (REPLICA_RUN_ID,)
 
 
 def test_engine_and_controller_use_the_same_lag_limit() -> None:
@@ -185,72 +185,74 @@ def test_engine_and_controller_use_the_same_lag_limit() -> None:
 
 
 def test_only_a_changed_entry_triggers_a_new_report(tmp_path: Path) -> None:
-    copy = Node(tmp_path, None).copy
-    copy.handle_entry(1, PRIMARY_RUN_ID, [PRIMARY_RUN_ID])
-    before = copy.changed
-    copy.handle_entry(1, PRIMARY_RUN_ID, [PRIMARY_RUN_ID])
+    shard_state = NodeHarness(tmp_path, None).shard_state
+    shard_state.handle_entry(1, PRIMARY_RUN_ID, [PRIMARY_RUN_ID])
+    before = shard_state.changed
+    shard_state.handle_entry(1, PRIMARY_RUN_ID, [PRIMARY_RUN_ID])
     assert not before.is_set()
-    copy.handle_entry(2, PRIMARY_RUN_ID, [PRIMARY_RUN_ID])
+    shard_state.handle_entry(2, PRIMARY_RUN_ID, [PRIMARY_RUN_ID])
     assert before.is_set()
 
 
 def test_persistence_failures_are_reported_as_write_errors(tmp_path: Path) -> None:
-    node = Node(tmp_path, None)
-    assert node.say().write_error == ""
-    node.engine.written["rdb_last_bgsave_status"] = "err"
-    assert node.say().write_error == "it could not save its data"
+    node = NodeHarness(tmp_path, None)
+    assert node.report().write_error == ""
+    node.engine.persistence_info["rdb_last_bgsave_status"] = "err"
+    assert node.report().write_error == "it could not save its data"
     node.engine.settings["save"] = ""
-    assert node.say().write_error == ""
-    node.engine.written["aof_last_write_status"] = "err"
-    assert node.say().write_error == "it cannot write its append-only file"
+    assert node.report().write_error == ""
+    node.engine.persistence_info["aof_last_write_status"] = "err"
+    assert node.report().write_error == "it cannot write its append-only file"
 
 
 def test_no_failover_setting_is_reported(tmp_path: Path) -> None:
-    node = Node(tmp_path, None)
-    assert not node.say().no_failover
+    node = NodeHarness(tmp_path, None)
+    assert not node.report().no_failover
     node.engine.settings[NO_FAILOVER] = "yes"
-    assert node.say().no_failover
+    assert node.report().no_failover
 
 
 def test_position_has_the_last_version_in_which_the_data_matched_the_primary(tmp_path: Path) -> None:
-    node = Node(tmp_path, None)
-    node.belong(HERE)
-    assert node.say().position == ReplicationPosition(version=0, replication_id="history", offset=7)
+    node = NodeHarness(tmp_path, None)
+    node.assign(SHARD)
+    assert node.report().position == ReplicationPosition(version=0, replication_id="history", offset=7)
     node.sync()
-    assert node.say().position.version == 1
+    assert node.report().position.version == 1
     # The same primary continues under a later version.
-    node.copy.handle_entry(2, PRIMARY_RUN_ID, ())
-    node.copy.handle_role(HERE, is_primary=False)
-    assert node.say().position.version == 2
+    node.shard_state.handle_entry(2, PRIMARY_RUN_ID, ())
+    node.shard_state.handle_role(SHARD, is_primary=False)
+    assert node.report().position.version == 2
     # Another node becomes primary while the link is still to the previous one.
-    node.copy.handle_entry(3, "e" * 40, ())
-    node.copy.handle_role(HERE, is_primary=False)
-    assert node.say().position.version == 2
-    node.copy.handle_role(HERE, is_primary=True)
-    assert node.say().position.version == 3
+    node.shard_state.handle_entry(3, "e" * 40, ())
+    node.shard_state.handle_role(SHARD, is_primary=False)
+    assert node.report().position.version == 2
+    node.shard_state.handle_role(SHARD, is_primary=True)
+    assert node.report().position.version == 3
 
 
 def test_primary_of_an_older_release_without_a_run_id_is_identified_by_address(tmp_path: Path) -> None:
-    node = Node(tmp_path, None)
-    node.belong(HERE)
-    node.sync(run="")
-    assert node.say().position.version == 1
+    node = NodeHarness(tmp_path, None)
+    node.assign(SHARD)
+    node.sync(run_id="")
+    assert node.report().position.version == 1
 
 
 async def test_replica_is_not_fenced_in_a_switchover_until_it_reaches_the_target_offset(tmp_path):
-    node = Node(tmp_path, None)
-    node.belong(HERE)
+    node = NodeHarness(tmp_path, None)
+    node.assign(SHARD)
     directive = NodeDirective(
-        incarnation=Incarnation(node_id=FOLLOWER, run_id=FOLLOWER), fence_version=1, until_offset=9
+        incarnation=Incarnation(node_id=REPLICA_RUN_ID, run_id=REPLICA_RUN_ID),
+        fence_version=1,
+        until_offset=9,
     )
     async with trio.open_nursery() as tasks:
-        tasks.start_soon(node.copy.run)
-        node.copy.handle_directive(directive)
+        tasks.start_soon(node.shard_state.run)
+        node.shard_state.handle_directive(directive)
         await wait_all_tasks_blocked()
-        assert not node.copy.is_fenced
+        assert not node.shard_state.is_fenced
         node.engine.offset = 9
         node.sync()
-        node.copy.handle_directive(directive)
+        node.shard_state.handle_directive(directive)
         await wait_all_tasks_blocked()
-        assert (node.say().fence_version, node.say().offset) == (1, 9)
+        assert (node.report().fence_version, node.report().offset) == (1, 9)
         tasks.cancel_scope.cancel()

@@ -21,7 +21,7 @@ from pycluster.node.replies import OK, CommandError, CommandReply
 
 
 @attrs.define
-class Node:
+class FakeNode:
     """A fake node in a cluster of three shards with one replica each, whose bus commits changes
     immediately.
     """
@@ -30,7 +30,7 @@ class Node:
     cluster_map: ClusterMap = attrs.field(factory=planned_cluster_map)
     keys: dict[int, int] = attrs.field(factory=dict)
 
-    def standing(self) -> ClusterState:
+    def cluster_state(self) -> ClusterState:
         """Return the node's cluster state."""
         replies = ClusterReplies(build_view(self.cluster_map, {}, version=1), node_id(self.index))
         return ClusterState(
@@ -57,18 +57,18 @@ class Node:
         arguments = tuple(
             node_id(int(arg[1:])).encode() if arg.startswith("@") else arg.encode() for arg in args
         )
-        handler = SlotCommands(self.standing, self, self.change).table()[f"CLUSTER {name}"]
+        handler = SlotCommands(self.cluster_state, self, self.change).table()[f"CLUSTER {name}"]
         return await cast(Awaitable[CommandReply], handler(CommandCall(arguments=arguments)))
 
     def slots(self, index: int) -> str:
         """Format a node's slots, including its open slots."""
-        node = self.standing().replies.view.node(node_id(index))
+        node = self.cluster_state().replies.view.node(node_id(index))
         opened = [f"[{each.slot}{'<' if each.is_import else '>'}]" for each in node.open_slots]
         return " ".join([*map(str, node.slots), *opened])
 
 
 async def test_slots_can_be_deleted_added_and_flushed():
-    node = Node()
+    node = FakeNode()
     assert await node.run("DELSLOTSRANGE 1 5460") == OK
     assert node.slots(0) == "0"
     assert await node.run("ADDSLOTS 1 3 2") == OK
@@ -79,7 +79,7 @@ async def test_slots_can_be_deleted_added_and_flushed():
 
 
 async def test_setslot_opens_a_slot_on_both_sides_and_reassigns_it():
-    node = Node(keys={7: 2})
+    node = FakeNode(keys={7: 2})
     assert await node.run("SETSLOT 7 MIGRATING @1") == OK
     node.index = 1
     assert await node.run("SETSLOT 7 IMPORTING @0 TIMEOUT 100") == OK
@@ -92,7 +92,7 @@ async def test_setslot_opens_a_slot_on_both_sides_and_reassigns_it():
 
 
 async def test_setslot_stable_or_node_closes_an_open_slot():
-    node = Node()
+    node = FakeNode()
     await node.run("SETSLOT 7 MIGRATING @1")
     assert await node.run("SETSLOT 7 STABLE") == OK
     await node.run("SETSLOT 7 MIGRATING @1")
@@ -101,12 +101,12 @@ async def test_setslot_stable_or_node_closes_an_open_slot():
 
 
 async def test_empty_slot_can_be_reassigned_without_opening_it():
-    node = Node()
+    node = FakeNode()
     assert await node.run("SETSLOT 7 NODE @1") == OK
     assert (node.slots(0), node.slots(1)) == ("0-6 8-5460", "7 5461-10922")
 
 
-MISTAKES = {
+ERRORS = {
     "ADDSLOTS x": "Invalid or out of range slot",
     "ADDSLOTS 16384": "Invalid or out of range slot",
     "ADDSLOTS 01": "Invalid or out of range slot",
@@ -134,19 +134,19 @@ MISTAKES = {
 }
 
 
-@pytest.mark.parametrize("command", MISTAKES)
+@pytest.mark.parametrize("command", ERRORS)
 async def test_errors_match_valkey_and_change_nothing(command):
-    node = Node()
+    node = FakeNode()
     await node.run("DELSLOTS 0")
     node.keys = {2: 1}
     before = node.cluster_map
     with pytest.raises(CommandError) as raised:
         await node.run(command)
-    assert str(raised.value) == f"ERR {MISTAKES[command]}"
+    assert str(raised.value) == f"ERR {ERRORS[command]}"
     assert node.cluster_map is before
 
 
 async def test_setslot_is_rejected_on_a_replica():
-    node = Node(index=3)
+    node = FakeNode(index=3)
     with pytest.raises(CommandError, match=r"^ERR Please use SETSLOT only with masters\.$"):
         await node.run("SETSLOT 1 STABLE")

@@ -11,12 +11,12 @@ from pycluster.node.member.view_saver import ViewSaver
 
 
 async def test_newest_view_is_saved_on_shutdown(tmp_path, mock_clock):
-    keeper, view = ViewSaver(tmp_path), planned_view()
+    saver, view = ViewSaver(tmp_path), planned_view()
     newest = attrs.evolve(view, current_epoch=view.current_epoch + 1)
     async with trio.open_nursery() as tasks:
-        tasks.start_soon(keeper.run)
+        tasks.start_soon(saver.run)
         for each in (view, newest):
-            keeper.schedule_save(CachedView(each))
+            saver.schedule_save(CachedView(each))
         await wait_all_tasks_blocked()
         assert load_view(tmp_path) is None
         tasks.cancel_scope.cancel()

@@ -43,14 +43,14 @@ def test_socket_is_world_accessible_unless_mode_is_set(tmp_path: Path) -> None:
 
 def test_stale_sockets_are_replaced_or_removed_and_live_ones_kept(tmp_path: Path) -> None:
     listen_unix(tmp_path, 1, mode=0, group="").close()
-    with listen_unix(tmp_path, 1, mode=0, group="") as living:
+    with listen_unix(tmp_path, 1, mode=0, group="") as live:
         with pytest.raises(OSError, match="in use"):
             listen_unix(tmp_path, 1, mode=0, group="")
         listen_unix(tmp_path, 2, mode=0, group="").close()
         remove_stale_sockets(tmp_path)
         assert [each.name for each in socket_folder(tmp_path).iterdir()] == ["1.sock"]
         with socket.socket(socket.AF_UNIX) as client:
-            client.connect(living.getsockname())
+            client.connect(live.getsockname())
     remove_stale_sockets(tmp_path, [1])
     assert list(socket_folder(tmp_path).iterdir()) == []
     remove_stale_sockets(tmp_path)

@@ -22,8 +22,8 @@ from pycluster.runtime import clock
 def test_random_values_are_unique_across_calls_and_forks(make: Callable[[], Any]) -> None:
     with multiprocessing.get_context("fork").Pool(2, maxtasksperchild=1) as pool:
         forked = pool.map(_call, [make.__name__] * 4, chunksize=1) if make.__name__ != "<lambda>" else []
-    made = [make() for _ in range(4)] + forked
-    assert len(set(made)) == len(made)
+    values = [make() for _ in range(4)] + forked
+    assert len(set(values)) == len(values)
 
 
 def _call(name: str) -> Any:

@@ -24,7 +24,7 @@ def test_failed_replace_keeps_old_file_and_removes_temp_file(
 ) -> None:
     path = tmp_path / "settings"
     replace_file(path, b"old")
-    monkeypatch.setattr(os, "fsync", refuse(errno.ENOSPC))
+    monkeypatch.setattr(os, "fsync", failing_fsync(errno.ENOSPC))
     with pytest.raises(OSError, match="No space"):
         replace_file(path, b"new")
     assert path.read_bytes() == b"old"
@@ -36,12 +36,12 @@ def test_sync_directory_ignores_einval_but_raises_eio(
 ) -> None:
     # Fsync on a directory in /proc fails with EINVAL.
     sync_directory(Path("/proc/self"))
-    monkeypatch.setattr(os, "fsync", refuse(errno.EIO))
+    monkeypatch.setattr(os, "fsync", failing_fsync(errno.EIO))
     with pytest.raises(OSError, match="Input"):
         sync_directory(tmp_path)
 
 
-def refuse(number: int) -> Callable[[int], None]:
+def failing_fsync(number: int) -> Callable[[int], None]:
     def fsync(_descriptor: int) -> None:
         raise OSError(number, os.strerror(number))
 

@@ -24,7 +24,7 @@ def validity_of(folder: Path) -> Validity:
     return files.examine(between_hosts=True)
 
 
-def calls(folder: Path, name: str, authority: Path) -> None:
+def handshake(folder: Path, name: str, authority: Path) -> None:
     """Complete a TLS handshake with a server that uses the files in `folder`, verifying host `name` as
     strictly as recent Python clients do.
     """
@@ -32,36 +32,36 @@ def calls(folder: Path, name: str, authority: Path) -> None:
     client.verify_flags |= ssl.VERIFY_X509_STRICT
     server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     server.load_cert_chain(*(files_in(folder)[f"tls-{kind}-file"] for kind in ("cert", "key")))
-    there, back = ssl.MemoryBIO(), ssl.MemoryBIO()
-    ends = [
-        client.wrap_bio(back, there, server_hostname=name),
-        server.wrap_bio(there, back, server_side=True),
+    to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
+    peers = [
+        client.wrap_bio(to_client, to_server, server_hostname=name),
+        server.wrap_bio(to_server, to_client, server_side=True),
     ]
-    while ends:
-        end = ends.pop(0)
+    while peers:
+        peer = peers.pop(0)
         try:
-            end.do_handshake()
+            peer.do_handshake()
         except ssl.SSLWantReadError:
-            ends.append(end)
+            peers.append(peer)
 
 
 def test_certificate_is_valid_for_each_host_name(tmp_path: Path) -> None:
     assert certificate_in(tmp_path, "10.0.0.7", "Cache.example.org").refresh(clock.unix_ms())
     for name in ("localhost", "127.0.0.1", "::1", "10.0.0.7", "cache.example.org"):
-        calls(tmp_path, name, tmp_path / "ca.crt")
+        handshake(tmp_path, name, tmp_path / "ca.crt")
     with pytest.raises(ssl.SSLCertVerificationError):
-        calls(tmp_path, "10.0.0.8", tmp_path / "ca.crt")
+        handshake(tmp_path, "10.0.0.8", tmp_path / "ca.crt")
     assert {path.stat().st_mode & 0o777 for path in tmp_path.iterdir()} == {0o600}
 
 
 def test_hosts_with_same_secret_share_a_ca(tmp_path: Path) -> None:
     for name, secret in (("one", SECRET), ("two", SECRET), ("stranger", SECRET[::-1])):
         certificate_in(tmp_path / name, secret=secret).refresh(clock.unix_ms())
-    calls(tmp_path / "one", "localhost", tmp_path / "two" / "ca.crt")
+    handshake(tmp_path / "one", "localhost", tmp_path / "two" / "ca.crt")
     with passing_certificate(SECRET) as settings:
-        calls(tmp_path / "one", "localhost", Path(settings["tls-ca-cert-file"]))
+        handshake(tmp_path / "one", "localhost", Path(settings["tls-ca-cert-file"]))
     with pytest.raises(ssl.SSLCertVerificationError):
-        calls(tmp_path / "one", "localhost", tmp_path / "stranger" / "ca.crt")
+        handshake(tmp_path / "one", "localhost", tmp_path / "stranger" / "ca.crt")
 
 
 def test_certificate_is_renewed_well_before_expiry_and_after_clock_jump(tmp_path: Path) -> None:
@@ -100,7 +100,7 @@ def test_missing_or_corrupt_files_are_regenerated(tmp_path: Path, name: str, is_
         file.write_text("no longer what it was")
     certificate_in(tmp_path / "hurt").refresh(now_ms)
     validity_of(tmp_path / "hurt")
-    calls(tmp_path / "hurt", "localhost", tmp_path / "whole" / "ca.crt")
+    handshake(tmp_path / "hurt", "localhost", tmp_path / "whole" / "ca.crt")
 
 
 def test_is_certifiable_accepts_only_host_names_and_ip_addresses() -> None:

@@ -15,7 +15,7 @@ def _install(folder: Path, file: str, name: str, version: str) -> None:
     (folder / file).write_text(f"Metadata-Version: 2.1\nName: {name}\nVersion: {version}\n")
 
 
-def _version_now() -> str:
+def _detect_version() -> str:
     return str(runpy.run_path(release.__file__)["VERSION"])
 
 
@@ -29,10 +29,10 @@ def test_first_distribution_on_path_wins_and_client_package_is_ignored(
     _install(tmp_path / "a", "pycluster_client-7.0.dist-info/METADATA", "pycluster-client", "7.0")
     _install(tmp_path / "b", "pycluster-8.0.dist-info/METADATA", "pycluster", "8.0")
     monkeypatch.setattr(sys, "path", [*(str(tmp_path / name) for name in ("missing", "a", "b")), *sys.path])
-    assert _version_now() == "8.0"
+    assert _detect_version() == "8.0"
 
 
 def test_version_is_found_in_egg_info(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     _install(tmp_path, "pycluster.egg-info/PKG-INFO", "pycluster", "9.0")
     monkeypatch.setattr(sys, "path", [str(tmp_path)])
-    assert _version_now() == "9.0"
+    assert _detect_version() == "9.0"

@@ -47,9 +47,9 @@ def test_passwords_are_hidden_in_proc_cmdline_but_kept_in_argv() -> None:
         "redact_command_line(); print(sys.argv[2], open('/proc/self/cmdline').read())"
     )
     args = [sys.executable, "-c", program, "--requirepass", "a long password", "--port", "1"]
-    done = subprocess.run(args, capture_output=True, text=True, check=True)
-    assert done.stdout.startswith("a long password ")
-    assert done.stdout.rstrip("\0\n").endswith("\0--requirepass\0***\0--port\x001")
+    result = subprocess.run(args, capture_output=True, text=True, check=True)
+    assert result.stdout.startswith("a long password ")
+    assert result.stdout.rstrip("\0\n").endswith("\0--requirepass\0***\0--port\x001")
 
 
 def test_password_is_read_from_file(tmp_path: Path) -> None:

@@ -7,17 +7,17 @@ from hypothesis import strategies as st
 from pycluster.runtime.redis_conf import format_line, parse, settings_of, split_args
 from pycluster.runtime.user_lines import USERS, add_user, join_args, lines_of_file, unquote_name, user_line
 
-words = st.text(
+tokens = st.text(
     st.characters(min_codepoint=32, max_codepoint=0x17F, exclude_characters="\x7f\xa0"), min_size=1
 )
 
 
-@given(rules=st.lists(words.filter(str.strip), min_size=1, max_size=4))
+@given(rules=st.lists(tokens.filter(str.strip), min_size=1, max_size=4))
 def test_user_rules_round_trip_through_line(rules: list[str]) -> None:
     assert split_args(user_line(["ada", *rules])) == ["ada", *rules]
 
 
-@given(name=words.filter(str.strip))
+@given(name=tokens.filter(str.strip))
 def test_user_name_round_trips_through_quoting(name: str) -> None:
     assert unquote_name(join_args([name])) == name
 

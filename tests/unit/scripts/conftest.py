@@ -10,7 +10,7 @@ from support.waiting import WAIT_TIMEOUT_S
 
 CHECKOUT = Path(__file__).resolve().parents[3]
 # Programs that the scripts themselves call.
-BASICS = (
+BASIC_TOOLS = (
     "bash",
     "dirname",
     "readlink",
@@ -41,10 +41,10 @@ def checkout(tmp_path: Path) -> Path:
 
 @pytest.fixture
 def tools(tmp_path: Path) -> Path:
-    """The only directory on PATH, containing links to `BASICS`."""
+    """The only directory on PATH, containing links to `BASIC_TOOLS`."""
     folder = tmp_path / "bin"
     folder.mkdir()
-    for name in BASICS:
+    for name in BASIC_TOOLS:
         program = shutil.which(name)
         assert program is not None
         (folder / name).symlink_to(program)

@@ -61,11 +61,11 @@ def test_build_prints_log_path_and_progress_and_runs_only_once(
     checkout: Path, run: Run, builder: Callable[..., None]
 ) -> None:
     builder(SUCCESS)
-    done = run("pycluster", "up")
-    assert done.returncode == 0, done.stderr
-    assert done.stdout == "ran -m pycluster.supervisor up\n"
+    result = run("pycluster", "up")
+    assert result.returncode == 0, result.stderr
+    assert result.stdout == "ran -m pycluster.supervisor up\n"
     log = checkout / "build" / "install.log"
-    lines = done.stderr.splitlines()
+    lines = result.stderr.splitlines()
     assert lines[1:-1] == [
         f"pycluster: the build's log is {log}",
         "pycluster: collecting trio",
@@ -79,10 +79,10 @@ def test_build_prints_log_path_and_progress_and_runs_only_once(
 
 def test_failed_build_prints_cause_last(checkout: Path, run: Run, builder: Callable[..., None]) -> None:
     builder(FAILURE, status=1)
-    done = run("pycluster", "up")
-    assert done.returncode == 2
-    assert done.stdout == ""
-    lines = done.stderr.splitlines()
+    result = run("pycluster", "up")
+    assert result.returncode == 2
+    assert result.stdout == ""
+    lines = result.stderr.splitlines()
     assert lines[-1] == (
         "pycluster: the build failed: error[E0425]: cannot find value `nothing` in this scope"
         f" (all of its output is in {checkout}/build/install.log)"
@@ -153,9 +153,9 @@ def test_only_commands_that_use_the_engine_trigger_rebuild(
     builder(SUCCESS)
     run("pycluster", "up")
     (checkout / "Cargo.toml").write_text((checkout / "Cargo.toml").read_text() + "\n")
-    done = run("pycluster", command)
-    assert done.returncode == 0
-    assert ("built in" in done.stderr) == USES_ENGINE.get(command, False)
+    result = run("pycluster", command)
+    assert result.returncode == 0
+    assert ("built in" in result.stderr) == USES_ENGINE.get(command, False)
 
 
 def test_rolling_restart_rebuilds_an_outdated_engine(

@@ -28,6 +28,6 @@ def test_unknown_argument_is_rejected_before_build(
         ("build-image", "--debian"),
         ("try-install", "dist"),
     ):
-        done = run(script, argument)
-        assert done.returncode == 2
-        assert done.stderr == f"pycluster: unknown argument {argument}; see scripts/{script} --help\n"
+        result = run(script, argument)
+        assert result.returncode == 2
+        assert result.stderr == f"pycluster: unknown argument {argument}; see scripts/{script} --help\n"

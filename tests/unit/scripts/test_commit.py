@@ -13,8 +13,8 @@ VENV = 'fail() { echo "$*" >&2; exit 2; }\nensure_venv() { echo built >>"$root/b
 
 def git(folder: Path, *args: str) -> str:
     author = ("-c", "user.name=test", "-c", "user.email=test@example.org")
-    done = subprocess.run(["git", *author, *args], cwd=folder, capture_output=True, text=True, check=True)
-    return done.stdout.strip()
+    result = subprocess.run(["git", *author, *args], cwd=folder, capture_output=True, text=True, check=True)
+    return result.stdout.strip()
 
 
 @pytest.fixture
@@ -40,15 +40,15 @@ def build(root: Path, revision: str) -> subprocess.CompletedProcess[str]:
 
 def test_commit_is_built_in_own_directory_shared_by_all_worktrees(checkout: Path) -> None:
     before = git(checkout, "rev-parse", "HEAD~1")
-    place = checkout / "build" / "commits" / before
-    assert build(checkout, "HEAD~1").stdout.strip() == str(place)
-    assert git(place, "rev-parse", "HEAD") == before
+    build_dir = checkout / "build" / "commits" / before
+    assert build(checkout, "HEAD~1").stdout.strip() == str(build_dir)
+    assert git(build_dir, "rev-parse", "HEAD") == before
     other = checkout.parent / "other"
     git(checkout, "worktree", "add", "--quiet", "--detach", str(other))
-    assert build(other, before).stdout.strip() == str(place)
+    assert build(other, before).stdout.strip() == str(build_dir)
     assert not (other / "build").exists()
 
 
 def test_unknown_revision_exits_with_status_2(checkout: Path) -> None:
-    done = build(checkout, "nothing")
-    assert (done.returncode, done.stderr) == (2, "there is no commit nothing\n")
+    result = build(checkout, "nothing")
+    assert (result.returncode, result.stderr) == (2, "there is no commit nothing\n")

@@ -35,10 +35,10 @@ def test_missing_tool_is_reported_in_one_line(
             (tools / name).symlink_to(os.path.realpath(sys.executable))
         else:
             program(name, "echo rustc 1.99.0")
-    done = run(script)
-    assert done.returncode == 2
-    assert done.stderr.startswith(f"pycluster: {message}")
-    assert len(done.stderr.splitlines()) == 1
+    result = run(script)
+    assert result.returncode == 2
+    assert result.stderr.startswith(f"pycluster: {message}")
+    assert len(result.stderr.splitlines()) == 1
     assert not (checkout / ".venv").exists()
 
 
@@ -55,28 +55,28 @@ def test_old_or_broken_rustc_is_reported_before_build(
     (tools / "python3").symlink_to(os.path.realpath(sys.executable))
     program("cargo", "exit 1")
     program("rustc", version)
-    done = run("pycluster", "up")
-    assert done.returncode == 2
-    assert done.stderr.startswith(f"pycluster: {message}")
-    assert len(done.stderr.splitlines()) == 1
+    result = run("pycluster", "up")
+    assert result.returncode == 2
+    assert result.stderr.startswith(f"pycluster: {message}")
+    assert len(result.stderr.splitlines()) == 1
 
 
 def test_help_and_unknown_command_need_no_build(checkout: Path, run: Run) -> None:
     commands = checkout / "supervisor" / "cli.py"
     commands.parent.mkdir()
     commands.write_text((Path(__file__).parents[3] / "supervisor" / "cli.py").read_text())
-    asked = run("pycluster", "--help")
-    assert asked.returncode == 0
-    assert "add-node" in asked.stdout
-    slipped = run("pycluster", "pu")
-    assert slipped.returncode == 2
-    assert slipped.stderr.startswith("pycluster: unknown command 'pu'; valid commands are up down")
+    help_result = run("pycluster", "--help")
+    assert help_result.returncode == 0
+    assert "add-node" in help_result.stdout
+    typo_result = run("pycluster", "pu")
+    assert typo_result.returncode == 2
+    assert typo_result.stderr.startswith("pycluster: unknown command 'pu'; valid commands are up down")
 
 
 def test_unknown_build_profile_is_rejected(run: Run) -> None:
-    done = run("pycluster", PYCLUSTER_BUILD="fast")
-    assert done.returncode == 2
-    assert done.stderr == "pycluster: PYCLUSTER_BUILD must be 'quick' or unset, not fast\n"
+    result = run("pycluster", PYCLUSTER_BUILD="fast")
+    assert result.returncode == 2
+    assert result.stderr == "pycluster: PYCLUSTER_BUILD must be 'quick' or unset, not fast\n"
 
 
 @pytest.mark.parametrize(
@@ -97,7 +97,7 @@ def test_setup_py_reports_missing_tool_in_one_line(
     if rustc is not None:
         program("cargo", "exit 1")
         program("rustc", rustc)
-    done = subprocess.run(
+    result = subprocess.run(
         [sys.executable, "setup.py", "bdist_wheel"],
         cwd=checkout,
         env={"PATH": str(tools)},
@@ -105,9 +105,9 @@ def test_setup_py_reports_missing_tool_in_one_line(
         text=True,
         check=False,
     )
-    assert done.returncode == 1
-    assert done.stdout == ""
-    assert done.stderr.startswith("pycluster: there is no wheel for this platform (")
-    assert done.stderr.endswith(
+    assert result.returncode == 1
+    assert result.stdout == ""
+    assert result.stderr.startswith("pycluster: there is no wheel for this platform (")
+    assert result.stderr.endswith(
         f"), and building from source requires {message.format(rustc=tools / 'rustc')}\n"
     )

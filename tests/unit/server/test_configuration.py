@@ -44,18 +44,18 @@ def test_later_lines_and_options_override_but_save_rules_accumulate(tmp_path: Pa
     (tmp_path / "b.inc").write_text("hz 30\n")
     (tmp_path / "data").mkdir()
     lines = b'include "*.inc"\ninclude none*\nsave 900 1\nSAVE 300 5\nslave-read-only no\nreplicaof h 1\n'
-    found = read(
+    configuration = read(
         tmp_path, f"dir {tmp_path}\n".encode() + lines + b"dir data\n", "--maxmemory", "2mb", "--save 60 9"
     )
-    assert found.as_config_get() == {
+    assert configuration.as_config_get() == {
         "hz": "30",
         "maxmemory": str(2 << 20),
         "save": "900 1 300 5 60 9",
         "replica-read-only": "no",
         "replicaof": "h 1",
     }
-    assert found.directory == tmp_path / "data"
-    assert found.included == {"hz": "30", "maxmemory": str(1 << 30)}
+    assert configuration.directory == tmp_path / "data"
+    assert configuration.included == {"hz": "30", "maxmemory": str(1 << 30)}
 
 
 @pytest.mark.parametrize(
@@ -94,8 +94,8 @@ def test_values_are_normalized(args: list[str], expected: dict[str, str]) -> Non
 
 def test_rename_command_lines_apply_in_order(tmp_path: Path) -> None:
     lines = ["GET got", "set get", "GOT set", 'FLUSHALL ""']
-    found = read(tmp_path, "".join(f"rename-command {line}\n" for line in lines).encode())
-    assert found.renamed == {"get": "set", "set": "get", "flushall": ""}
+    configuration = read(tmp_path, "".join(f"rename-command {line}\n" for line in lines).encode())
+    assert configuration.renamed == {"get": "set", "set": "get", "flushall": ""}
 
 
 @pytest.mark.parametrize(
@@ -200,16 +200,18 @@ def test_circular_include_is_rejected(tmp_path: Path) -> None:
 def test_config_errors_match_valkey(tmp_path: Path, lines: list[str], options: list[str]) -> None:
     with pytest.raises(ConfigFileError) as caught:
         read(tmp_path, "\n".join(["port 0", *lines, ""]).encode(), *options)
-    done = subprocess.run(
+    result = subprocess.run(
         [str(oracle_binary()), str(tmp_path / "redis.conf"), *options],
         capture_output=True,
         text=True,
         timeout=60,
         check=False,
     )
-    assert done.returncode == 1
+    assert result.returncode == 1
     # Redis says "master" where Valkey says "primary".
-    assert str(caught.value).replace("master port", "primary port") == done.stderr.split("***\n")[1].rstrip()
+    assert (
+        str(caught.value).replace("master port", "primary port") == result.stderr.split("***\n")[1].rstrip()
+    )
 
 
 def test_a_password_may_come_from_a_file_or_the_environment(
@@ -219,13 +221,13 @@ def test_a_password_may_come_from_a_file_or_the_environment(
     monkeypatch.setenv("PYCLUSTER_REQUIREPASS", "another")
     monkeypatch.setenv("PYCLUSTER_PRIMARYAUTH", "a primary's")
     monkeypatch.setenv("PYCLUSTER_USER", "ada on >secret")
-    found = read(tmp_path, f"dir {tmp_path}\nrequirepass-file password\n".encode())
-    assert found.settings == {
+    configuration = read(tmp_path, f"dir {tmp_path}\nrequirepass-file password\n".encode())
+    assert configuration.settings == {
         "requirepass": "a password",
         "primaryauth": "a primary's",
         "user": "ada on >secret",
     }
     # CONFIG REWRITE does not write these passwords to the file.
-    assert found.included.keys() == {"requirepass", "primaryauth"}
+    assert configuration.included.keys() == {"requirepass", "primaryauth"}
     with pytest.raises(ConfigFileError, match="No such file"):
         read(tmp_path, b"masterauth-file none\n")

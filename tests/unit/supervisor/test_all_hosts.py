@@ -21,20 +21,20 @@ def _no_waiting(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(all_hosts, "POLL_INTERVAL_S", 0)
 
 
-class _Hosts:
+class _FakeHosts:
     """Fake hosts that return scripted replies in order."""
 
-    def __init__(self, answers: Iterable[RestartStatus]) -> None:
-        self._answers = iter(answers)
-        self.asked: list[RestartHost | RestartStatusRequest] = []
-        self.said: list[str] = []
+    def __init__(self, replies: Iterable[RestartStatus]) -> None:
+        self._replies = iter(replies)
+        self.requests: list[RestartHost | RestartStatusRequest] = []
+        self.output: list[str] = []
 
-    def tell(self, message: RestartHost | RestartStatusRequest) -> RestartStatus:
-        self.asked.append(message)
-        return next(self._answers)
+    def send(self, message: RestartHost | RestartStatusRequest) -> RestartStatus:
+        self.requests.append(message)
+        return next(self._replies)
 
     def restart(self) -> None:
-        restart_hosts((SECOND, THIRD), self.tell, lambda: self.said.append("whole"), self.said.append)
+        restart_hosts((SECOND, THIRD), self.send, lambda: self.output.append("whole"), self.output.append)
 
 
 def test_hosts_without_nodes_restart_last() -> None:
@@ -45,26 +45,26 @@ def test_hosts_without_nodes_restart_last() -> None:
 
 
 def test_next_host_restarts_after_previous_is_done_and_cluster_is_healthy() -> None:
-    away = RestartStatus(problem="Connection refused")
+    unreachable = RestartStatus(problem="Connection refused")
     done = RestartStatus(lines=("bus restarted", "7000 restarted"), is_done=True)
-    hosts = _Hosts(
-        [RestartStatus(), RestartStatus(lines=("bus restarted",)), away, done, RestartStatus(), done]
+    hosts = _FakeHosts(
+        [RestartStatus(), RestartStatus(lines=("bus restarted",)), unreachable, done, RestartStatus(), done]
     )
     hosts.restart()
     lines = ["  bus restarted", "  7000 restarted"]
     second, third = "host 22222222 at 10.0.0.2:17000:", "host 33333333 at 10.0.0.3:17000:"
-    assert hosts.said == ["whole", second, *lines, "whole", third, *lines]
+    assert hosts.output == ["whole", second, *lines, "whole", third, *lines]
 
 
 def test_first_failure_aborts_and_lists_remaining_hosts() -> None:
-    hosts = _Hosts([RestartStatus(), RestartStatus(is_done=True, problem="7000 does not serve")])
+    hosts = _FakeHosts([RestartStatus(), RestartStatus(is_done=True, problem="7000 does not serve")])
     with pytest.raises(
         SupervisorError, match=r"0\.2:17000: 7000 does not serve; not restarted yet: 33333333"
     ):
         hosts.restart()
-    assert {each.host_id for each in hosts.asked} == {SECOND.host_id}
+    assert {each.host_id for each in hosts.requests} == {SECOND.host_id}
 
 
 def test_host_on_older_version_fails_with_manual_command() -> None:
     with pytest.raises(SupervisorError, match="run `pycluster restart --rolling` on that host"):
-        _Hosts([RestartStatus(problem=EARLIER_VERSION)]).restart()
+        _FakeHosts([RestartStatus(problem=EARLIER_VERSION)]).restart()

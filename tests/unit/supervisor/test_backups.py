@@ -20,33 +20,33 @@ CLUSTER = "0123456789" * 4
 NOW_MS = 1_800_000_000_000
 
 
-async def run_here(function: Callable[..., Any], *arguments: Any) -> Any:
+async def run_inline(function: Callable[..., Any], *arguments: Any) -> Any:
     return function(*arguments)
 
 
-class World:
+class BackupHarness:
     """A cluster directory and its backup folder, with the wall clock driven by trio's clock."""
 
     def __init__(self, path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         self.directory, self.folder = path / "cluster", path / "backups"
         self.directory.mkdir()
         self.problem = ""
-        self.tried_s: list[int] = []
+        self.attempts_s: list[int] = []
         monkeypatch.setattr(clock, "unix_ms", lambda: NOW_MS + round(1_000 * trio.current_time()))
         # Run inline, because the mock clock would jump while a worker thread runs.
-        monkeypatch.setattr(trio.to_thread, "run_sync", run_here)
+        monkeypatch.setattr(trio.to_thread, "run_sync", run_inline)
 
-    async def take(self, place: Path) -> str:
-        self.tried_s.append(round(trio.current_time()))
+    async def take_backup(self, path: Path) -> str:
+        self.attempts_s.append(round(trio.current_time()))
         if not self.problem:
-            await run_here(place.mkdir, 0o700, True)
+            await run_inline(path.mkdir, 0o700, True)
         return self.problem
 
     async def run(self, seconds: float) -> None:
         """Run the backup scheduler for `seconds`."""
-        keeper = BackupScheduler(self.directory, lambda: CLUSTER, self.take)
+        scheduler = BackupScheduler(self.directory, lambda: CLUSTER, self.take_backup)
         with trio.move_on_after(seconds):
-            await keeper.run()
+            await scheduler.run()
 
     @property
     def names(self) -> list[str]:
@@ -54,8 +54,8 @@ class World:
 
 
 @pytest.fixture
-def harness(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> World:
-    harness = World(tmp_path, monkeypatch)
+def harness(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> BackupHarness:
+    harness = BackupHarness(tmp_path, monkeypatch)
     schedule = Schedule().with_options(folder=str(harness.folder), every="1h", keep=2)
     schedule.store(harness.directory)
     return harness
@@ -67,43 +67,45 @@ def autojump_clock() -> MockClock:
 
 
 async def test_first_backup_runs_immediately_and_newest_are_retained(
-    harness: World, autojump_clock: MockClock
+    harness: BackupHarness, autojump_clock: MockClock
 ) -> None:
     await harness.run(3.5 * 3_600)
-    assert [at_s // 60 for at_s in harness.tried_s] == [0, 60, 120, 180]
-    assert harness.names == [backup_name(CLUSTER, NOW_MS + 1_000 * at_s) for at_s in harness.tried_s[-2:]]
+    assert [at_s // 60 for at_s in harness.attempts_s] == [0, 60, 120, 180]
+    assert harness.names == [backup_name(CLUSTER, NOW_MS + 1_000 * at_s) for at_s in harness.attempts_s[-2:]]
 
 
 async def test_backup_missed_while_supervisor_was_down_is_caught_up_once(
-    harness: World, autojump_clock: MockClock
+    harness: BackupHarness, autojump_clock: MockClock
 ) -> None:
     await harness.run(60)
     await trio.sleep(5 * 3_600)
     await harness.run(60)
-    assert len(harness.tried_s) == 2
+    assert len(harness.attempts_s) == 2
     await harness.run(60)
-    assert len(harness.tried_s) == 2
+    assert len(harness.attempts_s) == 2
 
 
-async def test_failure_is_reported_until_a_backup_succeeds(harness: World, autojump_clock: MockClock) -> None:
+async def test_failure_is_reported_until_a_backup_succeeds(
+    harness: BackupHarness, autojump_clock: MockClock
+) -> None:
     harness.problem = "the disk is full"
     await harness.run(1_500)
-    assert [at_s // 60 for at_s in harness.tried_s] == [0, 10, 20]
+    assert [at_s // 60 for at_s in harness.attempts_s] == [0, 10, 20]
     assert last_backup_error(harness.directory, CLUSTER).endswith("backup failed: the disk is full")
-    news = EventWatcher(ClusterDirectory(harness.directory))
-    assert [str(each) for each in await news.poll()] == ["backup failed: the disk is full"] * 3
-    assert await news.poll() == []
+    watcher = EventWatcher(ClusterDirectory(harness.directory))
+    assert [str(each) for each in await watcher.poll()] == ["backup failed: the disk is full"] * 3
+    assert await watcher.poll() == []
     harness.problem = ""
-    keeper = BackupScheduler(harness.directory, lambda: CLUSTER, harness.take)
-    keeper.set_schedule(Schedule.load(harness.directory))
+    scheduler = BackupScheduler(harness.directory, lambda: CLUSTER, harness.take_backup)
+    scheduler.set_schedule(Schedule.load(harness.directory))
     with trio.move_on_after(60):
-        await keeper.run()
+        await scheduler.run()
     assert last_backup_error(harness.directory, CLUSTER) == ""
     assert len(Schedule.load(harness.directory).failures) == 3
 
 
 async def test_retention_ignores_other_clusters_and_unrelated_files(
-    harness: World, autojump_clock: MockClock
+    harness: BackupHarness, autojump_clock: MockClock
 ) -> None:
     harness.folder.mkdir()
     others = [backup_name("f" * 40, 1), "notes", f"{CLUSTER[:8]}-before the update Z"]
@@ -120,7 +122,7 @@ async def test_retention_ignores_other_clusters_and_unrelated_files(
 
 @pytest.mark.parametrize("is_symlink", [False, True])
 async def test_foreign_folders_are_not_removed_and_do_not_count_as_backups(
-    harness: World, autojump_clock: MockClock, *, is_symlink: bool
+    harness: BackupHarness, autojump_clock: MockClock, *, is_symlink: bool
 ) -> None:
     if not is_symlink and os.geteuid():
         pytest.skip("only root can chown a folder to another user")
@@ -131,40 +133,44 @@ async def test_foreign_folders_are_not_removed_and_do_not_count_as_backups(
         backup_name(CLUSTER, NOW_MS - 1_000),
     ]
     for name in names:
-        theirs = (harness.directory if is_symlink else harness.folder) / name
-        theirs.mkdir()
-        (theirs / "dump.rdb").touch()
+        foreign = (harness.directory if is_symlink else harness.folder) / name
+        foreign.mkdir()
+        (foreign / "dump.rdb").touch()
         if is_symlink:
-            (harness.folder / name).symlink_to(theirs)
+            (harness.folder / name).symlink_to(foreign)
         else:
-            os.chown(theirs, 12345, 12345)
+            os.chown(foreign, 12345, 12345)
     await harness.run(60)
     assert harness.names == [*names, backup_name(CLUSTER, NOW_MS)]
     assert all((harness.folder / name / "dump.rdb").exists() for name in names)
 
 
 async def test_future_dated_backup_does_not_delay_next_backup(
-    harness: World, autojump_clock: MockClock
+    harness: BackupHarness, autojump_clock: MockClock
 ) -> None:
     for number in (1, 2):
         (harness.folder / backup_name(CLUSTER, NOW_MS + number * 10**10)).mkdir(parents=True)
     await harness.run(1.5 * 3_600)
-    assert [at_s // 60 for at_s in harness.tried_s] == [0, 60]
-    assert harness.names == [backup_name(CLUSTER, NOW_MS + 1_000 * at_s) for at_s in harness.tried_s]
+    assert [at_s // 60 for at_s in harness.attempts_s] == [0, 60]
+    assert harness.names == [backup_name(CLUSTER, NOW_MS + 1_000 * at_s) for at_s in harness.attempts_s]
 
 
-async def test_schedule_change_applies_immediately(harness: World, autojump_clock: MockClock) -> None:
-    keeper = BackupScheduler(harness.directory, lambda: CLUSTER, harness.take)
+async def test_schedule_change_applies_immediately(harness: BackupHarness, autojump_clock: MockClock) -> None:
+    scheduler = BackupScheduler(harness.directory, lambda: CLUSTER, harness.take_backup)
     async with trio.open_nursery() as tasks:
-        tasks.start_soon(keeper.run)
+        tasks.start_soon(scheduler.run)
         await wait_all_tasks_blocked()
         await trio.sleep(120)
-        keeper.set_schedule(Schedule.load(harness.directory).with_options(folder=None, every="1m", keep=None))
+        scheduler.set_schedule(
+            Schedule.load(harness.directory).with_options(folder=None, every="1m", keep=None)
+        )
         await trio.sleep(1)
-        assert len(harness.tried_s) == 2
-        keeper.set_schedule(Schedule.load(harness.directory).with_options(folder="", every=None, keep=None))
+        assert len(harness.attempts_s) == 2
+        scheduler.set_schedule(
+            Schedule.load(harness.directory).with_options(folder="", every=None, keep=None)
+        )
         await trio.sleep(7_200)
-        assert len(harness.tried_s) == 2
+        assert len(harness.attempts_s) == 2
         tasks.cancel_scope.cancel()
 
 

@@ -32,45 +32,45 @@ from pycluster.supervisor.directory.layout import BUS_PID_NAME, ClusterDirectory
 from pycluster.supervisor.directory.records import FileLock
 
 
-def _first_problem(silence: BusHangDetector, *, is_stopped: bool, begin_ms: int) -> tuple[int, str]:
+def _first_problem(detector: BusHangDetector, *, is_stopped: bool, begin_ms: int) -> tuple[int, str]:
     """Return how many ms it takes to declare an unresponsive bus hung, and the reason."""
     now_ms = begin_ms
     while True:
         now_ms += CHECK_INTERVAL_MS
-        if problem := silence.check(is_responsive=False, is_stopped=is_stopped, now_ms=now_ms):
+        if problem := detector.check(is_responsive=False, is_stopped=is_stopped, now_ms=now_ms):
             return now_ms - begin_ms, problem
 
 
 def test_unresponsive_or_stopped_bus_is_declared_hung_after_its_timeout() -> None:
-    silence = BusHangDetector(now_ms=0)
-    assert _first_problem(silence, is_stopped=False, begin_ms=0) == (STARTING_MS_MAX, "is not responding")
-    silence = BusHangDetector(now_ms=0)
-    assert silence.check(is_responsive=True, is_stopped=False, now_ms=10) == ""
-    assert _first_problem(silence, is_stopped=False, begin_ms=10) == (
+    detector = BusHangDetector(now_ms=0)
+    assert _first_problem(detector, is_stopped=False, begin_ms=0) == (STARTING_MS_MAX, "is not responding")
+    detector = BusHangDetector(now_ms=0)
+    assert detector.check(is_responsive=True, is_stopped=False, now_ms=10) == ""
+    assert _first_problem(detector, is_stopped=False, begin_ms=10) == (
         UNRESPONSIVE_MS_MAX,
         "is not responding",
     )
-    silence = BusHangDetector(now_ms=0)
-    assert _first_problem(silence, is_stopped=True, begin_ms=0) == (STOPPED_MS_MAX, "is suspended")
+    detector = BusHangDetector(now_ms=0)
+    assert _first_problem(detector, is_stopped=True, begin_ms=0) == (STOPPED_MS_MAX, "is suspended")
 
 
 def test_supervisor_suspension_does_not_count_as_bus_hang() -> None:
-    silence = BusHangDetector(now_ms=0)
-    assert silence.check(is_responsive=True, is_stopped=False, now_ms=CHECK_INTERVAL_MS) == ""
-    assert silence.check(is_responsive=False, is_stopped=False, now_ms=3_600_000) == ""
+    detector = BusHangDetector(now_ms=0)
+    assert detector.check(is_responsive=True, is_stopped=False, now_ms=CHECK_INTERVAL_MS) == ""
+    assert detector.check(is_responsive=False, is_stopped=False, now_ms=3_600_000) == ""
 
 
 def test_cpu_starved_bus_is_not_declared_hung() -> None:
-    silence = BusHangDetector(now_ms=0)
+    detector = BusHangDetector(now_ms=0)
     for now_ms in range(CHECK_INTERVAL_MS, 10 * STARTING_MS_MAX, CHECK_INTERVAL_MS):
         assert (
-            silence.check(is_responsive=False, is_stopped=False, now_ms=now_ms, starved_ms=CHECK_INTERVAL_MS)
+            detector.check(is_responsive=False, is_stopped=False, now_ms=now_ms, starved_ms=CHECK_INTERVAL_MS)
             == ""
         )
 
 
 @attrs.define
-class _Process:
+class _FakeProcess:
     """Fake scheduler statistics of a process."""
 
     sched_times: tuple[int, int] = (50, 10)
@@ -87,7 +87,7 @@ class _Process:
 
 
 def test_starvation_counts_only_time_waiting_for_cpu_or_disk() -> None:
-    process = _Process()
+    process = _FakeProcess()
     starvation = StarvationMeter(cast(ProcessIdentity, process), now_ms=0)
     assert starvation.measure(now_ms=500) == 0, "a sleeping process is not starved"
     process.state = "R"
@@ -122,16 +122,16 @@ async def test_bus_survives_move_of_its_directory(
     monkeypatch.setattr(bus_watchdog, "UNRESPONSIVE_MS_MAX", 10)
     identity = ProcessIdentity.of(sleeping.pid)
     assert identity is not None
-    answers = iter([True, *[False] * 20])
+    replies = iter([True, *[False] * 20])
 
-    async def ask_bus(_socket: Path) -> None:
-        answers_now = next(answers, None)
-        if answers_now is None:
+    async def query_status(_socket: Path) -> None:
+        is_responsive = next(replies, None)
+        if is_responsive is None:
             scope.cancel()
-        if not answers_now:
+        if not is_responsive:
             raise bus_watchdog.NoStatusError("no such file")
 
-    monkeypatch.setattr(bus_watchdog, "query_bus_status", ask_bus)
+    monkeypatch.setattr(bus_watchdog, "query_bus_status", query_status)
     with trio.fail_after(WAIT_TIMEOUT_S), trio.CancelScope() as scope:
         await watch_bus(identity, tmp_path / "bus.sock")
     assert scope.cancelled_caught
@@ -146,13 +146,13 @@ async def test_bus_is_killed_if_only_its_socket_was_deleted(
     (tmp_path / BUS_PID_NAME).touch()
     identity = ProcessIdentity.of(sleeping.pid)
     assert identity is not None
-    answers = iter([True])
+    replies = iter([True])
 
-    async def ask_bus(_socket: Path) -> None:
-        if not next(answers, False):
+    async def query_status(_socket: Path) -> None:
+        if not next(replies, False):
             raise bus_watchdog.NoStatusError("no such file")
 
-    monkeypatch.setattr(bus_watchdog, "query_bus_status", ask_bus)
+    monkeypatch.setattr(bus_watchdog, "query_bus_status", query_status)
     with trio.fail_after(20):
         await watch_bus(identity, tmp_path / "bus.sock")
     assert sleeping.wait() == -signal.SIGKILL
@@ -172,22 +172,22 @@ async def test_a_stopped_bus_is_killed(
 
 async def test_settings_query_is_retried_across_bus_restart(tmp_path: Path) -> None:
     directory = ClusterDirectory(tmp_path)
-    question = AwaitSettings(host_id="a" * 40, base_version=1)
-    answers: list[SettingsReply] = []
+    request = AwaitSettings(host_id="a" * 40, base_version=1)
+    replies: list[SettingsReply] = []
 
-    async def ask_once() -> None:
-        answers.append(
-            await query_bus(directory.bus_socket, question, SettingsReply, timeout_s=WAIT_TIMEOUT_S)
+    async def query_once() -> None:
+        replies.append(
+            await query_bus(directory.bus_socket, request, SettingsReply, timeout_s=WAIT_TIMEOUT_S)
         )
 
     with pytest.raises(NoStatusError, match="No such file"):
-        await ask_once()
+        await query_once()
     supervisor = FileLock(directory.lock_file)
     assert supervisor.acquire()
     async with trio.open_nursery() as tasks:
-        tasks.start_soon(ask_once)
+        tasks.start_soon(query_once)
         await trio.testing.wait_all_tasks_blocked()
-        for answer in (None, SettingsReply()):
+        for reply in (None, SettingsReply()):
             with trio.socket.socket(trio.socket.AF_UNIX) as listening:
                 await listening.bind(str(directory.bus_socket))
                 listening.listen()
@@ -195,7 +195,7 @@ async def test_settings_query_is_retried_across_bus_restart(tmp_path: Path) -> N
                 directory.bus_socket.unlink()
             async with FrameStream(trio.SocketStream(connection)) as frames:
                 await frames.receive()
-                if answer is not None:
-                    await frames.send(encode(answer))
+                if reply is not None:
+                    await frames.send(encode(reply))
     supervisor.release()
-    assert answers == [SettingsReply()]
+    assert replies == [SettingsReply()]

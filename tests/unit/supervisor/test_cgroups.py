@@ -6,7 +6,7 @@ from pathlib import Path
 
 import attrs
 import pytest
-from unit.supervisor.test_memory_shares import make
+from unit.supervisor.test_memory_shares import make_config
 
 from pycluster.runtime.processes import ProcessIdentity
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -117,7 +117,7 @@ def test_percentage_refers_to_the_cgroup_of_the_running_supervisor(
     system.write(V2, "0::/shell", {"shell/memory.max": 800 * MIB})
     system.write(V2, "0::/service", {"service/memory.max": 400 * MIB}, pid=str(os.getpid()))
     directory = ClusterDirectory(supervisor_lock.path.parent)
-    directory.write(make(cache="50%"))
+    directory.write(make_config(cache="50%"))
     running = directory.load()
     assert running is not None
     assert (maxmemory_share(running), maxmemory_share(running.with_cache("60%"))) == ("50mb", "60mb")

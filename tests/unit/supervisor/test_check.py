@@ -10,7 +10,7 @@ from pycluster.supervisor.commands.check import check
 from pycluster.supervisor.errors import InputError
 
 # An RDB file with one AUX field, one key with a TTL, one key without, and no checksum.
-WHOLE = (
+INTACT_RDB = (
     b"REDIS0011"
     b"\xfa\x09redis-ver\x057.2.4"
     b"\xfe\x00"
@@ -28,9 +28,9 @@ def _run(tmp_path: Path, data: bytes, *options: str) -> tuple[int, str]:
 
 
 def test_intact_file_is_summarized(tmp_path: Path) -> None:
-    status, output = _run(tmp_path, WHOLE)
+    status, output = _run(tmp_path, INTACT_RDB)
     assert status == 0
-    words = output.split()
+    tokens = output.split()
     for row in (
         ["redis-ver", "7.2.4"],
         ["string", "1"],
@@ -38,20 +38,20 @@ def test_intact_file_is_summarized(tmp_path: Path) -> None:
         ["0", "2", "1"],
         ["checksum", "none"],
     ):
-        assert any(words[index : index + len(row)] == row for index in range(len(words))), row
+        assert any(tokens[index : index + len(row)] == row for index in range(len(tokens))), row
     assert output.endswith("the file is intact\n")
 
 
 def test_corruption_is_reported_with_offset_and_status_1(tmp_path: Path) -> None:
-    status, output = _run(tmp_path, WHOLE[:-20])
+    status, output = _run(tmp_path, INTACT_RDB[:-20])
     assert status == 1
     assert output.endswith(
-        f"damaged at offset {len(WHOLE) - 20} of {len(WHOLE) - 20}: unexpected end of RDB data\n"
+        f"damaged at offset {len(INTACT_RDB) - 20} of {len(INTACT_RDB) - 20}: unexpected end of RDB data\n"
     )
 
 
 def test_report_is_available_as_json(tmp_path: Path) -> None:
-    status, output = _run(tmp_path, WHOLE[:-1] + b"\x01", "--json")
+    status, output = _run(tmp_path, INTACT_RDB[:-1] + b"\x01", "--json")
     report = json.loads(output)
     assert (status, report["whole"], report["kind"], report["version"]) == (1, False, "rdb", 11)
     assert report["databases"] == {"0": [2, 1]}

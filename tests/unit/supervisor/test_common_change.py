@@ -25,9 +25,9 @@ from pycluster.supervisor.provisioning.settings_validation import (
 )
 from pycluster.supervisor.provisioning.up_options import UpOptions
 
-SILENT = SettingsReply(problem="Connection refused", is_unreachable=True)
-WELL = SettingsReply()
-WRONG = SettingsReply(problem="no.")
+UNREACHABLE = SettingsReply(problem="Connection refused", is_unreachable=True)
+ACCEPTED = SettingsReply()
+REJECTED = SettingsReply(problem="no.")
 
 
 def _cluster_map(count: int) -> ClusterMap:
@@ -44,10 +44,14 @@ def _cluster_map(count: int) -> ClusterMap:
 @pytest.mark.parametrize(
     ("replies", "is_input_error", "text"),
     [
-        ([WELL, WELL, SILENT], False, "h2:17000. Nothing has changed; retry"),
-        ([WELL, SILENT, SILENT], False, "no quorum of voting hosts: no response from host "),
-        ([WRONG, WRONG, SILENT], True, "h1:17000: no. Nothing"),
-        ([SettingsReply(problem="full", is_failure=True), WELL, WELL], False, "h0:17000: full. Nothing"),
+        ([ACCEPTED, ACCEPTED, UNREACHABLE], False, "h2:17000. Nothing has changed; retry"),
+        ([ACCEPTED, UNREACHABLE, UNREACHABLE], False, "no quorum of voting hosts: no response from host "),
+        ([REJECTED, REJECTED, UNREACHABLE], True, "h1:17000: no. Nothing"),
+        (
+            [SettingsReply(problem="full", is_failure=True), ACCEPTED, ACCEPTED],
+            False,
+            "h0:17000: full. Nothing",
+        ),
     ],
 )
 def test_only_an_invalid_change_is_an_input_error(
@@ -57,7 +61,7 @@ def test_only_an_invalid_change_is_an_input_error(
     error = validation_error(cluster_map, dict(zip(cluster_map.voters, replies, strict=True)))
     assert text in str(error)
     assert isinstance(error, InputError) is is_input_error
-    assert validation_error(cluster_map, dict.fromkeys(cluster_map.voters, WELL)) is None
+    assert validation_error(cluster_map, dict.fromkeys(cluster_map.voters, ACCEPTED)) is None
 
 
 def test_max_clients_is_capped_by_fd_limit_without_changing_it() -> None:
@@ -69,28 +73,28 @@ def test_max_clients_is_capped_by_fd_limit_without_changing_it() -> None:
 
 def test_node_that_drifted_from_cluster_wide_value_is_reported() -> None:
     own = {"7001": "10", "7002": "20"}
-    seen = [
+    observed = [
         ObservedSetting(name="hz", value="30", is_common=True, others=own),
         ObservedSetting(name="timeout", value="0", is_common=False, others=own),
     ]
-    [finding] = check_setting_drift(seen, ["7002"], ["7001"], str)
+    [finding] = check_setting_drift(observed, ["7002"], ["7001"], str)
     assert str(finding) == (
         "7001: hz is 10, but the cluster-wide value is 30; remedy: apply the cluster-wide value "
         "again: `config set hz 30`"
     )
     # The value may have been overridden on purpose, so this is only a note.
-    [note] = check_setting_drift(seen, ["7002"], [], str)
+    [note] = check_setting_drift(observed, ["7002"], [], str)
     assert note.is_note
     assert note.command == "config set hz 30"
 
 
 def test_dry_run_detects_full_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    def full(_descriptor: int) -> None:
+    def failing_fsync(_descriptor: int) -> None:
         raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 
     directory, config = ClusterDirectory(tmp_path), UpOptions(nodes=1, replicas=0).new_config()
     check_change(directory, config, {"hz": "20"}, [])
-    monkeypatch.setattr(os, "fsync", full)
+    monkeypatch.setattr(os, "fsync", failing_fsync)
     with pytest.raises(SupervisorError, match="No space left"):
         check_change(directory, config, {"hz": "20"}, [])
     assert not [*tmp_path.iterdir()]

@@ -43,13 +43,13 @@ def config_with(cluster_wide: dict[str, str] | None = None, /, **settings: str) 
     return attrs.evolve(config, common=values)
 
 
-def give(config: ClusterConfig, **given: str) -> list[str]:
+def apply_options(config: ClusterConfig, **given: str) -> list[str]:
     settings = {name.replace("_", "-"): value for name, value in given.items()}
     return cluster_wide_options.apply_to_all_hosts(ClusterDirectory(Path("here")), config, settings)
 
 
 def test_path_address_and_bus_settings_remain_per_host(requested: list[dict[str, str]]) -> None:
-    said = give(
+    messages = apply_options(
         config_with(maxmemory="1gb"),
         maxmemory="2gb",
         hz="20",
@@ -62,58 +62,58 @@ def test_path_address_and_bus_settings_remain_per_host(requested: list[dict[str,
         primaryauth="secret",
     )
     assert requested == [{"hz": "20", "maxmemory": "2gb"}]
-    assert said == ["hz is now 20 on all hosts", "maxmemory is now 2gb on all hosts"]
+    assert messages == ["hz is now 20 on all hosts", "maxmemory is now 2gb on all hosts"]
 
 
 def test_unchanged_values_request_no_change(requested: list[dict[str, str]]) -> None:
-    assert give(config_with({"hz": "20"}, maxmemory="1gb"), maxmemory="1gb", hz="20") == []
+    assert apply_options(config_with({"hz": "20"}, maxmemory="1gb"), maxmemory="1gb", hz="20") == []
     login = {"requirepass": "secret", "user": "ada on >word ~* +@all"}
-    assert give(config_with(**login), **login) == []
+    assert apply_options(config_with(**login), **login) == []
     assert requested == []
 
 
 def test_users_apply_cluster_wide_and_omitted_users_are_deleted(requested: list[dict[str, str]]) -> None:
     before = config_with(user="ada on nopass\ndefault on >word ~* +@all")
-    said = give(before, user="eve on nopass ~a* +get", requirepass="secret")
-    assert said[-1] == "user ada was deleted on all hosts"
+    messages = apply_options(before, user="eve on nopass ~a* +get", requirepass="secret")
+    assert messages[-1] == "user ada was deleted on all hosts"
     assert requested[0].keys() == {"user ada", "user default", "user eve"}
     assert requested[0]["user ada"] == ""
     assert "+get" in requested[0]["user eve"]
-    assert "secret" not in "".join([*said, *requested[0].values()])
+    assert "secret" not in "".join([*messages, *requested[0].values()])
 
 
 def test_change_falls_back_to_local_host_if_another_host_rejects_it(
     monkeypatch: pytest.MonkeyPatch, requested: Any
 ) -> None:
-    def refused(*_: object) -> list[str]:
+    def reject(*_: object) -> list[str]:
         raise SupervisorError("host two is of an earlier version. Nothing has changed")
 
-    monkeypatch.setattr(cluster_wide_options, "change_cluster_wide", refused)
-    [said] = give(config_with(), hz="20")
-    assert said == (
+    monkeypatch.setattr(cluster_wide_options, "change_cluster_wide", reject)
+    [messages] = apply_options(config_with(), hz="20")
+    assert messages == (
         "applying hz to this host only, because the cluster-wide change failed: host two is of an "
         "earlier version"
     )
     # A setting that is already cluster-wide changes on all hosts or on none.
     with pytest.raises(SupervisorError):
-        give(config_with({"hz": "10"}), hz="20")
+        apply_options(config_with({"hz": "10"}), hz="20")
 
 
 def test_password_change_has_no_local_fallback_if_a_host_is_unresponsive(
     monkeypatch: pytest.MonkeyPatch, requested: Any
 ) -> None:
-    def silent(*_: object) -> list[str]:
+    def time_out(*_: object) -> list[str]:
         raise UnresponsiveHostsError("no answer from host two")
 
-    monkeypatch.setattr(cluster_wide_options, "change_cluster_wide", silent)
+    monkeypatch.setattr(cluster_wide_options, "change_cluster_wide", time_out)
     with pytest.raises(UnresponsiveHostsError):
-        give(config_with(requirepass="old"), requirepass="new")
+        apply_options(config_with(requirepass="old"), requirepass="new")
 
 
 def test_committed_change_has_no_local_fallback(monkeypatch: pytest.MonkeyPatch, requested: Any) -> None:
-    def half_way(*_: object) -> list[str]:
+    def apply_partially(*_: object) -> list[str]:
         raise PartiallyAppliedError("not all nodes can follow")
 
-    monkeypatch.setattr(cluster_wide_options, "change_cluster_wide", half_way)
+    monkeypatch.setattr(cluster_wide_options, "change_cluster_wide", apply_partially)
     with pytest.raises(PartiallyAppliedError):
-        give(config_with(), hz="20")
+        apply_options(config_with(), hz="20")

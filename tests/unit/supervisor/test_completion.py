@@ -18,17 +18,17 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
 def complete(monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]):
     """A function that returns the bash completions for a line, with the cursor at its end."""
 
-    def ask(line: str) -> list[str]:
+    def completions(line: str) -> list[str]:
         monkeypatch.setenv(COMPLETE_VARIABLE, "bash_complete")
         monkeypatch.setenv("COMP_WORDS", line)
         monkeypatch.setenv("COMP_CWORD", str(len(line.split(" ")) - 1))
         with pytest.raises(SystemExit):
             main([])
-        said = capfd.readouterr()
-        assert said.err == ""
-        return [word.partition(",")[2] for word in said.out.splitlines() if word]
+        captured = capfd.readouterr()
+        assert captured.err == ""
+        return [word.partition(",")[2] for word in captured.out.splitlines() if word]
 
-    return ask
+    return completions
 
 
 @pytest.fixture
@@ -75,9 +75,9 @@ def test_command_completions_use_each_commands_short_help() -> None:
 
 @pytest.mark.parametrize("shell", SHELLS)
 def test_each_shell_has_a_completion_script(capfd: pytest.CaptureFixture[str], shell: str) -> None:
-    with pytest.raises(SystemExit) as ended:
+    with pytest.raises(SystemExit) as exited:
         main(["completion", shell])
-    assert ended.value.code == 0
+    assert exited.value.code == 0
     assert f"{COMPLETE_VARIABLE}={shell}_complete" in capfd.readouterr().out
 
 
@@ -88,11 +88,11 @@ def test_bash_script_completes_command(capfd: pytest.CaptureFixture[str], tmp_pa
     program.write_text(f'#!/bin/sh\nexec "{sys.executable}" -m pycluster.supervisor "$@"\n')
     program.chmod(0o755)
     typed = "COMP_WORDS=(pycluster resta); COMP_CWORD=1; _pycluster_completion pycluster; echo $COMPREPLY"
-    done = subprocess.run(
+    result = subprocess.run(
         ["bash", "-c", capfd.readouterr().out + typed],
         env={**os.environ, "PATH": f"{tmp_path}:{os.environ['PATH']}"},
         capture_output=True,
         text=True,
         check=True,
     )
-    assert done.stdout == "restart\n"
+    assert result.stdout == "restart\n"

@@ -24,28 +24,28 @@ from pycluster.supervisor.stats.rates import Rates
 
 CONFIG = ClusterConfig.new(host="127.0.0.1", port=7000, nodes=2, replicas=1, settings={}, log_format="text")
 PAGE_BYTES_MAX = 60_000
-ODD = "<img src=x onerror=alert(1)>\n\udcff"
+HOSTILE_KEY = "<img src=x onerror=alert(1)>\n\udcff"
 
 
-def node_stats(role: str = "master", *, run: str = "a", calls: int = 0, hits: int = 0) -> NodeStats:
-    info = {"role": role, "run_id": run, "keyspace_hits": str(hits), "keyspace_misses": "0"}
+def node_stats(role: str = "master", *, run_id: str = "a", calls: int = 0, hits: int = 0) -> NodeStats:
+    info = {"role": role, "run_id": run_id, "keyspace_hits": str(hits), "keyspace_misses": "0"}
     info |= {"used_memory": "1000", "uptime_in_seconds": "10", "maxmemory": "4000"}
     info |= {"evicted_keys": str(hits), "db0": "keys=3,expires=1", "db12": "keys=4,expires=0"}
     return NodeStats(info=info, cluster={}, histograms={"get": Histogram(calls, ((2, calls),))})
 
 
-def gathered(*node_stats: NodeStats | None) -> Sample[NodeStats]:
-    answers = [
+def sample_of(*node_stats: NodeStats | None) -> Sample[NodeStats]:
+    results = [
         NodeResult(plan=plan, host="h", value=each)
         for plan, each in zip(CONFIG.nodes, node_stats, strict=True)
     ]
-    return Sample(config=CONFIG, results=tuple(answers), bus=None)
+    return Sample(config=CONFIG, results=tuple(results), bus=None)
 
 
 def test_point_aggregates_primary_activity_since_previous_sample() -> None:
     first, second = (plan.node_id for plan in CONFIG.nodes)
     before = {first: node_stats(calls=100, hits=50), second: node_stats("slave", calls=100)}
-    now = gathered(node_stats(calls=300, hits=150), node_stats("slave", calls=300))
+    now = sample_of(node_stats(calls=300, hits=150), node_stats("slave", calls=300))
     point = point_between(before, now, 10, unix_s=5)
     assert point == Point(
         unix_s=5,
@@ -62,7 +62,7 @@ def test_point_aggregates_primary_activity_since_previous_sample() -> None:
 
 
 def test_point_is_empty_when_no_primary_responds() -> None:
-    assert point_between({}, gathered(None, node_stats("slave")), 10, unix_s=5) == Point(unix_s=5)
+    assert point_between({}, sample_of(None, node_stats("slave")), 10, unix_s=5) == Point(unix_s=5)
 
 
 def test_timeline_keeps_only_the_last_hour() -> None:
@@ -75,7 +75,7 @@ def test_timeline_keeps_only_the_last_hour() -> None:
 
 
 def test_client_visible_problems_are_listed_first() -> None:
-    seen = Overview(
+    overview = Overview(
         cluster_id=CLUSTER_ID,
         rows=(
             NodeRow(name="7003", role="replica", shard="a", state="down", problem="refused"),
@@ -85,7 +85,7 @@ def test_client_visible_problems_are_listed_first() -> None:
         bus_answers=True,
         replication_stalls=("port 6379: blocked",),
     )
-    assert list(describe_problems(seen, has_supervisor=False)) == [
+    assert list(describe_problems(overview, has_supervisor=False)) == [
         "slots 0-383 cannot be written to: waiting for 7001",
         "384 slots have no owner",
         "port 6379: blocked",
@@ -112,12 +112,12 @@ def test_keyspaces_aggregate_their_primaries() -> None:
 
 
 def test_lists_escape_unprintable_keys_and_commands() -> None:
-    question = ListsQuery()
-    key = ["key", ODD, "db", 0, "slot", 1, "reads-per-second", 5, "writes-per-second", 1, "bytes", 9]
-    replies = [[[1, 50, 20_000, ["get", ODD], "127.0.0.1:5", ""]], [key], [], [key]]
+    query = ListsQuery()
+    key = ["key", HOSTILE_KEY, "db", 0, "slot", 1, "reads-per-second", 5, "writes-per-second", 1, "bytes", 9]
+    replies = [[[1, 50, 20_000, ["get", HOSTILE_KEY], "127.0.0.1:5", ""]], [key], [], [key]]
     now: Sample[NodeLists | None] = Sample(
         config=CONFIG,
-        results=(NodeResult(plan=CONFIG.nodes[0], host="h", value=question.parse(replies)),),
+        results=(NodeResult(plan=CONFIG.nodes[0], host="h", value=query.parse(replies)),),
         bus=None,
     )
     expected = r"<img src=x onerror=alert(1)>\x0a\xff"

@@ -16,12 +16,12 @@ def test_supervisor_exit_mid_request_is_distinguished_from_no_supervisor(tmp_pat
         listener.bind(str(path))
         listener.listen()
 
-        def hang_up() -> None:
+        def disconnect() -> None:
             connection, _address = listener.accept()
             with connection:
                 connection.recv(1)
 
-        supervisor = threading.Thread(target=hang_up)
+        supervisor = threading.Thread(target=disconnect)
         supervisor.start()
         with (
             pytest.raises(SupervisorError, match=r"exited before the operation finished; .* resumes it"),

@@ -32,7 +32,7 @@ def cluster_map_of(config: ClusterConfig) -> ClusterMap:
     )
 
 
-def refusal(config: ClusterConfig, name: str, *, is_forced: bool = False) -> str:
+def removal_error(config: ClusterConfig, name: str, *, is_forced: bool = False) -> str:
     with pytest.raises(InputError) as refused:
         plan_removal(config, cluster_map_of(config), config.node(name), is_forced=is_forced)
     return str(refused.value)
@@ -41,12 +41,12 @@ def refusal(config: ClusterConfig, name: str, *, is_forced: bool = False) -> str
 def test_replicas_of_removed_primary_move_to_under_replicated_shards() -> None:
     config = cluster()
     # 7001 has lost its replica.
-    lacking = config.without_nodes([config.node("7004").node_id])
-    departure = plan_removal(lacking, cluster_map_of(lacking), lacking.node("7000"))
-    assert names(departure.leaving) == ["7000"]
-    assert [[node.name for node in move] for move in departure.moves] == [["7003", "7001"]]
-    whole = plan_removal(config, cluster_map_of(config), config.node("7000"))
-    assert (names(whole.leaving), whole.moves) == (["7000", "7003"], ())
+    under_replicated = config.without_nodes([config.node("7004").node_id])
+    removal = plan_removal(under_replicated, cluster_map_of(under_replicated), under_replicated.node("7000"))
+    assert names(removal.leaving) == ["7000"]
+    assert [[node.name for node in move] for move in removal.moves] == [["7003", "7001"]]
+    fully_replicated = plan_removal(config, cluster_map_of(config), config.node("7000"))
+    assert (names(fully_replicated.leaving), fully_replicated.moves) == (["7000", "7003"], ())
 
 
 def test_replica_is_removable_if_shard_has_another() -> None:
@@ -56,7 +56,7 @@ def test_replica_is_removable_if_shard_has_another() -> None:
 
 def test_last_replica_is_removable_only_with_force() -> None:
     config = cluster()
-    assert refusal(config, "7003") == (
+    assert removal_error(config, "7003") == (
         "7003 is the only replica of 7000; add another with `add-node --replica-of 7000`, or pass "
         "--force to remove it anyway"
     )
@@ -70,7 +70,7 @@ def test_last_replica_is_removable_only_with_force() -> None:
 
 def test_replica_needed_for_acks_is_not_removable_even_with_force() -> None:
     config = cluster(consistency="acknowledged")
-    assert "writes to 7000 must be acknowledged by 1 of its replicas" in refusal(
+    assert "writes to 7000 must be acknowledged by 1 of its replicas" in removal_error(
         config, "7003", is_forced=True
     )
 
@@ -78,10 +78,10 @@ def test_replica_needed_for_acks_is_not_removable_even_with_force() -> None:
 def test_last_primary_and_plain_port_primary_are_not_removable() -> None:
     config = cluster(primaries=1).with_plain_port(6379, [7010, 7011])
     assert (
-        refusal(config, "7000")
+        removal_error(config, "7000")
         == "cannot remove 7000: it is the last primary with slots; use `down` to stop the whole cluster"
     )
-    assert refusal(config, "7010") == (
+    assert removal_error(config, "7010") == (
         "cannot remove 7010: it is the primary of port 6379, whose data cannot be migrated to another shard"
     )
 
@@ -89,13 +89,13 @@ def test_last_primary_and_plain_port_primary_are_not_removable() -> None:
 def test_remote_replicas_are_reassigned_and_forgotten_node_is_just_removed() -> None:
     config = cluster()
     cluster_map = cluster_map_of(config)
-    here = config.without_nodes([config.node("7003").node_id])
-    departure = plan_removal(here, cluster_map, here.node("7000"))
-    assert names(departure.leaving) == ["7000"]
-    assert [[node.name for node in move] for move in departure.moves] == [["7003", "7001"]]
+    without_replica = config.without_nodes([config.node("7003").node_id])
+    removal = plan_removal(without_replica, cluster_map, without_replica.node("7000"))
+    assert names(removal.leaving) == ["7000"]
+    assert [[node.name for node in move] for move in removal.moves] == [["7003", "7001"]]
     # Node names are ports, which can repeat across hosts, so a remote node is named by its address.
-    there = config.without_nodes([config.node("7000").node_id])
+    without_primary = config.without_nodes([config.node("7000").node_id])
     with pytest.raises(InputError, match=r"`add-node --replica-of 127\.0\.0\.1:7000`"):
-        plan_removal(there, cluster_map, there.node("7003"))
+        plan_removal(without_primary, cluster_map, without_primary.node("7003"))
     unknown = attrs.evolve(config.nodes[0], node_id="f" * 40)
     assert plan_removal(config, cluster_map, unknown).leaving == (unknown,)

@@ -16,7 +16,7 @@ from pycluster.supervisor.supervision.children import Child, ChildEvent
 from pycluster.supervisor.supervision.display import PlainDisplay
 from pycluster.supervisor.supervision.display_options import DisplayOptions
 
-AUDIENCE = DisplayOptions(started_ms=0, status_command="look", stop_command="stop", is_foreground=True)
+DISPLAY_OPTIONS = DisplayOptions(started_ms=0, status_command="look", stop_command="stop", is_foreground=True)
 REPORT = ClusterReport(
     cluster_id="c",
     directory=str(Path()),
@@ -40,8 +40,8 @@ REPORT = ClusterReport(
 def test_events_that_keep_a_node_from_serving_are_printed(
     capsys: pytest.CaptureFixture[str], event: ChildEvent, line: str
 ) -> None:
-    place = Child(name="7000", plan=NodePlan(node_id="n", port=7000))
-    PlainDisplay(AUDIENCE).show_event(place, event, REPORT)
+    child = Child(name="7000", plan=NodePlan(node_id="n", port=7000))
+    PlainDisplay(DISPLAY_OPTIONS).show_event(child, event, REPORT)
     assert capsys.readouterr().out == line
 
 
@@ -50,15 +50,15 @@ def test_reduced_maxclients_is_reported(
     capsys: pytest.CaptureFixture[str], maxclients: int, is_reported: bool
 ) -> None:
     report = attrs.evolve(REPORT, nodes=(attrs.evolve(PRIMARY, maxclients=maxclients),))
-    PlainDisplay(attrs.evolve(AUDIENCE, maxclients=10_000)).ready(report)
+    PlainDisplay(attrs.evolve(DISPLAY_OPTIONS, maxclients=10_000)).ready(report)
     assert ("896 clients instead of 10000" in capsys.readouterr().out) is is_reported
 
 
 def test_host_without_nodes_prints_no_connection_instructions(capsys: pytest.CaptureFixture[str]) -> None:
-    PlainDisplay(AUDIENCE).ready(REPORT)
-    shown = capsys.readouterr().out
-    assert "this host has no nodes" in shown
-    assert "redis-cli" not in shown
+    PlainDisplay(DISPLAY_OPTIONS).ready(REPORT)
+    output = capsys.readouterr().out
+    assert "this host has no nodes" in output
+    assert "redis-cli" not in output
 
 
 def test_host_waiting_for_lease_reports_the_awaited_hosts(
@@ -74,10 +74,10 @@ def test_host_waiting_for_lease_reports_the_awaited_hosts(
     awaited = lease_problem(directory)
     page.close()
     report = attrs.evolve(REPORT, nodes=(PRIMARY,))
-    PlainDisplay(AUDIENCE).ready(report, awaited_hosts=awaited)
-    shown = capsys.readouterr().out
+    PlainDisplay(DISPLAY_OPTIONS).ready(report, awaited_hosts=awaited)
+    output = capsys.readouterr().out
     assert (
-        "this host is up and will serve once the other hosts are reachable\nhost 12345678 decides\n" in shown
+        "this host is up and will serve once the other hosts are reachable\nhost 12345678 decides\n" in output
     )
 
 
@@ -85,8 +85,10 @@ def test_table_columns_fit_remote_primary_names(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     replica = attrs.evolve(PRIMARY, name="7000", role="replica", primary="10.0.0.1:7000", slots=())
-    place = Child(name="7000", plan=NodePlan(node_id="n", port=7000))
-    PlainDisplay(AUDIENCE).show_event(place, ChildEvent.SERVING, attrs.evolve(REPORT, nodes=(replica,)))
+    child = Child(name="7000", plan=NodePlan(node_id="n", port=7000))
+    PlainDisplay(DISPLAY_OPTIONS).show_event(
+        child, ChildEvent.SERVING, attrs.evolve(REPORT, nodes=(replica,))
+    )
     titles, row = capsys.readouterr().out.splitlines()
     assert titles.index("state") == row.index(replica.state)
 
@@ -96,10 +98,10 @@ def test_column_widths_account_for_later_rows(
 ) -> None:
     slots = ((0, 5), (10, 15), (20, 25), (30, 35), (40, 45), (50, 55))
     primaries = [attrs.evolve(PRIMARY, name="7000"), attrs.evolve(PRIMARY, name="7001", slots=slots)]
-    display = PlainDisplay(AUDIENCE)
+    display = PlainDisplay(DISPLAY_OPTIONS)
     for each in primaries:
-        place = Child(name=each.name, plan=NodePlan(node_id=each.name, port=int(each.name)))
-        display.show_event(place, ChildEvent.SERVING, attrs.evolve(REPORT, nodes=tuple(primaries)))
+        child = Child(name=each.name, plan=NodePlan(node_id=each.name, port=int(each.name)))
+        display.show_event(child, ChildEvent.SERVING, attrs.evolve(REPORT, nodes=tuple(primaries)))
     titles, *rows = capsys.readouterr().out.splitlines()
     assert {titles.index("state")} == {row.index(PRIMARY.state) for row in rows}
 
@@ -117,8 +119,8 @@ def test_connection_instructions_prompt_for_password() -> None:
 def test_connection_instructions_include_tls_options() -> None:
     report = attrs.evolve(REPORT, nodes=(PRIMARY, attrs.evolve(PRIMARY, plain_port=6379)))
     files = {"cacert": "/etc/ca.crt", "cert": "/etc/own.crt", "key": "/etc/own.key"}
-    shown = connection_instructions(report, Credentials(tls_files=files, metrics_port=9121))
-    redis_cli, python, redis_py, plain, metrics, elsewhere = shown.splitlines()
+    output = connection_instructions(report, Credentials(tls_files=files, metrics_port=9121))
+    redis_cli, python, redis_py, plain, metrics, remote_note = output.splitlines()
     assert redis_cli.endswith("-p 7000 --tls --cacert /etc/ca.crt --cert /etc/own.crt --key /etc/own.key")
     assert python.endswith(
         "7000, ssl=True, ssl_ca_certs='/etc/ca.crt', ssl_certfile='/etc/own.crt', ssl_keyfile='/etc/own.key')"
@@ -129,4 +131,4 @@ def test_connection_instructions_include_tls_options() -> None:
     )
     assert plain.split() == ["plain", "rediss://127.0.0.1:6379/0"]
     assert metrics.split() == ["metrics", "https://127.0.0.1:9121/metrics"]
-    assert "a copy of /etc/ca.crt" in elsewhere
+    assert "a copy of /etc/ca.crt" in remote_note

@@ -14,10 +14,10 @@ from pycluster.supervisor.provisioning.up_options import UpOptions
 
 
 def test_down_waits_for_concurrent_down(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    looks: list[Path] = []
+    reads: list[Path] = []
 
     def read_record(path: Path) -> dict[str, object]:
-        looks.append(path)
+        reads.append(path)
         return {}
 
     monkeypatch.setattr(down, "read_record", read_record)
@@ -26,7 +26,7 @@ def test_down_waits_for_concurrent_down(tmp_path: Path, monkeypatch: pytest.Monk
     assert other.acquire()
     with ThreadPoolExecutor(1) as pool:
         stopped = pool.submit(stop_cluster, directory, config)
-        wait_until(lambda: bool(looks), "down has read the lock holder's record")
+        wait_until(lambda: bool(reads), "down has read the lock holder's record")
         assert not stopped.done()
         other.release()
         assert stopped.result() is None

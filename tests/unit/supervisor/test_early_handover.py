@@ -49,10 +49,10 @@ def test_switchover_promotes_only_an_in_sync_replica_of_a_primary(
     cluster_map = load_cluster_map(directory)
     replica = Incarnation(node_id=REPLICA.node_id, run_id="b" * 40)
     shards = tuple(attrs.evolve(each, in_sync_set=(replica,) * in_sync_count) for each in cluster_map.shards)
-    asked: list[int] = []
+    contacted_ports: list[int] = []
 
     def execute(target: Target, _commands: object, *, timeout_s: float) -> list[object]:
-        asked.append(target.port)
+        contacted_ports.append(target.port)
         return [reply]
 
     monkeypatch.setattr(
@@ -60,7 +60,7 @@ def test_switchover_promotes_only_an_in_sync_replica_of_a_primary(
     )
     monkeypatch.setattr(early_handover, "execute", execute)
     assert switch_over_early(directory, CONFIG, node) is is_promoted
-    assert asked == ([] if reply is None else [REPLICA.port])
+    assert contacted_ports == ([] if reply is None else [REPLICA.port])
 
 
 def test_node_record_without_current_formats_means_legacy_version(directory: ClusterDirectory) -> None:

@@ -7,16 +7,16 @@ import pytest
 
 from pycluster.supervisor.errors import InputError, file_error, port_error
 
-WRONG_PATHS = ("ENOENT", "ENOTDIR", "EISDIR", "EEXIST", "ENAMETOOLONG")
-TROUBLES = ("ENOSPC", "EDQUOT", "EROFS", "EACCES", "EPERM", "EMFILE", "ENFILE", "EIO")
+PATH_ERRNOS = ("ENOENT", "ENOTDIR", "EISDIR", "EEXIST", "ENAMETOOLONG")
+SYSTEM_ERRNOS = ("ENOSPC", "EDQUOT", "EROFS", "EACCES", "EPERM", "EMFILE", "ENFILE", "EIO")
 
 
-@pytest.mark.parametrize("name", [*WRONG_PATHS, *TROUBLES])
+@pytest.mark.parametrize("name", [*PATH_ERRNOS, *SYSTEM_ERRNOS])
 def test_only_invalid_path_is_input_error(name: str) -> None:
     number = getattr(errno, name)
     error = file_error("cannot write to data", OSError(number, os.strerror(number)))
     assert str(error) == f"cannot write to data: {os.strerror(number)}"
-    assert isinstance(error, InputError) == (name in WRONG_PATHS)
+    assert isinstance(error, InputError) == (name in PATH_ERRNOS)
 
 
 def test_port_error_is_input_error_unless_out_of_descriptors() -> None:

@@ -19,39 +19,39 @@ async def test_handler_exception_returns_500_and_connection_survives() -> None:
     async def respond(request: Request) -> Response:
         return Response(body={"/ready": b"ready"}[request.path])
 
-    ours, theirs = memory_stream_pair()
+    client, server = memory_stream_pair()
     async with trio.open_nursery() as tasks:
-        tasks.start_soon(lambda: HttpServer(respond).serve(theirs, is_local=True))
+        tasks.start_soon(lambda: HttpServer(respond).serve(server, is_local=True))
         for path, status in ((b"/metrics", b"500"), (b"/ready", b"200")):
-            await ours.send_all(b"GET %s HTTP/1.1\r\nHost: localhost\r\n\r\n" % path)
-            assert (await ours.receive_some()).split()[1] == status
+            await client.send_all(b"GET %s HTTP/1.1\r\nHost: localhost\r\n\r\n" % path)
+            assert (await client.receive_some()).split()[1] == status
         tasks.cancel_scope.cancel()
 
 
 async def test_console_keeps_polling_after_exception(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, autojump_clock: MockClock
 ) -> None:
-    looks: list[float] = []
+    polls: list[float] = []
 
-    async def look(_watch: ClusterMonitor) -> None:
-        looks.append(autojump_clock.current_time())
+    async def poll(_monitor: ClusterMonitor) -> None:
+        polls.append(autojump_clock.current_time())
         raise KeyError("count")
 
-    monkeypatch.setattr(ClusterMonitor, "_poll", look)
+    monkeypatch.setattr(ClusterMonitor, "_poll", poll)
     with trio.move_on_after(5):
         await ClusterMonitor(ClusterDirectory(tmp_path)).run()
-    assert len(looks) > 1
+    assert len(polls) > 1
 
 
 async def test_metrics_report_only_the_outage_when_no_node_can_authenticate(tmp_path, monkeypatch):
-    async def no_answer(*_args, **_options):
+    async def failing_query(*_args, **_options):
         raise ProbeError("no answer")
 
     config = ClusterConfig.new(
         host="127.0.0.1", port=7000, nodes=1, replicas=0, settings={}, log_format="text"
     )
     monkeypatch.setattr(ClusterDirectory, "load", lambda _directory: config)
-    monkeypatch.setattr(NodeConnection, "query", no_answer)
+    monkeypatch.setattr(NodeConnection, "query", failing_query)
     request = Request(method="GET", path="/metrics", headers={}, is_local=True)
     response = await MetricsHandler(ClusterDirectory(tmp_path)).respond(request)
     samples = [line for line in response.body.decode().splitlines() if not line.startswith("#")]

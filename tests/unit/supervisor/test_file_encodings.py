@@ -99,7 +99,7 @@ def test_suspicious_password_is_kept_with_a_warning(
 def test_client_loads_every_certificate_of_a_bundle_or_names_the_encoding(tmp_path: Path) -> None:
     authority, bundle = Authority.make(tmp_path / "ca"), tmp_path / "bundle.pem"
     first = authority.certificate.read_bytes()
-    second = Path(authority.certify("other")["tls-cert-file"]).read_bytes()
+    second = Path(authority.issue("other")["tls-cert-file"]).read_bytes()
     for data in (codecs.BOM_UTF8 + first + second, codecs.BOM_UTF8 + first + codecs.BOM_UTF8 + second):
         bundle.write_bytes(data)
         context = make_context(ca_certs=str(bundle))

@@ -19,7 +19,7 @@ from pycluster.supervisor.provisioning.up_options import UpOptions
 CONFIG = UpOptions(nodes=4, replicas=1, port=7000).new_config()
 
 
-def words(command: str) -> str:
+def format_command(command: str) -> str:
     """Format a command line as it is shown when `--dir` is not needed."""
     return f"pycluster {command}"
 
@@ -34,19 +34,19 @@ def directory(tmp_path: Path) -> ClusterDirectory:
     return directory
 
 
-def found(files: ClusterFiles) -> list[tuple[str, str]]:
+def finding_locations(files: ClusterFiles) -> list[tuple[str, str]]:
     """Return the kind and location of each finding."""
-    return [(finding.kind, finding.where) for finding in check_files(files, words)]
+    return [(finding.kind, finding.where) for finding in check_files(files, format_command)]
 
 
 def test_intact_files_have_no_findings(directory: ClusterDirectory) -> None:
-    assert run_checks(directory, CONFIG, words) == []
+    assert run_checks(directory, CONFIG, format_command) == []
 
 
 def test_never_started_cluster_needs_no_state_file(directory: ClusterDirectory) -> None:
     directory.bus_log.unlink()
     (directory.path / STATE_NAME).unlink()
-    assert run_checks(directory, CONFIG, words) == []
+    assert run_checks(directory, CONFIG, format_command) == []
 
 
 @pytest.mark.parametrize(("content", "problem"), [(None, "is missing"), (b"bytes", "is corrupt")])
@@ -57,7 +57,7 @@ def test_missing_or_corrupt_state_suggests_rebuild_state(
     path.unlink()
     if content is not None:
         path.write_bytes(content)
-    [finding] = run_checks(directory, CONFIG, words)
+    [finding] = run_checks(directory, CONFIG, format_command)
     assert (finding.kind, finding.command) == ("state", "pycluster up --detach --rebuild-state")
     assert finding.problem.startswith(problem)
 
@@ -68,7 +68,7 @@ def test_missing_state_is_not_rebuilt_if_other_hosts_may_be_running(
     config = attrs.evolve(CONFIG, bus_port=17000, bus_secret="secret")
     directory.write(config)
     (directory.path / STATE_NAME).unlink()
-    [finding] = run_checks(directory, config, words)
+    [finding] = run_checks(directory, config, format_command)
     assert (finding.command, "up --join HOST" in finding.remedy.action) == ("", True)
     assert repair(directory, config, [finding]) == []
     assert "not rebuilt" in capsys.readouterr().err
@@ -78,32 +78,32 @@ def test_missing_state_is_not_rebuilt_if_other_hosts_may_be_running(
 def test_unreadable_state_is_reported(directory: ClusterDirectory) -> None:
     (directory.path / STATE_NAME).unlink()
     (directory.path / STATE_NAME).mkdir()
-    [finding] = run_checks(directory, CONFIG, words)
+    [finding] = run_checks(directory, CONFIG, format_command)
     assert finding.problem == "cannot be accessed: Is a directory"
 
 
 def test_node_mismatch_between_config_and_state_is_reported(directory: ClusterDirectory) -> None:
     files = read_files(directory, CONFIG)
     fewer = CONFIG.without_nodes([CONFIG.nodes[3].node_id])
-    assert found(attrs.evolve(files, config=fewer)) == [("nodes", "cluster.json")]
-    [finding] = check_files(attrs.evolve(files, config=fewer, is_up=True), words)
+    assert finding_locations(attrs.evolve(files, config=fewer)) == [("nodes", "cluster.json")]
+    [finding] = check_files(attrs.evolve(files, config=fewer, is_up=True), format_command)
     forgotten = CONFIG.nodes[3].node_id
     assert finding.command == f"redis-cli -h 127.0.0.1 -p 7000 cluster forget {forgotten}"
     assert files.committed_view is not None
     lacking = attrs.evolve(files.committed_view, nodes=files.committed_view.nodes[:3])
-    assert found(attrs.evolve(files, committed_view=lacking)) == [("nodes", "bus.state")]
+    assert finding_locations(attrs.evolve(files, committed_view=lacking)) == [("nodes", "bus.state")]
 
 
 def test_remote_nodes_need_not_be_in_local_config(directory: ClusterDirectory) -> None:
     files = read_files(directory, CONFIG)
-    elsewhere = CONFIG.nodes[3].node_id
-    fewer = CONFIG.without_nodes([elsewhere])
-    assert found(attrs.evolve(files, config=fewer, local_ids=files.local_ids - {elsewhere})) == []
+    remote_id = CONFIG.nodes[3].node_id
+    fewer = CONFIG.without_nodes([remote_id])
+    assert finding_locations(attrs.evolve(files, config=fewer, local_ids=files.local_ids - {remote_id})) == []
 
 
 def test_corrupt_saved_view_is_reported(directory: ClusterDirectory) -> None:
     (directory.node_directory(CONFIG.nodes[1]) / VIEW_NAME).write_bytes(b"bytes")
-    assert found(read_files(directory, CONFIG)) == [("kept-view", "7001")]
+    assert finding_locations(read_files(directory, CONFIG)) == [("kept-view", "7001")]
 
 
 def test_only_findings_from_both_passes_are_persistent() -> None:
@@ -131,7 +131,7 @@ def test_remedy_requires_an_action() -> None:
 
 
 def test_remedy_starts_a_stopped_cluster_first(directory: ClusterDirectory) -> None:
-    [finding] = run_checks(directory, CONFIG.without_nodes([CONFIG.nodes[3].node_id]), words)
+    [finding] = run_checks(directory, CONFIG.without_nodes([CONFIG.nodes[3].node_id]), format_command)
     assert finding.command.startswith("pycluster up --detach && redis-cli ")
 
 

@@ -73,7 +73,7 @@ class Host:
             self.directory,
             config,
             self.forker,  # type: ignore[arg-type]
-            lambda _place, _happening: None,
+            lambda _child, _event: None,
             sockets,
         )
 
@@ -81,22 +81,22 @@ class Host:
             with trio.fail_after(WAIT_TIMEOUT_S):
                 tasks.start_soon(processes.run)
                 await processes.wait_serving()
-                yield Membership(self.directory, processes, self.share_anew), processes
+                yield Membership(self.directory, processes, self.redistribute_cache), processes
             tasks.cancel_scope.cancel()
 
-    async def share_anew(self, _before: ClusterConfig) -> None:
+    async def redistribute_cache(self, _before: ClusterConfig) -> None:
         """Do nothing: these nodes have no cache budget to redistribute."""
 
     @property
     def members(self) -> set[str]:
         """The node names in the cluster map, read from the bus's state file."""
-        known = to_persistent_state(
+        cluster_map = to_persistent_state(
             load(self.directory.path / STATE_NAME)[1], clock.new_node_id
         ).committed_map
-        return {member.name for member in known.members}
+        return {member.name for member in cluster_map.members}
 
     @property
-    def listed(self) -> list[str]:
+    def configured(self) -> list[str]:
         """The node names in `cluster.json`."""
         config = self.directory.load()
         assert config is not None
@@ -115,7 +115,7 @@ async def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator
     directory.create(config)
     forker = SleepingForker()
 
-    async def ask(target: Target) -> NodeReply:
+    async def fake_probe(target: Target) -> NodeReply:
         """Report every node as serving."""
         loaded = directory.load()
         assert loaded is not None
@@ -123,13 +123,13 @@ async def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator
         role = NodeRole(node_id=node_id, role="primary", primary_id=None, slots=(), flags=frozenset())
         return NodeReply(state_ok=True, myself=node_id, roles={node_id: role})
 
-    def end(_target: Target, identity: ProcessIdentity) -> None:
+    def fake_shutdown(_target: Target, identity: ProcessIdentity) -> None:
         forker.processes[identity.pid].kill()
 
-    monkeypatch.setattr(child_manager, "probe_node", ask)
+    monkeypatch.setattr(child_manager, "probe_node", fake_probe)
     monkeypatch.setattr(membership, "REDIRECT_GRACE_S", 0)
     for module in (process_tree, membership):
-        monkeypatch.setattr(module, "shutdown_nosave", end)
+        monkeypatch.setattr(module, "shutdown_nosave", fake_shutdown)
     async with trio.open_nursery() as tasks:
         await tasks.start(partial(bus.serve, BusSpec(cluster_id=config.cluster_id, directory=directory.path)))
         yield Host(directory, config, forker)
@@ -139,24 +139,24 @@ async def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator
         process.wait()
 
 
-def newcomers(host: Host, count: int = 2) -> list[NodePlan]:
+def new_node_plans(host: Host, count: int = 2) -> list[NodePlan]:
     first = host.config.port + 2
     return [NodePlan(node_id=clock.new_node_id(), port=first + number) for number in range(count)]
 
 
 async def test_nodes_are_added_and_removed_without_leftovers(host: Host) -> None:
-    before = host.listed
+    before = host.configured
     async with host.supervised() as (membership, processes):
-        plans = newcomers(host)
+        plans = new_node_plans(host)
         await membership.add(plans)
         names = [plan.name for plan in plans]
-        assert (host.listed, host.members) == ([*before, *names], {*before, *names})
-        assert [place.name for place in processes.nodes] == host.listed
-        ended = processes.nodes[2].identity
-        assert ended is not None
+        assert (host.configured, host.members) == ([*before, *names], {*before, *names})
+        assert [child.name for child in processes.nodes] == host.configured
+        removed = processes.nodes[2].identity
+        assert removed is not None
         await membership.remove(plans[:1])
-        assert not ended.is_alive()
-        assert (host.listed, host.members) == ([*before, names[1]], {*before, names[1]})
+        assert not removed.is_alive()
+        assert (host.configured, host.members) == ([*before, names[1]], {*before, names[1]})
         assert not host.directory.node_directory(plans[0]).exists()
         assert host.directory.node_directory(plans[1]).exists()
 
@@ -164,14 +164,14 @@ async def test_nodes_are_added_and_removed_without_leftovers(host: Host) -> None
 async def test_full_disk_aborts_add_without_changes_and_is_not_input_error(
     host: Host, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def refuse(_descriptor: int) -> None:
+    def failing_fsync(_descriptor: int) -> None:
         raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 
-    (plan,) = newcomers(host, 1)
+    (plan,) = new_node_plans(host, 1)
     plain = attrs.evolve(plan, plain_port=host.config.port + 5)
     async with host.supervised() as (membership, processes):
         with monkeypatch.context() as patched:
-            patched.setattr(os, "fsync", refuse)
+            patched.setattr(os, "fsync", failing_fsync)
             with pytest.raises(SupervisorError, match=r"cannot write to .*: No space left") as refused:
                 await membership.add([plain])
         assert not isinstance(refused.value, InputError)
@@ -190,16 +190,16 @@ async def test_node_that_owns_slots_is_not_removed(host: Host) -> None:
 
 
 async def test_next_supervisor_completes_join_interrupted_by_crash(host: Host) -> None:
-    plans = newcomers(host)
+    plans = new_node_plans(host)
     host.directory.write(host.config.with_nodes(plans))
     async with host.supervised() as (membership, _processes):
         await membership.complete_joins()
-        assert host.members == {*host.listed}
+        assert host.members == {*host.configured}
         assert len(host.members) == 4
 
 
 async def test_next_supervisor_completes_removal_interrupted_by_crash(host: Host) -> None:
-    plans = newcomers(host)
+    plans = new_node_plans(host)
     async with host.supervised() as (membership, _processes):
         await membership.add(plans)
     config = host.directory.load()
@@ -209,5 +209,5 @@ async def test_next_supervisor_completes_removal_interrupted_by_crash(host: Host
     async with host.supervised() as (membership, processes):
         assert len(processes.nodes) == 2
         await membership.complete_removals()
-    assert (host.directory.load(), host.members) == (host.config, {*host.listed})
+    assert (host.directory.load(), host.members) == (host.config, {*host.configured})
     assert not any(plans[0].name in name for name in host.forker.names[started:])

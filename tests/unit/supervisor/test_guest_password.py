@@ -13,13 +13,13 @@ def user(*passwords: str, flags: tuple[str, ...] = ("on",), commands: str = "+@a
     return {"flags": list(flags), "passwords": hashes, "commands": commands, "keys": "~*"}
 
 
-OPEN = user(flags=("on", "nopass"))
+NOPASS_USER = user(flags=("on", "nopass"))
 
 
 @pytest.mark.parametrize(
     ("settings", "default", "password"),
     [
-        ({}, OPEN, ""),
+        ({}, NOPASS_USER, ""),
         ({"requirepass": "a"}, user("a"), "a"),
         ({"requirepass": "a", "primaryauth": "b"}, user("a"), "a"),
         # Only the ACL user's password was changed, not `requirepass`.
@@ -53,8 +53,8 @@ def test_join_is_refused_without_a_full_access_password(
 
 def test_protected_mode_without_password_allows_only_local_join() -> None:
     settings = {"protected-mode": "yes"}
-    assert derive_join_password(settings, OPEN, "127.0.0.1") == ""
-    assert derive_join_password(settings, OPEN, "") == ""
+    assert derive_join_password(settings, NOPASS_USER, "127.0.0.1") == ""
+    assert derive_join_password(settings, NOPASS_USER, "") == ""
     with pytest.raises(InputError, match="protected mode") as caught:
-        derive_join_password(settings, OPEN, "10.0.0.2")
+        derive_join_password(settings, NOPASS_USER, "10.0.0.2")
     assert str(caught.value) == PROTECTED

@@ -21,16 +21,16 @@ def test_host_fencing_and_voter_changes_produce_events():
         HostRecord(host_id=host_id, bus_host=f"10.0.0.{number}", bus_port=17000)
         for number, host_id in enumerate((HOST_ID, OTHER, THIRD), 1)
     )
-    all_there = attrs.evolve(planned_cluster_map(), hosts=hosts, voters=(HOST_ID, OTHER, THIRD))
+    healthy = attrs.evolve(planned_cluster_map(), hosts=hosts, voters=(HOST_ID, OTHER, THIRD))
     lost = attrs.evolve(
-        all_there, hosts=(*hosts[:2], attrs.evolve(hosts[2], is_fenced=True)), voters=(HOST_ID,)
+        healthy, hosts=(*hosts[:2], attrs.evolve(hosts[2], is_fenced=True)), voters=(HOST_ID,)
     )
-    assert describe_events(all_there, all_there) == []
-    assert describe_events(all_there, lost) == [
+    assert describe_events(healthy, healthy) == []
+    assert describe_events(healthy, lost) == [
         "host 10.0.0.3 is down: unreachable",
         "the voters are now 10.0.0.1: removed 10.0.0.2, 10.0.0.3",
     ]
-    assert describe_events(lost, all_there) == [
+    assert describe_events(lost, healthy) == [
         "host 10.0.0.3 is back",
         "the voters are now 10.0.0.1, 10.0.0.2, 10.0.0.3",
     ]
@@ -50,13 +50,13 @@ async def test_primary_change_is_reported_without_failover_record(tmp_path, monk
     )
     (tmp_path / STATE_NAME).touch()
     monkeypatch.setattr(event_watcher, "HISTORY_WAIT_MS", 0)
-    following = event_watcher.EventWatcher(ClusterDirectory(tmp_path))
+    watcher = event_watcher.EventWatcher(ClusterDirectory(tmp_path))
     monkeypatch.setattr(event_watcher, "load_cluster_map", lambda _directory: before)
-    assert await following.poll() == []
+    assert await watcher.poll() == []
     (tmp_path / STATE_NAME).rename(tmp_path / "old")
     (tmp_path / STATE_NAME).touch()
     monkeypatch.setattr(event_watcher, "load_cluster_map", lambda _directory: after)
-    (event,) = await following.poll()
+    (event,) = await watcher.poll()
     names = before.names
     assert (
         str(event) == f"{names[replica.node_id]} became primary of {shard.display_name}: "

@@ -83,8 +83,8 @@ def test_main_help_imports_no_command_module() -> None:
         "cli.main(['--help'], standalone_mode=False);"
         "print([module for module, _ in COMMANDS.values() if module in sys.modules])"
     )
-    done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True)
-    assert done.stdout.splitlines()[-1] == "[]"
+    result = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True)
+    assert result.stdout.splitlines()[-1] == "[]"
 
 
 def test_every_option_of_up_is_in_exactly_one_group() -> None:

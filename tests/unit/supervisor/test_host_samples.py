@@ -18,8 +18,8 @@ def test_lost_hosts_and_an_expired_lease_are_reported(tmp_path, monkeypatch, lea
         HostRecord(host_id=UP, bus_host="one", bus_port=17000),
         HostRecord(host_id=DOWN, bus_host="two", bus_port=17000, is_fenced=True),
     ]
-    memory = SimpleNamespace(committed_map=SimpleNamespace(hosts=hosts))
-    monkeypatch.setattr(host_samples, "load_persistent_state", lambda _directory: memory)
+    state = SimpleNamespace(committed_map=SimpleNamespace(hosts=hosts))
+    monkeypatch.setattr(host_samples, "load_persistent_state", lambda _directory: state)
     monkeypatch.setattr(host_samples, "read_page", lambda _path: (lease_until_ms, ""))
     page = MetricsPage()
     host_samples.add_hosts(page, ClusterDirectory(tmp_path))

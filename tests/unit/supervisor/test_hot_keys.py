@@ -24,16 +24,20 @@ def test_rates_are_summed_within_a_shard_but_not_across_shards() -> None:
         NodePlan(node_id="b", port=7001, replica_of="a"),
         NodePlan(node_id="c", port=7002, plain_port=6379),
     ]
-    question = HotKeysQuery.for_lists(["READS", "WRITES"], 5)
-    said = [[[reply("k", 100, 9)], [reply("k", 100, 9)]], [[reply("k", 50)], []], [[reply("k", 120)], []]]
-    answers = [
-        NodeResult(plan=plan, host="::1", value=question.parse(replies))
-        for plan, replies in zip(plans, said, strict=True)
+    query = HotKeysQuery.for_lists(["READS", "WRITES"], 5)
+    node_replies = [
+        [[reply("k", 100, 9)], [reply("k", 100, 9)]],
+        [[reply("k", 50)], []],
+        [[reply("k", 120)], []],
+    ]
+    results = [
+        NodeResult(plan=plan, host="::1", value=query.parse(replies))
+        for plan, replies in zip(plans, node_replies, strict=True)
     ]
     config = ClusterConfig(
         cluster_id="c" * 40, secret="", host="::1", port=7000, replicas=1, nodes=tuple(plans)
     )
-    keys = merge_hot_keys(Sample(config=config, results=tuple(answers), bus=None), by_size=False)
+    keys = merge_hot_keys(Sample(config=config, results=tuple(results), bus=None), by_size=False)
     assert [(each.key.reads_per_s, each.key.writes_per_s, each.owner, each.plain_port) for each in keys] == [
         (150, 9, "7000", 0),
         (120, 0, "7002", 6379),
@@ -46,31 +50,31 @@ def test_error_reply_raises_with_its_message() -> None:
 
 
 def test_json_adds_base64_for_binary_key_names() -> None:
-    assert owned("schlüssel").to_plain()["key"] == "schlüssel"
-    fields = owned(b"\xff\x00bin".decode("utf-8", "surrogateescape")).to_plain()
+    assert cluster_key("schlüssel").to_plain()["key"] == "schlüssel"
+    fields = cluster_key(b"\xff\x00bin".decode("utf-8", "surrogateescape")).to_plain()
     assert (fields["key"], fields["key_base64"]) == ("\\xff\\x00bin", "/wBiaW4=")
 
 
 def test_plain_port_keys_show_their_database() -> None:
     keys = [
-        attrs.evolve(owned("same"), key=attrs.evolve(owned("same").key, db=db), plain_port=6379)
+        attrs.evolve(cluster_key("same"), key=attrs.evolve(cluster_key("same").key, db=db), plain_port=6379)
         for db in (0, 2)
     ]
     assert ["db 2" in line for line in format_table(keys, width=100)[1:]] == [False, True]
 
 
-def owned(name: str) -> ClusterKey:
+def cluster_key(name: str) -> ClusterKey:
     key = HotKey(name=name, db=0, slot=12182, reads_per_s=12_345, writes_per_s=7, size_bytes=2**21)
     return ClusterKey(key=key, owner="7000")
 
 
 def test_table_fits_terminal_and_truncates_with_ellipsis() -> None:
-    lines = format_table([owned("session:1"), owned("x" * 500)], width=80)
+    lines = format_table([cluster_key("session:1"), cluster_key("x" * 500)], width=80)
     assert lines[0].split() == ["key", "reads/s", "writes/s", "size", "slot", "owner"]
     assert lines[1].split() == ["session:1", "12.3k", "7", "2.0M", "12182", "7000"]
     assert max(map(len, lines)) == 80
     assert "x… " in lines[2]
-    lines = format_table([owned("x" * 500), owned("short")], width=None)
+    lines = format_table([cluster_key("x" * 500), cluster_key("short")], width=None)
     assert "x" * 500 in lines[1]
     assert len(lines[2]) < 120
 

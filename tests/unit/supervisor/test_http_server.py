@@ -24,11 +24,11 @@ async def echo_path(request):
 
 async def exchange(data):
     """Send ``data``, and return everything that the server sends until it closes the connection."""
-    ours, theirs = memory_stream_pair()
-    await ours.send_all(data)
-    async with theirs:
-        await HttpServer(echo_path).serve(theirs, is_local=True)
-    return b"".join([bytes(chunk) async for chunk in ours])
+    client, server_stream = memory_stream_pair()
+    await client.send_all(data)
+    async with server_stream:
+        await HttpServer(echo_path).serve(server_stream, is_local=True)
+    return b"".join([bytes(chunk) async for chunk in client])
 
 
 @pytest.mark.parametrize(

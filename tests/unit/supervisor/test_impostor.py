@@ -29,12 +29,12 @@ PASSWORD = "the password of all"
 class Impostor:
     """A server that sends the same reply to every command and records what it receives."""
 
-    def __init__(self, answer: bytes) -> None:
-        self._answer = answer
+    def __init__(self, reply: bytes) -> None:
+        self._reply = reply
         self._server = socket.create_server(("127.0.0.1", 0))
         self._thread = threading.Thread(target=self._serve)
         self.port: int = self._server.getsockname()[1]
-        self.heard = b""
+        self.received = b""
 
     def __enter__(self) -> "Impostor":
         self._thread.start()
@@ -55,8 +55,8 @@ class Impostor:
                 connection.settimeout(5)
                 try:
                     while data := connection.recv(65_536):
-                        self.heard += data
-                        connection.sendall(self._answer * data.count(b"*"))
+                        self.received += data
+                        connection.sendall(self._reply * data.count(b"*"))
                 except OSError:
                     continue
 
@@ -69,17 +69,17 @@ def impostor(request: pytest.FixtureRequest) -> Iterator[Impostor]:
         yield impostor
 
 
-def follow(config: ClusterConfig, target: Target) -> None:
-    introduction = ReplicaInfo(password=PASSWORD)
+def connect_as_replica(config: ClusterConfig, target: Target) -> None:
+    replica_info = ReplicaInfo(password=PASSWORD)
     address = PrimaryAddress(target.host, target.port, is_member=True)
 
     async def run() -> None:
-        await connect(address, introduction, timeout_s=5, secret=config.secret)
+        await connect(address, replica_info, timeout_s=5, secret=config.secret)
 
     trio.run(run)
 
 
-def use(config: ClusterConfig, target: Target) -> None:
+def connect_as_client(config: ClusterConfig, target: Target) -> None:
     with Cluster(target.host, target.port, timeout_s=0.3, **client_options(config)) as client:
         client.ping()
 
@@ -90,8 +90,8 @@ def use(config: ClusterConfig, target: Target) -> None:
         lambda _config, target: probe_node_blocking(target),
         lambda _config, target: trio.run(probe_node, target),
         lambda _config, target: execute(target, [("SHUTDOWN",)]),
-        follow,
-        use,
+        connect_as_replica,
+        connect_as_client,
     ],
     ids=["blocking", "async", "command", "replica", "client"],
 )
@@ -108,6 +108,6 @@ def test_impostor_on_node_port_receives_neither_secret_nor_password(
     )
     with pytest.raises((ProbeError, OSError, HandshakeError, ClusterError)):
         contact(config, Target.for_local_node(config, config.nodes[0]))
-    assert b"CHALLENGE" in impostor.heard
-    for told in (config.secret, PASSWORD, "SHUTDOWN", "PSYNC"):
-        assert told.encode() not in impostor.heard
+    assert b"CHALLENGE" in impostor.received
+    for sensitive in (config.secret, PASSWORD, "SHUTDOWN", "PSYNC"):
+        assert sensitive.encode() not in impostor.received

@@ -21,7 +21,7 @@ SECRET = "known to all of them"
 SETTINGS = {"maxmemory": "100mb", "aclfile": "/etc/users.acl", "consistency": "acknowledged"}
 
 
-def guest() -> JoiningHost:
+def joining_host() -> JoiningHost:
     return JoiningHost(
         JoinTarget(host="10.0.0.1", port=17000, secret=SECRET),
         PeerIdentity(host_id="b" * 40, bus_host="10.0.0.2", bus_port=17000),
@@ -44,9 +44,9 @@ def guest() -> JoiningHost:
     ],
 )
 def test_join_target_parses_bus_address_and_hides_secret(address: str, host: str, port: int) -> None:
-    invitation = JoinTarget.parse(address, SECRET, {})
-    assert (invitation.host, invitation.port) == (host, port)
-    assert SECRET not in repr(invitation)
+    target = JoinTarget.parse(address, SECRET, {})
+    assert (target.host, target.port) == (host, port)
+    assert SECRET not in repr(target)
 
 
 @pytest.mark.parametrize("address", ["", "10.0.0.1", ":17000", "10.0.0.1:", "10.0.0.1:70000", "10.0.0.1:x"])
@@ -56,63 +56,63 @@ def test_invalid_join_address_is_rejected(address: str) -> None:
 
 
 def test_joining_host_replicates_and_serves_plain_port() -> None:
-    visitor = guest()
-    *sharded, last = visitor.cluster.cluster_map.shards
+    joiner = joining_host()
+    *sharded, last = joiner.cluster.cluster_map.shards
     shards = (*sharded, attrs.evolve(last, slots=(), plain_port=6379))
-    visitor.cluster = attrs.evolve(
-        visitor.cluster, cluster_map=attrs.evolve(visitor.cluster.cluster_map, shards=shards)
+    joiner.cluster = attrs.evolve(
+        joiner.cluster, cluster_map=attrs.evolve(joiner.cluster.cluster_map, shards=shards)
     )
-    config = UpOptions(bind="10.0.0.2").config_for_join(visitor)
+    config = UpOptions(bind="10.0.0.2").config_for_join(joiner)
     assert [(plan.replica_of, plan.plain_port) for plan in config.nodes if plan.plain_port] == [
         (last.primary_id, 6379)
     ]
     assert (config.plain_ports, config.relayed_ports) == ((6379,), ())
-    assert UpOptions(bind="10.0.0.2", nodes=1).config_for_join(visitor).plain_ports == (6379,)
+    assert UpOptions(bind="10.0.0.2", nodes=1).config_for_join(joiner).plain_ports == (6379,)
     with pytest.raises(InputError, match="port 6379 is a plain port of the cluster"):
-        UpOptions(bind="10.0.0.2", port=6378).config_for_join(visitor)
+        UpOptions(bind="10.0.0.2", port=6378).config_for_join(joiner)
 
 
 def test_joining_host_replicates_every_shard_by_default() -> None:
-    copied = {plan.replica_of for plan in guest().plan(port=7000, nodes=None, primaries=0)}
-    assert copied == {node_id(index) for index in range(3)}
-    plans = guest().plan(port=7000, nodes=3, primaries=1)
+    replicated = {plan.replica_of for plan in joining_host().plan(port=7000, nodes=None, primaries=0)}
+    assert replicated == {node_id(index) for index in range(3)}
+    plans = joining_host().plan(port=7000, nodes=3, primaries=1)
     assert [plan.port for plan in plans] == [7000, 7001, 7002]
     assert [plan.replica_of is None for plan in plans] == [True, False, False]
 
 
 def test_settings_are_inherited_except_paths_and_explicit_overrides() -> None:
-    settings = guest().settings({"maxmemory": "50mb"})
+    settings = joining_host().settings({"maxmemory": "50mb"})
     assert settings == {"maxmemory": "50mb", "consistency": "acknowledged"}
     with pytest.raises(InputError, match="must be the same on all hosts, and the cluster uses --consistency"):
-        guest().settings({"consistency": "eventual"})
+        joining_host().settings({"consistency": "eventual"})
     with pytest.raises(InputError, match="the cluster uses --appendonly no"):
-        guest().settings({"appendonly": "yes"})
-    assert guest().settings({"appendonly": "no"})["appendonly"] == "no"
+        joining_host().settings({"appendonly": "yes"})
+    assert joining_host().settings({"appendonly": "no"})["appendonly"] == "no"
 
 
 def test_joining_host_config_is_derived_from_cluster() -> None:
     up_options = UpOptions(
         bind="10.0.0.2", port=7100, hosts=HostOptions(join="10.0.0.1:17000", secret=SECRET)
     )
-    config = up_options.config_for_join(guest())
+    config = up_options.config_for_join(joining_host())
     assert (config.secret, config.bus_secret) == ("of nodes", SECRET)
     assert (config.public_host, config.bus_port, len(config.nodes)) == ("10.0.0.2", 17000, 3)
     with pytest.raises(InputError, match="is already assigned to a node"):
-        attrs.evolve(up_options, port=17000).config_for_join(guest())
+        attrs.evolve(up_options, port=17000).config_for_join(joining_host())
     for announced, host in (("cache-2", "cache-2"), (None, "cache-2"), ("", "10.0.0.2")):
         config = HostOptions(announce_host=announced).applied_to(config)
         assert config.public_host == host
 
 
 def test_joining_host_inherits_memory_limits_by_default() -> None:
-    visitor = guest()
+    joiner = joining_host()
     ports = {"6379": {"maxmemory": "100mb"}}
-    visitor.cluster = attrs.evolve(visitor.cluster, settings={}, cache="60%", port_settings=ports)
-    config = UpOptions(bind="10.0.0.2").config_for_join(visitor)
+    joiner.cluster = attrs.evolve(joiner.cluster, settings={}, cache="60%", port_settings=ports)
+    config = UpOptions(bind="10.0.0.2").config_for_join(joiner)
     assert (config.cache, config.port_settings) == ("60%", {6379: {"maxmemory": "100mb"}})
-    config = UpOptions(bind="10.0.0.2", settings={"maxmemory": "50mb"}).config_for_join(visitor)
+    config = UpOptions(bind="10.0.0.2", settings={"maxmemory": "50mb"}).config_for_join(joiner)
     assert (config.cache, config.settings["maxmemory"]) == ("", "50mb")
-    config = UpOptions(bind="10.0.0.2", cache="1gb").config_for_join(guest())
+    config = UpOptions(bind="10.0.0.2", cache="1gb").config_for_join(joining_host())
     assert (config.cache, config.settings) == ("1gb", {"consistency": "acknowledged"})
 
 
@@ -162,29 +162,31 @@ def test_host_is_needed_if_remaining_voters_lack_majority() -> None:
 def test_join_retries_at_new_coordinator_if_old_one_is_unreachable(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    visitor, other = guest(), "d" * 40
-    [host] = visitor.cluster.cluster_map.hosts
+    joiner, other = joining_host(), "d" * 40
+    [host] = joiner.cluster.cluster_map.hosts
     hosts = (
         attrs.evolve(host, bus_host="10.0.0.9", bus_port=17000),
         HostRecord(host_id=other, bus_host="10.0.0.3", bus_port=17000),
     )
-    visitor.cluster = attrs.evolve(
-        visitor.cluster, cluster_map=attrs.evolve(visitor.cluster.cluster_map, hosts=hosts)
+    joiner.cluster = attrs.evolve(
+        joiner.cluster, cluster_map=attrs.evolve(joiner.cluster.cluster_map, hosts=hosts)
     )
-    asked = []
+    requests = []
 
-    def ask(there: JoinTarget, _me: object, request: object, _kind: object) -> tuple[Any, None, str]:
-        asked.append((there.host, type(request).__name__))
-        if there.host == "10.0.0.9":
+    def fake_query_bus(
+        target: JoinTarget, _me: object, request: object, _kind: object
+    ) -> tuple[Any, None, str]:
+        requests.append((target.host, type(request).__name__))
+        if target.host == "10.0.0.9":
             raise UnreachableError("it is lost")
         if isinstance(request, JoinRequest):
-            return JoinReply(cluster_map=visitor.cluster.cluster_map), None, ""
-        return attrs.evolve(visitor.cluster, coordinator=other), None, ""
+            return JoinReply(cluster_map=joiner.cluster.cluster_map), None, ""
+        return attrs.evolve(joiner.cluster, coordinator=other), None, ""
 
-    monkeypatch.setattr("pycluster.supervisor.provisioning.joining._query_bus", ask)
+    monkeypatch.setattr("pycluster.supervisor.provisioning.joining._query_bus", fake_query_bus)
     monkeypatch.setattr("pycluster.supervisor.provisioning.joining.POLL_INTERVAL_S", 0)
-    visitor.join(UpOptions(bind="10.0.0.2").config_for_join(visitor))
-    assert asked == [
+    joiner.join(UpOptions(bind="10.0.0.2").config_for_join(joiner))
+    assert requests == [
         ("10.0.0.9", "JoinRequest"),
         ("10.0.0.1", "ClusterInfoRequest"),
         ("10.0.0.3", "JoinRequest"),
@@ -192,7 +194,7 @@ def test_join_retries_at_new_coordinator_if_old_one_is_unreachable(
 
 
 def test_joining_host_merges_cluster_users_with_its_own() -> None:
-    joining = guest()
+    joining = joining_host()
     joining = attrs.evolve(joining, cluster=attrs.evolve(joining.cluster, settings={"user": "bob on\ncy on"}))
     assert joining.settings({"user": "bob off\neve on"})["user"] == "cy on\nbob off\neve on"
 
@@ -200,23 +202,25 @@ def test_joining_host_merges_cluster_users_with_its_own() -> None:
 def test_join_retries_at_new_coordinator_after_no_quorum(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    visitor, other = guest(), "d" * 40
+    joiner, other = joining_host(), "d" * 40
     hosts = (
-        *visitor.cluster.cluster_map.hosts,
+        *joiner.cluster.cluster_map.hosts,
         HostRecord(host_id=other, bus_host="10.0.0.3", bus_port=17000),
     )
-    visitor.cluster = attrs.evolve(
-        visitor.cluster, cluster_map=attrs.evolve(visitor.cluster.cluster_map, hosts=hosts)
+    joiner.cluster = attrs.evolve(
+        joiner.cluster, cluster_map=attrs.evolve(joiner.cluster.cluster_map, hosts=hosts)
     )
-    asked = []
+    requests = []
 
-    def ask(there: JoinTarget, _me: object, request: object, _kind: object) -> tuple[Any, None, str]:
+    def fake_query_bus(
+        target: JoinTarget, _me: object, request: object, _kind: object
+    ) -> tuple[Any, None, str]:
         if not isinstance(request, JoinRequest):
-            return attrs.evolve(visitor.cluster, coordinator=other), None, ""
-        asked.append(there.host)
+            return attrs.evolve(joiner.cluster, coordinator=other), None, ""
+        requests.append(target.host)
         return JoinReply(problem=NO_QUORUM), None, ""
 
-    monkeypatch.setattr("pycluster.supervisor.provisioning.joining._query_bus", ask)
+    monkeypatch.setattr("pycluster.supervisor.provisioning.joining._query_bus", fake_query_bus)
     with pytest.raises(InputError, match="could not decide"):
-        visitor.join(UpOptions(bind="10.0.0.2").config_for_join(visitor))
-    assert asked == ["10.0.0.1", "10.0.0.3"]
+        joiner.join(UpOptions(bind="10.0.0.2").config_for_join(joiner))
+    assert requests == ["10.0.0.1", "10.0.0.3"]

@@ -38,7 +38,7 @@ def test_user_passwords_are_hashed_on_write_and_on_load(tmp_path: Path) -> None:
     directory.make()
     directory.create(_config(settings={"user": 'ada on ">a b" ~* (~x +get)\nbob off <b\neve on nopass'}))
     text = directory.config_file.read_text()
-    (hashed_ada, hashed_bob) = (sha256(word).hexdigest() for word in (b"a b", b"b"))
+    (hashed_ada, hashed_bob) = (sha256(password).hexdigest() for password in (b"a b", b"b"))
     users = f"ada on #{hashed_ada} ~* (~x +get)\nbob off !{hashed_bob}\neve on nopass"
     assert json.loads(text)["settings"]["user"] == users
     directory.config_file.write_text(text.replace(f"#{hashed_ada}", "'>a b'"))
@@ -84,8 +84,8 @@ def test_explicit_save_points_restore_redis_default_for_bgsave_errors(chosen: st
     assert _config(settings={"save": chosen}).settings == {"save": chosen}
     later = _config().with_settings({"hz": "20"}).with_settings({"save": chosen})
     assert later.settings == {"save": chosen, "stop-writes-on-bgsave-error": "yes", "hz": "20"}
-    asked = _config(settings={"stop-writes-on-bgsave-error": "no"}).with_settings({"save": chosen})
-    assert asked.settings == {"save": chosen, "stop-writes-on-bgsave-error": "no"}
+    explicit = _config(settings={"stop-writes-on-bgsave-error": "no"}).with_settings({"save": chosen})
+    assert explicit.settings == {"save": chosen, "stop-writes-on-bgsave-error": "no"}
 
 
 def test_legacy_config_without_save_points_gets_none(tmp_path: Path) -> None:
@@ -166,9 +166,9 @@ def test_node_is_found_by_port_id_or_id_prefix() -> None:
     assert config.node("7002") is plan
     assert config.node(plan.node_id) is plan
     assert config.node(plan.node_id[:8]) is plan
-    for stranger in ("7009", plan.node_id[:4], ""):
+    for unknown in ("7009", plan.node_id[:4], ""):
         with pytest.raises(InputError, match="7000, 7001, 7002, 7003"):
-            config.node(stranger)
+            config.node(unknown)
 
 
 def test_lock_is_exclusive_and_release_clears_its_record(tmp_path: Path) -> None:

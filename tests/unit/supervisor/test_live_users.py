@@ -48,10 +48,10 @@ def test_failed_acl_users_marks_change_as_unapplied(tmp_path: Path, monkeypatch:
 def test_per_user_change_leaves_other_users_untouched(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    told: list[tuple[str, ...]] = []
+    sent: list[tuple[str, ...]] = []
 
     def execute(_target: object, commands: list[tuple[str, ...]]) -> list[Any]:
-        told.extend(commands)
+        sent.extend(commands)
         return [["ada", "bob", "default", "eve"] if args == ("ACL", "USERS") else "OK" for args in commands]
 
     before = UpOptions(nodes=1, replicas=0).new_config().with_settings({USERS: "ada on\nbob on"})
@@ -66,7 +66,7 @@ def test_per_user_change_leaves_other_users_untouched(
     assert after.settings[USERS] == "ada off"
     assert not apply_to_running_nodes(ClusterDirectory(tmp_path), before, after, dropped=[*rules]).problems
     set_ada = ("ACL", "SETUSER", "ada", "reset", "off", "resetchannels", "-@all")
-    assert told == [("ACL", "USERS"), set_ada, ("ACL", "DELUSER", "bob")]
+    assert sent == [("ACL", "USERS"), set_ada, ("ACL", "DELUSER", "bob")]
 
 
 def test_unset_setting_is_reset_to_default_even_if_config_is_unchanged() -> None:

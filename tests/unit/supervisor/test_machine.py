@@ -32,9 +32,9 @@ def test_maxmemory_too_small_for_backlog_causes_warning() -> None:
     assert note.startswith("maxmemory 7mb includes the replication backlog")
     assert machine.memory_warnings(config("8mb")) == []
     assert machine.memory_warnings(config("8mb").with_settings({"repl-backlog-size": "20mb"})) != []
-    roomy = config("7mb").with_settings({"repl-backlog-size": "1mb"})
-    alone = attrs.evolve(config("7mb"), replicas=0)
-    assert machine.memory_warnings(roomy) == machine.memory_warnings(alone) == []
+    small_backlog = config("7mb").with_settings({"repl-backlog-size": "1mb"})
+    no_replicas = attrs.evolve(config("7mb"), replicas=0)
+    assert machine.memory_warnings(small_backlog) == machine.memory_warnings(no_replicas) == []
     assert machine.memory_warnings(config("16mb")) == machine.memory_warnings(config("0")) == []
 
 

@@ -85,12 +85,12 @@ def test_malformed_field_crashes_no_reader(field):
             StatusProbe(is_plain=True).feed(b"$%d\r\n%s\r\n" % (len(info.encode()), info.encode()))
 
         stats = NodeStats(info=info_fields(info), cluster={}, histograms={})
-        answer = NodeResult(plan=CONFIG.nodes[0], host="h", value=stats)
-        now = Sample(config=CONFIG, results=(answer,), bus=None)
-        seen, timeline = overview({}, now, 1), Timeline()
-        assert seen.lines([], width=100, height=20)
+        result = NodeResult(plan=CONFIG.nodes[0], host="h", value=stats)
+        now = Sample(config=CONFIG, results=(result,), bus=None)
+        summary, timeline = overview({}, now, 1), Timeline()
+        assert summary.lines([], width=100, height=20)
         timeline.add(point_between({}, now, 1, unix_s=1))
-        json.dumps([seen.to_plain(), timeline.to_plain()], allow_nan=False)
+        json.dumps([summary.to_plain(), timeline.to_plain()], allow_nan=False)
 
         page = MetricsPage()
         add_node(page, stats, "h:7000")

@@ -12,8 +12,8 @@ from pycluster.supervisor.provisioning.live_settings import changed_settings
 from pycluster.supervisor.provisioning.up_options import UpOptions
 from pycluster.supervisor.settings.memcached_ports import MemcachedPort, parse_memcached_ports
 
-CACHE = MemcachedPort(port=11211, plain_port=11211)
-DOOR = MemcachedPort(port=11212, plain_port=6379, database=1)
+DEDICATED_PORT = MemcachedPort(port=11211, plain_port=11211)
+MAPPED_PORT = MemcachedPort(port=11212, plain_port=6379, database=1)
 
 
 def options(*specs: str, **more: object) -> UpOptions:
@@ -22,14 +22,14 @@ def options(*specs: str, **more: object) -> UpOptions:
     return UpOptions(memcached_ports=given.ports, port_settings=given.settings, **more)  # type: ignore[arg-type]
 
 
-def make(*specs: str, **more: object) -> ClusterConfig:
+def make_config(*specs: str, **more: object) -> ClusterConfig:
     """Return a new cluster with one primary, one replica and a plain port."""
     return options(*specs, nodes=2, replicas=1, plain_ports=(6379,), **more).new_config()
 
 
 def test_port_has_dedicated_cache_or_maps_to_plain_port_database() -> None:
     given = parse_memcached_ports(["11211,maxmemory=1.5gb", "11212=6379/1", "11213=6379"])
-    assert given.ports == (CACHE, DOOR, MemcachedPort(port=11213, plain_port=6379))
+    assert given.ports == (DEDICATED_PORT, MAPPED_PORT, MemcachedPort(port=11213, plain_port=6379))
     assert given.settings == {11211: {"maxmemory": "1536mb"}}
     assert [str(each) for each in given.ports] == ["11211", "11212=6379/1", "11213=6379/0"]
     assert parse_memcached_ports([]).ports is None
@@ -73,20 +73,26 @@ def test_dedicated_cache_is_bounded_and_evicts_regardless_of_global_settings() -
         own = node_settings.effective_settings(config, config.nodes[-1])
         return own.get("maxmemory"), own.get("maxmemory-policy")
 
-    assert limits(make("11211")) == ("64mb", "allkeys-s3fifo")
-    assert limits(make("11211", settings={"maxmemory": "1gb"})) == ("64mb", "allkeys-s3fifo")
-    assert limits(make("11211", settings={"maxmemory-policy": "volatile-lru"})) == ("64mb", "allkeys-s3fifo")
-    protecting = make("11211", settings={"eviction-protect": "*"})
+    assert limits(make_config("11211")) == ("64mb", "allkeys-s3fifo")
+    assert limits(make_config("11211", settings={"maxmemory": "1gb"})) == ("64mb", "allkeys-s3fifo")
+    assert limits(make_config("11211", settings={"maxmemory-policy": "volatile-lru"})) == (
+        "64mb",
+        "allkeys-s3fifo",
+    )
+    protecting = make_config("11211", settings={"eviction-protect": "*"})
     assert "eviction-protect" not in node_settings.effective_settings(protecting, protecting.nodes[-1])
-    assert limits(make("11211", settings={"maxmemory-policy": "noeviction"})) == ("64mb", "allkeys-s3fifo")
-    assert limits(make("11211,maxmemory=2gb,maxmemory-policy=allkeys-lru")) == ("2gb", "allkeys-lru")
-    assert limits(make("11211,maxmemory-policy=noeviction")) == ("64mb", "noeviction")
-    assert limits(make("11211", cache="600mb")) == ("100mb", "allkeys-s3fifo")
-    assert limits(make("11212=6379/1")) == (None, None)
+    assert limits(make_config("11211", settings={"maxmemory-policy": "noeviction"})) == (
+        "64mb",
+        "allkeys-s3fifo",
+    )
+    assert limits(make_config("11211,maxmemory=2gb,maxmemory-policy=allkeys-lru")) == ("2gb", "allkeys-lru")
+    assert limits(make_config("11211,maxmemory-policy=noeviction")) == ("64mb", "noeviction")
+    assert limits(make_config("11211", cache="600mb")) == ("100mb", "allkeys-s3fifo")
+    assert limits(make_config("11212=6379/1")) == (None, None)
 
 
 def test_each_shard_gets_the_ports_mapped_to_it() -> None:
-    config = make("11211", "11212=6379/1")
+    config = make_config("11211", "11212=6379/1")
     assert (config.plain_ports, config.memcached_only_ports) == ((6379, 11211), (11211,))
     assert config.shared_ports == (6379, 11211, 11212)
     assert [config.client_ports(port) for port in (0, 6379, 11211)] == [(), (6379, 11212), (11211,)]
@@ -95,8 +101,8 @@ def test_each_shard_gets_the_ports_mapped_to_it() -> None:
 
 
 def test_config_file_omits_memcached_ports_when_unused() -> None:
-    assert "memcached_ports" not in to_plain(make())
-    config = make("11211", "11212=6379/1")
+    assert "memcached_ports" not in to_plain(make_config())
+    config = make_config("11211", "11212=6379/1")
     assert from_plain(json.loads(json.dumps(to_plain(config)))) == config
 
 
@@ -112,14 +118,14 @@ def test_config_file_omits_memcached_ports_when_unused() -> None:
 )
 def test_port_in_use_or_with_invalid_target_is_rejected(specs: str, problem: str) -> None:
     with pytest.raises(InputError) as refused:
-        make(*specs.split())
+        make_config(*specs.split())
     assert str(refused.value).endswith(problem)
 
 
 def test_mapped_port_can_be_retargeted_but_port_kind_cannot_change() -> None:
-    config = make("11211", "11212=6379/1")
+    config = make_config("11211", "11212=6379/1")
     moved = options("11212=6379/2").with_ports(config)
-    assert moved.memcached_ports == (CACHE, attrs.evolve(DOOR, database=2))
+    assert moved.memcached_ports == (DEDICATED_PORT, attrs.evolve(MAPPED_PORT, database=2))
     assert options("11211").with_ports(config) == config
     for specs, closes in (
         ("11211=6379/1", "11211=0`, "),
@@ -136,10 +142,10 @@ def test_mapped_port_can_be_retargeted_but_port_kind_cannot_change() -> None:
 
 
 def test_dedicated_nodes_are_removed_with_their_port() -> None:
-    config = make("11211,maxmemory=1gb", "11212=6379/1")
+    config = make_config("11211,maxmemory=1gb", "11212=6379/1")
     closing = options("0").with_ports(config)
     assert [plan.is_leaving for plan in closing.nodes] == [False] * 4 + [True] * 2
-    assert closing.memcached_ports == (CACHE,)
+    assert closing.memcached_ports == (DEDICATED_PORT,)
     leaving = [plan.node_id for plan in closing.nodes if plan.is_leaving]
     closed = closing.without_nodes(leaving).without_shards({11211})
     assert (closed.shared_ports, closed.relayed_ports, closed.port_settings) == ((6379,), (), {})
@@ -147,7 +153,7 @@ def test_dedicated_nodes_are_removed_with_their_port() -> None:
 
 
 def test_closing_one_port_keeps_the_others() -> None:
-    config = make("11211,maxmemory=1gb", "11212=6379/1", "11213,maxmemory=2gb")
+    config = make_config("11211,maxmemory=1gb", "11212=6379/1", "11213,maxmemory=2gb")
     closing = options("11211=0").with_ports(config)
     assert [plan.plain_port for plan in closing.nodes if plan.is_leaving] == [11211, 11211]
     assert [each.port for each in closing.open_memcached_ports] == [11212, 11213]
@@ -160,7 +166,7 @@ def test_closing_one_port_keeps_the_others() -> None:
 
 
 def test_plain_port_closes_only_if_no_memcached_port_maps_to_it() -> None:
-    config = make("11211", "11212=6379/1")
+    config = make_config("11211", "11212=6379/1")
     closes = UpOptions(closed_ports=(6379, 6380))
     with pytest.raises(InputError, match="`--memcached-port 11212=0`"):
         closes.with_ports(config)
@@ -170,7 +176,7 @@ def test_plain_port_closes_only_if_no_memcached_port_maps_to_it() -> None:
 
 
 def test_dedicated_cache_accepts_writes_after_failed_save() -> None:
-    config = make("11211", settings={"save": "60 1"})
+    config = make_config("11211", settings={"save": "60 1"})
     assert [
         node_settings.effective_settings(config, plan).get("stop-writes-on-bgsave-error")
         for plan in config.nodes
@@ -178,6 +184,6 @@ def test_dedicated_cache_accepts_writes_after_failed_save() -> None:
 
 
 def test_adding_mapped_port_changes_no_node_settings() -> None:
-    config = make()
+    config = make_config()
     after = options("11212=6379/1").with_ports(config)
     assert all(changed_settings(config, after, plan) == {} for plan in config.nodes)

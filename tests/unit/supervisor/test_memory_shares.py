@@ -18,7 +18,7 @@ from pycluster.supervisor.settings import memory
 from pycluster.supervisor.settings.memory import cache_bytes, parse_cache, parse_plain_ports, split_closed
 
 
-def make(*, cache: str | None = None, ports: str = "", **settings: str) -> ClusterConfig:
+def make_config(*, cache: str | None = None, ports: str = "", **settings: str) -> ClusterConfig:
     """Return a cluster with four sharded nodes, plus two for each plain port."""
     port_settings = parse_plain_ports(ports.split())
     return UpOptions(
@@ -38,8 +38,8 @@ def limits(config: ClusterConfig) -> dict[int, tuple[str | None, str | None]]:
 
 
 def test_cache_is_split_across_nodes_and_plain_ports_default_to_noeviction() -> None:
-    assert limits(make()) == {0: (None, None)}
-    config = make(cache="800mb", ports="6379 6380,maxmemory=100mb,maxmemory-policy=allkeys-lfu")
+    assert limits(make_config()) == {0: (None, None)}
+    config = make_config(cache="800mb", ports="6379 6380,maxmemory=100mb,maxmemory-policy=allkeys-lfu")
     assert limits(config) == {
         0: ("100mb", memory.CACHE_POLICY),
         6379: ("100mb", "noeviction"),
@@ -47,7 +47,7 @@ def test_cache_is_split_across_nodes_and_plain_ports_default_to_noeviction() -> 
     }
     grown = config.with_plain_port(6381, [7100, 7101])
     assert limits(grown)[0] == (limits(grown)[6381][0], memory.CACHE_POLICY) == ("75mb", "allkeys-s3fifo")
-    assert limits(make(cache="400mb", maxmemory_policy="allkeys-lfu")) == {0: ("100mb", "allkeys-lfu")}
+    assert limits(make_config(cache="400mb", maxmemory_policy="allkeys-lfu")) == {0: ("100mb", "allkeys-lfu")}
 
 
 def test_port_equals_zero_closes_port() -> None:
@@ -58,25 +58,25 @@ def test_port_equals_zero_closes_port() -> None:
 
 
 def test_without_cache_plain_ports_inherit_global_settings_unless_overridden() -> None:
-    config = make(ports="6379 6380,maxmemory=1.5gb", maxmemory="50mb", maxmemory_policy="allkeys-lru")
+    config = make_config(ports="6379 6380,maxmemory=1.5gb", maxmemory="50mb", maxmemory_policy="allkeys-lru")
     assert limits(config) == {
         port: (size, "allkeys-lru") for port, size in ((0, "50mb"), (6379, "50mb"), (6380, "1536mb"))
     }
 
 
 def test_later_options_override_earlier_ones() -> None:
-    config = make(maxmemory="50mb", maxmemory_policy="noeviction").with_cache("400mb")
+    config = make_config(maxmemory="50mb", maxmemory_policy="noeviction").with_cache("400mb")
     assert limits(config) == {0: ("100mb", "allkeys-s3fifo")}
     assert limits(config.with_settings({"maxmemory": "50mb"})) == {0: ("50mb", None)}
     assert limits(config.with_cache("0")) == {0: (None, None)}
-    assert limits(make(maxmemory="50mb").with_cache("0")) == {0: ("50mb", None)}
-    ports = make(ports="6380,maxmemory=100mb,maxmemory-policy=allkeys-lru")
+    assert limits(make_config(maxmemory="50mb").with_cache("0")) == {0: ("50mb", None)}
+    ports = make_config(ports="6380,maxmemory=100mb,maxmemory-policy=allkeys-lru")
     ports = ports.with_port_settings({6380: {"maxmemory": "", "maxmemory-samples": "10"}})
     assert ports.port_settings == {6380: {"maxmemory-policy": "allkeys-lru", "maxmemory-samples": "10"}}
 
 
 def test_running_nodes_receive_only_their_changed_settings() -> None:
-    before = make(ports="6379 6380,maxmemory=100mb")
+    before = make_config(ports="6379 6380,maxmemory=100mb")
     after = before.with_cache("400mb").with_port_settings({6380: {"maxmemory": ""}})
     sharded, *_, plain, _ = before.nodes
     assert changed_settings(before, after, sharded) == {
@@ -88,8 +88,8 @@ def test_running_nodes_receive_only_their_changed_settings() -> None:
 
 
 def test_config_file_omits_unused_fields_for_older_versions() -> None:
-    assert not {"cache", "port_settings"} & to_plain(make(ports="6379")).keys()
-    config = make(cache="60%", ports="6380,maxmemory=100mb")
+    assert not {"cache", "port_settings"} & to_plain(make_config(ports="6379")).keys()
+    config = make_config(cache="60%", ports="6380,maxmemory=100mb")
     plain = to_plain(config)
     # JSON object keys are strings.
     plain["port_settings"] = {str(port): own for port, own in plain["port_settings"].items()}
@@ -144,17 +144,17 @@ def test_repeated_patterns_accumulate() -> None:
 
 def test_too_small_cache_or_cache_with_maxmemory_is_rejected() -> None:
     with pytest.raises(InputError, match=r"--cache 40mb is too small: it leaves 10\.0 MiB per node"):
-        make(cache="40mb")
+        make_config(cache="40mb")
     with pytest.raises(
         InputError, match=r"--cache 400mb is too small: it leaves 0\.0 MiB.*per-port maxmemory"
     ):
-        make(cache="400mb", ports="6380,maxmemory=1gb")
+        make_config(cache="400mb", ports="6380,maxmemory=1gb")
     with pytest.raises(InputError, match=r"--cache .* --maxmemory .* cannot be combined"):
-        make(cache="400mb", maxmemory="50mb")
+        make_config(cache="400mb", maxmemory="50mb")
 
 
 def test_share_below_unevictable_memory_is_rejected(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    before, directory = make(cache="600mb", ports="6379"), ClusterDirectory(tmp_path)
+    before, directory = make_config(cache="600mb", ports="6379"), ClusterDirectory(tmp_path)
     alive = {plan.node_id: SimpleNamespace(identity=SimpleNamespace(pid=0)) for plan in before.nodes}
     monkeypatch.setattr(adoption, "running_nodes", lambda *_: alive)
     monkeypatch.setattr(

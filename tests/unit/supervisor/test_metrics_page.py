@@ -11,12 +11,12 @@ from pycluster.supervisor.metrics.node_samples import BOUNDS_US, COMMANDS_MAX, E
 from pycluster.supervisor.stats.node_stats import Histogram, NodeStats
 
 
-def read(page: MetricsPage) -> dict[str, list[tuple[dict[str, str], float]]]:
-    found: dict[str, list[tuple[dict[str, str], float]]] = {}
+def parse_page(page: MetricsPage) -> dict[str, list[tuple[dict[str, str], float]]]:
+    samples: dict[str, list[tuple[dict[str, str], float]]] = {}
     for family in text_string_to_metric_families(page.encode().decode()):
         for each in family.samples:
-            found.setdefault(each.name, []).append((each.labels, each.value))
-    return found
+            samples.setdefault(each.name, []).append((each.labels, each.value))
+    return samples
 
 
 def node_stats(info: dict[str, str], histograms: dict[str, Histogram] | None = None) -> NodeStats:
@@ -26,7 +26,7 @@ def node_stats(info: dict[str, str], histograms: dict[str, Histogram] | None = N
 def test_label_values_are_escaped():
     page, odd = MetricsPage(), 'a "quoted"\nline \\n of {braces="1"} 7'
     page.add("name", "gauge", "Something", 1, format_labels(first=odd, second="ü"))
-    assert read(page) == {"name": [({"first": odd, "second": "ü"}, 1.0)]}
+    assert parse_page(page) == {"name": [({"first": odd, "second": "ü"}, 1.0)]}
 
 
 def test_samples_are_grouped_by_metric_and_non_numeric_values_dropped():
@@ -44,7 +44,7 @@ def test_histogram_always_has_all_buckets():
     stats = "calls=5,usec=300,usec_per_call=60,rejected_calls=0,failed_calls=0"
     histogram = Histogram(5, ((BOUNDS_US[1], 2), (BOUNDS_US[4], 5)))
     add_node(page, node_stats({"cmdstat_get": stats}, {"get": histogram}), "node")
-    buckets = [value for _, value in read(page)["redis_commands_latencies_usec_bucket"]]
+    buckets = [value for _, value in parse_page(page)["redis_commands_latencies_usec_bucket"]]
     assert buckets == [0, 2, 2, 2, *[5] * (len(BOUNDS_US) - 4), 5]
 
 
@@ -53,8 +53,8 @@ def test_percentile_names_match_redis_exporter():
     stats = "calls=5,usec=300,usec_per_call=60,rejected_calls=0,failed_calls=0"
     info = {"cmdstat_get": stats, "latency_percentiles_usec_get": "p50=1.5,p99.9=20.2"}
     add_node(page, node_stats(info), "node")
-    found = read(page)["redis_latency_percentiles_usec"]
-    assert [(labels["quantile"], value) for labels, value in found] == [("50", 1.5), ("99.9", 20.2)]
+    samples = parse_page(page)["redis_latency_percentiles_usec"]
+    assert [(labels["quantile"], value) for labels, value in samples] == [("50", 1.5), ("99.9", 20.2)]
 
 
 def test_series_per_node_are_bounded():
@@ -63,9 +63,9 @@ def test_series_per_node_are_bounded():
     commands = {f"cmdstat_c{number}": stats.format(number) for number in range(1_000)}
     errors = {f"errorstat_E{number}": f"count={number}" for number in range(1_000)}
     add_node(page, node_stats({**commands, **errors}), "node")
-    found = read(page)
-    assert len(found["redis_commands_total"]) == COMMANDS_MAX
-    assert {labels["err"] for labels, _ in found["redis_errors_total"]} == {
+    samples = parse_page(page)
+    assert len(samples["redis_commands_total"]) == COMMANDS_MAX
+    assert {labels["err"] for labels, _ in samples["redis_errors_total"]} == {
         f"E{number}" for number in range(1_000 - ERRORS_MAX, 1_000)
     }
 
@@ -74,9 +74,9 @@ def test_unparsable_fields_drop_only_their_own_samples():
     page = MetricsPage()
     odd = {"errorstat_a": "", "cmdstat_get": "calls=1", "db0": "avg_ttl=x", "connected_slaves": "many"}
     assert len(add_node(page, node_stats({**odd, "connected_clients": "3"}), "node")) == len(odd)
-    found = read(page)
-    assert found["redis_connected_clients"] == [({"instance": "node"}, 3)]
-    assert "redis_slowlog_last_id" in found
+    samples = parse_page(page)
+    assert samples["redis_connected_clients"] == [({"instance": "node"}, 3)]
+    assert "redis_slowlog_last_id" in samples
 
 
 @pytest.mark.parametrize("wildcard", ["0.0.0.0", "::", "*", ""])

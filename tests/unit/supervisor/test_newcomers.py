@@ -20,8 +20,8 @@ def cluster(**settings: str) -> ClusterConfig:
     )
 
 
-def plans_of(wish: NewNodes, config: ClusterConfig) -> tuple[NodePlan, ...]:
-    return wish.plans(config, cluster_map_of(config))
+def plans_of(request: NewNodes, config: ClusterConfig) -> tuple[NodePlan, ...]:
+    return request.plans(config, cluster_map_of(config))
 
 
 def test_new_primary_gets_the_clusters_replica_count() -> None:
@@ -30,8 +30,8 @@ def test_new_primary_gets_the_clusters_replica_count() -> None:
     assert [plan.port for plan in plans] == [config.port + number for number in range(4, 8)]
     assert [plan.replica_of for plan in primaries] == [None, None]
     assert [plan.replica_of for plan in replicas] == [plan.node_id for plan in primaries]
-    (alone,) = plans_of(NewNodes(replicas=0, port=config.port + 9), config)
-    assert alone.port == config.port + 9
+    (single,) = plans_of(NewNodes(replicas=0, port=config.port + 9), config)
+    assert single.port == config.port + 9
 
 
 def test_new_replica_follows_named_node_and_inherits_its_plain_port() -> None:
@@ -56,7 +56,7 @@ def test_replica_of_resolves_any_shard_member_to_its_primary() -> None:
 def test_invalid_request_is_rejected_in_one_line() -> None:
     config = cluster(consistency="acknowledged")
     taken = config.nodes[0].port
-    for wish, part in {
+    for request, part in {
         NewNodes(replicas=0): "acknowledged by 1 of the replicas, but each new primary would have 0",
         NewNodes(replica_of="1"): "no node '1' on this host",
         NewNodes(replica_of=str(taken), replicas=1): "--replicas cannot be combined with --replica-of",
@@ -65,7 +65,7 @@ def test_invalid_request_is_rejected_in_one_line() -> None:
         NewNodes(count=999): "at most 1000 nodes",
     }.items():
         with pytest.raises(InputError, match=part) as refusal:
-            plans_of(wish, config)
+            plans_of(request, config)
         assert "\n" not in str(refusal.value)
 
 

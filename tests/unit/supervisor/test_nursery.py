@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-NOT_FOR_NODES = {
+FORBIDDEN_MODULES = {
     *("_ssl", "cryptography", "spake2", "idna.core", "asyncio", "anyio", "click", "rich", "psutil", "h11"),
     *("importlib.metadata", "email", "zipfile", "decimal", "bz2", "lzma"),
     *("pycluster.client", "pycluster.supervisor.cli", "pycluster.supervisor.directory.cluster_config"),
@@ -32,12 +32,12 @@ print(idna.encode("b\\xfccher.example").decode(), bool(gettempdir()), is_same)
 @pytest.fixture(scope="module")
 def output_lines() -> list[str]:
     """The output lines of a new process that has run the fork server's preload."""
-    done = subprocess.run([sys.executable, "-c", PROGRAM], stdout=subprocess.PIPE, text=True, check=True)
-    return done.stdout.splitlines()
+    result = subprocess.run([sys.executable, "-c", PROGRAM], stdout=subprocess.PIPE, text=True, check=True)
+    return result.stdout.splitlines()
 
 
 def test_rarely_needed_modules_are_not_preloaded(output_lines: list[str]) -> None:
-    assert NOT_FOR_NODES & {*output_lines[0].split()} == set()
+    assert FORBIDDEN_MODULES & {*output_lines[0].split()} == set()
 
 
 def test_bus_and_node_modules_are_preloaded_before_upgrade_can_replace_them(output_lines: list[str]) -> None:

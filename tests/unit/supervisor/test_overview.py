@@ -32,7 +32,7 @@ def test_percentiles_are_none_without_calls():
     assert Rates.between(node_stats(), node_stats(), seconds=1).p99_us is None
 
 
-def busy(name: str, ops_per_s: float, state: str = "ok") -> NodeRow:
+def node_row(name: str, ops_per_s: float, state: str = "ok") -> NodeRow:
     rates = Rates(ops_per_s=ops_per_s, reads_per_s=0, hit_share=None, p50_us=12.34, p99_us=1_234)
     slots = 16384 if name == "7000" else 0
     return NodeRow(
@@ -41,9 +41,13 @@ def busy(name: str, ops_per_s: float, state: str = "ok") -> NodeRow:
 
 
 def test_small_screen_shows_unhealthy_and_busiest_nodes_first():
-    rows = (busy("7000", 10), busy("7001", 20), *(busy(str(port), 0) for port in range(7002, 7100)))
-    seen = Overview(cluster_id="c" * 40, rows=(*rows, busy("7100", 0, state="down")))
-    lines = seen.lines(["10:00:00  7000 leads"], width=40, height=10)
+    rows = (
+        node_row("7000", 10),
+        node_row("7001", 20),
+        *(node_row(str(port), 0) for port in range(7002, 7100)),
+    )
+    summary = Overview(cluster_id="c" * 40, rows=(*rows, node_row("7100", 0, state="down")))
+    lines = summary.lines(["10:00:00  7000 leads"], width=40, height=10)
     assert lines == [
         "cluster cccccccc is degraded  30 ops/s …",
         "",
@@ -61,11 +65,11 @@ def test_small_screen_shows_unhealthy_and_busiest_nodes_first():
 def test_node_that_refuses_writes_is_unhealthy():
     plan = NodePlan(node_id="a" * 40, port=7000)
     full = {"role": "master", "maxmemory": "100", "used_memory": "100", "maxmemory_policy": "noeviction"}
-    answer = NodeResult(plan=plan, host="::1", value=NodeStats(info=full, cluster={}, histograms={}))
+    result = NodeResult(plan=plan, host="::1", value=NodeStats(info=full, cluster={}, histograms={}))
     config = ClusterConfig(cluster_id="c" * 40, secret="", host="::1", port=7000, replicas=0, nodes=(plan,))
-    seen = overview({}, Sample(config=config, results=(answer,), bus=None), 1)
-    assert (seen.state, seen.rows[0].state) == ("degraded", "trouble")
-    assert seen.lines([], width=200, height=20)[-1].startswith("7000 refuses writes with OOM")
+    summary = overview({}, Sample(config=config, results=(result,), bus=None), 1)
+    assert (summary.state, summary.rows[0].state) == ("degraded", "trouble")
+    assert summary.lines([], width=200, height=20)[-1].startswith("7000 refuses writes with OOM")
 
 
 @pytest.mark.parametrize(

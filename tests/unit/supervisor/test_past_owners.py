@@ -25,7 +25,7 @@ STARTED = FailoverRecord(
 )
 
 
-def _text(*passages: FailoverRecord, waits: tuple[WaitReport, ...] = ()) -> str:
+def _text(*records: FailoverRecord, waits: tuple[WaitReport, ...] = ()) -> str:
     report = ClusterReport(
         cluster_id="a" * 40,
         directory="/data",
@@ -33,14 +33,14 @@ def _text(*passages: FailoverRecord, waits: tuple[WaitReport, ...] = ()) -> str:
         port=7000,
         supervisor_pid=1,
         bus=ProcessReport(pid=2, state=SERVING),
-        nodes=with_history([PRIMARY, REPLICA], passages),
+        nodes=with_history([PRIMARY, REPLICA], records),
         waits=waits,
     )
     return status_text(report, up="pycluster up")
 
 
 def test_failover_is_shown_with_reason_and_crashing_command() -> None:
-    took_over = attrs.evolve(
+    failover = attrs.evolve(
         STARTED,
         unix_ms=clock.unix_ms() - 7_530_000,
         reason="exited",
@@ -48,40 +48,40 @@ def test_failover_is_shown_with_reason_and_crashing_command() -> None:
         after="7000",
         command="debug",
     )
-    text = _text(STARTED, took_over)
+    text = _text(STARTED, failover)
     assert "2h 5m (7001 exited)" in text
     assert "7001 crashed while executing DEBUG at " in text
 
 
 def test_lost_writes_are_reported_for_a_day_despite_later_switchover() -> None:
     lost = attrs.evolve(STARTED, unix_ms=clock.unix_ms(), reason="hung", before="7001", lost_bytes=11_231)
-    handed = attrs.evolve(lost, reason="handed over", after="7000", lost_bytes=0)
-    assert "7000 is missing 11231 B of writes that were lost" in _text(STARTED, lost, handed)
-    assert "lost" not in _text(STARTED, attrs.evolve(lost, unix_ms=lost.unix_ms - 25 * 3_600_000), handed)
-    assert "lost" not in _text(STARTED, handed)
+    switchover = attrs.evolve(lost, reason="handed over", after="7000", lost_bytes=0)
+    assert "7000 is missing 11231 B of writes that were lost" in _text(STARTED, lost, switchover)
+    assert "lost" not in _text(STARTED, attrs.evolve(lost, unix_ms=lost.unix_ms - 25 * 3_600_000), switchover)
+    assert "lost" not in _text(STARTED, switchover)
 
 
 def test_cross_host_failover_names_old_primary_by_address() -> None:
-    leader = attrs.evolve(PRIMARY, node_id="e" * 40)
-    took_over = attrs.evolve(
+    primary = attrs.evolve(PRIMARY, node_id="e" * 40)
+    failover = attrs.evolve(
         STARTED,
         reason="not heard",
         before="7000",
         after="7000",
         before_id="f" * 40,
-        after_id=leader.node_id,
+        after_id=primary.node_id,
         before_at="10.0.0.2:7000",
         after_at="10.0.0.1:7000",
     )
-    (node,) = with_history([leader], [took_over])
+    (node,) = with_history([primary], [failover])
     assert node.leads_because == "10.0.0.2:7000 not heard"
 
 
 def test_history_of_another_shard_with_same_node_port_is_ignored() -> None:
-    leader = attrs.evolve(PRIMARY, plain_port=11211)
-    old, own = (attrs.evolve(STARTED, after=leader.name, slots=f"port {port}") for port in (11212, 11211))
-    assert [node.leads_since_unix_ms for node in with_history([leader], [old])] == [None]
-    assert [node.leads_since_unix_ms for node in with_history([leader], [old, own])] == [own.unix_ms]
+    primary = attrs.evolve(PRIMARY, plain_port=11211)
+    old, own = (attrs.evolve(STARTED, after=primary.name, slots=f"port {port}") for port in (11212, 11211))
+    assert [node.leads_since_unix_ms for node in with_history([primary], [old])] == [None]
+    assert [node.leads_since_unix_ms for node in with_history([primary], [old, own])] == [own.unix_ms]
 
 
 def test_no_history_is_shown_without_a_failover() -> None:
@@ -114,14 +114,14 @@ def test_ack_warning_counts_replicas_on_other_hosts() -> None:
 
 def test_too_short_multi_host_node_timeout_causes_warning() -> None:
     settings = {"cluster-node-timeout": "300"}
-    alone = UpOptions(nodes=3, replicas=0, settings=settings).new_config()
-    assert multi_host_warnings(alone) == []
-    (note,) = multi_host_warnings(attrs.evolve(alone, bus_port=17000, announce_host="10.0.0.1"))
+    single_host = UpOptions(nodes=3, replicas=0, settings=settings).new_config()
+    assert multi_host_warnings(single_host) == []
+    (note,) = multi_host_warnings(attrs.evolve(single_host, bus_port=17000, announce_host="10.0.0.1"))
     assert note.startswith("cluster-node-timeout 300 is raised to 1000")
 
 
 def test_multi_host_cluster_on_loopback_causes_warning() -> None:
-    alone = UpOptions(nodes=3, replicas=0).new_config()
-    assert multi_host_warnings(alone) == []
-    (note,) = multi_host_warnings(attrs.evolve(alone, bus_port=17000))
+    single_host = UpOptions(nodes=3, replicas=0).new_config()
+    assert multi_host_warnings(single_host) == []
+    (note,) = multi_host_warnings(attrs.evolve(single_host, bus_port=17000))
     assert note == "other machines cannot reach 127.0.0.1: choose an external address with --bind"

@@ -24,12 +24,14 @@ from pycluster.supervisor.provisioning.up_options import UpOptions
 from pycluster.transfer.backup import cluster_changes
 from pycluster.transfer.backup.saved_settings import Settings
 
-JOBS = 6379
+QUEUE_PORT = 6379
 LRU = {POLICY: "allkeys-lru"}
 
 
-def make(cache: str | None, settings: dict[str, str]) -> ClusterConfig:
-    return UpOptions(nodes=1, replicas=0, plain_ports=(JOBS,), cache=cache, settings=settings).new_config()
+def make_config(cache: str | None, settings: dict[str, str]) -> ClusterConfig:
+    return UpOptions(
+        nodes=1, replicas=0, plain_ports=(QUEUE_PORT,), cache=cache, settings=settings
+    ).new_config()
 
 
 def up(folder: Path, before: ClusterConfig, options: UpOptions) -> ClusterConfig:
@@ -53,26 +55,29 @@ def cluster_map_of(config: ClusterConfig) -> ClusterMap:
     ],
 )
 def test_plain_port_keeps_noeviction_when_cache_is_removed(options: UpOptions, tmp_path: Path) -> None:
-    after = up(tmp_path, make("120mb", LRU), options)
-    assert (eviction_policy(after, 0), eviction_policy(after, JOBS)) == ("allkeys-lru", "noeviction")
+    after = up(tmp_path, make_config("120mb", LRU), options)
+    assert (eviction_policy(after, 0), eviction_policy(after, QUEUE_PORT)) == ("allkeys-lru", "noeviction")
     assert up(tmp_path, after, options) == after
 
 
 def test_explicit_port_policy_applies(tmp_path: Path) -> None:
-    assert eviction_policy(up(tmp_path, make(None, {}), UpOptions(settings=LRU)), JOBS) == "allkeys-lru"
+    assert (
+        eviction_policy(up(tmp_path, make_config(None, {}), UpOptions(settings=LRU)), QUEUE_PORT)
+        == "allkeys-lru"
+    )
     for own, policy in (("allkeys-lfu", "allkeys-lfu"), ("", "allkeys-lru")):
-        options = UpOptions(cache="0", port_settings={JOBS: {POLICY: own}})
-        assert eviction_policy(up(tmp_path, make("120mb", LRU), options), JOBS) == policy
+        options = UpOptions(cache="0", port_settings={QUEUE_PORT: {POLICY: own}})
+        assert eviction_policy(up(tmp_path, make_config("120mb", LRU), options), QUEUE_PORT) == policy
 
 
 def test_indirect_policy_change_is_reported(tmp_path: Path) -> None:
-    before = make("120mb", {})
+    before = make_config("120mb", {})
     after = up(tmp_path, before, UpOptions(cache="0"))
     assert not after.port_settings
     assert eviction_policies.describe_policies(before, after) == [
         "sharded nodes: maxmemory-policy is now noeviction (was allkeys-s3fifo)"
     ]
-    before = make(None, LRU)
+    before = make_config(None, LRU)
     assert eviction_policies.describe_policies(before, before.with_cache("120mb")) == [
         "port 6379: maxmemory-policy is now noeviction (was allkeys-lru)"
     ]
@@ -80,35 +85,37 @@ def test_indirect_policy_change_is_reported(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("settings", [LRU, {}])
 def test_host_joining_without_cache_keeps_noeviction(settings: dict[str, str]) -> None:
-    there = make("120mb", settings)
-    answer = ClusterInfoReply(
-        cluster_map=cluster_map_of(there),
+    remote = make_config("120mb", settings)
+    reply = ClusterInfoReply(
+        cluster_map=cluster_map_of(remote),
         coordinator="0" * 40,
         replicas=0,
         settings=settings,
         secret="",
         cache="120mb",
     )
-    here, lines = preserve_noeviction_on_join(attrs.evolve(there, cache="", bus_port=17000), answer)
-    assert here.port_settings == {JOBS: {POLICY: "noeviction"}}
+    local, lines = preserve_noeviction_on_join(attrs.evolve(remote, cache="", bus_port=17000), reply)
+    assert local.port_settings == {QUEUE_PORT: {POLICY: "noeviction"}}
     assert lines[0].startswith("port 6379 keeps noeviction")
-    assert preserve_noeviction_on_join(there, answer) == (there, [])
+    assert preserve_noeviction_on_join(remote, reply) == (remote, [])
 
 
-@pytest.mark.parametrize(("policy", "kept"), [("noeviction", [JOBS]), ("allkeys-lru", [])])
+@pytest.mark.parametrize(("policy", "kept"), [("noeviction", [QUEUE_PORT]), ("allkeys-lru", [])])
 def test_new_replica_inherits_noeviction_from_its_primary(
     policy: str, kept: list[int], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    config = make(None, LRU)
+    config = make_config(None, LRU)
     monkeypatch.setattr(eviction_policies, "execute", lambda _target, _commands: [[POLICY, policy]])
     assert (
-        eviction_policies.replica_ports_needing_noeviction(config, {JOBS: cluster_map_of(config).members[0]})
+        eviction_policies.replica_ports_needing_noeviction(
+            config, {QUEUE_PORT: cluster_map_of(config).members[0]}
+        )
         == kept
     )
 
 
 def test_config_unset_is_rejected_if_plain_port_would_start_evicting(tmp_path: Path) -> None:
-    config = make(None, LRU).with_cluster_wide_values(
+    config = make_config(None, LRU).with_cluster_wide_values(
         {POLICY: ClusterWideValue(value="noeviction", version=1)}
     )
     with pytest.raises(InputError, match="port 6379 would start evicting keys under allkeys-lru"):
@@ -116,6 +123,6 @@ def test_config_unset_is_rejected_if_plain_port_would_start_evicting(tmp_path: P
 
 
 def test_restored_policy_is_rejected_if_another_port_would_start_evicting(tmp_path: Path) -> None:
-    ClusterDirectory(tmp_path).write(make(None, {}))
+    ClusterDirectory(tmp_path).write(make_config(None, {}))
     with pytest.raises(InputError, match="port 6379 would start evicting"):
         cluster_changes.check_settings_change(tmp_path, Settings(shared=LRU))

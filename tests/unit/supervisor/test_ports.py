@@ -13,9 +13,9 @@ from pycluster.supervisor.provisioning import ports
 def test_ports_are_not_reused_until_range_is_exhausted(monkeypatch):
     monkeypatch.setattr(ports, "FREE_PORTS", ports.FREE_PORTS[:300])
     monkeypatch.setattr(ports, "_port_cursor", ports._PortCursor())
-    given = [port for count in [1, 4, 1, 8] * 10 for port in _row(count)]
-    assert len(given) == len(set(given)) == 140
-    assert set(given) <= set(ports.FREE_PORTS)
+    allocated = [port for count in [1, 4, 1, 8] * 10 for port in _allocate(count)]
+    assert len(allocated) == len(set(allocated)) == 140
+    assert set(allocated) <= set(ports.FREE_PORTS)
 
 
 def test_request_larger_than_range_is_rejected():
@@ -35,6 +35,6 @@ def test_port_owner_is_identified_by_pid_or_cluster_directory(tmp_path, monkeypa
     assert port_owner_suffix(port) == ""
 
 
-def _row(count):
+def _allocate(count):
     start = ports.free_port_range(count)
     return range(start, start + count)

@@ -25,18 +25,18 @@ def _bulk(text: str) -> bytes:
     return b"$%d\r\n%s\r\n" % (len(text), text.encode())
 
 
-ANSWER = _bulk(INFO) + _bulk(NODES) + _bulk(REPLICATION)
+REPLIES = _bulk(INFO) + _bulk(NODES) + _bulk(REPLICATION)
 
 
-def _fed(conversation: StatusProbe, data: bytes, piece: int) -> NodeReply | None:
-    node_replies = [conversation.feed(data[at : at + piece]) for at in range(0, len(data), piece)]
+def _feed_in_chunks(probe: StatusProbe, data: bytes, piece: int) -> NodeReply | None:
+    node_replies = [probe.feed(data[at : at + piece]) for at in range(0, len(data), piece)]
     assert not any(node_replies[:-1])
     return node_replies[-1]
 
 
 @pytest.mark.parametrize("piece", [1, 7, 1_000])
 def test_parsing_is_independent_of_chunk_boundaries(piece: int) -> None:
-    node_reply = _fed(StatusProbe(), ANSWER, piece)
+    node_reply = _feed_in_chunks(StatusProbe(), REPLIES, piece)
     assert node_reply is not None
     assert node_reply.state_ok
     assert node_reply.myself == A
@@ -176,10 +176,10 @@ def test_memory_advice_is_given_only_for_clearly_higher_hit_rate() -> None:
         "advice_hit_rate_memory_125": "72",
     }
     assert memory_advice({}) == memory_advice(advice) == ""
-    said = memory_advice({**advice, "advice_hit_rate_memory_125": "74.4"})
-    assert said == "would have a hit rate of 74 % with 25 % more memory, up from 70 %"
+    message = memory_advice({**advice, "advice_hit_rate_memory_125": "74.4"})
+    assert message == "would have a hit rate of 74 % with 25 % more memory, up from 70 %"
     # Changing the policy costs nothing, so it is preferred over more memory.
-    said = memory_advice(
+    message = memory_advice(
         {**advice, "advice_hit_rate_memory_125": "80", "advice_hit_rate_allkeys-s3fifo": "75"}
     )
-    assert said == "would have a hit rate of 75 % with maxmemory-policy allkeys-s3fifo, up from 70 %"
+    assert message == "would have a hit rate of 75 % with maxmemory-policy allkeys-s3fifo, up from 70 %"

@@ -19,7 +19,9 @@ from pycluster.supervisor.processes.process import (
 # Upper bound for an immediate process exit on a heavily loaded machine.
 WAIT_TIMEOUT_MS = 30_000
 SLEEPER = "import signal, sys; print(flush=True); signal.pause()"
-STUBBORN = "import signal; signal.signal(signal.SIGTERM, signal.SIG_IGN); print(flush=True); signal.pause()"
+IGNORES_SIGTERM = (
+    "import signal; signal.signal(signal.SIGTERM, signal.SIG_IGN); print(flush=True); signal.pause()"
+)
 
 
 @pytest.fixture(params=[True, False], ids=["pidfds", "no pidfds"])
@@ -53,10 +55,10 @@ def test_identity_round_trips_through_record() -> None:
 def test_record_with_reused_pid_matches_no_process() -> None:
     identity = ProcessIdentity.of(os.getpid())
     assert identity is not None
-    stranger = ProcessIdentity(identity.pid, identity.start_ticks - 1)
-    assert ProcessIdentity.from_record(stranger.to_record()) is None
-    assert stranger.open_pidfd() is None
-    assert not stranger.send_signal(signal.SIGTERM)
+    earlier_process = ProcessIdentity(identity.pid, identity.start_ticks - 1)
+    assert ProcessIdentity.from_record(earlier_process.to_record()) is None
+    assert earlier_process.open_pidfd() is None
+    assert not earlier_process.send_signal(signal.SIGTERM)
 
 
 @pytest.mark.parametrize(
@@ -81,7 +83,7 @@ def test_processes_that_exit_on_sigterm_are_not_killed(processes: list[subproces
 
 
 def test_a_process_that_ignores_sigterm_is_killed(processes: list[subprocess.Popen[bytes]]) -> None:
-    identity = _start(processes, STUBBORN)
+    identity = _start(processes, IGNORES_SIGTERM)
     assert stop_all([identity], timeout_ms=50) == [identity]
     assert processes[0].wait() == -signal.SIGKILL
 
@@ -96,12 +98,12 @@ def test_suspended_process_is_resumed_to_receive_sigterm(processes: list[subproc
 
 
 def test_progress_callback_receives_remaining_processes(processes: list[subprocess.Popen[bytes]]) -> None:
-    identity = _start(processes, STUBBORN)
-    left: list[Sequence[ProcessIdentity]] = []
-    assert wait_for_exit([identity], timeout_ms=PROGRESS_INTERVAL_MS + 500, on_progress=left.append) == [
+    identity = _start(processes, IGNORES_SIGTERM)
+    remaining: list[Sequence[ProcessIdentity]] = []
+    assert wait_for_exit([identity], timeout_ms=PROGRESS_INTERVAL_MS + 500, on_progress=remaining.append) == [
         identity
     ]
-    assert left[0] == [identity]
+    assert remaining[0] == [identity]
 
 
 @pytest.mark.parametrize(

@@ -8,7 +8,7 @@ from pycluster.runtime import clock
 from pycluster.supervisor.commands import recover
 
 
-class Time:
+class FakeTime:
     """A fake clock that advances on `sleep`, with voters that renew the lease until `voters_until_ms`."""
 
     def __init__(self, page, voters_until_ms):
@@ -17,8 +17,8 @@ class Time:
 
     def sleep(self, seconds):
         self.now_ms += round(seconds * 1_000)
-        asked_ms = min(self.now_ms, self.voters_until_ms) // RENEW_INTERVAL_MS * RENEW_INTERVAL_MS
-        self.page.write(asked_ms + LEASE_MS)
+        renewed_ms = min(self.now_ms, self.voters_until_ms) // RENEW_INTERVAL_MS * RENEW_INTERVAL_MS
+        self.page.write(renewed_ms + LEASE_MS)
 
 
 @pytest.mark.parametrize(
@@ -29,7 +29,7 @@ def test_has_lease_waits_for_renewal_only_if_requested(
     tmp_path, monkeypatch, voters_until_ms, renewed, expected, waited_ms
 ):
     page = LeasePage(tmp_path / PAGE_NAME)
-    time = Time(page, voters_until_ms)
+    time = FakeTime(page, voters_until_ms)
     monkeypatch.setattr(recover, "time", time)
     monkeypatch.setattr(clock, "boottime_ms", lambda: time.now_ms)
     assert recover.has_lease(tmp_path, renewed=renewed) is expected

@@ -16,5 +16,7 @@ RELEASED = json.loads((Path(__file__).parents[2] / "data/released_options.json")
 def test_commands_accept_options_of_all_releases(name: str) -> None:
     command = cli.get_command(click.Context(cli), name)
     assert command is not None
-    options = {word for parameter in command.params for word in (*parameter.opts, *parameter.secondary_opts)}
+    options = {
+        option for parameter in command.params for option in (*parameter.opts, *parameter.secondary_opts)
+    }
     assert not set(RELEASED[name]) - options

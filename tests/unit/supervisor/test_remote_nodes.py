@@ -63,29 +63,29 @@ def _records(*failed: int) -> tuple[NodeRecord, ...]:
         ),
         members=tuple(attrs.evolve(member, host="10.0.0.1") for member in cluster_map.members),
     )
-    lives = {
+    node_states = {
         node_id(index): LocalNodeState(
             node_id=node_id(index), health=Health.FAIL if index in failed else Health.ONLINE
         )
         for index in range(4)
     }
-    return build_view(cluster_map, lives, version=1).nodes
+    return build_view(cluster_map, node_states, version=1).nodes
 
 
 def test_plain_port_replica_shows_address_of_remote_primary() -> None:
     assert HOST.state == "degraded"
-    whole = with_remote_nodes(HOST, _records())
-    assert whole.nodes[1].primary == "10.0.0.1:7001"
-    assert [(node.name, node.role, node.slot_text) for node in whole.elsewhere] == [
+    report = with_remote_nodes(HOST, _records())
+    assert report.nodes[1].primary == "10.0.0.1:7001"
+    assert [(node.name, node.role, node.slot_text) for node in report.elsewhere] == [
         ("10.0.0.1:7001", "primary", "port 6379"),
         ("10.0.0.1:7002", "replica", ""),
     ]
-    assert whole.state == "ok"
+    assert report.state == "ok"
 
 
 def test_failed_remote_plain_port_node_degrades_the_cluster() -> None:
-    whole = with_remote_nodes(HOST, _records(1))
-    assert (whole.elsewhere[0].state, whole.state) == ("failed", "degraded")
+    report = with_remote_nodes(HOST, _records(1))
+    assert (report.elsewhere[0].state, report.state) == ("failed", "degraded")
 
 
 def test_host_without_processes_is_down() -> None:
@@ -104,8 +104,8 @@ def test_partitioned_witness_is_down_regardless_of_last_view() -> None:
 
 
 def test_blocked_writes_and_stalled_replication_degrade_the_cluster() -> None:
-    whole = with_remote_nodes(HOST, _records())
-    blocked = attrs.evolve(whole, waits=(WaitReport(slots="0-16383", waits_for="replicas"),))
-    stalled = attrs.evolve(whole, replication_stalls=("slots 0-16383: blocked",))
+    report = with_remote_nodes(HOST, _records())
+    blocked = attrs.evolve(report, waits=(WaitReport(slots="0-16383", waits_for="replicas"),))
+    stalled = attrs.evolve(report, replication_stalls=("slots 0-16383: blocked",))
     assert (blocked.state, stalled.state) == ("degraded", "degraded")
     assert ClusterReport.from_plain(stalled.to_plain()) == stalled

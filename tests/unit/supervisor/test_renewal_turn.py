@@ -28,8 +28,8 @@ def test_concurrent_rolling_restart_is_refused_with_holders_pid(tmp_path: Path) 
 def test_commands_wait_while_the_supervisor_is_replaced(tmp_path: Path) -> None:
     directory = ClusterDirectory(tmp_path)
     waiting = threading.Thread(target=rolling_restart_lock.wait_for_new_supervisor, args=[directory])
-    with rolling_restart_lock.rolling_restart_lock(directory) as turn:
-        with turn.replacing_supervisor():
+    with rolling_restart_lock.rolling_restart_lock(directory) as lock:
+        with lock.replacing_supervisor():
             waiting.start()
             waiting.join(3 * rolling_restart_lock.POLL_INTERVAL_S)
             assert waiting.is_alive()

@@ -106,11 +106,13 @@ def test_state_of_host_without_nodes_follows_its_bus(state: str) -> None:
     [("slave", True, "serving"), ("slave,fail?", True, "failed"), ("slave", False, "silent")],
 )
 def test_remote_node_state_comes_from_local_nodes(flags: str, is_connected: bool, state: str) -> None:
-    there = attrs.evolve(
+    remote_role = attrs.evolve(
         ROLES[REPLICA], flags=frozenset(flags.split(",")), is_connected=is_connected, address="10.0.0.2:7001"
     )
-    here = CONFIG.without_nodes([REPLICA])
-    (node,) = remote_node_reports(here, {PRIMARY: _node_reply(PRIMARY, {**ROLES, REPLICA: there})})
+    local_config = CONFIG.without_nodes([REPLICA])
+    (node,) = remote_node_reports(
+        local_config, {PRIMARY: _node_reply(PRIMARY, {**ROLES, REPLICA: remote_role})}
+    )
     assert (node.name, node.primary, node.state) == ("10.0.0.2:7001", "7000", state)
 
 
@@ -194,8 +196,11 @@ def test_usage_of_exited_process_is_none() -> None:
 
 
 def test_primary_without_replica_causes_warning(tmp_path: Path) -> None:
-    alone = {PRIMARY: ROLES[PRIMARY], REPLICA: attrs.evolve(ROLES[REPLICA], role="primary", primary_id=None)}
-    for roles, notes in ((ROLES, 0), (alone, 1)):
+    two_primaries = {
+        PRIMARY: ROLES[PRIMARY],
+        REPLICA: attrs.evolve(ROLES[REPLICA], role="primary", primary_id=None),
+    }
+    for roles, notes in ((ROLES, 0), (two_primaries, 1)):
         report = _report(dict.fromkeys(roles, SERVING), {PRIMARY: _node_reply(PRIMARY, roles)})
         assert len(missing_replica_warnings(report, CONFIG, tmp_path)) == notes
     # The other primary has no slots, and therefore no data to lose.

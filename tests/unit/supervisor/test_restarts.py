@@ -7,7 +7,7 @@ from typing import Any, cast
 import attrs
 import pytest
 from unit.cluster.plans import node_id
-from unit.supervisor.test_wholeness import CLUSTER_MAP, LOOK, node
+from unit.supervisor.test_wholeness import CLUSTER_MAP, STATE, node
 
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import StartError, SupervisorError
@@ -22,21 +22,25 @@ PLANS = [
     attrs.evolve(plan, node_id=node_id(index))
     for index, plan in enumerate(UpOptions(nodes=2, replicas=1, port=7000).new_config().nodes)
 ]
-LOCAL = tuple(attrs.evolve(member, host_id=CLUSTER_MAP.hosts[0].host_id) for member in CLUSTER_MAP.members)
-LONE = attrs.evolve(CLUSTER_MAP, members=LOCAL, shards=(attrs.evolve(CLUSTER_MAP.shards[0], in_sync_set=()),))
+LOCAL_MEMBERS = tuple(
+    attrs.evolve(member, host_id=CLUSTER_MAP.hosts[0].host_id) for member in CLUSTER_MAP.members
+)
+NO_IN_SYNC_REPLICA = attrs.evolve(
+    CLUSTER_MAP, members=LOCAL_MEMBERS, shards=(attrs.evolve(CLUSTER_MAP.shards[0], in_sync_set=()),)
+)
 
 
-class Tree:
+class FakeTree:
     """A fake process tree that records each restarted node and whether it had no replica to promote."""
 
     def __init__(self) -> None:
         self.nodes = [Child(name=plan.name, plan=plan) for plan in PLANS]
         self.config = SimpleNamespace(node=lambda name: next(plan for plan in PLANS if plan.name == name))
         self.restarted: list[tuple[str, bool]] = []
-        self.refuses = False
+        self.fails = False
 
     async def restart(self, node: Child, *, has_no_replica: bool, is_forced: bool) -> None:
-        if self.refuses:
+        if self.fails:
             raise StartError("its disk is full")
         self.restarted.append((node.name, has_no_replica))
 
@@ -44,35 +48,35 @@ class Tree:
 @pytest.fixture
 def polled_states(monkeypatch: pytest.MonkeyPatch) -> list[ClusterState]:
     """The cluster states that successive polls return. The last one repeats."""
-    found: list[ClusterState] = []
+    states: list[ClusterState] = []
 
-    def look_around(*_where: object) -> ClusterState:
-        if not found:
+    def collect_state(*_where: object) -> ClusterState:
+        if not states:
             raise SupervisorError("no node responds")
-        return found.pop(0) if len(found) > 1 else found[0]
+        return states.pop(0) if len(states) > 1 else states[0]
 
-    monkeypatch.setattr(restarts, "collect_cluster_state", look_around)
-    return found
+    monkeypatch.setattr(restarts, "collect_cluster_state", collect_state)
+    return states
 
 
-def _look(**changes: Any) -> ClusterState:
+def _state(**changes: Any) -> ClusterState:
     nodes = (node(0, "primary"), attrs.evolve(node(1, "replica", "up"), **changes))
-    return attrs.evolve(LOOK, report=attrs.evolve(LOOK.report, nodes=nodes))
+    return attrs.evolve(STATE, report=attrs.evolve(STATE.report, nodes=nodes))
 
 
-def _restarts(tree: Tree) -> NodeRestarter:
+def _restarter(tree: FakeTree) -> NodeRestarter:
     return NodeRestarter(ClusterDirectory(Path("/nowhere")), cast(ProcessTree, tree))
 
 
 async def test_replicas_restart_first_and_failure_skips_remaining_nodes(
     polled_states: list[ClusterState],
 ) -> None:
-    polled_states.append(_look())
-    tree = Tree()
-    assert await _restarts(tree).restart_each(PLANS) == []
+    polled_states.append(_state())
+    tree = FakeTree()
+    assert await _restarter(tree).restart_each(PLANS) == []
     assert tree.restarted == [("7001", False), ("7000", False)]
-    tree.refuses = True
-    assert await _restarts(tree).restart_each(PLANS) == ["its disk is full"]
+    tree.fails = True
+    assert await _restarter(tree).restart_each(PLANS) == ["its disk is full"]
 
 
 async def test_restart_waits_for_syncing_replica_but_times_out_on_disconnected_one(
@@ -80,15 +84,15 @@ async def test_restart_waits_for_syncing_replica_but_times_out_on_disconnected_o
 ) -> None:
     monkeypatch.setattr(restarts, "POLL_INTERVAL_S", 0)
     monkeypatch.setattr(restarts, "STALL_TIMEOUT_MS", 1)
-    syncs = attrs.evolve(_look(link="sync"), cluster_map=LONE)
-    polled_states += [syncs, syncs, _look()]
-    tree = Tree()
-    assert await _restarts(tree).restart("7000") == ""
+    syncing = attrs.evolve(_state(link="sync"), cluster_map=NO_IN_SYNC_REPLICA)
+    polled_states += [syncing, syncing, _state()]
+    tree = FakeTree()
+    assert await _restarter(tree).restart("7000") == ""
     assert len(polled_states) == 1
-    polled_states[:] = [attrs.evolve(_look(link="down"), cluster_map=LONE)]
-    await _restarts(tree).restart("7000")
+    polled_states[:] = [attrs.evolve(_state(link="down"), cluster_map=NO_IN_SYNC_REPLICA)]
+    await _restarter(tree).restart("7000")
     polled_states.clear()
-    await _restarts(tree).restart("7000")
+    await _restarter(tree).restart("7000")
     assert tree.restarted == [("7000", False), ("7000", True), ("7000", True)]
 
 
@@ -96,14 +100,14 @@ async def test_forced_restart_skips_save_but_waits_for_syncing_replica(
     polled_states: list[ClusterState], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(restarts, "POLL_INTERVAL_S", 0)
-    syncs = attrs.evolve(_look(link="sync"), cluster_map=LONE)
-    polled_states += [syncs, syncs, _look()]
-    tree = Tree()
-    await _restarts(tree).restart("7000", is_forced=True)
+    syncing = attrs.evolve(_state(link="sync"), cluster_map=NO_IN_SYNC_REPLICA)
+    polled_states += [syncing, syncing, _state()]
+    tree = FakeTree()
+    await _restarter(tree).restart("7000", is_forced=True)
     assert len(polled_states) == 1
     monkeypatch.setattr(restarts, "FORCED_TIMEOUT_MS", 0)
-    polled_states[:] = [syncs]
-    await _restarts(tree).restart("7000", is_forced=True)
+    polled_states[:] = [syncing]
+    await _restarter(tree).restart("7000", is_forced=True)
     assert tree.restarted == [("7000", False), ("7000", False)]
 
 
@@ -112,8 +116,8 @@ async def test_replica_restart_completes_when_it_is_in_sync(
 ) -> None:
     monkeypatch.setattr(restarts, "POLL_INTERVAL_S", 0)
     monkeypatch.setattr(restarts, "STALL_TIMEOUT_MS", 1)
-    polled_states += [_look(), _look(link="sync"), _look(link="sync"), _look()]
-    assert await _restarts(Tree()).restart("7001") == ""
+    polled_states += [_state(), _state(link="sync"), _state(link="sync"), _state()]
+    assert await _restarter(FakeTree()).restart("7001") == ""
     assert len(polled_states) == 1
-    polled_states[:] = [_look(), _look(link="down")]
-    assert "7001 has not finished syncing" in await _restarts(Tree()).restart("7001")
+    polled_states[:] = [_state(), _state(link="down")]
+    assert "7001 has not finished syncing" in await _restarter(FakeTree()).restart("7001")

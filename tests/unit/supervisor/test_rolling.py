@@ -2,7 +2,7 @@
 
 import attrs
 import pytest
-from unit.supervisor.test_wholeness import LOOK, node
+from unit.supervisor.test_wholeness import STATE, node
 
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.report.redundancy import ClusterState
@@ -10,9 +10,9 @@ from pycluster.supervisor.report.report import NodeReport
 from pycluster.supervisor.rolling_restart import nodes as rolling
 
 
-def look(*nodes: NodeReport) -> ClusterState:
+def state_of(*nodes: NodeReport) -> ClusterState:
     """Return a cluster state with the given nodes."""
-    return ClusterState(report=attrs.evolve(LOOK.report, nodes=nodes))
+    return ClusterState(report=attrs.evolve(STATE.report, nodes=nodes))
 
 
 def test_replicas_restart_first_and_roles_are_rechecked() -> None:
@@ -22,29 +22,29 @@ def test_replicas_restart_first_and_roles_are_rechecked() -> None:
         if each.role == "primary":
             nodes[:] = node(0, "replica", "up"), node(1, "primary")
 
-    done = [each.name for each in rolling.restart_one_by_one(lambda: look(*nodes), restart, print)]
+    done = [each.name for each in rolling.restart_one_by_one(lambda: state_of(*nodes), restart, print)]
     assert done == ["7001", "7000"]
 
 
 def test_next_restart_waits_until_all_replicas_are_in_sync(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(rolling, "POLL_INTERVAL_S", 0)
     monkeypatch.setattr(rolling, "NOTIFY_AFTER_S", 0)
-    whole = node(1, "replica", "up")
-    syncs, starts = attrs.evolve(whole, link="sync"), attrs.evolve(whole, state="starting")
-    looks = [whole, syncs, starts, whole, whole, whole]
+    in_sync = node(1, "replica", "up")
+    syncing, starting = attrs.evolve(in_sync, link="sync"), attrs.evolve(in_sync, state="starting")
+    replica_states = [in_sync, syncing, starting, in_sync, in_sync, in_sync]
     restarted: list[NodeReport] = []
-    said: list[str] = []
+    messages: list[str] = []
     nodes = rolling.restart_one_by_one(
-        lambda: look(node(0, "primary"), looks.pop(0)), restarted.append, said.append
+        lambda: state_of(node(0, "primary"), replica_states.pop(0)), restarted.append, messages.append
     )
     next(nodes)
-    assert len(looks) == 2
+    assert len(replica_states) == 2
     next(nodes)
     assert [each.name for each in restarted] == ["7001", "7000"]
-    assert said == ["waiting for 7001"]
+    assert messages == ["waiting for 7001"]
 
 
 def test_timeout_names_replicas_that_never_sync(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(rolling, "HEALTHY_TIMEOUT_S", 0)
     with pytest.raises(SupervisorError, match="timed out after 0 s waiting for 7001"):
-        rolling.wait_until_healthy(lambda: look(node(1, "replica", "down")), print)
+        rolling.wait_until_healthy(lambda: state_of(node(1, "replica", "down")), print)

@@ -14,11 +14,11 @@ class Host:
     def __init__(self, number: int) -> None:
         self.new = Secrets(f"{number}", f"node {number}")
         self.own = BEFORE
-        self.is_over = False
+        self.is_done = False
 
-    def lets_in(self, other: "Host") -> bool:
+    def accepts(self, other: "Host") -> bool:
         """Return whether `other` shares a secret with this host and can therefore authenticate."""
-        ours, theirs = ({host.own} | (set() if host.is_over else {BEFORE}) for host in (self, other))
+        ours, theirs = ({host.own} | (set() if host.is_done else {BEFORE}) for host in (self, other))
         return bool(ours & theirs)
 
 
@@ -27,18 +27,18 @@ def test_hosts_agree_on_new_secrets_in_any_interleaving(count: int, data: st.Dat
     hosts = [Host(number) for number in range(count)]
     # A host polls its peers one at a time, and any of them may advance in between.
     seen: list[list[Secrets]] = [[] for _ in hosts]
-    turns = data.draw(st.lists(st.integers(0, count - 1), max_size=40))
-    for at in [*turns, *(list(range(count)) * count * 4)]:
+    schedule = data.draw(st.lists(st.integers(0, count - 1), max_size=40))
+    for at in [*schedule, *(list(range(count)) * count * 4)]:
         host = hosts[at]
         others = [other for other in hosts if other is not host]
-        if host.is_over:
+        if host.is_done:
             continue
         if len(seen[at]) < len(others):
             seen[at].append(others[len(seen[at])].own)
         else:
-            host.own, host.is_over = choose_secrets(host.own, BEFORE, seen[at], host.new)
+            host.own, host.is_done = choose_secrets(host.own, BEFORE, seen[at], host.new)
             seen[at] = []
-        assert all(each.lets_in(other) for each in hosts for other in hosts)
-    assert all(host.is_over for host in hosts)
+        assert all(each.accepts(other) for each in hosts for other in hosts)
+    assert all(host.is_done for host in hosts)
     assert len({host.own for host in hosts}) == 1
     assert hosts[0].own != BEFORE

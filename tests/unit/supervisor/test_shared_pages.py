@@ -8,10 +8,10 @@ from pycluster.supervisor.processes.shared_pages import CONTIGUOUS_BYTES_MIN, PL
 
 
 def test_hole_filling_stops_once_allocations_are_contiguous() -> None:
-    holes, room = range(10_000, 5_000_000, 10_000), 9_000_000
-    addresses = itertools.chain(holes, itertools.count(room, 64))
+    holes, free_start = range(10_000, 5_000_000, 10_000), 9_000_000
+    addresses = itertools.chain(holes, itertools.count(free_start, 64))
     plug_holes(lambda _size: next(addresses), 64)
-    assert room + CONTIGUOUS_BYTES_MIN <= next(addresses) < room + 2 * CONTIGUOUS_BYTES_MIN
+    assert free_start + CONTIGUOUS_BYTES_MIN <= next(addresses) < free_start + 2 * CONTIGUOUS_BYTES_MIN
 
 
 def test_hole_filling_is_bounded_if_allocations_are_never_contiguous() -> None:

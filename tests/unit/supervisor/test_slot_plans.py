@@ -74,18 +74,26 @@ def test_shard_is_parsed_from_cluster_shards_reply() -> None:
 
 def test_migrated_data_must_fit_below_maxmemory() -> None:
     keys = [1] * SLOT_COUNT
-    room = MemoryUsage(used=1_000, data=0, limit=10_000, evicts=False)
-    memory = {A: MemoryUsage(used=9_000, data=100 * 100, limit=0, evicts=False), B: room, C: room}
+    target_usage = MemoryUsage(used=1_000, data=0, limit=10_000, evicts=False)
+    memory = {
+        A: MemoryUsage(used=9_000, data=100 * 100, limit=0, evicts=False),
+        B: target_usage,
+        C: target_usage,
+    }
     half = Transfer(source=A, target=C, slots=(SlotRange(0, 49),))
     assert memory_excess([half], SHARDS, memory, keys) == {}
-    whole = attrs.evolve(half, slots=(SlotRange(0, 99),))
-    assert memory_excess([whole], SHARDS, memory, keys) == {C: 1_000}
-    assert memory_excess([whole], SHARDS, {**memory, C: attrs.evolve(room, limit=0)}, keys) == {}
+    full = attrs.evolve(half, slots=(SlotRange(0, 99),))
+    assert memory_excess([full], SHARDS, memory, keys) == {C: 1_000}
+    assert memory_excess([full], SHARDS, {**memory, C: attrs.evolve(target_usage, limit=0)}, keys) == {}
 
 
 def test_memory_estimate_includes_backlog_growth() -> None:
-    room = MemoryUsage(used=1_000, data=0, limit=8_000, evicts=False, backlog=500, backlog_max=3_500)
-    memory = {A: MemoryUsage(used=9_000, data=100 * 100, limit=0, evicts=False), B: room, C: room}
+    target_usage = MemoryUsage(used=1_000, data=0, limit=8_000, evicts=False, backlog=500, backlog_max=3_500)
+    memory = {
+        A: MemoryUsage(used=9_000, data=100 * 100, limit=0, evicts=False),
+        B: target_usage,
+        C: target_usage,
+    }
     half = Transfer(source=A, target=C, slots=(SlotRange(0, 49),))
     assert memory_excess([half], SHARDS, memory, [1] * SLOT_COUNT) == {C: 1_000}
 

@@ -16,10 +16,10 @@ def test_unchanged_users_produce_no_notes() -> None:
 
 
 def test_existing_users_are_neither_changed_nor_removed() -> None:
-    settings, [changed, left_out] = without_user_changes(PATH, CONFIG, {"user": "bob on >other"})
+    settings, [changed, omitted] = without_user_changes(PATH, CONFIG, {"user": "bob on >other"})
     assert settings == {}
     assert "bob is unchanged" in changed
-    assert "cy stays until you run `pycluster acl delete cy --dir here`" in left_out
+    assert "cy stays until you run `pycluster acl delete cy --dir here`" in omitted
     assert without_user_changes(PATH, CONFIG, {"user": ""})[0] == {}
 
 

@@ -37,9 +37,9 @@ def test_truncated_missing_or_foreign_state_is_rejected_with_rebuild_hint(
     directory: ClusterDirectory,
 ) -> None:
     path = directory.path / STATE_NAME
-    whole = path.read_bytes()
+    content = path.read_bytes()
     prepare_state(directory, CONFIG)
-    path.write_bytes(whole[:100])
+    path.write_bytes(content[:100])
     with pytest.raises(InputError, match=r"bus\.state is corrupt .*rebuild it .*--rebuild-state`"):
         prepare_state(directory, CONFIG)
     write_initial_state(directory, UpOptions(nodes=2, replicas=1).new_config())
@@ -71,15 +71,15 @@ def test_outdated_state_is_rejected_and_rebuilt_from_saved_view(
 def test_state_may_lag_behind_saved_view_if_there_are_other_voters(
     directory: ClusterDirectory,
 ) -> None:
-    state_file, memory = load(directory.path / STATE_NAME)
-    assert isinstance(memory, PersistentState)
-    cluster_map = memory.committed_map
+    state_file, state = load(directory.path / STATE_NAME)
+    assert isinstance(state, PersistentState)
+    cluster_map = state.committed_map
     other = HostRecord(host_id="f" * 40)
-    voters = (memory.host_id, other.host_id)
+    voters = (state.host_id, other.host_id)
     shared = attrs.evolve(
         cluster_map, hosts=(*cluster_map.hosts, other), voters=voters, previous_voters=voters
     )
-    state_file.save(attrs.evolve(memory, acceptor_state=attrs.evolve(memory.acceptor_state, accepted=shared)))
+    state_file.save(attrs.evolve(state, acceptor_state=attrs.evolve(state.acceptor_state, accepted=shared)))
     folder = directory.node_directory(CONFIG.nodes[0])
     folder.mkdir(parents=True)
     save_view(folder, build_view(attrs.evolve(cluster_map, version=cluster_map.version + 3), {}, version=1))
@@ -98,14 +98,14 @@ def test_unwritable_state_is_rejected_before_startup(
     directory: ClusterDirectory, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     # Patch `open`, because file permissions have no effect if the tests run as root.
-    opened = Path.open
+    real_open = Path.open
 
-    def refusing(path: Path, mode: str = "r", *arguments: object, **options: object) -> object:
+    def failing_open(path: Path, mode: str = "r", *arguments: object, **options: object) -> object:
         if path.name == STATE_NAME and "+" in mode:
             raise PermissionError(13, "Permission denied")
-        return opened(path, mode, *arguments, **options)  # type: ignore[call-overload]
+        return real_open(path, mode, *arguments, **options)  # type: ignore[call-overload]
 
-    monkeypatch.setattr(Path, "open", refusing)
+    monkeypatch.setattr(Path, "open", failing_open)
     with pytest.raises(SupervisorError, match=r"cannot use .*bus\.state: Permission denied") as refused:
         prepare_state(directory, CONFIG)
     assert not isinstance(refused.value, InputError)

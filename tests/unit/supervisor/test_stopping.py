@@ -22,7 +22,9 @@ def port() -> Iterator[int]:
         yield server.getsockname()[1]
 
 
-def told(monkeypatch: pytest.MonkeyPatch, folder: Path, port: int, password: str) -> list[tuple[str, ...]]:
+def sent_commands(
+    monkeypatch: pytest.MonkeyPatch, folder: Path, port: int, password: str
+) -> list[tuple[str, ...]]:
     """Return the commands received by a node that does not support member login. The node's record points to
     this process.
     """
@@ -37,17 +39,17 @@ def told(monkeypatch: pytest.MonkeyPatch, folder: Path, port: int, password: str
     identity = ProcessIdentity.of(os.getpid())
     assert identity is not None
     lock.write({"node_id": config.nodes[0].node_id, "run_id": "a" * 40, **identity.to_record()})
-    heard: list[tuple[str, ...]] = []
+    received: list[tuple[str, ...]] = []
 
     def execute(target: Target, commands: list[tuple[str, ...]]) -> None:
         if target.secret:
             raise PermissionError
-        heard.extend(commands)
+        received.extend(commands)
 
     monkeypatch.setattr(stopping, "execute", execute)
     stopping.enable_save_on_sigterm(directory, config)
     lock.release()
-    return heard
+    return received
 
 
 @pytest.mark.parametrize("password", ["", "word"])
@@ -56,10 +58,10 @@ def test_node_without_member_login_is_also_configured_to_save(
 ) -> None:
     login = [("AUTH", password)] if password else []
     setting = ("CONFIG", "SET", "shutdown-on-sigterm", "save")
-    assert told(monkeypatch, tmp_path, port, password) == [*login, setting]
+    assert sent_commands(monkeypatch, tmp_path, port, password) == [*login, setting]
 
 
 def test_password_is_not_sent_to_port_that_node_does_not_own(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path, port: int
 ) -> None:
-    assert told(monkeypatch, tmp_path, port - 1, "word") == []
+    assert sent_commands(monkeypatch, tmp_path, port - 1, "word") == []

@@ -20,9 +20,9 @@ def unit(monkeypatch: pytest.MonkeyPatch, tmp_path: Path, capfd: pytest.CaptureF
         monkeypatch.chdir(tmp_path)
         with pytest.raises(SystemExit):
             main(["systemd", *args])
-        said = capfd.readouterr()
-        fields = (line.partition("=") for line in said.out.splitlines() if line[:1].isalpha())
-        return {name: value for name, _, value in fields}, said.err
+        captured = capfd.readouterr()
+        fields = (line.partition("=") for line in captured.out.splitlines() if line[:1].isalpha())
+        return {name: value for name, _, value in fields}, captured.err
 
     return run
 
@@ -115,9 +115,9 @@ def run_in(directory: Path, monkeypatch, capfd, *args: str):
     """Run `pycluster systemd` in a new directory and return its exit status and output."""
     directory.mkdir()
     monkeypatch.chdir(directory)
-    with pytest.raises(SystemExit) as ended:
+    with pytest.raises(SystemExit) as exited:
         main(["systemd", *args])
-    return ended.value.code, capfd.readouterr().out
+    return exited.value.code, capfd.readouterr().out
 
 
 @pytest.mark.parametrize("name", ["a\nExecStartPre=false", "a\rb", "a\x1bb", "a\udcff"])
@@ -150,14 +150,14 @@ def test_systemd_reads_back_the_directory_and_arguments(tmp_path, monkeypatch, c
     args = ("--user", "root", "witness", "--dir", "a\rExecStartPre=x\n%h\\", "--announce-host", ";")
     file = tmp_path / "cache.service"
     file.write_text(run_in(tmp_path / name, monkeypatch, capfd, *args)[1])
-    done = subprocess.run(
+    result = subprocess.run(
         ["systemd-analyze", "verify", "--man=no", file],
         env={**os.environ, "SYSTEMD_LOG_LEVEL": "debug"},
         capture_output=True,
         text=True,
     )
-    assert done.returncode == 0, done.stderr
-    settings = [line.lstrip("\t") for line in done.stdout.split("\n")]
+    assert result.returncode == 0, result.stderr
+    settings = [line.lstrip("\t") for line in result.stdout.split("\n")]
     assert f"WorkingDirectory: {tmp_path / name}" in settings
     assert "Type: exec" in settings
     [command] = [line for line in settings if line.startswith("Command Line:")]

@@ -43,10 +43,10 @@ def test_narrow_table_drops_least_important_columns() -> None:
 
 
 def test_stopped_node_shows_dashes() -> None:
-    gone = attrs.evolve(
+    stopped = attrs.evolve(
         PRIMARY, role=None, slots=(), pid=None, state="stopped", cpu_percent=None, memory_bytes=None
     )
-    (_titles, line) = table_lines([gone], (*COLUMNS, *USAGE_COLUMNS[:2]), width=None)
+    (_titles, line) = table_lines([stopped], (*COLUMNS, *USAGE_COLUMNS[:2]), width=None)
     assert line.split() == ["7000", "-", "-", "-", "stopped", "-", "-"]
 
 

@@ -17,7 +17,7 @@ def authority(tmp_path_factory: pytest.TempPathFactory) -> Authority:
 @pytest.fixture(scope="module")
 def settings(authority: Authority) -> dict[str, str]:
     """TLS settings with a host certificate."""
-    return authority.certify("host")
+    return authority.issue("host")
 
 
 def test_cluster_without_tls_passes_unless_auth_clients_user_is_set() -> None:
@@ -28,7 +28,7 @@ def test_cluster_without_tls_passes_unless_auth_clients_user_is_set() -> None:
 
 
 def test_missing_or_conflicting_tls_option_is_named(settings: dict[str, str]) -> None:
-    for missing, others, has_hosts, complaint in (
+    for missing, others, has_hosts, message in (
         ("tls-cert-file", {}, False, "--tls-key-file requires --tls-cert-file"),
         ("tls-key-file", {}, False, "--tls-cert-file requires --tls-key-file"),
         ("tls-ca-cert-file", {}, False, "--tls-ca-cert-file is required.*--tls-auth-clients no"),
@@ -43,17 +43,20 @@ def test_missing_or_conflicting_tls_option_is_named(settings: dict[str, str]) ->
         ("", {"tls-key-file": "/no/such.key"}, False, "cannot read /no/such.key: No such file"),
     ):
         given = {name: value for name, value in settings.items() if name != missing} | others
-        with pytest.raises(InputError, match=complaint):
+        with pytest.raises(InputError, match=message):
             check_tls(given, has_hosts=has_hosts, is_new=True)
-    alone = {name: value for name, value in settings.items() if name != "tls-ca-cert-file"}
-    for freed, has_hosts in (({}, False), ({"tls-cluster": "no"}, True)):
-        assert check_tls({**alone, "tls-auth-clients": "no", **freed}, has_hosts=has_hosts, is_new=True) == []
+    without_ca = {name: value for name, value in settings.items() if name != "tls-ca-cert-file"}
+    for extra, has_hosts in (({}, False), ({"tls-cluster": "no"}, True)):
+        assert (
+            check_tls({**without_ca, "tls-auth-clients": "no", **extra}, has_hosts=has_hosts, is_new=True)
+            == []
+        )
 
 
 def test_expired_certificate_fails_new_cluster_but_only_warns_for_existing_one(
     authority: Authority,
 ) -> None:
-    expired = authority.certify("old", days=0)
+    expired = authority.issue("old", days=0)
     with pytest.raises(InputError, match=r"cannot enable TLS: the certificate .*old.crt expired on"):
         check_tls(expired, has_hosts=True, is_new=True)
     [note] = check_tls(expired, has_hosts=True, is_new=False)

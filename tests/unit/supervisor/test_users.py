@@ -10,15 +10,17 @@ from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.settings.settings import describe_changes
 from pycluster.supervisor.settings.users import accepts_password, check_password, with_users
 
-GUARDED = "default off\nada on #aa ~* +@all"
+DEFAULT_DISABLED = "default off\nada on #aa ~* +@all"
 
 
 def test_replacing_users_keeps_default_user_disabled() -> None:
-    after = with_users({"user": GUARDED}, {"user": "bob on #bb"})
+    after = with_users({"user": DEFAULT_DISABLED}, {"user": "bob on #bb"})
     assert after == {"user": "default off\nbob on #bb"}
-    assert describe_changes({"user": GUARDED}, after) == ["user has changed", "deleted users: ada"]
-    assert with_users({"user": GUARDED}, {"user": "default on nopass"}) == {"user": "default on nopass"}
-    assert with_users({"user": GUARDED}, {"user": ""}) == {"user": ""}
+    assert describe_changes({"user": DEFAULT_DISABLED}, after) == ["user has changed", "deleted users: ada"]
+    assert with_users({"user": DEFAULT_DISABLED}, {"user": "default on nopass"}) == {
+        "user": "default on nopass"
+    }
+    assert with_users({"user": DEFAULT_DISABLED}, {"user": ""}) == {"user": ""}
 
 
 def test_default_user_from_acl_file_is_preserved(tmp_path: Path) -> None:
@@ -26,7 +28,10 @@ def test_default_user_from_acl_file_is_preserved(tmp_path: Path) -> None:
     users.write_text("user default on #cc ~* +@all\nuser ada on nopass\n")
     after = with_users({"aclfile": str(users)}, {"user": "bob on #bb"})
     assert after == {"aclfile": "", "user": "default on #cc ~* +@all\nbob on #bb"}
-    assert with_users({"user": GUARDED}, {"aclfile": str(users)}) == {"user": "", "aclfile": str(users)}
+    assert with_users({"user": DEFAULT_DISABLED}, {"aclfile": str(users)}) == {
+        "user": "",
+        "aclfile": str(users),
+    }
 
 
 def test_requirepass_updates_default_user_wherever_it_is_defined(tmp_path: Path) -> None:

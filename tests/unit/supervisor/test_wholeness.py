@@ -12,7 +12,7 @@ from pycluster.supervisor.report.redundancy import (
 )
 from pycluster.supervisor.report.report import ClusterReport, NodeReport, ProcessReport
 
-FAR = "f" * 40
+REMOTE_HOST_ID = "f" * 40
 
 
 def node(index: int, role: str, link: str | None = None) -> NodeReport:
@@ -35,15 +35,15 @@ def node(index: int, role: str, link: str | None = None) -> NodeReport:
     )
 
 
-def _look() -> ClusterState:
+def _state() -> ClusterState:
     """Return the state of a cluster with a local primary whose only replica is on another host."""
     cluster_map = planned_cluster_map(2, 1)
     [shard] = cluster_map.shards
-    mine, other = cluster_map.members
+    local, other = cluster_map.members
     cluster_map = attrs.evolve(
         cluster_map,
-        hosts=(*cluster_map.hosts, HostRecord(host_id=FAR, bus_host="10.0.0.2", bus_port=17000)),
-        members=(mine, attrs.evolve(other, host_id=FAR, host="10.0.0.2")),
+        hosts=(*cluster_map.hosts, HostRecord(host_id=REMOTE_HOST_ID, bus_host="10.0.0.2", bus_port=17000)),
+        members=(local, attrs.evolve(other, host_id=REMOTE_HOST_ID, host="10.0.0.2")),
         shards=(attrs.evolve(shard, primary_run_id=run_id(0), in_sync_set=(incarnation_of(1),)),),
     )
     bus = ProcessReport(pid=1, state="serving")
@@ -53,61 +53,63 @@ def _look() -> ClusterState:
     return ClusterState(report=report, cluster_map=cluster_map, incarnations={node_id(0): run_id(0)})
 
 
-LOOK = _look()
-assert LOOK.cluster_map is not None
-CLUSTER_MAP = LOOK.cluster_map
+STATE = _state()
+assert STATE.cluster_map is not None
+CLUSTER_MAP = STATE.cluster_map
 
 
 def test_cluster_is_ready_when_all_replicas_are_in_sync() -> None:
-    assert not_ready(LOOK) == []
-    assert unreplicated_primaries(LOOK) == []
+    assert not_ready(STATE) == []
+    assert unreplicated_primaries(STATE) == []
 
 
 def test_out_of_sync_remote_replica_is_not_ready() -> None:
     shards = (attrs.evolve(CLUSTER_MAP.shards[0], in_sync_set=()),)
-    look = attrs.evolve(LOOK, cluster_map=attrs.evolve(CLUSTER_MAP, shards=shards))
-    assert not_ready(look) == ["10.0.0.2:7001"]
-    assert unreplicated_primaries(look) == ["7000"]
+    state = attrs.evolve(STATE, cluster_map=attrs.evolve(CLUSTER_MAP, shards=shards))
+    assert not_ready(state) == ["10.0.0.2:7001"]
+    assert unreplicated_primaries(state) == ["7000"]
 
 
 def test_restarted_node_is_not_ready_until_map_has_its_new_incarnation() -> None:
-    assert not_ready(attrs.evolve(LOOK, incarnations={node_id(0): run_id(0, 2)})) == ["7000"]
+    assert not_ready(attrs.evolve(STATE, incarnations={node_id(0): run_id(0, 2)})) == ["7000"]
 
 
 def test_fenced_host_is_listed_instead_of_its_nodes() -> None:
     hosts = (CLUSTER_MAP.hosts[0], attrs.evolve(CLUSTER_MAP.hosts[1], is_fenced=True))
-    look = attrs.evolve(LOOK, cluster_map=attrs.evolve(CLUSTER_MAP, hosts=hosts))
-    assert not_ready(look) == ["host ffffffff at 10.0.0.2:17000"]
+    state = attrs.evolve(STATE, cluster_map=attrs.evolve(CLUSTER_MAP, hosts=hosts))
+    assert not_ready(state) == ["host ffffffff at 10.0.0.2:17000"]
 
 
 def test_cluster_without_coordinator_is_not_ready() -> None:
-    assert not_ready(attrs.evolve(LOOK, has_coordinator=False)) == ["a coordinator"]
+    assert not_ready(attrs.evolve(STATE, has_coordinator=False)) == ["a coordinator"]
 
 
 def test_syncing_replica_is_not_ready() -> None:
-    report = attrs.evolve(LOOK.report, nodes=(node(0, "primary"), node(1, "replica", "sync")))
+    report = attrs.evolve(STATE.report, nodes=(node(0, "primary"), node(1, "replica", "sync")))
     assert not_ready(ClusterState(report=report)) == ["7001"]
 
 
 def test_local_replica_is_not_required_while_remote_replica_is_in_sync() -> None:
     second = attrs.evolve(CLUSTER_MAP.members[0], node_id=node_id(2), port=7002)
     cluster_map = attrs.evolve(CLUSTER_MAP, members=(*CLUSTER_MAP.members, second))
-    assert not_ready(attrs.evolve(LOOK, cluster_map=cluster_map)) == []
+    assert not_ready(attrs.evolve(STATE, cluster_map=cluster_map)) == []
     (shard,) = cluster_map.shards
-    alone = attrs.evolve(cluster_map, shards=(attrs.evolve(shard, in_sync_set=()),))
-    assert len(not_ready(attrs.evolve(LOOK, cluster_map=alone))) == 2
+    out_of_sync = attrs.evolve(cluster_map, shards=(attrs.evolve(shard, in_sync_set=()),))
+    assert len(not_ready(attrs.evolve(STATE, cluster_map=out_of_sync))) == 2
 
 
 def test_unsynced_peers_lists_only_other_members_of_the_shard() -> None:
     cluster_map = attrs.evolve(CLUSTER_MAP, shards=(attrs.evolve(CLUSTER_MAP.shards[0], in_sync_set=()),))
-    look = attrs.evolve(LOOK, cluster_map=cluster_map)
-    assert unsynced_peers(LOOK, node_id(0)) == {}
-    assert unsynced_peers(look, node_id(0)) == {"10.0.0.2:7001": False}
-    assert unsynced_peers(look, node_id(1)) == {}
+    state = attrs.evolve(STATE, cluster_map=cluster_map)
+    assert unsynced_peers(STATE, node_id(0)) == {}
+    assert unsynced_peers(state, node_id(0)) == {"10.0.0.2:7001": False}
+    assert unsynced_peers(state, node_id(1)) == {}
 
 
 def test_syncing_peer_is_marked_as_making_progress() -> None:
-    mine = tuple(attrs.evolve(member, host_id=CLUSTER_MAP.hosts[0].host_id) for member in CLUSTER_MAP.members)
-    report = attrs.evolve(LOOK.report, nodes=(node(0, "primary"), node(1, "replica", "sync")))
-    look = attrs.evolve(LOOK, report=report, cluster_map=attrs.evolve(CLUSTER_MAP, members=mine))
-    assert unsynced_peers(look, node_id(0)) == {"7001": True}
+    local = tuple(
+        attrs.evolve(member, host_id=CLUSTER_MAP.hosts[0].host_id) for member in CLUSTER_MAP.members
+    )
+    report = attrs.evolve(STATE.report, nodes=(node(0, "primary"), node(1, "replica", "sync")))
+    state = attrs.evolve(STATE, report=report, cluster_map=attrs.evolve(CLUSTER_MAP, members=local))
+    assert unsynced_peers(state, node_id(0)) == {"7001": True}

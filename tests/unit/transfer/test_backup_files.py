@@ -10,7 +10,7 @@ import zipfile
 from pathlib import Path
 
 import pytest
-from support.page_cache import begins_in_memory, skip_unless_files_leave_memory
+from support.page_cache import is_first_page_cached, skip_unless_pages_are_evictable
 
 from pycluster.transfer.backup.archive import INDEX_BYTES_MAX
 from pycluster.transfer.backup.manifest import MANIFEST_BYTES_MAX, BackupError, DataSet, Manifest, Part
@@ -46,8 +46,8 @@ def archive(tmp_path: Path) -> Path:
     return path
 
 
-def check(place: str, stream: bytes = b"") -> Manifest:
-    with open_backup(place, io.BytesIO(stream)) as backup:
+def check(location: str, stream: bytes = b"") -> Manifest:
+    with open_backup(location, io.BytesIO(stream)) as backup:
         backup.check()
         assert b"".join(backup.chunks("slots-0-16383.rdb")) == CONTENT
         return backup.manifest
@@ -96,9 +96,9 @@ def test_truncated_or_compressed_stream_is_rejected(archive: Path) -> None:
 )
 def test_non_backup_input_is_identified_in_error(content: bytes, cause: str, tmp_path: Path) -> None:
     (tmp_path / "file").write_bytes(content)
-    for place in ("-", str(tmp_path / "file")):
+    for location in ("-", str(tmp_path / "file")):
         with pytest.raises(BackupError, match=cause):
-            check(place, content)
+            check(location, content)
 
 
 def test_spooling_failure_names_temp_directory(
@@ -152,9 +152,9 @@ def test_invalid_manifest_is_refused_in_a_folder_and_in_a_stream(case: str, tmp_
     stream = io.BytesIO()
     with zipfile.ZipFile(stream, "w", zipfile.ZIP_DEFLATED, compresslevel=1) as archive:
         archive.writestr("monday/backup.json", make())
-    for place in (str(tmp_path), "-"):
+    for location in (str(tmp_path), "-"):
         with pytest.raises(BackupError, match=reason):
-            check(place, stream.getvalue())
+            check(location, stream.getvalue())
 
 
 def test_fifo_and_unsupported_zip_compression_are_rejected(folder: Path) -> None:
@@ -169,7 +169,7 @@ def test_fifo_and_unsupported_zip_compression_are_rejected(folder: Path) -> None
         check("-", stream.getvalue())
 
 
-def write_in_vain(writer: FolderWriter | StreamWriter) -> None:
+def write_then_fail(writer: FolderWriter | StreamWriter) -> None:
     with writer, writer.file("slots-0-16383.rdb") as file:
         file.write(CONTENT)
         raise ZeroDivisionError
@@ -177,14 +177,14 @@ def write_in_vain(writer: FolderWriter | StreamWriter) -> None:
 
 def test_failed_backup_leaves_no_files(tmp_path: Path) -> None:
     with pytest.raises(ZeroDivisionError):
-        write_in_vain(FolderWriter(tmp_path / "new" / "backup"))
+        write_then_fail(FolderWriter(tmp_path / "new" / "backup"))
     assert list((tmp_path / "new").iterdir()) == []
 
 
 def test_failed_stream_backup_is_not_a_valid_archive(tmp_path: Path) -> None:
     path = tmp_path / "backup.zip"
     with path.open("wb") as output, pytest.raises(ZeroDivisionError):
-        write_in_vain(StreamWriter(output.fileno()))
+        write_then_fail(StreamWriter(output.fileno()))
     with pytest.raises(BackupError, match="archive is truncated"):
         check(str(path))
 
@@ -196,33 +196,33 @@ def test_non_empty_folder_is_not_overwritten(folder: Path) -> None:
 
 
 def test_concurrent_backups_to_one_folder_are_refused(tmp_path: Path) -> None:
-    place = tmp_path / "backup"
+    location = tmp_path / "backup"
     # The leftover of a killed backup.
-    place.with_name("backup.partial").mkdir()
-    place.with_name("backup.partial").joinpath("old.rdb").touch()
-    with FolderWriter(place) as writer:
+    location.with_name("backup.partial").mkdir()
+    location.with_name("backup.partial").joinpath("old.rdb").touch()
+    with FolderWriter(location) as writer:
         with pytest.raises(BackupError, match="another backup is being written"):
-            FolderWriter(place)
+            FolderWriter(location)
         writer.finish(MANIFEST)
-    assert {path.name for path in place.iterdir()} == {"backup.json", "SHA256SUMS"}
+    assert {path.name for path in location.iterdir()} == {"backup.json", "SHA256SUMS"}
 
 
 @pytest.mark.parametrize("case", ["another user", "symlink", "not part of a backup"])
 def test_foreign_partial_folder_is_neither_reused_nor_emptied(case: str, tmp_path: Path) -> None:
     partial = tmp_path / "backup.partial"
-    theirs = tmp_path / "elsewhere" if case == "symlink" else partial
-    theirs.mkdir()
-    file = theirs / ("notes.txt" if case == "not part of a backup" else "dump.rdb")
+    foreign = tmp_path / "elsewhere" if case == "symlink" else partial
+    foreign.mkdir()
+    file = foreign / ("notes.txt" if case == "not part of a backup" else "dump.rdb")
     file.touch()
     if case == "symlink":
-        partial.symlink_to(theirs)
+        partial.symlink_to(foreign)
     elif case == "another user":
         if os.geteuid():
             pytest.skip("only root can chown a folder to another user")
-        os.chown(theirs, 12345, 12345)
+        os.chown(foreign, 12345, 12345)
     with pytest.raises(BackupError, match=f"backup.partial .*{case}"):
         FolderWriter(tmp_path / "backup")
-    assert list(theirs.iterdir()) == [file]
+    assert list(foreign.iterdir()) == [file]
 
 
 def test_backup_does_not_inherit_the_permissions_of_a_leftover_folder(tmp_path: Path) -> None:
@@ -245,18 +245,18 @@ def test_replacing_the_partial_folder_does_not_redirect_the_backup(tmp_path: Pat
 
 
 def test_synced_data_is_dropped_from_page_cache(tmp_path):
-    skip_unless_files_leave_memory(tmp_path)
+    skip_unless_pages_are_evictable(tmp_path)
     with FolderWriter(tmp_path / "backup") as writer, writer.file("large") as file:
         path = tmp_path / "backup.partial" / "large"
         file.write(bytes(RELEASE_EVERY_BYTES))
         with path.open("rb") as written:
             os.fsync(written.fileno())
         file.write(bytes(RELEASE_EVERY_BYTES))
-        assert not begins_in_memory(path)
+        assert not is_first_page_cached(path)
 
 
-def write_backup(place: Path) -> None:
-    with FolderWriter(place) as writer:
+def write_backup(location: Path) -> None:
+    with FolderWriter(location) as writer:
         with writer.file("slots-0-16383.rdb") as file:
             file.write(CONTENT)
         writer.finish(MANIFEST)
@@ -270,7 +270,7 @@ def test_existing_empty_folder_is_filled_in_place(name: str, tmp_path: Path) -> 
     (tmp_path / "link").symlink_to("volume")
     before = volume.stat()
     with pytest.raises(ZeroDivisionError):
-        write_in_vain(FolderWriter(tmp_path / name))
+        write_then_fail(FolderWriter(tmp_path / name))
     assert [path.name for path in volume.iterdir()] == ["lost+found"]
     # The leftover of a killed backup.
     (volume / "backup.partial").mkdir()

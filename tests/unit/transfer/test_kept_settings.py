@@ -20,14 +20,14 @@ def cluster(given: dict[str, str], cluster_wide: dict[str, str] | None = None) -
     return config.with_cluster_wide_values(values)
 
 
-def wanted(source: ClusterConfig, target: ClusterConfig, *data: DataSet) -> Settings:
+def settings_to_restore(source: ClusterConfig, target: ClusterConfig, *data: DataSet) -> Settings:
     settings = portable_settings(source)
     manifest = Manifest(release="", unix_ms=0, source="", data=data, settings=settings, cache=source.cache)
     return differing_settings(target, manifest, data)
 
 
 def restored(source: ClusterConfig, target: ClusterConfig) -> ClusterConfig:
-    options = wanted(source, target).options()
+    options = settings_to_restore(source, target).options()
     return options.with_memory(target).with_settings(options.settings)
 
 
@@ -38,9 +38,9 @@ def test_config_set_overrides_of_defaults_are_saved() -> None:
 
 
 def test_only_secrets_and_per_host_settings_are_omitted() -> None:
-    kept = {"rdb-del-sync-files": "yes", "import-mode": "no", "max-new-tls-connections-per-cycle": "2"}
+    portable = {"rdb-del-sync-files": "yes", "import-mode": "no", "max-new-tls-connections-per-cycle": "2"}
     names = ("requirepass", "tls-key-file-pass", "aclfile", "cluster-config-file", "availability-zone")
-    assert portable_settings(cluster(kept | dict.fromkeys(names, "x"))) == kept
+    assert portable_settings(cluster(portable | dict.fromkeys(names, "x"))) == portable
 
 
 def test_matching_setting_is_not_changed_as_side_effect_of_restore() -> None:
@@ -52,18 +52,18 @@ def test_matching_setting_is_not_changed_as_side_effect_of_restore() -> None:
 
 
 def test_maxmemory_that_overrode_cache_is_restored_without_cache() -> None:
-    settings = wanted(cluster({}, {"maxmemory": "80mb"}).with_cache("64mb"), cluster({}))
+    settings = settings_to_restore(cluster({}, {"maxmemory": "80mb"}).with_cache("64mb"), cluster({}))
     assert (settings.shared, settings.cache) == ({"maxmemory": "80mb"}, None)
 
 
 def test_dry_run_lists_each_change_with_old_and_new_value() -> None:
     target = cluster({}, {"timeout": "5"}).with_cache("64mb")
     port = DataSet(plain_port=6379, parts=(), settings={"maxmemory": "20mb"})
-    settings = wanted(cluster({"timeout": "77", "maxmemory": "80mb"}, {}), target, port)
+    settings = settings_to_restore(cluster({"timeout": "77", "maxmemory": "80mb"}, {}), target, port)
     assert sorted(describe_changes(target, settings)) == [
         "cache would be none, currently 64mb",
         "maxmemory of port 6379 would be 20mb",
         "maxmemory would be 80mb",
         "timeout would be 77, currently 5",
     ]
-    assert describe_changes(target, wanted(target, target)) == []
+    assert describe_changes(target, settings_to_restore(target, target)) == []

@@ -33,5 +33,5 @@ def test_trailing_data_after_string_is_preserved():
 
 
 def test_other_payloads_are_unchanged():
-    for kept in (payload(0, b"value", 6), payload(25, b"value", 12), payload(22, b"value", 80)):
-        assert lower_rdb_version(kept) is kept
+    for unchanged in (payload(0, b"value", 6), payload(25, b"value", 12), payload(22, b"value", 80)):
+        assert lower_rdb_version(unchanged) is unchanged

@@ -2,30 +2,34 @@
 
 from pycluster.transfer.backup.functions_and_users import users_to_restore
 
-OPEN = "user default on nopass ~* &* +@all"
-CLOSED = "user default on #1234 ~* &* +@all"
+DEFAULT_NOPASS = "user default on nopass ~* &* +@all"
+DEFAULT_WITH_PASSWORD = "user default on #1234 ~* &* +@all"
 ADA = "user ada on #5678 ~a* resetchannels -@all +get"
 OTHER_ADA = "user ada on #9999 ~* resetchannels -@all +get"
 
 
-def wanted(backup: list[str], there: list[str], *, replace: bool = False, is_new: bool = True) -> list[str]:
-    return ["user " + line for line in users_to_restore(backup, there, replace=replace, is_new=is_new)]
+def restored(
+    backup: list[str], existing: list[str], *, replace: bool = False, is_new: bool = True
+) -> list[str]:
+    return ["user " + line for line in users_to_restore(backup, existing, replace=replace, is_new=is_new)]
 
 
 def test_a_new_cluster_gets_all_users():
-    assert wanted([CLOSED, ADA], [OPEN]) == [CLOSED, ADA]
+    assert restored([DEFAULT_WITH_PASSWORD, ADA], [DEFAULT_NOPASS]) == [DEFAULT_WITH_PASSWORD, ADA]
 
 
 def test_passwordless_default_user_never_replaces_protected_one():
     for replace in (False, True):
-        assert wanted([OPEN], [CLOSED], replace=replace) == []
+        assert restored([DEFAULT_NOPASS], [DEFAULT_WITH_PASSWORD], replace=replace) == []
 
 
 def test_default_user_of_cluster_in_use_is_kept():
     for replace in (False, True):
-        assert wanted([CLOSED, ADA], [OPEN], replace=replace, is_new=False) == [ADA]
+        assert restored([DEFAULT_WITH_PASSWORD, ADA], [DEFAULT_NOPASS], replace=replace, is_new=False) == [
+            ADA
+        ]
 
 
 def test_existing_users_are_overwritten_only_with_replace():
-    assert wanted([ADA], [OTHER_ADA, OPEN]) == []
-    assert wanted([ADA], [OTHER_ADA, OPEN], replace=True) == [ADA]
+    assert restored([ADA], [OTHER_ADA, DEFAULT_NOPASS]) == []
+    assert restored([ADA], [OTHER_ADA, DEFAULT_NOPASS], replace=True) == [ADA]

@@ -33,12 +33,12 @@ class RefusingCluster:
         return [error_from_reply(self._error)] * count
 
 
-async def refused(error: str) -> ChangeTracker:
+async def apply_failing(error: str) -> ChangeTracker:
     """Apply many small batches that all fail with `error`, and return the change tracker."""
     cluster: Any = RefusingCluster(error)
-    vocabulary = CommandCatalog(cluster)
-    sink, changes = Sink(cluster, vocabulary), ChangeTracker()
-    translator = Translator(CommandTable({}), vocabulary, changes, may_flush=True)
+    catalog = CommandCatalog(cluster)
+    sink, changes = Sink(cluster, catalog), ChangeTracker()
+    translator = Translator(CommandTable({}), catalog, changes, may_flush=True)
     for number in range(3 * FAILED_BATCHES_MAX):
         key = b"key:%d" % number
         actions: Sequence[Send] = [Send((b"SET", key, b"v", b"LATER"), (key,))]
@@ -47,7 +47,7 @@ async def refused(error: str) -> ChangeTracker:
 
 
 async def test_keys_of_rejected_commands_are_marked_for_copying() -> None:
-    changes = await refused("ERR syntax error")
+    changes = await apply_failing("ERR syntax error")
     assert len(changes.stale) == 3 * FAILED_BATCHES_MAX
 
 
@@ -61,4 +61,4 @@ async def test_keys_of_rejected_commands_are_marked_for_copying() -> None:
 )
 async def test_import_aborts_if_cluster_rejects_all_writes(error: str, message: str) -> None:
     with pytest.raises(TargetError, match=message):
-        await refused(error)
+        await apply_failing(error)

@@ -8,7 +8,7 @@ import pytest
 import trio
 import trio.testing
 from support.waiting import WAIT_TIMEOUT_S
-from unit.transfer.test_stream import ID, MARK, SET, SNAPSHOT
+from unit.transfer.test_stream import EOF_MARK, ID, SET, SNAPSHOT
 
 from pycluster.client import Address
 from pycluster.transfer import source as source_module
@@ -21,7 +21,7 @@ HOST = "127.0.0.1"
 async def test_snapshot_counts_as_applied_only_after_target_has_it(
     nursery: trio.Nursery,
 ) -> None:
-    may_go_on = trio.Event()
+    resume = trio.Event()
 
     async def serve(stream: trio.SocketStream) -> None:
         received = b""
@@ -31,30 +31,30 @@ async def test_snapshot_counts_as_applied_only_after_target_has_it(
             received = received if b"PSYNC" in received else b""
         # PSYNC is never pipelined. Send the first key now and the rest of the snapshot later.
         await stream.send_all(
-            b"+FULLRESYNC " + ID.encode() + b" 100\r\n$EOF:" + MARK + b"\r\n" + SNAPSHOT[:-9]
+            b"+FULLRESYNC " + ID.encode() + b" 100\r\n$EOF:" + EOF_MARK + b"\r\n" + SNAPSHOT[:-9]
         )
-        await may_go_on.wait()
-        await stream.send_all(SNAPSHOT[-9:] + MARK + SET)
+        await resume.wait()
+        await stream.send_all(SNAPSHOT[-9:] + EOF_MARK + SET)
         await trio.sleep_forever()
 
     listeners = await nursery.start(partial(trio.serve_tcp, serve, 0, host=HOST))
     source = Source(Address(HOST, listeners[0].socket.getsockname()[1]))
-    taken: list[Batch] = []
+    batches: list[Batch] = []
 
-    async def take(batch: Batch) -> None:
-        if not taken:
+    async def apply_batch(batch: Batch) -> None:
+        if not batches:
             # The rest is read while the target is still applying the first key.
-            may_go_on.set()
+            resume.set()
             while source.stream is None or not source.stream.snapshot_done:
                 await trio.lowlevel.checkpoint()
-        taken.append(batch)
-        assert not source.snapshot_applied or len(taken) > 1
-        assert source.applied_offset < 0 or len(taken) > 1
+        batches.append(batch)
+        assert not source.snapshot_applied or len(batches) > 1
+        assert source.applied_offset < 0 or len(batches) > 1
 
     with trio.fail_after(WAIT_TIMEOUT_S):
-        nursery.start_soon(source.run, take)
+        nursery.start_soon(source.run, apply_batch)
         await source.wait_snapshot_applied()
-        assert len(taken) >= 2
+        assert len(batches) >= 2
         await source.wait_applied(100 + len(SET))
     assert (source.keys, source.changes) == (1, 1)
     nursery.cancel_scope.cancel()
@@ -65,35 +65,35 @@ async def test_source_reconnects_as_long_as_it_makes_progress(
 ) -> None:
     monkeypatch.setattr(source_module, "RETRY_FIRST_S", 0.001)
     monkeypatch.setattr(source_module, "RETRY_MAX_S", 0.001)
-    full = b"+FULLRESYNC " + ID.encode() + b" 100\r\n$EOF:" + MARK + b"\r\n" + SNAPSHOT + MARK
+    full = b"+FULLRESYNC " + ID.encode() + b" 100\r\n$EOF:" + EOF_MARK + b"\r\n" + SNAPSHOT + EOF_MARK
     # The second connection delivers one complete and one partial command; the third is a full resync.
-    answers = [full + SET, b"+CONTINUE\r\n" + SET + SET[:9], full]
-    asked: list[bytes] = []
+    replies = [full + SET, b"+CONTINUE\r\n" + SET + SET[:9], full]
+    requested_offsets: list[bytes] = []
 
     async def serve(stream: trio.SocketStream) -> None:
         received = b""
         while b"PSYNC" not in received:
             received = await stream.receive_some()
             await stream.send_all(b"" if b"PSYNC" in received else b"+OK\r\n" * received.count(b"*"))
-        asked.append(received.split(b"\r\n")[-2])
-        if answers:
-            await stream.send_all(answers.pop(0))
+        requested_offsets.append(received.split(b"\r\n")[-2])
+        if replies:
+            await stream.send_all(replies.pop(0))
         await stream.aclose()
 
     listeners = await nursery.start(partial(trio.serve_tcp, serve, 0, host=HOST))
     source = Source(Address(HOST, listeners[0].socket.getsockname()[1]))
     offsets: list[int] = []
 
-    async def take(batch: Batch) -> None:
+    async def apply_batch(batch: Batch) -> None:
         offsets.append(batch.offset)
 
     with (
         trio.fail_after(WAIT_TIMEOUT_S),
         pytest.RaisesGroup(pytest.RaisesExc(SourceError, match="cannot reconnect")),
     ):
-        await source.run(take)
+        await source.run(apply_batch)
     after = 100 + len(SET)
-    assert asked[:4] == [b"-1", b"%d" % (after + 1), b"%d" % (after + len(SET) + 1), b"101"]
+    assert requested_offsets[:4] == [b"-1", b"%d" % (after + 1), b"%d" % (after + len(SET) + 1), b"101"]
     assert source.resyncs == 1
     assert max(offsets) == after + len(SET)
     nursery.cancel_scope.cancel()
@@ -114,16 +114,16 @@ async def test_source_lost_mid_snapshot_raises_with_cause(
                 received = await stream.receive_some()
                 await stream.send_all(b"" if b"PSYNC" in received else b"+OK\r\n" * received.count(b"*"))
             await stream.send_all(
-                b"+FULLRESYNC " + ID.encode() + b" 100\r\n$EOF:" + MARK + b"\r\n" + SNAPSHOT[:-9]
+                b"+FULLRESYNC " + ID.encode() + b" 100\r\n$EOF:" + EOF_MARK + b"\r\n" + SNAPSHOT[:-9]
             )
 
-    async def take(batch: Batch) -> None:
+    async def apply_batch(batch: Batch) -> None:
         pass
 
     nursery.start_soon(serve_once)
-    gone = "cannot reconnect to .*: Connection refused; check that it .*, then run the import again"
-    with trio.fail_after(WAIT_TIMEOUT_S), pytest.RaisesGroup(pytest.RaisesExc(SourceError, match=gone)):
-        await source.run(take)
+    message = "cannot reconnect to .*: Connection refused; check that it .*, then run the import again"
+    with trio.fail_after(WAIT_TIMEOUT_S), pytest.RaisesGroup(pytest.RaisesExc(SourceError, match=message)):
+        await source.run(apply_batch)
 
 
 async def test_newline_keepalives_prevent_timeout_while_source_saves(
@@ -145,16 +145,16 @@ async def test_newline_keepalives_prevent_timeout_while_source_saves(
         await save(stream)
         await stream.send_all(b"+FULLRESYNC " + ID.encode() + b" 100\r\n")
         await save(stream)
-        await stream.send_all(b"$EOF:" + MARK + b"\r\n" + SNAPSHOT + MARK)
+        await stream.send_all(b"$EOF:" + EOF_MARK + b"\r\n" + SNAPSHOT + EOF_MARK)
         await trio.sleep_forever()
 
     listeners = await nursery.start(partial(trio.serve_tcp, serve, 0, host=HOST))
     source = Source(Address(HOST, listeners[0].socket.getsockname()[1]))
 
-    async def take(batch: Batch) -> None:
+    async def apply_batch(batch: Batch) -> None:
         pass
 
-    nursery.start_soon(source.run, take)
+    nursery.start_soon(source.run, apply_batch)
     await source.wait_snapshot_applied()
     assert (source.keys, source.resyncs) == (1, 0)
     nursery.cancel_scope.cancel()

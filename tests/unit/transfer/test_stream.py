@@ -9,7 +9,7 @@ from pycluster.transfer.errors import SourceError
 from pycluster.transfer.translation.stream import KeyRecord, SourceStream, StreamCommand, encoded_bytes
 
 ID = "a" * 40
-MARK = b"m" * 40
+EOF_MARK = b"m" * 40
 # No checksum (zero), one key "k" with the string "v" that expires at 513, in database 0.
 SNAPSHOT = b"REDIS0011\xfe\x00\xfc\x01\x02" + bytes(6) + b"\x00\x01k\x01v\xff" + bytes(8)
 SET = b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$4\r\n\r\n\r\n\r\n"
@@ -32,7 +32,9 @@ def feed(stream: SourceStream, data: bytes, cuts: list[int] | None = None) -> li
 def test_parsing_is_independent_of_chunk_boundaries(cuts: list[int], marked: bool) -> None:
     stream = SourceStream(start(full=True))
     framed = (
-        b"$EOF:" + MARK + b"\r\n" + SNAPSHOT + MARK if marked else b"$%d\r\n%s" % (len(SNAPSHOT), SNAPSHOT)
+        b"$EOF:" + EOF_MARK + b"\r\n" + SNAPSHOT + EOF_MARK
+        if marked
+        else b"$%d\r\n%s" % (len(SNAPSHOT), SNAPSHOT)
     )
     record, *commands = feed(stream, b"\n\n" + framed + SET + PING, cuts)
     assert isinstance(record, KeyRecord)
@@ -66,7 +68,7 @@ def test_encoded_bytes_matches_resp_length(args: list[bytes]) -> None:
         (b"x" * 2_000, "invalid snapshot header"),
         (b"$9\r\nREDIS9999", "cannot parse the source's snapshot"),
         (b"$99\r\n" + SNAPSHOT, "announced length"),
-        (b"$EOF:" + MARK + b"\r\n" + SNAPSHOT + b"n" * 40, "does not end"),
+        (b"$EOF:" + EOF_MARK + b"\r\n" + SNAPSHOT + b"n" * 40, "does not end"),
         (b"$%d\r\n%s" % (len(SNAPSHOT), SNAPSHOT) + b":1\r\n", "expected a command"),
         (
             b"$%d\r\n%s" % (len(SNAPSHOT), SNAPSHOT) + b"nonsense\r\n",

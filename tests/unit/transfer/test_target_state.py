@@ -14,15 +14,15 @@ DATA = DataSet(parts=(Part(file="server.rdb", keys=12_000, memory_bytes=12 * MIB
 
 
 def state(
-    *, keys: int = 0, room: int | None = None, backlog: int = 0, **memories: PrimaryDataset
+    *, keys: int = 0, free: int | None = None, backlog: int = 0, **datasets: PrimaryDataset
 ) -> TargetState:
-    room_bytes = None if room is None else room * MIB
+    free_bytes = None if free is None else free * MIB
     return TargetState(
         is_cluster=True,
         keys=keys,
-        free_bytes=room_bytes,
+        free_bytes=free_bytes,
         backlog_bytes=backlog * MIB,
-        datasets=memories,
+        datasets=datasets,
     )
 
 
@@ -31,11 +31,11 @@ def all_alive(_unix_ms: float) -> float:
 
 
 def test_data_from_full_server_fits_target_with_same_memory():
-    assert check_capacity(DATA, state(room=12), all_alive) == ""
+    assert check_capacity(DATA, state(free=12), all_alive) == ""
 
 
 def test_expired_keys_need_no_memory():
-    assert check_capacity(DATA, state(room=4), lambda _unix_ms: 0.25) == ""
+    assert check_capacity(DATA, state(free=4), lambda _unix_ms: 0.25) == ""
 
 
 @pytest.mark.parametrize(
@@ -52,7 +52,7 @@ def test_small_target_is_accepted_only_if_it_can_evict_enough(policies, persiste
     def share_alive(unix_ms: float) -> float:
         return persistent_share if unix_ms == math.inf else 1.0
 
-    target = attrs.evolve(state(room=4), policies=frozenset(policies))
+    target = attrs.evolve(state(free=4), policies=frozenset(policies))
     if is_accepted:
         assert "will evict" in check_capacity(DATA, target, share_alive)
     else:
@@ -61,17 +61,17 @@ def test_small_target_is_accepted_only_if_it_can_evict_enough(policies, persiste
 
 
 def test_capacity_check_includes_replication_backlog():
-    check_capacity(DATA, state(room=13), all_alive)
+    check_capacity(DATA, state(free=13), all_alive)
     check_capacity(DATA, state(backlog=20), all_alive)
-    check_capacity(DATA, state(room=26, backlog=20), all_alive)
+    check_capacity(DATA, state(free=26, backlog=20), all_alive)
     with pytest.raises(TargetError, match=r"12\.1 MiB and up to 10\.0 MiB of replication backlog"):
-        check_capacity(DATA, state(room=20, backlog=10), all_alive)
+        check_capacity(DATA, state(free=20, backlog=10), all_alive)
 
 
 def test_keys_already_on_target_reduce_required_memory():
-    check_capacity(DATA, state(room=4, keys=9_000), all_alive)
+    check_capacity(DATA, state(free=4, keys=9_000), all_alive)
     with pytest.raises(TargetError):
-        check_capacity(DATA, state(room=4, keys=6_000), all_alive)
+        check_capacity(DATA, state(free=4, keys=6_000), all_alive)
 
 
 def test_slots_served_by_new_dataset_may_have_lost_keys():

@@ -45,7 +45,7 @@ SOURCE_TABLE = CommandTable.from_reply(
 )
 
 
-class SourceWords:
+class FakeCatalog:
     """The command catalog of a source that has renamed SET."""
 
     def find(self, args: Sequence[bytes]) -> CommandInfo | None:
@@ -54,7 +54,7 @@ class SourceWords:
 
 @pytest.fixture
 def translator() -> Translator:
-    return Translator(TABLE, SourceWords(), ChangeTracker(), may_flush=True)
+    return Translator(TABLE, FakeCatalog(), ChangeTracker(), may_flush=True)
 
 
 def command(text: str) -> StreamCommand:
@@ -153,9 +153,9 @@ def test_keynum_key_spec_locates_keys(is_resp2: bool) -> None:
         pairs = [(name.encode(), value) for name, value in fields.items()]
         return [word for pair in pairs for word in pair] if is_resp2 else dict(pairs)
 
-    def spec(index: int, kind: bytes, **how: int) -> Any:
+    def spec(index: int, kind: bytes, **fields: int) -> Any:
         begin = reply(type=b"index", spec=reply(index=index))
-        return reply(flags=[], begin_search=begin, find_keys=reply(type=kind, spec=reply(**how)))
+        return reply(flags=[], begin_search=begin, find_keys=reply(type=kind, spec=reply(**fields)))
 
     union = entry("zunionstore", 1, 1, 1, b"movablekeys")
     union[8] = [
@@ -189,7 +189,7 @@ def test_nonzero_database_or_disallowed_flush_aborts_import(translator: Translat
     with pytest.raises(SourceError, match="database 3"):
         translator.translate(KeyRecord(3, b"k", None, b""))
     with pytest.raises(SourceError, match="executed FLUSHDB"):
-        Translator(TABLE, SourceWords(), ChangeTracker(), may_flush=False).translate(command("FLUSHDB"))
+        Translator(TABLE, FakeCatalog(), ChangeTracker(), may_flush=False).translate(command("FLUSHDB"))
     translator.translate(command("SELECT 2"))
     assert translator.translate(command("PING")) == []
     with pytest.raises(SourceError, match="database 2"):
@@ -205,9 +205,9 @@ def test_transaction_stays_atomic_if_its_keys_share_a_slot(translator: Translato
     def run(*lines: str) -> list[object]:
         return [action for line in lines for action in translator.translate(command(line))]
 
-    (whole,) = run("MULTI", "SET {a}1 v", "DEL {a}2", "EXEC")
-    assert isinstance(whole, Transaction)
-    assert (sent(whole.sends), whole.keys) == (["SET {a}1 v", "DEL {a}2"], [b"{a}1", b"{a}2"])
+    (transaction,) = run("MULTI", "SET {a}1 v", "DEL {a}2", "EXEC")
+    assert isinstance(transaction, Transaction)
+    assert (sent(transaction.sends), transaction.keys) == (["SET {a}1 v", "DEL {a}2"], [b"{a}1", b"{a}2"])
     assert sent(run("MULTI", "SET a v", "SET b v", "EXEC")) == ["SET a v", "SET b v"]
     assert sent(run("MULTI", "SET a v", "EXEC")) == ["SET a v"]
     # The link is lost mid-transaction, and a full resync follows.

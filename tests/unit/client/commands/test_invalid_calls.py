@@ -12,7 +12,7 @@ from pycluster.client.errors import InvalidCallError, UsageError
 client: Any = Cluster("127.0.0.1", 1)
 
 
-def plausible(parameter: inspect.Parameter) -> Any:
+def valid_argument_for(parameter: inspect.Parameter) -> Any:
     annotation = str(parameter.annotation)
     if "Mapping" in annotation:
         return {"a": 1}
@@ -41,7 +41,7 @@ def test_no_command_raises_a_builtin_error_for_a_wrong_type():
     for name, method in commands:
         _self, *parameters = inspect.signature(method).parameters.values()
         named = [one for one in parameters if one.kind not in (one.VAR_POSITIONAL, one.VAR_KEYWORD)]
-        required = {one.name: plausible(one) for one in named if one.default is one.empty}
+        required = {one.name: valid_argument_for(one) for one in named if one.default is one.empty}
         for parameter in named:
             for wrong in (None, ["a", "b"], "text", 1, float("inf"), object()):
                 with suppress(UsageError):

@@ -31,8 +31,8 @@ def test_push_messages_are_queued_separately_and_later_replies_stay_buffered(
     for start in range(0, len(STREAM), chunk_bytes):
         server.sendall(STREAM[start : start + chunk_bytes])
         channel.receive()
-        is_whole = channel.next_replies([False, False, False, last_is_binary], replies)
-        assert is_whole is (len(replies) == 4)
+        is_complete = channel.next_replies([False, False, False, last_is_binary], replies)
+        assert is_complete is (len(replies) == 4)
     assert replies == ["a", None, ["b"], b"c" if last_is_binary else "c"]
     assert [channel.next_push() for _ in range(4)] == [[0], [1], [2], [3]]
     assert channel.next_reply(False) == "next"

@@ -14,40 +14,42 @@ NODE = Address("h", 1)
 LIBRARY = ("CLIENT", "SETINFO", "LIB-NAME", "pycluster")
 
 
-def talk(options: ClientOptions, *answers: Sequence[Any]) -> tuple[list[list[tuple[Any, ...]]], int]:
+def run_handshake(
+    options: ClientOptions, *reply_rounds: Sequence[Any]
+) -> tuple[list[list[tuple[Any, ...]]], int]:
     """Run the handshake with scripted replies. Return the commands of each round and the negotiated
     protocol.
     """
-    greeting = handshake_steps(options, NODE)
-    rounds = [list(next(greeting))]
-    for replies in answers:
+    handshake = handshake_steps(options, NODE)
+    rounds = [list(next(handshake))]
+    for replies in reply_rounds:
         try:
-            rounds.append(list(greeting.send(list(replies))))
+            rounds.append(list(handshake.send(list(replies))))
         except StopIteration as stop:
             return rounds, stop.value
     raise AssertionError("the handshake did not finish")
 
 
 def test_resp3_is_negotiated_by_default() -> None:
-    rounds, protocol = talk(ClientOptions(), [{b"proto": 3}], [b"OK"])
+    rounds, protocol = run_handshake(ClientOptions(), [{b"proto": 3}], [b"OK"])
     assert (rounds, protocol) == ([[("HELLO", 3)], [LIBRARY]], 3)
 
 
 @pytest.mark.parametrize("refusal", ["NOPROTO unsupported protocol version", "ERR unknown command 'HELLO'"])
 def test_handshake_falls_back_to_resp2_if_hello_is_rejected(refusal: str) -> None:
     options = ClientOptions(username="u", password="p")
-    rounds, protocol = talk(options, [error_from_reply(refusal)], [b"OK", b"OK"])
+    rounds, protocol = run_handshake(options, [error_from_reply(refusal)], [b"OK", b"OK"])
     assert (rounds[1][0], protocol) == (("AUTH", "u", "p"), 2)
 
 
 def test_protocol_2_skips_hello() -> None:
-    rounds, protocol = talk(ClientOptions(protocol=2, password="p"), [b"OK", b"OK"])
+    rounds, protocol = run_handshake(ClientOptions(protocol=2, password="p"), [b"OK", b"OK"])
     assert (rounds, protocol) == ([[("AUTH", "p"), LIBRARY]], 2)
 
 
 def test_handshake_sends_auth_select_setname_and_readonly() -> None:
     options = ClientOptions(password="p", database=3, client_name="n", read_from=ReadFrom.REPLICA)
-    rounds, _ = talk(options, [{}], [b"OK"] * 4)
+    rounds, _ = run_handshake(options, [{}], [b"OK"] * 4)
     assert rounds == [
         [("HELLO", 3, "AUTH", "default", "p")],
         [("SELECT", 3), ("CLIENT", "SETNAME", "n"), LIBRARY, ("READONLY",)],
@@ -56,37 +58,41 @@ def test_handshake_sends_auth_select_setname_and_readonly() -> None:
 
 def test_wrong_password_raises_authentication_error() -> None:
     with pytest.raises(AuthenticationError):
-        talk(ClientOptions(password="p"), [error_from_reply("WRONGPASS invalid")])
+        run_handshake(ClientOptions(password="p"), [error_from_reply("WRONGPASS invalid")])
     with pytest.raises(AuthenticationError):
-        talk(ClientOptions(protocol=2, password="p"), [error_from_reply("WRONGPASS invalid"), b"OK"])
+        run_handshake(ClientOptions(protocol=2, password="p"), [error_from_reply("WRONGPASS invalid"), b"OK"])
 
 
 @pytest.mark.parametrize("decode", [True, False], ids=["text", "bytes"])
 def test_internal_user_authenticates_with_decoded_or_raw_replies(decode: bool) -> None:
-    greeting = handshake_steps(ClientOptions(username=INTERNAL_USER, password="secret"), NODE)
-    [(*_args, number)] = next(greeting)
-    theirs = "0" * NONCE_DIGITS
-    proof = hmac.digest(b"secret", f"pycluster login of the node {number}{theirs}".encode(), "sha256").hex()
-    said = [reply if decode else reply.encode() for reply in (theirs, proof)]
-    assert greeting.send(said[:1])[0][2] == "PROOF"
-    assert greeting.send(said[1:]) == [("HELLO", 3)]
+    handshake = handshake_steps(ClientOptions(username=INTERNAL_USER, password="secret"), NODE)
+    [(*_args, client_nonce)] = next(handshake)
+    server_nonce = "0" * NONCE_DIGITS
+    proof = hmac.digest(
+        b"secret", f"pycluster login of the node {client_nonce}{server_nonce}".encode(), "sha256"
+    ).hex()
+    replies = [reply if decode else reply.encode() for reply in (server_nonce, proof)]
+    assert handshake.send(replies[:1])[0][2] == "PROOF"
+    assert handshake.send(replies[1:]) == [("HELLO", 3)]
 
 
 def test_loading_reply_raises_a_retryable_error() -> None:
     with pytest.raises(LoadingError):
-        talk(ClientOptions(), [error_from_reply("LOADING reading the dump")])
+        run_handshake(ClientOptions(), [error_from_reply("LOADING reading the dump")])
 
 
 def test_maxclients_reply_is_a_connection_failure() -> None:
     with pytest.raises(ConnectionFailedError, match="max number of clients"):
-        talk(ClientOptions(), [error_from_reply("ERR max number of clients reached")])
+        run_handshake(ClientOptions(), [error_from_reply("ERR max number of clients reached")])
 
 
 def test_out_of_range_database_is_a_connection_failure() -> None:
     with pytest.raises(ConnectionFailedError, match="out of range"):
-        talk(ClientOptions(database=99), [{}], [error_from_reply("ERR DB index is out of range"), b"OK"])
+        run_handshake(
+            ClientOptions(database=99), [{}], [error_from_reply("ERR DB index is out of range"), b"OK"]
+        )
 
 
 def test_errors_of_optional_handshake_commands_are_ignored() -> None:
     refusal = error_from_reply("ERR unknown subcommand")
-    assert talk(ClientOptions(read_from=ReadFrom.ANY), [{}], [refusal, refusal])[1] == 3
+    assert run_handshake(ClientOptions(read_from=ReadFrom.ANY), [{}], [refusal, refusal])[1] == 3

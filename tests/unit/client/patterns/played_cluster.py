@@ -30,7 +30,7 @@ from pycluster.client.patterns.writing.write_through_steps import write_through
 from pycluster.client.routing.circuit_breaker import CircuitBreaker
 from pycluster.client.routing.router import Router
 
-NOT_YET = object()
+PENDING = object()
 KEYS = ("key", "other", "third")
 SERVERS = ("valkey", "pycluster", "busy")
 """How the server handles GETORLOCK: as an unknown command, by always granting, or by sometimes granting."""
@@ -40,12 +40,12 @@ class Cancelled(BaseException):
     """Raised inside a cancelled task."""
 
 
-class Keys:
+class FakeKeyspace:
     """The simulated keyspace."""
 
     def __init__(self, now_ms: Callable[[], int], grants: Callable[[], bool] | None) -> None:
         self._now_ms, self._grants = now_ms, grants
-        self.asked: list[str] = []
+        self.commands: list[str] = []
         self.data: dict[str, tuple[Any, int]] = {}
 
     def get(self, key: str) -> Any:
@@ -53,26 +53,26 @@ class Keys:
         return value if end_ms > self._now_ms() else None
 
     def execute(self, args: tuple[Any, ...]) -> Any:
-        """Execute a command and return its reply, or `NOT_YET` if it blocks."""
+        """Execute a command and return its reply, or `PENDING` if it blocks."""
         name, key, *rest = args
-        held = self.get(key)
-        self.asked.append(name)
+        current = self.get(key)
+        self.commands.append(name)
         match name:
             case "GETORLOCK":
                 if self._grants is None:
                     return ResponseError("ERR unknown command 'GETORLOCK'")
-                if held is not None or not self._grants():
-                    return held
+                if current is not None or not self._grants():
+                    return current
                 self.data[key] = rest[0], self._now_ms() + int(rest[1])
                 return 1
             case "GET":
-                return held
+                return current
             case "SET":
                 value = rest[0] if isinstance(rest[0], bytes) else str(rest[0]).encode()
                 if "GET" in rest:
                     self.data[key] = value, self._now_ms() + rest[2]
-                    return held
-                if ("NX" in rest and held is not None) or ("IFEQ" in rest and held != rest[2]):
+                    return current
+                if ("NX" in rest and current is not None) or ("IFEQ" in rest and current != rest[2]):
                     return None
                 if "KEEPTTL" in rest:
                     end_ms = self.data[key][1]
@@ -83,23 +83,23 @@ class Keys:
                 self.data[key] = value, end_ms
                 return b"OK"
             case "PEXPIREAT":
-                return int(held is not None)
+                return int(current is not None)
             case "PEXPIRE":
-                if held is None:
+                if current is None:
                     return 0
-                self.data[key] = held, self._now_ms() + rest[0]
+                self.data[key] = current, self._now_ms() + rest[0]
                 return 1
             case "PTTL":
-                return -2 if held is None else self.data[key][1] - self._now_ms()
+                return -2 if current is None else self.data[key][1] - self._now_ms()
             case "RPUSH":
                 self.data[key] = rest[0], 2**60
                 return 1
             case "BLMOVE":
-                return held if held is not None else NOT_YET
+                return current if current is not None else PENDING
             case "LINDEX":
-                return held
+                return current
             case "UNLINK" | "DELIFEQ":
-                if held is None or (name == "DELIFEQ" and held != rest[0]):
+                if current is None or (name == "DELIFEQ" and current != rest[0]):
                     return 0
                 del self.data[key]
                 return 1
@@ -110,10 +110,10 @@ class Event:
     """A one-shot event."""
 
     def __init__(self) -> None:
-        self.happened = False
+        self.is_set = False
 
     def set(self) -> None:
-        self.happened = True
+        self.is_set = True
 
 
 @attrs.define(eq=False)
@@ -121,10 +121,10 @@ class Task:
     """A running step generator and its scheduling state."""
 
     steps: Generator[Any, Any, Any]
-    floor: int
+    min_version: int
     step: Any = None
     since_ms: int = 0
-    executed: Any = NOT_YET
+    executed: Any = PENDING
     cancelled: bool = False
     has_renewed: bool = False
     loading: int | None = None
@@ -134,36 +134,36 @@ class Task:
 
 
 @attrs.define(eq=False, slots=False)
-class World:
+class Simulation:
     """Simulated processes and a versioned database, with invariants that are checked as the tasks run.
 
     Attributes:
         processes: the number of processes that share the cache.
         rng: the source of all random decisions.
-        cancelling: the probability that a scheduled task is cancelled instead of advanced.
+        cancel_probability: the probability that a scheduled task is cancelled instead of advanced.
         server: one of `SERVERS`.
         loads_end_ms: no loader returns before this time.
     """
 
     rng: random.Random
     processes: int = 3
-    cancelling: float = 0.0
+    cancel_probability: float = 0.0
     policy: Policy = attrs.field(factory=lambda: Policy.of(10, stale=10, load_timeout=1_000))
     tagged: bool = False
     server: str = "pycluster"
     loads_end_ms: int = 0
     now_ms: int = 1_000_000
     version: int = 0
-    floor: int = 0
+    min_version: int = 0
     loads: int = 0
     loading: int = 0
-    loading_most: int = 0
+    max_concurrent_loads: int = 0
     tasks: list[Task] = attrs.field(factory=list)
     results: list[Any] = attrs.field(factory=list)
 
     def __attrs_post_init__(self) -> None:
         grants = {"valkey": None, "pycluster": lambda: True, "busy": lambda: self.rng.random() < 0.5}
-        self.keys = Keys(lambda: self.now_ms, grants[self.server])
+        self.keys = FakeKeyspace(lambda: self.now_ms, grants[self.server])
         values = ValueCodec(Codec(JSON))
         self.readers = [
             ReadThrough(
@@ -182,7 +182,7 @@ class World:
     def call(self, process: int | None = None) -> Task:
         """Start a task that reads the value through the cache."""
         steps = self._reader(process).fetch(CacheRequest("key", self.tags, self.policy))
-        return self._begin(Task(steps, self.floor))
+        return self._start_task(Task(steps, self.min_version))
 
     def _reader(self, process: int | None) -> ReadThrough:
         return self.rng.choice(self.readers) if process is None else self.readers[process]
@@ -199,18 +199,18 @@ class World:
             version: int = min(found.values())
             return version
 
-        return self._begin(Task(oldest(), self.floor, many=many))
+        return self._start_task(Task(oldest(), self.min_version, many=many))
 
     def change(self) -> None:
         """Update the database, then invalidate the cache. Calls that start afterwards must see the update."""
         self.version += 1
         store, version = self.rng.choice(self.stores), self.version
 
-        def telling() -> Generator[Any, Any, None]:
+        def invalidate() -> Generator[Any, Any, None]:
             yield from store.invalidate(["tag"]) if self.tagged else store.delete(KEYS)
-            self.floor = max(self.floor, version)
+            self.min_version = max(self.min_version, version)
 
-        self._begin(Task(telling(), -1))
+        self._start_task(Task(invalidate(), -1))
 
     def save(self, value: int) -> None:
         """Start a task that writes a value through the cache."""
@@ -218,7 +218,7 @@ class World:
         steps = write_through(
             store, CompareAndSet(), "key", value, self.tags.names, ttl_ms=10_000, timeout_ms=1_000
         )
-        self._begin(Task(steps, -1, saving=value))
+        self._start_task(Task(steps, -1, saving=value))
 
     def cached(self) -> Any:
         """Return the value that a reader would find in the cache, or None on a miss."""
@@ -229,13 +229,13 @@ class World:
             return None
         return self.stores[0].values.decode(found)
 
-    def _begin(self, task: Task) -> Task:
+    def _start_task(self, task: Task) -> Task:
         self.tasks.append(task)
-        self._go_on(task, lambda: next(task.steps))
+        self._resume(task, lambda: next(task.steps))
         return task
 
-    def _go_on(self, task: Task, advance: Callable[[], Any]) -> None:
-        task.executed, task.since_ms = NOT_YET, self.now_ms
+    def _resume(self, task: Task, advance: Callable[[], Any]) -> None:
+        task.executed, task.since_ms = PENDING, self.now_ms
         result: Any = None
         try:
             task.step = task.context.run(advance)
@@ -243,50 +243,50 @@ class World:
         except StopIteration as stop:
             result = stop.value
         except Cancelled:
-            task.floor = -1
+            task.min_version = -1
         self.tasks.remove(task)
-        if task.floor >= 0:
-            assert result >= task.floor, (
+        if task.min_version >= 0:
+            assert result >= task.min_version, (
                 "stale read: the result predates an invalidation that completed before the call"
             )
             self.results.append(result)
 
-    def turn(self) -> None:
+    def run_random_step(self) -> None:
         """Advance or cancel one randomly chosen task."""
         self.now_ms += self.rng.choice((0, 0, 1, 5))
         task = self.rng.choice(self.tasks)
-        if self._may_be_cancelled(task) and self.rng.random() < self.cancelling:
+        if self._may_be_cancelled(task) and self.rng.random() < self.cancel_probability:
             self.cancel(task)
         else:
             self.advance(task)
 
     def advance(self, task: Task) -> None:
         """Execute the task's current step, or deliver its result if it has already been executed."""
-        answer = task.executed
-        if answer is NOT_YET:
+        reply = task.executed
+        if reply is PENDING:
             task.executed = self._execute(task)
-        elif isinstance(answer, Exception):
-            self._go_on(task, lambda: task.steps.throw(answer))
+        elif isinstance(reply, Exception):
+            self._resume(task, lambda: task.steps.throw(reply))
         else:
-            self._go_on(task, lambda: task.steps.send(answer))
+            self._resume(task, lambda: task.steps.send(reply))
 
     def cancel(self, task: Task) -> None:
         """Cancel the task, whether or not its current step has been executed."""
         task.cancelled = True
         self._end_load(task)
-        self._go_on(task, lambda: task.steps.throw(Cancelled()))
+        self._resume(task, lambda: task.steps.throw(Cancelled()))
 
     def _may_be_cancelled(self, task: Task) -> bool:
         """A task is cancelled at most once, and never during cleanup."""
         closing = isinstance(task.step, SendAll) and task.step.cleanup
-        return not (task.cancelled or closing) and (task.floor >= 0 or task.saving is not None)
+        return not (task.cancelled or closing) and (task.min_version >= 0 or task.saving is not None)
 
     def _execute(self, task: Task) -> Any:
         step, waited_ms = task.step, self.now_ms - task.since_ms
         match step:
             case Send():
                 reply = self.keys.execute(step.request.args)
-                return None if reply is NOT_YET and waited_ms > step.request.block_ms else reply
+                return None if reply is PENDING and waited_ms > step.request.block_ms else reply
             case SendAll():
                 return [self.keys.execute(request.args) for request in step.requests]
             case Load():
@@ -294,27 +294,27 @@ class World:
                     task.loading = self.version
                     self.loads += 1
                     self.loading += 1
-                    self.loading_most = max(self.loading_most, self.loading)
-                    return NOT_YET
-                if self._renews(task, step.renewal) or self.now_ms < self.loads_end_ms:
-                    return NOT_YET
+                    self.max_concurrent_loads = max(self.max_concurrent_loads, self.loading)
+                    return PENDING
+                if self._start_renewal_if_due(task, step.renewal) or self.now_ms < self.loads_end_ms:
+                    return PENDING
                 value = task.loading
                 if task.saving is not None:
                     self.version = task.saving
                 self._end_load(task)
                 return value if task.many is None else dict.fromkeys(task.many.missing, value)
             case WaitFor():
-                return True if step.event.happened else (False if waited_ms > step.timeout_ms else NOT_YET)
+                return True if step.event.is_set else (False if waited_ms > step.timeout_ms else PENDING)
             case Sleep():
-                return None if waited_ms >= step.duration_ms else NOT_YET
+                return None if waited_ms >= step.duration_ms else PENDING
             case InBackground():
                 if self.rng.random() < 0.5:
                     return False
-                self._begin(Task(step.steps(), -1, many=task.many))
+                self._start_task(Task(step.steps(), -1, many=task.many))
                 return True
         raise AssertionError(f"the simulation does not implement the step {step}")
 
-    def _renews(self, task: Task, renewal: Renewal | None) -> bool:
+    def _start_renewal_if_due(self, task: Task, renewal: Renewal | None) -> bool:
         """Start a lock renewal if one is due, and return whether it was."""
         if renewal is None:
             return False
@@ -322,7 +322,7 @@ class World:
         if self.now_ms - task.since_ms <= due_ms:
             return False
         task.since_ms, task.has_renewed = self.now_ms, True
-        self._begin(Task(renewal.steps(), -1))
+        self._start_task(Task(renewal.steps(), -1))
         return True
 
     def _end_load(self, task: Task) -> None:
@@ -332,11 +332,11 @@ class World:
 
     def finish(self) -> None:
         """Start one more call, run all tasks to completion, and check that no flight or grant has leaked."""
-        self.cancelling = 0
+        self.cancel_probability = 0
         self.call()
         for _ in range(200_000):
             if not self.tasks:
                 break
-            self.turn()
+            self.run_random_step()
         assert not self.tasks, [task.step for task in self.tasks]
         assert all(not len(reader.flights) and not len(reader.grants) for reader in self.readers)

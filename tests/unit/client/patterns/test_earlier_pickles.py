@@ -8,10 +8,10 @@ import pytest
 
 from pycluster.client import patterns
 
-EARLIER = {"journal": "Change", "limits": "Permit", "locking": "Held", "ring": "Ring"}
+RELEASED_LOCATIONS = {"journal": "Change", "limits": "Permit", "locking": "Held", "ring": "Ring"}
 
 
-@pytest.mark.parametrize(("module", "name"), EARLIER.items())
+@pytest.mark.parametrize(("module", "name"), RELEASED_LOCATIONS.items())
 def test_class_unpickles_from_its_released_module_path(module: str, name: str):
     pickled = f"cpycluster.client.patterns.{module}\n{name}\n.".encode()
     assert pickle.loads(pickled) is getattr(patterns, name)

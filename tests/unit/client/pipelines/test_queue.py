@@ -21,16 +21,17 @@ from pycluster.client.protocol.request import Request, SplitRequest
 from pycluster.client.routing.batch import Batch
 
 
-def carry_out(queued: list[Queued[Any]], answers: dict[Any, Any]) -> None:
+def execute_queued(queued: list[Queued[Any]], replies_by_key: dict[Any, Any]) -> None:
     """Execute the queued commands, looking up each reply by the command's first argument."""
     pending = PendingBatch(Batch(router(), 10**9))
     pending.add(queued)
     by_payload = {item.payload: item for item in pending.batch.pending}
-    for share in pending.batch.node_batches(0):
+    for node_batch in pending.batch.node_batches(0):
         reply = [
-            answers[by_payload[payload].payload.split(b"\r\n")[4].decode()] for payload in share.payloads
+            replies_by_key[by_payload[payload].payload.split(b"\r\n")[4].decode()]
+            for payload in node_batch.payloads
         ]
-        pending.batch.handle_replies(share, reply, None, now_ms=0)
+        pending.batch.handle_replies(node_batch, reply, None, now_ms=0)
     pending.finish()
 
 
@@ -64,9 +65,9 @@ def test_results_keep_the_command_order_across_nodes() -> None:
     ]
     pending = PendingBatch(Batch(router(), 10**9))
     pending.add(queued)
-    for share in pending.batch.node_batches(0):
-        got: list[Any] = {A: [[b"va"], 7], B: [8, [b"vb"]]}[share.address]
-        pending.batch.handle_replies(share, got, None, now_ms=0)
+    for node_batch in pending.batch.node_batches(0):
+        got: list[Any] = {A: [[b"va"], 7], B: [8, [b"vb"]]}[node_batch.address]
+        pending.batch.handle_replies(node_batch, got, None, now_ms=0)
     pending.finish()
     assert results_of(queued, raise_on_error=True) == [8, [b"vb", b"va"], 7]
 
@@ -74,7 +75,7 @@ def test_results_keep_the_command_order_across_nodes() -> None:
 def test_pipeline_error_carries_the_index_and_all_results() -> None:
     queued: list[Queued[Any]] = [Queued(incr("a")), Queued(incr("b"))]
     error = WrongTypeError("WRONGTYPE no")
-    carry_out(queued, {"a": 1, "b": error})
+    execute_queued(queued, {"a": 1, "b": error})
     with pytest.raises(PipelineError) as caught:
         results_of(queued, raise_on_error=True)
     assert (caught.value.index, caught.value.command, caught.value.error) == (1, "INCR", error)
@@ -85,7 +86,7 @@ def test_pipeline_error_carries_the_index_and_all_results() -> None:
 def test_errors_are_returned_in_place_without_raise_on_error() -> None:
     queued: list[Queued[Any]] = [Queued(incr("a")), Queued(incr("b"))]
     error = WrongTypeError("WRONGTYPE no")
-    carry_out(queued, {"a": error, "b": 2})
+    execute_queued(queued, {"a": error, "b": 2})
     assert results_of(queued, raise_on_error=False) == [error, 2]
     with pytest.raises(WrongTypeError):
         queued[0].result()
@@ -95,7 +96,7 @@ def test_errors_are_returned_in_place_without_raise_on_error() -> None:
 def test_unencodable_command_does_not_affect_other_commands() -> None:
     bad: Queued[Any] = Queued(Request(("SET", "k", None), "k", Access.WRITE))  # type: ignore[arg-type]
     good = Queued(incr("a"))
-    carry_out([bad, good], {"a": 1})
+    execute_queued([bad, good], {"a": 1})
     assert isinstance(bad.outcome, ArgumentError)
     assert good.result() == 1
 
@@ -110,7 +111,7 @@ def test_unencodable_command_does_not_affect_other_commands() -> None:
 )
 def test_invalid_unicode_does_not_affect_other_commands(operation, position):
     bad, good = Queued(operation), Queued(incr("a"))
-    carry_out([bad, good], {"a": 1})
+    execute_queued([bad, good], {"a": 1})
     assert good.result() == 1
     assert isinstance(bad.outcome, UnencodableError)
     with pytest.raises(UnicodeEncodeError, match=f"surrogates not allowed, in argument {position}"):
@@ -120,13 +121,13 @@ def test_invalid_unicode_does_not_affect_other_commands(operation, position):
 def test_handle_repr_shows_the_command_and_its_result():
     many = Queued(SplitRequest("MGET", [("b",)], Access.READ, replies.merge_in_order))
     one = Queued(incr("a"))
-    carry_out([one], {"a": 1})
+    execute_queued([one], {"a": 1})
     assert (repr(many), repr(one)) == ("<queued MGET>", "<INCR: 1>")
 
 
 def test_unexpected_reply_does_not_affect_other_commands() -> None:
     queued: list[Queued[Any]] = [Queued(incr("a")), Queued(incr("b"))]
-    carry_out(queued, {"a": [b"?"], "b": 2})
+    execute_queued(queued, {"a": [b"?"], "b": 2})
     assert isinstance(queued[0].outcome, UnexpectedReplyError)
     assert queued[1].result() == 2
 

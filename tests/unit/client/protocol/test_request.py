@@ -69,13 +69,13 @@ def test_conflicting_expiry_options_are_rejected() -> None:
 def plain_requests() -> list[Request[Any]]:
     """Build each single-request string and generic command with only its required arguments."""
     found = []
-    stand_ins: dict[str, Any] = {"values": {}, "keys": [], "mapping": {"k": 1}}
+    placeholders: dict[str, Any] = {"values": {}, "keys": [], "mapping": {"k": 1}}
     for family in (StringCommands, GenericCommands):
         for build in vars(family).values():
             if not getattr(build, "is_command", False):
                 continue
             required = [
-                stand_ins.get(parameter.name, 1)
+                placeholders.get(parameter.name, 1)
                 for parameter in inspect.signature(build).parameters.values()
                 if parameter.name != "self"
                 and parameter.default is parameter.empty
@@ -93,8 +93,12 @@ def test_typed_command_is_never_more_retryable_than_the_command_table_allows(req
     assert spec is not None
     assert spec.first_key(request_.args) == request_.key
     assert (request_.access is Access.READ) == (spec.access is Access.READ)
-    known_better = {"EXPIRE", "PEXPIRE", "GETEX"}  # their builders derive retry safety from the arguments
-    if spec.access is Access.WRITE and request_.args[0] not in known_better:
+    argument_dependent = {
+        "EXPIRE",
+        "PEXPIRE",
+        "GETEX",
+    }  # their builders derive retry safety from the arguments
+    if spec.access is Access.WRITE and request_.args[0] not in argument_dependent:
         assert request_.access is Access.WRITE
 
 
@@ -123,9 +127,9 @@ def test_multi_key_command_is_not_split_for_a_standalone_server() -> None:
 
 
 def test_empty_key_list_sends_no_command() -> None:
-    for operation, nothing in ((BUILD.mget([]), []), (BUILD.delete(), 0), (BUILD.mset({}), None)):
+    for operation, empty_result in ((BUILD.mget([]), []), (BUILD.delete(), 0), (BUILD.mset({}), None)):
         assert operation.parts(router().slots) == []
-        assert operation.merge([], []) == nothing
+        assert operation.merge([], []) == empty_result
 
 
 def test_a_broadcast_reaches_every_primary() -> None:

@@ -104,10 +104,10 @@ def test_decoding_is_optional_per_reply_and_tolerates_invalid_utf8() -> None:
 
 def test_numbers_are_stringified_before_they_reach_hiredis(monkeypatch: pytest.MonkeyPatch) -> None:
     # hiredis dereferences a null pointer if a signal handler raises while it is formatting a number.
-    handed: list[Any] = []
-    monkeypatch.setattr(resp, "_pack", handed.extend)
+    passed: list[Any] = []
+    monkeypatch.setattr(resp, "_pack", passed.extend)
     pack(("SET", "k", 1.5, b"PX", 60_000, NumpyFloat(2.5), Level.HIGH))
-    assert handed == ["SET", "k", "1.5", b"PX", "60000", b"2.5", b"3"]
+    assert passed == ["SET", "k", "1.5", b"PX", "60000", b"2.5", b"3"]
 
 
 def test_a_push_is_distinguished_from_a_reply() -> None:

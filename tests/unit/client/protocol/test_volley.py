@@ -21,24 +21,24 @@ from pycluster.client.protocol.resp import pack
 from pycluster.client.routing.batch import Batch, NodeBatch
 
 NEVER_MS = 10**9
-Answers = Callable[[], list[Any]]
+GetReplies = Callable[[], list[Any]]
 
 
-def taken(name: str, *items: tuple[Any, ...], access: Access = Access.READ) -> tuple[Batch, Answers]:
+def split_batch(name: str, *items: tuple[Any, ...], access: Access = Access.READ) -> tuple[Batch, GetReplies]:
     """Return a batch with one split command, and a function that returns its replies."""
     batch = Batch(router(), NEVER_MS)
     operation = SplitRequest(name, items, access, replies.merge_in_order)
     return batch, batch.add_operation(operation.parts(batch.router.slots))
 
 
-def share_at(batch: Batch, address: Any, now_ms: int = 0) -> NodeBatch:
-    (share,) = (share for share in batch.node_batches(now_ms) if share.address == address)
-    return share
+def node_batch_for(batch: Batch, address: Any, now_ms: int = 0) -> NodeBatch:
+    (node_batch,) = (node_batch for node_batch in batch.node_batches(now_ms) if node_batch.address == address)
+    return node_batch
 
 
 def test_each_node_gets_its_own_packed_commands() -> None:
-    batch, _ = taken("MGET", (key_of(C),), (key_of(A),), (key_of(A),), (key_of(B),), ("{t}ü\udcff",))
-    sent = {share.address: share.payloads for share in batch.node_batches(0)}
+    batch, _ = split_batch("MGET", (key_of(C),), (key_of(A),), (key_of(A),), (key_of(B),), ("{t}ü\udcff",))
+    sent = {node_batch.address: node_batch.payloads for node_batch in batch.node_batches(0)}
     assert list(sent) == [A, B, C]
     assert sent[A] == [pack(("MGET", key_of(A), key_of(A)))]
     assert sent[B] == [pack(("MGET", key_of(B)))]
@@ -46,28 +46,28 @@ def test_each_node_gets_its_own_packed_commands() -> None:
 
 
 def test_mset_values_are_routed_with_their_keys() -> None:
-    batch, _ = taken("MSET", (key_of(A), 1), (key_of(B), 2.5), access=Access.IDEMPOTENT)
-    sent = {share.address: share.payloads for share in batch.node_batches(0)}
+    batch, _ = split_batch("MSET", (key_of(A), 1), (key_of(B), 2.5), access=Access.IDEMPOTENT)
+    sent = {node_batch.address: node_batch.payloads for node_batch in batch.node_batches(0)}
     assert sent == {A: [pack(("MSET", key_of(A), 1))], B: [pack(("MSET", key_of(B), 2.5))]}
 
 
 def test_unencodable_key_is_reported_with_its_position() -> None:
     with pytest.raises(ArgumentError) as caught:
-        taken("MGET", ("a",), (None,))
+        split_batch("MGET", ("a",), (None,))
     assert caught.value.position == 2
 
 
 def test_only_the_moved_command_is_resent() -> None:
-    batch, answers = taken("MGET", (key_of(A, 0),), (key_of(A, 1),), (key_of(A, 2),))
-    share = batch.node_batches(0)[0]
+    batch, get_replies = split_batch("MGET", (key_of(A, 0),), (key_of(A, 1),), (key_of(A, 2),))
+    node_batch = batch.node_batches(0)[0]
     moved = error_from_reply(f"MOVED {batch.router.slots_of([get(key_of(A, 1))])[0]} {C}")
-    batch.handle_replies(share, [[b"0"], moved, [b"2"]], None, now_ms=0)
+    batch.handle_replies(node_batch, [[b"0"], moved, [b"2"]], None, now_ms=0)
     assert batch.has_pending()
-    again = share_at(batch, C)
-    assert again.payloads == [pack(("MGET", key_of(A, 1)))]
-    batch.handle_replies(again, [[b"1"]], None, now_ms=0)
+    retry = node_batch_for(batch, C)
+    assert retry.payloads == [pack(("MGET", key_of(A, 1)))]
+    batch.handle_replies(retry, [[b"1"]], None, now_ms=0)
     assert not batch.has_pending()
-    assert answers() == [[b"0"], [b"1"], [b"2"]]
+    assert get_replies() == [[b"0"], [b"1"], [b"2"]]
 
 
 def get(key: str) -> Request[Any]:
@@ -82,16 +82,16 @@ def test_lost_connection_retries_reads_and_fails_writes() -> None:
     pending = begin(queued, plain_requests(queued), batch)
     lost, refused = ConnectionLostError(A, "reset"), WrongTypeError("WRONGTYPE")
     batch.handle_replies(batch.node_batches(0)[0], [b"0", refused], lost, now_ms=0)
-    again = share_at(batch, REPLICA, now_ms=1_000)  # the replica may have been promoted
-    assert again.payloads == [pack(("GET", keys[3]))]
-    batch.handle_replies(again, [b"3"], None, now_ms=1_000)
+    retry = node_batch_for(batch, REPLICA, now_ms=1_000)  # the replica may have been promoted
+    assert retry.payloads == [pack(("GET", keys[3]))]
+    batch.handle_replies(retry, [b"3"], None, now_ms=1_000)
     pending.finish()
     assert results_of(queued, raise_on_error=False) == [b"0", refused, lost, b"3"]
 
 
 def test_uncovered_slot_is_retried_and_then_fails() -> None:
-    batch, answers = taken("MGET", (key_of(A),), (key_of(B),))
+    batch, get_replies = split_batch("MGET", (key_of(A),), (key_of(B),))
     batch.router.slots.replace([])
     while batch.has_pending():
         assert batch.node_batches(batch.wait_ms(0)) == []
-    assert [type(reply) for reply in answers()] == [SlotNotCoveredError] * 2
+    assert [type(reply) for reply in get_replies()] == [SlotNotCoveredError] * 2

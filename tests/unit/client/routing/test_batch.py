@@ -34,9 +34,9 @@ def incr(key: str) -> Request[Any]:
     return Request(("INCR", key), key, Access.WRITE)
 
 
-def share_of(one: Batch, now_ms: int = 0) -> NodeBatch:
-    (share,) = one.node_batches(now_ms)
-    return share
+def only_node_batch(one: Batch, now_ms: int = 0) -> NodeBatch:
+    (node_batch,) = one.node_batches(now_ms)
+    return node_batch
 
 
 def moved(item: BatchItem, port: int) -> Exception:
@@ -48,15 +48,15 @@ def test_commands_are_grouped_by_node_in_order() -> None:
     keys = [key_of(C), key_of(A, 0), key_of(B), key_of(A, 1)]
     for key in keys:
         one.add_request(get(key))
-    shares = one.node_batches(0)
-    assert [share.address for share in shares] == [A, B, C]
-    assert shares[0].payloads == [pack(("GET", keys[1])), pack(("GET", keys[3]))]
+    node_batches = one.node_batches(0)
+    assert [node_batch.address for node_batch in node_batches] == [A, B, C]
+    assert node_batches[0].payloads == [pack(("GET", keys[1])), pack(("GET", keys[3]))]
 
 
 def test_replies_are_matched_to_their_commands() -> None:
     one = batch()
     items = [one.add_request(get(key_of(A, number))) for number in range(3)]
-    one.handle_replies(share_of(one), [b"0", None, b"2"], None, now_ms=0)
+    one.handle_replies(only_node_batch(one), [b"0", None, b"2"], None, now_ms=0)
     assert [item.reply for item in items] == [b"0", None, b"2"]
     assert one.pending == []
 
@@ -65,19 +65,19 @@ def test_error_reply_is_assigned_to_its_command() -> None:
     one = batch()
     items = [one.add_request(get(key_of(A, number))) for number in range(2)]
     error = WrongTypeError("WRONGTYPE")
-    one.handle_replies(share_of(one), [error, b"1"], None, now_ms=0)
+    one.handle_replies(only_node_batch(one), [error, b"1"], None, now_ms=0)
     assert [item.reply for item in items] == [error, b"1"]
 
 
 def test_moved_resends_only_that_command_and_updates_the_slot_map() -> None:
     one = batch()
-    kept, gone = (one.add_request(get(key_of(A, number))) for number in range(2))
-    one.handle_replies(share_of(one), [b"kept", moved(gone, 2)], None, now_ms=0)
-    assert (kept.reply, gone.reply) == (b"kept", UNANSWERED)
-    again = share_of(one)
-    assert (again.address, again.items) == (B, [gone])
-    assert gone.slot is not None
-    assert one.router.slots.primary(gone.slot) == B
+    answered, redirected = (one.add_request(get(key_of(A, number))) for number in range(2))
+    one.handle_replies(only_node_batch(one), [b"kept", moved(redirected, 2)], None, now_ms=0)
+    assert (answered.reply, redirected.reply) == (b"kept", UNANSWERED)
+    retry = only_node_batch(one)
+    assert (retry.address, retry.items) == (B, [redirected])
+    assert redirected.slot is not None
+    assert one.router.slots.primary(redirected.slot) == B
     assert one.router.refresh.due(0)
 
 
@@ -87,12 +87,12 @@ def test_ask_sends_asking_before_each_command_and_keeps_the_slot_map() -> None:
     slot = key_slot(b"t")
     owner = one.router.slots.primary(slot)
     ask = [error_from_reply(f"ASK {slot} 10.0.0.1:77") for _ in range(2)]
-    one.handle_replies(share_of(one), ask, None, now_ms=0)
-    again = share_of(one)
-    assert again.address == ("10.0.0.1", 77)
-    assert again.items == [None, first, None, second]
-    assert again.payloads == [ASKING, first.payload, ASKING, second.payload]
-    one.handle_replies(again, [b"OK", b"1", b"OK", b"2"], None, now_ms=0)
+    one.handle_replies(only_node_batch(one), ask, None, now_ms=0)
+    retry = only_node_batch(one)
+    assert retry.address == ("10.0.0.1", 77)
+    assert retry.items == [None, first, None, second]
+    assert retry.payloads == [ASKING, first.payload, ASKING, second.payload]
+    one.handle_replies(retry, [b"OK", b"1", b"OK", b"2"], None, now_ms=0)
     assert (first.reply, second.reply) == (b"1", b"2")
     assert one.router.slots.primary(slot) == owner
     assert not one.router.refresh.due(0)
@@ -101,17 +101,19 @@ def test_ask_sends_asking_before_each_command_and_keeps_the_slot_map() -> None:
 def test_failed_ask_redirect_falls_back_to_the_slot_map() -> None:
     one = batch()
     item = one.add_request(get(key_of(A)))
-    one.handle_replies(share_of(one), [error_from_reply(f"ASK {item.slot} 10.0.0.1:77")], None, now_ms=0)
-    one.handle_replies(share_of(one), [], ConnectionFailedError(A, "refused"), now_ms=0)
-    again = share_of(one, now_ms=1_000)
-    assert (again.address, again.items) == (A, [item])
+    one.handle_replies(
+        only_node_batch(one), [error_from_reply(f"ASK {item.slot} 10.0.0.1:77")], None, now_ms=0
+    )
+    one.handle_replies(only_node_batch(one), [], ConnectionFailedError(A, "refused"), now_ms=0)
+    retry = only_node_batch(one, now_ms=1_000)
+    assert (retry.address, retry.items) == (A, [item])
 
 
 def test_lost_connection_retries_reads_and_fails_writes() -> None:
     one = batch()
     read, write = one.add_request(get(key_of(A))), one.add_request(incr(key_of(A)))
     lost = ConnectionLostError(A, "reset")
-    one.handle_replies(share_of(one), [], lost, now_ms=0)
+    one.handle_replies(only_node_batch(one), [], lost, now_ms=0)
     assert (read.reply, write.reply) == (UNANSWERED, lost)
     assert one.pending == [read]
 
@@ -119,7 +121,7 @@ def test_lost_connection_retries_reads_and_fails_writes() -> None:
 def test_replies_received_before_a_disconnect_are_kept() -> None:
     one = batch()
     answered, lost = one.add_request(incr(key_of(A))), one.add_request(incr(key_of(A)))
-    one.handle_replies(share_of(one), [1], ConnectionLostError(A, "reset"), now_ms=0)
+    one.handle_replies(only_node_batch(one), [1], ConnectionLostError(A, "reset"), now_ms=0)
     assert answered.reply == 1
     assert isinstance(lost.reply, ConnectionLostError)
 
@@ -127,20 +129,22 @@ def test_replies_received_before_a_disconnect_are_kept() -> None:
 def test_retry_lost_writes_keeps_the_write_pending() -> None:
     one = batch(retry_lost_writes=True)
     write = one.add_request(incr(key_of(A)))
-    one.handle_replies(share_of(one), [], ConnectionLostError(A, "reset"), now_ms=0)
+    one.handle_replies(only_node_batch(one), [], ConnectionLostError(A, "reset"), now_ms=0)
     assert one.pending == [write]
 
 
 def test_redirect_is_followed_while_a_failed_command_backs_off() -> None:
     one = batch()
-    loading, gone = (one.add_request(get(key_of(A, number))) for number in range(2))
-    one.handle_replies(share_of(one), [error_from_reply("LOADING x"), moved(gone, 2)], None, now_ms=1_000)
+    loading, redirected = (one.add_request(get(key_of(A, number))) for number in range(2))
+    one.handle_replies(
+        only_node_batch(one), [error_from_reply("LOADING x"), moved(redirected, 2)], None, now_ms=1_000
+    )
     assert one.wait_ms(1_000) == 0
-    again = share_of(one, now_ms=1_000)
-    assert again.items == [gone]
-    one.handle_replies(again, [b"v"], None, now_ms=1_000)
+    retry = only_node_batch(one, now_ms=1_000)
+    assert retry.items == [redirected]
+    one.handle_replies(retry, [b"v"], None, now_ms=1_000)
     assert 0 < one.wait_ms(1_000) == loading.due_ms - 1_000
-    assert share_of(one, now_ms=loading.due_ms).items == [loading]
+    assert only_node_batch(one, now_ms=loading.due_ms).items == [loading]
 
 
 def test_uncovered_slot_is_retried_and_then_fails() -> None:
@@ -165,19 +169,19 @@ def test_keyless_command_fails_immediately_if_no_node_is_known() -> None:
 def test_read_that_fails_on_a_replica_is_retried_on_the_primary() -> None:
     one = batch(read_from=ReadFrom.REPLICA)
     item = one.add_request(get(key_of(A)))
-    first = share_of(one)
+    first = only_node_batch(one)
     assert first.address == REPLICA
     one.handle_replies(first, [error_from_reply("MASTERDOWN Link with MASTER is down")], None, now_ms=0)
-    assert share_of(one, now_ms=item.due_ms).address == A
+    assert only_node_batch(one, now_ms=item.due_ms).address == A
 
 
 def test_command_pinned_to_a_node_is_retried_on_that_node() -> None:
     one = batch()
     (item,) = one.add([Part(Request(("DBSIZE",), None, Access.READ), node=C)])
-    first = share_of(one)
+    first = only_node_batch(one)
     assert first.address == C
     one.handle_replies(first, [error_from_reply("LOADING x")], None, now_ms=0)
-    assert share_of(one, now_ms=item.due_ms).address == C
+    assert only_node_batch(one, now_ms=item.due_ms).address == C
 
 
 def test_unencodable_command_leaves_the_batch_unchanged() -> None:

@@ -32,7 +32,7 @@ ONE, TWO = Address("one", 1), Address("two", 2)
 LOW, HIGH = "bar", "foo"  # slots 5061 and 12182
 
 
-class Played:
+class BreakerHarness:
     """A circuit breaker for a two-node cluster, with a fake clock."""
 
     def __init__(self) -> None:
@@ -43,7 +43,7 @@ class Played:
 
 
 def test_pool_timeout_does_not_open_the_breaker() -> None:
-    breaker = Played().breaker
+    breaker = BreakerHarness().breaker
     record_failure(breaker, LOW, DeadlineExceededError(FREE_CONNECTION, ONE, maybe_executed=False))
     assert not breaker.is_open
     record_failure(breaker, LOW, DeadlineExceededError("the reply", ONE, maybe_executed=True))
@@ -51,16 +51,16 @@ def test_pool_timeout_does_not_open_the_breaker() -> None:
 
 
 def test_open_breaker_allows_one_probe_at_a_time() -> None:
-    played = Played()
-    breaker = played.breaker
+    harness = BreakerHarness()
+    breaker = harness.breaker
     assert breaker.check(LOW) is True
     assert (breaker.trip(LOW), breaker.trip(LOW), breaker.is_open) == (True, False, True)
     assert (breaker.check(LOW), breaker.check(HIGH)) == (False, True)  # another node
-    played.now_ms += COOLDOWN_MS_MIN
-    look = breaker.check(LOW)
-    assert isinstance(look, Probe)
+    harness.now_ms += COOLDOWN_MS_MIN
+    probe = breaker.check(LOW)
+    assert isinstance(probe, Probe)
     assert breaker.check(LOW) is False
-    breaker.record_probe(look, succeeded=True)
+    breaker.record_probe(probe, succeeded=True)
     assert (breaker.check(LOW), breaker.is_open) == (True, False)
 
 
@@ -68,37 +68,37 @@ def test_open_breaker_allows_one_probe_at_a_time() -> None:
     ("probe_ms", "cooldown_ms"), [(1, COOLDOWN_MS_MIN), (300, 3_000), (5_000, COOLDOWN_MS_MAX)]
 )
 def test_cooldown_grows_with_the_duration_of_the_failed_probe(probe_ms: int, cooldown_ms: int) -> None:
-    played = Played()
-    played.breaker.trip(LOW)
-    played.now_ms += COOLDOWN_MS_MIN
-    look = played.breaker.check(LOW)
-    assert isinstance(look, Probe)
-    played.now_ms += probe_ms
-    played.breaker.record_probe(look, succeeded=False)
-    played.now_ms += cooldown_ms - 1
-    assert played.breaker.check(LOW) is False
-    played.now_ms += 1
-    assert isinstance(played.breaker.check(LOW), Probe)
+    harness = BreakerHarness()
+    harness.breaker.trip(LOW)
+    harness.now_ms += COOLDOWN_MS_MIN
+    probe = harness.breaker.check(LOW)
+    assert isinstance(probe, Probe)
+    harness.now_ms += probe_ms
+    harness.breaker.record_probe(probe, succeeded=False)
+    harness.now_ms += cooldown_ms - 1
+    assert harness.breaker.check(LOW) is False
+    harness.now_ms += 1
+    assert isinstance(harness.breaker.check(LOW), Probe)
 
 
 def test_breaker_opens_for_all_keys_if_the_slot_map_refresh_failed() -> None:
-    played = Played()
-    played.router.refresh.finish(succeeded=False, now_ms=0)
-    played.breaker.trip(LOW)
-    assert played.breaker.check(HIGH) is False
+    harness = BreakerHarness()
+    harness.router.refresh.finish(succeeded=False, now_ms=0)
+    harness.breaker.trip(LOW)
+    assert harness.breaker.check(HIGH) is False
 
 
 def test_second_failed_node_opens_the_breaker_for_all_keys_until_a_probe() -> None:
-    played = Played()
-    breaker = played.breaker
+    harness = BreakerHarness()
+    breaker = harness.breaker
     breaker.trip(LOW)
     breaker.trip(HIGH)
     assert (breaker.check(LOW), breaker.check(HIGH)) == (False, False)
-    played.now_ms += COOLDOWN_MS_MIN
-    look = breaker.check(HIGH)
-    assert look == Probe(None, played.now_ms)
-    assert isinstance(look, Probe)
-    breaker.record_probe(look, succeeded=True)
+    harness.now_ms += COOLDOWN_MS_MIN
+    probe = breaker.check(HIGH)
+    assert probe == Probe(None, harness.now_ms)
+    assert isinstance(probe, Probe)
+    breaker.record_probe(probe, succeeded=True)
     assert breaker.check(HIGH) is True
     breaker.trip(HIGH)  # both nodes are down, but the cluster is known to be reachable
     assert breaker.check(HIGH) is False

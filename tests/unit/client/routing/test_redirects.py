@@ -35,20 +35,20 @@ from pycluster.client.routing.redirects import (
 A, B = Address("a", 1), Address("b", 2)
 
 
-def attempt(*, repeatable: bool = True, deadline_ms: int = 10**9, retries_max: int = 16) -> RetryState:
+def retry_state(*, repeatable: bool = True, deadline_ms: int = 10**9, retries_max: int = 16) -> RetryState:
     return RetryState(repeatable, deadline_ms, retries_max)
 
 
-def after(one: RetryState, error: Exception, *, now_ms: int = 0) -> Retry | GiveUp:
+def decide(one: RetryState, error: Exception, *, now_ms: int = 0) -> Retry | GiveUp:
     return one.decide(error, source=A, now_ms=now_ms, rng=random.Random(1))
 
 
 def test_errors_after_a_lost_reply_are_marked_maybe_executed() -> None:
     refused = [ConnectionFailedError(A, "refused") for _ in range(2)]
-    one = attempt()
-    after(one, refused[0])
-    after(one, ConnectionLostError(A, "reset"))
-    after(one, refused[1])
+    one = retry_state()
+    decide(one, refused[0])
+    decide(one, ConnectionLostError(A, "reset"))
+    decide(one, refused[1])
     assert [maybe_executed(error) for error in refused] == [False, True]
     assert maybe_executed(DeadlineExceededError("the reply", A, maybe_executed=True))
     assert not maybe_executed(DeadlineExceededError("a free connection", A, maybe_executed=False))
@@ -59,11 +59,11 @@ def test_every_failure_kind_has_a_rule() -> None:
 
 
 def test_moved_is_followed_immediately_and_triggers_a_refresh() -> None:
-    assert after(attempt(), error_from_reply("MOVED 5 b:2")) == Retry(B, False, 0, refresh=True)
+    assert decide(retry_state(), error_from_reply("MOVED 5 b:2")) == Retry(B, False, 0, refresh=True)
 
 
 def test_ask_is_followed_with_asking_and_triggers_no_refresh() -> None:
-    assert after(attempt(), error_from_reply("ASK 5 b:2")) == Retry(B, True, 0, refresh=False)
+    assert decide(retry_state(), error_from_reply("ASK 5 b:2")) == Retry(B, True, 0, refresh=False)
 
 
 @pytest.mark.parametrize(
@@ -79,7 +79,7 @@ def test_ask_is_followed_with_asking_and_triggers_no_refresh() -> None:
     ],
 )
 def test_transient_failure_is_retried_with_backoff(error: Exception, refresh: bool) -> None:
-    decision = after(attempt(), error)
+    decision = decide(retry_state(), error)
     assert isinstance(decision, Retry)
     assert (decision.address, decision.asking, decision.refresh) == (None, False, refresh)
     assert 0 < decision.delay_ms <= BACKOFF_BASE_MS
@@ -88,27 +88,27 @@ def test_transient_failure_is_retried_with_backoff(error: Exception, refresh: bo
 @pytest.mark.parametrize("error", [WrongTypeError("WRONGTYPE"), ResponseError("ERR"), ValueError("bug")])
 def test_permanent_error_is_not_retried(error: Exception) -> None:
     assert classify(error) is FailureKind.FINAL
-    assert after(attempt(), error) == GiveUp(error, refresh=False)
+    assert decide(retry_state(), error) == GiveUp(error, refresh=False)
 
 
 def test_timeout_gives_up_and_triggers_a_refresh() -> None:
     error = DeadlineExceededError("the reply", A, maybe_executed=True)
-    assert after(attempt(), error) == GiveUp(error, refresh=True)
+    assert decide(retry_state(), error) == GiveUp(error, refresh=True)
 
 
 def test_write_with_a_lost_reply_is_not_retried() -> None:
     error = ConnectionLostError(A, "reset")
-    assert after(attempt(repeatable=False), error) == GiveUp(error, refresh=True)
+    assert decide(retry_state(repeatable=False), error) == GiveUp(error, refresh=True)
 
 
 def test_write_that_was_never_executed_is_retried() -> None:
-    assert isinstance(after(attempt(repeatable=False), ConnectionFailedError(A, "refused")), Retry)
-    assert isinstance(after(attempt(repeatable=False), ClusterDownError("CLUSTERDOWN")), Retry)
+    assert isinstance(decide(retry_state(repeatable=False), ConnectionFailedError(A, "refused")), Retry)
+    assert isinstance(decide(retry_state(repeatable=False), ClusterDownError("CLUSTERDOWN")), Retry)
 
 
 def test_redirect_limit_raises_an_error_that_lists_all_hops() -> None:
-    one = attempt()
-    decisions = [after(one, error_from_reply(f"MOVED 5 h:{port}")) for port in range(1, HOPS_MAX + 2)]
+    one = retry_state()
+    decisions = [decide(one, error_from_reply(f"MOVED 5 h:{port}")) for port in range(1, HOPS_MAX + 2)]
     assert all(isinstance(decision, Retry) for decision in decisions[:-1])
     last = decisions[-1]
     assert isinstance(last, GiveUp)
@@ -118,10 +118,10 @@ def test_redirect_limit_raises_an_error_that_lists_all_hops() -> None:
 
 
 def test_first_redirects_are_immediate_and_later_ones_back_off() -> None:
-    one = attempt()
+    one = retry_state()
     delays = []
     for _ in range(HOPS_MAX):
-        decision = after(one, error_from_reply("MOVED 5 b:2"))
+        decision = decide(one, error_from_reply("MOVED 5 b:2"))
         assert isinstance(decision, Retry)
         delays.append(decision.delay_ms)
     assert delays[:HOPS_WITHOUT_BACKOFF] == [0] * HOPS_WITHOUT_BACKOFF
@@ -130,7 +130,7 @@ def test_first_redirects_are_immediate_and_later_ones_back_off() -> None:
 
 @pytest.mark.parametrize(("code", "refresh"), [("MOVED", True), ("ASK", False)])
 def test_redirect_to_an_unknown_host_backs_off_and_retries(code: str, refresh: bool) -> None:
-    decision = after(attempt(), error_from_reply(f"{code} 5 ?:7001"))
+    decision = decide(retry_state(), error_from_reply(f"{code} 5 ?:7001"))
     assert isinstance(decision, Retry)
     assert (decision.address, decision.asking, decision.refresh) == (None, False, refresh)
     assert decision.delay_ms > 0
@@ -138,27 +138,27 @@ def test_redirect_to_an_unknown_host_backs_off_and_retries(code: str, refresh: b
 
 def test_redirect_to_an_invalid_address_is_not_retried() -> None:
     error = error_from_reply("MOVED 5 b:port")
-    assert after(attempt(), error) == GiveUp(error, refresh=True)
+    assert decide(retry_state(), error) == GiveUp(error, refresh=True)
 
 
 def test_retry_limit_gives_up_with_the_last_error() -> None:
-    one, error = attempt(retries_max=2), ClusterDownError("CLUSTERDOWN")
-    assert [type(after(one, error)) for _ in range(3)] == [Retry, Retry, GiveUp]
+    one, error = retry_state(retries_max=2), ClusterDownError("CLUSTERDOWN")
+    assert [type(decide(one, error)) for _ in range(3)] == [Retry, Retry, GiveUp]
     assert error.__notes__ == ["gave up after 3 attempts"]
 
 
 def test_redirects_do_not_use_up_retries() -> None:
-    one = attempt(retries_max=1)
-    after(one, error_from_reply("MOVED 5 b:2"))
-    assert isinstance(after(one, LoadingError("LOADING")), Retry)
+    one = retry_state(retries_max=1)
+    decide(one, error_from_reply("MOVED 5 b:2"))
+    assert isinstance(decide(one, LoadingError("LOADING")), Retry)
 
 
 def test_no_retry_starts_after_the_deadline() -> None:
     error = LoadingError("LOADING")
-    assert isinstance(after(attempt(deadline_ms=1_000), error, now_ms=900), Retry)
-    assert isinstance(after(attempt(deadline_ms=1_000), error, now_ms=999), GiveUp)
+    assert isinstance(decide(retry_state(deadline_ms=1_000), error, now_ms=900), Retry)
+    assert isinstance(decide(retry_state(deadline_ms=1_000), error, now_ms=999), GiveUp)
     assert isinstance(
-        after(attempt(deadline_ms=1_000), error_from_reply("MOVED 5 b:2"), now_ms=1_000), GiveUp
+        decide(retry_state(deadline_ms=1_000), error_from_reply("MOVED 5 b:2"), now_ms=1_000), GiveUp
     )
 
 

@@ -17,7 +17,7 @@ from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import Request
 from pycluster.client.routing.router import Router
 
-TABLE = [[0, 16_383, [b"10.0.0.1", 2, b"id"]]]
+FULL_MAP = [[0, 16_383, [b"10.0.0.1", 2, b"id"]]]
 
 
 def test_slot_determines_the_node() -> None:
@@ -70,8 +70,8 @@ def test_an_unknown_command_is_learned_from_a_server_once() -> None:
 def test_movable_keys_are_resolved_with_command_getkeys() -> None:
     steps = router().discover_request(("X", "a", "k"))
     next(steps)
-    question = steps.send([[b"x", -2, [b"movablekeys"], 0, 0, 0]])
-    assert question.args == ("COMMAND", "GETKEYS", "X", "a", "k")
+    query = steps.send([[b"x", -2, [b"movablekeys"], 0, 0, 0]])
+    assert query.args == ("COMMAND", "GETKEYS", "X", "a", "k")
     with pytest.raises(StopIteration) as end:
         steps.send([b"k"])
     assert end.value.value.key == b"k"
@@ -93,21 +93,21 @@ def test_slot_map_comes_from_the_first_node_that_responds() -> None:
     second = steps.send(ConnectionFailedError(first, "refused"))
     assert second != first
     with pytest.raises(StopIteration):
-        steps.send(TABLE)
+        steps.send(FULL_MAP)
     assert one.slots.primaries() == (B,)
 
 
-HALF = [[0, 8_191, [b"10.0.0.1", 1, b"id"]]]
+PARTIAL_MAP = [[0, 8_191, [b"10.0.0.1", 1, b"id"]]]
 
 
-@pytest.mark.parametrize("incomplete", [[], HALF])
+@pytest.mark.parametrize("incomplete", [[], PARTIAL_MAP])
 def test_incomplete_slot_map_causes_other_nodes_to_be_queried(incomplete: Any) -> None:
     one = router()
     steps = one.refresh_steps()
     first = next(steps)
     assert steps.send(incomplete) != first
     with pytest.raises(StopIteration):
-        steps.send(TABLE)
+        steps.send(FULL_MAP)
     assert one.slots.primaries() == (B,)
 
 
@@ -115,9 +115,9 @@ def test_nodes_listed_in_an_incomplete_slot_map_are_queried_too() -> None:
     one = Router((C,), ClientOptions(), random.Random(1))
     steps = one.refresh_steps()
     assert next(steps) == C
-    assert steps.send(HALF) == A
+    assert steps.send(PARTIAL_MAP) == A
     with pytest.raises(StopIteration):
-        steps.send(TABLE)
+        steps.send(FULL_MAP)
     assert one.slots.primaries() == (B,)
 
 
@@ -125,9 +125,9 @@ def test_most_complete_slot_map_is_used_if_none_covers_all_slots() -> None:
     one = router()
     steps = one.refresh_steps()
     next(steps)
-    answers = [[], HALF, ConnectionFailedError(A, "refused")]
-    for answer in answers:
-        steps.send(answer)
+    replies = [[], PARTIAL_MAP, ConnectionFailedError(A, "refused")]
+    for reply in replies:
+        steps.send(reply)
     with pytest.raises(StopIteration):
         steps.send([])
     assert (one.slots.primary(0), one.slots.primary(16_383)) == (A, None)
@@ -154,12 +154,12 @@ def test_malformed_slot_map_counts_as_a_failed_node() -> None:
 
 def test_refresh_error_lists_every_node_that_failed() -> None:
     steps = router().refresh_steps()
-    asked = [next(steps)]
-    asked += [steps.send(error_from_reply("ERR busy")) for _ in range(3)]
+    queried = [next(steps)]
+    queried += [steps.send(error_from_reply("ERR busy")) for _ in range(3)]
     with pytest.raises(NoNodeReachableError) as caught:
         steps.send(error_from_reply("ERR busy"))
-    assert [address for address, _ in caught.value.causes] == asked
-    assert set(asked) == {A, B, C, REPLICA}
+    assert [address for address, _ in caught.value.causes] == queried
+    assert set(queried) == {A, B, C, REPLICA}
 
 
 @pytest.mark.parametrize(
@@ -168,10 +168,10 @@ def test_refresh_error_lists_every_node_that_failed() -> None:
 def test_standalone_server_owns_all_slots(refusal: str) -> None:
     one = router()
     steps = one.refresh_steps()
-    asked = next(steps)
+    queried = next(steps)
     with pytest.raises(StopIteration):
         steps.send(error_from_reply(refusal))
-    assert one.slots.primaries() == (asked,)
+    assert one.slots.primaries() == (queried,)
     assert not one.slots.sharded
 
 

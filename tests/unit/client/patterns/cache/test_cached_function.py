@@ -42,8 +42,8 @@ def test_cached_function_is_pickled_by_reference(function: Any) -> None:
 
 
 def test_bound_cached_method_is_pickled_with_its_instance() -> None:
-    again = pickle.loads(pickle.dumps(Shop("north").address))
-    assert again.key() == "address:north"
+    restored = pickle.loads(pickle.dumps(Shop("north").address))
+    assert restored.key() == "address:north"
 
 
 def test_frameworks_detect_async_cached_functions() -> None:

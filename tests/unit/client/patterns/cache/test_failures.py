@@ -26,7 +26,7 @@ from pycluster.client.patterns.cache.failures import (
 from pycluster.client.patterns.errors import LoadFailedError, SerializationError, UnreadableValueError
 
 
-class OwnWayError(Exception):
+class CustomNewError(Exception):
     def __new__(cls, *, code: int) -> Self:
         return super().__new__(cls)
 
@@ -56,12 +56,12 @@ EXCEPTIONS = [
     raised(json.loads, "{"),
     urllib.error.URLError(OSError(2, "gone")),
     HTTPException(status_code=http.HTTPStatus.NOT_FOUND, detail="no user"),
-    OwnWayError(code=7),
+    CustomNewError(code=7),
     FrozenError(4),
 ]
 
 
-def same(one: Any, other: Any) -> bool:
+def is_equivalent(one: Any, other: Any) -> bool:
     if not isinstance(one, Exception):
         return type(one) is type(other) and bool(one == other)
     names = ("errno", "filename", "object", "start", "number")
@@ -76,22 +76,22 @@ def same(one: Any, other: Any) -> bool:
 @pytest.mark.parametrize("error", EXCEPTIONS, ids=repr)
 def test_exception_round_trips_unchanged(error: Exception) -> None:
     for known in ((type(error),), (Exception,)):
-        assert same(
+        assert is_equivalent(
             decode_absent_error(json.loads(json.dumps(encode_absent_error(error, known))), known), error
         )
-    again = decode_failure(encode_failure(error))
-    assert again is not None
-    assert again.__notes__ == ["raised by the loader of another process"]
-    del again.__notes__
-    assert same(again, error)
+    restored = decode_failure(encode_failure(error))
+    assert restored is not None
+    assert restored.__notes__ == ["raised by the loader of another process"]
+    del restored.__notes__
+    assert is_equivalent(restored, error)
 
 
 def test_exception_that_cannot_round_trip_is_marked_unshareable() -> None:
     unknown = json.dumps(["nowhere", "LostError", "it is gone", ["it is gone"], {}]).encode()
     assert isinstance(decode_failure(unknown), LoadFailedError)
-    looped = ValueError()
-    looped.itself = looped  # type: ignore[attr-defined]
-    for error in (ValueError(object()), looped, ExceptionGroup("two", [ValueError()])):
+    cyclic = ValueError()
+    cyclic.itself = cyclic  # type: ignore[attr-defined]
+    for error in (ValueError(object()), cyclic, ExceptionGroup("two", [ValueError()])):
         assert encode_failure(error) == UNSHAREABLE_ERROR
         assert encode_absent_error(error, (Exception,)) is None
     assert encode_failure(ValueError("x" * BYTES_MAX)) == UNSHAREABLE_ERROR
@@ -109,8 +109,8 @@ def test_plain_exception_format_is_compatible_with_earlier_versions() -> None:
 
 def test_decoding_neither_imports_modules_nor_instantiates_non_exceptions() -> None:
     for module, name in (("this", "Error"), ("subprocess", "Popen"), ("builtins", "KeyboardInterrupt")):
-        said = json.dumps([module, name, "", ["true"], {}]).encode()
-        assert isinstance(decode_failure(said), LoadFailedError)
+        encoded = json.dumps([module, name, "", ["true"], {}]).encode()
+        assert isinstance(decode_failure(encoded), LoadFailedError)
 
 
 def test_cancellation_and_cache_errors_are_encoded_as_no_result() -> None:
@@ -124,6 +124,6 @@ def test_cancellation_and_cache_errors_are_encoded_as_no_result() -> None:
 
 
 def test_serialization_error_releases_all_waiters() -> None:
-    said = encode_failure(SerializationError(object(), "it is no JSON"))
-    assert said == UNSHAREABLE_ERROR
-    assert isinstance(decode_failure(said), LoadFailedError)
+    encoded = encode_failure(SerializationError(object(), "it is no JSON"))
+    assert encoded == UNSHAREABLE_ERROR
+    assert isinstance(decode_failure(encoded), LoadFailedError)

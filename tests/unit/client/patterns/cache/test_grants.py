@@ -3,7 +3,7 @@
 import random
 
 import pytest
-from unit.client.patterns.played_cluster import Task, World
+from unit.client.patterns.played_cluster import Simulation, Task
 
 from pycluster.client.errors import DeadlineExceededError, NoPermissionError
 from pycluster.client.patterns.cache import shared_reads
@@ -13,21 +13,21 @@ from pycluster.client.patterns.cache.policy import Policy
 from pycluster.client.patterns.steps.steps import Load
 
 seeds = pytest.mark.parametrize("seed", range(10))
-AT_ONCE_MS = 200
+NO_WAIT_MS = 200
 """An upper bound on the simulated time that a few dozen steps take."""
 
 
-def _play(world: World) -> int:
+def _run_until_idle(world: Simulation) -> int:
     """Run until all tasks have finished, and return the simulated time taken in milliseconds."""
-    began_ms = world.now_ms
+    start_ms = world.now_ms
     while world.tasks:
-        world.turn()
-        assert world.now_ms - began_ms < 60_000
+        world.run_random_step()
+        assert world.now_ms - start_ms < 60_000
     assert not any(len(reader.grants) for reader in world.readers)
-    return world.now_ms - began_ms
+    return world.now_ms - start_ms
 
 
-def _granted(world: World, process: int = 0) -> Task:
+def _start_granted_call(world: Simulation, process: int = 0) -> Task:
     """Start a caller whose read has stored its lock, but who has not received the reply yet."""
     task = world.call(process)
     world.advance(task)
@@ -35,42 +35,42 @@ def _granted(world: World, process: int = 0) -> Task:
     return task
 
 
-def _until_loading(world: World, task: Task) -> list[str]:
+def _advance_to_load(world: Simulation, task: Task) -> list[str]:
     """Advance only this task until it calls its loader, and return the commands that it sent."""
-    world.keys.asked.clear()
+    world.keys.commands.clear()
     for _ in range(20):
         if isinstance(task.step, Load):
-            return world.keys.asked
+            return world.keys.commands
         world.advance(task)
     raise AssertionError(f"the task did not reach its loader; it is blocked at {task.step}")
 
 
 def test_miss_sends_one_command_before_the_load_and_hit_sends_one_in_total() -> None:
-    world = World(random.Random(0), policy=Policy.of(1_000, early=0))
-    assert _until_loading(world, world.call()) == ["GETORLOCK"]
-    _play(world)
-    world.keys.asked.clear()
+    world = Simulation(random.Random(0), policy=Policy.of(1_000, early=0))
+    assert _advance_to_load(world, world.call()) == ["GETORLOCK"]
+    _run_until_idle(world)
+    world.keys.commands.clear()
     world.call()
-    _play(world)
-    assert (world.keys.asked, world.loads) == (["GETORLOCK"], 1)
+    _run_until_idle(world)
+    assert (world.keys.commands, world.loads) == (["GETORLOCK"], 1)
 
 
 @pytest.mark.parametrize("tagged", [False, True], ids=["plain", "tagged"])
 def test_getorlock_is_tried_only_once_on_a_server_that_lacks_it(tagged: bool) -> None:
-    world = World(random.Random(0), server="valkey", processes=1, tagged=tagged)
+    world = Simulation(random.Random(0), server="valkey", processes=1, tagged=tagged)
     for _ in range(3):
         world.call()
-        _play(world)
-    assert (world.keys.asked.count("GETORLOCK"), world.results) == (1, [0] * 3)
+        _run_until_idle(world)
+    assert (world.keys.commands.count("GETORLOCK"), world.results) == (1, [0] * 3)
 
 
 def test_noperm_for_a_key_does_not_disable_getorlock() -> None:
-    world = World(random.Random(0), processes=1)
+    world = Simulation(random.Random(0), processes=1)
     task = world.call()
     task.steps.throw(NoPermissionError("NOPERM No permissions to access a key"))
     with pytest.raises(NoPermissionError):
         task.steps.throw(NoPermissionError("NOPERM No permissions to access a key"))
-    assert _until_loading(world, world.call()) == ["GETORLOCK"]
+    assert _advance_to_load(world, world.call()) == ["GETORLOCK"]
 
 
 @seeds
@@ -79,40 +79,42 @@ def test_noperm_for_a_key_does_not_disable_getorlock() -> None:
 def test_grant_with_a_lost_reply_is_taken_over_within_a_second(
     seed: int, is_cancelled: bool, many: bool
 ) -> None:
-    world = World(random.Random(seed))
-    task = _granted(world)
+    world = Simulation(random.Random(seed))
+    task = _start_granted_call(world)
     if is_cancelled:
         world.cancel(task)
     else:
         task.executed = DeadlineExceededError("GETORLOCK", None, maybe_executed=True)
-    _play(world)
-    assert world.keys.asked == ["GETORLOCK"]  # the read may have been a hit, which must not write or wait
+    _run_until_idle(world)
+    assert world.keys.commands == ["GETORLOCK"]  # the read may have been a hit, which must not write or wait
     loads = world.loads
     for process in (1, 2):
         world.call_many(process, ["key"]) if many else world.call(process)
-    assert _play(world) < UNCONFIRMED_MS + (3 if many else 1) * AT_ONCE_MS  # batch callers poll less often
+    assert (
+        _run_until_idle(world) < UNCONFIRMED_MS + (3 if many else 1) * NO_WAIT_MS
+    )  # batch callers poll less often
     assert (world.loads - loads, world.cached()) == (1, 0)
 
 
 def test_retried_read_recognizes_its_own_lock() -> None:
-    world = World(random.Random(0))
-    task = _granted(world)
+    world = Simulation(random.Random(0))
+    task = _start_granted_call(world)
     task.executed = world.keys.execute(task.step.request.args)
-    assert _until_loading(world, task) == []
-    _play(world)
+    assert _advance_to_load(world, task) == []
+    _run_until_idle(world)
     assert world.cached() == 0
 
 
 @seeds
 @pytest.mark.parametrize("many", [False, True], ids=["one", "many"])
 def test_grant_passes_to_the_leader_of_the_flight_that_the_reader_joins(seed: int, many: bool) -> None:
-    world = World(random.Random(seed))
-    reader = _granted(world)
+    world = Simulation(random.Random(seed))
+    reader = _start_granted_call(world)
     leader = world.call_many(0, ["key"]) if many else world.call(0)
     world.advance(leader)
     world.advance(leader)
     world.advance(reader)
-    assert _play(world) < AT_ONCE_MS
+    assert _run_until_idle(world) < NO_WAIT_MS
     assert (world.loads, world.cached()) == (1, 0)
 
 
@@ -121,60 +123,60 @@ def test_grant_of_a_shared_read_is_used_by_exactly_one_caller(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(shared_reads, "UNSHARED_READS_MAX", 0)
-    world = World(random.Random(seed), processes=1)
+    world = Simulation(random.Random(seed), processes=1)
     for _ in range(5):
         world.call()
-    assert _play(world) < AT_ONCE_MS
+    assert _run_until_idle(world) < NO_WAIT_MS
     assert (world.loads, world.results) == (1, [0] * 5)
 
 
 def test_caller_that_joins_an_in_flight_load_offers_no_lock() -> None:
-    world = World(random.Random(0))
-    _until_loading(world, world.call(0))
+    world = Simulation(random.Random(0))
+    _advance_to_load(world, world.call(0))
     del world.keys.data["key"]
     world.advance(world.call(0))
-    assert _until_loading(world, world.call(1)) == ["GETORLOCK"]
+    assert _advance_to_load(world, world.call(1)) == ["GETORLOCK"]
 
 
 @seeds
 def test_grant_held_behind_an_older_load_blocks_others_for_under_a_second(
     seed: int,
 ) -> None:
-    world = World(random.Random(seed))
+    world = Simulation(random.Random(seed))
     reader, older = world.call(0), world.call(0)
-    _until_loading(world, older)
+    _advance_to_load(world, older)
     world.tasks.remove(older)  # this load never finishes
     del world.keys.data["key"]
     world.advance(reader)
     world.advance(reader)
-    began_ms, other = world.now_ms, world.call(1)
+    start_ms, other = world.now_ms, world.call(1)
     while other in world.tasks:
-        world.turn()
-    assert world.now_ms - began_ms < UNCONFIRMED_MS + AT_ONCE_MS
+        world.run_random_step()
+    assert world.now_ms - start_ms < UNCONFIRMED_MS + NO_WAIT_MS
 
 
 def test_delayed_grant_is_confirmed_before_the_load() -> None:
-    world = World(random.Random(0))
-    task = _granted(world)
+    world = Simulation(random.Random(0))
+    task = _start_granted_call(world)
     world.now_ms += FIRST_RENEWAL_MS + 1
-    assert _until_loading(world, task) == ["SET"]
+    assert _advance_to_load(world, task) == ["SET"]
 
 
 @seeds
 def test_a_grant_that_another_process_has_taken_over_is_not_used(seed: int) -> None:
-    world = World(random.Random(seed))
-    _granted(world)
+    world = Simulation(random.Random(seed))
+    _start_granted_call(world)
     world.now_ms += UNCONFIRMED_MS + 1
-    _until_loading(world, world.call(1))
-    _play(world)
+    _advance_to_load(world, world.call(1))
+    _run_until_idle(world)
     assert (world.loads, world.results) == (1, [0, 0])
 
 
 @seeds
 def test_slow_load_keeps_its_grant(seed: int) -> None:
-    world = World(random.Random(seed))
+    world = Simulation(random.Random(seed))
     world.loads_end_ms = world.now_ms + 2 * HOLDER_TIMEOUT_MS
     for process in range(3):
         world.call(process)
-    _play(world)
+    _run_until_idle(world)
     assert (world.loads, world.results) == (1, [0] * 3)

@@ -88,7 +88,7 @@ def test_closures_with_equal_values_share_their_keys() -> None:
 SHOP: Any = Shop()
 
 
-def over_a_class(name: str) -> Any:
+def closure_over_class(name: str) -> Any:
     class Kind:
         title = name
 
@@ -137,7 +137,7 @@ def test_closure_over_an_object_warns_and_a_different_object_is_rejected(
         make(SHOP)
     assert make(SHOP, key="price:{item}").key(1) == "around:price:1"
     with pytest.raises(UsageError, match="differ in Kind"):
-        _kinds = [over_a_class(name) for name in "ab"]
+        _kinds = [closure_over_class(name) for name in "ab"]
 
 
 @dataclasses.dataclass

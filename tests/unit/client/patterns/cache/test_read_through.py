@@ -3,7 +3,7 @@
 import random
 
 import pytest
-from unit.client.patterns.played_cluster import KEYS, SERVERS, Event, World
+from unit.client.patterns.played_cluster import KEYS, SERVERS, Event, Simulation
 
 from pycluster.client.patterns.cache import shared_reads
 from pycluster.client.patterns.cache.policy import Policy
@@ -22,7 +22,7 @@ def seeds(count: int) -> pytest.MarkDecorator:
 
 @seeds(30)
 def test_concurrent_misses_cause_one_load(seed: int, server: str) -> None:
-    world = World(random.Random(seed), server=server, processes=4)
+    world = Simulation(random.Random(seed), server=server, processes=4)
     for _ in range(50):
         world.call()
     world.finish()
@@ -30,19 +30,19 @@ def test_concurrent_misses_cause_one_load(seed: int, server: str) -> None:
 
 
 def test_a_thousand_concurrent_callers_share_a_few_reads() -> None:
-    looking = shared_reads.SharedReads(Event)
-    asked = 0
+    reads = shared_reads.SharedReads(Event)
+    read_count = 0
 
-    def look() -> Steps[int]:
-        nonlocal asked
-        asked += 1
+    def read() -> Steps[int]:
+        nonlocal read_count
+        read_count += 1
         yield Sleep(0)
-        return asked
+        return read_count
 
-    calls = [looking.read("a", look) for _ in range(1_000)]
+    calls = [reads.read("a", read) for _ in range(1_000)]
     steps = [next(call) for call in calls]
-    assert asked == shared_reads.UNSHARED_READS_MAX + 1
-    assert sum(isinstance(step, WaitFor) for step in steps) == 1_000 - asked
+    assert read_count == shared_reads.UNSHARED_READS_MAX + 1
+    assert sum(isinstance(step, WaitFor) for step in steps) == 1_000 - read_count
 
 
 @pytest.mark.parametrize("tagged", [False, True], ids=["deleted", "invalidated"])
@@ -55,12 +55,14 @@ def test_read_after_an_invalidation_returns_the_new_value(
         shared_reads, "UNSHARED_READS_MAX", rng.choice((0, 1, 16))
     )  # callers above this limit share their reads
     policy = Policy.of(0.1, stale=0.2, early=rng.choice((0, 1, 50)), load_timeout=1_000)
-    world = World(rng, server=server, policy=policy, tagged=tagged, cancelling=rng.choice((0, 0.02)))
+    world = Simulation(
+        rng, server=server, policy=policy, tagged=tagged, cancel_probability=rng.choice((0, 0.02))
+    )
     for _ in range(400):
         if len(world.tasks) < 12 and rng.random() < 0.4:
             (world.change if rng.random() < 0.2 else world.call)()
         if world.tasks:
-            world.turn()
+            world.run_random_step()
     world.finish()
     assert world.results
     assert world.loads > 1
@@ -71,23 +73,23 @@ def test_batch_callers_see_invalidations_and_do_not_deadlock(seed: int, server: 
     """Batch callers are mixed with single-key callers and cancellations."""
     rng = random.Random(seed)
     policy = Policy.of(0.1, stale=0.2, early=rng.choice((0, 1, 50)), load_timeout=1_000)
-    world = World(
-        rng, server=server, policy=policy, tagged=rng.random() < 0.5, cancelling=rng.choice((0, 0.02))
+    world = Simulation(
+        rng, server=server, policy=policy, tagged=rng.random() < 0.5, cancel_probability=rng.choice((0, 0.02))
     )
     for _ in range(400):
         if len(world.tasks) < 12 and rng.random() < 0.4:
             rng.choice((world.change, world.call, world.call_many, world.call_many, world.call_many))()
         if world.tasks:
-            world.turn()
-    began_ms = world.now_ms
+            world.run_random_step()
+    start_ms = world.now_ms
     world.finish()
     assert world.results
-    assert world.now_ms - began_ms < 100_000  # a deadlock would last 2,000 s
+    assert world.now_ms - start_ms < 100_000  # a deadlock would last 2,000 s
 
 
 @seeds(30)
 def test_concurrent_batch_callers_load_each_key_once(seed: int, server: str) -> None:
-    world = World(random.Random(seed), server=server, policy=Policy.of(1_000), processes=2)
+    world = Simulation(random.Random(seed), server=server, policy=Policy.of(1_000), processes=2)
     for _ in range(30):
         world.call_many()
     world.finish()
@@ -96,15 +98,15 @@ def test_concurrent_batch_callers_load_each_key_once(seed: int, server: str) -> 
 
 @seeds(30)
 def test_cancelled_callers_do_not_block_the_remaining_callers(seed: int, server: str) -> None:
-    world = World(random.Random(seed), server=server, cancelling=0.05)
+    world = Simulation(random.Random(seed), server=server, cancel_probability=0.05)
     for _ in range(30):
         world.call()
     while len(world.tasks) > 5:
-        world.turn()
-    began_ms = world.now_ms
+        world.run_random_step()
+    start_ms = world.now_ms
     world.finish()
-    assert world.loading_most == 1
-    assert world.now_ms - began_ms < 100_000  # a leaked load lock would last 1,000 s
+    assert world.max_concurrent_loads == 1
+    assert world.now_ms - start_ms < 100_000  # a leaked load lock would last 1,000 s
 
 
 @pytest.mark.parametrize("tagged", [False, True], ids=["plain", "tagged"])
@@ -112,31 +114,33 @@ def test_cancelled_callers_do_not_block_the_remaining_callers(seed: int, server:
 def test_concurrent_write_through_never_leaves_a_stale_value(seed: int, server: str, tagged: bool) -> None:
     rng = random.Random(seed)
     policy = Policy.of(0.1, stale=0.2, early=rng.choice((0, 50)), load_timeout=1_000)
-    world = World(rng, server=server, policy=policy, tagged=tagged, cancelling=rng.choice((0, 0.02)))
-    kept = 0
+    world = Simulation(
+        rng, server=server, policy=policy, tagged=tagged, cancel_probability=rng.choice((0, 0.02))
+    )
+    cached_rounds = 0
     for round_ in range(1, 30):
         for number in range(rng.randrange(1, 4)):
             world.save(round_ * 10 + number)
             for _ in range(rng.randrange(8)):
                 world.call()
-                world.turn()
+                world.run_random_step()
         while world.tasks:
-            world.turn()
+            world.run_random_step()
         found = world.cached()
         assert found in (None, world.version)
-        kept += found is not None
-    assert kept > 5
+        cached_rounds += found is not None
+    assert cached_rounds > 5
 
 
 @pytest.mark.parametrize("is_many", [False, True], ids=["one", "many"])
 @pytest.mark.parametrize("timeout_ms", [250, 1_100, 1_300])
 def test_another_process_waits_for_twice_the_load_timeout(timeout_ms: int, is_many: bool) -> None:
     policy = Policy.of(10, load_timeout=timeout_ms / 1_000)
-    world = World(random.Random(0), policy=policy, loads_end_ms=2**60)
+    world = Simulation(random.Random(0), policy=policy, loads_end_ms=2**60)
     world.call(0)
     while not world.loads:
-        world.turn()
-    began_ms = world.now_ms
+        world.run_random_step()
+    start_ms = world.now_ms
     if is_many:
         world.call_many(1, ["key"])
     else:
@@ -145,4 +149,4 @@ def test_another_process_waits_for_twice_the_load_timeout(timeout_ms: int, is_ma
         world.now_ms += 1
         for task in list(world.tasks):
             world.advance(task)
-    assert 0 <= world.now_ms - began_ms - 2 * timeout_ms < 70
+    assert 0 <= world.now_ms - start_ms - 2 * timeout_ms < 70

@@ -16,7 +16,7 @@ from pycluster.client.routing.router import Router
 REFUSED = ConnectionFailedError(Address("a", 1), "refused")
 
 
-def locking(outage: InOutage) -> LockSteps:
+def make_lock_steps(outage: InOutage) -> LockSteps:
     breaker = CircuitBreaker(Router((), ClientOptions(), random.Random(1)))
     return LockSteps("a", 10, 0, 1, OutagePolicy(breaker, outage))
 
@@ -25,7 +25,7 @@ def held() -> Held:
     return Held("a", 1, "owner", FOREVER_MS)
 
 
-def refuse(steps: Any) -> Any:
+def fail_first_step(steps: Any) -> Any:
     """Fail the first step with a connection error, and return that step."""
     step = next(steps)
     with pytest.raises((StopIteration, ClusterError)):
@@ -34,21 +34,21 @@ def refuse(steps: Any) -> Any:
 
 
 def test_release_fails_fast_during_an_outage() -> None:
-    lock = locking("allow")
-    assert refuse(lock.release(held())).hurry is NORMAL_BUDGET
+    lock = make_lock_steps("allow")
+    assert fail_first_step(lock.release(held())).hurry is NORMAL_BUDGET
     with pytest.raises(StopIteration):  # the circuit breaker is open, so nothing is sent
         next(lock.release(held()))
 
 
 def test_renewal_fails_fast_and_opens_the_circuit_breaker() -> None:
-    lock = locking("refuse")
-    assert refuse(lock.renew(held())).hurry is NORMAL_BUDGET
-    assert refuse(lock.renew(held())).hurry is PROBE_BUDGET
+    lock = make_lock_steps("refuse")
+    assert fail_first_step(lock.renew(held())).hurry is NORMAL_BUDGET
+    assert fail_first_step(lock.renew(held())).hurry is PROBE_BUDGET
     with pytest.raises(StopIteration):
         next(lock.release(held()))
 
 
 def test_outage_raise_uses_the_full_timeout_to_wait_for_a_failover() -> None:
-    lock = locking("raise")
-    assert refuse(lock.release(held())).hurry is None
-    assert refuse(lock.release(held())).hurry is None
+    lock = make_lock_steps("raise")
+    assert fail_first_step(lock.release(held())).hurry is None
+    assert fail_first_step(lock.release(held())).hurry is None

@@ -45,9 +45,9 @@ def test_invalidating_a_key_drops_all_entries_that_depend_on_it() -> None:
 @pytest.mark.parametrize("change", ["drop", "clear"])
 def test_value_invalidated_during_its_read_is_not_stored(change: str) -> None:
     store = store_with(9)
-    copy = store.reserve(["a", "tag:x"])
+    entry = store.reserve(["a", "tag:x"])
     store.drop(["tag:x"]) if change == "drop" else store.clear()
-    store.put(copy, lambda: "old", 500)
+    store.put(entry, lambda: "old", 500)
     assert get(store, "a", 0) is MISSING
 
 
@@ -104,14 +104,14 @@ def test_read_counters_use_bounded_memory() -> None:
     assert [hot.count("1", 0) for _ in range(2)] == [False, True]
 
 
-def said(key: str, reads: int, writes: int = 0) -> dict[bytes, object]:
+def hot_key_report(key: str, reads: int, writes: int = 0) -> dict[bytes, object]:
     return {b"key": key.encode(), b"reads-per-second": reads, b"writes-per-second": writes}
 
 
 def test_key_reported_by_its_server_is_hot_until_the_report_expires() -> None:
     hot = HotKeys(1_000)
     assert not hot.count("a", 0)
-    hot.record_reports([said("a", 1_001), said("b", 1_000)], 5)
+    hot.record_reports([hot_key_report("a", 1_001), hot_key_report("b", 1_000)], 5)
     assert hot.count("a", 10)
     assert not hot.count("b", 10)
     assert hot.reported_count(10) == 1
@@ -140,7 +140,7 @@ def test_only_keys_read_repeatedly_and_recently_are_report_candidates() -> None:
 def test_server_reports_use_bounded_memory() -> None:
     hot = HotKeys(1)
     for number in range(3):
-        hot.record_reports([said(f"{number}:{key}", 9) for key in range(REPORTS_MAX)], number)
+        hot.record_reports([hot_key_report(f"{number}:{key}", 9) for key in range(REPORTS_MAX)], number)
     assert hot.reported_count(3) == REPORTS_MAX
     assert hot.count("2:7", 3)
     assert not hot.count("0:7", 3)

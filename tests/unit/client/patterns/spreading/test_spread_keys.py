@@ -12,23 +12,23 @@ from pycluster.client.protocol.request import Request
 from pycluster.runtime import clock
 
 
-class Servers:
+class FakeServers:
     """Fake servers that store strings and return a configurable HOTKEYS reply."""
 
     def __init__(self) -> None:
         self.values: dict[Any, Any] = {}
         self.hot: list[Any] | ResponseError = []
-        self.asked = 0
+        self.hotkeys_queries = 0
 
     def run(self, steps: Steps[Any]) -> Any:
-        answer: Any = None
+        reply: Any = None
         try:
             while True:
-                step = steps.throw(answer) if isinstance(answer, Exception) else steps.send(answer)
+                step = steps.throw(reply) if isinstance(reply, Exception) else steps.send(reply)
                 if isinstance(step, Send):
-                    answer = self._reply(step.request)
+                    reply = self._reply(step.request)
                 else:
-                    answer = [self._reply(request) for request in step.requests]  # type: ignore[union-attr]
+                    reply = [self._reply(request) for request in step.requests]  # type: ignore[union-attr]
         except StopIteration as stop:
             return stop.value
 
@@ -44,7 +44,7 @@ class Servers:
             case "UNLINK":
                 self.values.pop(key, None)
             case "HOTKEYS":
-                self.asked += 1
+                self.hotkeys_queries += 1
                 return self.hot
         return None
 
@@ -59,17 +59,17 @@ def set_time(monkeypatch: pytest.MonkeyPatch) -> Callable[[int], None]:
 
 
 def test_key_is_copied_while_its_server_reports_it_as_hot(set_time: Callable[[int], None]) -> None:
-    servers, spread = Servers(), _Spread(4, 1_000)
-    home = spread.key("k", 0)
+    servers, spread = FakeServers(), _Spread(4, 1_000)
+    original_key = spread.key("k", 0)
     servers.run(spread.set("k", b"1", 60))
-    assert list(servers.values) == [home]
+    assert list(servers.values) == [original_key]
     assert {servers.run(spread.get("k")) for _ in range(50)} == {b"1"}
-    assert (len(servers.values), servers.asked) == (1, 1)
+    assert (len(servers.values), servers.hotkeys_queries) == (1, 1)
 
     set_time(1_000)
-    servers.hot = [{b"key": home.encode(), b"reads-per-second": 9_000, b"writes-per-second": 0}]
+    servers.hot = [{b"key": original_key.encode(), b"reads-per-second": 9_000, b"writes-per-second": 0}]
     assert {servers.run(spread.get("k")) for _ in range(200)} == {b"1"}
-    assert (len(servers.values), servers.asked, spread.counts.told) == (4, 2, 1)
+    assert (len(servers.values), servers.hotkeys_queries, spread.counts.told) == (4, 2, 1)
 
     servers.run(spread.set("k", b"2", 60))
     assert len(servers.values) == 1
@@ -80,16 +80,16 @@ def test_key_is_copied_while_its_server_reports_it_as_hot(set_time: Callable[[in
 
 
 def test_server_without_hotkeys_is_queried_only_once(set_time: Callable[[int], None]) -> None:
-    servers, spread = Servers(), _Spread(4, 1_000)
+    servers, spread = FakeServers(), _Spread(4, 1_000)
     servers.hot = ResponseError("ERR unknown command 'HOTKEYS'")
     servers.run(spread.set("k", b"1", 60))
     for now_ms in (0, 2_000, 4_000):
         set_time(now_ms)
         assert {servers.run(spread.get("k")) for _ in range(50)} == {b"1"}
-    assert (servers.asked, spread.counts.silent, len(servers.values)) == (1, 1, 1)
+    assert (servers.hotkeys_queries, spread.counts.silent, len(servers.values)) == (1, 1, 1)
 
 
 def test_zero_threshold_copies_every_key_on_write() -> None:
-    servers, spread = Servers(), _Spread(4, 0)
+    servers, spread = FakeServers(), _Spread(4, 0)
     servers.run(spread.set("k", b"1", 60))
-    assert (len(servers.values), servers.run(spread.get("k")), servers.asked) == (4, b"1", 0)
+    assert (len(servers.values), servers.run(spread.get("k")), servers.hotkeys_queries) == (4, b"1", 0)

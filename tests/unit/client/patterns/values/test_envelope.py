@@ -77,9 +77,9 @@ def test_large_value_is_split_into_parts_and_rejoined() -> None:
     assert [len(part) for part in parts.rest.values()] == [PART_BYTES, PART_BYTES, 1]
     head = entry_of(parts.head)
     assert part_keys("key", head) == list(parts.rest)
-    whole = join_parts(head, list(parts.rest.values()))
-    assert whole is not None
-    assert (whole.payload(), whole.tags, whole.raw) == (payload, b"line\n", envelope)
+    joined = join_parts(head, list(parts.rest.values()))
+    assert joined is not None
+    assert (joined.payload(), joined.tags, joined.raw) == (payload, b"line\n", envelope)
     assert join_parts(head, [b"", None, b""]) is None
 
 

@@ -86,10 +86,10 @@ def test_json_rejects_lossy_values_and_reports_their_path(value: Any, reason: st
     ],
 )
 def test_msgpack_round_trips_extended_python_types(value: Any) -> None:
-    back = MSGPACK.loads(MSGPACK.dumps(value))
-    assert back == value
-    assert type(back) is type(value)
-    assert repr(back) == repr(value)  # equal datetimes may have different time zones
+    restored = MSGPACK.loads(MSGPACK.dumps(value))
+    assert restored == value
+    assert type(restored) is type(value)
+    assert repr(restored) == repr(value)  # equal datetimes may have different time zones
 
 
 def test_msgpack_rejects_lossy_values() -> None:
@@ -125,16 +125,16 @@ def test_corrupt_payload_raises_unreadable_value_error() -> None:
 
 
 def test_serializer_code_must_be_one_byte() -> None:
-    class Odd:
+    class LongCodeSerializer:
         code = b"xy"
         dumps = loads = staticmethod(bytes)
 
     with pytest.raises(UsageError, match="one byte"):
-        Codec(Odd())
+        Codec(LongCodeSerializer())
 
 
 def test_serializer_can_be_selected_by_name() -> None:
     assert (resolve_serializer("pickle"), resolve_serializer(MSGPACK)) == (PICKLE, MSGPACK)
-    for odd in ("yaml", 7, None):
+    for invalid in ("yaml", 7, None):
         with pytest.raises(UsageError, match="json, msgpack, pickle or a Serializer"):
-            resolve_serializer(odd)  # type: ignore[arg-type]
+            resolve_serializer(invalid)  # type: ignore[arg-type]

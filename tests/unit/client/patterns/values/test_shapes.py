@@ -151,10 +151,10 @@ def returning(hint: Any) -> Callable[[], Any]:
 def test_typed_result_round_trips(hint: Any, value: Any) -> None:
     shape = shape_of_result(returning(hint), frozenset())
     assert shape is not None
-    again = shape.decode(json.loads(json.dumps(shape.encode(value))))
-    assert again == value
-    assert type(again) is type(value)
-    assert repr(again) == repr(value)
+    restored = shape.decode(json.loads(json.dumps(shape.encode(value))))
+    assert restored == value
+    assert type(restored) is type(value)
+    assert repr(restored) == repr(value)
 
 
 @pytest.mark.parametrize(
