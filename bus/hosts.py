@@ -52,7 +52,7 @@ class Peers:
         spec: This host's bus configuration. Its ``bus_port`` must not be 0.
         runner: Drives the state machine, which receives the peers' messages and produces the outgoing ones.
         hub: Tracks the subscriptions of this host's nodes.
-        answer: Serves requests from another host's node or supervisor until the connection closes.
+        serve_requests: Serves requests from another host's node or supervisor until the connection closes.
     """
 
     def __init__(

@@ -16,7 +16,7 @@ import redis
 from replication.proxy import Proxy
 from support.command_line import COMMAND_TIMEOUT_S, CommandLine
 from support.every_type import assert_equal, fill, value_of
-from support.loaded_commands import ForkedCommand, run_command
+from support.forked_commands import ForkedCommand, run_command
 from support.ports import free_port
 from support.programs import require_program
 from support.real_server import server

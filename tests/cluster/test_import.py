@@ -15,7 +15,7 @@ from replication.proxy import Proxy
 from support.certificates import Authority
 from support.command_line import COMMAND_TIMEOUT_S, CommandLine, pycluster
 from support.every_type import assert_equal, fill
-from support.loaded_commands import run_command
+from support.forked_commands import run_command
 from support.ports import free_port
 from support.processes import running
 from support.programs import require_program

@@ -11,7 +11,7 @@ import attrs
 import pytest
 import redis
 from support.command_line import COMMAND_TIMEOUT_S
-from support.loaded_commands import run_command
+from support.forked_commands import run_command
 from support.programs import require_program
 from support.real_server import server
 from support.waiting import wait_until

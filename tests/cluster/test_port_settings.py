@@ -9,7 +9,7 @@ import pytest
 import redis
 from differential.server import oracle_binary
 from support.command_line import COMMAND_TIMEOUT_S
-from support.loaded_commands import run_command
+from support.forked_commands import run_command
 from support.real_server import server
 from support.waiting import wait_until
 

@@ -13,8 +13,8 @@ import redis
 import valkey
 from differential.server import start_redis
 from support.command_line import COMMAND_TIMEOUT_S, CommandLine
-from support.lone_node import single_node_cluster
 from support.programs import require_program
+from support.single_node import single_node_cluster
 from support.waiting import wait_until
 
 from pycluster.client import Cluster

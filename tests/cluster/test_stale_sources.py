@@ -13,7 +13,7 @@ import pytest
 import redis
 import trio
 from support.command_line import CommandLine
-from support.loaded_commands import run_command
+from support.forked_commands import run_command
 from support.ports import free_port
 from support.programs import require_program
 from support.real_server import server

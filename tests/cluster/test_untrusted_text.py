@@ -7,7 +7,7 @@ import socket
 import pytest
 import redis
 from support.command_line import CommandLine
-from support.loaded_commands import run_command
+from support.forked_commands import run_command
 from support.waiting import wait_until
 
 from pycluster.supervisor.provisioning.ports import free_port_range

@@ -14,7 +14,7 @@ from typing import TypeAlias
 
 import attrs
 from differential.wire import Wire, WireError
-from support.loaded_commands import ForkedCommand
+from support.forked_commands import ForkedCommand
 from support.ports import free_port
 
 Process: TypeAlias = subprocess.Popen[bytes] | ForkedCommand

@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterator
 
 import pytest
-from differential.follower import FakeReplica
+from differential.fake_replica import FakeReplica
 from differential.server import Server, start_oracle, start_subject
 
 TIME = re.compile(rb"\d{13}")

@@ -226,7 +226,9 @@ def maybe(*parts: Part) -> Commands:
 
 
 def options(*choices: Commands, max_size: int = 3) -> Commands:
-    """Return a strategy for up to ``max_size`` options in any order, including repeated and conflicting ones."""
+    """Return a strategy for up to ``max_size`` options in any order, including repeated and conflicting
+    ones.
+    """
     return st.lists(st.one_of(*choices), max_size=max_size).map(_flatten)
 
 

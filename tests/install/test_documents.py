@@ -1,4 +1,4 @@
-"""Links in the documents lead somewhere, in the repository and outside it."""
+"""Links in the documentation point to existing files and headings, and every page is reachable."""
 
 import re
 from pathlib import Path
@@ -6,20 +6,45 @@ from pathlib import Path
 import pytest
 
 CHECKOUT = Path(__file__).resolve().parents[2]
-DOCUMENTS = [CHECKOUT / "README.md", CHECKOUT / "CHANGELOG.md", *sorted((CHECKOUT / "docs").rglob("*.md"))]
+README = CHECKOUT / "README.md"
+PAGES = sorted((CHECKOUT / "docs").rglob("*.md"))
+DOCUMENTS = [README, CHECKOUT / "CHANGELOG.md", *PAGES]
+
+
+def _prose(document: Path) -> str:
+    return re.sub(r"^```.*?^```", "", document.read_text(), flags=re.MULTILINE | re.DOTALL)
 
 
 def _relative_links(document: Path) -> list[str]:
-    links = re.findall(r"\]\(([^)\s]+)\)", document.read_text())
-    return [link for link in links if not re.match(r"https?://|#", link)]
+    links = re.findall(r"\]\(([^)\s]+)\)", _prose(document))
+    return [link for link in links if not re.match(r"https?://", link)]
 
 
-@pytest.mark.parametrize("document", DOCUMENTS, ids=lambda path: path.name)
-def test_links_between_documents_lead_to_files(document: Path) -> None:
+def _target(document: Path, link: str) -> Path:
+    path = link.partition("#")[0]
+    return (document.parent / path).resolve() if path else document
+
+
+def _anchors(document: Path) -> set[str]:
+    """Return the anchors that GitHub generates for the headings."""
+    headings = re.findall(r"^#+ (.*)", _prose(document), re.MULTILINE)
+    return {re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-") for heading in headings}
+
+
+@pytest.mark.parametrize("document", DOCUMENTS, ids=lambda path: str(path.relative_to(CHECKOUT)))
+def test_links_point_to_existing_files_and_headings(document: Path) -> None:
     links = _relative_links(document)
     assert links or document.name not in ("README.md", "CHANGELOG.md")
-    assert [link for link in links if not (document.parent / link.partition("#")[0]).exists()] == []
+    assert [link for link in links if not _target(document, link).exists()] == []
+    anchored = [link for link in links if "#" in link]
+    assert [
+        link for link in anchored if link.partition("#")[2] not in _anchors(_target(document, link))
+    ] == []
 
 
-def test_the_packages_description_has_no_links_into_a_repository() -> None:
+def test_readme_links_to_every_page() -> None:
+    assert set(PAGES) - {_target(README, link) for link in _relative_links(README)} == set()
+
+
+def test_package_description_has_no_relative_links() -> None:
     assert _relative_links(CHECKOUT / "package" / "README.md") == []

@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 from differential.server import Server, start_oracle, start_redis, start_subject
 from differential.wire import Argv
-from interchange.files import AOF_DIR, digest, rewrite, run, start_with_aof
+from interchange.aof_helpers import AOF_DIR, digest, rewrite, run, start_with_aof
 from support.programs import require_program
 from support.redis88 import redis_88_program
 from support.waiting import wait_until

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from differential.server import Server, start_subject, subject_command
 from differential.wire import Wire, encode
-from interchange.files import digest, info, start_with_aof
+from interchange.aof_helpers import digest, info, start_with_aof
 from support.ports import free_port
 from support.waiting import wait_until
 

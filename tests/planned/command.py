@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from planned.plans import Plan, random_plan, shorten
-from planned.runs import run_plan
+from planned.runner import run_plan
 from planned.states import STATES
 from planned.steps import STEPS, fits
 

@@ -5,7 +5,7 @@ import signal
 from collections.abc import Callable, Mapping
 
 import attrs
-from planned import deaths, imports, interruptions, node_steps, shard_steps, stops
+from planned import crash_steps, imports, interruptions, node_steps, shard_steps, stops
 from planned.interruptions import overlapping, try_restart
 from planned.plans import Plan
 from planned.states import STATES
@@ -53,10 +53,10 @@ STEPS: Mapping[str, Step] = {
     "move-here-restart": Step(shard_steps.move_slots_in_and_restart, needs_slots=True, shards=2),
     "reshard": Step(shard_steps.reshard, needs_slots=True, shards=2),
     "replicate-other": Step(shard_steps.replicate_another, needs_slots=True, shards=2, replicas=1),
-    "kill-primary": Step(deaths.kill_primary),
-    "kill-who-confirmed": Step(deaths.kill_acknowledging_nodes, replicas=2),
-    "move-here-kill": Step(deaths.move_and_kill, needs_slots=True, shards=2, replicas=1),
-    "power-cut-in-rewrite": Step(deaths.cut_power_in_rewrite, replicas=1, needs_aof=True),
+    "kill-primary": Step(crash_steps.kill_primary),
+    "kill-who-confirmed": Step(crash_steps.kill_acknowledging_nodes, replicas=2),
+    "move-here-kill": Step(crash_steps.move_and_kill, needs_slots=True, shards=2, replicas=1),
+    "power-cut-in-rewrite": Step(crash_steps.cut_power_in_rewrite, replicas=1, needs_aof=True),
     "down": Step(stops.down_and_up),
     "sigterm-supervisor": Step(stops.stop_supervisor(signal.SIGTERM)),
     "sigint-supervisor": Step(stops.stop_supervisor(signal.SIGINT)),

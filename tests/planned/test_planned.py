@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 from planned.plans import Plan
-from planned.runs import run_plan
+from planned.runner import run_plan
 
 PLANS = {
     "a setting change restarts nodes without replicas": "1x0/nosave/whole+up-restarting",

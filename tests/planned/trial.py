@@ -130,7 +130,8 @@ class Trial:
             except (redis.RedisError, OSError) as exc:
                 reply = exc
         self.log.append(
-            f"{node.name}> {' '.join(str(word)[:LOGGED_ARG_MAX] for word in args)}: {str(reply)[:LOGGED_OUTPUT_MAX]}"
+            f"{node.name}> {' '.join(str(word)[:LOGGED_ARG_MAX] for word in args)}: "
+            f"{str(reply)[:LOGGED_OUTPUT_MAX]}"
         )
         return reply
 

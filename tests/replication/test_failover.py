@@ -8,7 +8,7 @@ from contextlib import suppress
 import pytest
 import redis
 from replication.servers import Peer, StartPeer, fill, wait_in_sync
-from replication.test_partial import sync_counts
+from replication.test_partial_resync import sync_counts
 from support.waiting import wait_until
 
 

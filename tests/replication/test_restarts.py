@@ -8,7 +8,7 @@ import pytest
 import redis
 from replication.proxy import Proxy
 from replication.servers import Peer, StartPeer, fill, run_writes, wait_in_sync
-from replication.test_partial import sync_counts
+from replication.test_partial_resync import sync_counts
 from support.waiting import wait_until
 
 PERSISTENCE_OPTIONS = {"dump": {"save": "3600 1"}, "append-only file": {"appendonly": "yes", "save": ""}}

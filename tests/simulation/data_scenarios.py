@@ -5,7 +5,7 @@ data.
 from simulation.exports import WRITTEN_SLOTS, SlotDeletion, writes_by_slot
 from simulation.processes import SimulatedNode
 from simulation.runs import check_healed
-from simulation.staging import (
+from simulation.scenario_helpers import (
     coordinator_of,
     is_served,
     newest_cluster_map,

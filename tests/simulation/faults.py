@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 from simulation.host_faults import HostFaults
 from simulation.node_faults import NodeFaults
-from simulation.wishes import OperatorActions
+from simulation.operator_actions import OperatorActions
 from simulation.world import World
 
 FAULT_KINDS = frozenset(
@@ -30,7 +30,7 @@ class FaultInjector:
             self._nodes.kill_node,
             self._nodes.stop_node,
             self._nodes.slow_copy,
-            operator.hand_over,
+            operator.switch_over,
             operator.join_node,
             operator.leave_node,
             operator.move_node,

@@ -4,7 +4,7 @@ primary.
 
 from simulation.processes import SimulatedNode
 from simulation.runs import check_healed
-from simulation.staging import all_replicas_in_sync, primary_of, require, start_cluster, wait
+from simulation.scenario_helpers import all_replicas_in_sync, primary_of, require, start_cluster, wait
 from simulation.world import NODE_TIMEOUT_MS, World
 
 

@@ -6,7 +6,7 @@ from functools import partial
 
 from simulation.data_faults import Backups
 from simulation.hosts import SimulatedHost
-from simulation.undoing import FAULT_DURATION_MAX_MS, TemporaryFaults
+from simulation.temporary_faults import FAULT_DURATION_MAX_MS, TemporaryFaults
 from simulation.world import World
 
 

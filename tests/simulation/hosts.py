@@ -26,8 +26,8 @@ if TYPE_CHECKING:
 class SimulatedHost:
     """One machine: a bus that may be down, a disk, and a drifting clock.
 
-    `lease_unsafe_until` is set after the clock was suspended: until then, the host's nodes may rely on an expired
-    lease.
+    `lease_unsafe_until` is set after the clock was suspended: until then, the host's nodes may rely on an
+    expired lease.
     """
 
     world: "World"

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 import attrs
 import cbor2
 from simulation.exports import LogEntry, writes_by_slot, written_slots_in
-from simulation.measures import RollbackCheck
+from simulation.replica_lag import RollbackCheck
 from simulation.slot_writers import InvariantViolationError as InvariantViolationError
 from simulation.slot_writers import SlotWriters
 
@@ -35,7 +35,8 @@ class Invariants:
     Attributes:
         committed: Every cluster map that a quorum stored or a host adopted, by version.
         writers: The run id that wrote under each version of a shard's entry.
-        acked_writes: Writes acknowledged to clients in acknowledged mode, by slot, or by shard for a plain port.
+        acked_writes: Writes acknowledged to clients in acknowledged mode, by slot, or by shard for a plain
+            port.
         replicated_prefix: For each shard, a log and the length of its prefix that all in-sync replicas had.
         settings: For each cluster-wide setting, the version in which its last change was confirmed.
     """
@@ -172,7 +173,8 @@ class Invariants:
         assert shard is not None
         if process.is_paused or shard.primary != process.incarnation:
             raise InvariantViolationError(
-                f"S8: {process.incarnation.run_id[-3:]} accepts plain port clients, but is paused or not the primary"
+                f"S8: {process.incarnation.run_id[-3:]} accepts plain port clients, but is paused "
+                "or not the primary"
             )
         for other in self.world.processes_of(shard.shard_id):
             if (
@@ -265,5 +267,6 @@ class Invariants:
         for other in self.world.processes_of(shard_id):
             if other is not process and other.log[:count] == log[:count] and other.is_stable:
                 raise InvariantViolationError(
-                    f"S5: {process.incarnation.run_id[-3:]} became primary with older data than another node has"
+                    f"S5: {process.incarnation.run_id[-3:]} became primary with older data than "
+                    "another node has"
                 )

@@ -6,7 +6,7 @@ from simulation.exports import WRITTEN_SLOTS
 from simulation.faults import FaultInjector
 from simulation.processes import SimulatedNode
 from simulation.runs import check_healed
-from simulation.staging import (
+from simulation.scenario_helpers import (
     coordinator_of,
     isolate,
     on_coordinator,

@@ -6,9 +6,7 @@ from typing import Any
 import attrs
 from simulation.data_mutants import DATA_MUTANTS
 from simulation.exports import Exports
-from simulation.hosts import SimulatedHost
-from simulation.mutant import Mutant
-from simulation.owner_scenarios import (
+from simulation.failover_scenarios import (
     bus_dies_during_switchover,
     late_acknowledgement,
     old_primary_hangs_when_partition_heals,
@@ -16,6 +14,8 @@ from simulation.owner_scenarios import (
     only_lagging_replica_is_reachable,
     returning_host_misses_cluster_map,
 )
+from simulation.hosts import SimulatedHost
+from simulation.mutant import Mutant
 from simulation.processes import SimulatedNode
 from simulation.runs import Plan
 from simulation.voter_scenarios import (
@@ -243,7 +243,7 @@ MUTANTS = (
     Mutant(
         name="former primary keeps accepting on the plain port",
         patches=((SimulatedNode, "close_plain_port", lambda _self: None),),
-        caught_by=attrs.evolve(EVENTUAL, hosts=1, only=("hand_over",)),
+        caught_by=attrs.evolve(EVENTUAL, hosts=1, only=("switch_over",)),
     ),
     Mutant(
         name="half of the voters form a quorum",

@@ -5,7 +5,7 @@ from functools import partial
 
 from simulation.data_faults import DataFaults
 from simulation.processes import SimulatedNode
-from simulation.undoing import FAULT_DURATION_MAX_MS, TemporaryFaults
+from simulation.temporary_faults import FAULT_DURATION_MAX_MS, TemporaryFaults
 from simulation.world import World
 
 

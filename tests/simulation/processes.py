@@ -4,7 +4,7 @@ from typing import TYPE_CHECKING
 
 import attrs
 from simulation.exports import Export, LogEntry, SlotDeletion, find_import, written_slots_in
-from simulation.measures import ReplicaLagTracker
+from simulation.replica_lag import ReplicaLagTracker
 
 from pycluster.bus.runner.watched_process import OffsetHistory
 from pycluster.cluster.map.cluster_map import ClusterMap, Incarnation, ShardRecord
@@ -193,8 +193,8 @@ class SimulatedNode:
         return shard.primary == self.incarnation
 
     def may_replicate_from(self, primary: "SimulatedNode") -> bool:
-        """Whether it may replicate from `primary`. Both must have an entry for the shard, and its own must name
-        `primary`.
+        """Whether it may replicate from `primary`. Both must have an entry for the shard, and its own must
+        name `primary`.
         """
         return (
             self.shard is not None and primary.shard is not None and primary.incarnation == self.shard.primary

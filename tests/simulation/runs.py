@@ -74,7 +74,9 @@ class Run:
     log: list[str] = attrs.field(factory=list)
 
     def execute(self) -> None:
-        """Inject the faults and check recovery; raise `InvariantViolationError` if an invariant is violated."""
+        """Inject the faults and check recovery; raise `InvariantViolationError` if an invariant is
+        violated.
+        """
         plan, world = self.plan, self.world
         faults, when = FaultInjector(world, plan.only), float(FIRST_FAULT_MS)
         try:
@@ -106,8 +108,8 @@ class Run:
 
 
 def run_plan(plan: Plan) -> Run:
-    """Execute a plan. If an invariant is violated, raise `InvariantViolationError` with the command that replays the
-    run.
+    """Execute a plan. If an invariant is violated, raise `InvariantViolationError` with the command that
+    replays the run.
     """
     # In acknowledged mode, use at least two replicas if there are enough nodes.
     replicas = max(plan.ack_replicas, 2 if plan.ack_replicas and plan.nodes >= 9 else 1)

@@ -1,5 +1,5 @@
-"""All scripted scenarios, many of them known failures of other systems. Each raises `InvariantViolationError` if it
-fails.
+"""All scripted scenarios, many of them known failures of other systems. Each raises `InvariantViolationError`
+if it fails.
 """
 
 from collections.abc import Callable
@@ -18,9 +18,7 @@ from simulation.data_scenarios import (
     stale_file_has_newest_timestamp,
     target_dies_after_migration,
 )
-from simulation.hang_scenarios import primary_and_replica_hang, primary_dies_while_replica_hangs
-from simulation.migration_scenarios import failover_during_migration
-from simulation.owner_scenarios import (
+from simulation.failover_scenarios import (
     bus_dies_during_switchover,
     full_restart,
     half_of_the_primaries_die,
@@ -38,6 +36,8 @@ from simulation.owner_scenarios import (
     slow_observer,
     stale_cluster_map_is_delivered,
 )
+from simulation.hang_scenarios import primary_and_replica_hang, primary_dies_while_replica_hangs
+from simulation.migration_scenarios import failover_during_migration
 from simulation.voter_scenarios import (
     coordinator_cannot_receive,
     forgotten_promise,

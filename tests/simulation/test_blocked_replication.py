@@ -10,7 +10,7 @@ import pytest
 from simulation.invariants import InvariantViolationError
 from simulation.processes import SimulatedNode
 from simulation.runs import Plan, run_plan
-from simulation.staging import (
+from simulation.scenario_helpers import (
     coordinator_of,
     newest_cluster_map,
     primary_of,
@@ -61,7 +61,7 @@ def wait_for_acknowledged_write(world: World):
     wait(world, lambda: node.confirmed_offset > length, 5_000, "a write")
 
 
-def reports(world: World):
+def reports(world):
     """For each host, what its bus reports: the waits for acknowledgements, and the stalls."""
     cores = [host.core for host in world.hosts.values()]
     return [
@@ -277,5 +277,5 @@ def test_invariants_detect_a_promotion_without_fencing():
 
 @pytest.mark.parametrize("seed", range(1, 5))
 def test_invariants_hold_when_blocks_coincide_with_other_faults(seed):
-    only = ("block_replication", "block_replication", "kill_node", "kill_bus", "hand_over", "move_slots")
+    only = ("block_replication", "block_replication", "kill_node", "kill_bus", "switch_over", "move_slots")
     run_plan(Plan(seed=seed, nodes=9, ack_replicas=1, steps=12, pause_ms=4_000, only=only))

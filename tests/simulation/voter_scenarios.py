@@ -1,9 +1,9 @@
 """Consensus scenarios: hosts that vote, lose state, miss commits or join."""
 
 import attrs
-from simulation.charters import identifier
+from simulation.cluster_maps import identifier
 from simulation.runs import check_healed
-from simulation.staging import (
+from simulation.scenario_helpers import (
     CLUSTER_MAP_MESSAGES,
     all_replicas_in_sync,
     coordinator_of,

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from functools import partial
 
 import attrs
-from simulation.charters import identifier, new_cluster_map
+from simulation.cluster_maps import identifier, new_cluster_map
 from simulation.exports import Exports, LogEntry
 from simulation.hosts import SimulatedHost
 from simulation.invariants import Invariants

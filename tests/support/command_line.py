@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import attrs
-from support.loaded_commands import run_command
+from support.forked_commands import run_command
 
 from pycluster.runtime.processes import ProcessIdentity
 from pycluster.supervisor.directory import adoption
@@ -24,7 +24,8 @@ COMMAND_TIMEOUT_S = 150
 class CommandLine:
     """The CLI, bound to one cluster directory.
 
-    `command_prefix` is a command prefix, such as `nsenter`, that sets up the environment in which commands run.
+    `command_prefix` is a command prefix, such as `nsenter`, that sets up the environment in which commands
+    run.
     """
 
     path: Path

@@ -13,7 +13,7 @@ LOADED_AT_START = {
     "supervisor": ("supervisor.commands.up", "supervisor.tree.run"),
     "bus": ("supervisor.nursery", "supervisor.processes.forking", "bus.process", "node.member.process"),
 }
-IMPORTED_LATE = {
+IMPORTED_LATE: dict[str, dict[str, tuple[str, ...]]] = {
     "supervisor": {
         "bus.peers.handshake": ("PeerError", "PeerIdentity"),
         "bus.peers.stream": ("call", "call_as_guest", "reason_of"),

@@ -16,7 +16,7 @@ from hosts.machines import PORT, Host, wait_for_replicas, wait_for_voters
 from planned.plans import SETTINGS
 from planned.writer import Writer
 from support.command_line import CommandLine
-from support.lone_node import accepts_secret, legacy_secret, single_node_cluster
+from support.single_node import accepts_secret, legacy_secret, single_node_cluster
 from support.waiting import wait_until
 from upgrade.programs import VenvCommandLine, builds_of_nodes
 
@@ -39,7 +39,8 @@ def test_running_process_can_import_the_new_modules_after_an_in_place_upgrade(
 ) -> None:
     if not (before / "supervisor/tree/run.py").exists():
         pytest.skip("the list of deferred imports is that of release 36cf50a3")
-    command = [before / ".venv/bin/python", Path(__file__).with_name("late_imports.py"), process, CHECKOUT]
+    script = Path(__file__).with_name("late_imports.py")
+    command: list[str | Path] = [before / ".venv/bin/python", script, process, CHECKOUT]
     done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
     assert done.returncode == 0, done.stderr
     assert any(cli.startswith(f"{CHECKOUT}/bus/") for cli in done.stdout.splitlines())

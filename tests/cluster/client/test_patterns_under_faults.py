@@ -48,7 +48,9 @@ class Workload:
             self.written[change.key] = change.value
 
     def run(self, inject_faults: Callable[[], None]) -> None:
-        """Run all jobs concurrently until `inject_faults` has returned and each job has made progress since."""
+        """Run all jobs concurrently until `inject_faults` has returned and each job has made progress
+        since.
+        """
         jobs = [self._read, self._read, self._lock, self._lock, self._limit, self._spread]
         threads = [threading.Thread(target=self._repeat, args=(job,)) for job in jobs]
         with WriteBehind(Cache(self.cluster), "faults", self.write, ttl=60, interval=0) as write_behind:

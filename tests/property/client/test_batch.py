@@ -7,7 +7,7 @@ from typing import Any
 import attrs
 from hypothesis import given
 from hypothesis import strategies as st
-from unit.client.plan import A, B, C, router
+from unit.client.sample_router import A, B, C, router
 
 from pycluster.client.address import Address
 from pycluster.client.errors import ConnectionLostError, error_from_reply

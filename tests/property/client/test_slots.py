@@ -1,7 +1,7 @@
 import crcmod.predefined
 from hypothesis import given
 from hypothesis import strategies as st
-from unit.client.plan import A, B, C
+from unit.client.sample_router import A, B, C
 
 from pycluster.client.address import Address
 from pycluster.client.routing.slot_cache import Shard, SlotCache, SlotRange

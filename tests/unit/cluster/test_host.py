@@ -46,7 +46,7 @@ def test_replica_joins_the_in_sync_set_once_it_has_synced():
 
 def test_replica_of_a_killed_primary_is_promoted_after_reporting_its_offset(world):
     version = world.shard().entry_version
-    world.end(0)
+    world.exit_node(0)
     assert world.shard().primary == incarnation_of(0)
     assert world.directives == [NodeDirective(incarnation=incarnation_of(3), fence_version=version)]
     world.report_state(3, fence_version=version, offset=12)
@@ -57,7 +57,7 @@ def test_replica_of_a_killed_primary_is_promoted_after_reporting_its_offset(worl
 
 def test_restarted_primary_does_not_regain_the_shard_after_a_failover(world):
     version = world.shard().entry_version
-    world.end(0)
+    world.exit_node(0)
     world.report_state(3, fence_version=version)
     world.start(0, run=2, keys_count=1_000, offset=99)
     world.advance(10_000)
@@ -85,7 +85,7 @@ def test_replica_that_has_not_synced_is_not_promoted():
 
 
 def test_replica_with_the_highest_offset_is_promoted(two_replicas):
-    two_replicas.end(0)
+    two_replicas.exit_node(0)
     version = two_replicas.shard().entry_version
     two_replicas.report_state(2, fence_version=version, offset=7)
     two_replicas.report_state(1, fence_version=version, offset=5)
@@ -94,7 +94,7 @@ def test_replica_with_the_highest_offset_is_promoted(two_replicas):
 
 
 def test_eventual_mode_waits_only_briefly_for_a_late_replica(two_replicas):
-    two_replicas.end(0)
+    two_replicas.exit_node(0)
     two_replicas.report_state(1, fence_version=two_replicas.shard().entry_version, offset=5)
     assert two_replicas.shard().primary == incarnation_of(0)
     two_replicas.advance(50)
@@ -117,12 +117,12 @@ def two_replicas():
 def test_failover_backs_off_if_the_new_primary_dies_immediately(world):
     """A command that crashes its server must not reach all replicas within moments."""
     version = world.shard().entry_version
-    world.end(0)
+    world.exit_node(0)
     world.report_state(3, fence_version=version)
     world.start(0, run=2)
     world.report_state(0, run=2, upstream_run_id=run_id(3))
     version = world.shard().entry_version
-    world.end(3)
+    world.exit_node(3)
     world.report_state(0, run=2, fence_version=version, offset=1)
     world.advance(900)
     assert world.shard().primary == incarnation_of(3)
@@ -152,7 +152,7 @@ def test_stopped_primary_is_killed_before_its_replica_is_promoted(world):
         world.settle()
     assert world.killed == [incarnation_of(0)]
     assert world.directives == []
-    world.end(0)
+    world.exit_node(0)
     world.report_state(3, fence_version=version)
     assert world.shard().primary == incarnation_of(3)
 
@@ -271,7 +271,7 @@ def test_primary_paused_by_a_previous_coordinator_is_resumed(world):
 
 def test_restarted_bus_remembers_the_primaries(world):
     version = world.shard().entry_version
-    world.end(0)
+    world.exit_node(0)
     world.report_state(3, fence_version=version)
     restarted = HostHarness(cluster_map=world.saved_state.committed_map)
     assert restarted.shard().primary == incarnation_of(3)
@@ -300,8 +300,8 @@ def test_switchover_does_not_pause_writes_for_a_lagging_replica(world):
 
 
 def test_shard_without_a_primary_does_not_block_the_switchover_of_another(world):
-    world.end(4)
-    world.end(1)
+    world.exit_node(4)
+    world.exit_node(1)
     version = world.shard().entry_version
     switchover = world.host.begin_handover(world.shard().shard_id, node_id(3), now_ms=world.now_ms)
     world.report_state(0, pause_version=version, offset=20)
@@ -312,11 +312,11 @@ def test_shard_without_a_primary_does_not_block_the_switchover_of_another(world)
 
 def test_reports_from_an_exited_incarnation_are_ignored(world):
     version = world.shard().entry_version
-    world.end(0)
+    world.exit_node(0)
     world.report_state(3, fence_version=version)
     cluster_map = world.host.cluster_map
     world.report_state(0, fence_version=version, offset=1_000_000)
-    world.end(0)
+    world.exit_node(0)
     assert world.host.cluster_map is cluster_map
 
 
@@ -370,7 +370,7 @@ def test_orphaned_primary_gets_a_replica_from_a_shard_that_has_two():
 
 
 def test_shard_never_donates_its_only_replica(world):
-    world.end(3)
+    world.exit_node(3)
     world.advance(10 * ORPHAN_TIMEOUT_MS)
     assert world.shard(4).shard_id == world.shard(1).shard_id
     assert world.shard(0).shard_id != world.shard(1).shard_id
@@ -455,7 +455,7 @@ def test_coordinator_tracks_hosts_with_an_outdated_cluster_map():
 
 
 def test_replica_can_be_moved_while_it_is_down(world):
-    world.end(3)
+    world.exit_node(3)
     move = world.host.begin_move(node_id(3), world.shard(1).shard_id, now_ms=world.now_ms)
     world.advance(1_000)
     assert move.has_moved

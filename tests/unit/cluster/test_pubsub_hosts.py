@@ -102,7 +102,7 @@ async def test_connection_survives_nodes_that_are_not_in_the_cluster_map(
     await remote.inject(PeerListingBegin(node_id=OLD_NODE, link="node-1.sock"))
     await remote.inject(PeerListingBegin(node_id=NEW_NODE, link="node-2.sock"))
     assert (hub.link_of(OLD_NODE), hub.link_of(NEW_NODE)) == (RELAY_NAME, None)
-    runner.name(NEW_NODE)
+    runner.set_nodes(NEW_NODE)
     await remote.inject(PeerDisconnected(node_id=OLD_NODE))
     assert (hub.link_of(OLD_NODE), hub.link_of(NEW_NODE)) == (None, RELAY_NAME)
     assert calls == [REMOTE_HOST]

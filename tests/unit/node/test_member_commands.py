@@ -21,8 +21,8 @@ VIEW = planned_view()
 
 @attrs.define
 class FakeNode:
-    """A fake node in a cluster of three shards with one replica each. `requests` records its requests to the bus
-    and the supervisor.
+    """A fake node in a cluster of three shards with one replica each. `requests` records its requests to the
+    bus and the supervisor.
     """
 
     index: int = 0

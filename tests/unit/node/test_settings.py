@@ -21,4 +21,4 @@ def test_each_is_named_once_for_every_value(caplog: pytest.LogCaptureFixture) ->
     ineffective = NoOpSettingsWarner()
     for threads in ("1", "4", "4", "8", "1"):
         ineffective.check({"io-threads": threads, "maxmemory": "100"})
-    assert caplog.messages == ["without effect here: io-threads"] * 3
+    assert caplog.messages == ["these settings are accepted but have no effect: io-threads"] * 3

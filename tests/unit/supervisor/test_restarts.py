@@ -7,7 +7,7 @@ from typing import Any, cast
 import attrs
 import pytest
 from unit.cluster.plans import node_id
-from unit.supervisor.test_wholeness import CLUSTER_MAP, STATE, node
+from unit.supervisor.test_redundancy import CLUSTER_MAP, STATE, node
 
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import StartError, SupervisorError

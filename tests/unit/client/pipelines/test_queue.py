@@ -2,7 +2,7 @@ import socket
 from typing import Any
 
 import pytest
-from unit.client.plan import A, B, key_of, router
+from unit.client.sample_router import A, B, key_of, router
 
 from pycluster.client import AsyncCluster, Cluster
 from pycluster.client.commands import replies

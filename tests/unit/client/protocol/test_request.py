@@ -3,7 +3,7 @@ from collections.abc import Sequence
 from typing import Any
 
 import pytest
-from unit.client.plan import A, B, C, key_of, router
+from unit.client.sample_router import A, B, C, key_of, router
 
 from pycluster.client import AsyncCluster, AsyncPipeline, Cluster, Pipeline
 from pycluster.client.commands.generic import GenericCommands

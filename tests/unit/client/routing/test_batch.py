@@ -1,7 +1,7 @@
 from typing import Any
 
 import pytest
-from unit.client.plan import REPLICA, A, B, C, key_of, router
+from unit.client.sample_router import REPLICA, A, B, C, key_of, router
 
 from pycluster.client.errors import (
     ArgumentError,

@@ -2,7 +2,7 @@ import random
 from typing import Any
 
 import pytest
-from unit.client.plan import REPLICA, A, B, C, router
+from unit.client.sample_router import REPLICA, A, B, C, router
 
 from pycluster.client.errors import (
     ConnectionFailedError,

@@ -3,7 +3,7 @@
 import random
 
 import pytest
-from unit.client.patterns.played_cluster import Simulation, Task
+from unit.client.patterns.simulated_cluster import Simulation, Task
 
 from pycluster.client.errors import DeadlineExceededError, NoPermissionError
 from pycluster.client.patterns.cache import shared_reads

@@ -3,7 +3,7 @@
 import random
 
 import pytest
-from unit.client.patterns.played_cluster import KEYS, SERVERS, Event, Simulation
+from unit.client.patterns.simulated_cluster import KEYS, SERVERS, Event, Simulation
 
 from pycluster.client.patterns.cache import shared_reads
 from pycluster.client.patterns.cache.policy import Policy

@@ -58,7 +58,7 @@ def computing():
 
 
 def test_idle_process_is_responsive(sleeping):
-    sleeping.sign(4, 0)
+    sleeping.write_heartbeat(4, 0)
     assert [sleeping.watched.is_responsive() for _ in range(3)] == [True] * 3
 
 
@@ -69,16 +69,16 @@ def test_stopped_process_is_unresponsive(sleeping):
 
 
 def test_process_stuck_in_an_event_loop_iteration_is_unresponsive(sleeping):
-    sleeping.sign(5, 1)
+    sleeping.write_heartbeat(5, 1)
     assert sleeping.watched.is_responsive()
     sleeping.watched.is_responsive()
     assert not sleeping.watched.is_responsive()
-    sleeping.sign(7, 1)
+    sleeping.write_heartbeat(7, 1)
     assert sleeping.watched.is_responsive()
 
 
 def test_slow_command_that_uses_cpu_is_responsive(computing):
-    computing.sign(5, 3)
+    computing.write_heartbeat(5, 3)
     for _ in range(3):
         ticks = computing.watched.process.cpu_ticks()
         wait_until(lambda: computing.watched.process.cpu_ticks() > ticks, "a clock tick")  # noqa: B023
@@ -86,7 +86,7 @@ def test_slow_command_that_uses_cpu_is_responsive(computing):
 
 
 def test_heartbeat_page_is_readable_after_the_process_has_exited(sleeping):
-    sleeping.sign(5, 3, 99, 90)
+    sleeping.write_heartbeat(5, 3, 99, 90)
     sleeping.process.kill()
     sleeping.process.wait()
     heartbeat = sleeping.watched.read_heartbeat()
@@ -94,7 +94,7 @@ def test_heartbeat_page_is_readable_after_the_process_has_exited(sleeping):
 
 
 def test_closed_page_returns_no_heartbeat(sleeping):
-    sleeping.sign(turns=2, command=0)
+    sleeping.write_heartbeat(turns=2, command=0)
     assert sleeping.watched.read_heartbeat() is not None
     sleeping.watched.close()
     assert sleeping.watched.read_heartbeat() is None

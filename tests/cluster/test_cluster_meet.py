@@ -9,7 +9,7 @@ from typing import Any
 import psutil
 import pytest
 import redis
-from support.lone_node import accepts_secret, legacy_secret, single_node_cluster
+from support.single_node import accepts_secret, legacy_secret, single_node_cluster
 from support.waiting import wait_until
 
 from pycluster.runtime.member_login import INTERNAL_USER

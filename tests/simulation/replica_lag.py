@@ -89,7 +89,8 @@ class RollbackCheck:
         for other in self.available_logs(shard_id, exclude=primary):
             if _common_prefix_length(other, log, length) > common_length:
                 raise InvariantViolationError(
-                    f"S5: {primary.incarnation.run_id[-3:]} became primary without old writes that another node has"
+                    f"S5: {primary.incarnation.run_id[-3:]} became primary without old writes that "
+                    "another node has"
                 )
 
     def _write_time(self, log: list[LogEntry], length: int) -> float:

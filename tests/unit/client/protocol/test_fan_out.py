@@ -4,7 +4,7 @@ from collections.abc import Callable
 from typing import Any
 
 import pytest
-from unit.client.plan import REPLICA, A, B, C, key_of, router
+from unit.client.sample_router import REPLICA, A, B, C, key_of, router
 
 from pycluster.client.commands import replies
 from pycluster.client.errors import (

@@ -2,7 +2,7 @@
 
 import redis
 from support.command_line import COMMAND_TIMEOUT_S
-from support.loaded_commands import run_command
+from support.forked_commands import run_command
 
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 

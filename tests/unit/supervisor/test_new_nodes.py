@@ -4,7 +4,7 @@ import socket
 
 import attrs
 import pytest
-from unit.supervisor.test_departures import cluster_map_of
+from unit.supervisor.test_node_removal import cluster_map_of
 
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.errors import InputError

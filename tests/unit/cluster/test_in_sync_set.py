@@ -32,7 +32,9 @@ def two_host_map(*in_sync_set: Incarnation) -> ClusterMap:
 def decide(
     cluster_map: ClusterMap, ack_replicas: int, *, remote_exited: bool = False
 ) -> ChangeInSyncSet | NodeDirective | None:
-    """Return the tracker's decision when all live replicas are up to date. If `remote_exited`, node 2 has exited."""
+    """Return the tracker's decision when all live replicas are up to date. If `remote_exited`, node 2 has
+    exited.
+    """
     (shard,), incarnations = cluster_map.shards, IncarnationTable()
     live_replicas = [incarnation_of(1)] if remote_exited else [incarnation_of(1), incarnation_of(2)]
     states = {incarnation: ReplicationState(upstream_run_id=run_id(0)) for incarnation in live_replicas}

@@ -9,7 +9,7 @@ import redis
 from differential.server import oracle_binary
 from support.command_line import COMMAND_TIMEOUT_S
 from support.every_type import assert_equal, fill
-from support.loaded_commands import run_command
+from support.forked_commands import run_command
 from support.module_dumps import REFUSED_VALUE, SKIPPED_INDEXES, dump_with_index, dump_with_json
 from support.programs import require_program
 from support.real_server import server

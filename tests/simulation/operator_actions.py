@@ -4,7 +4,7 @@ import random
 from functools import partial
 
 import attrs
-from simulation.charters import identifier
+from simulation.cluster_maps import identifier
 from simulation.exports import written_slots_in
 from simulation.world import World
 
@@ -24,12 +24,12 @@ class OperatorActions:
         self.world = world
         self._joined = 0
 
-    def hand_over(self, rng: random.Random) -> str:
+    def switch_over(self, rng: random.Random) -> str:
         """Request a switchover of a random shard."""
         host = self.world.coordinator()
         shard = rng.choice(self.world.cluster_map.shards)
         if host is None or host.core is None:
-            return "skip hand_over: no coordinator"
+            return "skip switch_over: no coordinator"
         host.core.begin_handover(shard.shard_id, None, now_ms=host.now_ms)
         host.run_core()
         return f"switch over shard {shard.shard_id[-2:]}"

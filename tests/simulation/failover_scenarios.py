@@ -2,10 +2,10 @@
 
 from collections.abc import Iterable
 
-from simulation.charters import identifier
+from simulation.cluster_maps import identifier
 from simulation.hosts import SimulatedHost
 from simulation.runs import check_healed
-from simulation.staging import (
+from simulation.scenario_helpers import (
     CLUSTER_MAP_MESSAGES,
     coordinator_of,
     fail_over_by_partition,
@@ -284,7 +284,9 @@ def old_primary_hangs_when_partition_heals(seed: int) -> None:
 
 
 def old_primary_hangs_while_its_bus_restarts(seed: int) -> None:
-    """Like `old_primary_hangs_when_partition_heals`, but the bus restarts and forgets which nodes have yet to step down."""
+    """Like `old_primary_hangs_when_partition_heals`, but the bus restarts and forgets which nodes have yet to
+    step down.
+    """
     world = start_cluster(seed)
     shard_id = world.cluster_map.shards[0].shard_id
     old = fail_over_by_partition(world, shard_id)
