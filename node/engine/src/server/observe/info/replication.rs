@@ -66,11 +66,11 @@ fn write_link(server: &Server, fields: &mut Fields) {
     let upstream = server.replication.upstream.as_ref();
     let link = upstream.map_or(LinkState::Down, |upstream| upstream.link);
     let seconds_since = |us: u64| (now_us.saturating_sub(us) / 1_000_000) as i64;
-    let heard = upstream.filter(|_| link == LinkState::Up);
+    let connected = upstream.filter(|_| link == LinkState::Up);
     fields.add("master_link_status", if link == LinkState::Up { "up" } else { "down" });
     fields.add(
         "master_last_io_seconds_ago",
-        heard.map_or(-1, |upstream| seconds_since(upstream.last_received_us)),
+        connected.map_or(-1, |upstream| seconds_since(upstream.last_received_us)),
     );
     fields.add("master_sync_in_progress", u8::from(link == LinkState::Loading));
     fields.add_all(&["slave_read_repl_offset", "slave_repl_offset"], offset);
@@ -83,8 +83,8 @@ fn write_link(server: &Server, fields: &mut Fields) {
         fields.add("master_sync_read_bytes", sync.received_bytes);
         fields.add("master_sync_left_bytes", remaining_bytes);
         fields.add_ratio("master_sync_perc", percent);
-        let heard = upstream.map_or(0, |upstream| seconds_since(upstream.last_received_us));
-        fields.add("master_sync_last_io_seconds_ago", heard);
+        let idle_s = upstream.map_or(0, |upstream| seconds_since(upstream.last_received_us));
+        fields.add("master_sync_last_io_seconds_ago", idle_s);
     }
     if server.stats.unapplied_commands > 0 {
         fields.add("master_commands_not_run", server.stats.unapplied_commands);
