@@ -219,9 +219,12 @@ class LocalCluster:
 
     def _start_with_port_retries(self) -> None:
         retries = PortRetries(is_port_fixed=bool(self._port))
+        # A plain or memcached port adds a shard, whose nodes listen on the ports after those of the others.
+        extra_shards = sum(port is not None for port in (self._plain_port, self._memcached_port))
+        node_count = self._nodes + extra_shards * (1 + self._replicas)
         while True:
             try:
-                self._report = self._launch(self._port or free_port_range(self._nodes))
+                self._report = self._launch(self._port or free_port_range(node_count))
             except InputError as exc:
                 if not retries.allow(exc):
                     raise
