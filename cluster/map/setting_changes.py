@@ -10,6 +10,9 @@ from pycluster.cluster.map.cluster_settings import ClusterSetting, ClusterSettin
 from pycluster.cluster.view import is_counter
 
 SETTINGS_CONFLICT = "somebody else has changed settings just now: look at them, and try again"
+"""The rejection of a change that is based on outdated settings. Released supervisors match this exact
+text.
+"""
 
 
 @attrs.frozen(kw_only=True)

@@ -112,7 +112,9 @@ async def _change(directory: ClusterDirectory, cluster_map: ClusterMap, change: 
             "retrying"
         )
     if reply.problem == SETTINGS_CONFLICT:
-        raise _ConcurrentChangeError(reply.problem)
+        raise _ConcurrentChangeError(
+            "the settings were changed concurrently by another command; check the current values and retry"
+        )
     if reply.problem:
         raise SupervisorError(reply.problem)
     applied = await _query_hosts(

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 Arguments: TypeAlias = st.SearchStrategy[bytes]
 Commands: TypeAlias = st.SearchStrategy[Argv]
-Part: TypeAlias = "bytes | Words | Commands"
+Part: TypeAlias = "bytes | Arguments | Commands"
 
 # Few keys, so that commands often share one. Unusual keys come last, so that shrinking avoids them.
 KEYS = [b"a", b"b", b"c", b"d", b"{a}1", b"", b"\x00", b"k\r\n\x00\xff", b"key " * 64]
