@@ -13,7 +13,7 @@ from typing import Any
 
 from pycluster.bench.servers import STOP_TIMEOUT_S, BenchError, stop
 
-FLAGS = (
+CHROMIUM_FLAGS = (
     "--headless",
     "--disable-gpu",
     "--disable-quic",
@@ -28,8 +28,8 @@ FLAGS = (
 )
 TIMEOUT_S = 60.0
 # Chromium reads commands from fd 3 and replies on fd 4. `Popen` cannot assign fd numbers, so a shell does.
-_WITH_PIPES = ("sh", "-c", 'exec "$@" 3<&0 4>&0 </dev/null', "sh")
-_FIRST_PAINT = """new Promise(resolve => new PerformanceObserver(list => {
+_PIPE_WRAPPER_COMMAND = ("sh", "-c", 'exec "$@" 3<&0 4>&0 </dev/null', "sh")
+_FIRST_PAINT_SCRIPT = """new Promise(resolve => new PerformanceObserver(list => {
     for (const entry of list.getEntriesByName("first-contentful-paint")) resolve(entry.startTime);
 }).observe({type: "paint", buffered: true}))"""
 
@@ -55,7 +55,7 @@ class Browser:
         session = self.call("Target.attachToTarget", targetId=tab, flatten=True)["sessionId"]
         if error := self.call("Page.navigate", session, url=url).get("errorText"):
             raise BenchError(f"chromium cannot open {url}: {error}")
-        painted = self.call("Runtime.evaluate", session, expression=_FIRST_PAINT, awaitPromise=True)
+        painted = self.call("Runtime.evaluate", session, expression=_FIRST_PAINT_SCRIPT, awaitPromise=True)
         self.call("Target.closeTarget", targetId=tab)
         return float(painted["result"]["value"])
 
@@ -106,7 +106,14 @@ def launch_browser(program: str) -> Iterator[Browser]:
     ):
         # Chromium refuses to start as root unless the sandbox is disabled.
         as_root = ("--no-sandbox",) if os.geteuid() == 0 else ()
-        argv = [*_WITH_PIPES, program, *FLAGS, *as_root, f"--user-data-dir={parent}/profile", "about:blank"]
+        argv = [
+            *_PIPE_WRAPPER_COMMAND,
+            program,
+            *CHROMIUM_FLAGS,
+            *as_root,
+            f"--user-data-dir={parent}/profile",
+            "about:blank",
+        ]
         log = Path(parent, "output")
         with child_socket, log.open("wb") as output:
             process = subprocess.Popen(argv, stdin=child_socket.fileno(), stdout=output, stderr=output)

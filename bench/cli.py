@@ -11,7 +11,7 @@ import click
 from pycluster.bench import _loadgen
 from pycluster.bench.load import LoadSettings
 from pycluster.bench.load_report import to_tables
-from pycluster.bench.servers import pinned
+from pycluster.bench.servers import pinned_to_core
 from pycluster.runtime.secret_settings import client_password
 from pycluster.supervisor.commands.quantities import Bytes, Seconds, WholeSeconds
 from pycluster.supervisor.terminal import Terminal
@@ -50,7 +50,7 @@ def parse_address(_ctx: click.Context, _argument: click.Parameter, value: str) -
     )
 
 
-class Mix(click.ParamType[tuple[int, int]]):
+class ReadWriteRatio(click.ParamType[tuple[int, int]]):
     """A ``READS:WRITES`` ratio of two integers, at least one of them nonzero."""
 
     name = "reads:writes"
@@ -107,7 +107,9 @@ class Mix(click.ParamType[tuple[int, int]]):
 )
 @click.option("--key-size", type=Bytes(min=1), default=16, show_default=True, help="Bytes.")
 @click.option("--value-size", type=Bytes(min=0), default=100, show_default=True, help="Bytes.")
-@click.option("--mix", type=Mix(), default="10:1", show_default=True, help="Ratio of reads to writes.")
+@click.option(
+    "--mix", type=ReadWriteRatio(), default="10:1", show_default=True, help="Ratio of reads to writes."
+)
 @click.option(
     "--distribution",
     type=click.Choice(["uniform", "zipf", "sequential"]),
@@ -208,7 +210,7 @@ def bench(
         seed=seed,
     )
     try:
-        with pinned(core):
+        with pinned_to_core(core):
             if fill:
                 _fill(settings)
             report = _loadgen.run(**settings.arguments())

@@ -9,11 +9,11 @@ from rich.markup import escape
 
 from pycluster.bench import results, servers
 from pycluster.bench.definitions.kinds import (
-    Advice,
     AnyBenchmark,
     ClosedLoop,
     ClusterStart,
     ConsolePage,
+    EvictionAdvice,
     MemcachedFailover,
     MetricsCost,
     OpenLoop,
@@ -32,9 +32,9 @@ ROUNDS_DEFAULT = 5
 ROUNDS_QUICK = 2
 # Output width in columns when writing to a file or pipe.
 OUTPUT_WIDTH = 160
-WITHOUT_PEER = (
+PYCLUSTER_ONLY_BENCHMARKS = (
     SyncReplication,
-    Advice,
+    EvictionAdvice,
     ClusterStart,
     ConsolePage,
     MemcachedFailover,
@@ -47,7 +47,7 @@ WITHOUT_PEER = (
 """Benchmark types for features that only pycluster has."""
 
 
-class UnknownRowError(click.ClickException):
+class UnknownBenchmarkError(click.ClickException):
     """``--only`` matches no benchmark. Reported in one line, without the usage text."""
 
     exit_code = 2
@@ -130,13 +130,13 @@ def main(
     try:
         benchmarks = select_benchmarks(only, extra=extra)
     except ValueError as exc:
-        raise UnknownRowError(str(exc)) from exc
+        raise UnknownBenchmarkError(str(exc)) from exc
     if is_check:
         return
     try:
         cores = choose_cores(server_core, load_core)
         kinds = tuple(servers.server_kind(name) for name in (subject, *peers))
-        names = [servers.describe(kind) for kind in kinds]
+        names = [servers.query_server_version(kind) for kind in kinds]
     except servers.BenchError as exc:
         raise click.ClickException(str(exc)) from exc
     rows, failed = [], []
@@ -171,14 +171,14 @@ def _run_benchmark(
     benchmark: AnyBenchmark, kinds: tuple[ServerKind, ...], *, rounds: int, quick: bool, cores: Cores
 ) -> results.RowResult:
     """Run one benchmark. Benchmarks of pycluster-only features run without a peer."""
-    if isinstance(benchmark, WITHOUT_PEER):
+    if isinstance(benchmark, PYCLUSTER_ONLY_BENCHMARKS):
         kinds = kinds[:1]
         if kinds[0].name != "pycluster":
             raise servers.BenchError("this row can only be measured with pycluster")
     if not isinstance(benchmark, ClosedLoop | OpenLoop | RequestLoad):
         rounds = min(rounds, benchmark.fresh_rounds_max)
     by_server = measure(benchmark, kinds, rounds=rounds, quick=quick, cores=cores)
-    return results.row_result(benchmark, *by_server)
+    return results.build_row_result(benchmark, *by_server)
 
 
 def _console(*, stderr: bool = False) -> Console:

@@ -11,10 +11,16 @@ from typing import TypeAlias
 import attrs
 import click
 
-from pycluster.bench.compare import UnknownRowError
+from pycluster.bench.compare import UnknownBenchmarkError
 from pycluster.bench.definitions.kinds import ClosedLoop, RequestLoad
 from pycluster.bench.definitions.table import BENCHMARKS, select_benchmarks
-from pycluster.bench.runners.measure import Cores, Measurements, choose_cores, measure_running, start_server
+from pycluster.bench.runners.measure import (
+    Cores,
+    Measurements,
+    choose_cores,
+    measure_running_servers,
+    start_server,
+)
 from pycluster.bench.servers import BenchError, ServerKind, send_inline, server_kind
 from pycluster.runtime import clock
 
@@ -34,13 +40,13 @@ LIMITS_PERCENT = {
 
 DEFAULT_LIMIT_PERCENT = 3.0
 COST, THROUGHPUT = "cpu per op", "throughput"
-MINUTES_DEFAULT = 10.0
+DURATION_DEFAULT_MINUTES = 10.0
 ROUNDS_PER_LAP = 3
 REQUESTS_MAX = 100_000
-PRIORITY = -10
-AUTOGROUP = Path("/proc/self/autogroup")
+SCHEDULING_PRIORITY = -10
+AUTOGROUP_PATH = Path("/proc/self/autogroup")
 """Holds the session's priority when Linux schedules by session (autogroup)."""
-CONFIDENCE = 0.95
+CONFIDENCE_LEVEL = 0.95
 # With fewer samples, even the minimum and maximum do not bound the median at that confidence.
 LAPS_MIN = 6
 
@@ -50,7 +56,7 @@ Ratios: TypeAlias = dict[str, list[float]]
 
 
 @attrs.frozen
-class Change:
+class MetricChange:
     """The percentage increase of a metric, with its confidence interval."""
 
     percent: float
@@ -58,8 +64,8 @@ class Change:
     high: float
 
 
-def median_change(ratios: Sequence[float]) -> Change:
-    """Return the median change of independent ratios, with a rank-based interval at ``CONFIDENCE``.
+def median_change(ratios: Sequence[float]) -> MetricChange:
+    """Return the median change of independent ratios, with a rank-based interval at ``CONFIDENCE_LEVEL``.
 
     Ranks assume nothing about the distribution, which has long tails on a busy machine.
 
@@ -70,13 +76,13 @@ def median_change(ratios: Sequence[float]) -> Change:
     count, rank = len(ranked), 0
     # Probability that at most `rank` samples lie on one side of the true median.
     tail_probability = 1 / 2**count
-    while tail_probability + math.comb(count, rank + 1) / 2**count <= (1 - CONFIDENCE) / 2:
+    while tail_probability + math.comb(count, rank + 1) / 2**count <= (1 - CONFIDENCE_LEVEL) / 2:
         rank += 1
         tail_probability += math.comb(count, rank) / 2**count
-    return Change(statistics.median(ranked), ranked[rank], ranked[-1 - rank])
+    return MetricChange(statistics.median(ranked), ranked[rank], ranked[-1 - rank])
 
 
-def describe(row: str, ratios: Ratios, baseline: str) -> str:
+def format_result(row: str, ratios: Ratios, baseline: str) -> str:
     """Format a result as ``get-100-p16: 4.0 % slower than 1a2b3c4, 2.0 to 6.0 %; throughput ...``.
 
     "Slower" and "faster" refer to CPU time.
@@ -123,7 +129,9 @@ def measure_lap(
             for benchmark in map(_cap_requests, group):
                 for server in servers:
                     send_inline(server.port, b"FLUSHALL")
-                measured = measure_running(benchmark, servers, rounds=ROUNDS_PER_LAP, quick=True, cores=cores)
+                measured = measure_running_servers(
+                    benchmark, servers, rounds=ROUNDS_PER_LAP, quick=True, cores=cores
+                )
                 new, old = measured[::-1] if swapped else measured
                 ratios[benchmark.name] = {
                     figure: _median_ratio(new, old, figure) for figure in (COST, THROUGHPUT)
@@ -142,9 +150,9 @@ def raised_priority() -> Iterator[None]:
     """Raise the scheduling priority if permitted, which reduces noise and run time on a busy machine."""
     before = os.getpriority(os.PRIO_PROCESS, 0)
     try:
-        os.setpriority(os.PRIO_PROCESS, 0, PRIORITY)
-        group = AUTOGROUP.read_text().split()[-1]
-        AUTOGROUP.write_text(str(PRIORITY))
+        os.setpriority(os.PRIO_PROCESS, 0, SCHEDULING_PRIORITY)
+        group = AUTOGROUP_PATH.read_text().split()[-1]
+        AUTOGROUP_PATH.write_text(str(SCHEDULING_PRIORITY))
     except OSError:
         yield
         return
@@ -152,7 +160,7 @@ def raised_priority() -> Iterator[None]:
         yield
     finally:
         os.setpriority(os.PRIO_PROCESS, 0, before)
-        AUTOGROUP.write_text(group)
+        AUTOGROUP_PATH.write_text(group)
 
 
 def _median_ratio(new: list[Measurements], old: list[Measurements], figure: str) -> float:
@@ -166,7 +174,7 @@ def _median_ratio(new: list[Measurements], old: list[Measurements], figure: str)
     metavar="NAME",
     help="Run these rows instead of the default ten; may be repeated.",
 )
-@click.option("--minutes", type=click.FloatRange(0), default=MINUTES_DEFAULT, show_default=True)
+@click.option("--minutes", type=click.FloatRange(0), default=DURATION_DEFAULT_MINUTES, show_default=True)
 @click.option("--baseline", type=click.Path(path_type=Path), required=True, hidden=True)
 @click.option("--baseline-name", required=True, hidden=True)
 def main(only: tuple[str, ...], minutes: float, baseline: Path, baseline_name: str) -> None:
@@ -186,7 +194,7 @@ def main(only: tuple[str, ...], minutes: float, baseline: Path, baseline_name: s
             else [benchmark for benchmark in BENCHMARKS if benchmark.name in LIMITS_PERCENT]
         )
     except ValueError as exc:
-        raise UnknownRowError(str(exc)) from exc
+        raise UnknownBenchmarkError(str(exc)) from exc
     benchmarks = [benchmark for benchmark in chosen if isinstance(benchmark, ClosedLoop | RequestLoad)]
     if len(benchmarks) < len(chosen):
         raise click.BadParameter("--guard supports only closed-loop throughput rows", param_hint="--only")
@@ -208,7 +216,7 @@ def main(only: tuple[str, ...], minutes: float, baseline: Path, baseline_name: s
             click.echo(f"lap {laps} done after {(clock.monotonic_ms() - start_ms) / 1000:.0f} s", err=True)
     slower = []
     for row, row_ratios in ratios.items():
-        click.echo(describe(row, row_ratios, baseline_name))
+        click.echo(format_result(row, row_ratios, baseline_name))
         if median_change(row_ratios[COST]).low > LIMITS_PERCENT.get(row, DEFAULT_LIMIT_PERCENT):
             slower.append(row)
     if slower:

@@ -24,17 +24,19 @@ def to_tables(settings: LoadSettings, report: LoadReport) -> Iterator[Renderable
     columns = (Column(name, justify="right") for name in summaries)
     table = Table("us", *columns, box=None, pad_edge=False, header_style="bold")
     table.add_row("count", *(f"{summary['count']:,}" for summary in summaries.values()))
-    for name, values in zip(_ROWS, zip(*map(_values, summaries.values()), strict=True), strict=True):
-        table.add_row(name, *map(_us, values))
+    for name, values in zip(
+        _LATENCY_ROW_LABELS, zip(*map(_latency_values, summaries.values()), strict=True), strict=True
+    ):
+        table.add_row(name, *map(_format_us, values))
     yield table
     yield from (Text(line) for line in _remarks(settings, report))
     yield from (Text(f"warning: {line}", style="bold yellow") for line in _warnings(settings, report))
 
 
-_ROWS = ("min", "mean", "p50", "p90", "p99", "p99.9", "p99.99", "max")
+_LATENCY_ROW_LABELS = ("min", "mean", "p50", "p90", "p99", "p99.9", "p99.99", "max")
 
 
-def _values(summary: LatencySummary) -> tuple[float, ...]:
+def _latency_values(summary: LatencySummary) -> tuple[float, ...]:
     return (
         summary["min_us"],
         summary["mean_us"],
@@ -47,7 +49,7 @@ def _values(summary: LatencySummary) -> tuple[float, ...]:
     )
 
 
-def _us(value: float) -> str:
+def _format_us(value: float) -> str:
     return f"{value:,.1f}" if value < 100 else f"{value:,.0f}"
 
 
@@ -75,7 +77,9 @@ def _remarks(settings: LoadSettings, report: LoadReport) -> Iterator[str]:
         yield f"redirects followed: {report['redirects']:,}; slot map refreshes: {report['refreshes']:,}"
     late = report["lateness"]
     lateness = (
-        f", late by {_us(late['p50_us'])} us (p50), {_us(late['p99_us'])} us (p99)" if settings.rate else ""
+        f", late by {_format_us(late['p50_us'])} us (p50), {_format_us(late['p99_us'])} us (p99)"
+        if settings.rate
+        else ""
     )
     yield f"load generator: {report['cpu_s']:.2f} s of CPU{lateness}"
 

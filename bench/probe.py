@@ -9,11 +9,11 @@ from pycluster.bench import _loadgen
 
 PROBE_RATE_PER_S = 1_000.0
 PROBE_RUN_S = 0.2
-PROBE_AFTER_S = 0.4
+PROBE_AFTER_ACTION_S = 0.4
 PROBE_START_DELAY_S = 0.05
 
 
-def longest_wait_ms(port: int, action: Callable[[], None], *, after_s: float = PROBE_AFTER_S) -> float:
+def longest_wait_ms(port: int, action: Callable[[], None], *, after_s: float = PROBE_AFTER_ACTION_S) -> float:
     """Return the maximum GET latency while ``action`` runs and for ``after_s`` seconds afterwards."""
     longest_us = 0.0
     with ThreadPoolExecutor(max_workers=1, initializer=_use_idle_priority) as pool:

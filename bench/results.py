@@ -76,13 +76,13 @@ class Comparison:
     peer: str
     further_peers: tuple[str, ...] = ()
     date: str = attrs.field(factory=lambda: _today())
-    machine: str = attrs.field(factory=lambda: machine())
+    machine: str = attrs.field(factory=lambda: describe_machine())
     rounds: int
     quick: bool
     rows: tuple[RowResult, ...]
 
 
-def row_result(
+def build_row_result(
     benchmark: Benchmark,
     subject: list[Measurements],
     peer: Sequence[Measurements] = (),
@@ -107,7 +107,7 @@ def _today() -> str:
     return datetime.datetime.fromtimestamp(clock.unix_ms() / 1000, datetime.UTC).date().isoformat()
 
 
-def machine() -> str:
+def describe_machine() -> str:
     """Describe this machine: CPU model, core count and kernel version."""
     try:
         lines = Path("/proc/cpuinfo").read_text(encoding="utf-8").splitlines()
@@ -138,11 +138,11 @@ def _format_limit(metric: Metric, limit: float | None) -> str:
     return f"{limit:g}x" if metric.limits == "ratio" else f"{limit:g} {metric.unit}"
 
 
-def _further_peer_results(result: MetricResult, comparison: Comparison) -> list[MetricResult]:
+def _extra_peer_results(result: MetricResult, comparison: Comparison) -> list[MetricResult]:
     return [result.with_peer(index) for index in range(len(comparison.further_peers))]
 
 
-def _further_headings(comparison: Comparison) -> list[str]:
+def _extra_peer_headings(comparison: Comparison) -> list[str]:
     return [heading for name in comparison.further_peers for heading in (name, "ratio")]
 
 
@@ -155,11 +155,7 @@ def _cells(result: MetricResult, comparison: Comparison) -> tuple[str, ...]:
     return (
         f"{metric.name} ({metric.unit})",
         format_number(result.subject_median),
-        *(
-            cell
-            for each in (result, *_further_peer_results(result, comparison))
-            for cell in _peer_cells(each)
-        ),
+        *(cell for each in (result, *_extra_peer_results(result, comparison)) for cell in _peer_cells(each)),
         _format_limit(metric, metric.floor),
         _format_limit(metric, metric.target),
         result.verdict,
@@ -172,7 +168,7 @@ def to_table(comparison: Comparison) -> Table:
     title = f"{comparison.subject} against {comparison.peer}"
     table = Table(title=title, caption=caption + (" (quick)" if comparison.quick else ""))
     table.add_column("row", overflow="fold")
-    peers = ("peer", "ratio", *_further_headings(comparison))
+    peers = ("peer", "ratio", *_extra_peer_headings(comparison))
     for heading in ("figure", "subject", *peers, "floor", "target", "verdict"):
         table.add_column(heading, justify="left" if heading in ("figure", "verdict") else "right")
     for row in comparison.rows:
@@ -194,7 +190,7 @@ def to_markdown(comparison: Comparison) -> str:
         comparison.subject,
         comparison.peer,
         "ratio",
-        *_further_headings(comparison),
+        *_extra_peer_headings(comparison),
         "floor",
         "target",
         "reached",
@@ -229,7 +225,7 @@ def to_json(comparison: Comparison) -> dict[str, object]:
                     "ratio": result.ratio,
                     "further_peers": [
                         {"peer": each.peer, "ratio": each.ratio}
-                        for each in _further_peer_results(result, comparison)
+                        for each in _extra_peer_results(result, comparison)
                     ],
                     "verdict": result.verdict,
                 }

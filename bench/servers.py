@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from pycluster.bench.tls_port import TlsPort
 
 # Disable persistence, so that only the in-memory data path is compared.
-PERSISTENCE_OFF = ("--save", "", "--appendonly", "no")
+NO_PERSISTENCE_OPTIONS = ("--save", "", "--appendonly", "no")
 # Some startups load a 2 GB snapshot.
 START_TIMEOUT_MS = 60_000
 STOP_TIMEOUT_S = 10.0
@@ -29,7 +29,7 @@ POLL_INTERVAL_S = 0.005
 PORT_MIN, PORT_SPREAD = 24_000, 4_000
 # Use the first of these that INFO has: Valkey and pycluster also report a Redis version for old clients.
 VERSION_FIELDS = ("pycluster_version", "valkey_version", "redis_version")
-REPOSITORY = Path(__file__).resolve().parent.parent
+REPOSITORY_ROOT = Path(__file__).resolve().parent.parent
 
 
 class BenchError(Exception):
@@ -43,7 +43,7 @@ class ServerKind:
     name: str
     argv: tuple[str, ...]
 
-    def command(self, port: int, options: Iterable[str] = PERSISTENCE_OFF) -> list[str]:
+    def command(self, port: int, options: Iterable[str] = NO_PERSISTENCE_OPTIONS) -> list[str]:
         """Return the command line that starts this server on ``port``."""
         return [*self.argv, "--port", str(port), *options]
 
@@ -79,7 +79,7 @@ def pycluster_command() -> tuple[str, ...]:
     """Return this installation's ``pycluster`` script: the one next to the interpreter, or else the
     checkout's.
     """
-    for candidate in (Path(sys.executable).parent / "pycluster", REPOSITORY / "scripts" / "pycluster"):
+    for candidate in (Path(sys.executable).parent / "pycluster", REPOSITORY_ROOT / "scripts" / "pycluster"):
         if candidate.exists():
             return (str(candidate),)
     raise BenchError("the pycluster command is not installed")
@@ -102,7 +102,7 @@ def _valkey_binary() -> Path:
 
 
 @contextlib.contextmanager
-def pinned(core: int | None) -> Iterator[None]:
+def pinned_to_core(core: int | None) -> Iterator[None]:
     """Pin this thread, and the processes it starts, to one core. None leaves the affinity unchanged."""
     if core is None:
         yield
@@ -132,14 +132,14 @@ def running_server(
             its port.
     """
     # A port looks free until its server binds it, so offset the search by pid to keep concurrent runs apart.
-    port = free_ports(1, start=PORT_MIN + os.getpid() % PORT_SPREAD)
+    port = find_free_ports(1, start=PORT_MIN + os.getpid() % PORT_SPREAD)
     with contextlib.ExitStack() as stack:
         if directory is None:
             directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="pycluster-bench-")))
         log = directory / "output"
-        with log.open("wb") as output, pinned(core):
+        with log.open("wb") as output, pinned_to_core(core):
             # The child inherits the affinity, so none of its threads can start on another core.
-            argv = kind.command(port, [*PERSISTENCE_OFF, *options])
+            argv = kind.command(port, [*NO_PERSISTENCE_OPTIONS, *options])
             process = subprocess.Popen(argv, cwd=directory, stdout=output, stderr=output)
         try:
             wait_until(
@@ -205,7 +205,7 @@ def info(port: int, section: str) -> dict[str, str]:
     return dict(line.split(":", 1) for line in lines if ":" in line)
 
 
-def describe(kind: ServerKind) -> str:
+def query_server_version(kind: ServerKind) -> str:
     """Start the server and return the name and version it reports, such as ``valkey 9.1.0``.
 
     Raises:
@@ -221,7 +221,7 @@ def describe(kind: ServerKind) -> str:
     return f"{kind.name} {version}".strip()
 
 
-def free_ports(count: int, *, start: int = PORT_MIN, end: int = 32_000) -> int:
+def find_free_ports(count: int, *, start: int = PORT_MIN, end: int = 32_000) -> int:
     """Return the first of ``count`` consecutive loopback ports that are currently free.
 
     Raises:
@@ -229,14 +229,14 @@ def free_ports(count: int, *, start: int = PORT_MIN, end: int = 32_000) -> int:
     """
     first = start
     while first + count <= end:
-        taken = next((port for port in range(first, first + count) if not _is_free(port)), None)
+        taken = next((port for port in range(first, first + count) if not _is_port_free(port)), None)
         if taken is None:
             return first
         first = taken + 1
     raise BenchError(f"cannot find {count} consecutive free ports between {start} and {end}")
 
 
-def _is_free(port: int) -> bool:
+def _is_port_free(port: int) -> bool:
     with socket.socket() as probe:
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:

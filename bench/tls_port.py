@@ -7,7 +7,7 @@ from typing import Self
 
 import attrs
 
-from pycluster.bench.servers import BenchError, free_ports
+from pycluster.bench.servers import BenchError, find_free_ports
 
 # The server's plaintext port is chosen later, from a different range.
 FIRST_PORT, LAST_PORT = 23_000, 24_000
@@ -32,7 +32,7 @@ class TlsPort:
         if program is None:
             raise BenchError("openssl is not installed (Debian: apt-get install openssl)")
         tls_port = cls(
-            port=free_ports(1, start=FIRST_PORT, end=LAST_PORT),
+            port=find_free_ports(1, start=FIRST_PORT, end=LAST_PORT),
             certificate=directory / "tls.crt",
             key=directory / "tls.key",
         )

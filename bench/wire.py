@@ -89,7 +89,7 @@ class Connection:
             self._reader.feed(self._read())
         return reply
 
-    def measure_reply(self, request: bytes, replies: int) -> int:
+    def measure_reply_bytes(self, request: bytes, replies: int) -> int:
         """Send ``request`` and return the total size in bytes of its ``replies`` replies."""
         self.send(request)
         total = 0

@@ -8,7 +8,7 @@ import socket
 import time
 
 from pycluster.bench.clients.loads import KEYS, VALUE, Load, Node
-from pycluster.bench.clients.unix_socket import LAPS
+from pycluster.bench.clients.unix_socket import ROUNDS
 from pycluster.bench.processes import cpu_ns
 from pycluster.bench.runners.cluster.failover import primary_and_replica
 from pycluster.client import AsyncCluster, Cluster
@@ -44,12 +44,12 @@ async def _cpu_ratio_to_bare_protocol(node: Node, count: int) -> float:
     try:
         async with AsyncCluster(*node, unix_sockets=False) as client:
             await client.get(KEYS[0])
-            for _ in range(LAPS):
+            for _ in range(ROUNDS):
                 start_ns = time.process_time_ns()
-                for _ in range(count // LAPS):
+                for _ in range(count // ROUNDS):
                     await client.get(KEYS[0])
                 middle_ns = time.process_time_ns()
-                for _ in range(count // LAPS):
+                for _ in range(count // ROUNDS):
                     protocol.reply = loop.create_future()
                     transport.write(REQUEST)
                     await protocol.reply
@@ -100,9 +100,9 @@ def _tcp_pair() -> tuple[socket.socket, socket.socket]:
 
 def _echo_unix_to_tcp_ratio(_node: Node, count: int) -> float:
     unix_ns = tcp_ns = 0
-    for _ in range(LAPS):
-        unix_ns += _echo_ns(*socket.socketpair(), count // LAPS)
-        tcp_ns += _echo_ns(*_tcp_pair(), count // LAPS)
+    for _ in range(ROUNDS):
+        unix_ns += _echo_ns(*socket.socketpair(), count // ROUNDS)
+        tcp_ns += _echo_ns(*_tcp_pair(), count // ROUNDS)
     return unix_ns / tcp_ns
 
 

@@ -8,10 +8,10 @@ from rich.console import Console
 
 from pycluster.bench import results, servers
 from pycluster.bench.clients.baselines import BARE_LOADS
-from pycluster.bench.clients.loads import KEYS, LOADS, PIPELINE_DEPTH, TASKS, VALUE
+from pycluster.bench.clients.loads import CONCURRENT_TASKS, KEYS, LOADS, PIPELINE_DEPTH, VALUE
 from pycluster.bench.clients.patterns import CALLERS, PATTERN_LOADS, PROCESSES, RING_NODES
 from pycluster.bench.clients.unix_socket import UNIX_SOCKET_LOADS
-from pycluster.bench.compare import UnknownRowError
+from pycluster.bench.compare import UnknownBenchmarkError
 from pycluster.bench.definitions.kinds import Benchmark, Better, Limits, Metric
 from pycluster.bench.runners.cluster.failover import running_cluster
 from pycluster.bench.runners.measure import choose_cores
@@ -28,7 +28,7 @@ class ClientBenchmark(Benchmark):
     operations: int
 
 
-def _row(
+def _define_benchmark(
     name: str,
     title: str,
     figure: str,
@@ -44,11 +44,15 @@ def _row(
 
 
 BENCHMARKS = (
-    _row("client-get", "GET, blocking", "client's cpu", "us", 5_000, (0.4, 0.3)),
-    _row("client-pipeline", "pipeline of 1,000 GETs over all slots", "time", "ms", 20, (0.33, 0.2)),
-    _row("client-mget", "MGET of 1,000 keys over all slots", "time", "ms", 20, (0.33, 0.17)),
-    _row("client-async-get", "GET, asyncio, one task", "client's cpu", "us", 5_000, (24, 18), "value"),
-    _row(
+    _define_benchmark("client-get", "GET, blocking", "client's cpu", "us", 5_000, (0.4, 0.3)),
+    _define_benchmark(
+        "client-pipeline", "pipeline of 1,000 GETs over all slots", "time", "ms", 20, (0.33, 0.2)
+    ),
+    _define_benchmark("client-mget", "MGET of 1,000 keys over all slots", "time", "ms", 20, (0.33, 0.17)),
+    _define_benchmark(
+        "client-async-get", "GET, asyncio, one task", "client's cpu", "us", 5_000, (24, 18), "value"
+    ),
+    _define_benchmark(
         "client-async-bare",
         "GET, asyncio, one task, over TCP, relative to a bare asyncio protocol",
         "client's cpu",
@@ -57,7 +61,7 @@ BENCHMARKS = (
         (None, None),
         "value",
     ),
-    _row(
+    _define_benchmark(
         "client-async-pipeline",
         f"a command in a pipeline of {PIPELINE_DEPTH} GETs, asyncio",
         "client's cpu",
@@ -66,11 +70,17 @@ BENCHMARKS = (
         (4, 3),
         "value",
     ),
-    _row("client-asyncio", f"GET, asyncio, {TASKS} tasks", "throughput", "op/s", 20_000, (1.2, 2)),
-    _row("client-trio", f"GET, trio, {TASKS} tasks", "throughput", "op/s", 20_000, (1.5, 3)),
-    _row("client-cached", "@cached, hit in the cluster", "time", "us", 5_000, (1, 0.5)),
-    _row("client-near", "@cached, hit in the in-process near cache", "cpu", "us", 100_000, (5, 1), "value"),
-    _row(
+    _define_benchmark(
+        "client-asyncio", f"GET, asyncio, {CONCURRENT_TASKS} tasks", "throughput", "op/s", 20_000, (1.2, 2)
+    ),
+    _define_benchmark(
+        "client-trio", f"GET, trio, {CONCURRENT_TASKS} tasks", "throughput", "op/s", 20_000, (1.5, 3)
+    ),
+    _define_benchmark("client-cached", "@cached, hit in the cluster", "time", "us", 5_000, (1, 0.5)),
+    _define_benchmark(
+        "client-near", "@cached, hit in the in-process near cache", "cpu", "us", 100_000, (5, 1), "value"
+    ),
+    _define_benchmark(
         "client-misses",
         f"{CALLERS} concurrent misses on one key in {PROCESSES} processes",
         "the loader is called",
@@ -79,7 +89,7 @@ BENCHMARKS = (
         (1, 1),
         "value",
     ),
-    _row(
+    _define_benchmark(
         "client-ring",
         f"excess keys on the fullest of {RING_NODES} servers in a hash ring",
         "keys",
@@ -88,7 +98,7 @@ BENCHMARKS = (
         (15, 12),
         "value",
     ),
-    _row(
+    _define_benchmark(
         "client-unix-server",
         "GET over a Unix socket, relative to TCP",
         "server's cpu",
@@ -97,7 +107,7 @@ BENCHMARKS = (
         (0.6, 0.5),
         "value",
     ),
-    _row(
+    _define_benchmark(
         "client-unix-cpu",
         "GET over a Unix socket, relative to TCP",
         "client's cpu",
@@ -106,7 +116,7 @@ BENCHMARKS = (
         (0.85, 0.75),
         "value",
     ),
-    _row(
+    _define_benchmark(
         "client-unix-time",
         "GET over a Unix socket, relative to TCP",
         "round trip",
@@ -115,7 +125,7 @@ BENCHMARKS = (
         (0.9, 0.8),
         "value",
     ),
-    _row(
+    _define_benchmark(
         "client-unix-bare",
         "Unix socket relative to TCP, with a server that only sends a fixed reply",
         "server's cpu",
@@ -150,7 +160,7 @@ def main(rounds: int, quick: bool, kind: str, only: tuple[str, ...]) -> None:
     for name in only:
         if not any(benchmark.name.startswith(name) for benchmark in BENCHMARKS):
             names = ", ".join(benchmark.name for benchmark in BENCHMARKS)
-            raise UnknownRowError(f"unknown row {name}; choose from {names}")
+            raise UnknownBenchmarkError(f"unknown row {name}; choose from {names}")
     benchmarks = [benchmark for benchmark in BENCHMARKS if not only or benchmark.name.startswith(only)]
     rows = []
     try:
@@ -158,7 +168,7 @@ def main(rounds: int, quick: bool, kind: str, only: tuple[str, ...]) -> None:
             node = ("127.0.0.1", ports[0])
             with Cluster(*node) as client:
                 client.mset(dict.fromkeys(KEYS, VALUE))
-            with servers.pinned(choose_cores(None, None).load):
+            with servers.pinned_to_core(choose_cores(None, None).load):
                 for benchmark in benchmarks:
                     rows.append(_measure(benchmark, node, rounds=rounds, quick=quick, console=console))
     except servers.BenchError as exc:
@@ -197,7 +207,7 @@ def _measure(
         f"{benchmark.name}: {benchmark.title}; best rounds of other clients in {figure.unit}: "
         f"{best_rounds or 'none'}"
     )
-    return results.row_result(benchmark, our_rounds, peer_rounds)
+    return results.build_row_result(benchmark, our_rounds, peer_rounds)
 
 
 def _is_installed(distribution: str) -> bool:

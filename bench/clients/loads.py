@@ -12,7 +12,7 @@ from pycluster.client import AsyncCluster, Cluster
 VALUE = "v" * 100
 KEYS = [f"key:{number}" for number in range(1_000)]
 """These keys map to almost as many distinct slots."""
-TASKS = 100
+CONCURRENT_TASKS = 100
 PIPELINE_DEPTH = 100
 """Applies to the async client. The blocking client pipelines all keys at once."""
 
@@ -21,7 +21,7 @@ Load: TypeAlias = Callable[[Node, int], float]
 """Runs the given number of operations against a cluster and returns the benchmark's metric."""
 
 
-def _blocking(
+def _blocking_load(
     connect: Callable[[Node], Any],
     operation: Callable[[Any], Any],
     read_clock: Callable[[], float],
@@ -43,13 +43,13 @@ def _blocking(
     return load
 
 
-def _redis_py(node: Node) -> Any:
+def _connect_redis_py(node: Node) -> Any:
     from redis.cluster import RedisCluster
 
     return RedisCluster(host=node[0], port=node[1])
 
 
-def _ours(node: Node) -> Any:
+def _connect_pycluster(node: Node) -> Any:
     return Cluster(*node)
 
 
@@ -57,7 +57,7 @@ def _get(client: Any) -> Any:
     return client.get(KEYS[0])
 
 
-def _pipeline(client: Any) -> None:
+def _run_pipeline(client: Any) -> None:
     pipeline = client.pipeline()
     for key in KEYS:
         pipeline.get(key)
@@ -65,16 +65,16 @@ def _pipeline(client: Any) -> None:
 
 
 async def _concurrent_throughput(get: Callable[[str], Awaitable[Any]], count: int) -> float:
-    """Return the combined operations per second of ``TASKS`` concurrent tasks."""
+    """Return the combined operations per second of ``CONCURRENT_TASKS`` concurrent tasks."""
 
     async def work(first: int) -> None:
-        for number in range(first, first + count // TASKS):
+        for number in range(first, first + count // CONCURRENT_TASKS):
             await get(KEYS[number % len(KEYS)])
 
     await get(KEYS[0])
     start = time.perf_counter()
     async with anyio.create_task_group() as group:
-        for task in range(TASKS):
+        for task in range(CONCURRENT_TASKS):
             group.start_soon(work, task * 37)
     return count / (time.perf_counter() - start)
 
@@ -86,7 +86,7 @@ def _get_async(client: Any) -> Awaitable[Any]:
     return client.get(KEYS[0])  # type: ignore[no-any-return]
 
 
-async def _pipeline_async(client: Any) -> None:
+async def _run_pipeline_async(client: Any) -> None:
     pipeline = client.pipeline()
     for key in KEYS[:PIPELINE_DEPTH]:
         pipeline.get(key)
@@ -102,7 +102,7 @@ async def _sequential_cpu_us(client: Any, operation: Operation, count: int, comm
     return (time.process_time() - start) / count / commands * 1e6
 
 
-def _ours_single_task(operation: Operation, commands: int = 1) -> Load:
+def _pycluster_single_task_load(operation: Operation, commands: int = 1) -> Load:
     async def main(node: Node, count: int) -> float:
         async with AsyncCluster(*node) as client:
             return await _sequential_cpu_us(client, operation, count, commands)
@@ -110,7 +110,7 @@ def _ours_single_task(operation: Operation, commands: int = 1) -> Load:
     return lambda node, count: asyncio.run(main(node, count))
 
 
-def _redis_py_single_task(operation: Operation, commands: int = 1) -> Load:
+def _redis_py_single_task_load(operation: Operation, commands: int = 1) -> Load:
     async def main(node: Node, count: int) -> float:
         from redis.asyncio.cluster import RedisCluster
 
@@ -123,7 +123,7 @@ def _redis_py_single_task(operation: Operation, commands: int = 1) -> Load:
     return lambda node, count: asyncio.run(main(node, count))
 
 
-def _ours_async(backend: str) -> Load:
+def _pycluster_async_load(backend: str) -> Load:
     async def main(node: Node, count: int) -> float:
         async with AsyncCluster(*node) as client:
             return await _concurrent_throughput(client.get, count)
@@ -131,7 +131,7 @@ def _ours_async(backend: str) -> Load:
     return lambda node, count: anyio.run(main, node, count, backend=backend)
 
 
-def _redis_py_async(node: Node, count: int) -> float:
+def _redis_py_async_throughput(node: Node, count: int) -> float:
     from redis.asyncio.cluster import RedisCluster
 
     async def main() -> float:
@@ -144,7 +144,7 @@ def _redis_py_async(node: Node, count: int) -> float:
     return asyncio.run(main())
 
 
-def _coredis(backend: str) -> Load:
+def _coredis_load(backend: str) -> Load:
     async def main(node: Node, count: int) -> float:
         import coredis  # type: ignore[import-not-found, unused-ignore]
 
@@ -154,7 +154,7 @@ def _coredis(backend: str) -> Load:
     return lambda node, count: anyio.run(main, node, count, backend=backend)
 
 
-def _glide(node: Node, count: int) -> float:
+def _glide_throughput(node: Node, count: int) -> float:
     import glide  # type: ignore[import-not-found, import-untyped, unused-ignore]
 
     async def main() -> float:
@@ -172,26 +172,37 @@ _CPU, _TIME = time.process_time, time.perf_counter
 
 LOADS: dict[str, tuple[Load, dict[str, Load]]] = {
     "client-get": (
-        _blocking(_ours, _get, _CPU, unit=1e6),
-        {"redis-py": _blocking(_redis_py, _get, _CPU, unit=1e6)},
+        _blocking_load(_connect_pycluster, _get, _CPU, unit=1e6),
+        {"redis-py": _blocking_load(_connect_redis_py, _get, _CPU, unit=1e6)},
     ),
     "client-pipeline": (
-        _blocking(_ours, _pipeline, _TIME, unit=1e3),
-        {"redis-py": _blocking(_redis_py, _pipeline, _TIME, unit=1e3)},
+        _blocking_load(_connect_pycluster, _run_pipeline, _TIME, unit=1e3),
+        {"redis-py": _blocking_load(_connect_redis_py, _run_pipeline, _TIME, unit=1e3)},
     ),
     "client-mget": (
-        _blocking(_ours, lambda client: client.mget(KEYS), _TIME, unit=1e3),
-        {"redis-py": _blocking(_redis_py, lambda client: client.mget_nonatomic(KEYS), _TIME, unit=1e3)},
+        _blocking_load(_connect_pycluster, lambda client: client.mget(KEYS), _TIME, unit=1e3),
+        {
+            "redis-py": _blocking_load(
+                _connect_redis_py, lambda client: client.mget_nonatomic(KEYS), _TIME, unit=1e3
+            )
+        },
     ),
-    "client-async-get": (_ours_single_task(_get_async), {"redis-py": _redis_py_single_task(_get_async)}),
+    "client-async-get": (
+        _pycluster_single_task_load(_get_async),
+        {"redis-py": _redis_py_single_task_load(_get_async)},
+    ),
     "client-async-pipeline": (
-        _ours_single_task(_pipeline_async, PIPELINE_DEPTH),
-        {"redis-py": _redis_py_single_task(_pipeline_async, PIPELINE_DEPTH)},
+        _pycluster_single_task_load(_run_pipeline_async, PIPELINE_DEPTH),
+        {"redis-py": _redis_py_single_task_load(_run_pipeline_async, PIPELINE_DEPTH)},
     ),
     "client-asyncio": (
-        _ours_async("asyncio"),
-        {"redis-py": _redis_py_async, "coredis": _coredis("asyncio"), "valkey-glide": _glide},
+        _pycluster_async_load("asyncio"),
+        {
+            "redis-py": _redis_py_async_throughput,
+            "coredis": _coredis_load("asyncio"),
+            "valkey-glide": _glide_throughput,
+        },
     ),
-    "client-trio": (_ours_async("trio"), {"coredis": _coredis("trio")}),
+    "client-trio": (_pycluster_async_load("trio"), {"coredis": _coredis_load("trio")}),
 }
 """Maps a benchmark name to our client's workload and the workloads of the other clients."""

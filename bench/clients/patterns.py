@@ -13,14 +13,14 @@ from pycluster.bench.clients.loads import Load, Node
 from pycluster.client import AsyncCluster, Cluster
 from pycluster.client.patterns import AsyncCache, Cache, NearCache, Ring
 
-PROFILE = {"name": "Ada", "visits": 7}
+SAMPLE_PROFILE = {"name": "Ada", "visits": 7}
 PROCESSES, CALLERS = 4, 500
 LOADER_DELAY_S = 0.1
 RING_NODES = 10
 
 
-async def _profile(user: int) -> dict[str, Any]:
-    return PROFILE
+async def _load_profile(user: int) -> dict[str, Any]:
+    return SAMPLE_PROFILE
 
 
 async def _hit_latency_us(function: Callable[[int], Awaitable[Any]], count: int) -> float:
@@ -32,22 +32,24 @@ async def _hit_latency_us(function: Callable[[int], Awaitable[Any]], count: int)
     return (time.perf_counter() - start) / count * 1e6
 
 
-def _ours(node: Node, count: int) -> float:
+def _pycluster_hit_us(node: Node, count: int) -> float:
     async def main() -> float:
         async with AsyncCluster(*node) as cluster:
-            return await _hit_latency_us(AsyncCache(cluster, prefix="bench:").cached(600)(_profile), count)
+            return await _hit_latency_us(
+                AsyncCache(cluster, prefix="bench:").cached(600)(_load_profile), count
+            )
 
     return asyncio.run(main())
 
 
-def _cashews(node: Node, count: int) -> float:
+def _cashews_hit_us(node: Node, count: int) -> float:
     import cashews
 
     async def main() -> float:
         cache = cashews.Cache()
         cache.setup(f"redis://{node[0]}:{node[1]}", cluster=True)
         try:
-            return await _hit_latency_us(cache(ttl="10m")(_profile), count)
+            return await _hit_latency_us(cache(ttl="10m")(_load_profile), count)
         finally:
             await cache.close()
 
@@ -58,13 +60,13 @@ def _near_cache_hit_us(node: Node, count: int) -> float:
     with Cluster(*node) as cluster, NearCache(cluster, hot_reads=0) as near:
 
         @Cache(cluster, prefix="bench-near:", near=near).cached(600)
-        def name(user: int) -> str:
+        def load_name(user: int) -> str:
             return "Ada"
 
-        name(7)
+        load_name(7)
         start = time.process_time()  # a near-cache hit never blocks
         for _ in range(count):
-            name(7)
+            load_name(7)
         return (time.process_time() - start) / count * 1e6
 
 
@@ -118,7 +120,7 @@ def _ring_imbalance(node: Node, count: int) -> float:
 
 
 PATTERN_LOADS: dict[str, tuple[Load, dict[str, Load]]] = {
-    "client-cached": (_ours, {"cashews": _cashews}),
+    "client-cached": (_pycluster_hit_us, {"cashews": _cashews_hit_us}),
     "client-near": (_near_cache_hit_us, {}),
     "client-misses": (_max_loader_calls, {}),
     "client-ring": (_ring_imbalance, {}),

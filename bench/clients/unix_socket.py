@@ -9,7 +9,7 @@ from pycluster.bench.runners.cluster.failover import primary_and_replica
 from pycluster.bench.servers import info
 from pycluster.client import Cluster
 
-LAPS = 10
+ROUNDS = 10
 """TCP and the Unix socket alternate this many times, to even out background load on the machine."""
 
 
@@ -25,10 +25,10 @@ def _unix_to_tcp_ratio(make_clock: Callable[[int], Callable[[], int]]) -> Load:
             primary, _replica = primary_and_replica(unix_client, KEYS[0])
             read_clock = make_clock(int(info(primary.port, "server")["process_id"]))
             elapsed_ns = {unix_client: 0, tcp_client: 0}
-            for client in (unix_client, tcp_client) * LAPS:
+            for client in (unix_client, tcp_client) * ROUNDS:
                 client.get(KEYS[0])
                 start = read_clock()
-                for _ in range(count // LAPS):
+                for _ in range(count // ROUNDS):
                     client.get(KEYS[0])
                 elapsed_ns[client] += read_clock() - start
         return elapsed_ns[unix_client] / elapsed_ns[tcp_client]

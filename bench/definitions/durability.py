@@ -13,11 +13,11 @@ from pycluster.bench.definitions.kinds import (
     SyncReplication,
 )
 
-_EVERYSEC = ("--appendonly", "yes", "--appendfsync", "everysec")
-_ALWAYS = ("--appendonly", "yes", "--appendfsync", "always")
+_FSYNC_EVERYSEC_OPTIONS = ("--appendonly", "yes", "--appendfsync", "everysec")
+_FSYNC_ALWAYS_OPTIONS = ("--appendonly", "yes", "--appendfsync", "always")
 
 
-def _set(
+def _set_benchmark(
     name: str, title: str, target: float, *, pipeline: int, options: tuple[str, ...] = (), replicas: int = 0
 ) -> ClosedLoop:
     """Define a benchmark of 100 B SETs from 50 clients with the given persistence or replication setup."""
@@ -76,7 +76,7 @@ DURABILITY_BENCHMARKS: tuple[AnyBenchmark, ...] = (
         title="full sync of a new replica, 2 GB",
         figures=(Metric(name="wall time", unit="s", floor=1.0, target=0.7),),
     ),
-    _set("set-replica-p16", "one replica", 1.2, pipeline=16, replicas=1),
+    _set_benchmark("set-replica-p16", "one replica", 1.2, pipeline=16, replicas=1),
     ReplicaCost(
         name="replica-cost",
         title="primary CPU time for SET 100 B, pipeline 16, 50 clients, with one replica",
@@ -86,8 +86,10 @@ DURABILITY_BENCHMARKS: tuple[AnyBenchmark, ...] = (
             Metric(name="cpu per op without", unit="us"),
         ),
     ),
-    _set("set-everysec-p16", "append-only file, everysec", 1.2, pipeline=16, options=_EVERYSEC),
-    _set("set-always", "append-only file, always", 1.5, pipeline=1, options=_ALWAYS),
+    _set_benchmark(
+        "set-everysec-p16", "append-only file, everysec", 1.2, pipeline=16, options=_FSYNC_EVERYSEC_OPTIONS
+    ),
+    _set_benchmark("set-always", "append-only file, always", 1.5, pipeline=1, options=_FSYNC_ALWAYS_OPTIONS),
     SyncReplication(
         name="acknowledged",
         title="SET 100 B, 50 clients, acknowledged by one local replica, relative to asynchronous "

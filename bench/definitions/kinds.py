@@ -165,7 +165,7 @@ class CollectionMemory(Benchmark):
 
 
 @attrs.frozen(kw_only=True)
-class Stall(Benchmark):
+class CollectionStall(Benchmark):
     """Maximum latency of a second client while a large collection grows, shrinks and is deleted.
 
     With ``is_control``, the same number of writes goes to a few members only, which shows how much of the
@@ -389,7 +389,7 @@ class FullCache(Benchmark):
 
 
 @attrs.frozen(kw_only=True)
-class Advice(Benchmark):
+class EvictionAdvice(Benchmark):
     """Error of the hit rate that INFO advice predicts for another policy, over the second half of a trace."""
 
     keys: int = 640_000
@@ -465,7 +465,7 @@ FreshServerBenchmark: TypeAlias = (
     | ServerStart
     | IdleNode
     | CollectionMemory
-    | Stall
+    | CollectionStall
     | ExpiryLag
     | ExpiryStorm
     | SaveAndLoad
@@ -477,7 +477,7 @@ FreshServerBenchmark: TypeAlias = (
     | SlotMigration
     | LargeValue
     | FullCache
-    | Advice
+    | EvictionAdvice
     | WriteStorm
     | RollingRestart
     | PlainPort

@@ -12,7 +12,7 @@ from pycluster.bench.definitions.kinds import (
 )
 
 
-def _load(
+def _load_benchmark(
     command: Literal["get", "set", "mg", "ms"], pipeline: int, *, floor: float, target: float
 ) -> MemcachedLoad:
     requests = 2_000_000 if pipeline > 1 else 250_000
@@ -34,9 +34,9 @@ def _load(
 
 
 MEMCACHED_BENCHMARKS: tuple[AnyBenchmark, ...] = (
-    *(_load(command, 1, floor=1.0, target=0.7) for command in ("get", "set")),
-    *(_load(command, 16, floor=1.0, target=0.7) for command in ("get", "set")),
-    *(_load(command, 16, floor=0.8, target=0.5) for command in ("mg", "ms")),
+    *(_load_benchmark(command, 1, floor=1.0, target=0.7) for command in ("get", "set")),
+    *(_load_benchmark(command, 16, floor=1.0, target=0.7) for command in ("get", "set")),
+    *(_load_benchmark(command, 16, floor=0.8, target=0.5) for command in ("mg", "ms")),
     MemcachedItems(
         name="memcached-items",
         title="items that fit into the same memory, memcached protocol: key 30 B, values 50 B to 4 KiB",

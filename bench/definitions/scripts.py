@@ -4,12 +4,14 @@ import hashlib
 
 from pycluster.bench.definitions.kinds import AnyBenchmark, Command, Metric, RequestLoad
 
-_SET_AND_GET = "redis.call('SET', KEYS[1], ARGV[1]) return redis.call('GET', KEYS[1])"
+_SET_AND_GET_SCRIPT = "redis.call('SET', KEYS[1], ARGV[1]) return redis.call('GET', KEYS[1])"
 # As in redis-py's locks: release the lock only if the token still matches.
-_RELEASE = "if redis.call('GET', KEYS[1]) ~= ARGV[1] then return 0 end redis.call('DEL', KEYS[1]) return 1"
+_RELEASE_LOCK_SCRIPT = (
+    "if redis.call('GET', KEYS[1]) ~= ARGV[1] then return 0 end redis.call('DEL', KEYS[1]) return 1"
+)
 
 
-def _scripted(
+def _script_benchmark(
     name: str, title: str, script: str, *operation: Command, target: float, pipeline: int
 ) -> RequestLoad:
     """Define a benchmark that calls a preloaded script. The argument ``SHA`` is replaced by its digest."""
@@ -33,18 +35,18 @@ def _scripted(
 
 
 SCRIPT_BENCHMARKS: tuple[AnyBenchmark, ...] = (
-    _scripted(
+    _script_benchmark(
         "evalsha-p16",
         "EVALSHA of a script that runs SET and GET, pipeline 16",
-        _SET_AND_GET,
+        _SET_AND_GET_SCRIPT,
         ("EVALSHA", "SHA", "1", "k", "value"),
         target=0.8,
         pipeline=16,
     ),
-    _scripted(
+    _script_benchmark(
         "lock",
         "acquire and release a redis-py style lock",
-        _RELEASE,
+        _RELEASE_LOCK_SCRIPT,
         ("SET", "lock", "token", "NX", "PX", "10000"),
         ("EVALSHA", "SHA", "1", "lock", "token"),
         target=0.9,

@@ -7,11 +7,11 @@ from pycluster.bench.definitions.kinds import (
     AnyBenchmark,
     ClosedLoop,
     CollectionMemory,
+    CollectionStall,
     Command,
     LargeGet,
     Metric,
     RequestLoad,
-    Stall,
     Structure,
 )
 
@@ -19,7 +19,7 @@ _WRITE_LIMITS = (1.0, 0.8)
 _READ_LIMITS = (1.1, 0.8)
 
 
-def _write(test: str, title: str) -> ClosedLoop:
+def _write_benchmark(test: str, title: str) -> ClosedLoop:
     """Define a benchmark from one of redis-benchmark's built-in write tests, at pipeline 16."""
     return ClosedLoop(
         name=f"{test}-p16",
@@ -40,7 +40,7 @@ def _write(test: str, title: str) -> ClosedLoop:
     )
 
 
-def _request(
+def _request_benchmark(
     name: str,
     title: str,
     *operation: Command,
@@ -67,7 +67,7 @@ def _request(
     )
 
 
-def _memory(
+def _memory_benchmark(
     structure: Structure,
     title: str,
     sizes: tuple[int, int],
@@ -87,8 +87,8 @@ def _memory(
     )
 
 
-def _stall(structure: Structure) -> Stall:
-    return Stall(
+def _stall_benchmark(structure: Structure) -> CollectionStall:
+    return CollectionStall(
         name=f"stall-{structure}",
         title=f"maximum latency of another client while a {structure} of 10,000,000 members changes",
         figures=tuple(
@@ -100,24 +100,31 @@ def _stall(structure: Structure) -> Stall:
 
 
 _MEMBERS = tuple(f"member:{index:03}" for index in range(100))
-_FIELDS = tuple(word for index in range(10) for word in (f"field:{index}", "x" * 16))
-_SCORED = tuple(word for index, member in enumerate(_MEMBERS) for word in (str(index), member))
+_FIELD_VALUE_ARGS = tuple(word for index in range(10) for word in (f"field:{index}", "x" * 16))
+_SCORE_MEMBER_ARGS = tuple(word for index, member in enumerate(_MEMBERS) for word in (str(index), member))
 
 COLLECTION_BENCHMARKS: tuple[AnyBenchmark, ...] = (
-    _write("hset", "HSET of one of 100,000 fields"),
-    _write("sadd", "SADD of one of 100,000 members"),
-    _write("zadd", "ZADD of one of 100,000 members"),
-    _write("lpush", "LPUSH of 16 B"),
-    _write("incr", "INCR of one of 100,000 counters"),
-    _request(
+    _write_benchmark("hset", "HSET of one of 100,000 fields"),
+    _write_benchmark("sadd", "SADD of one of 100,000 members"),
+    _write_benchmark("zadd", "ZADD of one of 100,000 members"),
+    _write_benchmark("lpush", "LPUSH of 16 B"),
+    _write_benchmark("incr", "INCR of one of 100,000 counters"),
+    _request_benchmark(
         "lrange-100", "LRANGE of 100 items", ("LRANGE", "k", "0", "99"), prepare=(("RPUSH", "k", *_MEMBERS),)
     ),
-    _request("hgetall-10", "HGETALL of 10 fields", ("HGETALL", "k"), prepare=(("HSET", "k", *_FIELDS),)),
-    _request(
-        "zrange-100", "ZRANGE of 100 members", ("ZRANGE", "k", "0", "99"), prepare=(("ZADD", "k", *_SCORED),)
+    _request_benchmark(
+        "hgetall-10", "HGETALL of 10 fields", ("HGETALL", "k"), prepare=(("HSET", "k", *_FIELD_VALUE_ARGS),)
     ),
-    _request("xadd", "XADD of one field", ("XADD", "k", "MAXLEN", "~", "100000", "*", "field", "x" * 16)),
-    _request(
+    _request_benchmark(
+        "zrange-100",
+        "ZRANGE of 100 members",
+        ("ZRANGE", "k", "0", "99"),
+        prepare=(("ZADD", "k", *_SCORE_MEMBER_ARGS),),
+    ),
+    _request_benchmark(
+        "xadd", "XADD of one field", ("XADD", "k", "MAXLEN", "~", "100000", "*", "field", "x" * 16)
+    ),
+    _request_benchmark(
         "multi-5",
         "MULTI, five SETs, EXEC",
         ("MULTI",),
@@ -125,7 +132,7 @@ COLLECTION_BENCHMARKS: tuple[AnyBenchmark, ...] = (
         ("EXEC",),
         operations=50_000,
     ),
-    _request(
+    _request_benchmark(
         "publish-100",
         "PUBLISH of 64 B to 100 subscribers",
         ("PUBLISH", "news", "x" * 64),
@@ -134,15 +141,18 @@ COLLECTION_BENCHMARKS: tuple[AnyBenchmark, ...] = (
         pipeline=4,
         operations=10_000,
     ),
-    _memory("hash", "per hash of 10 fields", (200_000, 10), (110, 60), per_key=True),
-    _memory("sorted-set", "per member of a sorted set of 1,000,000", (1, 1_000_000), (64, 40)),
-    _memory("set", "per member of a set of 1,000,000", (1, 1_000_000), (40, 20)),
-    _memory("list", "per item of a list of 1,000,000", (1, 1_000_000), (4, 3)),
-    *(_stall(structure) for structure in ("hash", "set", "sorted-set", "list")),
+    _memory_benchmark("hash", "per hash of 10 fields", (200_000, 10), (110, 60), per_key=True),
+    _memory_benchmark("sorted-set", "per member of a sorted set of 1,000,000", (1, 1_000_000), (64, 40)),
+    _memory_benchmark("set", "per member of a set of 1,000,000", (1, 1_000_000), (40, 20)),
+    _memory_benchmark("list", "per item of a list of 1,000,000", (1, 1_000_000), (4, 3)),
+    *(_stall_benchmark(structure) for structure in ("hash", "set", "sorted-set", "list")),
     attrs.evolve(
-        _stall("list"), name="stall-small-pages", title="stall-list with huge-pages no", huge_pages=False
+        _stall_benchmark("list"),
+        name="stall-small-pages",
+        title="stall-list with huge-pages no",
+        huge_pages=False,
     ),
-    Stall(
+    CollectionStall(
         name="stall-control",
         title="control: as many writes as stall-hash, to a hash that does not grow",
         figures=(Metric(name="longest wait", unit="ms"),),

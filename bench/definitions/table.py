@@ -11,11 +11,11 @@ import attrs
 from pycluster.bench.definitions.durability import DURABILITY_BENCHMARKS
 from pycluster.bench.definitions.kinds import (
     KEY_RANGE,
-    Advice,
     AnyBenchmark,
     ClosedLoop,
     ClusterStart,
     CrossNodePublish,
+    EvictionAdvice,
     ExpiryLag,
     ExpiryStorm,
     Failover,
@@ -40,7 +40,7 @@ from pycluster.bench.definitions.scripts import SCRIPT_BENCHMARKS
 from pycluster.bench.definitions.structures import COLLECTION_BENCHMARKS
 
 
-def _closed_loop(
+def _closed_loop_benchmark(
     verb: Literal["get", "set"],
     value: tuple[int, str],
     pipeline: int,
@@ -78,7 +78,7 @@ def _closed_loop(
     )
 
 
-def _open_loop(rate: int) -> OpenLoop:
+def _open_loop_benchmark(rate: int) -> OpenLoop:
     return OpenLoop(
         name=f"open-{rate // 1000}k",
         title=f"open loop {rate:,}/s, 50 connections, 50 B keys, 1 KiB values, 10 reads per write",
@@ -97,7 +97,7 @@ def _open_loop(rate: int) -> OpenLoop:
     )
 
 
-def _memory(
+def _memory_benchmark(
     name: str,
     title: str,
     keys: int,
@@ -119,7 +119,7 @@ def _memory(
     )
 
 
-def _failover(
+def _failover_benchmark(
     name: str,
     title: str,
     fault: Literal["kill", "stop", "handover"],
@@ -145,7 +145,7 @@ def _failover(
     )
 
 
-def _full_cache(policy: str) -> FullCache:
+def _full_cache_benchmark(policy: str) -> FullCache:
     return FullCache(
         name=f"set-full-{policy}",
         title=f"SET of new keys, 100 B, pipeline 16, 50 clients, a full cache with allkeys-{policy}",
@@ -158,10 +158,10 @@ def _full_cache(policy: str) -> FullCache:
     )
 
 
-def _evicting(policy: str) -> ClosedLoop:
+def _eviction_benchmark(policy: str) -> ClosedLoop:
     """A full cache under a closed-loop load, which `--guard` can compare between commits."""
     return attrs.evolve(
-        _closed_loop("set", (100, "100"), 16),
+        _closed_loop_benchmark("set", (100, "100"), 16),
         name=f"evicting-{policy}",
         title=f"SET of new keys, 100 B, pipeline 16, 50 clients, 16 MB with allkeys-{policy}",
         extra=True,
@@ -171,7 +171,7 @@ def _evicting(policy: str) -> ClosedLoop:
     )
 
 
-def _plain(command: Literal["get", "set"]) -> PlainPort:
+def _plain_port_benchmark(command: Literal["get", "set"]) -> PlainPort:
     return PlainPort(
         name=f"plain-{command}",
         title=f"{command.upper()} on a cluster's plain port, relative to a standalone node",
@@ -184,12 +184,12 @@ def _plain(command: Literal["get", "set"]) -> PlainPort:
     )
 
 
-def _tls(verb: Literal["get", "set"], value: tuple[int, str], pipeline: int) -> ClosedLoop:
+def _tls_benchmark(verb: Literal["get", "set"], value: tuple[int, str], pipeline: int) -> ClosedLoop:
     """Define a TLS benchmark. It needs a peer with TLS support, which Valkey's wheel lacks.
 
     Without pipelining the client is the bottleneck, so throughput has no limits in that case.
     """
-    row = _closed_loop(
+    row = _closed_loop_benchmark(
         verb, value, pipeline, cpu=(1.0, 0.75), throughput=(1.0, 1.3) if pipeline > 1 else None
     )
     return attrs.evolve(row, name=f"tls-{row.name}", title=f"{row.title}, over TLS", extra=True, tls=True)
@@ -201,14 +201,17 @@ _MEMORY_MB_LIMITS = (40.0, 20.0)
 _CPU_PERCENT_LIMITS = (1.0, 0.3)
 
 BENCHMARKS: tuple[AnyBenchmark, ...] = (
-    *(_closed_loop(verb, _SMALL, 16, cpu=(1.0, 0.65), throughput=(1.0, 1.3)) for verb in ("get", "set")),
-    *(_closed_loop(verb, _SMALL, 1, cpu=(1.05, 0.9)) for verb in ("get", "set")),
-    *(_closed_loop(verb, _LARGE, 16, throughput=(1.0, 1.2)) for verb in ("get", "set")),
-    *(_closed_loop(verb, _SMALL, 16, one_key=True) for verb in ("get", "set")),
-    *(_closed_loop(verb, _SMALL, 1, one_key=True) for verb in ("get", "set")),
-    *(_closed_loop(verb, _LARGE, 16, one_key=True) for verb in ("get", "set")),
+    *(
+        _closed_loop_benchmark(verb, _SMALL, 16, cpu=(1.0, 0.65), throughput=(1.0, 1.3))
+        for verb in ("get", "set")
+    ),
+    *(_closed_loop_benchmark(verb, _SMALL, 1, cpu=(1.05, 0.9)) for verb in ("get", "set")),
+    *(_closed_loop_benchmark(verb, _LARGE, 16, throughput=(1.0, 1.2)) for verb in ("get", "set")),
+    *(_closed_loop_benchmark(verb, _SMALL, 16, one_key=True) for verb in ("get", "set")),
+    *(_closed_loop_benchmark(verb, _SMALL, 1, one_key=True) for verb in ("get", "set")),
+    *(_closed_loop_benchmark(verb, _LARGE, 16, one_key=True) for verb in ("get", "set")),
     attrs.evolve(
-        _closed_loop("get", _SMALL, 16, cpu=(1.0, 0.65)),
+        _closed_loop_benchmark("get", _SMALL, 16, cpu=(1.0, 0.65)),
         name="get-acl-p16",
         title="get-100-p16 as an ACL user with key patterns, to show the cost of access control",
         rules=("~app:*", "~key:*", "-@all", "+@read", "+@connection", "+config|get"),
@@ -230,10 +233,12 @@ BENCHMARKS: tuple[AnyBenchmark, ...] = (
         requests_quick=50_000,
         writes_per_s=1_000,
     ),
-    *(_open_loop(rate) for rate in (20_000, 40_000, 60_000)),
-    _memory("50-1k", "50 B + 1 KiB", 500_000, (50, 1024), (64, 32)),
-    _memory("16-8", "16 B + 8 B", 1_000_000, (16, 8), (40, 24)),
-    _memory("32-100-expiry", "32 B + 100 B with expiry", 1_000_000, (32, 100), (64, 36), expire_s=86_400),
+    *(_open_loop_benchmark(rate) for rate in (20_000, 40_000, 60_000)),
+    _memory_benchmark("50-1k", "50 B + 1 KiB", 500_000, (50, 1024), (64, 32)),
+    _memory_benchmark("16-8", "16 B + 8 B", 1_000_000, (16, 8), (40, 24)),
+    _memory_benchmark(
+        "32-100-expiry", "32 B + 100 B with expiry", 1_000_000, (32, 100), (64, 36), expire_s=86_400
+    ),
     ExpiryLag(
         name="expiry-lag",
         title="delay of expiry notifications, 1,000,000 keys expiring within 100 s",
@@ -300,12 +305,16 @@ BENCHMARKS: tuple[AnyBenchmark, ...] = (
             Metric(name="latency p99", unit="us"),
         ),
     ),
-    _failover("kill", "primary killed with SIGKILL", "kill", 50, worst=(500, 100), median=(100, 40)),
-    _failover(
+    _failover_benchmark(
+        "kill", "primary killed with SIGKILL", "kill", 50, worst=(500, 100), median=(100, 40)
+    ),
+    _failover_benchmark(
         "kill-4-gb", "primary with 4 GB killed with SIGKILL", "kill", 6, worst=(500, 100), gigabytes=12
     ),
-    _failover("stop", "primary paused with SIGSTOP, node timeout 1 s", "stop", 10, worst=(2_000, 1_100)),
-    _failover("handover", "CLUSTER FAILOVER", "handover", 20, worst=(30, 15)),
+    _failover_benchmark(
+        "stop", "primary paused with SIGSTOP, node timeout 1 s", "stop", 10, worst=(2_000, 1_100)
+    ),
+    _failover_benchmark("handover", "CLUSTER FAILOVER", "handover", 20, worst=(30, 15)),
     MemoryChurn(
         name="memory-churn",
         title="RSS relative to used memory after replacing half of the keys with other sizes 24 times",
@@ -315,9 +324,9 @@ BENCHMARKS: tuple[AnyBenchmark, ...] = (
         ),
         extra=True,
     ),
-    *(_full_cache(policy) for policy in ("lru", "lfu", "s3fifo", "wtinylfu")),
-    *(_evicting(policy) for policy in ("lru", "s3fifo", "wtinylfu")),
-    Advice(
+    *(_full_cache_benchmark(policy) for policy in ("lru", "lfu", "s3fifo", "wtinylfu")),
+    *(_eviction_benchmark(policy) for policy in ("lru", "s3fifo", "wtinylfu")),
+    EvictionAdvice(
         name="advice",
         title="hit rate that a full cache predicts for another policy, compared with the actual hit rate",
         figures=(
@@ -363,8 +372,8 @@ BENCHMARKS: tuple[AnyBenchmark, ...] = (
         figures=(Metric(name="time", unit="s", limits="value", floor=60, target=15),),
         extra=True,
     ),
-    _plain("get"),
-    _plain("set"),
+    _plain_port_benchmark("get"),
+    _plain_port_benchmark("set"),
     PlainRelay(
         name="plain-relay",
         title="GET on a plain port through another host's relay, relative to a direct connection",
@@ -392,8 +401,8 @@ BENCHMARKS: tuple[AnyBenchmark, ...] = (
         ),
         extra=True,
     ),
-    *(_tls(verb, _SMALL, pipeline) for pipeline in (16, 1) for verb in ("get", "set")),
-    *(_tls(verb, _LARGE, 16) for verb in ("get", "set")),
+    *(_tls_benchmark(verb, _SMALL, pipeline) for pipeline in (16, 1) for verb in ("get", "set")),
+    *(_tls_benchmark(verb, _LARGE, 16) for verb in ("get", "set")),
     *COLLECTION_BENCHMARKS,
     *SCRIPT_BENCHMARKS,
     *DURABILITY_BENCHMARKS,

@@ -11,7 +11,7 @@ from rich.console import Console
 
 from pycluster.bench.hitrate.recorded import read_recording
 from pycluster.bench.hitrate.replay import ServerCache
-from pycluster.bench.hitrate.results import ReplayResult, draw, table
+from pycluster.bench.hitrate.results import ReplayResult, build_table, save_plot
 from pycluster.bench.hitrate.simulators import LIBCACHESIM_POLICIES, Caffeine, SimulatedCache
 from pycluster.bench.hitrate.traces import Trace, fixed_traces, mixed_traces
 from pycluster.bench.servers import BenchError
@@ -76,7 +76,7 @@ def main(
     console = Console(highlight=False)
     if not console.is_terminal:
         console = Console(highlight=False, width=_OUTPUT_WIDTH)
-    caches = _installed(
+    caches = _installed_caches(
         [cache for cache in CACHES if not only or any(_name_matches(cache.name, part) for part in only)],
         console,
     )
@@ -88,9 +88,9 @@ def main(
         rows = _replay(
             _select_traces(_load_traces(files, quick=quick, console=console), names), entries, caches
         )
-        console.print(table(rows, [cache.name for cache in caches]))
+        console.print(build_table(rows, [cache.name for cache in caches]))
         if picture is not None:
-            draw(rows, picture)
+            save_plot(rows, picture)
     except (BenchError, OSError) as exc:
         raise click.ClickException(str(exc)) from exc
 
@@ -100,7 +100,7 @@ def _name_matches(name: str, part: str) -> bool:
     return part.lower().replace("-", "") in name.lower().replace("-", "")
 
 
-def _installed(caches: list[Cache], console: Console) -> list[Cache]:
+def _installed_caches(caches: list[Cache], console: Console) -> list[Cache]:
     """Return the caches that can run, and print the missing dependency of each one that cannot."""
     for cache in caches:
         if missing := cache.missing_dependency():
@@ -134,7 +134,7 @@ def _select_traces(traces: list[Trace], names: tuple[str, ...]) -> list[Trace]:
 def _replay(traces: list[Trace], entries: tuple[int, ...], caches: list[Cache]) -> list[ReplayResult]:
     with ThreadPoolExecutor(_CONCURRENT_REPLAYS) as threads:
         submitted = [
-            (trace, size, {cache.name: threads.submit(cache.hits, trace, size) for cache in caches})
+            (trace, size, {cache.name: threads.submit(cache.count_hits, trace, size) for cache in caches})
             for trace in traces
             for size in dict.fromkeys(entries or trace.entries)
         ]

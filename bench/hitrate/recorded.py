@@ -13,8 +13,8 @@ from pycluster.client.protocol.command_table import BUILT_IN, Access, command_na
 from pycluster.client.protocol.resp import encode
 
 # 1766570400.123456 [0 127.0.0.1:50000] "GET" "key"
-_MONITOR_LINE = re.compile(rb'\d+\.\d+ \[\d+ \S+\]((?: "(?:[^"\\]|\\.)*")+)')
-_QUOTED_ARG = re.compile(rb'"((?:[^"\\]|\\.)*)"')
+_MONITOR_LINE_PATTERN = re.compile(rb'\d+\.\d+ \[\d+ \S+\]((?: "(?:[^"\\]|\\.)*")+)')
+_QUOTED_ARG_PATTERN = re.compile(rb'"((?:[^"\\]|\\.)*)"')
 # Every argument of these commands is a key. For other commands, only the first key is used.
 _MULTI_KEY_COMMANDS = frozenset({"MGET", "EXISTS", "TOUCH"})
 MALFORMED_FRACTION_MAX = 0.5
@@ -43,12 +43,12 @@ def read_recording(path: Path) -> Recording:
     """
     try:
         with path.open("rb") as lines:
-            return _read(path.name, lines)
+            return _parse_recording(path.name, lines)
     except OSError as exc:
         raise BenchError(f"{path}: {exc.strerror}") from exc
 
 
-def _read(name: str, lines: Iterable[bytes]) -> Recording:
+def _parse_recording(name: str, lines: Iterable[bytes]) -> Recording:
     key_ids: dict[bytes, int] = {}
     keys = array("I")
     malformed: list[int] = []
@@ -58,7 +58,7 @@ def _read(name: str, lines: Iterable[bytes]) -> Recording:
         # MONITOR output starts with OK.
         if not text or (count == 1 and text == b"OK"):
             continue
-        command = _MONITOR_LINE.fullmatch(text)
+        command = _MONITOR_LINE_PATTERN.fullmatch(text)
         if is_monitor_output is None:
             is_monitor_output = command is not None
         if is_monitor_output and command is None:
@@ -80,7 +80,7 @@ def _read(name: str, lines: Iterable[bytes]) -> Recording:
 
 def _keys_read(quoted_args: bytes) -> list[bytes]:
     """Return the keys that a command reads, given its quoted arguments from MONITOR."""
-    args = _QUOTED_ARG.findall(quoted_args)
+    args = _QUOTED_ARG_PATTERN.findall(quoted_args)
     name = command_name(args)
     spec = BUILT_IN.get(name)
     if spec is None or spec.access is not Access.READ:

@@ -13,18 +13,18 @@ from pycluster.bench.servers import Server, info, running_server, server_kind
 from pycluster.bench.wire import Connection, encode
 
 _START_LOCK = threading.Lock()
-_OPTIONS = ("--bind", "127.0.0.1")
+_SERVER_OPTIONS = ("--bind", "127.0.0.1")
 # Requests per script call. Eviction runs before each script, not during it.
-_BATCH = 10
+_KEYS_PER_SCRIPT_CALL = 10
 # Script calls per pipeline. Kept small because client buffers count against `maxmemory`.
-_PIPELINE = 5
+_PIPELINE_DEPTH = 5
 # The LRU and LFU clocks have one-second resolution, so a faster replay would make all accesses look
 # simultaneous.
-_PACED_S = 45.0
+_PACED_REPLAY_DURATION_S = 45.0
 _PACED_POLICIES = ("lru", "lfu", "lrm")
 # `allow-oom`: after eviction the server is at most a few bytes over the limit, which must not reject the
 # script.
-_GET_OR_SET = """#!lua flags=allow-oom
+_GET_OR_SET_SCRIPT = """#!lua flags=allow-oom
 local hits = 0
 for index, key in ipairs(KEYS) do
     -- STRLEN counts as an access, like GET, but does not copy the value.
@@ -35,7 +35,7 @@ for index, key in ipairs(KEYS) do
     end
 end
 return hits"""
-_SHA = hashlib.sha1(_GET_OR_SET.encode()).hexdigest()
+_SCRIPT_SHA = hashlib.sha1(_GET_OR_SET_SCRIPT.encode()).hexdigest()
 
 
 @attrs.frozen
@@ -56,7 +56,7 @@ class ServerCache:
         """Return an empty string: both servers are installed with the test dependencies."""
         return ""
 
-    def hits(self, trace: Trace, entries: int) -> int | None:
+    def count_hits(self, trace: Trace, entries: int) -> int | None:
         """Replay ``trace`` and return the number of hits.
 
         Raises:
@@ -67,7 +67,7 @@ class ServerCache:
         with _running_server(self.server) as server:
             connection = connect(server.port)
             set_memory_limit(connection, server.port, capacity_bytes, self.policy)
-            duration_s = _PACED_S if self.policy.endswith(_PACED_POLICIES) else 0.0
+            duration_s = _PACED_REPLAY_DURATION_S if self.policy.endswith(_PACED_POLICIES) else 0.0
             return replay(connection, trace, duration_s=duration_s)
 
 
@@ -77,14 +77,16 @@ def _running_server(name: str) -> Iterator[Server]:
     with contextlib.ExitStack() as stack:
         # Concurrent searches for a free port would pick the same one.
         with _START_LOCK:
-            server = stack.enter_context(running_server(server_kind(name), core=None, options=_OPTIONS))
+            server = stack.enter_context(
+                running_server(server_kind(name), core=None, options=_SERVER_OPTIONS)
+            )
         yield server
 
 
 def connect(port: int) -> Connection:
     """Return a connection for :func:`replay`, after the server has made its one-time allocations."""
     connection = Connection(port)
-    connection.run([("SCRIPT", "LOAD", _GET_OR_SET)])
+    connection.run([("SCRIPT", "LOAD", _GET_OR_SET_SCRIPT)])
     reset_server(connection)
     return connection
 
@@ -92,7 +94,7 @@ def connect(port: int) -> Connection:
 def reset_server(connection: Connection) -> None:
     """Remove all keys and the memory limit, then trigger the allocations that the first key causes."""
     settings = ("maxmemory", "0", "maxmemory-policy", "noeviction", "slowlog-log-slower-than", "10000")
-    warmup_call = ("EVALSHA", _SHA, "1", "key", "1000", "0")
+    warmup_call = ("EVALSHA", _SCRIPT_SHA, "1", "key", "1000", "0")
     connection.run([("CONFIG", "SET", *settings), ("FLUSHALL", "SYNC"), *[warmup_call] * 100, ("DEL", "key")])
 
 
@@ -126,10 +128,14 @@ def replay(connection: Connection, trace: Trace, *, duration_s: float = 0.0) -> 
     """
     hits, requests = 0, len(trace.keys)
     start_s = time.monotonic()
-    for start in range(0, requests, _BATCH * _PIPELINE):
-        batches = range(start, min(start + _BATCH * _PIPELINE, requests), _BATCH)
+    for start in range(0, requests, _KEYS_PER_SCRIPT_CALL * _PIPELINE_DEPTH):
+        batches = range(
+            start, min(start + _KEYS_PER_SCRIPT_CALL * _PIPELINE_DEPTH, requests), _KEYS_PER_SCRIPT_CALL
+        )
         connection.send(
-            b"".join(_script_call(trace, range(at, min(at + _BATCH, requests))) for at in batches)
+            b"".join(
+                _script_call(trace, range(at, min(at + _KEYS_PER_SCRIPT_CALL, requests))) for at in batches
+            )
         )
         hits += connection.sum_replies(len(batches))
         ahead_s = duration_s * start / requests - (time.monotonic() - start_s)
@@ -145,7 +151,7 @@ def _script_call(trace: Trace, positions: range) -> bytes:
         for position, number in zip(positions, key_ids, strict=True)
         for argument in (str(trace.value_bytes(number)), "1" if position in trace.writes else "0")
     )
-    return encode(("EVALSHA", _SHA, str(len(key_ids)), *map(_key, key_ids), *arguments))
+    return encode(("EVALSHA", _SCRIPT_SHA, str(len(key_ids)), *map(_key, key_ids), *arguments))
 
 
 def _key(number: int) -> str:

@@ -16,7 +16,7 @@ _PLOT_STYLES = {
     "valkey allkeys-lfu": ("#e69f00", "^"),
     "Belady": ("#777777", "|"),
 }
-_LINE_INCHES = 0.24
+_ROW_HEIGHT_INCHES = 0.24
 
 
 @attrs.frozen
@@ -31,7 +31,7 @@ class ReplayResult:
     rates: dict[str, float]
 
 
-def table(rows: Sequence[ReplayResult], caches: Sequence[str]) -> Table:
+def build_table(rows: Sequence[ReplayResult], caches: Sequence[str]) -> Table:
     """Build a table with a row per trace and size, plus the mean of the rows that every cache could
     replay.
     """
@@ -48,7 +48,7 @@ def table(rows: Sequence[ReplayResult], caches: Sequence[str]) -> Table:
     return output
 
 
-def draw(rows: Sequence[ReplayResult], path: Path) -> None:
+def save_plot(rows: Sequence[ReplayResult], path: Path) -> None:
     """Save a dot plot with a line per trace and size. The file extension selects the format.
 
     Raises:
@@ -57,7 +57,7 @@ def draw(rows: Sequence[ReplayResult], path: Path) -> None:
     """
     rows = sorted(rows, key=lambda row: row.entries)
     figure = import_module("matplotlib.figure").Figure(
-        (8, 1.4 + _LINE_INCHES * len(rows)), layout="constrained"
+        (8, 1.4 + _ROW_HEIGHT_INCHES * len(rows)), layout="constrained"
     )
     axes = figure.subplots()
     for name, (colour, marker) in _PLOT_STYLES.items():

@@ -11,7 +11,7 @@ from tempfile import NamedTemporaryFile
 import attrs
 
 from pycluster.bench.hitrate.traces import Trace
-from pycluster.bench.servers import REPOSITORY, BenchError
+from pycluster.bench.servers import REPOSITORY_ROOT, BenchError
 
 LIBCACHESIM_POLICIES = {
     "LRU": "LRU",
@@ -21,9 +21,9 @@ LIBCACHESIM_POLICIES = {
     "S3-FIFO": "S3FIFO",
     "Belady": "Belady",
 }
-_CAFFEINE = "com.github.ben-manes.caffeine:caffeine:3.2.3"
-_JAR = REPOSITORY / "build" / "caffeine.jar"
-_REPLAY = Path(__file__).with_name("Replay.java")
+_CAFFEINE_MAVEN_ARTIFACT = "com.github.ben-manes.caffeine:caffeine:3.2.3"
+_CAFFEINE_JAR_PATH = REPOSITORY_ROOT / "build" / "caffeine.jar"
+_REPLAY_SOURCE_PATH = Path(__file__).with_name("Replay.java")
 _TIMEOUT_S = 300.0
 
 
@@ -37,7 +37,7 @@ class SimulatedCache:
         """Return the dependency to install, or an empty string if none is missing."""
         return "" if find_spec("libcachesim") else "pip install libcachesim"
 
-    def hits(self, trace: Trace, entries: int) -> int | None:
+    def count_hits(self, trace: Trace, entries: int) -> int | None:
         """Return the number of hits, or None if the trace has variable value sizes."""
         if trace.has_mixed_values:
             return None
@@ -61,9 +61,13 @@ class Caffeine:
         """Return the dependency to install, or an empty string if none is missing."""
         if shutil.which("java") is None:
             return "Java 11 (Debian: default-jdk-headless)"
-        return "" if _JAR.exists() else f"{_CAFFEINE} as {_JAR.relative_to(REPOSITORY)}"
+        return (
+            ""
+            if _CAFFEINE_JAR_PATH.exists()
+            else f"{_CAFFEINE_MAVEN_ARTIFACT} as {_CAFFEINE_JAR_PATH.relative_to(REPOSITORY_ROOT)}"
+        )
 
-    def hits(self, trace: Trace, entries: int) -> int | None:
+    def count_hits(self, trace: Trace, entries: int) -> int | None:
         """Return the number of hits, or None if the trace has variable value sizes.
 
         Raises:
@@ -74,7 +78,7 @@ class Caffeine:
         keys = array("I", trace.keys)
         # Java reads big-endian integers.
         keys.byteswap()
-        argv = ["java", "-cp", str(_JAR), str(_REPLAY), str(entries)]
+        argv = ["java", "-cp", str(_CAFFEINE_JAR_PATH), str(_REPLAY_SOURCE_PATH), str(entries)]
         result = subprocess.run(
             argv, input=keys.tobytes(), capture_output=True, timeout=_TIMEOUT_S, check=False
         )

@@ -3,7 +3,7 @@
 import attrs
 
 from pycluster.bench import processes
-from pycluster.bench.definitions.kinds import Advice
+from pycluster.bench.definitions.kinds import EvictionAdvice
 from pycluster.bench.hitrate.replay import connect, replay, set_memory_limit
 from pycluster.bench.hitrate.traces import Trace, scanned_zipf, zipf_keys
 from pycluster.bench.servers import BenchError, ServerKind, info, running_server
@@ -21,7 +21,9 @@ class PolicyResult:
     cpu_share: float
 
 
-def advice(benchmark: Advice, kind: ServerKind, *, quick: bool, core: int | None) -> dict[str, float]:
+def measure_advice(
+    benchmark: EvictionAdvice, kind: ServerKind, *, quick: bool, core: int | None
+) -> dict[str, float]:
     """Replay traces under both policies, and compare each prediction with the other policy's actual hit
     rate.
     """
@@ -32,7 +34,7 @@ def advice(benchmark: Advice, kind: ServerKind, *, quick: bool, core: int | None
     for name, keys in (("off by, Zipf", zipf), ("off by, scans", scans)):
         trace = Trace(name, name, keys, (0,), value_size=benchmark.value_size)
         one, other = (
-            _run(benchmark, kind, trace, policy, predicted_policy, core)
+            _replay_under_policy(benchmark, kind, trace, policy, predicted_policy, core)
             for policy, predicted_policy in (POLICIES, POLICIES[::-1])
         )
         metrics[name] = max(abs(one.estimate - other.hit_rate), abs(other.estimate - one.hit_rate))
@@ -40,8 +42,13 @@ def advice(benchmark: Advice, kind: ServerKind, *, quick: bool, core: int | None
     return {**metrics, "cpu": max(cpu_shares)}
 
 
-def _run(
-    benchmark: Advice, kind: ServerKind, trace: Trace, policy: str, predicted_policy: str, core: int | None
+def _replay_under_policy(
+    benchmark: EvictionAdvice,
+    kind: ServerKind,
+    trace: Trace,
+    policy: str,
+    predicted_policy: str,
+    core: int | None,
 ) -> PolicyResult:
     half = len(trace.keys) // 2
     with running_server(kind, core=core) as server:

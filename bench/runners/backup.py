@@ -8,12 +8,12 @@ from pathlib import Path
 from pycluster.bench.definitions.kinds import Backup
 from pycluster.bench.fill import fill_dataset
 from pycluster.bench.probe import longest_wait_ms
-from pycluster.bench.runners.durability import MEGABYTE, SAVE_TIMEOUT_S, save
+from pycluster.bench.runners.durability import MEGABYTE, SAVE_TIMEOUT_S, time_bgsave
 from pycluster.bench.servers import (
     BenchError,
     Server,
     ServerKind,
-    pinned,
+    pinned_to_core,
     pycluster_command,
     running_server,
     send_inline,
@@ -21,7 +21,7 @@ from pycluster.bench.servers import (
 )
 
 
-def backup(benchmark: Backup, kind: ServerKind, *, quick: bool, core: int | None) -> dict[str, float]:
+def measure_backup(benchmark: Backup, kind: ServerKind, *, quick: bool, core: int | None) -> dict[str, float]:
     """Run one round on a fresh server. Our backup command, like the peer's fork, shares the server's core.
 
     Raises:
@@ -50,7 +50,7 @@ def _time_backup_command(server: Server, folder: Path, core: int | None) -> tupl
     results: list[tuple[float, bytes]] = []
     start_s = time.monotonic()
     # Start it here: from the probe's thread it would inherit idle priority and never compete with the node.
-    with pinned(core):
+    with pinned_to_core(core):
         process = subprocess.Popen(argv, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
 
     def wait() -> None:
@@ -76,5 +76,5 @@ def _time_backup_command(server: Server, folder: Path, core: int | None) -> tupl
 def _time_bgsave(server: Server) -> tuple[float, float]:
     """Run BGSAVE. Return its duration in seconds and another client's maximum latency in ms."""
     elapsed_s: list[float] = []
-    wait_ms = longest_wait_ms(server.port, lambda: elapsed_s.append(save(server)))
+    wait_ms = longest_wait_ms(server.port, lambda: elapsed_s.append(time_bgsave(server)))
     return elapsed_s[0], wait_ms

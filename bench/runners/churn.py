@@ -13,7 +13,7 @@ COMMANDS_PER_BATCH = 500
 SEED = 1
 
 
-def memory_churn(
+def measure_memory_churn(
     benchmark: MemoryChurn, kind: ServerKind, *, quick: bool, core: int | None
 ) -> dict[str, float]:
     """Replace half of the data with values of a new size in each round, then report RSS over used memory.

@@ -23,7 +23,7 @@ from pycluster.bench.servers import (
     Server,
     ServerKind,
     info,
-    pinned,
+    pinned_to_core,
     running_server,
     send_inline,
 )
@@ -34,11 +34,11 @@ POLL_INTERVAL_S = 0.01
 SAVE_TIMEOUT_S = 300.0
 MEGABYTE = 1_000_000
 # Start a full sync immediately instead of waiting for more replicas to connect.
-NO_SYNC_DELAY = ("--repl-diskless-sync-delay", "0")
+NO_SYNC_DELAY_OPTIONS = ("--repl-diskless-sync-delay", "0")
 UNLIMITED_REPLICA_BUFFER = ("--client-output-buffer-limit", "replica 0 0 0")
 
 
-def save_and_load(
+def measure_save_and_load(
     benchmark: SaveAndLoad, kind: ServerKind, *, quick: bool, core: int | None
 ) -> dict[str, float]:
     """Run one round: save on a fresh server, then start a second server from its snapshot.
@@ -51,7 +51,7 @@ def save_and_load(
         with running_server(kind, core=core, directory=directory) as server:
             payload_bytes = fill_dataset(server.port, benchmark.dataset, quick=quick)
             save_durations_s: list[float] = []
-            stall_ms = longest_wait_ms(server.port, lambda: save_durations_s.append(save(server)))
+            stall_ms = longest_wait_ms(server.port, lambda: save_durations_s.append(time_bgsave(server)))
         file_bytes = (directory / "dump.rdb").stat().st_size
         start_ms = clock.monotonic_ms()
         with running_server(kind, core=core, directory=directory) as server:
@@ -68,7 +68,7 @@ def save_and_load(
     }
 
 
-def save_under_writes(
+def measure_save_under_writes(
     benchmark: SaveUnderWrites, kind: ServerKind, *, quick: bool, core: int | None
 ) -> dict[str, float]:
     """Sample the memory of the server and its children during a BGSAVE while its keys are overwritten.
@@ -79,17 +79,17 @@ def save_under_writes(
     keys = benchmark.keys_quick if quick else benchmark.keys
     with running_server(kind, core=core) as server:
         fill(server.port, keys=keys, key_size=16, value_size=benchmark.value_size)
-        with _overwriting(server.port, keys, benchmark.value_size):
+        with _background_overwrites(server.port, keys, benchmark.value_size):
             # Let the load allocate its buffers and larger blocks first, so that they are part of the
             # baseline.
             time.sleep(1.0)
             before_bytes = _process_tree_pss_bytes(server.pid)
             with _track_peak_memory(server.pid) as peak_bytes:
-                save_s = save(server)
+                save_s = time_bgsave(server)
         return {"extra memory": (peak_bytes[0] - before_bytes) / MEGABYTE, "save time": save_s}
 
 
-def full_sync(
+def measure_full_sync(
     benchmark: FullSync, kind: ServerKind, *, quick: bool, core: int | None, replica_core: int | None
 ) -> dict[str, float]:
     """Measure the time from REPLICAOF until the replication link is up.
@@ -98,7 +98,9 @@ def full_sync(
         BenchError: A server failed, or the link did not come up within ``SAVE_TIMEOUT_S``.
     """
     with (
-        running_server(kind, core=core, options=(*NO_SYNC_DELAY, *UNLIMITED_REPLICA_BUFFER)) as primary,
+        running_server(
+            kind, core=core, options=(*NO_SYNC_DELAY_OPTIONS, *UNLIMITED_REPLICA_BUFFER)
+        ) as primary,
         running_server(kind, core=replica_core) as replica,
     ):
         fill_dataset(primary.port, benchmark.dataset, quick=quick)
@@ -110,7 +112,7 @@ def full_sync(
         return {"wall time": wall_s}
 
 
-def sync_replication(
+def measure_sync_replication(
     benchmark: SyncReplication, kind: ServerKind, *, quick: bool, core: int | None, load_core: int | None
 ) -> dict[str, float]:
     """Measure throughput in eventual mode and then in acknowledged mode, on the same two servers.
@@ -119,9 +121,9 @@ def sync_replication(
         BenchError: A server or the load failed.
     """
     with (
-        running_server(kind, core=core, options=NO_SYNC_DELAY) as primary,
+        running_server(kind, core=core, options=NO_SYNC_DELAY_OPTIONS) as primary,
         running_server(kind, core=load_core) as replica,
-        pinned(load_core),
+        pinned_to_core(load_core),
     ):
         start_replication(replica.port, primary.port)
         rates = []
@@ -172,7 +174,7 @@ def wait_for(ready: Callable[[], bool], *, what: str) -> None:
         time.sleep(POLL_INTERVAL_S)
 
 
-def save(server: Server) -> float:
+def time_bgsave(server: Server) -> float:
     """Run BGSAVE and return its duration in seconds."""
     start_ms = clock.monotonic_ms()
     with contextlib.closing(Connection(server.port)) as connection:
@@ -186,7 +188,7 @@ def save(server: Server) -> float:
 
 
 @contextlib.contextmanager
-def _overwriting(port: int, keys: int, value_size: int) -> Iterator[None]:
+def _background_overwrites(port: int, keys: int, value_size: int) -> Iterator[None]:
     """Overwrite random keys in the background for the duration of the block."""
     done = threading.Event()
     failures: list[Exception] = []

@@ -11,13 +11,15 @@ KEY_RANGE = 1_000_000_000
 KEY_BYTES = 16
 CONNECTIONS = 50
 PIPELINE = 16
-ALTERNATIONS = 10
+PASSES_PER_ROUND = 10
 """The two caches alternate this many times, because the machine's speed varies from second to second."""
 PEER_POLICY = "allkeys-lru"
 """Peers run this policy as the baseline for each of the policies measured."""
 
 
-def full_cache(benchmark: FullCache, kind: ServerKind, *, quick: bool, core: int | None) -> dict[str, float]:
+def measure_full_cache(
+    benchmark: FullCache, kind: ServerKind, *, quick: bool, core: int | None
+) -> dict[str, float]:
     """Compare writes of new keys to an empty cache and to one that has been filled twice over."""
     policy = benchmark.policy if kind.name == "pycluster" else PEER_POLICY
     limit_bytes = benchmark.maxmemory_bytes_quick if quick else benchmark.maxmemory_bytes
@@ -28,16 +30,19 @@ def full_cache(benchmark: FullCache, kind: ServerKind, *, quick: bool, core: int
         running_server(kind, core=core, options=options) as empty,
         running_server(kind, core=core, options=options) as full,
     ):
-        _store(full, benchmark, ops=4 * ops, seed=ALTERNATIONS + 1)
+        _measure_write_cpu_us(full, benchmark, ops=4 * ops, seed=PASSES_PER_ROUND + 1)
         samples = [
-            [_store(server, benchmark, ops=ops // ALTERNATIONS, seed=turn + 1) for server in (empty, full)]
-            for turn in range(ALTERNATIONS)
+            [
+                _measure_write_cpu_us(server, benchmark, ops=ops // PASSES_PER_ROUND, seed=turn + 1)
+                for server in (empty, full)
+            ]
+            for turn in range(PASSES_PER_ROUND)
         ]
     empty_us, full_us = map(fmean, zip(*samples, strict=True))
     return {"cpu per op": full_us, "by an empty one": full_us / empty_us}
 
 
-def _store(server: Server, benchmark: FullCache, *, ops: int, seed: int) -> float:
+def _measure_write_cpu_us(server: Server, benchmark: FullCache, *, ops: int, seed: int) -> float:
     """Write ``ops`` keys and return the server's CPU time per write, in microseconds."""
     before_ns = processes.cpu_ns(server.pid)
     report = _loadgen.run(

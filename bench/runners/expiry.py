@@ -12,14 +12,14 @@ from pycluster.bench.wire import Connection
 from pycluster.runtime import clock
 
 KEYS_PER_BATCH = 1_000
-FILL_PER_S = 40_000
+FILL_KEYS_PER_S = 40_000
 """Minimum assumed fill rate. The first keys expire once a fill at this rate would be complete."""
 EXPIRY_TIMEOUT_S = 60.0
 POLL_INTERVAL_S = 0.05
-EVENT = "__keyevent@0__:expired"
+EXPIRED_EVENT_CHANNEL = "__keyevent@0__:expired"
 
 
-def expiry_lag(benchmark: ExpiryLag, server: Server, *, quick: bool) -> dict[str, float]:
+def measure_expiry_lag(benchmark: ExpiryLag, server: Server, *, quick: bool) -> dict[str, float]:
     """Spread expiry times evenly and measure how late a subscriber receives each notification.
 
     Raises:
@@ -29,7 +29,7 @@ def expiry_lag(benchmark: ExpiryLag, server: Server, *, quick: bool) -> dict[str
     with contextlib.closing(Connection(server.port)) as subscriber:
         with contextlib.closing(Connection(server.port)) as connection:
             connection.run((("CONFIG", "SET", "notify-keyspace-events", "Ex"),))
-            subscriber.run((("SUBSCRIBE", EVENT),))
+            subscriber.run((("SUBSCRIBE", EXPIRED_EVENT_CHANNEL),))
             start_ms = _fill(connection, keys, spread_s=benchmark.spread_s)
         lags_ms = _collect_lags(
             subscriber, start_ms + 1_000 * (benchmark.heard_quick_s if quick else benchmark.heard_s)
@@ -40,7 +40,7 @@ def expiry_lag(benchmark: ExpiryLag, server: Server, *, quick: bool) -> dict[str
     return {"p50": lags_ms[len(lags_ms) // 2], "p99": lags_ms[len(lags_ms) * 99 // 100]}
 
 
-def expiry_storm(benchmark: ExpiryStorm, server: Server, *, quick: bool) -> dict[str, float]:
+def measure_expiry_storm(benchmark: ExpiryStorm, server: Server, *, quick: bool) -> dict[str, float]:
     """Expire all keys within one second while another client sends GETs.
 
     Raises:
@@ -68,7 +68,7 @@ def expiry_storm(benchmark: ExpiryStorm, server: Server, *, quick: bool) -> dict
 
 def _fill(connection: Connection, keys: int, *, spread_s: float) -> int:
     """Write keys whose names contain their expiry time. Return the Unix time in ms at which expiry starts."""
-    start_ms = clock.unix_ms() + 1_000 + 1_000 * keys // FILL_PER_S
+    start_ms = clock.unix_ms() + 1_000 + 1_000 * keys // FILL_KEYS_PER_S
     rng = random.Random(keys)
     for first in range(0, keys, KEYS_PER_BATCH):
         batch = []
@@ -80,7 +80,7 @@ def _fill(connection: Connection, keys: int, *, spread_s: float) -> int:
         connection.send("".join(batch).encode())
         connection.receive(len(batch))
     if clock.unix_ms() > start_ms:
-        raise BenchError(f"writing {keys:,} keys took longer than {keys / FILL_PER_S:.0f} s")
+        raise BenchError(f"writing {keys:,} keys took longer than {keys / FILL_KEYS_PER_S:.0f} s")
     return start_ms
 
 

@@ -16,7 +16,7 @@ from pycluster.bench.servers import (
     BenchError,
     ServerKind,
     drop_in_server,
-    free_ports,
+    find_free_ports,
     pycluster_command,
     running_server,
     send_inline,
@@ -30,7 +30,9 @@ IDLE_SETTLE_S = 1.0
 MEGABYTE = 1_000_000
 
 
-def idle_node(benchmark: IdleNode, kind: ServerKind, *, quick: bool, core: int | None) -> dict[str, float]:
+def measure_idle_node(
+    benchmark: IdleNode, kind: ServerKind, *, quick: bool, core: int | None
+) -> dict[str, float]:
     with running_server(kind, core=core) as server:
         return _idle_cost([server.pid], idle_s=benchmark.idle_quick_s if quick else benchmark.idle_s)
 
@@ -49,7 +51,7 @@ def _idle_cost(pids: list[int], *, idle_s: float) -> dict[str, float]:
     }
 
 
-def server_start(
+def measure_server_start(
     benchmark: ServerStart, kind: ServerKind, *, quick: bool, core: int | None
 ) -> dict[str, float]:
     if kind.name == "pycluster":
@@ -62,8 +64,8 @@ def server_start(
     return {"until PONG": statistics.median(times_ms)}
 
 
-def cluster_start(benchmark: ClusterStart, *, quick: bool) -> dict[str, float]:
-    base = free_ports(benchmark.nodes)
+def measure_cluster_start(benchmark: ClusterStart, *, quick: bool) -> dict[str, float]:
+    base = find_free_ports(benchmark.nodes)
     ports = range(base, base + benchmark.nodes)
     with tempfile.TemporaryDirectory(prefix="pycluster-bench-") as parent:
         directory, log = Path(parent) / "cluster", Path(parent) / "output"
@@ -80,7 +82,7 @@ def cluster_start(benchmark: ClusterStart, *, quick: bool) -> dict[str, float]:
             str(directory),
         ]
         start_ms = clock.monotonic_ms()
-        with _background(argv, log) as process:
+        with _background_process(argv, log) as process:
             for port in ports:
                 wait_until(
                     functools.partial(_is_serving, port), what=f"node {port}", process=process, log=log
@@ -97,7 +99,7 @@ def cluster_start(benchmark: ClusterStart, *, quick: bool) -> dict[str, float]:
 
 
 @contextlib.contextmanager
-def _background(argv: list[str], log: Path) -> Iterator[subprocess.Popen[bytes]]:
+def _background_process(argv: list[str], log: Path) -> Iterator[subprocess.Popen[bytes]]:
     with log.open("wb") as output:
         process = subprocess.Popen(argv, stdout=output, stderr=output)
     try:

@@ -13,7 +13,7 @@ SETTLE_S = 0.5
 """Time for the server to free its receive buffer, so that this cost is not attributed to the GET."""
 
 
-def large_get(benchmark: LargeGet, server: Server, *, quick: bool) -> dict[str, float]:
+def measure_large_get(benchmark: LargeGet, server: Server, *, quick: bool) -> dict[str, float]:
     """Store the large value, then read it once while another client keeps reading a small one.
 
     Raises:

@@ -11,7 +11,7 @@ from pycluster.bench.definitions.kinds import (
     RequestLoad,
 )
 from pycluster.bench.fill import fill
-from pycluster.bench.runners.structures import request_load
+from pycluster.bench.runners.structures import measure_request_load
 from pycluster.bench.servers import (
     BenchError,
     Server,
@@ -21,7 +21,7 @@ from pycluster.bench.wire import Connection
 WRITES_DURATION_S = 0.5
 """Duration of each burst of the background writer, between checks of its stop event."""
 
-LOGIN = ("loader", "secret")
+ACL_CREDENTIALS = ("loader", "secret")
 """User name and password for benchmarks that run as an ACL user."""
 
 
@@ -29,7 +29,19 @@ def prepare_server(benchmark: ClosedLoop | OpenLoop | RequestLoad, server: Serve
     """Populate the keys that the benchmark reads, and create its ACL user if it needs one."""
     if isinstance(benchmark, ClosedLoop) and benchmark.rules:
         with contextlib.closing(Connection(server.port)) as connection:
-            connection.run([("ACL", "SETUSER", LOGIN[0], "reset", "on", f">{LOGIN[1]}", *benchmark.rules)])
+            connection.run(
+                [
+                    (
+                        "ACL",
+                        "SETUSER",
+                        ACL_CREDENTIALS[0],
+                        "reset",
+                        "on",
+                        f">{ACL_CREDENTIALS[1]}",
+                        *benchmark.rules,
+                    )
+                ]
+            )
     match benchmark:
         case RequestLoad() | ClosedLoop(fill=False):
             return
@@ -57,7 +69,7 @@ def run_load(
 ) -> dict[str, float]:
     """Run one round against a running server and return its metrics, including the server's CPU time."""
     if isinstance(benchmark, RequestLoad):
-        return request_load(benchmark, server, quick=quick)
+        return measure_request_load(benchmark, server, quick=quick)
     before_ns = processes.cpu_ns(server.pid)
     match benchmark:
         case ClosedLoop():
@@ -72,7 +84,7 @@ def run_load(
                     pipeline=benchmark.pipeline,
                     value_size=benchmark.value_size,
                     key_range=benchmark.key_range,
-                    login=LOGIN if benchmark.rules else None,
+                    login=ACL_CREDENTIALS if benchmark.rules else None,
                 )
             metrics = {"throughput": result.throughput_per_s, "p50": result.p50_us, "p99": result.p99_us}
         case OpenLoop():

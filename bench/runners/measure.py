@@ -10,14 +10,15 @@ from typing import TypeAlias
 import attrs
 
 from pycluster.bench.definitions.kinds import (
-    Advice,
     AnyBenchmark,
     Backup,
     ClosedLoop,
     ClusterStart,
     CollectionMemory,
+    CollectionStall,
     ConsolePage,
     CrossNodePublish,
+    EvictionAdvice,
     ExpiryLag,
     ExpiryStorm,
     Failover,
@@ -45,45 +46,48 @@ from pycluster.bench.definitions.kinds import (
     SaveUnderWrites,
     ServerStart,
     SlotMigration,
-    Stall,
     SyncReplication,
     WriteStorm,
 )
-from pycluster.bench.runners.advice import advice
-from pycluster.bench.runners.backup import backup
-from pycluster.bench.runners.churn import memory_churn
-from pycluster.bench.runners.cluster.console import console_page
-from pycluster.bench.runners.cluster.failover import failover
-from pycluster.bench.runners.cluster.memcached import memcached_failover
-from pycluster.bench.runners.cluster.metrics import metrics_cost
-from pycluster.bench.runners.cluster.migration import slot_migration
-from pycluster.bench.runners.cluster.plain_port import plain_failover, plain_port
-from pycluster.bench.runners.cluster.publish import cross_node_publish
-from pycluster.bench.runners.cluster.relay import plain_relay
-from pycluster.bench.runners.cluster.repair import large_value, rolling_restart
+from pycluster.bench.runners.advice import measure_advice
+from pycluster.bench.runners.backup import measure_backup
+from pycluster.bench.runners.churn import measure_memory_churn
+from pycluster.bench.runners.cluster.console import measure_console_page
+from pycluster.bench.runners.cluster.failover import measure_failover
+from pycluster.bench.runners.cluster.memcached import measure_memcached_failover
+from pycluster.bench.runners.cluster.metrics import measure_metrics_cost
+from pycluster.bench.runners.cluster.migration import measure_slot_migration
+from pycluster.bench.runners.cluster.plain_port import measure_plain_failover, measure_plain_port
+from pycluster.bench.runners.cluster.publish import measure_cross_node_publish
+from pycluster.bench.runners.cluster.relay import measure_plain_relay
+from pycluster.bench.runners.cluster.repair import measure_large_value, measure_rolling_restart
 from pycluster.bench.runners.durability import (
-    NO_SYNC_DELAY,
-    full_sync,
-    save_and_load,
-    save_under_writes,
+    NO_SYNC_DELAY_OPTIONS,
+    measure_full_sync,
+    measure_save_and_load,
+    measure_save_under_writes,
+    measure_sync_replication,
     start_replication,
-    sync_replication,
 )
-from pycluster.bench.runners.eviction import full_cache
-from pycluster.bench.runners.expiry import expiry_lag, expiry_storm
-from pycluster.bench.runners.idle import cluster_start, idle_node, server_start
-from pycluster.bench.runners.large_get import large_get
+from pycluster.bench.runners.eviction import measure_full_cache
+from pycluster.bench.runners.expiry import measure_expiry_lag, measure_expiry_storm
+from pycluster.bench.runners.idle import measure_cluster_start, measure_idle_node, measure_server_start
+from pycluster.bench.runners.large_get import measure_large_get
 from pycluster.bench.runners.loads import prepare_server, run_load
-from pycluster.bench.runners.memcached import memcached_hits, memcached_items, memcached_load
-from pycluster.bench.runners.memory import collection_memory, memory_per_key
-from pycluster.bench.runners.replica import replica_cost
-from pycluster.bench.runners.storm import write_storm
-from pycluster.bench.runners.structures import stall
+from pycluster.bench.runners.memcached import (
+    measure_memcached_hit_rate,
+    measure_memcached_load,
+    measure_retained_items,
+)
+from pycluster.bench.runners.memory import measure_collection_memory, measure_memory_per_key
+from pycluster.bench.runners.replica import measure_replica_cost
+from pycluster.bench.runners.storm import measure_write_storm
+from pycluster.bench.runners.structures import measure_stall
 from pycluster.bench.servers import (
     BenchError,
     Server,
     ServerKind,
-    pinned,
+    pinned_to_core,
     running_server,
 )
 from pycluster.bench.tls_port import TlsPort
@@ -111,15 +115,15 @@ def measure(
     if isinstance(benchmark, ClosedLoop | OpenLoop | RequestLoad):
         with contextlib.ExitStack() as stack:
             servers = [start_server(stack, benchmark, kind, cores) for kind in kinds]
-            return measure_running(benchmark, servers, rounds=rounds, quick=quick, cores=cores)
+            return measure_running_servers(benchmark, servers, rounds=rounds, quick=quick, cores=cores)
     results: list[list[Measurements]] = [[] for _ in kinds]
     for _ in range(rounds):
         for result, kind in zip(results, kinds, strict=True):
-            result.append(_measure_fresh(benchmark, kind, quick=quick, cores=cores))
+            result.append(_measure_fresh_server(benchmark, kind, quick=quick, cores=cores))
     return results
 
 
-def measure_running(
+def measure_running_servers(
     benchmark: ClosedLoop | OpenLoop | RequestLoad,
     servers: Sequence[Server],
     *,
@@ -131,7 +135,7 @@ def measure_running(
     configuration.
     """
     results: list[list[Measurements]] = [[] for _ in servers]
-    with pinned(cores.load):
+    with pinned_to_core(cores.load):
         for server in servers:
             prepare_server(benchmark, server)
             run_load(benchmark, server, quick=True)  # warms up caches, tables and connections; discarded
@@ -150,7 +154,7 @@ def start_server(
     """Start a server configured for the benchmark. Its replicas share the load generator's core."""
     if not isinstance(benchmark, ClosedLoop):
         return stack.enter_context(running_server(kind, core=cores.server))
-    tls, options = None, (*NO_SYNC_DELAY, *benchmark.options)
+    tls, options = None, (*NO_SYNC_DELAY_OPTIONS, *benchmark.options)
     if benchmark.tls:
         directory = stack.enter_context(tempfile.TemporaryDirectory(prefix="pycluster-bench-"))
         tls = TlsPort.make(Path(directory))
@@ -161,7 +165,7 @@ def start_server(
     return attrs.evolve(server, tls=tls)
 
 
-def _measure_fresh(
+def _measure_fresh_server(
     benchmark: FreshServerBenchmark,
     kind: ServerKind,
     *,
@@ -170,90 +174,99 @@ def _measure_fresh(
 ) -> Measurements:
     match benchmark:
         case MemoryPerKey():
-            with pinned(cores.load):
-                return memory_per_key(benchmark, kind, quick=quick, core=cores.server)
+            with pinned_to_core(cores.load):
+                return measure_memory_per_key(benchmark, kind, quick=quick, core=cores.server)
         case MemoryChurn():
-            with pinned(cores.load):
-                return memory_churn(benchmark, kind, quick=quick, core=cores.server)
+            with pinned_to_core(cores.load):
+                return measure_memory_churn(benchmark, kind, quick=quick, core=cores.server)
         case CollectionMemory():
-            with pinned(cores.load):
-                return collection_memory(benchmark, kind, quick=quick, core=cores.server)
-        case Stall():
+            with pinned_to_core(cores.load):
+                return measure_collection_memory(benchmark, kind, quick=quick, core=cores.server)
+        case CollectionStall():
             options = ("--huge-pages", "no") if kind.name == "pycluster" and not benchmark.huge_pages else ()
-            with running_server(kind, core=cores.server, options=options) as server, pinned(cores.load):
-                return stall(benchmark, server, quick=quick)
+            with (
+                running_server(kind, core=cores.server, options=options) as server,
+                pinned_to_core(cores.load),
+            ):
+                return measure_stall(benchmark, server, quick=quick)
         case ExpiryLag():
-            with running_server(kind, core=cores.server) as server, pinned(cores.load):
-                return expiry_lag(benchmark, server, quick=quick)
+            with running_server(kind, core=cores.server) as server, pinned_to_core(cores.load):
+                return measure_expiry_lag(benchmark, server, quick=quick)
         case ExpiryStorm():
-            with running_server(kind, core=cores.server) as server, pinned(cores.load):
-                return expiry_storm(benchmark, server, quick=quick)
+            with running_server(kind, core=cores.server) as server, pinned_to_core(cores.load):
+                return measure_expiry_storm(benchmark, server, quick=quick)
         case ClusterStart():
-            return cluster_start(benchmark, quick=quick)
+            return measure_cluster_start(benchmark, quick=quick)
         case ServerStart():
-            return server_start(benchmark, kind, quick=quick, core=cores.server)
+            return measure_server_start(benchmark, kind, quick=quick, core=cores.server)
         case IdleNode():
-            return idle_node(benchmark, kind, quick=quick, core=cores.server)
+            return measure_idle_node(benchmark, kind, quick=quick, core=cores.server)
         case SaveAndLoad():
-            with pinned(cores.load):
-                return save_and_load(benchmark, kind, quick=quick, core=cores.server)
+            with pinned_to_core(cores.load):
+                return measure_save_and_load(benchmark, kind, quick=quick, core=cores.server)
         case SaveUnderWrites():
-            with pinned(cores.load):
-                return save_under_writes(benchmark, kind, quick=quick, core=cores.server)
+            with pinned_to_core(cores.load):
+                return measure_save_under_writes(benchmark, kind, quick=quick, core=cores.server)
         case FullSync():
-            return full_sync(benchmark, kind, quick=quick, core=cores.server, replica_core=cores.load)
+            return measure_full_sync(benchmark, kind, quick=quick, core=cores.server, replica_core=cores.load)
         case SyncReplication():
-            return sync_replication(benchmark, kind, quick=quick, core=cores.server, load_core=cores.load)
+            return measure_sync_replication(
+                benchmark, kind, quick=quick, core=cores.server, load_core=cores.load
+            )
         case Failover():
-            return failover(benchmark, kind, quick=quick)
+            return measure_failover(benchmark, kind, quick=quick)
         case SlotMigration():
-            return slot_migration(benchmark, kind, quick=quick)
+            return measure_slot_migration(benchmark, kind, quick=quick)
         case FullCache():
-            with pinned(cores.load):
-                return full_cache(benchmark, kind, quick=quick, core=cores.server)
-        case Advice():
-            with pinned(cores.load):
-                return advice(benchmark, kind, quick=quick, core=cores.server)
+            with pinned_to_core(cores.load):
+                return measure_full_cache(benchmark, kind, quick=quick, core=cores.server)
+        case EvictionAdvice():
+            with pinned_to_core(cores.load):
+                return measure_advice(benchmark, kind, quick=quick, core=cores.server)
         case WriteStorm():
-            with pinned(cores.load):
-                return write_storm(benchmark, kind, quick=quick, core=cores.server)
+            with pinned_to_core(cores.load):
+                return measure_write_storm(benchmark, kind, quick=quick, core=cores.server)
         case LargeValue():
-            return large_value(benchmark, kind, quick=quick)
+            return measure_large_value(benchmark, kind, quick=quick)
         case RollingRestart():
-            return rolling_restart(benchmark, quick=quick)
+            return measure_rolling_restart(benchmark, quick=quick)
         case PlainPort():
-            with pinned(cores.load):
-                return plain_port(benchmark, kind, quick=quick, core=cores.server)
+            with pinned_to_core(cores.load):
+                return measure_plain_port(benchmark, kind, quick=quick, core=cores.server)
         case MemcachedLoad():
-            with pinned(cores.load):
-                return memcached_load(benchmark, kind, quick=quick, core=cores.server)
+            with pinned_to_core(cores.load):
+                return measure_memcached_load(benchmark, kind, quick=quick, core=cores.server)
         case MemcachedItems():
-            with pinned(cores.load):
-                return memcached_items(benchmark, kind, quick=quick, core=cores.server)
+            with pinned_to_core(cores.load):
+                return measure_retained_items(benchmark, kind, quick=quick, core=cores.server)
         case MemcachedHits():
-            with pinned(cores.load):
-                return memcached_hits(benchmark, kind, quick=quick, core=cores.server)
+            with pinned_to_core(cores.load):
+                return measure_memcached_hit_rate(benchmark, kind, quick=quick, core=cores.server)
         case MemcachedFailover():
-            return memcached_failover(benchmark, kind, quick=quick)
+            return measure_memcached_failover(benchmark, kind, quick=quick)
         case PlainRelay():
-            return plain_relay(benchmark, kind, quick=quick)
+            return measure_plain_relay(benchmark, kind, quick=quick)
         case PlainFailover():
-            return plain_failover(benchmark, kind, quick=quick)
+            return measure_plain_failover(benchmark, kind, quick=quick)
         case Backup():
-            with pinned(cores.load):
-                return backup(benchmark, kind, quick=quick, core=cores.server)
+            with pinned_to_core(cores.load):
+                return measure_backup(benchmark, kind, quick=quick, core=cores.server)
         case LargeGet():
-            with running_server(kind, core=cores.server) as server, pinned(cores.load):
-                return large_get(benchmark, server, quick=quick)
+            with running_server(kind, core=cores.server) as server, pinned_to_core(cores.load):
+                return measure_large_get(benchmark, server, quick=quick)
         case ReplicaCost():
-            with pinned(cores.load):
-                return replica_cost(benchmark, kind, quick=quick, core=cores.server, replica_core=cores.load)
+            with pinned_to_core(cores.load):
+                return measure_replica_cost(
+                    benchmark, kind, quick=quick, core=cores.server, replica_core=cores.load
+                )
         case MetricsCost():
-            return metrics_cost(benchmark, quick=quick)
+            return measure_metrics_cost(benchmark, quick=quick)
         case ConsolePage():
-            return console_page(benchmark, quick=quick)
+            return measure_console_page(benchmark, quick=quick)
         case CrossNodePublish():
-            return cross_node_publish(benchmark, kind, quick=quick, core=cores.server, load_core=cores.load)
+            return measure_cross_node_publish(
+                benchmark, kind, quick=quick, core=cores.server, load_core=cores.load
+            )
 
 
 def choose_cores(server: int | None, load: int | None) -> Cores:

@@ -15,8 +15,8 @@ from pycluster.bench.memcached_wire import MemcachedConnection
 from pycluster.bench.servers import (
     BenchError,
     ServerKind,
-    free_ports,
-    pinned,
+    find_free_ports,
+    pinned_to_core,
     running_server,
     send_inline,
     stop,
@@ -26,7 +26,7 @@ from pycluster.bench.servers import (
 MEMORY_MB = 1_024
 """Enough to hold all values of a load without eviction."""
 OVERFILL_FACTOR = 3
-BATCH = 50
+KEYS_PER_BATCH = 50
 VALUE = b"v" * 1_000
 
 
@@ -38,13 +38,13 @@ class _MemcachedServer:
     pid: int
 
 
-def memcached_load(
+def measure_memcached_load(
     benchmark: MemcachedLoad, kind: ServerKind, *, quick: bool, core: int | None
 ) -> dict[str, float]:
     """Run one round on a fresh, prefilled server and return its metrics, including the server's CPU time."""
     reads = benchmark.command in ("get", "mg")
     is_meta = benchmark.command in ("mg", "ms")
-    with _running(kind, core=core, memory_mb=MEMORY_MB) as server:
+    with _running_server(kind, core=core, memory_mb=MEMORY_MB) as server:
         filled = _loadgen.run(
             "127.0.0.1", server.port, ops=KEY_RANGE, reads=0, distribution="sequential", pipeline=100,
             protocol="memcached",
@@ -72,25 +72,25 @@ def memcached_load(
     }
 
 
-def memcached_items(
+def measure_retained_items(
     benchmark: MemcachedItems, kind: ServerKind, *, quick: bool, core: int | None
 ) -> dict[str, float]:
     """Store more data than the cache can hold, and count the items that remain."""
     memory_mb = benchmark.memory_mb_quick if quick else benchmark.memory_mb
     with (
-        _running(kind, core=core, memory_mb=memory_mb) as server,
+        _running_server(kind, core=core, memory_mb=memory_mb) as server,
         MemcachedConnection(server.port) as connection,
     ):
         key, stored_bytes = 0, 0
         while stored_bytes < OVERFILL_FACTOR * memory_mb << 20:
-            sizes = {f"{each:030}".encode(): mixed_bytes(each) for each in range(key, key + BATCH)}
+            sizes = {f"{each:030}".encode(): mixed_bytes(each) for each in range(key, key + KEYS_PER_BATCH)}
             connection.store((name, b"v" * size) for name, size in sizes.items())
-            key, stored_bytes = key + BATCH, stored_bytes + sum(sizes.values())
+            key, stored_bytes = key + KEYS_PER_BATCH, stored_bytes + sum(sizes.values())
         items = int(connection.stats()["curr_items"])
         return {"items": items, "resident": processes.memory_use(server.pid).rss_bytes / 1e6}
 
 
-def memcached_hits(
+def measure_memcached_hit_rate(
     benchmark: MemcachedHits, kind: ServerKind, *, quick: bool, core: int | None
 ) -> dict[str, float]:
     """Measure the hit rate of a cache-aside workload: get keys and store the ones that miss."""
@@ -99,11 +99,11 @@ def memcached_hits(
     keys = scanned_zipf(1.0, keys=memory_mb * 3_500, requests=memory_mb * 35_000)
     hits = 0
     with (
-        _running(kind, core=core, memory_mb=memory_mb) as server,
+        _running_server(kind, core=core, memory_mb=memory_mb) as server,
         MemcachedConnection(server.port) as connection,
     ):
-        for start in range(0, len(keys), BATCH):
-            requested = [b"key:%026d" % key for key in keys[start : start + BATCH]]
+        for start in range(0, len(keys), KEYS_PER_BATCH):
+            requested = [b"key:%026d" % key for key in keys[start : start + KEYS_PER_BATCH]]
             found = connection.fetch(requested)
             hits += sum(name in found for name in requested)
             connection.store((name, VALUE) for name in dict.fromkeys(requested) if name not in found)
@@ -112,22 +112,22 @@ def memcached_hits(
 
 
 @contextlib.contextmanager
-def _running(kind: ServerKind, *, core: int | None, memory_mb: int) -> Iterator[_MemcachedServer]:
+def _running_server(kind: ServerKind, *, core: int | None, memory_mb: int) -> Iterator[_MemcachedServer]:
     """Run a cache server with ``memory_mb`` of memory. Raises `BenchError` on failure."""
     if kind.name == "pycluster":
         # Use a range separate from the one in which the node's RESP port is chosen.
-        port = free_ports(1, start=20_000, end=24_000)
+        port = find_free_ports(1, start=20_000, end=24_000)
         limits = ("--maxmemory", f"{memory_mb}mb", "--maxmemory-policy", "allkeys-s3fifo")
         with running_server(kind, core=core, options=("--memcached-port", str(port), *limits)) as node:
             yield _MemcachedServer(port, node.pid)
         return
     if kind.name != "memcached":
         raise BenchError(f"{kind.name} does not support the memcached protocol: use --peer memcached")
-    port = free_ports(1)
+    port = find_free_ports(1)
     with tempfile.TemporaryDirectory(prefix="pycluster-bench-") as directory:
         log = Path(directory) / "output"
-        with log.open("wb") as output, pinned(core):
-            process = subprocess.Popen(_command(kind, port, memory_mb), stdout=output, stderr=output)
+        with log.open("wb") as output, pinned_to_core(core):
+            process = subprocess.Popen(_server_command(kind, port, memory_mb), stdout=output, stderr=output)
         try:
             wait_until(
                 lambda: send_inline(port, b"version").startswith(b"VERSION"),
@@ -140,7 +140,7 @@ def _running(kind: ServerKind, *, core: int | None, memory_mb: int) -> Iterator[
             stop(process)
 
 
-def _command(kind: ServerKind, port: int, memory_mb: int) -> list[str]:
+def _server_command(kind: ServerKind, port: int, memory_mb: int) -> list[str]:
     return [
         *kind.argv,
         *("-l", "127.0.0.1", "-p", str(port), "-U", "0", "-u", "nobody"),

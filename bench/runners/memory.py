@@ -18,7 +18,7 @@ SETTLE_INTERVAL_S = 0.2
 SETTLE_CHECKS_MAX = 50
 
 
-def memory_per_key(
+def measure_memory_per_key(
     benchmark: MemoryPerKey, kind: ServerKind, *, quick: bool, core: int | None
 ) -> dict[str, float]:
     keys = benchmark.keys_quick if quick else benchmark.keys
@@ -35,7 +35,7 @@ def memory_per_key(
     return {"overhead per key": grown_bytes / keys - benchmark.key_size - benchmark.value_size}
 
 
-def collection_memory(
+def measure_collection_memory(
     benchmark: CollectionMemory, kind: ServerKind, *, quick: bool, core: int | None
 ) -> dict[str, float]:
     with running_server(kind, core=core) as server:

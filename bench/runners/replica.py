@@ -7,19 +7,19 @@ from pycluster.bench import processes, redis_benchmark
 from pycluster.bench.definitions.kinds import KEY_RANGE, ReplicaCost
 from pycluster.bench.fill import fill
 from pycluster.bench.runners.durability import (
-    NO_SYNC_DELAY,
+    NO_SYNC_DELAY_OPTIONS,
     UNLIMITED_REPLICA_BUFFER,
     start_replication,
     wait_for,
 )
 from pycluster.bench.servers import BenchError, Server, ServerKind, info, running_server
 
-ALTERNATIONS = 3
+PASSES_PER_ROUND = 3
 """Alternations between the two primaries per round."""
 VALUE_BYTES = 100
 
 
-def replica_cost(
+def measure_replica_cost(
     benchmark: ReplicaCost, kind: ServerKind, *, quick: bool, core: int | None, replica_core: int | None
 ) -> dict[str, float]:
     """Compare a primary that has a replica with one that does not.
@@ -33,7 +33,7 @@ def replica_cost(
     with contextlib.ExitStack() as stack:
         replicated, standalone = (
             stack.enter_context(
-                running_server(kind, core=core, options=(*NO_SYNC_DELAY, *UNLIMITED_REPLICA_BUFFER))
+                running_server(kind, core=core, options=(*NO_SYNC_DELAY_OPTIONS, *UNLIMITED_REPLICA_BUFFER))
             )
             for _ in range(2)
         )
@@ -41,10 +41,10 @@ def replica_cost(
         start_replication(replica.port, replicated.port)
         for server in (replicated, standalone):
             fill(server.port, keys=KEY_RANGE, value_size=VALUE_BYTES)
-        _catch_up(replica, replicated)
+        _wait_for_catch_up(replica, replicated)
         samples = [
-            (_cpu_us(replicated, replica, requests), _cpu_us(standalone, None, requests))
-            for _ in range(ALTERNATIONS)
+            (_cpu_us_per_set(replicated, replica, requests), _cpu_us_per_set(standalone, None, requests))
+            for _ in range(PASSES_PER_ROUND)
         ]
         stats = info(replicated.port, "stats")
         if int(stats["sync_full"]) + int(stats["sync_partial_ok"]) != 1:
@@ -58,7 +58,7 @@ def replica_cost(
     }
 
 
-def _cpu_us(primary: Server, replica: Server | None, requests: int) -> float:
+def _cpu_us_per_set(primary: Server, replica: Server | None, requests: int) -> float:
     """Return the primary's CPU time per SET, including replication traffic sent after the last reply."""
     before_ns = processes.cpu_ns(primary.pid)
     redis_benchmark.run(
@@ -71,11 +71,11 @@ def _cpu_us(primary: Server, replica: Server | None, requests: int) -> float:
         key_range=KEY_RANGE,
     )
     if replica is not None:
-        _catch_up(replica, primary)
+        _wait_for_catch_up(replica, primary)
     return (processes.cpu_ns(primary.pid) - before_ns) / requests / 1_000
 
 
-def _catch_up(replica: Server, primary: Server) -> None:
+def _wait_for_catch_up(replica: Server, primary: Server) -> None:
     def offset(server: Server) -> int:
         return int(info(server.port, "replication").get("master_repl_offset", -1))
 

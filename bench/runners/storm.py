@@ -10,17 +10,17 @@ from pycluster.bench.fill import fill
 from pycluster.bench.servers import ServerKind, info, running_server
 from pycluster.bench.wire import Connection, encode
 
-SMALL_BYTES = 200
+SMALL_VALUE_BYTES = 200
 
 
-def write_storm(
+def measure_write_storm(
     benchmark: WriteStorm, kind: ServerKind, *, quick: bool, core: int | None
 ) -> dict[str, float]:
     """Fill the cache with small values, write large ones, and report the peak memory usage."""
     options = ("--maxmemory", str(benchmark.maxmemory_bytes), "--maxmemory-policy", "allkeys-lru")
     count = benchmark.values_quick if quick else benchmark.values
     with running_server(kind, core=core, options=options) as server:
-        fill(server.port, keys=benchmark.maxmemory_bytes // SMALL_BYTES, value_size=SMALL_BYTES)
+        fill(server.port, keys=benchmark.maxmemory_bytes // SMALL_VALUE_BYTES, value_size=SMALL_VALUE_BYTES)
 
         def write(client: int) -> int:
             """Write values sequentially and return the number of rejected writes."""

@@ -6,7 +6,13 @@ from collections.abc import Iterator
 from typing import TypeAlias
 
 from pycluster.bench import processes
-from pycluster.bench.definitions.kinds import CollectionMemory, Command, RequestLoad, Stall, Structure
+from pycluster.bench.definitions.kinds import (
+    CollectionMemory,
+    CollectionStall,
+    Command,
+    RequestLoad,
+    Structure,
+)
 from pycluster.bench.probe import longest_wait_ms
 from pycluster.bench.servers import Server
 from pycluster.bench.wire import Connection, encode
@@ -21,13 +27,13 @@ STARTUP_WAIT_S = 0.5
 """A node serves requests while it is still importing modules. Wait, so that this is not measured as a
 stall.
 """
-CONTROL_MEMBERS = 1_000
+BASELINE_MEMBER_COUNT = 1_000
 
 _WRITE_COMMANDS: dict[Structure, str] = {"hash": "HSET", "set": "SADD", "sorted-set": "ZADD", "list": "RPUSH"}
 _REMOVE_COMMANDS: dict[Structure, str] = {"hash": "HDEL", "set": "SREM", "sorted-set": "ZREM", "list": "LPOP"}
 
 
-def request_load(benchmark: RequestLoad, server: Server, *, quick: bool) -> Measurements:
+def measure_request_load(benchmark: RequestLoad, server: Server, *, quick: bool) -> Measurements:
     """Run one round of the benchmark's operation against a running server.
 
     Raises:
@@ -48,7 +54,7 @@ def request_load(benchmark: RequestLoad, server: Server, *, quick: bool) -> Meas
         # Parsing replies would be the bottleneck, so measure their length on the first batch and skip that
         # many bytes afterwards. XADD ids vary in length, so those replies are parsed and counted.
         reply_bytes = (
-            connection.measure_reply(batch, replies) if benchmark.operation[0][0] != "XADD" else None
+            connection.measure_reply_bytes(batch, replies) if benchmark.operation[0][0] != "XADD" else None
         )
         if reply_bytes is None:
             connection.send(batch)
@@ -95,7 +101,7 @@ def fill_collections(benchmark: CollectionMemory, server: Server, *, quick: bool
     names = [f"key:{index:08}" for index in range(keys)]
     with contextlib.closing(Connection(server.port)) as connection:
         for batch, replies in _batches(
-            command for name in names for command in _writes(benchmark.structure, name, members)
+            command for name in names for command in _write_commands(benchmark.structure, name, members)
         ):
             connection.send(batch)
             connection.receive(replies)
@@ -103,7 +109,7 @@ def fill_collections(benchmark: CollectionMemory, server: Server, *, quick: bool
     return (keys if benchmark.per_key else keys * members), payload
 
 
-def stall(benchmark: Stall, server: Server, *, quick: bool) -> Measurements:
+def measure_stall(benchmark: CollectionStall, server: Server, *, quick: bool) -> Measurements:
     """Grow, shrink and delete one large collection while another client sends GETs continuously.
 
     Raises:
@@ -114,8 +120,8 @@ def stall(benchmark: Stall, server: Server, *, quick: bool) -> Measurements:
         connection.run((("FLUSHALL",), ("SET", "key:000000000000", "x")))
         time.sleep(STARTUP_WAIT_S)
         if benchmark.is_control:
-            repeated_writes = list(_writes(benchmark.structure, "small", CONTROL_MEMBERS)) * (
-                members // CONTROL_MEMBERS
+            repeated_writes = list(_write_commands(benchmark.structure, "small", BASELINE_MEMBER_COUNT)) * (
+                members // BASELINE_MEMBER_COUNT
             )
             return {
                 "longest wait": longest_wait_ms(
@@ -123,9 +129,9 @@ def stall(benchmark: Stall, server: Server, *, quick: bool) -> Measurements:
                 )
             }
         metrics = {}
-        commands = _writes(benchmark.structure, "large", members)
+        commands = _write_commands(benchmark.structure, "large", members)
         metrics["grow"] = longest_wait_ms(server.port, lambda: _send_all(connection, commands))
-        removals = _removals(benchmark.structure, "large", members // 2)
+        removals = _remove_commands(benchmark.structure, "large", members // 2)
         metrics["shrink"] = longest_wait_ms(server.port, lambda: _send_all(connection, removals))
         # The members may be freed long after the reply.
         metrics["delete"] = longest_wait_ms(
@@ -162,7 +168,7 @@ def _member_bytes(structure: Structure) -> int:
             return 16
 
 
-def _writes(structure: Structure, key: str, members: int) -> Iterator[Command]:
+def _write_commands(structure: Structure, key: str, members: int) -> Iterator[Command]:
     """Yield commands that write ``members`` distinct members to ``key``."""
     for start in range(0, members, MEMBERS_PER_COMMAND):
         args: list[str] = []
@@ -180,13 +186,13 @@ def _writes(structure: Structure, key: str, members: int) -> Iterator[Command]:
         yield (_WRITE_COMMANDS[structure], key, *args)
 
 
-def _removals(structure: Structure, key: str, members: int) -> Iterator[Command]:
-    """Yield commands that remove ``members`` of the members written by :func:`_writes`."""
+def _remove_commands(structure: Structure, key: str, members: int) -> Iterator[Command]:
+    """Yield commands that remove ``members`` of the members written by :func:`_write_commands`."""
     if structure == "list":
         for _ in range(0, members, MEMBERS_PER_COMMAND):
             yield ("LPOP", key, str(MEMBERS_PER_COMMAND))
         return
-    for command in _writes(structure, key, members):
+    for command in _write_commands(structure, key, members):
         args = command[2:]
         match structure:
             case "hash":

@@ -4,10 +4,10 @@ import statistics
 
 from pycluster.bench.browser import find_chromium, launch_browser
 from pycluster.bench.definitions.kinds import ConsolePage
-from pycluster.bench.runners.cluster.monitoring import get, http_connection, monitored_cluster
+from pycluster.bench.runners.cluster.monitoring import http_connection, http_get, monitored_cluster
 
 
-def console_page(benchmark: ConsolePage, *, quick: bool) -> dict[str, float]:
+def measure_console_page(benchmark: ConsolePage, *, quick: bool) -> dict[str, float]:
     """Run one round with a fresh cluster and browser. The page size includes its inline CSS and JavaScript.
 
     Raises:
@@ -16,7 +16,7 @@ def console_page(benchmark: ConsolePage, *, quick: bool) -> dict[str, float]:
     program = find_chromium()
     with monitored_cluster(nodes=benchmark.nodes, replicas=1) as cluster, launch_browser(program) as browser:
         with http_connection(cluster.console_port) as connection:
-            page, data = get(connection, "/"), get(connection, "/data")
+            page, data = http_get(connection, "/"), http_get(connection, "/data")
         url = f"http://127.0.0.1:{cluster.console_port}/"
         # The first page load includes the browser's startup time.
         first_ms = browser.first_paint_ms(url)

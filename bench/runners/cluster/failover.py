@@ -10,7 +10,7 @@ from collections.abc import Iterator
 
 from pycluster.bench.definitions.kinds import Failover
 from pycluster.bench.runners.durability import wait_for
-from pycluster.bench.servers import BenchError, ServerKind, free_ports, info, running_server, send_inline
+from pycluster.bench.servers import BenchError, ServerKind, find_free_ports, info, running_server, send_inline
 from pycluster.bench.wire import Connection, encode
 from pycluster.client import Address, Cluster, ClusterError
 from pycluster.supervisor.testing.local_cluster import LocalCluster
@@ -20,14 +20,14 @@ KEYS = ("b", "c", "a")
 """One key for each primary."""
 MIN_UPTIME_S = 3.3
 """Each primary serves for more than three seconds before the next fault is injected."""
-WATCH_S = 1.0
+OBSERVATION_PERIOD_S = 1.0
 FAILOVER_TIMEOUT_S = 60.0
 CLIENT_TIMEOUT_S = 0.5
 """A paused server keeps its sockets open, so a client without a timeout would hang."""
 FILL_BYTES = 1_000_000
 
 
-def failover(benchmark: Failover, kind: ServerKind, *, quick: bool) -> dict[str, float]:
+def measure_failover(benchmark: Failover, kind: ServerKind, *, quick: bool) -> dict[str, float]:
     """Inject faults repeatedly into one cluster while a client writes.
 
     Raises:
@@ -43,7 +43,7 @@ def failover(benchmark: Failover, kind: ServerKind, *, quick: bool) -> dict[str,
             client.set(f"{{{KEYS[index % PRIMARIES]}}}:{index}", b"x" * FILL_BYTES)
         for index in range(times):
             key = KEYS[index % PRIMARIES]
-            _write_for(client, key, MIN_UPTIME_S)
+            _write_for_duration(client, key, MIN_UPTIME_S)
             gap_ms, lost = _inject_fault(benchmark, client, key)
             gaps_ms.append(gap_ms)
             losses += lost
@@ -60,7 +60,7 @@ def _inject_fault(benchmark: Failover, client: Cluster[bytes], key: str) -> tupl
     writes.
     """
     primary, replica = primary_and_replica(client, key)
-    acknowledged = _write_for(client, key, 0.05)
+    acknowledged = _write_for_duration(client, key, 0.05)
     last = time.monotonic()
     if benchmark.fault == "handover":
         with contextlib.closing(Connection(replica.port)) as connection:
@@ -74,7 +74,7 @@ def _inject_fault(benchmark: Failover, client: Cluster[bytes], key: str) -> tupl
     return gap_ms, max(acknowledged - first, 0)
 
 
-def _write_for(client: Cluster[bytes], key: str, seconds: float) -> int:
+def _write_for_duration(client: Cluster[bytes], key: str, seconds: float) -> int:
     """Increment ``key`` for ``seconds`` and return the last acknowledged value."""
     end, value = time.monotonic() + seconds, 0
     while time.monotonic() < end:
@@ -84,7 +84,7 @@ def _write_for(client: Cluster[bytes], key: str, seconds: float) -> int:
 
 def _measure_write_gap(client: Cluster[bytes], key: str, last: float) -> tuple[float, int]:
     """Keep incrementing ``key``. Return the longest write gap in ms and the value that survived the fault."""
-    longest, first, end = 0.0, None, time.monotonic() + WATCH_S
+    longest, first, end = 0.0, None, time.monotonic() + OBSERVATION_PERIOD_S
     while time.monotonic() < end or first is None:
         if time.monotonic() - last > FAILOVER_TIMEOUT_S:
             raise BenchError(f"no replica was promoted within {FAILOVER_TIMEOUT_S:.0f} s")
@@ -122,7 +122,7 @@ def running_cluster(kind: ServerKind, node_timeout_ms: int) -> Iterator[list[int
             yield ports
         return
     with contextlib.ExitStack() as stack:
-        bus_ports = [free_ports(1, start=20_000 + 500 * index, end=24_000) for index in range(NODES)]
+        bus_ports = [find_free_ports(1, start=20_000 + 500 * index, end=24_000) for index in range(NODES)]
         servers = []
         for bus_port in bus_ports:
             options = ("--cluster-enabled", "yes", "--cluster-port", str(bus_port))

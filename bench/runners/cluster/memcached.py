@@ -9,7 +9,7 @@ from functools import partial
 import attrs
 
 from pycluster.bench.definitions.kinds import MemcachedFailover
-from pycluster.bench.runners.cluster.plain_port import CLIENTS, MIN_UPTIME_S, WATCH_S
+from pycluster.bench.runners.cluster.plain_port import CLIENTS, MIN_UPTIME_S, OBSERVATION_PERIOD_S
 from pycluster.bench.runners.durability import wait_for
 from pycluster.bench.servers import BenchError, ServerKind, info
 from pycluster.supervisor.report.report import NodeReport
@@ -23,7 +23,9 @@ class _ClientStats:
     longest_s: float = 0.0
 
 
-def memcached_failover(benchmark: MemcachedFailover, kind: ServerKind, *, quick: bool) -> dict[str, float]:
+def measure_memcached_failover(
+    benchmark: MemcachedFailover, kind: ServerKind, *, quick: bool
+) -> dict[str, float]:
     """Kill the primary of one cluster repeatedly while clients write. Raises `BenchError` on failure."""
     if kind.name != "pycluster":
         raise BenchError(f"{kind.name} does not support failover on a memcached port")
@@ -32,14 +34,16 @@ def memcached_failover(benchmark: MemcachedFailover, kind: ServerKind, *, quick:
         LocalCluster(nodes=2, replicas=1, memcached_port=0) as cluster,
         ThreadPoolExecutor(CLIENTS) as pool,
     ):
-        jobs = [pool.submit(_write, cluster.memcached_address, stats, stop_event) for _ in range(CLIENTS)]
+        jobs = [
+            pool.submit(_write_loop, cluster.memcached_address, stats, stop_event) for _ in range(CLIENTS)
+        ]
         try:
             for _ in range(benchmark.times_quick if quick else benchmark.times):
                 time.sleep(MIN_UPTIME_S)
                 wait_for(partial(_has_replica, cluster), what="the replica")
                 stats.longest_s = 0.0
                 cluster.kill(_primary(cluster).node_id)
-                time.sleep(WATCH_S)
+                time.sleep(OBSERVATION_PERIOD_S)
                 gaps_ms.append(1_000 * stats.longest_s)
         finally:
             stop_event.set()
@@ -48,7 +52,7 @@ def memcached_failover(benchmark: MemcachedFailover, kind: ServerKind, *, quick:
     return {"longest wait": max(gaps_ms), "median wait": statistics.median(gaps_ms)}
 
 
-def _write(address: tuple[str, int], stats: _ClientStats, stop_event: threading.Event) -> None:
+def _write_loop(address: tuple[str, int], stats: _ClientStats, stop_event: threading.Event) -> None:
     """Write with pymemcache's defaults, which raise once on a lost connection and then reconnect."""
     try:
         import pymemcache

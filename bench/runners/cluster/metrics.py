@@ -9,8 +9,8 @@ from pycluster.bench.definitions.kinds import KEY_RANGE, MetricsCost
 from pycluster.bench.fill import fill
 from pycluster.bench.runners.cluster.monitoring import (
     MonitoredCluster,
-    get,
     http_connection,
+    http_get,
     monitored_cluster,
 )
 from pycluster.bench.servers import info
@@ -22,7 +22,7 @@ SETTLE_S = 5.0
 """Time for the node's background big-key scan of the new keys, which costs more than the scrapes do."""
 
 
-def metrics_cost(benchmark: MetricsCost, *, quick: bool) -> dict[str, float]:
+def measure_metrics_cost(benchmark: MetricsCost, *, quick: bool) -> dict[str, float]:
     """Measure the CPU time of a node that only serves monitoring requests, minus its idle CPU time.
 
     Under load, this cost is far below the noise between runs. The load therefore runs first, to populate the
@@ -62,16 +62,16 @@ def _monitored_cpu_percent(cluster: MonitoredCluster, node_pid: int, seconds: in
     pids = (node_pid, cluster.metrics_pid)
     with http_connection(cluster.metrics_port) as scraper, http_connection(cluster.console_port) as browser:
         # Warm up: the first requests open connections and authenticate.
-        get(scraper, "/metrics")
-        get(browser, "/data")
+        http_get(scraper, "/metrics")
+        http_get(browser, "/data")
         before_ns, start_s = [processes.cpu_ns(pid) for pid in pids], time.monotonic()
         for second in range(1, seconds + 1):
             time.sleep(max(start_s + second - time.monotonic(), 0))
-            get(scraper, "/metrics")
+            http_get(scraper, "/metrics")
             if second % CONSOLE_POLL_INTERVAL_S == 0:
-                get(browser, "/data")
+                http_get(browser, "/data")
         node, metrics = (
-            _percent(processes.cpu_ns(pid) - before, seconds)
+            _cpu_percent(processes.cpu_ns(pid) - before, seconds)
             for pid, before in zip(pids, before_ns, strict=True)
         )
     return node, metrics
@@ -85,10 +85,10 @@ def _idle_cpu_percent(cluster: MonitoredCluster, node_pid: int, seconds: float) 
     try:
         before_ns, start_s = processes.cpu_ns(node_pid), time.monotonic()
         time.sleep(seconds)
-        return _percent(processes.cpu_ns(node_pid) - before_ns, time.monotonic() - start_s)
+        return _cpu_percent(processes.cpu_ns(node_pid) - before_ns, time.monotonic() - start_s)
     finally:
         os.kill(cluster.metrics_pid, signal.SIGCONT)
 
 
-def _percent(used_ns: int, seconds: float) -> float:
+def _cpu_percent(used_ns: int, seconds: float) -> float:
     return 100 * used_ns / 1e9 / seconds

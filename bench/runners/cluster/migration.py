@@ -18,19 +18,19 @@ from pycluster.bench.wire import Connection, encode
 from pycluster.client import Cluster
 
 NODE_TIMEOUT_MS = 2_000
-SLOTS = (0, 4_999)
+MIGRATED_SLOT_RANGE = (0, 4_999)
 KEY = "b"
-"""Hashes to slot 3300, which is in ``SLOTS``."""
+"""Hashes to slot 3300, which is in ``MIGRATED_SLOT_RANGE``."""
 VALUE_BYTES = 100
 TIMEOUT_S = 20.0
 """Valkey can be unresponsive for seconds while it migrates slots."""
-LOAD_S = 0.2
+LOAD_BURST_S = 0.2
 """Duration of each burst of load, between checks of the stop event."""
-REST_S = 0.3
+MIGRATION_MARGIN_S = 0.3
 """How long the writer runs before and after each migration."""
 
 
-def slot_migration(benchmark: SlotMigration, kind: ServerKind, *, quick: bool) -> dict[str, float]:
+def measure_slot_migration(benchmark: SlotMigration, kind: ServerKind, *, quick: bool) -> dict[str, float]:
     """Migrate slots back and forth between two primaries, with load on all slots.
 
     Raises:
@@ -41,12 +41,12 @@ def slot_migration(benchmark: SlotMigration, kind: ServerKind, *, quick: bool) -
         fill(ports[0], keys=benchmark.keys, value_size=VALUE_BYTES, cluster=True)
         source, target = _primaries(client)[:2]
         writer = _Writer([source[0], target[0]])
-        with _in_background(writer.run, functools.partial(_load, ports[0], benchmark)):
+        with _in_background(writer.run, functools.partial(_generate_load, ports[0], benchmark)):
             for _ in range(benchmark.times_quick if quick else benchmark.times):
-                time.sleep(REST_S)
+                time.sleep(MIGRATION_MARGIN_S)
                 writer.longest_s = 0.0
                 _migrate(client, source, target)
-                time.sleep(REST_S)
+                time.sleep(MIGRATION_MARGIN_S)
                 gaps_ms.append(1_000 * writer.longest_s)
                 source, target = target, source
     return {"longest pause": max(gaps_ms), "median pause": statistics.median(gaps_ms)}
@@ -93,14 +93,14 @@ class _Writer:
                     raise BenchError(f"unexpected reply to INCR: {reply!r}")
 
 
-def _load(port: int, benchmark: SlotMigration, stop_event: threading.Event) -> None:
+def _generate_load(port: int, benchmark: SlotMigration, stop_event: threading.Event) -> None:
     """Send SETs at a fixed rate to keys in all slots."""
     while not stop_event.is_set():
         _loadgen.run(
             "127.0.0.1",
             port,
             rate=benchmark.rate,
-            duration_s=LOAD_S,
+            duration_s=LOAD_BURST_S,
             connections=6,
             keys=benchmark.keys,
             value_size=VALUE_BYTES,
@@ -119,7 +119,7 @@ def _primaries(client: Cluster[bytes]) -> list[tuple[int, str]]:
 def _migrate(client: Cluster[bytes], source: tuple[int, str], target: tuple[int, str]) -> None:
     """Migrate the slots and wait for completion."""
     node = ("127.0.0.1", source[0])
-    args = ("SLOTSRANGE", *map(str, SLOTS), "NODE", target[1])
+    args = ("SLOTSRANGE", *map(str, MIGRATED_SLOT_RANGE), "NODE", target[1])
     client.execute("CLUSTER", "MIGRATESLOTS", *args, node=node)
     wait_for(functools.partial(_is_migration_done, client, node), what="the slot migration")
 

@@ -49,7 +49,7 @@ def http_connection(port: int) -> contextlib.closing[http.client.HTTPConnection]
     return contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, timeout=TIMEOUT_S))
 
 
-def get(connection: http.client.HTTPConnection, path: str) -> bytes:
+def http_get(connection: http.client.HTTPConnection, path: str) -> bytes:
     """Return the response body for ``path``. Raises `BenchError` if the request fails."""
     try:
         connection.request("GET", path)
@@ -66,5 +66,5 @@ def get(connection: http.client.HTTPConnection, path: str) -> bytes:
 
 def _is_serving(port: int) -> bool:
     with contextlib.suppress(BenchError), http_connection(port) as connection:
-        return bool(get(connection, "/"))
+        return bool(http_get(connection, "/"))
     return False

@@ -21,15 +21,17 @@ from pycluster.bench.servers import BenchError, ServerKind, info, running_server
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
-ALTERNATIONS = 20
+PASSES_PER_ROUND = 20
 """Alternations per round. Each is short, because the machine's speed varies within seconds."""
 MIN_UPTIME_S = 3.3
 """Each primary serves for more than three seconds before it is killed."""
-WATCH_S = 0.7
+OBSERVATION_PERIOD_S = 0.7
 CLIENTS = 4
 
 
-def plain_port(benchmark: PlainPort, kind: ServerKind, *, quick: bool, core: int | None) -> dict[str, float]:
+def measure_plain_port(
+    benchmark: PlainPort, kind: ServerKind, *, quick: bool, core: int | None
+) -> dict[str, float]:
     """Alternate the same load between a plain port and a standalone node, and return the ratios.
 
     Neither has a replica, because replication costs the same for both.
@@ -37,12 +39,12 @@ def plain_port(benchmark: PlainPort, kind: ServerKind, *, quick: bool, core: int
     _require_pycluster(kind)
     requests = benchmark.requests_quick if quick else benchmark.requests
     ratios: list[tuple[float, float]] = []
-    with _cluster(replicas=0) as port, running_server(kind, core=core) as standalone:
+    with _running_cluster(replicas=0) as port, running_server(kind, core=core) as standalone:
         pid = int(info(port, "server")["process_id"])
         if core is not None:
             os.sched_setaffinity(pid, {core})
-        run = partial(_load, benchmark, requests)
-        for turn in range(ALTERNATIONS):
+        run = partial(_measure_load, benchmark, requests)
+        for turn in range(PASSES_PER_ROUND):
             if turn % 2:
                 (standalone_throughput, standalone_cpu), (plain_throughput, plain_cpu) = (
                     run(standalone.port, standalone.pid),
@@ -58,7 +60,7 @@ def plain_port(benchmark: PlainPort, kind: ServerKind, *, quick: bool, core: int
     return {"throughput": statistics.median(throughputs), "cpu per op": statistics.median(cpus)}
 
 
-def _load(benchmark: PlainPort, requests: int, port: int, pid: int) -> tuple[float, float]:
+def _measure_load(benchmark: PlainPort, requests: int, port: int, pid: int) -> tuple[float, float]:
     """Run the load and return the throughput and the CPU time of process ``pid``."""
     before_ns = processes.cpu_ns(pid)
     result = redis_benchmark.run(
@@ -88,7 +90,7 @@ class _ClientStats:
     refused: int = 0
 
 
-def plain_failover(benchmark: PlainFailover, kind: ServerKind, *, quick: bool) -> dict[str, float]:
+def measure_plain_failover(benchmark: PlainFailover, kind: ServerKind, *, quick: bool) -> dict[str, float]:
     """Kill the primary repeatedly while some clients write and another keeps opening new connections.
 
     Raises:
@@ -96,16 +98,16 @@ def plain_failover(benchmark: PlainFailover, kind: ServerKind, *, quick: bool) -
     """
     _require_pycluster(kind)
     gaps_ms, stop_event, stats = [], threading.Event(), _ClientStats()
-    with _cluster(replicas=1) as port, ThreadPoolExecutor(CLIENTS + 1) as pool:
-        jobs = [pool.submit(_write, port, stats, stop_event) for _ in range(CLIENTS)]
-        jobs.append(pool.submit(_connect, port, stats, stop_event))
+    with _running_cluster(replicas=1) as port, ThreadPoolExecutor(CLIENTS + 1) as pool:
+        jobs = [pool.submit(_write_loop, port, stats, stop_event) for _ in range(CLIENTS)]
+        jobs.append(pool.submit(_reconnect_loop, port, stats, stop_event))
         try:
             for _ in range(benchmark.times_quick if quick else benchmark.times):
                 time.sleep(MIN_UPTIME_S)
                 wait_for(partial(_has_replica, port), what="the replica")
                 stats.longest_s = 0.0
                 os.kill(int(info(port, "server")["process_id"]), signal.SIGKILL)
-                time.sleep(WATCH_S)
+                time.sleep(OBSERVATION_PERIOD_S)
                 gaps_ms.append(1_000 * stats.longest_s)
         finally:
             stop_event.set()
@@ -122,7 +124,7 @@ def plain_failover(benchmark: PlainFailover, kind: ServerKind, *, quick: bool) -
     }
 
 
-def _write(port: int, stats: _ClientStats, stop_event: threading.Event) -> None:
+def _write_loop(port: int, stats: _ClientStats, stop_event: threading.Event) -> None:
     """Write with redis-py, the most widely used client, at its default settings."""
     try:
         import redis
@@ -138,7 +140,7 @@ def _write(port: int, stats: _ClientStats, stop_event: threading.Event) -> None:
             stats.longest_s = max(stats.longest_s, time.perf_counter() - start_s)
 
 
-def _connect(port: int, stats: _ClientStats, stop_event: threading.Event) -> None:
+def _reconnect_loop(port: int, stats: _ClientStats, stop_event: threading.Event) -> None:
     """Open a new connection for each command."""
     while not stop_event.is_set():
         try:
@@ -164,10 +166,10 @@ def _has_replica(port: int) -> bool:
 
 
 @contextlib.contextmanager
-def _cluster(*, replicas: int) -> Iterator[int]:
+def _running_cluster(*, replicas: int) -> Iterator[int]:
     """Run a small cluster and yield its plain port."""
     with LocalCluster(nodes=1 + replicas, replicas=replicas, plain_port=0) as cluster:
-        port = _port_of(cluster)
+        port = _plain_port_of(cluster)
         if replicas:
             wait_for(partial(_has_replica, port), what="the replica")
         yield port
@@ -177,10 +179,10 @@ def _cluster(*, replicas: int) -> Iterator[int]:
 def plain_port_cluster() -> Iterator[tuple[int, ClusterDirectory]]:
     """Run a cluster without replicas, and yield its plain port and directory."""
     with LocalCluster(nodes=1, replicas=0, plain_port=0) as cluster:
-        yield _port_of(cluster), ClusterDirectory(cluster.directory)
+        yield _plain_port_of(cluster), ClusterDirectory(cluster.directory)
 
 
-def _port_of(cluster: LocalCluster) -> int:
+def _plain_port_of(cluster: LocalCluster) -> int:
     port = urlsplit(cluster.plain_url).port
     assert port is not None, "the plain port URL must include a port"
     return port

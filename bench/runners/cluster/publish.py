@@ -10,14 +10,14 @@ from collections.abc import Iterator
 from pycluster.bench import processes
 from pycluster.bench.definitions.kinds import CrossNodePublish
 from pycluster.bench.runners.durability import wait_for
-from pycluster.bench.servers import ServerKind, free_ports, pinned, running_server, send_inline
+from pycluster.bench.servers import ServerKind, find_free_ports, pinned_to_core, running_server, send_inline
 from pycluster.bench.wire import Connection, encode
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
 CHANNEL = "news"
 
 
-def cross_node_publish(
+def measure_cross_node_publish(
     benchmark: CrossNodePublish, kind: ServerKind, *, quick: bool, core: int | None, load_core: int | None
 ) -> dict[str, float]:
     """Run one round on a fresh cluster: single messages for latency, then pipelined ones for throughput.
@@ -29,8 +29,8 @@ def cross_node_publish(
     publish = encode(("PUBLISH", CHANNEL, "x" * benchmark.size_bytes))
     message_bytes = len(encode(("message", CHANNEL, "x" * benchmark.size_bytes)))
     with contextlib.ExitStack() as stack:
-        nodes = stack.enter_context(_cluster(kind, core))
-        stack.enter_context(pinned(load_core))
+        nodes = stack.enter_context(_running_cluster(kind, core))
+        stack.enter_context(pinned_to_core(load_core))
         publisher, subscriber = (
             stack.enter_context(contextlib.closing(Connection(port))) for port, _ in nodes
         )
@@ -69,7 +69,7 @@ def _cpu_ns(nodes: list[tuple[int, int]]) -> int:
 
 
 @contextlib.contextmanager
-def _cluster(kind: ServerKind, core: int | None) -> Iterator[list[tuple[int, int]]]:
+def _running_cluster(kind: ServerKind, core: int | None) -> Iterator[list[tuple[int, int]]]:
     """Run a cluster of two primaries on one core, and yield their ports and pids."""
     if kind.name == "pycluster":
         with LocalCluster(nodes=2, replicas=0) as cluster:
@@ -82,7 +82,7 @@ def _cluster(kind: ServerKind, core: int | None) -> Iterator[list[tuple[int, int
     with contextlib.ExitStack() as stack:
         servers, bus_ports = [], []
         for _ in range(2):
-            bus_ports.append(free_ports(1, start=20_000, end=24_000))
+            bus_ports.append(find_free_ports(1, start=20_000, end=24_000))
             options = ("--cluster-enabled", "yes", "--cluster-port", str(bus_ports[-1]))
             servers.append(stack.enter_context(running_server(kind, core=core, options=options)))
         first, second = (server.port for server in servers)

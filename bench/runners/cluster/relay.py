@@ -16,13 +16,13 @@ from pycluster.bus.plain.relay import relay_token
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.processes.relay import PROGRAM
 
-ALTERNATIONS = 3
+PASSES_PER_ROUND = 3
 """Alternations between relayed and direct load per round."""
 CONNECTIONS = 50
 PIPELINE = 16
 
 
-def plain_relay(benchmark: PlainRelay, kind: ServerKind, *, quick: bool) -> dict[str, float]:
+def measure_plain_relay(benchmark: PlainRelay, kind: ServerKind, *, quick: bool) -> dict[str, float]:
     """Alternate the same load on a plain port between direct and relayed connections.
 
     Everything runs on this machine, so there is no network latency and the relay's relative cost is higher.
@@ -30,14 +30,17 @@ def plain_relay(benchmark: PlainRelay, kind: ServerKind, *, quick: bool) -> dict
     if kind.name != "pycluster":
         raise BenchError(f"{kind.name} has no plain port")
     requests = benchmark.requests_quick if quick else benchmark.requests
-    with plain_port_cluster() as (direct, directory), _relay(direct, directory) as (relayed, relay_pid):
+    with (
+        plain_port_cluster() as (direct, directory),
+        _running_relay(direct, directory) as (relayed, relay_pid),
+    ):
         node_pid = int(info(direct, "server")["process_id"])
         clocks: dict[str, Callable[[], int]] = {
             "relay": partial(processes.cpu_ns, relay_pid),
             "node": partial(processes.cpu_ns, node_pid),
             "load": _children_cpu_ns,
         }
-        samples = [_measure_once(relayed, direct, requests, clocks) for _ in range(ALTERNATIONS)]
+        samples = [_measure_once(relayed, direct, requests, clocks) for _ in range(PASSES_PER_ROUND)]
     return {name: statistics.median(sample[name] for sample in samples) for name in samples[0]}
 
 
@@ -50,14 +53,16 @@ def _measure_once(
     metrics = {}
     for suffix, count, pipeline in ((", pipelined", requests, PIPELINE), ("", requests // 4, 1)):
         before_ns = {process_name: read() for process_name, read in clocks.items()}
-        relayed_result = _run(relayed, count, CONNECTIONS, pipeline)
+        relayed_result = _run_redis_benchmark(relayed, count, CONNECTIONS, pipeline)
         for process_name, read in clocks.items():
             metrics[f"{process_name}'s cpu per op{suffix}"] = (
                 (read() - before_ns[process_name]) / count / 1_000
             )
-        direct_result = _run(direct, count, CONNECTIONS, pipeline)
+        direct_result = _run_redis_benchmark(direct, count, CONNECTIONS, pipeline)
         metrics[f"throughput{suffix}"] = relayed_result.throughput_per_s / direct_result.throughput_per_s
-    relayed_result, direct_result = (_run(port, requests // 20, 1, 1) for port in (relayed, direct))
+    relayed_result, direct_result = (
+        _run_redis_benchmark(port, requests // 20, 1, 1) for port in (relayed, direct)
+    )
     metrics["added to a request"] = (
         1e6 / relayed_result.throughput_per_s - 1e6 / direct_result.throughput_per_s
     )
@@ -70,7 +75,9 @@ def _children_cpu_ns() -> int:
     return round((usage.ru_utime + usage.ru_stime) * 1e9)
 
 
-def _run(port: int, requests: int, clients: int, pipeline: int) -> redis_benchmark.ClosedLoopResult:
+def _run_redis_benchmark(
+    port: int, requests: int, clients: int, pipeline: int
+) -> redis_benchmark.ClosedLoopResult:
     return redis_benchmark.run(
         port,
         command=("-t", "get"),
@@ -83,7 +90,7 @@ def _run(port: int, requests: int, clients: int, pipeline: int) -> redis_benchma
 
 
 @contextlib.contextmanager
-def _relay(port: int, directory: ClusterDirectory) -> Iterator[tuple[int, int]]:
+def _running_relay(port: int, directory: ClusterDirectory) -> Iterator[tuple[int, int]]:
     """Run a relay that forwards to the plain port's primary as if it were remote. Yield its port and pid."""
     config, primary_info = directory.load(), info(port, "server")
     assert config is not None, "a running cluster must have a configuration"

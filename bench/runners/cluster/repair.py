@@ -26,7 +26,7 @@ VALUE_BYTES = 1_000
 RESTART_TIMEOUT_S = 600.0
 
 
-def large_value(benchmark: LargeValue, kind: ServerKind, *, quick: bool) -> dict[str, float]:
+def measure_large_value(benchmark: LargeValue, kind: ServerKind, *, quick: bool) -> dict[str, float]:
     """Measure the time from the reply to one large SET until the replica has the value."""
     size_bytes = benchmark.size_bytes_quick if quick else benchmark.size_bytes
     with running_cluster(kind, NODE_TIMEOUT_MS) as ports, connect_cluster(ports, CLIENT_TIMEOUT_S) as client:
@@ -60,7 +60,7 @@ def _has_reached_offset(port: int, offset: int) -> bool:
     return is_up and int(state.get("slave_repl_offset", "0")) >= offset
 
 
-def rolling_restart(benchmark: RollingRestart, *, quick: bool) -> dict[str, float]:
+def measure_rolling_restart(benchmark: RollingRestart, *, quick: bool) -> dict[str, float]:
     """Measure the duration of ``pycluster restart --rolling`` on a cluster that holds data.
 
     Raises:

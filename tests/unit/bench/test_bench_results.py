@@ -6,7 +6,7 @@ import pytest
 
 from pycluster.bench import results
 from pycluster.bench.definitions.kinds import IdleNode, Metric
-from pycluster.bench.results import Comparison, MetricResult, row_result
+from pycluster.bench.results import Comparison, MetricResult, build_row_result
 
 
 def metric_result(subject: tuple[float, ...], peer: tuple[float, ...], **figure: Any) -> MetricResult:
@@ -52,7 +52,7 @@ def test_numbers_are_formatted_to_about_three_digits(value: float | None, text: 
 def comparison() -> Comparison:
     figures = (Metric(name="RSS", unit="MB", limits="value", floor=40.0), Metric(name="CPU", unit="%"))
     benchmark = IdleNode(name="idle", title="a node, idle", figures=figures)
-    row = row_result(benchmark, [{"RSS": 20.0, "CPU": 1.0}], [{"RSS": 10.0, "CPU": 1.0}])
+    row = build_row_result(benchmark, [{"RSS": 20.0, "CPU": 1.0}], [{"RSS": 10.0, "CPU": 1.0}])
     return Comparison(
         subject="a 1", peer="b 2", date="2026-01-01", machine="m", rounds=1, quick=False, rows=(row,)
     )
@@ -76,15 +76,15 @@ def test_markdown_includes_documented_metric_without_limits() -> None:
         Metric(name="RSS", unit="MB", limits="value", floor=40.0),
         Metric(name="CPU", unit="%", is_documented=True),
     )
-    row = row_result(IdleNode(name="idle", title="", figures=figures), [{"RSS": 20.0, "CPU": 1.0}], [])
+    row = build_row_result(IdleNode(name="idle", title="", figures=figures), [{"RSS": 20.0, "CPU": 1.0}], [])
     assert "| CPU (%) | 1.00 |" in results.to_markdown(attrs.evolve(comparison(), rows=(row,)))
 
 
 def with_two_peers() -> Comparison:
     benchmark = IdleNode(name="idle", title="t", figures=(Metric(name="RSS", unit="MB", floor=1.0),))
-    both = row_result(benchmark, [{"RSS": 20.0}], [{"RSS": 40.0}], [{"RSS": 10.0}])
+    both = build_row_result(benchmark, [{"RSS": 20.0}], [{"RSS": 40.0}], [{"RSS": 10.0}])
     return attrs.evolve(
-        comparison(), further_peers=("c 3",), rows=(both, row_result(benchmark, [{"RSS": 20.0}]))
+        comparison(), further_peers=("c 3",), rows=(both, build_row_result(benchmark, [{"RSS": 20.0}]))
     )
 
 

@@ -6,9 +6,9 @@ import pytest
 from pycluster.bench.servers import (
     BenchError,
     ServerKind,
-    free_ports,
+    find_free_ports,
     info,
-    pinned,
+    pinned_to_core,
     running_server,
     server_kind,
 )
@@ -17,7 +17,7 @@ from pycluster.bench.servers import (
 def test_cpu_affinity_is_restored_after_pinned_block() -> None:
     before = os.sched_getaffinity(0)
     core = max(before)
-    with pinned(core):
+    with pinned_to_core(core):
         assert os.sched_getaffinity(0) == {core}
     assert os.sched_getaffinity(0) == before
 
@@ -25,9 +25,9 @@ def test_cpu_affinity_is_restored_after_pinned_block() -> None:
 def test_free_ports_skips_port_in_use() -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
-        assert free_ports(3, start=port, end=65_536) > port
+        assert find_free_ports(3, start=port, end=65_536) > port
         with pytest.raises(BenchError, match="cannot find 1 consecutive free ports"):
-            free_ports(1, start=port, end=port + 1)
+            find_free_ports(1, start=port, end=port + 1)
 
 
 def test_missing_server_program_raises() -> None:
@@ -54,7 +54,7 @@ def test_server_that_exits_at_startup_raises_with_exit_status() -> None:
 def test_foreign_server_on_port_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
     slow = ServerKind(name="slow", argv=("sh", "-c", "exec sleep 60"))
     with running_server(server_kind("valkey"), core=None) as other:
-        monkeypatch.setattr("pycluster.bench.servers.free_ports", lambda *_, **__: other.port)
+        monkeypatch.setattr("pycluster.bench.servers.find_free_ports", lambda *_, **__: other.port)
         with (
             pytest.raises(BenchError, match=f"served by process {other.pid}"),
             running_server(slow, core=None),

@@ -3,7 +3,7 @@ from typing import get_args
 import pytest
 
 from pycluster.bench.definitions.kinds import Structure
-from pycluster.bench.runners.structures import _batches, _member_bytes, _removals, _writes
+from pycluster.bench.runners.structures import _batches, _member_bytes, _remove_commands, _write_commands
 from pycluster.bench.wire import encode
 
 STRUCTURES: tuple[Structure, ...] = get_args(Structure)
@@ -11,7 +11,7 @@ STRUCTURES: tuple[Structure, ...] = get_args(Structure)
 
 @pytest.mark.parametrize("structure", STRUCTURES)
 def test_writes_create_distinct_members_of_declared_count_and_size(structure: Structure) -> None:
-    args = [arg for _, _, *rest in _writes(structure, "k", 1_234) for arg in rest]
+    args = [arg for _, _, *rest in _write_commands(structure, "k", 1_234) for arg in rest]
     members = args[1::2] if structure == "sorted-set" else args[::2] if structure == "hash" else args
     assert len(set(members)) == len(members) == 1_234
     if structure == "hash":
@@ -24,14 +24,14 @@ def test_writes_create_distinct_members_of_declared_count_and_size(structure: St
 
 @pytest.mark.parametrize("structure", ["hash", "set", "sorted-set"])
 def test_removals_target_written_members(structure: Structure) -> None:
-    written = {arg for command in _writes(structure, "k", 500) for arg in command[2:]}
-    removed = [arg for command in _removals(structure, "k", 200) for arg in command[2:]]
+    written = {arg for command in _write_commands(structure, "k", 500) for arg in command[2:]}
+    removed = [arg for command in _remove_commands(structure, "k", 200) for arg in command[2:]]
     assert len(set(removed)) == 200
     assert written.issuperset(removed)
 
 
 def test_list_items_are_removed_by_count() -> None:
-    assert sum(int(command[2]) for command in _removals("list", "k", 200)) == 200
+    assert sum(int(command[2]) for command in _remove_commands("list", "k", 200)) == 200
 
 
 def test_batches_contain_every_command_once() -> None:

@@ -3,7 +3,7 @@ import random
 import pytest
 
 from pycluster.bench.definitions.table import BENCHMARKS
-from pycluster.bench.guard import COST, LAPS_MIN, LIMITS_PERCENT, THROUGHPUT, describe, median_change
+from pycluster.bench.guard import COST, LAPS_MIN, LIMITS_PERCENT, THROUGHPUT, format_result, median_change
 
 
 def test_all_guarded_rows_exist() -> None:
@@ -34,4 +34,4 @@ def test_confidence_interval_has_its_nominal_coverage() -> None:
     ],
 )
 def test_row_is_summarized_in_one_line(ratios: list[float], text: str) -> None:
-    assert describe("get", {COST: ratios * 2, THROUGHPUT: [1.0] * 6}, "1a2b3c4") == text
+    assert format_result("get", {COST: ratios * 2, THROUGHPUT: [1.0] * 6}, "1a2b3c4") == text

@@ -9,7 +9,7 @@ from rich.console import Console
 from pycluster.bench.hitrate import command
 from pycluster.bench.hitrate.command import main
 from pycluster.bench.hitrate.replay import ServerCache
-from pycluster.bench.hitrate.results import ReplayResult, table
+from pycluster.bench.hitrate.results import ReplayResult, build_table
 
 
 def test_mean_covers_only_traces_replayed_by_all_caches() -> None:
@@ -20,7 +20,7 @@ def test_mean_covers_only_traces_replayed_by_all_caches() -> None:
     ]
     console = Console(width=80)
     with console.capture() as capture:
-        console.print(table(rows, ["ours", "theirs"]))
+        console.print(build_table(rows, ["ours", "theirs"]))
     lines = [line.split() for line in capture.get().splitlines()]
     assert lines[-2:] == [["sizes", "1,000", "90.0", "-"], ["mean", "20.0", "35.0"]]
 
@@ -32,7 +32,7 @@ def test_unsupported_picture_format_is_rejected_before_replay() -> None:
 
 
 def test_trace_option_selects_traces_and_rejects_unknown_names(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(ServerCache, "hits", lambda *_: 1)
+    monkeypatch.setattr(ServerCache, "count_hits", lambda *_: 1)
     monkeypatch.setattr(command, "_QUICK_SCALE", 0.01)
     options = ["--quick", "--only", "allkeys-s3fifo", "--trace"]
     _, *rows = CliRunner().invoke(main, [*options, "small-new"]).output.splitlines()
@@ -48,7 +48,7 @@ def test_cache_name_matching_ignores_spelling_and_equal_sizes_share_a_row(
 ) -> None:
     for kind in {type(cache) for cache in command.CACHES}:
         monkeypatch.setattr(kind, "missing_dependency", lambda _self: "")
-        monkeypatch.setattr(kind, "hits", lambda *_: 1)
+        monkeypatch.setattr(kind, "count_hits", lambda *_: 1)
     (tmp_path / "tiny").write_text("a\nb\na\n")
     head, *rows = CliRunner().invoke(main, [str(tmp_path / "tiny"), "--only", part]).output.splitlines()
     assert "S3-FIFO" in head
