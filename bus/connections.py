@@ -8,11 +8,11 @@ import trio
 from pycluster.bus.hosts import Peers
 from pycluster.bus.peers.handshake import PeerError
 from pycluster.bus.peers.stream import PeerStream
-from pycluster.bus.pubsub.hub import Frames, PubSubHub
+from pycluster.bus.pubsub.hub import FrameSender, PubSubHub
 from pycluster.bus.requests.host_removal import remove_host
 from pycluster.bus.requests.member_handler import MemberHandler
 from pycluster.bus.requests.node_links import NodeLinks
-from pycluster.bus.requests.node_requests import handle_switchover, move
+from pycluster.bus.requests.node_requests import handle_move_replica, handle_switchover
 from pycluster.bus.requests.query_handler import HostQueryHandler
 from pycluster.bus.requests.request_handler import Request, Session
 from pycluster.bus.requests.sessions import SessionManager, reply_sender
@@ -129,7 +129,7 @@ class Bus:
             while message is not None:
                 if not try_handle(message):
                     await self._handle_client_message(frames, message)
-                message = await self.conversations.receive_known(frames)
+                message = await self.conversations.receive_known_message(frames)
 
     async def serve_host(self, stream: PeerStream, incarnation: Incarnation | None) -> None:
         """Serve requests from another host's node or supervisor until that host's bus disconnects."""
@@ -156,7 +156,7 @@ class Bus:
             case SwitchoverRequest() if incarnation is not None:
                 tasks.start_soon(handle_switchover, self.runner, stream, incarnation, message)
             case MoveRequest() if incarnation is not None:
-                tasks.start_soon(move, self.runner, stream, incarnation, message)
+                tasks.start_soon(handle_move_replica, self.runner, stream, incarnation, message)
             case message if isinstance(message, MembershipRequest):
                 await self._change_members(stream, message, stream.peer.host_id)
             case message if isinstance(message, HostRequest):
@@ -164,13 +164,13 @@ class Bus:
             case _:
                 raise MessageError(f"{type(message).__name__} is only accepted from the local host")
 
-    async def _change_members(self, frames: Frames, request: MembershipRequest, host_id: HostId) -> None:
+    async def _change_members(self, frames: FrameSender, request: MembershipRequest, host_id: HostId) -> None:
         if isinstance(request, AddNodesRequest):
             problem = await self._members.add_nodes(request, host_id)
         elif isinstance(request, RemoveHostRequest):
             problem = await remove_host(self.runner, request.host_id)
         elif isinstance(request, MoveReplica):
-            problem = await self._members.move(request.node_id, request.shard_id)
+            problem = await self._members.move_replica(request.node_id, request.shard_id)
         else:
             problem = await self._members.remove_nodes(request)
         await frames.send(encode(MembershipReply(problem=problem)))
@@ -185,14 +185,14 @@ class Bus:
         match message:
             case NodeStarted():
                 incarnation = Incarnation(node_id=message.node_id, run_id=message.run_id)
-                with self.runner.events() as host:
+                with self.runner.handling_events() as host:
                     host.nodes.handle_started(incarnation, message.pid, unix_ms=unix_ms)
                 if (process := ProcessIdentity.of(message.pid)) is not None:
                     # If the process has already exited, `NodeExited` will follow.
-                    self.runner.watch(incarnation, process)
+                    self.runner.watch_process(incarnation, process)
             case NodeExited():
                 incarnation = Incarnation(node_id=message.node_id, run_id=message.run_id)
-                with self.runner.events() as host:
+                with self.runner.handling_events() as host:
                     host.nodes.handle_exited(incarnation, unix_ms=unix_ms)
             case message if isinstance(message, MembershipRequest):
                 await self._change_members(frames, message, self.runner.host.host_id)
@@ -223,7 +223,7 @@ class Bus:
         }
         # Assume that the last known coordinator is still active, unless it was this host.
         has_coordinator = host.is_coordinator or host.coordinator != host.host_id
-        problems = {} if self.peers is None else dict(self.peers.problems)
+        problems = {} if self.peers is None else dict(self.peers.connection_errors)
         return Versions(hosts=hosts, is_led=has_coordinator, problems=problems)
 
     def _status(self, *, with_nodes: bool) -> BusStatus:

@@ -37,7 +37,7 @@ from pycluster.runtime.trio_listeners import listen_at
 
 log = logging.getLogger(__name__)
 
-ACCEPTED_FROM_NON_MEMBERS = Heartbeat | CommittedMap | CommittedDelta | MapRequest | LeaseRequest
+NON_MEMBER_MESSAGE_TYPES = Heartbeat | CommittedMap | CommittedDelta | MapRequest | LeaseRequest
 """Messages accepted from hosts that have left or are not yet known here. Such a host either needs the latest
 cluster map or has a newer one.
 """
@@ -107,7 +107,7 @@ class Peers:
             task_status.started()
 
     @property
-    def problems(self) -> Mapping[HostId, str]:
+    def connection_errors(self) -> Mapping[HostId, str]:
         """The connection error for each unreachable host."""
         return self._links.problems
 
@@ -163,8 +163,8 @@ class Peers:
                 (peer.bus_host, peer.bus_port),
                 self._address_in_map(peer.host_id),
             )
-        if peer.host_id in hosts or isinstance(message, ACCEPTED_FROM_NON_MEMBERS):
-            with self._runner.events() as host:
+        if peer.host_id in hosts or isinstance(message, NON_MEMBER_MESSAGE_TYPES):
+            with self._runner.handling_events() as host:
                 host.handle_message(peer.host_id, message, now_ms=clock.boottime_ms())
 
     async def _update_addresses(self) -> None:
@@ -173,7 +173,7 @@ class Peers:
             await self._runner.wait_until(
                 lambda: self._runner.host.is_coordinator and any(self._address_changes())
             )
-            with self._runner.events() as host:
+            with self._runner.handling_events() as host:
                 for change in self._address_changes():
                     host.propose(change, now_ms=clock.boottime_ms())
             await trio.sleep(ADDRESS_UPDATE_INTERVAL_S)

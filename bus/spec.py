@@ -16,7 +16,7 @@ needless failovers when a busy host is briefly silent.
 """
 
 
-def _names(names: Iterable[str]) -> tuple[str, ...]:
+def _to_name_tuple(names: Iterable[str]) -> tuple[str, ...]:
     return tuple(names)
 
 
@@ -64,7 +64,7 @@ class BusSpec:
     bus_host: str = attrs.field(default="", validator=is_host)
     secret: str = attrs.field(default="", validator=instance_of(str), repr=False)
     tls: Mapping[str, str] = attrs.field(factory=dict, repr=False)
-    certificate_names: tuple[str, ...] = attrs.field(default=(), converter=_names)
+    certificate_names: tuple[str, ...] = attrs.field(default=(), converter=_to_name_tuple)
     node_secret: str = attrs.field(default="", validator=instance_of(str), repr=False)
     has_supervisor: bool = True
 

@@ -264,7 +264,7 @@ class _Handshake:
         return frame
 
     def _make_proof(self) -> bytes:
-        return self._encode_and_record(PeerProof(proof=self._derive("proof")))
+        return self._encode_and_record(PeerProof(proof=self._derive_key("proof")))
 
     def _verify_proof(self) -> bool:
         """Return whether the peer's proof has arrived. Raises `PeerError` if the proof is invalid."""
@@ -274,21 +274,21 @@ class _Handshake:
             return False
         for secret in self._secrets:
             self._secret = secret.encode()
-            if hmac.compare_digest(message.proof, self._derive("proof", transcript.digest())):
+            if hmac.compare_digest(message.proof, self._derive_key("proof", transcript.digest())):
                 return True
         raise PeerError(WRONG_SECRET)
 
-    def _derive(self, purpose: str, transcript: bytes = b"") -> bytes:
+    def _derive_key(self, purpose: str, transcript: bytes = b"") -> bytes:
         """Derive a key or proof from the secret and the transcript."""
         context = f"pycluster {purpose} ".encode() + (transcript or self._transcript.digest())
         return hmac.digest(self._secret, context, "sha256")
 
     def _start_session(self, peer: PeerIdentity, *, send_label: str, receive_label: str) -> None:
         self._send_signer, self._receive_signer = (
-            FrameSigner(self._derive(send_label)),
-            FrameSigner(self._derive(receive_label)),
+            FrameSigner(self._derive_key(send_label)),
+            FrameSigner(self._derive_key(receive_label)),
         )
-        self._encryption_key = self._derive("hiding")
+        self._encryption_key = self._derive_key("hiding")
         self._decoder.bytes_max = FRAME_BYTES_MAX + MAC_BYTES
         self.peer = peer
 

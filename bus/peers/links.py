@@ -29,8 +29,8 @@ from pycluster.runtime.frames import FrameError, encode_frame
 
 log = logging.getLogger(__name__)
 
-RECONNECT_FIRST_MS = 20
-RECONNECT_MAX_MS = 500
+RECONNECT_DELAY_MIN_MS = 20
+RECONNECT_DELAY_MAX_MS = 500
 
 BROADCAST_MESSAGES = Accept | AcceptDelta | CommittedDelta | CommittedMap
 """Messages broadcast unchanged to several hosts. Their encoding is cached because a large cluster map takes
@@ -91,7 +91,7 @@ class PeerLinks:
 
     async def _maintain_link(self, host_id: HostId, link: "_Link") -> None:
         """Send to one host, reconnecting with exponential backoff, for as long as its address is known."""
-        delay_ms, last_reason = RECONNECT_FIRST_MS, ""
+        delay_ms, last_reason = RECONNECT_DELAY_MIN_MS, ""
         while (address := self._address_of(host_id)) is not None:
             name = f"{address[0]}:{address[1]}"
             try:
@@ -101,7 +101,7 @@ class PeerLinks:
                     log.info("connected to host %.8s at %s", host_id, name)
                     link.protocol_level = stream.peer.knows
                     self.problems.pop(host_id, None)
-                    delay_ms, last_reason = RECONNECT_FIRST_MS, ""
+                    delay_ms, last_reason = RECONNECT_DELAY_MIN_MS, ""
                     await _send_all(stream, link, self._encoder)
                 reason = "the peer closed the connection"
             except (PeerError, FrameError, OSError, trio.BrokenResourceError) as exc:
@@ -118,7 +118,7 @@ class PeerLinks:
             last_reason = reason
             # Jitter prevents all hosts from reconnecting at the same moment.
             await trio.sleep(delay_ms * (0.5 + self._rng.random() / 2) / 1_000)
-            delay_ms = min(2 * delay_ms, RECONNECT_MAX_MS)
+            delay_ms = min(2 * delay_ms, RECONNECT_DELAY_MAX_MS)
         del self._links[host_id]
         self.problems.pop(host_id, None)
 

@@ -19,16 +19,16 @@ from pycluster.runtime.limited_log import LimitedLog
 
 log = logging.getLogger(__name__)
 
-UNAUTHENTICATED_MAX = 128
+PENDING_HANDSHAKES_MAX = 128
 """Maximum number of unauthenticated connections. Beyond it, a new connection evicts the oldest."""
-ALIVE_MS = 1_000
+LIVENESS_WINDOW_MS = 1_000
 """A bus that sent a message within this time is considered alive, so another bus with its host id is a
 duplicate.
 """
 
 
 @attrs.frozen
-class _LastSeen:
+class _LastSeenInstance:
     """The bus instance that most recently sent a message for a host."""
 
     instance: tuple[int, str]
@@ -60,7 +60,7 @@ class PeerListener:
         self._serve = serve
         self._password_auth = password_auth
         self._unauthenticated: dict[int, trio.CancelScope] = {}
-        self._last_seen: dict[HostId, _LastSeen] = {}
+        self._last_seen: dict[HostId, _LastSeenInstance] = {}
         self._limited_log = LimitedLog(log)
         self._count = 0
 
@@ -90,12 +90,12 @@ class PeerListener:
         """Record that `peer` sent a message. Raises `PeerError` if a newer bus with the same host id is
         alive.
         """
-        if problem := self._check_duplicate(peer):
+        if problem := self._duplicate_host_error(peer):
             raise PeerError(problem)
-        self._last_seen[peer.host_id] = _LastSeen(_instance_of(peer), clock.monotonic_ms())
+        self._last_seen[peer.host_id] = _LastSeenInstance(_instance_of(peer), clock.monotonic_ms())
 
     async def _authenticate(self, stream: trio.SocketStream) -> PeerStream:
-        if len(self._unauthenticated) >= UNAUTHENTICATED_MAX:
+        if len(self._unauthenticated) >= PENDING_HANDSHAKES_MAX:
             self._unauthenticated.pop(next(iter(self._unauthenticated))).cancel()
         self._count += 1
         number = self._count
@@ -125,13 +125,13 @@ class PeerListener:
             return "a host cannot be its own peer: both ends have the same host id"
         if client.cluster_id not in (None, self._identity.cluster_id):
             return f"this is cluster {self._identity.cluster_id:.8}, not {client.cluster_id:.8}"
-        return self._check_duplicate(client)
+        return self._duplicate_host_error(client)
 
-    def _check_duplicate(self, client: PeerIdentity) -> str:
+    def _duplicate_host_error(self, client: PeerIdentity) -> str:
         """Return a rejection reason if a newer, live bus has the same host id, or else an empty string."""
         last_seen = self._last_seen.get(client.host_id)
         is_older = last_seen is not None and _instance_of(client) < last_seen.instance
-        if last_seen is None or not is_older or clock.monotonic_ms() - last_seen.at_ms >= ALIVE_MS:
+        if last_seen is None or not is_older or clock.monotonic_ms() - last_seen.at_ms >= LIVENESS_WINDOW_MS:
             return ""
         return (
             f"a newer bus is running as host {client.host_id:.8}: one of their directories is a copy of "

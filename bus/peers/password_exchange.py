@@ -6,7 +6,7 @@ secrets. An attacker gets one guess per connection and cannot use the messages f
 
 from pycluster.bus.peers.handshake import PeerError
 
-PURPOSE = b"pycluster meeting"
+SPAKE2_IDENTITY = b"pycluster meeting"
 
 
 class PasswordExchange:
@@ -18,7 +18,7 @@ class PasswordExchange:
         # Imported lazily: it is slow to load and only needed for CLUSTER MEET.
         from spake2 import SPAKE2_Symmetric
 
-        self._exchange = SPAKE2_Symmetric(password.encode(), idSymmetric=PURPOSE)
+        self._exchange = SPAKE2_Symmetric(password.encode(), idSymmetric=SPAKE2_IDENTITY)
         self.share: bytes = self._exchange.start()
 
     def derive_secret(self, share: bytes) -> str:

@@ -9,7 +9,7 @@ import attrs
 from pycluster.cluster.messages.incarnations import ExportDirective, NodeDirective
 from pycluster.cluster.messages.peers import CommittedDelta, GossipUpdate, GossipVersionVector
 
-STALE_MS = 1_000
+MESSAGE_TTL_MS = 1_000
 MESSAGES_MAX = 1_024
 
 
@@ -42,7 +42,7 @@ class PeerQueue:
         """Dequeue the next unexpired message, or return None if there is none."""
         while self._pending:
             queued = self._pending.pop(next(iter(self._pending)))
-            if now_ms - queued.queued_at_ms <= STALE_MS:
+            if now_ms - queued.queued_at_ms <= MESSAGE_TTL_MS:
                 return queued.message
         return None
 

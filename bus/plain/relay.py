@@ -19,7 +19,7 @@ from pycluster.runtime.member_login import secrets_of
 
 log = logging.getLogger(__name__)
 
-CONTROL_NAME = "relay.sock"
+CONTROL_SOCKET_NAME = "relay.sock"
 RESEND_INTERVAL_S = 1.0
 NO_PORTS: Mapping[int, int] = MappingProxyType({})
 LOOPBACK = "127.0.0.1"
@@ -58,7 +58,7 @@ class RelayRouteSender:
         changed: Callable[[], trio.Event],
         memcached: Mapping[int, int] = NO_PORTS,
     ) -> None:
-        self._path = directory / CONTROL_NAME
+        self._path = directory / CONTROL_SOCKET_NAME
         self._secret = secret
         self._host_id = host_id
         self._state = state
@@ -71,7 +71,7 @@ class RelayRouteSender:
             while True:
                 changed = self._changed()
                 message = "".join(
-                    [await self._routes(node) for node in plain_port_primaries(self._state()[1])]
+                    [await self._format_routes(node) for node in plain_port_primaries(self._state()[1])]
                 )
                 try:
                     await connection.sendto(message.encode(), str(self._path))
@@ -81,18 +81,18 @@ class RelayRouteSender:
                 with trio.move_on_after(RESEND_INTERVAL_S):
                     await changed.wait()
 
-    async def _routes(self, primary: NodeRecord) -> str:
+    async def _format_routes(self, primary: NodeRecord) -> str:
         """Return the route lines for a primary's ports, in the format parsed by
         ``node/relay/src/routes.rs``.
         """
-        destination = await self._destination(primary)
+        destination = await self._route_destination(primary)
         memcached_ports = [
             port for port, plain_port in self._memcached.items() if plain_port == primary.plain_port
         ]
         plain = "" if primary.plain_port in memcached_ports else f"{primary.plain_port} {destination}\n"
         return plain + "".join(f"{port} {destination} memcached\n" for port in memcached_ports)
 
-    async def _destination(self, primary: NodeRecord) -> str:
+    async def _route_destination(self, primary: NodeRecord) -> str:
         cluster_map, _view = self._state()
         member = cluster_map.members_by_id.get(primary.node_id)
         if member is None or primary.run_id is None or primary.waits_for:

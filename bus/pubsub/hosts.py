@@ -18,7 +18,7 @@ from pycluster.bus.peers.handshake import PeerError
 from pycluster.bus.peers.stream import PeerStream, reason_of
 from pycluster.bus.pubsub.hub import PubSubHub
 from pycluster.bus.pubsub.queue import CHUNK_BYTES, MessageQueue
-from pycluster.bus.pubsub.relay import RELAY_NAME, PubSubRelay
+from pycluster.bus.pubsub.relay import RELAY_SOCKET_NAME, PubSubRelay
 from pycluster.bus.runner.runner import HostRunner
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId
 from pycluster.cluster.messages.local import MessageError, decode, encode, message_class
@@ -30,11 +30,11 @@ from pycluster.runtime.frames import FrameError
 
 log = logging.getLogger(__name__)
 
-RECONNECT_FIRST_S = 0.05
-RECONNECT_MAX_S = 1.0
+RECONNECT_DELAY_MIN_S = 0.05
+RECONNECT_DELAY_MAX_S = 1.0
 CLUSTER_MAP_TIMEOUT_S = 2.0
 """How long to wait for a cluster map that includes another host's new node."""
-PARTS_BYTES_MAX = 64 << 20
+MULTIPART_BYTES_MAX = 64 << 20
 """Size limit for a multi-part message, larger than any batch that a node sends."""
 
 
@@ -92,7 +92,7 @@ class PubSubBridge:
         self._runner = runner
         self._connect = connect
         self._rng = rng
-        self._relay = PubSubRelay(directory, runner.host.host_id, hub.link_of, self._send_to_remote)
+        self._relay = PubSubRelay(directory, runner.host.host_id, hub.socket_name_of, self._send_to_remote)
         self._scopes: dict[HostId, trio.CancelScope] = {}
         self._queues: dict[HostId, MessageQueue] = {}
         """The send queue of each connected host."""
@@ -166,17 +166,17 @@ class PubSubBridge:
             if message.is_last_part:
                 self._relay.deliver(message.node_ids, b"".join(parts))
                 parts.clear()
-            elif sum(map(len, parts)) > PARTS_BYTES_MAX:
+            elif sum(map(len, parts)) > MULTIPART_BYTES_MAX:
                 raise MessageError("a multi-part message exceeds the size limit")
 
     async def _maintain_connection(self, host_id: HostId, scope: trio.CancelScope) -> None:
-        delay_s = RECONNECT_FIRST_S
+        delay_s = RECONNECT_DELAY_MIN_S
         with scope:
             while True:
                 self._reconnect_events[host_id] = reconnected = trio.Event()
                 try:
                     async with await self._connect(host_id) as stream:
-                        delay_s = RECONNECT_FIRST_S
+                        delay_s = RECONNECT_DELAY_MIN_S
                         await self._run_connection(host_id, stream)
                     reason = "the peer closed the connection"
                 except (PeerError, FrameError, MessageError, OSError, trio.BrokenResourceError) as exc:
@@ -185,12 +185,12 @@ class PubSubBridge:
                     self._hub.handle_host_lost(host_id)
                 log.debug("no pub/sub connection to host %.8s: %s", host_id, reason)
                 jitter = 0.5 + self._rng.random() / 2
-                await trio.sleep(RECONNECT_FIRST_S * jitter)
+                await trio.sleep(RECONNECT_DELAY_MIN_S * jitter)
                 # Cut the backoff short if the host comes back: its clients' subscriptions are only confirmed
                 # once this host has received them.
-                with trio.move_on_after((delay_s - RECONNECT_FIRST_S) * jitter):
+                with trio.move_on_after((delay_s - RECONNECT_DELAY_MIN_S) * jitter):
                     await reconnected.wait()
-                delay_s = min(2 * delay_s, RECONNECT_MAX_S)
+                delay_s = min(2 * delay_s, RECONNECT_DELAY_MAX_S)
 
     async def _run_connection(self, host_id: HostId, stream: PeerStream) -> None:
         """Receive a host's subscriptions and send it the matching messages, until it disconnects.
@@ -226,7 +226,7 @@ class PubSubBridge:
                 if isinstance(message, PeerListingBegin)
                 else ""
             )
-            self._hub.handle_host_message(host_id, message, shard, RELAY_NAME)
+            self._hub.handle_host_message(host_id, message, shard, RELAY_SOCKET_NAME)
 
     async def _shard_of(self, node_id: NodeId, host_id: HostId) -> str:
         """Return the shard of a remote node, waiting briefly for a cluster map that includes the node.

@@ -43,7 +43,7 @@ class _Connection:
     scope: trio.CancelScope = attrs.field(factory=trio.CancelScope)
 
 
-class Frames(Protocol):
+class FrameSender(Protocol):
     """A connection to a node or host that receives subscription updates."""
 
     async def send(self, message: Mapping[str, Any]) -> None:
@@ -138,13 +138,13 @@ class PubSubHub:
         self._has_garbage.set()
         self._wake(self._connections)
 
-    def link_of(self, node_id: NodeId) -> str | None:
+    def socket_name_of(self, node_id: NodeId) -> str | None:
         """Return the name of a local node's pub/sub socket, or None if it has not announced one."""
         return self._interest.link_of(node_id)
 
     async def serve(
         self,
-        frames: Frames,
+        frames: FrameSender,
         node_id: NodeId | HostId,
         shard: str,
         welcomed: trio.Event,
@@ -192,7 +192,7 @@ class PubSubHub:
             while self._interest.free_incrementally():
                 await trio.lowlevel.checkpoint()
 
-    async def _send_pending(self, frames: Frames, node_id: NodeId) -> bool:
+    async def _send_pending(self, frames: FrameSender, node_id: NodeId) -> bool:
         """Send a node its pending updates. Return False if there were none."""
         if (ack := self._checks.take_ack(node_id)) is not None:
             await frames.send(encode(SubscriptionBarrierAck(number=ack)))

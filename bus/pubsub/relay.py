@@ -19,7 +19,7 @@ from pycluster.runtime.private_socket import listen_privately
 
 log = logging.getLogger(__name__)
 
-RELAY_NAME = "hosts.sock"
+RELAY_SOCKET_NAME = "hosts.sock"
 """The socket in the cluster directory through which local nodes reach remote nodes."""
 
 
@@ -49,7 +49,7 @@ class PubSubRelay:
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Forward messages until cancelled. Reports started once nodes can connect."""
-        path = self._directory / RELAY_NAME
+        path = self._directory / RELAY_SOCKET_NAME
         listener = trio.SocketListener(trio.socket.from_stdlib_socket(listen_privately(path)))
         try:
             async with trio.open_nursery() as self._tasks:

@@ -8,7 +8,7 @@ import trio
 from pycluster.bus.peers.handshake import PeerError
 from pycluster.bus.peers.stream import PeerStream
 from pycluster.bus.requests.request_handler import Request
-from pycluster.bus.runner.runner import COMMIT_TIMEOUT_S, NO_QUORUM
+from pycluster.bus.runner.runner import COMMIT_TIMEOUT_S, NO_QUORUM_ERROR
 from pycluster.cluster.host import Host
 from pycluster.cluster.map.cluster_map import HostId, Incarnation
 from pycluster.cluster.messages.incarnations import MoveRequest, SwitchoverReply, SwitchoverRequest
@@ -107,7 +107,7 @@ class RequestForwarder:
                 with trio.move_on_after(COMMIT_TIMEOUT_S):
                     await self._wait_until(self._knows_coordinator)
                 if not self._knows_coordinator():
-                    await self._send(_error_reply(message, number, NO_QUORUM))
+                    await self._send(_error_reply(message, number, NO_QUORUM_ERROR))
                     return
                 try:
                     async with await connect(self._host.coordinator) as stream:

@@ -49,7 +49,7 @@ async def _propose_once(runner: HostRunner, change: Change, *, after: int) -> in
         )
     )
     version = runner.host.cluster_map.version
-    with runner.events() as host:
+    with runner.handling_events() as host:
         proposal = host.propose(change, now_ms=clock.boottime_ms())
     if proposal is not None:
         await runner.wait_until(lambda: proposal.is_done)

@@ -15,8 +15,8 @@ from pycluster.cluster.messages.host_requests import RestartStatus
 from pycluster.runtime.processes import ProcessIdentity
 from pycluster.runtime.text import split_lines
 
-RECORD_NAME = "restart.json"
-OUTPUT_NAME = "restart.log"
+RECORD_FILE_NAME = "restart.json"
+LOG_FILE_NAME = "restart.log"
 OUTPUT_BYTES_MAX = 500
 """How much output to report from a restart process that exited early."""
 
@@ -25,7 +25,7 @@ class RestartRecord:
     """The contents of ``restart.json``. Only one process writes the file at a time."""
 
     def __init__(self, directory: Path, process: ProcessIdentity) -> None:
-        self._path = directory / RECORD_NAME
+        self._path = directory / RECORD_FILE_NAME
         self._fields: dict[str, Any] = {**process.to_record(), "lines": [], "is_over": False, "problem": ""}
 
     def add_line(self, line: str) -> None:
@@ -48,13 +48,13 @@ class RestartRecord:
 def read_restart_progress(directory: Path) -> RestartStatus | None:
     """Return the progress of the last remotely requested restart, or None if there was none."""
     try:
-        fields = json.loads((directory / RECORD_NAME).read_text())
+        fields = json.loads((directory / RECORD_FILE_NAME).read_text())
     except FileNotFoundError:
         return None
     is_alive = ProcessIdentity.from_record(fields) is not None
     problem = fields["problem"]
     if not fields["is_over"] and not is_alive:
-        output = (directory / OUTPUT_NAME).read_bytes()[-OUTPUT_BYTES_MAX:].decode(errors="replace")
+        output = (directory / LOG_FILE_NAME).read_bytes()[-OUTPUT_BYTES_MAX:].decode(errors="replace")
         last = next(
             (line for line in reversed(split_lines(output)) if line.strip()), "the process was killed"
         )
@@ -87,7 +87,7 @@ class HostRestarter:
         current = read_restart_progress(self._directory)
         if current is not None and not current.is_done:
             return current
-        with (self._directory / OUTPUT_NAME).open("wb") as output:
+        with (self._directory / LOG_FILE_NAME).open("wb") as output:
             self._process = subprocess.Popen(
                 self._command,
                 stdin=subprocess.DEVNULL,

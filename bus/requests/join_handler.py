@@ -25,10 +25,10 @@ from pycluster.cluster.messages.join import (
 from pycluster.runtime import clock
 from pycluster.runtime.member_login import secrets_of
 
-CONFIG_NAME = "cluster.json"
+CONFIG_FILE_NAME = "cluster.json"
 """The supervisor's configuration file, which includes the node settings."""
 HostRequest = ClusterInfoRequest | JoinRequest
-SECRET_ROTATION_IN_PROGRESS = (
+SECRET_ROTATION_ERROR = (
     "the cluster secret is being rotated; retry once all of the cluster's nodes run this version"
 )
 
@@ -51,12 +51,12 @@ class JoinHandler:
         """Return the reply to a request. If it changes the cluster map, wait until the change is
         committed.
         """
-        config = json.loads(await trio.Path(self._directory / CONFIG_NAME).read_text())
+        config = json.loads(await trio.Path(self._directory / CONFIG_FILE_NAME).read_text())
         names = ("secret", "bus_secret", "settings")
         credentials = ClusterSecrets(**{name: config[name] for name in names})
         if isinstance(request, JoinRequest):
             if stream.uses_password and len(secrets_of(credentials.secret)) > 1:
-                return JoinReply(problem=SECRET_ROTATION_IN_PROGRESS)
+                return JoinReply(problem=SECRET_ROTATION_ERROR)
             handle = await self._join(stream.peer, request)
             if handle.cluster_map is None or not stream.uses_password:
                 return handle
@@ -105,7 +105,7 @@ class JoinHandler:
         )
         if not await self._runner.wait_until_coordinator():
             return JoinReply(problem=self._runner.commit_error)
-        with self._runner.events() as host:
+        with self._runner.handling_events() as host:
             proposal = host.propose(change, now_ms=clock.boottime_ms())
         if proposal is None:
             return JoinReply(problem=self._runner.commit_error)

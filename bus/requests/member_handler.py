@@ -14,7 +14,7 @@ from pycluster.cluster.messages.membership import AddNodesRequest, RemoveNodesRe
 from pycluster.cluster.view import NodeId, ShardId
 from pycluster.runtime import clock
 
-FORGOTTEN_MAX = 1_000
+FORGOTTEN_NODES_MAX = 1_000
 
 
 class MemberHandler:
@@ -22,7 +22,7 @@ class MemberHandler:
 
     def __init__(self, runner: HostRunner) -> None:
         self._runner = runner
-        self._forgotten: deque[NodeId] = deque(maxlen=FORGOTTEN_MAX)
+        self._forgotten: deque[NodeId] = deque(maxlen=FORGOTTEN_NODES_MAX)
 
     async def add_nodes(self, request: AddNodesRequest, host_id: HostId) -> str:
         """Add a host's nodes to the cluster."""
@@ -45,7 +45,7 @@ class MemberHandler:
             ]:
                 return f"{', '.join(staying)} would be left without a primary"
         for node_id, shard in leaving.items():
-            if shard.shard_id not in removed_shards and (problem := await self.move(node_id, None)):
+            if shard.shard_id not in removed_shards and (problem := await self.move_replica(node_id, None)):
                 return problem
         removals = [
             RemoveShard(shard_id=shard_id, drops_data=request.drops_data) for shard_id in removed_shards
@@ -65,18 +65,20 @@ class MemberHandler:
         if shard.primary_id == node_id and not shard.slots:
             for replica in cluster_map.members_by_shard[shard.shard_id]:
                 target_shard = _smallest_shard(self._runner.host.cluster_map)
-                if replica.node_id != node_id and (problem := await self.move(replica.node_id, target_shard)):
+                if replica.node_id != node_id and (
+                    problem := await self.move_replica(replica.node_id, target_shard)
+                ):
                     return problem
         problem = await self.remove_nodes(RemoveNodesRequest(nodes=(node_id,)))
         if not problem:
             self._forgotten.append(node_id)
         return problem
 
-    async def move(self, node_id: NodeId, shard_id: ShardId | None) -> str:
+    async def move_replica(self, node_id: NodeId, shard_id: ShardId | None) -> str:
         """Move a replica to another shard, or remove it from the cluster if `shard_id` is None."""
         if not await self._runner.wait_until_coordinator():
             return self._runner.commit_error
-        with self._runner.events() as host:
+        with self._runner.handling_events() as host:
             move = host.begin_move(node_id, shard_id, now_ms=clock.boottime_ms())
         if move is None:
             return self._runner.commit_error
@@ -89,7 +91,7 @@ class MemberHandler:
         if refused:
             return refused[0][1]
         if changes and await self._runner.wait_until_coordinator():
-            with self._runner.events() as host:
+            with self._runner.handling_events() as host:
                 for change in changes:
                     host.propose(change, now_ms=clock.boottime_ms())
             with trio.move_on_after(COMMIT_TIMEOUT_S):

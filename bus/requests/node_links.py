@@ -8,7 +8,7 @@ from functools import partial
 import trio
 
 from pycluster.bus.pubsub.hub import PubSubHub
-from pycluster.bus.requests.node_requests import handle_switchover, move
+from pycluster.bus.requests.node_requests import handle_move_replica, handle_switchover
 from pycluster.bus.requests.sessions import SessionManager
 from pycluster.bus.requests.user_updates import ValidatedChanges
 from pycluster.bus.runner.runner import COMMIT_TIMEOUT_S, HostRunner
@@ -92,7 +92,7 @@ class NodeLinks:
             log.warning("rejected a node's hello: %s", exc)
             await frames.send(encode(HelloRefused(reason=str(exc))))
             return
-        self._runner.watch(incarnation, process, _open_heartbeat_page(hello))
+        self._runner.watch_process(incarnation, process, _open_heartbeat_page(hello))
         if (older := self._links.get(hello.node_id)) is not None:
             older.scope.cancel()
         with trio.CancelScope() as scope:
@@ -102,12 +102,12 @@ class NodeLinks:
             finally:
                 if self._links.get(hello.node_id) is link:
                     del self._links[hello.node_id]
-                    with self._runner.events() as host:
+                    with self._runner.handling_events() as host:
                         host.nodes.handle_link_lost(incarnation, unix_ms=clock.unix_ms())
 
     def _handle_hello(self, incarnation: Incarnation, hello: NodeHello) -> None:
         """Pass a node's hello to the state machine. Raises `HelloRefusedError` if it is rejected."""
-        with self._runner.events() as host:
+        with self._runner.handling_events() as host:
             host.nodes.handle_hello(
                 incarnation, hello.pid, hello.host, hello.port, hello.announced, unix_ms=clock.unix_ms()
             )
@@ -124,7 +124,7 @@ class NodeLinks:
         # nursery, which would wrap them in an exception group.
         errors: list[Exception] = []
 
-        async def guarded(task: Callable[[], Awaitable[None]]) -> None:
+        async def run_then_cancel_link(task: Callable[[], Awaitable[None]]) -> None:
             try:
                 await task()
             except (MessageError, FrameError, trio.BrokenResourceError) as exc:
@@ -135,11 +135,14 @@ class NodeLinks:
         record = self._runner.published.view.node(node_id)
         welcomed = trio.Event()
         async with trio.open_nursery() as tasks:
-            tasks.start_soon(guarded, partial(self._receive_from_node, frames, link, tasks))
-            tasks.start_soon(guarded, partial(self._send_views, frames, link, since_version, welcomed))
+            tasks.start_soon(run_then_cancel_link, partial(self._receive_from_node, frames, link, tasks))
+            tasks.start_soon(
+                run_then_cancel_link, partial(self._send_views, frames, link, since_version, welcomed)
+            )
             if not record.plain_port:
                 tasks.start_soon(
-                    guarded, partial(self._pubsub.serve, frames, node_id, record.shard_id, welcomed)
+                    run_then_cancel_link,
+                    partial(self._pubsub.serve, frames, node_id, record.shard_id, welcomed),
                 )
         if errors:
             raise errors[0]
@@ -160,7 +163,7 @@ class NodeLinks:
 
         incarnation = link.incarnation
         with self._sessions.open(send_reply, incarnation) as try_handle:
-            while (message := await self._sessions.receive_known(frames)) is not None:
+            while (message := await self._sessions.receive_known_message(frames)) is not None:
                 if not try_handle(message):
                     self._handle_node_message(frames, incarnation, message, tasks)
 
@@ -169,15 +172,15 @@ class NodeLinks:
     ) -> None:
         match message:
             case ReplicationStateUpdate(data=data):
-                with self._runner.events() as host:
+                with self._runner.handling_events() as host:
                     host.nodes.handle_data(incarnation, data)
             case CleanShutdown() as message:
-                with self._runner.events() as host:
+                with self._runner.handling_events() as host:
                     host.nodes.handle_clean_shutdown(incarnation, message)
             case SwitchoverRequest() as message:
                 tasks.start_soon(handle_switchover, self._runner, frames, incarnation, message)
             case MoveRequest() as message:
-                tasks.start_soon(move, self._runner, frames, incarnation, message)
+                tasks.start_soon(handle_move_replica, self._runner, frames, incarnation, message)
             case NodeStats() as message:
                 # A node that has left the cluster keeps reporting until its process exits.
                 if (life := self._runner.host.nodes.node_states.get(incarnation.node_id)) is not None:

@@ -4,7 +4,7 @@ from contextlib import suppress
 
 import trio
 
-from pycluster.bus.pubsub.hub import Frames
+from pycluster.bus.pubsub.hub import FrameSender
 from pycluster.bus.runner.runner import HostRunner
 from pycluster.cluster.controller.switchover import SwitchoverOutcome
 from pycluster.cluster.map.cluster_map import Incarnation
@@ -14,7 +14,7 @@ from pycluster.runtime import clock
 
 
 async def handle_switchover(
-    runner: HostRunner, frames: Frames, incarnation: Incarnation, request: SwitchoverRequest
+    runner: HostRunner, frames: FrameSender, incarnation: Incarnation, request: SwitchoverRequest
 ) -> None:
     """Perform a switchover in the node's shard and send the result."""
     shard = runner.host.cluster_map.shard_of(incarnation.node_id)
@@ -22,7 +22,7 @@ async def handle_switchover(
         # The node has left the cluster but does not know it yet.
         return
     problem = "the bus has just started"
-    with runner.events() as host:
+    with runner.handling_events() as host:
         switchover = host.begin_handover(
             shard.shard_id,
             incarnation.node_id if request.promote_self else None,
@@ -48,13 +48,15 @@ async def handle_switchover(
     await _reply(frames, request.request_id, problem)
 
 
-async def move(runner: HostRunner, frames: Frames, incarnation: Incarnation, request: MoveRequest) -> None:
+async def handle_move_replica(
+    runner: HostRunner, frames: FrameSender, incarnation: Incarnation, request: MoveRequest
+) -> None:
     """Move a replica to another shard and send the result."""
     problem, cluster_map = "no such shard", runner.host.cluster_map
     shard_exists = request.shard_id in cluster_map.shards_by_id
     if shard_exists is not request.creates_shard and incarnation.node_id in cluster_map.members_by_id:
         problem = "the bus has just started"
-        with runner.events() as host:
+        with runner.handling_events() as host:
             move = host.begin_move(incarnation.node_id, request.shard_id, now_ms=clock.boottime_ms())
         if move is not None:
             await runner.wait_until(lambda: move.is_done)
@@ -62,6 +64,6 @@ async def move(runner: HostRunner, frames: Frames, incarnation: Incarnation, req
     await _reply(frames, request.request_id, problem)
 
 
-async def _reply(frames: Frames, number: int, problem: str) -> None:
+async def _reply(frames: FrameSender, number: int, problem: str) -> None:
     with suppress(trio.BrokenResourceError):
         await frames.send(encode(SwitchoverReply(request_id=number, problem=problem)))

@@ -30,7 +30,7 @@ from pycluster.runtime.frames import FrameError
 
 log = logging.getLogger(__name__)
 
-EARLIER_VERSION = "it is of an earlier version"
+OLDER_VERSION_ERROR = "it is of an earlier version"
 REPLY_TIMEOUT_S = 5.0
 """Timeout for another host's reply."""
 HISTORY_BYTES_MAX = 4 * 1024 * 1024
@@ -79,7 +79,7 @@ class HostQueryHandler:
                     await stream.send(encode(RequestOrigin()))
                     await stream.send(encode(query))
                     frame = await stream.receive()
-            return _error_reply(query, EARLIER_VERSION) if frame is None else decode(frame)
+            return _error_reply(query, OLDER_VERSION_ERROR) if frame is None else decode(frame)
         except (PeerError, FrameError, MessageError, OSError, trio.BrokenResourceError) as exc:
             return _error_reply(query, reason_of(exc), is_silent=True)
         except trio.TooSlowError:

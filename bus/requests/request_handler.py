@@ -54,7 +54,7 @@ class RequestHandler:
         assert self._tasks is not None, "run() must be started before a session is opened"
         return self._tasks
 
-    def open(self, send: Callable[[object], Awaitable[None]]) -> "Session":
+    def open_session(self, send: Callable[[object], Awaitable[None]]) -> "Session":
         """Open a session that replies through ``send``. The caller must close it when the connection ends."""
         return Session(self.runner, self._members, self.tasks, send)
 
@@ -99,11 +99,11 @@ class Session:
             try:
                 match request:
                     case ChangeSlots() | ChangeSettingsRequest() | JoinShard():
-                        problem = await self._change(request)
+                        problem = await self._commit_changes(request)
                     case ForgetNode():
                         problem = await self._members.forget(request.node_id)
                     case TransferSlots():
-                        problem = await self._transfer(request)
+                        problem = await self._transfer_slots(request)
                 version = self._runner.host.cluster_map.version
                 await self._send(RequestDone(request_id=request.request_id, problem=problem, version=version))
             except (trio.BrokenResourceError, trio.ClosedResourceError):
@@ -113,32 +113,32 @@ class Session:
             finally:
                 del self._scopes[request.request_id]
 
-    async def _change(self, request: ChangeSlots | ChangeSettingsRequest | JoinShard) -> str:
+    async def _commit_changes(self, request: ChangeSlots | ChangeSettingsRequest | JoinShard) -> str:
         if not await self._runner.wait_until_coordinator():
             return self._runner.commit_error
-        with self._runner.events() as host:
+        with self._runner.handling_events() as host:
             proposal = host.propose(AtomicChanges(request.changes), now_ms=clock.boottime_ms())
         if proposal is not None:
             with trio.move_on_after(COMMIT_TIMEOUT_S):
                 await self._runner.wait_until(lambda: proposal.is_done)
         return self._runner.commit_error if proposal is None or not proposal.is_done else proposal.problem
 
-    async def _transfer(self, request: TransferSlots) -> str:
+    async def _transfer_slots(self, request: TransferSlots) -> str:
         if not await self._runner.wait_until_coordinator():
             return self._runner.commit_error
-        with self._runner.events() as host:
+        with self._runner.handling_events() as host:
             started = [host.begin_migration(each, now_ms=clock.boottime_ms()) for each in request.transfers]
         transfers = tuple(each for each in started if each is not None)
         self._transfers[request.request_id] = transfers
         try:
             while not all(each.is_done for each in transfers):
-                await self._send(_progress(request.request_id, transfers))
+                await self._send(_transfer_progress(request.request_id, transfers))
                 with trio.move_on_after(PROGRESS_INTERVAL_S):
                     await self._runner.wait_until(lambda: all(each.is_done for each in transfers))
             # Wait for the view broadcast: after this reply, a client may query any node about the migrated
             # slots.
             await self._runner.wait_for_broadcast()
-            await self._send(_progress(request.request_id, transfers))
+            await self._send(_transfer_progress(request.request_id, transfers))
         finally:
             del self._transfers[request.request_id]
             for each in transfers:
@@ -149,11 +149,11 @@ class Session:
         return next((each.problem for each in transfers if each.problem), "")
 
 
-def _progress(number: int, transfers: tuple[Migration, ...]) -> TransferProgress:
-    return TransferProgress(request_id=number, states=tuple(map(_state, transfers)))
+def _transfer_progress(number: int, transfers: tuple[Migration, ...]) -> TransferProgress:
+    return TransferProgress(request_id=number, states=tuple(map(_transfer_state, transfers)))
 
 
-def _state(migration: Migration) -> TransferState:
+def _transfer_state(migration: Migration) -> TransferState:
     report = migration.report
     return TransferState(
         keys_total=0 if report is None else report.keys_total,

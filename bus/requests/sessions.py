@@ -4,7 +4,7 @@ import logging
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import AbstractContextManager, closing, contextmanager
 
-from pycluster.bus.pubsub.hub import Frames
+from pycluster.bus.pubsub.hub import FrameSender
 from pycluster.bus.requests.forwarding import Connect, RequestForwarder
 from pycluster.bus.requests.request_handler import Request, RequestHandler, Session
 from pycluster.bus.runner.runner import HostRunner
@@ -16,7 +16,7 @@ from pycluster.runtime.limited_log import LimitedLog
 
 log = logging.getLogger(__name__)
 
-UNSUPPORTED_REQUEST = "the bus runs an older version that does not support this request"
+UNSUPPORTED_REQUEST_ERROR = "the bus runs an older version that does not support this request"
 
 SendReply = Callable[[object], Awaitable[None]]
 """Sends a reply to the requester."""
@@ -36,7 +36,7 @@ class SessionManager:
         self._get_connect = get_connect
         self._limited_log = LimitedLog(log)
 
-    async def receive_known(self, frames: FrameStream) -> object | None:
+    async def receive_known_message(self, frames: FrameStream) -> object | None:
         """Return the next message of a known type, or None when the connection closes.
 
         A newer version may send unknown types. These are skipped, with an error reply if they carry a request
@@ -48,12 +48,14 @@ class SessionManager:
             except UnknownMessageError as exc:
                 self._limited_log.warning("ignored a message from a newer version: %s", exc)
                 if type(number := exc.fields.get("number")) is int and number >= 0:
-                    await frames.send(encode(RequestDone(request_id=number, problem=UNSUPPORTED_REQUEST)))
+                    await frames.send(
+                        encode(RequestDone(request_id=number, problem=UNSUPPORTED_REQUEST_ERROR))
+                    )
         return None
 
     def open_local(self, send_reply: SendReply) -> AbstractContextManager[Session]:
         """Open a session that handles all requests locally, without forwarding. See :meth:`open`."""
-        return closing(self.handler.open(send_reply))
+        return closing(self.handler.open_session(send_reply))
 
     @contextmanager
     def open(
@@ -81,6 +83,6 @@ class SessionManager:
             yield try_handle
 
 
-def reply_sender(frames: Frames) -> SendReply:
+def reply_sender(frames: FrameSender) -> SendReply:
     """Return a function that sends replies directly on `frames`."""
     return lambda message: frames.send(encode(message))

@@ -7,7 +7,7 @@ from pathlib import Path
 import attrs
 import trio
 
-from pycluster.bus.pubsub.hub import Frames
+from pycluster.bus.pubsub.hub import FrameSender
 from pycluster.bus.runner.runner import HostRunner
 from pycluster.cluster.map.cluster_settings import ClusterSettings
 from pycluster.cluster.messages.local import encode
@@ -20,7 +20,9 @@ from pycluster.cluster.messages.settings import (
 from pycluster.runtime.frames import FrameStream
 from pycluster.runtime.supervisor_request import RefusedError, request_supervisor
 
-OLDER_SUPERVISOR = "its supervisor runs an older version; run `pycluster restart --rolling` to upgrade it"
+OLDER_SUPERVISOR_ERROR = (
+    "its supervisor runs an older version; run `pycluster restart --rolling` to upgrade it"
+)
 
 
 async def stream_settings(runner: HostRunner, frames: FrameStream) -> None:
@@ -32,7 +34,7 @@ async def stream_settings(runner: HostRunner, frames: FrameStream) -> None:
         tasks.cancel_scope.cancel()
 
 
-async def _send_updates(runner: HostRunner, frames: Frames) -> None:
+async def _send_updates(runner: HostRunner, frames: FrameSender) -> None:
     with suppress(trio.BrokenResourceError):
         while True:
             sent = runner.host.cluster_map.settings
@@ -55,5 +57,5 @@ async def query_supervisor_settings(directory: Path, query: SettingsRequest) -> 
     except RefusedError as exc:
         is_older = "unknown request" in str(exc)
         is_failure = isinstance(query, ValidateSettings) and not exc.is_input_error
-        return SettingsReply(problem=OLDER_SUPERVISOR if is_older else str(exc), is_failure=is_failure)
+        return SettingsReply(problem=OLDER_SUPERVISOR_ERROR if is_older else str(exc), is_failure=is_failure)
     return SettingsReply(problem=str(reply.get("problem", "")), is_failure=bool(reply.get("is_refused")))

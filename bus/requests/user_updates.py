@@ -32,8 +32,8 @@ class ValidatedChanges:
 
         ``sent_settings`` is None if the node has not received any settings yet.
         """
-        users = _users_in(cluster_map.settings)
-        before = set() if sent_settings is None else set(_users_in(sent_settings))
+        users = _user_settings(cluster_map.settings)
+        before = set() if sent_settings is None else set(_user_settings(sent_settings))
         changed = {each.name: each.value for each in users if each not in before}
         if not changed:
             return None
@@ -60,5 +60,5 @@ def _has_peer_on_fenced_host(cluster_map: ClusterMap, node_id: NodeId) -> bool:
     )
 
 
-def _users_in(common: ClusterSettings) -> tuple[ClusterSetting, ...]:
+def _user_settings(common: ClusterSettings) -> tuple[ClusterSetting, ...]:
     return tuple(each for each in common.entries if each.name.startswith(USER_SETTING_PREFIX))

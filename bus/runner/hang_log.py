@@ -22,7 +22,7 @@ class HangLog:
         """Record that the bus killed a hung node at `unix_ms`."""
         self._append(node_id, cluster_map, KILLED, unix_ms)
 
-    def record_spared(self, lives: Iterable[LocalNodeState], cluster_map: ClusterMap) -> None:
+    def record_left_running(self, lives: Iterable[LocalNodeState], cluster_map: ClusterMap) -> None:
         """Record the hung nodes that were left running or have resumed since the previous call."""
         for life in lives:
             if life.is_spared and life.node_id not in self._spared:

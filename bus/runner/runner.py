@@ -43,13 +43,13 @@ FIRST_WRITE_POLL_S = 0.002
 BROADCAST_DELAY_MAX_S = 0.01
 """After a slot migration or switchover, the maximum delay before uninvolved nodes get the new view."""
 
-SAVE_RETRY_MS = 1_000
+SAVE_RETRY_DELAY_MS = 1_000
 """Delay before retrying a failed write of the state file."""
 
 COMMIT_TIMEOUT_S = 5.0
 """How long to wait for a change to be committed. It takes milliseconds unless voters are unavailable."""
-COULD_NOT_DECIDE = "the cluster could not decide"
-NO_QUORUM = f"{COULD_NOT_DECIDE}: a quorum of hosts is not reachable, or the bus has just started"
+NOT_COMMITTED_ERROR = "the cluster could not decide"
+NO_QUORUM_ERROR = f"{NOT_COMMITTED_ERROR}: a quorum of hosts is not reachable, or the bus has just started"
 
 
 class HostRunner:
@@ -98,7 +98,7 @@ class HostRunner:
         )
         version = host.incarnation * SEQS_PER_INCARNATION
         self._records: RecordCache = {}
-        self.published = PublishedView(self._view(version))
+        self.published = PublishedView(self._build_view(version))
         self.newly_published = trio.Event()
         self._priority_nodes: frozenset[NodeId] = frozenset()
 
@@ -109,13 +109,13 @@ class HostRunner:
             tasks.start_soon(self._save_loop)
             tasks.start_soon(self._check_liveness)
             self._tasks = tasks
-            with self.events():
+            with self.handling_events():
                 pass
             task_status.started()
             await trio.sleep_forever()
 
     @contextmanager
-    def events(self) -> Iterator[Host]:
+    def handling_events(self) -> Iterator[Host]:
         """Wrap every input to the state machine in this context. The resulting effects are executed on
         exit.
         """
@@ -124,7 +124,7 @@ class HostRunner:
         if self.lease is not None:
             self.lease.update(self.host, now_ms=clock.boottime_ms(), unix_ms=clock.unix_ms())
         self._execute_steps()
-        self._publish()
+        self._publish_view()
         for change in self.host.take_primary_changes():
             self._tasks.start_soon(self._record_primary_change, change)
         self._timer_wakeup.set()
@@ -139,7 +139,7 @@ class HostRunner:
     @property
     def commit_error(self) -> str:
         """The error message for a change that was not committed in time."""
-        return f"{COULD_NOT_DECIDE}: {self._disk_error}" if self._disk_error else NO_QUORUM
+        return f"{NOT_COMMITTED_ERROR}: {self._disk_error}" if self._disk_error else NO_QUORUM_ERROR
 
     async def wait_until_coordinator(self) -> bool:
         """Return whether this host is the coordinator, waiting up to `COMMIT_TIMEOUT_S` for it to be
@@ -197,10 +197,10 @@ class HostRunner:
         if self._priority_nodes is priority_nodes:
             self._priority_nodes = frozenset()
             self.wake_links()
-            with self.events():
+            with self.handling_events():
                 pass
 
-    def watch(
+    def watch_process(
         self, incarnation: Incarnation, process: ProcessIdentity, page: HeartbeatPage | None = None
     ) -> None:
         """Watch an incarnation's process and report its exit to the state machine."""
@@ -220,9 +220,9 @@ class HostRunner:
             self._exits[incarnation.node_id] = ProcessExit(incarnation, heartbeat, watched.is_hung)
             if heartbeat is not None and heartbeat.command:
                 log.warning(
-                    "%s exited while executing %s", self._name(incarnation), heartbeat.command.upper()
+                    "%s exited while executing %s", self._display_name(incarnation), heartbeat.command.upper()
                 )
-            with self.events() as host:
+            with self.handling_events() as host:
                 host.nodes.handle_exited(
                     incarnation, watched.final_offsets(incarnation), unix_ms=clock.unix_ms()
                 )
@@ -282,13 +282,13 @@ class HostRunner:
             for directive in step.directives:
                 self._send_directive(directive)
             for incarnation in step.kill:
-                self._kill_hung(incarnation)
+                self._kill_hung_node(incarnation)
             if step.save is not None:
                 self._unsaved, self._send_after_save = step.save, step.then_send
                 self._save_requested.set()
 
-    def _kill_hung(self, incarnation: Incarnation) -> None:
-        watched, name = self._processes.get(incarnation), self._name(incarnation)
+    def _kill_hung_node(self, incarnation: Incarnation) -> None:
+        watched, name = self._processes.get(incarnation), self._display_name(incarnation)
         if watched is None:
             log.warning("%s is unresponsive, but its process is unknown to this bus", name)
             return
@@ -300,7 +300,7 @@ class HostRunner:
         if not was_killed:
             self._hangs.record_kill(incarnation.node_id, self.host.cluster_map, unix_ms=unix_ms)
 
-    def _name(self, incarnation: Incarnation) -> str:
+    def _display_name(self, incarnation: Incarnation) -> str:
         """Return the display name of an incarnation's node, even if the node has left the cluster."""
         return self.host.cluster_map.names.get(incarnation.node_id, incarnation.node_id[:8])
 
@@ -314,7 +314,7 @@ class HostRunner:
             with trio.move_on_after(max(deadline_ms - clock.boottime_ms(), 0) / 1_000):
                 await self._timer_wakeup.wait()
                 continue
-            with self.events():
+            with self.handling_events():
                 pass
 
     async def _save_loop(self) -> None:
@@ -330,13 +330,13 @@ class HostRunner:
             except OSError as exc:
                 log.error("cannot write %s, retrying: %s", self._state_file.path, exc)
                 self._disk_error = f"cannot write {self._state_file.path}: {exc.strerror or exc}"
-                await trio.sleep(SAVE_RETRY_MS / 1_000)
+                await trio.sleep(SAVE_RETRY_DELAY_MS / 1_000)
                 self._save_requested.set()
                 continue
             self._unsaved, self._disk_error = None, ""
             for envelope in self._send_after_save:
                 self.send(envelope)
-            with self.events() as host:
+            with self.handling_events() as host:
                 host.handle_saved(now_ms=clock.boottime_ms())
 
     async def _check_liveness(self) -> None:
@@ -345,7 +345,7 @@ class HostRunner:
         while True:
             await trio.sleep(self._node_timeout_ms / CHECKS_PER_TIMEOUT / 1_000)
             responsive = {run.node_id for run, watched in self._processes.items() if watched.is_responsive()}
-            with self.events() as host:
+            with self.handling_events() as host:
                 host.check_nodes(responsive, now_ms=clock.boottime_ms(), unix_ms=clock.unix_ms())
                 # Report only waits that span two checks, so that a normal failover is never shown as an
                 # outage.
@@ -354,9 +354,9 @@ class HostRunner:
                     shard_id: text for shard_id, text in waits.items() if shard_id in previously_waiting
                 }
                 previously_waiting = waits.keys()
-            self._hangs.record_spared(self.host.nodes.node_states.values(), self.host.cluster_map)
+            self._hangs.record_left_running(self.host.nodes.node_states.values(), self.host.cluster_map)
 
-    def _view(self, version: int) -> ClusterView:
+    def _build_view(self, version: int) -> ClusterView:
         return build_view(
             self.host.cluster_map,
             self.host.node_states,
@@ -366,7 +366,7 @@ class HostRunner:
             host_id=self.host.host_id,
         )
 
-    def _publish(self) -> None:
+    def _publish_view(self) -> None:
         """Publish the view if it has changed."""
         if self._waits:
             self._waits = {
@@ -377,7 +377,7 @@ class HostRunner:
             return
         self._view_inputs = view_inputs
         before = self.published.view
-        view = self._view(before.version + 1)
+        view = self._build_view(before.version + 1)
         changed = changed_nodes(before, view)
         if not changed and view.current_epoch == before.current_epoch:
             return

@@ -9,7 +9,7 @@ from pycluster.files.lease_page import LeasePage
 
 SHORT_ID_DIGITS = 8
 """The number of host id digits to display."""
-SETTLE_MS = 100
+REGAINED_LEASE_DELAY_MS = 100
 """How long a lease regained after expiry is withheld, so that nodes first learn of changes committed without
 this host.
 """
@@ -59,7 +59,7 @@ class SharedLease:
             return True
         if self._regained_ms is None:
             self._regained_ms = now_ms
-        return now_ms >= self._regained_ms + SETTLE_MS
+        return now_ms >= self._regained_ms + REGAINED_LEASE_DELAY_MS
 
 
 def lease_expired_message(cluster_map: ClusterMap, host_id: HostId, since_unix_ms: int | None) -> str:

@@ -9,7 +9,7 @@ from typing import Any
 import trio
 
 import pycluster.node
-from pycluster.bus.plain.relay import CONTROL_NAME
+from pycluster.bus.plain.relay import CONTROL_SOCKET_NAME
 from pycluster.runtime.processes import ProcessIdentity
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -48,7 +48,7 @@ class RelayManager(HelperManager):
         """
         # A relay that does not receive the request is stopped anyway.
         with contextlib.suppress(OSError), trio.socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as control:
-            await control.sendto(b"leave\n", str(self._directory.path / CONTROL_NAME))
+            await control.sendto(b"leave\n", str(self._directory.path / CONTROL_SOCKET_NAME))
         with trio.move_on_after(DRAIN_TIMEOUT_S):
             await identity.wait_for_exit()
         await super()._terminate(identity)
@@ -64,5 +64,5 @@ class RelayManager(HelperManager):
             "log": str(self._directory.relay_log),
             "record": str(self._directory.relay_pid_file),
             "fields": {"ports": ports},
-            "spec": {"program": str(PROGRAM), "control": str(self._directory.path / CONTROL_NAME)},
+            "spec": {"program": str(PROGRAM), "control": str(self._directory.path / CONTROL_SOCKET_NAME)},
         }

@@ -6,7 +6,7 @@ from functools import partial
 
 import trio
 
-from pycluster.bus.runner.runner import COULD_NOT_DECIDE
+from pycluster.bus.runner.runner import NOT_COMMITTED_ERROR
 from pycluster.bus.runner.shared_lease import host_display_name
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId, HostRecord
 from pycluster.cluster.map.cluster_settings import ClusterSettings
@@ -105,7 +105,7 @@ async def _change(directory: ClusterDirectory, cluster_map: ClusterMap, change: 
         reply = await query_bus(directory.bus_socket, request, RequestDone, timeout_s=REPLY_TIMEOUT_S)
     except NoStatusError as exc:
         raise SupervisorError(f"this host's bus is not responding: {exc}") from exc
-    if reply.problem.startswith(COULD_NOT_DECIDE):
+    if reply.problem.startswith(NOT_COMMITTED_ERROR):
         # The coordinator keeps trying to commit it.
         raise PartiallyAppliedError(
             f"{reply.problem}. The change may still be committed later; check the current value before "

@@ -200,7 +200,7 @@ class JoiningHost:
         Raises:
             InputError: the cluster rejected this host. Nothing was changed.
         """
-        from pycluster.bus.runner.runner import COULD_NOT_DECIDE
+        from pycluster.bus.runner.runner import NOT_COMMITTED_ERROR
         from pycluster.cluster.messages.join import JoinReply, JoinRequest
         from pycluster.supervisor.directory.bus_state import to_planned_nodes
 
@@ -220,7 +220,9 @@ class JoiningHost:
                 self._refresh_coordinator()
                 continue
             # Hosts that have just started or lost their coordinator may have elected another in the meantime.
-            is_undecided = reply.problem.startswith(COULD_NOT_DECIDE) and clock.monotonic_ms() <= deadline_ms
+            is_undecided = (
+                reply.problem.startswith(NOT_COMMITTED_ERROR) and clock.monotonic_ms() <= deadline_ms
+            )
             if not (is_undecided and self._refresh_coordinator()):
                 break
         if reply.cluster_map is None:

@@ -6,7 +6,7 @@ from functools import partial
 
 import trio
 
-from pycluster.bus.requests.query_handler import EARLIER_VERSION
+from pycluster.bus.requests.query_handler import OLDER_VERSION_ERROR
 from pycluster.bus.runner.shared_lease import host_display_name
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId, HostRecord
 from pycluster.cluster.messages.host_requests import RestartHost, RestartStatus, RestartStatusRequest
@@ -57,7 +57,7 @@ def restart_hosts(hosts: Sequence[HostRecord], send: Send, wait_until_healthy: W
 
 def _restart_host(host: HostRecord, send: Send, report: Report) -> None:
     state = send(RestartHost(host_id=host.host_id))
-    if state.problem == EARLIER_VERSION:
+    if state.problem == OLDER_VERSION_ERROR:
         raise SupervisorError(f"{state.problem}; run `pycluster restart --rolling` on that host")
     if state.problem:
         raise SupervisorError(state.problem)

@@ -9,7 +9,7 @@ import trio.testing
 from unit.cluster.bus_clients import STATS, connect, join, next_of, receive, running_bus
 from unit.cluster.plans import hello, run_id
 
-from pycluster.bus.requests.sessions import UNSUPPORTED_REQUEST
+from pycluster.bus.requests.sessions import UNSUPPORTED_REQUEST_ERROR
 from pycluster.bus.spec import BusSpec
 from pycluster.cluster.messages.local import BusStatusRequest, HelloRefused, NodeExited, encode
 from pycluster.cluster.messages.requests import RequestDone
@@ -80,4 +80,6 @@ async def test_unknown_notifications_are_ignored_and_unknown_requests_are_reject
         frames, _ = await join(spec, 0)
         await frames.send({"v": 2, "t": "NodeMood", "mood": "good"})
         await frames.send({"v": 2, "t": "NodeWish", "number": 7})
-        assert await next_of(frames, RequestDone) == RequestDone(request_id=7, problem=UNSUPPORTED_REQUEST)
+        assert await next_of(frames, RequestDone) == RequestDone(
+            request_id=7, problem=UNSUPPORTED_REQUEST_ERROR
+        )

@@ -46,7 +46,7 @@ async def test_port_change_is_saved_before_it_is_broadcast(spec: BusSpec) -> Non
 async def test_change_is_not_broadcast_until_saving_succeeds(
     spec: BusSpec, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(host_runner, "SAVE_RETRY_MS", 1)
+    monkeypatch.setattr(host_runner, "SAVE_RETRY_DELAY_MS", 1)
     failures = iter([OSError("disk full"), OSError("disk full")])
     save = StateFile.save
 

@@ -2,7 +2,7 @@
 
 from unit.cluster.plans import HOST_ID, incarnation_of
 
-from pycluster.bus.peers.queue import MESSAGES_MAX, STALE_MS, PeerQueue
+from pycluster.bus.peers.queue import MESSAGE_TTL_MS, MESSAGES_MAX, PeerQueue
 from pycluster.cluster.messages.incarnations import NodeDirective
 from pycluster.cluster.messages.peers import (
     Ballot,
@@ -47,8 +47,8 @@ def test_directives_gossip_updates_and_replies_do_not_supersede_each_other() -> 
 def test_stale_messages_are_dropped() -> None:
     queue = PeerQueue()
     queue.put(heartbeat(1), now_ms=0)
-    queue.put(HostReportAck(seq=1), now_ms=STALE_MS)
-    assert drain(queue, now_ms=STALE_MS + 1) == [HostReportAck(seq=1)]
+    queue.put(HostReportAck(seq=1), now_ms=MESSAGE_TTL_MS)
+    assert drain(queue, now_ms=MESSAGE_TTL_MS + 1) == [HostReportAck(seq=1)]
 
 
 def test_oldest_messages_are_dropped_when_the_queue_is_full() -> None:

@@ -161,7 +161,7 @@ async def test_rejected_peer_receives_the_reason(
 async def test_idle_or_invalid_connections_do_not_block_other_peers(
     specs: tuple[BusSpec, ...], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("pycluster.bus.peers.listener.UNAUTHENTICATED_MAX", 4)
+    monkeypatch.setattr("pycluster.bus.peers.listener.PENDING_HANDSHAKES_MAX", 4)
     async with running_bus(specs[0]), AsyncExitStack() as connections:
         for number in range(20):
             stream = await trio.open_tcp_stream("127.0.0.1", specs[0].bus_port)

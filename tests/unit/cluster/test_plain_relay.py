@@ -8,7 +8,7 @@ import trio
 from support.waiting import WAIT_TIMEOUT_S
 from unit.cluster.plans import HOST_ID, planned_cluster_map, planned_view
 
-from pycluster.bus.plain.relay import CONTROL_NAME, RelayRouteSender, relay_token
+from pycluster.bus.plain.relay import CONTROL_SOCKET_NAME, RelayRouteSender, relay_token
 from pycluster.cluster.map.cluster_map import HostRecord
 
 OTHER_HOST_ID, RUN_ID = "c" * 40, "f" * 40
@@ -58,7 +58,7 @@ async def test_relay_receives_a_new_route_as_soon_as_the_primary_changes(
         memcached={11211: 6379, 11212: 6380},
     )
     with trio.socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as relay, trio.fail_after(WAIT_TIMEOUT_S):
-        await relay.bind(str(tmp_path / CONTROL_NAME))
+        await relay.bind(str(tmp_path / CONTROL_SOCKET_NAME))
         nursery.start_soon(sender.run)
         for host_id, waits_for, expected in (
             (HOST_ID, "", f"here 127.0.0.1 7001 {TOKEN}"),

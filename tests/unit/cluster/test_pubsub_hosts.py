@@ -10,9 +10,9 @@ import trio
 import trio.testing
 
 from pycluster.bus.peers.stream import PeerStream
-from pycluster.bus.pubsub.hosts import RECONNECT_FIRST_S, PubSubBridge, SubscriptionsRequest
+from pycluster.bus.pubsub.hosts import RECONNECT_DELAY_MIN_S, PubSubBridge, SubscriptionsRequest
 from pycluster.bus.pubsub.hub import PubSubHub
-from pycluster.bus.pubsub.relay import RELAY_NAME
+from pycluster.bus.pubsub.relay import RELAY_SOCKET_NAME
 from pycluster.cluster.messages.local import encode
 from pycluster.cluster.messages.pubsub import PeerDisconnected, PeerListingBegin
 
@@ -78,10 +78,10 @@ async def test_reconnect_backoff_resets_when_the_remote_host_connects(
     hosts = PubSubBridge(PubSubHub(()), runner, tmp_path, call, random.Random(1))
     nursery.start_soon(hosts.run)
     called_at_s = [await called.receive() for _ in range(10)]
-    assert called_at_s[-1] - called_at_s[-2] > 5 * RECONNECT_FIRST_S
+    assert called_at_s[-1] - called_at_s[-2] > 5 * RECONNECT_DELAY_MIN_S
     caller: Any = FakePeerStream()
     nursery.start_soon(hosts.serve, caller, SubscriptionsRequest())
-    assert await called.receive() - called_at_s[-1] <= RECONNECT_FIRST_S
+    assert await called.receive() - called_at_s[-1] <= RECONNECT_DELAY_MIN_S
     nursery.cancel_scope.cancel()
 
 
@@ -101,9 +101,9 @@ async def test_connection_survives_nodes_that_are_not_in_the_cluster_map(
     nursery.start_soon(PubSubBridge(hub, runner, tmp_path, call, random.Random(1)).run)
     await remote.inject(PeerListingBegin(node_id=OLD_NODE, link="node-1.sock"))
     await remote.inject(PeerListingBegin(node_id=NEW_NODE, link="node-2.sock"))
-    assert (hub.link_of(OLD_NODE), hub.link_of(NEW_NODE)) == (RELAY_NAME, None)
+    assert (hub.socket_name_of(OLD_NODE), hub.socket_name_of(NEW_NODE)) == (RELAY_SOCKET_NAME, None)
     runner.set_nodes(NEW_NODE)
     await remote.inject(PeerDisconnected(node_id=OLD_NODE))
-    assert (hub.link_of(OLD_NODE), hub.link_of(NEW_NODE)) == (None, RELAY_NAME)
+    assert (hub.socket_name_of(OLD_NODE), hub.socket_name_of(NEW_NODE)) == (None, RELAY_SOCKET_NAME)
     assert calls == [REMOTE_HOST]
     nursery.cancel_scope.cancel()

@@ -9,7 +9,7 @@ import trio.testing
 from support.waiting import WAIT_TIMEOUT_S
 from unit.cluster.test_pubsub_frames import batch
 
-from pycluster.bus.pubsub.relay import RELAY_NAME, PubSubRelay
+from pycluster.bus.pubsub.relay import RELAY_SOCKET_NAME, PubSubRelay
 from pycluster.cluster.pubsub.frames import hello
 from pycluster.runtime.private_socket import listen_privately
 
@@ -51,7 +51,7 @@ def relay(tmp_path: Path) -> RelayHarness:
 async def test_messages_for_remote_nodes_are_forwarded(relay: RelayHarness, nursery: trio.Nursery) -> None:
     with trio.fail_after(WAIT_TIMEOUT_S):
         await nursery.start(relay.relay.run)
-        async with await trio.open_unix_socket(relay.directory / RELAY_NAME) as stream:
+        async with await trio.open_unix_socket(relay.directory / RELAY_SOCKET_NAME) as stream:
             await stream.send_all(HELLO + batch(f"{REMOTE_NODE} {LOCAL_NODE}".encode(), b"messages"))
             await relay.has_sent.wait()
         assert relay.sent == [([REMOTE_NODE, LOCAL_NODE], b"messages")]
@@ -63,11 +63,11 @@ async def test_invalid_frame_closes_only_that_link(
 ) -> None:
     with trio.fail_after(WAIT_TIMEOUT_S):
         await nursery.start(relay.relay.run)
-        async with await trio.open_unix_socket(relay.directory / RELAY_NAME) as stream:
+        async with await trio.open_unix_socket(relay.directory / RELAY_SOCKET_NAME) as stream:
             await stream.send_all(b"PING\r\nPING\r\n")
             assert await stream.receive_some() == b""
         assert "node (unknown) closed: received an unexpected frame of kind 80" in caplog.text
-        async with await trio.open_unix_socket(relay.directory / RELAY_NAME) as stream:
+        async with await trio.open_unix_socket(relay.directory / RELAY_SOCKET_NAME) as stream:
             await stream.send_all(HELLO + batch(REMOTE_NODE.encode(), b"x"))
             await relay.has_sent.wait()
         nursery.cancel_scope.cancel()

@@ -8,7 +8,7 @@ import attrs
 from unit.cluster.one_host import HostHarness
 from unit.cluster.plans import HOST_ID, incarnation_of, node_id, planned_cluster_map
 
-from pycluster.bus.hosts import ACCEPTED_FROM_NON_MEMBERS
+from pycluster.bus.hosts import NON_MEMBER_MESSAGE_TYPES
 from pycluster.cluster.consensus.persistent_state import initial_state
 from pycluster.cluster.consensus.recovery import lost_shards, without_hosts
 from pycluster.cluster.host import Host
@@ -103,7 +103,7 @@ def test_returning_lost_host_is_neither_coordinator_nor_lease_holder() -> None:
             host.handle_time(now_ms=now_ms)
             while (step := host.poll_step()) is not None:
                 for envelope in (*step.send, *step.then_send):
-                    if other is returned or isinstance(envelope.message, ACCEPTED_FROM_NON_MEMBERS):
+                    if other is returned or isinstance(envelope.message, NON_MEMBER_MESSAGE_TYPES):
                         other.handle_message(host.host_id, envelope.message, now_ms=now_ms)
                 if step.save is not None:
                     host.handle_saved(now_ms=now_ms)

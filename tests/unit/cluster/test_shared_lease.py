@@ -10,7 +10,7 @@ import pytest
 from unit.cluster.one_host import TIMEOUT_MS
 from unit.cluster.plans import HOST_ID, incarnation_of, node_id, planned_cluster_map
 
-from pycluster.bus.runner.shared_lease import SETTLE_MS, SharedLease, lease_expired_message
+from pycluster.bus.runner.shared_lease import REGAINED_LEASE_DELAY_MS, SharedLease, lease_expired_message
 from pycluster.cluster.consensus.leases import LEASE_MS
 from pycluster.cluster.consensus.persistent_state import initial_state
 from pycluster.cluster.controller.node_health import NodeHealth
@@ -53,7 +53,7 @@ def test_new_lease_after_expiry_is_delayed_until_nodes_have_the_latest_map(tmp_p
     lease = SharedLease(page)
     assert update(1_200, now_ms=900) == 1_200
     assert update(6_000, now_ms=5_000) == 1_200
-    assert update(6_000, now_ms=5_000 + SETTLE_MS - 1) == 1_200
+    assert update(6_000, now_ms=5_000 + REGAINED_LEASE_DELAY_MS - 1) == 1_200
     assert update(6_250, now_ms=5_250) == 6_250
     assert update(6_500, now_ms=5_500) == 6_500
 

@@ -6,7 +6,7 @@ import attrs
 import pytest
 from unit.cluster.plans import HOST_ID, planned_cluster_map
 
-from pycluster.bus.requests.query_handler import EARLIER_VERSION
+from pycluster.bus.requests.query_handler import OLDER_VERSION_ERROR
 from pycluster.cluster.map.cluster_map import HostRecord
 from pycluster.cluster.messages.host_requests import RestartHost, RestartStatus, RestartStatusRequest
 from pycluster.supervisor.errors import SupervisorError
@@ -67,4 +67,4 @@ def test_first_failure_aborts_and_lists_remaining_hosts() -> None:
 
 def test_host_on_older_version_fails_with_manual_command() -> None:
     with pytest.raises(SupervisorError, match="run `pycluster restart --rolling` on that host"):
-        _FakeHosts([RestartStatus(problem=EARLIER_VERSION)]).restart()
+        _FakeHosts([RestartStatus(problem=OLDER_VERSION_ERROR)]).restart()

@@ -8,7 +8,7 @@ import pytest
 from unit.cluster.plans import HOST_ID, node_id, planned_cluster_map
 
 from pycluster.bus.peers.handshake import PeerIdentity
-from pycluster.bus.runner.runner import NO_QUORUM
+from pycluster.bus.runner.runner import NO_QUORUM_ERROR
 from pycluster.cluster.map.cluster_map import HostRecord
 from pycluster.cluster.messages.join import ClusterInfoReply, JoinReply, JoinRequest
 from pycluster.supervisor.diagnostics.hosts import host_lines, is_needed_for_quorum
@@ -218,7 +218,7 @@ def test_join_retries_at_new_coordinator_after_no_quorum(
         if not isinstance(request, JoinRequest):
             return attrs.evolve(joiner.cluster, coordinator=other), None, ""
         requests.append(target.host)
-        return JoinReply(problem=NO_QUORUM), None, ""
+        return JoinReply(problem=NO_QUORUM_ERROR), None, ""
 
     monkeypatch.setattr("pycluster.supervisor.provisioning.joining._query_bus", fake_query_bus)
     with pytest.raises(InputError, match="could not decide"):
