@@ -13,19 +13,19 @@ from click.core import ParameterSource
 from pycluster.chaos import faults as process_faults
 from pycluster.chaos import host_faults, host_scenarios, scenarios, stale_reads
 from pycluster.chaos.counterexample import format_counterexample
-from pycluster.chaos.history import NEVER, write_history
+from pycluster.chaos.history import INDETERMINATE_END_TIME, write_history
 from pycluster.chaos.html_report import to_html
-from pycluster.chaos.run import Outcome, Plan
+from pycluster.chaos.run import Outcome, RunOptions
 from pycluster.chaos.runner import HOST_PROBE_FAULTS, HOST_PROBE_SCENARIOS, run_on_hosts, run_on_one_host
-from pycluster.chaos.scenarios import SkippedError, UnexpectedError
+from pycluster.chaos.scenarios import SkippedError, UnexpectedBehaviorError
 from pycluster.chaos.timeline import Event, RecoveryTimeoutError
 from pycluster.chaos.verdict import Verdict
 from pycluster.supervisor.commands.options import directory_option
 from pycluster.supervisor.commands.quantities import Seconds
 from pycluster.supervisor.errors import InputError, SupervisorError
 
-KINDS = (*process_faults.KINDS, *stale_reads.FAULTS)
-HOST_KINDS = (*host_faults.KINDS, *HOST_PROBE_FAULTS)
+FAULT_KINDS = (*process_faults.FAULT_KINDS, *stale_reads.FAULTS)
+HOST_FAULT_KINDS = (*host_faults.FAULT_KINDS, *HOST_PROBE_FAULTS)
 SCENARIOS = (*scenarios.SCENARIOS, *stale_reads.SCENARIOS)
 HOST_SCENARIOS = (*host_scenarios.SCENARIOS, *HOST_PROBE_SCENARIOS)
 
@@ -43,7 +43,7 @@ HOST_SCENARIOS = (*host_scenarios.SCENARIOS, *HOST_PROBE_SCENARIOS)
     "--faults",
     default="",
     metavar="LIST",
-    help=f"Faults to inject, from {','.join(KINDS)}; with --hosts, from {','.join(HOST_KINDS)}.  "
+    help=f"Faults to inject, from {','.join(FAULT_KINDS)}; with --hosts, from {','.join(HOST_FAULT_KINDS)}.  "
     "[default: all]",
 )
 @click.option(
@@ -103,8 +103,8 @@ def chaos(
       pycluster chaos --faults kill-primary,stop --seed 7 --html run.html
       pycluster chaos --hosts 3 --scenario host_cut_off
     """
-    plan = Plan(
-        kinds=_parse_faults(faults, HOST_KINDS if hosts else KINDS),
+    plan = RunOptions(
+        kinds=_parse_faults(faults, HOST_FAULT_KINDS if hosts else FAULT_KINDS),
         seconds=seconds,
         seed=random.randrange(1_000_000) if seed is None else seed,
         clients=clients,
@@ -131,9 +131,9 @@ def chaos(
     except SkippedError as exc:
         click.echo(f"skipped: {exc}")
         return
-    except (RecoveryTimeoutError, UnexpectedError) as exc:
+    except (RecoveryTimeoutError, UnexpectedBehaviorError) as exc:
         raise SupervisorError(f"{exc} (seed {plan.seed})") from exc
-    summary = describe(outcome.verdict)
+    summary = describe_verdict(outcome.verdict)
     if html is not None:
         html.write_text(to_html(outcome, f"pycluster chaos, seed {plan.seed}", summary), encoding="utf-8")
     if history is not None:
@@ -155,7 +155,9 @@ def chaos(
 
 def _describe_coverage(outcome: Outcome) -> str:
     """Summarize the number of direct-client operations per port type."""
-    completed = Counter(each.endpoint.split()[0] for each in outcome.transactions if each.end != NEVER)
+    completed = Counter(
+        each.endpoint.split()[0] for each in outcome.transactions if each.end != INDETERMINATE_END_TIME
+    )
     parts = [f"{count} at {kind} ports" for kind, count in sorted(completed.items())]
     indeterminate = len(outcome.transactions) - completed.total()
     return f"operations of direct clients: {', '.join([*parts, f'{indeterminate} indeterminate'])}"
@@ -169,7 +171,7 @@ def _parse_faults(faults: str, known: Sequence[str]) -> Sequence[str]:
     return kinds or known
 
 
-def describe(verdict: Verdict) -> str:
+def describe_verdict(verdict: Verdict) -> str:
     """Summarize a verdict in one line."""
     parts = [
         f"{verdict.writes} acknowledged writes, longest gap {verdict.longest_gap_ms:.0f} ms",

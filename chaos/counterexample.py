@@ -5,7 +5,7 @@ from collections.abc import Sequence
 
 import attrs
 
-from pycluster.chaos.history import NEVER, Item, Transaction
+from pycluster.chaos.history import INDETERMINATE_END_TIME, Item, Transaction
 from pycluster.chaos.linearizability import Result, check
 
 TIMEOUT_S = 10.0
@@ -27,7 +27,7 @@ def shrink(history: Sequence[Transaction], *, timeout_s: float = TIMEOUT_S) -> l
         while start < len(smallest):
             if (remaining_s := deadline - time.monotonic()) <= 0:
                 return smallest
-            candidate = _without(smallest, start, start + size)
+            candidate = _without_operations(smallest, start, start + size)
             if check(candidate, timeout_s=remaining_s) is Result.NOT_LINEARIZABLE:
                 smallest = candidate
             else:
@@ -40,14 +40,14 @@ def format_counterexample(history: Sequence[Transaction], *, origin: float) -> s
     """Format one line per operation, with times in seconds since ``origin``."""
     lines = []
     for each in history[:LINES_MAX]:
-        end = "?" if each.end == NEVER else f"{each.end - origin:.4f}"
+        end = "?" if each.end == INDETERMINATE_END_TIME else f"{each.end - origin:.4f}"
         effects = [
             f"{verb} {_format_items(items)}"
             for verb, items in (("read", each.reads), ("wrote", each.writes))
             if items
         ]
         where = f" at {each.endpoint}" if each.endpoint else ""
-        outcome = " (indeterminate)" if each.end == NEVER else ""
+        outcome = " (indeterminate)" if each.end == INDETERMINATE_END_TIME else ""
         interval = f"{each.begin - origin:9.4f} to {end:<9}"
         lines.append(f"{interval} {each.command}{where}: {', '.join(effects)}{outcome}")
     if len(history) > LINES_MAX:
@@ -55,7 +55,7 @@ def format_counterexample(history: Sequence[Transaction], *, origin: float) -> s
     return "\n".join(lines)
 
 
-def _without(history: Sequence[Transaction], start: int, stop: int) -> list[Transaction]:
+def _without_operations(history: Sequence[Transaction], start: int, stop: int) -> list[Transaction]:
     """Remove a range of operations, and every read that one of them might have explained."""
     removed = {item for each in history[start:stop] for item in each.writes}
     remaining = []

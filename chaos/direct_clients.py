@@ -18,11 +18,11 @@ from pycluster.chaos.connections import (
     NotExecutedError,
     RespConnection,
 )
-from pycluster.chaos.history import NEVER, Item, Transaction
-from pycluster.chaos.scenarios import UnexpectedError
+from pycluster.chaos.history import INDETERMINATE_END_TIME, Item, Transaction
+from pycluster.chaos.scenarios import UnexpectedBehaviorError
 from pycluster.chaos.topology import Endpoint, PortKind
 
-NOT_EXECUTED = frozenset(
+NOT_EXECUTED_ERROR_CODES = frozenset(
     ("MOVED", "ASK", "TRYAGAIN", "CLUSTERDOWN", "LOADING", "MASTERDOWN", "READONLY", "EXECABORT")
 )
 """Errors after which clients may safely retry. A write that takes effect despite one is a violation."""
@@ -51,7 +51,7 @@ class Recorder:
 class DirectClient(ABC):
     """Operations on a key group. Each returns its record, or None if it failed or is indeterminate.
 
-    Single-key operations use the first key. All raise UnexpectedError for a malformed reply.
+    Single-key operations use the first key. All raise UnexpectedBehaviorError for a malformed reply.
     """
 
     def __init__(self, endpoint: Endpoint, recorder: Recorder) -> None:
@@ -86,16 +86,16 @@ class DirectClient(ABC):
     def close(self) -> None:
         """Close the connection."""
 
-    def _new_items(self, keys: Keys) -> dict[str, str]:
+    def _generate_writes(self, keys: Keys) -> dict[str, str]:
         return {key: self._recorder.new_value() for key in keys}
 
-    def _record(
+    def _run_and_record(
         self, command: str, send: Callable[[], Items], writes: dict[str, str], condition: Items = ()
     ) -> Transaction | None:
         """Run ``send``, which returns the values it observed. ``writes`` apply if ``condition`` holds."""
         attempt = Transaction(
             begin=time.monotonic(),
-            end=NEVER,
+            end=INDETERMINATE_END_TIME,
             reads=condition,
             writes=tuple(writes.items()),
             command=command,
@@ -113,8 +113,10 @@ class DirectClient(ABC):
         self._recorder.history.append(completed)
         return completed
 
-    def _malformed(self, reply: object) -> UnexpectedError:
-        return UnexpectedError(f"{self._label} sent a reply that does not match its request: {reply!r:.200}")
+    def _malformed_reply_error(self, reply: object) -> UnexpectedBehaviorError:
+        return UnexpectedBehaviorError(
+            f"{self._label} sent a reply that does not match its request: {reply!r:.200}"
+        )
 
 
 class RespClient(DirectClient):
@@ -125,64 +127,70 @@ class RespClient(DirectClient):
         self._connection = RespConnection(endpoint.target, timeout_s)
 
     def get(self, keys: Keys) -> Transaction | None:
-        return self._record("GET", lambda: self._items(keys[:1], [self._call(("GET", keys[0]))]), {})
+        return self._run_and_record(
+            "GET", lambda: self._parse_items(keys[:1], [self._call(("GET", keys[0]))]), {}
+        )
 
     def set(self, keys: Keys) -> Transaction | None:
-        writes = self._new_items(keys[:1])
+        writes = self._generate_writes(keys[:1])
 
         def send() -> Items:
             if (reply := self._call(("SET", keys[0], writes[keys[0]]))) != "OK":
-                raise self._malformed(reply)
+                raise self._malformed_reply_error(reply)
             return ()
 
-        return self._record("SET", send, writes)
+        return self._run_and_record("SET", send, writes)
 
     def mget(self, keys: Keys) -> Transaction | None:
         """Read all keys with one command."""
-        return self._record("MGET", lambda: self._items(keys, self._call(("MGET", *keys))), {})
+        return self._run_and_record("MGET", lambda: self._parse_items(keys, self._call(("MGET", *keys))), {})
 
     def compare_and_set(self, keys: Keys) -> Transaction | None:
         """Read a key, and replace the value if it is unchanged."""
         if (read := self.get(keys)) is None:
             return None
-        [(key, expected)], writes = read.reads, self._new_items(keys[:1])
+        [(key, expected)], writes = read.reads, self._generate_writes(keys[:1])
         command = ("SET", key, writes[key], *(("NX",) if expected is None else ("IFEQ", expected)), "GET")
-        return self._record("SET IFEQ", lambda: self._items([key], [self._call(command)]), writes, read.reads)
+        return self._run_and_record(
+            "SET IFEQ", lambda: self._parse_items([key], [self._call(command)]), writes, read.reads
+        )
 
     def multi(self, keys: Keys, write_count: int = 2) -> Transaction | None:
         """Read all keys and write the first ``write_count`` in one MULTI block."""
-        writes = self._new_items(keys[:write_count])
-        return self._record("MULTI", lambda: self._exec(keys, writes), writes)
+        writes = self._generate_writes(keys[:write_count])
+        return self._run_and_record("MULTI", lambda: self._exec(keys, writes), writes)
 
-    def script(self, keys: Keys, write_count: int = 2) -> Transaction | None:
+    def run_script(self, keys: Keys, write_count: int = 2) -> Transaction | None:
         """Read all keys and write the first ``write_count`` in one script."""
-        writes = self._new_items(keys[:write_count])
+        writes = self._generate_writes(keys[:write_count])
         command = ("EVAL", SWAP_SCRIPT, str(len(keys)), *keys, *writes.values())
-        return self._record("EVAL", lambda: self._items(keys, self._call(command)), writes)
+        return self._run_and_record("EVAL", lambda: self._parse_items(keys, self._call(command)), writes)
 
     def watch(self, keys: Keys) -> Transaction | None:
         """WATCH and read all keys, and write two of them if none has changed."""
 
         def watch_and_read() -> Items:
             watched, values = self._connection.execute(("WATCH", *keys), ("MGET", *keys))
-            self._raise_error(watched)
-            return self._items(keys, self._raise_error(values))
+            self._raise_if_error(watched)
+            return self._parse_items(keys, self._raise_if_error(values))
 
-        if (read := self._record("WATCH, MGET", watch_and_read, {})) is None:
+        if (read := self._run_and_record("WATCH, MGET", watch_and_read, {})) is None:
             # Keys that remained watched would abort a later MULTI block.
             self.close()
             return None
-        writes = self._new_items(keys[:2])
-        return self._record("WATCH, MULTI", lambda: self._exec((), writes) + read.reads, writes, read.reads)
+        writes = self._generate_writes(keys[:2])
+        return self._run_and_record(
+            "WATCH, MULTI", lambda: self._exec((), writes) + read.reads, writes, read.reads
+        )
 
     def random_read(self, keys: Keys, rng: random.Random) -> Transaction | None:
         if rng.random() < 0.25:
-            return rng.choice((self.multi, self.script))(keys, 0)
+            return rng.choice((self.multi, self.run_script))(keys, 0)
         return rng.choice((self.get, self.mget))(keys)
 
     def random_write(self, keys: Keys, rng: random.Random) -> Transaction | None:
         operations: list[Callable[[Keys], Transaction | None]]
-        operations = [self.set, self.compare_and_set, self.multi, self.script, self.watch]
+        operations = [self.set, self.compare_and_set, self.multi, self.run_script, self.watch]
         return rng.choice(operations)(keys)
 
     def close(self) -> None:
@@ -194,24 +202,24 @@ class RespClient(DirectClient):
         if replies is None:
             raise NotExecutedError("a watched key has changed")
         if not isinstance(replies, list) or replies[len(keys) :] != ["OK"] * len(writes):
-            raise self._malformed(replies)
-        return self._items(keys, replies[: len(keys)])
+            raise self._malformed_reply_error(replies)
+        return self._parse_items(keys, replies[: len(keys)])
 
     def _call(self, *commands: tuple[str, ...]) -> object:
         """Send a pipeline and return its last reply."""
-        return self._raise_error(self._connection.execute(*commands)[-1])
+        return self._raise_if_error(self._connection.execute(*commands)[-1])
 
-    def _raise_error(self, reply: object) -> object:
+    def _raise_if_error(self, reply: object) -> object:
         if isinstance(reply, hiredis.ReplyError):
-            is_rejected = str(reply).partition(" ")[0] in NOT_EXECUTED
+            is_rejected = str(reply).partition(" ")[0] in NOT_EXECUTED_ERROR_CODES
             raise (NotExecutedError if is_rejected else IndeterminateError)(str(reply))
         return reply
 
-    def _items(self, keys: Keys, values: object) -> Items:
+    def _parse_items(self, keys: Keys, values: object) -> Items:
         if not isinstance(values, list) or len(values) != len(keys):
-            raise self._malformed(values)
+            raise self._malformed_reply_error(values)
         if not all(isinstance(value, str | None) for value in values):
-            raise self._malformed(values)
+            raise self._malformed_reply_error(values)
         return tuple(zip(keys, values, strict=True))
 
 
@@ -255,12 +263,12 @@ class MemcachedClient(DirectClient):
                     self._cas_token = header.rpartition(" ")[2]
                     return ((key, value),)
                 case lines:
-                    raise self._malformed(lines)
+                    raise self._malformed_reply_error(lines)
 
-        return self._record(command, send, {})
+        return self._run_and_record(command, send, {})
 
     def _store(self, command: str, key: str, condition: Items = (), suffix: str = "") -> Transaction | None:
-        writes = self._new_items([key])
+        writes = self._generate_writes([key])
 
         def send() -> Items:
             match self._call(f"{command} {key} 0 0 {len(writes[key])}{suffix}", writes[key]):
@@ -269,9 +277,9 @@ class MemcachedClient(DirectClient):
                 case ["EXISTS" | "NOT_FOUND" | "NOT_STORED" as refusal] if condition:
                     raise NotExecutedError(refusal)
                 case lines:
-                    raise self._malformed(lines)
+                    raise self._malformed_reply_error(lines)
 
-        return self._record(command, send, writes, condition)
+        return self._run_and_record(command, send, writes, condition)
 
     def _call(self, *lines: str) -> list[str]:
         reply = self._connection.execute(*lines)

@@ -11,14 +11,14 @@ from contextlib import closing, contextmanager
 
 from pycluster.chaos.direct_clients import DirectClient, Keys, Recorder
 from pycluster.chaos.history import Transaction
-from pycluster.chaos.scenarios import keys_in
+from pycluster.chaos.scenarios import keys_in_slot_ranges
 from pycluster.chaos.topology import Endpoint, PortKind, Topology
 from pycluster.chaos.workload import OPERATION_TIMEOUT_S
 from pycluster.cluster.map.cluster_map import ShardRecord
 
 GROUPS_PER_SHARD = 2
 KEY_NAMES = ("a", "b", "c")
-PAUSE_S = 0.015
+OPERATION_INTERVAL_S = 0.015
 IDLE_PAUSE_S = 0.1
 """Pause used when a client's port rejected all of its recent requests, as a replica does."""
 EXPLORE_PROBABILITY = 0.2
@@ -53,23 +53,25 @@ class DirectWorkload:
 
     @property
     def history(self) -> list[Transaction]:
-        """All operations so far, including those of clients from :meth:`client`."""
+        """All operations so far, including those of clients from :meth:`new_client`."""
         return self._recorder.history
 
-    def client(self, endpoint: Endpoint, timeout_s: float = OPERATION_TIMEOUT_S) -> DirectClient:
+    def new_client(self, endpoint: Endpoint, timeout_s: float = OPERATION_TIMEOUT_S) -> DirectClient:
         """Create a client that records into this history."""
         return DirectClient.for_endpoint(endpoint, self._recorder, timeout_s)
 
-    def new_group(self, shard: ShardRecord, tag_index: int = 0) -> Keys:
+    def new_key_group(self, shard: ShardRecord, tag_index: int = 0) -> Keys:
         """Return unused keys in one slot of ``shard``. Groups with the same ``tag_index`` share that slot."""
         ranges = [(each.start, each.end) for each in shard.slots]
-        tag = next(itertools.islice(keys_in(ranges, "tag"), tag_index, None)) if ranges else "plain"
+        tag = (
+            next(itertools.islice(keys_in_slot_ranges(ranges, "tag"), tag_index, None)) if ranges else "plain"
+        )
         prefix = f"chaos:{{{tag}}}:{self._run_id}:{next(self._group_numbers)}"
         return [f"{prefix}:{name}" for name in KEY_NAMES]
 
     @contextmanager
     def running(self) -> Iterator[None]:
-        """Run the background clients; raises UnexpectedError afterwards if one got a malformed reply."""
+        """Run the background clients; raises UnexpectedBehaviorError afterwards if one got a malformed reply."""
         groups = self._groups_by_keyspace()
         roles = list(itertools.product(self.endpoints, (False, True)))
         with ThreadPoolExecutor(len(roles)) as threads:
@@ -97,7 +99,7 @@ class DirectWorkload:
         """Return False for a memcached port that needs a password, since the cluster stores only hashes."""
         if endpoint.kind is not PortKind.MEMCACHED:
             return True
-        with closing(self.client(endpoint)) as client:
+        with closing(self.new_client(endpoint)) as client:
             if client.get([f"chaos:{self._run_id}"]) or not client.last_error.startswith("CLIENT_ERROR"):
                 return True
         warn(f"{endpoint} is not checked: {client.last_error}")
@@ -107,7 +109,7 @@ class DirectWorkload:
         shards = [each for each in self._topology.cluster_map.shards if each.slots or each.plain_port]
         return {
             (plain_port, database): [
-                self.new_group(shard, index)
+                self.new_key_group(shard, index)
                 for shard in shards
                 if shard.plain_port == plain_port
                 for index in range(GROUPS_PER_SHARD)
@@ -118,7 +120,7 @@ class DirectWorkload:
     def _run(self, endpoint: Endpoint, groups: list[Keys], is_writer: bool, number: int) -> None:
         rng = random.Random(f"{self._seed}:{number}")
         served: set[int] = set()
-        with closing(self.client(endpoint)) as client:
+        with closing(self.new_client(endpoint)) as client:
             operate = client.random_write if is_writer else client.random_read
             while groups and not self._stopped.is_set() and len(self.history) < OPERATIONS_MAX:
                 self.gate.wait()
@@ -128,4 +130,4 @@ class DirectWorkload:
                     served.add(index)
                 else:
                     served.discard(index)
-                time.sleep(PAUSE_S if served else IDLE_PAUSE_S)
+                time.sleep(OPERATION_INTERVAL_S if served else IDLE_PAUSE_S)

@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 
-from pycluster.chaos.timeline import Event, Timeline
+from pycluster.chaos.timeline import Event, FaultInjector
 from pycluster.client import Cluster, ClusterError
 from pycluster.runtime.processes import ProcessIdentity
 from pycluster.supervisor.connections import control
@@ -16,10 +16,18 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.report.report import SERVING, ClusterReport, NodeReport
 
-KINDS = ("kill-primary", "kill-replica", "stop", "kill-bus", "kill-bus-and-primary", "restart", "failover")
+FAULT_KINDS = (
+    "kill-primary",
+    "kill-replica",
+    "stop",
+    "kill-bus",
+    "kill-bus-and-primary",
+    "restart",
+    "failover",
+)
 
 
-class ProcessFaults(Timeline):
+class ProcessFaults(FaultInjector):
     """Injects faults into a running cluster.
 
     Args:
@@ -45,12 +53,12 @@ class ProcessFaults(Timeline):
         super().__init__(on_event)
 
     @property
-    def kinds(self) -> Mapping[str, Callable[[], str]]:
+    def faults_by_name(self) -> Mapping[str, Callable[[], str]]:
         """The faults by name. Each returns a description of what it did."""
         return {
             "kill-primary": self.kill_primary,
             "kill-replica": self.kill_replica,
-            "stop": self.stop_primary,
+            "stop": self.pause_primary,
             "kill-bus": self.kill_bus,
             "kill-bus-and-primary": self.kill_bus_and_primary,
             "restart": self.restart_node,
@@ -60,19 +68,19 @@ class ProcessFaults(Timeline):
     def inject(self, name: str) -> None:
         """Inject the named fault and record it."""
         begin = time.monotonic()
-        self.record(self.kinds[name](), at=begin)
+        self.record(self.faults_by_name[name](), at=begin)
 
     def kill_primary(self) -> str:
         """Kill a primary with SIGKILL, as the OOM killer would."""
-        return self._signal(self._choose("primary"), signal.SIGKILL, "killed the primary")
+        return self._signal(self._choose_node("primary"), signal.SIGKILL, "killed the primary")
 
     def kill_replica(self) -> str:
         """Kill a replica."""
-        return self._signal(self._choose("replica"), signal.SIGKILL, "killed the replica")
+        return self._signal(self._choose_node("replica"), signal.SIGKILL, "killed the replica")
 
-    def stop_primary(self) -> str:
+    def pause_primary(self) -> str:
         """Pause a primary with SIGSTOP, simulating a debugger or heavy swapping: alive but unresponsive."""
-        return self._signal(self._choose("primary"), signal.SIGSTOP, "paused the primary")
+        return self._signal(self._choose_node("primary"), signal.SIGSTOP, "paused the primary")
 
     def kill_bus(self) -> str:
         """Kill the bus. The nodes keep serving without it."""
@@ -95,7 +103,7 @@ class ProcessFaults(Timeline):
 
     def switch_over(self) -> str:
         """Request a switchover to a random replica."""
-        node = self._choose("replica")
+        node = self._choose_node("replica")
         if node is None:
             return "there is no replica to promote"
         with self._connect() as cluster:
@@ -105,7 +113,7 @@ class ProcessFaults(Timeline):
                 return f"switchover to {node.name} failed: {exc}"
         return f"switched over to {node.name}"
 
-    def _choose(self, role: str) -> NodeReport | None:
+    def _choose_node(self, role: str) -> NodeReport | None:
         nodes = [node for node in self.cluster_report().nodes if node.role == role and node.pid is not None]
         return self._rng.choice(nodes) if nodes else None
 

@@ -6,7 +6,7 @@ from typing import TextIO
 
 import attrs
 
-NEVER = float("inf")
+INDETERMINATE_END_TIME = float("inf")
 """The end time of an indeterminate operation."""
 
 Item = tuple[str, str | None]
@@ -21,7 +21,7 @@ class Transaction:
 
     Attributes:
         begin: When the request was sent.
-        end: When the reply arrived. ``NEVER`` marks an indeterminate operation (a timeout, a lost
+        end: When the reply arrived. ``INDETERMINATE_END_TIME`` marks an indeterminate operation (a timeout, a lost
             connection, ``NOACK``): it took effect at any time after ``begin`` at which its ``reads``
             held, or not at all.
         command: The kind of request, such as ``MULTI``; only for reports.
@@ -36,14 +36,14 @@ class Transaction:
     endpoint: str = ""
 
 
-def partition(history: Iterable[Transaction]) -> dict[str, list[Transaction]]:
+def partition_by_key_group(history: Iterable[Transaction]) -> dict[str, list[Transaction]]:
     """Split a history into key groups that share no transaction, each named after one of its keys.
 
     Linearizability is compositional, so each group can be checked separately.
     """
     parents: dict[str, str] = {}
 
-    def root(key: str) -> str:
+    def find_root(key: str) -> str:
         while (parent := parents.setdefault(key, key)) != key:
             parents[key] = parents[parent]
             key = parent
@@ -51,11 +51,11 @@ def partition(history: Iterable[Transaction]) -> dict[str, list[Transaction]]:
 
     transactions = [each for each in history if each.reads or each.writes]
     for each in transactions:
-        roots = {root(key) for key, _ in (*each.reads, *each.writes)}
+        roots = {find_root(key) for key, _ in (*each.reads, *each.writes)}
         parents.update(dict.fromkeys(roots, min(roots)))
     groups: dict[str, list[Transaction]] = {}
     for each in transactions:
-        groups.setdefault(root((each.reads or each.writes)[0][0]), []).append(each)
+        groups.setdefault(find_root((each.reads or each.writes)[0][0]), []).append(each)
     return groups
 
 
@@ -64,7 +64,7 @@ def write_history(history: Iterable[Transaction], file: TextIO, *, origin: float
     for each in sorted(history, key=lambda each: each.begin):
         fields = {
             "begin": each.begin - origin,
-            "end": None if each.end == NEVER else each.end - origin,
+            "end": None if each.end == INDETERMINATE_END_TIME else each.end - origin,
             "reads": dict(each.reads),
             "writes": dict(each.writes),
             "command": each.command,

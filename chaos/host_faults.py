@@ -6,15 +6,15 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 
 from pycluster.chaos.hosts import Host, HostCluster
-from pycluster.chaos.timeline import Event, Timeline
+from pycluster.chaos.timeline import Event, FaultInjector
 
-KINDS = ("cut-off", "mute", "deafen", "split", "delay", "freeze", "kill-host")
+FAULT_KINDS = ("cut-off", "mute", "deafen", "split", "delay", "freeze", "kill-host")
 FAULT_S_MIN, FAULT_S_MAX = 0.2, 5.0
 """Fault durations range from a blip that should go unnoticed to more than the node timeout plus a lease."""
 DELAY_MS_MAX = 200
 
 
-class HostFaults(Timeline):
+class HostFaults(FaultInjector):
     """Injects faults into a multi-host cluster.
 
     Args:
@@ -33,16 +33,16 @@ class HostFaults(Timeline):
         lan = self._cluster.lan
         delay_ms = self._rng.randint(1, DELAY_MS_MAX)
         faults: dict[str, tuple[str, Callable[[Host], AbstractContextManager[None]]]] = {
-            "cut-off": ("is cut off", lambda host: lan.cut_off(host.machine)),
+            "cut-off": ("is cut off", lambda host: lan.isolate(host.machine)),
             "mute": ("cannot send packets", lambda host: lan.outbound_dropped(host.machine)),
             "deafen": ("cannot receive packets", lambda host: lan.inbound_dropped(host.machine)),
-            "split": ("is partitioned from the other hosts, but not from clients,", self.split),
+            "split": ("is partitioned from the other hosts, but not from clients,", self.partition_host),
             "delay": (
                 f"has {delay_ms} ms of added latency",
-                lambda host: lan.delayed(host.machine, delay_ms),
+                lambda host: lan.packets_delayed(host.machine, delay_ms),
             ),
             "freeze": ("is paused", Host.frozen),
-            "kill-host": ("is powered off", _killed),
+            "kill-host": ("is powered off", _host_killed),
         }
         text, fault = faults[name]
         host, seconds = self._rng.choice(self._cluster.hosts), self._rng.uniform(FAULT_S_MIN, FAULT_S_MAX)
@@ -55,15 +55,18 @@ class HostFaults(Timeline):
         return self._cluster.health_problems()
 
     @contextmanager
-    def split(self, host: Host) -> Iterator[None]:
+    def partition_host(self, host: Host) -> Iterator[None]:
         """Partition ``host`` from the other hosts, while clients can still reach all of them."""
         isolated, others = [host.machine], [each.machine for each in self._cluster.hosts if each != host]
-        with self._cluster.lan.cut(isolated, others), self._cluster.lan.cut(others, isolated):
+        with (
+            self._cluster.lan.drop_packets(isolated, others),
+            self._cluster.lan.drop_packets(others, isolated),
+        ):
             yield
 
 
 @contextmanager
-def _killed(host: Host) -> Iterator[None]:
+def _host_killed(host: Host) -> Iterator[None]:
     host.kill()
     yield
     host.start()

@@ -9,23 +9,23 @@ import attrs
 
 from pycluster.chaos.host_faults import HostFaults
 from pycluster.chaos.hosts import Host, HostCluster
-from pycluster.chaos.plain_port_scenario import PLAIN_PORT, WRITES, add_plain_port, increment_via
-from pycluster.chaos.scenarios import RECOVERY_TIMEOUT_S, UnexpectedError, keys_in, write
+from pycluster.chaos.plain_port_scenario import PLAIN_PORT, WRITE_COUNT, add_plain_port, increment_via
+from pycluster.chaos.scenarios import RECOVERY_TIMEOUT_S, UnexpectedBehaviorError, keys_in_slot_ranges, write
 from pycluster.chaos.timeline import poll_until_timeout
 from pycluster.chaos.workload import NamespaceContext, retry
 from pycluster.client import Cluster
 from pycluster.cluster.map.cluster_map import ShardRecord
 
-DELAY_MS = 100
-DELAYED_S = 5.0
+LINK_DELAY_MS = 100
+LINK_DELAY_DURATION_S = 5.0
 """Longer than the node timeout plus a lease."""
 PARTITION_HOLD_S = 2.0
 REPLICATION_MARGIN_S = 2.0
 """A write acknowledged this long before a fault survives even in eventual mode."""
-LATE_WRITES = 8
+QUEUED_WRITE_COUNT = 8
 MIGRATING_KEYS = 2_048
 MIGRATING_VALUE = 16 * 1024 * "x"
-BATCH = 64
+KEYS_PER_BATCH = 64
 
 
 @attrs.frozen(kw_only=True)
@@ -39,7 +39,7 @@ class HostScenarioContext:
     def run(self, name: str) -> None:
         """Run the named scenario and wait until the cluster is healthy again."""
         SCENARIOS[name](self)
-        self.faults.wait_healed()
+        self.faults.wait_until_healthy()
 
     def log(self, text: str, *, is_fault: bool = False) -> None:
         """Record an event in the timeline."""
@@ -58,10 +58,14 @@ class HostScenarioContext:
         """Wait until ``shards`` have failed over to other hosts and acknowledge writes again."""
         begin = time.monotonic()
         if all(self.shards_with_primary_on(host) for _ in poll_until_timeout(RECOVERY_TIMEOUT_S)):
-            raise UnexpectedError(f"host {host.name} did not fail over within {RECOVERY_TIMEOUT_S:.0f} s")
+            raise UnexpectedBehaviorError(
+                f"host {host.name} did not fail over within {RECOVERY_TIMEOUT_S:.0f} s"
+            )
         with self.connect() as cluster:
             for shard in shards:
-                write(cluster, next(keys_in((each.start, each.end) for each in shard.slots)), begin)
+                write(
+                    cluster, next(keys_in_slot_ranges((each.start, each.end) for each in shard.slots)), begin
+                )
         self.log(f"failover complete, writes resumed after {1_000 * (time.monotonic() - begin):.0f} ms")
 
 
@@ -69,7 +73,7 @@ def host_cut_off(context: HostScenarioContext) -> None:
     """A host is fully isolated, and the remaining hosts continue without it."""
     host = context.cluster.primary_hosts()[0]
     shards = context.shards_with_primary_on(host)
-    with context.cluster.lan.cut_off(host.machine):
+    with context.cluster.lan.isolate(host.machine):
         context.log(f"host {host.name} is cut off", is_fault=True)
         context.wait_for_failover(host, shards)
 
@@ -86,17 +90,17 @@ def links_cut_in_one_direction(context: HostScenarioContext) -> None:
         with cut(host.machine):
             context.log(f"host {host.name} {text}", is_fault=True)
             context.wait_for_failover(host, shards)
-        context.faults.wait_healed()
+        context.faults.wait_until_healthy()
 
 
 def links_delayed(context: HostScenarioContext) -> None:
     """Added latency on one host's links must not trigger a failover."""
     host, primaries = context.cluster.primary_hosts()[0], context.cluster.primaries()
-    with context.cluster.lan.delayed(host.machine, DELAY_MS):
-        context.log(f"host {host.name} has {DELAY_MS} ms of added latency", is_fault=True)
-        time.sleep(DELAYED_S)
+    with context.cluster.lan.packets_delayed(host.machine, LINK_DELAY_MS):
+        context.log(f"host {host.name} has {LINK_DELAY_MS} ms of added latency", is_fault=True)
+        time.sleep(LINK_DELAY_DURATION_S)
         if context.cluster.primaries() != primaries:
-            raise UnexpectedError(f"unexpected failover: host {host.name} only had added latency")
+            raise UnexpectedBehaviorError(f"unexpected failover: host {host.name} only had added latency")
     context.log("no failover occurred")
 
 
@@ -104,7 +108,7 @@ def clients_on_both_sides(context: HostScenarioContext) -> None:
     """The hosts are partitioned. Some clients are on each side, and others can reach all hosts."""
     host = context.cluster.primary_hosts()[0]
     shards = context.shards_with_primary_on(host)
-    with context.faults.split(host):
+    with context.faults.partition_host(host):
         context.log(f"host {host.name} is partitioned from the other hosts", is_fault=True)
         context.wait_for_failover(host, shards)
         time.sleep(PARTITION_HOLD_S)
@@ -117,9 +121,11 @@ def stopped_past_its_lease(context: HostScenarioContext) -> None:
     host = context.cluster.primary_hosts()[0]
     shards, cluster_map = context.shards_with_primary_on(host), context.cluster.cluster_map
     primary = cluster_map.members_by_id[shards[0].primary_id]
-    names = keys_in(((each.start, each.end) for each in shards[0].slots), "chaos-late")
-    with context.connect() as cluster, ThreadPoolExecutor(LATE_WRITES) as threads:
-        connections = [cluster.dedicated(node=(primary.host, primary.port)) for _ in range(LATE_WRITES)]
+    names = keys_in_slot_ranges(((each.start, each.end) for each in shards[0].slots), "chaos-late")
+    with context.connect() as cluster, ThreadPoolExecutor(QUEUED_WRITE_COUNT) as threads:
+        connections = [
+            cluster.dedicated(node=(primary.host, primary.port)) for _ in range(QUEUED_WRITE_COUNT)
+        ]
         with host.frozen():
             context.log(f"paused host {host.name}", is_fault=True)
             queued_writes = [
@@ -127,10 +133,12 @@ def stopped_past_its_lease(context: HostScenarioContext) -> None:
                 for each in connections
             ]
             context.wait_for_failover(host, shards)
-        context.log(f"host {host.name} resumes with {LATE_WRITES} queued writes")
+        context.log(f"host {host.name} resumes with {QUEUED_WRITE_COUNT} queued writes")
         errors = [each.exception() for each in queued_writes]
     if None in errors:
-        raise UnexpectedError(f"host {host.name} acknowledged {errors.count(None)} writes after the failover")
+        raise UnexpectedBehaviorError(
+            f"host {host.name} acknowledged {errors.count(None)} writes after the failover"
+        )
     context.log(f"the host acknowledged none of them: {errors[0]}")
 
 
@@ -144,16 +152,16 @@ def host_lost_during_migration(context: HostScenarioContext) -> None:
         cluster_map, shard = context.cluster.cluster_map, context.shards_with_primary_on(source)[0]
         target_primary = cluster_map.members_by_id[context.shards_with_primary_on(target)[0].primary_id]
         first, last = shard.slots[0].start, (shard.slots[0].start + shard.slots[0].end) // 2
-        names = keys_in([(first, last)], "chaos-moving")
+        names = keys_in_slot_ranges([(first, last)], "chaos-moving")
         keys = [next(names) for _ in range(MIGRATING_KEYS)]
         _fill(context, keys)
-        migration = bystander.command(
+        migration = bystander.start_command(
             "move-slots", f"{first}-{last}", "--to", f"{target_primary.host}:{target_primary.port}"
         )
         try:
             _wait_for_import(context)
             shards = context.shards_with_primary_on(lost)
-            with context.cluster.lan.cut_off(lost.machine):
+            with context.cluster.lan.isolate(lost.machine):
                 direction = "from" if is_source else "to"
                 context.log(f"host {lost.name} is cut off while slots migrate {direction} it", is_fault=True)
                 context.wait_for_failover(lost, shards)
@@ -161,7 +169,7 @@ def host_lost_during_migration(context: HostScenarioContext) -> None:
         finally:
             migration.terminate()
             migration.communicate()
-        context.faults.wait_healed()
+        context.faults.wait_until_healthy()
         _check_keys(context, keys)
 
 
@@ -170,7 +178,7 @@ def plain_port_loses_its_host(context: HostScenarioContext) -> None:
     data.
     """
     add_plain_port(context.cluster.hosts)
-    context.faults.wait_healed()
+    context.faults.wait_until_healthy()
     context.log(f"each host serves the plain port {PLAIN_PORT}")
     cluster_map = context.cluster.cluster_map
     primary = next(
@@ -179,10 +187,10 @@ def plain_port_loses_its_host(context: HostScenarioContext) -> None:
     lost = next(host for host in context.cluster.hosts if host.host_id == primary.host_id)
     others = [host for host in context.cluster.hosts if host is not lost]
     count = 0
-    for number in range(WRITES):
+    for number in range(WRITE_COUNT):
         count = increment_via(others[number % len(others)], count)
     time.sleep(REPLICATION_MARGIN_S)
-    with context.cluster.lan.cut_off(lost.machine):
+    with context.cluster.lan.isolate(lost.machine):
         context.log(f"host {lost.name}, which runs the plain port's primary, is cut off", is_fault=True)
         begin = time.monotonic()
         for host in others:
@@ -191,7 +199,7 @@ def plain_port_loses_its_host(context: HostScenarioContext) -> None:
             "the other hosts serve the port, writes resumed after "
             f"{1_000 * (time.monotonic() - begin):.0f} ms"
         )
-    context.faults.wait_healed()
+    context.faults.wait_until_healthy()
     increment_via(lost, count)
 
 
@@ -212,18 +220,18 @@ SCENARIOS: Mapping[str, Callable[[HostScenarioContext], None]] = {
 def client_namespaces(scenario: str | None, cluster: HostCluster) -> tuple[NamespaceContext, ...]:
     """Return where a scenario's clients run: outside the hosts, unless it also needs clients on the hosts."""
     if scenario not in (None, clients_on_both_sides.__name__):
-        return (cluster.outside.entered,)
-    return tuple(machine.entered for machine in cluster.lan.machines)
+        return (cluster.outside.in_namespace,)
+    return tuple(machine.in_namespace for machine in cluster.lan.machines)
 
 
 def _fill(context: HostScenarioContext, keys: list[str]) -> None:
     """Write a large value to each key, retrying until all writes are acknowledged."""
     with context.connect() as cluster:
-        for first in range(0, len(keys), BATCH):
-            retry(partial(_set, cluster, keys[first : first + BATCH]))
+        for first in range(0, len(keys), KEYS_PER_BATCH):
+            retry(partial(_set_keys, cluster, keys[first : first + KEYS_PER_BATCH]))
 
 
-def _set(cluster: Cluster[str], keys: list[str]) -> None:
+def _set_keys(cluster: Cluster[str], keys: list[str]) -> None:
     with cluster.pipeline() as pipeline:
         for key in keys:
             pipeline.set(key, MIGRATING_VALUE)
@@ -236,7 +244,7 @@ def _check_keys(context: HostScenarioContext, keys: list[str]) -> None:
         lengths = [retry(partial(cluster.execute, "STRLEN", key)) for key in keys]
     found = lengths.count(len(MIGRATING_VALUE))
     if found != len(keys):
-        raise UnexpectedError(f"{len(keys) - found} of {len(keys)} keys were lost")
+        raise UnexpectedBehaviorError(f"{len(keys) - found} of {len(keys)} keys were lost")
     context.log(f"all {found} keys of the migrating slots are intact")
 
 
@@ -245,4 +253,4 @@ def _wait_for_import(context: HostScenarioContext) -> None:
     # Poll without sleeping, because the migration may finish quickly.
     while not any(shard.imports for shard in context.cluster.cluster_map.shards):
         if time.monotonic() - begin > RECOVERY_TIMEOUT_S:
-            raise UnexpectedError("the slot migration did not start")
+            raise UnexpectedBehaviorError("the slot migration did not start")

@@ -73,7 +73,7 @@ class Host:
             StartError: The host failed to start. The message gives the reason.
         """
         address_options = ("--bind", self.machine.address, "--port", str(PORT), "--bus-port", str(BUS_PORT))
-        with self.machine.entered():
+        with self.machine.in_namespace():
             self._supervisor, self._lifeline = start_with_lifeline(
                 lambda lifeline: [
                     *self._module_args("up"),
@@ -118,9 +118,9 @@ class Host:
             for process in processes:
                 process.send_signal(signal.SIGCONT)
 
-    def command(self, *args: str) -> "subprocess.Popen[str]":
+    def start_command(self, *args: str) -> "subprocess.Popen[str]":
         """Start a pycluster command on this host."""
-        with self.machine.entered():
+        with self.machine.in_namespace():
             return subprocess.Popen(
                 [sys.executable, "-m", *self._module_args(args[0]), *args[1:]],
                 stdin=subprocess.DEVNULL,
@@ -183,7 +183,7 @@ class HostCluster:
             first.start("--nodes", str(SHARDS), "--replicas", "0", "--save", "", *self._options)
             for host in others:
                 host.join(first)
-            stack.enter_context(self.outside.entered())
+            stack.enter_context(self.outside.in_namespace())
             self._wait_healthy()
             self.spread_primaries()
             self._wait_healthy()
@@ -210,7 +210,7 @@ class HostCluster:
         Raises:
             StartError: The rebalance failed or timed out.
         """
-        rebalance = self.hosts[0].command("rebalance")
+        rebalance = self.hosts[0].start_command("rebalance")
         problem = last_error_line(rebalance)
         if rebalance.returncode:
             raise StartError(problem)

@@ -13,9 +13,9 @@ from collections.abc import Iterator, Sequence
 
 import attrs
 
-from pycluster.chaos.history import NEVER, Item, Transaction
+from pycluster.chaos.history import INDETERMINATE_END_TIME, Item, Transaction
 
-__all__ = ["NEVER", "Operation", "Result", "check", "is_linearizable"]
+__all__ = ["INDETERMINATE_END_TIME", "Operation", "Result", "check", "is_linearizable"]
 
 TIMEOUT_S = 60.0
 MEMORY_BYTES_MAX = 512 * 1024 * 1024
@@ -39,7 +39,7 @@ class Operation:
 
     Attributes:
         begin: When the request was sent.
-        end: When the reply arrived; ``NEVER`` if the operation is indeterminate.
+        end: When the reply arrived; ``INDETERMINATE_END_TIME`` if the operation is indeterminate.
         is_write: Whether it is a write.
         value: The value written or read; None if the key did not exist.
     """
@@ -96,18 +96,18 @@ def _resolve_indeterminate(history: Sequence[Transaction]) -> list[Transaction]:
     """
     writers: dict[Item, list[int]] = defaultdict(list)
     for index, each in enumerate(history):
-        if each.end == NEVER:
+        if each.end == INDETERMINATE_END_TIME:
             for item in each.writes:
                 writers[item].append(index)
     unique = _unique_items(history)
-    ends = {index: each.end for index, each in enumerate(history) if each.end != NEVER}
+    ends = {index: each.end for index, each in enumerate(history) if each.end != INDETERMINATE_END_TIME}
     # Process the earliest observers first, so that a bound is rarely lowered twice.
     observers = sorted(ends, key=ends.__getitem__, reverse=True)
     while observers:
         observer = observers.pop()
         for item in history[observer].reads:
             for writer in writers.get(item, ()) if item in unique else writers.pop(item, ()):
-                end = max(ends[observer], history[writer].begin) if item in unique else NEVER
+                end = max(ends[observer], history[writer].begin) if item in unique else INDETERMINATE_END_TIME
                 if writer not in ends or end < ends[writer]:
                     ends[writer] = end
                     observers.append(writer)
@@ -143,7 +143,7 @@ class _Search:
         keys = dict.fromkeys(key for each in history for key, _ in (*each.reads, *each.writes))
         self._columns = {key: column for column, key in enumerate(keys)}
         self.initial: _State = (0, (), (None,) * len(keys))
-        self.required_count = sum(each.end != NEVER for each in history)
+        self.required_count = sum(each.end != INDETERMINATE_END_TIME for each in history)
         self.memory_bytes = 0
         self._not_begun = sorted(range(len(history)), key=lambda rank: -self._operations[rank].begin)
         self._concurrent: list[list[int]] = []

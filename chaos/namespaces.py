@@ -45,11 +45,11 @@ class Machine:
         return ["nsenter", f"--net=/proc/{os.getpid()}/fd/{self.namespace}"]
 
     @contextmanager
-    def entered(self) -> Iterator[None]:
+    def in_namespace(self) -> Iterator[None]:
         """Move this thread into the namespace for the block. Sockets, threads and processes created there
         stay in it.
         """
-        before = os.open(_OWN_NAMESPACE, os.O_RDONLY)
+        before = os.open(_OWN_NAMESPACE_PATH, os.O_RDONLY)
         try:
             enter_network(self.namespace)
             try:
@@ -61,7 +61,7 @@ class Machine:
 
     def run(self, function: Callable[[], T]) -> T:
         """Call a function inside this machine's namespace."""
-        with self.entered():
+        with self.in_namespace():
             return function()
 
     def processes(self) -> list[ProcessIdentity]:
@@ -98,18 +98,18 @@ class Lan:
         is_linked = threading.Event()
         try:
             self._hub, hub_thread = _new_machine("", is_linked)
-            self._ip(self._hub, "link add lan type bridge", "link set lan up")
+            self._run_ip_commands(self._hub, "link add lan type bridge", "link set lan up")
             for number in range(1, count + 1):
                 machine, _thread = _new_machine(f"{SUBNET}.{number}", is_linked)
                 self.machines += (machine,)
-                self._ip(
+                self._run_ip_commands(
                     machine,
                     "link set lo up",
                     f"link add eth0 type veth peer name to{number} netns {hub_thread}",
                     f"address add {machine.address}/24 dev eth0",
                     "link set eth0 up",
                 )
-                self._ip(self._hub, f"link set to{number} master lan up")
+                self._run_ip_commands(self._hub, f"link set to{number} master lan up")
         except BaseException:
             self.close()
             raise
@@ -131,21 +131,25 @@ class Lan:
         self.close()
 
     @contextmanager
-    def cut(self, sources: Iterable[Machine], targets: Iterable[Machine]) -> Iterator[None]:
+    def drop_packets(self, sources: Iterable[Machine], targets: Iterable[Machine]) -> Iterator[None]:
         """Drop all packets from ``sources`` to ``targets``. The opposite direction keeps working."""
         routes = [(source, [each for each in targets if each != source]) for source in sources]
         for source, others in routes:
             # The source keeps sending, but to a MAC address that no machine has.
             blackhole = f"lladdr {BLACKHOLE_MAC} nud permanent dev eth0"
-            self._ip(source, *(f"neighbour replace {each.address} {blackhole}" for each in others))
+            self._run_ip_commands(
+                source, *(f"neighbour replace {each.address} {blackhole}" for each in others)
+            )
         try:
             yield
         finally:
             for source, others in routes:
-                self._ip(source, *(f"neighbour del {each.address} dev eth0" for each in others))
+                self._run_ip_commands(source, *(f"neighbour del {each.address} dev eth0" for each in others))
 
     @contextmanager
-    def cut_except(self, sources: Iterable[Machine], targets: Sequence[Machine], port: int) -> Iterator[None]:
+    def drop_tcp_except_ports(
+        self, sources: Iterable[Machine], targets: Sequence[Machine], port: int
+    ) -> Iterator[None]:
         """Drop the TCP segments from ``sources`` to ``targets``, except those from or to ``port``."""
         rules = [
             f"to {target.address} ipproto tcp {selector}"
@@ -158,12 +162,14 @@ class Lan:
         ]
         with ExitStack() as stack:
             for source in sources:
-                self._ip(source, *(f"rule add {rule}" for rule in rules))
-                stack.callback(self._ip, source, *(f"rule del {rule}" for rule in reversed(rules)))
+                self._run_ip_commands(source, *(f"rule add {rule}" for rule in rules))
+                stack.callback(
+                    self._run_ip_commands, source, *(f"rule del {rule}" for rule in reversed(rules))
+                )
             yield
 
     @contextmanager
-    def cut_off(self, machine: Machine) -> Iterator[None]:
+    def isolate(self, machine: Machine) -> Iterator[None]:
         """Drop all packets to and from ``machine``."""
         with self.outbound_dropped(machine), self.inbound_dropped(machine):
             yield
@@ -171,38 +177,38 @@ class Lan:
     @contextmanager
     def outbound_dropped(self, machine: Machine) -> Iterator[None]:
         """Drop all packets from ``machine``. It can still receive."""
-        with self.cut([machine], self.machines):
+        with self.drop_packets([machine], self.machines):
             yield
 
     @contextmanager
     def inbound_dropped(self, machine: Machine) -> Iterator[None]:
         """Drop all packets to ``machine``. It can still send."""
-        with self.cut([each for each in self.machines if each != machine], [machine]):
+        with self.drop_packets([each for each in self.machines if each != machine], [machine]):
             yield
 
     @contextmanager
-    def delayed(self, machine: Machine, delay_ms: int) -> Iterator[None]:
+    def packets_delayed(self, machine: Machine, delay_ms: int) -> Iterator[None]:
         """Delay all packets to and from ``machine`` by ``delay_ms``."""
         port = f"to{machine.address.rpartition('.')[2]}"
-        self._ip(
+        self._run_ip_commands(
             self._hub,
             "link add near type veth peer name far",
             "link set far master lan up",
             "link set near up",
             f"link set {port} nomaster",
         )
-        with self._hub.entered():
+        with self._hub.in_namespace():
             link = SlowLink(port, "near", delay_ms)
         try:
             yield
         finally:
             link.close()
-            self._ip(self._hub, f"link set {port} master lan", "link del near")
+            self._run_ip_commands(self._hub, f"link set {port} master lan", "link del near")
 
-    def _ip(self, machine: Machine, *commands: str) -> None:
+    def _run_ip_commands(self, machine: Machine, *commands: str) -> None:
         """Run a batch of ``ip`` commands on a machine."""
         argv, lines = ["ip", "-batch", "-"], "\n".join(commands)
-        with machine.entered():
+        with machine.in_namespace():
             completed = subprocess.run(argv, input=lines, capture_output=True, text=True, check=False)
         if completed.returncode:
             raise OSError(f"ip {lines!r}: {completed.stderr.strip()}")
@@ -210,10 +216,10 @@ class Lan:
 
 def enter_network(namespace: int) -> None:
     """Move this thread into the network namespace with the given descriptor. Raises `OSError` on failure."""
-    _check(_libc.setns(namespace, CLONE_NEWNET))
+    _check_errno(_libc.setns(namespace, CLONE_NEWNET))
 
 
-_OWN_NAMESPACE = "/proc/thread-self/ns/net"
+_OWN_NAMESPACE_PATH = "/proc/thread-self/ns/net"
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
@@ -226,8 +232,8 @@ def _new_machine(address: str, is_linked: threading.Event) -> tuple[Machine, int
 
     def hold_namespace() -> None:
         try:
-            _check(_libc.unshare(CLONE_NEWNET))
-            namespace = os.open(_OWN_NAMESPACE, os.O_RDONLY)
+            _check_errno(_libc.unshare(CLONE_NEWNET))
+            namespace = os.open(_OWN_NAMESPACE_PATH, os.O_RDONLY)
         except OSError as exc:
             results.put(exc)
             return
@@ -241,7 +247,7 @@ def _new_machine(address: str, is_linked: threading.Event) -> tuple[Machine, int
     return Machine(address, result[0]), result[1]
 
 
-def _check(result: int) -> None:
+def _check_errno(result: int) -> None:
     if result:
         error = ctypes.get_errno()
         raise OSError(error, os.strerror(error))

@@ -5,28 +5,28 @@ import time
 import hiredis
 
 from pycluster.chaos.hosts import Host
-from pycluster.chaos.scenarios import RECOVERY_TIMEOUT_S, UnexpectedError
+from pycluster.chaos.scenarios import RECOVERY_TIMEOUT_S, UnexpectedBehaviorError
 from pycluster.supervisor.connections.probe import Target, execute
 
 PLAIN_PORT = 6379
 KEY = "chaos:plain"
-WRITES = 200
+WRITE_COUNT = 200
 
 
 def add_plain_port(hosts: list[Host]) -> None:
-    """Make every host serve the plain port and hold its data. Raises `UnexpectedError` on failure."""
+    """Make every host serve the plain port and hold its data. Raises `UnexpectedBehaviorError` on failure."""
     for host in hosts:
-        command = host.command("up", "--plain-port", str(PLAIN_PORT))
+        command = host.start_command("up", "--plain-port", str(PLAIN_PORT))
         problem = command.communicate()[1].strip()
         if command.returncode:
-            raise UnexpectedError(f"cannot add a plain port to host {host.name}: {problem}")
+            raise UnexpectedBehaviorError(f"cannot add a plain port to host {host.name}: {problem}")
 
 
 def increment_via(host: Host, previous: int) -> int:
     """Increment a counter through ``host``, retrying until it succeeds, and return the new value.
 
     Raises:
-        UnexpectedError: An acknowledged increment was lost, or none succeeded within ``RECOVERY_TIMEOUT_S``.
+        UnexpectedBehaviorError: An acknowledged increment was lost, or none succeeded within ``RECOVERY_TIMEOUT_S``.
     """
     begin = time.monotonic()
     while time.monotonic() - begin < RECOVERY_TIMEOUT_S:
@@ -36,12 +36,14 @@ def increment_via(host: Host, previous: int) -> int:
             continue
         if isinstance(reply, int):
             if reply <= previous:
-                raise UnexpectedError(
+                raise UnexpectedBehaviorError(
                     f"{previous - reply + 1} acknowledged writes to the plain port were lost"
                 )
             return reply
         if not isinstance(reply, hiredis.ReplyError):
-            raise UnexpectedError(f"unexpected reply from the plain port of host {host.name}: {reply!r}")
-    raise UnexpectedError(
+            raise UnexpectedBehaviorError(
+                f"unexpected reply from the plain port of host {host.name}: {reply!r}"
+            )
+    raise UnexpectedBehaviorError(
         f"no write to the plain port of host {host.name} succeeded within {RECOVERY_TIMEOUT_S:.0f} s"
     )

@@ -5,7 +5,7 @@ An operation may be rejected or time out, especially during a partition. That is
 
 import attrs
 
-from pycluster.chaos.scenarios import RECOVERY_TIMEOUT_S, UnexpectedError
+from pycluster.chaos.scenarios import RECOVERY_TIMEOUT_S, UnexpectedBehaviorError
 from pycluster.chaos.timeline import poll_until_timeout
 from pycluster.chaos.topology import Topology
 from pycluster.cluster.map.cluster_map import ShardRecord
@@ -35,12 +35,12 @@ class StepResult:
 def switch_over(topology: Topology, replica: str) -> StepResult:
     """Send ``CLUSTER FAILOVER`` to a replica."""
     reply = send(topology, replica, "CLUSTER", "FAILOVER")
-    return StepResult(f"CLUSTER FAILOVER at {topology.name(replica)}", reply)
+    return StepResult(f"CLUSTER FAILOVER at {topology.node_name(replica)}", reply)
 
 
 def restart(topology: Topology, node_id: str) -> StepResult:
     """Restart a node; a primary switches over first."""
-    step = f"restart of {topology.name(node_id)}"
+    step = f"restart of {topology.node_name(node_id)}"
     try:
         control.request(topology.directory(node_id).control_socket, {"t": "Restart", "node": node_id})
     except SupervisorError as exc:
@@ -56,12 +56,12 @@ def move_slot(topology: Topology, slot: int, target: ShardRecord) -> StepResult:
     )
     args = ("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", str(slot), str(slot), "NODE", target_primary)
     return StepResult(
-        f"migration of slot {slot} to {topology.name(target_primary)}", send(topology, source, *args)
+        f"migration of slot {slot} to {topology.node_name(target_primary)}", send(topology, source, *args)
     )
 
 
-def return_slot(topology: Topology, slot: int, shard: ShardRecord) -> None:
-    """Wait for running migrations, then move a slot back to ``shard``. Raises `UnexpectedError` on
+def move_slot_back(topology: Topology, slot: int, shard: ShardRecord) -> None:
+    """Wait for running migrations, then move a slot back to ``shard``. Raises `UnexpectedBehaviorError` on
     timeout.
     """
     result = "a migration is still running"
@@ -71,7 +71,9 @@ def return_slot(topology: Topology, slot: int, shard: ShardRecord) -> None:
             if any(slot in slots for slots in cluster_map.shards_by_id[shard.shard_id].slots):
                 return
             result = str(move_slot(topology, slot, shard))
-    raise UnexpectedError(f"slot {slot} is not back in its shard after {RECOVERY_TIMEOUT_S:.0f} s: {result}")
+    raise UnexpectedBehaviorError(
+        f"slot {slot} is not back in its shard after {RECOVERY_TIMEOUT_S:.0f} s: {result}"
+    )
 
 
 def shard_of_slot(topology: Topology, slot: int) -> ShardRecord:
@@ -82,6 +84,6 @@ def shard_of_slot(topology: Topology, slot: int) -> ShardRecord:
 def send(topology: Topology, node_id: str, *args: str) -> object:
     """Send one command to a node and return its reply, or the exception if it failed."""
     try:
-        return execute(topology.node(node_id).target, [args], timeout_s=STEP_TIMEOUT_S)[0]
+        return execute(topology.node_endpoint(node_id).target, [args], timeout_s=STEP_TIMEOUT_S)[0]
     except OSError as exc:
         return exc

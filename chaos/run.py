@@ -10,7 +10,7 @@ import attrs
 from pycluster.chaos.direct_workload import DirectWorkload
 from pycluster.chaos.history import Transaction
 from pycluster.chaos.scenarios import SkippedError
-from pycluster.chaos.timeline import Event, Timeline
+from pycluster.chaos.timeline import Event, FaultInjector
 from pycluster.chaos.verdict import Verdict, as_transactions, check_run
 from pycluster.chaos.workload import ClientRecord, NamespaceContext, Workload
 from pycluster.client import Cluster
@@ -39,7 +39,7 @@ class Outcome:
 
 
 @attrs.frozen(kw_only=True)
-class Plan:
+class RunOptions:
     """The options of a run.
 
     Attributes:
@@ -62,8 +62,8 @@ class Plan:
 
 
 def run(
-    plan: Plan,
-    faults: Timeline,
+    plan: RunOptions,
+    faults: FaultInjector,
     connect: Callable[[], Cluster[str]],
     direct: DirectWorkload | None = None,
     probes: Mapping[str, Callable[[], None]] | None = None,
@@ -92,15 +92,15 @@ def run(
                     faults.inject(kind)
             except SkippedError as exc:
                 faults.record(f"{kind} is skipped: {exc}", is_fault=False)
-            faults.wait_healed()
+            faults.wait_until_healthy()
             time.sleep(rng.uniform(0, FAULT_INTERVAL_MAX_S))
 
     return run_with_workload(plan, faults, connect, inject_faults, direct)
 
 
 def run_with_workload(
-    plan: Plan,
-    faults: Timeline,
+    plan: RunOptions,
+    faults: FaultInjector,
     connect: Callable[[], Cluster[str]],
     inject_faults: Callable[[float], None],
     direct: DirectWorkload | None = None,

@@ -18,12 +18,12 @@ from pycluster.chaos.host_scenarios import HostScenarioContext, client_namespace
 from pycluster.chaos.hosts import HostCluster
 from pycluster.chaos.partitions import PartitionContext
 from pycluster.chaos.plain_port_scenario import PLAIN_PORT
-from pycluster.chaos.run import Outcome, Plan, run, run_with_workload
+from pycluster.chaos.run import Outcome, RunOptions, run, run_with_workload
 from pycluster.chaos.scenarios import ScenarioContext, SkippedError
 from pycluster.chaos.stale_reads import ProbeContext
-from pycluster.chaos.timeline import Event, Timeline
+from pycluster.chaos.timeline import Event, FaultInjector
 from pycluster.chaos.topology import Topology
-from pycluster.chaos.workload import connector
+from pycluster.chaos.workload import client_factory
 from pycluster.client import Cluster
 from pycluster.supervisor.connections.probe import Target, client_options
 from pycluster.supervisor.directory.opening import open_cluster
@@ -43,22 +43,22 @@ HOST_PROBE_SCENARIOS: Mapping[str, Callable[[PartitionContext], None]] = {
 
 
 def run_on_one_host(
-    path: Path, plan: Plan, scenario: str | None, on_event: Callable[[Event], None]
+    path: Path, plan: RunOptions, scenario: str | None, on_event: Callable[[Event], None]
 ) -> Outcome:
     """Inject random faults, or run a scenario, in the cluster at ``path``.
 
     Raises:
         InputError: There is no cluster at ``path``, or it has no replicas.
         SkippedError: The scenario cannot run on this cluster.
-        RecoveryTimeoutError, UnexpectedError: The cluster did not behave as expected.
+        RecoveryTimeoutError, UnexpectedBehaviorError: The cluster did not behave as expected.
     """
     directory, config = open_cluster(path)
     if not config.replicas:
         raise InputError("this cluster has no replicas, so it cannot fail over")
     host = Target.from_bind(config.host, config.port).host
-    connect = connector([(host, node.port) for node in config.sharded_nodes], **client_options(config))
+    connect = client_factory([(host, node.port) for node in config.sharded_nodes], **client_options(config))
     plan = attrs.evolve(plan, acknowledged=config.settings.get("consistency") == "acknowledged")
-    plan = _for_consistency(plan, scenario)
+    plan = _drop_probes_if_eventual(plan, scenario)
     faults = ProcessFaults(directory, config, connect, plan.seed, on_event)
     context = ScenarioContext(directory=directory, config=config, faults=faults, connect=connect)
     if not plan.acknowledged:
@@ -70,24 +70,26 @@ def run_on_one_host(
         timeline=faults,
         rng=random.Random(plan.seed),
     )
-    probes = _bind({**stale_reads.FAULTS, **stale_reads.SCENARIOS}, probe_context)
+    probes = _bind_probes({**stale_reads.FAULTS, **stale_reads.SCENARIOS}, probe_context)
     return _run_plan(plan, scenario, faults, connect, context.run, probe_context.workload, probes)
 
 
-def run_on_hosts(count: int, plan: Plan, scenario: str | None, on_event: Callable[[Event], None]) -> Outcome:
+def run_on_hosts(
+    count: int, plan: RunOptions, scenario: str | None, on_event: Callable[[Event], None]
+) -> Outcome:
     """Create a multi-host cluster, inject host and network faults, and remove the cluster.
 
     Raises:
         SupervisorError: Hosts cannot be created on this machine, or the cluster failed to start.
-        RecoveryTimeoutError, UnexpectedError: The cluster did not behave as expected.
+        RecoveryTimeoutError, UnexpectedBehaviorError: The cluster did not behave as expected.
     """
-    plan = _for_consistency(plan, scenario)
+    plan = _drop_probes_if_eventual(plan, scenario)
     options = ["--consistency", "acknowledged" if plan.acknowledged else "eventual"]
     if plan.acknowledged and (scenario is None or scenario in HOST_PROBE_SCENARIOS):
         options += ["--plain-port", str(PLAIN_PORT), "--memcached-port", f"{MEMCACHED_PORT}={PLAIN_PORT}/0"]
     with _interrupt_on_signals(), HostCluster(count, options) as cluster:
         plan = attrs.evolve(plan, namespaces=client_namespaces(scenario, cluster))
-        connect = connector(cluster.addresses)
+        connect = client_factory(cluster.addresses)
         faults = HostFaults(cluster, plan.seed, on_event)
         faults.record(f"{count} hosts are serving", is_fault=False)
         context = HostScenarioContext(cluster=cluster, faults=faults, connect=connect)
@@ -101,11 +103,11 @@ def run_on_hosts(count: int, plan: Plan, scenario: str | None, on_event: Callabl
             rng=random.Random(plan.seed),
             cluster=cluster,
         )
-        probes = _bind({**HOST_PROBE_FAULTS, **HOST_PROBE_SCENARIOS}, probe_context)
+        probes = _bind_probes({**HOST_PROBE_FAULTS, **HOST_PROBE_SCENARIOS}, probe_context)
         return _run_plan(plan, scenario, faults, connect, context.run, probe_context.workload, probes)
 
 
-def _for_consistency(plan: Plan, scenario: str | None) -> Plan:
+def _drop_probes_if_eventual(plan: RunOptions, scenario: str | None) -> RunOptions:
     """Remove the probes from a plan for eventual mode, which does not guarantee linearizability."""
     if plan.acknowledged:
         return plan
@@ -117,20 +119,20 @@ def _for_consistency(plan: Plan, scenario: str | None) -> Plan:
     return attrs.evolve(plan, kinds=kinds)
 
 
-def _direct_workload(topology: Topology, plan: Plan, timeline: Timeline) -> DirectWorkload:
+def _direct_workload(topology: Topology, plan: RunOptions, timeline: FaultInjector) -> DirectWorkload:
     return DirectWorkload(topology, plan.seed, partial(timeline.record, is_fault=False))
 
 
-def _bind(
+def _bind_probes(
     probes: Mapping[str, Callable[[ContextT], None]], context: ContextT
 ) -> dict[str, Callable[[], None]]:
     return {name: partial(probe, context) for name, probe in probes.items()}
 
 
 def _run_plan(
-    plan: Plan,
+    plan: RunOptions,
     scenario: str | None,
-    faults: Timeline,
+    faults: FaultInjector,
     connect: Callable[[], Cluster[str]],
     run_scenario: Callable[[str], None],
     direct: DirectWorkload | None = None,
@@ -142,7 +144,7 @@ def _run_plan(
     def inject_faults(_begin: float) -> None:
         if probes and scenario in probes:
             probes[scenario]()
-            faults.wait_healed()
+            faults.wait_until_healthy()
         else:
             run_scenario(scenario)
 

@@ -33,9 +33,9 @@ OUTAGE_MS_MAX = 500
 RESTART_MS_MAX = 5_000
 """Extra allowance if writes need every replica, because the victim must first rejoin as a replica."""
 RECOVERY_TIMEOUT_S = 60.0
-LARGE_BYTES = 4 * 1024**3
+LARGE_DATASET_BYTES = 4 * 1024**3
 VALUE_BYTES = 16 * 1024
-BATCH = 256
+KEYS_PER_BATCH = 256
 DISK_BYTES_MAX = 1024**3
 """A larger file system is assumed to be shared with other programs, and is never filled."""
 SLOW_WRITERS = 4
@@ -46,7 +46,7 @@ class SkippedError(Exception):
     """The scenario cannot run in this environment. The message gives the reason."""
 
 
-class UnexpectedError(Exception):
+class UnexpectedBehaviorError(Exception):
     """The cluster did not behave as expected. The message gives the details."""
 
 
@@ -67,7 +67,7 @@ class ScenarioContext:
     def run(self, name: str) -> None:
         """Run the named scenario and wait until the cluster is healthy again."""
         SCENARIOS[name](self)
-        self.faults.wait_healed()
+        self.faults.wait_until_healthy()
 
     def log(self, text: str, *, is_fault: bool = False) -> None:
         """Record an event in the timeline."""
@@ -81,7 +81,7 @@ class ScenarioContext:
         self, victim: NodeReport, signum: signal.Signals, *, within_ms: int = OUTAGE_MS_MAX
     ) -> None:
         """Send a signal to a primary, and check that writes to its slots resume within ``within_ms``."""
-        key = next(keys_in(victim.slots))
+        key = next(keys_in_slot_ranges(victim.slots))
         with self.connect() as cluster:
             cluster.execute("SET", key, "before")
             begin = time.monotonic()
@@ -93,7 +93,7 @@ class ScenarioContext:
             within_ms += RESTART_MS_MAX
         self.log(f"writes to the slots of {victim.name} resumed after {outage_ms:.0f} ms")
         if outage_ms > within_ms:
-            raise UnexpectedError(
+            raise UnexpectedBehaviorError(
                 f"the slots of {victim.name} were unavailable for {outage_ms:.0f} ms; the limit is "
                 f"{within_ms} ms"
             )
@@ -105,16 +105,16 @@ def large_node_killed(context: ScenarioContext) -> None:
     """
     victim = context.primaries()[0]
     node_count = 1 + context.config.replicas
-    if psutil.virtual_memory().available < (node_count + 1) * LARGE_BYTES:
+    if psutil.virtual_memory().available < (node_count + 1) * LARGE_DATASET_BYTES:
         raise SkippedError(f"not enough memory for {node_count} nodes with 4 GB each")
-    tag, value = next(keys_in(victim.slots)), "x" * VALUE_BYTES
+    tag, value = next(keys_in_slot_ranges(victim.slots)), "x" * VALUE_BYTES
     with context.connect() as cluster:
-        for first in range(0, LARGE_BYTES // VALUE_BYTES, BATCH):
+        for first in range(0, LARGE_DATASET_BYTES // VALUE_BYTES, KEYS_PER_BATCH):
             with cluster.pipeline() as pipeline:
-                for number in range(first, first + BATCH):
+                for number in range(first, first + KEYS_PER_BATCH):
                     pipeline.set(f"{{{tag}}}:{number}", value)
                 pipeline.execute()
-    context.faults.wait_healed()
+    context.faults.wait_until_healthy()
     context.signal_and_check_failover(victim, signal.SIGKILL)
 
 
@@ -125,7 +125,7 @@ def stopped_past_its_timeout(context: ScenarioContext) -> None:
     timeout_ms = int(spec_fields_from_settings(context.config.settings)["node_timeout_ms"])
     context.signal_and_check_failover(victim, signal.SIGSTOP, within_ms=timeout_ms + 2 * OUTAGE_MS_MAX)
     if process.send_signal(signal.SIGCONT):
-        raise UnexpectedError(f"the old process of {victim.name} is still running after the failover")
+        raise UnexpectedBehaviorError(f"the old process of {victim.name} is still running after the failover")
     context.log("the old process has exited")
 
 
@@ -210,21 +210,21 @@ SCENARIOS: Mapping[str, Callable[[ScenarioContext], None]] = {
 
 
 def process_of(node: NodeReport) -> ProcessIdentity:
-    """Return a node's running process, or raise `UnexpectedError`."""
+    """Return a node's running process, or raise `UnexpectedBehaviorError`."""
     process = None if node.pid is None else ProcessIdentity.of(node.pid)
     if process is None:
-        raise UnexpectedError(f"{node.name} has no process")
+        raise UnexpectedBehaviorError(f"{node.name} has no process")
     return process
 
 
-def keys_in(ranges: Iterable[tuple[int, int]], name: str = "chaos-probe") -> Iterator[str]:
+def keys_in_slot_ranges(ranges: Iterable[tuple[int, int]], name: str = "chaos-probe") -> Iterator[str]:
     """Yield keys prefixed with ``name`` that hash into the slot ranges. The workload does not use them."""
     slots = {slot for first, last in ranges for slot in range(first, last + 1)}
     return (key for number in count() if key_slot((key := f"{name}-{number}").encode()) in slots)
 
 
 def write(cluster: Cluster[str], key: str, begin: float) -> None:
-    """Retry a write until it is acknowledged. Raises `UnexpectedError` ``RECOVERY_TIMEOUT_S`` after
+    """Retry a write until it is acknowledged. Raises `UnexpectedBehaviorError` ``RECOVERY_TIMEOUT_S`` after
     ``begin``.
     """
     while True:
@@ -232,7 +232,9 @@ def write(cluster: Cluster[str], key: str, begin: float) -> None:
             cluster.execute("SET", key, "after")
         except ClusterError as exc:
             if time.monotonic() - begin > RECOVERY_TIMEOUT_S:
-                raise UnexpectedError(f"no write succeeded within {RECOVERY_TIMEOUT_S:.0f} s: {exc}") from exc
+                raise UnexpectedBehaviorError(
+                    f"no write succeeded within {RECOVERY_TIMEOUT_S:.0f} s: {exc}"
+                ) from exc
         else:
             return
 

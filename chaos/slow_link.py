@@ -15,7 +15,7 @@ FRAME_BYTES_MAX = 80 * 1024
 BUFFER_BYTES = 16 * 1024 * 1024
 FRAMES_MAX = 10_000
 """Maximum number of frames in flight. Further frames are dropped, as by any full queue."""
-BATCH_MAX = 100
+FRAMES_PER_BATCH_MAX = 100
 """Maximum number of frames read from one interface before switching to the other."""
 
 # From linux/if_packet.h and linux/if_ether.h.
@@ -37,7 +37,7 @@ class SlowLink:
 
     def __init__(self, first: str, second: str, delay_ms: int) -> None:
         self._delay_s = delay_ms / 1_000
-        self._ends = (_open(first), _open(second))
+        self._ends = (_open_packet_socket(first), _open_packet_socket(second))
         self._frames: deque[tuple[float, socket.socket, bytes]] = deque()
         self._closing, self._close = socket.socketpair()
         self._thread = threading.Thread(target=self._run, daemon=True)
@@ -60,10 +60,10 @@ class SlowLink:
                 return
             for end in ready:
                 self._receive(end, opposite[end])
-            self._forward_due()
+            self._forward_due_frames()
 
     def _receive(self, source: socket.socket, target: socket.socket) -> None:
-        for _ in range(BATCH_MAX):
+        for _ in range(FRAMES_PER_BATCH_MAX):
             try:
                 frame, sender = source.recvfrom(FRAME_BYTES_MAX)
             except BlockingIOError:
@@ -72,7 +72,7 @@ class SlowLink:
             if sender[2] != socket.PACKET_OUTGOING and len(self._frames) < FRAMES_MAX:
                 self._frames.append((time.monotonic() + self._delay_s, target, frame))
 
-    def _forward_due(self) -> None:
+    def _forward_due_frames(self) -> None:
         while self._frames and self._frames[0][0] <= time.monotonic():
             _, target, frame = self._frames.popleft()
             try:
@@ -82,7 +82,7 @@ class SlowLink:
                 continue
 
 
-def _open(interface: str) -> socket.socket:
+def _open_packet_socket(interface: str) -> socket.socket:
     """Open a promiscuous packet socket on an interface.
 
     Each frame is preceded by a virtio-net header that marks checksums still to be computed.

@@ -17,8 +17,8 @@ from pycluster.chaos.direct_clients import DirectClient, Keys
 from pycluster.chaos.direct_workload import DirectWorkload
 from pycluster.chaos.history import Transaction
 from pycluster.chaos.planned_steps import StepResult
-from pycluster.chaos.scenarios import RECOVERY_TIMEOUT_S, SkippedError, UnexpectedError
-from pycluster.chaos.timeline import Timeline, poll_until_timeout
+from pycluster.chaos.scenarios import RECOVERY_TIMEOUT_S, SkippedError, UnexpectedBehaviorError
+from pycluster.chaos.timeline import FaultInjector, poll_until_timeout
 from pycluster.chaos.topology import Topology
 from pycluster.cluster.map.cluster_map import ShardRecord
 from pycluster.cluster.slots import key_slot
@@ -27,10 +27,10 @@ from pycluster.runtime.processes import ProcessIdentity
 FAILOVER_ROUNDS, SLOT_MOVE_ROUNDS = 16, 5
 """The old primary may process the new cluster map before the read, so a scenario repeats its probe."""
 STOPPED_S, RUNNING_S = 0.05, 0.0005
-RUNNING_GROWTH = 1.15
+BURST_GROWTH_FACTOR = 1.15
 """Each burst is longer than the last, so that the operation also completes on a busy machine."""
-SLOW_S_MAX = 5.0
-SEND_S = 0.01
+SLOWDOWN_DURATION_S_MAX = 5.0
+SEND_WAIT_S = 0.01
 """Time allowed for a reader thread to send its request."""
 NEW_PRIMARY_TIMEOUT_S = 0.25
 """Shorter than any node timeout, because the new primary's write may wait for the paused node as its
@@ -47,10 +47,10 @@ class ProbeContext:
 
     topology: Topology
     workload: DirectWorkload
-    timeline: Timeline
+    timeline: FaultInjector
     rng: random.Random
 
-    def shards(self, *, plain: bool | None = None) -> list[ShardRecord]:
+    def replicated_shards(self, *, plain: bool | None = None) -> list[ShardRecord]:
         """Return the local shards that have an in-sync replica, optionally only those with or without a plain
         port.
         """
@@ -59,7 +59,7 @@ class ProbeContext:
 
     def choose_shard(self, *, plain: bool | None = None) -> ShardRecord:
         """Pick one of :meth:`shards` at random. Raises `SkippedError` if there is none."""
-        if shards := self.shards(plain=plain):
+        if shards := self.replicated_shards(plain=plain):
             return self.rng.choice(shards)
         raise SkippedError("no suitable primary with an in-sync replica runs on this machine")
 
@@ -71,10 +71,10 @@ class ProbeContext:
         raise SkippedError("a slot move needs two shards")
 
 
-def initialise(client: DirectClient, keys: Keys) -> None:
-    """Write an initial value, which also opens the connection. Raises `UnexpectedError` on timeout."""
+def write_initial_value(client: DirectClient, keys: Keys) -> None:
+    """Write an initial value, which also opens the connection. Raises `UnexpectedBehaviorError` on timeout."""
     if not any(client.set(keys) for _ in poll_until_timeout(RECOVERY_TIMEOUT_S)):
-        raise UnexpectedError(
+        raise UnexpectedBehaviorError(
             f"no write to {client.endpoint} succeeded within {RECOVERY_TIMEOUT_S:.0f} s: {client.last_error}"
         )
 
@@ -88,33 +88,33 @@ def slow_switchover(context: ProbeContext, *, plain: bool | None = None) -> None
     else:
         replicas = [context.rng.choice(replicas)]
         step = partial(planned_steps.switch_over, context.topology, replicas[0])
-    _read_after_step(context, shard, context.workload.new_group(shard), replicas, step)
+    _read_after_step(context, shard, context.workload.new_key_group(shard), replicas, step)
 
 
 def slow_slot_move(context: ProbeContext) -> None:
     """Move a slot away from a slow primary, and then back."""
     shard = context.choose_shard(plain=False)
-    target, keys = context.choose_other_shard(shard), context.workload.new_group(shard)
+    target, keys = context.choose_other_shard(shard), context.workload.new_key_group(shard)
     slot = key_slot(keys[0].encode())
     step = partial(planned_steps.move_slot, context.topology, slot, target)
     _read_after_step(context, shard, keys, [target.primary_id], step)
-    planned_steps.return_slot(context.topology, slot, shard)
+    planned_steps.move_slot_back(context.topology, slot, shard)
 
 
 def stale_read_after_switchover(context: ProbeContext) -> None:
     """Probe repeated failovers, and a restart behind a plain port if there is one."""
     for _ in range(FAILOVER_ROUNDS):
-        context.timeline.wait_healed()
+        context.timeline.wait_until_healthy()
         slow_switchover(context, plain=False)
-    if context.shards(plain=True):
-        context.timeline.wait_healed()
+    if context.replicated_shards(plain=True):
+        context.timeline.wait_until_healthy()
         slow_switchover(context, plain=True)
 
 
 def stale_read_after_slot_move(context: ProbeContext) -> None:
     """Probe repeated slot moves."""
     for _ in range(SLOT_MOVE_ROUNDS):
-        context.timeline.wait_healed()
+        context.timeline.wait_until_healthy()
         slow_slot_move(context)
 
 
@@ -143,30 +143,32 @@ def _read_after_step(
     endpoints = [each for each in topology.primary_endpoints(shard) if each in workload.endpoints]
     endpoints = [each for each in endpoints if not each.database]
     if process is None or not endpoints:
-        raise SkippedError(f"the primary {topology.name(shard.primary_id)} cannot be probed")
+        raise SkippedError(f"the primary {topology.node_name(shard.primary_id)} cannot be probed")
     with ExitStack() as stack, ThreadPoolExecutor(1 + len(endpoints)) as threads:
-        readers = [stack.enter_context(closing(workload.client(each))) for each in endpoints]
+        readers = [stack.enter_context(closing(workload.new_client(each))) for each in endpoints]
         writers = [
-            stack.enter_context(closing(workload.client(topology.node(each), NEW_PRIMARY_TIMEOUT_S)))
+            stack.enter_context(
+                closing(workload.new_client(topology.node_endpoint(each), NEW_PRIMARY_TIMEOUT_S))
+            )
             for each in candidates
         ]
         for reader in readers:
-            initialise(reader, keys)
-        context.timeline.record(f"the primary {topology.name(shard.primary_id)} is slow")
+            write_initial_value(reader, keys)
+        context.timeline.record(f"the primary {topology.node_name(shard.primary_id)} is slow")
         result = threads.submit(step)
-        deadline = time.monotonic() + SLOW_S_MAX
+        deadline = time.monotonic() + SLOWDOWN_DURATION_S_MAX
         reads: list[Future[Transaction | None]] = []
         running_s = RUNNING_S
         while not reads and time.monotonic() < deadline:
             if result.done() and not result.result().is_ok:
                 break
             time.sleep(running_s)
-            running_s *= RUNNING_GROWTH
-            with _stopped(process):
+            running_s *= BURST_GROWTH_FACTOR
+            with _process_paused(process):
                 time.sleep(STOPPED_S)
                 if any(writer.set(keys) for writer in writers):
                     reads = [threads.submit(reader.get, keys) for reader in readers]
-                    time.sleep(SEND_S)
+                    time.sleep(SEND_WAIT_S)
         for read in reads:
             read.result()
         outcome = "read at the old primary" if reads else "no new primary acknowledged a write"
@@ -174,7 +176,7 @@ def _read_after_step(
 
 
 @contextmanager
-def _stopped(process: ProcessIdentity) -> Iterator[None]:
+def _process_paused(process: ProcessIdentity) -> Iterator[None]:
     try:
         process.send_signal(signal.SIGSTOP)
         yield

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 
 import attrs
 
-HEALED_TIMEOUT_S = 120.0
+RECOVERY_TIMEOUT_S = 120.0
 POLL_INTERVAL_S = 0.05
 
 
@@ -23,7 +23,7 @@ class RecoveryTimeoutError(Exception):
     """The cluster did not recover in time. The message lists the remaining problems."""
 
 
-class Timeline(ABC):
+class FaultInjector(ABC):
     """Base class of fault injectors, which also records the events of a run.
 
     Args:
@@ -48,7 +48,7 @@ class Timeline(ABC):
         self.events.append(event)
         self._on_event(event)
 
-    def wait_healed(self) -> float:
+    def wait_until_healthy(self) -> float:
         """Wait until every node serves and every replica is in sync, and return the seconds that took.
 
         Raises:
@@ -56,12 +56,12 @@ class Timeline(ABC):
         """
         begin = time.monotonic()
         problems = ""
-        for now in poll_until_timeout(HEALED_TIMEOUT_S):
+        for now in poll_until_timeout(RECOVERY_TIMEOUT_S):
             problems = self.health_problems()
             if not problems:
                 self.record("healthy again", is_fault=False)
                 return now - begin
-        raise RecoveryTimeoutError(f"the cluster is not healthy after {HEALED_TIMEOUT_S:.0f} s: {problems}")
+        raise RecoveryTimeoutError(f"the cluster is not healthy after {RECOVERY_TIMEOUT_S:.0f} s: {problems}")
 
 
 def poll_until_timeout(timeout_s: float) -> Iterator[float]:

@@ -65,7 +65,7 @@ class Topology:
         for shard in cluster_map.shards:
             if not shard.plain_port:
                 endpoints += [
-                    self.node(each.node_id) for each in cluster_map.members_by_shard[shard.shard_id]
+                    self.node_endpoint(each.node_id) for each in cluster_map.members_by_shard[shard.shard_id]
                 ]
         for host_id in self._configs:
             endpoints += self._shared_ports(host_id)
@@ -74,11 +74,11 @@ class Topology:
     def primary_endpoints(self, shard: ShardRecord) -> list[Endpoint]:
         """Return the ports on which clients reach the primary of a local shard without a relay."""
         if not shard.plain_port:
-            return [self.node(shard.primary_id)]
+            return [self.node_endpoint(shard.primary_id)]
         ports = self._shared_ports(self.host_id(shard.primary_id))
         return [each for each in ports if each.plain_port == shard.plain_port]
 
-    def node(self, node_id: str) -> Endpoint:
+    def node_endpoint(self, node_id: str) -> Endpoint:
         """Return the endpoint of a node's own port."""
         cluster_map = self.cluster_map
         member = cluster_map.members_by_id[node_id]
@@ -93,7 +93,7 @@ class Topology:
         """Return the id of a node's host."""
         return self.cluster_map.members_by_id[node_id].host_id
 
-    def name(self, node_id: str) -> str:
+    def node_name(self, node_id: str) -> str:
         """Return a node's name for reports."""
         return self.cluster_map.names[node_id]
 

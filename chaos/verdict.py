@@ -7,7 +7,7 @@ from itertools import pairwise
 import attrs
 
 from pycluster.chaos.counterexample import shrink
-from pycluster.chaos.history import NEVER, Transaction, partition
+from pycluster.chaos.history import INDETERMINATE_END_TIME, Transaction, partition_by_key_group
 from pycluster.chaos.linearizability import Operation, Result, check
 from pycluster.chaos.workload import ClientRecord
 
@@ -79,7 +79,7 @@ def check_run(
         acknowledged: Whether the cluster guarantees that no acknowledged write is lost.
         transactions: Additional operations, on keys that are not in ``histories``.
     """
-    groups = partition([*as_transactions(histories), *transactions]) if acknowledged else {}
+    groups = partition_by_key_group([*as_transactions(histories), *transactions]) if acknowledged else {}
     results = _check_all(groups)
     rejected = tuple(name for name, result in results.items() if result is Result.NOT_LINEARIZABLE)
     ends = sorted(end for record in records for end in record.ack_times)
@@ -89,7 +89,9 @@ def check_run(
     return Verdict(
         writes=len(ends),
         lost=lost,
-        unexplained=tuple(key for key in lost if not _is_explained(histories[key], last[key], times)),
+        unexplained=tuple(
+            key for key in lost if not _is_loss_explained_by_fault(histories[key], last[key], times)
+        ),
         phantom=tuple(key for key, operations in histories.items() if _has_phantom_value(operations)),
         not_linearizable=rejected if acknowledged else None,
         longest_gap_ms=1_000 * max(gaps, default=0.0),
@@ -117,11 +119,15 @@ def _lost_writes(operations: Sequence[Operation], last: str | None) -> list[Oper
     writes = [each for each in operations if each.is_write]
     surviving = next((each for each in writes if each.value == last), None)
     return [
-        each for each in writes if each.end != NEVER and (surviving is None or each.begin > surviving.end)
+        each
+        for each in writes
+        if each.end != INDETERMINATE_END_TIME and (surviving is None or each.begin > surviving.end)
     ]
 
 
-def _is_explained(operations: Sequence[Operation], last: str | None, faults: Sequence[float]) -> bool:
+def _is_loss_explained_by_fault(
+    operations: Sequence[Operation], last: str | None, faults: Sequence[float]
+) -> bool:
     """Return whether each lost write was acknowledged shortly before a fault, or sent shortly after it
     began.
     """
@@ -134,5 +140,7 @@ def _is_explained(operations: Sequence[Operation], last: str | None, faults: Seq
 def _has_phantom_value(operations: Sequence[Operation]) -> bool:
     written = {each.value for each in operations if each.is_write}
     return any(
-        each.value is not None and each.value not in written for each in operations if each.end != NEVER
+        each.value is not None and each.value not in written
+        for each in operations
+        if each.end != INDETERMINATE_END_TIME
     )

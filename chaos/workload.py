@@ -12,7 +12,7 @@ from typing import Any, TypeVar
 
 import attrs
 
-from pycluster.chaos.linearizability import NEVER, Operation
+from pycluster.chaos.linearizability import INDETERMINATE_END_TIME, Operation
 from pycluster.client import Cluster, ClusterError
 
 T = TypeVar("T")
@@ -43,7 +43,7 @@ class ClientRecord:
     failures: list[Failure] = attrs.field(factory=list)
 
 
-def connector(addresses: Sequence[tuple[str, int]], **settings: Any) -> Callable[[], Cluster[str]]:
+def client_factory(addresses: Sequence[tuple[str, int]], **settings: Any) -> Callable[[], Cluster[str]]:
     """Return a factory for clients of the nodes at ``addresses``, configured with ``settings``."""
     host, port = addresses[0]
     return lambda: Cluster(
@@ -147,11 +147,13 @@ class Workload:
                     name = rng.randrange(self._keys_count)
                 else:
                     name = rng.randint(1, number) if value is None else number
-                self._operate(cluster, record, f"{self._prefix}:{name}", value)
+                self._read_or_write(cluster, record, f"{self._prefix}:{name}", value)
 
-    def _operate(self, cluster: Cluster[str], record: ClientRecord, key: str, value: str | None) -> None:
+    def _read_or_write(
+        self, cluster: Cluster[str], record: ClientRecord, key: str, value: str | None
+    ) -> None:
         """Write ``value`` to ``key``, or read the key if ``value`` is None."""
-        begin, end, observed = time.monotonic(), NEVER, value
+        begin, end, observed = time.monotonic(), INDETERMINATE_END_TIME, value
         try:
             if value is None:
                 observed = cluster.execute("GET", key)
@@ -164,7 +166,7 @@ class Workload:
             record.failures.append(Failure(time.monotonic(), f"{type(exc).__name__}: {exc}"))
         operation = Operation(begin=begin, end=end, is_write=value is not None, value=observed)
         record.by_key.setdefault(key, []).append(operation)
-        if value is not None and end != NEVER:
+        if value is not None and end != INDETERMINATE_END_TIME:
             record.ack_times.append(end)
 
 

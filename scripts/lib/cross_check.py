@@ -13,7 +13,7 @@ from pathlib import Path
 from unit.chaos.histories import mutated, valid_history
 
 from pycluster.chaos.counterexample import shrink
-from pycluster.chaos.history import NEVER, Transaction, partition, write_history
+from pycluster.chaos.history import INDETERMINATE_END_TIME, Transaction, partition_by_key_group, write_history
 from pycluster.chaos.linearizability import Result, check
 
 RESULTS = {"Ok": Result.LINEARIZABLE, "Illegal": Result.NOT_LINEARIZABLE, "Unknown": Result.UNKNOWN}
@@ -68,7 +68,7 @@ def saved_cases(path: Path) -> Iterator[Case]:
     """Yield each key group of a saved history, plus a mutation if it is valid or its counterexample if
     not.
     """
-    for name, history in partition(read_history(path)).items():
+    for name, history in partition_by_key_group(read_history(path)).items():
         label = f"{path} {name}"
         yield "saved", label, history
         if check(history) is Result.NOT_LINEARIZABLE:
@@ -83,7 +83,7 @@ def read_history(path: Path) -> Iterator[Transaction]:
         for fields in map(json.loads, file):
             yield Transaction(
                 begin=fields["begin"],
-                end=NEVER if fields["end"] is None else fields["end"],
+                end=INDETERMINATE_END_TIME if fields["end"] is None else fields["end"],
                 reads=tuple(fields["reads"].items()),
                 writes=tuple(fields["writes"].items()),
             )

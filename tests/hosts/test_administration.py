@@ -38,7 +38,7 @@ def test_administrative_commands_succeed_and_keep_the_data(hosts: tuple[Host, ..
         lambda: any(host.is_fenced for host in second.cluster_map.hosts), "the first host to be fenced"
     )
     third.cli.succeed("recover", "--lost", first.machine.address, "--yes")
-    with second.machine.entered(), Cluster(second.machine.address, PORT) as client:
+    with second.machine.in_namespace(), Cluster(second.machine.address, PORT) as client:
         assert {key: client.get(key) for key in VALUES} == VALUES
 
 

@@ -69,7 +69,7 @@ def first_host_partitioned(lan: Lan, hosts: tuple[Host, ...]) -> Iterator[None]:
     """Partition the first host from the other two, which take over and accept newer writes."""
     lost, survivor, _third = hosts
     others = [host.machine for host in hosts[1:]]
-    with lan.cut([lost.machine], others), lan.cut(others, [lost.machine]):
+    with lan.drop_packets([lost.machine], others), lan.drop_packets(others, [lost.machine]):
         wait_until(lambda: not has_primary(lost, survivor), "the failover of both shards")
         wait_until(lambda: set_everywhere(survivor, "after-the-cut"), "writes to the new primaries")
         yield

@@ -42,14 +42,14 @@ def captured_traffic(lan: Lan, machine: Machine, monkeypatch: pytest.MonkeyPatch
     wire = bytearray()
 
     class Recorder(SlowLink):
-        def _forward_due(self) -> None:
+        def _forward_due_frames(self) -> None:
             for _, _, frame in self._frames:
                 wire.extend(frame)
-            super()._forward_due()
+            super()._forward_due_frames()
 
     with monkeypatch.context() as patch:
         patch.setattr(namespaces, "SlowLink", Recorder)
-        with lan.delayed(machine, 0):
+        with lan.packets_delayed(machine, 0):
             yield wire
 
 
@@ -82,7 +82,7 @@ def test_tls_cluster_sends_no_plaintext_and_survives_a_lost_host(
     addresses = [(host.machine.address, PORT + index) for host in hosts for index in range(2)]
     with Writer(client, addresses, KEYS, **options).running() as writer:
         writer.wait_for_all()
-        with lan.cut_off(first.machine):
+        with lan.isolate(first.machine):
             writer.wait_for_all()
             wait_until(
                 lambda: second.cluster_map.hosts_by_id[first.host_id].is_fenced, "the first host to be fenced"

@@ -41,7 +41,7 @@ def test_cluster_wide_settings_reach_joining_and_returning_hosts(lan: Lan, hosts
     third.cli.succeed("up", "--detach")
     wait_until(lambda: _maxmemory(third) == 70 * MIB, "the settings on the restarted host")
     wait_until(lambda: third.node().acl_users() == ["ada", "default"], "the users on the restarted host")
-    with lan.cut_off(third.machine):
+    with lan.isolate(third.machine):
         partitioned = third.cli.run("config", "set", "maxmemory", "60mb")
         assert (partitioned.returncode, partitioned.stdout) == (1, "")
         assert "no quorum of voting hosts: no response from host" in partitioned.stderr

@@ -21,7 +21,7 @@ def test_joining_hosts_get_a_certificate_from_the_cluster_ca(
     with running_witness(third, first):
         wait_for_voters(first, 3)
         wait_for_replicas(first, 1)
-        with lan.machines[3].entered():
+        with lan.machines[3].in_namespace():
             for host in (first, second):
                 address = host.machine.address
                 with pytest.raises(redis.RedisError):

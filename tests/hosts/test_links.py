@@ -66,7 +66,7 @@ def test_a_link_is_cut_in_one_direction_or_both(
     with lan.inbound_dropped(lan.machines[0]):
         assert _is_cut(other, one)
         _wait_for_delivery(one, other)
-    with lan.cut_off(lan.machines[0]):
+    with lan.isolate(lan.machines[0]):
         assert _is_cut(one, other)
         assert _is_cut(other, one)
     _wait_for_delivery(one, other)
@@ -84,7 +84,10 @@ def test_all_tcp_ports_but_one_are_cut(lan: Lan) -> None:
         second.run(lambda: socket.create_server((second.address, 0))) as cut,
     ):
         port = spared.getsockname()[1]
-        with lan.cut_except([first], [second], port), lan.cut_except([second], [first], port):
+        with (
+            lan.drop_tcp_except_ports([first], [second], port),
+            lan.drop_tcp_except_ports([second], [first], port),
+        ):
             connect(spared)
             with pytest.raises(OSError, match="Invalid argument"):
                 connect(cut)
@@ -95,7 +98,7 @@ def test_delayed_link_adds_latency_in_both_directions(
     lan: Lan, socket_pair: tuple[socket.socket, socket.socket]
 ) -> None:
     one, other = socket_pair
-    with lan.delayed(lan.machines[1], DELAY_MS):
+    with lan.packets_delayed(lan.machines[1], DELAY_MS):
         assert _wait_for_delivery(one, other) >= DELAY_MS / 1_000
         assert _wait_for_delivery(other, one) >= DELAY_MS / 1_000
     _wait_for_delivery(one, other)

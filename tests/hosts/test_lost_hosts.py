@@ -34,7 +34,7 @@ def cluster_hosts(hosts: tuple[Host, ...]) -> tuple[Host, ...]:
 
 
 def _cut_off(lan: Lan, host: Host) -> AbstractContextManager[None]:
-    return lan.cut_off(host.machine)
+    return lan.isolate(host.machine)
 
 
 def _outbound_dropped(lan: Lan, host: Host) -> AbstractContextManager[None]:

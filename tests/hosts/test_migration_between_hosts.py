@@ -73,7 +73,7 @@ def test_cross_host_migration_keeps_all_keys_when_the_target_host_is_lost(
     with subprocess.Popen(
         [*third.machine.command_prefix, *pycluster(), *args], stderr=subprocess.DEVNULL
     ) as moving:
-        with lan.cut_off(first.machine):
+        with lan.isolate(first.machine):
             wait_until(lambda: has_all_keys((second, third)), "the remaining hosts to serve the slot")
         moving.terminate()
     wait_until(lambda: has_all_keys(hosts), "the slot to be served after the host returns")

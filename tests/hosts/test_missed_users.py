@@ -53,7 +53,7 @@ def test_revoked_credentials_cannot_read_newer_data_on_a_returning_host(
     )
     first.cli.succeed("acl", "set", "default", "resetpass", ">three")
     assert Session(first, "three").execute("SET key later") == "+OK"
-    with lan.cut_off(second.machine):
+    with lan.isolate(second.machine):
         started = second.cli.run("up", "--detach", *USERS[:2])
         assert (started.returncode, "cy stays until" in started.stderr) == (0, True), started.stderr
         revoked, unchanged = [Session(second, "two"), Session(second, "bob b")], Session(second, "cy c")
@@ -82,7 +82,7 @@ def test_partitioned_host_closes_sessions_of_changed_users_when_it_reconnects(
     first.up("--nodes", "1", "--replicas", "0", "--cluster-node-timeout", "1000", *USERS)
     second.join(first)
     wait_for_replicas(first, 1)
-    with lan.cut_off(second.machine):
+    with lan.isolate(second.machine):
         wait_until(lambda: first.cluster_map.hosts_by_id[second.host_id].is_fenced, "the host to be fenced")
         first.cli.succeed("acl", "set", "bob", "resetpass", ">other")
         assert first.set("key", "later") == ""

@@ -45,7 +45,7 @@ def cluster_hosts(hosts: tuple[Host, ...]) -> tuple[Host, ...]:
 @pytest.fixture
 def outside(lan: Lan) -> Iterator[None]:
     """Run the test on the client machine, so that reconnects also originate there."""
-    with lan.machines[3].entered():
+    with lan.machines[3].in_namespace():
         yield
 
 
@@ -84,7 +84,7 @@ def test_every_host_serves_the_plain_port_and_survives_losing_the_primary(
     addresses = [(host.machine.address, PLAIN_PORT) for host in others]
     with Writer(lan.machines[3], addresses, ("plain",)).running() as writer:
         writer.wait_for_all()
-        with lan.cut_off(lost.machine):
+        with lan.isolate(lost.machine):
             wait_until(
                 lambda: primary_host(cluster_hosts, others[0]) in others, "the failover to another host"
             )

@@ -32,7 +32,7 @@ def test_replication_and_remote_clients_require_tls(
     assert first.node().ping()
     for host in (first, second):
         host.cli.succeed("up", "--memcached-port", str(MEMCACHED_PORT))
-    with lan.machines[3].entered():
+    with lan.machines[3].in_namespace():
         for host in (first, second):
             with pytest.raises(redis.RedisError, match="takes TLS connections only"):
                 connect(host.machine.address, 7000)

@@ -29,7 +29,7 @@ def test_losing_the_only_voter_allows_reads_and_explains_recovery(lan: Lan, host
     assert exposed in status
     assert exposed in second.cli.run("doctor").stderr
     assert exposed in (second.cli.path / "supervisor.log").read_text()
-    with lan.cut_off(first.machine):
+    with lan.isolate(first.machine):
         assert second.get("key") == "before"
         wait_until(
             lambda: "run `pycluster recover --lost" in second.set("key", "lost"), "the lease to expire"
@@ -63,7 +63,7 @@ def test_witness_lets_the_cluster_survive_losing_a_data_host(lan: Lan, hosts: tu
     with _witness(third) as witness:
         wait_for_replicas(first, 1)
         wait_until(lambda: third.cli.run("status").returncode == 0, "the witness's restart")
-        with lan.cut_off(first.machine):
+        with lan.isolate(first.machine):
             wait_until(lambda: second.set("key", "value") == "", "the failover to the second host")
             second.cli.succeed("recover", "--lost", first.machine.address, "--yes")
             assert first.host_id not in second.cluster_map.hosts_by_id

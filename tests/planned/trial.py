@@ -17,7 +17,7 @@ from redis.backoff import NoBackoff
 from redis.retry import Retry
 from support.command_line import CommandLine
 
-from pycluster.chaos.workload import connector
+from pycluster.chaos.workload import client_factory
 from pycluster.cluster.slots import key_slot
 from pycluster.runtime.processes import ProcessIdentity
 from pycluster.supervisor.directory import adoption
@@ -88,7 +88,7 @@ class Trial:
         self.plain_port = self.port + 2 * self._nodes_count + SPARE_PORTS
         self.spare_port = self.plain_port + 1
         ports = [self.plain_port] if plan.is_plain else range(self.port, self.port + self._nodes_count)
-        self.writer = Writer(connector([("127.0.0.1", port) for port in ports]), seed)
+        self.writer = Writer(client_factory([("127.0.0.1", port) for port in ports]), seed)
         self.accepts_loss = False
         """Whether the current step is allowed to lose unreplicated writes."""
 

@@ -21,7 +21,7 @@ from support.waiting import wait_until
 from upgrade.programs import VenvCommandLine, builds_of_nodes
 
 from pycluster.chaos.namespaces import Lan
-from pycluster.chaos.workload import connector
+from pycluster.chaos.workload import client_factory
 from pycluster.supervisor.diagnostics.versions import incompatible_nodes
 from pycluster.supervisor.provisioning.ports import free_port_range
 
@@ -137,7 +137,7 @@ def start(before: Path, folder: Path, *settings: str) -> tuple[VenvCommandLine, 
     shape = ("--nodes", str(NODES), "--replicas", str(REPLICAS), "--port", str(port))
     old.succeed("up", "--detach", *shape, *settings)
     addresses = [("127.0.0.1", port + index) for index in range(NODES)]
-    return old, attrs.evolve(old, environment=Path(sys.prefix)), Writer(connector(addresses), seed=1)
+    return old, attrs.evolve(old, environment=Path(sys.prefix)), Writer(client_factory(addresses), seed=1)
 
 
 @pytest.mark.timeout(0)
@@ -159,7 +159,7 @@ def test_rolling_upgrade_and_rollback_of_several_hosts_lose_no_writes(
     wait_for_voters(first, 3)
     wait_for_replicas(first, 2)
     seeds = [(host.machine.address, PORT) for host in hosts]
-    with lan.machines[3].entered(), (writer := Writer(connector(seeds), seed=1)).running():
+    with lan.machines[3].in_namespace(), (writer := Writer(client_factory(seeds), seed=1)).running():
         # Upgrade two of the three hosts first, because a cluster may run mixed versions for a long time.
         for changed, environment in ((installed[:2], CHECKOUT), (installed, CHECKOUT), (installed, before)):
             for place in changed:

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 import attrs
 
-from pycluster.chaos.history import NEVER, Transaction
+from pycluster.chaos.history import INDETERMINATE_END_TIME, Transaction
 
 KEYS = ("a", "b", "c")
 
@@ -31,8 +31,8 @@ def valid_history(
         writes = tuple(
             (key, str(next(numbers)) if is_unique else rng.choice(("x", "y", None))) for key in written
         )
-        end = NEVER if rng.random() < indeterminate else instant + rng.randint(0, overlap)
-        if end != NEVER or rng.random() < 0.5:
+        end = INDETERMINATE_END_TIME if rng.random() < indeterminate else instant + rng.randint(0, overlap)
+        if end != INDETERMINATE_END_TIME or rng.random() < 0.5:
             store.update(writes)
         history.append(
             Transaction(begin=instant - rng.randint(0, overlap), end=end, reads=reads, writes=writes)
@@ -55,7 +55,7 @@ def mutated(rng: random.Random, history: Sequence[Transaction]) -> list[Transact
         case "acknowledge":
             changed[index] = attrs.evolve(victim, end=victim.begin)
         case "time out":
-            changed[index] = attrs.evolve(victim, end=NEVER)
+            changed[index] = attrs.evolve(victim, end=INDETERMINATE_END_TIME)
         case "drop":
             del changed[index]
         case _:
@@ -67,7 +67,7 @@ def mutated(rng: random.Random, history: Sequence[Transaction]) -> list[Transact
 def brute_force(history: Sequence[Transaction], store: dict[str, str | None] | None = None) -> bool:
     """Apply the definition of linearizability: try every order, without pruning or memoisation."""
     store = store or {}
-    if all(each.end == NEVER for each in history):
+    if all(each.end == INDETERMINATE_END_TIME for each in history):
         return True
     return any(
         brute_force([*history[:index], *history[index + 1 :]], {**store, **dict(first.writes)})

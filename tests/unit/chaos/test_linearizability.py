@@ -5,7 +5,7 @@ from itertools import permutations
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from pycluster.chaos.linearizability import NEVER, Operation, is_linearizable
+from pycluster.chaos.linearizability import INDETERMINATE_END_TIME, Operation, is_linearizable
 
 
 def write(begin, end, value):
@@ -31,7 +31,7 @@ def test_concurrent_writes_may_apply_in_either_order():
 
 
 def test_unacknowledged_write_applies_at_most_once():
-    lost = write(2, NEVER, "b")
+    lost = write(2, INDETERMINATE_END_TIME, "b")
     assert is_linearizable([write(0, 1, "a"), lost, read(3, 4, "a")])
     assert is_linearizable([write(0, 1, "a"), lost, read(3, 4, "a"), read(5, 6, "b")])
     assert not is_linearizable([write(0, 1, "a"), lost, read(3, 4, "b"), read(5, 6, "a")])
@@ -56,7 +56,7 @@ def test_many_unacknowledged_writes_are_checked_quickly():
     history = []
     for index in range(300):
         history += [
-            write(10 * index, NEVER, f"lost {index}"),
+            write(10 * index, INDETERMINATE_END_TIME, f"lost {index}"),
             write(10 * index + 1, 10 * index + 2, str(index)),
         ]
         seen = f"lost {index - 5}" if index % 7 == 6 else str(index)
@@ -82,8 +82,8 @@ def is_valid_order(order):
 
 def brute_force(history):
     """Check linearizability by trying every permutation (the reference implementation)."""
-    completed = [each for each in history if each.end != NEVER]
-    open_writes = [each for each in history if each.end == NEVER and each.is_write]
+    completed = [each for each in history if each.end != INDETERMINATE_END_TIME]
+    open_writes = [each for each in history if each.end == INDETERMINATE_END_TIME and each.is_write]
     for count in range(2 ** len(open_writes)):
         applied = [each for bit, each in enumerate(open_writes) if count >> bit & 1]
         if any(is_valid_order(order) for order in permutations([*completed, *applied])):
@@ -96,7 +96,7 @@ operations = st.builds(
         begin=begin, end=begin + length, is_write=is_write, value=value
     ),
     st.integers(0, 12),
-    st.sampled_from([0.5, 1.5, 3.5, 7.5, NEVER]),
+    st.sampled_from([0.5, 1.5, 3.5, 7.5, INDETERMINATE_END_TIME]),
     st.booleans(),
     st.sampled_from("ab"),
 )

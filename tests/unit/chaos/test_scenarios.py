@@ -9,7 +9,7 @@ import pytest
 from unit.supervisor.test_table import PRIMARY
 
 from pycluster.chaos import scenarios
-from pycluster.chaos.scenarios import ScenarioContext, SkippedError, UnexpectedError, disk_full
+from pycluster.chaos.scenarios import ScenarioContext, SkippedError, UnexpectedBehaviorError, disk_full
 from pycluster.client import ClusterError
 from pycluster.cluster.slots import key_slot
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -71,7 +71,7 @@ def test_failover_slower_than_limit_fails_scenario(tmp_path: Path, monkeypatch: 
     context.signal_and_check_failover(PRIMARY, signal.SIGKILL, within_ms=60_000)
     assert faults.texts[0] == "sent SIGKILL to the primary 7000!"
     assert all(a <= key_slot(key.encode()) <= b for key in client.keys for a, b in PRIMARY.slots)
-    with pytest.raises(UnexpectedError, match="slots of 7000 were unavailable for"):
+    with pytest.raises(UnexpectedBehaviorError, match="slots of 7000 were unavailable for"):
         _context(tmp_path, FakeClient(failures=1), faults).signal_and_check_failover(
             PRIMARY, signal.SIGKILL, within_ms=1
         )

@@ -10,7 +10,7 @@ from unit.chaos.histories import brute_force, mutated, valid_history
 
 from pycluster.chaos import verdict
 from pycluster.chaos.counterexample import format_counterexample, shrink
-from pycluster.chaos.history import NEVER, Transaction, partition, write_history
+from pycluster.chaos.history import INDETERMINATE_END_TIME, Transaction, partition_by_key_group, write_history
 from pycluster.chaos.linearizability import Result, check
 
 
@@ -44,7 +44,7 @@ def test_only_one_compare_and_set_of_a_value_succeeds():
 
 
 def test_an_indeterminate_compare_and_set_applies_only_while_its_condition_holds():
-    history = [op(0, 1, writes={"a": "1"}), op(2, NEVER, {"a": "1"}, {"a": "2"})]
+    history = [op(0, 1, writes={"a": "1"}), op(2, INDETERMINATE_END_TIME, {"a": "1"}, {"a": "2"})]
     assert check([*history, op(5, 6, {"a": "2"})]) is Result.LINEARIZABLE
     assert check([*history, op(3, 4, writes={"a": "3"}), op(5, 6, {"a": "2"})]) is Result.NOT_LINEARIZABLE
 
@@ -53,7 +53,7 @@ def test_the_checker_agrees_with_brute_force():
     outcomes = Counter[bool]()
     for seed, history in small_histories(3_000):
         expected = brute_force(history)
-        results = {check(group) for group in partition(history).values()}
+        results = {check(group) for group in partition_by_key_group(history).values()}
         assert (results <= {Result.LINEARIZABLE}) == expected, seed
         assert check(history) is (Result.LINEARIZABLE if expected else Result.NOT_LINEARIZABLE), seed
         outcomes[expected] += 1
@@ -78,7 +78,7 @@ def test_a_dirty_read_in_a_long_history_shrinks_to_four_operations():
         for n in range(500)
     ]
     history += [
-        op(250.6, NEVER, writes={"k:a": "dirty"}, command="SET", endpoint="plain port 6379"),
+        op(250.6, INDETERMINATE_END_TIME, writes={"k:a": "dirty"}, command="SET", endpoint="plain port 6379"),
         op(250.7, 250.8, {"k:a": "dirty"}, command="GET"),
     ]
     lines = format_counterexample(shrink(history), origin=250).splitlines()
@@ -104,12 +104,16 @@ def test_an_unknown_result_is_neither_a_pass_nor_a_violation(monkeypatch):
 
 def test_keys_that_share_a_transaction_form_one_group():
     history = [op(0, 1, {"c": None}, {"b": "1"}), op(0, 1, {"d": None}), op(0, 1, {"a": None, "c": None})]
-    assert partition(history) == {"a": [history[0], history[2]], "d": [history[1]]}
+    assert partition_by_key_group(history) == {"a": [history[0], history[2]], "d": [history[1]]}
 
 
 def test_a_history_is_saved_as_json_lines():
     file = io.StringIO()
-    write_history([op(12, NEVER, writes={"a": "1"}), op(10, 11, {"a": None}, command="GET")], file, origin=10)
+    write_history(
+        [op(12, INDETERMINATE_END_TIME, writes={"a": "1"}), op(10, 11, {"a": None}, command="GET")],
+        file,
+        origin=10,
+    )
     assert [json.loads(line) for line in file.getvalue().splitlines()] == [
         {"begin": 0, "end": 1, "reads": {"a": None}, "writes": {}, "command": "GET", "endpoint": ""},
         {"begin": 2, "end": None, "reads": {}, "writes": {"a": "1"}, "command": "", "endpoint": ""},
