@@ -13,7 +13,7 @@ from pycluster.client.commands.arguments import split_command_name
 from pycluster.client.commands.async_iteration import AsyncIteration
 from pycluster.client.commands.methods import AsyncCommands
 from pycluster.client.commands.registered_script import Script
-from pycluster.client.configuration import configure
+from pycluster.client.configuration import parse_client_arguments
 from pycluster.client.connections.async_dedicated import AsyncDedicatedConnection
 from pycluster.client.errors import ClusterError
 from pycluster.client.executors.async_observed import make_async_executor
@@ -22,12 +22,12 @@ from pycluster.client.options import Settings
 from pycluster.client.pipelines.async_pipeline import AsyncPipeline
 from pycluster.client.pipelines.async_transaction import AsyncTransaction
 from pycluster.client.pipelines.queue import merge_replies
-from pycluster.client.pipelines.transaction_steps import RETRYABLE_ERRORS, TransactionRetries
+from pycluster.client.pipelines.transaction_steps import RETRYABLE_ERRORS, TransactionRetryPolicy
 from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import Operation, OperationRunner, Part, Request, V
 from pycluster.client.protocol.resp import Argument
 from pycluster.client.pubsub.async_pubsub import AsyncPubSub
-from pycluster.client.routing.acknowledgement import is_wait, wait_part
+from pycluster.client.routing.acknowledgement import build_wait_part, is_wait_command
 from pycluster.client.routing.circuit_breaker import CircuitBreaker, RetryBudget, tolerate_startup_outage
 
 if TYPE_CHECKING:
@@ -89,7 +89,9 @@ class AsyncCluster(AsyncCommands[V], AsyncIteration[V], PicklableClient, Operati
         **settings: Unpack[Settings],
     ) -> None:
         overrides: dict[str, Any] = {"decode_responses": decode_responses, **settings}
-        self._seeds, options = configure(host, port, seeds, overrides, defaults=(HOST_DEFAULT, PORT_DEFAULT))
+        self._seeds, options = parse_client_arguments(
+            host, port, seeds, overrides, defaults=(HOST_DEFAULT, PORT_DEFAULT)
+        )
         self.options = options
         self._executor = make_async_executor(self._seeds, options)
         self.scripts = self._executor.router.scripts
@@ -144,11 +146,11 @@ class AsyncCluster(AsyncCommands[V], AsyncIteration[V], PicklableClient, Operati
             AuthenticationError: A seed node rejected the credentials.
         """
         self._executor.reopen()
-        await self._executor.ensure_loaded()
+        await self._executor.ensure_slots_loaded()
         return self
 
     async def _ensure_loaded(self) -> None:
-        await self._executor.ensure_loaded()
+        await self._executor.ensure_slots_loaded()
 
     async def initialize(self) -> Self:  # async only
         """Alias of :meth:`connect`, for compatibility with redis-py."""
@@ -211,14 +213,14 @@ class AsyncCluster(AsyncCommands[V], AsyncIteration[V], PicklableClient, Operati
         request = await self._executor.request_for(args, access=access, binary=binary)
         timeout_ms = self.options.limit_ms(timeout_s, held_ms=request.block_ms)
         target_node = None if node is None else Address(*node)
-        if is_wait(request):
+        if is_wait_command(request):
             await self._ensure_loaded()
-            part = wait_part(request, target_node, self._executor.router.slots)
+            part = build_wait_part(request, target_node, self._executor.router.slots)
         elif target_node is None:
             return await self._executor.call(request, timeout_ms)
         else:
             part = Part(request, target_node)
-        (reply,) = await self._executor.replies([part], timeout_ms)
+        (reply,) = await self._executor.execute_parts([part], timeout_ms)
         if isinstance(reply, Exception):
             raise reply
         return reply
@@ -231,7 +233,7 @@ class AsyncCluster(AsyncCommands[V], AsyncIteration[V], PicklableClient, Operati
         await self._ensure_loaded()
         nodes = self.primaries + (self.replicas if replicas else ())
         request = await self._executor.request_for(args)
-        replies = await self._executor.replies(
+        replies = await self._executor.execute_parts(
             [Part(request, node) for node in nodes], self.options.timeout_ms
         )
         return dict(zip(nodes, replies, strict=True))
@@ -275,7 +277,7 @@ class AsyncCluster(AsyncCommands[V], AsyncIteration[V], PicklableClient, Operati
         Raises:
             WatchError: The watched keys were still changing when ``timeout_s`` expired.
         """
-        attempts = TransactionRetries(self.options)
+        attempts = TransactionRetryPolicy(self.options)
         with self._executor.transaction():
             while True:
                 async with self.pipeline(transaction=True) as pipe:
@@ -416,17 +418,17 @@ class AsyncCluster(AsyncCommands[V], AsyncIteration[V], PicklableClient, Operati
             if hurry is not None:
                 timeout_ms, retries_max = min(timeout_ms, hurry.limit_ms), hurry.retries_max
             reply = self._executor.call(operation, timeout_ms + operation.block_ms, retries_max)
-            result: Awaitable[R] = reply if operation.decode is None else self._decoded(operation, reply)
+            result: Awaitable[R] = reply if operation.decode is None else self._decode_reply(operation, reply)
             return result
-        return self._run_parts(operation)
+        return self._run_split_operation(operation)
 
-    async def _decoded(self, request: Request[R], reply: Awaitable[Any]) -> R:
+    async def _decode_reply(self, request: Request[R], reply: Awaitable[Any]) -> R:
         return request.result(await reply)
 
-    async def _run_parts(self, operation: Operation[R]) -> R:
-        await self._executor.ensure_loaded()
+    async def _run_split_operation(self, operation: Operation[R]) -> R:
+        await self._executor.ensure_slots_loaded()
         parts = operation.parts(self._executor.router.slots)
-        replies = await self._executor.replies(parts, self.options.timeout_ms)
+        replies = await self._executor.execute_parts(parts, self.options.timeout_ms)
         outcome = merge_replies(operation, parts, replies)
         if isinstance(outcome, Exception):
             raise outcome

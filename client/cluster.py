@@ -14,7 +14,7 @@ from pycluster.client.commands.arguments import split_command_name
 from pycluster.client.commands.iteration import Iteration
 from pycluster.client.commands.methods import BlockingCommands
 from pycluster.client.commands.registered_script import Script
-from pycluster.client.configuration import configure
+from pycluster.client.configuration import parse_client_arguments
 from pycluster.client.connections.dedicated import DedicatedConnection
 from pycluster.client.errors import ClusterError
 from pycluster.client.executors.observed import make_executor
@@ -23,12 +23,12 @@ from pycluster.client.options import Settings
 from pycluster.client.pipelines.pipeline import Pipeline
 from pycluster.client.pipelines.queue import merge_replies
 from pycluster.client.pipelines.transaction import Transaction
-from pycluster.client.pipelines.transaction_steps import RETRYABLE_ERRORS, TransactionRetries
+from pycluster.client.pipelines.transaction_steps import RETRYABLE_ERRORS, TransactionRetryPolicy
 from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import Operation, OperationRunner, Part, Request, V
 from pycluster.client.protocol.resp import Argument
 from pycluster.client.pubsub.pubsub import PubSub
-from pycluster.client.routing.acknowledgement import is_wait, wait_part
+from pycluster.client.routing.acknowledgement import build_wait_part, is_wait_command
 from pycluster.client.routing.circuit_breaker import CircuitBreaker, RetryBudget, tolerate_startup_outage
 
 if TYPE_CHECKING:
@@ -90,7 +90,9 @@ class Cluster(BlockingCommands[V], Iteration[V], PicklableClient, OperationRunne
         **settings: Unpack[Settings],
     ) -> None:
         overrides: dict[str, Any] = {"decode_responses": decode_responses, **settings}
-        self._seeds, options = configure(host, port, seeds, overrides, defaults=(HOST_DEFAULT, PORT_DEFAULT))
+        self._seeds, options = parse_client_arguments(
+            host, port, seeds, overrides, defaults=(HOST_DEFAULT, PORT_DEFAULT)
+        )
         self.options = options
         self._executor = make_executor(self._seeds, options)
         self.scripts = self._executor.router.scripts
@@ -145,11 +147,11 @@ class Cluster(BlockingCommands[V], Iteration[V], PicklableClient, OperationRunne
             AuthenticationError: A seed node rejected the credentials.
         """
         self._executor.reopen()
-        self._executor.ensure_loaded()
+        self._executor.ensure_slots_loaded()
         return self
 
     def _ensure_loaded(self) -> None:
-        self._executor.ensure_loaded()
+        self._executor.ensure_slots_loaded()
 
     def close(self) -> None:
         """Close all connections. Commands that other threads have already started run to completion.
@@ -199,14 +201,14 @@ class Cluster(BlockingCommands[V], Iteration[V], PicklableClient, OperationRunne
         request = self._executor.request_for(args, access=access, binary=binary)
         timeout_ms = self.options.limit_ms(timeout_s, held_ms=request.block_ms)
         target_node = None if node is None else Address(*node)
-        if is_wait(request):
+        if is_wait_command(request):
             self._ensure_loaded()
-            part = wait_part(request, target_node, self._executor.router.slots)
+            part = build_wait_part(request, target_node, self._executor.router.slots)
         elif target_node is None:
             return self._executor.call(request, timeout_ms)
         else:
             part = Part(request, target_node)
-        (reply,) = self._executor.replies([part], timeout_ms)
+        (reply,) = self._executor.execute_parts([part], timeout_ms)
         if isinstance(reply, Exception):
             raise reply
         return reply
@@ -219,7 +221,9 @@ class Cluster(BlockingCommands[V], Iteration[V], PicklableClient, OperationRunne
         self._ensure_loaded()
         nodes = self.primaries + (self.replicas if replicas else ())
         request = self._executor.request_for(args)
-        replies = self._executor.replies([Part(request, node) for node in nodes], self.options.timeout_ms)
+        replies = self._executor.execute_parts(
+            [Part(request, node) for node in nodes], self.options.timeout_ms
+        )
         return dict(zip(nodes, replies, strict=True))
 
     @overload
@@ -261,7 +265,7 @@ class Cluster(BlockingCommands[V], Iteration[V], PicklableClient, OperationRunne
         Raises:
             WatchError: The watched keys were still changing when ``timeout_s`` expired.
         """
-        attempts = TransactionRetries(self.options)
+        attempts = TransactionRetryPolicy(self.options)
         with self._executor.transaction():
             while True:
                 with self.pipeline(transaction=True) as pipe:
@@ -389,17 +393,17 @@ class Cluster(BlockingCommands[V], Iteration[V], PicklableClient, OperationRunne
             if hurry is not None:
                 timeout_ms, retries_max = min(timeout_ms, hurry.limit_ms), hurry.retries_max
             reply = self._executor.call(operation, timeout_ms + operation.block_ms, retries_max)
-            result: R = reply if operation.decode is None else self._decoded(operation, reply)
+            result: R = reply if operation.decode is None else self._decode_reply(operation, reply)
             return result
-        return self._run_parts(operation)
+        return self._run_split_operation(operation)
 
-    def _decoded(self, request: Request[R], reply: Any) -> R:
+    def _decode_reply(self, request: Request[R], reply: Any) -> R:
         return request.result(reply)
 
-    def _run_parts(self, operation: Operation[R]) -> R:
-        self._executor.ensure_loaded()
+    def _run_split_operation(self, operation: Operation[R]) -> R:
+        self._executor.ensure_slots_loaded()
         parts = operation.parts(self._executor.router.slots)
-        replies = self._executor.replies(parts, self.options.timeout_ms)
+        replies = self._executor.execute_parts(parts, self.options.timeout_ms)
         outcome = merge_replies(operation, parts, replies)
         if isinstance(outcome, Exception):
             raise outcome

@@ -49,7 +49,7 @@ def _validate_seed(node: Address) -> Address:
     return node
 
 
-def configure(
+def parse_client_arguments(
     host: str | None, port: int, seeds: Iterable[Any], settings: dict[str, Any], *, defaults: tuple[str, int]
 ) -> tuple[tuple[Address, ...], ClientOptions]:
     """Parse the constructor arguments of a client.

@@ -324,7 +324,7 @@ class PipelineError(ClusterError):
         self.index, self.command, self.error, self.results = index, command, error, results
 
 
-_NOT_EXECUTED = (
+_NOT_EXECUTED_ERRORS = (
     UsageError,
     ConnectionFailedError,
     NoNodeReachableError,
@@ -344,10 +344,10 @@ def maybe_executed(error: BaseException) -> bool:
         return True
     if isinstance(error, DeadlineExceededError):
         return error.maybe_executed
-    return not isinstance(error, _NOT_EXECUTED)
+    return not isinstance(error, _NOT_EXECUTED_ERRORS)
 
 
-_BY_CODE: dict[str, type[ResponseError]] = {
+_ERROR_CLASS_BY_CODE: dict[str, type[ResponseError]] = {
     "WRONGTYPE": WrongTypeError,
     "OOM": OutOfMemoryError,
     "CROSSSLOT": CrossSlotError,
@@ -369,7 +369,7 @@ _BY_CODE: dict[str, type[ResponseError]] = {
 
 def error_from_reply(message: str) -> ResponseError:
     """Build the exception for an error reply. The error code, its first word, selects the class."""
-    error_class = _BY_CODE.get(message.partition(" ")[0], ResponseError)
+    error_class = _ERROR_CLASS_BY_CODE.get(message.partition(" ")[0], ResponseError)
     try:
         return error_class(message)
     except ValueError:  # a malformed MOVED or ASK cannot be followed

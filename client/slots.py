@@ -9,7 +9,7 @@ from typing import Final
 
 SLOT_COUNT: Final = 16_384
 
-_BRACE: Final = ord("{")
+_OPEN_BRACE: Final = ord("{")
 
 
 def key_slot(key: bytes) -> int:
@@ -38,10 +38,10 @@ def key_slots(keys: Iterable[bytes]) -> list[int]:
     :func:`key_slot`.
     """
     # `int in bytes` is fast, whereas `bytes in bytes` first raises and catches an exception internally.
-    return [key_slot(key) if _BRACE in key else crc_hqx(key, 0) & (SLOT_COUNT - 1) for key in keys]
+    return [key_slot(key) if _OPEN_BRACE in key else crc_hqx(key, 0) & (SLOT_COUNT - 1) for key in keys]
 
 
 @lru_cache(maxsize=1_024)
-def tag_of_slot(slot: int) -> int:
+def hash_tag_for_slot(slot: int) -> int:
     """Return a number that hashes to ``slot``, for use as the hash tag of keys that must be in that slot."""
     return next(number for number in range(10**7) if key_slot(b"%d" % number) == slot)

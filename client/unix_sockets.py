@@ -20,7 +20,7 @@ DISCOVERY_COMMAND: Final = ("CLIENT", "UNIXSOCKET")
 client's address as the node sees it. Other servers do not implement this command.
 """
 
-_CREDENTIALS: Final = struct.Struct("3i")
+_PEERCRED_STRUCT: Final = struct.Struct("3i")
 
 
 class _SocketInfo(NamedTuple):
@@ -42,7 +42,7 @@ class UnixSockets:
             return None
         sock = socket.socket(socket.AF_UNIX)
         sock.setblocking(False)
-        if sock.connect_ex(info.path) == 0 and _listening_user(sock) == info.user:
+        if sock.connect_ex(info.path) == 0 and _peer_uid(sock) == info.user:
             return sock
         sock.close()
         self.forget(address)
@@ -87,9 +87,9 @@ def own_address(sock: socket.socket) -> str:
     return str(Address(*local[:2])) if peer[0] == local[0] or peer[0].startswith("127.") else ""
 
 
-def _listening_user(sock: socket.socket) -> str:
-    credentials = sock.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
-    _pid, user, _group = _CREDENTIALS.unpack(credentials)
+def _peer_uid(sock: socket.socket) -> str:
+    credentials = sock.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _PEERCRED_STRUCT.size)
+    _pid, user, _group = _PEERCRED_STRUCT.unpack(credentials)
     return str(user)
 
 

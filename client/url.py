@@ -10,7 +10,7 @@ from urllib.parse import parse_qsl, unquote
 import attrs
 
 from pycluster.client.address import Address
-from pycluster.client.connections.tls import verify_mode
+from pycluster.client.connections.tls import parse_verify_mode
 from pycluster.client.errors import UsageError
 from pycluster.client.options import ReadFrom
 
@@ -48,7 +48,7 @@ _QUERY_SETTINGS: dict[str, Callable[[str], Any]] = {
     "ssl_ciphers": str,
     "ssl_certfile": str,
     "ssl_keyfile": str,
-    "ssl_cert_reqs": verify_mode,
+    "ssl_cert_reqs": parse_verify_mode,
     "ssl_check_hostname": _parse_bool,
 }
 

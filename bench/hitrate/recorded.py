@@ -9,7 +9,7 @@ import attrs
 
 from pycluster.bench.hitrate.traces import Trace
 from pycluster.bench.servers import BenchError
-from pycluster.client.protocol.command_table import BUILT_IN, Access, command_name
+from pycluster.client.protocol.command_table import BUILT_IN_SPECS, Access, command_name
 from pycluster.client.protocol.resp import encode
 
 # 1766570400.123456 [0 127.0.0.1:50000] "GET" "key"
@@ -82,7 +82,7 @@ def _keys_read(quoted_args: bytes) -> list[bytes]:
     """Return the keys that a command reads, given its quoted arguments from MONITOR."""
     args = _QUOTED_ARG_PATTERN.findall(quoted_args)
     name = command_name(args)
-    spec = BUILT_IN.get(name)
+    spec = BUILT_IN_SPECS.get(name)
     if spec is None or spec.access is not Access.READ:
         return []
     if name in _MULTI_KEY_COMMANDS:

@@ -42,7 +42,7 @@ def split_command_name(args: CommandArgs) -> CommandArgs:
     return args
 
 
-def flags(**values: bool) -> CommandArgs:
+def flag_args(**values: bool) -> CommandArgs:
     """Return the upper-case names of the keyword arguments that are true."""
     return tuple(name.upper() for name, value in values.items() if value)
 
@@ -59,12 +59,12 @@ def check_mutually_exclusive(**values: Any) -> None:
         raise UsageError(f"{' and '.join(names)} are mutually exclusive")
 
 
-def seconds(duration: Duration) -> int:
+def to_seconds(duration: Duration) -> int:
     """Convert a duration to whole seconds."""
     return int(duration.total_seconds()) if isinstance(duration, datetime.timedelta) else duration
 
 
-def milliseconds(duration: Duration) -> int:
+def to_milliseconds(duration: Duration) -> int:
     """Convert a duration to whole milliseconds."""
     return (
         duration // datetime.timedelta(milliseconds=1)
@@ -73,17 +73,17 @@ def milliseconds(duration: Duration) -> int:
     )
 
 
-def unix_seconds(timestamp: Timestamp) -> int:
+def to_unix_seconds(timestamp: Timestamp) -> int:
     """Convert a point in time to a Unix timestamp in seconds."""
     return int(timestamp.timestamp()) if isinstance(timestamp, datetime.datetime) else timestamp
 
 
-def unix_milliseconds(timestamp: Timestamp) -> int:
+def to_unix_milliseconds(timestamp: Timestamp) -> int:
     """Convert a point in time to a Unix timestamp in milliseconds."""
     return int(timestamp.timestamp() * 1_000) if isinstance(timestamp, datetime.datetime) else timestamp
 
 
-def expiry(
+def expiry_args(
     ex: Duration | None = None,
     px: Duration | None = None,
     exat: Timestamp | None = None,
@@ -92,13 +92,13 @@ def expiry(
     """Return the EX, PX, EXAT or PXAT arguments. Raises ``UsageError`` if more than one is set."""
     candidates: list[CommandArgs] = []
     if ex is not None:
-        candidates.append(("EX", seconds(ex)))
+        candidates.append(("EX", to_seconds(ex)))
     if px is not None:
-        candidates.append(("PX", milliseconds(px)))
+        candidates.append(("PX", to_milliseconds(px)))
     if exat is not None:
-        candidates.append(("EXAT", unix_seconds(exat)))
+        candidates.append(("EXAT", to_unix_seconds(exat)))
     if pxat is not None:
-        candidates.append(("PXAT", unix_milliseconds(pxat)))
+        candidates.append(("PXAT", to_unix_milliseconds(pxat)))
     if len(candidates) > 1:
         raise UsageError(
             f"specify only one expiry option, not {' and '.join(str(name) for name, _ in candidates)}"

@@ -8,7 +8,7 @@ from typing import Any, Generic
 
 from pycluster.client.address import Address
 from pycluster.client.commands.replies import Cast
-from pycluster.client.commands.scan import key_cursor, page_items
+from pycluster.client.commands.scan import new_key_scan_cursor, page_items
 from pycluster.client.protocol.request import V
 from pycluster.client.protocol.resp import Argument
 
@@ -57,7 +57,7 @@ class AsyncIteration(ABC, Generic[V]):
         """
         await self._ensure_loaded()
         for node in self.primaries:
-            cursor = key_cursor(match, count, type, _type)
+            cursor = new_key_scan_cursor(match, count, type, _type)
             while (args := cursor.next_command()) is not None:
                 for key in cursor.advance(await self.execute(*args, node=node)):
                     yield key

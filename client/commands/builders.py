@@ -5,17 +5,17 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final
 
-from pycluster.client.protocol.blocking_commands import block_ms
+from pycluster.client.protocol.blocking_commands import block_timeout_ms
 from pycluster.client.protocol.command_table import CommandTable
 from pycluster.client.protocol.request import Request
 from pycluster.client.protocol.resp import Argument
 
-_BUILT_IN: Final = CommandTable()
+_BUILT_IN_COMMANDS: Final = CommandTable()
 
 
 def request(*args: Argument, decode: Callable[[Any], Any] | None = None) -> Request[Any]:
     """Build the request for a command in the built-in command table."""
-    spec = _BUILT_IN.find(args)
+    spec = _BUILT_IN_COMMANDS.find(args)
     assert spec is not None, f"{args[0]!r} is not in the command table"
     return Request(args, spec.first_key(args), spec.access, decode)
 
@@ -23,5 +23,5 @@ def request(*args: Argument, decode: Callable[[Any], Any] | None = None) -> Requ
 def blocking_request(*args: Argument, decode: Callable[[Any], Any] | None = None) -> Request[Any]:
     """Build the request for a blocking command, and record how long it may block on the server."""
     built = request(*args, decode=decode)
-    built.block_ms = block_ms(str(args[0]), args)
+    built.block_ms = block_timeout_ms(str(args[0]), args)
     return built

@@ -9,12 +9,12 @@ from pycluster.client.commands.arguments import (
     ExpireCondition,
     Timestamp,
     check_mutually_exclusive,
-    flags,
-    milliseconds,
+    flag_args,
     options,
-    seconds,
-    unix_milliseconds,
-    unix_seconds,
+    to_milliseconds,
+    to_seconds,
+    to_unix_milliseconds,
+    to_unix_seconds,
 )
 from pycluster.client.commands.builders import request
 from pycluster.client.protocol.command_table import READ, WRITE, Access
@@ -22,12 +22,12 @@ from pycluster.client.protocol.request import CommandSet, Request, SplitRequest,
 from pycluster.client.protocol.resp import Argument
 
 
-def _expire(
+def _expire_request(
     name: str, key: Argument, when: int, condition: ExpireCondition | bool | None, **conditions: bool
 ) -> Request[bool]:
     if condition is True:  # redis-py has ``nx`` in this position
         conditions["nx"] = True
-    args = flags(**conditions) + ((condition,) if isinstance(condition, str) else ())
+    args = flag_args(**conditions) + ((condition,) if isinstance(condition, str) else ())
     if not args:
         # An expiry in the past deletes the key, so a retry would report that the key does not exist.
         access = Access.IDEMPOTENT if when > 0 and not name.endswith("AT") else WRITE
@@ -41,24 +41,24 @@ class GenericCommands(CommandSet[V]):
     @command
     def delete(self, *keys: Argument) -> SplitRequest[int]:
         """Delete keys and return the number deleted. Sends one DEL per hash slot."""
-        return SplitRequest("DEL", [(key,) for key in keys], WRITE, replies.total)
+        return SplitRequest("DEL", [(key,) for key in keys], WRITE, replies.sum_parts)
 
     @command
     def unlink(self, *keys: Argument) -> SplitRequest[int]:
         """Delete keys like :meth:`delete`, but free large values in the background. Returns the number
         deleted.
         """
-        return SplitRequest("UNLINK", [(key,) for key in keys], WRITE, replies.total)
+        return SplitRequest("UNLINK", [(key,) for key in keys], WRITE, replies.sum_parts)
 
     @command
     def exists(self, *keys: Argument) -> SplitRequest[int]:
         """Return how many of the keys exist. A key that is passed twice is counted twice."""
-        return SplitRequest("EXISTS", [(key,) for key in keys], READ, replies.total)
+        return SplitRequest("EXISTS", [(key,) for key in keys], READ, replies.sum_parts)
 
     @command
     def touch(self, *keys: Argument) -> SplitRequest[int]:
         """Update the last access time of the keys and return how many of them exist."""
-        return SplitRequest("TOUCH", [(key,) for key in keys], READ, replies.total)
+        return SplitRequest("TOUCH", [(key,) for key in keys], READ, replies.sum_parts)
 
     @command
     @keyword_aliases(name="key", time="seconds")
@@ -87,7 +87,7 @@ class GenericCommands(CommandSet[V]):
         Returns:
             True if the expiry was set, False if the key does not exist or the condition is not met.
         """
-        return _expire("EXPIRE", key, _seconds(seconds), condition, nx=nx, xx=xx, gt=gt, lt=lt)
+        return _expire_request("EXPIRE", key, _seconds(seconds), condition, nx=nx, xx=xx, gt=gt, lt=lt)
 
     @command
     @keyword_aliases(name="key", time="milliseconds")
@@ -103,7 +103,9 @@ class GenericCommands(CommandSet[V]):
         nx: bool = False,
     ) -> Request[bool]:
         """Set a key's time to live in milliseconds. Options and return value are as for :meth:`expire`."""
-        return _expire("PEXPIRE", key, _milliseconds(milliseconds), condition, nx=nx, xx=xx, gt=gt, lt=lt)
+        return _expire_request(
+            "PEXPIRE", key, _milliseconds(milliseconds), condition, nx=nx, xx=xx, gt=gt, lt=lt
+        )
 
     @command
     @keyword_aliases(name="key", when="unix_s")
@@ -119,7 +121,9 @@ class GenericCommands(CommandSet[V]):
         nx: bool = False,
     ) -> Request[bool]:
         """Expire a key at a Unix time in seconds. Options and return value are as for :meth:`expire`."""
-        return _expire("EXPIREAT", key, unix_seconds(unix_s), condition, nx=nx, xx=xx, gt=gt, lt=lt)
+        return _expire_request(
+            "EXPIREAT", key, to_unix_seconds(unix_s), condition, nx=nx, xx=xx, gt=gt, lt=lt
+        )
 
     @command
     @keyword_aliases(name="key", when="unix_ms")
@@ -135,7 +139,9 @@ class GenericCommands(CommandSet[V]):
         nx: bool = False,
     ) -> Request[bool]:
         """Expire a key at a Unix time in milliseconds. Options and return value are as for :meth:`expire`."""
-        return _expire("PEXPIREAT", key, unix_milliseconds(unix_ms), condition, nx=nx, xx=xx, gt=gt, lt=lt)
+        return _expire_request(
+            "PEXPIREAT", key, to_unix_milliseconds(unix_ms), condition, nx=nx, xx=xx, gt=gt, lt=lt
+        )
 
     @command
     @keyword_aliases(name="key")
@@ -149,33 +155,33 @@ class GenericCommands(CommandSet[V]):
         """Return a key's time to live, rounded to seconds: -1 if it has no expiry, -2 if it does not
         exist.
         """
-        return Request(("TTL", key), key, READ, replies.integer)
+        return Request(("TTL", key), key, READ, replies.as_int)
 
     @command
     @keyword_aliases(name="key")
     def pttl(self, key: Argument) -> Request[int]:
         """Return a key's time to live in milliseconds: -1 if it has no expiry, -2 if it does not exist."""
-        return Request(("PTTL", key), key, READ, replies.integer)
+        return Request(("PTTL", key), key, READ, replies.as_int)
 
     @command
     def expiretime(self, key: Argument) -> Request[int]:
         """Return a key's expiry as a Unix time in seconds: -1 if it has none, -2 if the key does not
         exist.
         """
-        return Request(("EXPIRETIME", key), key, READ, replies.integer)
+        return Request(("EXPIRETIME", key), key, READ, replies.as_int)
 
     @command
     def pexpiretime(self, key: Argument) -> Request[int]:
         """Return a key's expiry as a Unix time in milliseconds: -1 if it has none, -2 if the key does not
         exist.
         """
-        return Request(("PEXPIRETIME", key), key, READ, replies.integer)
+        return Request(("PEXPIRETIME", key), key, READ, replies.as_int)
 
     @command
     @keyword_aliases(name="key")
     def type(self, key: Argument) -> Request[str]:
         """Return a key's data type, such as ``"string"``, or ``"none"`` if the key does not exist."""
-        return Request(("TYPE", key), key, READ, replies.text)
+        return Request(("TYPE", key), key, READ, replies.as_str)
 
     @command
     @keyword_aliases(src="key", dst="new_key")
@@ -204,7 +210,7 @@ class GenericCommands(CommandSet[V]):
 
         Returns False if ``source`` does not exist, or if ``destination`` exists and ``replace`` is not set.
         """
-        args: CommandArgs = options(db=destination_db) + flags(replace=replace)
+        args: CommandArgs = options(db=destination_db) + flag_args(replace=replace)
         return Request(("COPY", source, destination, *args), source, WRITE, replies.as_bool)
 
     @command
@@ -212,7 +218,7 @@ class GenericCommands(CommandSet[V]):
         """Return the internal encoding of a key's value, such as ``"embstr"``, or None if the key is
         missing.
         """
-        return Request(("OBJECT", "ENCODING", key), key, READ, replies.text_or_none)
+        return Request(("OBJECT", "ENCODING", key), key, READ, replies.as_str_or_none)
 
     @command
     def memory_usage(self, key: Argument, samples: int | None = None) -> Request[int | None]:
@@ -241,9 +247,11 @@ class GenericCommands(CommandSet[V]):
         ``ttl`` is the time to live in milliseconds; 0 means no expiry.
         """
         check_mutually_exclusive(idletime=idletime, frequency=frequency)
-        args: CommandArgs = flags(replace=replace, absttl=absttl) + options(idletime=idletime, freq=frequency)
+        args: CommandArgs = flag_args(replace=replace, absttl=absttl) + options(
+            idletime=idletime, freq=frequency
+        )
         return request("RESTORE", name, ttl, value, *args)
 
 
 # Aliases for use in methods whose parameters shadow these names.
-_seconds, _milliseconds = seconds, milliseconds
+_seconds, _milliseconds = to_seconds, to_milliseconds

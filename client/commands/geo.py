@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from pycluster.client.commands import replies
-from pycluster.client.commands.arguments import CommandArgs, check_mutually_exclusive, flags, options
+from pycluster.client.commands.arguments import CommandArgs, check_mutually_exclusive, flag_args, options
 from pycluster.client.commands.builders import request
 from pycluster.client.errors import UsageError
 from pycluster.client.protocol.request import CommandSet, Request, V, command
@@ -30,17 +30,17 @@ def _radius_args(
     args = (
         radius,
         unit or "m",
-        *flags(withcoord=coord, withdist=dist, withhash=hash_),
+        *flag_args(withcoord=coord, withdist=dist, withhash=hash_),
         *extra_args,
         *store_args,
     )
-    return args, None if store_args else replies.geo_results(dist=dist, hash_=hash_, coord=coord)
+    return args, None if store_args else replies.geo_results_decoder(dist=dist, hash_=hash_, coord=coord)
 
 
 def _count_args(count: int | None, any_: bool) -> tuple[Argument, ...]:
     if any_ and count is None:
         raise UsageError("the 'any' option requires 'count'")
-    return options(count=count) + flags(any=any_)
+    return options(count=count) + flag_args(any=any_)
 
 
 def _sort_args(order: str | None) -> tuple[Argument, ...]:
@@ -86,7 +86,7 @@ class GeoCommands(CommandSet[V]):
         check_mutually_exclusive(nx=nx, xx=xx)
         if len(values) % 3:
             raise UsageError("values must be a flat sequence of longitude, latitude and name triples")
-        return request("GEOADD", name, *flags(nx=nx, xx=xx, ch=ch), *values)
+        return request("GEOADD", name, *flag_args(nx=nx, xx=xx, ch=ch), *values)
 
     @command
     def geodist(
@@ -97,17 +97,17 @@ class GeoCommands(CommandSet[V]):
         The distance is in metres unless ``unit`` is ``"km"``, ``"mi"`` or ``"ft"``.
         """
         args = () if unit is None else (unit,)
-        return request("GEODIST", name, place1, place2, *args, decode=replies.number_or_none)
+        return request("GEODIST", name, place1, place2, *args, decode=replies.as_float_or_none)
 
     @command
     def geohash(self, name: Argument, *values: Argument) -> Request[list[str | None]]:
         """Return the geohash string of each member, or None for a missing member."""
-        return request("GEOHASH", name, *values, decode=replies.texts)
+        return request("GEOHASH", name, *values, decode=replies.as_strs)
 
     @command
     def geopos(self, name: Argument, *values: Argument) -> Request[list[tuple[float, float] | None]]:
         """Return the ``(longitude, latitude)`` of each member, or None for a missing member."""
-        return request("GEOPOS", name, *values, decode=replies.positions)
+        return request("GEOPOS", name, *values, decode=replies.as_geo_positions)
 
     @command
     def geosearch(
@@ -135,8 +135,8 @@ class GeoCommands(CommandSet[V]):
         """
         args = _area_args(member, longitude, latitude, radius, width, height, unit)
         args += _sort_args(sort) + _count_args(count, any)
-        args += flags(withcoord=withcoord, withdist=withdist, withhash=withhash)
-        decode = replies.geo_results(dist=withdist, hash_=withhash, coord=withcoord)
+        args += flag_args(withcoord=withcoord, withdist=withdist, withhash=withhash)
+        decode = replies.geo_results_decoder(dist=withdist, hash_=withhash, coord=withcoord)
         return request("GEOSEARCH", name, *args, decode=decode)
 
     @command
@@ -161,7 +161,7 @@ class GeoCommands(CommandSet[V]):
         With ``storedist``, each member's score is its distance from the centre.
         """
         args = _area_args(member, longitude, latitude, radius, width, height, unit)
-        args += _sort_args(sort) + _count_args(count, any) + flags(storedist=storedist)
+        args += _sort_args(sort) + _count_args(count, any) + flag_args(storedist=storedist)
         return request("GEOSEARCHSTORE", dest, name, *args)
 
     @command

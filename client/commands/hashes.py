@@ -12,15 +12,15 @@ from pycluster.client.commands.arguments import (
     OneOrMany,
     Timestamp,
     check_mutually_exclusive,
-    expiry,
-    flags,
+    expiry_args,
+    flag_args,
     flatten_args,
     flatten_mapping,
-    milliseconds,
     options,
-    seconds,
-    unix_milliseconds,
-    unix_seconds,
+    to_milliseconds,
+    to_seconds,
+    to_unix_milliseconds,
+    to_unix_seconds,
 )
 from pycluster.client.commands.builders import request
 from pycluster.client.errors import UsageError
@@ -50,11 +50,11 @@ def _require_value(value: Argument | None) -> Argument:
     return value
 
 
-def _expire(
+def _field_expire_request(
     command_name: str, name: Argument, when: int, fields: CommandArgs, **conditions: bool
 ) -> Request[Any]:
     check_mutually_exclusive(**conditions)
-    return request(command_name, name, when, *flags(**conditions), "FIELDS", len(fields), *fields)
+    return request(command_name, name, when, *flag_args(**conditions), "FIELDS", len(fields), *fields)
 
 
 class HashCommands(CommandSet[V]):
@@ -141,7 +141,7 @@ class HashCommands(CommandSet[V]):
     @command
     def hincrbyfloat(self, name: Argument, key: Argument, amount: float = 1.0) -> Request[float]:
         """Increment a field by the float ``amount`` and return the new value. A missing field counts as 0."""
-        return request("HINCRBYFLOAT", name, key, amount, decode=replies.number)
+        return request("HINCRBYFLOAT", name, key, amount, decode=replies.as_float)
 
     @command
     def hrandfield(
@@ -153,7 +153,9 @@ class HashCommands(CommandSet[V]):
         """
         if count is None:
             return request("HRANDFIELD", key)
-        return request("HRANDFIELD", key, count, *flags(withvalues=withvalues), decode=replies.flatten_pairs)
+        return request(
+            "HRANDFIELD", key, count, *flag_args(withvalues=withvalues), decode=replies.flatten_pairs
+        )
 
     @command
     def hscan(
@@ -168,9 +170,9 @@ class HashCommands(CommandSet[V]):
 
         With ``no_values``, the page is a list of fields instead.
         """
-        args = options(match=match, count=count) + flags(novalues=bool(no_values))
+        args = options(match=match, count=count) + flag_args(novalues=bool(no_values))
         decode_page = list if no_values else replies.as_dict
-        return request("HSCAN", name, cursor, *args, decode=replies.scan_page(decode_page))
+        return request("HSCAN", name, cursor, *args, decode=replies.scan_page_decoder(decode_page))
 
     @command
     def hgetdel(self, name: Argument, *keys: Argument) -> Request[list[V | None]]:
@@ -189,7 +191,7 @@ class HashCommands(CommandSet[V]):
         persist: bool = False,
     ) -> Request[list[V | None]]:
         """Return the values of the given fields, and set their expiry or remove it (``persist``)."""
-        args = expiry(ex, px, exat, pxat) + flags(persist=persist)
+        args = expiry_args(ex, px, exat, pxat) + flag_args(persist=persist)
         return request("HGETEX", name, *args, "FIELDS", len(keys), *keys)
 
     @command
@@ -216,7 +218,7 @@ class HashCommands(CommandSet[V]):
         # Also accept the enum that redis-py uses for this option.
         option = getattr(data_persist_option, "value", data_persist_option)
         args: CommandArgs = () if option is None else (option,)
-        args += expiry(ex, px, exat, pxat) + flags(keepttl=keepttl)
+        args += expiry_args(ex, px, exat, pxat) + flag_args(keepttl=keepttl)
         return request("HSETEX", name, *args, "FIELDS", len(fields) // 2, *fields)
 
     @command
@@ -236,7 +238,7 @@ class HashCommands(CommandSet[V]):
             One code per field: 1 if the expiry was set, 0 if the condition was not met, 2 if the field was
             deleted because the time has already passed, or -2 if the field does not exist.
         """
-        return _expire("HEXPIRE", name, _seconds(seconds), fields, nx=nx, xx=xx, gt=gt, lt=lt)
+        return _field_expire_request("HEXPIRE", name, _seconds(seconds), fields, nx=nx, xx=xx, gt=gt, lt=lt)
 
     @command
     def hpexpire(
@@ -250,7 +252,9 @@ class HashCommands(CommandSet[V]):
         lt: bool = False,
     ) -> Request[list[int]]:
         """Set the time to live of hash fields, in milliseconds. Returns the same codes as :meth:`hexpire`."""
-        return _expire("HPEXPIRE", name, _milliseconds(milliseconds), fields, nx=nx, xx=xx, gt=gt, lt=lt)
+        return _field_expire_request(
+            "HPEXPIRE", name, _milliseconds(milliseconds), fields, nx=nx, xx=xx, gt=gt, lt=lt
+        )
 
     @command
     def hexpireat(
@@ -264,7 +268,9 @@ class HashCommands(CommandSet[V]):
         lt: bool = False,
     ) -> Request[list[int]]:
         """Expire hash fields at a Unix time in seconds. Returns the same codes as :meth:`hexpire`."""
-        return _expire("HEXPIREAT", name, unix_seconds(unix_time_seconds), fields, nx=nx, xx=xx, gt=gt, lt=lt)
+        return _field_expire_request(
+            "HEXPIREAT", name, to_unix_seconds(unix_time_seconds), fields, nx=nx, xx=xx, gt=gt, lt=lt
+        )
 
     @command
     def hpexpireat(
@@ -278,8 +284,8 @@ class HashCommands(CommandSet[V]):
         lt: bool = False,
     ) -> Request[list[int]]:
         """Expire hash fields at a Unix time in milliseconds. Returns the same codes as :meth:`hexpire`."""
-        when = unix_milliseconds(unix_time_milliseconds)
-        return _expire("HPEXPIREAT", name, when, fields, nx=nx, xx=xx, gt=gt, lt=lt)
+        when = to_unix_milliseconds(unix_time_milliseconds)
+        return _field_expire_request("HPEXPIREAT", name, when, fields, nx=nx, xx=xx, gt=gt, lt=lt)
 
     @command
     def hpersist(self, name: Argument, *fields: Argument) -> Request[list[int]]:
@@ -317,4 +323,4 @@ class HashCommands(CommandSet[V]):
 
 
 # Aliases for use in methods whose parameters shadow these names.
-_seconds, _milliseconds = seconds, milliseconds
+_seconds, _milliseconds = to_seconds, to_milliseconds

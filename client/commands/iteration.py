@@ -9,7 +9,7 @@ from typing import Any, Generic
 
 from pycluster.client.address import Address
 from pycluster.client.commands.replies import Cast
-from pycluster.client.commands.scan import key_cursor, page_items
+from pycluster.client.commands.scan import new_key_scan_cursor, page_items
 from pycluster.client.protocol.request import V
 from pycluster.client.protocol.resp import Argument
 
@@ -58,7 +58,7 @@ class Iteration(ABC, Generic[V]):
         """
         self._ensure_loaded()
         for node in self.primaries:
-            cursor = key_cursor(match, count, type, _type)
+            cursor = new_key_scan_cursor(match, count, type, _type)
             while (args := cursor.next_command()) is not None:
                 yield from cursor.advance(self.execute(*args, node=node))
 

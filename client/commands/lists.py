@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from pycluster.client.commands import replies
-from pycluster.client.commands.arguments import OneOrMany, flags, flatten_args, options
+from pycluster.client.commands.arguments import OneOrMany, flag_args, flatten_args, options
 from pycluster.client.commands.builders import blocking_request, request
 from pycluster.client.errors import UsageError
 from pycluster.client.protocol.request import CommandSet, Request, V, command
@@ -23,7 +23,7 @@ def _sort_args(
         args += ("LIMIT", start, num)
     for pattern in () if get is None else flatten_args(get):
         args += ("GET", pattern)
-    return args + flags(desc=desc, alpha=alpha)
+    return args + flag_args(desc=desc, alpha=alpha)
 
 
 class ListCommands(CommandSet[V]):
@@ -210,7 +210,7 @@ class ListCommands(CommandSet[V]):
         if groups and (size < 2 or isinstance(get, (str, bytes))):
             raise UsageError("groups requires at least two patterns in get")
         args = _sort_args(start, num, by, get, desc=desc, alpha=alpha) + options(store=store)
-        return request("SORT", name, *args, decode=replies.grouped(size) if groups else None)
+        return request("SORT", name, *args, decode=replies.tuple_list_decoder(size) if groups else None)
 
     @command
     def sort_ro(

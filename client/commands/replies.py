@@ -25,39 +25,39 @@ def discard(reply: Any) -> None:
     """Discard the reply of a command whose only successful reply is OK."""
 
 
-def integer(reply: Any) -> int:
+def as_int(reply: Any) -> int:
     """Decode an integer reply."""
     return int(reply)
 
 
-def number(reply: Any) -> float:
+def as_float(reply: Any) -> float:
     """Decode a float, which RESP2 sends as text."""
     return float(reply)
 
 
-def number_or_none(reply: Any) -> float | None:
+def as_float_or_none(reply: Any) -> float | None:
     """Decode a float, or return None for a null reply."""
     return None if reply is None else float(reply)
 
 
-def numbers(reply: Any) -> list[float | None]:
+def as_floats(reply: Any) -> list[float | None]:
     """Decode a list of floats, with None for each null."""
-    return [number_or_none(item) for item in reply]
+    return [as_float_or_none(item) for item in reply]
 
 
-def text(reply: Any) -> str:
+def as_str(reply: Any) -> str:
     """Decode a protocol string, such as a type name, to ``str`` regardless of ``decode_responses``."""
     return reply.decode() if isinstance(reply, bytes) else str(reply)
 
 
-def text_or_none(reply: Any) -> str | None:
+def as_str_or_none(reply: Any) -> str | None:
     """Decode a protocol string, or return None for a null reply."""
-    return None if reply is None else text(reply)
+    return None if reply is None else as_str(reply)
 
 
-def texts(reply: Any) -> list[str | None]:
+def as_strs(reply: Any) -> list[str | None]:
     """Decode a list of protocol strings, with None for each null."""
-    return [text_or_none(item) for item in reply]
+    return [as_str_or_none(item) for item in reply]
 
 
 def as_bools(reply: Any) -> list[bool]:
@@ -85,7 +85,7 @@ def as_dict(reply: Any) -> dict[Any, Any]:
 
 def as_str_dict(reply: Any) -> dict[str, Any]:
     """Decode a map to a dict with ``str`` keys."""
-    return {text(name): value for name, value in as_dict(reply).items()}
+    return {as_str(name): value for name, value in as_dict(reply).items()}
 
 
 def as_str_dicts(reply: Any) -> list[dict[str, Any]]:
@@ -107,23 +107,23 @@ def flatten_maps(reply: Any) -> Any:
     return [flatten_maps(item) for item in reply] if isinstance(reply, list) else reply
 
 
-def score_text(score: Any) -> bytes | str:
+def format_score(score: Any) -> bytes | str:
     """Format a score as RESP2 does."""
     if isinstance(score, (bytes, str)):
         return score
     return (repr(int(score)) if score.is_integer() and abs(score) < 1e17 else repr(score)).encode()
 
 
-def _cast(score: Any, cast: Cast, reference: Any = None) -> Any:
+def _cast_score(score: Any, cast: Cast, reference: Any = None) -> Any:
     if cast is float:
         return float(score)
     try:
-        return cast(_match_string_type(reference, score_text(score)))
+        return cast(_match_string_type(reference, format_score(score)))
     except (TypeError, ValueError):
         return cast(float(score))
 
 
-def _pairs(reply: Any) -> Iterator[tuple[Any, Any]]:
+def _member_score_pairs(reply: Any) -> Iterator[tuple[Any, Any]]:
     """Iterate over ``(member, score)`` pairs. The reply is nested in RESP3, but flat in RESP2 or for one
     pair.
     """
@@ -133,17 +133,19 @@ def _pairs(reply: Any) -> Iterator[tuple[Any, Any]]:
     return zip(items, items, strict=True)
 
 
-def with_scores(cast: Cast = float) -> Callable[[Any], list[tuple[Any, Any]]]:
+def scored_members_decoder(cast: Cast = float) -> Callable[[Any], list[tuple[Any, Any]]]:
     """Return a decoder for a list of ``(member, score)`` pairs."""
-    return lambda reply: [(member, _cast(score, cast, member)) for member, score in _pairs(reply)]
+    return lambda reply: [
+        (member, _cast_score(score, cast, member)) for member, score in _member_score_pairs(reply)
+    ]
 
 
-def flat_with_scores(reply: Any) -> list[Any]:
+def as_flat_scored_members(reply: Any) -> list[Any]:
     """Decode to a flat list of alternating members and scores, with the scores as text."""
     return [
         value
-        for member, score in _pairs(reply)
-        for value in (member, _match_string_type(member, score_text(score)))
+        for member, score in _member_score_pairs(reply)
+        for value in (member, _match_string_type(member, format_score(score)))
     ]
 
 
@@ -151,7 +153,10 @@ def zmpop_result(reply: Any) -> list[Any] | None:
     """Decode a ZMPOP reply to ``[key, [[member, score], ...]]``, with the scores as text."""
     if not reply:
         return None
-    return [reply[0], [[member, _match_string_type(member, score_text(score))] for member, score in reply[1]]]
+    return [
+        reply[0],
+        [[member, _match_string_type(member, format_score(score))] for member, score in reply[1]],
+    ]
 
 
 def _match_string_type(reference: Any, value: bytes | str) -> bytes | str:
@@ -159,34 +164,34 @@ def _match_string_type(reference: Any, value: bytes | str) -> bytes | str:
     return value.decode() if isinstance(reference, str) and isinstance(value, bytes) else value
 
 
-def rank_with_score(cast: Cast) -> Callable[[Any], list[Any] | None]:
+def rank_with_score_decoder(cast: Cast) -> Callable[[Any], list[Any] | None]:
     """Return a decoder for a ``[rank, score]`` reply."""
-    return lambda reply: None if reply is None else [reply[0], _cast(reply[1], cast)]
+    return lambda reply: None if reply is None else [reply[0], _cast_score(reply[1], cast)]
 
 
-def key_member_score(reply: Any) -> tuple[Any, Any, float] | None:
+def as_key_member_score(reply: Any) -> tuple[Any, Any, float] | None:
     """Decode a BZPOPMIN or BZPOPMAX reply to ``(key, member, score)``, or None on timeout."""
     return (reply[0], reply[1], float(reply[2])) if reply else None
 
 
-def entries(reply: Any) -> list[tuple[Any, dict[Any, Any] | None]]:
+def as_stream_entries(reply: Any) -> list[tuple[Any, dict[Any, Any] | None]]:
     """Decode stream entries to ``(id, fields)`` pairs. An entry that has been deleted has no fields."""
-    return [_entry(item) for item in reply or ()]
+    return [_as_stream_entry(item) for item in reply or ()]
 
 
-def _entry(entry: Any) -> tuple[Any, Any]:
+def _as_stream_entry(entry: Any) -> tuple[Any, Any]:
     return (None, None) if entry is None else (entry[0], as_dict(entry[1]))
 
 
-def streams(reply: Any) -> list[list[Any]]:
+def as_streams(reply: Any) -> list[list[Any]]:
     """Decode an XREAD or XREADGROUP reply to a list of ``[stream, entries]``."""
     rows = reply.items() if isinstance(reply, Mapping) else reply or ()
-    return [[name, entries(raw_entries)] for name, raw_entries in rows]
+    return [[name, as_stream_entries(raw_entries)] for name, raw_entries in rows]
 
 
 def autoclaim_result(reply: Any) -> list[Any]:
     """Decode an XAUTOCLAIM reply: the next cursor, the claimed entries and the IDs of deleted entries."""
-    return [reply[0], entries(reply[1]), *reply[2:]]
+    return [reply[0], as_stream_entries(reply[1]), *reply[2:]]
 
 
 def pending_summary(reply: Any) -> dict[str, Any]:
@@ -206,26 +211,26 @@ def stream_info(reply: Any) -> dict[str, Any]:
     """Decode an XINFO STREAM reply."""
     info = as_str_dict(reply)
     for name in ("first-entry", "last-entry"):
-        info[name] = info[name] and _entry(info[name])
+        info[name] = info[name] and _as_stream_entry(info[name])
     return info
 
 
 def full_stream_info(reply: Any) -> dict[str, Any]:
     """Decode an XINFO STREAM FULL reply."""
     info = as_str_dict(reply)
-    info["entries"] = dict(entries(info["entries"]))
+    info["entries"] = dict(as_stream_entries(info["entries"]))
     info["groups"] = as_str_dicts(info["groups"])
     for group in info["groups"]:
         group["consumers"] = as_str_dicts(group["consumers"])
     return info
 
 
-def positions(reply: Any) -> list[tuple[float, float] | None]:
+def as_geo_positions(reply: Any) -> list[tuple[float, float] | None]:
     """Decode a GEOPOS reply to ``(longitude, latitude)`` pairs, with None for each missing member."""
     return [item and (float(item[0]), float(item[1])) for item in reply]
 
 
-def geo_results(*, dist: bool, hash_: bool, coord: bool) -> Callable[[Any], list[Any]]:
+def geo_results_decoder(*, dist: bool, hash_: bool, coord: bool) -> Callable[[Any], list[Any]]:
     """Return a decoder for geo search results: member names, or lists of a name and the requested details."""
     casts: list[Cast] = [lambda member: member]
     casts += [float] * dist + [int] * hash_ + [lambda point: (float(point[0]), float(point[1]))] * coord
@@ -234,12 +239,12 @@ def geo_results(*, dist: bool, hash_: bool, coord: bool) -> Callable[[Any], list
     return lambda reply: [[cast(part) for cast, part in zip(casts, row, strict=True)] for row in reply]
 
 
-def scan_page(decode_page: Callable[[Any], Any]) -> Callable[[Any], tuple[int, Any]]:
+def scan_page_decoder(decode_page: Callable[[Any], Any]) -> Callable[[Any], tuple[int, Any]]:
     """Return a decoder for a scan reply, which yields the next cursor and the decoded page."""
     return lambda reply: (int(reply[0]), decode_page(reply[1]))
 
 
-def grouped(size: int) -> Callable[[Any], list[tuple[Any, ...]]]:
+def tuple_list_decoder(size: int) -> Callable[[Any], list[tuple[Any, ...]]]:
     """Return a decoder that groups a flat list into tuples of ``size`` values."""
     return lambda reply: list(zip(*([iter(reply)] * size), strict=True))
 
@@ -256,7 +261,7 @@ def merge_in_order(count: int, part_replies: PartReplies) -> list[Any]:
     return values
 
 
-def total(count: int, part_replies: PartReplies) -> int:
+def sum_parts(count: int, part_replies: PartReplies) -> int:
     """Sum the integer replies of a split command."""
     return sum(reply for _, reply in part_replies)
 
@@ -275,6 +280,6 @@ def all_succeeded(node_replies: Sequence[Any]) -> bool:
     return True
 
 
-def first(node_replies: Sequence[Any]) -> Any:
+def first_reply(node_replies: Sequence[Any]) -> Any:
     """Return the first reply to a broadcast command for which all primaries give the same reply."""
     return node_replies[0]

@@ -42,7 +42,9 @@ class ScanCursor:
         return list(keys)
 
 
-def key_cursor(match: Argument | None, count: int | None, type: str | None, _type: str | None) -> ScanCursor:
+def new_key_scan_cursor(
+    match: Argument | None, count: int | None, type: str | None, _type: str | None
+) -> ScanCursor:
     """Create the cursor for a new key scan. ``_type`` is redis-py's name for ``type``."""
     if type is not None and _type is not None:
         raise UsageError("_type is an alias of type: specify only one of them")

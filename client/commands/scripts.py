@@ -12,7 +12,7 @@ from pycluster.client.protocol.command_table import READ, WRITE, Access
 from pycluster.client.protocol.request import BroadcastRequest, CommandSet, Request, V, command
 from pycluster.client.protocol.resp import Argument, encode
 
-SCRIPTS_MAX: Final = 1_000
+CACHED_SCRIPTS_MAX: Final = 1_000
 """The maximum number of script sources that a client caches."""
 
 
@@ -60,22 +60,22 @@ class ScriptCommands(CommandSet[V]):
         automatically. Otherwise ``NoScriptError`` is raised.
         """
         return _evalsha_request(
-            "EVALSHA", sha, self.scripts.get(replies.text(sha)), (numkeys, *keys_and_args)
+            "EVALSHA", sha, self.scripts.get(replies.as_str(sha)), (numkeys, *keys_and_args)
         )
 
     @command
     def evalsha_ro(self, sha: str | bytes, numkeys: int, *keys_and_args: Argument) -> Request[Any]:
         """Run a read-only cached script by its SHA-1 digest, like :meth:`evalsha`."""
         return _evalsha_request(
-            "EVALSHA_RO", sha, self.scripts.get(replies.text(sha)), (numkeys, *keys_and_args)
+            "EVALSHA_RO", sha, self.scripts.get(replies.as_str(sha)), (numkeys, *keys_and_args)
         )
 
     @command
     def script_load(self, script: str | bytes) -> BroadcastRequest[str]:
         """Load a script on all primaries and return its SHA-1 digest."""
-        if len(self.scripts) < SCRIPTS_MAX:
+        if len(self.scripts) < CACHED_SCRIPTS_MAX:
             self.scripts[_digest(script)] = script
-        return BroadcastRequest(("SCRIPT", "LOAD", script), Access.IDEMPOTENT, _first_text)
+        return BroadcastRequest(("SCRIPT", "LOAD", script), Access.IDEMPOTENT, _first_reply_as_str)
 
     @command
     def script_exists(self, *args: str | bytes) -> BroadcastRequest[list[bool]]:
@@ -93,7 +93,7 @@ class ScriptCommands(CommandSet[V]):
         """Load a function library on all primaries and return the library's name."""
         args: CommandArgs = ("REPLACE",) if replace else ()
         access = Access.IDEMPOTENT if replace else WRITE
-        return BroadcastRequest(("FUNCTION", "LOAD", *args, code), access, replies.first)
+        return BroadcastRequest(("FUNCTION", "LOAD", *args, code), access, replies.first_reply)
 
     @command
     def function_delete(self, library: str | bytes) -> BroadcastRequest[bool]:
@@ -140,8 +140,8 @@ class ScriptCommands(CommandSet[V]):
         return request("FCALL_RO", function, numkeys, *keys_and_args)
 
 
-def _first_text(node_replies: Any) -> str:
-    return replies.text(node_replies[0])
+def _first_reply_as_str(node_replies: Any) -> str:
+    return replies.as_str(node_replies[0])
 
 
 def _exists_on_all_nodes(node_replies: Any) -> list[bool]:

@@ -112,7 +112,7 @@ class ServerCommands(CommandSet[V]):
     @command
     def pubsub_channels(self, pattern: Argument = "*") -> BroadcastRequest[list[V]]:
         """Return the channels that match ``pattern`` and have at least one subscriber on any node."""
-        return BroadcastRequest(("PUBSUB", "CHANNELS", pattern), READ, _distinct, replicas=True)
+        return BroadcastRequest(("PUBSUB", "CHANNELS", pattern), READ, _merge_distinct, replicas=True)
 
     @command
     def pubsub_numsub(self, *args: Argument) -> BroadcastRequest[list[tuple[V, int]]]:
@@ -126,10 +126,10 @@ class ServerCommands(CommandSet[V]):
 
 
 def _decode_settings(reply: Any) -> dict[str, str]:
-    return {replies.text(name): replies.text(value) for name, value in replies.as_dict(reply).items()}
+    return {replies.as_str(name): replies.as_str(value) for name, value in replies.as_dict(reply).items()}
 
 
-def _distinct(node_replies: Sequence[Any]) -> list[Any]:
+def _merge_distinct(node_replies: Sequence[Any]) -> list[Any]:
     return list(dict.fromkeys(_concatenate(node_replies)))
 
 

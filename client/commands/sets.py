@@ -108,4 +108,4 @@ class SetCommands(CommandSet[V]):
     ) -> Request[tuple[int, list[Any]]]:
         """Scan one page of a set. Returns the next cursor (0 when done) and a list of members."""
         args = options(match=match, count=count)
-        return request("SSCAN", name, cursor, *args, decode=replies.scan_page(list))
+        return request("SSCAN", name, cursor, *args, decode=replies.scan_page_decoder(list))

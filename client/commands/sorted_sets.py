@@ -10,7 +10,7 @@ from pycluster.client.commands.arguments import (
     CommandArgs,
     OneOrMany,
     check_mutually_exclusive,
-    flags,
+    flag_args,
     flatten_args,
     options,
 )
@@ -33,7 +33,7 @@ def _limit_args(start: int | None, num: int | None) -> tuple[Argument, ...]:
 
 
 def _score_decoder(withscores: bool, cast: Cast = float) -> Callable[[Any], Any] | None:
-    return replies.with_scores(cast) if withscores else None
+    return replies.scored_members_decoder(cast) if withscores else None
 
 
 def _source_args(keys: Keys, aggregate: str | None) -> tuple[Argument, ...]:
@@ -83,15 +83,15 @@ class SortedSetCommands(CommandSet[V]):
         check_mutually_exclusive(nx=nx, gt=gt, lt=lt)
         if not mapping or (incr and len(mapping) > 1):
             raise UsageError("mapping must have at least one member, and exactly one with incr")
-        args = flags(nx=nx, xx=xx, gt=gt, lt=lt, ch=ch, incr=incr)
+        args = flag_args(nx=nx, xx=xx, gt=gt, lt=lt, ch=ch, incr=incr)
         members = tuple(arg for member, score in mapping.items() for arg in (score, member))
-        decode = replies.number_or_none if incr else None
+        decode = replies.as_float_or_none if incr else None
         return request("ZADD", name, *args, *members, decode=decode)
 
     @command
     def zincrby(self, name: Argument, amount: float, value: Argument) -> Request[float]:
         """Increment a member's score by ``amount`` and return the new score. A new member starts at 0."""
-        return request("ZINCRBY", name, amount, value, decode=replies.number)
+        return request("ZINCRBY", name, amount, value, decode=replies.as_float)
 
     @command
     def zrem(self, name: Argument, *values: Argument) -> Request[int]:
@@ -123,12 +123,12 @@ class SortedSetCommands(CommandSet[V]):
     @command
     def zscore(self, name: Argument, value: Argument) -> Request[float | None]:
         """Return the score of a member, or None if the member does not exist."""
-        return request("ZSCORE", name, value, decode=replies.number_or_none)
+        return request("ZSCORE", name, value, decode=replies.as_float_or_none)
 
     @command
     def zmscore(self, key: Argument, members: Iterable[Argument]) -> Request[list[float | None]]:
         """Return the scores of the given members, with None for each missing member."""
-        return request("ZMSCORE", key, *members, decode=replies.numbers)
+        return request("ZMSCORE", key, *members, decode=replies.as_floats)
 
     @command
     def zrank(
@@ -138,16 +138,16 @@ class SortedSetCommands(CommandSet[V]):
 
         With ``withscore``, the result is ``[rank, score]``.
         """
-        decode = replies.rank_with_score(score_cast_func) if withscore else None
-        return request("ZRANK", name, value, *flags(withscore=withscore), decode=decode)
+        decode = replies.rank_with_score_decoder(score_cast_func) if withscore else None
+        return request("ZRANK", name, value, *flag_args(withscore=withscore), decode=decode)
 
     @command
     def zrevrank(
         self, name: Argument, value: Argument, withscore: bool = False, score_cast_func: Cast = float
     ) -> Request[Any]:
         """Return a member's zero-based rank by descending score. Otherwise the same as :meth:`zrank`."""
-        decode = replies.rank_with_score(score_cast_func) if withscore else None
-        return request("ZREVRANK", name, value, *flags(withscore=withscore), decode=decode)
+        decode = replies.rank_with_score_decoder(score_cast_func) if withscore else None
+        return request("ZREVRANK", name, value, *flag_args(withscore=withscore), decode=decode)
 
     @command
     def zrange(
@@ -169,9 +169,9 @@ class SortedSetCommands(CommandSet[V]):
         """
         check_mutually_exclusive(byscore=byscore, bylex=bylex)
         args = (
-            flags(byscore=byscore, bylex=bylex, rev=desc)
+            flag_args(byscore=byscore, bylex=bylex, rev=desc)
             + _limit_args(offset, num)
-            + flags(withscores=withscores)
+            + flag_args(withscores=withscores)
         )
         return request("ZRANGE", name, start, end, *args, decode=_score_decoder(withscores, score_cast_func))
 
@@ -185,7 +185,7 @@ class SortedSetCommands(CommandSet[V]):
         score_cast_func: Cast = float,
     ) -> Request[list[Any]]:
         """Return the members ranked from ``start`` to ``end``, highest score first."""
-        args = flags(withscores=withscores)
+        args = flag_args(withscores=withscores)
         return request(
             "ZREVRANGE", name, start, end, *args, decode=_score_decoder(withscores, score_cast_func)
         )
@@ -205,7 +205,7 @@ class SortedSetCommands(CommandSet[V]):
     ) -> Request[int]:
         """Store the range that :meth:`zrange` would return in ``dest``, and return its size."""
         check_mutually_exclusive(byscore=byscore, bylex=bylex)
-        args = flags(byscore=byscore, bylex=bylex, rev=desc) + _limit_args(offset, num)
+        args = flag_args(byscore=byscore, bylex=bylex, rev=desc) + _limit_args(offset, num)
         return request("ZRANGESTORE", dest, name, start, end, *args)
 
     @command
@@ -220,7 +220,7 @@ class SortedSetCommands(CommandSet[V]):
         score_cast_func: Cast = float,
     ) -> Request[list[Any]]:
         """Return the members with scores between ``min`` and ``max``. See :meth:`zcount` for the bounds."""
-        args = flags(withscores=withscores) + _limit_args(start, num)
+        args = flag_args(withscores=withscores) + _limit_args(start, num)
         return request(
             "ZRANGEBYSCORE", name, min, max, *args, decode=_score_decoder(withscores, score_cast_func)
         )
@@ -237,7 +237,7 @@ class SortedSetCommands(CommandSet[V]):
         score_cast_func: Cast = float,
     ) -> Request[list[Any]]:
         """Return the members with scores between ``max`` and ``min``, highest score first."""
-        args = flags(withscores=withscores) + _limit_args(start, num)
+        args = flag_args(withscores=withscores) + _limit_args(start, num)
         return request(
             "ZREVRANGEBYSCORE", name, max, min, *args, decode=_score_decoder(withscores, score_cast_func)
         )
@@ -275,13 +275,13 @@ class SortedSetCommands(CommandSet[V]):
     def zpopmin(self, name: Argument, count: int | None = None) -> Request[list[tuple[V, float]]]:
         """Remove up to ``count`` (default 1) lowest-scoring members and return ``(member, score)`` pairs."""
         args = () if count is None else (count,)
-        return request("ZPOPMIN", name, *args, decode=replies.with_scores())
+        return request("ZPOPMIN", name, *args, decode=replies.scored_members_decoder())
 
     @command
     def zpopmax(self, name: Argument, count: int | None = None) -> Request[list[tuple[V, float]]]:
         """Remove up to ``count`` (default 1) highest-scoring members and return ``(member, score)`` pairs."""
         args = () if count is None else (count,)
-        return request("ZPOPMAX", name, *args, decode=replies.with_scores())
+        return request("ZPOPMAX", name, *args, decode=replies.scored_members_decoder())
 
     @command
     def bzpopmin(self, keys: OneOrMany, timeout: float = 0) -> Request[tuple[V, V, float] | None]:
@@ -292,12 +292,12 @@ class SortedSetCommands(CommandSet[V]):
         Returns:
             ``(key, member, score)``, or None on timeout.
         """
-        return blocking_request("BZPOPMIN", *flatten_args(keys), timeout, decode=replies.key_member_score)
+        return blocking_request("BZPOPMIN", *flatten_args(keys), timeout, decode=replies.as_key_member_score)
 
     @command
     def bzpopmax(self, keys: OneOrMany, timeout: float = 0) -> Request[tuple[V, V, float] | None]:
         """Like :meth:`bzpopmin`, but pop the highest-scoring member. Returns None on timeout."""
-        return blocking_request("BZPOPMAX", *flatten_args(keys), timeout, decode=replies.key_member_score)
+        return blocking_request("BZPOPMAX", *flatten_args(keys), timeout, decode=replies.as_key_member_score)
 
     @command
     def zmpop(
@@ -334,8 +334,8 @@ class SortedSetCommands(CommandSet[V]):
         """
         if count is None:
             return request("ZRANDMEMBER", key)
-        decode = replies.flat_with_scores if withscores else None
-        return request("ZRANDMEMBER", key, count, *flags(withscores=withscores), decode=decode)
+        decode = replies.as_flat_scored_members if withscores else None
+        return request("ZRANDMEMBER", key, count, *flag_args(withscores=withscores), decode=decode)
 
     @command
     def zdiff(self, keys: Sequence[Argument], withscores: bool = False) -> Request[list[Any]]:
@@ -343,8 +343,8 @@ class SortedSetCommands(CommandSet[V]):
 
         With ``withscores``, the list alternates between members and their scores as strings.
         """
-        decode = replies.flat_with_scores if withscores else None
-        return request("ZDIFF", len(keys), *keys, *flags(withscores=withscores), decode=decode)
+        decode = replies.as_flat_scored_members if withscores else None
+        return request("ZDIFF", len(keys), *keys, *flag_args(withscores=withscores), decode=decode)
 
     @command
     def zdiffstore(self, dest: Argument, keys: Sequence[Argument]) -> Request[int]:
@@ -358,7 +358,7 @@ class SortedSetCommands(CommandSet[V]):
         """Return the intersection of the sorted sets. Scores are summed unless ``aggregate`` is MIN or
         MAX.
         """
-        args = _source_args(keys, aggregate) + flags(withscores=withscores)
+        args = _source_args(keys, aggregate) + flag_args(withscores=withscores)
         return request("ZINTER", *args, decode=_score_decoder(withscores))
 
     @command
@@ -370,7 +370,7 @@ class SortedSetCommands(CommandSet[V]):
         score_cast_func: Cast = float,
     ) -> Request[list[Any]]:
         """Return the union of the sorted sets. Scores are summed unless ``aggregate`` is MIN or MAX."""
-        args = _source_args(keys, aggregate) + flags(withscores=withscores)
+        args = _source_args(keys, aggregate) + flag_args(withscores=withscores)
         return request("ZUNION", *args, decode=_score_decoder(withscores, score_cast_func))
 
     @command
@@ -403,5 +403,5 @@ class SortedSetCommands(CommandSet[V]):
         pairs.
         """
         args = options(match=match, count=count)
-        decode = replies.scan_page(replies.with_scores(score_cast_func))
+        decode = replies.scan_page_decoder(replies.scored_members_decoder(score_cast_func))
         return request("ZSCAN", name, cursor, *args, decode=decode)

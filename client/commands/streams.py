@@ -9,7 +9,7 @@ from pycluster.client.commands import replies
 from pycluster.client.commands.arguments import (
     CommandArgs,
     check_mutually_exclusive,
-    flags,
+    flag_args,
     flatten_args,
     flatten_mapping,
     options,
@@ -43,7 +43,7 @@ def _read_request(
     if not streams:
         raise UsageError("at least one stream is required")
     args += (*options(count=count, block=block), *extra_args, "STREAMS", *streams, *streams.values())
-    return blocking_request(*args, decode=replies.streams)
+    return blocking_request(*args, decode=replies.as_streams)
 
 
 class StreamCommands(CommandSet[V]):
@@ -75,7 +75,7 @@ class StreamCommands(CommandSet[V]):
         """
         if not fields:
             raise UsageError("a stream entry requires at least one field")
-        args = flags(nomkstream=nomkstream) + _trim_args(maxlen, minid, limit, approximate=approximate)
+        args = flag_args(nomkstream=nomkstream) + _trim_args(maxlen, minid, limit, approximate=approximate)
         return request("XADD", name, *args, id, *flatten_mapping(fields))
 
     @command
@@ -88,7 +88,7 @@ class StreamCommands(CommandSet[V]):
         self, name: Argument, min: Argument = "-", max: Argument = "+", count: int | None = None
     ) -> Request[list[Entry]]:
         """Return the entries with IDs from ``min`` to ``max`` as ``(id, fields)`` pairs."""
-        return request("XRANGE", name, min, max, *options(count=count), decode=replies.entries)
+        return request("XRANGE", name, min, max, *options(count=count), decode=replies.as_stream_entries)
 
     @command
     def xrevrange(
@@ -97,7 +97,7 @@ class StreamCommands(CommandSet[V]):
         """Return the entries with IDs from ``max`` down to ``min`` as ``(id, fields)`` pairs, newest
         first.
         """
-        return request("XREVRANGE", name, max, min, *options(count=count), decode=replies.entries)
+        return request("XREVRANGE", name, max, min, *options(count=count), decode=replies.as_stream_entries)
 
     @command
     def xread(
@@ -198,8 +198,8 @@ class StreamCommands(CommandSet[V]):
         Returns the claimed entries, or only their IDs with ``justid``.
         """
         args = (*flatten_args(message_ids), *options(idle=idle, time=time, retrycount=retrycount))
-        args += flags(force=force, justid=justid)
-        decode = None if justid else replies.entries
+        args += flag_args(force=force, justid=justid)
+        decode = None if justid else replies.as_stream_entries
         return request("XCLAIM", name, groupname, consumername, min_idle_time, *args, decode=decode)
 
     @command
@@ -226,7 +226,7 @@ class StreamCommands(CommandSet[V]):
             min_idle_time,
             start_id,
             *options(count=count),
-            *flags(justid=justid),
+            *flag_args(justid=justid),
         )
         return request("XAUTOCLAIM", *args, decode=_claimed_ids if justid else replies.autoclaim_result)
 
@@ -243,7 +243,7 @@ class StreamCommands(CommandSet[V]):
 
         With ``mkstream``, the stream is created if it does not exist.
         """
-        args = flags(mkstream=mkstream) + options(entriesread=entries_read)
+        args = flag_args(mkstream=mkstream) + options(entriesread=entries_read)
         return request("XGROUP", "CREATE", name, groupname, id, *args, decode=replies.as_bool)
 
     @command
@@ -275,7 +275,7 @@ class StreamCommands(CommandSet[V]):
     def xinfo_stream(self, name: Argument, full: bool = False) -> Request[dict[str, Any]]:
         """Return information about a stream. With ``full``, include its entries, groups and consumers."""
         decode = replies.full_stream_info if full else replies.stream_info
-        return request("XINFO", "STREAM", name, *flags(full=full), decode=decode)
+        return request("XINFO", "STREAM", name, *flag_args(full=full), decode=decode)
 
     @command
     def xinfo_groups(self, name: Argument) -> Request[list[dict[str, Any]]]:

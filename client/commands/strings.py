@@ -12,13 +12,13 @@ from pycluster.client.commands.arguments import (
     OneOrMany,
     Timestamp,
     check_mutually_exclusive,
-    expiry,
-    flags,
+    expiry_args,
+    flag_args,
     flatten_args,
     flatten_mapping,
-    milliseconds,
     options,
-    seconds,
+    to_milliseconds,
+    to_seconds,
 )
 from pycluster.client.commands.builders import request
 from pycluster.client.protocol.command_table import READ, WRITE, Access
@@ -116,7 +116,7 @@ class StringCommands(CommandSet[V]):
         """
         args: tuple[Argument, ...] = ("SET", key, value)
         if ex is not None or px is not None or exat is not None or pxat is not None:
-            args += expiry(ex, px, exat, pxat)
+            args += expiry_args(ex, px, exat, pxat)
         if keepttl:
             args += ("KEEPTTL",)
         if xx:
@@ -125,7 +125,7 @@ class StringCommands(CommandSet[V]):
             return Request(args, key, Access.IDEMPOTENT, replies.as_bool)
         conditions = {"ifeq": ifeq, "ifne": ifne, "ifdeq": ifdeq, "ifdne": ifdne}
         check_mutually_exclusive(nx=nx, xx=xx, **conditions)
-        args += options(**conditions) + flags(nx=nx, get=get)
+        args += options(**conditions) + flag_args(nx=nx, get=get)
         return Request(args, key, WRITE, None if get else replies.as_bool)
 
     @command
@@ -147,7 +147,9 @@ class StringCommands(CommandSet[V]):
         With ``nx``, the key was set only if the result is None. With ``xx``, it was set only if the result is
         not None.
         """
-        args: CommandArgs = expiry(ex, px, exat, pxat) + flags(keepttl=keepttl, nx=nx, xx=xx, get=True)
+        args: CommandArgs = expiry_args(ex, px, exat, pxat) + flag_args(
+            keepttl=keepttl, nx=nx, xx=xx, get=True
+        )
         return Request(("SET", key, value, *args), key, WRITE)
 
     @command
@@ -168,7 +170,7 @@ class StringCommands(CommandSet[V]):
         Returns:
             True if the key was set, False if it had a different value or did not exist.
         """
-        args: CommandArgs = expiry(ex, px, exat, pxat) + flags(keepttl=keepttl)
+        args: CommandArgs = expiry_args(ex, px, exat, pxat) + flag_args(keepttl=keepttl)
         return Request(("SET", key, value, "IFEQ", expected, *args), key, WRITE, replies.as_bool)
 
     @command
@@ -208,13 +210,13 @@ class StringCommands(CommandSet[V]):
     @keyword_aliases(name="key")
     def setex(self, key: Argument, time: Duration, value: Argument) -> Request[bool]:
         """Set a key with a time to live of ``time`` seconds, and return True."""
-        return request("SETEX", key, seconds(time), value, decode=replies.as_bool)
+        return request("SETEX", key, to_seconds(time), value, decode=replies.as_bool)
 
     @command
     @keyword_aliases(name="key")
     def psetex(self, key: Argument, time_ms: Duration, value: Argument) -> Request[bool]:
         """Set a key with a time to live of ``time_ms`` milliseconds, and return True."""
-        return request("PSETEX", key, milliseconds(time_ms), value, decode=replies.as_bool)
+        return request("PSETEX", key, to_milliseconds(time_ms), value, decode=replies.as_bool)
 
     @command
     @keyword_aliases(name="key")
@@ -246,7 +248,12 @@ class StringCommands(CommandSet[V]):
         persist: bool = False,
     ) -> Request[V | None]:
         """Return the value of a key, and set its expiry as in :meth:`set` or remove it (``persist``)."""
-        args: tuple[Argument, ...] = ("GETEX", key, *expiry(ex, px, exat, pxat), *flags(persist=persist))
+        args: tuple[Argument, ...] = (
+            "GETEX",
+            key,
+            *expiry_args(ex, px, exat, pxat),
+            *flag_args(persist=persist),
+        )
         # A retry returns the same value and sets the same expiry, unless an absolute expiry in the past has
         # deleted the key.
         repeatable = exat is None and pxat is None
@@ -309,7 +316,7 @@ class StringCommands(CommandSet[V]):
         """
         option = getattr(data_persist_option, "value", data_persist_option)
         args: CommandArgs = () if option is None else (option,)
-        args += expiry(ex, px, exat, pxat) + flags(keepttl=keepttl)
+        args += expiry_args(ex, px, exat, pxat) + flag_args(keepttl=keepttl)
         return request("MSETEX", len(mapping), *flatten_mapping(mapping), *args)
 
     @command
@@ -326,55 +333,55 @@ class StringCommands(CommandSet[V]):
 
         With ``len``, return its length instead. With ``idx``, return the positions of the matches.
         """
-        args: CommandArgs = flags(len=len, idx=idx) + options(minmatchlen=minmatchlen or None)
-        args += flags(withmatchlen=withmatchlen)
+        args: CommandArgs = flag_args(len=len, idx=idx) + options(minmatchlen=minmatchlen or None)
+        args += flag_args(withmatchlen=withmatchlen)
         return request("LCS", key1, key2, *args, decode=replies.flatten_maps if idx else None)
 
     @command
     @keyword_aliases(name="key", amount="by")
     def incr(self, key: Argument, by: int = 1) -> Request[int]:
         """Increment an integer by ``by`` and return the new value. A missing key counts as 0."""
-        return Request(("INCRBY", key, by), key, WRITE, replies.integer)
+        return Request(("INCRBY", key, by), key, WRITE, replies.as_int)
 
     @command
     @keyword_aliases(name="key", amount="by")
     def incrby(self, key: Argument, by: int = 1) -> Request[int]:
         """Increment an integer by ``by`` and return the new value. This is an alias of :meth:`incr`."""
-        return Request(("INCRBY", key, by), key, WRITE, replies.integer)
+        return Request(("INCRBY", key, by), key, WRITE, replies.as_int)
 
     @command
     @keyword_aliases(name="key", amount="by")
     def decr(self, key: Argument, by: int = 1) -> Request[int]:
         """Decrement an integer by ``by`` and return the new value. A missing key counts as 0."""
-        return Request(("DECRBY", key, by), key, WRITE, replies.integer)
+        return Request(("DECRBY", key, by), key, WRITE, replies.as_int)
 
     @command
     @keyword_aliases(name="key", amount="by")
     def decrby(self, key: Argument, by: int = 1) -> Request[int]:
         """Decrement an integer by ``by`` and return the new value. This is an alias of :meth:`decr`."""
-        return Request(("DECRBY", key, by), key, WRITE, replies.integer)
+        return Request(("DECRBY", key, by), key, WRITE, replies.as_int)
 
     @command
     def incr_float(self, key: Argument, by: float) -> Request[float]:
         """Increment a number by the float ``by`` and return the new value. A missing key counts as 0."""
-        return Request(("INCRBYFLOAT", key, by), key, WRITE, replies.number)
+        return Request(("INCRBYFLOAT", key, by), key, WRITE, replies.as_float)
 
     @command
     @keyword_aliases(name="key", amount="by")
     def incrbyfloat(self, key: Argument, by: float = 1.0) -> Request[float]:
         """Increment a number by the float ``by`` and return the new value, like :meth:`incr_float`."""
-        return Request(("INCRBYFLOAT", key, by), key, WRITE, replies.number)
+        return Request(("INCRBYFLOAT", key, by), key, WRITE, replies.as_float)
 
     @command
     def append(self, key: Argument, value: Argument) -> Request[int]:
         """Append to a string, creating the key if necessary, and return the new length in bytes."""
-        return Request(("APPEND", key, value), key, WRITE, replies.integer)
+        return Request(("APPEND", key, value), key, WRITE, replies.as_int)
 
     @command
     @keyword_aliases(name="key")
     def strlen(self, key: Argument) -> Request[int]:
         """Return the length of a string in bytes, or 0 if the key does not exist."""
-        return Request(("STRLEN", key), key, READ, replies.integer)
+        return Request(("STRLEN", key), key, READ, replies.as_int)
 
     @command
     def getrange(self, key: Argument, start: int, end: int) -> Request[V]:
@@ -394,7 +401,7 @@ class StringCommands(CommandSet[V]):
 
         A string that is shorter than ``offset`` is padded with zero bytes first.
         """
-        return Request(("SETRANGE", key, offset, value), key, Access.IDEMPOTENT, replies.integer)
+        return Request(("SETRANGE", key, offset, value), key, Access.IDEMPOTENT, replies.as_int)
 
     @command
     @keyword_aliases(name="key")

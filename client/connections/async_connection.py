@@ -12,7 +12,7 @@ import anyio
 
 from pycluster.client.address import Address
 from pycluster.client.connections.channel import Channel
-from pycluster.client.connections.dialing import Dialer, resolve_error, resolve_numeric
+from pycluster.client.connections.dialing import Dialer, resolution_error, resolve_numeric
 from pycluster.client.connections.handshake import handshake_steps
 from pycluster.client.errors import (
     ClusterError,
@@ -132,7 +132,7 @@ class AsyncConnection(Channel):
             with unwrap_exception_group():
                 async with anyio.create_task_group() as group:
                     errors: list[ClusterError] = []
-                    group.start_soon(self._write_rest, memoryview(payload)[sent:], errors)
+                    group.start_soon(self._write_remaining, memoryview(payload)[sent:], errors)
                     try:
                         await self._read_replies(binary, replies)
                     except ClusterError as exc:
@@ -146,7 +146,7 @@ class AsyncConnection(Channel):
             # In a pipeline, the first commands may already have been sent in full.
             raise ConnectionLostError(exc.address, exc.reason) from exc
 
-    async def _write_rest(self, payload: memoryview, errors: list[ClusterError]) -> None:
+    async def _write_remaining(self, payload: memoryview, errors: list[ClusterError]) -> None:
         try:
             await self.write(payload)
         except ConnectionFailedError as exc:
@@ -239,10 +239,10 @@ async def _connect(address: Address) -> socket.socket:
             address.host, address.port, type=socket.SOCK_STREAM
         )
     except (OSError, UnicodeError) as exc:
-        raise resolve_error(address, exc) from exc
+        raise resolution_error(address, exc) from exc
     with Dialer(address, address_infos) as dialer:
         while (sock := dialer.advance(now_ms := monotonic_ms())) is None:
-            until_next_ms = dialer.wait_ms(now_ms)
+            until_next_ms = dialer.next_attempt_delay_ms(now_ms)
             with anyio.move_on_after(math.inf if until_next_ms is None else until_next_ms / 1_000):
                 await anyio.wait_readable(dialer.fileno())
         return sock

@@ -118,7 +118,7 @@ class AsyncConnectionPool:
         too.
         """
         self._broken = True
-        self._entries.close_free()
+        self._entries.close_idle_connections()
 
     def close(self) -> None:
         """Close idle connections now and borrowed ones on release. Waiting callers get an error."""

@@ -64,9 +64,9 @@ class AsyncioMultiplexer(Multiplexer):
             return
         if not self._send() and not self.closed:
             self._sending = True
-            self._loop.add_writer(self._descriptor, self._send_rest)
+            self._loop.add_writer(self._descriptor, self._send_remaining)
 
-    def _send_rest(self) -> None:
+    def _send_remaining(self) -> None:
         if self._send() and not self.closed:
             self._loop.remove_writer(self._descriptor)
             self._sending = False

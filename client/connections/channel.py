@@ -27,10 +27,10 @@ KEEPALIVE_INTERVAL_S: Final = 15
 KEEPALIVE_PROBES: Final = 3
 """Number of unanswered keepalive probes, one per interval, after which the connection is dropped."""
 
-PUSHES_MAX: Final = 100_000
+BUFFERED_PUSHES_MAX: Final = 100_000
 """Maximum number of buffered, unread push messages. Exceeding it closes the connection."""
 
-LATE_RECEIVES_MAX: Final = 32
+RECEIVES_PAST_DEADLINE_MAX: Final = 32
 """Maximum number of `recv` calls after the deadline.
 
 This drains replies that reached the socket buffer in time, without waiting on a peer that never stops
@@ -38,7 +38,7 @@ sending.
 """
 
 _PARSER_ERRORS: Final = (hiredis.ProtocolError, MemoryError)
-_PUSH: Final = hiredis.PushNotification
+_PUSH_TYPE: Final = hiredis.PushNotification
 
 
 class Channel:
@@ -105,7 +105,7 @@ class Channel:
         """
         try:
             reply = self._parser.next_reply(binary)
-            while type(reply) is _PUSH:
+            while type(reply) is _PUSH_TYPE:
                 if self._pushes is not None:
                     self._queue_push(self._pushes, reply)
                 reply = self._parser.next_reply(binary)
@@ -152,11 +152,11 @@ class Channel:
 
     def _filter_pushes(self, received: list[Any], replies: list[Any]) -> None:
         """Append the ordinary replies in ``received`` to ``replies``, and queue or drop the push messages."""
-        if _PUSH not in set(map(type, received)):
+        if _PUSH_TYPE not in set(map(type, received)):
             replies += received
             return
         for reply in received:
-            if type(reply) is not _PUSH:
+            if type(reply) is not _PUSH_TYPE:
                 replies.append(reply)
             elif self._pushes is not None:
                 self._queue_push(self._pushes, reply)
@@ -166,10 +166,10 @@ class Channel:
         self._pushes = deque()
 
     def _queue_push(self, pushes: deque[list[Any]], message: list[Any]) -> None:
-        if len(pushes) >= PUSHES_MAX:
+        if len(pushes) >= BUFFERED_PUSHES_MAX:
             self.close()
             raise ConnectionLostError(
-                self.address, f"too many unread push messages (the limit is {PUSHES_MAX})"
+                self.address, f"too many unread push messages (the limit is {BUFFERED_PUSHES_MAX})"
             )
         pushes.append(message)
 

@@ -11,8 +11,8 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from pycluster.client.address import Address
-from pycluster.client.connections.channel import LATE_RECEIVES_MAX, Channel
-from pycluster.client.connections.dialing import Dialer, resolve_error
+from pycluster.client.connections.channel import RECEIVES_PAST_DEADLINE_MAX, Channel
+from pycluster.client.connections.dialing import Dialer, resolution_error
 from pycluster.client.connections.gevent_support import is_gevent_patched
 from pycluster.client.connections.handshake import handshake_steps
 from pycluster.client.errors import (
@@ -43,7 +43,7 @@ RECV_TIMEOUT_MS_MAX: Final = 1_000
 then.
 """
 
-POLL_MS_MAX: Final = 2**31 - 1
+POLL_TIMEOUT_MS_MAX: Final = 2**31 - 1
 """The longest timeout that `poll` accepts. A command that blocks indefinitely has a later deadline."""
 
 
@@ -144,7 +144,7 @@ class Connection(Channel):
         """
         sent = self.send_some(payload)
         if sent != len(payload):
-            self._write_rest(payload, sent, deadline_ms)
+            self._write_remaining(payload, sent, deadline_ms)
         if deadline_ms - now_ms >= self._recv_timeout_ms:
             self.receive(0)  # safe to block: SO_RCVTIMEO expires no later than the deadline
         reply = self.next_reply(binary)
@@ -154,9 +154,9 @@ class Connection(Channel):
         """Send all of ``payload``. Raises ConnectionFailedError or DeadlineExceededError."""
         sent = self.send_some(payload)
         if sent != len(payload):
-            self._write_rest(payload, sent, deadline_ms)
+            self._write_remaining(payload, sent, deadline_ms)
 
-    def _write_rest(self, payload: bytes, sent: int, deadline_ms: int) -> None:
+    def _write_remaining(self, payload: bytes, sent: int, deadline_ms: int) -> None:
         view = memoryview(payload)
         while sent < len(view):
             if not self._wait(select.POLLOUT, deadline_ms):
@@ -190,7 +190,7 @@ class Connection(Channel):
         deadline_ms = clock.monotonic_ms() + round(timeout_s * 1_000)
         late_count = 0
         while (message := self.next_push()) is None:
-            if late_count >= LATE_RECEIVES_MAX or not self._wait(select.POLLIN, deadline_ms):
+            if late_count >= RECEIVES_PAST_DEADLINE_MAX or not self._wait(select.POLLIN, deadline_ms):
                 return None
             self.receive()
             late_count += clock.monotonic_ms() >= deadline_ms
@@ -214,7 +214,7 @@ class Connection(Channel):
 
         `late_count` is the number of receives made after the deadline. Returns the updated count.
         """
-        if late_count >= LATE_RECEIVES_MAX or not self._wait(select.POLLIN, deadline_ms):
+        if late_count >= RECEIVES_PAST_DEADLINE_MAX or not self._wait(select.POLLIN, deadline_ms):
             raise DeadlineExceededError("the reply", self.address, maybe_executed=True)
         self.receive()
         return late_count + (clock.monotonic_ms() >= deadline_ms)
@@ -223,8 +223,8 @@ class Connection(Channel):
         """Wait for ``events`` on the socket. Return whether it became ready before the deadline."""
         poller = select.poll()
         poller.register(self._socket, events)
-        while (remaining_ms := deadline_ms - clock.monotonic_ms()) > POLL_MS_MAX:
-            if poller.poll(POLL_MS_MAX):
+        while (remaining_ms := deadline_ms - clock.monotonic_ms()) > POLL_TIMEOUT_MS_MAX:
+            if poller.poll(POLL_TIMEOUT_MS_MAX):
                 return True
         return bool(poller.poll(max(remaining_ms, 0)))
 
@@ -254,14 +254,14 @@ def _connect(address: Address, deadline_ms: int) -> socket.socket:
     try:
         address_infos = socket.getaddrinfo(address.host, address.port, type=socket.SOCK_STREAM)
     except (OSError, UnicodeError) as exc:
-        raise resolve_error(address, exc) from exc
+        raise resolution_error(address, exc) from exc
     with Dialer(address, address_infos) as dialer:
         poller = select.poll()
         poller.register(dialer, select.POLLIN)
         while (sock := dialer.advance(now_ms := clock.monotonic_ms())) is None:
             if now_ms >= deadline_ms:
                 raise ConnectionFailedError(address, os.strerror(errno.ETIMEDOUT))
-            until_next_ms = dialer.wait_ms(now_ms)
+            until_next_ms = dialer.next_attempt_delay_ms(now_ms)
             remaining_ms = deadline_ms - now_ms
             poller.poll(remaining_ms if until_next_ms is None else min(remaining_ms, until_next_ms))
         return sock

@@ -52,7 +52,7 @@ class Dialer:
     """Races connection attempts to the addresses of one node. The first to succeed wins.
 
     Use it as a context manager, which closes the remaining attempts. Call :meth:`advance` in a loop. Between
-    calls, wait until :meth:`fileno` is readable or :meth:`wait_ms` has elapsed.
+    calls, wait until :meth:`fileno` is readable or :meth:`next_attempt_delay_ms` has elapsed.
     """
 
     def __init__(self, address: Address, address_infos: Sequence[AddressInfo]) -> None:
@@ -75,7 +75,7 @@ class Dialer:
         """Return a file descriptor that becomes readable when an attempt completes."""
         return self._poller.fileno()
 
-    def wait_ms(self, now_ms: int) -> int | None:
+    def next_attempt_delay_ms(self, now_ms: int) -> int | None:
         """Return the time until the next attempt is due, or None if all attempts have been started."""
         return max(self._next_ms - now_ms, 0) if self._untried else None
 
@@ -120,7 +120,7 @@ class Dialer:
         self._next_ms = now_ms  # try the next address immediately
 
 
-def resolve_error(address: Address, exc: OSError | UnicodeError) -> ConnectionFailedError:
+def resolution_error(address: Address, exc: OSError | UnicodeError) -> ConnectionFailedError:
     """Build the error for an invalid or unresolvable host name."""
     reason = exc.strerror if isinstance(exc, OSError) else None
     return ConnectionFailedError(address, reason or str(exc))

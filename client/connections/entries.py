@@ -43,7 +43,7 @@ class PoolEntry(Generic[C]):
         self.close()
         pool = None if self._pool is None else self._pool()
         if pool is not None:
-            pool.replace_lost()
+            pool.replace_leaked_entry()
 
 
 class PoolEntries(Generic[C]):
@@ -86,7 +86,7 @@ class PoolEntries(Generic[C]):
             borrowed[0].close()
             self.release(borrowed)
 
-    def close_free(self) -> None:
+    def close_idle_connections(self) -> None:
         """Close the connections of all free entries."""
         borrowed: list[PoolEntry[C]] = []
         for _ in range(len(self._free)):
@@ -105,7 +105,7 @@ class PoolEntries(Generic[C]):
     def has_free(self) -> bool:
         return bool(self._free)
 
-    def replace_lost(self) -> None:
+    def replace_leaked_entry(self) -> None:
         """Replace an entry that was garbage-collected instead of being returned."""
         self._free.appendleft(PoolEntry(weakref.ref(self)))
         self._on_free()

@@ -25,7 +25,7 @@ def running_loop() -> Any:
     return trio.lowlevel.current_trio_token()
 
 
-def no_loop_check() -> bool:
+def unbound_loop_check() -> bool:
     """Return False. Stands in for the result of :func:`make_loop_check` until there is an event loop."""
     return False
 
@@ -43,13 +43,13 @@ def make_loop_check() -> Callable[[], bool]:
 
     current, token = trio.lowlevel.current_trio_token, trio.lowlevel.current_trio_token()
 
-    def is_same_run() -> bool:
+    def is_same_event_loop() -> bool:
         try:
             return current() is token
         except RuntimeError:  # not running under trio
             return False
 
-    return is_same_run
+    return is_same_event_loop
 
 
 def now_ms() -> int:

@@ -71,7 +71,7 @@ class Call:
         """
         return connection.next_reply(self.binary)
 
-    def is_repeatable(self) -> bool:
+    def is_retry_safe(self) -> bool:
         """Return whether the command is safe to retry even if it may have been executed."""
         return self.repeatable
 
@@ -182,7 +182,7 @@ class Multiplexer(ABC):
             is_batch = len(self._in_flight) > 1 or any(call.is_batch for call in self._in_flight)
             self.abort(ConnectionLostError(exc.address, exc.reason) if is_batch else exc)
         except BaseException:
-            self.abort(self._lost_error("interrupted"))
+            self.abort(self._connection_lost_error("interrupted"))
             raise
         return not self._unsent
 
@@ -196,21 +196,21 @@ class Multiplexer(ABC):
                 call = waiting[0]
                 reply = call.read(connection)
                 if reply is INCOMPLETE:
-                    self._limit_abandoned(call)
+                    self._limit_abandoned_reply(call)
                     return
                 self._deliver(call, reply)
                 waiting.popleft()
             if connection.has_data() and connection.next_reply(False) is not INCOMPLETE:
-                self.abort(self._lost_error("received an unexpected reply"))
+                self.abort(self._connection_lost_error("received an unexpected reply"))
             elif self._closing and not self._queue:
-                self.abort(self._lost_error("closed"))
+                self.abort(self._connection_lost_error("closed"))
         except ClusterError as exc:
             self.abort(exc)
         except BaseException:
-            self.abort(self._lost_error("interrupted"))
+            self.abort(self._connection_lost_error("interrupted"))
             raise
 
-    def _limit_abandoned(self, call: Call) -> None:
+    def _limit_abandoned_reply(self, call: Call) -> None:
         """Close the connection if the reply to a timed-out call keeps streaming, as it blocks all later
         replies.
         """
@@ -220,7 +220,9 @@ class Multiplexer(ABC):
         self._abandoned = call
         if self._abandoned_receives > ABANDONED_RECEIVES_MAX:
             self.abort(
-                self._lost_error("the reply to an earlier, timed-out command is blocking the connection")
+                self._connection_lost_error(
+                    "the reply to an earlier, timed-out command is blocking the connection"
+                )
             )
 
     def _check_timeouts(self) -> int:
@@ -240,20 +242,20 @@ class Multiplexer(ABC):
         if waited_ms >= limit_ms:
             self._fail(first, self._timeout_error())
             if self.unresponsive:
-                self.abort(self._lost_error("the node is not responding"))
+                self.abort(self._connection_lost_error("the node is not responding"))
             return 1
         if waited_ms < half_ms:
             return min(half_ms - waited_ms, TIMEOUT_CHECK_INTERVAL_MS)
         if self.unresponsive:
             for call in self._in_flight:
-                if call.is_repeatable():
-                    self._fail(call, self._lost_error("the node is not responding"))
+                if call.is_retry_safe():
+                    self._fail(call, self._connection_lost_error("the node is not responding"))
         return min(limit_ms - waited_ms, TIMEOUT_CHECK_INTERVAL_MS)
 
     def _timeout_error(self) -> DeadlineExceededError:
         return DeadlineExceededError("the reply", self._connection.address, maybe_executed=True)
 
-    def _lost_error(self, reason: str) -> ConnectionLostError:
+    def _connection_lost_error(self, reason: str) -> ConnectionLostError:
         return ConnectionLostError(self._connection.address, reason)
 
     def close(self) -> None:
@@ -262,7 +264,7 @@ class Multiplexer(ABC):
         """
         self._closing = True
         if not self._in_flight and not self._queue:
-            self.abort(self._lost_error("closed"))
+            self.abort(self._connection_lost_error("closed"))
         self.closed = True
 
     def abort(self, error: ClusterError) -> None:

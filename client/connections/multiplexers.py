@@ -87,7 +87,7 @@ class Multiplexers:
             self._attempts.pop(address, None)
             attempt.done.set()
 
-    def replace(self, address: Address) -> None:
+    def force_reconnect(self, address: Address) -> None:
         """Make the next command open a new connection. In-flight commands still get their replies."""
         if multiplexer := self._multiplexers.get(address):
             multiplexer.close()

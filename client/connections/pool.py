@@ -93,7 +93,7 @@ class ConnectionPool:
         """Return a connection to the pool. All of its replies must have been read."""
         self._entries.release(borrowed)
         if self._closed:  # if the pool was closed concurrently, nothing else would close this connection
-            self._entries.close_free()
+            self._entries.close_idle_connections()
 
     def discard(self, borrowed: Borrowed) -> None:
         """Close the borrowed connection, if any, so that it is not reused."""
@@ -104,12 +104,12 @@ class ConnectionPool:
         too.
         """
         self._broken = True
-        self._entries.close_free()
+        self._entries.close_idle_connections()
 
     def close(self) -> None:
         """Close idle connections now and borrowed ones on release. Waiting callers get an error."""
         self._closed = True
-        self._entries.close_free()
+        self._entries.close_idle_connections()
         self._freed.set()
 
     def abandon(self) -> None:

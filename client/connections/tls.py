@@ -15,17 +15,19 @@ HANDSHAKE_CHUNK_BYTES: Final = 32_768
 """Maximum number of bytes per `recv` call during the handshake."""
 RECORD_BYTES: Final = 16_384
 """The maximum size of a TLS record."""
-PEM_BYTES_CHECKED: Final = 1 << 20
-_HIDDEN_BLOCK: Final = re.compile(rb"(?<=.)(?<!-----\n)(?<!-----\r\n)\xef\xbb\xbf-----BEGIN", re.DOTALL)
+PEM_CHECK_BYTES_MAX: Final = 1 << 20
+_MISPLACED_BOM_PATTERN: Final = re.compile(
+    rb"(?<=.)(?<!-----\n)(?<!-----\r\n)\xef\xbb\xbf-----BEGIN", re.DOTALL
+)
 
 
-_MODES: Final = {
+_VERIFY_MODES: Final = {
     **{"none": ssl.CERT_NONE, "optional": ssl.CERT_OPTIONAL, "required": ssl.CERT_REQUIRED},
     **{str(int(mode)): mode for mode in ssl.VerifyMode},
 }
 
 
-def verify_mode(value: str | int | None) -> ssl.VerifyMode:
+def parse_verify_mode(value: str | int | None) -> ssl.VerifyMode:
     """Parse ``ssl_cert_reqs``. None and 0 mean ``none``, and the ``ssl`` module's constant names are
     accepted.
 
@@ -34,10 +36,12 @@ def verify_mode(value: str | int | None) -> ssl.VerifyMode:
     """
     try:
         if value is None or isinstance(value, str):
-            return _MODES[str(value).lower().removeprefix("cert_")]
+            return _VERIFY_MODES[str(value).lower().removeprefix("cert_")]
         return ssl.VerifyMode(value)
     except (KeyError, ValueError):
-        raise UsageError(f"invalid ssl_cert_reqs {value!r}; expected one of {', '.join(_MODES)}") from None
+        raise UsageError(
+            f"invalid ssl_cert_reqs {value!r}; expected one of {', '.join(_VERIFY_MODES)}"
+        ) from None
 
 
 def make_context(
@@ -60,9 +64,9 @@ def make_context(
     """
     for path in (ca_certs, certfile, keyfile):
         if path:
-            _check_encoding(path)
+            _check_pem_encoding(path)
     context = ssl.create_default_context(cafile=ca_certs, capath=ca_path, cadata=ca_data)
-    mode = verify_mode(cert_reqs)
+    mode = parse_verify_mode(cert_reqs)
     context.check_hostname = check_hostname and mode is not ssl.CERT_NONE
     context.verify_mode = mode
     if certfile is not None:
@@ -74,17 +78,17 @@ def make_context(
     return context
 
 
-def _check_encoding(path: str) -> None:
+def _check_pem_encoding(path: str) -> None:
     """Raise UsageError for a PEM file that OpenSSL would misread, or reject without naming the cause."""
     if not Path(path).is_file():
         # A pipe can be read only once, and OpenSSL reports a missing file.
         return
     with Path(path).open("rb") as file:
-        data = file.read(PEM_BYTES_CHECKED)
+        data = file.read(PEM_CHECK_BYTES_MAX)
     if "-----BEGIN".encode("utf-16-le") in data or "-----BEGIN".encode("utf-16-be") in data:
         raise UsageError(f"{path} is encoded in UTF-16, which OpenSSL cannot read; save it as ASCII")
     # OpenSSL skips a byte-order mark only at the start of a file or directly after a PEM block.
-    if _HIDDEN_BLOCK.search(data):
+    if _MISPLACED_BOM_PATTERN.search(data):
         raise UsageError(
             f"{path} has a byte-order mark that hides a PEM block from OpenSSL; save it as ASCII"
         )

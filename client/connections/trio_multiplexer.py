@@ -85,7 +85,7 @@ class TrioMultiplexer(Multiplexer):
                     with contextlib.suppress(trio.ClosedResourceError):
                         await trio.lowlevel.wait_writable(self._connection)
                     continue
-                self.abort(self._lost_error("the node stopped reading from the connection"))
+                self.abort(self._connection_lost_error("the node stopped reading from the connection"))
         finally:
             self._sending = False
 

@@ -45,20 +45,20 @@ class AsyncRoundTrip(Call):
         self.replies: list[Any] = []
         self.error: ClusterError | None = None
         self.can_multiplex = isinstance(share, FanOutNodeBatch) and len(self.payload) <= PAYLOAD_BYTES_MAX
-        self._binary = share.binary()
+        self._binary = share.binary_reply_flags()
 
     def read(self, connection: AsyncConnection) -> Any:
         return self.replies if connection.next_replies(self._binary, self.replies) else INCOMPLETE
 
-    def is_repeatable(self) -> bool:
-        return self.repeatable or Access.WRITE not in self.share.accesses()
+    def is_retry_safe(self) -> bool:
+        return self.repeatable or Access.WRITE not in self.share.access_kinds()
 
     def is_done(self) -> bool:
         """Return whether all replies have arrived or an error has occurred."""
         return self.error is not None or len(self.replies) == len(self.share.payloads)
 
 
-async def exchange(
+async def run_round_trips(
     trips: Sequence[AsyncRoundTrip], connections: AsyncConnections, *, deadline_ms: int
 ) -> None:
     """Run all round trips. Afterwards each has all its replies or an error. Errors are not raised."""
@@ -84,7 +84,7 @@ async def exchange(
         if not trip.is_done():
             trip.error = timeout_error(trip.share.address, was_sent=trip.was_sent)
             if multiplexed:
-                connections.batch_multiplexers.replace(trip.share.address)
+                connections.batch_multiplexers.force_reconnect(trip.share.address)
 
 
 async def _request_all(trips: Sequence[AsyncRoundTrip], multiplexers: Sequence[Multiplexer]) -> None:
@@ -118,7 +118,7 @@ async def _run_trip(trip: AsyncRoundTrip, connections: AsyncConnections, multipl
         try:
             connection = await pool.acquire(borrowed, now_ms=now_ms())
             trip.sent_ms = now_ms()
-            await connection.exchange(trip.payload, trip.share.binary(), trip.replies)
+            await connection.exchange(trip.payload, trip.share.binary_reply_flags(), trip.replies)
             pool.release(borrowed)
         except ClusterError:
             if borrowed:

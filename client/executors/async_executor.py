@@ -14,7 +14,7 @@ import anyio
 from pycluster.client.address import Address
 from pycluster.client.connections.async_connection import AsyncConnection
 from pycluster.client.connections.async_pool import AsyncConnectionPool
-from pycluster.client.connections.event_loop import make_loop_check, no_loop_check, now_ms, running_loop
+from pycluster.client.connections.event_loop import make_loop_check, now_ms, running_loop, unbound_loop_check
 from pycluster.client.connections.multiplexer import PAYLOAD_BYTES_MAX, Call, Multiplexer
 from pycluster.client.errors import (
     ClosedError,
@@ -27,7 +27,7 @@ from pycluster.client.errors import (
     UsageError,
 )
 from pycluster.client.executors.async_connections import AsyncConnections, timeout_error
-from pycluster.client.executors.async_exchange import AsyncRoundTrip, exchange
+from pycluster.client.executors.async_exchange import AsyncRoundTrip, run_round_trips
 from pycluster.client.options import ClientOptions
 from pycluster.client.protocol.command_table import WRITE, Access
 from pycluster.client.protocol.request import Part, Request
@@ -54,7 +54,7 @@ class AsyncExecutor:
         self.connections = AsyncConnections(options)
         self._refresh_lock: anyio.Lock | None = None  # created lazily, in the event loop that uses it
         self._loop: object = None
-        self._is_current_loop = no_loop_check
+        self._is_current_loop = unbound_loop_check
         _executors.add(self)
 
     def reset_after_fork(self) -> None:
@@ -62,7 +62,7 @@ class AsyncExecutor:
         gone.
         """
         self._abandon_connections()
-        self._loop, self._is_current_loop = None, no_loop_check
+        self._loop, self._is_current_loop = None, unbound_loop_check
 
     def _abandon_connections(self) -> None:
         self.connections.abandon()
@@ -85,7 +85,7 @@ class AsyncExecutor:
         if self.connections.closed:
             self.connections.closed = False
             if not self._is_current_loop():  # the previous event loop may still be running
-                self._loop, self._is_current_loop = None, no_loop_check
+                self._loop, self._is_current_loop = None, unbound_loop_check
 
     async def call(self, request: Request[Any], timeout_ms: int, retries_max: int | None = None) -> Any:
         """Execute one command and return its reply, or raise its final error.
@@ -118,7 +118,7 @@ class AsyncExecutor:
         if request.block_ms or len(payload) > PAYLOAD_BYTES_MAX or not self._is_current_loop():
             return None
         router = self.router
-        address = router.address_of(request)
+        address = router.address_for_request(request)
         if address is None or address in router.refresh.unresponsive:
             return None
         return self.connections.multiplexers.get(address)
@@ -133,8 +133,8 @@ class AsyncExecutor:
         deadline_ms = start_ms + timeout_ms
         router = self.router
         if not router.slots.loaded:
-            await self.ensure_loaded(deadline_ms)
-        address = router.address_of(request)
+            await self.ensure_slots_loaded(deadline_ms)
+        address = router.address_for_request(request)
         error: Exception | None = None
         if address is not None and address not in router.refresh.unresponsive:
             try:
@@ -168,7 +168,7 @@ class AsyncExecutor:
         (item,) = batch.add([Part(request)])
         if error is not None:
             batch.handle_error(item, error, source=queried, now_ms=now_ms())
-        await self.drive(batch)
+        await self.run_batch(batch)
         if isinstance(item.reply, Exception):
             raise item.reply
         return item.reply
@@ -240,11 +240,11 @@ class AsyncExecutor:
             self.router.refresh.request(unresponsive=address)
         self.connections.drop_idle(address)
 
-    async def replies(self, parts: Sequence[Part], timeout_ms: int) -> list[Any]:
+    async def execute_parts(self, parts: Sequence[Part], timeout_ms: int) -> list[Any]:
         """Execute several commands and return their replies, including errors."""
         batch = await self.new_batch(timeout_ms)
         replies = batch.add_operation(parts)
-        await self.drive(batch)
+        await self.run_batch(batch)
         return replies()
 
     async def new_batch(self, timeout_ms: int) -> Batch:
@@ -256,14 +256,14 @@ class AsyncExecutor:
         if not self._is_current_loop():
             self._bind_to_loop()
         deadline_ms = now_ms() + timeout_ms
-        await self.ensure_loaded(deadline_ms)
+        await self.ensure_slots_loaded(deadline_ms)
         return Batch(self.router, deadline_ms)
 
-    async def run_queued(self, batch: Batch) -> None:
+    async def run_pipeline(self, batch: Batch) -> None:
         """Run a pipeline's batch to completion."""
-        await self.drive(batch)
+        await self.run_batch(batch)
 
-    def transaction(self) -> AbstractContextManager[Any]:
+    def observe_transaction(self) -> AbstractContextManager[Any]:
         """Return a telemetry context that spans all attempts of a transaction."""
         return nullcontext()
 
@@ -275,18 +275,18 @@ class AsyncExecutor:
         """
         return nullcontext([])
 
-    async def drive(self, batch: Batch) -> None:
+    async def run_batch(self, batch: Batch) -> None:
         """Run a batch to completion, including redirects and retries."""
         while batch.has_pending():
-            await self.refresh(batch.deadline_ms)
-            if batch.pending and (wait_ms := batch.wait_ms(now_ms())):
+            await self.refresh_slots_if_due(batch.deadline_ms)
+            if batch.pending and (wait_ms := batch.ms_until_next_due(now_ms())):
                 await anyio.sleep(wait_ms / 1_000)
             retry_lost_writes = self.options.retry_lost_writes
             trips = [
                 AsyncRoundTrip(share, retry_lost_writes=retry_lost_writes)
                 for share in batch.node_batches(now_ms())
             ]
-            await exchange(trips, self.connections, deadline_ms=batch.deadline_ms)
+            await run_round_trips(trips, self.connections, deadline_ms=batch.deadline_ms)
             end_ms = now_ms()
             for trip in trips:
                 if trip.error is not None:
@@ -307,7 +307,7 @@ class AsyncExecutor:
         """Return the router without loading the slot table, for callers that cannot await."""
         return self.router
 
-    async def ensure_loaded(self, deadline_ms: int | None = None) -> None:
+    async def ensure_slots_loaded(self, deadline_ms: int | None = None) -> None:
         """Load the slot table if it is not loaded yet. The deadline defaults to the command timeout.
 
         Raises:
@@ -326,23 +326,23 @@ class AsyncExecutor:
         with anyio.CancelScope(deadline=deadline_ms / 1_000):
             async with self._refresh_lock:
                 if not self.router.slots.loaded:
-                    await self._fetch_first_slots(deadline_ms)
+                    await self._fetch_initial_slots(deadline_ms)
             return
         raise DeadlineExceededError("the slot table", None, maybe_executed=False)
 
-    async def _fetch_first_slots(self, deadline_ms: int) -> None:
+    async def _fetch_initial_slots(self, deadline_ms: int) -> None:
         try:
             await self._fetch_slots(deadline_ms)
         except NoNodeReachableError:
             self.router.refresh.finish(succeeded=False, now_ms=now_ms())
             raise
 
-    async def refresh(self, deadline_ms: int) -> None:
+    async def refresh_slots_if_due(self, deadline_ms: int) -> None:
         """Refresh the slot table if a refresh is due. Failures are not raised."""
-        if self.router.refresh.due(now_ms()):
-            await self._refresh(deadline_ms)
+        if self.router.refresh.is_due(now_ms()):
+            await self._refresh_slots(deadline_ms)
 
-    async def _refresh(self, deadline_ms: int) -> None:
+    async def _refresh_slots(self, deadline_ms: int) -> None:
         """Refresh the slot table, using at most half of the remaining time. Failures are not raised.
 
         If another task is already refreshing, wait for it only if a node is known to be unresponsive.
@@ -354,7 +354,7 @@ class AsyncExecutor:
         deadline_ms = start_ms + (deadline_ms - start_ms) // 2
         with anyio.CancelScope(deadline=deadline_ms / 1_000):
             async with lock:
-                if not refresh.due(now_ms()):
+                if not refresh.is_due(now_ms()):
                     return
                 try:
                     await self._fetch_slots(deadline_ms)
@@ -412,10 +412,10 @@ class AsyncExecutor:
 _executors: weakref.WeakSet[AsyncExecutor] = weakref.WeakSet()
 
 
-def _reset_all() -> None:
+def _reset_all_after_fork() -> None:
     for executor in list(_executors):
         executor.reset_after_fork()
 
 
 # Without this, workers that a server forks after its first command would share sockets.
-os.register_at_fork(after_in_child=_reset_all)
+os.register_at_fork(after_in_child=_reset_all_after_fork)

@@ -9,8 +9,8 @@ from typing import Any
 
 import attrs
 
-from pycluster.client.connections.channel import LATE_RECEIVES_MAX
-from pycluster.client.connections.connection import POLL_MS_MAX, Connection
+from pycluster.client.connections.channel import RECEIVES_PAST_DEADLINE_MAX
+from pycluster.client.connections.connection import POLL_TIMEOUT_MS_MAX, Connection
 from pycluster.client.connections.pool import Borrowed, ConnectionPool
 from pycluster.client.errors import (
     ClusterError,
@@ -73,7 +73,7 @@ class RoundTrip:
             try:
                 self.connection.receive()
                 # Parse immediately, because the reply size limits apply to unparsed input.
-                self._binary = self._binary or self.share.binary()
+                self._binary = self._binary or self.share.binary_reply_flags()
                 self.connection.next_replies(self._binary, self.replies)
             except ClusterError as exc:
                 self.error = exc
@@ -88,10 +88,12 @@ class RoundTrip:
         if self.error is not None:
             # Replies received before the connection failed are still valid.
             with contextlib.suppress(ClusterError):
-                self.connection.read_replies(self.share.binary(), self.replies, deadline_ms=0)
+                self.connection.read_replies(self.share.binary_reply_flags(), self.replies, deadline_ms=0)
             return
         try:
-            self.connection.read_replies(self.share.binary(), self.replies, deadline_ms=deadline_ms)
+            self.connection.read_replies(
+                self.share.binary_reply_flags(), self.replies, deadline_ms=deadline_ms
+            )
         except ClusterError as exc:
             self.error = exc
 
@@ -113,7 +115,7 @@ class RoundTrip:
             self.pool.discard(self.borrowed)
 
 
-def exchange(trips: Sequence[RoundTrip], *, deadline_ms: int) -> None:
+def run_round_trips(trips: Sequence[RoundTrip], *, deadline_ms: int) -> None:
     """Run all round trips. Afterwards each has all its replies or an error. Errors are not raised.
 
     While any send buffer is full, replies are read from all nodes. This avoids a deadlock: a server whose
@@ -122,12 +124,12 @@ def exchange(trips: Sequence[RoundTrip], *, deadline_ms: int) -> None:
     for trip in trips:
         trip.start()
     if any(trip.is_sending for trip in trips):
-        _send_rest(trips, deadline_ms)
+        _send_remaining(trips, deadline_ms)
     for trip in trips:
         trip.finish(deadline_ms)
 
 
-def _send_rest(trips: Sequence[RoundTrip], deadline_ms: int) -> None:
+def _send_remaining(trips: Sequence[RoundTrip], deadline_ms: int) -> None:
     by_descriptor = {trip.connection.fileno(): trip for trip in trips if trip.connection is not None}
     late_count = 0
     while any(trip.is_sending for trip in trips):
@@ -135,9 +137,9 @@ def _send_rest(trips: Sequence[RoundTrip], deadline_ms: int) -> None:
         for descriptor, trip in by_descriptor.items():
             if trip.error is None:
                 poller.register(descriptor, select.POLLIN | (select.POLLOUT if trip.is_sending else 0))
-        ready = poller.poll(min(max(deadline_ms - clock.monotonic_ms(), 0), POLL_MS_MAX))
+        ready = poller.poll(min(max(deadline_ms - clock.monotonic_ms(), 0), POLL_TIMEOUT_MS_MAX))
         late_count += clock.monotonic_ms() >= deadline_ms
-        if not ready or late_count > LATE_RECEIVES_MAX:
+        if not ready or late_count > RECEIVES_PAST_DEADLINE_MAX:
             for trip in trips:
                 if trip.is_sending:
                     address = trip.share.address

@@ -20,7 +20,7 @@ from pycluster.client.errors import (
     NoNodeReachableError,
     ResponseError,
 )
-from pycluster.client.executors.exchange import RoundTrip, exchange
+from pycluster.client.executors.exchange import RoundTrip, run_round_trips
 from pycluster.client.options import ClientOptions
 from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import Part, Request
@@ -89,8 +89,8 @@ class Executor:
         deadline_ms = now_ms + timeout_ms
         router = self.router
         if not router.slots.loaded:
-            self.ensure_loaded(deadline_ms)
-        address = router.address_of(request)
+            self.ensure_slots_loaded(deadline_ms)
+        address = router.address_for_request(request)
         error: Exception | None = None
         if address is not None and address not in router.refresh.unresponsive:
             try:
@@ -105,16 +105,16 @@ class Executor:
         (item,) = batch.add([Part(request)])
         if error is not None:
             batch.handle_error(item, error, source=address, now_ms=clock.monotonic_ms())
-        self.drive(batch)
+        self.run_batch(batch)
         if isinstance(item.reply, Exception):
             raise item.reply
         return item.reply
 
-    def replies(self, parts: Sequence[Part], timeout_ms: int) -> list[Any]:
+    def execute_parts(self, parts: Sequence[Part], timeout_ms: int) -> list[Any]:
         """Execute several commands and return their replies, including errors."""
         batch = self.new_batch(timeout_ms)
         replies = batch.add_operation(parts)
-        self.drive(batch)
+        self.run_batch(batch)
         return replies()
 
     def new_batch(self, timeout_ms: int) -> Batch:
@@ -124,14 +124,14 @@ class Executor:
         if self._closed:
             raise ClosedError("the client is closed")
         deadline_ms = clock.monotonic_ms() + timeout_ms
-        self.ensure_loaded(deadline_ms)
+        self.ensure_slots_loaded(deadline_ms)
         return Batch(self.router, deadline_ms)
 
-    def run_queued(self, batch: Batch) -> None:
+    def run_pipeline(self, batch: Batch) -> None:
         """Run a pipeline's batch to completion."""
-        self.drive(batch)
+        self.run_batch(batch)
 
-    def transaction(self) -> AbstractContextManager[Any]:
+    def observe_transaction(self) -> AbstractContextManager[Any]:
         """Return a telemetry context that spans all attempts of a transaction."""
         return nullcontext()
 
@@ -143,11 +143,11 @@ class Executor:
         """
         return nullcontext([])
 
-    def drive(self, batch: Batch) -> None:
+    def run_batch(self, batch: Batch) -> None:
         """Run a batch to completion, including redirects and retries."""
         while batch.has_pending():
-            self.refresh(batch.deadline_ms)
-            wait_ms = batch.wait_ms(clock.monotonic_ms())
+            self.refresh_slots_if_due(batch.deadline_ms)
+            wait_ms = batch.ms_until_next_due(clock.monotonic_ms())
             if wait_ms and self._closing.wait(wait_ms / 1_000):
                 self._closing.set()  # wake the next waiting thread
                 batch.skip_backoff()  # each command then fails with ClosedError
@@ -155,7 +155,7 @@ class Executor:
             try:
                 for trip in trips:
                     self._connect(trip, batch.deadline_ms)
-                exchange(trips, deadline_ms=batch.deadline_ms)
+                run_round_trips(trips, deadline_ms=batch.deadline_ms)
                 for trip in trips:
                     trip.release()
             finally:
@@ -217,21 +217,23 @@ class Executor:
 
     def current_router(self) -> Router:
         """Return the router, loading the slot table first. Raises the same errors as
-        :meth:`ensure_loaded`.
+        :meth:`ensure_slots_loaded`.
         """
-        self.ensure_loaded()
+        self.ensure_slots_loaded()
         return self.router
 
-    def ensure_loaded(self, deadline_ms: int | None = None) -> None:
+    def ensure_slots_loaded(self, deadline_ms: int | None = None) -> None:
         """Load the slot table if it is not loaded yet. The deadline defaults to the command timeout.
 
         Raises:
             NoNodeReachableError, DeadlineExceededError: the slot table could not be loaded.
         """
         if not self.router.slots.loaded:
-            self._load(clock.monotonic_ms() + self.options.timeout_ms if deadline_ms is None else deadline_ms)
+            self._fetch_initial_slots(
+                clock.monotonic_ms() + self.options.timeout_ms if deadline_ms is None else deadline_ms
+            )
 
-    def _load(self, deadline_ms: int) -> None:
+    def _fetch_initial_slots(self, deadline_ms: int) -> None:
         """Fetch the initial slot table. One thread fetches it while the remaining threads wait."""
         if self._closed:
             raise ClosedError("the client is closed")
@@ -248,12 +250,12 @@ class Executor:
         finally:
             self._refresh_lock.discard(borrowed)
 
-    def refresh(self, deadline_ms: int) -> None:
+    def refresh_slots_if_due(self, deadline_ms: int) -> None:
         """Refresh the slot table if a refresh is due. Failures are not raised."""
-        if self.router.refresh.due(clock.monotonic_ms()):
-            self._refresh(deadline_ms)
+        if self.router.refresh.is_due(clock.monotonic_ms()):
+            self._refresh_slots(deadline_ms)
 
-    def _refresh(self, deadline_ms: int) -> None:
+    def _refresh_slots(self, deadline_ms: int) -> None:
         """Refresh the slot table, using at most half of the remaining time. Failures are not raised.
 
         If another thread is already refreshing, wait for it only if a node is known to be unresponsive.
@@ -266,7 +268,7 @@ class Executor:
                 remaining_ms = deadline_ms - clock.monotonic_ms()
                 if not self.router.refresh.unresponsive or not self._refresh_done.wait(remaining_ms / 1_000):
                     return
-            if self.router.refresh.due(clock.monotonic_ms()):
+            if self.router.refresh.is_due(clock.monotonic_ms()):
                 self._fetch_slots(deadline_ms)
         except (NoNodeReachableError, ClosedError):
             self.router.refresh.finish(succeeded=False, now_ms=clock.monotonic_ms())
@@ -329,10 +331,10 @@ class Executor:
 _executors: weakref.WeakSet[Executor] = weakref.WeakSet()
 
 
-def _reset_all() -> None:
+def _reset_all_after_fork() -> None:
     for executor in list(_executors):
         executor.reset_after_fork()
 
 
 # Without this, workers that a server forks after its first command would share sockets.
-os.register_at_fork(after_in_child=_reset_all)
+os.register_at_fork(after_in_child=_reset_all_after_fork)

@@ -30,40 +30,40 @@ class ObservedExecutor(Executor):
         return self._call_in_span(request, timeout_ms, retries_max)
 
     def _call_in_span(self, request: Request[Any], timeout_ms: int, retries_max: int | None) -> Any:
-        with self._telemetry.operation(command_name(request.args)):
+        with self._telemetry.trace_operation(command_name(request.args)):
             return super().call(request, timeout_ms, retries_max)
 
-    def replies(self, parts: Sequence[Part], timeout_ms: int) -> list[Any]:
+    def execute_parts(self, parts: Sequence[Part], timeout_ms: int) -> list[Any]:
         if not parts or not self._telemetry.is_enabled():
-            return super().replies(parts, timeout_ms)
+            return super().execute_parts(parts, timeout_ms)
         # The caller sees a single command, however many nodes it is split across.
-        with self._telemetry.operation(command_name(parts[0].request.args)) as errors:
-            replies = super().replies(parts, timeout_ms)
+        with self._telemetry.trace_operation(command_name(parts[0].request.args)) as errors:
+            replies = super().execute_parts(parts, timeout_ms)
             errors += [reply for reply in replies if isinstance(reply, Exception)]
             return replies
 
-    def run_queued(self, batch: Batch) -> None:
+    def run_pipeline(self, batch: Batch) -> None:
         if not self._telemetry.is_enabled():
-            return super().run_queued(batch)
-        with self._telemetry.operation("PIPELINE", batch_size=len(batch)) as errors:
-            super().run_queued(batch)
+            return super().run_pipeline(batch)
+        with self._telemetry.trace_operation("PIPELINE", batch_size=len(batch)) as errors:
+            super().run_pipeline(batch)
             errors += batch.errors
 
-    def transaction(self) -> AbstractContextManager[Any]:
+    def observe_transaction(self) -> AbstractContextManager[Any]:
         is_enabled = self._telemetry.is_enabled()
-        return self._telemetry.operation("MULTI") if is_enabled else super().transaction()
+        return self._telemetry.trace_operation("MULTI") if is_enabled else super().observe_transaction()
 
     def observe_commands(
         self, commands: Sequence[Sequence[Argument]]
     ) -> AbstractContextManager[list[Exception]]:
         if not self._telemetry.is_enabled():
             return super().observe_commands(commands)
-        return self._telemetry.operation(command_name(commands[-1]))
+        return self._telemetry.trace_operation(command_name(commands[-1]))
 
 
 def make_executor(seeds: tuple[Address, ...], options: ClientOptions) -> Executor:
     """Create the executor for the blocking client, instrumented if OpenTelemetry is installed."""
-    telemetry = Telemetry.find(seeds, options.database)
+    telemetry = Telemetry.create_if_available(seeds, options.database)
     if telemetry is None:
         return Executor(seeds, options)
     return ObservedExecutor(seeds, options, telemetry)

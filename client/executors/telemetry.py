@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from opentelemetry.metrics import Counter, Histogram, Meter
     from opentelemetry.trace import Tracer
 
-SCOPE: Final = "pycluster.client"
+INSTRUMENTATION_SCOPE: Final = "pycluster.client"
 DURATION_BUCKETS_S: Final = (0.001, 0.005, 0.01, 0.05, 0.1, 0.5, 1, 5, 10)
 """The histogram bucket boundaries that the semantic conventions recommend."""
 
@@ -42,15 +42,15 @@ class Telemetry:
     _has_provider: bool = False
 
     @classmethod
-    def find(cls, seeds: Sequence[Address], database: int) -> Telemetry | None:
+    def create_if_available(cls, seeds: Sequence[Address], database: int) -> Telemetry | None:
         """Create the instruments, or return None if OpenTelemetry is not installed."""
         try:
             from opentelemetry import metrics, trace
         except ImportError:
             return None
-        meter = metrics.get_meter(SCOPE)
+        meter = metrics.get_meter(INSTRUMENTATION_SCOPE)
         return cls(
-            trace.get_tracer(SCOPE),
+            trace.get_tracer(INSTRUMENTATION_SCOPE),
             _duration_histogram(meter),
             meter.create_counter("pycluster.client.events", "{event}", "Redirects, retries and reconnects."),
             {
@@ -75,7 +75,7 @@ class Telemetry:
         return self._has_provider
 
     @contextlib.contextmanager
-    def operation(self, name: str, *, batch_size: int = 1) -> Iterator[list[Exception]]:
+    def trace_operation(self, name: str, *, batch_size: int = 1) -> Iterator[list[Exception]]:
         """Trace one command, or a pipeline of ``batch_size`` commands.
 
         Append errors that are returned rather than raised to the yielded list.

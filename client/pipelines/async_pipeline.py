@@ -9,14 +9,14 @@ from pycluster.client.commands.arguments import split_command_name
 from pycluster.client.commands.methods import QueuedCommands
 from pycluster.client.executors.async_executor import AsyncExecutor
 from pycluster.client.pipelines.queue import (
-    DONE,
+    COMPLETED_AWAITABLE,
     CommandQueue,
     Queued,
+    as_simple_requests,
     begin,
-    block_ms,
     mark_unanswered,
-    plain_requests,
     results_of,
+    total_block_ms,
 )
 from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import Operation, OperationRunner, Request, V
@@ -81,11 +81,13 @@ class AsyncPipeline(QueuedCommands[V], OperationRunner, Generic[V]):
         unresolved, self._unresolved = self._unresolved, []
         for one, args in unresolved:
             one.operation = await self._executor.request_for(args)
-        plain = plain_requests(queued)
-        timeout_ms = self._executor.options.limit_ms(timeout_s, held_ms=0 if plain else block_ms(queued))
+        plain = as_simple_requests(queued)
+        timeout_ms = self._executor.options.limit_ms(
+            timeout_s, held_ms=0 if plain else total_block_ms(queued)
+        )
         pending = begin(queued, plain, await self._executor.new_batch(timeout_ms))
         try:
-            await self._executor.run_queued(pending.batch)
+            await self._executor.run_pipeline(pending.batch)
             pending.finish()
         except BaseException:
             mark_unanswered(queued)
@@ -98,7 +100,7 @@ class AsyncPipeline(QueuedCommands[V], OperationRunner, Generic[V]):
         """Discard the queued commands; may be awaited, as in redis-py."""
         self._queue.take()
         self._unresolved.clear()
-        return DONE  # async only
+        return COMPLETED_AWAITABLE  # async only
 
     def __len__(self) -> int:
         return len(self._queue)

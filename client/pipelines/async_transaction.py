@@ -9,7 +9,7 @@ from pycluster.client.commands.methods import AsyncCommands
 from pycluster.client.connections.async_pool import AsyncBorrowed, AsyncConnectionPool
 from pycluster.client.errors import ClusterError, ConnectionFailedError, ConnectionLostError
 from pycluster.client.executors.async_executor import AsyncExecutor
-from pycluster.client.pipelines.queue import DONE
+from pycluster.client.pipelines.queue import COMPLETED_AWAITABLE
 from pycluster.client.pipelines.transaction_steps import Exchange, Steps, TransactionSteps
 from pycluster.client.protocol.request import V
 
@@ -53,17 +53,17 @@ class AsyncTransaction(AsyncCommands[V], TransactionSteps, Generic[V]):
         self._queue, self._slot, self._watch_node = self._new_queue(), None, None
         if self._pool is not None:
             self._pool.discard(self._borrowed)
-        return DONE  # async only
+        return COMPLETED_AWAITABLE  # async only
 
     async def _drive(self, steps: Steps[Any]) -> Any:
-        await self._executor.ensure_loaded()
+        await self._executor.ensure_slots_loaded()
         try:
             step = next(steps)
             while True:
                 if isinstance(step, Exchange):
                     reply: Any = await self._exchange(step)
                 else:
-                    (reply,) = await self._executor.replies([step], self._executor.options.timeout_ms)
+                    (reply,) = await self._executor.execute_parts([step], self._executor.options.timeout_ms)
                 step = steps.send(reply)
         except StopIteration as stop:
             if self._watch_node is None and self._pool is not None and self._borrowed:

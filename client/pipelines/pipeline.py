@@ -11,11 +11,11 @@ from pycluster.client.executors.executor import Executor
 from pycluster.client.pipelines.queue import (
     CommandQueue,
     Queued,
+    as_simple_requests,
     begin,
-    block_ms,
     mark_unanswered,
-    plain_requests,
     results_of,
+    total_block_ms,
 )
 from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import Operation, OperationRunner, Request, V
@@ -78,11 +78,13 @@ class Pipeline(QueuedCommands[V], OperationRunner, Generic[V]):
         unresolved, self._unresolved = self._unresolved, []
         for one, args in unresolved:
             one.operation = self._executor.request_for(args)
-        plain = plain_requests(queued)
-        timeout_ms = self._executor.options.limit_ms(timeout_s, held_ms=0 if plain else block_ms(queued))
+        plain = as_simple_requests(queued)
+        timeout_ms = self._executor.options.limit_ms(
+            timeout_s, held_ms=0 if plain else total_block_ms(queued)
+        )
         pending = begin(queued, plain, self._executor.new_batch(timeout_ms))
         try:
-            self._executor.run_queued(pending.batch)
+            self._executor.run_pipeline(pending.batch)
             pending.finish()
         except BaseException:
             mark_unanswered(queued)

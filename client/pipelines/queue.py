@@ -25,7 +25,7 @@ from pycluster.client.routing.batch import UNANSWERED, Batch, BatchItem
 R = TypeVar("R")
 
 
-class _Done:
+class _CompletedAwaitable:
     """An awaitable that completes immediately."""
 
     def __await__(self) -> Generator[Any, None, None]:
@@ -33,7 +33,7 @@ class _Done:
         yield
 
 
-DONE: Final[Awaitable[None]] = _Done()
+COMPLETED_AWAITABLE: Final[Awaitable[None]] = _CompletedAwaitable()
 
 
 @attrs.define(eq=False, repr=False)
@@ -122,13 +122,13 @@ class PendingBatch:
             reply = item.reply
             # Fast path for simple requests, which make up nearly all pipelined commands.
             if request.decode is not None and not isinstance(reply, Exception):
-                reply = _result(request, (), (reply,))
+                reply = _merge_or_error(request, (), (reply,))
             one.settle(reply)
         for one, parts, items in self._compound:
             one.settle(merge_replies(one.operation, parts, [item.reply for item in items]))
 
 
-def _result(operation: Operation[R], parts: Sequence[Part], replies: Sequence[Any]) -> R | Exception:
+def _merge_or_error(operation: Operation[R], parts: Sequence[Part], replies: Sequence[Any]) -> R | Exception:
     try:
         return operation.merge(parts, replies)
     except UnexpectedReplyError as exc:  # one bad reply must not affect the results of other commands
@@ -146,7 +146,7 @@ def merge_replies(operation: Operation[R], parts: Sequence[Part], replies: Seque
                 f"{len(failed)} of the {len(parts)} parts of this command failed; the rest succeeded"
             )
         return failed[0]
-    return _result(operation, parts, replies)
+    return _merge_or_error(operation, parts, replies)
 
 
 @attrs.define
@@ -154,7 +154,7 @@ class PendingFanOut:
     """The fan-out fast path: queued commands with one request each, which a batch executes as flat lists.
 
     Attributes:
-        batch: Run by the executor between :meth:`begin` and :meth:`finish`.
+        batch: Run by the executor between :meth:`try_start` and :meth:`finish`.
     """
 
     batch: Batch
@@ -163,7 +163,7 @@ class PendingFanOut:
     _replies: Callable[[], list[Any]]
 
     @classmethod
-    def begin(
+    def try_start(
         cls, queued: Sequence[Queued[Any]], requests: Sequence[Request[Any]], batch: Batch
     ) -> PendingFanOut | None:
         """Add the commands' simple requests to ``batch``. Return None if any of them cannot be encoded."""
@@ -181,11 +181,11 @@ class PendingFanOut:
         """Decode the replies and set the results. Call this after the batch has completed."""
         for one, request, reply in zip(self._queued, self._requests, self._replies(), strict=True):
             if request.decode is not None and not isinstance(reply, Exception):
-                reply = _result(request, (), (reply,))
+                reply = _merge_or_error(request, (), (reply,))
             one.outcome = reply
 
 
-def plain_requests(queued: Sequence[Queued[Any]]) -> list[Request[Any]] | None:
+def as_simple_requests(queued: Sequence[Queued[Any]]) -> list[Request[Any]] | None:
     """Return the commands' requests if each is a single, simple, non-blocking request. Otherwise return
     None.
     """
@@ -204,8 +204,8 @@ def plain_requests(queued: Sequence[Queued[Any]]) -> list[Request[Any]] | None:
 def begin(
     queued: Sequence[Queued[Any]], plain: Sequence[Request[Any]] | None, batch: Batch
 ) -> PendingFanOut | PendingBatch:
-    """Add queued commands to ``batch``. ``plain`` is the result of :func:`plain_requests` for them."""
-    if plain is not None and (fan_out := PendingFanOut.begin(queued, plain, batch)) is not None:
+    """Add queued commands to ``batch``. ``plain`` is the result of :func:`as_simple_requests` for them."""
+    if plain is not None and (fan_out := PendingFanOut.try_start(queued, plain, batch)) is not None:
         return fan_out
     pending = PendingBatch(batch)
     pending.add(queued)
@@ -250,7 +250,7 @@ class CommandQueue:
         return len(self._queued)
 
 
-def block_ms(queued: Iterable[Queued[Any]]) -> int:
+def total_block_ms(queued: Iterable[Queued[Any]]) -> int:
     """Return the total time that the commands may block on the servers."""
     return min(sum([getattr(one.operation, "block_ms", 0) for one in queued]), FOREVER_MS)
 

@@ -53,14 +53,14 @@ class Transaction(BlockingCommands[V], TransactionSteps, Generic[V]):
             self._pool.discard(self._borrowed)
 
     def _drive(self, steps: Steps[Any]) -> Any:
-        self._executor.ensure_loaded()
+        self._executor.ensure_slots_loaded()
         try:
             step = next(steps)
             while True:
                 if isinstance(step, Exchange):
                     reply: Any = self._exchange(step)
                 else:
-                    (reply,) = self._executor.replies([step], self._executor.options.timeout_ms)
+                    (reply,) = self._executor.execute_parts([step], self._executor.options.timeout_ms)
                 step = steps.send(reply)
         except StopIteration as stop:
             if self._watch_node is None and self._pool is not None and self._borrowed:

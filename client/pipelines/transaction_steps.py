@@ -28,7 +28,7 @@ from pycluster.client.pipelines.queue import CommandQueue, Queued, mark_unanswer
 from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import Operation, OperationRunner, Part, Request
 from pycluster.client.protocol.resp import Argument, pack
-from pycluster.client.routing.redirects import HOPS_MAX, backoff_ms
+from pycluster.client.routing.redirects import REDIRECTS_MAX, backoff_ms
 from pycluster.client.routing.router import Router
 from pycluster.runtime import clock
 
@@ -59,7 +59,7 @@ RETRYABLE_ERRORS: Final = (WatchError, MovedError, AskError, TryAgainError, Conn
 """Errors that guarantee nothing was executed, so ``transaction`` can retry."""
 
 
-class TransactionRetries:
+class TransactionRetryPolicy:
     """The retry policy of a transaction: retry with backoff until the command timeout expires."""
 
     def __init__(self, options: ClientOptions) -> None:
@@ -160,8 +160,8 @@ class TransactionSteps(OperationRunner):
         for key in keys:
             self._check_slot(self._router.slot_of(Request(("WATCH", key), key, Access.READ)))
         hops = []
-        for _ in range(HOPS_MAX):
-            node = self._router.address_for(self._slot, Access.WRITE)
+        for _ in range(REDIRECTS_MAX):
+            node = self._router.address_for_slot(self._slot, Access.WRITE)
             if node is None:
                 raise SlotNotCoveredError(self._slot or 0)
             (reply,) = yield Exchange(node, [("WATCH", *keys)])
@@ -171,7 +171,7 @@ class TransactionSteps(OperationRunner):
             if not isinstance(reply, MovedError) or (target := reply.address(node)) is None:
                 raise reply
             hops.append(str(target))
-            self._router.slots.move(reply.slot, target)
+            self._router.slots.apply_moved(reply.slot, target)
             self._router.refresh.request(target)
         raise TooManyRedirectsError(self._slot or 0, tuple(hops))
 
@@ -197,9 +197,9 @@ class TransactionSteps(OperationRunner):
             reply = yield Part(Request(("EXEC",), key, Access.WRITE, prelude=before))
         else:
             return []
-        return self._results(queued, reply)
+        return self._process_exec_reply(queued, reply)
 
-    def _results(self, queued: list[Queued[Any]], reply: Any) -> list[Any]:
+    def _process_exec_reply(self, queued: list[Queued[Any]], reply: Any) -> list[Any]:
         if reply is None:
             for one in queued:
                 one.settle(NotExecutedError("the transaction was not executed: a watched key was changed"))

@@ -39,7 +39,7 @@ class CommandSpec:
         key_index: The index of the first key, or 0 if it has no fixed position.
         numkeys_index: The index of the numkeys argument that precedes the keys, or 0 if there is none.
         options: The options that may precede the keys, each with its number of arguments. The keys follow the
-            option that maps to :data:`KEYS_FOLLOW`.
+            option that maps to :data:`KEYS_FOLLOW_MARKER`.
         needs_getkeys: Only the server can locate the keys (COMMAND GETKEYS).
         stateful: The command changes connection state, so it must not use a shared connection.
     """
@@ -63,7 +63,7 @@ class CommandSpec:
         return None
 
 
-KEYS_FOLLOW: Final = -1
+KEYS_FOLLOW_MARKER: Final = -1
 
 
 def _key_after_options(args: Sequence[Argument], options: Mapping[bytes, int]) -> Argument | None:
@@ -76,7 +76,7 @@ def _key_after_options(args: Sequence[Argument], options: Mapping[bytes, int]) -
         arg_count = options.get(encode(args[position]).upper())
         if arg_count is None:
             return None
-        if arg_count == KEYS_FOLLOW:
+        if arg_count == KEYS_FOLLOW_MARKER:
             return args[position + 1]
         position += 1 + arg_count
     return None
@@ -114,31 +114,31 @@ _KEYS_AFTER_NUMKEYS: Final = {
     (2, Access.READ): "EVALSHA_RO EVAL_RO FCALL_RO",
     (2, Access.WRITE): "BLMPOP BZMPOP EVAL EVALSHA FCALL",
 }
-_XREAD_OPTIONS: Final = {b"COUNT": 1, b"BLOCK": 1, b"STREAMS": KEYS_FOLLOW}
+_XREAD_OPTIONS: Final = {b"COUNT": 1, b"BLOCK": 1, b"STREAMS": KEYS_FOLLOW_MARKER}
 _KEYS_AFTER_OPTIONS: Final = {
     "XREAD": CommandSpec(access=Access.READ, options=_XREAD_OPTIONS),
     "XREADGROUP": CommandSpec(options={**_XREAD_OPTIONS, b"GROUP": 2, b"NOACK": 0, b"CLAIM": 1}),
 }
-_KEYLESS: Final = {
+_KEYLESS_COMMANDS: Final = {
     Access.READ: "DBSIZE ECHO INFO KEYS LASTSAVE LOLWUT PING RANDOMKEY ROLE SCAN TIME",
     Access.IDEMPOTENT: "FLUSHALL FLUSHDB",
     Access.WRITE: "BGREWRITEAOF BGSAVE DEBUG PUBLISH REPLICAOF SAVE SHUTDOWN WAIT WAITAOF",
 }
-_STATEFUL: Final = """
+_STATEFUL_COMMANDS: Final = """
     ASKING AUTH CLIENT|CACHING CLIENT|REPLY CLIENT|TRACKING DISCARD EXEC HELLO MONITOR MULTI PSUBSCRIBE PSYNC
     PUNSUBSCRIBE QUIT READONLY READWRITE REPLCONF RESET SELECT SSUBSCRIBE SUBSCRIBE SUNSUBSCRIBE SYNC
     UNSUBSCRIBE UNWATCH WATCH"""
-_CONTAINERS: Final = """
+_CONTAINER_COMMAND_NAMES: Final = """
     ACL CLIENT CLUSTER COMMAND COMMANDLOG CONFIG FUNCTION LATENCY MEMORY MODULE OBJECT PUBSUB SCRIPT SLOWLOG
     XGROUP XINFO"""
 
-_SET: Final = CommandSpec(access=Access.IDEMPOTENT, key_index=1)
-_SET_NOT_RETRYABLE: Final = CommandSpec(access=Access.WRITE, key_index=1)
+_RETRYABLE_SET_SPEC: Final = CommandSpec(access=Access.IDEMPOTENT, key_index=1)
+_NON_RETRYABLE_SET_SPEC: Final = CommandSpec(access=Access.WRITE, key_index=1)
 # The SET options that are safe to retry, each with its number of arguments. With any other option, a retried
 # SET may see or return a different value than the first attempt.
 _SET_RETRYABLE_OPTIONS: Final = {b"XX": 0, b"KEEPTTL": 0, b"EX": 1, b"PX": 1, b"EXAT": 1, b"PXAT": 1}
 
-LEARNED_MAX: Final = 1_000
+CACHED_SPECS_MAX: Final = 1_000
 """The maximum number of cached COMMAND INFO results, so that bogus command names cannot exhaust memory."""
 
 
@@ -150,15 +150,15 @@ def _build_table() -> dict[str, CommandSpec]:
         table |= dict.fromkeys(names.split(), CommandSpec(access=access, key_index=2))
     for (numkeys_index, access), names in _KEYS_AFTER_NUMKEYS.items():
         table |= dict.fromkeys(names.split(), CommandSpec(access=access, numkeys_index=numkeys_index))
-    table |= _KEYS_AFTER_OPTIONS | {"SET": _SET}
-    for access, names in _KEYLESS.items():
+    table |= _KEYS_AFTER_OPTIONS | {"SET": _RETRYABLE_SET_SPEC}
+    for access, names in _KEYLESS_COMMANDS.items():
         table |= dict.fromkeys(names.split(), CommandSpec(access=access))
-    table |= dict.fromkeys(_STATEFUL.split(), CommandSpec(stateful=True))
+    table |= dict.fromkeys(_STATEFUL_COMMANDS.split(), CommandSpec(stateful=True))
     return table
 
 
-BUILT_IN: Final = _build_table()
-CONTAINERS: Final = frozenset(_CONTAINERS.split())
+BUILT_IN_SPECS: Final = _build_table()
+CONTAINER_COMMANDS: Final = frozenset(_CONTAINER_COMMAND_NAMES.split())
 
 
 def _is_set_retryable(options: Sequence[Argument]) -> bool:
@@ -175,7 +175,7 @@ def _is_set_retryable(options: Sequence[Argument]) -> bool:
 def command_name(args: Sequence[Argument]) -> str:
     """Return the command's table key: its upper-case name, plus ``|SUBCOMMAND`` for container commands."""
     name = encode(args[0]).decode("utf-8", "replace").upper()
-    if name in CONTAINERS and len(args) > 1:
+    if name in CONTAINER_COMMANDS and len(args) > 1:
         return f"{name}|{encode(args[1]).decode('utf-8', 'replace').upper()}"
     return name
 
@@ -187,21 +187,21 @@ class CommandTable:
     _learned: dict[str, CommandSpec] = attrs.field(factory=dict, init=False)
 
     def find(self, args: Sequence[Argument]) -> CommandSpec | None:
-        """Return the spec for a command, or None if the caller must query a server and call :meth:`learn`."""
+        """Return the spec for a command, or None if the caller must query a server and call :meth:`add_from_command_info`."""
         name = args[0]
         # Fast path: command names are usually upper case already, so one dict lookup is enough.
-        spec = BUILT_IN.get(name) if type(name) is str else None
+        spec = BUILT_IN_SPECS.get(name) if type(name) is str else None
         if spec is None:
             full_name = command_name(args)
-            spec = BUILT_IN.get(full_name) or self._learned.get(full_name)
+            spec = BUILT_IN_SPECS.get(full_name) or self._learned.get(full_name)
             if spec is None:
                 # All subcommands that take keys are built in, so an unknown one is keyless.
-                return CommandSpec() if full_name.partition("|")[0] in CONTAINERS else None
-        if spec is _SET and len(args) > 3 and not _is_set_retryable(args[3:]):
-            return _SET_NOT_RETRYABLE
+                return CommandSpec() if full_name.partition("|")[0] in CONTAINER_COMMANDS else None
+        if spec is _RETRYABLE_SET_SPEC and len(args) > 3 and not _is_set_retryable(args[3:]):
+            return _NON_RETRYABLE_SET_SPEC
         return spec
 
-    def learn(self, name: str, reply: Any) -> CommandSpec:
+    def add_from_command_info(self, name: str, reply: Any) -> CommandSpec:
         """Cache and return the spec from a ``COMMAND INFO name`` reply, whose strings must be bytes.
 
         A command that the server does not know is treated as keyless.
@@ -214,7 +214,7 @@ class CommandTable:
             spec = CommandSpec() if entry is None else _spec_from_entry(entry)
         except (TypeError, ValueError, IndexError) as exc:
             raise UnexpectedReplyError(f"COMMAND INFO {name}", str(exc)) from exc
-        if len(self._learned) < LEARNED_MAX:
+        if len(self._learned) < CACHED_SPECS_MAX:
             self._learned[name] = spec
         return spec
 

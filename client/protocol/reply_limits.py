@@ -20,18 +20,18 @@ ELEMENTS_MAX: Final = 100_000_000
 PUSH_ELEMENTS_MAX: Final = 1_000_000
 """Lower than `ELEMENTS_MAX`, because hiredis also initializes a push message's memory up front."""
 
-START_BYTES: Final = 64
-END_BYTES: Final = 14
+CHUNK_START_SCAN_BYTES: Final = 64
+CHUNK_END_SCAN_BYTES: Final = 14
 """The number of bytes at the start and end of a chunk that are searched for a large header. If such a header
 reaches hiredis from the middle of a chunk, the command fails with an allocation error or times out.
 """
-HEAD_BYTES: Final = 2_048
+BUFFER_HEAD_BYTES: Final = 2_048
 """hiredis retains less than 1 KiB of parsed input, so this much of its buffer includes the pending header."""
 
 _find_large_header: Final = re.compile(rb"[*%~|>][0-9]{7}").search
 """Finds candidates only: the match may be inside a bulk string."""
 _NEWLINE, _DOLLAR, _ZERO, _NINE = b"\n$09"
-_HEADER: Final = re.compile(rb"([$=*%~|>])([0-9]{1,20})")
+_LENGTH_HEADER_PATTERN: Final = re.compile(rb"([$=*%~|>])([0-9]{1,20})")
 
 
 class ReplyLimits:
@@ -82,10 +82,14 @@ class ReplyLimits:
         if self._has_failed:
             raise hiredis.ProtocolError("an earlier reply on this connection was rejected")
         buffered = self._reader.len()
-        self._track_head(buffered)
-        if self._since_head <= HEAD_BYTES:
+        self._update_buffer_head(buffered)
+        if self._since_head <= BUFFER_HEAD_BYTES:
             # A header may be split between the chunks.
-            if _find_large_header(self._head[-END_BYTES:] + data[:START_BYTES] + data[-END_BYTES:]):
+            if _find_large_header(
+                self._head[-CHUNK_END_SCAN_BYTES:]
+                + data[:CHUNK_START_SCAN_BYTES]
+                + data[-CHUNK_END_SCAN_BYTES:]
+            ):
                 _check_headers(self._head + data)
             return
         if self._head_end is None:
@@ -97,7 +101,7 @@ class ReplyLimits:
         ):
             _check_headers(data[rest:])
 
-    def _track_head(self, buffered: int) -> None:
+    def _update_buffer_head(self, buffered: int) -> None:
         """Account for the previous chunk, and keep `_head` at an element boundary."""
         previous = self._previous
         start = max(len(previous) - buffered, 0)
@@ -105,19 +109,19 @@ class ReplyLimits:
             # The reader's buffer starts at the type byte of an element, or right after it.
             if start and previous[start - 1] != _NEWLINE:
                 start -= 1
-            self._head, self._since_head = previous[start : start + HEAD_BYTES], len(previous) - start
+            self._head, self._since_head = previous[start : start + BUFFER_HEAD_BYTES], len(previous) - start
             self._head_end = None
             return
-        if len(self._head) < HEAD_BYTES:
-            self._head += previous[: HEAD_BYTES - len(self._head)]
+        if len(self._head) < BUFFER_HEAD_BYTES:
+            self._head += previous[: BUFFER_HEAD_BYTES - len(self._head)]
         self._since_head += len(previous)
 
 
 def _may_have_large_header(data: bytes) -> bool:
     """Return whether either end of `data`, which starts at an element boundary, may hold a large header."""
-    if data[0] != _DOLLAR and _find_large_header(data, 0, START_BYTES):
+    if data[0] != _DOLLAR and _find_large_header(data, 0, CHUNK_START_SCAN_BYTES):
         return True
-    return _find_large_header(data, len(data) - END_BYTES) is not None
+    return _find_large_header(data, len(data) - CHUNK_END_SCAN_BYTES) is not None
 
 
 def _check_headers(data: bytes) -> int:
@@ -127,7 +131,7 @@ def _check_headers(data: bytes) -> int:
     """
     offset = elements = 0
     while (line_end := data.find(b"\r\n", offset)) >= 0:
-        header = _HEADER.fullmatch(data, offset, line_end)
+        header = _LENGTH_HEADER_PATTERN.fullmatch(data, offset, line_end)
         offset = line_end + 2
         if header is None:
             continue

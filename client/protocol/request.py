@@ -19,7 +19,7 @@ from pycluster.client.address import Address
 from pycluster.client.errors import InvalidCallError, UnexpectedReplyError, UsageError
 from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.fan_out import FanOut
-from pycluster.client.protocol.resp import Argument, encode_all, pack, template
+from pycluster.client.protocol.resp import Argument, command_template, encode_all, pack
 from pycluster.client.slots import key_slots
 
 R = TypeVar("R")
@@ -179,7 +179,7 @@ class SplitParts(Sequence[Part]):
         """
         operation, keys = self.operation, self.keys
         if len(operation.items[0]) == 1:
-            single_key_template = template(operation.name, 1)
+            single_key_template = command_template(operation.name, 1)
             payloads = [
                 single_key_template % (len(keys[positions[0]]), keys[positions[0]])
                 if len(positions) == 1  # the common case when keys span many slots

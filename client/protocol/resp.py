@@ -20,7 +20,7 @@ Argument: TypeAlias = bytes | bytearray | memoryview | str | int | float
 _pack: Final[Callable[[tuple[Argument, ...]], bytes]] = hiredis.pack_command  # type: ignore[assignment]
 
 _PASSTHROUGH_TYPES: Final = frozenset((bytes, str))
-_NUMBERS: Final = frozenset((int, float))
+_NUMBER_TYPES: Final = frozenset((int, float))
 
 INCOMPLETE: Final = object()
 """The sentinel that :meth:`ReplyParser.next_reply` returns when it needs more bytes."""
@@ -41,7 +41,7 @@ def pack(args: Sequence[Argument]) -> bytes:
         if type(arg) not in _PASSTHROUGH_TYPES:
             args = list(args)
             for position, value in enumerate(args):
-                if type(value) in _NUMBERS:
+                if type(value) in _NUMBER_TYPES:
                     args[position] = repr(value)
                 elif type(value) not in _PASSTHROUGH_TYPES:
                     args[position] = encode(value, position)
@@ -60,7 +60,7 @@ def pack_all(commands: Sequence[tuple[Argument, ...]]) -> list[bytes]:
     return list(map(pack, commands))
 
 
-def template(name: str, count: int) -> bytes:
+def command_template(name: str, count: int) -> bytes:
     """Return a ``%`` format for a command with ``count`` arguments, each given as its length and its
     bytes.
     """

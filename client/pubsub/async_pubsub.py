@@ -22,27 +22,27 @@ class AsyncPubSub(AsyncSubscriber):
 
         Messages for a channel with a handler go to that handler and are not returned by ``get_message``.
         """
-        await self._drive(self._add("subscribe", channels, handlers))
+        await self._drive(self._add_subscriptions("subscribe", channels, handlers))
 
     async def psubscribe(self, *patterns: Argument, **handlers: Handler) -> None:
         """Subscribe to all channels that match a glob pattern."""
-        await self._drive(self._add("psubscribe", patterns, handlers))
+        await self._drive(self._add_subscriptions("psubscribe", patterns, handlers))
 
     async def ssubscribe(self, *channels: Argument, **handlers: Handler) -> None:
         """Subscribe to sharded channels, which receive messages from SPUBLISH."""
-        await self._drive(self._add("ssubscribe", channels, handlers))
+        await self._drive(self._add_subscriptions("ssubscribe", channels, handlers))
 
     async def unsubscribe(self, *channels: Argument) -> None:
         """Unsubscribe from the given channels, or from all channels if none are given."""
-        await self._drive(self._remove("subscribe", channels))
+        await self._drive(self._remove_subscriptions("subscribe", channels))
 
     async def punsubscribe(self, *patterns: Argument) -> None:
         """Unsubscribe from the given patterns, or from all patterns if none are given."""
-        await self._drive(self._remove("psubscribe", patterns))
+        await self._drive(self._remove_subscriptions("psubscribe", patterns))
 
     async def sunsubscribe(self, *channels: Argument) -> None:
         """Unsubscribe from the given sharded channels, or from all of them if none are given."""
-        await self._drive(self._remove("ssubscribe", channels))
+        await self._drive(self._remove_subscriptions("ssubscribe", channels))
 
     async def get_message(
         self, ignore_subscribe_messages: bool = False, timeout: float | None = 0.0
@@ -72,7 +72,7 @@ class AsyncPubSub(AsyncSubscriber):
         self._close_links()
 
     async def _drive(self, steps: Steps[Any]) -> Any:
-        await self._executor.ensure_loaded()
+        await self._executor.ensure_slots_loaded()
         try:
             step = next(steps)
             while True:

@@ -10,7 +10,7 @@ from pycluster.client.connections.async_connection import AsyncConnection, unwra
 from pycluster.client.connections.event_loop import now_ms
 from pycluster.client.errors import ClusterError, DeadlineExceededError
 from pycluster.client.executors.async_executor import AsyncExecutor
-from pycluster.client.pubsub.subscriptions import Open, Refresh, Send, SubscriberSteps, Wait
+from pycluster.client.pubsub.subscriptions import Connect, RefreshSlots, Send, SubscriberSteps, WaitReadable
 
 
 class AsyncSubscriber(SubscriberSteps):
@@ -20,23 +20,23 @@ class AsyncSubscriber(SubscriberSteps):
         super().__init__(executor.router, ignore_subscribe_messages=ignore_subscribe_messages)
         self._executor = executor
 
-    async def _execute_step(self, step: Open | Send | Wait | Refresh) -> Any:
-        if isinstance(step, Wait):
-            return await _readable(step)
+    async def _execute_step(self, step: Connect | Send | WaitReadable | RefreshSlots) -> Any:
+        if isinstance(step, WaitReadable):
+            return await _wait_readable(step)
         options = self._executor.options
         try:
             with anyio.move_on_after(options.timeout_s):
-                if isinstance(step, Open):
+                if isinstance(step, Connect):
                     return await AsyncConnection.open(step.node, options)
                 if isinstance(step, Send):
                     return await step.connection.write(step.payload)
-                return await self._executor.refresh(now_ms() + options.timeout_ms)
+                return await self._executor.refresh_slots_if_due(now_ms() + options.timeout_ms)
             return DeadlineExceededError("a subscription", None, maybe_executed=True)
         except ClusterError as exc:
             return exc
 
 
-async def _readable(step: Wait) -> list[AsyncConnection]:
+async def _wait_readable(step: WaitReadable) -> list[AsyncConnection]:
     """Wait until any connection is readable, and return the readable connections."""
     ready: list[AsyncConnection] = []
 

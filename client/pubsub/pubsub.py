@@ -23,27 +23,27 @@ class PubSub(Subscriber):
 
         Messages for a channel with a handler go to that handler and are not returned by ``get_message``.
         """
-        self._drive(self._add("subscribe", channels, handlers))
+        self._drive(self._add_subscriptions("subscribe", channels, handlers))
 
     def psubscribe(self, *patterns: Argument, **handlers: Handler) -> None:
         """Subscribe to all channels that match a glob pattern."""
-        self._drive(self._add("psubscribe", patterns, handlers))
+        self._drive(self._add_subscriptions("psubscribe", patterns, handlers))
 
     def ssubscribe(self, *channels: Argument, **handlers: Handler) -> None:
         """Subscribe to sharded channels, which receive messages from SPUBLISH."""
-        self._drive(self._add("ssubscribe", channels, handlers))
+        self._drive(self._add_subscriptions("ssubscribe", channels, handlers))
 
     def unsubscribe(self, *channels: Argument) -> None:
         """Unsubscribe from the given channels, or from all channels if none are given."""
-        self._drive(self._remove("subscribe", channels))
+        self._drive(self._remove_subscriptions("subscribe", channels))
 
     def punsubscribe(self, *patterns: Argument) -> None:
         """Unsubscribe from the given patterns, or from all patterns if none are given."""
-        self._drive(self._remove("psubscribe", patterns))
+        self._drive(self._remove_subscriptions("psubscribe", patterns))
 
     def sunsubscribe(self, *channels: Argument) -> None:
         """Unsubscribe from the given sharded channels, or from all of them if none are given."""
-        self._drive(self._remove("ssubscribe", channels))
+        self._drive(self._remove_subscriptions("ssubscribe", channels))
 
     def get_message(
         self, ignore_subscribe_messages: bool = False, timeout: float | None = 0.0
@@ -71,7 +71,7 @@ class PubSub(Subscriber):
         self._close_links()
 
     def _drive(self, steps: Steps[Any]) -> Any:
-        self._executor.ensure_loaded()
+        self._executor.ensure_slots_loaded()
         try:
             step = next(steps)
             while True:

@@ -9,7 +9,7 @@ from pycluster.client.connections.connection import Connection
 from pycluster.client.errors import ClusterError, UsageError
 from pycluster.client.executors.executor import Executor
 from pycluster.client.pubsub.handler_thread import ErrorHandler, SubscriberThread
-from pycluster.client.pubsub.subscriptions import Open, Refresh, Send, SubscriberSteps, Wait
+from pycluster.client.pubsub.subscriptions import Connect, RefreshSlots, Send, SubscriberSteps, WaitReadable
 from pycluster.runtime import clock
 
 if TYPE_CHECKING:
@@ -36,22 +36,22 @@ class Subscriber(SubscriberSteps):
         Raises:
             UsageError: a channel or pattern has no handler.
         """
-        if unhandled := self._unhandled():
+        if unhandled := self._names_without_handler():
             raise UsageError(f"{unhandled[0]!r} has no handler")
         thread = SubscriberThread(cast("PubSub", self), sleep_time, daemon, exception_handler)
         thread.start()
         return thread
 
-    def _execute_step(self, step: Open | Send | Wait | Refresh) -> Any:
+    def _execute_step(self, step: Connect | Send | WaitReadable | RefreshSlots) -> Any:
         options = self._executor.options
         deadline_ms = clock.monotonic_ms() + options.timeout_ms
         try:
-            if isinstance(step, Open):
+            if isinstance(step, Connect):
                 return Connection.open(step.node, options, deadline_ms=deadline_ms)
             if isinstance(step, Send):
                 return step.connection.write(step.payload, deadline_ms=deadline_ms)
-            if isinstance(step, Refresh):
-                return self._executor.refresh(deadline_ms)
+            if isinstance(step, RefreshSlots):
+                return self._executor.refresh_slots_if_due(deadline_ms)
         except ClusterError as exc:
             return exc
         poller = select.poll()

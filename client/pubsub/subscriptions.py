@@ -15,7 +15,7 @@ from typing import Any, Final, TypeAlias, TypeVar
 import attrs
 
 from pycluster.client.address import Address
-from pycluster.client.connections.channel import LATE_RECEIVES_MAX, Channel
+from pycluster.client.connections.channel import RECEIVES_PAST_DEADLINE_MAX, Channel
 from pycluster.client.errors import ClusterError, MovedError, NodeError, ProtocolError, ResponseError
 from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.resp import Argument, encode, pack
@@ -42,7 +42,7 @@ _MESSAGE_KINDS: Final = {"message": "subscribe", "pmessage": "psubscribe", "smes
 
 
 @attrs.frozen
-class Open:
+class Connect:
     """Connect to a node. The result is the connection or the error."""
 
     node: Address
@@ -57,7 +57,7 @@ class Send:
 
 
 @attrs.frozen
-class Wait:
+class WaitReadable:
     """Wait up to ``wait_ms`` for any connection to become readable. The result is the readable
     connections.
     """
@@ -67,11 +67,11 @@ class Wait:
 
 
 @attrs.frozen
-class Refresh:
+class RefreshSlots:
     """Refresh the slot table if a refresh is due."""
 
 
-Steps: TypeAlias = Generator[Open | Send | Wait | Refresh, Any, R]
+Steps: TypeAlias = Generator[Connect | Send | WaitReadable | RefreshSlots, Any, R]
 
 SubscriptionKey: TypeAlias = tuple[str, bytes]
 """Identifies a subscription: the subscribe command, and the channel or pattern."""
@@ -130,11 +130,13 @@ class SubscriberSteps:
         """Whether there are any subscriptions."""
         return bool(self._subscriptions)
 
-    def _unhandled(self) -> list[bytes]:
+    def _names_without_handler(self) -> list[bytes]:
         """Return the channels and patterns that have no handler, whose messages ``get_message`` returns."""
         return [name for (_command, name), one in self._subscriptions.items() if one.handler is None]
 
-    def _add(self, command: str, names: Sequence[Argument], handlers: dict[str, Handler]) -> Steps[None]:
+    def _add_subscriptions(
+        self, command: str, names: Sequence[Argument], handlers: dict[str, Handler]
+    ) -> Steps[None]:
         given: list[tuple[Argument, Handler | None]] = [(name, None) for name in names]
         for name, handler in [*given, *handlers.items()]:
             self._subscriptions.setdefault((command, encode(name)), _Subscription()).handler = handler
@@ -146,7 +148,7 @@ class SubscriberSteps:
         while not all(one.confirmed for one in new) and clock.monotonic_ms() < end_ms:
             yield from self._listen_until(end_ms)
 
-    def _remove(self, command: str, names: Sequence[Argument]) -> Steps[None]:
+    def _remove_subscriptions(self, command: str, names: Sequence[Argument]) -> Steps[None]:
         known = [name for kind, name in self._subscriptions if kind == command]
         by_link: dict[_Link, list[bytes]] = {}
         for name in map(encode, names) if names else known:
@@ -159,7 +161,7 @@ class SubscriberSteps:
         for link, channels in by_link.items():
             error = yield Send(link.connection, pack((unsubscribe_command.upper(), *channels)))
             if error is not None:
-                self._drop(link)
+                self._drop_link(link)
 
     def _subscribe_missing(self) -> Steps[None]:
         """Establish the subscriptions that have no connection."""
@@ -184,7 +186,7 @@ class SubscriberSteps:
                     assert link is not None
                     error = yield Send(link.connection, pack((command.upper(), *group)))
                     if error is not None:
-                        self._drop(link)
+                        self._drop_link(link)
                         failed = True
                         break
                     for channel in group:
@@ -201,9 +203,9 @@ class SubscriberSteps:
         link = self._links.get(address)
         if link is not None:
             return link
-        yield Refresh()
-        node = address or self._router.address_for(None, Access.READ)
-        opened: Any = None if node is None else (yield Open(node))
+        yield RefreshSlots()
+        node = address or self._router.address_for_slot(None, Access.READ)
+        opened: Any = None if node is None else (yield Connect(node))
         if not isinstance(opened, Channel):
             self._router.refresh.request(unresponsive=node)
             return None
@@ -211,7 +213,7 @@ class SubscriberSteps:
         link = self._links[address] = _Link(opened, clock.monotonic_ms())
         return link
 
-    def _drop(self, link: _Link) -> None:
+    def _drop_link(self, link: _Link) -> None:
         """Close a failed connection and mark its subscriptions for resubscription."""
         link.connection.close()
         self._links = {address: one for address, one in self._links.items() if one is not link}
@@ -234,7 +236,7 @@ class SubscriberSteps:
                 message = self._messages.popleft()
                 if not (ignore_confirmations and message["type"] in _CONFIRMATION_KINDS):
                     return message
-            if late_count >= LATE_RECEIVES_MAX:
+            if late_count >= RECEIVES_PAST_DEADLINE_MAX:
                 return None
             received = yield from self._listen_until(end_ms)
             if clock.monotonic_ms() >= end_ms:
@@ -250,7 +252,7 @@ class SubscriberSteps:
         next_ms = yield from self._check_health(now_ms)
         links = list(self._links.values())
         connections = [link.connection for link in links]
-        ready = yield Wait(connections, max(min(end_ms, next_ms) - clock.monotonic_ms(), 0))
+        ready = yield WaitReadable(connections, max(min(end_ms, next_ms) - clock.monotonic_ms(), 0))
         for link in links:
             if link.connection in ready:
                 self._receive(link)
@@ -265,9 +267,9 @@ class SubscriberSteps:
             if link.last_ping_ms <= link.last_received_ms:
                 link.last_ping_ms = now_ms
                 if (yield Send(link.connection, pack(("PING",)))) is not None:
-                    self._drop(link)
+                    self._drop_link(link)
             elif now_ms - link.last_ping_ms >= limit_ms:
-                self._drop(link)
+                self._drop_link(link)
         is_missing = any(one.link is None for one in self._subscriptions.values())
         return min(now_ms + limit_ms, self._next_try_ms if is_missing else now_ms + limit_ms)
 
@@ -285,17 +287,17 @@ class SubscriberSteps:
             # channels.
             slot, target = exc.slot, exc.address(link.connection.address)
             if target is not None:
-                self._router.slots.move(slot, target)
+                self._router.slots.apply_moved(slot, target)
             for (command, channel), subscription in self._subscriptions.items():
                 if command == "ssubscribe" and key_slot(channel) == slot:
                     subscription.link = None
         except ResponseError:
             raise
         except ProtocolError:
-            self._drop(link)
+            self._drop_link(link)
             raise
         except (ClusterError, NodeError):
-            self._drop(link)
+            self._drop_link(link)
 
     def _handle_pushes(self, link: _Link) -> None:
         while (push := link.connection.next_push()) is not None:

@@ -15,17 +15,17 @@ from pycluster.client.protocol.command_table import command_name
 from pycluster.client.protocol.request import Part, Request
 from pycluster.client.protocol.resp import pack
 from pycluster.client.routing.slot_cache import SlotCache
-from pycluster.client.slots import tag_of_slot
+from pycluster.client.slots import hash_tag_for_slot
 
 _WAIT_COMMANDS: Final = ("WAIT", "WAITAOF")
 
 
-def is_wait(request: Request[Any]) -> bool:
+def is_wait_command(request: Request[Any]) -> bool:
     """Return whether a request is WAIT or WAITAOF."""
     return request.key is None and bool(request.block_ms) and command_name(request.args) in _WAIT_COMMANDS
 
 
-def wait_part(request: Request[Any], node: Address | None, slots: SlotCache) -> Part:
+def build_wait_part(request: Request[Any], node: Address | None, slots: SlotCache) -> Part:
     """Build the part that sends a WAIT or WAITAOF to one node, preceded by a marker write.
 
     A replica that has acknowledged the marker also has all earlier writes, from any connection.
@@ -42,16 +42,16 @@ def wait_part(request: Request[Any], node: Address | None, slots: SlotCache) -> 
                 "node=cluster.primary_of(key), or queue the command in a pipeline after the write"
             )
         (node,) = primaries
-    slot = slots.slot_of(node)
+    slot = slots.any_slot_of(node)
     if slot is not None:  # a node without slots gets no marker and replies that it is a replica
-        marker = pack(("SET", f"{{{tag_of_slot(slot)}}}:wait", "", "PX", 1))
+        marker = pack(("SET", f"{{{hash_tag_for_slot(slot)}}}:wait", "", "PX", 1))
         request = attrs.evolve(request, prelude=(marker,))
     return Part(request, node)
 
 
 def route_wait_in_pipeline(request: Request[Any], queued: Sequence[Any]) -> Request[Any]:
     """Route a pipelined WAIT or WAITAOF to the node of the most recently queued command that has a key."""
-    if is_wait(request):
+    if is_wait_command(request):
         keys = (getattr(operation, "key", None) for operation in reversed(queued))
         request.key = next((key for key in keys if key is not None), None)
     return request

@@ -86,11 +86,11 @@ class NodeBatch:
     items: list[BatchItem | None] = attrs.field(factory=list)
     payloads: list[bytes] = attrs.field(factory=list)
 
-    def binary(self) -> Sequence[bool]:
+    def binary_reply_flags(self) -> Sequence[bool]:
         """Return, for each reply, whether its strings stay bytes."""
         return [item is not None and item.binary for item in self.items]
 
-    def accesses(self) -> Sequence[Access]:
+    def access_kinds(self) -> Sequence[Access]:
         """Return the access kind of each command, which determines whether it is safe to retry."""
         return [item.access for item in self.items if item is not None]
 
@@ -107,13 +107,13 @@ class FanOutNodeBatch(NodeBatch):
     fan_out: FanOut = attrs.field(kw_only=True)
     positions: list[int] = attrs.field(kw_only=True)
 
-    def binary(self) -> Sequence[bool]:
+    def binary_reply_flags(self) -> Sequence[bool]:
         binary = self.fan_out.binary
         if not any(binary):
             return binary[: len(self.positions)]
         return [binary[position] for position in self.positions]
 
-    def accesses(self) -> Sequence[Access]:
+    def access_kinds(self) -> Sequence[Access]:
         return [self.fan_out.accesses[position] for position in self.positions]
 
 
@@ -121,7 +121,7 @@ class FanOutNodeBatch(NodeBatch):
 class Batch:
     """Commands that share a deadline.
 
-    While :meth:`has_pending` is true, the executor sleeps for :meth:`wait_ms`, sends each group from
+    While :meth:`has_pending` is true, the executor sleeps for :meth:`ms_until_next_due`, sends each group from
     :meth:`node_batches` to its node, and passes the replies to :meth:`handle_replies`. Commands for the same
     node stay in order.
 
@@ -173,7 +173,7 @@ class Batch:
 
     def add(self, parts: Iterable[Part]) -> list[BatchItem]:
         """Add commands. If one cannot be encoded, raise ``ArgumentError`` and add none."""
-        items = [self._item(part.request, part.node, part.slot) for part in parts]
+        items = [self._make_item(part.request, part.node, part.slot) for part in parts]
         self.pending += items
         return items
 
@@ -183,13 +183,13 @@ class Batch:
         A script is sent as source rather than by digest, because a retry after NOSCRIPT would run it after
         the commands that follow it.
         """
-        item = self._item(request, None)
+        item = self._make_item(request, None)
         if item.noscript_fallback is not None:
             item.payload, item.noscript_fallback = item.noscript_fallback, None
         self.pending.append(item)
         return item
 
-    def _item(self, request: Request[Any], node: Address | None, slot: int | None = None) -> BatchItem:
+    def _make_item(self, request: Request[Any], node: Address | None, slot: int | None = None) -> BatchItem:
         if slot is None:
             slot = self.router.slot_of(request)
         item = BatchItem(pack(request.args), slot, node, request.access, request.binary)
@@ -199,7 +199,7 @@ class Batch:
             item.noscript_fallback = pack(request.noscript_fallback)
         return item
 
-    def wait_ms(self, now_ms: int) -> int:
+    def ms_until_next_due(self, now_ms: int) -> int:
         """Return the time in milliseconds until the next command is due."""
         return max(0, min((item.due_ms for item in self.pending), default=now_ms) - now_ms)
 
@@ -218,7 +218,7 @@ class Batch:
             fan_out, self._fan_out = self._fan_out, None
             return self._fan_out_node_batches(fan_out)
         node_batches: dict[Address, NodeBatch] = {}
-        address_for = self.router.address_for
+        address_for = self.router.address_for_slot
         for item in self.pending:
             if item.due_ms > now_ms:
                 continue
@@ -244,7 +244,9 @@ class Batch:
         return [node_batches[address] for address in sorted(node_batches)]
 
     def _fan_out_node_batches(self, fan_out: FanOut) -> list[NodeBatch]:
-        positions_by_node = fan_out.group_by_node(self.router.addresses_for(fan_out.slots, fan_out.accesses))
+        positions_by_node = fan_out.group_by_node(
+            self.router.addresses_for_slots(fan_out.slots, fan_out.accesses)
+        )
         # Commands for slots that no known node serves are handled in the next round.
         if uncovered := positions_by_node.pop(None, None):
             self._make_items(fan_out, uncovered)
@@ -263,7 +265,7 @@ class Batch:
 
     def _make_items(self, fan_out: FanOut, positions: Iterable[int]) -> list[BatchItem]:
         """Convert commands of a :class:`FanOut` to pending items, so that they can be retried."""
-        items = [self._item(fan_out.request_at(position), None) for position in positions]
+        items = [self._make_item(fan_out.request_at(position), None) for position in positions]
         self._retried += zip(positions, items, strict=True)
         self.pending += items
         return items
@@ -329,7 +331,7 @@ class Batch:
                 self.router.refresh.request(unresponsive=unresponsive)
             return
         if isinstance(error, MovedError) and decision.address is not None:
-            self.router.slots.move(error.slot, decision.address)
+            self.router.slots.apply_moved(error.slot, decision.address)
         if isinstance(error, RedirectError) and decision.address is not None and source is not None:
             options.tell(Redirected(error.slot, source, decision.address, decision.asking))
         else:

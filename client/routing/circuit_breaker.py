@@ -141,10 +141,10 @@ class CircuitBreaker:
         return is_new_outage
 
     def _node_of(self, key: str) -> Address | None:
-        return self._router.address_for(key_slot(key.encode("utf-8", "surrogateescape")), Access.WRITE)
+        return self._router.address_for_slot(key_slot(key.encode("utf-8", "surrogateescape")), Access.WRITE)
 
 
-_OUTAGES: Final = (
+_OUTAGE_ERRORS: Final = (
     NodeError,
     NoNodeReachableError,
     SlotNotCoveredError,
@@ -157,7 +157,7 @@ _OUTAGES: Final = (
 
 def is_outage(error: Exception) -> bool:
     """Return whether an error indicates that the cluster or a part of it is unavailable."""
-    return isinstance(error, _OUTAGES)
+    return isinstance(error, _OUTAGE_ERRORS)
 
 
 def is_pool_exhausted(error: Exception) -> bool:

@@ -24,9 +24,9 @@ from pycluster.client.errors import (
     TryAgainError,
 )
 
-HOPS_MAX: Final = 8
+REDIRECTS_MAX: Final = 8
 """The maximum number of consecutive redirects (MOVED and ASK) that one command follows."""
-HOPS_WITHOUT_BACKOFF: Final = 3
+REDIRECTS_WITHOUT_BACKOFF: Final = 3
 """The number of redirects followed without delay. Further ones mean that nodes disagree, so they back off."""
 BACKOFF_BASE_MS: Final = 8
 BACKOFF_MAX_MS: Final = 512
@@ -45,11 +45,11 @@ class FailureKind(enum.Enum):
     CLUSTERDOWN = enum.auto()
     LOADING = enum.auto()
     MASTERDOWN = enum.auto()
-    UNCOVERED = enum.auto()
+    SLOT_NOT_COVERED = enum.auto()
     UNREACHABLE = enum.auto()
     CONNECTION_LOST = enum.auto()
     TIMEOUT = enum.auto()
-    FINAL = enum.auto()
+    NOT_RETRYABLE = enum.auto()
 
 
 @attrs.frozen
@@ -72,7 +72,7 @@ class RetryRule:
     maybe_executed: bool = False
 
 
-RULES: Final = {
+RETRY_RULES: Final = {
     FailureKind.MOVED: RetryRule(refresh=True),
     # ASK applies to one key of a migrating slot, so the slot table stays valid for the other keys.
     FailureKind.ASK: RetryRule(asking=True),
@@ -80,12 +80,12 @@ RULES: Final = {
     FailureKind.CLUSTERDOWN: RetryRule(refresh=True),
     FailureKind.LOADING: RetryRule(refresh=True),
     FailureKind.MASTERDOWN: RetryRule(refresh=True),
-    FailureKind.UNCOVERED: RetryRule(refresh=True),
+    FailureKind.SLOT_NOT_COVERED: RetryRule(refresh=True),
     FailureKind.UNREACHABLE: RetryRule(refresh=True),
     FailureKind.CONNECTION_LOST: RetryRule(refresh=True, maybe_executed=True),
     # This command has timed out, but a refresh may keep the next one from waiting on the same node.
     FailureKind.TIMEOUT: RetryRule(retry=False, refresh=True),
-    FailureKind.FINAL: RetryRule(retry=False),
+    FailureKind.NOT_RETRYABLE: RetryRule(retry=False),
 }
 
 _FAILURE_KINDS: Final[dict[type[Exception], FailureKind]] = {
@@ -95,22 +95,22 @@ _FAILURE_KINDS: Final[dict[type[Exception], FailureKind]] = {
     ClusterDownError: FailureKind.CLUSTERDOWN,
     LoadingError: FailureKind.LOADING,
     MasterDownError: FailureKind.MASTERDOWN,
-    SlotNotCoveredError: FailureKind.UNCOVERED,
+    SlotNotCoveredError: FailureKind.SLOT_NOT_COVERED,
     ConnectionFailedError: FailureKind.UNREACHABLE,
     ConnectionLostError: FailureKind.CONNECTION_LOST,
     DeadlineExceededError: FailureKind.TIMEOUT,
 }
 
 
-_NODE_DOWN: Final = (FailureKind.UNREACHABLE, FailureKind.CONNECTION_LOST)
+_NODE_DOWN_FAILURES: Final = (FailureKind.UNREACHABLE, FailureKind.CONNECTION_LOST)
 """Failures that suggest the node has crashed. Its replica learns of a failover before the slot table does."""
 
 
 def classify(error: Exception) -> FailureKind:
     """Map an error to its :class:`FailureKind`. An error that is neither a redirect nor transient is
-    ``FINAL``.
+    ``NOT_RETRYABLE``.
     """
-    return _FAILURE_KINDS.get(type(error), FailureKind.FINAL)
+    return _FAILURE_KINDS.get(type(error), FailureKind.NOT_RETRYABLE)
 
 
 @attrs.frozen
@@ -169,7 +169,7 @@ class RetryState:
         self, error: Exception, *, source: Address | None, now_ms: int, rng: random.Random
     ) -> Retry | GiveUp:
         """Decide whether to retry after an error reply from ``source`` or a failure to reach it."""
-        rule = RULES[classify(error)]
+        rule = RETRY_RULES[classify(error)]
         if isinstance(error, ConnectionLostError):
             self._connection_lost = error
         elif (
@@ -186,9 +186,9 @@ class RetryState:
                 return GiveUp(error, rule.refresh)
         if address is not None and isinstance(error, RedirectError):
             self._hops.append(str(address))
-            if len(self._hops) > HOPS_MAX:
+            if len(self._hops) > REDIRECTS_MAX:
                 return GiveUp(TooManyRedirectsError(error.slot, tuple(self._hops)), refresh=True)
-            extra_hops = len(self._hops) - HOPS_WITHOUT_BACKOFF
+            extra_hops = len(self._hops) - REDIRECTS_WITHOUT_BACKOFF
             delay_ms = backoff_ms(extra_hops, rng) if extra_hops > 0 else 0
         else:
             # Only consecutive redirects count towards the limit.
@@ -201,7 +201,7 @@ class RetryState:
         if now_ms + delay_ms >= self.deadline_ms:
             _add_note(error, "gave up because the command would exceed its timeout")
             return GiveUp(error, rule.refresh)
-        try_replica = address is None and classify(error) in _NODE_DOWN
+        try_replica = address is None and classify(error) in _NODE_DOWN_FAILURES
         return Retry(address, rule.asking and address is not None, delay_ms, rule.refresh, try_replica)
 
 

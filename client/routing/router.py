@@ -22,8 +22,8 @@ from pycluster.client.errors import (
     UsageError,
 )
 from pycluster.client.options import ClientOptions, ReadFrom
-from pycluster.client.protocol.blocking_commands import BLOCKING, block_ms
-from pycluster.client.protocol.command_table import BUILT_IN, Access, CommandTable, command_name
+from pycluster.client.protocol.blocking_commands import BLOCKING_COMMANDS, block_timeout_ms
+from pycluster.client.protocol.command_table import BUILT_IN_SPECS, Access, CommandTable, command_name
 from pycluster.client.protocol.request import Request
 from pycluster.client.protocol.resp import Argument, encode, encode_all, pack
 from pycluster.client.routing.slot_cache import (
@@ -32,7 +32,7 @@ from pycluster.client.routing.slot_cache import (
     SlotCache,
     SlotRange,
     parse_cluster_slots,
-    served_slots,
+    served_slot_count,
 )
 from pycluster.client.slots import SLOT_COUNT, key_slot, key_slots
 
@@ -73,13 +73,13 @@ class Router:
             return key_slot(key.encode())
         return key_slot(encode(key, 1))
 
-    def address_of(self, request: Request[Any]) -> Address | None:
+    def address_for_request(self, request: Request[Any]) -> Address | None:
         """Return the node for a request. For most keys, faster than :meth:`slot_of` plus
-        :meth:`address_for`.
+        :meth:`address_for_slot`.
         """
         key = request.key
         if type(key) is not str or "{" in key or self._reads_from_replicas:
-            return self.address_for(self.slot_of(request), request.access)
+            return self.address_for_slot(self.slot_of(request), request.access)
         return self.slots.primary(crc_hqx(key.encode("utf-8", "surrogateescape"), 0) & (SLOT_COUNT - 1))
 
     def slots_of(self, requests: Sequence[Request[Any]]) -> Sequence[int | None]:
@@ -92,7 +92,9 @@ class Router:
             return [self.slot_of(request) for request in requests]
         return key_slots(encode_all(keys))
 
-    def address_for(self, slot: int | None, access: Access, *, primary_only: bool = False) -> Address | None:
+    def address_for_slot(
+        self, slot: int | None, access: Access, *, primary_only: bool = False
+    ) -> Address | None:
         """Return the node for a command, or None if no known node serves its slot.
 
         Args:
@@ -104,13 +106,15 @@ class Router:
             primaries = self.slots.primaries()
             return self.rng.choice(primaries) if primaries else None
         if self._reads_from_replicas and access is Access.READ and not primary_only:
-            return self.slots.read_node(slot, self.options.read_from, self.rng)
+            return self.slots.pick_read_node(slot, self.options.read_from, self.rng)
         return self.slots.primary(slot)
 
-    def addresses_for(self, slots: Sequence[int | None], accesses: Sequence[Access]) -> list[Address | None]:
-        """Return the node for each command, like :meth:`address_for`."""
+    def addresses_for_slots(
+        self, slots: Sequence[int | None], accesses: Sequence[Access]
+    ) -> list[Address | None]:
+        """Return the node for each command, like :meth:`address_for_slot`."""
         if self._reads_from_replicas or None in slots:
-            return [self.address_for(slot, access) for slot, access in zip(slots, accesses, strict=True)]
+            return [self.address_for_slot(slot, access) for slot, access in zip(slots, accesses, strict=True)]
         return self.slots.primaries_for(slots)  # type: ignore[arg-type]  # no slot is None here
 
     def node_for(self, key: Argument | None, node: tuple[str, int] | None) -> Address:
@@ -122,7 +126,7 @@ class Router:
         if node is not None:
             return Address(*node)
         slot = None if key is None else key_slot(encode(key))
-        address = self.address_for(slot, Access.WRITE)
+        address = self.address_for_slot(slot, Access.WRITE)
         if address is None:
             raise NoNodeReachableError(()) if slot is None else SlotNotCoveredError(slot)
         return address
@@ -145,9 +149,9 @@ class Router:
         if spec.stateful:
             raise UnsupportedCommandError(command_name(args))
         request = Request[Any](args, spec.first_key(args), access or spec.access, binary=binary)
-        name = args[0] if args[0] in BUILT_IN else command_name(args)
-        if name in BLOCKING:
-            request.block_ms = block_ms(str(name), args)
+        name = args[0] if args[0] in BUILT_IN_SPECS else command_name(args)
+        if name in BLOCKING_COMMANDS:
+            request.block_ms = block_timeout_ms(str(name), args)
         return request
 
     def discover_request(
@@ -161,7 +165,9 @@ class Router:
         spec = self.commands.find(args)
         if spec is None:
             name = command_name(args)
-            spec = self.commands.learn(name, (yield _metadata_request("COMMAND", "INFO", name)))
+            spec = self.commands.add_from_command_info(
+                name, (yield _metadata_request("COMMAND", "INFO", name))
+            )
         key = spec.first_key(args)
         if spec.needs_getkeys:
             keys = yield _metadata_request("COMMAND", "GETKEYS", *args)
@@ -200,9 +206,9 @@ class Router:
                 extra_queries += best is not None
                 continue
             # A node that is joining, leaving or partitioned may know only some slots, or none.
-            if best is None or served_slots(table) > served_slots(best):
+            if best is None or served_slot_count(table) > served_slot_count(best):
                 best = table
-            if served_slots(best) >= SLOT_COUNT:
+            if served_slot_count(best) >= SLOT_COUNT:
                 break
             extra_queries += 1
             for slot_range in table:

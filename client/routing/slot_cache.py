@@ -66,7 +66,7 @@ def parse_cluster_slots(reply: Any, *, source: Address) -> tuple[SlotRange, ...]
     return tuple(ranges)
 
 
-def served_slots(ranges: Iterable[SlotRange]) -> int:
+def served_slot_count(ranges: Iterable[SlotRange]) -> int:
     """Return the number of slots that have a known node in ``ranges``."""
     served = bytearray(SLOT_COUNT)
     for slot_range in ranges:
@@ -111,7 +111,7 @@ class SlotCache:
         self._shards, self._by_primary, self.sharded = [shard] * SLOT_COUNT, {address: shard}, False
         self.loaded = True
 
-    def move(self, slot: int, primary: Address) -> None:
+    def apply_moved(self, slot: int, primary: Address) -> None:
         """Apply a MOVED redirect to one slot. Other slots are unchanged until the next refresh."""
         shard = self._by_primary.get(primary)
         if shard is None:
@@ -125,7 +125,7 @@ class SlotCache:
         shard = self._shards[slot]
         return None if shard is None else shard.primary
 
-    def slot_of(self, primary: Address) -> int | None:
+    def any_slot_of(self, primary: Address) -> int | None:
         """Return one slot that ``primary`` serves, or None if it serves none."""
         return next(
             (
@@ -151,7 +151,7 @@ class SlotCache:
             return None
         return rng.choice(shard.replicas)
 
-    def read_node(self, slot: int, read_from: ReadFrom, rng: random.Random) -> Address | None:
+    def pick_read_node(self, slot: int, read_from: ReadFrom, rng: random.Random) -> Address | None:
         """Pick a node to read a slot from, or return None if no known node serves it."""
         shard = self._shards[slot]
         if shard is None:
@@ -173,9 +173,9 @@ class SlotCache:
 
 REFRESH_INTERVAL_MS = 200
 """The minimum interval between refreshes of the slot table."""
-REFRESH_INTERVAL_FAILING_MS_MAX = 3_200
+REFRESH_BACKOFF_MS_MAX = 3_200
 """The maximum refresh interval. The interval doubles after each failed refresh, up to this limit."""
-REFRESH_KNOWN_MAX = 4
+REFRESH_KNOWN_NODES_MAX = 4
 """The maximum number of known nodes that one refresh queries before it tries the seeds."""
 REFRESH_SEEDS_MAX = 16
 """The maximum number of seeds that one refresh queries."""
@@ -214,7 +214,7 @@ class RefreshPolicy:
             self.unresponsive |= {unresponsive}
         self._preferred = preferred or self._preferred
 
-    def due(self, now_ms: int) -> bool:
+    def is_due(self, now_ms: int) -> bool:
         """Return whether a refresh was requested and the interval since the last one has elapsed."""
         return self._requested and (self._next_ms is None or now_ms >= self._next_ms)
 
@@ -225,7 +225,7 @@ class RefreshPolicy:
         self._requested = self.is_failing = not succeeded
         if succeeded:
             self.unresponsive = frozenset()
-        doubled_ms = min(2 * self._interval_ms, REFRESH_INTERVAL_FAILING_MS_MAX)
+        doubled_ms = min(2 * self._interval_ms, REFRESH_BACKOFF_MS_MAX)
         self._interval_ms = REFRESH_INTERVAL_MS if succeeded else doubled_ms
         self._next_ms = now_ms + self._interval_ms
 
@@ -242,5 +242,5 @@ class RefreshPolicy:
         shuffled.sort(key=self.unresponsive.__contains__)
         first = [] if self._preferred is None else [self._preferred]
         self._preferred = None
-        order = dict.fromkeys([*first, *shuffled[:REFRESH_KNOWN_MAX], *list(seeds)[:REFRESH_SEEDS_MAX]])
+        order = dict.fromkeys([*first, *shuffled[:REFRESH_KNOWN_NODES_MAX], *list(seeds)[:REFRESH_SEEDS_MAX]])
         return sorted(order, key=self.unresponsive.__contains__)

@@ -12,10 +12,10 @@ from pycluster.client.async_cluster import AsyncCluster
 from pycluster.client.patterns.cache.batch_load import BatchLoad
 from pycluster.client.patterns.cache.cached_function import (
     CachedFunction,
-    Decorated,
+    DecoratedFunction,
     check_async,
+    copy_function_metadata,
     mark_as_async,
-    wrap,
 )
 from pycluster.client.patterns.cache.call_keys import check_id_placeholder
 from pycluster.client.patterns.cache.lookup import CacheRequest
@@ -30,9 +30,15 @@ from pycluster.client.patterns.steps.async_driver import AsyncDriver
 from pycluster.client.patterns.steps.durations import Duration
 from pycluster.client.patterns.steps.outages import OutagePolicy
 from pycluster.client.patterns.steps.steps import Steps
-from pycluster.client.patterns.values.serializers import JSON, NATIVE, Codec, Serializer, resolve_serializer
-from pycluster.client.patterns.values.shapes import shape_of_loaded
-from pycluster.client.patterns.values.values import COMPRESS_ABOVE_DEFAULT, ValueCodec
+from pycluster.client.patterns.values.serializers import (
+    JSON,
+    NATIVE_TYPES_BY_SERIALIZER,
+    Codec,
+    Serializer,
+    resolve_serializer,
+)
+from pycluster.client.patterns.values.shapes import shape_at_call_time
+from pycluster.client.patterns.values.values import COMPRESS_ABOVE_DEFAULT_BYTES, ValueCodec
 
 P = ParamSpec("P")
 Q = ParamSpec("Q")
@@ -41,11 +47,11 @@ S = TypeVar("S")
 K = TypeVar("K")
 
 
-class AsyncCached(Decorated, Generic[P, R]):
+class AsyncCached(DecoratedFunction, Generic[P, R]):
     """A function whose results are cached in the cluster. Created by :meth:`AsyncCache.cached`."""
 
     def __init__(self, cache: AsyncCache, site: CachedFunction, bound: tuple[Any, ...] = ()) -> None:
-        wrap(self, site.function)
+        copy_function_metadata(self, site.function)
         mark_as_async(self)  # async only
         self._cache, self._cached, self._bound = cache, site, bound
         self._key, self._lookup = site.key, None if cache.near is None else cache.near.lookup
@@ -111,19 +117,19 @@ class AsyncCache:
         *,
         prefix: str = "",
         serializer: Serializer | str = JSON,
-        compress_above: int | None = COMPRESS_ABOVE_DEFAULT,
+        compress_above: int | None = COMPRESS_ABOVE_DEFAULT_BYTES,
         near: AsyncNearCache | None = None,
         enabled: bool = True,
     ) -> None:
         self.prefix, self.near, self.enabled = prefix, near, enabled
         serializer = resolve_serializer(serializer)
         self._registry, self._serializer = FunctionRegistry(), serializer
-        self._native = NATIVE.get(serializer.code)
+        self._native = NATIVE_TYPES_BY_SERIALIZER.get(serializer.code)
         values = ValueCodec(Codec(serializer), compress_above)
         self._driver = AsyncDriver(cluster)
         self._read_through = ReadThrough(values, cluster.breaker, anyio.Event, **wait_limits(cluster.options))
         self.store = Store(prefix, values, self._read_through.flights)
-        self._outage = OutagePolicy.of(cluster, "allow")
+        self._outage = OutagePolicy.from_mode(cluster, "allow")
         self.counts = self._read_through.counts
 
     def cached(
@@ -175,7 +181,7 @@ class AsyncCache:
             SerializationError: the loaded value cannot be serialized.
             Exception: any exception that the loader raises.
         """
-        get_shape = functools.partial(shape_of_loaded, loader, self._native)
+        get_shape = functools.partial(shape_at_call_time, loader, self._native)
         request = CacheRequest(
             self.prefix + key, Tags.of(self.prefix, tags), Policy.of(ttl, **policy), get_shape
         )
@@ -212,7 +218,7 @@ class AsyncCache:
         names = list(dict.fromkeys(keys))
         if not self.enabled:
             return dict(await loader(names))
-        get_shape = functools.partial(shape_of_loaded, loader, self._native, many=True)
+        get_shape = functools.partial(shape_at_call_time, loader, self._native, many=True)
         common = Tags.of(self.prefix, tags), Policy.of(ttl, **policy), get_shape
         request = {name: CacheRequest(self.prefix + key.format(name), *common) for name in names}
         many = BatchLoad(self._read_through, request)

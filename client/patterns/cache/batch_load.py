@@ -14,15 +14,23 @@ from typing import Any, Final
 import attrs
 
 from pycluster.client.errors import ClusterError
-from pycluster.client.patterns.cache.failures import OMITTED
-from pycluster.client.patterns.cache.load_locks import LOCK_MS, RENEW_MS, Claim
+from pycluster.client.patterns.cache.failures import OMITTED_KEY_MARKER
+from pycluster.client.patterns.cache.load_locks import LOCK_TTL_MS, RENEWAL_INTERVAL_MS, Claim
 from pycluster.client.patterns.cache.lookup import CacheRequest, ReadResult
 from pycluster.client.patterns.cache.read_through import ReadThrough
-from pycluster.client.patterns.cache.single_flight import Flight, LoadOutcome
+from pycluster.client.patterns.cache.single_flight import InFlightLoad, LoadOutcome
 from pycluster.client.patterns.errors import LoadTimeoutError
 from pycluster.client.patterns.steps.compare_and_set import Swap
-from pycluster.client.patterns.steps.steps import InBackground, Load, Renewal, SendAll, Sleep, Steps, WaitFor
-from pycluster.client.patterns.values.envelope import ERROR
+from pycluster.client.patterns.steps.steps import (
+    CallLoader,
+    Renewal,
+    RunInBackground,
+    SendAll,
+    Sleep,
+    Steps,
+    WaitForEvent,
+)
+from pycluster.client.patterns.values.envelope import FLAG_ERROR
 from pycluster.client.patterns.values.values import EncodedValue
 from pycluster.runtime import clock
 
@@ -30,7 +38,7 @@ log = logging.getLogger(__name__)
 
 POLL_INTERVAL_MIN_MS: Final = 5
 _ABSENT: Final = object()
-_active_flights: ContextVar[frozenset[Flight]] = ContextVar("_loading", default=frozenset())
+_active_flights: ContextVar[frozenset[InFlightLoad]] = ContextVar("_loading", default=frozenset())
 """The loads that the current caller is running. A loader that requests these values must not wait for
 itself.
 """
@@ -57,11 +65,11 @@ class BatchLoad:
         if not self.requests:
             return {}
         seen = yield from self._read(self.requests)
-        due = {name: one for name, one in seen.items() if self._is_due(name, one)}
+        due = {name: one for name, one in seen.items() if self._is_refresh_due(name, one)}
         self.read_through.counts.hits += len(self._found)
         self.read_through.counts.misses += len(self.requests) - len(self._found)
         while remaining := [name for name in self.requests if name not in self._found]:
-            led, followed, unshared = dict[Any, Flight](), dict[Any, tuple[Flight, int]](), []
+            led, followed, unshared = dict[Any, InFlightLoad](), dict[Any, tuple[InFlightLoad, int]](), []
             own = set(_active_flights.get())
             for name in remaining:
                 flight, is_leader = self.read_through.flights.join(self.requests[name].key)
@@ -72,11 +80,11 @@ class BatchLoad:
                     unshared.append(name)
                 else:
                     followed[name] = flight, flight.check_count
-            yield from self._lead(led, unshared, seen)
+            yield from self._load_as_leader(led, unshared, seen)
             if followed:
-                yield from self._follow(followed)
+                yield from self._wait_for_other_loads(followed)
                 seen = yield from self._read([name for name in followed if name not in self._found])
-        if due and not (yield InBackground(lambda: self._refresh(due))):
+        if due and not (yield RunInBackground(lambda: self._refresh(due))):
             yield from self._refresh(due)
         return {name: self._found[name] for name in self.requests if self._found[name] is not _ABSENT}
 
@@ -93,29 +101,29 @@ class BatchLoad:
         try:
             results = yield from self.read_through.read_many(list(requests.values()))
         except ClusterError as exc:
-            self.read_through.tolerate(exc, first.key)
+            self.read_through.handle_cluster_error(exc, first.key)
             return {}
         seen = {name: one for name, one in zip(requests, results, strict=True) if one is not None}
         for name, one in seen.items():
-            if one.entry is not None and not self._accept(name, LoadOutcome(one.entry)):
+            if one.entry is not None and not self._record_outcome(name, LoadOutcome(one.entry)):
                 seen[name] = ReadResult(one.raw)
         return seen
 
-    def _accept(self, name: Any, outcome: LoadOutcome) -> bool:
+    def _record_outcome(self, name: Any, outcome: LoadOutcome) -> bool:
         """Record a cached value or a cached absence in `_found`. Return False if the entry is unusable."""
         if outcome.entry is None:
             return False
         if self.read_through.is_omitted(outcome.entry):
             self._found[name] = _ABSENT
             return True
-        result = self.read_through.result(outcome.entry, self.requests[name])
+        result = self.read_through.decode_result(outcome.entry, self.requests[name])
         if result is not None:
             self._found[name] = result.get()
         return result is not None
 
     # Refreshing values that are still usable.
 
-    def _is_due(self, name: Any, seen: ReadResult) -> bool:
+    def _is_refresh_due(self, name: Any, seen: ReadResult) -> bool:
         return (
             seen.entry is not None
             and self.requests[name].key not in self.read_through.flights
@@ -124,7 +132,7 @@ class BatchLoad:
 
     def _refresh(self, due: Mapping[Any, ReadResult]) -> Steps[None]:
         """Reload the values that no other caller is refreshing. On failure, the old values remain in use."""
-        led = dict[Any, Flight]()
+        led = dict[Any, InFlightLoad]()
         for name in due:
             flight, is_leader = self.read_through.flights.join(self.requests[name].key)
             if is_leader:
@@ -142,17 +150,17 @@ class BatchLoad:
         except Exception as exc:
             log.warning("failed to refresh %d values; serving the cached values: %r", len(led), exc)
         finally:
-            self._complete(list(led), led, {})
+            self._complete_flights(list(led), led, {})
 
     # Following: values that another caller in this process is loading.
 
-    def _follow(self, followed: Mapping[Any, tuple[Flight, int]]) -> Steps[None]:
+    def _wait_for_other_loads(self, followed: Mapping[Any, tuple[InFlightLoad, int]]) -> Steps[None]:
         """Wait for other callers' loads. Values that are still missing afterwards must be read again."""
         keys = {one.key for one in self.requests.values()}
         timeout_ms = 2 * next(iter(self.requests.values())).policy.load_timeout_ms
         until_ms = self.read_through.monotonic_ms() + timeout_ms
         for name, (flight, check_count) in followed.items():
-            if not (yield WaitFor(flight.done, max(0, until_ms - self.read_through.monotonic_ms()))):
+            if not (yield WaitForEvent(flight.done, max(0, until_ms - self.read_through.monotonic_ms()))):
                 raise LoadTimeoutError(self.requests[name].key, timeout_ms / 1_000)
             outcome = flight.outcome
             if outcome is not None:
@@ -160,13 +168,13 @@ class BatchLoad:
                     raise outcome.error
                 # The loaded value may predate a write that completed before this call started.
                 if name in self._waited or (check_count < flight.check_count and not outcome.invalidated):
-                    self._accept(name, outcome)
+                    self._record_outcome(name, outcome)
             self._waited.add(name)
 
     # Leading: values that this caller fetches on behalf of all callers in this process.
 
-    def _lead(
-        self, led: dict[Any, Flight], unshared: list[Any], seen: Mapping[Any, ReadResult]
+    def _load_as_leader(
+        self, led: dict[Any, InFlightLoad], unshared: list[Any], seen: Mapping[Any, ReadResult]
     ) -> Steps[None]:
         """Load the values, or wait for the other processes that are loading them.
 
@@ -178,7 +186,7 @@ class BatchLoad:
         start_ms = self.read_through.monotonic_ms()
         try:
             while led or unshared:
-                tags, claims = yield from self._claim(led, seen, start_ms)
+                tags, claims = yield from self._acquire_load_locks(led, seen, start_ms)
                 free = [name for name in led if claims is None or name in claims or name not in seen]
                 if loading := [*free, *unshared]:
                     yield from self._load(loading, led, claims or {}, tags)
@@ -194,18 +202,18 @@ class BatchLoad:
                     flight.check_count += 1
                 seen = yield from self._read(led)
                 for name in [name for name in led if name in self._found]:
-                    self._complete([name], led, {name: LoadOutcome(seen[name].entry)})
+                    self._complete_flights([name], led, {name: LoadOutcome(seen[name].entry)})
         finally:
-            self._complete(list(led), led, {})
+            self._complete_flights(list(led), led, {})
 
-    def _complete(
-        self, names: Iterable[Any], led: dict[Any, Flight], outcome: Mapping[Any, LoadOutcome | None]
+    def _complete_flights(
+        self, names: Iterable[Any], led: dict[Any, InFlightLoad], outcome: Mapping[Any, LoadOutcome | None]
     ) -> None:
         for name in names:
             if name in led:
                 self.read_through.flights.complete(self.requests[name].key, led.pop(name), outcome.get(name))
 
-    def _claim(
+    def _acquire_load_locks(
         self, names: Iterable[Any], seen: Mapping[Any, ReadResult], start_ms: int
     ) -> Steps[tuple[bytes, dict[Any, Claim] | None]]:
         """Acquire the load locks that no other process holds.
@@ -220,10 +228,10 @@ class BatchLoad:
         is_late = self.read_through.monotonic_ms() - start_ms >= 2 * first.policy.load_timeout_ms
         try:
             held = {self.requests[name].key: one.load_lock for name, one in current.items() if one.load_lock}
-            dead = set(held) if is_late else (yield from locks.find_dead(held))
+            dead = set(held) if is_late else (yield from locks.find_stale_locks(held))
             for name, one in current.items():
                 key = self.requests[name].key
-                if one.load_lock is not None and self.read_through.grants.withdraw(one.load_lock.raw):
+                if one.load_lock is not None and self.read_through.grants.withdraw_lock(one.load_lock.raw):
                     dead.add(key)  # granted to a caller in this process that is waiting for this one
                 if one.load_lock is None or key in dead:
                     claims[name] = locks.new(key)
@@ -232,17 +240,17 @@ class BatchLoad:
             if not claims:
                 return b"", {}
             tags = yield from first.tags.ensure_versions(first.policy.ttl_ms + first.policy.stale_ms)
-            swaps = [Swap(one.key, current[name].raw, one.raw, LOCK_MS) for name, one in claims.items()]
+            swaps = [Swap(one.key, current[name].raw, one.raw, LOCK_TTL_MS) for name, one in claims.items()]
             claimed = yield from locks.cas.swap_many(swaps)
             return tags, {
                 name: claims[name] for name, is_ours in zip(claims, claimed, strict=True) if is_ours
             }
         except ClusterError as exc:
-            self.read_through.tolerate(exc, first.key)
+            self.read_through.handle_cluster_error(exc, first.key)
             return b"", None
 
     def _load(
-        self, names: Sequence[Any], led: dict[Any, Flight], claims: dict[Any, Claim], tags: bytes
+        self, names: Sequence[Any], led: dict[Any, InFlightLoad], claims: dict[Any, Claim], tags: bytes
     ) -> Steps[None]:
         """Call the loader, store its results and pass them to the waiters."""
         first, cas = self.requests[names[0]], self.read_through.load_locks.cas
@@ -250,15 +258,15 @@ class BatchLoad:
 
         def renew() -> Steps[list[bool]]:
             locks = [one for one in claims.values() if one.token]
-            return cas.swap_many([Swap(one.key, one.raw, one.raw, LOCK_MS) for one in locks])
+            return cas.swap_many([Swap(one.key, one.raw, one.raw, LOCK_TTL_MS) for one in locks])
 
         started_us, swaps, encoded = clock.monotonic_us(), dict[Any, Swap](), dict[Any, EncodedValue]()
         outer, self.missing = _active_flights.get(), names
         _active_flights.set(outer | set(flights.values()))
         try:
             try:
-                loaded: Mapping[Any, Any] = yield Load(
-                    first.key, first.policy.cancel_after_ms, Renewal(renew, RENEW_MS)
+                loaded: Mapping[Any, Any] = yield CallLoader(
+                    first.key, first.policy.cancel_after_ms, Renewal(renew, RENEWAL_INTERVAL_MS)
                 )
             finally:
                 _active_flights.set(outer)
@@ -271,16 +279,16 @@ class BatchLoad:
         except GeneratorExit:
             raise
         except BaseException as exc:
-            yield from self._finish({name: one for name, one in claims.items() if one.token}, swaps)
+            yield from self._store_and_unlock({name: one for name, one in claims.items() if one.token}, swaps)
             if isinstance(exc, Exception):
                 failed = LoadOutcome(
                     error=exc, batch_keys=frozenset(self.requests[name].key for name in names)
                 )
-                self._complete(names, led, dict.fromkeys(names, failed))
+                self._complete_flights(names, led, dict.fromkeys(names, failed))
             raise
-        invalidated = yield from self._finish(claims, swaps, tags)
+        invalidated = yield from self._store_and_unlock(claims, swaps, tags)
         self._found |= {name: loaded.get(name, _ABSENT) for name in names}
-        self._complete(
+        self._complete_flights(
             names,
             led,
             {name: LoadOutcome(one.entry, invalidated=name in invalidated) for name, one in encoded.items()},
@@ -294,7 +302,7 @@ class BatchLoad:
         if name in loaded:
             encoded, fresh_ms = self.read_through.encode(requests, loaded[name], started_us, tags)
         else:
-            encoded, _ = self.read_through.encode(requests, OMITTED, started_us, tags, ERROR)
+            encoded, _ = self.read_through.encode(requests, OMITTED_KEY_MARKER, started_us, tags, FLAG_ERROR)
             fresh_ms = requests.policy.omitted_ttl_ms
         return encoded, fresh_ms + requests.policy.stale_ms if fresh_ms else 0
 
@@ -303,10 +311,10 @@ class BatchLoad:
             yield from self.read_through.values.store_parts(encoded, ttl_ms)
             return True
         except ClusterError as exc:
-            self.read_through.tolerate(exc, self.requests[name].key)
+            self.read_through.handle_cluster_error(exc, self.requests[name].key)
             return False
 
-    def _finish(
+    def _store_and_unlock(
         self, claims: Mapping[Any, Claim], swaps: Mapping[Any, Swap], tags: bytes = b""
     ) -> Steps[set[Any]]:
         """Replace the load locks in ``swaps`` with their values, and delete the locks in ``claims``.
@@ -322,5 +330,5 @@ class BatchLoad:
                     return set(changes)
             return {name for name, is_applied in zip(changes, applied, strict=True) if not is_applied}
         except ClusterError as exc:
-            self.read_through.tolerate(exc, next(iter(changes.values())).key)
+            self.read_through.handle_cluster_error(exc, next(iter(changes.values())).key)
             return set()

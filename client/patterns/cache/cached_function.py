@@ -15,15 +15,15 @@ from pycluster.client.patterns.cache.lookup import CacheRequest
 from pycluster.client.patterns.cache.naming import FunctionRegistry
 from pycluster.client.patterns.cache.policy import Policy
 from pycluster.client.patterns.cache.tags import Tags
-from pycluster.client.patterns.values.annotations import UnresolvedAnnotationError, class_of
-from pycluster.client.patterns.values.serializers import NATIVE, Serializer
-from pycluster.client.patterns.values.shapes import Shape, no_shape, shape_of_loaded, shape_of_result
+from pycluster.client.patterns.values.annotations import UnresolvedAnnotationError, receiver_class
+from pycluster.client.patterns.values.serializers import NATIVE_TYPES_BY_SERIALIZER, Serializer
+from pycluster.client.patterns.values.shapes import Shape, no_shape, shape_at_call_time, shape_of_result
 
 RECEIVER_CLASSES_MAX: Final = 64
 """Maximum number of receiver classes for which a cached method memoizes its result conversion."""
 
 
-class Decorated:
+class DecoratedFunction:
     """Base class of decorated functions, which are pickled by name like ordinary functions.
 
     This lets them be passed to a process pool.
@@ -50,24 +50,24 @@ def mark_as_async(function: Any) -> None:
 
 def check_async(function: Callable[..., object]) -> None:
     """Raise UsageError unless ``function`` is a coroutine function, as the async cache requires."""
-    _check_returns(function)
+    _check_not_generator(function)
     if not inspect.iscoroutinefunction(function):
         raise UsageError(f"{function} is not async; use Cache instead of AsyncCache")
 
 
 def check_blocking(function: Callable[..., object]) -> None:
     """Raise UsageError if ``function`` is async or a generator, which the blocking cache cannot handle."""
-    _check_returns(function)
+    _check_not_generator(function)
     if inspect.iscoroutinefunction(function):
         raise UsageError(f"{function} is async; use AsyncCache instead of Cache")
 
 
-def _check_returns(function: Callable[..., object]) -> None:
+def _check_not_generator(function: Callable[..., object]) -> None:
     if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
         raise UsageError(f"{function} is a generator and cannot be cached; return a list instead")
 
 
-def wrap(decorated: Decorated, function: Callable[..., Any]) -> None:
+def copy_function_metadata(decorated: DecoratedFunction, function: Callable[..., Any]) -> None:
     """Copy the metadata of ``function`` to its wrapper, like ``functools.update_wrapper``."""
     functools.update_wrapper(decorated, function)  # type: ignore[arg-type]  # its subclasses can be called
     inner = function
@@ -106,7 +106,7 @@ class CachedFunction:
         self.key = self._keys.key
         """Builds the cache key for a call."""
         self._prefix, self._policy = prefix, policy
-        self._shape_resolver = _shape_resolver(function, NATIVE.get(serializer.code))
+        self._shape_resolver = _shape_resolver(function, NATIVE_TYPES_BY_SERIALIZER.get(serializer.code))
         self._untagged = None if tags else Tags(prefix, ())
 
     def request_for(self, key: str, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> CacheRequest:
@@ -132,8 +132,8 @@ def _shape_resolver(
 
         @functools.lru_cache(maxsize=RECEIVER_CLASSES_MAX)
         def shape_for(receiver: type | None) -> Shape | None:
-            return shape_of_loaded(function, native, receiver=receiver)
+            return shape_at_call_time(function, native, receiver=receiver)
 
-        return lambda args: functools.partial(shape_for, class_of(args[0]) if args else None)
+        return lambda args: functools.partial(shape_for, receiver_class(args[0]) if args else None)
     get_shape = no_shape if shape is None else lambda: shape
     return lambda _args: get_shape

@@ -12,7 +12,12 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
 from pycluster.client.errors import UsageError
-from pycluster.client.patterns.cache.naming import PLAIN, FunctionName, FunctionRegistry, argument_repr
+from pycluster.client.patterns.cache.naming import (
+    PRIMITIVE_TYPES,
+    FunctionName,
+    FunctionRegistry,
+    argument_repr,
+)
 
 log = logging.getLogger(__name__)
 
@@ -84,7 +89,9 @@ class CallKeys:
             return f"{self._name}:{args[0]}"  # fast path for the most common call
         if kwargs or self._names is None or len(args) != len(self._names):
             args = tuple(self._bind(args, kwargs).values())
-        text = ",".join([repr(one) if type(one) in PLAIN else self._text(one) for one in args])
+        text = ",".join(
+            [repr(one) if type(one) in PRIMITIVE_TYPES else self._argument_text(one) for one in args]
+        )
         if len(text) > ARGS_LENGTH_MAX:
             text = hashlib.blake2b(text.encode("utf-8", "surrogateescape"), digest_size=20).hexdigest()
         return f"{self._name}:{text}"
@@ -103,7 +110,7 @@ class CallKeys:
         bound.apply_defaults()
         return bound.arguments
 
-    def _text(self, value: Any) -> str:
+    def _argument_text(self, value: Any) -> str:
         """Return a stable string representation of an argument. Raises UsageError if there is none."""
         try:
             text = argument_repr(value)
@@ -147,7 +154,7 @@ def _check_auto_key(function_name: FunctionName, parameters: Mapping[str, inspec
 
 
 def _check_template(template: str, parameters: Mapping[str, inspect.Parameter], function: str) -> None:
-    for field in _fields(template):
+    for field in _placeholder_names(template):
         name = field.partition(".")[0].partition("[")[0]
         if name not in parameters:
             raise UsageError(
@@ -158,7 +165,7 @@ def _check_template(template: str, parameters: Mapping[str, inspect.Parameter], 
 @functools.lru_cache(maxsize=256)
 def check_id_placeholder(template: str) -> None:
     """Raise UsageError unless a multi-key template identifies each value with a ``{}`` placeholder."""
-    fields = _fields(template)
+    fields = _placeholder_names(template)
     names = [re.split(r"[.\[]", field, maxsplit=1)[0] for field in fields]
     if names != [""] and not (names and set(names) == {"0"}):
         raise UsageError(
@@ -167,7 +174,7 @@ def check_id_placeholder(template: str) -> None:
         )
 
 
-def _fields(template: str) -> list[str]:
+def _placeholder_names(template: str) -> list[str]:
     """Return the placeholder names in a template. Raises UsageError if the template is invalid."""
     if not isinstance(template, str):
         raise UsageError(

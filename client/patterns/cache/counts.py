@@ -6,7 +6,7 @@ import attrs
 
 
 @attrs.define
-class Counts:
+class CacheCounters:
     """Per-process counters. They are updated without a lock, so threads may lose a few increments.
 
     Attributes:

@@ -9,34 +9,38 @@ from typing import Any, Final
 
 from pycluster.client.errors import ClusterError
 from pycluster.client.patterns.errors import LoadFailedError, SerializationError, UnreadableValueError
-from pycluster.client.patterns.values.exceptions import deserialize_exception, is_simple, serialize_exception
+from pycluster.client.patterns.values.exceptions import (
+    can_rebuild_from_args,
+    deserialize_exception,
+    serialize_exception,
+)
 
 log = logging.getLogger(__name__)
 
-NO_RESULT: Final = b"1"
+NO_RESULT_MESSAGE: Final = b"1"
 """Wakeup message: the load ended without a result, so the next waiter tries."""
-UNSHAREABLE_ERROR: Final = b"[]"
+UNSHAREABLE_ERROR_MESSAGE: Final = b"[]"
 """Wakeup message: the loader raised an exception that cannot be shared, so each waiter calls its own
 loader.
 """
-OMITTED: Final[list[Any]] = [[], []]
+OMITTED_KEY_MARKER: Final[list[Any]] = [[], []]
 """Negative cache entry for a key that a batch loader omitted. There is no exception to raise."""
-BYTES_MAX: Final = 16 * 1024
+ENCODED_ERROR_BYTES_MAX: Final = 16 * 1024
 
 
 def encode_failure(error: BaseException | None) -> bytes:
     """Return the wakeup message for a failed load.
 
-    Cancellation and errors of the cache itself give :data:`NO_RESULT`. An exception that would not round-trip
-    exactly gives :data:`UNSHAREABLE_ERROR`, because its handler may need the lost details. So does a
+    Cancellation and errors of the cache itself give :data:`NO_RESULT_MESSAGE`. An exception that would not round-trip
+    exactly gives :data:`UNSHAREABLE_ERROR_MESSAGE`, because its handler may need the lost details. So does a
     SerializationError: every waiter would hit the same error, one after another.
     """
     if isinstance(error, SerializationError):
-        return UNSHAREABLE_ERROR
+        return UNSHAREABLE_ERROR_MESSAGE
     if not isinstance(error, Exception) or isinstance(error, ClusterError):
-        return NO_RESULT
+        return NO_RESULT_MESSAGE
     message = (serialize_exception(error) or "").encode()
-    return message if 0 < len(message) <= BYTES_MAX else UNSHAREABLE_ERROR
+    return message if 0 < len(message) <= ENCODED_ERROR_BYTES_MAX else UNSHAREABLE_ERROR_MESSAGE
 
 
 def decode_failure(message: bytes) -> Exception | None:
@@ -44,7 +48,7 @@ def decode_failure(message: bytes) -> Exception | None:
 
     Return None if the loader did not raise, or LoadFailedError if the exception cannot be rebuilt here.
     """
-    if message == NO_RESULT:
+    if message == NO_RESULT_MESSAGE:
         return None
     error = deserialize_exception(message)
     if error is None:
@@ -66,7 +70,7 @@ def encode_absent_error(error: Exception, absent_errors: tuple[type[Exception], 
         _warn_once(f"{type(error).__module__}.{type(error).__qualname__}")
         return None
     _, name, _, args, state, *more = json.loads(text)
-    if type(error) in absent_errors and is_simple(type(error)) and not (state or more):
+    if type(error) in absent_errors and can_rebuild_from_args(type(error)) and not (state or more):
         return [name, args]  # the format that earlier versions can also read
     return [[text], []]
 
@@ -80,7 +84,7 @@ def decode_absent_error(value: Any, absent_errors: tuple[type[Exception], ...]) 
                 return error
         case [str(name), list(args)]:
             for kind in absent_errors:
-                if kind.__qualname__ == name and is_simple(kind):
+                if kind.__qualname__ == name and can_rebuild_from_args(kind):
                     return kind(*args)
     raise UnreadableValueError("the cached exception is not listed in absent_errors")
 

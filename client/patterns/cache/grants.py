@@ -18,24 +18,24 @@ from typing import Final
 
 from pycluster.client.errors import ResponseError
 from pycluster.client.patterns.cache.load_locks import (
-    FIRST_RENEWAL_MS,
+    FIRST_RENEWAL_DELAY_MS,
     HOLDER_TIMEOUT_MS,
-    LOCK_MS,
+    LOCK_TTL_MS,
     RENEWABLE_PREFIX,
     Claim,
 )
 from pycluster.client.patterns.values.envelope import LoadLock
 from pycluster.runtime import clock
 
-UNCONFIRMED_MS: Final = 900
+UNRENEWED_GRANT_TIMEOUT_MS: Final = 900
 """How long other callers wait for a granted lock that is never renewed."""
-GRANT_MS: Final = b"%d" % (LOCK_MS - HOLDER_TIMEOUT_MS + UNCONFIRMED_MS)
+GRANTED_LOCK_TTL_MS: Final = b"%d" % (LOCK_TTL_MS - HOLDER_TIMEOUT_MS + UNRENEWED_GRANT_TIMEOUT_MS)
 """The TTL of a granted lock, encoded as a command argument."""
 
-_LOCK: Final = LoadLock(RENEWABLE_PREFIX + b"%016x").raw
+_LOCK_TEMPLATE: Final = LoadLock(RENEWABLE_PREFIX + b"%016x").raw
 
 
-class Grants:
+class LockGrants:
     """The locks that one cache's reads have offered and that no caller has taken yet.
 
     Thread-safe, because each step is a single atomic dict operation.
@@ -57,17 +57,17 @@ class Grants:
         # A counter with a random start: every hit needs a token, and a random token costs a system call.
         self._token_counter = itertools.count(int(clock.new_token(), 16) // 2)
 
-    def offer(self) -> bytes:
+    def offer_lock(self) -> bytes:
         """Create a lock to send with a read. The caller must withdraw it afterwards, even if it was taken."""
-        lock = _LOCK % next(self._token_counter)
+        lock = _LOCK_TEMPLATE % next(self._token_counter)
         self._offered_ms[lock] = self._monotonic_ms()
         return lock
 
-    def withdraw(self, lock: bytes) -> bool:
+    def withdraw_lock(self, lock: bytes) -> bool:
         """Withdraw an offered lock. Return False if it was already taken or was not offered by this cache."""
         return self._offered_ms.pop(lock, None) is not None
 
-    def take(self, stored: bytes | None, new: Claim) -> Claim | None:
+    def take_granted_lock(self, stored: bytes | None, new: Claim) -> Claim | None:
         """Take the lock ``stored`` if it was granted to this process, and return the claim to load with.
 
         Only one caller gets the claim. If the grant is old enough that another process may be taking over,
@@ -76,9 +76,9 @@ class Grants:
         offered_ms = None if stored is None else self._offered_ms.pop(stored, None)
         if stored is None or offered_ms is None:
             return None
-        if self._monotonic_ms() - offered_ms > FIRST_RENEWAL_MS:
+        if self._monotonic_ms() - offered_ms > FIRST_RENEWAL_DELAY_MS:
             return new
-        return Claim(new.key, stored, LoadLock.of(stored).token, is_granted=True)
+        return Claim(new.key, stored, LoadLock.from_bytes(stored).token, is_granted=True)
 
     def __len__(self) -> int:
         return len(self._offered_ms)

@@ -16,11 +16,20 @@ from typing import Any, Final
 
 import attrs
 
-from pycluster.client.patterns.cache.failures import NO_RESULT, decode_failure
+from pycluster.client.patterns.cache.failures import NO_RESULT_MESSAGE, decode_failure
 from pycluster.client.patterns.errors import UnreadableValueError
 from pycluster.client.patterns.steps.compare_and_set import CompareAndSet, Swap
 from pycluster.client.patterns.steps.keys import same_slot_key
-from pycluster.client.patterns.steps.steps import Renewal, Send, SendAll, Sleep, Steps, block, read, write
+from pycluster.client.patterns.steps.steps import (
+    Renewal,
+    Send,
+    SendAll,
+    Sleep,
+    Steps,
+    blocking_request,
+    read_request,
+    write_request,
+)
 from pycluster.client.patterns.values.envelope import (
     Entry,
     LoadLock,
@@ -31,33 +40,33 @@ from pycluster.client.patterns.values.envelope import (
 from pycluster.client.protocol.request import Request
 from pycluster.runtime import clock
 
-RENEW_MS: Final = 1_000
-FIRST_RENEWAL_MS: Final = 100
+RENEWAL_INTERVAL_MS: Final = 1_000
+FIRST_RENEWAL_DELAY_MS: Final = 100
 """Delay before the first renewal of a granted lock."""
 HOLDER_TIMEOUT_MS: Final = 3_000
 """A holder that has not renewed its lock for this long is considered dead."""
-LOCK_MS: Final = 60_000
+LOCK_TTL_MS: Final = 60_000
 
-WAKE_TTL_MS: Final = 2_000
+WAKEUP_TTL_MS: Final = 2_000
 """TTL of the wakeup message that signals the end of a load. Waiters poll again before it expires."""
 POLL_INTERVAL_MS: Final = 50
 
 RENEWABLE_PREFIX: Final = b"r"
 """Token prefix of locks that are renewed. Locks from earlier versions lack the prefix and simply expire."""
 _TOKEN_BYTES: Final = 17
-ATTEMPTS_MAX: Final = 8
+STORE_ATTEMPTS_MAX: Final = 8
 """Maximum number of attempts to store a value while the same load's lock keeps changing."""
 
 
-def wake_key(key: str, load_lock: LoadLock) -> str:
+def wakeup_key(key: str, load_lock: LoadLock) -> str:
     """Return the key of a load's wakeup message, which is in the same slot as ``key``."""
     return same_slot_key(key, f":wake:{load_lock.token[:_TOKEN_BYTES].decode('ascii', 'replace')}")
 
 
-def wakeup_commands(key: str, load_lock: LoadLock, message: bytes = NO_RESULT) -> list[Request[Any]]:
+def wakeup_commands(key: str, load_lock: LoadLock, message: bytes = NO_RESULT_MESSAGE) -> list[Request[Any]]:
     """Return the commands that notify all waiters that a load has finished, and of its result."""
-    wake = wake_key(key, load_lock)
-    return [write("RPUSH", wake, message), write("PEXPIRE", wake, WAKE_TTL_MS)]
+    wake = wakeup_key(key, load_lock)
+    return [write_request("RPUSH", wake, message), write_request("PEXPIRE", wake, WAKEUP_TTL_MS)]
 
 
 @attrs.define(eq=False)
@@ -83,9 +92,9 @@ class Claim:
             return current.startswith(LoadLock(b"").raw) and self.token in current
         return equal_except_freshness(current, self.raw)
 
-    def wakeup_commands(self, message: bytes = NO_RESULT) -> list[Request[Any]]:
+    def wakeup_commands(self, message: bytes = NO_RESULT_MESSAGE) -> list[Request[Any]]:
         """Return the commands that notify this load's waiters that it has finished."""
-        return wakeup_commands(self.key, LoadLock.of(self.raw), message) if self.token else []
+        return wakeup_commands(self.key, LoadLock.from_bytes(self.raw), message) if self.token else []
 
 
 class LoadLocks:
@@ -130,9 +139,9 @@ class LoadLocks:
         """
         claim.raw = current + claim.token if join and current is not None else LoadLock(claim.token).raw
         if current is None:
-            request = write("SET", claim.key, claim.raw, "NX", "PX", LOCK_MS, repeatable=True)
+            request = write_request("SET", claim.key, claim.raw, "NX", "PX", LOCK_TTL_MS, repeatable=True)
             return bool((yield Send(request)))
-        return (yield from self.cas.replace(claim.key, current, claim.raw, LOCK_MS))
+        return (yield from self.cas.replace(claim.key, current, claim.raw, LOCK_TTL_MS))
 
     def mark_fresh(self, key: str, raw: bytes, fresh_ms: int) -> Steps[Claim | None]:
         """Mark an old value as fresh for the duration of a refresh. Return None if another caller is
@@ -150,13 +159,13 @@ class LoadLocks:
         )
         return [one if is_marked else None for one, is_marked in zip(claims, marked, strict=True)]
 
-    def renewal(self, claim: Claim, fresh_ms: int) -> Renewal:
+    def make_renewal(self, claim: Claim, fresh_ms: int) -> Renewal:
         """Return the renewal that keeps the lock alive, or the old value fresh, while the loader runs."""
         if claim.token:
             return Renewal(
-                lambda: self.cas.replace(claim.key, claim.raw, claim.raw, LOCK_MS),
-                RENEW_MS,
-                FIRST_RENEWAL_MS if claim.is_granted else None,
+                lambda: self.cas.replace(claim.key, claim.raw, claim.raw, LOCK_TTL_MS),
+                RENEWAL_INTERVAL_MS,
+                FIRST_RENEWAL_DELAY_MS if claim.is_granted else None,
             )
 
         def renew() -> Steps[None]:
@@ -166,23 +175,27 @@ class LoadLocks:
 
         return Renewal(renew, max(1, fresh_ms // 2))
 
-    def lease_ms(self, key: str, load_lock: LoadLock) -> Steps[int]:
+    def remaining_lease_ms(self, key: str, load_lock: LoadLock) -> Steps[int]:
         """Return how long the lock's holder has left to renew it, or 0 if it is considered dead."""
-        return (yield from self._leases_ms({key: load_lock})).get(key, HOLDER_TIMEOUT_MS)
+        return (yield from self._remaining_leases_ms({key: load_lock})).get(key, HOLDER_TIMEOUT_MS)
 
-    def find_dead(self, load_locks: Mapping[str, LoadLock]) -> Steps[set[str]]:
+    def find_stale_locks(self, load_locks: Mapping[str, LoadLock]) -> Steps[set[str]]:
         """Return the keys of the load locks whose holders have not renewed them in time."""
-        return {key for key, lease_ms in (yield from self._leases_ms(load_locks)).items() if not lease_ms}
+        return {
+            key
+            for key, lease_ms in (yield from self._remaining_leases_ms(load_locks)).items()
+            if not lease_ms
+        }
 
-    def _leases_ms(self, load_locks: Mapping[str, LoadLock]) -> Steps[dict[str, int]]:
-        """Return :meth:`lease_ms` for each lock that still exists and is of the renewed kind."""
+    def _remaining_leases_ms(self, load_locks: Mapping[str, LoadLock]) -> Steps[dict[str, int]]:
+        """Return :meth:`remaining_lease_ms` for each lock that still exists and is of the renewed kind."""
         keys = [key for key, one in load_locks.items() if one.token.startswith(RENEWABLE_PREFIX)]
-        replies = (yield SendAll([read("PTTL", key) for key in keys])) if keys else []
+        replies = (yield SendAll([read_request("PTTL", key) for key in keys])) if keys else []
         for reply in replies:
             if isinstance(reply, Exception):
                 raise reply
         return {
-            key: max(0, remaining_ms + 1 - (LOCK_MS - HOLDER_TIMEOUT_MS))
+            key: max(0, remaining_ms + 1 - (LOCK_TTL_MS - HOLDER_TIMEOUT_MS))
             for key, remaining_ms in zip(keys, replies, strict=True)
             if remaining_ms >= 0
         }
@@ -194,10 +207,10 @@ class LoadLocks:
             The exception that the holder's loader raised, or its result if that is not cached. None means
             that the caller should read the key again.
         """
-        wake = wake_key(key, load_lock)
+        wake = wakeup_key(key, load_lock)
         if len(self._blocked) >= self._blocked_max:
             yield Sleep(round(POLL_INTERVAL_MS * (0.5 + self._random_fraction())))
-            message = yield Send(read("LINDEX", wake, 0))
+            message = yield Send(read_request("LINDEX", wake, 0))
         else:
             self._blocked.append(load_lock)
             try:
@@ -205,7 +218,9 @@ class LoadLocks:
                 slice_s = min(self._wait_slice_s, max(lease_ms, POLL_INTERVAL_MS) / 1_000)
                 slice_ms = round(slice_s * 1_000)
                 message = yield Send(
-                    block("BLMOVE", wake, wake, "LEFT", "RIGHT", slice_s, key=wake, block_ms=slice_ms)
+                    blocking_request(
+                        "BLMOVE", wake, wake, "LEFT", "RIGHT", slice_s, key=wake, block_ms=slice_ms
+                    )
                 )
             finally:
                 self._blocked.pop()
@@ -213,7 +228,7 @@ class LoadLocks:
             return None
         return opened if isinstance(opened := _try_open_envelope(message), Entry) else decode_failure(message)
 
-    def replace(
+    def replace_claim(
         self, claim: Claim, value: bytes, ttl_ms: int, extra_requests: Sequence[Request[Any]]
     ) -> Steps[tuple[bool, list[Any]]]:
         """Replace the claim with ``value``, wake the waiters, and then send the commands in
@@ -224,19 +239,19 @@ class LoadLocks:
             the key was deleted or overwritten in the meantime.
         """
         wakeups = claim.wakeup_commands()
-        for _ in range(ATTEMPTS_MAX):
-            stored, *replies = yield from self.cas.replace_and(
+        for _ in range(STORE_ATTEMPTS_MAX):
+            stored, *replies = yield from self.cas.replace_with_extra_requests(
                 claim.key, claim.raw, value, ttl_ms, [*wakeups, *extra_requests]
             )
             if stored:
                 break
-            current = yield Send(read("GET", claim.key))
+            current = yield Send(read_request("GET", claim.key))
             if current is None or not claim.is_ours(current):
                 break
             claim.raw = current
         return bool(stored), replies[len(wakeups) :]
 
-    def release(self, claim: Claim, message: bytes = NO_RESULT) -> Steps[None]:
+    def release(self, claim: Claim, message: bytes = NO_RESULT_MESSAGE) -> Steps[None]:
         """Delete the claim and wake the waiters.
 
         Args:
@@ -245,7 +260,7 @@ class LoadLocks:
                 :func:`~pycluster.client.patterns.cache.failures.describe`. By default, the next waiter tries
                 to load.
         """
-        yield from self.cas.delete_and(claim.key, claim.raw, claim.wakeup_commands(message))
+        yield from self.cas.delete_with_extra_requests(claim.key, claim.raw, claim.wakeup_commands(message))
 
 
 def _try_open_envelope(message: bytes) -> Entry | LoadLock | None:

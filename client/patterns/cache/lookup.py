@@ -16,16 +16,23 @@ from pycluster.client.errors import (
     UsageError,
     WrongTypeError,
 )
-from pycluster.client.patterns.cache.failures import OMITTED, decode_absent_error
-from pycluster.client.patterns.cache.grants import GRANT_MS, Grants, is_unsupported_error
+from pycluster.client.patterns.cache.failures import OMITTED_KEY_MARKER, decode_absent_error
+from pycluster.client.patterns.cache.grants import GRANTED_LOCK_TTL_MS, LockGrants, is_unsupported_error
 from pycluster.client.patterns.cache.policy import Policy
 from pycluster.client.patterns.cache.tags import Tags
 from pycluster.client.patterns.errors import PatternError, UnreadableValueError
 from pycluster.client.patterns.near.state import Decode
-from pycluster.client.patterns.steps.keys import LOCK_OWNER_PREFIX, is_plain_lock
+from pycluster.client.patterns.steps.keys import LOCK_OWNER_PREFIX, is_redis_py_lock_token
 from pycluster.client.patterns.steps.outages import is_available, record_failure
-from pycluster.client.patterns.steps.steps import Send, SendAll, Steps, read
-from pycluster.client.patterns.values.envelope import ERROR, IN_PARTS, SHAPED, Entry, LoadLock, parse_envelope
+from pycluster.client.patterns.steps.steps import Send, SendAll, Steps, read_request
+from pycluster.client.patterns.values.envelope import (
+    FLAG_ERROR,
+    FLAG_MULTIPART,
+    FLAG_TYPE_CONVERTED,
+    Entry,
+    LoadLock,
+    parse_envelope,
+)
 from pycluster.client.patterns.values.shapes import Shape, no_shape
 from pycluster.client.patterns.values.values import ValueCodec
 from pycluster.client.protocol.resp import encode
@@ -105,7 +112,7 @@ class Lookup:
     ) -> None:
         self.values, self._breaker = values, breaker
         self._now_ms, self.monotonic_ms = now_ms, monotonic_ms
-        self.grants = Grants(monotonic_ms)
+        self.grants = LockGrants(monotonic_ms)
 
     def near_cache_decoder(self, request: CacheRequest) -> Decode:
         """Return the function with which a near cache decodes the value from its key and its tag keys."""
@@ -113,14 +120,14 @@ class Lookup:
         def decode(values: Sequence[Any]) -> tuple[Callable[[], Any], int] | None:
             raw, *versions = (None if value is None else encode(value) for value in values)
             found = None if raw is None else parse_envelope(raw)
-            if not isinstance(found, Entry) or found.flags & (ERROR | IN_PARTS):
+            if not isinstance(found, Entry) or found.flags & (FLAG_ERROR | FLAG_MULTIPART):
                 return None
             if found.tags != request.tags.encode_versions(versions):
                 return None
             # Expire the local copy early, so that reads reach the server in time to trigger an early refresh.
             early_ms = round(EARLY_REFRESH_FACTOR * request.policy.early * found.cost_us / 1_000)
             valid_ms = found.fresh_until_ms - self._now_ms() - max(request.policy.ahead_ms, early_ms)
-            return (functools.partial(self._value, found, request), valid_ms) if valid_ms > 0 else None
+            return (functools.partial(self._decode_value, found, request), valid_ms) if valid_ms > 0 else None
 
         return decode
 
@@ -134,7 +141,7 @@ class Lookup:
         try:
             return (yield from self._read(request, locking and self.grants.is_supported))
         except ClusterError as exc:
-            self.tolerate(exc, request.key)
+            self.handle_cluster_error(exc, request.key)
             return None
 
     def is_available(self, key: str) -> Steps[bool]:
@@ -144,8 +151,12 @@ class Lookup:
     def _read(self, request: CacheRequest, locking: bool) -> Steps[ReadResult | None]:
         """Read the key. Return None if the cache must not write to it."""
         tag_versions: bytes | None = b""
-        lock = self.grants.offer() if locking else None
-        command = read("GET", request.key) if lock is None else read("GETORLOCK", request.key, lock, GRANT_MS)
+        lock = self.grants.offer_lock() if locking else None
+        command = (
+            read_request("GET", request.key)
+            if lock is None
+            else read_request("GETORLOCK", request.key, lock, GRANTED_LOCK_TTL_MS)
+        )
         try:
             if request.tags.names:
                 raw, *versions = yield SendAll([command, *request.tags.read_commands()], any_order=True)
@@ -157,7 +168,7 @@ class Lookup:
         except BaseException as exc:
             if lock is None:
                 raise
-            self.grants.withdraw(lock)
+            self.grants.withdraw_lock(lock)
             if not is_unsupported_error(exc):
                 raise
             seen = yield from self._read(request, locking=False)
@@ -166,27 +177,27 @@ class Lookup:
             return seen
         if lock is not None:
             if type(raw) is int or raw == lock:  # `raw == lock` if the command was retried after a lost reply
-                return ReadResult(lock, load_lock=LoadLock.of(lock), is_granted=True)
-            self.grants.withdraw(lock)
-        return (yield from self._interpret(request, raw, tag_versions))
+                return ReadResult(lock, load_lock=LoadLock.from_bytes(lock), is_granted=True)
+            self.grants.withdraw_lock(lock)
+        return (yield from self._parse_stored_value(request, raw, tag_versions))
 
     def read_many(self, request: Sequence[CacheRequest]) -> Steps[list[ReadResult | None]]:
         """Read several keys that share the same tags in one round trip, like :meth:`_read`."""
         tags = request[0].tags.read_commands()
-        replies = yield SendAll([*tags, *(read("GET", one.key) for one in request)], any_order=True)
+        replies = yield SendAll([*tags, *(read_request("GET", one.key) for one in request)], any_order=True)
         tag_versions = request[0].tags.encode_versions(replies[: len(tags)])
         seen: list[ReadResult | None] = []
         for one, raw in zip(request, replies[len(tags) :], strict=True):
             if isinstance(raw, WrongTypeError):  # the key holds another data type; leave it untouched
-                self.tolerate(raw, one.key)
+                self.handle_cluster_error(raw, one.key)
                 seen.append(None)
                 continue
             if isinstance(raw, Exception):
                 raise raw
-            seen.append((yield from self._interpret(one, raw, tag_versions)))
+            seen.append((yield from self._parse_stored_value(one, raw, tag_versions)))
         return seen
 
-    def _interpret(
+    def _parse_stored_value(
         self, request: CacheRequest, raw: bytes | None, tag_versions: bytes | None
     ) -> Steps[ReadResult | None]:
         """Interpret the bytes ``raw`` stored under the key. See :meth:`_read`."""
@@ -199,20 +210,20 @@ class Lookup:
             if found.tags == tag_versions:
                 return ReadResult(raw, (yield from self.values.reassemble(request.key, found)))
         except UnreadableValueError as exc:
-            if is_plain_lock(raw):
+            if is_redis_py_lock_token(raw):
                 log.warning("not caching %s: a lock with the same name exists", request.key)
                 return None
             if not raw.startswith(LOCK_OWNER_PREFIX.encode()):
                 log.warning("reloading %s: %s", request.key, exc)
         return ReadResult(raw)
 
-    def result(self, entry: Entry, request: CacheRequest) -> Result | None:
+    def decode_result(self, entry: Entry, request: CacheRequest) -> Result | None:
         """Decode a stored entry into the caller's result. Return None if it is unreadable."""
         try:
-            value = self._value(entry, request)
-            if not entry.flags & ERROR:
+            value = self._decode_value(entry, request)
+            if not entry.flags & FLAG_ERROR:
                 return Result(value)
-            if value == OMITTED:
+            if value == OMITTED_KEY_MARKER:
                 return None
             return Result(error=decode_absent_error(value, request.policy.absent_errors))
         except UnreadableValueError as exc:
@@ -222,16 +233,16 @@ class Lookup:
     def is_omitted(self, entry: Entry) -> bool:
         """Return whether the entry records that a batch loader omitted this key."""
         try:
-            return bool(entry.flags & ERROR) and self.values.decode(entry) == OMITTED
+            return bool(entry.flags & FLAG_ERROR) and self.values.decode(entry) == OMITTED_KEY_MARKER
         except UnreadableValueError:
             return False
 
-    def _value(self, entry: Entry, request: CacheRequest) -> Any:
+    def _decode_value(self, entry: Entry, request: CacheRequest) -> Any:
         value = self.values.decode(entry)
-        shape = request.get_shape() if entry.flags & SHAPED else None
+        shape = request.get_shape() if entry.flags & FLAG_TYPE_CONVERTED else None
         return value if shape is None else shape.decode(value)
 
-    def tolerate(self, error: ClusterError, key: str) -> None:
+    def handle_cluster_error(self, error: ClusterError, key: str) -> None:
         """Handle a cluster error so that the caller can bypass the cache.
 
         Usage, authentication, permission and pattern errors are re-raised.

@@ -21,14 +21,21 @@ from pycluster.client.errors import UsageError
 
 log = logging.getLogger(__name__)
 
-PLAIN: Final = frozenset({int, str, float, bool, bytes, type(None)})
-_TEXTUAL: Final = (datetime.date, datetime.time, datetime.timedelta, decimal.Decimal, uuid.UUID, enum.Enum)
-_BASES: Final = (str, bytes, bool, int, float)
+PRIMITIVE_TYPES: Final = frozenset({int, str, float, bool, bytes, type(None)})
+_STABLE_REPR_TYPES: Final = (
+    datetime.date,
+    datetime.time,
+    datetime.timedelta,
+    decimal.Decimal,
+    uuid.UUID,
+    enum.Enum,
+)
+_PRIMITIVE_BASE_TYPES: Final = (str, bytes, bool, int, float)
 
 
 def stable_repr(value: Any) -> str | None:
     """Return the stable string for a primitive value or a collection of them, or None if there is none."""
-    return _text(value, stable_repr)
+    return _format_value(value, stable_repr)
 
 
 def argument_repr(value: Any) -> str | None:
@@ -39,7 +46,7 @@ def argument_repr(value: Any) -> str | None:
     """
     fields = _fields_of(value)
     if fields is None:
-        return _text(value, argument_repr)
+        return _format_value(value, argument_repr)
     text = argument_repr(fields)
     if text is None:
         return None
@@ -53,7 +60,7 @@ def _fields_of(value: Any) -> Any:
     None.
     """
     kind: Any = type(value)
-    if isinstance(value, (*_TEXTUAL, *_BASES, list, tuple, set, frozenset, dict)):
+    if isinstance(value, (*_STABLE_REPR_TYPES, *_PRIMITIVE_BASE_TYPES, list, tuple, set, frozenset, dict)):
         return None
     if hasattr(kind, "model_validate") and hasattr(kind, "model_fields"):
         fields = {name: getattr(value, name) for name in kind.model_fields}
@@ -65,24 +72,24 @@ def _fields_of(value: Any) -> Any:
     return attrs.asdict(value, recurse=False) if attrs.has(kind) else None
 
 
-def _text(value: Any, item_text: Callable[[Any], str | None]) -> str | None:
-    if type(value) in PLAIN or isinstance(value, _TEXTUAL):
+def _format_value(value: Any, item_text: Callable[[Any], str | None]) -> str | None:
+    if type(value) in PRIMITIVE_TYPES or isinstance(value, _STABLE_REPR_TYPES):
         return repr(value)
-    for base in _BASES:
+    for base in _PRIMITIVE_BASE_TYPES:
         if isinstance(value, base):  # such as Django's SafeString
             return base.__repr__(value)
     if isinstance(value, (list, tuple)):
-        return _joined("[", map(item_text, value), "]")
+        return _join_reprs("[", map(item_text, value), "]")
     if isinstance(value, (set, frozenset)):
         texts = [item_text(one) for one in value]
         return None if None in texts else f"{{{','.join(sorted(map(str, texts)))}}}"
     if isinstance(value, dict):
-        items = [_joined("", (item_text(key), item_text(item)), "", ":") for key, item in value.items()]
+        items = [_join_reprs("", (item_text(key), item_text(item)), "", ":") for key, item in value.items()]
         return None if None in items else f"{{{','.join(sorted(map(str, items)))}}}"
     return None
 
 
-def _joined(
+def _join_reprs(
     start: str, texts: Iterator[str | None] | tuple[str | None, ...], end: str, separator: str = ","
 ) -> str | None:
     found = list(texts)
@@ -141,7 +148,7 @@ class FunctionName:
             if "<" in name.text:  # <locals> or <lambda>
                 name._add_closure(function)
             else:
-                name.inner, name.wrappers = _unwrapped(function)
+                name.inner, name.wrappers = _unwrap_function(function)
                 defined = name.inner
             if isinstance(defined, types.FunctionType):
                 name.source = defined.__code__.co_filename, defined.__code__.co_firstlineno
@@ -155,7 +162,7 @@ class FunctionName:
 
     def _add_closure(self, function: types.FunctionType) -> None:
         if function.__name__ == "<lambda>":
-            self.text += _digest(function.__code__)
+            self.text += _code_digest(function.__code__)
         for variable, cell in zip(function.__code__.co_freevars, function.__closure__ or (), strict=True):
             try:
                 self._add(variable, cell.cell_contents, is_captured=True)
@@ -188,7 +195,7 @@ class FunctionName:
             self.text += f"[{variable}={text}]"
 
 
-def _unwrapped(function: Any) -> tuple[Any, tuple[str, ...]]:
+def _unwrap_function(function: Any) -> tuple[Any, tuple[str, ...]]:
     """Return the underlying function, and a description of each wrapper including its captured values."""
     wrappers = []
     while isinstance(function, types.FunctionType) and hasattr(function, "__wrapped__"):
@@ -206,7 +213,7 @@ def _cell_repr(cell: types.CellType) -> str | None:
         return None
 
 
-def _digest(code: types.CodeType) -> str:
+def _code_digest(code: types.CodeType) -> str:
     """Return a digest of a function's code, which is stable for a given source and Python version."""
     hashed = hashlib.blake2b(digest_size=6)
 
@@ -234,7 +241,7 @@ class _Fingerprint:
     inner: Any
     wrappers: tuple[str, ...]
 
-    def difference(self, other: _Fingerprint) -> str:
+    def describe_difference(self, other: _Fingerprint) -> str:
         """Describe how the two functions differ. Return "" if they do not, or if one redefines the other.
 
         Redefinition is common in notebooks.
@@ -264,7 +271,7 @@ class FunctionRegistry:
         """Register a function. Raises UsageError if its keys would collide with another function's."""
         captured = {variable: id(value) for variable, value in name.captured.items()}
         fingerprint = _Fingerprint(name.source, name.module_identity, captured, name.inner, name.wrappers)
-        if differing := self._fingerprints.get(name.text, fingerprint).difference(fingerprint):
+        if differing := self._fingerprints.get(name.text, fingerprint).describe_difference(fingerprint):
             raise UsageError(
                 f"two cached functions are named {name.text} but differ in {differing}; give each "
                 f'an explicit key, such as key="user:{{user_id}}"'

@@ -9,7 +9,7 @@ from typing import Any, Final, TypedDict
 import attrs
 
 from pycluster.client.errors import UsageError
-from pycluster.client.patterns.steps.durations import Duration, milliseconds
+from pycluster.client.patterns.steps.durations import Duration, to_milliseconds
 from pycluster.client.patterns.values.envelope import Entry
 
 
@@ -25,10 +25,10 @@ class PolicySettings(TypedDict, total=False):
     keep: Callable[[Any], Duration | bool]
 
 
-EARLY_DEFAULT: Final = 1.0
+EARLY_REFRESH_BETA_DEFAULT: Final = 1.0
 LOAD_TIMEOUT_DEFAULT_S: Final = 10.0
 # Upper bound of -log(x) for the smallest possible random float x.
-_LOG_MAX: Final = 37
+_NEGATIVE_LOG_RANDOM_MAX: Final = 37
 
 
 @attrs.frozen(kw_only=True)
@@ -60,7 +60,7 @@ class Policy:
     absent_ttl_ms: int = 0
     omitted_ttl_ms: int = 0
     absent_errors: tuple[type[Exception], ...] = ()
-    early: float = EARLY_DEFAULT
+    early: float = EARLY_REFRESH_BETA_DEFAULT
     ahead_ms: int = 0
     load_timeout_ms: int = round(LOAD_TIMEOUT_DEFAULT_S * 1_000)
     cancel_after_ms: int | None = None
@@ -74,7 +74,7 @@ class Policy:
         stale: Duration = 0,
         absent_ttl: Duration | None = None,
         absent_errors: type[Exception] | Iterable[type[Exception]] = (),
-        early: float = EARLY_DEFAULT,
+        early: float = EARLY_REFRESH_BETA_DEFAULT,
         refresh_ahead: Duration = 0,
         load_timeout: Duration | None = None,
         keep: Callable[[Any], Duration | bool] | None = None,
@@ -82,19 +82,19 @@ class Policy:
         """Validate the caller's arguments and build a policy. Raises UsageError."""
         if callable(ttl):
             raise UsageError("cached() requires a ttl, such as @cache.cached(ttl=60)")
-        ttl_ms = milliseconds(ttl, "ttl")
-        ahead_ms = milliseconds(refresh_ahead, "refresh_ahead", allow_zero=True)
+        ttl_ms = to_milliseconds(ttl, "ttl")
+        ahead_ms = to_milliseconds(refresh_ahead, "refresh_ahead", allow_zero=True)
         if ahead_ms >= ttl_ms:
             raise UsageError("refresh_ahead must be shorter than ttl")
         if not (math.isfinite(early) and early >= 0):
             raise UsageError(f"early must be a finite number of at least 0, got {early}")
         absent_ttl_ms = (
-            None if absent_ttl is None else milliseconds(absent_ttl, "absent_ttl", allow_zero=True)
+            None if absent_ttl is None else to_milliseconds(absent_ttl, "absent_ttl", allow_zero=True)
         )
-        explicit_timeout_ms = None if load_timeout is None else milliseconds(load_timeout, "load_timeout")
+        explicit_timeout_ms = None if load_timeout is None else to_milliseconds(load_timeout, "load_timeout")
         return cls(
             ttl_ms=ttl_ms,
-            stale_ms=milliseconds(stale, "stale", allow_zero=True),
+            stale_ms=to_milliseconds(stale, "stale", allow_zero=True),
             absent_ttl_ms=ttl_ms if absent_ttl_ms is None else absent_ttl_ms,
             omitted_ttl_ms=absent_ttl_ms or 0,
             absent_errors=_exception_classes(absent_errors),
@@ -105,12 +105,12 @@ class Policy:
             keep=keep,
         )
 
-    def fresh_ms(self, value: Any) -> int:
+    def fresh_duration_ms(self, value: Any) -> int:
         """Return how long ``value`` stays fresh, or 0 if it should not be cached."""
         decision = True if self.keep is None else self.keep(value)
         if isinstance(decision, bool):
             return self.ttl_ms if decision else 0
-        return milliseconds(decision, "the return value of keep", allow_zero=True)
+        return to_milliseconds(decision, "the return value of keep", allow_zero=True)
 
     def wants_refresh(self, entry: Entry, now_ms: int, random_fraction: float) -> bool:
         """Return whether this caller should refresh a value that is still usable.
@@ -127,7 +127,7 @@ class Policy:
             return True
         window_ms = self.early * entry.cost_us / 1_000
         # Far from expiry, no random number can trigger a refresh, so most reads skip the logarithm.
-        return remaining_ms < window_ms * _LOG_MAX and remaining_ms <= window_ms * -math.log(
+        return remaining_ms < window_ms * _NEGATIVE_LOG_RANDOM_MAX and remaining_ms <= window_ms * -math.log(
             1.0 - random_fraction
         )
 

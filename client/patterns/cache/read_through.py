@@ -17,22 +17,22 @@ from typing import Any, Final, TypedDict
 
 from pycluster.client.errors import ClusterError
 from pycluster.client.options import ClientOptions
-from pycluster.client.patterns.cache.counts import Counts
-from pycluster.client.patterns.cache.failures import NO_RESULT, encode_absent_error, encode_failure
+from pycluster.client.patterns.cache.counts import CacheCounters
+from pycluster.client.patterns.cache.failures import NO_RESULT_MESSAGE, encode_absent_error, encode_failure
 from pycluster.client.patterns.cache.load_locks import HOLDER_TIMEOUT_MS, Claim, LoadLocks
 from pycluster.client.patterns.cache.lookup import CacheRequest, Lookup, ReadResult, Result
 from pycluster.client.patterns.cache.shared_reads import SharedReads
-from pycluster.client.patterns.cache.single_flight import Event, Flight, Flights, LoadOutcome
+from pycluster.client.patterns.cache.single_flight import Event, InFlightLoad, InFlightLoads, LoadOutcome
 from pycluster.client.patterns.errors import LoadFailedError, LoadTimeoutError, SerializationError
-from pycluster.client.patterns.steps.steps import InBackground, Load, Steps, WaitFor
-from pycluster.client.patterns.values.envelope import ERROR, SHAPED, Entry, LoadLock
+from pycluster.client.patterns.steps.steps import CallLoader, RunInBackground, Steps, WaitForEvent
+from pycluster.client.patterns.values.envelope import FLAG_ERROR, FLAG_TYPE_CONVERTED, Entry, LoadLock
 from pycluster.client.patterns.values.values import EncodedValue, ValueCodec
 from pycluster.client.routing.circuit_breaker import CircuitBreaker
 from pycluster.runtime import clock
 
 log = logging.getLogger(__name__)
 
-BLOCKED_MAX: Final = 8
+BLOCKED_CONNECTIONS_MAX: Final = 8
 """Maximum number of connections that may block waiting for other processes."""
 
 
@@ -47,7 +47,7 @@ def wait_limits(options: ClientOptions) -> WaitLimits:
     """Derive wait limits that leave connections for other commands and stay within the command timeout."""
     return {
         "wait_slice_s": min(1.0, options.timeout_s / 2),
-        "blocked_max": min(BLOCKED_MAX, options.pool_size_max // 4),
+        "blocked_max": min(BLOCKED_CONNECTIONS_MAX, options.pool_size_max // 4),
     }
 
 
@@ -72,13 +72,13 @@ class ReadThrough(Lookup):
         event: Callable[[], Event],
         *,
         wait_slice_s: float = 1.0,
-        blocked_max: int = BLOCKED_MAX,
+        blocked_max: int = BLOCKED_CONNECTIONS_MAX,
         now_ms: Callable[[], int] = clock.unix_ms,
         monotonic_ms: Callable[[], int] = clock.monotonic_ms,
         random_share: Callable[[], float] = clock.random_fraction,
     ) -> None:
         super().__init__(values, breaker, now_ms, monotonic_ms)
-        self.flights, self.counts = Flights(event), Counts()
+        self.flights, self.counts = InFlightLoads(event), CacheCounters()
         self._shared_reads = SharedReads(event)
         self._random_fraction = random_share
         self.load_locks = LoadLocks(wait_slice_s, blocked_max, random_share, now_ms)
@@ -106,7 +106,7 @@ class ReadThrough(Lookup):
         )
         counts = self.counts
         if seen is not None and seen.entry is not None:
-            result = self.result(seen.entry, request)
+            result = self.decode_result(seen.entry, request)
             if result is not None:
                 counts.hits += 1
                 if self.should_refresh(seen.entry, request):
@@ -121,7 +121,7 @@ class ReadThrough(Lookup):
             return (yield from self._load(request, seen))
         finally:
             if seen is not None and seen.is_granted and seen.raw is not None:
-                self.grants.withdraw(seen.raw)
+                self.grants.withdraw_lock(seen.raw)
 
     # Loading a missing value.
 
@@ -134,7 +134,7 @@ class ReadThrough(Lookup):
             if is_leader:
                 outcome = None
                 try:
-                    result, outcome = yield from self._lead(request, seen, flight)
+                    result, outcome = yield from self._load_as_leader(request, seen, flight)
                 except Exception as exc:
                     outcome = LoadOutcome(error=exc)
                     raise
@@ -142,7 +142,7 @@ class ReadThrough(Lookup):
                     self.flights.complete(request.key, flight, outcome)
                 return result.get()
             check_count = flight.check_count
-            if not (yield WaitFor(flight.done, timeout_ms)):
+            if not (yield WaitForEvent(flight.done, timeout_ms)):
                 raise LoadTimeoutError(request.key, timeout_ms / 1_000)
             outcome = flight.outcome
             # The leader's value may predate a write that completed before this call started.
@@ -150,48 +150,48 @@ class ReadThrough(Lookup):
             if outcome is not None and outcome.error is not None and not outcome.batch_keys:
                 raise outcome.error
             if outcome is not None and outcome.entry is not None and (recent or started_after_call):
-                shared = self.result(outcome.entry, request)
+                shared = self.decode_result(outcome.entry, request)
                 if shared is not None:
                     return shared.get()
             started_after_call = True
             seen = yield from self._try_read(request)
             if seen is not None and seen.entry is not None:
-                found = self.result(seen.entry, request)
+                found = self.decode_result(seen.entry, request)
                 if found is not None:
                     return found.get()
                 seen = ReadResult(seen.raw)
 
-    def _lead(
-        self, request: CacheRequest, seen: ReadResult | None, flight: Flight
+    def _load_as_leader(
+        self, request: CacheRequest, seen: ReadResult | None, flight: InFlightLoad
     ) -> Steps[tuple[Result, LoadOutcome]]:
         """Get the value for all callers in this process: wait for another process's load, or load it here."""
         new = self.load_locks.new(request.key)
         until_ms = self.monotonic_ms() + 2 * request.policy.load_timeout_ms
         while seen is not None:
             if seen.entry is not None:
-                result = self.result(seen.entry, request)
+                result = self.decode_result(seen.entry, request)
                 if result is not None:
                     return result, LoadOutcome(seen.entry)
                 seen = ReadResult(seen.raw)
-            granted = None if seen.load_lock is None else self.grants.take(seen.raw, new)
+            granted = None if seen.load_lock is None else self.grants.take_granted_lock(seen.raw, new)
             claim = granted or new
             wait_ms = 0 if granted else (yield from self._wait_ms(claim, seen, until_ms))
             if not wait_ms:
                 try:
-                    if (yield from self._claim(claim, seen)):
+                    if (yield from self._acquire_load_lock(claim, seen)):
                         return (yield from self._load_and_store(request, claim, flight))
                 except GeneratorExit:
                     raise
                 except BaseException as exc:
-                    yield from self._release(claim, encode_failure(exc))
+                    yield from self._release_load_lock(claim, encode_failure(exc))
                     raise
             elif seen.load_lock is not None:
-                notified = yield from self._wait_for(request.key, seen.load_lock, wait_ms)
+                notified = yield from self._wait_for_other_load(request.key, seen.load_lock, wait_ms)
                 if isinstance(notified, LoadFailedError):
                     break  # load without the lock: taking turns would delay every caller's failure
                 if isinstance(notified, Exception):
                     raise notified
-                if notified is not None and (result := self.result(notified, request)) is not None:
+                if notified is not None and (result := self.decode_result(notified, request)) is not None:
                     return result, LoadOutcome(
                         notified, invalidated=True
                     )  # callers that joined later may need a newer value
@@ -210,13 +210,13 @@ class ReadThrough(Lookup):
         if self.monotonic_ms() >= until_ms:
             return 0
         try:
-            life_ms = yield from self.load_locks.lease_ms(claim.key, seen.load_lock)
+            life_ms = yield from self.load_locks.remaining_lease_ms(claim.key, seen.load_lock)
         except ClusterError as exc:
-            self.tolerate(exc, claim.key)
+            self.handle_cluster_error(exc, claim.key)
             life_ms = HOLDER_TIMEOUT_MS
         return max(0, min(life_ms, until_ms - self.monotonic_ms()))
 
-    def _claim(self, claim: Claim, seen: ReadResult) -> Steps[bool]:
+    def _acquire_load_lock(self, claim: Claim, seen: ReadResult) -> Steps[bool]:
         """Store the load lock in place of ``seen``. Return False if the key has changed in the meantime."""
         # granted by the read, or stored by an attempt whose reply was lost
         if seen.raw is not None and claim.is_ours(seen.raw):
@@ -225,21 +225,23 @@ class ReadThrough(Lookup):
         try:
             return (yield from self.load_locks.claim(claim, seen.raw, join=seen.load_lock is not None))
         except ClusterError as exc:
-            self.tolerate(exc, claim.key)
+            self.handle_cluster_error(exc, claim.key)
             return True  # the cluster is unavailable, so load without coordination
 
-    def _wait_for(self, key: str, load_lock: LoadLock, wait_ms: int) -> Steps[Entry | Exception | None]:
+    def _wait_for_other_load(
+        self, key: str, load_lock: LoadLock, wait_ms: int
+    ) -> Steps[Entry | Exception | None]:
         """Wait a limited time for another process to load the value. See :meth:`LoadLocks.wait`."""
         try:
             return (yield from self.load_locks.wait(key, load_lock, wait_ms))
         except ClusterError as exc:
-            self.tolerate(exc, key)
+            self.handle_cluster_error(exc, key)
             return None
 
     # Loading and storing.
 
     def _load_and_store(
-        self, request: CacheRequest, claim: Claim | None, flight: Flight
+        self, request: CacheRequest, claim: Claim | None, flight: InFlightLoad
     ) -> Steps[tuple[Result, LoadOutcome]]:
         """Call the loader and replace the claim with its value. If ``claim`` is None, the value is not
         stored.
@@ -249,26 +251,30 @@ class ReadThrough(Lookup):
             try:
                 tags = yield from request.tags.ensure_versions(policy.ttl_ms + policy.stale_ms)
             except ClusterError as exc:
-                self.tolerate(exc, request.key)
+                self.handle_cluster_error(exc, request.key)
                 claim = None
         started_us = clock.monotonic_us()
         result, value, flags = Result(), None, 0
         try:
-            renewal = None if claim is None else self.load_locks.renewal(claim, policy.load_timeout_ms)
-            value = yield Load(request.key, policy.cancel_after_ms, renewal)
+            renewal = None if claim is None else self.load_locks.make_renewal(claim, policy.load_timeout_ms)
+            value = yield CallLoader(request.key, policy.cancel_after_ms, renewal)
             result = Result(value)
         except policy.absent_errors as exc:
-            result, value, flags = Result(error=exc), encode_absent_error(exc, policy.absent_errors), ERROR
+            result, value, flags = (
+                Result(error=exc),
+                encode_absent_error(exc, policy.absent_errors),
+                FLAG_ERROR,
+            )
             if value is None:
                 if claim is not None:
-                    yield from self._release(claim, encode_failure(exc))
+                    yield from self._release_load_lock(claim, encode_failure(exc))
                 return result, LoadOutcome(error=exc)
         encode, fresh_ms = self.encode(request, value, started_us, tags, flags)
         flight.check_count += 1
         if claim is None:
             return result, LoadOutcome(encode.entry)
         if not fresh_ms:  # cache neither this value nor the old one, but pass this one to the waiters
-            yield from self._release(claim, NO_RESULT if encode.parts else encode.head)
+            yield from self._release_load_lock(claim, NO_RESULT_MESSAGE if encode.parts else encode.head)
             return result, LoadOutcome(encode.entry)
         stored = yield from self._store(request, claim, encode, fresh_ms + policy.stale_ms)
         return result, LoadOutcome(encode.entry, invalidated=not stored)
@@ -280,11 +286,11 @@ class ReadThrough(Lookup):
         cached.
         """
         policy = request.policy
-        fresh_ms = policy.absent_ttl_ms if value is None or flags else policy.fresh_ms(value)
+        fresh_ms = policy.absent_ttl_ms if value is None or flags else policy.fresh_duration_ms(value)
         plain, shape_error = value, None
         if not flags and (shape := request.get_shape()) is not None:
             try:
-                plain, flags = shape.encode(value), SHAPED
+                plain, flags = shape.encode(value), FLAG_TYPE_CONVERTED
             except SerializationError as exc:  # the serializer may still support the value natively
                 shape_error = exc
         try:
@@ -305,15 +311,15 @@ class ReadThrough(Lookup):
         """Store the value. Return False if the key was deleted or invalidated during the load."""
         try:
             yield from self.values.store_parts(encode, ttl_ms)
-            stored, versions = yield from self.load_locks.replace(
+            stored, versions = yield from self.load_locks.replace_claim(
                 claim, encode.head, ttl_ms, request.tags.read_commands()
             )
             return stored and request.tags.encode_versions(versions) == encode.entry.tags
         except ClusterError as exc:
-            self.tolerate(exc, request.key)
+            self.handle_cluster_error(exc, request.key)
             return True
 
-    def _release(self, claim: Claim, message: bytes) -> Steps[None]:
+    def _release_load_lock(self, claim: Claim, message: bytes) -> Steps[None]:
         """Release the load lock and notify the waiters."""
         try:
             yield from self.load_locks.release(claim, message)
@@ -334,7 +340,7 @@ class ReadThrough(Lookup):
         """Refresh a value. Return None if the caller should use the old value."""
         if request.key in self.flights:
             return None
-        if (yield InBackground(lambda: self._reload(request, seen))):
+        if (yield RunInBackground(lambda: self._reload(request, seen))):
             return None
         return (yield from self._reload(request, seen))
 
@@ -365,9 +371,9 @@ class ReadThrough(Lookup):
 _caches: weakref.WeakSet[ReadThrough] = weakref.WeakSet()
 
 
-def _reset_all() -> None:
+def _reset_all_after_fork() -> None:
     for cache in list(_caches):
         cache.reset_after_fork()
 
 
-os.register_at_fork(after_in_child=_reset_all)
+os.register_at_fork(after_in_child=_reset_all_after_fork)

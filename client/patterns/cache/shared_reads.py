@@ -8,7 +8,7 @@ from typing import Any, Final, TypeVar
 import attrs
 
 from pycluster.client.patterns.cache.single_flight import Event
-from pycluster.client.patterns.steps.steps import Steps, WaitFor
+from pycluster.client.patterns.steps.steps import Steps, WaitForEvent
 
 R = TypeVar("R")
 
@@ -70,7 +70,7 @@ class SharedReads:
                     self._shared.pop(name, None)
                     candidate.done.set()
                 return candidate.result  # type: ignore[no-any-return]
-            yield WaitFor(read.done, WAIT_TIMEOUT_MS)
+            yield WaitForEvent(read.done, WAIT_TIMEOUT_MS)
             if is_recent and read.result is not _UNSET:
                 return read.result  # type: ignore[no-any-return]
         return (yield from steps())

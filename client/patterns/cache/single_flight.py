@@ -36,7 +36,7 @@ class LoadOutcome:
 
 
 @attrs.define(eq=False)
-class Flight:
+class InFlightLoad:
     """A load in progress.
 
     Attributes:
@@ -51,7 +51,7 @@ class Flight:
     outcome: LoadOutcome | None = None
 
 
-class Flights:
+class InFlightLoads:
     """The in-progress loads of a process, by key.
 
     Thread-safe, because each step is a single atomic dict operation.
@@ -62,18 +62,18 @@ class Flights:
 
     def __init__(self, event: Callable[[], Event]) -> None:
         self._event: Final = event
-        self._flights: dict[str, Flight] = {}
+        self._flights: dict[str, InFlightLoad] = {}
 
-    def join(self, key: str) -> tuple[Flight, bool]:
+    def join(self, key: str) -> tuple[InFlightLoad, bool]:
         """Join or start the load of ``key``. Return the flight and whether the caller is its leader.
 
         The leader must perform the load and call :meth:`complete`.
         """
-        candidate = Flight(self._event())
+        candidate = InFlightLoad(self._event())
         flight = self._flights.setdefault(key, candidate)
         return flight, flight is candidate
 
-    def complete(self, key: str, flight: Flight, outcome: LoadOutcome | None) -> None:
+    def complete(self, key: str, flight: InFlightLoad, outcome: LoadOutcome | None) -> None:
         """Complete a load and wake its waiters."""
         flight.outcome = outcome
         if self._flights.get(key) is flight:

@@ -7,11 +7,11 @@ from typing import Any
 
 import attrs
 
-from pycluster.client.patterns.cache.single_flight import Flights
+from pycluster.client.patterns.cache.single_flight import InFlightLoads
 from pycluster.client.patterns.cache.tags import Tags, tags_of
-from pycluster.client.patterns.steps.durations import Duration, milliseconds
-from pycluster.client.patterns.steps.steps import Send, SendAll, Steps, read, write
-from pycluster.client.patterns.values.envelope import ERROR, Entry, parse_envelope
+from pycluster.client.patterns.steps.durations import Duration, to_milliseconds
+from pycluster.client.patterns.steps.steps import Send, SendAll, Steps, read_request, write_request
+from pycluster.client.patterns.values.envelope import FLAG_ERROR, Entry, parse_envelope
 from pycluster.client.patterns.values.values import ValueCodec
 from pycluster.runtime import clock
 
@@ -28,15 +28,15 @@ class Store:
 
     prefix: str
     values: ValueCodec
-    flights: Flights
+    flights: InFlightLoads
 
     def get(self, key: str, default: Any) -> Steps[Any]:
         """Return the cached value or ``default``. Raises UnreadableValueError."""
-        raw = yield Send(read("GET", self.prefix + key))
+        raw = yield Send(read_request("GET", self.prefix + key))
         if raw is None:
             return default
         found = parse_envelope(raw)
-        if not isinstance(found, Entry) or found.flags & ERROR:
+        if not isinstance(found, Entry) or found.flags & FLAG_ERROR:
             return default
         if found.tags:
             tags = tags_of(self.prefix, found)
@@ -47,7 +47,7 @@ class Store:
 
     def set(self, key: str, value: Any, ttl: Duration, tags: Iterable[str]) -> Steps[None]:
         """Store a value. Raises SerializationError."""
-        ttl_ms = milliseconds(ttl, "ttl")
+        ttl_ms = to_milliseconds(ttl, "ttl")
         tag_versions = yield from Tags.of(self.prefix, tags).ensure_versions(ttl_ms)
         full_key = self.prefix + key
         encoded = self.values.encode(
@@ -55,7 +55,7 @@ class Store:
         )
         yield from self.values.store_parts(encoded, ttl_ms)
         self.flights.forget(full_key)
-        yield Send(write("SET", full_key, encoded.head, "PX", ttl_ms, repeatable=True))
+        yield Send(write_request("SET", full_key, encoded.head, "PX", ttl_ms, repeatable=True))
         self.flights.forget(full_key)
 
     def delete(self, keys: Sequence[str]) -> Steps[int]:
@@ -66,7 +66,7 @@ class Store:
         """Delete keys that already include the prefix."""
         deleted = 0
         # A retry after a lost reply may undercount, but leaving a key undeleted would be worse.
-        for reply in (yield SendAll([write("UNLINK", key, repeatable=True) for key in full_keys])):
+        for reply in (yield SendAll([write_request("UNLINK", key, repeatable=True) for key in full_keys])):
             if isinstance(reply, Exception):
                 raise reply
             deleted += reply

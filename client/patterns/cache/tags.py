@@ -14,14 +14,14 @@ from typing import Any, Final
 import attrs
 
 from pycluster.client.errors import UsageError
-from pycluster.client.patterns.steps.steps import SendAll, Steps, read, write
+from pycluster.client.patterns.steps.steps import SendAll, Steps, read_request, write_request
 from pycluster.client.patterns.values.envelope import Entry
 from pycluster.client.protocol.request import Request
 from pycluster.runtime import clock
 
-VERSION_CHARACTERS: Final = 16
-LIST_BYTES_MAX: Final = 65_535
-PERIOD_MIN_MS: Final = 60_000
+VERSION_LENGTH: Final = 16
+TAG_LIST_BYTES_MAX: Final = 65_535
+VERSION_TTL_PERIOD_MIN_MS: Final = 60_000
 
 
 @attrs.frozen
@@ -45,10 +45,10 @@ class Tags:
         for name in names:
             if not isinstance(name, str) or not name or "\n" in name:
                 raise UsageError(f"invalid tag {name!r}: a tag must be a non-empty, single-line string")
-            size += 4 * len(name) + VERSION_CHARACTERS + 1  # at most four UTF-8 bytes per character
-        if size > LIST_BYTES_MAX:
+            size += 4 * len(name) + VERSION_LENGTH + 1  # at most four UTF-8 bytes per character
+        if size > TAG_LIST_BYTES_MAX:
             raise UsageError(
-                f"too many tags: {len(names)} tags take up to {size} bytes, and the limit is {LIST_BYTES_MAX}"
+                f"too many tags: {len(names)} tags take up to {size} bytes, and the limit is {TAG_LIST_BYTES_MAX}"
             )
         return cls(prefix, tuple(dict.fromkeys(names)))
 
@@ -59,7 +59,7 @@ class Tags:
 
     def read_commands(self) -> list[Request[Any]]:
         """Return the commands that read the tag versions. Pass their replies to :meth:`encode_versions`."""
-        return [read("GET", key) for key in self.keys]
+        return [read_request("GET", key) for key in self.keys]
 
     def encode_versions(self, versions: Sequence[Any]) -> bytes | None:
         """Encode the tag versions as a valid value stores them. Return None if a tag has no version (no value
@@ -84,24 +84,24 @@ class Tags:
             return b""
         # Round the expiry up to fixed periods. Changing it on every load would invalidate the key in all near
         # caches.
-        period_ms = max(ttl_ms, PERIOD_MIN_MS)
+        period_ms = max(ttl_ms, VERSION_TTL_PERIOD_MIN_MS)
         end_ms = (clock.unix_ms() // period_ms + 2) * period_ms
         requests = []
         for key in self.keys:
             version = clock.new_token()
             requests += [
-                write("SET", key, version, "NX", "PXAT", end_ms, repeatable=True),
-                write("PEXPIREAT", key, end_ms, "GT", repeatable=True),
-                read("GET", key),
+                write_request("SET", key, version, "NX", "PXAT", end_ms, repeatable=True),
+                write_request("PEXPIREAT", key, end_ms, "GT", repeatable=True),
+                read_request("GET", key),
             ]
         replies = yield SendAll(requests)
         # If a tag was invalidated concurrently, use a dummy version so that the value is invalid from the
         # start.
-        return self.encode_versions([reply or b"-" * VERSION_CHARACTERS for reply in replies[2::3]]) or b""
+        return self.encode_versions([reply or b"-" * VERSION_LENGTH for reply in replies[2::3]]) or b""
 
     def invalidate(self) -> Steps[None]:
         """Invalidate all values that have any of these tags."""
-        for reply in (yield SendAll([write("UNLINK", key, repeatable=True) for key in self.keys])):
+        for reply in (yield SendAll([write_request("UNLINK", key, repeatable=True) for key in self.keys])):
             if isinstance(reply, Exception):
                 raise reply
 
@@ -109,4 +109,4 @@ class Tags:
 def tags_of(prefix: str, entry: Entry) -> Tags:
     """Return the tags of a stored value."""
     lines = entry.tags.decode("utf-8", "surrogateescape").split("\n")[:-1]
-    return Tags(prefix, tuple(line[VERSION_CHARACTERS:] for line in lines))
+    return Tags(prefix, tuple(line[VERSION_LENGTH:] for line in lines))

@@ -18,7 +18,7 @@ from pycluster.client.patterns.django.key_pattern import KeyPattern, escape_glob
 from pycluster.client.patterns.django.plain_values import PlainValues
 from pycluster.client.patterns.steps.outages import AnyCluster, OutagePolicy, is_available
 from pycluster.client.patterns.steps.steps import Steps
-from pycluster.client.patterns.values.parts import is_part
+from pycluster.client.patterns.values.parts import is_part_key
 from pycluster.client.patterns.values.serializers import (
     MSGPACK,
     PICKLE,
@@ -27,7 +27,7 @@ from pycluster.client.patterns.values.serializers import (
     Serializer,
     resolve_serializer,
 )
-from pycluster.client.patterns.values.values import COMPRESS_ABOVE_DEFAULT, ValueCodec
+from pycluster.client.patterns.values.values import COMPRESS_ABOVE_DEFAULT_BYTES, ValueCodec
 from pycluster.client.routing.circuit_breaker import is_outage
 from pycluster.client.url import URL_SEPARATOR
 
@@ -63,7 +63,7 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
         serializer = resolve_serializer(settings.pop("serializer", "json"), SERIALIZERS)
         for option in _IGNORED_OPTIONS:
             settings.pop(option, None)
-        compress_above = settings.pop("compress_above", COMPRESS_ABOVE_DEFAULT)
+        compress_above = settings.pop("compress_above", COMPRESS_ABOVE_DEFAULT_BYTES)
         ignore_exceptions = settings.pop("ignore_exceptions", None)
         self._ignore_exceptions = (
             getattr(site, "DJANGO_REDIS_IGNORE_EXCEPTIONS", False)
@@ -77,17 +77,17 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
         """Run ``steps``. Return ``fallback`` if the cluster is unavailable and ``ignore_exceptions`` is
         set.
         """
-        driver = CLIENTS.blocking(self._config)
+        driver = CLIENTS.blocking_driver(self._config)
         return driver.run(self._with_fallback(driver.client, key, steps, fallback))
 
     async def _arun(self, key: str, steps: Steps[R], fallback: R) -> R:
-        driver = CLIENTS.for_running_loop(self._config)
+        driver = CLIENTS.async_driver(self._config)
         return await driver.run(self._with_fallback(driver.client, key, steps, fallback))
 
     def _with_fallback(self, client: AnyCluster, key: str, steps: Steps[R], fallback: R) -> Steps[R]:
         if not self._ignore_exceptions:
             return steps
-        return OutagePolicy.of(client, "allow").run_with_fallback(key, steps, lambda _: fallback)
+        return OutagePolicy.from_mode(client, "allow").run_with_fallback(key, steps, lambda _: fallback)
 
     @contextmanager
     def _suppress_outages(self) -> Iterator[None]:
@@ -111,22 +111,22 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
             timeout = timeout.total_seconds()
         return None if timeout is None else max(0, round(timeout * 1_000))
 
-    def _keys(self, keys: Iterable[Any], version: int | None) -> dict[str, Any]:
+    def _make_full_keys(self, keys: Iterable[Any], version: int | None) -> dict[str, Any]:
         return {self.make_and_validate_key(key, version=version): key for key in keys}
 
     def close(self, **_: Any) -> None:
         """Close the connections of closed event loops. Django calls this after each request."""
-        CLIENTS.sweep()
+        CLIENTS.close_stale_clients()
 
     @property
     def _client(self) -> Cluster[Any]:
-        return CLIENTS.blocking(self._config).client
+        return CLIENTS.blocking_driver(self._config).client
 
     @property
     def _aclient(self) -> AsyncCluster[Any]:
-        return CLIENTS.for_running_loop(self._config).client
+        return CLIENTS.async_driver(self._config).client
 
-    def _pattern(self, pattern: str, version: int | None) -> str:
+    def _make_scan_pattern(self, pattern: str, version: int | None) -> str:
         mark = "\0"
         return escape_glob(self.make_key(mark, version=version)).replace(mark, pattern)
 
@@ -134,7 +134,7 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
         """Yield the keys that match ``pattern``. With ``ignore_exceptions``, yield nothing during an
         outage.
         """
-        driver = CLIENTS.blocking(self._config)
+        driver = CLIENTS.blocking_driver(self._config)
         if self._ignore_exceptions and not driver.run(is_available(driver.client.breaker, pattern)):
             return
         with self._suppress_outages():
@@ -143,7 +143,7 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
     async def _ascan(
         self, pattern: str, itersize: int | None, type: str | None = None
     ) -> AsyncIterator[bytes | str]:
-        driver = CLIENTS.for_running_loop(self._config)
+        driver = CLIENTS.async_driver(self._config)
         if self._ignore_exceptions and not await driver.run(is_available(driver.client.breaker, pattern)):
             return
         with self._suppress_outages():
@@ -185,4 +185,4 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
 
 def _count_values(deleted: int, keys: list[Any]) -> int:
     """Return the number of deleted values, not counting the extra part keys of large values."""
-    return max(0, deleted - sum(map(is_part, keys)))
+    return max(0, deleted - sum(map(is_part_key, keys)))

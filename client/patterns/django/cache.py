@@ -11,10 +11,10 @@ from django.core.cache.backends.base import DEFAULT_TIMEOUT
 
 from pycluster.client.errors import UsageError
 from pycluster.client.patterns.django.backend import Backend
-from pycluster.client.patterns.django.key_pattern import key_pattern
+from pycluster.client.patterns.django.key_pattern import infer_key_pattern
 from pycluster.client.patterns.django.lock import AsyncCacheLock, CacheLock, lock_settings
 from pycluster.client.patterns.steps.outages import InOutage
-from pycluster.client.patterns.values.parts import is_part
+from pycluster.client.patterns.values.parts import is_part_key
 from pycluster.runtime import clock
 
 
@@ -67,7 +67,7 @@ class ClusterCache(Backend):
         name = self.make_and_validate_key(key, version=version)
         return self._run(
             name,
-            self._values.set(name, value, self._ttl_ms(timeout), condition=_set_condition(nx, xx)),
+            self._values.set(name, value, self._ttl_ms(timeout), condition=_nx_xx_flag(nx, xx)),
             False,
         )
 
@@ -85,7 +85,7 @@ class ClusterCache(Backend):
         name = self.make_and_validate_key(key, version=version)
         return await self._arun(
             name,
-            self._values.set(name, value, self._ttl_ms(timeout), condition=_set_condition(nx, xx)),
+            self._values.set(name, value, self._ttl_ms(timeout), condition=_nx_xx_flag(nx, xx)),
             False,
         )
 
@@ -106,11 +106,11 @@ class ClusterCache(Backend):
         return bool(await self._arun(name, self._values.delete([name]), 0))
 
     def get_many(self, keys: Iterable[Any], version: int | None = None) -> dict[Any, Any]:
-        names = self._keys(keys, version)
+        names = self._make_full_keys(keys, version)
         return self._run(next(iter(names), ""), self._values.get_many(names), {})
 
     async def aget_many(self, keys: Iterable[Any], version: int | None = None) -> dict[Any, Any]:
-        names = self._keys(keys, version)
+        names = self._make_full_keys(keys, version)
         return await self._arun(next(iter(names), ""), self._values.get_many(names), {})
 
     def has_key(self, key: Any, version: int | None = None) -> bool:
@@ -144,19 +144,19 @@ class ClusterCache(Backend):
         return []
 
     def delete_many(self, keys: Iterable[Any], version: int | None = None) -> None:
-        names = self._keys(keys, version)
+        names = self._make_full_keys(keys, version)
         self._run(next(iter(names), ""), self._values.delete(names), 0)
 
     async def adelete_many(self, keys: Iterable[Any], version: int | None = None) -> None:
-        names = self._keys(keys, version)
+        names = self._make_full_keys(keys, version)
         await self._arun(next(iter(names), ""), self._values.delete(names), 0)
 
     def clear(self) -> None:
         """Delete this cache's keys, across all versions. Other databases and data types are not affected."""
-        self._delete_matching(key_pattern(self.make_key, self.version), type="string")
+        self._delete_matching(infer_key_pattern(self.make_key, self.version), type="string")
 
     async def aclear(self) -> None:
-        await self._adelete_matching(key_pattern(self.make_key, self.version), type="string")
+        await self._adelete_matching(infer_key_pattern(self.make_key, self.version), type="string")
 
     # django-redis extensions.
 
@@ -169,28 +169,28 @@ class ClusterCache(Backend):
     ) -> Iterator[str]:
         """Like :meth:`keys`, but iterate over the keys incrementally."""
         prefix = self.make_key("", version=version)
-        for name in self._scan(self._pattern(search, version), itersize):
-            if not is_part(name):
-                yield _text(name).removeprefix(prefix)
+        for name in self._scan(self._make_scan_pattern(search, version), itersize):
+            if not is_part_key(name):
+                yield _to_str(name).removeprefix(prefix)
 
     async def aiter_keys(
         self, search: str = "*", itersize: int | None = None, version: int | None = None
     ) -> AsyncIterator[str]:
         """Async version of :meth:`iter_keys`."""
         prefix = self.make_key("", version=version)
-        async for name in self._ascan(self._pattern(search, version), itersize):
-            if not is_part(name):
-                yield _text(name).removeprefix(prefix)
+        async for name in self._ascan(self._make_scan_pattern(search, version), itersize):
+            if not is_part_key(name):
+                yield _to_str(name).removeprefix(prefix)
 
     def delete_pattern(self, pattern: str, version: int | None = None, itersize: int | None = None) -> int:
         """Delete all keys that match a pattern, such as ``"user:7:*"``, and return how many were deleted."""
-        return self._delete_matching(self._pattern(pattern, version), itersize)
+        return self._delete_matching(self._make_scan_pattern(pattern, version), itersize)
 
     async def adelete_pattern(
         self, pattern: str, version: int | None = None, itersize: int | None = None
     ) -> int:
         """Async version of :meth:`delete_pattern`."""
-        return await self._adelete_matching(self._pattern(pattern, version), itersize)
+        return await self._adelete_matching(self._make_scan_pattern(pattern, version), itersize)
 
     def expire(self, key: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
         """Set a key's TTL and return whether the key exists."""
@@ -217,11 +217,11 @@ class ClusterCache(Backend):
 
     def ttl(self, key: Any, version: int | None = None) -> int | None:
         """Return a key's TTL in seconds, None if it never expires, or 0 if it does not exist."""
-        return _seconds(self.pttl(key, version))
+        return _round_to_seconds(self.pttl(key, version))
 
     async def attl(self, key: Any, version: int | None = None) -> int | None:
         """Async version of :meth:`ttl`."""
-        return _seconds(await self.apttl(key, version))
+        return _round_to_seconds(await self.apttl(key, version))
 
     def pttl(self, key: Any, version: int | None = None) -> int | None:
         """Return a key's TTL in milliseconds, None if it never expires, or 0 if it does not exist."""
@@ -270,16 +270,16 @@ class ClusterCache(Backend):
         return AsyncCacheLock(self._aclient, name, **lock_settings(timeout, blocking_timeout, outage))
 
 
-def _text(name: bytes | str) -> str:
+def _to_str(name: bytes | str) -> str:
     return name if isinstance(name, str) else name.decode("utf-8", "surrogateescape")
 
 
-def _set_condition(nx: bool, xx: bool) -> str:
+def _nx_xx_flag(nx: bool, xx: bool) -> str:
     if nx and xx:
         raise UsageError("nx and xx are mutually exclusive")
     return "NX" if nx else "XX" if xx else ""
 
 
-def _seconds(remaining_ms: int | None) -> int | None:
+def _round_to_seconds(remaining_ms: int | None) -> int | None:
     # Round as the TTL command does.
     return None if remaining_ms is None else (remaining_ms + 500) // 1_000

@@ -42,7 +42,7 @@ class Clients:
     """Holds one blocking client for all threads, and one async client per running event loop.
 
     Under WSGI, each async view runs in its own short-lived event loop. A client whose loop has closed is
-    therefore reused by the next loop, and :meth:`sweep` closes its connections.
+    therefore reused by the next loop, and :meth:`close_stale_clients` closes its connections.
     """
 
     def __init__(self) -> None:
@@ -50,7 +50,7 @@ class Clients:
         self._blocking: dict[str, BlockingDriver] = {}
         self._async: dict[str, dict[asyncio.AbstractEventLoop, AsyncDriver]] = {}
 
-    def blocking(self, config: ClientConfig) -> BlockingDriver:
+    def blocking_driver(self, config: ClientConfig) -> BlockingDriver:
         """Return the driver of the blocking client that all threads share."""
         if driver := self._blocking.get(config.name):
             return driver
@@ -59,7 +59,7 @@ class Clients:
                 self._blocking[config.name] = BlockingDriver(Cluster.from_url(config.urls, **config.settings))
             return self._blocking[config.name]
 
-    def for_running_loop(self, config: ClientConfig) -> AsyncDriver:
+    def async_driver(self, config: ClientConfig) -> AsyncDriver:
         """Return the driver of the async client for the running event loop."""
         loop = asyncio.get_running_loop()
         with self._lock:
@@ -73,7 +73,7 @@ class Clients:
                 )
             return driver
 
-    def sweep(self) -> None:
+    def close_stale_clients(self) -> None:
         """Close the connections of event loops that have been closed."""
         with self._lock:
             for drivers in self._async.values():

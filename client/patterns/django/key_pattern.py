@@ -9,11 +9,11 @@ from typing import Any, Final, NamedTuple
 
 _KEY_MARKER: Final = "pyclusterkeymarker"
 _VERSION_MARKER: Final = 918_273_645
-_KEY_ENDINGS: Final = ("", " key:with.separators", "k" * 2_000)
+_SAMPLE_KEY_SUFFIXES: Final = ("", " key:with.separators", "k" * 2_000)
 """One sample for each kind of key that key functions may treat differently: short, with whitespace, and
 long.
 """
-_HEX_DIGEST: Final = re.compile("[0-9a-f]{16,}")
+_HEX_DIGEST_PATTERN: Final = re.compile("[0-9a-f]{16,}")
 
 
 class KeyPattern(NamedTuple):
@@ -33,7 +33,7 @@ class KeyPattern(NamedTuple):
         return self.regex is None or self.regex.fullmatch(text) is not None
 
 
-def key_pattern(make_key: Callable[[str, Any], str], version: Any) -> KeyPattern:
+def infer_key_pattern(make_key: Callable[[str, Any], str], version: Any) -> KeyPattern:
     """Run the key function on sample keys, and generalise its results.
 
     Where the function embeds key and version unchanged, wildcards replace them. Keys that it hashes or
@@ -50,19 +50,19 @@ def key_pattern(make_key: Callable[[str, Any], str], version: Any) -> KeyPattern
     wildcards = {_KEY_MARKER: ".*", str(_VERSION_MARKER): r"-?\d+" if isinstance(version, int) else ".*"}
     template = "".join(wildcards.get(piece) or re.escape(piece) for piece in pieces)
     forms, samples = set(), []
-    for ending in _KEY_ENDINGS:
+    for ending in _SAMPLE_KEY_SUFFIXES:
         keys = [make_key(f"{digit}{ending}", one) for digit in range(10) for one in versions]
         is_embedded = all(re.fullmatch(template, key, re.DOTALL) for key in keys)
-        forms.add(f"{template}(?::part:.*)?" if is_embedded else _rewritten_form(keys))
+        forms.add(f"{template}(?::part:.*)?" if is_embedded else _rewritten_key_regex(keys))
         samples += keys
     glob = escape_glob(commonprefix(samples)) + "*"  # noqa: RUF071  these are keys, not paths
     return KeyPattern(glob, re.compile("|".join(sorted(forms)), re.DOTALL))
 
 
-def _rewritten_form(keys: Sequence[str]) -> str:
+def _rewritten_key_regex(keys: Sequence[str]) -> str:
     """Return a regular expression for keys that do not contain the original key and version."""
     prefix = commonprefix(keys)  # noqa: RUF071  these are keys, not paths
-    if not prefix and all(_HEX_DIGEST.fullmatch(key) and len(key) == len(keys[0]) for key in keys):
+    if not prefix and all(_HEX_DIGEST_PATTERN.fullmatch(key) and len(key) == len(keys[0]) for key in keys):
         return f"[0-9a-f]{{{len(keys[0])}}}(?::part:.*)?"
     return f"{re.escape(prefix)}.*"
 

@@ -8,7 +8,7 @@ from typing import Any, Final
 from pycluster.client.async_cluster import AsyncCluster
 from pycluster.client.cluster import Cluster
 from pycluster.client.patterns.errors import LockError, LockLostError, LockTimeoutError
-from pycluster.client.patterns.locks.lock import WAIT_DEFAULT_S, AsyncLock, Lock
+from pycluster.client.patterns.locks.lock import ACQUIRE_TIMEOUT_DEFAULT_S, AsyncLock, Lock
 from pycluster.client.patterns.locks.locking import Held
 from pycluster.client.patterns.steps.outages import InOutage
 from pycluster.runtime import clock
@@ -21,12 +21,12 @@ def lock_settings(timeout: float | None, blocking_timeout: float | None, outage:
     return {
         "ttl": LOCK_TTL_DEFAULT_S if timeout is None else timeout,
         "renew": timeout is None,
-        "wait": WAIT_DEFAULT_S if blocking_timeout is None else blocking_timeout,
+        "wait": ACQUIRE_TIMEOUT_DEFAULT_S if blocking_timeout is None else blocking_timeout,
         "outage": outage,
     }
 
 
-class _LocalHold(threading.local):
+class _ThreadLocalLockState(threading.local):
     """Thread-local record of a lock acquired outside a ``with`` block."""
 
     held: Held | None = None
@@ -53,7 +53,7 @@ def _wait_ms(blocking: bool, blocking_timeout: float | None) -> int | None:
     return None if blocking_timeout is None else round(1_000 * blocking_timeout)
 
 
-def _extended_ms(held: Held, seconds: float, replace_ttl: bool) -> int:
+def _extended_ttl_ms(held: Held, seconds: float, replace_ttl: bool) -> int:
     remaining_ms = 0 if replace_ttl else max(0, held.until_ms - clock.monotonic_ms())
     return remaining_ms + round(1_000 * seconds)
 
@@ -63,7 +63,7 @@ class CacheLock(Lock):
 
     def __init__(self, cluster: Cluster[Any], name: str, **settings: Any) -> None:
         super().__init__(cluster, name, **settings)
-        self._local = _LocalHold()
+        self._local = _ThreadLocalLockState()
 
     def acquire(self, blocking: bool = True, blocking_timeout: float | None = None) -> Any:
         """Acquire the lock. Return a truthy value on success.
@@ -93,7 +93,7 @@ class CacheLock(Lock):
         LockLostError.
         """
         held = self._local.get(self._steps.name, "extended")
-        self._driver.run(self._steps.renew(held, _extended_ms(held, additional_time, replace_ttl)))
+        self._driver.run(self._steps.renew(held, _extended_ttl_ms(held, additional_time, replace_ttl)))
         return True
 
     def reacquire(self) -> bool:
@@ -115,7 +115,7 @@ class AsyncCacheLock(AsyncLock):
 
     def __init__(self, cluster: AsyncCluster[Any], name: str, **settings: Any) -> None:
         super().__init__(cluster, name, **settings)
-        self._local = _LocalHold()
+        self._local = _ThreadLocalLockState()
 
     async def acquire(self, blocking: bool = True, blocking_timeout: float | None = None) -> Any:
         """Acquire the lock. See :meth:`CacheLock.acquire`."""
@@ -139,7 +139,7 @@ class AsyncCacheLock(AsyncLock):
         LockLostError.
         """
         held = self._local.get(self._steps.name, "extended")
-        await self._driver.run(self._steps.renew(held, _extended_ms(held, additional_time, replace_ttl)))
+        await self._driver.run(self._steps.renew(held, _extended_ttl_ms(held, additional_time, replace_ttl)))
         return True
 
     async def reacquire(self) -> bool:

@@ -11,23 +11,23 @@ import attrs
 from pycluster.client.errors import WrongTypeError
 from pycluster.client.patterns.errors import UnreadableValueError
 from pycluster.client.patterns.steps.compare_and_set import CompareAndSet
-from pycluster.client.patterns.steps.keys import LOCK_OWNER_PREFIX, is_plain_lock
+from pycluster.client.patterns.steps.keys import LOCK_OWNER_PREFIX, is_redis_py_lock_token
 from pycluster.client.patterns.steps.scripts import Script
-from pycluster.client.patterns.steps.steps import Send, SendAll, Steps, read, write
-from pycluster.client.patterns.values.envelope import Entry, in_parts, parse_envelope
+from pycluster.client.patterns.steps.steps import Send, SendAll, Steps, read_request, write_request
+from pycluster.client.patterns.values.envelope import Entry, is_multipart, parse_envelope
 from pycluster.client.patterns.values.parts import part_keys
 from pycluster.client.patterns.values.values import ValueCodec
 from pycluster.client.protocol.request import Request
 
 log = logging.getLogger(__name__)
 
-_INCREMENT: Final = Script(
+_INCREMENT_SCRIPT: Final = Script(
     """
 if redis.call('EXISTS', KEYS[1]) == 0 then return false end
 return redis.pcall('INCRBY', KEYS[1], ARGV[1])
 """
 )
-_FOREVER: Final = 2**63
+_FOREVER_MS: Final = 2**63
 _MISSING: Final = object()
 
 
@@ -45,8 +45,8 @@ class PlainValues:
     def get(self, key: str, default: Any) -> Steps[Any]:
         """Return the value of ``key``, or ``default``. See :meth:`get_many`."""
         try:
-            raw = yield Send(read("GET", key))
-            return default if raw is None else (yield from self._value(key, raw, default))
+            raw = yield Send(read_request("GET", key))
+            return default if raw is None else (yield from self._decode_value(key, raw, default))
         except (UnreadableValueError, WrongTypeError) as exc:
             log.warning("treating %s as a cache miss: %s", key, exc)
             return default
@@ -58,12 +58,12 @@ class PlainValues:
         """
         found = {}
         for (full_key, name), raw in zip(
-            keys.items(), (yield SendAll([read("GET", key) for key in keys])), strict=True
+            keys.items(), (yield SendAll([read_request("GET", key) for key in keys])), strict=True
         ):
             try:
                 if isinstance(raw, Exception):
                     raise raw
-                value = _MISSING if raw is None else (yield from self._value(full_key, raw, _MISSING))
+                value = _MISSING if raw is None else (yield from self._decode_value(full_key, raw, _MISSING))
             except (UnreadableValueError, WrongTypeError) as exc:
                 log.warning("treating %s as a cache miss: %s", full_key, exc)
                 continue
@@ -71,7 +71,7 @@ class PlainValues:
                 found[name] = value
         return found
 
-    def _value(self, key: str, raw: bytes, default: Any) -> Steps[Any]:
+    def _decode_value(self, key: str, raw: bytes, default: Any) -> Steps[Any]:
         """Decode the bytes stored under a key. Return ``default`` if a part is missing. Raises
         UnreadableValueError.
         """
@@ -93,7 +93,7 @@ class PlainValues:
         if ttl_ms == 0:
             if condition == "NX":
                 return not (yield from self.exists(key))
-            deleted = yield Send(write("UNLINK", key, repeatable=True))
+            deleted = yield Send(write_request("UNLINK", key, repeatable=True))
             return bool(deleted) or not condition
         set_request = yield from self._prepare_set(key, value, ttl_ms, (condition,) if condition else ())
         done = bool((yield Send(set_request)))
@@ -104,12 +104,12 @@ class PlainValues:
         command.
         """
         try:
-            raw = yield Send(read("GET", key))
-            if raw is None or raw.startswith(LOCK_OWNER_PREFIX.encode()) or is_plain_lock(raw):
+            raw = yield Send(read_request("GET", key))
+            if raw is None or raw.startswith(LOCK_OWNER_PREFIX.encode()) or is_redis_py_lock_token(raw):
                 return False
-            yield from self._value(key, raw, None)
+            yield from self._decode_value(key, raw, None)
         except UnreadableValueError:
-            _, stored = yield from self._cas.delete_and(key, raw, [set_request])
+            _, stored = yield from self._cas.delete_with_extra_requests(key, raw, [set_request])
             if isinstance(stored, Exception):
                 raise stored from None
             return bool(stored)
@@ -133,23 +133,25 @@ class PlainValues:
         """Store the value's parts, if any, and return the command that sets its key."""
         expiry = () if ttl_ms is None else ("PX", ttl_ms)
         if type(value) is int and -(2**63) <= value < 2**63:
-            return write("SET", key, value, *expiry, *options, repeatable=not options)
-        encoded = self.values.encode(key, value, fresh_until_ms=_FOREVER, never_split=ttl_ms is None)
+            return write_request("SET", key, value, *expiry, *options, repeatable=not options)
+        encoded = self.values.encode(key, value, fresh_until_ms=_FOREVER_MS, never_split=ttl_ms is None)
         yield from self.values.store_parts(encoded, ttl_ms)
-        return write("SET", key, encoded.head, *expiry, *options, repeatable=not options)
+        return write_request("SET", key, encoded.head, *expiry, *options, repeatable=not options)
 
     def touch(self, key: str, ttl_ms: int | None) -> Steps[bool]:
         """Set a key's TTL and return whether the key exists."""
 
         def command(name: str) -> Request[Any]:
-            return write("PERSIST", name) if ttl_ms is None else write("PEXPIRE", name, ttl_ms)
+            return (
+                write_request("PERSIST", name) if ttl_ms is None else write_request("PEXPIRE", name, ttl_ms)
+            )
 
         # PERSIST also returns 0 for an existing key without an expiry, so check EXISTS separately.
         existed, start, _ = yield from _execute_all(
-            [read("EXISTS", key), read("GETRANGE", key, 0, 2), command(key)]
+            [read_request("EXISTS", key), read_request("GETRANGE", key, 0, 2), command(key)]
         )
-        if in_parts(start):
-            raw = yield Send(read("GET", key))
+        if is_multipart(start):
+            raw = yield Send(read_request("GET", key))
             entry = None if raw is None else parse_envelope(raw)
             if isinstance(entry, Entry):
                 yield from _execute_all([command(part) for part in part_keys(key, entry)])
@@ -157,20 +159,20 @@ class PlainValues:
 
     def ttl_ms(self, key: str) -> Steps[int | None]:
         """Return a key's TTL, None if it never expires, or 0 if it does not exist."""
-        ttl_ms = yield Send(read("PTTL", key))
+        ttl_ms = yield Send(read_request("PTTL", key))
         return None if ttl_ms == -1 else max(0, ttl_ms)
 
     def exists(self, key: str) -> Steps[bool]:
         """Return whether the key exists."""
-        return bool((yield Send(read("EXISTS", key))))
+        return bool((yield Send(read_request("EXISTS", key))))
 
     def delete(self, keys: Iterable[str]) -> Steps[int]:
         """Delete keys and return how many existed."""
-        return sum((yield from _execute_all([write("UNLINK", key) for key in keys])))
+        return sum((yield from _execute_all([write_request("UNLINK", key) for key in keys])))
 
     def increment(self, key: str, delta: int) -> Steps[int]:
         """Increment an integer. Raises ValueError if the key does not exist."""
-        total = yield from _INCREMENT.call([key], delta)
+        total = yield from _INCREMENT_SCRIPT.call([key], delta)
         if total is None:
             raise ValueError(f"Key {key!r} not found")
         return int(total)

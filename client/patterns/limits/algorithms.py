@@ -8,7 +8,7 @@ import attrs
 
 from pycluster.client.errors import UsageError
 from pycluster.client.patterns.errors import RateLimitedError
-from pycluster.client.patterns.steps.durations import Duration, milliseconds
+from pycluster.client.patterns.steps.durations import Duration, to_milliseconds
 from pycluster.client.patterns.steps.keys import same_slot_key
 from pycluster.client.patterns.steps.outages import AnyCluster, InOutage, OutagePolicy
 from pycluster.client.patterns.steps.scripts import Script
@@ -18,13 +18,13 @@ OUTAGE_RETRY_AFTER_S: Final = 1.0
 """The retry delay reported when a request is refused because the cluster is unavailable."""
 
 # A window and a bucket may share a name. The limiter that comes second uses the alternate key.
-_SELECT_KEY: Final = """
+_SELECT_KEY_LUA: Final = """
 local kind, mine = redis.call('TYPE', KEYS[1]).ok, '%s'
 local key = KEYS[redis.call('EXISTS', KEYS[2]) == 0 and (kind == 'none' or kind == mine) and 1 or 2]
 """
 # Uses the server's clock, because client clocks may differ. Each timestamp in the list takes 9 bytes.
-_WINDOW: Final = Script(
-    _SELECT_KEY % "list"
+_SLIDING_WINDOW_SCRIPT: Final = Script(
+    _SELECT_KEY_LUA % "list"
     + """
 local time = redis.call('TIME')
 local now = time[1] * 1000000 + time[2]
@@ -49,8 +49,8 @@ return {1, limit - used - cost, 0}
 )
 
 # The generic cell rate algorithm (GCRA): stores only the time at which the bucket will be full again.
-_BUCKET: Final = Script(
-    _SELECT_KEY % "string"
+_TOKEN_BUCKET_SCRIPT: Final = Script(
+    _SELECT_KEY_LUA % "string"
     + """
 local time = redis.call('TIME')
 local now = time[1] * 1000000 + time[2]
@@ -96,7 +96,7 @@ class Limiter:
     interval: int
     outage: OutagePolicy
 
-    def take(self, key: str, cost: int) -> Steps[Permit]:
+    def try_acquire(self, key: str, cost: int) -> Steps[Permit]:
         if not 0 < cost <= self.size:
             raise UsageError(f"cost must be between 1 and the limit of {self.size}, got {cost}")
         name = f"limit:{self.name}:{key}"
@@ -105,34 +105,44 @@ class Limiter:
         )
 
     def _run_script(self, name: str, cost: int) -> Steps[Permit]:
-        keys = [name, same_slot_key(name, ":window" if self.script is _WINDOW else ":bucket")]
+        keys = [name, same_slot_key(name, ":window" if self.script is _SLIDING_WINDOW_SCRIPT else ":bucket")]
         allowed, remaining, retry_us = yield from self.script.call(keys, self.size, self.interval, cost)
         return Permit(bool(allowed), int(remaining), int(retry_us) / 1e6)
 
     def _outage_permit(self, allowed: bool) -> Permit:
         return Permit(allowed, 0, 0.0 if allowed else OUTAGE_RETRY_AFTER_S)
 
-    def require(self, key: str, cost: int) -> Steps[Permit]:
-        permit = yield from self.take(key, cost)
+    def acquire_or_raise(self, key: str, cost: int) -> Steps[Permit]:
+        permit = yield from self.try_acquire(key, cost)
         if not permit:
             raise RateLimitedError(f"{self.name}:{key}", permit.retry_after_s)
         return permit
 
 
 def sliding_window(client: AnyCluster, name: str, limit: int, period: Duration, outage: InOutage) -> Limiter:
-    interval = milliseconds(period, "period")
-    return Limiter(name, _WINDOW, _positive_int(limit, "limit"), interval, OutagePolicy.of(client, outage))
+    interval = to_milliseconds(period, "period")
+    return Limiter(
+        name,
+        _SLIDING_WINDOW_SCRIPT,
+        _check_positive_int(limit, "limit"),
+        interval,
+        OutagePolicy.from_mode(client, outage),
+    )
 
 
 def token_bucket(client: AnyCluster, name: str, size: int, rate: float, outage: InOutage) -> Limiter:
     if not 0 < rate <= 1e6:
         raise UsageError(f"rate must be greater than 0 and at most 1,000,000 per second, got {rate}")
     return Limiter(
-        name, _BUCKET, _positive_int(size, "size"), round(1e6 / rate), OutagePolicy.of(client, outage)
+        name,
+        _TOKEN_BUCKET_SCRIPT,
+        _check_positive_int(size, "size"),
+        round(1e6 / rate),
+        OutagePolicy.from_mode(client, outage),
     )
 
 
-def _positive_int(value: int, name: str) -> int:
+def _check_positive_int(value: int, name: str) -> int:
     if type(value) is not int or value < 1:
         raise UsageError(f"{name} must be a positive integer, got {value!r}")
     return value

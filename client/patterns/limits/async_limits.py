@@ -20,13 +20,13 @@ class _AsyncLimit:
 
         Rejected attempts do not count against the limit.
         """
-        return await self._driver.run(self._limiter.take(key, cost))
+        return await self._driver.run(self._limiter.try_acquire(key, cost))
 
     async def require(self, key: str = "", cost: int = 1) -> Permit:
         """Like :meth:`allow`, but raise RateLimitedError, which has the retry delay, if the limit is
         exceeded.
         """
-        return await self._driver.run(self._limiter.require(key, cost))
+        return await self._driver.run(self._limiter.acquire_or_raise(key, cost))
 
 
 class AsyncSlidingWindow(_AsyncLimit):

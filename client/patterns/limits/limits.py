@@ -21,13 +21,13 @@ class _Limit:
 
         Rejected attempts do not count against the limit.
         """
-        return self._driver.run(self._limiter.take(key, cost))
+        return self._driver.run(self._limiter.try_acquire(key, cost))
 
     def require(self, key: str = "", cost: int = 1) -> Permit:
         """Like :meth:`allow`, but raise RateLimitedError, which has the retry delay, if the limit is
         exceeded.
         """
-        return self._driver.run(self._limiter.require(key, cost))
+        return self._driver.run(self._limiter.acquire_or_raise(key, cost))
 
 
 class SlidingWindow(_Limit):

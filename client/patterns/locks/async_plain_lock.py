@@ -62,11 +62,11 @@ class AsyncPlainLock(PlainLocking):
 
     async def locked(self) -> bool:
         """Return whether any caller holds the lock."""
-        return await self._driver.run(self._holder()) is not None
+        return await self._driver.run(self._read_holder_token()) is not None
 
     async def owned(self) -> bool:
         """Return whether this object holds the lock."""
-        return self._token is not None and await self._driver.run(self._holder()) == self._token
+        return self._token is not None and await self._driver.run(self._read_holder_token()) == self._token
 
     async def __aenter__(self) -> Self:
         return self._check_acquired(await self.acquire())

@@ -29,7 +29,7 @@ from pycluster.runtime import clock
 log = logging.getLogger(__name__)
 
 RENEWALS_PER_TTL: Final = 3
-WAIT_DEFAULT_S: Final = 10.0
+ACQUIRE_TIMEOUT_DEFAULT_S: Final = 10.0
 
 
 class Lock:
@@ -54,13 +54,13 @@ class Lock:
         name: str,
         *,
         ttl: Duration = 10.0,
-        wait: Duration = WAIT_DEFAULT_S,
+        wait: Duration = ACQUIRE_TIMEOUT_DEFAULT_S,
         renew: bool = True,
         outage: InOutage = "raise",
     ) -> None:
         self._driver = BlockingDriver(cluster)
         wait_slice_s = min(1.0, cluster.options.timeout_s / 2)
-        self._steps = LockSteps(name, ttl, wait, wait_slice_s, OutagePolicy.of(cluster, outage))
+        self._steps = LockSteps(name, ttl, wait, wait_slice_s, OutagePolicy.from_mode(cluster, outage))
         self._auto_renew = renew
         self._blocks: dict[int, AbstractContextManager[Held]] = {}
 
@@ -135,13 +135,13 @@ class AsyncLock:
         name: str,
         *,
         ttl: Duration = 10.0,
-        wait: Duration = WAIT_DEFAULT_S,
+        wait: Duration = ACQUIRE_TIMEOUT_DEFAULT_S,
         renew: bool = True,
         outage: InOutage = "raise",
     ) -> None:
         self._driver = AsyncDriver(cluster)
         wait_slice_s = min(1.0, cluster.options.timeout_s / 2)
-        self._steps = LockSteps(name, ttl, wait, wait_slice_s, OutagePolicy.of(cluster, outage))
+        self._steps = LockSteps(name, ttl, wait, wait_slice_s, OutagePolicy.from_mode(cluster, outage))
         self._auto_renew = renew
         self._blocks: dict[int, AbstractAsyncContextManager[Held]] = {}
 

@@ -15,11 +15,11 @@ import attrs
 
 from pycluster.client.errors import ClusterError, maybe_executed
 from pycluster.client.patterns.errors import LockLostError, LockTimeoutError
-from pycluster.client.patterns.steps.durations import Duration, milliseconds
+from pycluster.client.patterns.steps.durations import Duration, to_milliseconds
 from pycluster.client.patterns.steps.keys import LOCK_OWNER_PREFIX, same_slot_key
 from pycluster.client.patterns.steps.outages import OutagePolicy
 from pycluster.client.patterns.steps.scripts import Script
-from pycluster.client.patterns.steps.steps import Send, SendAll, Steps, block, read
+from pycluster.client.patterns.steps.steps import Send, SendAll, Steps, blocking_request, read_request
 from pycluster.runtime import clock
 
 log = logging.getLogger(__name__)
@@ -29,7 +29,7 @@ FOREVER_MS: Final = 2**63
 # The lock's name is its key, and deleting that key releases the lock. A cached value may have the same name,
 # so the owner is also written to a second key, which becomes authoritative once other data is stored under
 # the name. A trailing asterisk records this, in case that data is later removed.
-_HOLDER: Final = """
+_HOLDER_PRELUDE_LUA: Final = """
 local kind = redis.call('TYPE', KEYS[1]).ok
 local there = kind == 'string' and redis.call('GET', KEYS[1])
 local holder, aside = there, kind ~= 'none' and (not there or string.byte(there) == 252)
@@ -43,8 +43,8 @@ end
 """
 # A token is the time in microseconds, or the previous token plus one if that is higher. Tokens therefore
 # increase even if the previous token expired or was lost in a failover, without a permanent counter per lock.
-_ACQUIRE: Final = Script(
-    _HOLDER
+_ACQUIRE_SCRIPT: Final = Script(
+    _HOLDER_PRELUDE_LUA
     + """
 if holder and holder ~= ARGV[1] then return {0, redis.call('PTTL', KEYS[aside and 2 or 1])} end
 local token = redis.call('GET', KEYS[3])
@@ -58,8 +58,8 @@ return {1, string.format('%.0f', token)}
 """,
     repeatable=True,
 )
-_RENEW: Final = Script(
-    _HOLDER
+_RENEW_SCRIPT: Final = Script(
+    _HOLDER_PRELUDE_LUA
     + """
 if holder ~= ARGV[1] then return 0 end
 hold(ARGV[1], ARGV[2])
@@ -69,8 +69,8 @@ return 1
 )
 # Wakes one waiter. If there is none, the wakeup message expires after the lock's TTL, and causes at most one
 # spurious check.
-_RELEASE: Final = Script(
-    _HOLDER
+_RELEASE_SCRIPT: Final = Script(
+    _HOLDER_PRELUDE_LUA
     + """
 if holder ~= ARGV[1] then return 0 end
 redis.call('DEL', KEYS[2])
@@ -134,8 +134,8 @@ class LockSteps:
         self.name, self._wakeup_key = name, same_slot_key(name, ":free")
         self._keys = [name, same_slot_key(name, ":held")]
         self._fence_key = same_slot_key(name, ":fence")
-        self.ttl_ms = milliseconds(ttl, "ttl")
-        self._wait_ms = milliseconds(wait, "wait", allow_zero=True)
+        self.ttl_ms = to_milliseconds(ttl, "ttl")
+        self._wait_ms = to_milliseconds(wait, "wait", allow_zero=True)
         self._wait_slice_ms = round(wait_slice_s * 1_000)
         self._outage = outage
 
@@ -171,12 +171,16 @@ class LockSteps:
             )  # -1: another program's key that has no expiry
             pause_ms = max(1, min(remaining_ms, self._wait_slice_ms, expires_in_ms))
             yield Send(
-                block("BLPOP", self._wakeup_key, pause_ms / 1_000, key=self._wakeup_key, block_ms=pause_ms)
+                blocking_request(
+                    "BLPOP", self._wakeup_key, pause_ms / 1_000, key=self._wakeup_key, block_ms=pause_ms
+                )
             )
 
     def _try_acquire(self, owner: str) -> Steps[tuple[int, int]]:
         try:
-            acquired, detail = yield from _ACQUIRE.call([*self._keys, self._fence_key], owner, self.ttl_ms)
+            acquired, detail = yield from _ACQUIRE_SCRIPT.call(
+                [*self._keys, self._fence_key], owner, self.ttl_ms
+            )
         except GeneratorExit:
             raise
         except BaseException as error:
@@ -193,19 +197,21 @@ class LockSteps:
 
     def remaining_ms(self) -> Steps[int]:
         """Return the remaining TTL of the current holder's lock."""
-        holder_ttl, name_ttl = yield SendAll([read("PTTL", self._keys[1]), read("PTTL", self.name)])
+        holder_ttl, name_ttl = yield SendAll(
+            [read_request("PTTL", self._keys[1]), read_request("PTTL", self.name)]
+        )
         return max(0, *(left for left in (holder_ttl, name_ttl) if isinstance(left, int)), 0)
 
     def is_held(self) -> Steps[bool]:
         """Return whether any caller holds the lock."""
-        return bool((yield Send(read("EXISTS", self._keys[1]))))
+        return bool((yield Send(read_request("EXISTS", self._keys[1]))))
 
     def renew(self, held: Held, ttl_ms: int | None = None) -> Steps[None]:
         """Reset the lock's expiry to ``ttl_ms`` (default: ``ttl``) from now. Raises LockLostError."""
         if not held.owner:
             return
         sent_ms, ttl_ms = clock.monotonic_ms(), self.ttl_ms if ttl_ms is None else ttl_ms
-        renewing = _RENEW.call(self._keys, held.owner, ttl_ms)
+        renewing = _RENEW_SCRIPT.call(self._keys, held.owner, ttl_ms)
         if not (
             yield from renewing if self._outage is None else self._outage.run_fail_fast(self.name, renewing)
         ):
@@ -237,5 +243,9 @@ class LockSteps:
     def _release_if_owner(self, owner: str) -> Steps[bool]:
         """Delete the lock and wake one waiter if ``owner`` holds it. Return whether it did."""
         return bool(
-            (yield from _RELEASE.call([*self._keys, self._wakeup_key], owner, self.ttl_ms, cleanup=True))
+            (
+                yield from _RELEASE_SCRIPT.call(
+                    [*self._keys, self._wakeup_key], owner, self.ttl_ms, cleanup=True
+                )
+            )
         )

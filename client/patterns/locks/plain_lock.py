@@ -63,11 +63,11 @@ class PlainLock(PlainLocking):
 
     def locked(self) -> bool:
         """Return whether any caller holds the lock."""
-        return self._driver.run(self._holder()) is not None
+        return self._driver.run(self._read_holder_token()) is not None
 
     def owned(self) -> bool:
         """Return whether this object holds the lock."""
-        return self._token is not None and self._driver.run(self._holder()) == self._token
+        return self._token is not None and self._driver.run(self._read_holder_token()) == self._token
 
     def __enter__(self) -> Self:
         return self._check_acquired(self.acquire())

@@ -10,14 +10,14 @@ from typing import Any, Final, Literal, Self
 from pycluster.client.errors import ClusterError, maybe_executed
 from pycluster.client.patterns.errors import LockError, LockLostError, LockTimeoutError
 from pycluster.client.patterns.steps.scripts import Script
-from pycluster.client.patterns.steps.steps import Send, Sleep, Steps, read
+from pycluster.client.patterns.steps.steps import Send, Sleep, Steps, read_request
 from pycluster.client.protocol.resp import Argument, encode
 from pycluster.runtime import clock
 
 log = logging.getLogger(__name__)
 
 # Unlike SET NX, this is safe to retry: if the lock holds the caller's token, the earlier attempt succeeded.
-_ACQUIRE: Final = Script(
+_ACQUIRE_SCRIPT: Final = Script(
     """
 local holder = redis.call('GET', KEYS[1])
 if holder then return holder == ARGV[1] and 1 or 0 end
@@ -27,7 +27,7 @@ return 1
 """,
     repeatable=True,
 )
-_EXTEND: Final = Script(
+_EXTEND_SCRIPT: Final = Script(
     """
 if redis.call('GET', KEYS[1]) ~= ARGV[1] then return 0 end
 local left = redis.call('PTTL', KEYS[1])
@@ -38,7 +38,7 @@ if ttl > 0 then redis.call('PEXPIRE', KEYS[1], ttl) end
 return 1
 """
 )
-_RELEASE: Final = Script(
+_RELEASE_SCRIPT: Final = Script(
     """
 if redis.call('GET', KEYS[1]) ~= ARGV[1] then return 0 end
 return redis.call('DEL', KEYS[1])
@@ -101,14 +101,16 @@ class PlainLocking:
 
     def _try_acquire(self, token: bytes) -> Steps[bool]:
         try:
-            return bool((yield from _ACQUIRE.call([self.name], token, round((self.timeout or 0) * 1_000))))
+            return bool(
+                (yield from _ACQUIRE_SCRIPT.call([self.name], token, round((self.timeout or 0) * 1_000)))
+            )
         except GeneratorExit:
             raise
         except BaseException as error:
             if not maybe_executed(error):
                 raise
             try:  # the script may have acquired the lock anyway
-                yield from _RELEASE.call([self.name], token, cleanup=True)
+                yield from _RELEASE_SCRIPT.call([self.name], token, cleanup=True)
             except ClusterError as exc:
                 log.warning(
                     "lock %r may have been acquired and stays locked until it expires: %s", self.name, exc
@@ -117,7 +119,7 @@ class PlainLocking:
 
     def _release_steps(self) -> Steps[None]:
         token = self._require_token("released")
-        was_held = yield from _RELEASE.call([self.name], token, cleanup=True)
+        was_held = yield from _RELEASE_SCRIPT.call([self.name], token, cleanup=True)
         if self._token == token:  # keep the token of another thread that has since acquired the lock
             self.local.token = None
         if not was_held:
@@ -130,7 +132,7 @@ class PlainLocking:
         if self.timeout is None:
             raise LockError(self.name, "cannot be extended because it has no timeout")
         by_ms = round(1_000 * (self.timeout if by_s is None else by_s))
-        if not (yield from _EXTEND.call([self.name], token, by_ms, int(replace))):
+        if not (yield from _EXTEND_SCRIPT.call([self.name], token, by_ms, int(replace))):
             raise LockLostError(
                 self.name, "is no longer held: it expired, and another caller may have acquired it"
             )
@@ -141,8 +143,8 @@ class PlainLocking:
             raise LockError(self.name, f"is not held by this caller and cannot be {action}")
         return self._token
 
-    def _holder(self) -> Steps[bytes | None]:
-        holder: bytes | None = yield Send(read("GET", self.name))
+    def _read_holder_token(self) -> Steps[bytes | None]:
+        holder: bytes | None = yield Send(read_request("GET", self.name))
         return holder
 
     def _check_acquired(self, acquired: bool) -> Self:

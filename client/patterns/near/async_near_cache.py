@@ -17,9 +17,9 @@ from pycluster.client.errors import ClusterError
 from pycluster.client.patterns.near.state import (
     TRACKING_COMMAND,
     Decode,
-    Health,
     NearSettings,
     NearState,
+    TrackingHealth,
     group_by_node,
 )
 from pycluster.client.patterns.near.store import MISSING
@@ -36,7 +36,7 @@ class TrackingConnection:
     """
 
     connection: AsyncDedicatedConnection
-    health: Health
+    health: TrackingHealth
     lock: anyio.Lock = attrs.field(factory=anyio.Lock)
     listening: anyio.CancelScope | None = None
     waiting: int = 0
@@ -100,19 +100,19 @@ class AsyncNearCache(NearState):
             values, healths = await self._read(keys)
             decoded = decode(values)
             if decoded is not None:
-                self._store.put(entry, decoded[0], self._until_ns(decoded[1], now_ms, healths))
+                self._store.put(entry, decoded[0], self._valid_until_ns(decoded[1], now_ms, healths))
                 stored = True
         except ClusterError as exc:
             log.info("not caching %s locally: %s", keys[0], exc)
         finally:
             if not stored:
-                self._store.abandon(entry)
+                self._store.cancel_reservation(entry)
 
-    async def _read(self, keys: Sequence[str]) -> tuple[list[Any], list[Health]]:
+    async def _read(self, keys: Sequence[str]) -> tuple[list[Any], list[TrackingHealth]]:
         values: list[Any] = [None] * len(keys)
         healths = []
         for node, positions in group_by_node(self._cluster.primary_of, keys).items():
-            link = await self._link(node)
+            link = await self._get_or_connect(node)
             healths.append(link.health)
             try:
                 replies = await link.execute_many([("GET", keys[at]) for at in positions])
@@ -126,7 +126,7 @@ class AsyncNearCache(NearState):
                 values[position] = reply
         return values, healths
 
-    async def _link(self, node: Address) -> TrackingConnection:
+    async def _get_or_connect(self, node: Address) -> TrackingConnection:
         async with self._lock:
             link = self._links.get(node)
             if link is None:
@@ -139,7 +139,7 @@ class AsyncNearCache(NearState):
                     [TRACKING_COMMAND, *self._heartbeat_commands(None, now_ms)]
                 )
                 tracks = connection.protocol == 3 and not isinstance(tracking, Exception)
-                link = TrackingConnection(connection, Health(tracks, now_ms))
+                link = TrackingConnection(connection, TrackingHealth(tracks, now_ms))
                 self._handle_heartbeat(link.health, heartbeat_replies, now_ms)
                 self._links[node] = link
                 self._extend_validity([one.health for one in self._links.values()])
@@ -183,7 +183,7 @@ class AsyncNearCache(NearState):
             await anyio.sleep(self._heartbeat_interval_ms / 1_000)
             try:
                 for node in group_by_node(self._cluster.primary_of, self._hot.candidates()):
-                    await self._link(node)
+                    await self._get_or_connect(node)
             except ClusterError as exc:
                 log.info("failed to query a server for hot keys: %s", exc)
 

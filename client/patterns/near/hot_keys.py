@@ -9,9 +9,9 @@ import attrs
 
 from pycluster.client.protocol.resp import encode
 
-HOT_READS_DEFAULT: Final = 1_000
+HOT_READS_PER_S_DEFAULT: Final = 1_000
 WINDOW_MS: Final = 1_000
-COUNTED_MAX: Final = 10_000
+COUNTED_KEYS_MAX: Final = 10_000
 """Maximum number of keys counted per window. A hot key will be among the first keys seen."""
 
 HOT_KEYS_COMMAND: Final = ("HOTKEYS", "TOP", "READS", "COUNT", "100")
@@ -21,7 +21,7 @@ REPORT_TTL_MS: Final = 60_000
 of it.
 """
 REPORTS_MAX: Final = 1_000
-CANDIDATE_DIVISOR: Final = 100
+CANDIDATE_THRESHOLD_DIVISOR: Final = 100
 """A process that reads a key at 1/100 of the hot threshold queries the server for the key's total read
 rate.
 """
@@ -42,7 +42,7 @@ class HotKeys:
         reads: A key with more reads per second than this is hot. 0 makes every key hot.
     """
 
-    def __init__(self, reads: int = HOT_READS_DEFAULT) -> None:
+    def __init__(self, reads: int = HOT_READS_PER_S_DEFAULT) -> None:
         self.reads: Final = reads
         self._counts: dict[str, int] = {}
         self._previous_counts: Mapping[str, int] = {}
@@ -50,7 +50,7 @@ class HotKeys:
         self._reports: dict[str, HotKeyReport] = {}
         self._end_ms = 0
 
-    def count(self, key: str, now_ms: int) -> bool:
+    def record_read(self, key: str, now_ms: int) -> bool:
         """Count a read. Return whether the key is hot in the current or previous window, or reported as
         hot.
         """
@@ -58,12 +58,12 @@ class HotKeys:
             return True
         if now_ms >= self._end_ms:
             recent = now_ms < self._end_ms + WINDOW_MS
-            self._previous_hot = self.hot() if recent else frozenset()
+            self._previous_hot = self.hot_keys() if recent else frozenset()
             self._previous_counts = self._counts if recent else {}
             self._counts, self._end_ms = {}, now_ms + WINDOW_MS
         counts = self._counts
         count = counts.get(key, 0) + 1
-        if count > 1 or len(counts) < COUNTED_MAX:
+        if count > 1 or len(counts) < COUNTED_KEYS_MAX:
             counts[key] = count
         return (
             count > self.reads
@@ -71,7 +71,7 @@ class HotKeys:
             or (bool(self._reports) and self.is_reported(key, now_ms))
         )
 
-    def hot(self) -> frozenset[str]:
+    def hot_keys(self) -> frozenset[str]:
         """Return the hot keys of the current window."""
         return frozenset(key for key, count in list(self._counts.items()) if count > self.reads)
 
@@ -83,9 +83,9 @@ class HotKeys:
         if report is None or now_ms >= report.until_ms:
             return False
         # Each write invalidates the local copy, and replacing it costs two reads.
-        return self._reads_of(key) > 2 * report.writes_per_s
+        return self._read_count(key) > 2 * report.writes_per_s
 
-    def _reads_of(self, key: str) -> int:
+    def _read_count(self, key: str) -> int:
         return max(self._counts.get(key, 0), self._previous_counts.get(key, 0))
 
     def candidates(self) -> list[str]:
@@ -97,14 +97,14 @@ class HotKeys:
 
     def is_candidate(self, key: str) -> bool:
         """Return whether this process reads the key often enough to query its total read rate."""
-        return self._reads_of(key) * CANDIDATE_DIVISOR > self.reads
+        return self._read_count(key) * CANDIDATE_THRESHOLD_DIVISOR > self.reads
 
     def record_reports(self, reply: Iterable[Any], now_ms: int) -> None:
         """Record a server's reply to :data:`HOT_KEYS_COMMAND`."""
         for item in reply:
-            fields = {_text(name): value for name, value in _pairs(item)}
+            fields = {_to_str(name): value for name, value in _pairs(item)}
             if fields["reads-per-second"] > self.reads:
-                key = _text(fields["key"])
+                key = _to_str(fields["key"])
                 self._reports.pop(key, None)
                 self._reports[key] = HotKeyReport(now_ms + REPORT_TTL_MS, fields["writes-per-second"])
         # The dict is ordered from least to most recently reported.
@@ -118,7 +118,7 @@ class HotKeys:
         return sum(report.until_ms > now_ms for report in list(self._reports.values()))
 
 
-def _text(item: Any) -> str:
+def _to_str(item: Any) -> str:
     return encode(item).decode("utf-8", "surrogateescape")
 
 

@@ -20,9 +20,9 @@ from pycluster.client.errors import ClusterError, ConnectionLostError, ResponseE
 from pycluster.client.patterns.near.state import (
     TRACKING_COMMAND,
     Decode,
-    Health,
     NearSettings,
     NearState,
+    TrackingHealth,
     group_by_node,
 )
 from pycluster.client.patterns.near.store import MISSING
@@ -39,10 +39,10 @@ class TrackingConnection:
     """A client tracking connection, on which a server sends invalidations for the keys read through it."""
 
     connection: DedicatedConnection
-    health: Health
+    health: TrackingHealth
     lock: threading.Lock = attrs.field(factory=threading.Lock)
 
-    def check(self) -> None:
+    def check_open(self) -> None:
         """Raise ConnectionLostError if another thread has closed the connection. The caller must hold the
         lock.
         """
@@ -75,10 +75,10 @@ class NearCache(NearState):
 
     def reset_after_fork(self) -> None:
         """Drop the connections in a forked child. The parent still uses them, and their thread is gone."""
-        self._store.restart()
+        self._store.reset()
         self._init_connections()
         if self._thread is not None:
-            self._start()
+            self._start_listener()
 
     def get(self, key: str) -> Any:
         """Return the value of ``key``, from the local copy if there is one, or else with GET."""
@@ -101,23 +101,23 @@ class NearCache(NearState):
             values, healths = self._read(keys)
             decoded = decode(values)
             if decoded is not None:
-                self._store.put(entry, decoded[0], self._until_ns(decoded[1], now_ms, healths))
+                self._store.put(entry, decoded[0], self._valid_until_ns(decoded[1], now_ms, healths))
                 stored = True
         except ClusterError as exc:
             log.info("not caching %s locally: %s", keys[0], exc)
         finally:
             if not stored:
-                self._store.abandon(entry)
+                self._store.cancel_reservation(entry)
 
-    def _read(self, keys: Sequence[str]) -> tuple[list[Any], list[Health]]:
+    def _read(self, keys: Sequence[str]) -> tuple[list[Any], list[TrackingHealth]]:
         values: list[Any] = [None] * len(keys)
         healths = []
         for node, positions in group_by_node(self._cluster.primary_of, keys).items():
-            link = self._link(node)
+            link = self._get_or_connect(node)
             healths.append(link.health)
             try:
                 with link.lock:
-                    link.check()
+                    link.check_open()
                     replies = link.connection.execute_many([("GET", keys[at]) for at in positions])
                     self._drain_pushes(link)
             except ResponseError:
@@ -131,7 +131,7 @@ class NearCache(NearState):
                 values[position] = reply
         return values, healths
 
-    def _link(self, node: Address) -> TrackingConnection:
+    def _get_or_connect(self, node: Address) -> TrackingConnection:
         with self._lock:
             link = self._links.get(node)
             if link is None:
@@ -141,7 +141,7 @@ class NearCache(NearState):
                     [TRACKING_COMMAND, *self._heartbeat_commands(None, now_ms)]
                 )
                 tracks = connection.protocol == 3 and not isinstance(tracking, Exception)
-                link = TrackingConnection(connection, Health(tracks, now_ms))
+                link = TrackingConnection(connection, TrackingHealth(tracks, now_ms))
                 self._handle_heartbeat(link.health, heartbeat_replies, now_ms)
                 self._links[node] = link
                 self._extend_validity([one.health for one in self._links.values()])
@@ -178,13 +178,13 @@ class NearCache(NearState):
                     poller.register(descriptor, select.POLLIN)
             for descriptor, _ in poller.poll(max(0, next_heartbeat_ms - clock.monotonic_ms())):
                 if descriptor in by_descriptor:
-                    self._poll_link(*by_descriptor[descriptor], heartbeat=False)
+                    self._poll_connection(*by_descriptor[descriptor], heartbeat=False)
                 else:
                     self._wakeup_receiver.recv(64)
             if clock.monotonic_ms() >= next_heartbeat_ms:
                 next_heartbeat_ms = clock.monotonic_ms() + self._heartbeat_interval_ms
                 for node, link in links.items():
-                    self._poll_link(node, link, heartbeat=True)
+                    self._poll_connection(node, link, heartbeat=True)
                 self._connect_to_candidates()
                 with self._lock:
                     if self._links:
@@ -194,14 +194,14 @@ class NearCache(NearState):
         """Connect to the servers whose keys this process reads often, to learn which of the keys are hot."""
         try:
             for node in group_by_node(self._cluster.primary_of, self._hot.candidates()):
-                self._link(node)
+                self._get_or_connect(node)
         except ClusterError as exc:
             log.info("failed to query a server for hot keys: %s", exc)
 
-    def _poll_link(self, node: Address, link: TrackingConnection, *, heartbeat: bool) -> None:
+    def _poll_connection(self, node: Address, link: TrackingConnection, *, heartbeat: bool) -> None:
         try:
             with link.lock:
-                link.check()
+                link.check_open()
                 if heartbeat:
                     sent_ms = clock.monotonic_ms()
                     commands = self._heartbeat_commands(link.health, sent_ms)
@@ -214,10 +214,10 @@ class NearCache(NearState):
 
     def __enter__(self) -> Self:
         self._cluster.__enter__()
-        self._start()
+        self._start_listener()
         return self
 
-    def _start(self) -> None:
+    def _start_listener(self) -> None:
         self._thread = threading.Thread(target=self._listen, name="pycluster-near-cache", daemon=True)
         self._thread.start()
 

@@ -9,15 +9,15 @@ import attrs
 
 from pycluster.client.address import Address
 from pycluster.client.errors import ResponseError, UsageError
-from pycluster.client.patterns.near.hot_keys import HOT_KEYS_COMMAND, HOT_READS_DEFAULT, HotKeys
+from pycluster.client.patterns.near.hot_keys import HOT_KEYS_COMMAND, HOT_READS_PER_S_DEFAULT, HotKeys
 from pycluster.client.patterns.near.store import NearStore
-from pycluster.client.patterns.steps.durations import Duration, milliseconds
+from pycluster.client.patterns.steps.durations import Duration, to_milliseconds
 from pycluster.client.protocol.resp import encode
 from pycluster.runtime import clock
 
 SIZE_MAX_DEFAULT: Final = 10_000
-BOUND_DEFAULT_S: Final = 5.0
-HEARTBEATS_PER_BOUND: Final = 4
+STALENESS_BOUND_DEFAULT_S: Final = 5.0
+HEARTBEATS_PER_STALENESS_BOUND: Final = 4
 NS_PER_MS: Final = 1_000_000
 FOREVER_MS: Final = 2**62
 HOT_KEYS_INTERVAL_MS: Final = 1_000
@@ -42,7 +42,7 @@ class NearSettings(TypedDict, total=False):
 
 
 @attrs.define(eq=False)
-class Health:
+class TrackingHealth:
     """The tracking state of one server.
 
     Attributes:
@@ -92,8 +92,8 @@ class NearState:
         self,
         *,
         size: int = SIZE_MAX_DEFAULT,
-        bound: Duration = BOUND_DEFAULT_S,
-        hot_reads: int = HOT_READS_DEFAULT,
+        bound: Duration = STALENESS_BOUND_DEFAULT_S,
+        hot_reads: int = HOT_READS_PER_S_DEFAULT,
     ) -> None:
         if size < 1 or hot_reads < 0:
             raise UsageError("size must be at least 1, and hot_reads at least 0")
@@ -102,9 +102,9 @@ class NearState:
         """Returns the local copy of a key's value, or
         :data:`~pycluster.client.patterns.near.store.MISSING`.
         """
-        self._bound_ms = milliseconds(bound, "bound")
+        self._bound_ms = to_milliseconds(bound, "bound")
         self._hot = HotKeys(hot_reads)
-        self._heartbeat_interval_ms = max(1, self._bound_ms // HEARTBEATS_PER_BOUND)
+        self._heartbeat_interval_ms = max(1, self._bound_ms // HEARTBEATS_PER_STALENESS_BOUND)
         self._links: Mapping[Address, Any] = {}
 
     @property
@@ -119,7 +119,7 @@ class NearState:
 
     def is_hot(self, key: str) -> bool:
         """Count a read that went to a server, and return whether the key should be cached locally."""
-        return self._hot.count(key, clock.monotonic_ms())
+        return self._hot.record_read(key, clock.monotonic_ms())
 
     def drop(self, keys: Iterable[str]) -> None:
         """Evict keys that this process is changing, so that it reads its own writes."""
@@ -132,14 +132,14 @@ class NearState:
     def __len__(self) -> int:
         return len(self._store)
 
-    def _until_ns(self, valid_ms: int | None, now_ms: int, healths: Iterable[Health]) -> int:
+    def _valid_until_ns(self, valid_ms: int | None, now_ms: int, healths: Iterable[TrackingHealth]) -> int:
         """Return the expiry time of a local copy that was read from these servers."""
         ends_ms = [] if all(health.tracks for health in healths) else [now_ms + self._bound_ms]
         if valid_ms is not None:
             ends_ms.append(now_ms + valid_ms)
         return min(ends_ms, default=FOREVER_MS) * NS_PER_MS
 
-    def _extend_validity(self, healths: Iterable[Health]) -> None:
+    def _extend_validity(self, healths: Iterable[TrackingHealth]) -> None:
         """Extend the validity of all local copies to the oldest acknowledged heartbeat plus the staleness
         bound.
         """
@@ -154,14 +154,14 @@ class NearState:
             else:
                 self._store.drop([encode(key).decode("utf-8", "surrogateescape") for key in message[1]])
 
-    def _heartbeat_commands(self, health: Health | None, now_ms: int) -> list[Sequence[str]]:
+    def _heartbeat_commands(self, health: TrackingHealth | None, now_ms: int) -> list[Sequence[str]]:
         """Return the commands of one heartbeat, including a hot key query if one is due."""
         is_due = health is None or (
             health.reports_hot_keys and now_ms - health.last_query_ms >= HOT_KEYS_INTERVAL_MS
         )
         return [HEARTBEAT_COMMAND, HOT_KEYS_COMMAND] if is_due and self._hot.reads else [HEARTBEAT_COMMAND]
 
-    def _handle_heartbeat(self, health: Health, replies: Sequence[Any], sent_ms: int) -> None:
+    def _handle_heartbeat(self, health: TrackingHealth, replies: Sequence[Any], sent_ms: int) -> None:
         """Handle the replies to a heartbeat.
 
         A new epoch clears the cache, because the server may have stopped tracking keys whose slots moved.

@@ -13,7 +13,7 @@ from pycluster.runtime import clock
 MISSING: Final = object()
 """Sentinel for a miss, because None is a valid value."""
 
-_IMMUTABLE: Final = frozenset({str, int, float, bool, bytes, type(None)})
+_IMMUTABLE_TYPES: Final = frozenset({str, int, float, bool, bytes, type(None)})
 
 
 @attrs.define(eq=False)
@@ -50,9 +50,9 @@ class NearStore:
 
     def __init__(self, size_max: int) -> None:
         self._size_max: Final = size_max
-        self.restart()
+        self.reset()
 
-    def restart(self) -> None:
+    def reset(self) -> None:
         """Reset to empty, disregarding work started by other threads or before a fork."""
         self.valid_until_ns = 0
         self._entries: dict[str, NearEntry] = {}
@@ -83,7 +83,7 @@ class NearStore:
     def put(self, entry: NearEntry, factory: Callable[[], Any], until_ns: int) -> None:
         """Fill a placeholder, unless it has been invalidated since it was registered."""
         value = factory()
-        if type(value) in _IMMUTABLE:
+        if type(value) in _IMMUTABLE_TYPES:
             entry.value = value
         else:
             entry.factory = factory
@@ -99,7 +99,7 @@ class NearStore:
                 self._evict_one()
             self._entries[key] = entry
 
-    def abandon(self, entry: NearEntry) -> None:
+    def cancel_reservation(self, entry: NearEntry) -> None:
         """Remove a placeholder that will not be filled."""
         with self._lock:
             self._unregister(entry)

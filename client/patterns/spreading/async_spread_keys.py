@@ -11,8 +11,8 @@ from pycluster.client.errors import ResponseError, UsageError
 from pycluster.client.patterns.near.hot_keys import HOT_KEYS_COMMAND, HotKeys
 from pycluster.client.patterns.spreading.counts import SpreadCounts
 from pycluster.client.patterns.steps.async_driver import AsyncDriver
-from pycluster.client.patterns.steps.durations import Duration, milliseconds
-from pycluster.client.patterns.steps.steps import Send, SendAll, Steps, read, write
+from pycluster.client.patterns.steps.durations import Duration, to_milliseconds
+from pycluster.client.patterns.steps.steps import Send, SendAll, Steps, read_request, write_request
 from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import Request
 from pycluster.client.protocol.resp import Argument
@@ -25,12 +25,12 @@ COPY_TTL_MS: Final = 5_000
 """TTL of an on-demand copy of a hot key. It is short because the copy may have been made just before a
 write.
 """
-QUERY_INTERVAL_MS: Final = 1_000
-QUERY_BACKOFF_MS: Final = 60_000
+HOT_KEYS_QUERY_INTERVAL_MS: Final = 1_000
+HOT_KEYS_QUERY_BACKOFF_MS: Final = 60_000
 """Delay before retrying a server that does not report hot keys. It may have been replaced by then."""
 
 
-class _Spread:
+class _SpreadSteps:
     """The steps of the pattern, and the key names of the copies."""
 
     def __init__(self, copies: int, hot_reads: int) -> None:
@@ -38,48 +38,48 @@ class _Spread:
             raise UsageError("copies must be at least 1, and hot_reads at least 0")
         self._copies = copies
         self._hot = HotKeys(hot_reads)
-        self._last_query_ms = -QUERY_INTERVAL_MS
+        self._last_query_ms = -HOT_KEYS_QUERY_INTERVAL_MS
         self._failed_queries = 0
 
     @property
     def counts(self) -> SpreadCounts:
         return SpreadCounts(told=self._hot.reported_count(clock.monotonic_ms()), silent=self._failed_queries)
 
-    def key(self, key: str, copy: int) -> str:
+    def copy_key(self, key: str, copy: int) -> str:
         """Return the key of one copy. Its hash tag spreads the copies across slots."""
         tag = hashlib.blake2b(f"{copy}:{key}".encode("utf-8", "surrogateescape"), digest_size=6).hexdigest()
         return f"{{{tag}}}:{key}"
 
     def get(self, key: str) -> Steps[bytes | None]:
-        source_key, has_copies = self.key(key, 0), True
+        source_key, has_copies = self.copy_key(key, 0), True
         if self._hot.reads:
             has_copies = yield from self._is_hot(source_key)
-        name = self.key(key, int(clock.random_fraction() * self._copies)) if has_copies else source_key
-        value: bytes | None = yield Send(read("GET", name))
+        name = self.copy_key(key, int(clock.random_fraction() * self._copies)) if has_copies else source_key
+        value: bytes | None = yield Send(read_request("GET", name))
         if value is None and self._hot.reads and name != source_key:
-            value = yield from self._copy(source_key, name)
+            value = yield from self._create_copy(source_key, name)
         return value
 
     def set(self, key: str, value: Argument, ttl: Duration) -> Steps[None]:
-        ttl_ms = milliseconds(ttl, "ttl")
-        names = self._names(key)
+        ttl_ms = to_milliseconds(ttl, "ttl")
+        names = self._copy_keys(key)
         if self._hot.reads:
-            yield from self._write_all([write("SET", names[0], value, "PX", ttl_ms, repeatable=True)])
-            yield from self._write_all([write("UNLINK", name, repeatable=True) for name in names[1:]])
+            yield from self._write_all([write_request("SET", names[0], value, "PX", ttl_ms, repeatable=True)])
+            yield from self._write_all([write_request("UNLINK", name, repeatable=True) for name in names[1:]])
             return
         yield from self._write_all(
-            [write("SET", name, value, "PX", ttl_ms, repeatable=True) for name in names]
+            [write_request("SET", name, value, "PX", ttl_ms, repeatable=True) for name in names]
         )
 
     def delete(self, key: str) -> Steps[None]:
-        names = self._names(key)
+        names = self._copy_keys(key)
         if self._hot.reads:
             # Delete the source key first, so that no new copies are made from it.
-            yield from self._write_all([write("UNLINK", names.pop(0), repeatable=True)])
-        yield from self._write_all([write("UNLINK", name, repeatable=True) for name in names])
+            yield from self._write_all([write_request("UNLINK", names.pop(0), repeatable=True)])
+        yield from self._write_all([write_request("UNLINK", name, repeatable=True) for name in names])
 
-    def _names(self, key: str) -> list[str]:
-        return [self.key(key, copy) for copy in range(self._copies)]
+    def _copy_keys(self, key: str) -> list[str]:
+        return [self.copy_key(key, copy) for copy in range(self._copies)]
 
     def _write_all(self, requests: list[Any]) -> Steps[None]:
         failed = [reply for reply in (yield SendAll(requests)) if isinstance(reply, Exception)]
@@ -96,9 +96,11 @@ class _Spread:
         keys.
         """
         now_ms = clock.monotonic_ms()
-        if self._hot.count(source_key, now_ms):
+        if self._hot.record_read(source_key, now_ms):
             return True
-        if now_ms - self._last_query_ms < QUERY_INTERVAL_MS or not self._hot.is_candidate(source_key):
+        if now_ms - self._last_query_ms < HOT_KEYS_QUERY_INTERVAL_MS or not self._hot.is_candidate(
+            source_key
+        ):
             return False
         self._last_query_ms = now_ms
         try:
@@ -107,18 +109,22 @@ class _Spread:
             )
         except ResponseError as exc:
             self._failed_queries += 1
-            self._last_query_ms = now_ms + QUERY_BACKOFF_MS
+            self._last_query_ms = now_ms + HOT_KEYS_QUERY_BACKOFF_MS
             log.info("failed to query a server for hot keys: %s", exc)
         return self._hot.is_reported(source_key, now_ms)
 
-    def _copy(self, source_key: str, name: str) -> Steps[bytes | None]:
+    def _create_copy(self, source_key: str, name: str) -> Steps[bytes | None]:
         """Create a missing or expired copy from the source key, and return the value."""
-        value, remaining_ms = yield SendAll([read("GET", source_key), read("PTTL", source_key)])
+        value, remaining_ms = yield SendAll(
+            [read_request("GET", source_key), read_request("PTTL", source_key)]
+        )
         for reply in (value, remaining_ms):
             if isinstance(reply, Exception):
                 raise reply
         if value is not None and remaining_ms > 0:
-            yield Send(write("SET", name, value, "PX", min(remaining_ms, COPY_TTL_MS), repeatable=True))
+            yield Send(
+                write_request("SET", name, value, "PX", min(remaining_ms, COPY_TTL_MS), repeatable=True)
+            )
         found: bytes | None = value
         return found
 
@@ -138,7 +144,7 @@ class AsyncSpreadKeys:
     def __init__(
         self, cluster: AsyncCluster[Any], copies: int = COPIES_DEFAULT, *, hot_reads: int = 0
     ) -> None:
-        self._driver, self._steps = AsyncDriver(cluster), _Spread(copies, hot_reads)
+        self._driver, self._steps = AsyncDriver(cluster), _SpreadSteps(copies, hot_reads)
 
     @property
     def counts(self) -> SpreadCounts:

@@ -41,7 +41,7 @@ class Ring(Generic[N]):
         self.weights: Final[Mapping[N, int]] = weights
         self.points: Final = points
         circle: list[tuple[int, str, N]] = sorted(
-            (_point(f"{node}-{index}"), str(node), node)
+            (_hash_to_point(f"{node}-{index}"), str(node), node)
             for node, weight in weights.items()
             for index in range(points * weight)
         )
@@ -52,12 +52,12 @@ class Ring(Generic[N]):
         """Return the node that owns ``key``. Raises UsageError if the ring is empty."""
         if not self._nodes:
             raise UsageError("the ring has no nodes")
-        return self._nodes[self._position(key)]
+        return self._nodes[self._point_index(key)]
 
     def nodes(self, key: str | bytes, count: int) -> list[N]:
         """Return up to ``count`` distinct nodes clockwise from ``key``, for replication and failover."""
         found: dict[N, None] = {}
-        start = self._position(key) if self._nodes else 0
+        start = self._point_index(key) if self._nodes else 0
         for offset in range(len(self._nodes)):
             if len(found) >= min(count, len(self.weights)):
                 break
@@ -77,7 +77,7 @@ class Ring(Generic[N]):
     def __len__(self) -> int:
         return len(self.weights)
 
-    def _position(self, key: str | bytes) -> int:
+    def _point_index(self, key: str | bytes) -> int:
         """Return the index of the point that owns ``key``."""
         hashes, data = self._hashes, key.encode("utf-8", "surrogateescape") if isinstance(key, str) else key
         nearest, found = _RING_SIZE, 0
@@ -89,7 +89,7 @@ class Ring(Generic[N]):
         return found
 
 
-def _point(text: str) -> int:
+def _hash_to_point(text: str) -> int:
     return int.from_bytes(
         hashlib.blake2b(text.encode("utf-8", "surrogateescape"), digest_size=8).digest(), "big"
     )

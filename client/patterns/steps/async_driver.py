@@ -13,15 +13,15 @@ from pycluster.client.async_cluster import AsyncCluster
 from pycluster.client.errors import ClusterError, UsageError
 from pycluster.client.patterns.errors import LoadTimeoutError
 from pycluster.client.patterns.steps.steps import (
-    InBackground,
-    Load,
+    CallLoader,
     Renewal,
+    RunInBackground,
     Send,
     SendAll,
     Sleep,
     Step,
     Steps,
-    WaitFor,
+    WaitForEvent,
 )
 from pycluster.client.routing.circuit_breaker import NORMAL_BUDGET, RetryBudget, pipeline_timeout_s
 
@@ -29,9 +29,9 @@ log = logging.getLogger(__name__)
 
 R = TypeVar("R")
 
-UNPIPELINED_MAX: Final = 8
+UNPIPELINED_COMMANDS_MAX: Final = 8
 """Above this number of commands, a pipeline is cheaper than individual commands."""
-CLEANUP_LIMIT: Final = NORMAL_BUDGET
+CLEANUP_RETRY_BUDGET: Final = NORMAL_BUDGET
 """The time limit for cleanup commands of a cancelled task."""
 
 
@@ -75,33 +75,35 @@ class AsyncDriver:
         self, step: Step, loader: Callable[[], Awaitable[Any]] | None, hurry: RetryBudget | None
     ) -> Any:
         if isinstance(step, SendAll):
-            if step.any_order and len(step.requests) <= UNPIPELINED_MAX:
+            if step.any_order and len(step.requests) <= UNPIPELINED_COMMANDS_MAX:
                 return await self.client.run_each(step.requests, hurry)
             if not step.cleanup:
                 return await self._send_all(step, hurry)
             with anyio.CancelScope(shield=True):
-                return await self._send_all(step, hurry or CLEANUP_LIMIT)
-        if isinstance(step, Load):
+                return await self._send_all(step, hurry or CLEANUP_RETRY_BUDGET)
+        if isinstance(step, CallLoader):
             assert loader is not None
             if step.timeout_ms is None:
                 return await self._load(step, loader, hurry)
             with anyio.move_on_after(step.timeout_ms / 1_000):
                 return await self._load(step, loader, hurry)
             raise LoadTimeoutError(step.key, step.timeout_ms / 1_000)
-        if isinstance(step, WaitFor):
+        if isinstance(step, WaitForEvent):
             with anyio.move_on_after(step.timeout_ms / 1_000):
                 await step.event.wait()
                 return True
             return False
         if isinstance(step, Sleep):
             return await anyio.sleep(step.duration_ms / 1_000)
-        assert isinstance(step, InBackground)
+        assert isinstance(step, RunInBackground)
         if self._tasks is None:
             return False
         self._tasks.start_soon(self.run, step.steps(), loader, hurry)
         return True
 
-    async def _load(self, step: Load, loader: Callable[[], Awaitable[Any]], hurry: RetryBudget | None) -> Any:
+    async def _load(
+        self, step: CallLoader, loader: Callable[[], Awaitable[Any]], hurry: RetryBudget | None
+    ) -> Any:
         """Call the loader, renewing its claim in the background."""
         if step.renewal is None:
             return await loader()

@@ -13,21 +13,21 @@ from pycluster.client.cluster import Cluster
 from pycluster.client.errors import UsageError
 from pycluster.client.patterns.steps.renewer import RENEWER
 from pycluster.client.patterns.steps.steps import (
-    InBackground,
-    Load,
+    CallLoader,
+    RunInBackground,
     Send,
     SendAll,
     Sleep,
     Step,
     Steps,
-    WaitFor,
+    WaitForEvent,
 )
 from pycluster.client.routing.circuit_breaker import RetryBudget, pipeline_timeout_s
 
 R = TypeVar("R")
 
 BACKGROUND_THREADS: Final = 4
-BACKGROUND_MAX: Final = 64
+BACKGROUND_JOBS_MAX: Final = 64
 """Maximum number of pending background jobs. Beyond that, callers do the work themselves."""
 
 
@@ -43,7 +43,7 @@ class BlockingDriver:
             raise UsageError(f"expected a Cluster, got {type(client).__name__}")
         self.client = client
         self._threads: ThreadPoolExecutor | None = None
-        self._capacity = threading.BoundedSemaphore(BACKGROUND_MAX)
+        self._capacity = threading.BoundedSemaphore(BACKGROUND_JOBS_MAX)
         self._pid = 0
 
     def run(
@@ -53,7 +53,7 @@ class BlockingDriver:
 
         Args:
             steps: The pattern's generator.
-            loader: The function that a :class:`~pycluster.client.patterns.steps.steps.Load` step calls.
+            loader: The function that a :class:`~pycluster.client.patterns.steps.steps.CallLoader` step calls.
             hurry: Fail-fast limits for commands, for patterns that can work without the cluster.
         """
         execute = self._execute
@@ -75,20 +75,20 @@ class BlockingDriver:
             return self.client.run(step.request, step.hurry or hurry)
         if isinstance(step, SendAll):
             return self._send_all(step, hurry)
-        if isinstance(step, Load):
+        if isinstance(step, CallLoader):
             assert loader is not None
             renewal = step.renewal
             if renewal is None:
                 return loader()
-            with RENEWER.during(
+            with RENEWER.keep_renewing(
                 lambda: self.run(renewal.steps(), hurry=hurry), renewal.interval_ms, renewal.first_ms
             ):
                 return loader()
-        if isinstance(step, WaitFor):
+        if isinstance(step, WaitForEvent):
             return step.event.wait(step.timeout_ms / 1_000)
         if isinstance(step, Sleep):
             return time.sleep(step.duration_ms / 1_000)
-        assert isinstance(step, InBackground)
+        assert isinstance(step, RunInBackground)
         return self._submit(step, loader, hurry)
 
     def _send_all(self, step: SendAll, hurry: RetryBudget | None) -> list[Any]:
@@ -111,12 +111,12 @@ class BlockingDriver:
             threads.shutdown(cancel_futures=True)
 
     def _submit(
-        self, step: InBackground, loader: Callable[[], Any] | None, hurry: RetryBudget | None
+        self, step: RunInBackground, loader: Callable[[], Any] | None, hurry: RetryBudget | None
     ) -> bool:
         if self._threads is None or not self._capacity.acquire(blocking=False):
             return False
         if self._pid != os.getpid():  # after a fork, the threads exist only in the parent
-            self._capacity = threading.BoundedSemaphore(BACKGROUND_MAX)
+            self._capacity = threading.BoundedSemaphore(BACKGROUND_JOBS_MAX)
             self._capacity.acquire()
             self.open()
         try:

@@ -12,16 +12,16 @@ import attrs
 
 from pycluster.client.errors import ResponseError
 from pycluster.client.patterns.steps.scripts import Script
-from pycluster.client.patterns.steps.steps import SendAll, Steps, write
+from pycluster.client.patterns.steps.steps import SendAll, Steps, write_request
 from pycluster.client.protocol.request import Request
 
-_SET = Script(
+_COMPARE_AND_SET_SCRIPT = Script(
     """
 if redis.call('GET', KEYS[1]) ~= ARGV[1] then return false end
 return redis.call('SET', KEYS[1], unpack(ARGV, 2))
 """
 )
-_DELETE = Script(
+_COMPARE_AND_DELETE_SCRIPT = Script(
     """
 if redis.call('GET', KEYS[1]) ~= ARGV[1] then return 0 end
 return redis.call('DEL', KEYS[1])
@@ -57,10 +57,10 @@ class CompareAndSet:
 
         If ``ttl_ms`` is None, the key keeps its expiry.
         """
-        (reply, *_) = yield from self.replace_and(key, expected, value, ttl_ms, ())
+        (reply, *_) = yield from self.replace_with_extra_requests(key, expected, value, ttl_ms, ())
         return bool(reply)
 
-    def replace_and(
+    def replace_with_extra_requests(
         self,
         key: str,
         expected: bytes,
@@ -74,8 +74,8 @@ class CompareAndSet:
         """
         expiry = ("KEEPTTL",) if ttl_ms is None else ("PX", ttl_ms)
         return self._execute(
-            lambda: write("SET", key, value, "IFEQ", expected, *expiry),
-            lambda: _SET.request([key], expected, value, *expiry),
+            lambda: write_request("SET", key, value, "IFEQ", expected, *expiry),
+            lambda: _COMPARE_AND_SET_SCRIPT.request([key], expected, value, *expiry),
             extra_requests,
         )
 
@@ -83,37 +83,37 @@ class CompareAndSet:
         """Apply several swaps in one batch, and return whether each succeeded."""
         if not swaps:
             return []
-        replies: list[Any] = yield SendAll([self._request(swap) for swap in swaps], cleanup)
+        replies: list[Any] = yield SendAll([self._swap_request(swap) for swap in swaps], cleanup)
         if self._has_commands and any(map(_is_unsupported, replies)):
             self._has_commands = False
-            replies = yield SendAll([self._request(swap) for swap in swaps], cleanup)
+            replies = yield SendAll([self._swap_request(swap) for swap in swaps], cleanup)
         for reply in replies:
             if isinstance(reply, Exception):
                 raise reply
         return [bool(reply) for reply in replies]
 
-    def _request(self, swap: Swap) -> Request[Any]:
+    def _swap_request(self, swap: Swap) -> Request[Any]:
         expiry = ("KEEPTTL",) if swap.ttl_ms is None else ("PX", swap.ttl_ms)
         if swap.value is None:
             assert swap.expected is not None
             if self._has_commands:
-                return write("DELIFEQ", swap.key, swap.expected)
-            return _DELETE.request([swap.key], swap.expected)
+                return write_request("DELIFEQ", swap.key, swap.expected)
+            return _COMPARE_AND_DELETE_SCRIPT.request([swap.key], swap.expected)
         if swap.expected is None:
-            return write("SET", swap.key, swap.value, "NX", *expiry, repeatable=True)
+            return write_request("SET", swap.key, swap.value, "NX", *expiry, repeatable=True)
         if self._has_commands:
-            return write("SET", swap.key, swap.value, "IFEQ", swap.expected, *expiry)
-        return _SET.request([swap.key], swap.expected, swap.value, *expiry)
+            return write_request("SET", swap.key, swap.value, "IFEQ", swap.expected, *expiry)
+        return _COMPARE_AND_SET_SCRIPT.request([swap.key], swap.expected, swap.value, *expiry)
 
-    def delete_and(
+    def delete_with_extra_requests(
         self, key: str, expected: bytes, extra_requests: Sequence[Request[Any]]
     ) -> Steps[list[Any]]:
         """Delete ``key`` if its value is ``expected``, and pipeline ``extra_requests``. Runs even after a
         cancellation.
         """
         return self._execute(
-            lambda: write("DELIFEQ", key, expected),
-            lambda: _DELETE.request([key], expected),
+            lambda: write_request("DELIFEQ", key, expected),
+            lambda: _COMPARE_AND_DELETE_SCRIPT.request([key], expected),
             extra_requests,
             cleanup=True,
         )

@@ -13,7 +13,7 @@ Duration: TypeAlias = float | timedelta
 SECONDS_MAX: Final = 10**11
 
 
-def milliseconds(duration: Duration, name: str, *, allow_zero: bool = False) -> int:
+def to_milliseconds(duration: Duration, name: str, *, allow_zero: bool = False) -> int:
     """Validate a duration and convert it to whole milliseconds.
 
     Args:

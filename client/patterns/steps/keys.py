@@ -5,16 +5,16 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from pycluster.client.slots import key_slot, tag_of_slot
+from pycluster.client.slots import hash_tag_for_slot, key_slot
 
 LOCK_OWNER_PREFIX: Final = "lock:"
 """Prefix of the owner token that a lock stores under its name. A cached value may overwrite such a token."""
-_PLAIN_LOCK_TOKEN: Final = re.compile(rb"[0-9a-f]{16}|[0-9a-f]{32}").fullmatch
+_MATCH_REDIS_PY_LOCK_TOKEN: Final = re.compile(rb"[0-9a-f]{16}|[0-9a-f]{32}").fullmatch
 
 
-def is_plain_lock(raw: bytes) -> bool:
+def is_redis_py_lock_token(raw: bytes) -> bool:
     """Return whether ``raw`` is the token of a redis-py-style lock, which must not be overwritten."""
-    return _PLAIN_LOCK_TOKEN(raw) is not None
+    return _MATCH_REDIS_PY_LOCK_TOKEN(raw) is not None
 
 
 def same_slot_key(key: str, suffix: str) -> str:
@@ -27,4 +27,4 @@ def same_slot_key(key: str, suffix: str) -> str:
         return key + suffix  # the key's own hash tag still determines the slot
     if "{" not in key and "}" not in key and key:
         return f"{{{key}}}{suffix}"
-    return f"{{{tag_of_slot(key_slot(key.encode('utf-8', 'surrogateescape')))}}}{key}{suffix}"
+    return f"{{{hash_tag_for_slot(key_slot(key.encode('utf-8', 'surrogateescape')))}}}{key}{suffix}"

@@ -11,7 +11,7 @@ import attrs
 from pycluster.client.async_cluster import AsyncCluster
 from pycluster.client.cluster import Cluster
 from pycluster.client.errors import ClusterError, UsageError
-from pycluster.client.patterns.steps.steps import Send, SendAll, Steps, read
+from pycluster.client.patterns.steps.steps import Send, SendAll, Steps, read_request
 from pycluster.client.routing.circuit_breaker import (
     PROBE_BUDGET,
     CircuitBreaker,
@@ -37,7 +37,7 @@ def is_available(breaker: CircuitBreaker, key: str) -> Steps[bool]:
         return probe
     available = False
     try:
-        yield Send(read("EXISTS", key), PROBE_BUDGET)
+        yield Send(read_request("EXISTS", key), PROBE_BUDGET)
         available = True
     except ClusterError as exc:
         available = not is_outage(exc)
@@ -67,7 +67,7 @@ class OutagePolicy:
     mode: InOutage
 
     @classmethod
-    def of(cls, client: AnyCluster, mode: InOutage) -> OutagePolicy:
+    def from_mode(cls, client: AnyCluster, mode: InOutage) -> OutagePolicy:
         """Validate the ``outage`` setting. Raises UsageError."""
         if mode not in get_args(InOutage):
             raise UsageError(f"invalid outage {mode!r}; expected one of {', '.join(get_args(InOutage))}")

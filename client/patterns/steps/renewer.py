@@ -18,7 +18,7 @@ from pycluster.runtime import clock
 log = logging.getLogger(__name__)
 
 TICK_MS: Final = 250
-IDLE_MS: Final = 10_000
+IDLE_TIMEOUT_MS: Final = 10_000
 """The thread exits after having nothing to renew for this long."""
 
 
@@ -47,7 +47,7 @@ class Renewer:
         self._thread: threading.Thread | None = None
 
     @contextmanager
-    def during(
+    def keep_renewing(
         self, renew: Callable[[], object], interval_ms: int, first_ms: int | None = None
     ) -> Iterator[None]:
         """Call ``renew`` every ``interval_ms`` until the block exits, and log its errors.
@@ -77,7 +77,7 @@ class Renewer:
             time.sleep(TICK_MS / 1_000)
             self._renew_due()
             idle_ms = 0 if self._jobs else idle_ms + TICK_MS
-            if idle_ms >= IDLE_MS and self._try_exit():
+            if idle_ms >= IDLE_TIMEOUT_MS and self._try_exit():
                 return
 
     def _try_exit(self) -> bool:

@@ -70,7 +70,7 @@ class Renewal:
 
 
 @attrs.define(eq=False)
-class Load:
+class CallLoader:
     """Call the loader. The result is its return value, and its exception is raised.
 
     Attributes:
@@ -86,7 +86,7 @@ class Load:
 
 
 @attrs.define(eq=False)
-class WaitFor:
+class WaitForEvent:
     """Wait for an event. The result is False on timeout."""
 
     event: Any
@@ -101,17 +101,17 @@ class Sleep:
 
 
 @attrs.define(eq=False)
-class InBackground:
+class RunInBackground:
     """Run ``steps`` in the background. The result is False if background execution is unavailable."""
 
     steps: Callable[[], Generator[Any, Any, Any]]
 
 
-Step: TypeAlias = Send | SendAll | Load | WaitFor | Sleep | InBackground
+Step: TypeAlias = Send | SendAll | CallLoader | WaitForEvent | Sleep | RunInBackground
 Steps: TypeAlias = Generator[Step, Any, R]
 
 
-def read(*args: Argument) -> Request[Any]:
+def read_request(*args: Argument) -> Request[Any]:
     """Build a read request whose first argument is the key.
 
     It always goes to the primary, regardless of the client's read preference, because a replica may not have
@@ -120,7 +120,7 @@ def read(*args: Argument) -> Request[Any]:
     return Request(args, args[1], Access.IDEMPOTENT, binary=True)
 
 
-def block(*args: Argument, key: str, block_ms: int) -> Request[Any]:
+def blocking_request(*args: Argument, key: str, block_ms: int) -> Request[Any]:
     """Build a request that may block on the server for ``block_ms``. It does not use a multiplexed
     connection.
 
@@ -129,7 +129,7 @@ def block(*args: Argument, key: str, block_ms: int) -> Request[Any]:
     return Request(args, key, Access.IDEMPOTENT, binary=True, block_ms=block_ms)
 
 
-def write(*args: Argument, repeatable: bool = False) -> Request[Any]:
+def write_request(*args: Argument, repeatable: bool = False) -> Request[Any]:
     """Build a write request whose first argument is the key.
 
     Args:

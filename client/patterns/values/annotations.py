@@ -30,7 +30,7 @@ def return_type(function: Callable[..., Any], receiver: type | None = None, *, a
     while isinstance(function, functools.partial):
         function = function.func
     if inspect.ismethod(function):
-        receiver = class_of(function.__self__)
+        receiver = receiver_class(function.__self__)
     function = inspect.unwrap(function)
     if inspect.ismethod(function):
         function = function.__func__
@@ -69,7 +69,7 @@ def field_types(kind: type) -> dict[str, Any]:
     return {name: _replace_self(hint, kind) for name, hint in hints.items()}
 
 
-def class_of(receiver: object) -> type:
+def receiver_class(receiver: object) -> type:
     """Return the class that a method is called on, given its ``self`` or ``cls`` argument."""
     return receiver if isinstance(receiver, type) else type(receiver)
 

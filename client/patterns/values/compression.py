@@ -23,7 +23,7 @@ class Zstd:
 
 
 @cache
-def _zstd() -> Zstd | None:
+def _load_zstd() -> Zstd | None:
     for name in ("compression.zstd", "zstandard"):
         try:
             module = import_module(name)
@@ -35,7 +35,7 @@ def _zstd() -> Zstd | None:
 
 def compress(data: bytes) -> bytes | None:
     """Compress ``data``. Return None if the saving is small or zstd is unavailable."""
-    zstd = _zstd()
+    zstd = _load_zstd()
     if zstd is None:
         return None
     compressed = zstd.compress(data)
@@ -44,7 +44,7 @@ def compress(data: bytes) -> bytes | None:
 
 def decompress(data: bytes) -> bytes:
     """Decompress ``data``. Raises UnreadableValueError."""
-    zstd = _zstd()
+    zstd = _load_zstd()
     if zstd is None:
         raise UnreadableValueError("it is compressed with zstd: pip install zstandard")
     try:

@@ -30,18 +30,18 @@ from pycluster.client.patterns.values import compression
 MAGIC: Final = 0xFC
 VERSION: Final = 1
 
-COMPRESSED: Final = 1
-IN_PARTS: Final = 2
-ERROR: Final = 4
-JOURNALED: Final = 8
-SHAPED: Final = 16
+FLAG_COMPRESSED: Final = 1
+FLAG_MULTIPART: Final = 2
+FLAG_ERROR: Final = 4
+FLAG_JOURNALED: Final = 8
+FLAG_TYPE_CONVERTED: Final = 16
 """The value was converted to plain types; see :mod:`~pycluster.client.patterns.values.shapes`."""
 
 _HEADER: Final = struct.Struct(">BBBBQLH")
-_FRESH_UNTIL: Final = struct.Struct(">Q")
-_ENTRY_ID: Final = struct.Struct(">QQ")
-_LOAD_LOCK: Final = bytes((MAGIC, VERSION, 0, ord("l")))
-_COST_US_MAX: Final = 2**32 - 1
+_FRESH_UNTIL_STRUCT: Final = struct.Struct(">Q")
+_ENTRY_ID_STRUCT: Final = struct.Struct(">QQ")
+_LOAD_LOCK_PREFIX: Final = bytes((MAGIC, VERSION, 0, ord("l")))
+_LOAD_TIME_US_MAX: Final = 2**32 - 1
 
 HEADER_BYTES: Final = _HEADER.size
 
@@ -69,7 +69,7 @@ class Entry:
     @property
     def body_offset(self) -> int:
         """The offset of the value in ``raw``."""
-        return HEADER_BYTES + len(self.tags) + (_ENTRY_ID.size if self.flags & JOURNALED else 0)
+        return HEADER_BYTES + len(self.tags) + (_ENTRY_ID_STRUCT.size if self.flags & FLAG_JOURNALED else 0)
 
     @property
     def body(self) -> bytes:
@@ -81,14 +81,14 @@ class Entry:
         """The ID of the value's journal entry, if any. See
         :mod:`~pycluster.client.patterns.writing.journal`.
         """
-        if not self.flags & JOURNALED:
+        if not self.flags & FLAG_JOURNALED:
             return None
-        time_ms, number = _ENTRY_ID.unpack_from(self.raw, HEADER_BYTES + len(self.tags))
+        time_ms, number = _ENTRY_ID_STRUCT.unpack_from(self.raw, HEADER_BYTES + len(self.tags))
         return time_ms, number
 
     def payload(self) -> bytes:
         """Return the serialized value, decompressed if necessary. Raises UnreadableValueError."""
-        return compression.decompress(self.body) if self.flags & COMPRESSED else self.body
+        return compression.decompress(self.body) if self.flags & FLAG_COMPRESSED else self.body
 
 
 @attrs.frozen
@@ -102,14 +102,14 @@ class LoadLock:
     token: bytes
 
     @classmethod
-    def of(cls, raw: bytes) -> LoadLock:
+    def from_bytes(cls, raw: bytes) -> LoadLock:
         """Parse a lock from its stored bytes."""
-        return cls(raw[len(_LOAD_LOCK) :])
+        return cls(raw[len(_LOAD_LOCK_PREFIX) :])
 
     @property
     def raw(self) -> bytes:
         """The lock as stored."""
-        return _LOAD_LOCK + self.token
+        return _LOAD_LOCK_PREFIX + self.token
 
 
 def pack_envelope(
@@ -127,11 +127,13 @@ def pack_envelope(
     if compress_above is not None and len(payload) > compress_above:
         compressed = compression.compress(payload)
         if compressed is not None:
-            payload, flags = compressed, flags | COMPRESSED
+            payload, flags = compressed, flags | FLAG_COMPRESSED
     entry_id_bytes = b""
     if entry_id is not None:
-        entry_id_bytes, flags = _ENTRY_ID.pack(*entry_id), flags | JOURNALED
-    header = _HEADER.pack(MAGIC, VERSION, flags, code, fresh_until_ms, min(cost_us, _COST_US_MAX), len(tags))
+        entry_id_bytes, flags = _ENTRY_ID_STRUCT.pack(*entry_id), flags | FLAG_JOURNALED
+    header = _HEADER.pack(
+        MAGIC, VERSION, flags, code, fresh_until_ms, min(cost_us, _LOAD_TIME_US_MAX), len(tags)
+    )
     return b"".join((header, tags, entry_id_bytes, payload))
 
 
@@ -141,7 +143,7 @@ def parse_envelope(raw: bytes) -> Entry | LoadLock:
     Raises:
         UnreadableValueError: the data was written by another program or by a later version.
     """
-    if raw[:4] == _LOAD_LOCK:
+    if raw[:4] == _LOAD_LOCK_PREFIX:
         return LoadLock(raw[4:])
     try:
         magic, version, flags, code, fresh_until_ms, cost_us, tags_size = _HEADER.unpack_from(raw)
@@ -162,11 +164,11 @@ def equal_except_freshness(raw: bytes, other: bytes) -> bool:
     return raw[:4] == other[:4] and raw[12:] == other[12:]
 
 
-def in_parts(start: bytes) -> bool:
+def is_multipart(start: bytes) -> bool:
     """Return whether an envelope's first three bytes indicate a value that is split into parts."""
-    return len(start) > 2 and start[0] == MAGIC and bool(start[2] & IN_PARTS)
+    return len(start) > 2 and start[0] == MAGIC and bool(start[2] & FLAG_MULTIPART)
 
 
 def with_fresh_until(raw: bytes, until_ms: int) -> bytes:
     """Return a copy of the envelope with a new ``fresh_until_ms``."""
-    return raw[:4] + _FRESH_UNTIL.pack(until_ms) + raw[12:]
+    return raw[:4] + _FRESH_UNTIL_STRUCT.pack(until_ms) + raw[12:]

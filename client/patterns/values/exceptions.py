@@ -13,15 +13,15 @@ import types
 from collections.abc import Iterable, Mapping
 from typing import Any, Final, TypeVar
 
-from pycluster.client.patterns.values.serializers import EXTENSIONS
+from pycluster.client.patterns.values.serializers import MSGPACK_EXTENSION_TYPES
 
 T = TypeVar("T")
 
-_PLAIN: Final = (str, int, float, bool, type(None))
+_JSON_SCALAR_TYPES: Final = (str, int, float, bool, type(None))
 _TYPE_PREFIX: Final = "\0"
 """Prefix of the single key of a dict that encodes a non-JSON type."""
-_ARGS: Final = vars(BaseException)["args"]
-_SKIPPED_SLOT: Final = vars(AttributeError)["obj"]
+_ARGS_DESCRIPTOR: Final = vars(BaseException)["args"]
+_SKIPPED_OBJ_DESCRIPTOR: Final = vars(AttributeError)["obj"]
 """`AttributeError.obj` is skipped: it is almost never serializable, and handlers do not use it."""
 
 
@@ -50,16 +50,16 @@ def deserialize_exception(text: str | bytes, known: Iterable[type[Exception]] = 
         return None
 
 
-def is_simple(kind: type[Exception]) -> bool:
+def can_rebuild_from_args(kind: type[Exception]) -> bool:
     """Return whether calling the class with an exception's ``args`` recreates that exception."""
     return not any(isinstance(getattr(kind, name), types.FunctionType) for name in ("__init__", "__new__"))
 
 
 def _to_record(error: Exception) -> list[Any]:
     kind, state, slots = type(error), vars(error), {}
-    for name, slot in _slots(kind).items():
+    for name, slot in _slot_attributes(kind).items():
         value = getattr(error, name, None)
-        if value is not None and slot is not _SKIPPED_SLOT:
+        if value is not None and slot is not _SKIPPED_OBJ_DESCRIPTOR:
             slots[name] = _to_plain(value)
     args, plain_state = (
         [_to_plain(one) for one in error.args],
@@ -76,15 +76,15 @@ def _from_record(record: list[Any], known: Mapping[tuple[str, str], type[Excepti
     # Use the first `__new__` implemented in C, because those of Python classes may take different arguments.
     constructors = (vars(one).get("__new__") for one in kind.__mro__)
     error: Exception = next(one for one in constructors if isinstance(one, types.BuiltinFunctionType))(kind)
-    _ARGS.__set__(error, tuple(_from_plain(one, known) for one in args))
+    _ARGS_DESCRIPTOR.__set__(error, tuple(_from_plain(one, known) for one in args))
     vars(error).update({name: _from_plain(one, known) for name, one in state.items()})
-    slots = _slots(kind)
+    slots = _slot_attributes(kind)
     for name, one in (more[0] if more else {}).items():
         slots[name].__set__(error, _from_plain(one, known))
     return error
 
 
-def _slots(kind: type) -> dict[str, Any]:
+def _slot_attributes(kind: type) -> dict[str, Any]:
     """Return the attributes stored outside an exception's ``__dict__``, such as ``OSError.filename``."""
     return {
         name: slot
@@ -109,7 +109,7 @@ def _find_loaded_class(module: str, name: str, base: type[T]) -> type[T]:
 def _to_plain(value: Any) -> Any:
     """Convert a value to JSON types. Raises TypeError if it would not round-trip exactly."""
     kind = type(value)
-    if kind in _PLAIN:
+    if kind in _JSON_SCALAR_TYPES:
         return value
     if kind is list:
         return [_to_plain(one) for one in value]
@@ -123,7 +123,7 @@ def _to_plain(value: Any) -> Any:
         return {f"{_TYPE_PREFIX}enum": [kind.__module__, kind.__qualname__, value.name]}
     if isinstance(value, Exception):
         return {f"{_TYPE_PREFIX}error": _to_record(value)}
-    for code, (known, to_plain, _) in EXTENSIONS.items():
+    for code, (known, to_plain, _) in MSGPACK_EXTENSION_TYPES.items():
         if kind is known:
             return {f"{_TYPE_PREFIX}{code}": _to_plain(to_plain(value))}
     raise TypeError(f"{kind.__qualname__} cannot be serialized")
@@ -149,4 +149,4 @@ def _from_plain(plain: Any, known: Mapping[tuple[str, str], type[Exception]]) ->
         case "error":
             return _from_record(content, known)
         case code:
-            return EXTENSIONS[int(code)][2](_from_plain(content, known))
+            return MSGPACK_EXTENSION_TYPES[int(code)][2](_from_plain(content, known))

@@ -12,7 +12,7 @@ from typing import Final
 import attrs
 
 from pycluster.client.patterns.errors import SerializationError, UnreadableValueError
-from pycluster.client.patterns.values.envelope import HEADER_BYTES, IN_PARTS, Entry
+from pycluster.client.patterns.values.envelope import FLAG_MULTIPART, HEADER_BYTES, Entry
 
 PART_BYTES: Final = 1024 * 1024
 """The size of each part. Values up to this size are not split."""
@@ -20,8 +20,8 @@ PART_BYTES: Final = 1024 * 1024
 PARTS_MAX: Final = 512
 """Maximum number of parts per value. Anything larger is unsuitable for a cache."""
 
-_PART: Final = re.compile(rb":part:[0-9a-f]{16}:[0-9]+$").search
-_LIST: Final = struct.Struct(">16sH")
+_SEARCH_PART_KEY_SUFFIX: Final = re.compile(rb":part:[0-9a-f]{16}:[0-9]+$").search
+_PARTS_REFERENCE_STRUCT: Final = struct.Struct(">16sH")
 
 
 @attrs.frozen
@@ -57,23 +57,24 @@ def split_envelope(
         raise SerializationError(envelope, f"its size of {size} MiB exceeds the limit of {PARTS_MAX} MiB")
     token = new_token().encode("ascii")
     header = bytearray(envelope[:start])
-    header[2] |= IN_PARTS
+    header[2] |= FLAG_MULTIPART
     body = memoryview(envelope)[start:]
     chunks = (bytes(body[at : at + PART_BYTES]) for at in range(0, len(body), PART_BYTES))
     return Parts(
-        bytes(header) + _LIST.pack(token, count), dict(zip(_keys(key, token, count), chunks, strict=True))
+        bytes(header) + _PARTS_REFERENCE_STRUCT.pack(token, count),
+        dict(zip(_build_part_keys(key, token, count), chunks, strict=True)),
     )
 
 
 def part_keys(key: str, entry: Entry) -> list[str]:
     """Return the keys of a value's parts, or an empty list if it is not split."""
-    if not entry.flags & IN_PARTS:
+    if not entry.flags & FLAG_MULTIPART:
         return []
     try:
-        token, count = _LIST.unpack(entry.body)
+        token, count = _PARTS_REFERENCE_STRUCT.unpack(entry.body)
     except struct.error as exc:
         raise UnreadableValueError("its list of parts is corrupt") from exc
-    return _keys(key, token, count)
+    return _build_part_keys(key, token, count)
 
 
 def join_parts(entry: Entry, chunks: Sequence[bytes | None]) -> Entry | None:
@@ -81,15 +82,20 @@ def join_parts(entry: Entry, chunks: Sequence[bytes | None]) -> Entry | None:
     if None in chunks:
         return None
     header = bytearray(entry.raw[: entry.body_offset])
-    header[2] &= ~IN_PARTS
+    header[2] &= ~FLAG_MULTIPART
     raw = b"".join((header, *chunks))  # type: ignore[arg-type]  # None is not among them
-    return Entry(raw, entry.flags & ~IN_PARTS, entry.code, entry.fresh_until_ms, entry.cost_us, entry.tags)
+    return Entry(
+        raw, entry.flags & ~FLAG_MULTIPART, entry.code, entry.fresh_until_ms, entry.cost_us, entry.tags
+    )
 
 
-def is_part(name: bytes | str) -> bool:
+def is_part_key(name: bytes | str) -> bool:
     """Return whether a key holds a part of a value rather than a value."""
-    return _PART(name if isinstance(name, bytes) else name.encode("utf-8", "surrogateescape")) is not None
+    return (
+        _SEARCH_PART_KEY_SUFFIX(name if isinstance(name, bytes) else name.encode("utf-8", "surrogateescape"))
+        is not None
+    )
 
 
-def _keys(key: str, token: bytes, count: int) -> list[str]:
+def _build_part_keys(key: str, token: bytes, count: int) -> list[str]:
     return [f"{key}:part:{token.decode('ascii')}:{index}" for index in range(count)]

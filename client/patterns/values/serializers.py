@@ -56,9 +56,11 @@ class JsonSerializer:
             # A miss returns the loader's value and a hit returns the decoded one, so the two must not differ.
             round_trips = _preserves_types(value) if self._exact else json.loads(text) == value
         except (TypeError, ValueError, RecursionError) as exc:
-            raise SerializationError(value, f"{_describe_unsupported(value) or exc}; {_JSON_HINT}") from exc
+            raise SerializationError(
+                value, f"{_describe_unsupported(value) or exc}; {_JSON_ERROR_HINT}"
+            ) from exc
         if not round_trips:
-            raise SerializationError(value, f"{_describe_unsupported(value)}; {_JSON_HINT}")
+            raise SerializationError(value, f"{_describe_unsupported(value)}; {_JSON_ERROR_HINT}")
         return data
 
     def loads(self, data: bytes) -> Any:
@@ -67,8 +69,8 @@ class JsonSerializer:
 
 
 _decode_json: Final = json.JSONDecoder().decode
-_PLAIN: Final = frozenset({str, int, float, bool, type(None)})
-_JSON_HINT: Final = "return JSON types only, or create the cache with serializer=MSGPACK or PICKLE"
+_JSON_SCALAR_TYPES: Final = frozenset({str, int, float, bool, type(None)})
+_JSON_ERROR_HINT: Final = "return JSON types only, or create the cache with serializer=MSGPACK or PICKLE"
 
 
 def _preserves_types(value: Any) -> bool:
@@ -78,8 +80,8 @@ def _preserves_types(value: Any) -> bool:
             return False
         value = value.values()
     elif type(value) is not list:
-        return type(value) in _PLAIN
-    return set(map(type, value)) <= _PLAIN or all(map(_preserves_types, value))
+        return type(value) in _JSON_SCALAR_TYPES
+    return set(map(type, value)) <= _JSON_SCALAR_TYPES or all(map(_preserves_types, value))
 
 
 def _describe_unsupported(value: Any, path: str = "value") -> str | None:
@@ -96,7 +98,7 @@ def _describe_unsupported(value: Any, path: str = "value") -> str | None:
         return next((found for found in problems if found is not None), None)
     if isinstance(value, float) and (value != value or value in (float("inf"), float("-inf"))):
         return f"{path} is {value}, which JSON cannot represent"
-    return None if type(value) in _PLAIN else f"{path} is {type(value).__name__}"
+    return None if type(value) in _JSON_SCALAR_TYPES else f"{path} is {type(value).__name__}"
 
 
 class MsgpackSerializer:
@@ -112,10 +114,10 @@ class MsgpackSerializer:
 
     def dumps(self, value: Any) -> bytes:
         if self._pack is None:
-            self._load_package()
+            self._import_msgpack()
         assert self._pack is not None
         try:
-            return self._pack(value, default=self._extension, strict_types=True)
+            return self._pack(value, default=self._to_extension, strict_types=True)
         except SerializationError as exc:
             raise SerializationError(value, exc.reason) from None
         except (TypeError, ValueError, OverflowError, RecursionError) as exc:
@@ -123,19 +125,19 @@ class MsgpackSerializer:
 
     def loads(self, data: bytes) -> Any:
         if self._unpack is None:
-            self._load_package()
+            self._import_msgpack()
         assert self._unpack is not None
         return self._unpack(data, ext_hook=self._from_extension, strict_map_key=False)
 
-    def _load_package(self) -> None:
+    def _import_msgpack(self) -> None:
         try:
             import msgpack
         except ImportError as exc:
             raise UsageError("MSGPACK requires the msgpack package: pip install msgpack") from exc
         self._pack, self._unpack, self._ext_type = msgpack.packb, msgpack.unpackb, msgpack.ExtType
 
-    def _extension(self, value: Any) -> Any:
-        for code, (kind, to_plain, _) in EXTENSIONS.items():
+    def _to_extension(self, value: Any) -> Any:
+        for code, (kind, to_plain, _) in MSGPACK_EXTENSION_TYPES.items():
             if type(value) is kind:
                 return self._ext_type(code, self.dumps(to_plain(value)))
         raise SerializationError(
@@ -143,12 +145,12 @@ class MsgpackSerializer:
         )
 
     def _from_extension(self, code: int, data: bytes) -> Any:
-        if code not in EXTENSIONS:
+        if code not in MSGPACK_EXTENSION_TYPES:
             raise ValueError(f"unknown MessagePack extension code {code}")
-        return EXTENSIONS[code][2](self.loads(data))
+        return MSGPACK_EXTENSION_TYPES[code][2](self.loads(data))
 
 
-EXTENSIONS: Final[dict[int, tuple[type, Callable[[Any], Any], Callable[[Any], Any]]]] = {
+MSGPACK_EXTENSION_TYPES: Final[dict[int, tuple[type, Callable[[Any], Any], Callable[[Any], Any]]]] = {
     1: (tuple, list, tuple),
     2: (set, list, set),
     3: (frozenset, list, frozenset),
@@ -183,10 +185,12 @@ JSON: Final = JsonSerializer()
 MSGPACK: Final = MsgpackSerializer()
 PICKLE: Final = PickleSerializer()
 
-_BY_NAME: Final[Mapping[str, Serializer]] = {"json": JSON, "msgpack": MSGPACK, "pickle": PICKLE}
+_SERIALIZERS_BY_NAME: Final[Mapping[str, Serializer]] = {"json": JSON, "msgpack": MSGPACK, "pickle": PICKLE}
 
 
-def resolve_serializer(given: Serializer | str, by_name: Mapping[str, Serializer] = _BY_NAME) -> Serializer:
+def resolve_serializer(
+    given: Serializer | str, by_name: Mapping[str, Serializer] = _SERIALIZERS_BY_NAME
+) -> Serializer:
     """Resolve a serializer object or name. Raises UsageError for anything else."""
     serializer = by_name.get(given) if isinstance(given, str) else given
     if serializer is None or not all(hasattr(serializer, name) for name in ("code", "dumps", "loads")):
@@ -196,12 +200,12 @@ def resolve_serializer(given: Serializer | str, by_name: Mapping[str, Serializer
     return serializer
 
 
-BYTES_CODE: Final = b"b"
+BYTES_SERIALIZER_CODE: Final = b"b"
 """The code for bytes values, which are stored unchanged regardless of the serializer."""
 
 
-NATIVE: Final = {
-    MSGPACK.code: frozenset(kind for kind, _, _ in EXTENSIONS.values()) | {bytes},
+NATIVE_TYPES_BY_SERIALIZER: Final = {
+    MSGPACK.code: frozenset(kind for kind, _, _ in MSGPACK_EXTENSION_TYPES.values()) | {bytes},
     JSON.code: frozenset[type](),
 }
 """The non-JSON types that each serializer supports natively. Serializers not listed handle all types."""
@@ -221,7 +225,7 @@ class Codec:
             raise UsageError(f"a serializer's code must be one byte, got {serializer.code!r}")
         self.serializer = serializer
         self._readers: dict[int, Callable[[bytes], Any]] = {
-            BYTES_CODE[0]: bytes,
+            BYTES_SERIALIZER_CODE[0]: bytes,
             JSON.code[0]: JSON.loads,
             MSGPACK.code[0]: MSGPACK.loads,
             serializer.code[0]: serializer.loads,
@@ -230,7 +234,7 @@ class Codec:
     def dumps(self, value: Any) -> tuple[int, bytes]:
         """Return the serializer code and the serialized value. Raises SerializationError."""
         if type(value) is bytes:
-            return BYTES_CODE[0], value
+            return BYTES_SERIALIZER_CODE[0], value
         return self.serializer.code[0], self.serializer.dumps(value)
 
     def loads(self, code: int, data: bytes) -> Any:

@@ -68,7 +68,7 @@ class Shape:
             raise UnreadableValueError(f"it cannot be converted to the annotated type: {exc!r}") from exc
 
 
-_TEXTUAL: Final[Mapping[type, Shape]] = {
+_STDLIB_TYPE_SHAPES: Final[Mapping[type, Shape]] = {
     datetime.datetime: Shape(format_datetime, parse_datetime),
     datetime.date: Shape(datetime.date.isoformat, datetime.date.fromisoformat),
     datetime.time: Shape(format_time, datetime.time.fromisoformat),
@@ -78,21 +78,29 @@ _TEXTUAL: Final[Mapping[type, Shape]] = {
     decimal.Decimal: Shape(str, decimal.Decimal),
     uuid.UUID: Shape(str, uuid.UUID),
 }
-_BYTES_KEY: Final = "\0bytes"
+_BYTES_MARKER_KEY: Final = "\0bytes"
 
 
 def _bytes_to_plain(value: Any) -> Any:
-    return {_BYTES_KEY: base64.b64encode(value).decode()} if type(value) is bytes else value
+    return {_BYTES_MARKER_KEY: base64.b64encode(value).decode()} if type(value) is bytes else value
 
 
 def _bytes_from_plain(plain: Any) -> Any:
-    return base64.b64decode(plain[_BYTES_KEY]) if type(plain) is dict and _BYTES_KEY in plain else plain
+    return (
+        base64.b64decode(plain[_BYTES_MARKER_KEY])
+        if type(plain) is dict and _BYTES_MARKER_KEY in plain
+        else plain
+    )
 
 
-_BYTES: Final = Shape(_bytes_to_plain, _bytes_from_plain)
+_BYTES_SHAPE: Final = Shape(_bytes_to_plain, _bytes_from_plain)
 """Encodes nested bytes for JSON. Other values are left unchanged, so that earlier versions can read them."""
-_LISTS: Final = (list, tuple, set, frozenset)
-_SCALARS: Final[Mapping[type, Change]] = {str: str.__str__, int: int.__int__, float: float.__float__}
+_LIST_LIKE_TYPES: Final = (list, tuple, set, frozenset)
+_SCALAR_CONVERTERS: Final[Mapping[type, Change]] = {
+    str: str.__str__,
+    int: int.__int__,
+    float: float.__float__,
+}
 
 
 def shape_of_result(function: Callable[..., Any], native: frozenset[type]) -> Shape | None:
@@ -104,7 +112,7 @@ def shape_of_result(function: Callable[..., Any], native: frozenset[type]) -> Sh
 
     Raises:
         UsageError: the results cannot be rebuilt.
-        UnresolvedAnnotationError: the result type is not defined yet; use :func:`shape_of_loaded` later.
+        UnresolvedAnnotationError: the result type is not defined yet; use :func:`shape_at_call_time` later.
     """
     try:
         return _shape_of(return_type(function), native)
@@ -115,7 +123,7 @@ def shape_of_result(function: Callable[..., Any], native: frozenset[type]) -> Sh
         ) from None
 
 
-def shape_of_loaded(
+def shape_at_call_time(
     loader: Callable[..., Any],
     native: frozenset[type] | None,
     *,
@@ -150,8 +158,8 @@ def _shape_of(hint: Any, native: frozenset[type]) -> Shape | None:
     try:
         shape = _cached_shape(hint, repr(hint), native)
     except TypeError:  # the annotation is unhashable
-        shape = _ShapeBuilder(native).of(hint)
-    return None if shape is _BYTES else shape  # top-level bytes are stored without a serializer
+        shape = _ShapeBuilder(native).shape_for(hint)
+    return None if shape is _BYTES_SHAPE else shape  # top-level bytes are stored without a serializer
 
 
 @functools.lru_cache(maxsize=256)
@@ -159,7 +167,7 @@ def _cached_shape(hint: Any, _text: str, native: frozenset[type]) -> Shape | Non
     """Memoize a shape. ``_text`` distinguishes ``A | B`` from ``B | A``, which are equal but encode
     differently.
     """
-    return _ShapeBuilder(native).of(hint)
+    return _ShapeBuilder(native).shape_for(hint)
 
 
 class _UnsupportedTypeError(Exception):
@@ -171,7 +179,7 @@ class _ShapeBuilder:
         self._native = native
         self._registered: dict[Any, Shape | None] = {}
 
-    def of(self, hint: Any) -> Shape | None:
+    def shape_for(self, hint: Any) -> Shape | None:
         """Return the conversion for a type. Raises _UnknownError."""
         if hint in self._registered:  # recursive type
             return Shape(
@@ -179,56 +187,58 @@ class _ShapeBuilder:
             )
         origin, args = typing.get_origin(hint), typing.get_args(hint)
         if origin is typing.Annotated:
-            return self.of(args[0])
+            return self.shape_for(args[0])
         if isinstance(hint, typing.NewType):
-            return self.of(hint.__supertype__)
+            return self.shape_for(hint.__supertype__)
         if origin in (typing.Union, types.UnionType):
-            return self._union([arg for arg in args if arg is not type(None)], optional=type(None) in args)
+            return self._union_shape(
+                [arg for arg in args if arg is not type(None)], optional=type(None) in args
+            )
         kind = origin or hint
         if not isinstance(kind, type) or kind in (type(None), object, Any):
             return None
         if kind in self._native and not args:
             return None
-        if kind in _TEXTUAL:
-            return None if kind in self._native else _exact_type(kind, _TEXTUAL[kind])
-        if kind in _LISTS or kind in (
+        if kind in _STDLIB_TYPE_SHAPES:
+            return None if kind in self._native else _require_exact_type(kind, _STDLIB_TYPE_SHAPES[kind])
+        if kind in _LIST_LIKE_TYPES or kind in (
             collections.abc.Sequence,
             collections.abc.Collection,
             collections.abc.Iterable,
         ):
-            return self._list(kind if kind in _LISTS else list, args)
+            return self._list_shape(kind if kind in _LIST_LIKE_TYPES else list, args)
         if kind in (dict, collections.abc.Mapping, collections.abc.MutableMapping):
-            return self._dict(dict, args)
+            return self._dict_shape(dict, args)
         if kind in (collections.Counter, collections.OrderedDict):
-            return self._dict(
+            return self._dict_shape(
                 kind, (*args, int) if kind is collections.Counter and args else args, always=True
             )
-        return self._class(hint, kind)
+        return self._class_shape(hint, kind)
 
     def _lookup(self, hint: Any) -> Shape:
         return self._registered.get(hint) or Shape(_identity, _identity)
 
-    def _list(self, kind: type, args: tuple[Any, ...]) -> Shape | None:
+    def _list_shape(self, kind: type, args: tuple[Any, ...]) -> Shape | None:
         if kind is tuple and args and args[-1] is not Ellipsis:
-            return self._fixed_tuple(tuple, tuple, [self.of(arg) for arg in args])
-        item = self.of(args[0]) if args else None
+            return self._fixed_tuple_shape(tuple, tuple, [self.shape_for(arg) for arg in args])
+        item = self.shape_for(args[0]) if args else None
         if item is None and (kind is list or kind in self._native):
             return None
         encode, decode = (item.to_plain, item.from_plain) if item else (_identity, _identity)
-        return _exact_type(
+        return _require_exact_type(
             kind,
             Shape(
                 lambda many: [encode(one) for one in many], lambda many: kind([decode(one) for one in many])
             ),
         )
 
-    def _fixed_tuple(
+    def _fixed_tuple_shape(
         self, kind: type, make: Callable[[list[Any]], Any], shapes: list[Shape | None]
     ) -> Shape | None:
         if not any(shapes) and kind in self._native:
             return None
         each = [shape or Shape(_identity, _identity) for shape in shapes]
-        return _exact_type(
+        return _require_exact_type(
             kind,
             Shape(
                 lambda row: [shape.to_plain(one) for shape, one in zip(each, row, strict=True)],
@@ -236,13 +246,13 @@ class _ShapeBuilder:
             ),
         )
 
-    def _dict(self, kind: type, args: tuple[Any, ...], *, always: bool = False) -> Shape | None:
-        key, value = (self.of(args[0]), self.of(args[1])) if len(args) == 2 else (None, None)
+    def _dict_shape(self, kind: type, args: tuple[Any, ...], *, always: bool = False) -> Shape | None:
+        key, value = (self.shape_for(args[0]), self.shape_for(args[1])) if len(args) == 2 else (None, None)
         if args[:1] == (str,) or not (args or always):
             if value is None:
-                return _exact_type(kind, Shape(dict, kind)) if always else None
+                return _require_exact_type(kind, Shape(dict, kind)) if always else None
             encode, decode = value.to_plain, value.from_plain
-            return _exact_type(
+            return _require_exact_type(
                 kind,
                 Shape(
                     lambda many: {name: encode(one) for name, one in many.items()},
@@ -252,7 +262,7 @@ class _ShapeBuilder:
         if key is None and value is None and self._native and not always:
             return None
         pair = [shape or Shape(_identity, _identity) for shape in (key, value)]
-        return _exact_type(
+        return _require_exact_type(
             kind,
             Shape(  # stored as pairs, because JSON would turn non-string keys into strings
                 lambda many: [[pair[0].to_plain(name), pair[1].to_plain(one)] for name, one in many.items()],
@@ -260,12 +270,12 @@ class _ShapeBuilder:
             ),
         )
 
-    def _union(self, members: list[Any], *, optional: bool) -> Shape | None:
-        shapes = [self.of(member) for member in members]
+    def _union_shape(self, members: list[Any], *, optional: bool) -> Shape | None:
+        shapes = [self.shape_for(member) for member in members]
         if not any(shapes):
             return None
-        if all(shape is None or shape is _BYTES for shape in shapes):
-            return _BYTES
+        if all(shape is None or shape is _BYTES_SHAPE for shape in shapes):
+            return _BYTES_SHAPE
         if len(shapes) == 1 and optional and shapes[0] is not None:
             encode, decode = shapes[0].to_plain, shapes[0].from_plain
             return Shape(
@@ -284,7 +294,7 @@ class _ShapeBuilder:
 
         return Shape(to_plain, lambda plain: None if plain is None else each[plain[0]].from_plain(plain[1]))
 
-    def _class(self, hint: Any, kind: type) -> Shape | None:
+    def _class_shape(self, hint: Any, kind: type) -> Shape | None:
         if hasattr(kind, "model_validate") and hasattr(kind, "model_dump"):  # a pydantic model
             model: Any = hint
             return Shape(
@@ -293,38 +303,38 @@ class _ShapeBuilder:
         if issubclass(kind, enum.Enum):
             return Shape(lambda one: one.value, kind)
         if issubclass(kind, tuple) and hasattr(kind, "_make"):  # a NamedTuple
-            hints = _hints(hint, kind)
-            fields = [self.of(hints.get(name, Any)) for name in kind._fields]  # type: ignore[attr-defined]
-            return self._fixed_tuple(kind, kind._make, fields)
+            hints = _resolve_field_types(hint, kind)
+            fields = [self.shape_for(hints.get(name, Any)) for name in kind._fields]  # type: ignore[attr-defined]
+            return self._fixed_tuple_shape(kind, kind._make, fields)
         if dataclasses.is_dataclass(kind):
-            return self._record(
+            return self._dataclass_shape(
                 hint, kind, {one.name: one.name if one.init else "" for one in dataclasses.fields(kind)}
             )
         if attrs.has(kind):
-            return self._record(
+            return self._dataclass_shape(
                 hint, kind, {one.name: one.alias if one.init else "" for one in attrs.fields(kind)}
             )
         if typing.is_typeddict(kind):
-            return self._typed_dict(hint, kind)
+            return self._typed_dict_shape(hint, kind)
         if inspect.isabstract(kind) or getattr(kind, "_is_protocol", False):
             return None
         if kind is bytes:
-            return _BYTES
+            return _BYTES_SHAPE
         if kind in (str, int, float, bool):
             return None
-        for base, to_plain in _SCALARS.items():
+        for base, to_plain in _SCALAR_CONVERTERS.items():
             if issubclass(kind, base):
-                return _exact_type(kind, Shape(to_plain, kind))
+                return _require_exact_type(kind, Shape(to_plain, kind))
         raise _UnsupportedTypeError(f"{kind.__module__}.{kind.__qualname__}")
 
-    def _typed_dict(self, hint: Any, kind: type) -> Shape | None:
+    def _typed_dict_shape(self, hint: Any, kind: type) -> Shape | None:
         self._registered[hint] = None
-        shapes = {name: self.of(one) for name, one in _hints(hint, kind).items()}
+        shapes = {name: self.shape_for(one) for name, one in _resolve_field_types(hint, kind).items()}
         if not any(shapes.values()):
             del self._registered[hint]
             return None
         fields = {name: shape or Shape(_identity, _identity) for name, shape in shapes.items()}
-        shape = self._registered[hint] = _exact_type(
+        shape = self._registered[hint] = _require_exact_type(
             dict,
             Shape(
                 lambda row: {name: fields[name].to_plain(one) for name, one in row.items()},
@@ -333,14 +343,16 @@ class _ShapeBuilder:
         )
         return shape
 
-    def _record(self, hint: Any, kind: Any, arguments: Mapping[str, str]) -> Shape:
+    def _dataclass_shape(self, hint: Any, kind: Any, arguments: Mapping[str, str]) -> Shape:
         """Return the shape of a dataclass or attrs class.
 
         ``arguments`` maps each field to its ``__init__`` parameter, or to "" if the field has ``init=False``.
         """
         self._registered[hint] = None
-        hints = _hints(hint, kind)
-        fields = {name: self.of(hints.get(name, Any)) or Shape(_identity, _identity) for name in arguments}
+        hints = _resolve_field_types(hint, kind)
+        fields = {
+            name: self.shape_for(hints.get(name, Any)) or Shape(_identity, _identity) for name in arguments
+        }
 
         def build(plain: Mapping[str, Any]) -> Any:
             values = {name: fields[name].from_plain(one) for name, one in plain.items()}
@@ -357,7 +369,7 @@ class _ShapeBuilder:
         return shape
 
 
-def _hints(hint: Any, kind: type) -> dict[str, Any]:
+def _resolve_field_types(hint: Any, kind: type) -> dict[str, Any]:
     """Return a class's field types, substituting type arguments such as ``User`` in ``Page[User]``."""
     type_arguments = _type_arguments(kind, typing.get_args(hint))
     return {name: _substitute(one, type_arguments) for name, one in field_types(kind).items()}
@@ -383,7 +395,7 @@ def _substitute(hint: Any, type_arguments: Mapping[Any, Any]) -> Any:
     return hint[tuple(type_arguments.get(one, Any) for one in variables)] if variables else hint
 
 
-def _exact_type(kind: type, shape: Shape) -> Shape:
+def _require_exact_type(kind: type, shape: Shape) -> Shape:
     """Restrict a shape to instances of exactly ``kind``, because a subclass would be read back as its
     base.
     """

@@ -6,13 +6,13 @@ from typing import Any, Final
 
 import attrs
 
-from pycluster.client.patterns.steps.steps import SendAll, Steps, read, write
+from pycluster.client.patterns.steps.steps import SendAll, Steps, read_request, write_request
 from pycluster.client.patterns.values.envelope import HEADER_BYTES, Entry, pack_envelope, parse_envelope
 from pycluster.client.patterns.values.parts import join_parts, part_keys, split_envelope
 from pycluster.client.patterns.values.serializers import Codec
 from pycluster.runtime import clock
 
-COMPRESS_ABOVE_DEFAULT: Final = 4 * 1024
+COMPRESS_ABOVE_DEFAULT_BYTES: Final = 4 * 1024
 
 
 @attrs.frozen(eq=False)
@@ -40,7 +40,7 @@ class ValueCodec:
     """
 
     codec: Codec
-    compress_above: int | None = COMPRESS_ABOVE_DEFAULT
+    compress_above: int | None = COMPRESS_ABOVE_DEFAULT_BYTES
 
     def encode(
         self,
@@ -93,7 +93,8 @@ class ValueCodec:
         if encode.parts:
             expiry = () if ttl_ms is None else ("PX", ttl_ms)
             requests = [
-                write("SET", key, part, *expiry, repeatable=True) for key, part in encode.parts.items()
+                write_request("SET", key, part, *expiry, repeatable=True)
+                for key, part in encode.parts.items()
             ]
             for reply in (yield SendAll(requests)):
                 if isinstance(reply, Exception):
@@ -104,7 +105,7 @@ class ValueCodec:
         keys = part_keys(key, entry)
         if not keys:
             return entry
-        pieces = yield SendAll([read("GET", part) for part in keys])
+        pieces = yield SendAll([read_request("GET", part) for part in keys])
         for piece in pieces:
             if isinstance(piece, Exception):
                 raise piece

@@ -18,14 +18,14 @@ from pycluster.client.patterns.cache.store import Store
 from pycluster.client.patterns.cache.tags import Tags
 from pycluster.client.patterns.errors import UnreadableValueError
 from pycluster.client.patterns.steps.compare_and_set import CompareAndSet
-from pycluster.client.patterns.steps.steps import Send, Steps, read, write
+from pycluster.client.patterns.steps.steps import Send, Steps, read_request, write_request
 from pycluster.client.patterns.values.envelope import Entry, parse_envelope
 from pycluster.client.patterns.writing.journal import EntryId, Journal
 from pycluster.runtime import clock
 
 log = logging.getLogger(__name__)
 
-ATTEMPTS_MAX: Final = 32
+CAS_ATTEMPTS_MAX: Final = 32
 """Maximum number of compare-and-set attempts before the value is overwritten unconditionally.
 
 Only writers that bypass the journal can exhaust the attempts.
@@ -63,10 +63,10 @@ class ChangeIntake:
         store.flights.forget(full_key)
 
     def _put(self, full_key: str, head: bytes, entry_id: EntryId) -> Steps[None]:
-        for _ in range(ATTEMPTS_MAX):
-            current = yield Send(read("GET", full_key))
+        for _ in range(CAS_ATTEMPTS_MAX):
+            current = yield Send(read_request("GET", full_key))
             if current is None:
-                request = write("SET", full_key, head, "NX", "PX", self.ttl_ms, repeatable=True)
+                request = write_request("SET", full_key, head, "NX", "PX", self.ttl_ms, repeatable=True)
                 if (yield Send(request)):
                     return
             elif (_entry_id_of(current) or (0, 0)) >= entry_id:
@@ -77,7 +77,7 @@ class ChangeIntake:
                         return
                 except ConnectionLostError as exc:
                     log.info("re-reading %s after a lost connection: %s", full_key, exc)
-        yield Send(write("SET", full_key, head, "PX", self.ttl_ms, repeatable=True))
+        yield Send(write_request("SET", full_key, head, "PX", self.ttl_ms, repeatable=True))
 
 
 def _entry_id_of(raw: bytes) -> EntryId | None:

@@ -11,17 +11,17 @@ import attrs
 from pycluster.client.errors import ClusterError, UsageError
 from pycluster.client.patterns.errors import JournalFullError, LockTimeoutError, WriteBehindError
 from pycluster.client.patterns.locks.locking import Held, LockSteps
-from pycluster.client.patterns.steps.durations import Duration, milliseconds
+from pycluster.client.patterns.steps.durations import Duration, to_milliseconds
 from pycluster.client.patterns.steps.steps import (
-    Load,
+    CallLoader,
     Renewal,
     Send,
     SendAll,
     Sleep,
     Steps,
-    block,
-    read,
-    write,
+    blocking_request,
+    read_request,
+    write_request,
 )
 from pycluster.client.patterns.values.serializers import Codec
 from pycluster.runtime import clock
@@ -30,10 +30,10 @@ log = logging.getLogger(__name__)
 
 LOCK_TTL_S: Final = 10.0
 """TTL of the writer lock, which is how long changes wait after the writing process dies."""
-RENEW_MS: Final = 2_000
+LOCK_RENEW_INTERVAL_MS: Final = 2_000
 POLL_INTERVAL_MS: Final = 100
-WAIT_MS: Final = 500
-RETRY_MS_MAX: Final = 30_000
+XREAD_BLOCK_MS: Final = 500
+RETRY_DELAY_MS_MAX: Final = 30_000
 
 
 EntryId: TypeAlias = tuple[int, int]
@@ -76,7 +76,7 @@ class Journal:
         self.failure: Exception | None = None
         self._key, self._codec = key, codec
         self._batch_size, self._pending_max = batch, pending_max
-        self._interval_ms = milliseconds(interval, "interval", allow_zero=True)
+        self._interval_ms = to_milliseconds(interval, "interval", allow_zero=True)
         self._writer_lock = LockSteps(key + ":writer", LOCK_TTL_S, 1.0, 0.5)
         self._pending = 0
         self._exit_at_ms: int | None = None
@@ -86,11 +86,13 @@ class Journal:
         """Append a change and return its ID. Raises JournalFullError or SerializationError."""
         code, payload = self._codec.dumps(value)
         if self._pending >= self._pending_max:
-            self._pending = yield Send(read("XLEN", self._key))
+            self._pending = yield Send(read_request("XLEN", self._key))
             if self._pending >= self._pending_max:
                 raise JournalFullError(self._pending, self.failure)
-        request = write("XADD", self._key, "*", "k", key, "v", bytes((code,)) + payload, repeatable=True)
-        added, pending = yield SendAll([request, read("XLEN", self._key)])
+        request = write_request(
+            "XADD", self._key, "*", "k", key, "v", bytes((code,)) + payload, repeatable=True
+        )
+        added, pending = yield SendAll([request, read_request("XLEN", self._key)])
         if isinstance(added, Exception):
             raise added
         if not isinstance(pending, Exception):
@@ -102,9 +104,9 @@ class Journal:
                 "process is inside such a block",
                 self._key,
             )
-        return _entry_id(added)
+        return _parse_entry_id(added)
 
-    def serve(self) -> Steps[None]:
+    def run_flush_loop(self) -> Steps[None]:
         """Flush changes whenever this process holds the writer lock, until :attr:`closing` is set."""
         self._exit_at_ms, self._has_exited = None, False
         while True:
@@ -131,7 +133,7 @@ class Journal:
 
         The lock's holder is alive if the lock outlasts its TTL, because a dead process cannot renew it.
         """
-        if not (yield Send(read("XLEN", self._key))):
+        if not (yield Send(read_request("XLEN", self._key))):
             return True
         now_ms = clock.monotonic_ms()
         if self._exit_at_ms is None:
@@ -144,9 +146,13 @@ class Journal:
             yield from self._writer_lock.renew(held)
             entries = yield from self._next_entries()
             if entries:
-                self.batch = self._latest(entries)
+                self.batch = self._latest_change_per_key(entries)
                 try:
-                    yield Load(self._key, None, Renewal(lambda: self._writer_lock.renew(held), RENEW_MS))
+                    yield CallLoader(
+                        self._key,
+                        None,
+                        Renewal(lambda: self._writer_lock.renew(held), LOCK_RENEW_INTERVAL_MS),
+                    )
                 except Exception as exc:
                     log.warning(
                         "%s: failed to write %d changes; they remain in the journal: %r",
@@ -158,9 +164,11 @@ class Journal:
                     if self.closing:
                         return
                     yield from self._back_off(held, retry_ms)
-                    retry_ms = min(2 * retry_ms, RETRY_MS_MAX)
+                    retry_ms = min(2 * retry_ms, RETRY_DELAY_MS_MAX)
                     continue
-                yield Send(write("XDEL", self._key, *(entry[0] for entry in entries), repeatable=True))
+                yield Send(
+                    write_request("XDEL", self._key, *(entry[0] for entry in entries), repeatable=True)
+                )
                 self.failure, retry_ms = None, POLL_INTERVAL_MS
             elif self.closing:
                 return
@@ -170,8 +178,8 @@ class Journal:
         fill.
         """
         if not self.closing:
-            args = ("XREAD", "COUNT", self._batch_size, "BLOCK", WAIT_MS, "STREAMS", self._key, "0")
-            found = yield Send(block(*args, key=self._key, block_ms=WAIT_MS))
+            args = ("XREAD", "COUNT", self._batch_size, "BLOCK", XREAD_BLOCK_MS, "STREAMS", self._key, "0")
+            found = yield Send(blocking_request(*args, key=self._key, block_ms=XREAD_BLOCK_MS))
             if not found:
                 return ()
             entries: Sequence[Any] = next(iter(found.values())) if isinstance(found, dict) else found[0][1]
@@ -181,16 +189,18 @@ class Journal:
                 if self.closing:
                     break
                 yield Sleep(min(POLL_INTERVAL_MS, self._interval_ms))
-        oldest: Sequence[Any] = yield Send(read("XRANGE", self._key, "-", "+", "COUNT", self._batch_size))
+        oldest: Sequence[Any] = yield Send(
+            read_request("XRANGE", self._key, "-", "+", "COUNT", self._batch_size)
+        )
         return oldest
 
-    def _latest(self, entries: Sequence[Any]) -> tuple[Change, ...]:
+    def _latest_change_per_key(self, entries: Sequence[Any]) -> tuple[Change, ...]:
         """Return the latest change of each key, in journal order."""
         latest: dict[str, Change] = {}
         for stream_id, (_, key, _, stored) in entries:
             name = key.decode("utf-8", "surrogateescape")
             latest.pop(name, None)
-            latest[name] = Change(_entry_id(stream_id), name, self._codec.loads(stored[0], stored[1:]))
+            latest[name] = Change(_parse_entry_id(stream_id), name, self._codec.loads(stored[0], stored[1:]))
         return tuple(latest.values())
 
     def _back_off(self, held: Held, duration_ms: int) -> Steps[None]:
@@ -208,13 +218,13 @@ class Journal:
             return
         pending: Any = "some"
         try:
-            pending = yield Send(read("XLEN", self._key))
+            pending = yield Send(read_request("XLEN", self._key))
         except ClusterError as exc:
             log.warning("%s: failed to count the unwritten changes: %s", self._key, exc)
         if pending:
             raise WriteBehindError(pending, self.failure) from self.failure
 
 
-def _entry_id(stream_id: bytes) -> EntryId:
+def _parse_entry_id(stream_id: bytes) -> EntryId:
     time_ms, _, number = stream_id.partition(b"-")
     return int(time_ms), int(number)

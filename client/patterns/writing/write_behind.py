@@ -11,12 +11,12 @@ from anyio.abc import TaskGroup
 
 from pycluster.client.patterns.cache.async_cache import AsyncCache
 from pycluster.client.patterns.cache.cache import Cache
-from pycluster.client.patterns.steps.durations import Duration, milliseconds
+from pycluster.client.patterns.steps.durations import Duration, to_milliseconds
 from pycluster.client.patterns.writing.intake import ChangeIntake
 from pycluster.client.patterns.writing.journal import Change, Journal
 
-BATCH_DEFAULT: Final = 100
-INTERVAL_DEFAULT_S: Final = 1.0
+BATCH_SIZE_DEFAULT: Final = 100
+FLUSH_INTERVAL_DEFAULT_S: Final = 1.0
 PENDING_MAX_DEFAULT: Final = 100_000
 
 
@@ -47,14 +47,14 @@ class WriteBehind:
         write: Callable[[Sequence[Change]], object],
         *,
         ttl: Duration,
-        batch: int = BATCH_DEFAULT,
-        interval: Duration = INTERVAL_DEFAULT_S,
+        batch: int = BATCH_SIZE_DEFAULT,
+        interval: Duration = FLUSH_INTERVAL_DEFAULT_S,
         pending_max: int = PENDING_MAX_DEFAULT,
     ) -> None:
         self._cache, self._write = cache, write
         codec = cache.store.values.codec
         self._journal = Journal(f"{cache.prefix}journal:{name}", codec, batch, interval, pending_max)
-        self._intake = ChangeIntake(self._journal, cache.store, milliseconds(ttl, "ttl"))
+        self._intake = ChangeIntake(self._journal, cache.store, to_milliseconds(ttl, "ttl"))
         self._thread: threading.Thread | None = None
 
     def set(self, key: str, value: Any, *, tags: Iterable[str] = ()) -> None:
@@ -69,12 +69,14 @@ class WriteBehind:
         self._cache.run(self._intake.accept(key, value, tags))
         self._cache.drop_copies([key])
 
-    def _serve(self) -> None:
-        self._cache.run(self._journal.serve(), lambda: self._write(self._journal.batch))
+    def _run_flush_loop(self) -> None:
+        self._cache.run(self._journal.run_flush_loop(), lambda: self._write(self._journal.batch))
 
     def __enter__(self) -> Self:
         self._journal.closing = False
-        self._thread = threading.Thread(target=self._serve, name="pycluster-write-behind", daemon=True)
+        self._thread = threading.Thread(
+            target=self._run_flush_loop, name="pycluster-write-behind", daemon=True
+        )
         self._thread.start()
         return self
 
@@ -96,14 +98,14 @@ class AsyncWriteBehind:
         write: Callable[[Sequence[Change]], Awaitable[object]],
         *,
         ttl: Duration,
-        batch: int = BATCH_DEFAULT,
-        interval: Duration = INTERVAL_DEFAULT_S,
+        batch: int = BATCH_SIZE_DEFAULT,
+        interval: Duration = FLUSH_INTERVAL_DEFAULT_S,
         pending_max: int = PENDING_MAX_DEFAULT,
     ) -> None:
         self._cache, self._write = cache, write
         codec = cache.store.values.codec
         self._journal = Journal(f"{cache.prefix}journal:{name}", codec, batch, interval, pending_max)
-        self._intake = ChangeIntake(self._journal, cache.store, milliseconds(ttl, "ttl"))
+        self._intake = ChangeIntake(self._journal, cache.store, to_milliseconds(ttl, "ttl"))
         self._tasks: TaskGroup | None = None
 
     async def set(self, key: str, value: Any, *, tags: Iterable[str] = ()) -> None:
@@ -111,13 +113,13 @@ class AsyncWriteBehind:
         await self._cache.run(self._intake.accept(key, value, tags))
         self._cache.drop_copies([key])
 
-    async def _serve(self) -> None:
-        await self._cache.run(self._journal.serve(), lambda: self._write(self._journal.batch))
+    async def _run_flush_loop(self) -> None:
+        await self._cache.run(self._journal.run_flush_loop(), lambda: self._write(self._journal.batch))
 
     async def __aenter__(self) -> Self:
         self._journal.closing = False
         self._tasks = await anyio.create_task_group().__aenter__()
-        self._tasks.start_soon(self._serve)
+        self._tasks.start_soon(self._run_flush_loop)
         return self
 
     async def __aexit__(self, *exc_info: object) -> None:

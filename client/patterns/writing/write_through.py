@@ -9,7 +9,7 @@ from typing import Final, Generic, TypedDict, TypeVar
 
 from pycluster.client.patterns.cache.cache import Cache
 from pycluster.client.patterns.steps.compare_and_set import CompareAndSet
-from pycluster.client.patterns.steps.durations import Duration, milliseconds
+from pycluster.client.patterns.steps.durations import Duration, to_milliseconds
 from pycluster.client.patterns.writing.write_through_steps import write_through
 
 V = TypeVar("V")
@@ -17,13 +17,16 @@ V = TypeVar("V")
 SAVE_TIMEOUT_DEFAULT_S: Final = 10.0
 
 
-class _Durations(TypedDict):
+class _DurationArgs(TypedDict):
     ttl_ms: int
     timeout_ms: int
 
 
-def _durations(ttl: Duration, save_timeout: Duration) -> _Durations:
-    return {"ttl_ms": milliseconds(ttl, "ttl"), "timeout_ms": milliseconds(save_timeout, "save_timeout")}
+def _parse_durations(ttl: Duration, save_timeout: Duration) -> _DurationArgs:
+    return {
+        "ttl_ms": to_milliseconds(ttl, "ttl"),
+        "timeout_ms": to_milliseconds(save_timeout, "save_timeout"),
+    }
 
 
 class WriteThrough(Generic[V]):
@@ -48,7 +51,7 @@ class WriteThrough(Generic[V]):
         save_timeout: Duration = SAVE_TIMEOUT_DEFAULT_S,
     ) -> None:
         self._cache, self._save = cache, save
-        self._durations = _durations(ttl, save_timeout)
+        self._durations = _parse_durations(ttl, save_timeout)
         self._cas = CompareAndSet()
 
     def set(self, key: str, value: V, *, tags: Iterable[str] = ()) -> None:

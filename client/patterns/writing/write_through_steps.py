@@ -12,13 +12,13 @@ from pycluster.client.patterns.cache.store import Store
 from pycluster.client.patterns.cache.tags import Tags
 from pycluster.client.patterns.errors import StaleCacheError
 from pycluster.client.patterns.steps.compare_and_set import CompareAndSet
-from pycluster.client.patterns.steps.steps import Load, Renewal, Send, SendAll, Steps, write
+from pycluster.client.patterns.steps.steps import CallLoader, Renewal, Send, SendAll, Steps, write_request
 from pycluster.client.patterns.values.envelope import LoadLock
 from pycluster.runtime import clock
 
 log = logging.getLogger(__name__)
 
-_WRITER: Final = b"w"
+_WRITER_TOKEN_PREFIX: Final = b"w"
 """Token prefix of a writer's load lock, which distinguishes it from a reader's."""
 
 
@@ -36,15 +36,19 @@ def write_through(
     full_key = store.prefix + key
     tags = Tags.of(store.prefix, names)
     store.values.codec.dumps(value)  # fail before saving if the value cannot be cached
-    load_lock, is_sole_writer, tag_versions = LoadLock(_WRITER + clock.new_token().encode()), False, b""
+    load_lock, is_sole_writer, tag_versions = (
+        LoadLock(_WRITER_TOKEN_PREFIX + clock.new_token().encode()),
+        False,
+        b"",
+    )
     try:
         try:
             tag_versions = yield from tags.ensure_versions(ttl_ms)
             previous = yield Send(
-                write("SET", full_key, load_lock.raw, "PX", timeout_ms, "GET", repeatable=True)
+                write_request("SET", full_key, load_lock.raw, "PX", timeout_ms, "GET", repeatable=True)
             )
             # With two concurrent writers, neither can know whose value was saved last.
-            is_sole_writer = previous is None or not previous.startswith(LoadLock(_WRITER).raw)
+            is_sole_writer = previous is None or not previous.startswith(LoadLock(_WRITER_TOKEN_PREFIX).raw)
         except ClusterError as exc:
             log.warning("saving %s without caching it: %s", full_key, exc)
         store.flights.forget(full_key)
@@ -52,7 +56,7 @@ def write_through(
         def renew() -> Steps[bool]:
             return cas.replace(full_key, load_lock.raw, load_lock.raw, timeout_ms)
 
-        yield Load(full_key, None, Renewal(renew, max(1, timeout_ms // 3)) if is_sole_writer else None)
+        yield CallLoader(full_key, None, Renewal(renew, max(1, timeout_ms // 3)) if is_sole_writer else None)
         stored = is_sole_writer and (
             yield from _store(store, cas, full_key, value, ttl_ms, tag_versions, load_lock)
         )
@@ -84,7 +88,9 @@ def _store(
     try:
         yield from store.values.store_parts(encoded, ttl_ms)
         wakeups = wakeup_commands(full_key, load_lock)
-        reply, *_ = yield from cas.replace_and(full_key, load_lock.raw, encoded.head, ttl_ms, wakeups)
+        reply, *_ = yield from cas.replace_with_extra_requests(
+            full_key, load_lock.raw, encoded.head, ttl_ms, wakeups
+        )
     except ClusterError as exc:
         log.warning("saved %s but failed to cache it: %s", full_key, exc)
         return False
@@ -95,7 +101,7 @@ def _invalidate(full_key: str, load_lock: LoadLock) -> Steps[None]:
     """Delete the key so that the next reader reloads it, as the saved value is unknown. Raises
     StaleCacheError.
     """
-    commands = [write("UNLINK", full_key, repeatable=True), *wakeup_commands(full_key, load_lock)]
+    commands = [write_request("UNLINK", full_key, repeatable=True), *wakeup_commands(full_key, load_lock)]
     try:
         reply = (yield SendAll(commands, cleanup=True))[0]
         if isinstance(reply, Exception):

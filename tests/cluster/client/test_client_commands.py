@@ -19,7 +19,7 @@ from pycluster.client.errors import (
     UnsupportedCommandError,
     WrongTypeError,
 )
-from pycluster.client.protocol.command_table import BUILT_IN, Access
+from pycluster.client.protocol.command_table import BUILT_IN_SPECS, Access
 
 
 def test_string_commands_return_their_documented_results(shell: str, address: tuple[str, int]) -> None:
@@ -308,7 +308,7 @@ def test_built_in_command_table_matches_the_server(valkey_cluster: ValkeyCluster
             )
     only_in_redis = {"DELEX", "DIGEST", "INCREX"}
     assert not only_in_redis & known.keys()
-    for name, spec in BUILT_IN.items():
+    for name, spec in BUILT_IN_SPECS.items():
         if name in only_in_redis:
             continue
         flags, first = known[name]

@@ -106,9 +106,9 @@ def test_transaction_follows_moved_redirects(shell: str, valkey_cluster: ValkeyC
         router = (client._wrapped if shell == "blocking" else client)._executor.router
         right = router.slots.primary(slot)
         wrong = next(one for one in client.primaries if one != right)
-        router.slots.move(slot, Address(*wrong))
+        router.slots.apply_moved(slot, Address(*wrong))
         assert await client.transaction(add_one, "moved") == [True]
-        router.slots.move(slot, Address(*wrong))
+        router.slots.apply_moved(slot, Address(*wrong))
         async with client.pipeline(transaction=True) as pipe:
             await pipe.incr("moved")
             assert await pipe.execute() == [3]

@@ -12,8 +12,8 @@ from support.waiting import wait_until
 
 from pycluster.client import AsyncCluster, Cluster
 from pycluster.client.patterns import AsyncCache, Cache
-from pycluster.client.patterns.cache.grants import GRANT_MS, Grants
-from pycluster.client.patterns.cache.load_locks import HOLDER_TIMEOUT_MS, LOCK_MS
+from pycluster.client.patterns.cache.grants import GRANTED_LOCK_TTL_MS, LockGrants
+from pycluster.client.patterns.cache.load_locks import HOLDER_TIMEOUT_MS, LOCK_TTL_MS
 from pycluster.runtime import clock
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
@@ -92,20 +92,25 @@ def test_orphaned_granted_lock_expires_before_the_holder_timeout(
     pycluster_cluster: LocalCluster,
 ) -> None:
     with Cluster(*pycluster_cluster.address) as cluster:
-        assert cluster.execute("GETORLOCK", "unheard", Grants(clock.monotonic_ms).offer(), GRANT_MS) == 1
+        assert (
+            cluster.execute(
+                "GETORLOCK", "unheard", LockGrants(clock.monotonic_ms).offer_lock(), GRANTED_LOCK_TTL_MS
+            )
+            == 1
+        )
         start_s = time.monotonic()
         assert Cache(cluster).get_or_load("unheard", lambda: 7, 60) == 7
         assert time.monotonic() - start_s < HOLDER_TIMEOUT_MS / 1_000
 
 
 def _is_renewed(node: tuple[str, int], key: str) -> bool:
-    return bool(send_command(node, "PTTL", key) > int(GRANT_MS))
+    return bool(send_command(node, "PTTL", key) > int(GRANTED_LOCK_TTL_MS))
 
 
 def test_threads_and_tasks_renew_a_granted_lock_early(
     pycluster_cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(f"{CACHE}.load_locks.RENEW_MS", 10 * LOCK_MS)
+    monkeypatch.setattr(f"{CACHE}.load_locks.RENEW_MS", 10 * LOCK_TTL_MS)
     with Cluster(*pycluster_cluster.address) as cluster:
         node = cluster.primary_of("early")
 

@@ -98,7 +98,7 @@ def test_every_command_gets_its_own_reply_or_an_error_and_no_write_runs_twice(
     while batch.pending:
         rounds += 1
         assert rounds < ROUNDS_MAX, "the batch did not finish within the retry limit"
-        now_ms += batch.wait_ms(now_ms)
+        now_ms += batch.ms_until_next_due(now_ms)
         for node_batch in batch.node_batches(now_ms):
             batch.handle_replies(node_batch, *cluster.execute(node_batch, numbers), now_ms=now_ms)
     for number, (item, (_, access)) in enumerate(zip(items, specs, strict=True)):

@@ -41,7 +41,7 @@ def test_slot_cache_matches_a_dict_model(changes: list[tuple[str, int, Address]]
     cache, model = SlotCache(), dict[int, Address]()
     for kind, slot, node in changes:
         if kind == "move":
-            cache.move(slot, node)
+            cache.apply_moved(slot, node)
             model[slot] = node
         else:
             cache.replace([SlotRange(slot, SLOT_COUNT - 1, Shard(node))])

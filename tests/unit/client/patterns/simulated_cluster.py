@@ -22,7 +22,15 @@ from pycluster.client.patterns.cache.read_through import ReadThrough
 from pycluster.client.patterns.cache.store import Store
 from pycluster.client.patterns.cache.tags import Tags
 from pycluster.client.patterns.steps.compare_and_set import CompareAndSet
-from pycluster.client.patterns.steps.steps import InBackground, Load, Renewal, Send, SendAll, Sleep, WaitFor
+from pycluster.client.patterns.steps.steps import (
+    CallLoader,
+    Renewal,
+    RunInBackground,
+    Send,
+    SendAll,
+    Sleep,
+    WaitForEvent,
+)
 from pycluster.client.patterns.values.envelope import Entry, parse_envelope
 from pycluster.client.patterns.values.serializers import JSON, Codec
 from pycluster.client.patterns.values.values import ValueCodec
@@ -289,7 +297,7 @@ class Simulation:
                 return None if reply is PENDING and waited_ms > step.request.block_ms else reply
             case SendAll():
                 return [self.keys.execute(request.args) for request in step.requests]
-            case Load():
+            case CallLoader():
                 if task.loading is None:
                     task.loading = self.version
                     self.loads += 1
@@ -303,11 +311,11 @@ class Simulation:
                     self.version = task.saving
                 self._end_load(task)
                 return value if task.many is None else dict.fromkeys(task.many.missing, value)
-            case WaitFor():
+            case WaitForEvent():
                 return True if step.event.is_set else (False if waited_ms > step.timeout_ms else PENDING)
             case Sleep():
                 return None if waited_ms >= step.duration_ms else PENDING
-            case InBackground():
+            case RunInBackground():
                 if self.rng.random() < 0.5:
                     return False
                 self._start_task(Task(step.steps(), -1, many=task.many))

@@ -36,7 +36,7 @@ def execute_queued(queued: list[Queued[Any]], replies_by_key: dict[Any, Any]) ->
 
 
 def incr(key: str) -> Request[int]:
-    return Request(("INCR", key), key, Access.WRITE, replies.integer)
+    return Request(("INCR", key), key, Access.WRITE, replies.as_int)
 
 
 def test_queue_depth_is_limited() -> None:

@@ -4,8 +4,8 @@ import pytest
 
 from pycluster.client.errors import UnexpectedReplyError
 from pycluster.client.protocol.command_table import (
-    BUILT_IN,
-    LEARNED_MAX,
+    BUILT_IN_SPECS,
+    CACHED_SPECS_MAX,
     Access,
     CommandSpec,
     CommandTable,
@@ -97,31 +97,31 @@ def test_unknown_command_is_learned_from_command_info() -> None:
     table = CommandTable()
     assert table.find(("FT.GET", "k")) is None
     entry = [b"ft.get", 2, [b"readonly", b"fast"], 1, 1, 1]
-    assert table.learn("FT.GET", [entry]) == CommandSpec(access=Access.READ, key_index=1)
+    assert table.add_from_command_info("FT.GET", [entry]) == CommandSpec(access=Access.READ, key_index=1)
     assert table.find(("ft.get", "k")) == CommandSpec(access=Access.READ, key_index=1)
 
 
 def test_command_with_movable_keys_needs_getkeys() -> None:
-    spec = CommandTable().learn("X", [[b"x", -2, [b"write", b"movablekeys"], 0, 0, 0]])
+    spec = CommandTable().add_from_command_info("X", [[b"x", -2, [b"write", b"movablekeys"], 0, 0, 0]])
     assert spec.needs_getkeys
 
 
 def test_command_unknown_to_the_server_has_no_key() -> None:
-    assert CommandTable().learn("NOPE", [None]) == CommandSpec()
+    assert CommandTable().add_from_command_info("NOPE", [None]) == CommandSpec()
 
 
 @pytest.mark.parametrize("reply", [None, [], [None, None], [[b"x"]], [[b"x", 1, [b"readonly"], b"one"]], 5])
 def test_malformed_command_info_reply_is_an_error(reply: Any) -> None:
     with pytest.raises(UnexpectedReplyError, match="COMMAND INFO X"):
-        CommandTable().learn("X", reply)
+        CommandTable().add_from_command_info("X", reply)
 
 
 def test_number_of_learned_commands_is_bounded() -> None:
     table = CommandTable()
-    for number in range(LEARNED_MAX + 1):
-        table.learn(f"X{number}", [None])
-    assert table.find((f"X{LEARNED_MAX - 1}",)) is not None
-    assert table.find((f"X{LEARNED_MAX}",)) is None
+    for number in range(CACHED_SPECS_MAX + 1):
+        table.add_from_command_info(f"X{number}", [None])
+    assert table.find((f"X{CACHED_SPECS_MAX - 1}",)) is not None
+    assert table.find((f"X{CACHED_SPECS_MAX}",)) is None
 
 
 def test_container_command_name_includes_the_subcommand() -> None:
@@ -138,6 +138,11 @@ def test_no_command_is_listed_in_two_groups() -> None:
         *module._KEY_AT_INDEX_2.values(),
         *module._KEYS_AFTER_NUMKEYS.values(),
     ]
-    groups += [*module._KEYS_AFTER_OPTIONS, "SET", *module._KEYLESS.values(), module._STATEFUL]
+    groups += [
+        *module._KEYS_AFTER_OPTIONS,
+        "SET",
+        *module._KEYLESS_COMMANDS.values(),
+        module._STATEFUL_COMMANDS,
+    ]
     names = [name for group in groups for name in group.split()]
-    assert len(names) == len(set(names)) == len(BUILT_IN)
+    assert len(names) == len(set(names)) == len(BUILT_IN_SPECS)

@@ -14,7 +14,7 @@ from pycluster.client.errors import (
     WrongTypeError,
     error_from_reply,
 )
-from pycluster.client.pipelines.queue import Queued, begin, plain_requests, results_of
+from pycluster.client.pipelines.queue import Queued, as_simple_requests, begin, results_of
 from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import Request, SplitRequest
 from pycluster.client.protocol.resp import pack
@@ -79,7 +79,7 @@ def test_lost_connection_retries_reads_and_fails_writes() -> None:
     keys = [key_of(A, number) for number in range(4)]
     incr = Request[int](("INCR", keys[2]), keys[2], Access.WRITE)
     queued = [Queued[Any](one) for one in (get(keys[0]), get(keys[1]), incr, get(keys[3]))]
-    pending = begin(queued, plain_requests(queued), batch)
+    pending = begin(queued, as_simple_requests(queued), batch)
     lost, refused = ConnectionLostError(A, "reset"), WrongTypeError("WRONGTYPE")
     batch.handle_replies(batch.node_batches(0)[0], [b"0", refused], lost, now_ms=0)
     retry = node_batch_for(batch, REPLICA, now_ms=1_000)  # the replica may have been promoted
@@ -93,5 +93,5 @@ def test_uncovered_slot_is_retried_and_then_fails() -> None:
     batch, get_replies = split_batch("MGET", (key_of(A),), (key_of(B),))
     batch.router.slots.replace([])
     while batch.has_pending():
-        assert batch.node_batches(batch.wait_ms(0)) == []
+        assert batch.node_batches(batch.ms_until_next_due(0)) == []
     assert [type(reply) for reply in get_replies()] == [SlotNotCoveredError] * 2

@@ -78,7 +78,7 @@ def test_moved_resends_only_that_command_and_updates_the_slot_map() -> None:
     assert (retry.address, retry.items) == (B, [redirected])
     assert redirected.slot is not None
     assert one.router.slots.primary(redirected.slot) == B
-    assert one.router.refresh.due(0)
+    assert one.router.refresh.is_due(0)
 
 
 def test_ask_sends_asking_before_each_command_and_keeps_the_slot_map() -> None:
@@ -95,7 +95,7 @@ def test_ask_sends_asking_before_each_command_and_keeps_the_slot_map() -> None:
     one.handle_replies(retry, [b"OK", b"1", b"OK", b"2"], None, now_ms=0)
     assert (first.reply, second.reply) == (b"1", b"2")
     assert one.router.slots.primary(slot) == owner
-    assert not one.router.refresh.due(0)
+    assert not one.router.refresh.is_due(0)
 
 
 def test_failed_ask_redirect_falls_back_to_the_slot_map() -> None:
@@ -139,11 +139,11 @@ def test_redirect_is_followed_while_a_failed_command_backs_off() -> None:
     one.handle_replies(
         only_node_batch(one), [error_from_reply("LOADING x"), moved(redirected, 2)], None, now_ms=1_000
     )
-    assert one.wait_ms(1_000) == 0
+    assert one.ms_until_next_due(1_000) == 0
     retry = only_node_batch(one, now_ms=1_000)
     assert retry.items == [redirected]
     one.handle_replies(retry, [b"v"], None, now_ms=1_000)
-    assert 0 < one.wait_ms(1_000) == loading.due_ms - 1_000
+    assert 0 < one.ms_until_next_due(1_000) == loading.due_ms - 1_000
     assert only_node_batch(one, now_ms=loading.due_ms).items == [loading]
 
 
@@ -152,7 +152,7 @@ def test_uncovered_slot_is_retried_and_then_fails() -> None:
     one.router.slots.replace([])
     item = one.add_request(get("k"))
     assert one.node_batches(0) == []
-    assert one.router.refresh.due(0)
+    assert one.router.refresh.is_due(0)
     assert one.pending == [item]
     assert one.node_batches(item.due_ms) == []
     assert isinstance(item.reply, SlotNotCoveredError)

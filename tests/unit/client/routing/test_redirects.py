@@ -21,9 +21,9 @@ from pycluster.client.errors import (
 from pycluster.client.routing.redirects import (
     BACKOFF_BASE_MS,
     BACKOFF_MAX_MS,
-    HOPS_MAX,
-    HOPS_WITHOUT_BACKOFF,
-    RULES,
+    REDIRECTS_MAX,
+    REDIRECTS_WITHOUT_BACKOFF,
+    RETRY_RULES,
     FailureKind,
     GiveUp,
     Retry,
@@ -55,7 +55,7 @@ def test_errors_after_a_lost_reply_are_marked_maybe_executed() -> None:
 
 
 def test_every_failure_kind_has_a_rule() -> None:
-    assert set(RULES) == set(FailureKind)
+    assert set(RETRY_RULES) == set(FailureKind)
 
 
 def test_moved_is_followed_immediately_and_triggers_a_refresh() -> None:
@@ -87,7 +87,7 @@ def test_transient_failure_is_retried_with_backoff(error: Exception, refresh: bo
 
 @pytest.mark.parametrize("error", [WrongTypeError("WRONGTYPE"), ResponseError("ERR"), ValueError("bug")])
 def test_permanent_error_is_not_retried(error: Exception) -> None:
-    assert classify(error) is FailureKind.FINAL
+    assert classify(error) is FailureKind.NOT_RETRYABLE
     assert decide(retry_state(), error) == GiveUp(error, refresh=False)
 
 
@@ -108,24 +108,24 @@ def test_write_that_was_never_executed_is_retried() -> None:
 
 def test_redirect_limit_raises_an_error_that_lists_all_hops() -> None:
     one = retry_state()
-    decisions = [decide(one, error_from_reply(f"MOVED 5 h:{port}")) for port in range(1, HOPS_MAX + 2)]
+    decisions = [decide(one, error_from_reply(f"MOVED 5 h:{port}")) for port in range(1, REDIRECTS_MAX + 2)]
     assert all(isinstance(decision, Retry) for decision in decisions[:-1])
     last = decisions[-1]
     assert isinstance(last, GiveUp)
     assert isinstance(last.error, TooManyRedirectsError)
     assert last.error.slot == 5
-    assert last.error.hops == tuple(f"h:{port}" for port in range(1, HOPS_MAX + 2))
+    assert last.error.hops == tuple(f"h:{port}" for port in range(1, REDIRECTS_MAX + 2))
 
 
 def test_first_redirects_are_immediate_and_later_ones_back_off() -> None:
     one = retry_state()
     delays = []
-    for _ in range(HOPS_MAX):
+    for _ in range(REDIRECTS_MAX):
         decision = decide(one, error_from_reply("MOVED 5 b:2"))
         assert isinstance(decision, Retry)
         delays.append(decision.delay_ms)
-    assert delays[:HOPS_WITHOUT_BACKOFF] == [0] * HOPS_WITHOUT_BACKOFF
-    assert all(delay > 0 for delay in delays[HOPS_WITHOUT_BACKOFF:])
+    assert delays[:REDIRECTS_WITHOUT_BACKOFF] == [0] * REDIRECTS_WITHOUT_BACKOFF
+    assert all(delay > 0 for delay in delays[REDIRECTS_WITHOUT_BACKOFF:])
 
 
 @pytest.mark.parametrize(("code", "refresh"), [("MOVED", True), ("ASK", False)])

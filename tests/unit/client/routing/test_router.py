@@ -22,20 +22,20 @@ FULL_MAP = [[0, 16_383, [b"10.0.0.1", 2, b"id"]]]
 
 def test_slot_determines_the_node() -> None:
     one = router()
-    assert one.address_for(0, Access.WRITE) == A
-    assert one.address_for(16_383, Access.READ) == C
+    assert one.address_for_slot(0, Access.WRITE) == A
+    assert one.address_for_slot(16_383, Access.READ) == C
 
 
 def test_a_command_without_a_key_goes_to_any_primary() -> None:
     one = router()
-    assert {one.address_for(None, Access.WRITE) for _ in range(50)} == {A, B, C}
+    assert {one.address_for_slot(None, Access.WRITE) for _ in range(50)} == {A, B, C}
 
 
 def test_only_the_first_attempt_of_a_read_goes_to_a_replica() -> None:
     one = router(read_from=ReadFrom.REPLICA)
-    assert one.address_for(0, Access.READ) == REPLICA
-    assert one.address_for(0, Access.IDEMPOTENT) == A
-    assert one.address_for(0, Access.READ, primary_only=True) == A
+    assert one.address_for_slot(0, Access.READ) == REPLICA
+    assert one.address_for_slot(0, Access.IDEMPOTENT) == A
+    assert one.address_for_slot(0, Access.READ, primary_only=True) == A
 
 
 def test_built_in_command_is_routed_without_querying_the_server() -> None:

@@ -6,9 +6,9 @@ import pytest
 from pycluster.client.address import Address
 from pycluster.client.options import ReadFrom
 from pycluster.client.routing.slot_cache import (
-    REFRESH_INTERVAL_FAILING_MS_MAX,
+    REFRESH_BACKOFF_MS_MAX,
     REFRESH_INTERVAL_MS,
-    REFRESH_KNOWN_MAX,
+    REFRESH_KNOWN_NODES_MAX,
     RefreshPolicy,
     Shard,
     SlotCache,
@@ -74,20 +74,20 @@ def test_malformed_cluster_slots_reply_is_rejected(reply: Any) -> None:
 def test_uncovered_slot_has_no_node() -> None:
     cache = loaded([[0, 5, [b"h", 1]]])
     assert cache.primary(6) is None
-    assert cache.read_node(6, ReadFrom.ANY, random.Random(1)) is None
+    assert cache.pick_read_node(6, ReadFrom.ANY, random.Random(1)) is None
 
 
 def test_moved_changes_one_slot_and_learns_a_new_node() -> None:
     cache = loaded()
-    cache.move(100, B)
-    cache.move(101, D)
+    cache.apply_moved(100, B)
+    cache.apply_moved(101, D)
     assert [cache.primary(slot) for slot in (99, 100, 101, 102)] == [A, B, D, A]
     assert cache.primaries() == (A, B, D)
 
 
 def test_new_slot_map_overrides_moved_updates() -> None:
     cache = loaded()
-    cache.move(100, D)
+    cache.apply_moved(100, D)
     cache.replace(parse_cluster_slots(REPLY, source=A))
     assert cache.primary(100) == A
     assert cache.primaries() == (A, B)
@@ -103,25 +103,25 @@ def test_standalone_server_owns_all_slots() -> None:
 
 def test_read_node_follows_the_read_from_setting() -> None:
     cache, rng = loaded(), random.Random(1)
-    assert {cache.read_node(0, ReadFrom.PRIMARY, rng) for _ in range(20)} == {A}
-    assert {cache.read_node(0, ReadFrom.REPLICA, rng) for _ in range(20)} == {C}
-    assert {cache.read_node(0, ReadFrom.ANY, rng) for _ in range(50)} == {A, C}
-    assert cache.read_node(9_000, ReadFrom.REPLICA, rng) == B  # this shard has no replica
+    assert {cache.pick_read_node(0, ReadFrom.PRIMARY, rng) for _ in range(20)} == {A}
+    assert {cache.pick_read_node(0, ReadFrom.REPLICA, rng) for _ in range(20)} == {C}
+    assert {cache.pick_read_node(0, ReadFrom.ANY, rng) for _ in range(50)} == {A, C}
+    assert cache.pick_read_node(9_000, ReadFrom.REPLICA, rng) == B  # this shard has no replica
 
 
 def test_no_refresh_is_due_until_one_is_requested() -> None:
-    assert not RefreshPolicy().due(10**9)
+    assert not RefreshPolicy().is_due(10**9)
 
 
 def test_refreshes_are_limited_to_one_per_interval() -> None:
     policy = RefreshPolicy()
     policy.request()
-    assert policy.due(0)
+    assert policy.is_due(0)
     policy.finish(succeeded=True, now_ms=0)
-    assert not policy.due(REFRESH_INTERVAL_MS)
+    assert not policy.is_due(REFRESH_INTERVAL_MS)
     policy.request()
-    assert not policy.due(REFRESH_INTERVAL_MS - 1)
-    assert policy.due(REFRESH_INTERVAL_MS)
+    assert not policy.is_due(REFRESH_INTERVAL_MS - 1)
+    assert policy.is_due(REFRESH_INTERVAL_MS)
 
 
 def test_failed_refresh_is_retried_with_exponential_backoff() -> None:
@@ -129,14 +129,14 @@ def test_failed_refresh_is_retried_with_exponential_backoff() -> None:
     policy.request()
     for _ in range(7):
         policy.finish(succeeded=False, now_ms=now_ms)
-        pause_ms = next(ms for ms in range(1, 10_000) if policy.due(now_ms + ms))
+        pause_ms = next(ms for ms in range(1, 10_000) if policy.is_due(now_ms + ms))
         pauses.append(pause_ms)
         now_ms += pause_ms
     assert pauses == [400, 800, 1_600, 3_200, 3_200, 3_200, 3_200]
-    assert pauses[-1] == REFRESH_INTERVAL_FAILING_MS_MAX
+    assert pauses[-1] == REFRESH_BACKOFF_MS_MAX
     policy.finish(succeeded=True, now_ms=now_ms)
     policy.request()
-    assert policy.due(now_ms + REFRESH_INTERVAL_MS)
+    assert policy.is_due(now_ms + REFRESH_INTERVAL_MS)
 
 
 def test_refresh_queries_the_redirect_target_first_and_the_seeds_last() -> None:
@@ -152,7 +152,7 @@ def test_refresh_queries_the_redirect_target_first_and_the_seeds_last() -> None:
 
 def test_refresh_queries_a_bounded_number_of_nodes() -> None:
     many = [Address("h", port) for port in range(1, 1_000)]
-    assert len(RefreshPolicy().candidates(many, [], random.Random(1))) == REFRESH_KNOWN_MAX
+    assert len(RefreshPolicy().candidates(many, [], random.Random(1))) == REFRESH_KNOWN_NODES_MAX
 
 
 def test_failover_candidate_is_only_a_replica_of_the_failed_primary():

@@ -15,9 +15,9 @@ from starlette.exceptions import HTTPException
 
 from pycluster.client.errors import UsageError
 from pycluster.client.patterns.cache.failures import (
-    BYTES_MAX,
-    NO_RESULT,
-    UNSHAREABLE_ERROR,
+    ENCODED_ERROR_BYTES_MAX,
+    NO_RESULT_MESSAGE,
+    UNSHAREABLE_ERROR_MESSAGE,
     decode_absent_error,
     decode_failure,
     encode_absent_error,
@@ -92,10 +92,10 @@ def test_exception_that_cannot_round_trip_is_marked_unshareable() -> None:
     cyclic = ValueError()
     cyclic.itself = cyclic  # type: ignore[attr-defined]
     for error in (ValueError(object()), cyclic, ExceptionGroup("two", [ValueError()])):
-        assert encode_failure(error) == UNSHAREABLE_ERROR
+        assert encode_failure(error) == UNSHAREABLE_ERROR_MESSAGE
         assert encode_absent_error(error, (Exception,)) is None
-    assert encode_failure(ValueError("x" * BYTES_MAX)) == UNSHAREABLE_ERROR
-    assert isinstance(decode_failure(UNSHAREABLE_ERROR), LoadFailedError)
+    assert encode_failure(ValueError("x" * ENCODED_ERROR_BYTES_MAX)) == UNSHAREABLE_ERROR_MESSAGE
+    assert isinstance(decode_failure(UNSHAREABLE_ERROR_MESSAGE), LoadFailedError)
 
 
 def test_plain_exception_format_is_compatible_with_earlier_versions() -> None:
@@ -118,12 +118,12 @@ def test_cancellation_and_cache_errors_are_encoded_as_no_result() -> None:
         encode_failure(KeyboardInterrupt())
         == encode_failure(UsageError("no"))
         == encode_failure(None)
-        == NO_RESULT
+        == NO_RESULT_MESSAGE
     )
-    assert decode_failure(NO_RESULT) is None
+    assert decode_failure(NO_RESULT_MESSAGE) is None
 
 
 def test_serialization_error_releases_all_waiters() -> None:
     encoded = encode_failure(SerializationError(object(), "it is no JSON"))
-    assert encoded == UNSHAREABLE_ERROR
+    assert encoded == UNSHAREABLE_ERROR_MESSAGE
     assert isinstance(decode_failure(encoded), LoadFailedError)

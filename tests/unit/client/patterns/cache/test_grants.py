@@ -7,10 +7,10 @@ from unit.client.patterns.simulated_cluster import Simulation, Task
 
 from pycluster.client.errors import DeadlineExceededError, NoPermissionError
 from pycluster.client.patterns.cache import shared_reads
-from pycluster.client.patterns.cache.grants import UNCONFIRMED_MS
-from pycluster.client.patterns.cache.load_locks import FIRST_RENEWAL_MS, HOLDER_TIMEOUT_MS
+from pycluster.client.patterns.cache.grants import UNRENEWED_GRANT_TIMEOUT_MS
+from pycluster.client.patterns.cache.load_locks import FIRST_RENEWAL_DELAY_MS, HOLDER_TIMEOUT_MS
 from pycluster.client.patterns.cache.policy import Policy
-from pycluster.client.patterns.steps.steps import Load
+from pycluster.client.patterns.steps.steps import CallLoader
 
 seeds = pytest.mark.parametrize("seed", range(10))
 NO_WAIT_MS = 200
@@ -39,7 +39,7 @@ def _advance_to_load(world: Simulation, task: Task) -> list[str]:
     """Advance only this task until it calls its loader, and return the commands that it sent."""
     world.keys.commands.clear()
     for _ in range(20):
-        if isinstance(task.step, Load):
+        if isinstance(task.step, CallLoader):
             return world.keys.commands
         world.advance(task)
     raise AssertionError(f"the task did not reach its loader; it is blocked at {task.step}")
@@ -91,7 +91,7 @@ def test_grant_with_a_lost_reply_is_taken_over_within_a_second(
     for process in (1, 2):
         world.call_many(process, ["key"]) if many else world.call(process)
     assert (
-        _run_until_idle(world) < UNCONFIRMED_MS + (3 if many else 1) * NO_WAIT_MS
+        _run_until_idle(world) < UNRENEWED_GRANT_TIMEOUT_MS + (3 if many else 1) * NO_WAIT_MS
     )  # batch callers poll less often
     assert (world.loads - loads, world.cached()) == (1, 0)
 
@@ -152,13 +152,13 @@ def test_grant_held_behind_an_older_load_blocks_others_for_under_a_second(
     start_ms, other = world.now_ms, world.call(1)
     while other in world.tasks:
         world.run_random_step()
-    assert world.now_ms - start_ms < UNCONFIRMED_MS + NO_WAIT_MS
+    assert world.now_ms - start_ms < UNRENEWED_GRANT_TIMEOUT_MS + NO_WAIT_MS
 
 
 def test_delayed_grant_is_confirmed_before_the_load() -> None:
     world = Simulation(random.Random(0))
     task = _start_granted_call(world)
-    world.now_ms += FIRST_RENEWAL_MS + 1
+    world.now_ms += FIRST_RENEWAL_DELAY_MS + 1
     assert _advance_to_load(world, task) == ["SET"]
 
 
@@ -166,7 +166,7 @@ def test_delayed_grant_is_confirmed_before_the_load() -> None:
 def test_a_grant_that_another_process_has_taken_over_is_not_used(seed: int) -> None:
     world = Simulation(random.Random(seed))
     _start_granted_call(world)
-    world.now_ms += UNCONFIRMED_MS + 1
+    world.now_ms += UNRENEWED_GRANT_TIMEOUT_MS + 1
     _advance_to_load(world, world.call(1))
     _run_until_idle(world)
     assert (world.loads, world.results) == (1, [0, 0])

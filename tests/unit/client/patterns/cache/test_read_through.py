@@ -7,7 +7,7 @@ from unit.client.patterns.simulated_cluster import KEYS, SERVERS, Event, Simulat
 
 from pycluster.client.patterns.cache import shared_reads
 from pycluster.client.patterns.cache.policy import Policy
-from pycluster.client.patterns.steps.steps import Sleep, Steps, WaitFor
+from pycluster.client.patterns.steps.steps import Sleep, Steps, WaitForEvent
 
 
 def seeds(count: int) -> pytest.MarkDecorator:
@@ -42,7 +42,7 @@ def test_a_thousand_concurrent_callers_share_a_few_reads() -> None:
     calls = [reads.read("a", read) for _ in range(1_000)]
     steps = [next(call) for call in calls]
     assert read_count == shared_reads.UNSHARED_READS_MAX + 1
-    assert sum(isinstance(step, WaitFor) for step in steps) == 1_000 - read_count
+    assert sum(isinstance(step, WaitForEvent) for step in steps) == 1_000 - read_count
 
 
 @pytest.mark.parametrize("tagged", [False, True], ids=["deleted", "invalidated"])

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from pycluster.client.patterns.near.hot_keys import COUNTED_MAX, REPORT_TTL_MS, REPORTS_MAX, HotKeys
+from pycluster.client.patterns.near.hot_keys import COUNTED_KEYS_MAX, REPORT_TTL_MS, REPORTS_MAX, HotKeys
 from pycluster.client.patterns.near.store import MISSING, NearStore
 
 
@@ -75,7 +75,7 @@ def test_removed_entries_leave_nothing_in_the_key_index() -> None:
             case 0:
                 store.drop(keys[:1])
             case 1:
-                store.abandon(store.reserve(keys))
+                store.cancel_reservation(store.reserve(keys))
             case 2:
                 store.drop(keys[1:]) if rng.random() < 0.1 else get(store, keys[0], 0)
             case _:
@@ -89,19 +89,19 @@ def test_removed_entries_leave_nothing_in_the_key_index() -> None:
 
 def test_key_above_the_read_threshold_is_hot_until_the_next_second_ends() -> None:
     hot = HotKeys(1_000)
-    assert [hot.count("a", 5) for _ in range(1_001)] == [False] * 1_000 + [True]
-    assert not hot.count("b", 5)
-    assert hot.count("a", 1_005)
-    assert not hot.count("a", 2_005)
-    assert not hot.count("a", 99_000)
+    assert [hot.record_read("a", 5) for _ in range(1_001)] == [False] * 1_000 + [True]
+    assert not hot.record_read("b", 5)
+    assert hot.record_read("a", 1_005)
+    assert not hot.record_read("a", 2_005)
+    assert not hot.record_read("a", 99_000)
 
 
 def test_read_counters_use_bounded_memory() -> None:
     hot = HotKeys(2)
-    for number in range(2 * COUNTED_MAX):
-        hot.count(str(number), 0)
-    assert len(hot._counts) == COUNTED_MAX
-    assert [hot.count("1", 0) for _ in range(2)] == [False, True]
+    for number in range(2 * COUNTED_KEYS_MAX):
+        hot.record_read(str(number), 0)
+    assert len(hot._counts) == COUNTED_KEYS_MAX
+    assert [hot.record_read("1", 0) for _ in range(2)] == [False, True]
 
 
 def hot_key_report(key: str, reads: int, writes: int = 0) -> dict[bytes, object]:
@@ -110,30 +110,30 @@ def hot_key_report(key: str, reads: int, writes: int = 0) -> dict[bytes, object]
 
 def test_key_reported_by_its_server_is_hot_until_the_report_expires() -> None:
     hot = HotKeys(1_000)
-    assert not hot.count("a", 0)
+    assert not hot.record_read("a", 0)
     hot.record_reports([hot_key_report("a", 1_001), hot_key_report("b", 1_000)], 5)
-    assert hot.count("a", 10)
-    assert not hot.count("b", 10)
+    assert hot.record_read("a", 10)
+    assert not hot.record_read("b", 10)
     assert hot.reported_count(10) == 1
-    assert not hot.count("a", 5 + REPORT_TTL_MS)
+    assert not hot.record_read("a", 5 + REPORT_TTL_MS)
     assert hot.reported_count(5 + REPORT_TTL_MS) == 0
 
 
 def test_frequently_written_key_is_hot_only_if_local_reads_outweigh_writes() -> None:
     hot = HotKeys(1_000)
     hot.record_reports([[b"key", b"a", b"reads-per-second", 5_000, b"writes-per-second", 2]], 0)
-    assert [hot.count("a", 1) for _ in range(5)] == [False] * 4 + [True]
+    assert [hot.record_read("a", 1) for _ in range(5)] == [False] * 4 + [True]
 
 
 def test_only_keys_read_repeatedly_and_recently_are_report_candidates() -> None:
     hot = HotKeys(1_000)
     for _ in range(11):
-        hot.count("often", 0)
-    hot.count("once", 0)
+        hot.record_read("often", 0)
+    hot.record_read("once", 0)
     assert hot.candidates() == ["often"]
-    hot.count("once", 1_500)
+    hot.record_read("once", 1_500)
     assert hot.candidates() == ["often"]
-    hot.count("once", 9_000)
+    hot.record_read("once", 9_000)
     assert hot.candidates() == []
 
 
@@ -142,5 +142,5 @@ def test_server_reports_use_bounded_memory() -> None:
     for number in range(3):
         hot.record_reports([hot_key_report(f"{number}:{key}", 9) for key in range(REPORTS_MAX)], number)
     assert hot.reported_count(3) == REPORTS_MAX
-    assert hot.count("2:7", 3)
-    assert not hot.count("0:7", 3)
+    assert hot.record_read("2:7", 3)
+    assert not hot.record_read("0:7", 3)

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from pycluster.client.errors import ResponseError
-from pycluster.client.patterns.spreading.async_spread_keys import _Spread
+from pycluster.client.patterns.spreading.async_spread_keys import _SpreadSteps
 from pycluster.client.patterns.steps.steps import Send, Steps
 from pycluster.client.protocol.request import Request
 from pycluster.runtime import clock
@@ -59,8 +59,8 @@ def set_time(monkeypatch: pytest.MonkeyPatch) -> Callable[[int], None]:
 
 
 def test_key_is_copied_while_its_server_reports_it_as_hot(set_time: Callable[[int], None]) -> None:
-    servers, spread = FakeServers(), _Spread(4, 1_000)
-    original_key = spread.key("k", 0)
+    servers, spread = FakeServers(), _SpreadSteps(4, 1_000)
+    original_key = spread.copy_key("k", 0)
     servers.run(spread.set("k", b"1", 60))
     assert list(servers.values) == [original_key]
     assert {servers.run(spread.get("k")) for _ in range(50)} == {b"1"}
@@ -80,7 +80,7 @@ def test_key_is_copied_while_its_server_reports_it_as_hot(set_time: Callable[[in
 
 
 def test_server_without_hotkeys_is_queried_only_once(set_time: Callable[[int], None]) -> None:
-    servers, spread = FakeServers(), _Spread(4, 1_000)
+    servers, spread = FakeServers(), _SpreadSteps(4, 1_000)
     servers.hot = ResponseError("ERR unknown command 'HOTKEYS'")
     servers.run(spread.set("k", b"1", 60))
     for now_ms in (0, 2_000, 4_000):
@@ -90,6 +90,6 @@ def test_server_without_hotkeys_is_queried_only_once(set_time: Callable[[int], N
 
 
 def test_zero_threshold_copies_every_key_on_write() -> None:
-    servers, spread = FakeServers(), _Spread(4, 0)
+    servers, spread = FakeServers(), _SpreadSteps(4, 0)
     servers.run(spread.set("k", b"1", 60))
     assert (len(servers.values), servers.run(spread.get("k")), servers.hotkeys_queries) == (4, b"1", 0)

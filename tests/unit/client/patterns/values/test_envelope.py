@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from pycluster.client.patterns import SerializationError, UnreadableValueError
 from pycluster.client.patterns.values.envelope import (
-    COMPRESSED,
+    FLAG_COMPRESSED,
     Entry,
     LoadLock,
     pack_envelope,
@@ -51,12 +51,13 @@ def test_newer_format_version_is_reported_in_the_error() -> None:
 
 def test_large_values_are_compressed_only_if_they_shrink() -> None:
     packed = entry_of(pack_envelope(b"a" * 10_000, code=1, fresh_until_ms=0, compress_above=4_096))
-    assert packed.flags & COMPRESSED
+    assert packed.flags & FLAG_COMPRESSED
     assert len(packed.raw) < 200
     assert packed.payload() == b"a" * 10_000
     noise = os.urandom(10_000)
     assert (
-        not entry_of(pack_envelope(noise, code=1, fresh_until_ms=0, compress_above=4_096)).flags & COMPRESSED
+        not entry_of(pack_envelope(noise, code=1, fresh_until_ms=0, compress_above=4_096)).flags
+        & FLAG_COMPRESSED
     )
 
 

@@ -23,7 +23,7 @@ from starlette.responses import Response
 from pycluster.client import Cluster
 from pycluster.client.errors import UsageError
 from pycluster.client.patterns import MSGPACK, PICKLE, Cache, SerializationError
-from pycluster.client.patterns.values.serializers import NATIVE
+from pycluster.client.patterns.values.serializers import NATIVE_TYPES_BY_SERIALIZER
 from pycluster.client.patterns.values.shapes import shape_of_result
 
 NUMBER = uuid.UUID(int=7)
@@ -229,4 +229,6 @@ def test_str_in_a_bytes_union_keeps_the_encoding_of_earlier_versions() -> None:
 
 
 def test_msgpack_needs_no_shape_for_bytes() -> None:
-    assert shape_of_result(returning(dict[str, list[bytes]]), NATIVE[MSGPACK.code]) is None
+    assert (
+        shape_of_result(returning(dict[str, list[bytes]]), NATIVE_TYPES_BY_SERIALIZER[MSGPACK.code]) is None
+    )
