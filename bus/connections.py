@@ -18,7 +18,7 @@ from pycluster.bus.requests.request_handler import Request, Session
 from pycluster.bus.requests.sessions import SessionManager, reply_sender
 from pycluster.bus.requests.settings_handler import stream_settings
 from pycluster.bus.runner.runner import HostRunner
-from pycluster.cluster.controller.replication_report import acknowledgement_waits, replication_stalls
+from pycluster.cluster.controller.replication_report import replication_stalls, shards_unable_to_ack
 from pycluster.cluster.controller.view_builder import unavailable_shards
 from pycluster.cluster.host import Host
 from pycluster.cluster.map.cluster_map import HostId, Incarnation
@@ -235,7 +235,7 @@ class Bus:
             for node in (view.nodes if with_nodes else ())
         )
         cluster_map, all_lives = self.runner.host.cluster_map, self.runner.host.node_states
-        waits = acknowledgement_waits(cluster_map, all_lives) | self.runner.host.waits
+        waits = shards_unable_to_ack(cluster_map, all_lives) | self.runner.host.shard_wait_reasons
         return BusStatus(
             cluster_id=view.cluster_id,
             pid=os.getpid(),

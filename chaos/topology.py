@@ -95,7 +95,7 @@ class Topology:
 
     def node_name(self, node_id: str) -> str:
         """Return a node's name for reports."""
-        return self.cluster_map.names[node_id]
+        return self.cluster_map.display_names_by_id[node_id]
 
     def directory(self, node_id: str) -> ClusterDirectory:
         """Return the directory of a local node's host."""

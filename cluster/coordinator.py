@@ -116,7 +116,7 @@ class CoordinatorDuties:
         verdict = self._host_health.verdict(cluster_map)
         for change in verdict.changes:
             self._coordinator.propose(change)
-        controller.handle_hosts(unreachable=verdict.unreachable, lease_expired=verdict.lease_expired)
+        controller.handle_host_verdict(unreachable=verdict.unreachable, lease_expired=verdict.lease_expired)
         if (
             voter_change := self._voter_selector.decide(cluster_map, self._host_id, now_ms=now_ms)
         ) is not None:

@@ -2,7 +2,7 @@
 
 It does no I/O and reads no clock. After each event, the caller gets a step from :meth:`Host.poll_step` and
 executes it in this order: send the messages in `send`, persist `save`, send the messages in `then_send`, and
-call :meth:`Host.handle_saved`.
+call :meth:`Host.handle_state_saved`.
 """
 
 import random
@@ -16,7 +16,7 @@ from pycluster.cluster.consensus.participant import PaxosParticipant
 from pycluster.cluster.consensus.persistent_state import PersistentState
 from pycluster.cluster.consensus.proposer import Proposal
 from pycluster.cluster.controller.gossip import Gossip
-from pycluster.cluster.controller.hung_nodes import is_spared
+from pycluster.cluster.controller.hung_nodes import should_defer_kill
 from pycluster.cluster.controller.migration import Migration
 from pycluster.cluster.controller.node_health import LocalNodeState, NodeHealth
 from pycluster.cluster.controller.replica_move import ReplicaMove
@@ -53,7 +53,7 @@ from pycluster.cluster.rules import FailoverRules
 from pycluster.cluster.step import Step, StepQueue
 from pycluster.cluster.view import NodeId, ShardId
 
-SEQS_PER_INCARNATION = 2**32
+SEQ_NUMBERS_PER_INCARNATION = 2**32
 """The range of sequence numbers that each start of the bus reserves for its reports and views. The next start
 continues above this range, so the numbers themselves need not be persisted.
 """
@@ -88,7 +88,7 @@ class Host:
             persistent_state.acceptor_state, self.host_id, self._outbox, rng, self._on_commit, now_ms=now_ms
         )
         self._coordinator = self._consensus.coordinator
-        first_seq = self._incarnation * SEQS_PER_INCARNATION
+        first_seq = self._incarnation * SEQ_NUMBERS_PER_INCARNATION
         self._gossip = Gossip(self.host_id, first_seq, self._outbox, rng, now_ms=now_ms)
         self._lease_holder = LeaseHolder(self.host_id, self._outbox, now_ms=now_ms)
         self._lease_grantor = LeaseGrantor(self._outbox, now_ms=now_ms)
@@ -108,7 +108,7 @@ class Host:
         """The time until which this host's primaries may accept writes, or None if the host needs no
         lease.
         """
-        return self._lease_holder.until_ms(self.cluster_map, self._consensus.acceptor.state.accepted)
+        return self._lease_holder.expires_at_ms(self.cluster_map, self._consensus.acceptor.state.accepted)
 
     @property
     def _has_peers(self) -> bool:
@@ -146,11 +146,11 @@ class Host:
         return self._distributor.outdated_hosts() if self.is_coordinator else ()
 
     @property
-    def waits(self) -> dict[ShardId, str]:
+    def shard_wait_reasons(self) -> dict[ShardId, str]:
         """The shards that cannot accept writes, with what each awaits. Empty unless this host is the
         coordinator.
         """
-        return {} if self._duties.controller is None else self._duties.controller.waits()
+        return {} if self._duties.controller is None else self._duties.controller.shard_wait_reasons()
 
     @property
     def incarnation(self) -> int:
@@ -187,23 +187,25 @@ class Host:
         self.handle_time(now_ms=now_ms)
         return proposal
 
-    def begin_handover(
+    def begin_switchover(
         self, shard_id: ShardId, target: NodeId | None, *, is_forced: bool = False, now_ms: int
     ) -> Switchover | None:
         """Start a switchover of a shard. Return None if this host is not the coordinator."""
         if (controller := self._duties.controller) is None:
             return None
-        switchover = controller.begin_handover(shard_id, target, is_forced=is_forced, now_ms=now_ms)
+        switchover = controller.begin_switchover(shard_id, target, is_forced=is_forced, now_ms=now_ms)
         self.handle_time(now_ms=now_ms)
         return switchover
 
-    def begin_move(self, node_id: NodeId, shard_id: ShardId | None, *, now_ms: int) -> ReplicaMove | None:
+    def begin_replica_move(
+        self, node_id: NodeId, shard_id: ShardId | None, *, now_ms: int
+    ) -> ReplicaMove | None:
         """Start moving a replica to another shard or out of the cluster. Return None if not the
         coordinator.
         """
         if (controller := self._duties.controller) is None:
             return None
-        move = controller.begin_move(node_id, shard_id, now_ms=now_ms)
+        move = controller.begin_replica_move(node_id, shard_id, now_ms=now_ms)
         self.handle_time(now_ms=now_ms)
         return move
 
@@ -223,10 +225,10 @@ class Host:
         self._handle(sender, message, now_ms)
         self.handle_time(now_ms=now_ms)
 
-    def handle_saved(self, *, now_ms: int) -> None:
+    def handle_state_saved(self, *, now_ms: int) -> None:
         """Continue after the last step's `save` has become durable and its `then_send` has been sent."""
         self._is_start_persisted = True
-        for envelope in self._steps.take_saved():
+        for envelope in self._steps.complete_save():
             self._handle(self.host_id, envelope.message, now_ms)
         self.handle_time(now_ms=now_ms)
 
@@ -239,7 +241,7 @@ class Host:
         spared = [
             incarnation
             for incarnation in hung
-            if is_spared(
+            if should_defer_kill(
                 self.nodes.node_states[incarnation.node_id],
                 self.cluster_map,
                 self.node_states,
@@ -247,8 +249,8 @@ class Host:
                 needs_lease=needs_lease,
             )
         ]
-        self.nodes.set_spared(spared)
-        self._steps.kill(incarnation for incarnation in hung if incarnation not in spared)
+        self.nodes.set_kill_deferred(spared)
+        self._steps.add_kills(incarnation for incarnation in hung if incarnation not in spared)
         self._replication.check(self.nodes, self.cluster_map, self.node_states, now_ms=now_ms)
         self.handle_time(now_ms=now_ms)
 
@@ -315,7 +317,7 @@ class Host:
                 else:
                     promised = self._consensus.acceptor.state.promised
                     self._outbox.send(sender, Nack(ballot=message.ballot, promised=promised))
-                self._distributor.catch_up(sender, message.version)
+                self._distributor.send_catch_up(sender, message.version)
             case HeartbeatReply():
                 self._coordinator.handle_heartbeat_reply(sender, now_ms=now_ms)
                 self._duties.handle_report(sender, message.report)
@@ -339,7 +341,7 @@ class Host:
                 if (cluster_map := self._distributor.handle_delta(sender, message.delta)) is not None:
                     self._adopt_map(cluster_map)
             case MapRequest():
-                self._distributor.catch_up(sender, message.version)
+                self._distributor.send_catch_up(sender, message.version)
             case GossipUpdate():
                 self._gossip.handle_update(sender, message)
             case GossipDigest() if self._is_start_persisted:
@@ -377,7 +379,7 @@ class Host:
         return report if is_voter else VoterReport()
 
     def _compute_voter_report(self, now_ms: int) -> VoterReport:
-        return self._lease_grantor.report(
+        return self._lease_grantor.build_voter_report(
             self._consensus.acceptor.state.accepted,
             node_timeout_ms=self._rules.node_timeout_ms,
             now_ms=now_ms,
@@ -395,7 +397,7 @@ class Host:
         ):
             self.cluster_map = cluster_map
             self._distributor.record(cluster_map)
-            self.nodes.handle_members(self._members())
+            self.nodes.set_members(self._members())
             if not cluster_map.has_quorum({self.host_id}):
                 # Persist the committed map, or a restart could revert to an older version.
                 self._outbox.must_save = True

@@ -11,7 +11,7 @@ import attrs
 from attrs.validators import and_, ge, instance_of, lt
 
 SLOT_COUNT = 16_384
-_ONE_BITS = re.compile("1+")
+_ONE_BITS_PATTERN = re.compile("1+")
 
 
 def key_slot(key: bytes) -> int:
@@ -57,7 +57,7 @@ class SlotRange:
         return str(self.start) if self.start == self.end else f"{self.start}-{self.end}"
 
 
-def compress(slots: Iterable[int]) -> tuple[SlotRange, ...]:
+def compress_to_ranges(slots: Iterable[int]) -> tuple[SlotRange, ...]:
     """Return the fewest ascending ranges that cover exactly these slots. Duplicates are ignored."""
     ranges: list[SlotRange] = []
     start = previous = -1
@@ -81,9 +81,11 @@ def to_bitset(ranges: Iterable[SlotRange]) -> int:
 
 
 def from_bitset(bits: int) -> tuple[SlotRange, ...]:
-    """Convert a bitset to normalized ranges, as produced by :func:`compress`."""
+    """Convert a bitset to normalized ranges, as produced by :func:`compress_to_ranges`."""
     # Reverse the binary digits, so that a string index equals a slot number.
-    return tuple(SlotRange(run.start(), run.end() - 1) for run in _ONE_BITS.finditer(f"{bits:b}"[::-1]))
+    return tuple(
+        SlotRange(run.start(), run.end() - 1) for run in _ONE_BITS_PATTERN.finditer(f"{bits:b}"[::-1])
+    )
 
 
 def normalize_ranges(ranges: Iterable[SlotRange]) -> tuple[SlotRange, ...]:
@@ -96,12 +98,12 @@ def lowest_slot(bits: int) -> int:
     return (bits & -bits).bit_length() - 1
 
 
-def bitmap(ranges: Iterable[SlotRange]) -> bytes:
+def to_bitmap(ranges: Iterable[SlotRange]) -> bytes:
     """Return a 2048-byte bitmap of the slots. Slot 0 is the least significant bit of the first byte."""
     return to_bitset(ranges).to_bytes(SLOT_COUNT // 8, "little")
 
 
-def are_within(ranges: Iterable[SlotRange], others: tuple[SlotRange, ...]) -> bool:
+def is_subset(ranges: Iterable[SlotRange], others: tuple[SlotRange, ...]) -> bool:
     """Whether every slot of `ranges` is in `others`, which must be normalized (see
     :func:`are_normalized`).
     """
@@ -118,7 +120,7 @@ def first_overlap(ranges: Iterable[SlotRange]) -> int | None:
 
 
 def are_normalized(ranges: tuple[SlotRange, ...]) -> bool:
-    """Whether the ranges are ascending, disjoint and not adjacent, as produced by :func:`compress`."""
+    """Whether the ranges are ascending, disjoint and not adjacent, as produced by :func:`compress_to_ranges`."""
     return all(left.end + 1 < right.start for left, right in pairwise(ranges))
 
 

@@ -50,7 +50,7 @@ class StepQueue:
         """Queue a directive for a local incarnation."""
         self._directives.append(directive)
 
-    def kill(self, incarnations: Iterable[Incarnation]) -> None:
+    def add_kills(self, incarnations: Iterable[Incarnation]) -> None:
         """Queue these incarnations to be killed."""
         self._to_kill += incarnations
 
@@ -72,7 +72,7 @@ class StepQueue:
             return None
         return Step(send=send, save=save, then_send=then_send, directives=directives, kill=kill)
 
-    def take_saved(self) -> list[Envelope]:
+    def complete_save(self) -> list[Envelope]:
         """Mark the save as complete, and return this host's messages to itself that were waiting for it."""
         loopback, self._loopback_after_save = self._loopback_after_save or [], None
         return loopback

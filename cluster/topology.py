@@ -7,14 +7,14 @@ from array import array
 
 import attrs
 
-from pycluster.cluster.slots import SLOT_COUNT, bitmap
+from pycluster.cluster.slots import SLOT_COUNT, to_bitmap
 from pycluster.cluster.view import WILDCARD_HOSTS, ClusterView, NodeId, NodeRecord, OpenSlot, Role
 
 NO_OWNER = 0xFFFF
 
-NO_VIEW_YET = "The cluster is down: this node has not received the cluster topology from its bus yet"
-NO_PRIMARY_YET = "The cluster is down: no primary has been chosen for this shard yet"
-NOT_COVERED = "The cluster is down"
+NO_VIEW_YET_ERROR = "The cluster is down: this node has not received the cluster topology from its bus yet"
+NO_PRIMARY_YET_ERROR = "The cluster is down: no primary has been chosen for this shard yet"
+SLOTS_NOT_COVERED_ERROR = "The cluster is down"
 
 
 class EndpointType(enum.Enum):
@@ -32,7 +32,7 @@ class Topology:
     Attributes:
         endpoints: Host and port pairs. An empty host means the address that the client connected to, and None
             means an unknown endpoint.
-        importing: A :func:`~pycluster.cluster.slots.bitmap` of the slots that are being imported atomically.
+        importing: A :func:`~pycluster.cluster.slots.to_bitmap` of the slots that are being imported atomically.
             None if the shard's slots are unknown or the shard serves a plain port.
         open_slots: The slots that a tool is migrating key by key, each with the index of the other endpoint
             and whether the slot is being imported.
@@ -50,7 +50,9 @@ class Topology:
 def no_primary_reason(me: NodeRecord) -> str:
     """Return the CLUSTERDOWN message for a shard that has no primary."""
     return (
-        f"The cluster is down: this shard is waiting for {me.waits_for}" if me.waits_for else NO_PRIMARY_YET
+        f"The cluster is down: this shard is waiting for {me.waits_for}"
+        if me.waits_for
+        else NO_PRIMARY_YET_ERROR
     )
 
 
@@ -59,7 +61,7 @@ EMPTY_TOPOLOGY = Topology(
     endpoints=(),
     mine=None,
     replica=False,
-    down_reason=NO_VIEW_YET,
+    down_reason=NO_VIEW_YET_ERROR,
 )
 """The topology of a node that has not received a view yet. It owns no slots."""
 
@@ -94,24 +96,24 @@ def build_topology(
     endpoint_nodes = {each.node_id: each for each in (*view.slot_owners, *others.values())}
     indexes = {each: index for index, each in enumerate(endpoint_nodes)}
     return Topology(
-        slot_owners=_little_endian(owners),
+        slot_owners=_to_little_endian_bytes(owners),
         endpoints=tuple(
             (endpoint(each, endpoint_type), advertised_port(each)) for each in endpoint_nodes.values()
         ),
         mine=_own_shard_index(view, me),
         replica=me is not None and me.role is Role.REPLICA,
         down_reason=_down_reason(view, require_full_coverage),
-        importing=_importing(primary),
+        importing=_importing_slots_bitmap(primary),
         open_slots=tuple(
             (opened.slot, indexes[other.node_id], opened.is_import) for opened, other in others.items()
         ),
     )
 
 
-def _importing(primary: NodeRecord | None) -> bytes | None:
+def _importing_slots_bitmap(primary: NodeRecord | None) -> bytes | None:
     if primary is None or primary.plain_port:
         return None
-    return bitmap(slots for each in primary.imports for slots in each.slots)
+    return to_bitmap(slots for each in primary.imports for slots in each.slots)
 
 
 def _migration_peers(view: ClusterView, primary: NodeRecord) -> dict[OpenSlot, NodeRecord]:
@@ -167,11 +169,11 @@ def _own_shard_index(view: ClusterView, me: NodeRecord | None) -> int | None:
 
 def _down_reason(view: ClusterView, require_full_coverage: bool) -> str | None:
     if require_full_coverage and not view.has_full_coverage:
-        return NOT_COVERED
+        return SLOTS_NOT_COVERED_ERROR
     return None
 
 
-def _little_endian(numbers: "array[int]") -> bytes:
+def _to_little_endian_bytes(numbers: "array[int]") -> bytes:
     if array("H", [1]).tobytes() != b"\x01\x00":
         numbers.byteswap()
     return numbers.tobytes()

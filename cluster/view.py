@@ -26,7 +26,7 @@ WILDCARD_HOSTS = frozenset({"", "0.0.0.0", "::", "*"})
 NodeId = str
 ShardId = str
 
-_HEX_ID = re.compile(r"[0-9a-f]{40}")
+_HEX_ID_PATTERN = re.compile(r"[0-9a-f]{40}")
 
 
 class UnknownNodeError(LookupError):
@@ -39,7 +39,7 @@ class UnknownNodeError(LookupError):
 
 def is_hex_id(_instance: object, attribute: "attrs.Attribute[Any]", value: object) -> None:
     """An attrs validator for ids, which are 40 lower-case hexadecimal digits."""
-    if not isinstance(value, str) or not _HEX_ID.fullmatch(value):
+    if not isinstance(value, str) or not _HEX_ID_PATTERN.fullmatch(value):
         raise ValueError(f"{attribute.name} must be 40 hexadecimal digits, not {value!r:.60}")
 
 
@@ -225,11 +225,11 @@ class ClusterView:
                 )
 
     @cached_property
-    def _by_id(self) -> Mapping[NodeId, NodeRecord]:
+    def _nodes_by_id(self) -> Mapping[NodeId, NodeRecord]:
         return MappingProxyType({node.node_id: node for node in self.nodes})
 
     @cached_property
-    def _by_shard(self) -> Mapping[ShardId, tuple[NodeRecord, ...]]:
+    def _nodes_by_shard(self) -> Mapping[ShardId, tuple[NodeRecord, ...]]:
         shards: dict[ShardId, tuple[NodeRecord, ...]] = {}
         for node in self.nodes:
             members = shards.get(node.shard_id, ())
@@ -244,11 +244,11 @@ class ClusterView:
 
     def get(self, node_id: NodeId) -> NodeRecord | None:
         """Return the node with this id, or None."""
-        return self._by_id.get(node_id)
+        return self._nodes_by_id.get(node_id)
 
     def node(self, node_id: NodeId) -> NodeRecord:
         """Return the node with this id. Raises `UnknownNodeError` if there is none."""
-        record = self._by_id.get(node_id)
+        record = self._nodes_by_id.get(node_id)
         if record is None:
             raise UnknownNodeError(node_id)
         return record
@@ -262,7 +262,7 @@ class ClusterView:
 
     def shard(self, shard_id: ShardId) -> tuple[NodeRecord, ...]:
         """Return the shard's primary, if it has one, followed by its replicas."""
-        return self._by_shard.get(shard_id, ())
+        return self._nodes_by_shard.get(shard_id, ())
 
     def primary_of(self, record: NodeRecord) -> NodeRecord | None:
         """Return the primary of the node's shard, which may be the node itself, or None if the shard has

@@ -100,28 +100,28 @@ def from_plain(kind: type[T], plain: object, name: str) -> T:
 @cache
 def codec_of(kind: Any) -> Codec:
     """Return the codec for a type. Raises `TypeError` if the type is not supported in messages."""
-    if kind in _SCALARS:
-        return _scalar(kind)
+    if kind in _SCALAR_TYPES:
+        return _scalar_codec(kind)
     if kind is SlotRange:
         return Codec(lambda slots: [slots.start, slots.end], _decode_slot_range)
     origin, arguments = typing.get_origin(kind), typing.get_args(kind)
     if origin in (typing.Union, types.UnionType) and len(arguments) == 2 and types.NoneType in arguments:
-        return _optional(codec_of(next(part for part in arguments if part is not types.NoneType)))
+        return _optional_codec(codec_of(next(part for part in arguments if part is not types.NoneType)))
     if origin is tuple and len(arguments) == 2 and arguments[1] is Ellipsis:
-        return _sequence(codec_of(arguments[0]))
+        return _sequence_codec(codec_of(arguments[0]))
     if origin is Mapping and arguments[0] is str:
-        return _mapping(codec_of(arguments[1]))
+        return _mapping_codec(codec_of(arguments[1]))
     if isinstance(kind, type) and issubclass(kind, enum.Enum):
-        return _enumeration(kind)
+        return _enum_codec(kind)
     if isinstance(kind, type) and attrs.has(kind):
-        return _record(kind)
+        return _record_codec(kind)
     raise TypeError(f"{kind!r} cannot be part of a message")
 
 
-_SCALARS = (bool, int, str, bytes)
+_SCALAR_TYPES = (bool, int, str, bytes)
 
 
-def _scalar(kind: type) -> Codec:
+def _scalar_codec(kind: type) -> Codec:
     def decode(plain: object) -> object:
         # Use `type()`, because `isinstance()` would accept a bool as an int.
         if type(plain) is not kind:
@@ -146,14 +146,14 @@ def _decode_slot_range(plain: object) -> SlotRange:
         raise _MismatchError(f"is invalid: {exc}") from exc
 
 
-def _optional(inner: Codec) -> Codec:
+def _optional_codec(inner: Codec) -> Codec:
     return Codec(
         lambda value: None if value is None else inner.encode(value),
         lambda plain: None if plain is None else inner.decode(plain),
     )
 
 
-def _sequence(inner: Codec) -> Codec:
+def _sequence_codec(inner: Codec) -> Codec:
     def decode(plain: object) -> tuple[Any, ...]:
         if type(plain) is not list:
             raise _MismatchError(f"must be an array, not {type(plain).__name__}")
@@ -169,7 +169,7 @@ def _sequence(inner: Codec) -> Codec:
     return Codec(lambda values: [inner.encode(value) for value in values], decode)
 
 
-def _mapping(inner: Codec) -> Codec:
+def _mapping_codec(inner: Codec) -> Codec:
     def decode(plain: object) -> dict[str, Any]:
         if type(plain) is not dict or not all(type(key) is str for key in plain):
             raise _MismatchError("must be a map with string keys")
@@ -178,7 +178,7 @@ def _mapping(inner: Codec) -> Codec:
     return Codec(lambda values: {key: inner.encode(value) for key, value in values.items()}, decode)
 
 
-def _enumeration(kind: type[enum.Enum]) -> Codec:
+def _enum_codec(kind: type[enum.Enum]) -> Codec:
     members = {member.value: member for member in kind}
 
     def decode(plain: object) -> enum.Enum:
@@ -189,7 +189,7 @@ def _enumeration(kind: type[enum.Enum]) -> Codec:
     return Codec(lambda member: member.value, decode)
 
 
-def _record(kind: type[attrs.AttrsInstance]) -> Codec:
+def _record_codec(kind: type[attrs.AttrsInstance]) -> Codec:
     hints = typing.get_type_hints(kind)
     pinned = {name: wire for base in kind.__mro__ for name, wire in _pinned_names.get(base, {}).items()}
     fields = {pinned.get(field.name, field.name): field for field in attrs.fields(kind) if field.init}

@@ -77,7 +77,9 @@ def failover_record(change: PrimaryChange, cluster_map: ClusterMap, **observed: 
         "slots": shard.display_name,
         "before": names.get(before_id),
         "after": names[after_id],
-        "offsets": {cluster_map.names[node_id]: offset for node_id, offset in change.offsets.items()},
+        "offsets": {
+            cluster_map.display_names_by_id[node_id]: offset for node_id, offset in change.offsets.items()
+        },
         "decided_ms": change.decided_ms - change.began_ms,
         **observed,
     }
@@ -85,8 +87,8 @@ def failover_record(change: PrimaryChange, cluster_map: ClusterMap, **observed: 
         fields |= {
             "before_id": before_id,
             "after_id": after_id,
-            "before_at": cluster_map.names.get(before_id, ""),
-            "after_at": cluster_map.names[after_id],
+            "before_at": cluster_map.display_names_by_id.get(before_id, ""),
+            "after_at": cluster_map.display_names_by_id[after_id],
         }
     return FailoverRecord(**fields)  # type: ignore[arg-type]
 

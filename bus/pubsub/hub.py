@@ -77,7 +77,7 @@ class PubSubHub:
             raise MessageError(f"{type(message).__name__} is not allowed before the welcome message")
         match message:
             case SubscriptionsBegin():
-                self._interest.handle_begin(node_id, message)
+                self._interest.handle_listing_begin(node_id, message)
                 self._has_garbage.set()
                 self._wake(self._connections)
             case NodeSubscriptions():
@@ -87,7 +87,7 @@ class PubSubHub:
                     log.warning("%s", exc)
                 self._wake(self._connections)
             case SubscriptionsComplete():
-                self._interest.handle_complete(node_id)
+                self._interest.handle_listing_complete(node_id)
                 self._wake(self._connections)
             case SubscriptionBarrier(number=number):
                 self._wake(self._checks.handle_barrier(node_id, number))
@@ -113,7 +113,7 @@ class PubSubHub:
                 if node_id not in nodes:
                     nodes.add(node_id)
                     self._interest.handle_connected(node_id, shard, PeerKind.REMOTE_NODE)
-                self._interest.handle_begin(node_id, SubscriptionsBegin(link=link))
+                self._interest.handle_listing_begin(node_id, SubscriptionsBegin(link=link))
             case message if message.node_id not in nodes:
                 raise MessageError(
                     f"{type(message).__name__} arrived before the node's first subscription message"
@@ -123,10 +123,10 @@ class PubSubHub:
                     subscriptions = NodeSubscriptions(topic=topic, added=added, removed=removed)
                     self._interest.handle_subscriptions(node_id, subscriptions)
             case PeerListingComplete(node_id=node_id):
-                self._interest.handle_complete(node_id)
+                self._interest.handle_listing_complete(node_id)
             case PeerDisconnected(node_id=node_id):
                 nodes.remove(node_id)
-                self._interest.handle_lost(node_id)
+                self._interest.handle_disconnected(node_id)
         self._has_garbage.set()
         self._wake(self._connections)
 
@@ -134,13 +134,13 @@ class PubSubHub:
         """Drop the subscriptions of a host's nodes after the connection to that host is lost."""
         self._checks.drop_barriers(host_id)
         for node_id in self._remote_nodes.pop(host_id, ()):
-            self._interest.handle_lost(node_id)
+            self._interest.handle_disconnected(node_id)
         self._has_garbage.set()
         self._wake(self._connections)
 
     def socket_name_of(self, node_id: NodeId) -> str | None:
         """Return the name of a local node's pub/sub socket, or None if it has not announced one."""
-        return self._interest.link_of(node_id)
+        return self._interest.link_socket_of(node_id)
 
     async def serve(
         self,
@@ -182,7 +182,7 @@ class PubSubHub:
         async with trio.open_nursery() as tasks:
             tasks.start_soon(self._collect_garbage)
             await trio.sleep(RECONNECT_GRACE_MS / 1_000)
-            self._wake(self._checks.stop_expecting())
+            self._wake(self._checks.stop_waiting_for_peers())
 
     async def _collect_garbage(self) -> None:
         """Incrementally free the subscriptions of disconnected nodes."""
@@ -210,8 +210,8 @@ class PubSubHub:
         return bool(ack is not None or listed or changes or check is not None)
 
     def _handle_disconnect(self, node_id: NodeId) -> None:
-        self._interest.handle_lost(node_id)
-        self._checks.handle_lost(node_id)
+        self._interest.handle_disconnected(node_id)
+        self._checks.handle_disconnected(node_id)
         self._has_garbage.set()
         self._wake(self._connections)
 

@@ -12,7 +12,7 @@ from pathlib import Path
 import trio
 
 from pycluster.bus.pubsub.queue import MessageQueue
-from pycluster.cluster.pubsub.frames import BatchReader, LinkError, hello
+from pycluster.cluster.pubsub.frames import BatchReader, LinkError, encode_hello
 from pycluster.cluster.view import NodeId
 from pycluster.runtime.frames import RECEIVE_BYTES
 from pycluster.runtime.private_socket import listen_privately
@@ -84,7 +84,7 @@ class PubSubRelay:
         """Send queued messages to a node until it disconnects. The next message opens a new link."""
         try:
             async with await trio.open_unix_socket(path) as stream, trio.open_nursery() as tasks:
-                tasks.start_soon(_send_all, stream, hello(self._sender), queue, tasks.cancel_scope)
+                tasks.start_soon(_send_all, stream, encode_hello(self._sender), queue, tasks.cancel_scope)
                 # The node never sends on this link, so the read returns when it exits. This detects the exit
                 # before its next incarnation starts.
                 await stream.receive_some(1)

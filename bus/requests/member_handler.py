@@ -41,7 +41,9 @@ class MemberHandler:
         for shard in removed_shards.values():
             members = cluster_map.members_by_shard[shard.shard_id]
             if staying := [
-                cluster_map.names[each.node_id] for each in members if each.node_id not in leaving
+                cluster_map.display_names_by_id[each.node_id]
+                for each in members
+                if each.node_id not in leaving
             ]:
                 return f"{', '.join(staying)} would be left without a primary"
         for node_id, shard in leaving.items():
@@ -79,7 +81,7 @@ class MemberHandler:
         if not await self._runner.wait_until_coordinator():
             return self._runner.commit_error
         with self._runner.handling_events() as host:
-            move = host.begin_move(node_id, shard_id, now_ms=clock.boottime_ms())
+            move = host.begin_replica_move(node_id, shard_id, now_ms=clock.boottime_ms())
         if move is None:
             return self._runner.commit_error
         await self._runner.wait_until(lambda: move.is_done)

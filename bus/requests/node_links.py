@@ -173,7 +173,7 @@ class NodeLinks:
         match message:
             case ReplicationStateUpdate(data=data):
                 with self._runner.handling_events() as host:
-                    host.nodes.handle_data(incarnation, data)
+                    host.nodes.update_replication_state(incarnation, data)
             case CleanShutdown() as message:
                 with self._runner.handling_events() as host:
                     host.nodes.handle_clean_shutdown(incarnation, message)

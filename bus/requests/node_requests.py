@@ -23,7 +23,7 @@ async def handle_switchover(
         return
     problem = "the bus has just started"
     with runner.handling_events() as host:
-        switchover = host.begin_handover(
+        switchover = host.begin_switchover(
             shard.shard_id,
             incarnation.node_id if request.promote_self else None,
             is_forced=request.is_forced,
@@ -57,7 +57,7 @@ async def handle_move_replica(
     if shard_exists is not request.creates_shard and incarnation.node_id in cluster_map.members_by_id:
         problem = "the bus has just started"
         with runner.handling_events() as host:
-            move = host.begin_move(incarnation.node_id, request.shard_id, now_ms=clock.boottime_ms())
+            move = host.begin_replica_move(incarnation.node_id, request.shard_id, now_ms=clock.boottime_ms())
         if move is not None:
             await runner.wait_until(lambda: move.is_done)
             problem = move.problem

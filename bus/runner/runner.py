@@ -18,7 +18,7 @@ from pycluster.cluster.consensus.persistent_state import PersistentState
 from pycluster.cluster.controller.node_health import CHECKS_PER_TIMEOUT
 from pycluster.cluster.controller.shard_controller import PrimaryChange
 from pycluster.cluster.controller.view_builder import RecordCache, build_view
-from pycluster.cluster.host import SEQS_PER_INCARNATION, Host
+from pycluster.cluster.host import SEQ_NUMBERS_PER_INCARNATION, Host
 from pycluster.cluster.map.cluster_map import ClusterMap, Incarnation
 from pycluster.cluster.messages.incarnations import ExportDirective, NodeDirective
 from pycluster.cluster.messages.published_view import (
@@ -96,7 +96,7 @@ class HostRunner:
             host.node_state_change_count,
             {},
         )
-        version = host.incarnation * SEQS_PER_INCARNATION
+        version = host.incarnation * SEQ_NUMBERS_PER_INCARNATION
         self._records: RecordCache = {}
         self.published = PublishedView(self._build_view(version))
         self.newly_published = trio.Event()
@@ -302,7 +302,7 @@ class HostRunner:
 
     def _display_name(self, incarnation: Incarnation) -> str:
         """Return the display name of an incarnation's node, even if the node has left the cluster."""
-        return self.host.cluster_map.names.get(incarnation.node_id, incarnation.node_id[:8])
+        return self.host.cluster_map.display_names_by_id.get(incarnation.node_id, incarnation.node_id[:8])
 
     async def _run_timer(self) -> None:
         while True:
@@ -337,7 +337,7 @@ class HostRunner:
             for envelope in self._send_after_save:
                 self.send(envelope)
             with self.handling_events() as host:
-                host.handle_saved(now_ms=clock.boottime_ms())
+                host.handle_state_saved(now_ms=clock.boottime_ms())
 
     async def _check_liveness(self) -> None:
         """Periodically check the nodes' liveness. The check is passive, so idle nodes are not woken up."""
@@ -349,7 +349,7 @@ class HostRunner:
                 host.check_nodes(responsive, now_ms=clock.boottime_ms(), unix_ms=clock.unix_ms())
                 # Report only waits that span two checks, so that a normal failover is never shown as an
                 # outage.
-                waits = host.waits
+                waits = host.shard_wait_reasons
                 self._waits = {
                     shard_id: text for shard_id, text in waits.items() if shard_id in previously_waiting
                 }
@@ -370,7 +370,9 @@ class HostRunner:
         """Publish the view if it has changed."""
         if self._waits:
             self._waits = {
-                shard_id: text for shard_id, text in self.host.waits.items() if shard_id in self._waits
+                shard_id: text
+                for shard_id, text in self.host.shard_wait_reasons.items()
+                if shard_id in self._waits
             }
         view_inputs = (self.host.cluster_map, self.host.node_state_change_count, self._waits)
         if view_inputs[0] is self._view_inputs[0] and view_inputs[1:] == self._view_inputs[1:]:
@@ -381,7 +383,7 @@ class HostRunner:
         changed = changed_nodes(before, view)
         if not changed and view.current_epoch == before.current_epoch:
             return
-        _log_changes(changed, self.host.cluster_map.names)
+        _log_changes(changed, self.host.cluster_map.display_names_by_id)
         self.published = PublishedView(view)
         self._choose_priority_nodes(changed)
         self.wake_links()

@@ -45,12 +45,12 @@ class MapDistributor:
         if len(self._retained) > 1:
             before = list(self._retained)[-2]
             for host in self._full_message.cluster_map.hosts:
-                self.catch_up(host.host_id, before)
+                self.send_catch_up(host.host_id, before)
 
     def handle_host_version(self, host_id: HostId, version: int) -> None:
         """Record the version that another host has applied, and send it the current map if it is behind."""
         self._host_versions[host_id] = version
-        self.catch_up(host_id, version)
+        self.send_catch_up(host_id, version)
 
     def outdated_hosts(self) -> tuple[HostRecord, ...]:
         """Return the unfenced hosts that have not yet confirmed the current version."""
@@ -63,7 +63,7 @@ class MapDistributor:
             and self._host_versions.get(host.host_id, 0) < current.version
         )
 
-    def catch_up(self, host_id: HostId, version: int) -> None:
+    def send_catch_up(self, host_id: HostId, version: int) -> None:
         """Send the current map to a host that has the older `version`. Version 0 forces the complete map."""
         current = self._full_message.cluster_map
         if version >= current.version or host_id == self._host_id:

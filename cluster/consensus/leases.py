@@ -12,9 +12,9 @@ from pycluster.cluster.consensus.outbox import Outbox
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId
 from pycluster.cluster.messages.peers import Ballot, LeaseReply, LeaseRequest, VoterReport
 
-LEASE_MS = 1_000
-RENEW_INTERVAL_MS = LEASE_MS // 4
-GRANT_MS = LEASE_MS * 105 // 100
+LEASE_DURATION_MS = 1_000
+RENEW_INTERVAL_MS = LEASE_DURATION_MS // 4
+GRANT_DURATION_MS = LEASE_DURATION_MS * 105 // 100
 
 PENDING_ROUNDS_MAX = 4
 """Replies to older rounds are ignored, because the lease that they would grant has almost expired."""
@@ -37,7 +37,7 @@ class LeaseHolder:
         self._renew_ms = now_ms
         self._until_ms = 0
 
-    def until_ms(self, cluster_map: ClusterMap, accepted: ClusterMap) -> int | None:
+    def expires_at_ms(self, cluster_map: ClusterMap, accepted: ClusterMap) -> int | None:
         """Return when the lease expires, or None if this host is the sole voter and needs no lease.
 
         Args:
@@ -55,7 +55,7 @@ class LeaseHolder:
         """Start with one full lease, because this host is about to stop being the sole voter and needed none
         so far.
         """
-        self._until_ms = max(self._until_ms, now_ms + LEASE_MS)
+        self._until_ms = max(self._until_ms, now_ms + LEASE_DURATION_MS)
         self._renew_ms = now_ms
 
     def handle_time(self, cluster_map: ClusterMap, ballot: Ballot, *, now_ms: int) -> None:
@@ -99,7 +99,7 @@ class LeaseHolder:
             granted.add(sender)
             # No joint quorum is needed: changes of voters are at least one lease apart.
             if 2 * len(granted.intersection(cluster_map.voters)) > len(cluster_map.voters):
-                self._until_ms = max(self._until_ms, requested_ms + LEASE_MS)
+                self._until_ms = max(self._until_ms, requested_ms + LEASE_DURATION_MS)
 
 
 @attrs.define
@@ -151,7 +151,7 @@ class LeaseGrantor:
             grant.last_contact_ms = now_ms
         is_granted = may_grant and not host.is_fenced and message.version >= host.fence_changed_version
         if is_granted:
-            grant.until_ms = max(grant.until_ms, now_ms + GRANT_MS)
+            grant.until_ms = max(grant.until_ms, now_ms + GRANT_DURATION_MS)
         self._outbox.send(
             sender,
             LeaseReply(round=message.round, is_granted=is_granted, voters_version=latest_map.voters_version),
@@ -164,7 +164,7 @@ class LeaseGrantor:
         for grant in self._grants.values():
             grant.last_contact_ms = min(grant.last_contact_ms + stall_ms, now_ms)
 
-    def report(self, accepted: ClusterMap, *, node_timeout_ms: int, now_ms: int) -> VoterReport:
+    def build_voter_report(self, accepted: ClusterMap, *, node_timeout_ms: int, now_ms: int) -> VoterReport:
         """Report which hosts are unreachable, and which fenced hosts' leases have expired."""
         if accepted.voters_version != self._voters_version:
             if self._voters_version is not None:
@@ -181,7 +181,7 @@ class LeaseGrantor:
                 last_contact_ms = max(self._voters_changed_ms, last_contact_ms or 0)
             if last_contact_ms is None or now_ms - last_contact_ms >= node_timeout_ms:
                 unreachable.append(host.host_id)
-            until_ms = max(self._started_ms + GRANT_MS, grant.until_ms if grant else 0)
+            until_ms = max(self._started_ms + GRANT_DURATION_MS, grant.until_ms if grant else 0)
             if host.is_fenced and now_ms >= until_ms:
                 lease_expired.append(host.host_id)
         return VoterReport(

@@ -17,7 +17,7 @@ from collections.abc import Callable, Collection
 import attrs
 
 from pycluster.cluster.consensus.acceptor import Acceptor
-from pycluster.cluster.consensus.leases import GRANT_MS
+from pycluster.cluster.consensus.leases import GRANT_DURATION_MS
 from pycluster.cluster.consensus.outbox import Outbox
 from pycluster.cluster.map.changes import Change, ChangeVoter, apply_changes
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId
@@ -34,7 +34,7 @@ from pycluster.cluster.messages.peers import (
     Promise,
 )
 
-RESEND_MS = 250
+RESEND_INTERVAL_MS = 250
 """A request that has had no reply for this long is sent again."""
 
 ELECTION_TIMEOUT_MS = 700
@@ -44,7 +44,7 @@ intervals.
 
 QUEUED_CHANGES_MAX = 4_096
 
-COORDINATOR_CHANGED = "the coordinator changed before the request completed"
+COORDINATOR_CHANGED_ERROR = "the coordinator changed before the request completed"
 
 
 @attrs.define(eq=False)
@@ -143,7 +143,7 @@ class Coordinator:
         return isinstance(self._state, _Leading) and self._state.cluster_map is not self._state.proposed
 
     @property
-    def is_busy(self) -> bool:
+    def has_round_in_flight(self) -> bool:
         """Whether a phase 2 round is in flight."""
         return isinstance(self._state, _Leading) and self._state.proposed is not None
 
@@ -254,7 +254,7 @@ class Coordinator:
         if not isinstance(state, _Preparing) or message.ballot != self.ballot:
             return
         state.promised_by.add(sender)
-        if state.best is None or _rank(message) > _rank(state.best):
+        if state.best is None or _promise_sort_key(message) > _promise_sort_key(state.best):
             state.best = message
             # This map may name voters that have not been sent a `Prepare` yet.
             self._send_prepares(message.accepted, state)
@@ -282,7 +282,7 @@ class Coordinator:
         if state.proposed is not None and state.proposed.has_quorum(state.accepted_by):
             is_first = state.cluster_map is state.proposed
             if is_first or state.proposed.voters_version != state.cluster_map.voters_version:
-                state.voters_frozen_until_ms = now_ms + GRANT_MS
+                state.voters_frozen_until_ms = now_ms + GRANT_DURATION_MS
             state.cluster_map, state.proposed = state.proposed, None
             for proposal in state.batch:
                 proposal.is_committed = True
@@ -330,7 +330,7 @@ class Coordinator:
         # Randomize the election timeout, so that the first candidate can finish before the next one starts.
         self._election_jitter_ms = self._rng.randrange(ELECTION_TIMEOUT_MS)
         state = _PreVoting(
-            round=self._pre_vote_round, granted_by={self._host_id}, resend_ms=now_ms + RESEND_MS
+            round=self._pre_vote_round, granted_by={self._host_id}, resend_ms=now_ms + RESEND_INTERVAL_MS
         )
         self._state = state
         if cluster_map.has_quorum(state.granted_by):
@@ -343,7 +343,7 @@ class Coordinator:
         self._highest_ballot_number += 1
         self.ballot = Ballot(number=self._highest_ballot_number, host_id=self._host_id)
         self._acceptor.promise_own_ballot(self.ballot)
-        resend_ms = now_ms + RESEND_MS + self._rng.randrange(2 * RESEND_MS)
+        resend_ms = now_ms + RESEND_INTERVAL_MS + self._rng.randrange(2 * RESEND_INTERVAL_MS)
         self._state = state = _Preparing(promised_by=set(), best=None, resend_ms=resend_ms)
         self._send_prepares(cluster_map, state)
 
@@ -376,7 +376,7 @@ class Coordinator:
     def _send_accepts(self, state: _Leading, now_ms: int, up_to_date: Collection[HostId] = ()) -> None:
         if state.proposed is None:
             return
-        state.resend_ms = now_ms + RESEND_MS
+        state.resend_ms = now_ms + RESEND_INTERVAL_MS
         full_accept = Accept(ballot=self.ballot, cluster_map=state.proposed)
         change = AcceptDelta(ballot=self.ballot, delta=compute_delta(state.cluster_map, state.proposed))
         for voter in sorted(_joint_voters(state.proposed) - state.accepted_by):
@@ -391,7 +391,7 @@ class Coordinator:
         """
         batch = self._state.batch if isinstance(self._state, _Leading) else []
         for proposal in (*batch, *self._queued):
-            proposal.problem = COORDINATOR_CHANGED
+            proposal.problem = COORDINATOR_CHANGED_ERROR
         self._state = None
         self._queued.clear()
 
@@ -405,5 +405,5 @@ def _joint_voters(cluster_map: ClusterMap) -> set[HostId]:
     return {*cluster_map.voters, *cluster_map.previous_voters}
 
 
-def _rank(promise: Promise) -> tuple[Ballot, int]:
+def _promise_sort_key(promise: Promise) -> tuple[Ballot, int]:
     return promise.accepted_ballot, promise.accepted.version

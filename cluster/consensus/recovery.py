@@ -18,7 +18,7 @@ RECOVERY_VERSION_JUMP = 2**20
 """The jump in version and ballot number: more than a host can use up while it is partitioned."""
 
 
-def without_hosts(state: PersistentState, lost: Collection[HostId]) -> PersistentState:
+def state_without_lost_hosts(state: PersistentState, lost: Collection[HostId]) -> PersistentState:
     """Return the persistent state that makes this host the sole voter and removes the `lost` hosts.
 
     Args:

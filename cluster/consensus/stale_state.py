@@ -11,7 +11,7 @@ therefore withholds leases only briefly.
 
 from pycluster.cluster.consensus.acceptor import AcceptorState
 from pycluster.cluster.consensus.outbox import Outbox
-from pycluster.cluster.consensus.proposer import RESEND_MS
+from pycluster.cluster.consensus.proposer import RESEND_INTERVAL_MS
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId
 from pycluster.cluster.messages.peers import (
     Accept,
@@ -86,7 +86,7 @@ class StaleStateCheck:
         elif not self.is_stale and self._has_enough_replies(cluster_map, voters, now_ms):
             self.may_vote = True
         elif now_ms >= self._next_query_ms:
-            self._next_query_ms = now_ms + RESEND_MS
+            self._next_query_ms = now_ms + RESEND_INTERVAL_MS
             for voter in sorted(voters - self._replied):
                 self._outbox.send(voter, PromiseQuery())
 

@@ -94,7 +94,7 @@ def collect_candidates(
     if rules.accepts_loss:
         eligible = frozenset(reported)
     elif rules.ack_replicas:
-        eligible = _with_all_acked_writes(shard, reported, incarnations, rules)
+        eligible = _incarnations_with_acked_writes(shard, reported, incarnations, rules)
     else:
         eligible = frozenset(
             incarnation
@@ -114,14 +114,14 @@ def collect_candidates(
     )
 
 
-def with_acknowledged_writes(
+def replicas_with_acked_writes(
     shard: ShardRecord,
     replicas: Mapping[Incarnation, ReplicationState],
     incarnations: IncarnationTable,
     rules: FailoverRules,
 ) -> frozenset[Incarnation]:
     """Return the `replicas` that would have every acknowledged write if fenced at their reported offsets."""
-    return _with_all_acked_writes(shard, replicas, incarnations, rules)
+    return _incarnations_with_acked_writes(shard, replicas, incarnations, rules)
 
 
 def is_ahead(data: ReplicationState, other: ReplicationState) -> bool:
@@ -135,7 +135,7 @@ def is_ahead(data: ReplicationState, other: ReplicationState) -> bool:
     return (data.written_unix_ms or 0) > (other.written_unix_ms or 0) + FILE_TIME_TOLERANCE_MS
 
 
-def reports_needed(shard: ShardRecord, rules: FailoverRules) -> int:
+def required_report_count(shard: ShardRecord, rules: FailoverRules) -> int:
     """Return how many in-sync replicas must report so that at least one has every acknowledged write."""
     return len(shard.in_sync_set) - rules.ack_replicas + 1
 
@@ -156,13 +156,13 @@ def _was_up_to_date(
         return (
             incarnation in shard.in_sync_set
             and not rules.fsync_always
-            and incarnations.was_last_up_to_date(incarnation, shard.primary)
+            and incarnations.was_up_to_date_at_last_report(incarnation, shard.primary)
         )
     needed = end.offset if rules.fsync_always or end.is_persisted else end.up_to_date_offset
     return data.replication_id == end.replication_id and data.offset >= needed
 
 
-def _with_all_acked_writes(
+def _incarnations_with_acked_writes(
     shard: ShardRecord,
     reported: Mapping[Incarnation, ReplicationState],
     incarnations: IncarnationTable,
@@ -193,7 +193,7 @@ def _with_all_acked_writes(
             incarnation: data for incarnation, data in same_stream.items() if incarnation.node_id in nodes
         }
         eligible |= {incarnation for incarnation in same_stream if incarnation.node_id == shard.primary_id}
-    if in_sync and len(in_sync) >= reports_needed(shard, rules):
+    if in_sync and len(in_sync) >= required_report_count(shard, rules):
         # Quorum intersection: each acknowledged write is on at least this many of the replicas that reported.
         holders = min(rules.ack_replicas - len(shard.in_sync_set) + len(in_sync), len(in_sync))
         offsets = sorted((data.offset for data in in_sync.values()), reverse=True)

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 import attrs
 
-from pycluster.cluster.consensus.proposer import COORDINATOR_CHANGED
+from pycluster.cluster.consensus.proposer import COORDINATOR_CHANGED_ERROR
 from pycluster.cluster.controller.incarnation_table import IncarnationTable
 from pycluster.cluster.controller.migration import Migration
 from pycluster.cluster.controller.migration_scheduler import MigrationScheduler
@@ -61,7 +61,9 @@ class Controller:
         self._mark_dirty(changed)
         return self.incarnations.latest_seq(host_id)
 
-    def handle_hosts(self, *, unreachable: frozenset[HostId], lease_expired: frozenset[HostId]) -> None:
+    def handle_host_verdict(
+        self, *, unreachable: frozenset[HostId], lease_expired: frozenset[HostId]
+    ) -> None:
         """Record the quorum's verdict: which hosts are unreachable, and which fenced hosts' leases have
         expired.
         """
@@ -72,24 +74,24 @@ class Controller:
         if changed and self._cluster_map is not None:
             self._mark_dirty(each.node_id for each in self._cluster_map.members if each.host_id in changed)
 
-    def begin_handover(
+    def begin_switchover(
         self, shard_id: ShardId, target: NodeId | None, *, is_forced: bool = False, now_ms: int
     ) -> Switchover:
         """Start a switchover of a shard, or return the one that is already in progress."""
         shard = None if self._cluster_map is None else self._cluster_map.shards_by_id.get(shard_id)
         self._dirty_shards.add(shard_id)
-        return self._shard_controllers[shard_id].begin_handover(
+        return self._shard_controllers[shard_id].begin_switchover(
             shard, target, is_forced=is_forced, now_ms=now_ms
         )
 
-    def begin_move(self, node_id: NodeId, shard_id: ShardId | None, *, now_ms: int) -> ReplicaMove:
+    def begin_replica_move(self, node_id: NodeId, shard_id: ShardId | None, *, now_ms: int) -> ReplicaMove:
         """Start moving a replica to another shard or out of the cluster. Only one can leave a shard at a
         time.
         """
         assert self._cluster_map is not None, "the coordinator always has a cluster map"
         source_shard_id = self._cluster_map.members_by_id[node_id].shard_id
         self._dirty_shards.add(source_shard_id)
-        return self._shard_controllers[source_shard_id].begin_move(node_id, shard_id, now_ms=now_ms)
+        return self._shard_controllers[source_shard_id].begin_replica_move(node_id, shard_id, now_ms=now_ms)
 
     def begin_migration(
         self, source: ShardId, target: ShardId, slots: Sequence[SlotRange], *, now_ms: int
@@ -99,11 +101,11 @@ class Controller:
 
     def abort_requests(self) -> None:
         """Fail all pending requests because this host is no longer the coordinator."""
-        self._migrations.abort_all(COORDINATOR_CHANGED)
+        self._migrations.abort_all(COORDINATOR_CHANGED_ERROR)
         for shard_controller in self._shard_controllers.values():
             shard_controller.abort_requests()
 
-    def waits(self) -> dict[ShardId, str]:
+    def shard_wait_reasons(self) -> dict[ShardId, str]:
         """Return the shards that cannot accept writes, each with a description of what it is waiting for."""
         return {
             shard_id: shard_controller.waits_for
@@ -148,7 +150,7 @@ class Controller:
                 now_ms=now_ms,
             )
             if reassignment is not None:
-                self.begin_move(reassignment.node_id, reassignment.shard_id, now_ms=now_ms)
+                self.begin_replica_move(reassignment.node_id, reassignment.shard_id, now_ms=now_ms)
         return changes, directives
 
     def next_deadline_ms(self) -> int | None:

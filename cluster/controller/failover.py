@@ -10,7 +10,7 @@ from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 import attrs
 
 from pycluster.cluster.controller.candidates import Candidates, collect_candidates, is_ahead
-from pycluster.cluster.controller.hung_nodes import REPLICA_SPARE_TIMEOUTS
+from pycluster.cluster.controller.hung_nodes import REPLICA_KILL_GRACE_TIMEOUTS
 from pycluster.cluster.controller.incarnation_table import IncarnationTable
 from pycluster.cluster.map.changes import PromotePrimary
 from pycluster.cluster.map.cluster_map import Incarnation, MemberRecord, ShardRecord, display_names
@@ -18,11 +18,11 @@ from pycluster.cluster.messages.incarnations import NodeDirective
 from pycluster.cluster.rules import FailoverRules
 from pycluster.cluster.view import NodeId
 
-OFFSET_WAIT_MS = 50
+REPLICA_OFFSET_TIMEOUT_MS = 50
 """How long to wait for the offsets of the remaining in-sync replicas once one replica is eligible."""
 
-EARLY_CRASH_MS = 3_000
-BACKOFF_FIRST_MS = 1_000
+EARLY_CRASH_WINDOW_MS = 3_000
+BACKOFF_INITIAL_MS = 1_000
 BACKOFF_MAX_MS = 30_000
 """The cap on the promotion backoff. A primary that dies within three seconds of its promotion is replaced
 after one second, the next after two, and so on, so that a command that crashes the server cannot take down
@@ -79,9 +79,9 @@ class Failover:
         if shard.primary != self._primary:
             # The backoff only applies to a primary promoted by a failover, not to one that was promoted by a
             # switchover or before this coordinator's term.
-            began_ms = now_ms if self._is_vacant else now_ms - EARLY_CRASH_MS
+            began_ms = now_ms if self._is_vacant else now_ms - EARLY_CRASH_WINDOW_MS
             self._primary, self._promoted_ms = shard.primary, began_ms
-        elif now_ms - self._promoted_ms >= EARLY_CRASH_MS:
+        elif now_ms - self._promoted_ms >= EARLY_CRASH_WINDOW_MS:
             self._early_crashes = 0
         self._is_vacant, self._fence_sent_ms, self._wait_start_ms = False, None, None
         self._first_seen_ms.clear()
@@ -99,7 +99,7 @@ class Failover:
         """Advance the failover by one step. The old primary must already be unable to accept writes."""
         if not self._is_vacant:
             self._is_vacant, self._vacant_since_ms = True, now_ms
-            if self._primary is not None and now_ms - self._promoted_ms < EARLY_CRASH_MS:
+            if self._primary is not None and now_ms - self._promoted_ms < EARLY_CRASH_WINDOW_MS:
                 self._early_crashes += 1
         not_before_ms = self._vacant_since_ms + _backoff_ms(self._early_crashes)
         if now_ms < not_before_ms and _has_running_replicas(shard, members, incarnations):
@@ -121,7 +121,7 @@ class Failover:
             self._fence_sent_ms = now_ms
         if candidates.eligible - candidates.barred:
             offset_deadline_ms = (
-                now_ms if self._fence_sent_ms is None else self._fence_sent_ms + OFFSET_WAIT_MS
+                now_ms if self._fence_sent_ms is None else self._fence_sent_ms + REPLICA_OFFSET_TIMEOUT_MS
             )
             if now_ms < offset_deadline_ms and any(
                 report.incarnation in shard.in_sync_set for report in candidates.pending
@@ -134,7 +134,7 @@ class Failover:
             self._wait_start_ms = now_ms
         awaited = [
             each
-            for each in self._awaited(
+            for each in self._awaited_nodes(
                 shard, members, candidates, incarnations, rules, now_ms, self._wait_start_ms
             )
             if each.until_ms is None or now_ms < each.until_ms
@@ -142,16 +142,16 @@ class Failover:
         # A node outside the in-sync set is promoted only if it has more data than a member of the set or the
         # old primary's files.
         if not awaited and _has_in_sync_candidate(shard, candidates):
-            if not (barred := _blocking_barred_replicas(shard, candidates, rules)):
+            if not (barred := _blocking_no_failover_replicas(shard, candidates, rules)):
                 return _promote_best(shard, candidates, rules)
-            return Decision(directives=directives, waits_for=_barred_wait_reason(shard, members, barred))
+            return Decision(directives=directives, waits_for=_no_failover_wait_reason(shard, members, barred))
         return Decision(
             directives=directives,
             wake_ms=min((each.until_ms for each in awaited if each.until_ms is not None), default=None),
             waits_for=_wait_reason(shard, members, candidates, {each.node_id for each in awaited}),
         )
 
-    def _awaited(
+    def _awaited_nodes(
         self,
         shard: ShardRecord,
         members: Sequence[MemberRecord],
@@ -181,7 +181,7 @@ class Failover:
                     # Its host kills it before this deadline, unless it is running and has only lost its bus
                     # connection.
                     yield _AwaitedNode(
-                        node_id, began_ms + (REPLICA_SPARE_TIMEOUTS + 2) * rules.node_timeout_ms
+                        node_id, began_ms + (REPLICA_KILL_GRACE_TIMEOUTS + 2) * rules.node_timeout_ms
                     )
                 elif began_ms <= end_ms:
                     yield _AwaitedNode(node_id, None if is_loading else began_ms + rules.node_timeout_ms)
@@ -242,7 +242,7 @@ def _has_in_sync_candidate(shard: ShardRecord, candidates: Candidates) -> bool:
     return any(shard.primary is None or incarnation.node_id in in_map for incarnation in candidates.reported)
 
 
-def _blocking_barred_replicas(
+def _blocking_no_failover_replicas(
     shard: ShardRecord, candidates: Candidates, rules: FailoverRules
 ) -> frozenset[Incarnation]:
     """Return the barred replicas that block the failover because they have more data than every other
@@ -293,7 +293,7 @@ def _wait_reason(
     )
 
 
-def _barred_wait_reason(
+def _no_failover_wait_reason(
     shard: ShardRecord, members: Sequence[MemberRecord], barred: Iterable[Incarnation]
 ) -> str:
     """Describe the wait of a shard whose most advanced replicas are barred from automatic promotion."""
@@ -320,4 +320,4 @@ def _promote_best(shard: ShardRecord, candidates: Candidates, rules: FailoverRul
 
 
 def _backoff_ms(early_crashes: int) -> int:
-    return min(BACKOFF_FIRST_MS << (early_crashes - 1), BACKOFF_MAX_MS) if early_crashes else 0
+    return min(BACKOFF_INITIAL_MS << (early_crashes - 1), BACKOFF_MAX_MS) if early_crashes else 0

@@ -21,11 +21,11 @@ from pycluster.cluster.messages.peers import NodeGossip
 from pycluster.cluster.rules import FailoverRules
 from pycluster.cluster.view import Health, LinkState, NodeId
 
-PRIMARY_SPARE_TIMEOUTS = 30
+PRIMARY_KILL_GRACE_TIMEOUTS = 30
 """The maximum number of node timeouts for which a primary is spared: a cache must recover without an
 operator.
 """
-REPLICA_SPARE_TIMEOUTS = PRIMARY_SPARE_TIMEOUTS + 2
+REPLICA_KILL_GRACE_TIMEOUTS = PRIMARY_KILL_GRACE_TIMEOUTS + 2
 """The same limit for a replica. It may hang one node timeout earlier than its primary, and must be killed
 last.
 """
@@ -33,7 +33,7 @@ last.
 NodeStates = Mapping[NodeId, LocalNodeState | NodeGossip]
 
 
-def is_spared(
+def should_defer_kill(
     node_state: LocalNodeState,
     cluster_map: ClusterMap,
     node_states: NodeStates,
@@ -58,9 +58,9 @@ def is_spared(
         # `DeposedPrimaries`.
         return False
     if node_state.incarnation == shard.primary:
-        is_within_limit = node_state.unresponsive_ms < PRIMARY_SPARE_TIMEOUTS * rules.node_timeout_ms
+        is_within_limit = node_state.unresponsive_ms < PRIMARY_KILL_GRACE_TIMEOUTS * rules.node_timeout_ms
         return is_within_limit and _is_primary_needed(node_state, shard, node_states, rules)
-    is_within_limit = node_state.unresponsive_ms < REPLICA_SPARE_TIMEOUTS * rules.node_timeout_ms
+    is_within_limit = node_state.unresponsive_ms < REPLICA_KILL_GRACE_TIMEOUTS * rules.node_timeout_ms
     return (
         is_within_limit
         and node_state.incarnation in shard.in_sync_set
@@ -68,7 +68,7 @@ def is_spared(
     )
 
 
-def spared_wait_reason(
+def deferred_kill_wait_reason(
     shard: ShardRecord, members: Sequence[MemberRecord], incarnations: IncarnationTable
 ) -> str:
     """Describe the spared nodes that a shard is waiting for, with the remedy. Empty if there are none."""

@@ -76,7 +76,7 @@ class InSyncSetTracker:
                 for incarnation in retained
                 if incarnations.may_be_alive(incarnation, hosts[incarnation.node_id])
             }
-        desired = tuple(sorted(_prefer_remote(up_to_date | retained, hosts, shard, ack_replicas)))
+        desired = tuple(sorted(_prefer_remote_replicas(up_to_date | retained, hosts, shard, ack_replicas)))
         if desired == shard.in_sync_set:
             return None
         change = ChangeInSyncSet(
@@ -122,7 +122,7 @@ def is_colocated_standby(cluster_map: ClusterMap, member: MemberRecord) -> bool:
     return bool(hosts) and member.host_id == primary_host not in hosts
 
 
-def _prefer_remote(
+def _prefer_remote_replicas(
     incarnations: set[Incarnation], hosts: Mapping[NodeId, HostId], shard: ShardRecord, ack_replicas: int
 ) -> set[Incarnation]:
     """Return the incarnations that should acknowledge writes: those not on the primary's host, if there are

@@ -80,7 +80,7 @@ class IncarnationTable:
         host_id, report = self._by_node.get(node_id, ("", None))
         return None if self.is_host_down(host_id) else report
 
-    def rules_of(self, host_id: HostId, rules: FailoverRules) -> FailoverRules:
+    def failover_rules_for_host(self, host_id: HostId, rules: FailoverRules) -> FailoverRules:
         """Return `rules` with the host's own durability settings substituted, if the host has reported
         them.
         """
@@ -113,7 +113,7 @@ class IncarnationTable:
         end = self._final_positions.get(incarnation.node_id)
         return end if end is not None and end.incarnation == incarnation else None
 
-    def was_last_up_to_date(self, replica: Incarnation, primary: Incarnation) -> bool:
+    def was_up_to_date_at_last_report(self, replica: Incarnation, primary: Incarnation) -> bool:
         """Whether a replica was up to date in the last report of a primary, whose host may since have been
         lost.
         """

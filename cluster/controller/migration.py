@@ -18,27 +18,27 @@ from pycluster.cluster.map.slot_changes import (
     ResumeImportSource,
 )
 from pycluster.cluster.messages.incarnations import ExportDirective, ExportReport
-from pycluster.cluster.slots import SlotRange, are_within, normalize_ranges
+from pycluster.cluster.slots import SlotRange, is_subset, normalize_ranges
 from pycluster.cluster.view import ShardId, SlotImport
 
-CUTOVER_BYTES = 64 * 1024
+CUTOVER_BACKLOG_BYTES = 64 * 1024
 """Writes are paused for the cutover once the backlog is at most this size, under a millisecond of
 transfer.
 """
 
-CUTOVER_BYTES_MAX = 1024 * 1024
+CUTOVER_BACKLOG_BYTES_MAX = 1024 * 1024
 CUTOVER_WAIT_MS = 500
-"""If heavy writes keep the backlog above `CUTOVER_BYTES` for this long, the threshold rises to
-`CUTOVER_BYTES_MAX`. The pause then lasts a few milliseconds.
+"""If heavy writes keep the backlog above `CUTOVER_BACKLOG_BYTES` for this long, the threshold rises to
+`CUTOVER_BACKLOG_BYTES_MAX`. The pause then lasts a few milliseconds.
 """
 
 PAUSE_TIMEOUT_MS = 1_000
 """The longest time for which writes may be paused. They resume if the target has not caught up by then."""
 
-PAUSES_MAX = 6
+WRITE_PAUSES_MAX = 6
 """The migration fails after this many unsuccessful pauses. The delay between pauses doubles each time."""
 
-RETRY_MS = 1_000
+RETRY_DELAY_MS = 1_000
 """The delay after a failure before the slots are sent again."""
 
 FAILURES_MAX = 5
@@ -48,12 +48,12 @@ OOM_PREFIX = "OOM"
 STALL_TIMEOUT_MS = 60_000
 """The migration fails after this long without progress."""
 
-RESEND_MS = 250
+RESEND_INTERVAL_MS = 250
 """A change or directive that has had no effect for this long is sent again."""
 
-CANCELLED = "the migration was cancelled"
-TOO_BUSY = "the target cannot keep up with the writes to these slots"
-NO_TARGET_REPLICA = "the target has no in-sync replica"
+CANCELLED_ERROR = "the migration was cancelled"
+TARGET_TOO_SLOW_ERROR = "the target cannot keep up with the writes to these slots"
+NO_TARGET_REPLICA_ERROR = "the target has no in-sync replica"
 
 
 @attrs.frozen(kw_only=True)
@@ -125,13 +125,13 @@ class Migration:
             return self._fail("the source or target shard no longer exists")
         if not self.slots:
             return self._fail("there are no slots to migrate")
-        if source is not target and are_within(self.slots, target.slots):
+        if source is not target and is_subset(self.slots, target.slots):
             self.has_succeeded = True
             return MigrationStep()
         slot_import = next((each for each in target.imports if each.source == self.source), None)
         should_abort = (
             now_ms - self.last_progress_ms >= STALL_TIMEOUT_MS
-            or self._pauses >= PAUSES_MAX
+            or self._pauses >= WRITE_PAUSES_MAX
             or len(self._failed_imports) >= FAILURES_MAX
             or OOM_PREFIX in self._last_problem
         )
@@ -142,26 +142,28 @@ class Migration:
             return self._abort_import(slot_import, now_ms)
         if self._is_cancelled or should_abort:
             return self._fail(
-                CANCELLED if self._is_cancelled else self._last_problem or "the migration made no progress"
+                CANCELLED_ERROR
+                if self._is_cancelled
+                else self._last_problem or "the migration made no progress"
             )
-        if not are_within(self.slots, source.slots):
+        if not is_subset(self.slots, source.slots):
             return self._fail("the source shard does not own all of the slots")
         if not is_stable:
             self._last_problem = "the source or target shard has no primary"
         if slot_import is not None:
             is_ready = is_stable and has_replica
             if is_stable and not has_replica:
-                self._last_problem = NO_TARGET_REPLICA
+                self._last_problem = NO_TARGET_REPLICA_ERROR
             return self._advance_import(
                 slot_import, cluster_map, incarnations, is_ready=is_ready, now_ms=now_ms
             )
         self.report = self._keys_sent_ms = self._paused_ms = None
         if now_ms < self._not_before_ms:
-            return MigrationStep(wake_ms=now_ms + RESEND_MS)
+            return MigrationStep(wake_ms=now_ms + RESEND_INTERVAL_MS)
         return (
             self._begin(cluster_map, incarnations, now_ms)
             if is_stable
-            else MigrationStep(wake_ms=now_ms + RESEND_MS)
+            else MigrationStep(wake_ms=now_ms + RESEND_INTERVAL_MS)
         )
 
     def _begin(self, cluster_map: ClusterMap, incarnations: IncarnationTable, now_ms: int) -> MigrationStep:
@@ -170,7 +172,7 @@ class Migration:
             report = None if shard.primary is None else incarnations.live_report(shard.primary)
             if report is None or report.data is None:
                 self._last_problem = f"the primary of the {role} shard is down"
-                return MigrationStep(wake_ms=now_ms + RESEND_MS)
+                return MigrationStep(wake_ms=now_ms + RESEND_INTERVAL_MS)
             if not report.data.supports_migration:
                 return self._fail(
                     f"the primary of the {role} shard runs an older version that cannot migrate slots; "
@@ -180,7 +182,7 @@ class Migration:
         _, rejected = apply_changes(cluster_map, [begin])
         if rejected:
             return self._fail(rejected[0][1])
-        return MigrationStep(change=begin, wake_ms=now_ms + RESEND_MS)
+        return MigrationStep(change=begin, wake_ms=now_ms + RESEND_INTERVAL_MS)
 
     def _advance_import(
         self,
@@ -203,7 +205,7 @@ class Migration:
         source_report = incarnations.live_report(source.primary)
         report = None if source_report is None or source_report.data is None else source_report.data.export
         if report is None or report.import_id != slot_import.import_id:
-            return MigrationStep(directive=export, wake_ms=now_ms + RESEND_MS)
+            return MigrationStep(directive=export, wake_ms=now_ms + RESEND_INTERVAL_MS)
         if self.report is None or _progress_of(report) != _progress_of(self.report):
             self.last_progress_ms = now_ms
         self.report = report
@@ -216,20 +218,20 @@ class Migration:
             move = CompleteImport(
                 shard_id=self.target, import_id=slot_import.import_id, pause_version=slot_import.pause_version
             )
-            return MigrationStep(change=move, wake_ms=now_ms + RESEND_MS)
+            return MigrationStep(change=move, wake_ms=now_ms + RESEND_INTERVAL_MS)
         if self._paused_ms is None:
             if not self._is_ready_for_cutover(report, now_ms) or not is_ready or now_ms < self._not_before_ms:
-                return MigrationStep(wake_ms=now_ms + RESEND_MS)
+                return MigrationStep(wake_ms=now_ms + RESEND_INTERVAL_MS)
             self._paused_ms = now_ms
         if now_ms >= self._paused_ms + PAUSE_TIMEOUT_MS:
             self._paused_ms, self._not_before_ms = None, now_ms + (PAUSE_TIMEOUT_MS << self._pauses)
             self._pauses += 1
-            self._last_problem = TOO_BUSY
+            self._last_problem = TARGET_TOO_SLOW_ERROR
             end = ResumeImportSource(shard_id=self.target, import_id=slot_import.import_id)
-            return MigrationStep(change=end, wake_ms=now_ms + RESEND_MS)
+            return MigrationStep(change=end, wake_ms=now_ms + RESEND_INTERVAL_MS)
         directive = None if is_paused else attrs.evolve(export, pause_version=slot_import.pause_version)
         return MigrationStep(
-            directive=directive, wake_ms=min(self._paused_ms + PAUSE_TIMEOUT_MS, now_ms + RESEND_MS)
+            directive=directive, wake_ms=min(self._paused_ms + PAUSE_TIMEOUT_MS, now_ms + RESEND_INTERVAL_MS)
         )
 
     def _is_ready_for_cutover(self, report: ExportReport, now_ms: int) -> bool:
@@ -240,12 +242,12 @@ class Migration:
         if self._keys_sent_ms is None:
             self._keys_sent_ms = now_ms
         has_waited = now_ms >= self._keys_sent_ms + CUTOVER_WAIT_MS
-        return report.bytes_behind <= (CUTOVER_BYTES_MAX if has_waited else CUTOVER_BYTES)
+        return report.bytes_behind <= (CUTOVER_BACKLOG_BYTES_MAX if has_waited else CUTOVER_BACKLOG_BYTES)
 
     def _abort_import(self, slot_import: SlotImport, now_ms: int) -> MigrationStep:
-        self._not_before_ms = now_ms + RETRY_MS
+        self._not_before_ms = now_ms + RETRY_DELAY_MS
         drop = AbortImport(shard_id=self.target, import_id=slot_import.import_id)
-        return MigrationStep(change=drop, wake_ms=now_ms + RESEND_MS)
+        return MigrationStep(change=drop, wake_ms=now_ms + RESEND_INTERVAL_MS)
 
     def _fail(self, problem: str) -> MigrationStep:
         self.problem = problem

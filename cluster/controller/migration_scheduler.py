@@ -3,7 +3,7 @@
 from collections.abc import Callable, Sequence
 
 from pycluster.cluster.controller.incarnation_table import IncarnationTable
-from pycluster.cluster.controller.migration import RESEND_MS, Migration
+from pycluster.cluster.controller.migration import RESEND_INTERVAL_MS, Migration
 from pycluster.cluster.controller.replica_balancer import ORPHAN_TIMEOUT_MS, has_replicas
 from pycluster.cluster.map.changes import Change
 from pycluster.cluster.map.cluster_map import ClusterMap
@@ -51,7 +51,7 @@ class MigrationScheduler:
         actions: list[Change | ExportDirective] = []
         deadlines: list[int] = []
         sources: set[ShardId] = set()
-        self._track_unreplicated(cluster_map, incarnations, now_ms)
+        self._track_targets_without_replica(cluster_map, incarnations, now_ms)
         for migration in self._migrations:
             if migration.source in sources:
                 # Time spent queued behind an earlier migration does not count towards the stall timeout.
@@ -81,16 +81,16 @@ class MigrationScheduler:
         due: list[Change | ExportDirective] = []
         for each in actions:
             sent_ms = previously_sent.get(each)
-            if sent_ms is None or now_ms >= sent_ms + RESEND_MS:
+            if sent_ms is None or now_ms >= sent_ms + RESEND_INTERVAL_MS:
                 due.append(each)
                 sent_ms = now_ms
             self._last_sent_ms[each] = sent_ms
-            deadlines.append(sent_ms + RESEND_MS)
+            deadlines.append(sent_ms + RESEND_INTERVAL_MS)
         self._wake_ms = min(deadlines, default=None)
         directives = [each for each in due if isinstance(each, ExportDirective)]
         return [each for each in due if not isinstance(each, ExportDirective)], directives
 
-    def _track_unreplicated(
+    def _track_targets_without_replica(
         self, cluster_map: ClusterMap, incarnations: IncarnationTable, now_ms: int
     ) -> None:
         targets = {migration.target for migration in self._migrations} & cluster_map.shards_by_id.keys()

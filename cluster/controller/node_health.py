@@ -138,7 +138,7 @@ class NodeHealth:
         self.change_count = 0
         """Incremented on every change that may have to be reported to other hosts."""
 
-    def handle_members(self, nodes: Collection[NodeId]) -> None:
+    def set_members(self, nodes: Collection[NodeId]) -> None:
         """Set which nodes are the members on this host."""
         if self.node_states.keys() != set(nodes):
             self.node_states = {
@@ -218,7 +218,7 @@ class NodeHealth:
             node_state.data = None
             self._set_health(node_state, node_state.health, LinkState.DISCONNECTED, unix_ms)
 
-    def handle_data(self, incarnation: Incarnation, data: ReplicationState) -> None:
+    def update_replication_state(self, incarnation: Incarnation, data: ReplicationState) -> None:
         """Record the replication state that a connected incarnation reports."""
         node_state = self.node_states.get(incarnation.node_id)
         if node_state is not None and node_state.run_id == incarnation.run_id and node_state.data != data:
@@ -269,7 +269,7 @@ class NodeHealth:
                     hung.append(node_state.incarnation)
         return hung
 
-    def set_spared(self, incarnations: Collection[Incarnation]) -> None:
+    def set_kill_deferred(self, incarnations: Collection[Incarnation]) -> None:
         """Set which hung incarnations are kept alive."""
         nodes = {incarnation.node_id for incarnation in incarnations}
         for node_state in self.node_states.values():

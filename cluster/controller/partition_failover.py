@@ -15,7 +15,7 @@ from collections.abc import Mapping, Sequence
 
 import attrs
 
-from pycluster.cluster.controller.candidates import collect_candidates, with_acknowledged_writes
+from pycluster.cluster.controller.candidates import collect_candidates, replicas_with_acked_writes
 from pycluster.cluster.controller.failover import Decision
 from pycluster.cluster.controller.incarnation_table import IncarnationTable
 from pycluster.cluster.map.changes import PromotePrimary
@@ -30,7 +30,7 @@ PROBE_AGE_MS_MAX = 3_000
 """Results of older probe rounds are ignored, so a delayed coordinator does not act on stale evidence."""
 ATTEMPT_TIMEOUT_MS = 5_000
 """How long fencing the replicas and the primary may take before the old primary is committed again."""
-BACKOFF_FIRST_MS = 10_000
+BACKOFF_INITIAL_MS = 10_000
 BACKOFF_MAX_MS = 300_000
 """The bounds of the exponential backoff between attempts on one shard."""
 
@@ -52,14 +52,14 @@ class PartitionFailover:
         self._probe_ms: int | None = None
         self._partitioned_since: tuple[Incarnation | None, int] | None = None
         self._not_before_ms = 0
-        self._backoff_ms = BACKOFF_FIRST_MS
+        self._backoff_ms = BACKOFF_INITIAL_MS
 
-    def began_ms(self, shard: ShardRecord) -> int | None:
+    def started_at_ms(self, shard: ShardRecord) -> int | None:
         """When the failover in progress began; None if there is none."""
         attempt = self._attempt
         return attempt.began_ms if attempt and attempt.entry_version == shard.entry_version else None
 
-    def watch(
+    def evaluate_probes(
         self,
         shard: ShardRecord,
         members: Sequence[MemberRecord],
@@ -69,14 +69,14 @@ class PartitionFailover:
         now_ms: int,
     ) -> tuple[NodeDirective, ...]:
         """Evaluate the probes and begin a failover if one is due. Returns the probes to send now."""
-        nodes = _responsive(members, incarnations)
+        nodes = _responsive_incarnations(members, incarnations)
         in_sync = {report.incarnation for report in incarnations.up_to_date_replicas(shard, members)}
         if not _lacks_replicas(shard, members, nodes, in_sync, rules):
             self._probe_ms = self._partitioned_since = None
             return ()
         if self._probe_ms is None:
             self._probe_ms = now_ms + PROBE_INTERVAL_MS
-        targets = _targets(shard, nodes, in_sync, incarnations, rules, now_ms)
+        targets = _promotion_candidates(shard, nodes, in_sync, incarnations, rules, now_ms)
         if not targets:
             self._partitioned_since = None
         elif self._partitioned_since is None or self._partitioned_since[0] != shard.primary:
@@ -90,7 +90,7 @@ class PartitionFailover:
         return tuple(NodeDirective(incarnation=incarnation, probe=now_ms) for incarnation in nodes)
 
     def next_deadline_ms(self) -> int | None:
-        """Return when :meth:`watch` must next be called."""
+        """Return when :meth:`evaluate_probes` must next be called."""
         return self._probe_ms
 
     def decide(
@@ -136,14 +136,14 @@ class PartitionFailover:
 
     def _begin(self, shard: ShardRecord, targets: frozenset[Incarnation], now_ms: int) -> None:
         if now_ms >= self._not_before_ms + BACKOFF_MAX_MS:
-            self._backoff_ms = BACKOFF_FIRST_MS
+            self._backoff_ms = BACKOFF_INITIAL_MS
         self._attempt = _Attempt(entry_version=shard.entry_version, targets=targets, began_ms=now_ms)
         self._not_before_ms = now_ms + self._backoff_ms
         self._backoff_ms = min(2 * self._backoff_ms, BACKOFF_MAX_MS)
         self._probe_ms = self._partitioned_since = None
 
 
-def _responsive(
+def _responsive_incarnations(
     members: Sequence[MemberRecord], incarnations: IncarnationTable
 ) -> dict[Incarnation, ReplicationState]:
     """The incarnations of `members` that have loaded their files and do not hang."""
@@ -172,7 +172,7 @@ def _lacks_replicas(
     )
 
 
-def _targets(
+def _promotion_candidates(
     shard: ShardRecord,
     nodes: Mapping[Incarnation, ReplicationState],
     in_sync: set[Incarnation],
@@ -190,7 +190,7 @@ def _targets(
         return frozenset()
     replicas = {incarnation: data for incarnation, data in nodes.items() if incarnation != shard.primary}
     # Only a forecast, as the replicas are not fenced yet. It avoids attempts that cannot succeed.
-    complete = with_acknowledged_writes(shard, replicas, incarnations, rules)
+    complete = replicas_with_acked_writes(shard, replicas, incarnations, rules)
     return frozenset(
         incarnation
         for incarnation in complete

@@ -25,7 +25,7 @@ def balance_primaries(shards: Sequence[ShardPlacement]) -> dict[ShardId, NodeId]
     """
     shards = sorted(shards, key=lambda shard: shard.shard_id)
     primaries = {shard.shard_id: shard.primary for shard in shards}
-    while chain := _shortest_chain(shards, primaries):
+    while chain := _shortest_switchover_chain(shards, primaries):
         primaries |= chain
     return {
         shard.shard_id: primaries[shard.shard_id]
@@ -34,7 +34,7 @@ def balance_primaries(shards: Sequence[ShardPlacement]) -> dict[ShardId, NodeId]
     }
 
 
-def _shortest_chain(
+def _shortest_switchover_chain(
     shards: Sequence[ShardPlacement], primaries: Mapping[ShardId, NodeId]
 ) -> dict[ShardId, NodeId]:
     """Find the shortest chain of switchovers that shifts one primary from a host with the most primaries to a

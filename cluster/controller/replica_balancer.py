@@ -65,7 +65,7 @@ class ReplicaBalancer:
         ]
         self._orphaned_since_ms = {each: self._orphaned_since_ms.get(each, now_ms) for each in orphaned}
         due = [each for each in orphaned if now_ms - self._orphaned_since_ms[each] >= ORPHAN_TIMEOUT_MS]
-        self._wake_ms = _next_ms(self._orphaned_since_ms, now_ms)
+        self._wake_ms = _next_orphan_deadline_ms(self._orphaned_since_ms, now_ms)
         if not due:
             return None
         # Move one replica at a time, so that the next choice sees the effect of this one.
@@ -90,6 +90,6 @@ def has_replicas(cluster_map: ClusterMap, shard: ShardRecord, incarnations: Inca
     return any(report is not None and report.is_connected for report in reports)
 
 
-def _next_ms(since_ms: Mapping[ShardId, int], now_ms: int) -> int | None:
+def _next_orphan_deadline_ms(since_ms: Mapping[ShardId, int], now_ms: int) -> int | None:
     waits = [each + ORPHAN_TIMEOUT_MS for each in since_ms.values() if each + ORPHAN_TIMEOUT_MS > now_ms]
     return min(waits, default=None)

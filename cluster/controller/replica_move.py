@@ -13,8 +13,8 @@ MOVE_TIMEOUT_MS = 5_000
 """How long the remaining replicas may take to receive the writes that only the leaving replica
 acknowledged.
 """
-STILL_NEEDED = "the shard needs this replica to acknowledge writes"
-NO_OTHER_REPLICA = "no other replica of the shard is up to date yet"
+REPLICA_STILL_NEEDED_ERROR = "the shard needs this replica to acknowledge writes"
+NO_OTHER_REPLICA_ERROR = "no other replica of the shard is up to date yet"
 
 
 @attrs.define(kw_only=True)
@@ -63,7 +63,9 @@ class ReplicaMove:
             self.has_moved = True
         elif now_ms >= self.deadline_ms:
             self.problem = (
-                STILL_NEEDED if self.can_leave(source, cluster_map, incarnations) else NO_OTHER_REPLICA
+                REPLICA_STILL_NEEDED_ERROR
+                if self.can_leave(source, cluster_map, incarnations)
+                else NO_OTHER_REPLICA_ERROR
             )
         elif all(incarnation.node_id != self.node_id for incarnation in source.in_sync_set):
             if self.shard_id is None:

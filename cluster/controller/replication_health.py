@@ -10,7 +10,7 @@ from pycluster.cluster.map.cluster_map import ClusterMap, Incarnation, ShardReco
 from pycluster.cluster.messages.peers import NodeGossip, ReplicationFault
 from pycluster.cluster.view import Health, NodeId
 
-GRACE_MS = 2_000
+GRACE_PERIOD_MS = 2_000
 """How long a condition has to last before it is reported: replicas need a moment after every failover."""
 
 NodeStates = Mapping[NodeId, LocalNodeState | NodeGossip]
@@ -42,12 +42,12 @@ class ReplicationHealth:
         conditions = (
             each
             for node_state in nodes.node_states.values()
-            for each in self._conditions(node_state, cluster_map, node_states)
+            for each in self._detect_fault_conditions(node_state, cluster_map, node_states)
         )
         self._since_ms = {each: self._since_ms.get(each, now_ms) for each in conditions}
         persistent: dict[NodeId, list[NodeId | None]] = {}
         for (primary, replica), since_ms in self._since_ms.items():
-            if now_ms - since_ms >= GRACE_MS:
+            if now_ms - since_ms >= GRACE_PERIOD_MS:
                 persistent.setdefault(primary.node_id, []).append(replica)
         nodes.set_replication_faults(
             {
@@ -57,7 +57,7 @@ class ReplicationHealth:
         )
         self._has_faults, self._checked = bool(persistent), (nodes.change_count, cluster_map.version)
 
-    def _conditions(
+    def _detect_fault_conditions(
         self, node_state: LocalNodeState, cluster_map: ClusterMap, node_states: NodeStates
     ) -> Iterator[_Condition]:
         shard = cluster_map.shard_of(node_state.node_id)

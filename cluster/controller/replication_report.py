@@ -9,13 +9,13 @@ from pycluster.cluster.messages.peers import ReplicationFault
 from pycluster.cluster.view import WILDCARD_HOSTS, Health, NodeId, ShardId
 
 
-def acknowledgement_waits(cluster_map: ClusterMap, node_states: NodeStates) -> dict[ShardId, str]:
+def shards_unable_to_ack(cluster_map: ClusterMap, node_states: NodeStates) -> dict[ShardId, str]:
     """Return the shards whose primaries cannot acknowledge writes, each with what it is waiting for."""
     return {
         shard.shard_id: (
-            f"replicas to acknowledge writes (NOACK): {_cause(shard, fault, cluster_map, node_states)}"
+            f"replicas to acknowledge writes (NOACK): {_describe_cause(shard, fault, cluster_map, node_states)}"
         )
-        for shard, fault in _faults(cluster_map, node_states)
+        for shard, fault in _replication_faults(cluster_map, node_states)
         if fault.blocks_writes
     }
 
@@ -24,13 +24,13 @@ def replication_stalls(cluster_map: ClusterMap, node_states: NodeStates) -> Iter
     """Yield the shards that accept writes although replication to some of their running replicas has
     stalled.
     """
-    for shard, fault in _faults(cluster_map, node_states):
+    for shard, fault in _replication_faults(cluster_map, node_states):
         if not fault.blocks_writes:
-            problem = _cause(shard, fault, cluster_map, node_states)
+            problem = _describe_cause(shard, fault, cluster_map, node_states)
             yield ReplicationStall(slots=shard.slots, plain_port=shard.plain_port, problem=problem)
 
 
-def _faults(
+def _replication_faults(
     cluster_map: ClusterMap, node_states: NodeStates
 ) -> Iterator[tuple[ShardRecord, ReplicationFault]]:
     for shard in cluster_map.shards:
@@ -46,7 +46,7 @@ def _faults(
             yield shard, node_state.replication_fault
 
 
-def _cause(
+def _describe_cause(
     shard: ShardRecord, fault: ReplicationFault, cluster_map: ClusterMap, node_states: NodeStates
 ) -> str:
     """Describe the cause of a fault and, after a semicolon, its remedy."""

@@ -1,7 +1,7 @@
 """Reports the state of a host's incarnations to the coordinator, and resends until it is acknowledged."""
 
 from pycluster.cluster.consensus.outbox import Outbox
-from pycluster.cluster.consensus.proposer import RESEND_MS
+from pycluster.cluster.consensus.proposer import RESEND_INTERVAL_MS
 from pycluster.cluster.controller.node_health import NodeHealth
 from pycluster.cluster.map.cluster_map import ClusterMap
 from pycluster.cluster.messages.peers import Ballot, HostReport
@@ -51,7 +51,7 @@ class HostReporter:
             self._resend_ms = now_ms
         if self._acked_seq >= self._seq or now_ms < self._resend_ms:
             return
-        self._resend_ms = now_ms + RESEND_MS
+        self._resend_ms = now_ms + RESEND_INTERVAL_MS
         in_map = [
             incarnation
             for shard in cluster_map.shards

@@ -4,9 +4,9 @@ from collections.abc import Mapping
 
 import attrs
 
-from pycluster.cluster.consensus.proposer import COORDINATOR_CHANGED
+from pycluster.cluster.consensus.proposer import COORDINATOR_CHANGED_ERROR
 from pycluster.cluster.controller.failover import Decision, Failover
-from pycluster.cluster.controller.hung_nodes import spared_wait_reason
+from pycluster.cluster.controller.hung_nodes import deferred_kill_wait_reason
 from pycluster.cluster.controller.in_sync_set import InSyncSetTracker
 from pycluster.cluster.controller.incarnation_table import IncarnationTable
 from pycluster.cluster.controller.partition_failover import PartitionFailover
@@ -19,7 +19,7 @@ from pycluster.cluster.messages.incarnations import NodeDirective
 from pycluster.cluster.rules import FailoverRules
 from pycluster.cluster.view import NodeId, ShardId
 
-RESEND_MS = 250
+RESEND_INTERVAL_MS = 250
 """A directive that has had no effect for this long is sent again."""
 
 
@@ -75,7 +75,7 @@ class ShardController:
         """Whether the shard has a primary and no failover or switchover in progress."""
         return self.switchover is None and not self.waits_for
 
-    def begin_handover(
+    def begin_switchover(
         self, shard: ShardRecord | None, target: NodeId | None, *, is_forced: bool, now_ms: int
     ) -> Switchover:
         """Start a switchover, or return the one that is already in progress."""
@@ -89,7 +89,7 @@ class ShardController:
         self.switchover.is_forced |= is_forced
         return self.switchover
 
-    def begin_move(self, node_id: NodeId, shard_id: ShardId | None, *, now_ms: int) -> ReplicaMove:
+    def begin_replica_move(self, node_id: NodeId, shard_id: ShardId | None, *, now_ms: int) -> ReplicaMove:
         """Start moving a replica out of this shard. The move fails if another one is in progress."""
         move = ReplicaMove(node_id=node_id, shard_id=shard_id, deadline_ms=now_ms + MOVE_TIMEOUT_MS)
         if self.move is None:
@@ -101,9 +101,9 @@ class ShardController:
     def abort_requests(self) -> None:
         """Fail the pending switchover and replica move because this host is no longer the coordinator."""
         if self.switchover is not None:
-            self.switchover.outcome = SwitchoverOutcome.REPLACED
+            self.switchover.outcome = SwitchoverOutcome.COORDINATOR_REPLACED
         if self.move is not None:
-            self.move.problem = COORDINATOR_CHANGED
+            self.move.problem = COORDINATOR_CHANGED_ERROR
 
     def handle_new_primary(self, primary: Incarnation | None) -> PrimaryChange | None:
         """Handle a committed change of primary. Return its record if this controller proposed it."""
@@ -124,7 +124,7 @@ class ShardController:
         probes: tuple[NodeDirective, ...] = ()
         primary = shard.primary
         primary_host = cluster_map.members_by_id[shard.primary_id].host_id
-        rules = incarnations.rules_of(primary_host, rules)
+        rules = incarnations.failover_rules_for_host(primary_host, rules)
         if primary is None or not incarnations.may_accept_writes(primary, primary_host):
             decision = self._advance_failover(shard, cluster_map, incarnations, rules, now_ms)
         else:
@@ -135,28 +135,28 @@ class ShardController:
                 incarnations.get(primary.node_id),
             )
             is_spared = primary_report is not None and primary_report.is_spared
-            self.waits_for = spared_wait_reason(shard, members, incarnations) if is_spared else ""
-            if self.switchover is None and self.partition.began_ms(shard) is None:
-                probes = self.partition.watch(shard, members, incarnations, rules, now_ms=now_ms)
+            self.waits_for = deferred_kill_wait_reason(shard, members, incarnations) if is_spared else ""
+            if self.switchover is None and self.partition.started_at_ms(shard) is None:
+                probes = self.partition.evaluate_probes(shard, members, incarnations, rules, now_ms=now_ms)
             decision = self._reconcile_with_primary(
                 shard, primary, cluster_map, incarnations, rules, changes, now_ms
             )
         if decision.change is not None:
             changes.append(decision.change)
-            self.proposed_change = self._primary_change(
+            self.proposed_change = self._build_primary_change(
                 shard, decision.change, decision, incarnations, now_ms
             )
         self.wake_ms = decision.wake_ms
         if decision.directives:
-            self.wake_ms = min(now_ms + RESEND_MS, decision.wake_ms or now_ms + RESEND_MS)
+            self.wake_ms = min(now_ms + RESEND_INTERVAL_MS, decision.wake_ms or now_ms + RESEND_INTERVAL_MS)
         if self.switchover is not None and self.switchover.outcome is not None:
             # The in-sync set and the probes were not maintained during the switchover.
-            self.switchover, self.wake_ms = None, now_ms + RESEND_MS
+            self.switchover, self.wake_ms = None, now_ms + RESEND_INTERVAL_MS
         # Only the latest directive for an incarnation is delivered, and a probe has the lowest priority.
         busy = {directive.incarnation for directive in decision.directives}
         return changes, (*decision.directives, *(probe for probe in probes if probe.incarnation not in busy))
 
-    def _primary_change(
+    def _build_primary_change(
         self,
         shard: ShardRecord,
         change: PromotePrimary,
@@ -165,7 +165,7 @@ class ShardController:
         now_ms: int,
     ) -> PrimaryChange:
         began_ms = now_ms if self.switchover is None else self.switchover.deadline_ms - SWITCHOVER_TIMEOUT_MS
-        partition_ms = self.partition.began_ms(shard) if self.vacant_since_ms is None else None
+        partition_ms = self.partition.started_at_ms(shard) if self.vacant_since_ms is None else None
         began_ms = began_ms if partition_ms is None else partition_ms
         return PrimaryChange(
             shard_id=shard.shard_id,
@@ -193,7 +193,7 @@ class ShardController:
         members = cluster_map.members_by_shard[shard.shard_id]
         decision = self.failover.decide(shard, members, incarnations, rules, now_ms=now_ms)
         self.waits_for = (
-            spared_wait_reason(shard, members, incarnations) or decision.waits_for or "a new primary"
+            deferred_kill_wait_reason(shard, members, incarnations) or decision.waits_for or "a new primary"
         )
         if self.move is not None:
             self.move.problem, self.move = SwitchoverOutcome.PRIMARY_DOWN.value, None
@@ -225,11 +225,13 @@ class ShardController:
     ) -> Decision:
         """Advance pending operations and maintain the in-sync set of a shard that has a working primary."""
         members = cluster_map.members_by_shard[shard.shard_id]
-        if self.partition.began_ms(shard) is not None:
+        if self.partition.started_at_ms(shard) is not None:
             self.waits_for = "a failover, as the replicas cannot reach the primary"
             return self.partition.decide(shard, members, incarnations, rules, now_ms=now_ms)
-        if self.switchover is None and self.write_errors.is_due(shard, members, incarnations, now_ms=now_ms):
-            self.begin_handover(shard, None, is_forced=False, now_ms=now_ms)
+        if self.switchover is None and self.write_errors.is_switchover_due(
+            shard, members, incarnations, now_ms=now_ms
+        ):
+            self.begin_switchover(shard, None, is_forced=False, now_ms=now_ms)
         if self.switchover is not None:
             return self.switchover.decide(shard, members, incarnations, now_ms=now_ms)
         if _has_fenced_nodes(shard, cluster_map, incarnations):
@@ -247,7 +249,7 @@ class ShardController:
         if self.move is not None:
             if (change := self.move.decide(shard, cluster_map, incarnations, now_ms=now_ms)) is not None:
                 changes.append(change)
-                return Decision(wake_ms=now_ms + RESEND_MS)
+                return Decision(wake_ms=now_ms + RESEND_INTERVAL_MS)
             leaving = self.move.node_id if self.move.can_leave(shard, cluster_map, incarnations) else None
             if self.move.is_done:
                 self.move = leaving = None
@@ -270,9 +272,9 @@ class ShardController:
         )
         wake_ms = min((each for each in deadlines if each is not None), default=None)
         if self.move is not None:
-            wake_ms = now_ms + RESEND_MS
+            wake_ms = now_ms + RESEND_INTERVAL_MS
         if wake_ms is not None and wake_ms <= now_ms:
-            wake_ms = now_ms + RESEND_MS
+            wake_ms = now_ms + RESEND_INTERVAL_MS
         if isinstance(action, NodeDirective):
             return Decision(directives=(action,), wake_ms=wake_ms)
         if action is not None:

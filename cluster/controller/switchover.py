@@ -9,7 +9,7 @@ from collections.abc import Sequence
 
 import attrs
 
-from pycluster.cluster.consensus.proposer import COORDINATOR_CHANGED
+from pycluster.cluster.consensus.proposer import COORDINATOR_CHANGED_ERROR
 from pycluster.cluster.controller.failover import Decision
 from pycluster.cluster.controller.incarnation_table import IncarnationTable
 from pycluster.cluster.map.changes import PromotePrimary
@@ -34,12 +34,14 @@ class SwitchoverOutcome(enum.Enum):
 
     DONE = "done"
     NO_REPLICA = "no replica of this shard has all data and is connected"
-    BARRED = "cluster-replica-no-failover prevents the automatic promotion of this shard's replicas"
+    NO_FAILOVER_CONFIGURED = (
+        "cluster-replica-no-failover prevents the automatic promotion of this shard's replicas"
+    )
     LOADING = "the replica is still loading its files"
     REFUSES_WRITES = "the replica would refuse writes"
     TIMED_OUT = "no replica caught up in time"
     PRIMARY_DOWN = "the primary is down"
-    REPLACED = COORDINATOR_CHANGED
+    COORDINATOR_REPLACED = COORDINATOR_CHANGED_ERROR
 
 
 @attrs.define(kw_only=True)
@@ -121,7 +123,9 @@ class Switchover:
             directive = NodeDirective(incarnation=primary, pause_version=shard.entry_version)
             return Decision(directives=(directive,), wake_ms=self.deadline_ms)
         offset = primary_report.data.offset
-        caught_up = [report for report in replicas if _has_reached(report, shard.entry_version, offset)]
+        caught_up = [
+            report for report in replicas if _has_reached_offset(report, shard.entry_version, offset)
+        ]
         if caught_up:
             best = caught_up[0].incarnation
             in_sync = (primary, *(report.incarnation for report in caught_up[1:]))
@@ -147,7 +151,7 @@ class Switchover:
         self, shard: ShardRecord, members: Sequence[MemberRecord], incarnations: IncarnationTable
     ) -> SwitchoverOutcome:
         if self.target is None and any(incarnations.up_to_date_replicas(shard, members)):
-            return SwitchoverOutcome.BARRED
+            return SwitchoverOutcome.NO_FAILOVER_CONFIGURED
         reports = [incarnations.get(each.node_id) for each in members if self.target in (None, each.node_id)]
         # A node without a data report is a loading replica: the primary has finished loading by now.
         is_loading = any(each is not None and each.is_connected and each.data is None for each in reports)
@@ -165,7 +169,7 @@ def _refuses_writes(report: IncarnationReport) -> bool:
     return report.data is not None and bool(report.data.write_error)
 
 
-def _has_reached(report: IncarnationReport, fence_version: int, offset: int) -> bool:
+def _has_reached_offset(report: IncarnationReport, fence_version: int, offset: int) -> bool:
     return (
         report.data is not None
         and report.data.fence_version == fence_version

@@ -11,7 +11,7 @@ from pycluster.cluster.messages.local import ShardWait
 from pycluster.cluster.messages.peers import NodeGossip
 from pycluster.cluster.view import WILDCARD_HOSTS, ClusterView, NodeId, NodeRecord, Role, ShardId
 
-NO_WAITS: Mapping[ShardId, str] = MappingProxyType({})
+NO_WAIT_REASONS: Mapping[ShardId, str] = MappingProxyType({})
 
 RecordCache = dict[NodeId, tuple[tuple[object, ...], NodeRecord]]
 """A cache of the previous view's node records, each stored with the inputs that it was built from."""
@@ -22,7 +22,7 @@ def build_view(
     node_states: Mapping[NodeId, LocalNodeState | NodeGossip],
     *,
     version: int,
-    waits: Mapping[ShardId, str] = NO_WAITS,
+    waits: Mapping[ShardId, str] = NO_WAIT_REASONS,
     records: RecordCache | None = None,
     host_id: HostId | None = None,
 ) -> ClusterView:
@@ -43,7 +43,7 @@ def build_view(
     for member in cluster_map.members:
         shard, node_state = (
             cluster_map.shards_by_id[member.shard_id],
-            node_states.get(member.node_id, _UNKNOWN),
+            node_states.get(member.node_id, _UNKNOWN_NODE_STATE),
         )
         waits_for, host = waits.get(member.shard_id, ""), cluster_map.hosts_by_id[member.host_id]
         inputs = (
@@ -60,7 +60,10 @@ def build_view(
         cached = records.get(member.node_id)
         if cached is None or cached[0] != inputs:
             addressed = _with_address(member, host, is_local=member.host_id == host_id)
-            records[member.node_id] = cached = (inputs, _record(addressed, shard, node_state, waits_for))
+            records[member.node_id] = cached = (
+                inputs,
+                _build_node_record(addressed, shard, node_state, waits_for),
+            )
         nodes.append(cached[1])
     if len(records) > len(nodes):
         for node_id in records.keys() - cluster_map.members_by_id.keys():
@@ -81,7 +84,7 @@ def unavailable_shards(cluster_map: ClusterMap, waits: Mapping[ShardId, str]) ->
             yield ShardWait(slots=shard.slots, waits_for=waits_for, plain_port=shard.plain_port)
 
 
-_UNKNOWN = LocalNodeState(node_id="")
+_UNKNOWN_NODE_STATE = LocalNodeState(node_id="")
 """A placeholder for a node that no host has reported yet."""
 
 
@@ -97,7 +100,7 @@ def _with_address(member: MemberRecord, host: HostRecord, *, is_local: bool) -> 
     )
 
 
-def _record(
+def _build_node_record(
     member: MemberRecord, shard: ShardRecord, node_state: LocalNodeState | NodeGossip, waits_for: str
 ) -> NodeRecord:
     is_primary = member.node_id == shard.primary_id

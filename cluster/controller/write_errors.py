@@ -10,12 +10,12 @@ from pycluster.cluster.controller.incarnation_table import IncarnationTable
 from pycluster.cluster.map.cluster_map import Incarnation, MemberRecord, ShardRecord
 from pycluster.cluster.messages.incarnations import IncarnationReport
 
-SETTLE_MS = 2_000
+WRITE_ERROR_GRACE_MS = 2_000
 """How long the primary must refuse writes first. This gives nodes on the same disk time to detect the fault
 too.
 """
 
-COOLDOWN_MS = 30_000
+SWITCHOVER_COOLDOWN_MS = 30_000
 """The minimum interval between such switchovers, because every replica's disk may be nearly full."""
 
 
@@ -27,7 +27,7 @@ class WriteErrorMonitor:
     _due_ms: int | None = None
     _not_before_ms: int = 0
 
-    def is_due(
+    def is_switchover_due(
         self,
         shard: ShardRecord,
         members: Iterable[MemberRecord],
@@ -47,14 +47,14 @@ class WriteErrorMonitor:
             return False
         if self._due_ms is None or self._refusing != shard.primary:
             self._refusing = shard.primary
-            self._due_ms = max(now_ms + SETTLE_MS, self._not_before_ms)
+            self._due_ms = max(now_ms + WRITE_ERROR_GRACE_MS, self._not_before_ms)
         if now_ms < self._due_ms:
             return False
-        self._due_ms, self._not_before_ms = None, now_ms + COOLDOWN_MS
+        self._due_ms, self._not_before_ms = None, now_ms + SWITCHOVER_COOLDOWN_MS
         return True
 
     def next_deadline_ms(self) -> int | None:
-        """Return when :meth:`is_due` will become true if nothing changes."""
+        """Return when :meth:`is_switchover_due` will become true if nothing changes."""
         return self._due_ms
 
 

@@ -16,7 +16,7 @@ import cbor2
 from attrs.validators import instance_of, optional
 
 from pycluster.cluster.map.cluster_settings import NO_SETTINGS, ClusterSettings
-from pycluster.cluster.slots import SlotRange, are_normalized, are_within, first_overlap
+from pycluster.cluster.slots import SlotRange, are_normalized, first_overlap, is_subset
 from pycluster.cluster.view import (
     NODE_COUNT_MAX,
     NodeId,
@@ -231,7 +231,7 @@ class ClusterMap:
         for shard in self.shards:
             for each in shard.imports:
                 source = self.shards_by_id.get(each.source)
-                if source is None or source is shard or not are_within(each.slots, source.slots):
+                if source is None or source is shard or not is_subset(each.slots, source.slots):
                     raise ValueError(
                         f"shard {shard.shard_id} imports slots that the source shard does not own"
                     )
@@ -281,7 +281,7 @@ class ClusterMap:
         return MappingProxyType({shard_id: tuple(members) for shard_id, members in found.items()})
 
     @cached_property
-    def names(self) -> Mapping[NodeId, str]:
+    def display_names_by_id(self) -> Mapping[NodeId, str]:
         """The display name of each member, by node id."""
         return MappingProxyType(display_names(self.members))
 

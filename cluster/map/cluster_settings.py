@@ -9,7 +9,7 @@ from attrs.validators import instance_of
 from pycluster.cluster.view import is_counter
 from pycluster.cluster.wire import to_plain
 
-CHARS_MAX = 256 * 1024
+SETTINGS_LENGTH_MAX = 256 * 1024
 """The limit on the total length of all names and values, so that the cluster map fits into one message."""
 
 
@@ -32,7 +32,7 @@ class ClusterSettings:
     `version` is the map version that last changed them. A change quotes it as its precondition.
 
     Raises:
-        ValueError: a name is duplicated or out of order, or the total length exceeds `CHARS_MAX`.
+        ValueError: a name is duplicated or out of order, or the total length exceeds `SETTINGS_LENGTH_MAX`.
     """
 
     version: int = attrs.field(default=0, validator=is_counter)
@@ -42,8 +42,10 @@ class ClusterSettings:
         names = [each.name for each in self.entries]
         if names != sorted({*names}):
             raise ValueError("cluster-wide settings are duplicated or not sorted by name")
-        if (chars := sum(len(each.name) + len(each.value) for each in self.entries)) > CHARS_MAX:
-            raise ValueError(f"cluster-wide settings can total at most {CHARS_MAX} characters, not {chars}")
+        if (chars := sum(len(each.name) + len(each.value) for each in self.entries)) > SETTINGS_LENGTH_MAX:
+            raise ValueError(
+                f"cluster-wide settings can total at most {SETTINGS_LENGTH_MAX} characters, not {chars}"
+            )
 
     @cached_property
     def encoded(self) -> bytes:

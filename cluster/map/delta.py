@@ -77,9 +77,9 @@ def apply_delta(cluster_map: ClusterMap, delta: MapDelta) -> ClusterMap | None:
             voters=delta.voters,
             previous_voters=delta.previous_voters,
             voters_version=delta.voters_version,
-            hosts=_merged(cluster_map.hosts, delta.hosts, delta.removed_hosts, _host_id),
-            members=_merged(cluster_map.members, delta.members, delta.removed_members, _node_id),
-            shards=_merged(cluster_map.shards, delta.shards, delta.removed_shards, _shard_id),
+            hosts=_merge_records(cluster_map.hosts, delta.hosts, delta.removed_hosts, _host_id),
+            members=_merge_records(cluster_map.members, delta.members, delta.removed_members, _node_id),
+            shards=_merge_records(cluster_map.shards, delta.shards, delta.removed_shards, _shard_id),
             settings=cluster_map.settings if delta.settings is None else delta.settings,
         )
     except ValueError:
@@ -103,7 +103,7 @@ def _removed_ids(before: Iterable[str], after: Collection[str]) -> tuple[str, ..
     return tuple(each for each in before if each not in after)
 
 
-def _merged(
+def _merge_records(
     known: Iterable[R], changed: Iterable[R], removed: Collection[str], id_of: Callable[[R], str]
 ) -> tuple[R, ...]:
     records = {id_of(each): each for each in known}

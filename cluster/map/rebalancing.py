@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 import attrs
 from attrs.validators import ge
 
-from pycluster.cluster.slots import SLOT_COUNT, SlotRange, compress, from_bitset, to_bitset
+from pycluster.cluster.slots import SLOT_COUNT, SlotRange, compress_to_ranges, from_bitset, to_bitset
 from pycluster.cluster.view import ShardId
 
 UNIFORM_COSTS: Sequence[int] = (1,) * SLOT_COUNT
@@ -79,19 +79,19 @@ def _plan_pass(
 ) -> tuple[Transfer, ...]:
     """Plan one pass, in which each shard either donates or receives slots."""
     held = _shard_costs(shards, costs)
-    shares = _shares(shards, held, sum(held.values()))
+    shares = _weighted_shares(shards, held, sum(held.values()))
     leaving = [shard for shard in shards if not shard.weight]
     is_even = all(abs(held[each] - share) <= tolerance * share for each, share in shares.items())
     if is_even and not any(shard.slots for shard in leaving):
         return ()
     deficits = {each: share - held[each] for each, share in shares.items() if share > held[each]}
     assigner = _SlotAssigner(costs, deficits)
-    for shard in _in_order(leaving, held):
+    for shard in _sorted_by_cost(leaving, held):
         assigner.donate_all(shard)
     above_share = [
         shard for shard in shards if shard.weight and held[shard.shard_id] > shares[shard.shard_id]
     ]
-    for shard in _in_order(above_share, held):
+    for shard in _sorted_by_cost(above_share, held):
         assigner.donate(shard, held[shard.shard_id] - shares[shard.shard_id])
     return assigner.transfers()
 
@@ -111,14 +111,16 @@ def plan_drain(
     recipients = [shard for shard in shards if shard.shard_id not in leaving]
     offered = sum(held[shard.shard_id] for shard in donors)
     while True:
-        shares = _shares(recipients, held, offered + sum(held[shard.shard_id] for shard in recipients))
+        shares = _weighted_shares(
+            recipients, held, offered + sum(held[shard.shard_id] for shard in recipients)
+        )
         below_share = [shard for shard in recipients if held[shard.shard_id] <= shares[shard.shard_id]]
         if len(below_share) == len(recipients):
             break
         # A shard above its share keeps its slots and receives none; the shares are recomputed for the rest.
         recipients = below_share
     assigner = _SlotAssigner(costs, {each: share - held[each] for each, share in shares.items()})
-    for shard in _in_order(donors, held):
+    for shard in _sorted_by_cost(donors, held):
         assigner.donate_all(shard)
     return assigner.transfers()
 
@@ -151,7 +153,7 @@ class _SlotAssigner:
     def transfers(self) -> tuple[Transfer, ...]:
         """Return the transfers planned so far."""
         return _sorted_by_size(
-            Transfer(source=source, target=target, slots=compress(slots))
+            Transfer(source=source, target=target, slots=compress_to_ranges(slots))
             for (source, target), slots in self._moved.items()
         )
 
@@ -212,7 +214,9 @@ def _shard_costs(shards: Iterable[WeightedShard], costs: Sequence[int]) -> dict[
     }
 
 
-def _shares(shards: Collection[WeightedShard], held: Mapping[ShardId, int], total: int) -> dict[ShardId, int]:
+def _weighted_shares(
+    shards: Collection[WeightedShard], held: Mapping[ShardId, int], total: int
+) -> dict[ShardId, int]:
     """Divide `total` into integer shares by weight. When rounding, prefer to round up for shards that already
     hold more than their rounded-down quota.
     """
@@ -231,7 +235,7 @@ def _shares(shards: Collection[WeightedShard], held: Mapping[ShardId, int], tota
     return shares
 
 
-def _in_order(shards: Iterable[WeightedShard], held: Mapping[ShardId, int]) -> list[WeightedShard]:
+def _sorted_by_cost(shards: Iterable[WeightedShard], held: Mapping[ShardId, int]) -> list[WeightedShard]:
     """Sort donor shards by descending cost, with ties broken by id so that the input order does not
     matter.
     """

@@ -9,7 +9,7 @@ from pycluster.cluster.map.cluster_map import ClusterMap
 from pycluster.cluster.map.cluster_settings import ClusterSetting, ClusterSettings
 from pycluster.cluster.view import is_counter
 
-SETTINGS_CONFLICT = "somebody else has changed settings just now: look at them, and try again"
+SETTINGS_CONFLICT_ERROR = "somebody else has changed settings just now: look at them, and try again"
 """The rejection of a change that is based on outdated settings. Released supervisors match this exact
 text.
 """
@@ -31,7 +31,7 @@ class ChangeSettings:
 
     def apply(self, draft: ClusterMap) -> ClusterMap:
         if draft.settings.version != self.since:
-            raise ChangeRejectedError(SETTINGS_CONFLICT)
+            raise ChangeRejectedError(SETTINGS_CONFLICT_ERROR)
         entries = {each.name: each for each in draft.settings.entries}
         if missing := [name for name in self.taken_back if name not in entries]:
             raise ChangeRejectedError(f"{missing[0]} is not set as a cluster-wide setting")

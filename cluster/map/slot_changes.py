@@ -13,7 +13,7 @@ from pycluster.cluster.map.cluster_map import ClusterMap, ShardRecord
 from pycluster.cluster.slots import SlotRange, from_bitset, lowest_slot, normalize_ranges, to_bitset
 from pycluster.cluster.view import OpenSlot, ShardId, SlotImport
 
-IMPORTS_PER_VERSION = 2**20
+IMPORT_IDS_PER_MAP_VERSION = 2**20
 """An import's id is the map version in which it began times this constant, plus a counter. Ids are never
 reused.
 """
@@ -28,7 +28,7 @@ class BeginImport:
     slots: tuple[SlotRange, ...]
 
     def apply(self, draft: ClusterMap) -> ClusterMap:
-        target, source = _shard(draft, self.shard_id), _shard(draft, self.source)
+        target, source = _find_shard(draft, self.shard_id), _find_shard(draft, self.source)
         if target.primary is None or source.primary is None:
             raise ChangeRejectedError("the source or target shard has no primary")
         if any(each.source == self.source for each in target.imports):
@@ -36,7 +36,7 @@ class BeginImport:
         if not self.slots:
             raise ChangeRejectedError("there are no slots to migrate")
         taken = {each.import_id for shard in draft.shards for each in shard.imports}
-        import_ids = count(draft.version * IMPORTS_PER_VERSION)
+        import_ids = count(draft.version * IMPORT_IDS_PER_MAP_VERSION)
         slot_import = SlotImport(
             import_id=next(import_id for import_id in import_ids if import_id not in taken),
             pause_version=draft.version,
@@ -54,7 +54,7 @@ class ResumeImportSource:
     import_id: int
 
     def apply(self, draft: ClusterMap) -> ClusterMap:
-        shard = _shard(draft, self.shard_id)
+        shard = _find_shard(draft, self.shard_id)
         known = _find_import(shard, self.import_id)
         resumed = attrs.evolve(known, pause_version=draft.version)
         imports = tuple(resumed if each is known else each for each in shard.imports)
@@ -69,7 +69,7 @@ class AbortImport:
     import_id: int
 
     def apply(self, draft: ClusterMap) -> ClusterMap:
-        shard = _shard(draft, self.shard_id)
+        shard = _find_shard(draft, self.shard_id)
         return with_shard(draft, _without_import(shard, _find_import(shard, self.import_id)))
 
 
@@ -85,13 +85,13 @@ class CompleteImport:
     pause_version: int
 
     def apply(self, draft: ClusterMap) -> ClusterMap:
-        target = _shard(draft, self.shard_id)
+        target = _find_shard(draft, self.shard_id)
         moved = _find_import(target, self.import_id)
         if moved.pause_version != self.pause_version:
             raise ChangeRejectedError(
                 f"the source of import {self.import_id} resumed writes in version {moved.pause_version}"
             )
-        source = _shard(draft, moved.source)
+        source = _find_shard(draft, moved.source)
         # Remove the import first: while it exists, its slots must belong to the source.
         draft = with_shard(draft, _without_import(target, moved))
         draft = with_shard(
@@ -112,7 +112,7 @@ class AssignSlots:
     slots: tuple[SlotRange, ...]
 
     def apply(self, draft: ClusterMap) -> ClusterMap:
-        target, wanted = _shard(draft, self.shard_id), to_bitset(self.slots)
+        target, wanted = _find_shard(draft, self.shard_id), to_bitset(self.slots)
         opened = to_bitset(SlotRange(each.slot, each.slot) for each in target.open_slots if each.is_import)
         for shard in draft.shards:
             taken = to_bitset(shard.slots) & wanted
@@ -151,7 +151,7 @@ class OpenSlots:
     slots: tuple[OpenSlot, ...]
 
     def apply(self, draft: ClusterMap) -> ClusterMap:
-        shard = _shard(draft, self.shard_id)
+        shard = _find_shard(draft, self.shard_id)
         opened = {each.slot: each for each in (*shard.open_slots, *self.slots)}
         ordered = tuple(opened[slot] for slot in sorted(opened))
         return with_shard(draft, attrs.evolve(shard, open_slots=ordered))
@@ -165,12 +165,12 @@ class CloseSlots:
     slots: tuple[SlotRange, ...]
 
     def apply(self, draft: ClusterMap) -> ClusterMap:
-        shard, closed = _shard(draft, self.shard_id), to_bitset(self.slots)
+        shard, closed = _find_shard(draft, self.shard_id), to_bitset(self.slots)
         remaining = tuple(each for each in shard.open_slots if not closed >> each.slot & 1)
         return with_shard(draft, attrs.evolve(shard, open_slots=remaining))
 
 
-def _shard(draft: ClusterMap, shard_id: ShardId) -> ShardRecord:
+def _find_shard(draft: ClusterMap, shard_id: ShardId) -> ShardRecord:
     shard = draft.shards_by_id.get(shard_id)
     if shard is None:
         raise ChangeRejectedError(f"shard {shard_id} does not exist")

@@ -10,9 +10,9 @@ JOINT_QUORUM_RETRY_MS = 250
 """The time within which a map version is normally committed. `LeaveJointQuorum` is proposed again after
 it.
 """
-RESPONSIVE_WITHIN_MS = 1_000
+RESPONSIVE_WINDOW_MS = 1_000
 """Only a host that has responded within this time can be made a voter."""
-REPLACE_AFTER_MS = 60_000
+VOTER_REPLACE_TIMEOUT_MS = 60_000
 """A voter that has not responded for this long is replaced, if another host is available."""
 
 
@@ -41,8 +41,8 @@ class VoterSelector:
         return {
             host.host_id
             for host in cluster_map.hosts
-            if now_ms - self._last_contact_ms.get(host.host_id, now_ms - RESPONSIVE_WITHIN_MS - 1)
-            > RESPONSIVE_WITHIN_MS
+            if now_ms - self._last_contact_ms.get(host.host_id, now_ms - RESPONSIVE_WINDOW_MS - 1)
+            > RESPONSIVE_WINDOW_MS
         }
 
     def decide(
@@ -68,7 +68,7 @@ class VoterSelector:
         # check.
         silent_ms = {
             host.host_id: now_ms
-            - self._last_contact_ms.setdefault(host.host_id, now_ms - RESPONSIVE_WITHIN_MS - 1)
+            - self._last_contact_ms.setdefault(host.host_id, now_ms - RESPONSIVE_WINDOW_MS - 1)
             for host in cluster_map.hosts
         }
         silent_ms[host_id] = 0
@@ -77,12 +77,12 @@ class VoterSelector:
             for host in cluster_map.hosts
             if host.host_id not in voters
             and not host.is_fenced
-            and silent_ms[host.host_id] <= RESPONSIVE_WITHIN_MS
+            and silent_ms[host.host_id] <= RESPONSIVE_WINDOW_MS
         ]
         # Remove the voter that has been unreachable the longest, and the coordinator last.
         leaving = max(voters, key=lambda voter: (voter != host_id, silent_ms[voter], voter))
         missing = desired_voter_count(len(cluster_map.hosts)) - len(voters)
-        if missing < 0 or (missing == 0 and candidates and silent_ms[leaving] >= REPLACE_AFTER_MS):
+        if missing < 0 or (missing == 0 and candidates and silent_ms[leaving] >= VOTER_REPLACE_TIMEOUT_MS):
             return ChangeVoter(host_id=leaving, is_voter=False)
         # Growing from one voter to three passes through two, so start only if the third host is available.
         if missing > 0 and len(candidates) >= missing:

@@ -34,10 +34,10 @@ class CachedView:
         return self._view
 
     @property
-    def nodes_count(self) -> int:
+    def node_count(self) -> int:
         return len(self._records)
 
-    def shard(self, shard_id: ShardId) -> list[NodeRecord]:
+    def shard_nodes(self, shard_id: ShardId) -> list[NodeRecord]:
         """Return the nodes of a shard."""
         return [node for node in self._records.values() if node.shard_id == shard_id]
 

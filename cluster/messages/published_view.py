@@ -29,7 +29,7 @@ class PublishedView:
         nodes = self.view.nodes
         parts = [nodes[start : start + NODES_PER_FRAME] for start in range(0, len(nodes), NODES_PER_FRAME)]
         last = parts.pop() if parts else ()
-        messages = [*map(_part, parts), NodeWelcome(view=attrs.evolve(self.view, nodes=last))]
+        messages = [*map(_make_view_part, parts), NodeWelcome(view=attrs.evolve(self.view, nodes=last))]
         return b"".join(encode_frame(encode(message)) for message in messages)
 
     def update_frame_since(self, older: ClusterView) -> bytes:
@@ -77,5 +77,5 @@ def switchover_participants(
     return frozenset(node.node_id for node in view.nodes if node.shard_id in shards)
 
 
-def _part(nodes: tuple[NodeRecord, ...]) -> ViewPart:
+def _make_view_part(nodes: tuple[NodeRecord, ...]) -> ViewPart:
     return ViewPart(nodes=nodes)

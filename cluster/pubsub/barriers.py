@@ -70,13 +70,13 @@ class SubscriptionBarriers:
         self._expected_hosts.discard(node_id)
         is_awaited = any(node_id in barrier.missing for barrier in self._barriers)
         self._nodes[node_id] = _Peer(is_host, barrier_seq=self._last_barrier_seq if is_awaited else None)
-        self._ack_completed()
+        self._ack_completed_barriers()
 
-    def handle_lost(self, node_id: NodeId) -> frozenset[NodeId]:
+    def handle_disconnected(self, node_id: NodeId) -> frozenset[NodeId]:
         """Remove a disconnected peer: drop its barriers and stop waiting for its acknowledgements."""
         self._nodes.pop(node_id, None)
         self.drop_barriers(node_id)
-        return self._remove_missing(node_id, self._last_barrier_seq)
+        return self._mark_peer_acked(node_id, self._last_barrier_seq)
 
     def drop_barriers(self, node_id: NodeId) -> None:
         """Drop a node's pending barriers, because it may return as a new process that restarts the
@@ -86,12 +86,12 @@ class SubscriptionBarriers:
             (barrier for barrier in self._barriers if barrier.node_id != node_id), PENDING_BARRIERS_MAX
         )
 
-    def stop_expecting(self) -> frozenset[NodeId]:
+    def stop_waiting_for_peers(self) -> frozenset[NodeId]:
         """Stop waiting for expected peers that have not connected yet."""
         absent = self._expected | self._expected_hosts
         self._expected, self._expected_hosts = set(), set()
         return frozenset().union(
-            *(self._remove_missing(node_id, self._last_barrier_seq) for node_id in absent)
+            *(self._mark_peer_acked(node_id, self._last_barrier_seq) for node_id in absent)
         )
 
     def handle_barrier(self, node_id: NodeId, number: int) -> frozenset[NodeId]:
@@ -108,11 +108,11 @@ class SubscriptionBarriers:
         for other in others:
             self._nodes[other].barrier_seq = self._last_barrier_seq
         self._barriers.append(_Barrier(node_id, number, self._last_barrier_seq, others | expected))
-        return frozenset(others) | self._ack_completed()
+        return frozenset(others) | self._ack_completed_barriers()
 
     def handle_ack(self, node_id: NodeId, barrier_seq: int) -> frozenset[NodeId]:
         """Record that a peer has applied everything that was sent before the barrier `barrier_seq`."""
-        return self._remove_missing(node_id, barrier_seq)
+        return self._mark_peer_acked(node_id, barrier_seq)
 
     def take_barrier(self, node_id: NodeId) -> int | None:
         """Take the number of the barrier to send to a peer after its queued messages, or None if there is
@@ -130,13 +130,13 @@ class SubscriptionBarriers:
         ack_number, node.ack_number = node.ack_number, None
         return ack_number
 
-    def _remove_missing(self, node_id: NodeId, barrier_seq: int) -> frozenset[NodeId]:
+    def _mark_peer_acked(self, node_id: NodeId, barrier_seq: int) -> frozenset[NodeId]:
         for barrier in self._barriers:
             if barrier.barrier_seq <= barrier_seq:
                 barrier.missing.discard(node_id)
-        return self._ack_completed()
+        return self._ack_completed_barriers()
 
-    def _ack_completed(self) -> frozenset[NodeId]:
+    def _ack_completed_barriers(self) -> frozenset[NodeId]:
         complete = [
             barrier for barrier in self._barriers if not barrier.missing and barrier.node_id in self._nodes
         ]

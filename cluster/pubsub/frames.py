@@ -8,7 +8,7 @@ import struct
 
 _HEADER = struct.Struct("<BII")
 _HELLO, _BATCH = 1, 4
-_PROTOCOL = b"pycluster-link 1"
+_PROTOCOL_ID = b"pycluster-link 1"
 _NODES_BYTES_MAX = 1 << 20
 _BATCH_BYTES_MAX = 64 << 20
 """An upper bound on the size of any batch that an engine sends."""
@@ -21,10 +21,10 @@ class LinkError(Exception):
     """The data received on a link violates the protocol."""
 
 
-def hello(sender: str) -> bytes:
+def encode_hello(sender: str) -> bytes:
     """Encode the first frame of a link."""
     name = sender.encode()
-    return _HEADER.pack(_HELLO, len(name), len(_PROTOCOL)) + name + _PROTOCOL
+    return _HEADER.pack(_HELLO, len(name), len(_PROTOCOL_ID)) + name + _PROTOCOL_ID
 
 
 class BatchReader:
@@ -47,7 +47,7 @@ class BatchReader:
         merged: list[tuple[bytearray, list[bytearray]]] = []
         offset = 0
         while len(self._buffer) - offset >= self._needed:
-            self._needed = self._length_at(offset)
+            self._needed = self._frame_length_at(offset)
             if len(self._buffer) - offset < self._needed:
                 break
             middle = offset + _HEADER.size + _HEADER.unpack_from(self._buffer, offset)[1]
@@ -63,7 +63,7 @@ class BatchReader:
         del self._buffer[:offset]
         return [(bytes(recipients), b"".join(pieces)) for recipients, pieces in merged]
 
-    def _length_at(self, offset: int) -> int:
+    def _frame_length_at(self, offset: int) -> int:
         """Validate the header of the frame at offset `offset`, and return the frame's length including the
         header.
         """
@@ -75,6 +75,6 @@ class BatchReader:
         return int(_HEADER.size + first_bytes + second_bytes)
 
     def _handle_hello(self, sender: bytearray, protocol: bytearray) -> None:
-        if protocol != _PROTOCOL or not sender:
+        if protocol != _PROTOCOL_ID or not sender:
             raise LinkError("the peer uses a different link protocol")
         self.sender = sender.decode(errors="replace")

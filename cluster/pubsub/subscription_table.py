@@ -152,14 +152,14 @@ class SubscriptionTable:
 
     def handle_connected(self, node_id: NodeId, shard: str, kind: PeerKind = PeerKind.LOCAL_NODE) -> None:
         """Register a peer with no subscriptions, and queue the listings of the other nodes for it."""
-        self.handle_lost(node_id)
+        self.handle_disconnected(node_id)
         node = _Peer(shard, kind)
         self._nodes[node_id] = node
         for other_id, other in self._nodes.items():
             if other.link is not None and node.receives_from(other):
                 node.listings[other_id] = self._listing_frames(other_id, other, node)
 
-    def handle_lost(self, node_id: NodeId) -> None:
+    def handle_disconnected(self, node_id: NodeId) -> None:
         """Remove a disconnected peer, and notify the others."""
         node = self._nodes.pop(node_id, None)
         if node is None:
@@ -169,7 +169,7 @@ class SubscriptionTable:
             other.listings.pop(node_id, None)
         self._broadcast(node_id, node, PeerDisconnected(node_id=node_id))
 
-    def handle_begin(self, node_id: NodeId, message: SubscriptionsBegin) -> None:
+    def handle_listing_begin(self, node_id: NodeId, message: SubscriptionsBegin) -> None:
         """Reset a node's subscriptions, because it is starting a complete listing."""
         node = self._nodes[node_id]
         self._garbage += node.names.values()
@@ -201,7 +201,7 @@ class SubscriptionTable:
                 f"node {node_id} exceeds the subscription limit by {dropped} channels or patterns"
             )
 
-    def handle_complete(self, node_id: NodeId) -> None:
+    def handle_listing_complete(self, node_id: NodeId) -> None:
         """Mark a node's subscription listing as complete."""
         node = self._nodes[node_id]
         node.is_complete = True
@@ -226,7 +226,7 @@ class SubscriptionTable:
             del listings[other_id]
         return None
 
-    def link_of(self, node_id: NodeId) -> str | None:
+    def link_socket_of(self, node_id: NodeId) -> str | None:
         """Return the socket at which other nodes reach this node, or None if it is unknown."""
         node = self._nodes.get(node_id)
         return None if node is None else node.link
@@ -251,13 +251,13 @@ class SubscriptionTable:
 
         Each frame is current when it is produced, and later changes are sent after it.
         """
-        yield _frame(PeerListingBegin(node_id=node_id, link=node.link or ""))
+        yield _encode_message_frame(PeerListingBegin(node_id=node_id, link=node.link or ""))
         for topic, names in node.names.items():
             if listener.receives_from(node, topic):
                 for chunk in names.iter_chunks():
-                    yield _frame(PeerSubscriptions(node_id=node_id, topic=topic, added=chunk))
+                    yield _encode_message_frame(PeerSubscriptions(node_id=node_id, topic=topic, added=chunk))
         if node.is_complete:
-            yield _frame(PeerListingComplete(node_id=node_id))
+            yield _encode_message_frame(PeerListingComplete(node_id=node_id))
 
     def _broadcast(
         self,
@@ -275,10 +275,10 @@ class SubscriptionTable:
             if skip_if_listing and node_id in other.listings:
                 continue
             # Encode the frame once for all recipients.
-            frame = frame or _frame(message)
+            frame = frame or _encode_message_frame(message)
             other.pending.append(frame)
             other.pending_bytes += len(frame)
 
 
-def _frame(message: object) -> bytes:
+def _encode_message_frame(message: object) -> bytes:
     return encode_frame(encode(message))

@@ -8,7 +8,7 @@ from typing import Protocol
 import attrs
 
 from pycluster.cluster.controller.switchover import SwitchoverOutcome
-from pycluster.cluster.topology import NO_VIEW_YET
+from pycluster.cluster.topology import NO_VIEW_YET_ERROR
 from pycluster.cluster.view import ClusterView, NodeId, NodeRecord, Role
 from pycluster.node.commands.cluster_replies import ClusterReplies, LinkCounters
 from pycluster.node.commands.handling import CommandCall, Handler, HandlerTable
@@ -98,7 +98,7 @@ class ClusterCommands:
         """``CLUSTER MYSHARDID``"""
         cluster_state = self._cluster_state()
         if not cluster_state.has_view:
-            raise CommandError(f"CLUSTERDOWN {NO_VIEW_YET}")
+            raise CommandError(f"CLUSTERDOWN {NO_VIEW_YET_ERROR}")
         return cluster_state.replies.me.shard_id
 
     def links(self, _call: CommandCall) -> CommandReply:

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from typing import Protocol
 
 from pycluster.cluster.map.voters import desired_voter_count
-from pycluster.cluster.topology import NO_VIEW_YET, advertised_ip, advertised_port
+from pycluster.cluster.topology import NO_VIEW_YET_ERROR, advertised_ip, advertised_port
 from pycluster.cluster.view import WILDCARD_HOSTS, ClusterView, Health, NodeRecord, Role
 from pycluster.node.commands.cluster import ClusterState
 from pycluster.node.commands.handling import CommandCall, HandlerTable
@@ -168,7 +168,7 @@ class SentinelCommands:
         """This node's record. Raises `CommandError` while its shard is unknown."""
         cluster_state = self._cluster_state()
         if not cluster_state.has_view or cluster_state.has_left:
-            raise CommandError(f"CLUSTERDOWN {NO_VIEW_YET}")
+            raise CommandError(f"CLUSTERDOWN {NO_VIEW_YET_ERROR}")
         return cluster_state.replies.me
 
     @property

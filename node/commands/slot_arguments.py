@@ -5,7 +5,7 @@ from collections.abc import Iterable, Sequence
 
 import attrs
 
-from pycluster.cluster.slots import SLOT_COUNT, SlotRange, compress
+from pycluster.cluster.slots import SLOT_COUNT, SlotRange, compress_to_ranges
 from pycluster.cluster.view import ClusterView, NodeRecord, Role
 from pycluster.node.replies import CommandError
 
@@ -55,7 +55,7 @@ def slots_to_change(view: ClusterView, requested: Iterable[int], *, are_owned: b
         if slot in seen:
             raise CommandError(f"ERR Slot {slot} specified multiple times")
         seen.add(slot)
-    return compress(seen)
+    return compress_to_ranges(seen)
 
 
 def primary_by_id(view: ClusterView, argument: bytes, *, unknown_prefix: str) -> NodeRecord:
@@ -98,7 +98,7 @@ def parse_migrations(arguments: Sequence[bytes], view: ClusterView, me: NodeReco
         taken |= slots
         if len(rest) < 2 or rest.pop(0).upper() != b"NODE":
             raise CommandError("ERR syntax error")
-        migrations.append(Migration(compress(slots), _target(rest.pop(0), view, me)))
+        migrations.append(Migration(compress_to_ranges(slots), _target(rest.pop(0), view, me)))
     return migrations
 
 

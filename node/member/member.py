@@ -12,7 +12,7 @@ from pycluster.cluster.messages.cached_view import CachedView
 from pycluster.cluster.messages.local import NodeHello, NodeStats, TopologyUpdate
 from pycluster.cluster.topology import (
     EMPTY_TOPOLOGY,
-    NOT_COVERED,
+    SLOTS_NOT_COVERED_ERROR,
     EndpointType,
     Topology,
     build_topology,
@@ -202,7 +202,9 @@ class Member:
 
     def shard_peers(self) -> dict[NodeId, tuple[str, int]]:
         """Return the replication addresses of the other nodes in this shard."""
-        peers = (node for node in self._view.shard(self._me.shard_id) if node.node_id != self._spec.node_id)
+        peers = (
+            node for node in self._view.shard_nodes(self._me.shard_id) if node.node_id != self._spec.node_id
+        )
         return {node.node_id: (reachable_host(node), node.port) for node in peers}
 
     def apply_settings(self) -> None:
@@ -321,7 +323,7 @@ class Member:
     def _apply_role(self) -> None:
         """Become a primary, become a replica or wait, according to the shard's entry in the view."""
         topology, me = self._view_topology, self._me
-        members = self._view.shard(me.shard_id)
+        members = self._view.shard_nodes(me.shard_id)
         primary = next((node for node in members if node.role is Role.PRIMARY), None)
         primary_run_id = None if primary is None else primary.run_id
         # A shard belongs to an incarnation: a restarted process owns nothing until the cluster map names it.
@@ -428,4 +430,4 @@ def _describe_state(down_reason: str | None, role: Role) -> str:
     """Describe the node's serving state for the log."""
     if down_reason is None:
         return f"serving as {role.value}"
-    return f"not serving: {down_reason.removeprefix(f'{NOT_COVERED}: ')}"
+    return f"not serving: {down_reason.removeprefix(f'{SLOTS_NOT_COVERED_ERROR}: ')}"

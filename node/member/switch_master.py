@@ -49,7 +49,7 @@ class SwitchMasterNotifier:
 
     def handle_view(self, view: CachedView) -> None:
         """Check whether the primary has changed in this view."""
-        shard = view.shard(view.node(self._node_id).shard_id)
+        shard = view.shard_nodes(view.node(self._node_id).shard_id)
         primary = next((node for node in shard if node.role is Role.PRIMARY), None)
         if primary is None:
             return

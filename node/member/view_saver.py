@@ -42,7 +42,7 @@ class ViewSaver:
         try:
             while True:
                 await self._wake.wait()
-                nodes_count = 0 if self._newest is None else self._newest.nodes_count
+                nodes_count = 0 if self._newest is None else self._newest.node_count
                 await trio.sleep(
                     min(max(DELAY_PER_NODE_PAIR_MS * nodes_count**2, DELAY_MS_MIN), DELAY_MS_MAX) / 1_000
                 )

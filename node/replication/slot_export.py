@@ -12,7 +12,7 @@ import trio
 
 from pycluster.cluster.messages.incarnations import ExportDirective, ExportReport
 from pycluster.cluster.messages.local import TopologyUpdate
-from pycluster.cluster.slots import are_within, bitmap
+from pycluster.cluster.slots import is_subset, to_bitmap
 from pycluster.cluster.view import NodeRecord
 from pycluster.node._engine import EngineError
 from pycluster.node.process.turns import TurnNotifier
@@ -187,7 +187,7 @@ class SlotExport:
         try:
             stream, received = await self._connect(directive, node)
             try:
-                slots = bitmap(directive.slots)
+                slots = to_bitmap(directive.slots)
                 stream.transfer_tls(self._engine)
                 self._engine.export_slots(stream.socket.fileno(), slots=slots, received=received)
             finally:
@@ -223,7 +223,7 @@ class SlotExport:
 
 def _took_over_slots(node: NodeRecord, directive: ExportDirective) -> bool:
     """Return whether `node` is another node that owns the exported slots."""
-    return node.node_id != directive.incarnation.node_id and are_within(directive.slots, node.slots)
+    return node.node_id != directive.incarnation.node_id and is_subset(directive.slots, node.slots)
 
 
 def _format_slots(directive: ExportDirective) -> str:

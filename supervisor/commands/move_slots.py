@@ -5,7 +5,7 @@ from pathlib import Path
 import click
 
 from pycluster.cluster.map.rebalancing import Transfer
-from pycluster.cluster.slots import SlotRange, compress
+from pycluster.cluster.slots import SlotRange, compress_to_ranges
 from pycluster.runtime.output import ignore_hangup
 from pycluster.supervisor.commands.options import directory_option
 from pycluster.supervisor.completion import complete_node
@@ -67,10 +67,10 @@ def plan_transfers(
     if unassigned := slots.difference(*owned.values()):
         verb = "belongs" if len(unassigned) == 1 else "belong"
         raise InputError(
-            f"{format_slots(compress(unassigned))} {verb} to no shard: assign slots with CLUSTER ADDSLOTS"
+            f"{format_slots(compress_to_ranges(unassigned))} {verb} to no shard: assign slots with CLUSTER ADDSLOTS"
         )
     return tuple(
-        Transfer(source=shard_id, target=target.shard_id, slots=compress(taken))
+        Transfer(source=shard_id, target=target.shard_id, slots=compress_to_ranges(taken))
         for shard_id, taken in owned.items()
         if taken and shard_id != target.shard_id
     )

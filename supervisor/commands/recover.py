@@ -94,14 +94,14 @@ def has_lease(path: Path, *, renewed: bool) -> bool:
         renewed: Wait up to a second for the lease to be renewed or to expire, as a lease outlives the voters
             that granted it.
     """
-    from pycluster.cluster.consensus.leases import LEASE_MS
+    from pycluster.cluster.consensus.leases import LEASE_DURATION_MS
     from pycluster.files.lease_page import read_page
 
     started_ms = clock.boottime_ms()
     while (until_ms := read_page(path)[0]) is not None:
         if until_ms <= clock.boottime_ms():
             return False
-        if not renewed or until_ms > started_ms + LEASE_MS:
+        if not renewed or until_ms > started_ms + LEASE_DURATION_MS:
             break
         time.sleep(LEASE_POLL_INTERVAL_S)
     return True

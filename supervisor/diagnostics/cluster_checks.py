@@ -9,7 +9,7 @@ import attrs
 
 from pycluster.cluster.map.slot_changes import CloseSlots
 from pycluster.cluster.messages.local import ReplicationStall, ShardWait
-from pycluster.cluster.slots import SLOT_COUNT, SlotRange, compress, from_bitset, to_bitset
+from pycluster.cluster.slots import SLOT_COUNT, SlotRange, compress_to_ranges, from_bitset, to_bitset
 from pycluster.cluster.view import WILDCARD_HOSTS, ClusterView, NodeId, NodeRecord, OpenSlot, Role
 from pycluster.supervisor.diagnostics.findings import Finding
 from pycluster.supervisor.diagnostics.remedies import (
@@ -281,7 +281,13 @@ def check_open_slots(
             groups.setdefault((opened.peer_id, opened.is_import, is_safe), []).append(opened.slot)
         for (other, is_import, is_safe), slots in groups.items():
             yield _open_slots_finding(
-                cluster, node, other, compress(slots), format_cmd, is_import=is_import, is_safe=is_safe
+                cluster,
+                node,
+                other,
+                compress_to_ranges(slots),
+                format_cmd,
+                is_import=is_import,
+                is_safe=is_safe,
             )
 
 
@@ -321,7 +327,7 @@ def _check_node(
     moving = {slot for each in node.imports for slots in each.slots for slot in slots}
     moving |= {each.slot for each in node.open_slots}
     if stray := answer.stray - moving:
-        problem = f"has keys in {format_slots(compress(stray))}, which it does not own"
+        problem = f"has keys in {format_slots(compress_to_ranges(stray))}, which it does not own"
         yield Finding(kind="stray-keys", where=name, problem=problem, remedy=restart)
 
 

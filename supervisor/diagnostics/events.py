@@ -88,9 +88,9 @@ def events_between(before: ClusterMap, after: ClusterMap, *, unix_ms: int) -> It
         return ClusterEvent(unix_ms=unix_ms, kind=kind, text=text, reason=reason)
 
     for node_id in after.members_by_id.keys() - before.members_by_id.keys():
-        yield event("member", f"{after.names[node_id]} joined the cluster")
+        yield event("member", f"{after.display_names_by_id[node_id]} joined the cluster")
     for node_id in before.members_by_id.keys() - after.members_by_id.keys():
-        yield event("member", f"{before.names[node_id]} left the cluster")
+        yield event("member", f"{before.display_names_by_id[node_id]} left the cluster")
     yield from (event("move", text) for text in _moves(before, after))
     for host_id, host in after.hosts_by_id.items():
         old = before.hosts_by_id.get(host_id)
@@ -111,7 +111,10 @@ def new_primaries(
     for shard in after.shards:
         old = before.shards_by_id.get(shard.shard_id)
         if old is not None and old.primary_id != shard.primary_id:
-            name, old_name = after.names[shard.primary_id], before.names[old.primary_id]
+            name, old_name = (
+                after.display_names_by_id[shard.primary_id],
+                before.display_names_by_id[old.primary_id],
+            )
             yield (
                 name,
                 ClusterEvent(
@@ -130,7 +133,10 @@ def _moves(before: ClusterMap, after: ClusterMap) -> Iterator[str]:
             if source.shard_id == shard.shard_id or not (shard.slots and source.slots):
                 continue
             if moved := from_bitset(to_bitset(source.slots) & to_bitset(shard.slots)):
-                old_name, new_name = before.names[source.primary_id], after.names[shard.primary_id]
+                old_name, new_name = (
+                    before.display_names_by_id[source.primary_id],
+                    after.display_names_by_id[shard.primary_id],
+                )
                 yield f"slots {' '.join(map(str, moved))} moved from {old_name} to {new_name}"
 
 

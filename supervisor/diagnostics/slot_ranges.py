@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from itertools import pairwise
 
-from pycluster.cluster.slots import SLOT_COUNT, SlotRange, compress
+from pycluster.cluster.slots import SLOT_COUNT, SlotRange, compress_to_ranges
 from pycluster.supervisor.errors import InputError
 
 RANGES_SHOWN_MAX = 4
@@ -27,7 +27,7 @@ def parse_slots(args: Sequence[str]) -> tuple[SlotRange, ...]:
     duplicate = next((slot for slot, after in pairwise(sorted(slots)) if slot == after), None)
     if duplicate is not None:
         raise InputError(f"slot {duplicate} is specified more than once")
-    return compress(slots)
+    return compress_to_ranges(slots)
 
 
 def format_slots(slots: Sequence[SlotRange]) -> str:

@@ -185,7 +185,7 @@ def recover_state(directory: ClusterDirectory, lost: Collection[str]) -> None:
         StartError: the state file cannot be read or written.
     """
     from pycluster.cluster.consensus.persistent_state import PersistentState
-    from pycluster.cluster.consensus.recovery import without_hosts
+    from pycluster.cluster.consensus.recovery import state_without_lost_hosts
     from pycluster.files.initial_state import STATE_NAME
     from pycluster.files.state_file import load
     from pycluster.files.state_format import StateFileError
@@ -196,7 +196,7 @@ def recover_state(directory: ClusterDirectory, lost: Collection[str]) -> None:
         assert isinstance(state, PersistentState), (
             "only the first release, which was single-host, wrote another state format"
         )
-        state_file.save(without_hosts(state, lost))
+        state_file.save(state_without_lost_hosts(state, lost))
     except (OSError, StateFileError) as exc:
         raise StartError(f"{path}: {exc}") from exc
 

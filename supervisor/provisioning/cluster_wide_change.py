@@ -10,7 +10,7 @@ from pycluster.bus.runner.runner import NOT_COMMITTED_ERROR
 from pycluster.bus.runner.shared_lease import host_display_name
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId, HostRecord
 from pycluster.cluster.map.cluster_settings import ClusterSettings
-from pycluster.cluster.map.setting_changes import SETTINGS_CONFLICT, ChangeSettings
+from pycluster.cluster.map.setting_changes import SETTINGS_CONFLICT_ERROR, ChangeSettings
 from pycluster.cluster.messages.requests import RequestDone
 from pycluster.cluster.messages.settings import (
     AwaitSettings,
@@ -111,7 +111,7 @@ async def _change(directory: ClusterDirectory, cluster_map: ClusterMap, change: 
             f"{reply.problem}. The change may still be committed later; check the current value before "
             "retrying"
         )
-    if reply.problem == SETTINGS_CONFLICT:
+    if reply.problem == SETTINGS_CONFLICT_ERROR:
         raise _ConcurrentChangeError(
             "the settings were changed concurrently by another command; check the current values and retry"
         )

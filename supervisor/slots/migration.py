@@ -18,7 +18,7 @@ from pycluster.cluster.messages.requests import (
     TransferSlots,
     TransferState,
 )
-from pycluster.cluster.slots import compress
+from pycluster.cluster.slots import compress_to_ranges
 from pycluster.cluster.view import ShardId
 from pycluster.runtime.frames import FrameError, FrameStream
 from pycluster.supervisor.errors import SupervisorError
@@ -167,4 +167,4 @@ class _MigrationRequest:
 def _batches(transfer: Transfer) -> Iterator[Transfer]:
     slots = [slot for each in transfer.slots for slot in each]
     for start in range(0, len(slots), BATCH_SLOTS):
-        yield attrs.evolve(transfer, slots=compress(slots[start : start + BATCH_SLOTS]))
+        yield attrs.evolve(transfer, slots=compress_to_ranges(slots[start : start + BATCH_SLOTS]))

@@ -49,5 +49,5 @@ def test_host_survives_arbitrary_peer_messages(messages: list[tuple[str, object,
         host.handle_message(sender, message, now_ms=now_ms)
         while (step := host.poll_step()) is not None:
             if step.save is not None:
-                host.handle_saved(now_ms=now_ms)
+                host.handle_state_saved(now_ms=now_ms)
     assert host.next_deadline_ms() is not None

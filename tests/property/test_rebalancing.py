@@ -17,7 +17,7 @@ from pycluster.cluster.map.rebalancing import (
     plan_drain,
     rebalance,
 )
-from pycluster.cluster.slots import SLOT_COUNT, compress, split_evenly
+from pycluster.cluster.slots import SLOT_COUNT, compress_to_ranges, split_evenly
 
 
 def shard_id(number: int) -> str:
@@ -44,7 +44,7 @@ def clusters(draw: st.DrawFn, *, minimum: int = 1) -> list[WeightedShard]:
     return [
         WeightedShard(
             shard_id=shard_id(number),
-            slots=compress(
+            slots=compress_to_ranges(
                 slot
                 for (start, end), owner in zip(ranges, owners, strict=True)
                 if owner == number
@@ -64,7 +64,7 @@ def apply_transfers(shards: Sequence[WeightedShard], transfers: Sequence[Transfe
         assert slots <= held[transfer.source]
         held[transfer.source] -= slots
         held[transfer.target] |= slots
-    return [attrs.evolve(shard, slots=compress(held[shard.shard_id])) for shard in shards]
+    return [attrs.evolve(shard, slots=compress_to_ranges(held[shard.shard_id])) for shard in shards]
 
 
 def count(shard: WeightedShard) -> int:

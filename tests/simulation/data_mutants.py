@@ -104,7 +104,7 @@ DATA_MUTANTS = (
     ),
     Mutant(
         name="failover does not wait for restarting nodes",
-        patches=((failover.Failover, "_awaited", _await_no_nodes),),
+        patches=((failover.Failover, "_awaited_nodes", _await_no_nodes),),
         caught_by=primary_and_acking_replica_die_together,
         seed=1,
     ),

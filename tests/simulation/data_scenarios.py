@@ -18,7 +18,7 @@ from simulation.scenario_helpers import (
 from simulation.world import NODE_TIMEOUT_MS, World
 
 from pycluster.cluster.map.rebalancing import Transfer
-from pycluster.cluster.slots import compress
+from pycluster.cluster.slots import compress_to_ranges
 
 
 def link_flaps(seed: int) -> None:
@@ -213,7 +213,9 @@ def target_dies_after_migration(seed: int) -> None:
     assert source.shard is not None
     assert target.shard is not None
     target_shard_id = target.shard.shard_id
-    transfer = Transfer(source=source.shard.shard_id, target=target_shard_id, slots=compress([slot]))
+    transfer = Transfer(
+        source=source.shard.shard_id, target=target_shard_id, slots=compress_to_ranges([slot])
+    )
     on_coordinator(world, lambda core, now_ms: core.begin_migration(transfer, now_ms=now_ms))
 
     def has_moved() -> bool:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import attrs
 from simulation.processes import SimulatedNode
 
-from pycluster.cluster.consensus.leases import LEASE_MS
+from pycluster.cluster.consensus.leases import LEASE_DURATION_MS
 from pycluster.cluster.consensus.outbox import Envelope
 from pycluster.cluster.consensus.persistent_state import PersistentState
 from pycluster.cluster.controller.deposed import DeposedPrimaries
@@ -74,7 +74,7 @@ class SimulatedHost:
     def set_clock_back(self, milliseconds: float) -> None:
         """Set the clock back by the time that the host was suspended."""
         self.clock_offset -= milliseconds * self.clock_rate
-        self.lease_unsafe_until = self.world.timeline.now + 1.1 * LEASE_MS
+        self.lease_unsafe_until = self.world.timeline.now + 1.1 * LEASE_DURATION_MS
 
     def start(self) -> None:
         """Start the bus from the state on disk."""
@@ -120,7 +120,7 @@ class SimulatedHost:
         if self.core is not None and data is not None:
             if self.host_id in self.world.older_hosts:
                 data = attrs.evolve(data, data_version=0, up_to_date_replicas=None, write_error="")
-            self.core.nodes.handle_data(process.incarnation, data)
+            self.core.nodes.update_replication_state(process.incarnation, data)
 
     def handle_loaded(self, process: SimulatedNode) -> None:
         """Report that a node has finished loading its files."""
@@ -228,7 +228,7 @@ class SimulatedHost:
         self.world.invariants.handle_disk(self.host_id, step.save)
         for envelope in step.then_send:
             self._send(envelope)
-        core.handle_saved(now_ms=self.now_ms)
+        core.handle_state_saved(now_ms=self.now_ms)
         self.run_core()
 
     def _check_nodes(self, core: Host) -> None:

@@ -17,7 +17,7 @@ from simulation.scenario_helpers import (
 from simulation.world import World
 
 from pycluster.cluster.map.rebalancing import Transfer
-from pycluster.cluster.slots import compress
+from pycluster.cluster.slots import compress_to_ranges
 
 
 def failover_during_migration(seed: int) -> None:
@@ -73,5 +73,5 @@ DISRUPTIONS: dict[str, Callable[[World, SimulatedNode], None]] = {
 
 
 def _begin_migration(world: World, source: str, target: str, slots: Sequence[int]) -> None:
-    transfer = Transfer(source=source, target=target, slots=compress(slots))
+    transfer = Transfer(source=source, target=target, slots=compress_to_ranges(slots))
     on_coordinator(world, lambda core, now_ms: core.begin_migration(transfer, now_ms=now_ms))

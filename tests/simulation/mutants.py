@@ -137,7 +137,7 @@ _original_export_report = Exports.report
 _original_send_after_save = Outbox.send_after_save
 _original_handle_promise = proposer.Coordinator.handle_promise
 _original_handle_request = leases.LeaseGrantor.handle_request
-_original_lease_report = leases.LeaseGrantor.report
+_original_lease_report = leases.LeaseGrantor.build_voter_report
 _original_grantor_init = leases.LeaseGrantor.__init__
 _original_decide = InSyncSetTracker.decide
 _original_collect_candidates = candidates.collect_candidates
@@ -202,7 +202,7 @@ MUTANTS = (
     ),
     Mutant(
         name="primaries of an unreachable host are replaced before its lease expires",
-        patches=((leases.LeaseGrantor, "report", _report_all_leases_expired),),
+        patches=((leases.LeaseGrantor, "build_voter_report", _report_all_leases_expired),),
         caught_by=attrs.evolve(SHORT_TIMEOUT, only=("cut_link", "cut_off_host", "bad_network")),
     ),
     Mutant(
@@ -234,7 +234,7 @@ MUTANTS = (
     ),
     Mutant(
         name="failover in acknowledged mode needs only one replica offset",
-        patches=((candidates, "reports_needed", lambda _shard, _rules: 1),),
+        patches=((candidates, "required_report_count", lambda _shard, _rules: 1),),
         caught_by=attrs.evolve(
             ACKNOWLEDGED, nodes=9, pause_ms=2_000, only=("slow_copy", "kill_node", "cut_off_host")
         ),
@@ -264,7 +264,7 @@ MUTANTS = (
     ),
     Mutant(
         name="voters change twice within one lease",
-        patches=((proposer, "GRANT_MS", 0),),
+        patches=((proposer, "GRANT_DURATION_MS", 0),),
         caught_by=voters_change_twice,
     ),
     Mutant(

@@ -13,7 +13,7 @@ from pycluster.cluster.map.changes import ChangeVoter
 from pycluster.cluster.map.member_changes import AddMember
 from pycluster.cluster.map.rebalancing import Transfer
 from pycluster.cluster.map.setting_changes import ChangeSettings
-from pycluster.cluster.slots import compress
+from pycluster.cluster.slots import compress_to_ranges
 from pycluster.cluster.view import ShardId
 
 
@@ -30,7 +30,7 @@ class OperatorActions:
         shard = rng.choice(self.world.cluster_map.shards)
         if host is None or host.core is None:
             return "skip switch_over: no coordinator"
-        host.core.begin_handover(shard.shard_id, None, now_ms=host.now_ms)
+        host.core.begin_switchover(shard.shard_id, None, now_ms=host.now_ms)
         host.run_core()
         return f"switch over shard {shard.shard_id[-2:]}"
 
@@ -70,7 +70,7 @@ class OperatorActions:
         source, target = rng.sample(shards, 2)
         owned = sorted(written_slots_in(source.slots))
         slots = rng.sample(owned, rng.randrange(len(owned) + 1))
-        transfer = Transfer(source=source.shard_id, target=target.shard_id, slots=compress(slots))
+        transfer = Transfer(source=source.shard_id, target=target.shard_id, slots=compress_to_ranges(slots))
         host.core.begin_migration(transfer, now_ms=host.now_ms)
         host.run_core()
         return f"move {len(slots)} slots from shard {source.shard_id[-2:]} to {target.shard_id[-2:]}"
@@ -141,7 +141,7 @@ class OperatorActions:
         if not replicas:
             return "skip moving or removing a replica: no shard has a spare one"
         node_id = rng.choice(replicas)
-        host.core.begin_move(node_id, shard_id, now_ms=host.now_ms)
+        host.core.begin_replica_move(node_id, shard_id, now_ms=host.now_ms)
         host.run_core()
 
         def kill_if_removed() -> None:

@@ -170,7 +170,11 @@ def _recovery_problem(world: World) -> str:
         if primary is not None and primary.accepts_plain_port != bool(shard.plain_port):
             return f"no node accepts clients on plain port {shard.plain_port}"
         if primary is None:
-            waits = [host.core.waits for host in world.hosts.values() if host.core and host.is_coordinator]
+            waits = [
+                host.core.shard_wait_reasons
+                for host in world.hosts.values()
+                if host.core and host.is_coordinator
+            ]
             return f"shard {shard.shard_id[-3:]} is not served: {waits}"
     if paused := {
         slot for process in world.live_processes() if process.is_primary for slot in process.paused_slots

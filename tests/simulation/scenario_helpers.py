@@ -60,7 +60,7 @@ def on_coordinator(world: World, action: Callable[[Host, int], object]) -> None:
 
 def request_switchover(world: World, shard_id: str) -> None:
     """Request a switchover of a shard."""
-    on_coordinator(world, lambda core, now_ms: core.begin_handover(shard_id, None, now_ms=now_ms))
+    on_coordinator(world, lambda core, now_ms: core.begin_switchover(shard_id, None, now_ms=now_ms))
 
 
 def fail_over_by_partition(world: World, shard_id: str) -> SimulatedNode:

@@ -21,7 +21,7 @@ from simulation.scenario_helpers import (
 from simulation.world import World
 
 from pycluster.cluster.controller import partition_failover
-from pycluster.cluster.controller.replication_report import acknowledgement_waits, replication_stalls
+from pycluster.cluster.controller.replication_report import replication_stalls, shards_unable_to_ack
 from pycluster.cluster.map.cluster_map import ShardRecord
 
 FAILOVER_MS = 9_000
@@ -66,7 +66,7 @@ def reports(world):
     cores = [host.core for host in world.hosts.values()]
     return [
         (
-            list(acknowledgement_waits(core.cluster_map, core.node_states).values()),
+            list(shards_unable_to_ack(core.cluster_map, core.node_states).values()),
             [str(stall) for stall in replication_stalls(core.cluster_map, core.node_states)],
         )
         for core in cores

@@ -18,7 +18,7 @@ from simulation.scenario_helpers import (
 )
 from simulation.world import NODE_TIMEOUT_MS, World
 
-from pycluster.cluster.consensus.leases import GRANT_MS, LEASE_MS
+from pycluster.cluster.consensus.leases import GRANT_DURATION_MS, LEASE_DURATION_MS
 from pycluster.cluster.map.changes import AddHost, AtomicChanges, Change, ChangeVoter
 from pycluster.cluster.map.cluster_map import HostRecord
 from pycluster.cluster.map.member_changes import AddMember
@@ -66,7 +66,10 @@ def voters_change_twice(seed: int) -> None:
             voters = current_voters
             change_times.append(world.timeline.now)
     require(len(change_times) == 2, "L1: the voter changes did not complete")
-    require(change_times[1] - change_times[0] >= 0.95 * GRANT_MS, "S2: voters changed twice within one lease")
+    require(
+        change_times[1] - change_times[0] >= 0.95 * GRANT_DURATION_MS,
+        "S2: voters changed twice within one lease",
+    )
 
 
 def coordinator_cannot_receive(seed: int) -> None:
@@ -175,7 +178,7 @@ def voter_starts_from_old_state_file(seed: int) -> None:
     third.core = None
     world.dropped_messages = {(first.host_id, kind) for kind in CLUSTER_MAP_MESSAGES}
     world.network.cuts.clear()
-    world.advance(LEASE_MS)
+    world.advance(LEASE_DURATION_MS)
     world.dropped_messages.clear()
     world.advance(3 * NODE_TIMEOUT_MS)
     third.start()

@@ -237,7 +237,7 @@ class World:
             and coordinator.core is not None
         ):
             now_ms = coordinator.now_ms
-            switchover = coordinator.core.begin_handover(shard.shard_id, None, now_ms=now_ms)
+            switchover = coordinator.core.begin_switchover(shard.shard_id, None, now_ms=now_ms)
             coordinator.run_core()
             self._shut_down(process, switchover)
         else:

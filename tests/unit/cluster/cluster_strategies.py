@@ -18,13 +18,13 @@ from pycluster.cluster.messages import local as messages
 from pycluster.cluster.messages import membership as member_requests
 from pycluster.cluster.messages import peers as peer_messages
 from pycluster.cluster.messages import requests
-from pycluster.cluster.slots import SLOT_COUNT, SlotRange, compress
+from pycluster.cluster.slots import SLOT_COUNT, SlotRange, compress_to_ranges
 from pycluster.cluster.view import COUNTER_MAX, ClusterView, NodeRecord, Role, SlotImport
 
 hex_ids = st.text("0123456789abcdef", min_size=40, max_size=40)
 hosts = st.sampled_from(["", "0.0.0.0", "127.0.0.1", "::1", "cache-1.example.org"])
 counters = st.one_of(st.integers(0, 1000), st.integers(0, COUNTER_MAX))
-slot_ranges = st.sets(st.integers(0, 60), max_size=20).map(compress)
+slot_ranges = st.sets(st.integers(0, 60), max_size=20).map(compress_to_ranges)
 
 _BY_NAME: dict[str, st.SearchStrategy[Any]] = {
     "host": hosts,
@@ -64,7 +64,7 @@ def views(draw: st.DrawFn) -> ClusterView:
         owned |= slots
         for index in range(draw(st.integers(1, 3))):
             role = Role.REPLICA if index else Role.PRIMARY
-            node_slots = () if index else compress(slots)
+            node_slots = () if index else compress_to_ranges(slots)
             record = records(shard_id=st.just(shard_id), role=st.just(role), slots=st.just(node_slots))
             nodes.append(
                 draw(record.filter(lambda node: not any(node.node_id == other.node_id for other in nodes)))

@@ -44,7 +44,7 @@ class HostHarness:
             self.killed += step.kill
             if step.save is not None:
                 self.saved_state = step.save
-                self.host.handle_saved(now_ms=self.now_ms)
+                self.host.handle_state_saved(now_ms=self.now_ms)
 
     def advance(self, milliseconds: int) -> None:
         """Advance the clock, stopping at every deadline on the way."""
@@ -63,7 +63,7 @@ class HostHarness:
 
     def report_state(self, index: int, run: int = 1, **data: object) -> None:
         """Report an incarnation's replication state."""
-        self.host.nodes.handle_data(incarnation_of(index, run), ReplicationState(**data))  # type: ignore[arg-type]
+        self.host.nodes.update_replication_state(incarnation_of(index, run), ReplicationState(**data))  # type: ignore[arg-type]
         self.settle()
 
     def confirm_in_sync_set(self, index: int) -> None:

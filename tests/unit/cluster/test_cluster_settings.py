@@ -8,12 +8,12 @@ from unit.cluster.plans import planned_cluster_map
 
 from pycluster.bus.spec import BusSpec
 from pycluster.cluster.consensus.persistent_state import initial_state
-from pycluster.cluster.consensus.recovery import without_hosts
+from pycluster.cluster.consensus.recovery import state_without_lost_hosts
 from pycluster.cluster.map.changes import AddHost, apply_changes
 from pycluster.cluster.map.cluster_map import ClusterMap, HostRecord
-from pycluster.cluster.map.cluster_settings import CHARS_MAX
+from pycluster.cluster.map.cluster_settings import SETTINGS_LENGTH_MAX
 from pycluster.cluster.map.delta import apply_delta, compute_delta
-from pycluster.cluster.map.setting_changes import SETTINGS_CONFLICT, ChangeSettings
+from pycluster.cluster.map.setting_changes import SETTINGS_CONFLICT_ERROR, ChangeSettings
 from pycluster.cluster.messages.local import (
     VERSION_WITH_SETTINGS,
     BusStatusRequest,
@@ -48,7 +48,7 @@ def test_settings_persist_in_later_versions() -> None:
     assert [each.version for each in second.settings.entries] == [second.version, first.version]
     with_host, _ = apply_changes(second, [AddHost(host=HostRecord(host_id="b" * 40))])
     assert with_host.settings == second.settings
-    single_host = without_hosts(initial_state(with_host, "a" * 40), {"b" * 40}).committed_map
+    single_host = state_without_lost_hosts(initial_state(with_host, "a" * 40), {"b" * 40}).committed_map
     assert single_host.settings == second.settings
 
 
@@ -61,7 +61,7 @@ def test_change_based_on_outdated_settings_is_rejected() -> None:
     stale = ChangeSettings(since=0, given={"hz": "20"})
     same, [(_, reason)] = apply_changes(apply_settings(CLUSTER_MAP, hz="10"), [stale])
     assert values(same) == {"hz": "10"}
-    assert reason == SETTINGS_CONFLICT
+    assert reason == SETTINGS_CONFLICT_ERROR
 
 
 @pytest.mark.parametrize(
@@ -69,8 +69,8 @@ def test_change_based_on_outdated_settings_is_rejected() -> None:
     [
         (ChangeSettings(since=0, taken_back=("hz",)), "hz is not set"),
         (
-            ChangeSettings(since=0, given={"eviction-protect": "x" * CHARS_MAX}),
-            f"at most {CHARS_MAX} characters",
+            ChangeSettings(since=0, given={"eviction-protect": "x" * SETTINGS_LENGTH_MAX}),
+            f"at most {SETTINGS_LENGTH_MAX} characters",
         ),
     ],
 )
@@ -136,6 +136,6 @@ async def test_bus_notifies_the_supervisor_of_settings_changes(spec: BusSpec) ->
                     )
                 )
                 problem = (await next_of(requester, RequestDone)).problem
-            assert (SETTINGS_CONFLICT in problem) == (value == "30")
+            assert (SETTINGS_CONFLICT_ERROR in problem) == (value == "30")
         [setting] = (await next_of(supervisor, SettingsUpdate)).settings.entries
         assert (setting.name, setting.value) == ("hz", "20")

@@ -104,7 +104,7 @@ def test_host_that_missed_a_version_requests_and_receives_a_catch_up_delta() -> 
     assert isinstance(message, CommittedDelta)
     assert receiver.distributor.handle_delta(HOST_ID, message.delta) is None
     assert receiver.take_sent() == [MapRequest(version=CLUSTER_MAP.version)]
-    sender.distributor.catch_up(OTHER, CLUSTER_MAP.version)
+    sender.distributor.send_catch_up(OTHER, CLUSTER_MAP.version)
     (message,) = sender.take_sent()
     assert isinstance(message, CommittedDelta)
     assert receiver.distributor.handle_delta(HOST_ID, message.delta) == joined
@@ -123,7 +123,7 @@ def test_diverged_or_far_behind_host_receives_the_full_map() -> None:
     )
     assert diverged.take_sent() == [MapRequest(version=0)]
     for version in (0, CLUSTER_MAP.version):
-        sender.distributor.catch_up(OTHER, version)
+        sender.distributor.send_catch_up(OTHER, version)
     assert sender.take_sent() == [CommittedMap(cluster_map=sender.cluster_map)] * 2
 
 

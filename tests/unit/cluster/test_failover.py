@@ -43,7 +43,7 @@ def test_failover_waits_for_the_loading_primary_if_the_replica_lags() -> None:
     world = served()
     world.exit_node(0, offset=200, counted=150)
     report_fenced(world, 1, 149)
-    assert "files" in world.host.waits[world.shard().shard_id]
+    assert "files" in world.host.shard_wait_reasons[world.shard().shard_id]
     world.advance(TIMEOUT_MS - 100)
     world.host.nodes.handle_hello(incarnation_of(0, 2), 1, "", 7000, unix_ms=0)
     world.settle()
@@ -119,7 +119,7 @@ def test_forced_failover_promotes_a_lagging_replica() -> None:
     world.exit_node(0, offset=200, counted=100)
     report_fenced(world, 1, 50)
     shard_id = world.shard().shard_id
-    switchover = world.host.begin_handover(
+    switchover = world.host.begin_switchover(
         shard_id, incarnation_of(1).node_id, is_forced=True, now_ms=world.now_ms
     )
     world.advance(100)
@@ -149,7 +149,7 @@ def test_no_failover_replica_yields_to_another_replica_or_the_restarted_primary(
     report_fenced(world, 1, 200, no_failover=True)
     world.advance(LONG_MS)
     assert world.shard().primary == incarnation_of(0)
-    assert "cluster-replica-no-failover" in world.host.waits[world.shard().shard_id]
+    assert "cluster-replica-no-failover" in world.host.shard_wait_reasons[world.shard().shard_id]
     world.start(0, run=2, replication_id="b")
     assert world.shard().primary == incarnation_of(0, 2)
 
@@ -162,7 +162,7 @@ def test_no_failover_replica_is_promoted_when_forced_or_when_the_setting_is_clea
         world.advance(LONG_MS)
         if is_forced:
             shard_id, node_id = world.shard().shard_id, incarnation_of(1).node_id
-            world.host.begin_handover(shard_id, node_id, is_forced=True, now_ms=world.now_ms)
+            world.host.begin_switchover(shard_id, node_id, is_forced=True, now_ms=world.now_ms)
             world.advance(100)
         else:
             report_fenced(world, 1, 200)
@@ -182,12 +182,12 @@ def test_primary_lacking_acknowledged_writes_does_not_displace_a_no_failover_rep
 
 def test_switchover_to_a_no_failover_replica_requires_an_explicit_target() -> None:
     for target, expected_primary, outcome in (
-        (None, 0, SwitchoverOutcome.BARRED),
+        (None, 0, SwitchoverOutcome.NO_FAILOVER_CONFIGURED),
         (incarnation_of(1).node_id, 1, SwitchoverOutcome.DONE),
     ):
         world = served()
         world.report_state(1, upstream_run_id=run_id(0), replication_id="a", offset=100, no_failover=True)
-        switchover = world.host.begin_handover(world.shard().shard_id, target, now_ms=world.now_ms)
+        switchover = world.host.begin_switchover(world.shard().shard_id, target, now_ms=world.now_ms)
         if target is not None:
             world.advance(10)
             world.report_state(0, replication_id="a", offset=100, pause_version=world.shard().entry_version)
@@ -198,7 +198,7 @@ def test_switchover_to_a_no_failover_replica_requires_an_explicit_target() -> No
 
 def test_switchover_is_aborted_if_the_only_replica_reports_a_write_error() -> None:
     world = served()
-    switchover = world.host.begin_handover(world.shard().shard_id, None, now_ms=world.now_ms)
+    switchover = world.host.begin_switchover(world.shard().shard_id, None, now_ms=world.now_ms)
     world.advance(10)
     world.report_state(0, replication_id="a", offset=100, pause_version=world.shard().entry_version)
     report_fenced(world, 1, 100, write_error="disk full")

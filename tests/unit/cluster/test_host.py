@@ -5,11 +5,15 @@ import pytest
 from unit.cluster.one_host import TIMEOUT_MS, HostHarness
 from unit.cluster.plans import incarnation_of, node_id, planned_cluster_map, run_id
 
-from pycluster.cluster.consensus.proposer import COORDINATOR_CHANGED
+from pycluster.cluster.consensus.proposer import COORDINATOR_CHANGED_ERROR
 from pycluster.cluster.controller.controller import Controller
 from pycluster.cluster.controller.node_health import HelloRefusedError
 from pycluster.cluster.controller.replica_balancer import ORPHAN_TIMEOUT_MS
-from pycluster.cluster.controller.replica_move import MOVE_TIMEOUT_MS, NO_OTHER_REPLICA, STILL_NEEDED
+from pycluster.cluster.controller.replica_move import (
+    MOVE_TIMEOUT_MS,
+    NO_OTHER_REPLICA_ERROR,
+    REPLICA_STILL_NEEDED_ERROR,
+)
 from pycluster.cluster.controller.switchover import SWITCHOVER_TIMEOUT_MS, SwitchoverOutcome
 from pycluster.cluster.map.cluster_map import HostRecord
 from pycluster.cluster.map.member_changes import AddMember, RemoveShard
@@ -81,7 +85,7 @@ def test_replica_that_has_not_synced_is_not_promoted():
     world.exit_node(0)
     world.advance(60_000)
     assert world.shard().primary_id == node_id(0)
-    assert "files" in world.host.waits[world.shard().shard_id]
+    assert "files" in world.host.shard_wait_reasons[world.shard().shard_id]
 
 
 def test_replica_with_the_highest_offset_is_promoted(two_replicas):
@@ -231,7 +235,7 @@ def test_fsync_always_waits_for_the_old_primary_to_reload_its_files():
 
 def test_switchover_loses_no_writes(world):
     version = world.shard().entry_version
-    switchover = world.host.begin_handover(world.shard().shard_id, None, now_ms=world.now_ms)
+    switchover = world.host.begin_switchover(world.shard().shard_id, None, now_ms=world.now_ms)
     world.settle()
     assert world.directives == [NodeDirective(incarnation=incarnation_of(0), pause_version=version)]
     world.report_state(0, pause_version=version, offset=20)
@@ -247,7 +251,7 @@ def test_switchover_loses_no_writes(world):
 
 def test_timed_out_switchover_reinstates_the_old_primary(world):
     version = world.shard().entry_version
-    switchover = world.host.begin_handover(world.shard().shard_id, None, now_ms=world.now_ms)
+    switchover = world.host.begin_switchover(world.shard().shard_id, None, now_ms=world.now_ms)
     world.settle()
     world.report_state(0, pause_version=version, offset=20)
     world.advance(SWITCHOVER_TIMEOUT_MS)
@@ -258,8 +262,8 @@ def test_timed_out_switchover_reinstates_the_old_primary(world):
 
 def test_second_switchover_request_joins_the_one_in_progress(world):
     shard_id = world.shard().shard_id
-    first = world.host.begin_handover(shard_id, None, now_ms=world.now_ms)
-    assert world.host.begin_handover(shard_id, node_id(3), now_ms=world.now_ms) is first
+    first = world.host.begin_switchover(shard_id, None, now_ms=world.now_ms)
+    assert world.host.begin_switchover(shard_id, node_id(3), now_ms=world.now_ms) is first
 
 
 def test_primary_paused_by_a_previous_coordinator_is_resumed(world):
@@ -281,7 +285,7 @@ def test_switchover_to_a_disconnected_replica_is_refused(world):
     version = world.shard().entry_version
     world.host.nodes.handle_link_lost(incarnation_of(3), unix_ms=0)
     world.settle()
-    switchover = world.host.begin_handover(world.shard().shard_id, node_id(3), now_ms=world.now_ms)
+    switchover = world.host.begin_switchover(world.shard().shard_id, node_id(3), now_ms=world.now_ms)
     assert switchover.outcome is SwitchoverOutcome.NO_REPLICA
     assert (world.shard().primary, world.shard().entry_version) == (incarnation_of(0), version)
     assert world.directives == []
@@ -289,10 +293,10 @@ def test_switchover_to_a_disconnected_replica_is_refused(world):
 
 def test_switchover_does_not_pause_writes_for_a_lagging_replica(world):
     world.report_state(0, up_to_date_replicas=())
-    switchover = world.host.begin_handover(world.shard().shard_id, node_id(3), now_ms=world.now_ms)
+    switchover = world.host.begin_switchover(world.shard().shard_id, node_id(3), now_ms=world.now_ms)
     world.advance(1_000)
     assert (switchover.outcome, world.directives) == (SwitchoverOutcome.NO_REPLICA, [])
-    switchover = world.host.begin_handover(world.shard().shard_id, node_id(3), now_ms=world.now_ms)
+    switchover = world.host.begin_switchover(world.shard().shard_id, node_id(3), now_ms=world.now_ms)
     world.report_state(0, up_to_date_replicas=(run_id(3),))
     assert world.directives == [
         NodeDirective(incarnation=incarnation_of(0), pause_version=world.shard().entry_version)
@@ -303,11 +307,13 @@ def test_shard_without_a_primary_does_not_block_the_switchover_of_another(world)
     world.exit_node(4)
     world.exit_node(1)
     version = world.shard().entry_version
-    switchover = world.host.begin_handover(world.shard().shard_id, node_id(3), now_ms=world.now_ms)
+    switchover = world.host.begin_switchover(world.shard().shard_id, node_id(3), now_ms=world.now_ms)
     world.report_state(0, pause_version=version, offset=20)
     world.report_state(3, fence_version=version, offset=20)
     assert (switchover.outcome, world.shard().primary) == (SwitchoverOutcome.DONE, incarnation_of(3))
-    assert world.host.waits == {world.shard(1).shard_id: "the data files of node-1, node-4 to be loaded"}
+    assert world.host.shard_wait_reasons == {
+        world.shard(1).shard_id: "the data files of node-1, node-4 to be loaded"
+    }
 
 
 def test_reports_from_an_exited_incarnation_are_ignored(world):
@@ -332,7 +338,7 @@ def test_wall_clock_jump_kills_no_node(world, unix_ms):
 
 def test_moved_replica_joins_the_in_sync_set_of_its_new_shard_after_syncing(world):
     old_shard_id, new_shard_id = world.shard(0).shard_id, world.shard(1).shard_id
-    move = world.host.begin_move(node_id(3), new_shard_id, now_ms=world.now_ms)
+    move = world.host.begin_replica_move(node_id(3), new_shard_id, now_ms=world.now_ms)
     world.settle()
     assert (move.has_moved, world.shard(3).shard_id) == (True, new_shard_id)
     assert world.shard(0).in_sync_set == ()
@@ -343,7 +349,7 @@ def test_moved_replica_joins_the_in_sync_set_of_its_new_shard_after_syncing(worl
 
 
 def test_removed_replica_leaves_the_in_sync_set_and_the_cluster(world):
-    move = world.host.begin_move(node_id(3), None, now_ms=world.now_ms)
+    move = world.host.begin_replica_move(node_id(3), None, now_ms=world.now_ms)
     world.settle()
     assert (move.has_moved, world.shard(0).in_sync_set) == (True, ())
     assert node_id(3) not in world.host.cluster_map.members_by_id
@@ -386,7 +392,7 @@ def test_replica_needed_for_acknowledgements_is_not_moved():
     world.confirm_in_sync_set(1)
     world.advance(10_000)
     world.directives.clear()
-    move = world.host.begin_move(node_id(2), world.shard(1).shard_id, now_ms=world.now_ms)
+    move = world.host.begin_replica_move(node_id(2), world.shard(1).shard_id, now_ms=world.now_ms)
     assert move is not None
     world.settle()
     assert world.directives[0] == NodeDirective(
@@ -396,10 +402,10 @@ def test_replica_needed_for_acknowledgements_is_not_moved():
     world.report_state(0, caught_up_set=(run_id(4),))
     assert (move.has_moved, world.shard(0).in_sync_set) == (True, (incarnation_of(4),))
     # The last replica is still needed.
-    move = world.host.begin_move(node_id(4), world.shard(1).shard_id, now_ms=world.now_ms)
+    move = world.host.begin_replica_move(node_id(4), world.shard(1).shard_id, now_ms=world.now_ms)
     assert move is not None
     world.advance(MOVE_TIMEOUT_MS)
-    assert (move.problem, world.shard(0).in_sync_set) == (STILL_NEEDED, (incarnation_of(4),))
+    assert (move.problem, world.shard(0).in_sync_set) == (REPLICA_STILL_NEEDED_ERROR, (incarnation_of(4),))
 
 
 def test_replica_joins_the_in_sync_set_only_with_all_acknowledged_writes():
@@ -435,12 +441,12 @@ def test_pending_requests_fail_when_the_coordinator_is_replaced():
     cluster_map = planned_cluster_map()
     controller.handle_cluster_map(cluster_map)
     first, second, _ = (shard.shard_id for shard in cluster_map.shards)
-    switchover = controller.begin_handover(first, None, now_ms=0)
-    move = controller.begin_move(node_id(4), first, now_ms=0)
+    switchover = controller.begin_switchover(first, None, now_ms=0)
+    move = controller.begin_replica_move(node_id(4), first, now_ms=0)
     migration = controller.begin_migration(first, second, (SlotRange(1, 1),), now_ms=0)
     controller.abort_requests()
-    assert switchover.outcome is SwitchoverOutcome.REPLACED
-    assert move.problem == migration.problem == COORDINATOR_CHANGED
+    assert switchover.outcome is SwitchoverOutcome.COORDINATOR_REPLACED
+    assert move.problem == migration.problem == COORDINATOR_CHANGED_ERROR
 
 
 def test_coordinator_tracks_hosts_with_an_outdated_cluster_map():
@@ -456,7 +462,7 @@ def test_coordinator_tracks_hosts_with_an_outdated_cluster_map():
 
 def test_replica_can_be_moved_while_it_is_down(world):
     world.exit_node(3)
-    move = world.host.begin_move(node_id(3), world.shard(1).shard_id, now_ms=world.now_ms)
+    move = world.host.begin_replica_move(node_id(3), world.shard(1).shard_id, now_ms=world.now_ms)
     world.advance(1_000)
     assert move.has_moved
     assert world.shard(3) == world.shard(1)
@@ -467,12 +473,12 @@ def test_in_sync_replica_is_not_removed_while_the_only_other_one_is_syncing():
     for index in range(3):
         world.start(index)
     world.report_state(1, upstream_run_id=run_id(0))
-    move = world.host.begin_move(node_id(1), None, now_ms=world.now_ms)
+    move = world.host.begin_replica_move(node_id(1), None, now_ms=world.now_ms)
     world.advance(MOVE_TIMEOUT_MS)
     assert move is not None
-    assert (move.problem, world.shard().in_sync_set) == (NO_OTHER_REPLICA, (incarnation_of(1),))
+    assert (move.problem, world.shard().in_sync_set) == (NO_OTHER_REPLICA_ERROR, (incarnation_of(1),))
     world.report_state(2, upstream_run_id=run_id(0))
-    move = world.host.begin_move(node_id(1), None, now_ms=world.now_ms)
+    move = world.host.begin_replica_move(node_id(1), None, now_ms=world.now_ms)
     world.settle()
     assert move is not None
     assert (move.has_moved, world.shard().in_sync_set) == (True, (incarnation_of(2),))

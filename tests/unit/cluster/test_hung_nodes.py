@@ -4,7 +4,7 @@ import pytest
 from unit.cluster.one_host import TIMEOUT_MS, HostHarness
 from unit.cluster.plans import incarnation_of, node_id
 
-from pycluster.cluster.controller.hung_nodes import PRIMARY_SPARE_TIMEOUTS, REPLICA_SPARE_TIMEOUTS
+from pycluster.cluster.controller.hung_nodes import PRIMARY_KILL_GRACE_TIMEOUTS, REPLICA_KILL_GRACE_TIMEOUTS
 
 CHECK_INTERVAL_MS = 200
 PRIMARY, REPLICA = 0, 3
@@ -38,12 +38,12 @@ def hang(world: HostHarness, *indexes: int, for_ms: int = 2 * TIMEOUT_MS) -> Non
 def test_shard_whose_nodes_all_hang_waits_and_resumes_unchanged(world: HostHarness) -> None:
     before = world.shard()
     hang(world, PRIMARY, REPLICA)
-    assert list(world.host.waits.values()) == [
+    assert list(world.host.shard_wait_reasons.values()) == [
         "node-0 or node-3, which are not responding and may hold the only current data; "
         "to recover now and risk losing recent writes, use `kill -9` or `restart --force`"
     ]
     hang(world, for_ms=CHECK_INTERVAL_MS)
-    assert (world.killed, world.host.waits, world.shard()) == ([], {}, before)
+    assert (world.killed, world.host.shard_wait_reasons, world.shard()) == ([], {}, before)
 
 
 @pytest.mark.parametrize("still_hung", [PRIMARY, REPLICA])
@@ -55,7 +55,7 @@ def test_hung_node_is_killed_as_soon_as_the_other_one_resumes(world: HostHarness
 
 def test_primary_is_killed_first_even_if_the_replica_has_hung_longer(world: HostHarness) -> None:
     hang(world, REPLICA, for_ms=TIMEOUT_MS - CHECK_INTERVAL_MS)
-    hang(world, PRIMARY, REPLICA, for_ms=PRIMARY_SPARE_TIMEOUTS * TIMEOUT_MS - CHECK_INTERVAL_MS)
+    hang(world, PRIMARY, REPLICA, for_ms=PRIMARY_KILL_GRACE_TIMEOUTS * TIMEOUT_MS - CHECK_INTERVAL_MS)
     assert world.killed == []
     hang(world, PRIMARY, REPLICA, for_ms=CHECK_INTERVAL_MS)
     assert world.killed == [incarnation_of(PRIMARY)]
@@ -86,7 +86,7 @@ def test_restarted_primary_waits_for_a_hung_replica(world: HostHarness) -> None:
     world.start(PRIMARY, 2)
     hang(world, REPLICA)
     assert world.killed == []
-    assert world.host.waits[world.shard().shard_id].startswith("node-3, which is not responding")
+    assert world.host.shard_wait_reasons[world.shard().shard_id].startswith("node-3, which is not responding")
     hang(world, for_ms=CHECK_INTERVAL_MS)
     world.report_state(REPLICA, fence_version=version, replication_id="first", offset=10)
     assert world.shard().primary == incarnation_of(REPLICA)
@@ -95,7 +95,7 @@ def test_restarted_primary_waits_for_a_hung_replica(world: HostHarness) -> None:
 def test_files_of_a_killed_hung_replica_are_considered_in_the_failover(world: HostHarness) -> None:
     world.exit_node(PRIMARY)
     world.start(PRIMARY, 2, replication_id="first", offset=1)
-    hang(world, REPLICA, for_ms=REPLICA_SPARE_TIMEOUTS * TIMEOUT_MS)
+    hang(world, REPLICA, for_ms=REPLICA_KILL_GRACE_TIMEOUTS * TIMEOUT_MS)
     assert world.killed == [incarnation_of(REPLICA)]
     world.exit_node(REPLICA)
     world.start(REPLICA, 2, replication_id="first", offset=5)

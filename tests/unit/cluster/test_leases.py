@@ -3,7 +3,7 @@
 import attrs
 from unit.cluster.plans import HOST_ID, planned_cluster_map
 
-from pycluster.cluster.consensus.leases import GRANT_MS, LEASE_MS, LeaseGrantor, LeaseHolder
+from pycluster.cluster.consensus.leases import GRANT_DURATION_MS, LEASE_DURATION_MS, LeaseGrantor, LeaseHolder
 from pycluster.cluster.consensus.outbox import Outbox
 from pycluster.cluster.controller.host_health import HostHealth
 from pycluster.cluster.map.changes import AddHost, SetHostFenced, apply_changes
@@ -30,23 +30,23 @@ def test_lease_is_measured_from_when_the_request_was_sent():
     holder = LeaseHolder(OTHER, Outbox(), now_ms=0)
     holder.handle_time(cluster_map, BALLOT, now_ms=0)
     holder.handle_reply(HOST_ID, LeaseReply(round=1, is_granted=True, voters_version=0), cluster_map)
-    assert holder.until_ms(cluster_map, cluster_map) == LEASE_MS
+    assert holder.expires_at_ms(cluster_map, cluster_map) == LEASE_DURATION_MS
 
 
 def test_host_that_receives_no_replies_is_reported_unreachable():
     cluster_map, grantor = two_hosts(), LeaseGrantor(Outbox(), now_ms=0)
     for now_ms in range(0, 3_000, 250):
         request_lease(grantor, cluster_map, now_ms, got_recent_reply=now_ms < 500)
-    report = grantor.report(cluster_map, node_timeout_ms=2_000, now_ms=3_000)
+    report = grantor.build_voter_report(cluster_map, node_timeout_ms=2_000, now_ms=3_000)
     assert OTHER in report.unreachable
 
 
 def test_new_voter_waits_a_node_timeout_before_reporting_hosts_unreachable():
     cluster_map, grantor = two_hosts(), LeaseGrantor(Outbox(), now_ms=0)
-    assert grantor.report(cluster_map, node_timeout_ms=2_000, now_ms=1_000).unreachable == ()
+    assert grantor.build_voter_report(cluster_map, node_timeout_ms=2_000, now_ms=1_000).unreachable == ()
     changed = attrs.evolve(cluster_map, voters_version=cluster_map.version)
-    assert grantor.report(changed, node_timeout_ms=2_000, now_ms=9_000).unreachable == ()
-    assert OTHER in grantor.report(changed, node_timeout_ms=2_000, now_ms=11_000).unreachable
+    assert grantor.build_voter_report(changed, node_timeout_ms=2_000, now_ms=9_000).unreachable == ()
+    assert OTHER in grantor.build_voter_report(changed, node_timeout_ms=2_000, now_ms=11_000).unreachable
 
 
 def test_fenced_host_is_unfenced_only_when_a_majority_reaches_it():
@@ -58,7 +58,9 @@ def test_fenced_host_is_unfenced_only_when_a_majority_reaches_it():
         for voter, grantor in grantors.items():
             if voter in reached_by:
                 request_lease(grantor, fenced, now_ms)
-            health.handle_report(voter, grantor.report(fenced, node_timeout_ms=2_000, now_ms=now_ms))
+            health.handle_report(
+                voter, grantor.build_voter_report(fenced, node_timeout_ms=2_000, now_ms=now_ms)
+            )
         is_unfenced = len(reached_by) == len(grantors)
         assert (
             health.verdict(fenced).changes == (SetHostFenced(host_id=OTHER, is_fenced=False),) * is_unfenced
@@ -70,5 +72,12 @@ def test_lease_is_reported_expired_only_after_the_last_grant_has_run_out():
     request_lease(grantor, cluster_map, 5_000)
     fenced, _ = apply_changes(cluster_map, [SetHostFenced(host_id=OTHER, is_fenced=True)])
     request_lease(grantor, fenced, 5_500)
-    assert grantor.report(fenced, node_timeout_ms=2_000, now_ms=5_000 + GRANT_MS - 1).lease_expired == ()
-    assert grantor.report(fenced, node_timeout_ms=2_000, now_ms=5_000 + GRANT_MS).lease_expired == (OTHER,)
+    assert (
+        grantor.build_voter_report(
+            fenced, node_timeout_ms=2_000, now_ms=5_000 + GRANT_DURATION_MS - 1
+        ).lease_expired
+        == ()
+    )
+    assert grantor.build_voter_report(
+        fenced, node_timeout_ms=2_000, now_ms=5_000 + GRANT_DURATION_MS
+    ).lease_expired == (OTHER,)

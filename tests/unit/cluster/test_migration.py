@@ -7,10 +7,10 @@ from unit.cluster.plans import node_id, planned_cluster_map, run_id
 
 from pycluster.cluster.controller import migration
 from pycluster.cluster.controller.migration import (
-    CANCELLED,
+    CANCELLED_ERROR,
     PAUSE_TIMEOUT_MS,
     STALL_TIMEOUT_MS,
-    TOO_BUSY,
+    TARGET_TOO_SLOW_ERROR,
     Migration,
 )
 from pycluster.cluster.controller.replica_balancer import ORPHAN_TIMEOUT_MS
@@ -71,7 +71,7 @@ def test_migration_completes_when_the_target_has_caught_up():
     )
     world.report_export(keys_total=10, keys_sent=9)
     assert world.last_directive.pause_version == 0
-    world.report_export(keys_total=10, keys_sent=10, bytes_behind=migration.CUTOVER_BYTES + 1)
+    world.report_export(keys_total=10, keys_sent=10, bytes_behind=migration.CUTOVER_BACKLOG_BYTES + 1)
     assert world.last_directive.pause_version == 0
     world.report_export(keys_total=10, keys_sent=10, bytes_behind=100)
     assert world.last_directive.pause_version == started.pause_version
@@ -151,13 +151,13 @@ def test_cutover_is_held_if_the_last_in_sync_replica_exits_during_the_pause():
 def test_cutover_threshold_is_raised_under_heavy_load():
     world = MigrationHarness()
     (started,) = world.imports()
-    world.report_export(keys_total=10, keys_sent=10, bytes_behind=migration.CUTOVER_BYTES_MAX)
+    world.report_export(keys_total=10, keys_sent=10, bytes_behind=migration.CUTOVER_BACKLOG_BYTES_MAX)
     world.advance(migration.CUTOVER_WAIT_MS - 50)
     assert world.last_directive.pause_version == 0
-    world.report_export(keys_total=10, keys_sent=10, bytes_behind=migration.CUTOVER_BYTES_MAX + 1)
+    world.report_export(keys_total=10, keys_sent=10, bytes_behind=migration.CUTOVER_BACKLOG_BYTES_MAX + 1)
     world.advance(100)
     assert world.last_directive.pause_version == 0
-    world.report_export(keys_total=10, keys_sent=10, bytes_behind=migration.CUTOVER_BYTES_MAX)
+    world.report_export(keys_total=10, keys_sent=10, bytes_behind=migration.CUTOVER_BACKLOG_BYTES_MAX)
     assert world.last_directive.pause_version == started.pause_version
 
 
@@ -187,7 +187,7 @@ def test_migration_fails_after_repeated_pause_timeouts():
         world.report_export(pause_version=started.pause_version)
         world.advance(250)
     world.advance(1_000)
-    assert world.migrations[0].problem == TOO_BUSY
+    assert world.migrations[0].problem == TARGET_TOO_SLOW_ERROR
     assert world.shard(0).slots == (SlotRange(0, 5460),)
 
 
@@ -256,7 +256,7 @@ def test_cancelled_migration_leaves_no_import():
     world = MigrationHarness()
     world.migrations[0].cancel()
     world.advance(500)
-    assert world.migrations[0].problem == CANCELLED
+    assert world.migrations[0].problem == CANCELLED_ERROR
     assert world.imports() == ()
 
 
@@ -308,7 +308,7 @@ def test_migration_waits_for_a_switchover_of_the_source():
             index, supports_migration=True, replication_id="first", offset=10, upstream_run_id=upstream
         )
     first, second = world.shard(0).shard_id, world.shard(1).shard_id
-    switchover = world.host.begin_handover(first, None, now_ms=world.now_ms)
+    switchover = world.host.begin_switchover(first, None, now_ms=world.now_ms)
     requested = world.host.begin_migration(
         Transfer(source=first, target=second, slots=MOVED), now_ms=world.now_ms
     )

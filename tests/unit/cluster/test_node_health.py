@@ -132,7 +132,7 @@ def test_disconnected_node_with_heartbeats_becomes_pfail_but_is_not_killed():
 def test_replication_state_is_dropped_when_the_connection_is_lost():
     nodes = new_health()
     nodes.handle_hello(incarnation_of(0), 1, "127.0.0.1", 7000, unix_ms=0)
-    nodes.handle_data(incarnation_of(0), ReplicationState(offset=5))
+    nodes.update_replication_state(incarnation_of(0), ReplicationState(offset=5))
     assert [report.data for report in nodes.reports()] == [ReplicationState(offset=5)]
     nodes.handle_link_lost(incarnation_of(0), unix_ms=0)
     assert [(report.is_connected, report.data) for report in nodes.reports()] == [(False, None)]

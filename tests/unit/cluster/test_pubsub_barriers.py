@@ -44,7 +44,7 @@ def test_ack_covers_earlier_barriers_but_not_later_ones() -> None:
 def test_barrier_completes_when_no_other_node_is_connected() -> None:
     barriers = connected(A, B)
     barriers.handle_barrier(A, 1)
-    assert barriers.handle_lost(B) == {A}
+    assert barriers.handle_disconnected(B) == {A}
     assert barriers.take_ack(A) == 1
     assert barriers.handle_barrier(A, 2) == {A}
     assert barriers.take_ack(A) == 2
@@ -55,7 +55,7 @@ def test_reconnected_node_gets_no_ack_for_its_old_barrier() -> None:
     barriers.handle_barrier(A, 9)
     seq = barriers.take_barrier(B)
     assert seq is not None
-    barriers.handle_lost(A)
+    barriers.handle_disconnected(A)
     barriers.handle_connected(A)
     assert barriers.handle_ack(B, seq) == frozenset()
     assert barriers.take_ack(A) is None
@@ -82,7 +82,7 @@ def test_new_bus_waits_for_expected_nodes_to_connect() -> None:
     assert seq is not None
     assert barriers.handle_ack(B, seq) == frozenset()
     # C never connects.
-    assert barriers.stop_expecting() == {A}
+    assert barriers.stop_waiting_for_peers() == {A}
     assert barriers.take_ack(A) == 7
     barriers.handle_connected(C)
     assert barriers.take_barrier(C) is None
@@ -109,7 +109,7 @@ def test_new_bus_waits_for_expected_hosts_to_connect() -> None:
     assert local_seq is not None
     assert barriers.handle_ack(A, local_seq) == {B}
     assert barriers.handle_ack(B, seq) == frozenset()
-    assert barriers.stop_expecting() == {A}
+    assert barriers.stop_waiting_for_peers() == {A}
     assert barriers.take_ack(A) == 7
 
 
@@ -122,7 +122,7 @@ def test_barrier_from_a_host_that_is_not_connected_yet_is_acked_on_connect() -> 
     barriers.handle_connected(B, is_host=True)
     assert barriers.take_ack(B) == 5
     # The ack is dropped if the host may have restarted in the meantime.
-    barriers.handle_lost(B)
+    barriers.handle_disconnected(B)
     barriers.handle_barrier(B, 6)
     barriers.drop_barriers(B)
     barriers.handle_connected(B, is_host=True)

@@ -6,10 +6,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pycluster.cluster.pubsub.frames import BatchReader, LinkError, hello
+from pycluster.cluster.pubsub.frames import BatchReader, LinkError, encode_hello
 
 A, B = b"a" * 40, b"b" * 40
-HELLO = hello("c" * 40)
+HELLO = encode_hello("c" * 40)
 
 
 def batch(node_ids: bytes, messages: bytes) -> bytes:

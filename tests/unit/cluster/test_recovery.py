@@ -10,7 +10,7 @@ from unit.cluster.plans import HOST_ID, incarnation_of, node_id, planned_cluster
 
 from pycluster.bus.hosts import NON_MEMBER_MESSAGE_TYPES
 from pycluster.cluster.consensus.persistent_state import initial_state
-from pycluster.cluster.consensus.recovery import lost_shards, without_hosts
+from pycluster.cluster.consensus.recovery import lost_shards, state_without_lost_hosts
 from pycluster.cluster.host import Host
 from pycluster.cluster.map.changes import Change, SetHostFenced, apply_changes
 from pycluster.cluster.map.cluster_map import ClusterMap, HostRecord
@@ -52,7 +52,7 @@ def two_host_cluster_map() -> ClusterMap:
 
 def test_surviving_replicas_take_over_their_shards() -> None:
     cluster_map = two_host_cluster_map()
-    state = without_hosts(initial_state(cluster_map, HOST_ID), {LOST})
+    state = state_without_lost_hosts(initial_state(cluster_map, HOST_ID), {LOST})
     surviving = state.committed_map
     assert [shard.slots for shard in lost_shards(cluster_map, {LOST})] == [cluster_map.shards[1].slots]
     assert [shard.primary_id for shard in surviving.shards] == [node_id(3), node_id(2)]
@@ -82,7 +82,7 @@ def test_surviving_replica_with_the_highest_offset_is_promoted() -> None:
         shards=(shard,),
     )
     harness = HostHarness(
-        cluster_map=without_hosts(initial_state(cluster_map, HOST_ID), {LOST}).committed_map
+        cluster_map=state_without_lost_hosts(initial_state(cluster_map, HOST_ID), {LOST}).committed_map
     )
     harness.start(1, replication_id="a", offset=10, data_version=3)
     assert harness.shard(1).primary is None
@@ -95,7 +95,10 @@ def test_returning_lost_host_is_neither_coordinator_nor_lease_holder() -> None:
     rules = FailoverRules(node_timeout_ms=2_000)
     returned = Host(initial_state(cluster_map, LOST), rules, random.Random(1), now_ms=0)
     surviving = Host(
-        without_hosts(initial_state(cluster_map, HOST_ID), {LOST}), rules, random.Random(1), now_ms=0
+        state_without_lost_hosts(initial_state(cluster_map, HOST_ID), {LOST}),
+        rules,
+        random.Random(1),
+        now_ms=0,
     )
     now_ms = 0
     for now_ms in range(0, 2_000, 50):
@@ -106,7 +109,7 @@ def test_returning_lost_host_is_neither_coordinator_nor_lease_holder() -> None:
                     if other is returned or isinstance(envelope.message, NON_MEMBER_MESSAGE_TYPES):
                         other.handle_message(host.host_id, envelope.message, now_ms=now_ms)
                 if step.save is not None:
-                    host.handle_saved(now_ms=now_ms)
+                    host.handle_state_saved(now_ms=now_ms)
     assert (surviving.is_coordinator, returned.is_coordinator) == (True, False)
     assert LOST not in returned.cluster_map.hosts_by_id
     lease_until_ms = returned.lease_until_ms

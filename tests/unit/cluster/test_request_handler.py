@@ -14,7 +14,7 @@ from pycluster.bus.requests import request_handler
 from pycluster.bus.requests.request_handler import Request
 from pycluster.bus.spec import BusSpec
 from pycluster.cluster.consensus.persistent_state import initial_cluster_map, initial_state
-from pycluster.cluster.controller.migration import CANCELLED
+from pycluster.cluster.controller.migration import CANCELLED_ERROR
 from pycluster.cluster.map.rebalancing import Transfer
 from pycluster.cluster.map.slot_changes import AssignSlots, UnassignSlots
 from pycluster.cluster.messages.incarnations import ExportDirective, ReplicationState, ReplicationStateUpdate
@@ -113,7 +113,7 @@ async def test_migration_request_reports_progress_and_can_be_cancelled(spec: Bus
     assert (directive.slots, directive.target) == (MOVED, node_id(1))
     assert not (await next_of(requester, TransferProgress)).states[0].has_moved
     await requester.send(encode(CancelTransfer(request_id=TRANSFER.request_id)))
-    assert (await next_of(requester, RequestDone)).problem == CANCELLED
+    assert (await next_of(requester, RequestDone)).problem == CANCELLED_ERROR
     while any(node.imports for node in (await next_view(source)).nodes):
         pass
 

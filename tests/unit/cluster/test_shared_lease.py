@@ -11,7 +11,7 @@ from unit.cluster.one_host import TIMEOUT_MS
 from unit.cluster.plans import HOST_ID, incarnation_of, node_id, planned_cluster_map
 
 from pycluster.bus.runner.shared_lease import REGAINED_LEASE_DELAY_MS, SharedLease, lease_expired_message
-from pycluster.cluster.consensus.leases import LEASE_MS
+from pycluster.cluster.consensus.leases import LEASE_DURATION_MS
 from pycluster.cluster.consensus.persistent_state import initial_state
 from pycluster.cluster.controller.node_health import NodeHealth
 from pycluster.cluster.host import Host
@@ -81,21 +81,21 @@ def test_lease_is_not_extended_until_a_deposed_primary_has_stepped_down(tmp_path
     page.write(1_000)
     lease = SharedLease(page)
     as_primary = promote(cluster_map_of(VOTER), incarnation_of(0))
-    nodes.handle_data(incarnation_of(0), ReplicationState(entry_version=as_primary.version))
+    nodes.update_replication_state(incarnation_of(0), ReplicationState(entry_version=as_primary.version))
     assert update(as_primary, 1_100) == 1_100
     deposed = promote(as_primary, incarnation_of(3))
     assert update(deposed, 1_200) == 1_100
-    nodes.handle_data(incarnation_of(0), ReplicationState(entry_version=deposed.version))
+    nodes.update_replication_state(incarnation_of(0), ReplicationState(entry_version=deposed.version))
     assert update(deposed, 1_300) == 1_300
 
 
 def test_reopening_the_page_preserves_its_contents(tmp_path: Path) -> None:
     page = LeasePage(tmp_path / PAGE_NAME)
-    page.write(LEASE_MS)
+    page.write(LEASE_DURATION_MS)
     for text in ("first", "second"):
         page.set_error_message(text)
     LeasePage(tmp_path / PAGE_NAME).close()
-    assert read_page(tmp_path) == (LEASE_MS, "second")
+    assert read_page(tmp_path) == (LEASE_DURATION_MS, "second")
 
 
 def test_lease_expired_message_names_the_voters_the_time_and_the_fix() -> None:
@@ -125,7 +125,7 @@ def test_new_bus_does_not_renew_the_lease_until_running_nodes_have_reported(tmp_
     nodes.handle_started(incarnation_of(0), 1, unix_ms=0)
     assert update(1_100) == 1_000
     nodes.handle_hello(incarnation_of(0), 1, "127.0.0.1", 7000, unix_ms=0)
-    nodes.handle_data(incarnation_of(0), ReplicationState(entry_version=cluster_map.version))
+    nodes.update_replication_state(incarnation_of(0), ReplicationState(entry_version=cluster_map.version))
     assert update(1_200) == 1_200
     # A process started after the bus cannot be a deposed primary.
     nodes.handle_exited(incarnation_of(0), unix_ms=0)

@@ -17,7 +17,7 @@ from pycluster.cluster.map.slot_changes import (
     ResumeImportSource,
     UnassignSlots,
 )
-from pycluster.cluster.slots import SlotRange, compress
+from pycluster.cluster.slots import SlotRange, compress_to_ranges
 from pycluster.cluster.topology import build_topology
 from pycluster.cluster.view import OpenSlot
 from pycluster.cluster.wire import from_plain, to_plain
@@ -261,7 +261,7 @@ def test_primary_and_replica_both_know_the_importing_slots():
         bitmap = build_topology(view, node_id(index)).importing
         assert bitmap is not None
         bits = int.from_bytes(bitmap, "little")
-        assert compress(slot for slot in range(16_384) if bits >> slot & 1) == MOVED
+        assert compress_to_ranges(slot for slot in range(16_384) if bits >> slot & 1) == MOVED
     assert build_topology(view, node_id(0)).importing == bytes(2048)
 
 

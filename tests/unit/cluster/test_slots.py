@@ -6,7 +6,14 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pycluster.cluster.slots import SLOT_COUNT, SlotRange, are_normalized, compress, key_slot, split_evenly
+from pycluster.cluster.slots import (
+    SLOT_COUNT,
+    SlotRange,
+    are_normalized,
+    compress_to_ranges,
+    key_slot,
+    split_evenly,
+)
 
 
 @pytest.mark.parametrize(
@@ -42,7 +49,7 @@ def test_keys_with_the_same_tag_share_a_slot(tag: bytes, before: bytes, after: b
 
 @given(st.sets(st.integers(0, SLOT_COUNT - 1), max_size=200))
 def test_compressed_ranges_hold_exactly_the_slots(slots: set[int]) -> None:
-    ranges = compress(slots)
+    ranges = compress_to_ranges(slots)
     assert {slot for slot_range in ranges for slot in slot_range} == slots
     assert are_normalized(ranges)
 

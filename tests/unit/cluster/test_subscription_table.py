@@ -66,8 +66,8 @@ def state() -> SubscriptionTable:
     state = SubscriptionTable()
     for node_id, shard in [(A, "one"), (B, "one"), (C, "two")]:
         state.handle_connected(node_id, shard)
-        state.handle_begin(node_id, SubscriptionsBegin(link=f"node-{node_id[:1]}.sock"))
-        state.handle_complete(node_id)
+        state.handle_listing_begin(node_id, SubscriptionsBegin(link=f"node-{node_id[:1]}.sock"))
+        state.handle_listing_complete(node_id)
     for node_id in (A, B, C):
         drain(state, node_id)
     return state
@@ -134,23 +134,23 @@ def test_subscriptions_of_a_lost_node_are_withdrawn_and_freed_incrementally(
     for chunk in chunk_names(b"%d" % number for number in range(10_000)):
         subscribe(state, A, *chunk)
     drain(state, B)
-    state.handle_lost(A)
+    state.handle_disconnected(A)
     assert drain(state, B) == [PeerDisconnected(node_id=A)]
     steps = 0
     while state.free_incrementally():
         steps += 1
     assert steps > 500
-    state.handle_lost(A)
+    state.handle_disconnected(A)
     assert drain(state, B) == []
 
 
 def test_new_listing_replaces_the_old_one_and_completes_on_request(state: SubscriptionTable) -> None:
     subscribe(state, A, b"old")
     drain(state, B)
-    state.handle_begin(A, SubscriptionsBegin(link="elsewhere.sock"))
+    state.handle_listing_begin(A, SubscriptionsBegin(link="elsewhere.sock"))
     subscribe(state, A, b"new")
     assert drain(state, B)[0] == PeerListingBegin(node_id=A, link="elsewhere.sock")
-    state.handle_complete(A)
+    state.handle_listing_complete(A)
     assert drain(state, B) == [PeerListingComplete(node_id=A)]
     state.handle_connected(C, "two")
     assert names_known(drain(state, C), A) == {b"new"}
@@ -203,7 +203,7 @@ def test_hosts_receive_only_the_subscriptions_of_local_nodes(state: Subscription
     host, remote_node = "d" * 40, "e" * 40
     state.handle_connected(host, "", PeerKind.HOST)
     state.handle_connected(remote_node, "one", PeerKind.REMOTE_NODE)
-    state.handle_begin(remote_node, SubscriptionsBegin(link="hosts.sock"))
+    state.handle_listing_begin(remote_node, SubscriptionsBegin(link="hosts.sock"))
     subscribe(state, remote_node, b"news")
     subscribe(state, remote_node, b"inner", topic=SubscriptionKind.SHARD)
     subscribe(state, A, b"sports")

@@ -8,7 +8,7 @@ from pycluster.cluster.map.changes import Change, ChangeVoter
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId, HostRecord
 from pycluster.cluster.map.voters import (
     CHECK_INTERVAL_MS,
-    REPLACE_AFTER_MS,
+    VOTER_REPLACE_TIMEOUT_MS,
     VoterSelector,
     desired_voter_count,
 )
@@ -56,7 +56,7 @@ def test_long_unreachable_voter_is_removed_only_if_a_replacement_exists() -> Non
     for hosts, expected in ((4, ChangeVoter(host_id=OTHERS[1], is_voter=False)), (3, None)):
         cluster_map = cluster_map_of(hosts, HOST_ID, *OTHERS[:2])
         selector, now_ms = VoterSelector(), 0
-        while now_ms < REPLACE_AFTER_MS:
+        while now_ms < VOTER_REPLACE_TIMEOUT_MS:
             for host_id in (OTHERS[0], OTHERS[2]):
                 selector.record_contact(host_id, now_ms=now_ms)
             assert selector.decide(cluster_map, HOST_ID, now_ms=now_ms) is None

@@ -5,7 +5,7 @@ import pytest
 from unit.cluster.plans import HOST_ID, incarnation_of, planned_cluster_map
 
 from pycluster.cluster.controller.controller import Controller
-from pycluster.cluster.controller.write_errors import COOLDOWN_MS, SETTLE_MS
+from pycluster.cluster.controller.write_errors import SWITCHOVER_COOLDOWN_MS, WRITE_ERROR_GRACE_MS
 from pycluster.cluster.map.cluster_map import ClusterMap
 from pycluster.cluster.messages.incarnations import IncarnationReport, NodeDirective, ReplicationState
 from pycluster.cluster.messages.peers import HostReport
@@ -58,8 +58,8 @@ def controller() -> Controller:
 
 def test_switchover_starts_after_replicas_have_had_time_to_report_errors_too(controller):
     assert not starts_switchover(controller, 1, now_ms=0, primary=WRITE_ERROR, replica="")
-    assert controller.next_deadline_ms() == SETTLE_MS
-    _changes, directives = controller.reconcile(now_ms=SETTLE_MS)
+    assert controller.next_deadline_ms() == WRITE_ERROR_GRACE_MS
+    _changes, directives = controller.reconcile(now_ms=WRITE_ERROR_GRACE_MS)
     assert [
         directive.incarnation
         for directive in directives
@@ -79,18 +79,24 @@ def test_switchover_starts_after_replicas_have_had_time_to_report_errors_too(con
 )
 def test_no_switchover_unless_only_the_primary_has_an_error_and_the_replica_is_eligible(controller, state):
     assert not starts_switchover(controller, 1, now_ms=0, **state)
-    assert not starts_switchover(controller, 2, now_ms=SETTLE_MS, **state)
+    assert not starts_switchover(controller, 2, now_ms=WRITE_ERROR_GRACE_MS, **state)
 
 
 def test_cooldown_prevents_repeated_switchovers_when_all_disks_fill_up(controller):
     starts_switchover(controller, 1, now_ms=0, primary=WRITE_ERROR, replica="")
-    assert starts_switchover(controller, 2, now_ms=SETTLE_MS, primary=WRITE_ERROR, replica="")
+    assert starts_switchover(controller, 2, now_ms=WRITE_ERROR_GRACE_MS, primary=WRITE_ERROR, replica="")
     # The target replica fails too, so the old primary is reinstated, still with its full disk.
     (shard_controller,) = controller._shard_controllers.values()
     shard_controller.switchover = None
     assert not starts_switchover(
-        controller, 3, now_ms=2 * SETTLE_MS, primary=WRITE_ERROR, replica=WRITE_ERROR
+        controller, 3, now_ms=2 * WRITE_ERROR_GRACE_MS, primary=WRITE_ERROR, replica=WRITE_ERROR
     )
-    assert not starts_switchover(controller, 4, now_ms=3 * SETTLE_MS, primary=WRITE_ERROR, replica="")
-    assert not starts_switchover(controller, 5, now_ms=5 * SETTLE_MS, primary=WRITE_ERROR, replica="")
-    assert starts_switchover(controller, 6, now_ms=SETTLE_MS + COOLDOWN_MS, primary=WRITE_ERROR, replica="")
+    assert not starts_switchover(
+        controller, 4, now_ms=3 * WRITE_ERROR_GRACE_MS, primary=WRITE_ERROR, replica=""
+    )
+    assert not starts_switchover(
+        controller, 5, now_ms=5 * WRITE_ERROR_GRACE_MS, primary=WRITE_ERROR, replica=""
+    )
+    assert starts_switchover(
+        controller, 6, now_ms=WRITE_ERROR_GRACE_MS + SWITCHOVER_COOLDOWN_MS, primary=WRITE_ERROR, replica=""
+    )

@@ -6,7 +6,7 @@ import attrs
 import pytest
 from unit.cluster.plans import node_id, planned_view, run_id
 
-from pycluster.cluster.slots import SlotRange, compress
+from pycluster.cluster.slots import SlotRange, compress_to_ranges
 from pycluster.cluster.topology import EndpointType, build_topology
 from pycluster.cluster.view import AnnouncedAddress, ClusterView, Health, LinkState, OpenSlot
 from pycluster.node.commands.cluster_replies import CACHED_REPLIES_MAX, ClusterReplies, LinkCounters
@@ -50,8 +50,8 @@ def test_slots_lists_ranges_with_primary_and_replicas() -> None:
 
 def test_slots_sorts_scattered_ranges() -> None:
     view = with_change(online_view(), 0, slots=())
-    view = with_change(view, 1, slots=compress([5, 6, 9]))
-    view = with_change(view, 2, slots=compress([0, 7, 16383]))
+    view = with_change(view, 1, slots=compress_to_ranges([5, 6, 9]))
+    view = with_change(view, 2, slots=compress_to_ranges([0, 7, 16383]))
     assert [(start, end, primary[1]) for start, end, primary, *_ in slots(view)] == [
         (0, 0, 7002),
         (5, 6, 7001),
@@ -180,7 +180,7 @@ def test_nodes_never_flags_myself_as_failing() -> None:
 
 
 def test_nodes_shows_a_single_slot_without_a_range() -> None:
-    view = with_change(online_view(), 2, slots=compress([10923, 10924, 16002]))
+    view = with_change(online_view(), 2, slots=compress_to_ranges([10923, 10924, 16002]))
     assert replies(view).nodes(LOCAL_ADDRESS).split("\n")[2].endswith(" connected 10923-10924 16002")
 
 

@@ -13,7 +13,7 @@ from unit.node.specs import node_spec
 
 from pycluster.cluster.messages.local import MessageError, TopologyUpdate, decode
 from pycluster.cluster.messages.published_view import PublishedView
-from pycluster.cluster.topology import EMPTY_TOPOLOGY, NO_PRIMARY_YET, build_topology
+from pycluster.cluster.topology import EMPTY_TOPOLOGY, NO_PRIMARY_YET_ERROR, build_topology
 from pycluster.cluster.view import ClusterView, Health, LinkState, Role
 from pycluster.files.lease_page import PAGE_NAME, LeasePage
 from pycluster.node.commands.cluster_replies import LinkCounters
@@ -231,7 +231,7 @@ def test_node_becomes_primary_only_when_the_view_names_its_run_id() -> None:
     engine, replication, shard_state = FakeEngine(), FakeReplication(), FakeShardState()
     member = Member(node_spec(0), 1, engine, replication, shard_state)
     member.apply(planned_view())
-    assert (engine.topologies[-1].down_reason, replication.primaries) == (NO_PRIMARY_YET, [STANDING_BY])
+    assert (engine.topologies[-1].down_reason, replication.primaries) == (NO_PRIMARY_YET_ERROR, [STANDING_BY])
     assert not member.cluster_state(COUNTERS).serving
     member.apply(served_view())
     assert (engine.topologies[-1].down_reason, replication.primaries) == (None, [STANDING_BY, None])

@@ -16,7 +16,7 @@ from unit.cluster.plans import incarnation_of, node_id, planned_view
 
 from pycluster.cluster.messages.incarnations import ExportDirective, ExportReport
 from pycluster.cluster.messages.local import TopologyUpdate
-from pycluster.cluster.slots import SlotRange, bitmap
+from pycluster.cluster.slots import SlotRange, to_bitmap
 from pycluster.node.process.turns import TurnNotifier
 from pycluster.node.replication.import_link import MigrationTarget
 from pycluster.node.replication.primary_link import PrimaryAddress
@@ -61,7 +61,7 @@ class FakeEngine:
         raise AssertionError("TLS is disabled in the settings")
 
     def export_slots(self, fd: int, *, slots: bytes, received: bytes) -> None:
-        assert (slots, received) == (bitmap(SLOTS), b":1\r\n")
+        assert (slots, received) == (to_bitmap(SLOTS), b":1\r\n")
         self.state = dict(STATE)
         self._record("export")
 

@@ -57,7 +57,7 @@ async def test_primary_change_is_reported_without_failover_record(tmp_path, monk
     (tmp_path / STATE_NAME).touch()
     monkeypatch.setattr(event_watcher, "load_cluster_map", lambda _directory: after)
     (event,) = await watcher.poll()
-    names = before.names
+    names = before.display_names_by_id
     assert (
         str(event) == f"{names[replica.node_id]} became primary of {shard.display_name}: "
         f"replacing {names[shard.primary_id]}"

@@ -2,7 +2,7 @@
 
 import pytest
 
-from pycluster.cluster.consensus.leases import LEASE_MS, RENEW_INTERVAL_MS
+from pycluster.cluster.consensus.leases import LEASE_DURATION_MS, RENEW_INTERVAL_MS
 from pycluster.files.lease_page import PAGE_NAME, LeasePage
 from pycluster.runtime import clock
 from pycluster.supervisor.commands import recover
@@ -13,17 +13,17 @@ class FakeTime:
 
     def __init__(self, page, voters_until_ms):
         self.page, self.voters_until_ms, self.now_ms = page, voters_until_ms, 0
-        page.write(LEASE_MS)
+        page.write(LEASE_DURATION_MS)
 
     def sleep(self, seconds):
         self.now_ms += round(seconds * 1_000)
         renewed_ms = min(self.now_ms, self.voters_until_ms) // RENEW_INTERVAL_MS * RENEW_INTERVAL_MS
-        self.page.write(renewed_ms + LEASE_MS)
+        self.page.write(renewed_ms + LEASE_DURATION_MS)
 
 
 @pytest.mark.parametrize(
     ("voters_until_ms", "renewed", "expected", "waited_ms"),
-    [(0, True, False, LEASE_MS), (10_000, True, True, RENEW_INTERVAL_MS), (0, False, True, 0)],
+    [(0, True, False, LEASE_DURATION_MS), (10_000, True, True, RENEW_INTERVAL_MS), (0, False, True, 0)],
 )
 def test_has_lease_waits_for_renewal_only_if_requested(
     tmp_path, monkeypatch, voters_until_ms, renewed, expected, waited_ms

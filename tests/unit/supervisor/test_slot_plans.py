@@ -4,7 +4,7 @@ import attrs
 import pytest
 
 from pycluster.cluster.map.rebalancing import Transfer
-from pycluster.cluster.slots import SLOT_COUNT, SlotRange, compress
+from pycluster.cluster.slots import SLOT_COUNT, SlotRange, compress_to_ranges
 from pycluster.supervisor.commands.move_slots import plan_transfers
 from pycluster.supervisor.commands.rebalance import plan_switchovers
 from pycluster.supervisor.connections.probe import Target
@@ -68,7 +68,7 @@ def test_shard_is_parsed_from_cluster_shards_reply() -> None:
         for plan, role in zip(config.nodes, ("replica", "master"), strict=True)
     ]
     found = Shard.from_reply({"slots": [0, 5, 7, 7], "nodes": nodes, "id": A}, config)
-    assert (found.primary, found.slots) == ("7001", compress([*range(6), 7]))
+    assert (found.primary, found.slots) == ("7001", compress_to_ranges([*range(6), 7]))
     assert [(node.name, node.target.port) for node in found.nodes] == [("7001", 7001), ("7000", 7000)]
 
 

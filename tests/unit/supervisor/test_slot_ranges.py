@@ -2,7 +2,7 @@
 
 import pytest
 
-from pycluster.cluster.slots import SlotRange, compress
+from pycluster.cluster.slots import SlotRange, compress_to_ranges
 from pycluster.supervisor.diagnostics.slot_ranges import format_slots, parse_slots
 from pycluster.supervisor.errors import InputError
 
@@ -30,6 +30,6 @@ def test_invalid_slot_is_named_in_error(args: list[str], message: str) -> None:
 
 
 def test_many_ranges_are_formatted_as_a_count() -> None:
-    assert format_slots(compress([7])) == "slot 7"
-    assert format_slots(compress([1, 2, 9])) == "slots 1-2 9"
-    assert format_slots(compress(range(0, 100, 2))) == "50 slots"
+    assert format_slots(compress_to_ranges([7])) == "slot 7"
+    assert format_slots(compress_to_ranges([1, 2, 9])) == "slots 1-2 9"
+    assert format_slots(compress_to_ranges(range(0, 100, 2))) == "50 slots"
