@@ -16,7 +16,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 PLAIN_PORT, BUS_PORT = 6379, 17000
-EMPTY_PORT = 17001
+EMPTY_VOLUME_SIGNAL_PORT = 17001
 """A pod listens on this port to signal that its volume is empty."""
 CONFIG_FILES = ("pycluster.conf", "users.json", "acl.conf")
 CONNECT_TIMEOUT_S = 1.0
@@ -112,16 +112,18 @@ def memory_options(nodes: int) -> tuple[list[str], list[str]]:
 def wait_for_member(pods: int) -> str:
     """Wait for a pod that is a cluster member and return its hostname, or "" if this pod should bootstrap."""
     name, _, number = os.environ["POD_NAME"].rpartition("-")
-    others = [other_host(os.environ, f"{name}-{index}") for index in range(pods) if index != int(number)]
+    others = [
+        peer_pod_hostname(os.environ, f"{name}-{index}") for index in range(pods) if index != int(number)
+    ]
     last_message = ""
-    with empty_listener() as empty:
+    with listen_on_empty_volume_port() as empty:
         empty.setblocking(False)
         while True:
-            drain_backlog(empty)
+            drain_accept_queue(empty)
             for host in others:
                 if is_listening(host, BUS_PORT):
                     return host
-            empty_count = 1 + sum(is_listening(host, EMPTY_PORT) for host in others)
+            empty_count = 1 + sum(is_listening(host, EMPTY_VOLUME_SIGNAL_PORT) for host in others)
             if number == "0" and 2 * empty_count > pods:
                 return ""
             waits_for = (
@@ -134,19 +136,21 @@ def wait_for_member(pods: int) -> str:
             time.sleep(POLL_INTERVAL_S)
 
 
-def other_host(environment: Mapping[str, str], pod: str) -> str:
+def peer_pod_hostname(environment: Mapping[str, str], pod: str) -> str:
     """Derive another pod's hostname from this pod's by substituting the pod name."""
     return environment["POD_HOST"].replace(environment["POD_NAME"], pod, 1)
 
 
-def empty_listener() -> socket.socket:
-    """Listen on `EMPTY_PORT` on all interfaces, dual-stack if available."""
+def listen_on_empty_volume_port() -> socket.socket:
+    """Listen on `EMPTY_VOLUME_SIGNAL_PORT` on all interfaces, dual-stack if available."""
     if socket.has_dualstack_ipv6():
-        return socket.create_server(("", EMPTY_PORT), family=socket.AF_INET6, dualstack_ipv6=True)
-    return socket.create_server(("", EMPTY_PORT))
+        return socket.create_server(
+            ("", EMPTY_VOLUME_SIGNAL_PORT), family=socket.AF_INET6, dualstack_ipv6=True
+        )
+    return socket.create_server(("", EMPTY_VOLUME_SIGNAL_PORT))
 
 
-def drain_backlog(listener: socket.socket) -> None:
+def drain_accept_queue(listener: socket.socket) -> None:
     """Accept and close all pending connections so that the listen backlog does not fill up."""
     while True:
         try:
