@@ -46,7 +46,7 @@ from pycluster.cluster.messages.requests import RequestDone
 from pycluster.cluster.messages.settings import WatchSettings
 from pycluster.cluster.messages.versions import Versions, VersionsQuestion
 from pycluster.cluster.view import UnknownNodeError
-from pycluster.files.history import HISTORY_NAME, HistoryFile
+from pycluster.files.history import HISTORY_FILE_NAME, HistoryFile
 from pycluster.files.state_file import StateFile
 from pycluster.runtime import clock
 from pycluster.runtime.frames import FrameError, FrameStream
@@ -69,7 +69,7 @@ class Bus:
             state_file,
             node_timeout_ms=node_timeout_ms,
             send_directive=lambda directive: self._nodes.send_directive(directive),
-            history=HistoryFile(state_file.path.with_name(HISTORY_NAME)),
+            history=HistoryFile(state_file.path.with_name(HISTORY_FILE_NAME)),
         )
         self.peers: Peers | None = None
         """Links to other hosts, or None if there is no bus port."""

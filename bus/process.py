@@ -25,8 +25,8 @@ from pycluster.cluster.consensus.persistent_state import PersistentState
 from pycluster.cluster.host import Host
 from pycluster.cluster.messages.host_requests import ExecRequest
 from pycluster.cluster.rules import FailoverRules
-from pycluster.files.initial_state import STATE_NAME
-from pycluster.files.lease_page import PAGE_NAME, LeasePage, remove_page
+from pycluster.files.initial_state import STATE_FILE_NAME
+from pycluster.files.lease_page import PAGE_FILE_NAME, LeasePage, remove_page
 from pycluster.files.state_file import StateFile, load
 from pycluster.files.state_format import StateFileError, to_persistent_state
 from pycluster.runtime import clock, logs
@@ -89,7 +89,7 @@ async def serve(
     bus = Bus(host, state_file, node_timeout_ms=node_timeout_ms, has_supervisor=spec.has_supervisor)
     if spec.bus_port or host.lease_until_ms is not None:
         # Even without a bus port, nodes need a lease whenever other hosts are voters.
-        bus.runner.lease = SharedLease(LeasePage(spec.directory / PAGE_NAME))
+        bus.runner.lease = SharedLease(LeasePage(spec.directory / PAGE_FILE_NAME))
     else:
         remove_page(spec.directory)
     listener = _listen(spec.directory / SOCKET_NAME)
@@ -168,7 +168,7 @@ def open_state(spec: BusSpec) -> tuple[StateFile, PersistentState]:
             rebuilt from the plan, because only this file records which nodes have the newest data.
         OSError: the file cannot be read.
     """
-    path = spec.directory / STATE_NAME
+    path = spec.directory / STATE_FILE_NAME
     try:
         state_file, saved = load(path)
     except FileNotFoundError as exc:

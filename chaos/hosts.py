@@ -16,7 +16,7 @@ from pycluster.chaos.timeline import poll_until_timeout
 from pycluster.cluster.consensus.persistent_state import PersistentState
 from pycluster.cluster.map.cluster_map import ClusterMap, MemberRecord
 from pycluster.cluster.map.voters import desired_voter_count
-from pycluster.files.initial_state import STATE_NAME
+from pycluster.files.initial_state import STATE_FILE_NAME
 from pycluster.files.state_file import load
 from pycluster.files.state_format import to_persistent_state
 from pycluster.supervisor.connections import control
@@ -34,7 +34,7 @@ START_TIMEOUT_S = 150
 
 def load_persistent_state(directory: Path) -> PersistentState:
     """Load the persistent state of a host's bus. Raises `FileNotFoundError` before the host's first start."""
-    return to_persistent_state(load(directory / STATE_NAME)[1], lambda: "")
+    return to_persistent_state(load(directory / STATE_FILE_NAME)[1], lambda: "")
 
 
 def primary_host_ids(cluster_map: ClusterMap) -> set[str]:

@@ -17,8 +17,8 @@ from pycluster.runtime.text import split_lines
 
 log = logging.getLogger(__name__)
 
-HISTORY_NAME = "history.jsonl"
-LEGACY_HISTORY_NAME = "history.log"
+HISTORY_FILE_NAME = "history.jsonl"
+LEGACY_HISTORY_FILE_NAME = "history.log"
 """The file's name in earlier releases. It was changed because log rotation tools deleted the history."""
 HISTORY_BYTES_MAX = 16 * 1024 * 1024
 """The file is rotated at this size, and one rotated file is kept."""
@@ -118,17 +118,17 @@ def read_history(path: Path, *, bytes_max: int = HISTORY_BYTES_MAX) -> list[Fail
         path: The history file. Rotated and legacy files in the same directory are read too.
         bytes_max: The maximum number of bytes to read from the end of each file.
     """
-    legacy = path.with_name(LEGACY_HISTORY_NAME)
+    legacy = path.with_name(LEGACY_HISTORY_FILE_NAME)
     files = (_rotated_path(legacy), legacy, _rotated_path(path), path)
-    return parse_failover_records(line for file in files for line in last_lines(file, bytes_max))
+    return parse_failover_records(line for file in files for line in read_last_lines(file, bytes_max))
 
 
-def newest_lines(path: Path, bytes_max: int) -> list[str]:
+def read_recent_history_lines(path: Path, bytes_max: int) -> list[str]:
     """Return the last lines of the file, preceded by those of the legacy file, up to `bytes_max` in total."""
-    lines = last_lines(path, bytes_max)
+    lines = read_last_lines(path, bytes_max)
     remaining_bytes = bytes_max - sum(len(line.encode()) + 1 for line in lines)
     return (
-        [*last_lines(path.with_name(LEGACY_HISTORY_NAME), remaining_bytes), *lines]
+        [*read_last_lines(path.with_name(LEGACY_HISTORY_FILE_NAME), remaining_bytes), *lines]
         if remaining_bytes > 0
         else lines
     )
@@ -161,7 +161,7 @@ def _should_serialize(field: "attrs.Attribute[Any]", value: object) -> bool:
     return LATER not in field.metadata or value != field.default
 
 
-def last_lines(path: Path, bytes_max: int) -> list[str]:
+def read_last_lines(path: Path, bytes_max: int) -> list[str]:
     """Return the complete lines within the last `bytes_max` bytes of a file; empty if the file does not
     exist.
     """

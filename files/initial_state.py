@@ -19,14 +19,14 @@ from pycluster.files.state_format import to_persistent_state
 from pycluster.files.view_file import load_view
 from pycluster.runtime import clock
 
-STATE_NAME = "bus.state"
+STATE_FILE_NAME = "bus.state"
 
 
 class NoSavedViewError(Exception):
     """No node has saved a view of this cluster."""
 
 
-class OtherHostsError(Exception):
+class MultiHostClusterError(Exception):
     """The cluster has nodes on other hosts, which may have committed newer cluster maps than this host
     knows.
     """
@@ -47,7 +47,7 @@ def create_state(
         cluster_map = attrs.evolve(
             cluster_map, shards=tuple(attrs.evolve(each, slots=()) for each in cluster_map.shards)
         )
-    StateFile(directory / STATE_NAME).save(initial_state(cluster_map, host_id))
+    StateFile(directory / STATE_FILE_NAME).save(initial_state(cluster_map, host_id))
 
 
 def add_members(directory: Path, nodes: Sequence[PlannedNode]) -> None:
@@ -60,7 +60,7 @@ def add_members(directory: Path, nodes: Sequence[PlannedNode]) -> None:
         StateFileError: the file is corrupt.
         OSError: the file cannot be read or written.
     """
-    state_file, saved = load(directory / STATE_NAME)
+    state_file, saved = load(directory / STATE_FILE_NAME)
     state = to_persistent_state(saved, clock.new_node_id)
     cluster_map = with_planned_members(state.committed_map, nodes, state.host_id, new_id=clock.new_node_id)
     if cluster_map is state.committed_map:
@@ -95,7 +95,7 @@ def rebuild_state(
 
     Raises:
         NoSavedViewError: no node has saved a view.
-        OtherHostsError: the cluster has nodes on other hosts. Rebuilding on each host would cause a split
+        MultiHostClusterError: the cluster has nodes on other hosts. Rebuilding on each host would cause a split
             brain.
         OSError: the file cannot be written.
     """
@@ -108,7 +108,7 @@ def rebuild_state(
     if newest is None:
         raise NoSavedViewError("no node has saved a view of this cluster")
     if remote_nodes := [node.name for node in newest.nodes if node.node_id not in nodes]:
-        raise OtherHostsError(f"the cluster has nodes on other hosts, such as {remote_nodes[0]}")
+        raise MultiHostClusterError(f"the cluster has nodes on other hosts, such as {remote_nodes[0]}")
     host_id = clock.new_node_id()
     cluster_map = cluster_map_from_view(newest, host_id)
     if cluster_settings:
@@ -119,5 +119,5 @@ def rebuild_state(
         # newer.
         version = max(cluster_map.version, settings.version)
         cluster_map = attrs.evolve(cluster_map, version=version, settings=settings)
-    StateFile(directory / STATE_NAME).save(initial_state(cluster_map, host_id))
+    StateFile(directory / STATE_FILE_NAME).save(initial_state(cluster_map, host_id))
     return newest.current_epoch

@@ -10,9 +10,9 @@ import sys
 from contextlib import suppress
 from pathlib import Path
 
-PAGE_NAME = "lease"
+PAGE_FILE_NAME = "lease"
 PAGE_BYTES = 4_096
-MESSAGE_BYTES = 1_024
+ERROR_MESSAGE_BYTES = 1_024
 NO_EXPIRY = 2**64 - 1
 
 
@@ -40,7 +40,7 @@ class LeasePage:
         self._header[0] = NO_EXPIRY if until_ms is None else until_ms
 
     @property
-    def until_ms(self) -> int:
+    def expires_at_ms(self) -> int:
         """The lease expiry, which may be in the past, or :data:`NO_EXPIRY` if the lease never expires."""
         return self._header[0]
 
@@ -49,8 +49,8 @@ class LeasePage:
         # Double buffering: write to the inactive slot, so that the message that nodes may be reading stays
         # intact.
         inactive = 1 - self._header[1] % 2
-        start = (1 + inactive) * MESSAGE_BYTES
-        encoded = text.encode()[: MESSAGE_BYTES - 1]
+        start = (1 + inactive) * ERROR_MESSAGE_BYTES
+        encoded = text.encode()[: ERROR_MESSAGE_BYTES - 1]
         self._memory[start : start + len(encoded) + 1] = encoded + b"\0"
         self._header[1] = inactive
 
@@ -69,15 +69,15 @@ def read_page(directory: Path) -> tuple[int | None, str]:
         OSError: the page cannot be read.
     """
     try:
-        page = (directory / PAGE_NAME).read_bytes()
+        page = (directory / PAGE_FILE_NAME).read_bytes()
     except FileNotFoundError:
         return None, ""
     until_ms, number = (int.from_bytes(page[start : start + 8], sys.byteorder) for start in (0, 8))
-    text = page[(1 + number % 2) * MESSAGE_BYTES :].partition(b"\0")[0].decode("utf-8", "replace")
+    text = page[(1 + number % 2) * ERROR_MESSAGE_BYTES :].partition(b"\0")[0].decode("utf-8", "replace")
     return None if until_ms == NO_EXPIRY else until_ms, text
 
 
 def remove_page(directory: Path) -> None:
     """Remove the page, for a host whose nodes need no lease because no other host can replace them."""
     with suppress(FileNotFoundError):
-        (directory / PAGE_NAME).unlink()
+        (directory / PAGE_FILE_NAME).unlink()

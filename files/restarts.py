@@ -8,12 +8,12 @@ from typing import TypeVar
 
 import attrs
 
-RESTARTS_NAME = "restarts.jsonl"
+RESTARTS_FILE_NAME = "restarts.jsonl"
 KILLED, SPARED, RESUMED = "killed", "spared", "resumed"
 
 
 @attrs.frozen(kw_only=True)
-class Restart:
+class RestartRecord:
     """The record of one process restart.
 
     Attributes:
@@ -28,7 +28,7 @@ class Restart:
 
 
 @attrs.frozen(kw_only=True)
-class Hang:
+class HangRecord:
     """A line about a node without a heartbeat. Earlier releases skip it, because it has no `reason`.
 
     Attributes:
@@ -42,20 +42,20 @@ class Hang:
     outcome: str
 
 
-Entry = TypeVar("Entry", Restart, Hang)
+Entry = TypeVar("Entry", RestartRecord, HangRecord)
 
 
-def parse_restarts(lines: Iterable[str]) -> list[Restart]:
-    """Parse the `Restart` records in `lines`, skipping other kinds, such as failover records."""
-    return _entries(lines, Restart)
+def parse_restarts(lines: Iterable[str]) -> list[RestartRecord]:
+    """Parse the `RestartRecord` records in `lines`, skipping other kinds, such as failover records."""
+    return _parse_entries(lines, RestartRecord)
 
 
-def parse_hangs(lines: Iterable[str]) -> list[Hang]:
-    """Parse the `Hang` records in `lines`, skipping other kinds."""
-    return _entries(lines, Hang)
+def parse_hangs(lines: Iterable[str]) -> list[HangRecord]:
+    """Parse the `HangRecord` records in `lines`, skipping other kinds."""
+    return _parse_entries(lines, HangRecord)
 
 
-def _entries(lines: Iterable[str], kind: type[Entry]) -> list[Entry]:
+def _parse_entries(lines: Iterable[str], kind: type[Entry]) -> list[Entry]:
     found: list[Entry] = []
     for line in lines:
         try:

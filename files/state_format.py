@@ -40,13 +40,13 @@ from pycluster.runtime.frames import FrameError, decode_body
 
 MAGIC = b"PYCLBUS\n"
 FORMAT_VERSION = 2
-FORMAT_WITH_SETTINGS = 3
+FORMAT_VERSION_WITH_SETTINGS = 3
 HEADER_BYTES = 4_096
 AREA_BYTES_MIN = 64 * 1_024
 AREA_BYTES_MAX = 64 * 1_024 * 1_024
 _DIGEST_BYTES = 16
 _PREFIX_BYTES = len(MAGIC) + 4 + 4
-_FRAME_BYTES = 8 + 4 + _DIGEST_BYTES
+_AREA_HEADER_BYTES = 8 + 4 + _DIGEST_BYTES
 
 T = TypeVar("T")
 
@@ -86,7 +86,7 @@ def to_persistent_state(saved: PersistentState | LegacyState, new_id: Callable[[
 def area_bytes_for(body: bytes) -> int:
     """Return an area size that leaves room for `body` to at least double."""
     size = AREA_BYTES_MIN
-    while size < 2 * (len(body) + _FRAME_BYTES):
+    while size < 2 * (len(body) + _AREA_HEADER_BYTES):
         size *= 2
     return size
 
@@ -95,7 +95,7 @@ def format_version_for(state: PersistentState) -> int:
     """Return the format version needed to store this state."""
     cluster_maps = (state.acceptor_state.accepted, state.cluster_map)
     has_settings = any(cluster_map is not None and cluster_map.has_settings for cluster_map in cluster_maps)
-    return FORMAT_WITH_SETTINGS if has_settings else FORMAT_VERSION
+    return FORMAT_VERSION_WITH_SETTINGS if has_settings else FORMAT_VERSION
 
 
 def encode_header(area_bytes: int, version: int = FORMAT_VERSION) -> bytes:
@@ -132,10 +132,10 @@ def parse(data: bytes) -> ParsedStateFile | LegacyState:
         raise StateFileError("not a state file: the magic number is wrong")
     version = int.from_bytes(data[len(MAGIC) : len(MAGIC) + 4], "big")
     if version == 1:
-        return _parse_view(data)
-    if version not in (FORMAT_VERSION, FORMAT_WITH_SETTINGS):
+        return _parse_legacy_state(data)
+    if version not in (FORMAT_VERSION, FORMAT_VERSION_WITH_SETTINGS):
         raise StateFileError(
-            f"unknown format version {version}: this release supports versions up to {FORMAT_WITH_SETTINGS}"
+            f"unknown format version {version}: this release supports versions up to {FORMAT_VERSION_WITH_SETTINGS}"
         )
     prefix, digest = data[:_PREFIX_BYTES], data[_PREFIX_BYTES : _PREFIX_BYTES + _DIGEST_BYTES]
     if digest != _digest(prefix):
@@ -154,14 +154,14 @@ def parse(data: bytes) -> ParsedStateFile | LegacyState:
 
 
 def _parse_area(data: bytes) -> tuple[int, bytes] | None:
-    prefix, digest = data[:12], data[12:_FRAME_BYTES]
-    body = data[_FRAME_BYTES : _FRAME_BYTES + int.from_bytes(prefix[8:], "big")]
+    prefix, digest = data[:12], data[12:_AREA_HEADER_BYTES]
+    body = data[_AREA_HEADER_BYTES : _AREA_HEADER_BYTES + int.from_bytes(prefix[8:], "big")]
     if digest != _digest(prefix + body):
         return None
     return int.from_bytes(prefix[:8], "big"), body
 
 
-def _parse_view(data: bytes) -> LegacyState:
+def _parse_legacy_state(data: bytes) -> LegacyState:
     prefix, digest = data[:_PREFIX_BYTES], data[_PREFIX_BYTES : _PREFIX_BYTES + _DIGEST_BYTES]
     body = data[_PREFIX_BYTES + _DIGEST_BYTES :]
     length = int.from_bytes(prefix[len(MAGIC) + 4 :], "big")

@@ -12,16 +12,16 @@ from pycluster.cluster.view import ClusterView, NodeId, ShardId
 from pycluster.cluster.wire import MessageError, from_plain, to_plain
 from pycluster.runtime.frames import FrameError, decode_body
 
-VIEW_NAME = "cluster.view"
+VIEW_FILE_NAME = "cluster.view"
 _DIGEST_BYTES = 16
 
 
 def save_view(directory: Path, view: ClusterView) -> None:
     """Replace the saved view by an atomic rename, without fsync. Raises `OSError` on failure."""
     body = cbor2.dumps(to_plain(view))
-    temporary = directory / f"{VIEW_NAME}.tmp"
+    temporary = directory / f"{VIEW_FILE_NAME}.tmp"
     temporary.write_bytes(hashlib.blake2b(body, digest_size=_DIGEST_BYTES).digest() + body)
-    temporary.replace(directory / VIEW_NAME)
+    temporary.replace(directory / VIEW_FILE_NAME)
 
 
 def load_view(directory: Path) -> ClusterView | None:
@@ -54,7 +54,7 @@ def saved_shard_id(directory: Path, node_id: NodeId) -> ShardId | None:
 
 def _load(directory: Path) -> dict[str, Any] | None:
     try:
-        data = (directory / VIEW_NAME).read_bytes()
+        data = (directory / VIEW_FILE_NAME).read_bytes()
         digest, body = data[:_DIGEST_BYTES], data[_DIGEST_BYTES:]
         is_intact = digest == hashlib.blake2b(body, digest_size=_DIGEST_BYTES).digest()
         return decode_body(body) if is_intact else None

@@ -28,7 +28,7 @@ from pycluster.cluster.messages.pubsub import FromNode
 from pycluster.cluster.messages.requests import RequestDone
 from pycluster.cluster.view import ClusterView, NodeId
 from pycluster.files.heartbeat_page import HeartbeatPage
-from pycluster.files.lease_page import PAGE_NAME
+from pycluster.files.lease_page import PAGE_FILE_NAME
 from pycluster.runtime import clock
 from pycluster.runtime.frames import FrameError, FrameStream
 from pycluster.runtime.processes import ProcessIdentity
@@ -78,7 +78,7 @@ class NodeLinks:
         """Serve a node that has sent its hello, until the connection closes."""
         if self._runner.lease is not None and not self._runner.lease.file_exists:
             # Without the lease file, the node would assume that its host needs no lease.
-            log.error("the lease file %s was deleted; exiting so that a new bus recreates it", PAGE_NAME)
+            log.error("the lease file %s was deleted; exiting so that a new bus recreates it", PAGE_FILE_NAME)
             self._lease_file_lost.set()
             return
         incarnation = Incarnation(node_id=hello.node_id, run_id=hello.run_id)

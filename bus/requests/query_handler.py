@@ -23,8 +23,8 @@ from pycluster.cluster.messages.host_requests import (
 )
 from pycluster.cluster.messages.local import MessageError, decode, encode
 from pycluster.cluster.messages.settings import SettingsReply, SettingsRequest, ValidateSettings
-from pycluster.files.history import HISTORY_NAME, last_lines, newest_lines
-from pycluster.files.restarts import RESTARTS_NAME
+from pycluster.files.history import HISTORY_FILE_NAME, read_last_lines, read_recent_history_lines
+from pycluster.files.restarts import RESTARTS_FILE_NAME
 from pycluster.runtime import clock
 from pycluster.runtime.frames import FrameError
 
@@ -92,9 +92,9 @@ class HostQueryHandler:
         match query:
             case HistoryRequest(bytes_max=bytes_max, with_restarts=with_restarts):
                 bytes_max = min(bytes_max, HISTORY_BYTES_MAX)
-                lines = newest_lines(self._directory / HISTORY_NAME, bytes_max)
+                lines = read_recent_history_lines(self._directory / HISTORY_FILE_NAME, bytes_max)
                 if with_restarts:
-                    lines += last_lines(self._directory / RESTARTS_NAME, bytes_max)
+                    lines += read_last_lines(self._directory / RESTARTS_FILE_NAME, bytes_max)
                 return HistoryReply(lines=tuple(lines))
             case RestartHost():
                 log.info("restarting this host at the request of another host")

@@ -7,7 +7,7 @@ from pycluster.cluster.controller.node_health import LocalNodeState
 from pycluster.cluster.map.cluster_map import ClusterMap, Incarnation
 from pycluster.cluster.view import Health, NodeId
 from pycluster.files.history import HistoryFile
-from pycluster.files.restarts import KILLED, RESTARTS_NAME, RESUMED, SPARED, Hang
+from pycluster.files.restarts import KILLED, RESTARTS_FILE_NAME, RESUMED, SPARED, HangRecord
 from pycluster.runtime import clock
 
 
@@ -15,7 +15,7 @@ class HangLog:
     """Appends a line to ``restarts.jsonl`` when a hung node is killed, is left running or resumes."""
 
     def __init__(self, directory: Path) -> None:
-        self._file = HistoryFile(directory / RESTARTS_NAME)
+        self._file = HistoryFile(directory / RESTARTS_FILE_NAME)
         self._spared: dict[NodeId, Incarnation | None] = {}
 
     def record_kill(self, node_id: NodeId, cluster_map: ClusterMap, *, unix_ms: int) -> None:
@@ -36,4 +36,4 @@ class HangLog:
     def _append(self, node_id: NodeId, cluster_map: ClusterMap, outcome: str, unix_ms: int) -> None:
         member = cluster_map.members_by_id.get(node_id)
         name = node_id[:8] if member is None else member.name
-        self._file.append(Hang(unix_ms=unix_ms, process=name, outcome=outcome))
+        self._file.append(HangRecord(unix_ms=unix_ms, process=name, outcome=outcome))

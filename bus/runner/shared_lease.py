@@ -54,7 +54,7 @@ class SharedLease:
         """Return whether the lease may be published. After an expiry, other nodes may have been promoted in
         the meantime.
         """
-        if until_ms is None or until_ms <= now_ms or now_ms < self._page.until_ms:
+        if until_ms is None or until_ms <= now_ms or now_ms < self._page.expires_at_ms:
             self._regained_ms = None
             return True
         if self._regained_ms is None:

@@ -20,7 +20,7 @@ from pycluster.cluster.topology import (
     reachable_host,
 )
 from pycluster.cluster.view import AnnouncedAddress, ClusterView, NodeId, NodeRecord, Role, ShardId
-from pycluster.files.lease_page import PAGE_NAME
+from pycluster.files.lease_page import PAGE_FILE_NAME
 from pycluster.node.commands.cluster import ClusterState
 from pycluster.node.commands.cluster_replies import ClusterReplies, LinkCounters
 from pycluster.node.file_names import RECORD_NAME
@@ -291,7 +291,7 @@ class Member:
     def _attach_lease_file(self) -> None:
         """Attach the lease file of the newly connected bus. Raises `OSError` or `EngineError`."""
         try:
-            descriptor = os.open(self._spec.bus_socket.with_name(PAGE_NAME), os.O_RDONLY | os.O_CLOEXEC)
+            descriptor = os.open(self._spec.bus_socket.with_name(PAGE_FILE_NAME), os.O_RDONLY | os.O_CLOEXEC)
         except FileNotFoundError:
             self._engine.set_lease_file(None)
             return

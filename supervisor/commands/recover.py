@@ -52,11 +52,11 @@ def recover(*, names: tuple[str, ...], yes: bool, path: Path) -> None:
     """
     from pycluster.cluster.consensus.persistent_state import PersistentState
     from pycluster.cluster.consensus.recovery import lost_shards
-    from pycluster.files.initial_state import STATE_NAME
+    from pycluster.files.initial_state import STATE_FILE_NAME
     from pycluster.files.state_file import load
 
     directory, _config = open_cluster(path)
-    _state_file, state = load(directory.path / STATE_NAME)
+    _state_file, state = load(directory.path / STATE_FILE_NAME)
     if not isinstance(state, PersistentState) or len(state.committed_map.hosts) == 1:
         raise InputError("this cluster has no other hosts")
     cluster_map = state.committed_map

@@ -12,10 +12,10 @@ from pycluster.cluster.controller.view_builder import build_view
 from pycluster.cluster.messages.local import BusStatus
 from pycluster.cluster.slots import SLOT_COUNT, SlotRange
 from pycluster.cluster.view import WILDCARD_HOSTS, ClusterView, NodeRecord
-from pycluster.files.initial_state import STATE_NAME
+from pycluster.files.initial_state import STATE_FILE_NAME
 from pycluster.files.state_file import load
 from pycluster.files.state_format import to_persistent_state
-from pycluster.files.view_file import VIEW_NAME, load_view
+from pycluster.files.view_file import VIEW_FILE_NAME, load_view
 from pycluster.runtime import clock
 from pycluster.runtime.client_sockets import socket_folder, socket_path
 from pycluster.runtime.redis_conf import ConfigFileError
@@ -247,10 +247,10 @@ def read_files(directory: ClusterDirectory, config: ClusterConfig) -> ClusterFil
     folders = {plan.name: directory.node_directory(plan) for plan in config.active_nodes}
     files = ClusterFiles(
         config=config,
-        state_path=directory.path / STATE_NAME,
+        state_path=directory.path / STATE_FILE_NAME,
         is_up=adoption.is_up(directory, config),
         saved_views={
-            name: load_view(folder) for name, folder in folders.items() if (folder / VIEW_NAME).exists()
+            name: load_view(folder) for name, folder in folders.items() if (folder / VIEW_FILE_NAME).exists()
         },
     )
     try:

@@ -6,9 +6,9 @@ import trio
 
 from pycluster.cluster.map.cluster_map import ClusterMap, HostRecord
 from pycluster.cluster.messages.host_requests import HistoryReply
-from pycluster.files.history import HISTORY_NAME, last_lines, parse_failover_records
-from pycluster.files.initial_state import STATE_NAME
-from pycluster.files.restarts import RESTARTS_NAME, parse_hangs, parse_restarts
+from pycluster.files.history import HISTORY_FILE_NAME, parse_failover_records, read_last_lines
+from pycluster.files.initial_state import STATE_FILE_NAME
+from pycluster.files.restarts import RESTARTS_FILE_NAME, parse_hangs, parse_restarts
 from pycluster.runtime import clock
 from pycluster.supervisor.backups.schedule import Failure, Schedule
 from pycluster.supervisor.diagnostics.events import (
@@ -54,7 +54,8 @@ class EventWatcher:
         """Return the events since the previous poll, oldest first."""
         found = [*self._cluster_map_events(), *self._failed_backups()]
         lines = (
-            last_lines(self._directory.path / name, TAIL_BYTES_MAX) for name in (HISTORY_NAME, RESTARTS_NAME)
+            read_last_lines(self._directory.path / name, TAIL_BYTES_MAX)
+            for name in (HISTORY_FILE_NAME, RESTARTS_FILE_NAME)
         )
         found += self._new_events(None, [line for file in lines for line in file])
         now_ms = clock.monotonic_ms()
@@ -116,7 +117,7 @@ class EventWatcher:
 
     def _cluster_map_events(self) -> list[ClusterEvent]:
         try:
-            stat = (self._directory.path / STATE_NAME).stat()
+            stat = (self._directory.path / STATE_FILE_NAME).stat()
             stamp = (stat.st_mtime_ns, stat.st_ino)
             if stamp == self._stamp:
                 return []

@@ -8,7 +8,7 @@ import attrs
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId
 from pycluster.cluster.slots import from_bitset, to_bitset
 from pycluster.files.history import FailoverRecord
-from pycluster.files.restarts import KILLED, RESUMED, SPARED, Hang, Restart
+from pycluster.files.restarts import KILLED, RESUMED, SPARED, HangRecord, RestartRecord
 
 
 @attrs.frozen(kw_only=True)
@@ -42,7 +42,7 @@ class ClusterEvent:
         return {"unix_ms": self.unix_ms, "kind": self.kind, "text": self.text, "reason": self.reason}
 
 
-def restart_event(restart: Restart, host: str = "") -> ClusterEvent:
+def restart_event(restart: RestartRecord, host: str = "") -> ClusterEvent:
     """Build the event for a process restart. `host` is its address if it is on another host."""
     host_prefix = f"{host}:" if host else ""
     return ClusterEvent(
@@ -53,7 +53,7 @@ def restart_event(restart: Restart, host: str = "") -> ClusterEvent:
     )
 
 
-def hang_event(hang: Hang, host: str = "") -> ClusterEvent:
+def hang_event(hang: HangRecord, host: str = "") -> ClusterEvent:
     """Build the event for a node that hung or resumed. `host` is its address if it is on another host."""
     text = {
         KILLED: "hung and was killed",

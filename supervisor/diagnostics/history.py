@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import attrs
 
-from pycluster.files.history import HISTORY_NAME, FailoverRecord, parse_failover_records, read_history
+from pycluster.files.history import HISTORY_FILE_NAME, FailoverRecord, parse_failover_records, read_history
 from pycluster.runtime import clock
 from pycluster.supervisor.directory.bus_state import has_other_hosts, load_cluster_map
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -43,7 +43,7 @@ def collect_history(
     With `voters_only`, only the current voters are queried, as no other host has coordinated a recent
     failover.
     """
-    own = read_history(directory.path / HISTORY_NAME, bytes_max=bytes_max)
+    own = read_history(directory.path / HISTORY_FILE_NAME, bytes_max=bytes_max)
     if not has_other_hosts(directory):
         return FailoverHistory(failovers=tuple(own))
 

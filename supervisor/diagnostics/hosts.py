@@ -101,12 +101,12 @@ def describe_hosts(directory: ClusterDirectory, config: ClusterConfig, *, is_up:
     whose writes are acknowledged only on the primary's host.
     """
     from pycluster.cluster.consensus.persistent_state import PersistentState
-    from pycluster.files.initial_state import STATE_NAME
+    from pycluster.files.initial_state import STATE_FILE_NAME
     from pycluster.files.state_file import load
     from pycluster.files.state_format import StateFileError
 
     try:
-        _state_file, state = load(directory.path / STATE_NAME)
+        _state_file, state = load(directory.path / STATE_FILE_NAME)
     except (OSError, StateFileError):
         return []
     if not isinstance(state, PersistentState) or len(state.committed_map.hosts) == 1:

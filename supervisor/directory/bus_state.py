@@ -48,9 +48,14 @@ def prepare_state(directory: ClusterDirectory, config: ClusterConfig, *, rebuild
         SupervisorError: the state file cannot be written.
     """
     from pycluster.cluster.map.cluster_settings import ClusterSetting
-    from pycluster.files.initial_state import STATE_NAME, NoSavedViewError, OtherHostsError, rebuild_state
+    from pycluster.files.initial_state import (
+        STATE_FILE_NAME,
+        MultiHostClusterError,
+        NoSavedViewError,
+        rebuild_state,
+    )
 
-    path = directory.path / STATE_NAME
+    path = directory.path / STATE_FILE_NAME
     try:
         problem = state_file_problem(directory, config)
         if not problem:
@@ -71,7 +76,7 @@ def prepare_state(directory: ClusterDirectory, config: ClusterConfig, *, rebuild
             for name, each in sorted(config.common.items())
         ]
         version = rebuild_state(directory.path, config.cluster_id, folders, common)
-    except OtherHostsError as exc:
+    except MultiHostClusterError as exc:
         raise InputError(
             f"{path} cannot be rebuilt: {exc}. If the other hosts are still running, delete "
             f"{directory.path} and join this host to the cluster again"
@@ -94,13 +99,13 @@ def state_file_problem(directory: ClusterDirectory, config: ClusterConfig) -> st
     Raises:
         OSError: the state file cannot be read or written.
     """
-    from pycluster.files.initial_state import STATE_NAME
+    from pycluster.files.initial_state import STATE_FILE_NAME
     from pycluster.files.state_file import load
     from pycluster.files.state_format import StateFileError, to_persistent_state
     from pycluster.files.view_file import saved_map_version
     from pycluster.runtime import clock
 
-    path = directory.path / STATE_NAME
+    path = directory.path / STATE_FILE_NAME
     # Read the nodes' versions first: the state file is always written before a node receives its version.
     folders = map(directory.node_directory, config.active_nodes)
     node_version = max((saved_map_version(folder, config.cluster_id) for folder in folders), default=0)
@@ -144,18 +149,18 @@ def add_members(directory: ClusterDirectory, config: ClusterConfig) -> None:
     try:
         initial_state.add_members(directory.path, to_planned_nodes(config, config.active_nodes))
     except (OSError, PlanError, StateFileError) as exc:
-        raise StartError(f"{directory.path / initial_state.STATE_NAME}: {exc}") from exc
+        raise StartError(f"{directory.path / initial_state.STATE_FILE_NAME}: {exc}") from exc
 
 
 def has_other_hosts(directory: ClusterDirectory) -> bool:
     """True if the state file lists other hosts. False if it cannot be read."""
     from pycluster.cluster.consensus.persistent_state import PersistentState
-    from pycluster.files.initial_state import STATE_NAME
+    from pycluster.files.initial_state import STATE_FILE_NAME
     from pycluster.files.state_file import load
     from pycluster.files.state_format import StateFileError
 
     try:
-        _state_file, state = load(directory.path / STATE_NAME)
+        _state_file, state = load(directory.path / STATE_FILE_NAME)
     except (OSError, StateFileError):
         return False
     return isinstance(state, PersistentState) and len(state.committed_map.hosts) > 1
@@ -186,11 +191,11 @@ def recover_state(directory: ClusterDirectory, lost: Collection[str]) -> None:
     """
     from pycluster.cluster.consensus.persistent_state import PersistentState
     from pycluster.cluster.consensus.recovery import state_without_lost_hosts
-    from pycluster.files.initial_state import STATE_NAME
+    from pycluster.files.initial_state import STATE_FILE_NAME
     from pycluster.files.state_file import load
     from pycluster.files.state_format import StateFileError
 
-    path = directory.path / STATE_NAME
+    path = directory.path / STATE_FILE_NAME
     try:
         state_file, state = load(path)
         assert isinstance(state, PersistentState), (
@@ -249,13 +254,13 @@ def load_cluster_map(directory: ClusterDirectory) -> "ClusterMap":
 
 def load_persistent_state(directory: ClusterDirectory) -> "PersistentState":
     """Read the persistent state of this host's bus. Raises `SupervisorError`."""
-    from pycluster.files.initial_state import STATE_NAME
+    from pycluster.files.initial_state import STATE_FILE_NAME
     from pycluster.files.state_file import load
     from pycluster.files.state_format import StateFileError, to_persistent_state
     from pycluster.runtime import clock
 
     try:
-        _state_file, saved = load(directory.path / STATE_NAME)
+        _state_file, saved = load(directory.path / STATE_FILE_NAME)
     except (OSError, StateFileError) as exc:
-        raise SupervisorError(f"{directory.path / STATE_NAME}: {exc}") from exc
+        raise SupervisorError(f"{directory.path / STATE_FILE_NAME}: {exc}") from exc
     return to_persistent_state(saved, clock.new_node_id)

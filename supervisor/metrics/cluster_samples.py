@@ -6,7 +6,7 @@ from collections import Counter
 import attrs
 
 from pycluster.cluster.view import WILDCARD_HOSTS, Health, NodeRecord, Role
-from pycluster.files.history import HISTORY_NAME, FailoverRecord, parse_failover_records, read_history
+from pycluster.files.history import HISTORY_FILE_NAME, FailoverRecord, parse_failover_records, read_history
 from pycluster.runtime.release import VERSION
 from pycluster.supervisor.diagnostics.tail import Tail
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -34,10 +34,10 @@ class FailoverCounters:
     @classmethod
     def of(cls, directory: ClusterDirectory) -> "FailoverCounters":
         """Create the counters for a cluster, initialized from its history file."""
-        path = directory.path / HISTORY_NAME
+        path = directory.path / HISTORY_FILE_NAME
         # Start tailing before reading the history, so that a concurrent entry is counted twice rather than
         # missed.
-        tail = Tail(HISTORY_NAME, path)
+        tail = Tail(HISTORY_FILE_NAME, path)
         tail.last_lines(0)
         failovers = cls(tail)
         failovers._count(read_history(path))

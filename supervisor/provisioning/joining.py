@@ -258,11 +258,11 @@ def write_joined_state(
         SupervisorError: the directory cannot be written.
     """
     from pycluster.cluster.consensus.persistent_state import initial_state
-    from pycluster.files.initial_state import STATE_NAME
+    from pycluster.files.initial_state import STATE_FILE_NAME
     from pycluster.files.state_file import StateFile
 
     try:
-        StateFile(directory.path / STATE_NAME).save(initial_state(cluster_map, host_id))
+        StateFile(directory.path / STATE_FILE_NAME).save(initial_state(cluster_map, host_id))
     except OSError as exc:
         raise file_error(f"cannot write to {directory.path}", exc) from exc
     directory.write(config)

@@ -8,7 +8,7 @@ import trio
 from pycluster.cluster.consensus.persistent_state import PersistentState
 from pycluster.cluster.messages.host_requests import ExecRequest
 from pycluster.cluster.messages.requests import RequestDone
-from pycluster.files.initial_state import STATE_NAME
+from pycluster.files.initial_state import STATE_FILE_NAME
 from pycluster.files.state_file import load
 from pycluster.files.state_format import StateFileError
 from pycluster.supervisor.connections import control
@@ -106,9 +106,9 @@ def collect_cluster_state(directory: ClusterDirectory, config: ClusterConfig) ->
     alive = adoption.running_nodes(directory, config)
     versions = query_versions(directory)
     try:
-        _state_file, state = load(directory.path / STATE_NAME)
+        _state_file, state = load(directory.path / STATE_FILE_NAME)
     except (OSError, StateFileError) as exc:
-        raise SupervisorError(f"{directory.path / STATE_NAME}: {exc}") from exc
+        raise SupervisorError(f"{directory.path / STATE_FILE_NAME}: {exc}") from exc
     return ClusterState(
         report=report,
         cluster_map=state.committed_map if isinstance(state, PersistentState) else None,

@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 import trio
 
 from pycluster.files.history import HistoryFile
-from pycluster.files.restarts import RESTARTS_NAME, Restart
+from pycluster.files.restarts import RESTARTS_FILE_NAME, RestartRecord
 from pycluster.runtime import clock
 from pycluster.runtime.processes import ProcessIdentity
 from pycluster.supervisor.connections.bus_watchdog import watch_bus
@@ -66,7 +66,7 @@ class ChildManager:
         self._listener = listener
         self._wait_serving = wait_serving
         self._crash_diagnoser = CrashDiagnoser()
-        self._restarts = HistoryFile(directory.path / RESTARTS_NAME)
+        self._restarts = HistoryFile(directory.path / RESTARTS_FILE_NAME)
         self._changed = trio.Event()
 
     async def supervise(self, child: Child) -> None:
@@ -115,7 +115,7 @@ class ChildManager:
             if child.restart_requested
             else child.crash_reason or describe_status(child.exit_status)
         )
-        self._restarts.append(Restart(unix_ms=clock.unix_ms(), process=child.name, reason=reason))
+        self._restarts.append(RestartRecord(unix_ms=clock.unix_ms(), process=child.name, reason=reason))
 
     def _diagnose_crash(self, child: Child) -> str:
         if child.plan is None or child.restart_requested:

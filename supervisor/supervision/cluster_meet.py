@@ -7,7 +7,7 @@ import attrs
 from pycluster.cluster.consensus.persistent_state import PersistentState
 from pycluster.cluster.map.cluster_map import ClusterMap
 from pycluster.cluster.messages.join import NodeSlots
-from pycluster.files.initial_state import STATE_NAME
+from pycluster.files.initial_state import STATE_FILE_NAME
 from pycluster.files.state_file import load
 from pycluster.supervisor.connections.probe import Target, execute
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
@@ -51,7 +51,7 @@ def meet(directory: ClusterDirectory, config: ClusterConfig, host: str, bus_port
     )
     if joiner.cluster.cluster_map.cluster_id == config.cluster_id:
         return None
-    _state_file, state = load(directory.path / STATE_NAME)
+    _state_file, state = load(directory.path / STATE_FILE_NAME)
     assert isinstance(state, PersistentState), "a running bus has written the state in the current format"
     if len(state.committed_map.hosts) > 1:
         raise InputError(

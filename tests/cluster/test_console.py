@@ -15,8 +15,8 @@ import redis
 from support.command_line import CommandLine
 from support.waiting import wait_until
 
-from pycluster.files.history import last_lines
-from pycluster.files.restarts import RESTARTS_NAME, SPARED, parse_hangs
+from pycluster.files.history import read_last_lines
+from pycluster.files.restarts import RESTARTS_FILE_NAME, SPARED, parse_hangs
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.provisioning.ports import free_port_range
@@ -214,11 +214,12 @@ def test_hung_nodes_are_in_the_event_list(cli: CommandLine) -> None:
         for plan in (primary, replica):
             processes[plan.node_id].send_signal(signal.SIGSTOP)
         # The console cannot check logins while no node responds.
-        restarts = cli.path / RESTARTS_NAME
+        restarts = cli.path / RESTARTS_FILE_NAME
         spared = {(plan.name, SPARED) for plan in (primary, replica)}
         wait_until(
             lambda: (
-                spared <= {(each.process, each.outcome) for each in parse_hangs(last_lines(restarts, 65_536))}
+                spared
+                <= {(each.process, each.outcome) for each in parse_hangs(read_last_lines(restarts, 65_536))}
             ),
             "the record that both hung nodes were spared",
         )

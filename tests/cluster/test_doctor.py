@@ -14,7 +14,7 @@ import redis
 from support.command_line import CommandLine
 from support.waiting import wait_until
 
-from pycluster.files.initial_state import STATE_NAME
+from pycluster.files.initial_state import STATE_FILE_NAME
 from pycluster.supervisor.diagnostics.checks import run_checks
 from pycluster.supervisor.diagnostics.findings import Finding
 from pycluster.supervisor.directory import adoption
@@ -47,7 +47,7 @@ def test_doctor_fix_closes_an_open_slot_and_rebuilds_lost_state(
     assert finding["remedy"] == f"close the slots: `{finding['command']}`"
     assert command_line.succeed("doctor", "--fix") == f"{port + 1}, slot 0: closed\n"
     command_line.succeed("down")
-    (command_line.path / STATE_NAME).unlink()
+    (command_line.path / STATE_FILE_NAME).unlink()
     assert command_line.succeed("doctor", "--fix").startswith("bus.state: rebuilt")
     command_line.succeed("up", "--detach")
     assert node.get("{3560}") == "value"

@@ -14,7 +14,7 @@ from support.command_line import CommandLine
 from support.waiting import wait_until
 
 from pycluster.client import Cluster, key_slot
-from pycluster.files.history import HISTORY_NAME, FailoverRecord, read_history
+from pycluster.files.history import HISTORY_FILE_NAME, FailoverRecord, read_history
 from pycluster.supervisor.connections.bus_watchdog import query_bus_status
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import load_cluster_map
@@ -44,7 +44,7 @@ def last_failover(command_line: CommandLine, before: str) -> FailoverRecord:
     """Wait for the failover record of primary `before`, which is logged after the new primary's first
     write.
     """
-    path = command_line.directory.path / HISTORY_NAME
+    path = command_line.directory.path / HISTORY_FILE_NAME
 
     def records() -> list[FailoverRecord]:
         return [each for each in read_history(path) if each.before == before]

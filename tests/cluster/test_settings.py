@@ -12,7 +12,7 @@ from support.command_line import CommandLine
 from support.waiting import wait_until
 
 from pycluster.bus.spec import spec_fields_from_settings
-from pycluster.files.initial_state import STATE_NAME
+from pycluster.files.initial_state import STATE_FILE_NAME
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.records import read_record
 from pycluster.supervisor.provisioning.ports import free_port_range
@@ -54,7 +54,7 @@ def test_lost_state_is_rebuilt_from_the_nodes_files(up: Up, command_line: Comman
     port = up(nodes=2, replicas=1)
     _node(port).set("key", "value")
     command_line.succeed("down")
-    (command_line.path / STATE_NAME).unlink()
+    (command_line.path / STATE_FILE_NAME).unlink()
     refused = command_line.run("up", "--detach")
     assert (refused.returncode, refused.stderr.count("\n")) == (2, 1)
     assert "--rebuild-state" in refused.stderr

@@ -8,7 +8,7 @@ from hosts.machines import Host, wait_for_replicas, wait_for_voters
 from support.waiting import wait_until
 
 from pycluster.chaos.hosts import load_persistent_state
-from pycluster.files.initial_state import STATE_NAME
+from pycluster.files.initial_state import STATE_FILE_NAME
 from pycluster.supervisor.directory import adoption
 
 MANY_KEYS, BATCH_SIZE = 200_000, 20_000
@@ -28,7 +28,7 @@ def test_cluster_accepts_a_host_with_stale_state_and_survives_a_full_power_loss(
     wait_for_voters(first, 3)
     wait_for_replicas(first, 2)
 
-    state = second.cli.path / STATE_NAME
+    state = second.cli.path / STATE_FILE_NAME
     old = state.read_bytes()
     for _ in range(2):
         # Each bus start raises the sequence numbers of its reports, and the other hosts remember them.

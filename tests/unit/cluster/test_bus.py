@@ -41,8 +41,8 @@ from pycluster.cluster.messages.local import NodeExited, encode
 from pycluster.cluster.messages.requests import RequestDone, TransferSlots
 from pycluster.cluster.slots import SlotRange
 from pycluster.cluster.view import ClusterView, Health, LinkState, Role
-from pycluster.files.initial_state import STATE_NAME, create_state
-from pycluster.files.lease_page import PAGE_NAME, read_page
+from pycluster.files.initial_state import STATE_FILE_NAME, create_state
+from pycluster.files.lease_page import PAGE_FILE_NAME, read_page
 from pycluster.files.state_file import load
 from pycluster.runtime.frames import FrameStream
 
@@ -92,7 +92,7 @@ async def test_silent_node_becomes_pfail_after_the_node_timeout(spec: BusSpec) -
 
 
 async def test_nodes_require_a_lease_when_other_hosts_vote(spec: BusSpec) -> None:
-    state_file, state = load(spec.directory / STATE_NAME)
+    state_file, state = load(spec.directory / STATE_FILE_NAME)
     assert isinstance(state, PersistentState)
     cluster_map, other = state.committed_map, HostRecord(host_id="b" * 40)
     voters = (state.host_id, other.host_id)
@@ -105,7 +105,7 @@ async def test_nodes_require_a_lease_when_other_hosts_vote(spec: BusSpec) -> Non
         assert read_page(spec.directory)[0] is not None
         await join(spec, 0)
         # Without the lease page, a node would assume a single-host cluster that needs no lease.
-        (spec.directory / PAGE_NAME).unlink()
+        (spec.directory / PAGE_FILE_NAME).unlink()
         node = await connect(spec)
         await node.send(encode(hello(1, 1, NODE_PIDS[0])))
         assert await receive(node) is None

@@ -18,7 +18,7 @@ from pycluster.bus.process import BusError, serve
 from pycluster.bus.runner import runner as host_runner
 from pycluster.bus.spec import BusSpec
 from pycluster.cluster.consensus.persistent_state import PersistentState
-from pycluster.files.initial_state import STATE_NAME
+from pycluster.files.initial_state import STATE_FILE_NAME
 from pycluster.files.state_file import StateFile, load
 from pycluster.runtime.private_socket import listen_privately
 
@@ -66,14 +66,14 @@ async def test_change_is_not_broadcast_until_saving_succeeds(
 
 
 def _saved_port(spec: BusSpec) -> int:
-    state = load(spec.directory / STATE_NAME)[1]
+    state = load(spec.directory / STATE_FILE_NAME)[1]
     assert isinstance(state, PersistentState)
     return state.committed_map.members_by_id[node_id(0)].port
 
 
 async def test_state_file_of_the_first_release_loads_with_its_slot_owners(spec: BusSpec) -> None:
     data = Path(__file__).parents[2] / "data" / "bus-version-1.state"
-    (spec.directory / STATE_NAME).write_bytes(data.read_bytes())
+    (spec.directory / STATE_FILE_NAME).write_bytes(data.read_bytes())
     async with running_bus(spec):
         _, view = await join(spec, 0)
     assert [str(owner.slots[0]) for owner in view.slot_owners] == ["0-5460", "5461-10922", "10923-16383"]
@@ -88,13 +88,13 @@ async def test_state_file_of_another_cluster_is_rejected(spec: BusSpec) -> None:
 
 
 async def test_damaged_state_file_is_rejected_and_named_in_the_error(spec: BusSpec) -> None:
-    (spec.directory / STATE_NAME).write_bytes(b"PYCLBUS\n")
+    (spec.directory / STATE_FILE_NAME).write_bytes(b"PYCLBUS\n")
     with pytest.raises(BusError, match=r"bus\.state: .*only 8 bytes"):
         await serve(spec)
 
 
 async def test_missing_state_file_is_an_error(spec: BusSpec) -> None:
-    (spec.directory / STATE_NAME).unlink()
+    (spec.directory / STATE_FILE_NAME).unlink()
     with pytest.raises(BusError, match=r"bus\.state is missing"):
         await serve(spec)
 
@@ -121,7 +121,7 @@ async def test_sigterm_stops_the_bus_and_removes_its_socket(spec: BusSpec) -> No
 
 
 def test_startup_failure_prints_one_line(spec: BusSpec, capsys: pytest.CaptureFixture[str]) -> None:
-    (spec.directory / STATE_NAME).unlink()
+    (spec.directory / STATE_FILE_NAME).unlink()
     with pytest.raises(SystemExit, match="1"):
         bus.run(spec)
     assert capsys.readouterr().err.count("\n") == 1

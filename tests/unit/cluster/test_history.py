@@ -10,13 +10,13 @@ from unit.cluster.plans import run_id
 from pycluster.bus.runner.runner import primary_change_reason
 from pycluster.cluster.map.cluster_map import HostRecord
 from pycluster.files.history import (
-    HISTORY_NAME,
-    LEGACY_HISTORY_NAME,
+    HISTORY_FILE_NAME,
+    LEGACY_HISTORY_FILE_NAME,
     HistoryFile,
     failover_record,
-    newest_lines,
     parse_failover_records,
     read_history,
+    read_recent_history_lines,
 )
 from pycluster.supervisor.commands.history import format_failover
 
@@ -102,14 +102,14 @@ def test_reason_is_not_exited_if_the_primary_host_is_fenced():
 
 
 def test_single_host_writes_records_that_the_first_release_can_read(tmp_path):
-    HistoryFile(tmp_path / HISTORY_NAME).append(failover_record(*fail_over(), **OBSERVED))
-    fields = json.loads((tmp_path / HISTORY_NAME).read_text())
+    HistoryFile(tmp_path / HISTORY_FILE_NAME).append(failover_record(*fail_over(), **OBSERVED))
+    fields = json.loads((tmp_path / HISTORY_FILE_NAME).read_text())
     assert not fields.keys() & {"before_id", "after_id", "before_at", "after_at"}
 
 
 def test_truncated_last_record_is_skipped(tmp_path):
     record = failover_record(*fail_over(), **OBSERVED)
-    file = HistoryFile(tmp_path / HISTORY_NAME)
+    file = HistoryFile(tmp_path / HISTORY_FILE_NAME)
     file.append(record)
     file.append(record)
     with file.path.open("a") as raw:
@@ -120,9 +120,13 @@ def test_truncated_last_record_is_skipped(tmp_path):
 def test_legacy_history_file_is_read_too(tmp_path):
     record = failover_record(*fail_over(), **OBSERVED)
     earlier, later = attrs.evolve(record, unix_ms=1), attrs.evolve(record, unix_ms=2)
-    HistoryFile(tmp_path / LEGACY_HISTORY_NAME).append(earlier)
-    path = tmp_path / HISTORY_NAME
-    assert read_history(path) == parse_failover_records(newest_lines(path, 10_000)) == [earlier]
+    HistoryFile(tmp_path / LEGACY_HISTORY_FILE_NAME).append(earlier)
+    path = tmp_path / HISTORY_FILE_NAME
+    assert read_history(path) == parse_failover_records(read_recent_history_lines(path, 10_000)) == [earlier]
     HistoryFile(path).append(later)
-    assert read_history(path) == parse_failover_records(newest_lines(path, 10_000)) == [earlier, later]
-    assert parse_failover_records(newest_lines(path, len(path.read_bytes()))) == [later]
+    assert (
+        read_history(path)
+        == parse_failover_records(read_recent_history_lines(path, 10_000))
+        == [earlier, later]
+    )
+    assert parse_failover_records(read_recent_history_lines(path, len(path.read_bytes()))) == [later]

@@ -9,15 +9,15 @@ from pycluster.cluster.controller.view_builder import build_view
 from pycluster.cluster.plan import PlanError, PlannedNode
 from pycluster.cluster.view import Role
 from pycluster.files.initial_state import (
-    STATE_NAME,
+    STATE_FILE_NAME,
+    MultiHostClusterError,
     NoSavedViewError,
-    OtherHostsError,
     add_members,
     create_state,
     rebuild_state,
 )
 from pycluster.files.state_file import load
-from pycluster.files.view_file import VIEW_NAME, load_view, save_view
+from pycluster.files.view_file import VIEW_FILE_NAME, load_view, save_view
 
 
 def promoted_view():
@@ -35,7 +35,7 @@ def promoted_view():
 
 def cluster_map_in(directory):
     """Return the committed cluster map from the state file in `directory`."""
-    state = load(directory / STATE_NAME)[1]
+    state = load(directory / STATE_FILE_NAME)[1]
     assert isinstance(state, PersistentState)
     return state.committed_map
 
@@ -47,7 +47,7 @@ def test_lost_state_is_rebuilt_from_the_newest_saved_view(tmp_path):
         folder.mkdir()
     save_view(folders[node_id(0)], planned_view())
     save_view(folders[node_id(1)], promoted_view())
-    (tmp_path / STATE_NAME).unlink()
+    (tmp_path / STATE_FILE_NAME).unlink()
     assert rebuild_state(tmp_path, CLUSTER_ID, folders) == 9
     shard = cluster_map_in(tmp_path).shard_of(node_id(0))
     assert (shard.primary_id, shard.config_epoch) == (node_id(3), 9)
@@ -59,9 +59,9 @@ def test_rebuild_ignores_damaged_views_and_views_of_other_clusters(tmp_path):
     save_view(tmp_path, planned_view())
     with pytest.raises(NoSavedViewError):
         rebuild_state(tmp_path, "d" * 40, {node_id(0): tmp_path})
-    content = (tmp_path / VIEW_NAME).read_bytes()
+    content = (tmp_path / VIEW_FILE_NAME).read_bytes()
     for length in range(0, len(content), 7):
-        (tmp_path / VIEW_NAME).write_bytes(content[:length])
+        (tmp_path / VIEW_FILE_NAME).write_bytes(content[:length])
         assert load_view(tmp_path) is None
     with pytest.raises(NoSavedViewError):
         rebuild_state(tmp_path, CLUSTER_ID, {node_id(0): tmp_path, node_id(1): tmp_path / "nowhere"})
@@ -69,9 +69,9 @@ def test_rebuild_ignores_damaged_views_and_views_of_other_clusters(tmp_path):
 
 def test_rebuild_is_refused_in_a_multi_host_cluster(tmp_path):
     save_view(tmp_path, planned_view())
-    with pytest.raises(OtherHostsError, match="nodes on other hosts, such as"):
+    with pytest.raises(MultiHostClusterError, match="nodes on other hosts, such as"):
         rebuild_state(tmp_path, CLUSTER_ID, dict.fromkeys(map(node_id, range(5)), tmp_path))
-    assert not (tmp_path / STATE_NAME).exists()
+    assert not (tmp_path / STATE_FILE_NAME).exists()
 
 
 def plain_port_nodes(first, plain_port=6379):

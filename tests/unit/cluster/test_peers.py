@@ -20,7 +20,7 @@ from pycluster.cluster.consensus.persistent_state import initial_state
 from pycluster.cluster.map.cluster_map import ClusterMap, HostRecord
 from pycluster.cluster.messages.membership import MembershipReply, RemoveHostRequest
 from pycluster.cluster.messages.versions import Versions, VersionsQuestion
-from pycluster.files.initial_state import STATE_NAME
+from pycluster.files.initial_state import STATE_FILE_NAME
 from pycluster.files.state_file import StateFile, load
 from pycluster.files.state_format import to_persistent_state
 from pycluster.runtime.release import VERSION
@@ -45,7 +45,7 @@ def specs(tmp_path: Path) -> tuple[BusSpec, ...]:
     for index, host_id in enumerate(HOSTS):
         directory = tmp_path / str(index)
         directory.mkdir()
-        StateFile(directory / STATE_NAME).save(initial_state(cluster_map, host_id))
+        StateFile(directory / STATE_FILE_NAME).save(initial_state(cluster_map, host_id))
         specs.append(spec_of(directory, port + index))
     return tuple(specs)
 
@@ -71,7 +71,7 @@ async def running_bus(spec: BusSpec) -> AsyncIterator[None]:
 
 def cluster_map_in(spec: BusSpec) -> ClusterMap:
     """Return the committed cluster map from a host's state file."""
-    return to_persistent_state(load(spec.directory / STATE_NAME)[1], lambda: "").committed_map
+    return to_persistent_state(load(spec.directory / STATE_FILE_NAME)[1], lambda: "").committed_map
 
 
 async def until(condition: Callable[[], bool]) -> None:

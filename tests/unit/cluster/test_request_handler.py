@@ -27,7 +27,7 @@ from pycluster.cluster.messages.requests import (
     TransferSlots,
 )
 from pycluster.cluster.slots import SlotRange
-from pycluster.files.initial_state import STATE_NAME
+from pycluster.files.initial_state import STATE_FILE_NAME
 from pycluster.files.state_file import StateFile
 from pycluster.runtime.frames import FrameStream
 
@@ -42,7 +42,7 @@ TRANSFER = TransferSlots(request_id=7, transfers=(Transfer(source=FIRST, target=
 @pytest.fixture
 async def spec(tmp_path: Path) -> AsyncIterator[BusSpec]:
     """A running bus with three primaries."""
-    StateFile(tmp_path / STATE_NAME).save(initial_state(CLUSTER_MAP, "a" * 40))
+    StateFile(tmp_path / STATE_FILE_NAME).save(initial_state(CLUSTER_MAP, "a" * 40))
     spec = BusSpec(cluster_id=CLUSTER_ID, directory=tmp_path, node_timeout_ms=60_000)
     async with running_bus(spec):
         yield spec
@@ -101,7 +101,7 @@ async def test_commit_timeout_error_names_the_full_disk(
     monkeypatch.setattr(StateFile, "save", save)
     monkeypatch.setattr(request_handler, "COMMIT_TIMEOUT_S", 1.0)
     problem = await send_request(node, ChangeSlots(request_id=3, unassign=(UnassignSlots(slots=MOVED),)))
-    path = spec.directory / STATE_NAME
+    path = spec.directory / STATE_FILE_NAME
     assert problem == f"the cluster could not decide: cannot write {path}: No space left on device"
 
 

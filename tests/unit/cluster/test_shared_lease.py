@@ -19,7 +19,7 @@ from pycluster.cluster.map.changes import PromotePrimary, apply_changes
 from pycluster.cluster.map.cluster_map import ClusterMap, HostRecord, Incarnation
 from pycluster.cluster.messages.incarnations import ReplicationState
 from pycluster.cluster.rules import FailoverRules
-from pycluster.files.lease_page import PAGE_NAME, LeasePage, read_page
+from pycluster.files.lease_page import PAGE_FILE_NAME, LeasePage, read_page
 
 VOTER = "b" * 40
 
@@ -34,7 +34,7 @@ def cluster_map_of(*voters: str) -> ClusterMap:
 def test_only_the_sole_voter_has_an_unlimited_lease(tmp_path: Path, voter: str, until_ms: int | None) -> None:
     rules = FailoverRules(node_timeout_ms=TIMEOUT_MS)
     host = Host(initial_state(cluster_map_of(voter), HOST_ID), rules, random.Random(1), now_ms=5)
-    SharedLease(LeasePage(tmp_path / PAGE_NAME)).update(host, now_ms=5, unix_ms=0)
+    SharedLease(LeasePage(tmp_path / PAGE_FILE_NAME)).update(host, now_ms=5, unix_ms=0)
     assert read_page(tmp_path)[0] == until_ms
 
 
@@ -48,7 +48,7 @@ def test_new_lease_after_expiry_is_delayed_until_nodes_have_the_latest_map(tmp_p
         lease.update(cast("Host", host), now_ms=now_ms, unix_ms=0)
         return read_page(tmp_path)[0]
 
-    page = LeasePage(tmp_path / PAGE_NAME)
+    page = LeasePage(tmp_path / PAGE_FILE_NAME)
     page.write(1_000)
     lease = SharedLease(page)
     assert update(1_200, now_ms=900) == 1_200
@@ -77,7 +77,7 @@ def test_lease_is_not_extended_until_a_deposed_primary_has_stepped_down(tmp_path
         lease.update(cast("Host", host), now_ms=500, unix_ms=0)
         return read_page(tmp_path)[0]
 
-    page = LeasePage(tmp_path / PAGE_NAME)
+    page = LeasePage(tmp_path / PAGE_FILE_NAME)
     page.write(1_000)
     lease = SharedLease(page)
     as_primary = promote(cluster_map_of(VOTER), incarnation_of(0))
@@ -90,11 +90,11 @@ def test_lease_is_not_extended_until_a_deposed_primary_has_stepped_down(tmp_path
 
 
 def test_reopening_the_page_preserves_its_contents(tmp_path: Path) -> None:
-    page = LeasePage(tmp_path / PAGE_NAME)
+    page = LeasePage(tmp_path / PAGE_FILE_NAME)
     page.write(LEASE_DURATION_MS)
     for text in ("first", "second"):
         page.set_error_message(text)
-    LeasePage(tmp_path / PAGE_NAME).close()
+    LeasePage(tmp_path / PAGE_FILE_NAME).close()
     assert read_page(tmp_path) == (LEASE_DURATION_MS, "second")
 
 
@@ -119,7 +119,7 @@ def test_new_bus_does_not_renew_the_lease_until_running_nodes_have_reported(tmp_
         lease.update(cast("Host", host), now_ms=500, unix_ms=0)
         return read_page(tmp_path)[0]
 
-    page = LeasePage(tmp_path / PAGE_NAME)
+    page = LeasePage(tmp_path / PAGE_FILE_NAME)
     page.write(1_000)
     lease = SharedLease(page)
     nodes.handle_started(incarnation_of(0), 1, unix_ms=0)

@@ -3,7 +3,7 @@
 from contextlib import closing
 from pathlib import Path
 
-from pycluster.files.lease_page import PAGE_NAME, LeasePage
+from pycluster.files.lease_page import PAGE_FILE_NAME, LeasePage
 from pycluster.node.replication.lease_wait import has_lease
 from pycluster.runtime import clock
 
@@ -13,7 +13,7 @@ GUARDED = b"user default on #0123 ~* &* +@all\n"
 
 def test_only_a_node_with_users_or_a_password_needs_a_lease(tmp_path: Path) -> None:
     assert has_lease(tmp_path, lambda: GUARDED), "a single-host cluster has no lease page and needs no lease"
-    with closing(LeasePage(tmp_path / PAGE_NAME)) as page:
+    with closing(LeasePage(tmp_path / PAGE_FILE_NAME)) as page:
         assert has_lease(tmp_path, lambda: OPEN)
         assert not has_lease(tmp_path, lambda: GUARDED)
         assert not has_lease(tmp_path, lambda: OPEN + b"user ada on nopass\n")

@@ -15,7 +15,7 @@ from pycluster.cluster.messages.local import MessageError, TopologyUpdate, decod
 from pycluster.cluster.messages.published_view import PublishedView
 from pycluster.cluster.topology import EMPTY_TOPOLOGY, NO_PRIMARY_YET_ERROR, build_topology
 from pycluster.cluster.view import ClusterView, Health, LinkState, Role
-from pycluster.files.lease_page import PAGE_NAME, LeasePage
+from pycluster.files.lease_page import PAGE_FILE_NAME, LeasePage
 from pycluster.node.commands.cluster_replies import LinkCounters
 from pycluster.node.member.member import FULL_COVERAGE_SETTING, Member
 from pycluster.node.replication.primary_link import PrimaryAddress
@@ -198,7 +198,7 @@ def test_lease_page_is_reopened_with_each_welcome(tmp_path: Path) -> None:
     engine = FakeEngine()
     member = Member(node_spec(0, tmp_path), 1, engine, FakeReplication(), FakeShardState())
     member.apply(served_view())
-    page = LeasePage(tmp_path / PAGE_NAME)
+    page = LeasePage(tmp_path / PAGE_FILE_NAME)
     page.write(7)
     member.apply(served_view())
     page.close()

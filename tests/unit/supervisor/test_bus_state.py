@@ -8,7 +8,7 @@ import pytest
 from pycluster.cluster.consensus.persistent_state import PersistentState
 from pycluster.cluster.controller.view_builder import build_view
 from pycluster.cluster.map.cluster_map import HostRecord
-from pycluster.files.initial_state import STATE_NAME
+from pycluster.files.initial_state import STATE_FILE_NAME
 from pycluster.files.state_file import load
 from pycluster.files.view_file import save_view
 from pycluster.supervisor.directory.bus_state import (
@@ -36,7 +36,7 @@ def directory(tmp_path: Path) -> ClusterDirectory:
 def test_truncated_missing_or_foreign_state_is_rejected_with_rebuild_hint(
     directory: ClusterDirectory,
 ) -> None:
-    path = directory.path / STATE_NAME
+    path = directory.path / STATE_FILE_NAME
     content = path.read_bytes()
     prepare_state(directory, CONFIG)
     path.write_bytes(content[:100])
@@ -71,7 +71,7 @@ def test_outdated_state_is_rejected_and_rebuilt_from_saved_view(
 def test_state_may_lag_behind_saved_view_if_there_are_other_voters(
     directory: ClusterDirectory,
 ) -> None:
-    state_file, state = load(directory.path / STATE_NAME)
+    state_file, state = load(directory.path / STATE_FILE_NAME)
     assert isinstance(state, PersistentState)
     cluster_map = state.committed_map
     other = HostRecord(host_id="f" * 40)
@@ -101,7 +101,7 @@ def test_unwritable_state_is_rejected_before_startup(
     real_open = Path.open
 
     def failing_open(path: Path, mode: str = "r", *arguments: object, **options: object) -> object:
-        if path.name == STATE_NAME and "+" in mode:
+        if path.name == STATE_FILE_NAME and "+" in mode:
             raise PermissionError(13, "Permission denied")
         return real_open(path, mode, *arguments, **options)  # type: ignore[call-overload]
 

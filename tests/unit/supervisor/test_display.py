@@ -6,7 +6,7 @@ import attrs
 import pytest
 from unit.supervisor.test_table import PRIMARY
 
-from pycluster.files.lease_page import PAGE_NAME, LeasePage
+from pycluster.files.lease_page import PAGE_FILE_NAME, LeasePage
 from pycluster.supervisor.diagnostics.hosts import lease_problem
 from pycluster.supervisor.directory.cluster_config import NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -66,7 +66,7 @@ def test_host_waiting_for_lease_reports_the_awaited_hosts(
 ) -> None:
     directory = ClusterDirectory(tmp_path)
     assert lease_problem(directory) == "", "a single host needs no lease"
-    page = LeasePage(tmp_path / PAGE_NAME)
+    page = LeasePage(tmp_path / PAGE_FILE_NAME)
     page.set_error_message("host 12345678 decides")
     page.write(None)
     assert lease_problem(directory) == "", "the only voter needs no lease"

@@ -4,7 +4,7 @@ import attrs
 from unit.cluster.plans import HOST_ID, planned_cluster_map
 
 from pycluster.cluster.map.cluster_map import HostRecord
-from pycluster.files.initial_state import STATE_NAME
+from pycluster.files.initial_state import STATE_FILE_NAME
 from pycluster.supervisor.diagnostics import event_watcher
 from pycluster.supervisor.diagnostics.events import events_between
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -48,13 +48,13 @@ async def test_primary_change_is_reported_without_failover_record(tmp_path, monk
         version=before.version + 1,
         shards=(attrs.evolve(shard, primary_id=replica.node_id, in_sync_set=()), *before.shards[1:]),
     )
-    (tmp_path / STATE_NAME).touch()
+    (tmp_path / STATE_FILE_NAME).touch()
     monkeypatch.setattr(event_watcher, "HISTORY_WAIT_MS", 0)
     watcher = event_watcher.EventWatcher(ClusterDirectory(tmp_path))
     monkeypatch.setattr(event_watcher, "load_cluster_map", lambda _directory: before)
     assert await watcher.poll() == []
-    (tmp_path / STATE_NAME).rename(tmp_path / "old")
-    (tmp_path / STATE_NAME).touch()
+    (tmp_path / STATE_FILE_NAME).rename(tmp_path / "old")
+    (tmp_path / STATE_FILE_NAME).touch()
     monkeypatch.setattr(event_watcher, "load_cluster_map", lambda _directory: after)
     (event,) = await watcher.poll()
     names = before.display_names_by_id

@@ -6,8 +6,8 @@ from typing import Any
 import attrs
 import pytest
 
-from pycluster.files.initial_state import STATE_NAME
-from pycluster.files.view_file import VIEW_NAME
+from pycluster.files.initial_state import STATE_FILE_NAME
+from pycluster.files.view_file import VIEW_FILE_NAME
 from pycluster.supervisor.commands.doctor import repair
 from pycluster.supervisor.diagnostics.checks import read_files, run_checks
 from pycluster.supervisor.diagnostics.findings import ClusterFiles, Finding, check_files, persistent_findings
@@ -45,7 +45,7 @@ def test_intact_files_have_no_findings(directory: ClusterDirectory) -> None:
 
 def test_never_started_cluster_needs_no_state_file(directory: ClusterDirectory) -> None:
     directory.bus_log.unlink()
-    (directory.path / STATE_NAME).unlink()
+    (directory.path / STATE_FILE_NAME).unlink()
     assert run_checks(directory, CONFIG, format_command) == []
 
 
@@ -53,7 +53,7 @@ def test_never_started_cluster_needs_no_state_file(directory: ClusterDirectory) 
 def test_missing_or_corrupt_state_suggests_rebuild_state(
     directory: ClusterDirectory, content: bytes | None, problem: str
 ) -> None:
-    path = directory.path / STATE_NAME
+    path = directory.path / STATE_FILE_NAME
     path.unlink()
     if content is not None:
         path.write_bytes(content)
@@ -67,17 +67,17 @@ def test_missing_state_is_not_rebuilt_if_other_hosts_may_be_running(
 ) -> None:
     config = attrs.evolve(CONFIG, bus_port=17000, bus_secret="secret")
     directory.write(config)
-    (directory.path / STATE_NAME).unlink()
+    (directory.path / STATE_FILE_NAME).unlink()
     [finding] = run_checks(directory, config, format_command)
     assert (finding.command, "up --join HOST" in finding.remedy.action) == ("", True)
     assert repair(directory, config, [finding]) == []
     assert "not rebuilt" in capsys.readouterr().err
-    assert not (directory.path / STATE_NAME).exists()
+    assert not (directory.path / STATE_FILE_NAME).exists()
 
 
 def test_unreadable_state_is_reported(directory: ClusterDirectory) -> None:
-    (directory.path / STATE_NAME).unlink()
-    (directory.path / STATE_NAME).mkdir()
+    (directory.path / STATE_FILE_NAME).unlink()
+    (directory.path / STATE_FILE_NAME).mkdir()
     [finding] = run_checks(directory, CONFIG, format_command)
     assert finding.problem == "cannot be accessed: Is a directory"
 
@@ -102,7 +102,7 @@ def test_remote_nodes_need_not_be_in_local_config(directory: ClusterDirectory) -
 
 
 def test_corrupt_saved_view_is_reported(directory: ClusterDirectory) -> None:
-    (directory.node_directory(CONFIG.nodes[1]) / VIEW_NAME).write_bytes(b"bytes")
+    (directory.node_directory(CONFIG.nodes[1]) / VIEW_FILE_NAME).write_bytes(b"bytes")
     assert finding_locations(read_files(directory, CONFIG)) == [("kept-view", "7001")]
 
 

@@ -16,7 +16,7 @@ from support.waiting import WAIT_TIMEOUT_S
 
 from pycluster.bus import process as bus
 from pycluster.bus.spec import BusSpec
-from pycluster.files.initial_state import STATE_NAME
+from pycluster.files.initial_state import STATE_FILE_NAME
 from pycluster.files.state_file import load
 from pycluster.files.state_format import to_persistent_state
 from pycluster.runtime import clock
@@ -91,7 +91,7 @@ class Host:
     def members(self) -> set[str]:
         """The node names in the cluster map, read from the bus's state file."""
         cluster_map = to_persistent_state(
-            load(self.directory.path / STATE_NAME)[1], clock.new_node_id
+            load(self.directory.path / STATE_FILE_NAME)[1], clock.new_node_id
         ).committed_map
         return {member.name for member in cluster_map.members}
 

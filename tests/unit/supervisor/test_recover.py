@@ -3,7 +3,7 @@
 import pytest
 
 from pycluster.cluster.consensus.leases import LEASE_DURATION_MS, RENEW_INTERVAL_MS
-from pycluster.files.lease_page import PAGE_NAME, LeasePage
+from pycluster.files.lease_page import PAGE_FILE_NAME, LeasePage
 from pycluster.runtime import clock
 from pycluster.supervisor.commands import recover
 
@@ -28,7 +28,7 @@ class FakeTime:
 def test_has_lease_waits_for_renewal_only_if_requested(
     tmp_path, monkeypatch, voters_until_ms, renewed, expected, waited_ms
 ):
-    page = LeasePage(tmp_path / PAGE_NAME)
+    page = LeasePage(tmp_path / PAGE_FILE_NAME)
     time = FakeTime(page, voters_until_ms)
     monkeypatch.setattr(recover, "time", time)
     monkeypatch.setattr(clock, "boottime_ms", lambda: time.now_ms)
