@@ -24,7 +24,7 @@ def current_settings(engine: SettingsEngine) -> dict[str, str]:
     return {**settings, USERS: users}
 
 
-class Baseline:
+class SettingsBaseline:
     """The settings that the cluster assigned to a node, as a baseline for detecting runtime changes.
 
     Args:
@@ -46,7 +46,7 @@ class Baseline:
             if value != self._configured[name]
         }
 
-    def differences(self, current: Mapping[str, str]) -> dict[str, str]:
+    def changed_settings(self, current: Mapping[str, str]) -> dict[str, str]:
         """Return the changed settings under their canonical names."""
         changed = {}
         for name, info in facts_by_name().items():

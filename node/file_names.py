@@ -1,7 +1,7 @@
 """Names of the node files that other processes also use."""
 
-RESTART_NAME = "restart.rdb"
+RESTART_FILE_NAME = "restart.rdb"
 """The snapshot that a node leaves for its next incarnation when no other node has the data."""
 
-RECORD_NAME = "node.json"
+NODE_RECORD_FILE_NAME = "node.json"
 """The file that records a node's id and its current process."""

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from pycluster.node._engine import read_setting
-from pycluster.node.baseline import Baseline
+from pycluster.node.baseline import SettingsBaseline
 from pycluster.node.setting_facts import facts_by_name
 from pycluster.runtime.files import replace_file
 from pycluster.runtime.redis_conf import KEPT_NAME, Directive, decode, parse, rewrite, settings_of
@@ -99,16 +99,16 @@ class SettingOverrides(NamedTuple):
     """One node's override file, which holds the settings that differ from its baseline."""
 
     directory: Path
-    baseline: Baseline
+    baseline: SettingsBaseline
 
     def record_startup_adjustments(self, actual: Mapping[str, str]) -> None:
-        """See :meth:`Baseline.record_startup_adjustments`."""
+        """See :meth:`SettingsBaseline.record_startup_adjustments`."""
         self.baseline.record_startup_adjustments(actual)
 
     def save(self, current: Mapping[str, str]) -> Collection[str]:
         """Save the changed settings and return their names. Raises `ConfigFileError` or `OSError`."""
         # Never save `replicaof`: the cluster controls replication.
-        overrides = self.baseline.differences({**current, "replicaof": ""})
+        overrides = self.baseline.changed_settings({**current, "replicaof": ""})
         save(self.directory, overrides)
         return overrides
 

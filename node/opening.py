@@ -8,7 +8,7 @@ from functools import partial
 
 from pycluster.node._engine import Engine
 from pycluster.node.acl_file import load_acl_file, log_ignored_rules
-from pycluster.node.baseline import Baseline, current_settings
+from pycluster.node.baseline import SettingsBaseline, current_settings
 from pycluster.node.kept_settings import read_kept
 from pycluster.node.spec import NodeSpec
 from pycluster.runtime.redis_conf import KEPT_NAME
@@ -18,7 +18,7 @@ log = logging.getLogger(__name__)
 CERTIFICATE_RELOAD_INTERVAL_S = "10"
 
 
-def create_member_engine(spec: NodeSpec) -> tuple[Engine, Baseline]:
+def create_member_engine(spec: NodeSpec) -> tuple[Engine, SettingsBaseline]:
     """Create a cluster node's engine, and return it with the baseline of its cluster-assigned settings.
 
     Raises:
@@ -47,7 +47,7 @@ def create_member_engine(spec: NodeSpec) -> tuple[Engine, Baseline]:
     load_acl_file(engine)
     log_ignored_rules(engine)
     engine.set_secret(spec.secret)
-    return engine, Baseline(assigned, current_settings(engine))
+    return engine, SettingsBaseline(assigned, current_settings(engine))
 
 
 def member_settings(settings: Mapping[str, str]) -> dict[str, str]:

@@ -36,7 +36,7 @@ An iteration ends immediately when a command needs Python or, with a :class:`Hos
 ready to run.
 """
 
-AWAITED_TURN_BUDGET_US = 250
+SHORT_TURN_BUDGET_US = 250
 """The shorter budget used while a task waits on the engine, for example for a replica's offset during a
 switchover.
 """
@@ -125,7 +125,7 @@ class Server:
                 self._drain(dispatcher.handle)
                 tasks.cancel_scope.cancel()
         except ExceptionGroup as group:
-            raise _engine_error(group) or group from None
+            raise _find_engine_error(group) or group from None
         finally:
             self._engine.close()
             flush_engine_log()
@@ -137,7 +137,7 @@ class Server:
             await self._load(handle)
         for task in self._tasks_after_load:
             tasks.start_soon(task)
-        await self._drive_engine(partial(self._turn_once, handle), should_continue=lambda: True)
+        await self._drive_engine(partial(self._run_one_turn, handle), should_continue=lambda: True)
 
     async def _drive_engine(self, turn: Callable[[], None], *, should_continue: Callable[[], bool]) -> None:
         if self._host_loop is not None:
@@ -147,8 +147,8 @@ class Server:
             await trio.lowlevel.wait_readable(self._engine.fileno())
             turn()
 
-    def _turn_once(self, handle: Callable[[ControlRequest], None]) -> None:
-        budget_us = AWAITED_TURN_BUDGET_US if self._turns.has_waiters else TURN_BUDGET_US
+    def _run_one_turn(self, handle: Callable[[ControlRequest], None]) -> None:
+        budget_us = SHORT_TURN_BUDGET_US if self._turns.has_waiters else TURN_BUDGET_US
         for request in self._engine.turn(budget_us=budget_us):
             handle(request)
         if self._engine.has_pubsub_changes:
@@ -205,9 +205,9 @@ class Server:
                         log.warning("received a second SIGINT: exiting immediately")
                         self._shutdown.exit_now()
                     is_interrupted = signum == signal.SIGINT
-                    shutdown_tasks.start_soon(self._shut_down_on, signum, shutdown_lock)
+                    shutdown_tasks.start_soon(self._shut_down_on_signal, signum, shutdown_lock)
 
-    async def _shut_down_on(self, signum: int, shutdown_lock: trio.Lock) -> None:
+    async def _shut_down_on_signal(self, signum: int, shutdown_lock: trio.Lock) -> None:
         setting = "shutdown-on-sigint" if signum == signal.SIGINT else "shutdown-on-sigterm"
         options = self._engine.config_get(setting)[setting].split()
         save = True if "save" in options else False if "nosave" in options else None
@@ -233,7 +233,7 @@ def prepare_process() -> None:
         log.debug("short scheduler time slices are not available: %s", exc)
 
 
-def _engine_error(group: ExceptionGroup) -> EngineError | None:
+def _find_engine_error(group: ExceptionGroup) -> EngineError | None:
     """Return the first error in `group` if it contains only `EngineError` instances, or else None."""
     first: BaseException = group
     while isinstance(first, ExceptionGroup):

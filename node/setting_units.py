@@ -6,8 +6,8 @@ from pycluster.node._engine import read_setting
 from pycluster.node.setting_facts import facts_by_name
 from pycluster.runtime.units import MICROSECONDS, format_size, parse_duration_us, parse_size
 
-_REDIS_SIZE = re.compile(r"[0-9]+[kmg]?b?", re.IGNORECASE)
-_BUFFER_LIMITS = "client-output-buffer-limit"
+_REDIS_SIZE_PATTERN = re.compile(r"[0-9]+[kmg]?b?", re.IGNORECASE)
+_BUFFER_LIMIT_SETTING = "client-output-buffer-limit"
 
 
 def to_engine_units(name: str, value: str) -> str:
@@ -19,27 +19,30 @@ def to_engine_units(name: str, value: str) -> str:
         ValueError: a duration is ambiguous, or is not a whole number of the setting's unit.
     """
     unit = facts_by_name()[name]["unit"] if name in facts_by_name() else ""
-    if name == _BUFFER_LIMITS:
+    if name == _BUFFER_LIMIT_SETTING:
         # Groups of CLASS HARD-LIMIT SOFT-LIMIT SECONDS.
         fields = enumerate(value.split(" "))
-        return " ".join(_duration(field, "s") if index % 4 == 3 else _size(field) for index, field in fields)
+        return " ".join(
+            _convert_duration(field, "s") if index % 4 == 3 else _convert_size(field)
+            for index, field in fields
+        )
     if name == "save":
         # Pairs of SECONDS CHANGES.
         fields = enumerate(value.split(" "))
-        return " ".join(field if index % 2 else _duration(field, "s") for index, field in fields)
+        return " ".join(field if index % 2 else _convert_duration(field, "s") for index, field in fields)
     if unit in MICROSECONDS:
-        return _duration(value, unit)
+        return _convert_duration(value, unit)
     if unit == "bytes" and (size_bytes := parse_size(value)) is not None:
-        return _size(value) if _accepts_size_units(name) else str(size_bytes)
+        return _convert_size(value) if _accepts_size_units(name) else str(size_bytes)
     return value
 
 
-def _size(text: str) -> str:
+def _convert_size(text: str) -> str:
     size_bytes = parse_size(text)
-    return text if size_bytes is None or _REDIS_SIZE.fullmatch(text) else format_size(size_bytes)
+    return text if size_bytes is None or _REDIS_SIZE_PATTERN.fullmatch(text) else format_size(size_bytes)
 
 
-def _duration(text: str, unit: str) -> str:
+def _convert_duration(text: str, unit: str) -> str:
     duration_us = parse_duration_us(text)
     if duration_us is None:
         return text

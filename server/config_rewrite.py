@@ -5,7 +5,7 @@ from collections.abc import Collection, Mapping
 from pathlib import Path
 
 from pycluster.node._engine import read_setting
-from pycluster.node.baseline import Baseline
+from pycluster.node.baseline import SettingsBaseline
 from pycluster.node.setting_facts import facts_by_name
 from pycluster.runtime.files import replace_file
 from pycluster.runtime.redis_conf import decode, parse, rewrite
@@ -32,7 +32,9 @@ class ConfigFile:
         self._default_directory = defaults["dir"]
         names = facts_by_name()
         given = {name: facts["default"] for name, facts in names.items()} | dict(defaults)
-        self._baseline = Baseline(given, given | {"dir": str(start.directory)} | start.as_config_get())
+        self._baseline = SettingsBaseline(
+            given, given | {"dir": str(start.directory)} | start.as_config_get()
+        )
 
     def record_startup_adjustments(self, actual: Mapping[str, str]) -> None:
         """Record the actual settings once the server is listening, since it adjusts some of them at
@@ -57,7 +59,7 @@ class ConfigFile:
             elif each.name in names:
                 file_config.apply_directive(each)
         in_file = file_config.as_config_get()
-        wanted = self._baseline.differences(current)
+        wanted = self._baseline.changed_settings(current)
         changed = {name: value for name, value in wanted.items() if self._included.get(name) != value}
         # A setting that was reset to its default keeps its line, with the new value.
         changed |= {name: current[name] for name in map(names.__getitem__, in_file) if name in current}

@@ -57,8 +57,8 @@ def load() -> None:
     with lean_imports():
         for module in PRELOADED:
             importlib.import_module(module)
-        from pycluster.node.member.preparation import prepare_members
-    prepare_members()
+        from pycluster.node.member.preparation import warm_startup_caches
+    warm_startup_caches()
 
 
 def _run_bus(spec: dict[str, Any], log_file: Path, _core: int | None) -> None:

@@ -62,7 +62,7 @@ class ClusterReplies:
         Args:
             local_address: The address that the client connected to. It replaces wildcard hosts.
         """
-        return self._cached("slots", local_address, self._slots)
+        return self._render_cached("slots", local_address, self._render_slots)
 
     def shards(self, local_address: str, offsets: Mapping[NodeId, int]) -> PlainValue:
         """``CLUSTER SHARDS``: the slots and all nodes, live or not, of each shard. The fields match Valkey 9.
@@ -73,15 +73,17 @@ class ClusterReplies:
                 reply is not cached.
         """
         shard_ids = dict.fromkeys(node.shard_id for node in (*self.view.slot_owners, *self.view.nodes))
-        return [self._shard(self.view.shard(shard_id), local_address, offsets) for shard_id in shard_ids]
+        return [
+            self._render_shard(self.view.shard(shard_id), local_address, offsets) for shard_id in shard_ids
+        ]
 
     def nodes(self, local_address: str) -> str:
         """``CLUSTER NODES``: one line per node."""
-        return str(self._cached("nodes", local_address, self._nodes))
+        return str(self._render_cached("nodes", local_address, self._render_nodes))
 
     def replicas(self, primary: NodeRecord, local_address: str) -> PlainValue:
         """``CLUSTER REPLICAS``: one line per replica of `primary`."""
-        return [self._line(replica, local_address) for replica in self.view.replicas_of(primary)]
+        return [self._format_node_line(replica, local_address) for replica in self.view.replicas_of(primary)]
 
     def links(self) -> PlainValue:
         """``CLUSTER LINKS``: the reachable nodes.
@@ -125,7 +127,7 @@ class ClusterReplies:
             "cluster_known_nodes": len(self.view.nodes),
             "cluster_size": len(self.view.slot_owners),
             "cluster_current_epoch": self.view.current_epoch,
-            "cluster_my_epoch": self._epoch(self._me),
+            "cluster_my_epoch": self._config_epoch(self._me),
             "cluster_stats_messages_sent": counters.sent_count,
             "cluster_stats_messages_received": counters.received_count,
             "total_cluster_links_buffer_limit_exceeded": 0,
@@ -136,7 +138,9 @@ class ClusterReplies:
     def _depends_on_local_address(self) -> bool:
         return not all(advertised_ip(node) for node in self.view.nodes)
 
-    def _cached(self, name: str, local_address: str, render: Callable[[str], PlainValue]) -> PlainValue:
+    def _render_cached(
+        self, name: str, local_address: str, render: Callable[[str], PlainValue]
+    ) -> PlainValue:
         key = (name, local_address if self._depends_on_local_address else "")
         if key not in self._cache:
             if len(self._cache) >= CACHED_REPLIES_MAX:
@@ -144,18 +148,18 @@ class ClusterReplies:
             self._cache[key] = render(local_address)
         return self._cache[key]
 
-    def _slots(self, local_address: str) -> PlainValue:
+    def _render_slots(self, local_address: str) -> PlainValue:
         entries: dict[SlotRange, PlainValue] = {}
         for primary in self.view.slot_owners:
             up = [replica for replica in self.view.replicas_of(primary) if not replica.is_failing]
-            members = [self._slots_node(node, local_address) for node in (primary, *up)]
+            members = [self._render_slots_node(node, local_address) for node in (primary, *up)]
             entries |= {slots: [slots.start, slots.end, *members] for slots in primary.slots}
         return [entries[slots] for slots in sorted(entries)]
 
-    def _nodes(self, local_address: str) -> str:
-        return "".join(self._line(node, local_address) + "\n" for node in self.view.nodes)
+    def _render_nodes(self, local_address: str) -> str:
+        return "".join(self._format_node_line(node, local_address) + "\n" for node in self.view.nodes)
 
-    def _line(self, node: NodeRecord, local_address: str) -> str:
+    def _format_node_line(self, node: NodeRecord, local_address: str) -> str:
         is_self = node is self._me
         primary = self.view.primary_of(node)
         flags = ["myself"] if is_self else []
@@ -173,20 +177,20 @@ class ClusterReplies:
             # changed.
             "0" if connected else str(node.changed_unix_ms),
             "0" if is_self else str(node.changed_unix_ms),
-            str(self._epoch(node)),
+            str(self._config_epoch(node)),
             "connected" if connected else "disconnected",
             *map(str, node.slots),
             # As in Redis, a node shows only its own migrating and importing slots. Tools query every node.
-            *(_open_slot(each) for each in node.open_slots if is_self),
+            *(_format_open_slot(each) for each in node.open_slots if is_self),
         )
         return " ".join(fields)
 
-    def _epoch(self, node: NodeRecord) -> int:
+    def _config_epoch(self, node: NodeRecord) -> int:
         """Return the node's config epoch. A replica reports its primary's."""
         primary = self.view.primary_of(node)
         return node.config_epoch if primary is None else primary.config_epoch
 
-    def _slots_node(self, node: NodeRecord, local_address: str) -> PlainValue:
+    def _render_slots_node(self, node: NodeRecord, local_address: str) -> PlainValue:
         # The trailing metadata map holds the addresses that are not already in the endpoint.
         metadata: dict[str, PlainValue] = {}
         if self._endpoint_type is not EndpointType.IP:
@@ -195,14 +199,16 @@ class ClusterReplies:
             metadata["hostname"] = node.announced.hostname
         return [self._endpoint(node, local_address), advertised_port(node), node.node_id, metadata]
 
-    def _shard(
+    def _render_shard(
         self, members: tuple[NodeRecord, ...], local_address: str, offsets: Mapping[NodeId, int]
     ) -> PlainValue:
         bounds = [slot for slots in members[0].slots for slot in (slots.start, slots.end)]
-        nodes = [self._shard_node(node, local_address, offsets.get(node.node_id, 0)) for node in members]
+        nodes = [
+            self._render_shard_node(node, local_address, offsets.get(node.node_id, 0)) for node in members
+        ]
         return {"slots": bounds, "nodes": nodes, "id": members[0].shard_id}
 
-    def _shard_node(self, node: NodeRecord, local_address: str, offset: int) -> PlainValue:
+    def _render_shard_node(self, node: NodeRecord, local_address: str, offset: int) -> PlainValue:
         return {
             "id": node.node_id,
             "port": advertised_port(node),
@@ -219,7 +225,7 @@ class ClusterReplies:
         return local_address if host == "" else host
 
 
-def _open_slot(opened: OpenSlot) -> str:
+def _format_open_slot(opened: OpenSlot) -> str:
     return f"[{opened.slot}{'-<-' if opened.is_import else '->-'}{opened.peer_id}]"
 
 

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
-PENDING_MAX = 1_000
+PENDING_HANDLERS_MAX = 1_000
 """Maximum number of pending async handlers. Further such commands fail immediately."""
 
 
@@ -58,7 +58,7 @@ class CommandDispatcher:
         else:
             if not isawaitable(result):
                 self._reply(request.id, to_reply(result))
-            elif rejection := self._async_rejection(request):
+            elif rejection := self._async_rejection_error(request):
                 # Close the coroutine to avoid a "never awaited" warning.
                 getattr(result, "close", lambda: None)()
                 self._reply(request.id, Reply.error(rejection))
@@ -68,7 +68,7 @@ class CommandDispatcher:
                 self._last_command_done[request.client_id] = done
                 self._tasks.start_soon(self._reply_later, request, result, previous_done, done)
 
-    def _async_rejection(self, request: ControlRequest) -> str:
+    def _async_rejection_error(self, request: ControlRequest) -> str:
         """Return the error for an async command that must be rejected, or an empty string."""
         if request.is_from_script:
             # A script or transaction blocks all clients, and the command might wait for those clients in
@@ -77,7 +77,7 @@ class CommandDispatcher:
             return f"ERR {name} is a blocking command and cannot be called from a script"
         return (
             "ERR too many administrative commands are pending on this node"
-            if self._pending_count >= PENDING_MAX
+            if self._pending_count >= PENDING_HANDLERS_MAX
             else ""
         )
 

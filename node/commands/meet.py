@@ -37,12 +37,12 @@ class MeetCommand:
         if not (0 < int(port) <= PORT_MAX and 0 < int(bus_port) <= PORT_MAX):
             raise CommandError(f"ERR Invalid node address specified: {host}:{port}")
         request = {"t": "Meet", "host": host, "bus_port": int(bus_port)}
-        if problem := await request_from_supervisor(self._directory, request):
+        if problem := await send_supervisor_request(self._directory, request):
             raise CommandError(f"ERR {problem}")
         return OK
 
 
-async def request_from_supervisor(directory: Path, request: Mapping[str, object]) -> str:
+async def send_supervisor_request(directory: Path, request: Mapping[str, object]) -> str:
     """Send a request to the cluster's supervisor. Return an error message, or an empty string on success."""
     try:
         await request_supervisor(directory, request)

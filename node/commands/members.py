@@ -22,7 +22,7 @@ class Membership(Protocol):
     success.
     """
 
-    async def move(self, shard_id: ShardId) -> str:
+    async def move_to_shard(self, shard_id: ShardId) -> str:
         """Move this replica to another shard."""
 
     async def create_shard(self, shard_id: ShardId) -> str:
@@ -58,7 +58,7 @@ class MemberCommands:
         self._shut_down = shut_down
         self._has_been_reset = trio.Event()
 
-    async def run(self) -> None:
+    async def shut_down_on_reset(self) -> None:
         """Wait for ``CLUSTER RESET``, then shut the node down."""
         await self._has_been_reset.wait()
         if problem := await self._shut_down():
@@ -90,7 +90,7 @@ class MemberCommands:
         if primary.shard_id == me.shard_id:
             return OK
         if me.role is Role.REPLICA:
-            return _ok_or_raise(await self._membership.move(primary.shard_id))
+            return _ok_or_raise(await self._membership.move_to_shard(primary.shard_id))
         if me.slots or self._keys_count():
             raise CommandError("ERR To set a master the node must be empty and without assigned slots.")
         return _ok_or_raise(await self._membership.demote_into_shard(primary.shard_id))

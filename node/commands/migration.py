@@ -85,7 +85,7 @@ class MigrationCommands:
         """Return the handlers by command name."""
         return {
             "CLUSTER MIGRATESLOTS": self.migrate_slots,
-            "CLUSTER GETSLOTMIGRATIONS": self.migrations,
+            "CLUSTER GETSLOTMIGRATIONS": self.get_slot_migrations,
             "CLUSTER CANCELSLOTMIGRATIONS": self.cancel,
         }
 
@@ -131,7 +131,7 @@ class MigrationCommands:
             self._tasks.start_soon(self._run_job, job)
         return OK
 
-    def migrations(self, _call: CommandCall) -> CommandReply:
+    def get_slot_migrations(self, _call: CommandCall) -> CommandReply:
         """``CLUSTER GETSLOTMIGRATIONS``: list migrations, newest first."""
         return [job.to_reply() for job in self._jobs]
 

@@ -10,7 +10,7 @@ from pycluster.node.replication.primary_link import PrimaryAddress, PrimaryLink
 from pycluster.node.replies import OK, CommandError, CommandReply, SimpleString
 from pycluster.runtime.bind import PORT_MAX
 
-_NUMBER = re.compile(rb"-?(0|[1-9][0-9]{0,18})")
+_INTEGER_PATTERN = re.compile(rb"-?(0|[1-9][0-9]{0,18})")
 
 
 class ReplicationCommands:
@@ -57,7 +57,7 @@ def parse_address(call: CommandCall) -> PrimaryAddress | None:
     host, port = call.arguments
     if (host.lower(), port.lower()) == (b"no", b"one"):
         return None
-    if not _NUMBER.fullmatch(port) or not 0 <= int(port) <= PORT_MAX:
+    if not _INTEGER_PATTERN.fullmatch(port) or not 0 <= int(port) <= PORT_MAX:
         raise CommandError("ERR Invalid master port")
     return PrimaryAddress(host.decode("utf-8", "surrogateescape"), int(port))
 
@@ -82,6 +82,6 @@ def _parse_failover_request(args: list[bytes]) -> FailoverRequest:
 
 
 def _parse_integer(arg: bytes) -> int:
-    if not _NUMBER.fullmatch(arg) or not -(2**63) <= int(arg) < 2**63:
+    if not _INTEGER_PATTERN.fullmatch(arg) or not -(2**63) <= int(arg) < 2**63:
         raise CommandError("ERR value is not an integer or out of range")
     return int(arg)

@@ -16,7 +16,7 @@ from pycluster.node.commands.handling import CommandCall, HandlerTable
 from pycluster.node.replies import CommandError, CommandReply, PlainValue, SimpleString
 from pycluster.runtime.text import split_on_spaces
 
-NAMES_SETTING = "sentinel-master-names"
+MASTER_NAMES_SETTING = "sentinel-master-names"
 _IDLE_LINK_FIELDS = {
     "link-pending-commands": "0",
     "link-refcount": "1",
@@ -54,34 +54,34 @@ class SentinelCommands:
             "SENTINEL REPLICAS": self.replicas,
             "SENTINEL SLAVES": self.replicas,
             "SENTINEL SENTINELS": self.sentinels,
-            "SENTINEL GET-MASTER-ADDR-BY-NAME": self.address,
-            "SENTINEL GET-PRIMARY-ADDR-BY-NAME": self.address,
+            "SENTINEL GET-MASTER-ADDR-BY-NAME": self.get_master_addr_by_name,
+            "SENTINEL GET-PRIMARY-ADDR-BY-NAME": self.get_master_addr_by_name,
             "SENTINEL CKQUORUM": self.check_quorum,
         }
 
     def masters(self, call: CommandCall) -> CommandReply:
         """``SENTINEL MASTERS``: the primary, once for each configured master name."""
-        return [self._primary(name, call) for name in master_names(self._settings)]
+        return [self._describe_primary(name, call) for name in master_names(self._settings)]
 
     def master(self, call: CommandCall) -> CommandReply:
         """``SENTINEL MASTER name``"""
-        return self._primary(call.arguments[0], call)
+        return self._describe_primary(call.arguments[0], call)
 
     def my_id(self, _call: CommandCall) -> CommandReply:
         """``SENTINEL MYID``: the ID of this node."""
         return self._me.node_id
 
-    def address(self, call: CommandCall) -> CommandReply:
+    def get_master_addr_by_name(self, call: CommandCall) -> CommandReply:
         """``SENTINEL GET-MASTER-ADDR-BY-NAME name``"""
         me = self._me
-        return [_address(me, me, call), str(me.plain_port)]
+        return [_address_for_client(me, me, call), str(me.plain_port)]
 
     def replicas(self, call: CommandCall) -> CommandReply:
         """``SENTINEL REPLICAS name``: the replicas, each with its own node port."""
         me, cluster_state = self._me, self._cluster_state()
         offsets = cluster_state.offsets()
         replicas = [node for node in cluster_state.replies.view.shard(me.shard_id) if not _is_primary(node)]
-        return [self._replica(node, call, offsets.get(node.node_id, 0)) for node in replicas]
+        return [self._describe_replica(node, call, offsets.get(node.node_id, 0)) for node in replicas]
 
     def sentinels(self, call: CommandCall) -> CommandReply:
         """``SENTINEL SENTINELS name``: the plain port of every other host that has a node of this shard."""
@@ -89,7 +89,7 @@ class SentinelCommands:
         return [
             {
                 "name": node.node_id,
-                "ip": _address(node, me, call),
+                "ip": _address_for_client(node, me, call),
                 "port": str(node.plain_port),
                 "runid": node.node_id,
                 "flags": _flags(node, "sentinel"),
@@ -111,14 +111,14 @@ class SentinelCommands:
         )
         return SimpleString(f"OK {usable} usable Sentinels. Quorum and failover authorization can be reached")
 
-    def _primary(self, name: str | bytes, call: CommandCall) -> PlainValue:
+    def _describe_primary(self, name: str | bytes, call: CommandCall) -> PlainValue:
         me, view = self._me, self._view
         primary = next(filter(_is_primary, view.shard(me.shard_id)), None)
         other_hosts_count = len(_one_node_per_other_host(view, me))
         replicas = str(len(view.shard(me.shard_id)) - (primary is not None))
         return {
             "name": name,
-            "ip": _address(me, me, call),
+            "ip": _address_for_client(me, me, call),
             "port": str(me.plain_port),
             "runid": "" if primary is None else primary.run_id or "",
             "flags": "s_down,o_down,master" if primary is None else _flags(primary, "master"),
@@ -135,10 +135,10 @@ class SentinelCommands:
             "parallel-syncs": replicas,
         }
 
-    def _replica(self, node: NodeRecord, call: CommandCall, offset: int) -> PlainValue:
+    def _describe_replica(self, node: NodeRecord, call: CommandCall, offset: int) -> PlainValue:
         # Report only in-sync replicas as ready: a new replica is empty, so every read from it would miss.
         me, is_linked = self._me, node.health is Health.ONLINE and node.is_in_sync
-        ip, port = _address(node, me, call), str(advertised_port(node))
+        ip, port = _address_for_client(node, me, call), str(advertised_port(node))
         return {
             "name": f"{ip}:{port}",
             "ip": ip,
@@ -152,7 +152,7 @@ class SentinelCommands:
             "role-reported-time": "0",
             "master-link-down-time": "0",
             "master-link-status": "ok" if is_linked else "err",
-            "master-host": _address(me, me, call),
+            "master-host": _address_for_client(me, me, call),
             "master-port": str(me.plain_port),
             "slave-priority": "100",
             "slave-repl-offset": str(offset),
@@ -179,26 +179,26 @@ class SentinelCommands:
 
 def master_names(settings: Settings) -> list[str]:
     """Return the master names under which applications look up the primary."""
-    return split_on_spaces(settings.config_get(NAMES_SETTING)[NAMES_SETTING])
+    return split_on_spaces(settings.config_get(MASTER_NAMES_SETTING)[MASTER_NAMES_SETTING])
 
 
-def known_address(node: NodeRecord) -> str:
+def client_independent_address(node: NodeRecord) -> str:
     """Return an address of `node` that is valid for every client, or an empty string if none is known."""
     return advertised_ip(node) or ("" if node.bus_host in WILDCARD_HOSTS else node.bus_host)
 
 
-def _address(node: NodeRecord, me: NodeRecord, call: CommandCall) -> str:
+def _address_for_client(node: NodeRecord, me: NodeRecord, call: CommandCall) -> str:
     """Return a node's address for this client. For a local node, this is the address that the client
     connected to.
     """
     # A Unix socket connection has no IP address, but its client is on this host.
     local_address = call.local_address or advertised_ip(me) or ("::1" if me.host == "::" else "127.0.0.1")
-    if _host(node) == _host(me):
+    if _bus_address(node) == _bus_address(me):
         return node.announced.ip or local_address
-    return known_address(node) or local_address
+    return client_independent_address(node) or local_address
 
 
-def _host(node: NodeRecord) -> tuple[str, int]:
+def _bus_address(node: NodeRecord) -> tuple[str, int]:
     return node.bus_host, node.bus_port
 
 
@@ -206,7 +206,11 @@ def _one_node_per_other_host(view: ClusterView, me: NodeRecord) -> list[NodeReco
     """Return one node of the shard from each other host that has any."""
     # Online nodes sort last and win, so a host is reported down only if all of its nodes are.
     nodes = sorted(view.shard(me.shard_id), key=lambda node: node.health is Health.ONLINE)
-    return [node for host, node in {_host(node): node for node in nodes}.items() if host != _host(me)]
+    return [
+        node
+        for host, node in {_bus_address(node): node for node in nodes}.items()
+        if host != _bus_address(me)
+    ]
 
 
 def _is_primary(node: NodeRecord) -> bool:

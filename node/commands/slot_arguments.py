@@ -10,12 +10,12 @@ from pycluster.cluster.view import ClusterView, NodeRecord, Role
 from pycluster.node.replies import CommandError
 
 # Redis is stricter than `int`: it rejects "+1", "01" and "1 ".
-_INTEGER = re.compile(rb"-?[1-9][0-9]{0,18}|0")
+_INTEGER_PATTERN = re.compile(rb"-?[1-9][0-9]{0,18}|0")
 
 
 def parse_integer(argument: bytes) -> int | None:
     """Parse a signed 64-bit integer, or return None if the argument is not one."""
-    number = int(argument) if _INTEGER.fullmatch(argument) else None
+    number = int(argument) if _INTEGER_PATTERN.fullmatch(argument) else None
     return number if number is not None and -(2**63) <= number < 2**63 else None
 
 
@@ -42,7 +42,7 @@ def parse_range(
     return range(start, end + 1)
 
 
-def slots_to_change(view: ClusterView, requested: Iterable[int], *, are_owned: bool) -> tuple[SlotRange, ...]:
+def validate_slots(view: ClusterView, requested: Iterable[int], *, are_owned: bool) -> tuple[SlotRange, ...]:
     """Validate and compress the slots that a command names.
 
     Raises `CommandError` unless all are assigned (if `are_owned`) or all are unassigned.
@@ -72,18 +72,18 @@ def primary_by_id(view: ClusterView, argument: bytes, *, unknown_prefix: str) ->
 
 
 @attrs.frozen
-class Migration:
+class MigrationClause:
     """The slots and the target node of one CLUSTER MIGRATESLOTS clause."""
 
     slots: tuple[SlotRange, ...]
     target: NodeRecord
 
 
-def parse_migrations(arguments: Sequence[bytes], view: ClusterView, me: NodeRecord) -> list[Migration]:
+def parse_migrations(arguments: Sequence[bytes], view: ClusterView, me: NodeRecord) -> list[MigrationClause]:
     """Parse one or more ``SLOTSRANGE first last [first last ...] NODE
     node-id`` clauses. Raises `CommandError`.
     """
-    migrations: list[Migration] = []
+    migrations: list[MigrationClause] = []
     rest = list(arguments)
     taken: set[int] = set()
     while rest:
@@ -98,7 +98,9 @@ def parse_migrations(arguments: Sequence[bytes], view: ClusterView, me: NodeReco
         taken |= slots
         if len(rest) < 2 or rest.pop(0).upper() != b"NODE":
             raise CommandError("ERR syntax error")
-        migrations.append(Migration(compress_to_ranges(slots), _target(rest.pop(0), view, me)))
+        migrations.append(
+            MigrationClause(compress_to_ranges(slots), _parse_target_node(rest.pop(0), view, me))
+        )
     return migrations
 
 
@@ -132,7 +134,7 @@ def _take_ranges(rest: list[bytes], view: ClusterView) -> list[range]:
     return ranges
 
 
-def _target(argument: bytes, view: ClusterView, me: NodeRecord) -> NodeRecord:
+def _parse_target_node(argument: bytes, view: ClusterView, me: NodeRecord) -> NodeRecord:
     text = argument.decode("utf-8", "replace")
     if len(argument) != len(me.node_id):
         raise CommandError(f"ERR Invalid node name: {text}")

@@ -24,7 +24,7 @@ from pycluster.node.commands.slot_arguments import (
     parse_range,
     parse_slot,
     primary_by_id,
-    slots_to_change,
+    validate_slots,
 )
 from pycluster.node.replies import OK, CommandError, CommandReply
 
@@ -32,7 +32,7 @@ SETSLOT_TIMEOUT_MS = 2_000
 """The default timeout of SETSLOT, as in Valkey."""
 
 
-class SlotKeys(Protocol):
+class KeyCounter(Protocol):
     """The subset of the engine API that counts keys."""
 
     def count_keys_in_slot(self, slot: int) -> int:
@@ -50,7 +50,7 @@ class SlotCommands:
     """Handlers that change slot assignments, based on the node's current view."""
 
     def __init__(
-        self, cluster_state: Callable[[], ClusterState], keys: SlotKeys, request_change: RequestSlotChange
+        self, cluster_state: Callable[[], ClusterState], keys: KeyCounter, request_change: RequestSlotChange
     ) -> None:
         self._cluster_state = cluster_state
         self._keys = keys
@@ -69,26 +69,30 @@ class SlotCommands:
 
     async def add_slots(self, call: CommandCall) -> CommandReply:
         """``CLUSTER ADDSLOTS slot [slot ...]``"""
-        return await self._add([parse_slot(argument) for argument in call.arguments])
+        return await self._add_slots([parse_slot(argument) for argument in call.arguments])
 
     async def add_slots_range(self, call: CommandCall) -> CommandReply:
         """``CLUSTER ADDSLOTSRANGE first last [first last ...]``"""
-        return await self._add(_ranges(call, "addslotsrange"))
+        return await self._add_slots(_parse_slot_ranges(call, "addslotsrange"))
 
     async def delete_slots(self, call: CommandCall) -> CommandReply:
         """``CLUSTER DELSLOTS slot [slot ...]``"""
-        return await self._delete([parse_slot(argument) for argument in call.arguments])
+        return await self._delete_slots([parse_slot(argument) for argument in call.arguments])
 
     async def delete_slots_range(self, call: CommandCall) -> CommandReply:
         """``CLUSTER DELSLOTSRANGE first last [first last ...]``"""
-        return await self._delete(_ranges(call, "delslotsrange"))
+        return await self._delete_slots(_parse_slot_ranges(call, "delslotsrange"))
 
     async def flush_slots(self, _call: CommandCall) -> CommandReply:
         """``CLUSTER FLUSHSLOTS``"""
         if self._keys.dbsize():
             raise CommandError("ERR DB must be empty to perform CLUSTER FLUSHSLOTS.")
         slots = self._me.slots
-        return _ok_or_raise(await self._change(unassign=[UnassignSlots(slots=slots)])) if slots else OK
+        return (
+            _ok_or_raise(await self._request_slot_change(unassign=[UnassignSlots(slots=slots)]))
+            if slots
+            else OK
+        )
 
     async def set_slot(self, call: CommandCall) -> CommandReply:
         """``CLUSTER SETSLOT slot <MIGRATING id | IMPORTING id | NODE id | STABLE> [TIMEOUT milliseconds]``"""
@@ -97,45 +101,51 @@ class SlotCommands:
         slot, action, rest = parse_slot(call.arguments[0]), call.arguments[1].upper(), call.arguments[2:]
         if action == b"STABLE":
             closed = CloseSlots(shard_id=self._me.shard_id, slots=(SlotRange(slot, slot),))
-            return await _run_with_timeout(_timeout_ms(rest), partial(self._change, close=[closed]))
+            return await _run_with_timeout(
+                _parse_timeout_ms(rest), partial(self._request_slot_change, close=[closed])
+            )
         if not rest or action not in (b"MIGRATING", b"IMPORTING", b"NODE"):
             raise CommandError("ERR Invalid CLUSTER SETSLOT action or number of arguments. Try CLUSTER HELP")
         if action == b"NODE":
             target = primary_by_id(self._view, rest[0], unknown_prefix="Unknown node")
             if self._owns(slot) and target.node_id != self._me.node_id:
                 self._check_empty(slot)
-            return await _run_with_timeout(_timeout_ms(rest[1:]), partial(self._assign, slot, target))
+            return await _run_with_timeout(
+                _parse_timeout_ms(rest[1:]), partial(self._assign_slot, slot, target)
+            )
         is_import = action == b"IMPORTING"
         if self._owns(slot) is is_import:
             phrase = "already the owner" if is_import else "not the owner"
             raise CommandError(f"ERR I'm {phrase} of hash slot {slot}")
         other = primary_by_id(self._view, rest[0], unknown_prefix="I don't know about node")
         opened = _open_slot_change(self._me, slot, other, is_import=is_import)
-        return await _run_with_timeout(_timeout_ms(rest[1:]), partial(self._change, open=[opened]))
+        return await _run_with_timeout(
+            _parse_timeout_ms(rest[1:]), partial(self._request_slot_change, open=[opened])
+        )
 
-    async def _assign(self, slot: int, target: NodeRecord) -> str:
+    async def _assign_slot(self, slot: int, target: NodeRecord) -> str:
         """Assign a slot to `target`, which has already received all of its keys, if there were any."""
         slots = (SlotRange(slot, slot),)
         me, owner = self._me, self._view.owner_of(slot)
         if owner is not None and owner.node_id == target.node_id:
-            if not _is_open(owner, slot):
+            if not _is_slot_open(owner, slot):
                 # Already assigned: tools send the same command to each node in turn.
                 return ""
-            return await self._change(close=[CloseSlots(shard_id=target.shard_id, slots=slots)])
-        if self._owns(slot) and not _is_open(target, slot):
+            return await self._request_slot_change(close=[CloseSlots(shard_id=target.shard_id, slots=slots)])
+        if self._owns(slot) and not _is_slot_open(target, slot):
             # Mark the slot as migrating, so that it gets no new keys here and is still empty when it is
             # reassigned.
             opened = (
                 _open_slot_change(me, slot, target, is_import=False),
                 _open_slot_change(target, slot, me, is_import=True),
             )
-            if problem := await self._change(open=opened):
+            if problem := await self._request_slot_change(open=opened):
                 return problem
             if self._keys.count_keys_in_slot(slot):
                 closed = [CloseSlots(shard_id=each.shard_id, slots=slots) for each in (me, target)]
-                await self._change(close=closed)
+                await self._request_slot_change(close=closed)
                 self._check_empty(slot)
-        problem = await self._change(assign=[AssignSlots(shard_id=target.shard_id, slots=slots)])
+        problem = await self._request_slot_change(assign=[AssignSlots(shard_id=target.shard_id, slots=slots)])
         # Another node may have handled the same command concurrently.
         owner = self._view.owner_of(slot)
         return "" if owner is not None and owner.node_id == target.node_id else problem
@@ -147,19 +157,19 @@ class SlotCommands:
                 "slot."
             )
 
-    async def _add(self, slots: Iterable[int]) -> CommandReply:
-        ranges = slots_to_change(self._view, slots, are_owned=False)
+    async def _add_slots(self, slots: Iterable[int]) -> CommandReply:
+        ranges = validate_slots(self._view, slots, are_owned=False)
         if self._me.role is Role.REPLICA:
             raise CommandError("ERR Slots can only be assigned to a primary, and this node is a replica")
         return _ok_or_raise(
-            await self._change(assign=[AssignSlots(shard_id=self._me.shard_id, slots=ranges)])
+            await self._request_slot_change(assign=[AssignSlots(shard_id=self._me.shard_id, slots=ranges)])
         )
 
-    async def _delete(self, slots: Iterable[int]) -> CommandReply:
-        ranges = slots_to_change(self._view, slots, are_owned=True)
-        return _ok_or_raise(await self._change(unassign=[UnassignSlots(slots=ranges)]))
+    async def _delete_slots(self, slots: Iterable[int]) -> CommandReply:
+        ranges = validate_slots(self._view, slots, are_owned=True)
+        return _ok_or_raise(await self._request_slot_change(unassign=[UnassignSlots(slots=ranges)]))
 
-    async def _change(
+    async def _request_slot_change(
         self,
         *,
         unassign: Iterable[UnassignSlots] = (),
@@ -185,7 +195,7 @@ class SlotCommands:
         return any(slot in slots for slots in self._me.slots)
 
 
-def _ranges(call: CommandCall, name: str) -> Iterator[int]:
+def _parse_slot_ranges(call: CommandCall, name: str) -> Iterator[int]:
     """Return the slots of all ranges in the arguments."""
     if len(call.arguments) % 2:
         raise CommandError(f"ERR wrong number of arguments for 'cluster|{name}' command")
@@ -198,11 +208,11 @@ def _open_slot_change(node: NodeRecord, slot: int, other: NodeRecord, *, is_impo
     return OpenSlots(shard_id=node.shard_id, slots=(opened,))
 
 
-def _is_open(node: NodeRecord, slot: int) -> bool:
+def _is_slot_open(node: NodeRecord, slot: int) -> bool:
     return any(opened.slot == slot for opened in node.open_slots)
 
 
-def _timeout_ms(options: Sequence[bytes]) -> int:
+def _parse_timeout_ms(options: Sequence[bytes]) -> int:
     """Parse ``TIMEOUT milliseconds`` from the options as Valkey does. 0 means no timeout."""
     timeout_ms = SETSLOT_TIMEOUT_MS
     for index, option in enumerate(options):

@@ -55,14 +55,14 @@ from pycluster.runtime.frames import FrameError, FrameStream
 
 log = logging.getLogger(__name__)
 
-RECONNECT_FIRST_MS = 10
+RECONNECT_INITIAL_MS = 10
 RECONNECT_MAX_MS = 200
 STATUS_INTERVAL_MS = 5_000
 """How often a node reports its stats. The interval is long so that an idle node stays idle."""
 FINAL_SEND_TIMEOUT_S = 1.0
 """Timeout for sending a cancellation or final message to a bus that is not reading."""
 
-BUS_DISCONNECTED = "not connected to the bus"
+BUS_DISCONNECTED_ERROR = "not connected to the bus"
 
 
 class LinkedMember(Protocol):
@@ -100,7 +100,7 @@ class LinkedShardState(Protocol):
     def changed(self) -> trio.Event:
         """Set when there may be new state to report."""
 
-    def data(self) -> ReplicationState | None:
+    def replication_state(self) -> ReplicationState | None:
         """Return the replication state to report to the bus."""
 
     def handle_directive(self, directive: NodeDirective | ExportDirective) -> None:
@@ -113,7 +113,7 @@ class _PendingRequest:
     def __init__(self, on_progress: Callable[[TransferProgress], None]) -> None:
         self.on_progress = on_progress
         self.completed = trio.Event()
-        self.problem = BUS_DISCONNECTED
+        self.problem = BUS_DISCONNECTED_ERROR
 
 
 class _LinkLostError(Exception):
@@ -154,7 +154,7 @@ class BusLink:
         self._pubsub = pubsub
         self._shard_state = shard_state
         self._rng = rng
-        self._delay_ms = RECONNECT_FIRST_MS
+        self._delay_ms = RECONNECT_INITIAL_MS
         self._sent_hello: NodeHello | None = None
         self._frames: FrameStream | None = None
         self._pending: dict[int, _PendingRequest] = {}
@@ -179,7 +179,7 @@ class BusLink:
             )
         )
 
-    async def move(self, shard_id: ShardId) -> str:
+    async def move_to_shard(self, shard_id: ShardId) -> str:
         """Move this replica to another shard.
 
         Waits for the outcome, then returns an error message, or an empty string on success.
@@ -187,20 +187,20 @@ class BusLink:
         return await self._request(lambda number: MoveRequest(request_id=number, shard_id=shard_id))
 
     async def create_shard(self, shard_id: ShardId) -> str:
-        """Make this replica the primary of a new shard without slots. The result is as for :meth:`move`."""
+        """Make this replica the primary of a new shard without slots. The result is as for :meth:`move_to_shard`."""
         return await self._request(
             lambda number: MoveRequest(request_id=number, shard_id=shard_id, creates_shard=True)
         )
 
     async def demote_into_shard(self, shard_id: ShardId) -> str:
-        """Make this empty primary a replica in another shard. The result is as for :meth:`move`."""
+        """Make this empty primary a replica in another shard. The result is as for :meth:`move_to_shard`."""
         node_id = self._member.hello.node_id
         return await self._request(
             lambda number: JoinShard(request_id=number, node_id=node_id, shard_id=shard_id)
         )
 
     async def forget(self, node_id: NodeId) -> str:
-        """Remove a node from the cluster. The result is as for :meth:`move`."""
+        """Remove a node from the cluster. The result is as for :meth:`move_to_shard`."""
         return await self._request(lambda number: ForgetNode(request_id=number, node_id=node_id))
 
     async def change_slots(self, make_request: Callable[[int], ChangeSlots]) -> str:
@@ -243,14 +243,14 @@ class BusLink:
         on_progress: Callable[[TransferProgress], None] = lambda _progress: None,
     ) -> str:
         if self._frames is None:
-            return BUS_DISCONNECTED
+            return BUS_DISCONNECTED_ERROR
         number = self._sent_count
         self._pending[number] = pending = _PendingRequest(on_progress)
         try:
             await self._send(self._frames, make_request(number))
             await pending.completed.wait()
         except trio.BrokenResourceError:
-            return BUS_DISCONNECTED
+            return BUS_DISCONNECTED_ERROR
         finally:
             del self._pending[number]
         return pending.problem
@@ -291,7 +291,7 @@ class BusLink:
         """Whether this is the first failure since the last welcome. Repeated failures are logged at debug
         level.
         """
-        return self._delay_ms == RECONNECT_FIRST_MS
+        return self._delay_ms == RECONNECT_INITIAL_MS
 
     async def _run_connection(self) -> None:
         """Connect to the bus and exchange messages until the connection is lost.
@@ -304,8 +304,8 @@ class BusLink:
                 self._sent_hello = self._member.hello
                 await self._send(frames, self._sent_hello)
                 self._member.apply(await self._receive_welcome(frames))
-                self._delay_ms = RECONNECT_FIRST_MS
-                await self._receive_views(frames)
+                self._delay_ms = RECONNECT_INITIAL_MS
+                await self._exchange_messages(frames)
         except (OSError, trio.BrokenResourceError, FrameError, MessageError) as exc:
             reason = (isinstance(exc, OSError) and exc.strerror) or str(exc) or type(exc).__name__
             raise _LinkLostError(reason) from exc
@@ -330,15 +330,15 @@ class BusLink:
                     f"the bus replied to the hello with an unexpected {type(message).__name__}"
                 )
 
-    async def _receive_views(self, frames: FrameStream) -> None:
+    async def _exchange_messages(self, frames: FrameStream) -> None:
         async with trio.open_nursery() as tasks:
             tasks.start_soon(self._send_status, frames)
             tasks.start_soon(self._send_pubsub, frames)
-            tasks.start_soon(self._send_data, frames)
+            tasks.start_soon(self._send_replication_state, frames)
             self._frames = frames
             try:
                 # Raise the error outside the nursery, which would wrap it in an exception group.
-                error = await self._apply_views(frames)
+                error = await self._handle_messages(frames)
             finally:
                 self._frames = None
                 for pending in self._pending.values():
@@ -346,7 +346,7 @@ class BusLink:
             tasks.cancel_scope.cancel()
         raise error
 
-    async def _apply_views(self, frames: FrameStream) -> Exception:
+    async def _handle_messages(self, frames: FrameStream) -> Exception:
         """Handle incoming messages, and return the error that ended the connection."""
         try:
             while True:
@@ -386,11 +386,11 @@ class BusLink:
                 await self._send(frames, self._member.status)
                 await trio.sleep(STATUS_INTERVAL_MS / 1_000)
 
-    async def _send_data(self, frames: FrameStream) -> None:
+    async def _send_replication_state(self, frames: FrameStream) -> None:
         with suppress(trio.BrokenResourceError):
             while True:
                 changed = self._shard_state.changed
-                if (data := self._shard_state.data()) is not None:
+                if (data := self._shard_state.replication_state()) is not None:
                     await self._send(frames, ReplicationStateUpdate(data=data))
                 await changed.wait()
 

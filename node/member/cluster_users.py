@@ -18,11 +18,11 @@ from pycluster.runtime.user_lines import DEFAULT_USER, USER_SETTING_PREFIX
 
 log = logging.getLogger(__name__)
 
-NO_PERMISSIONS = "reset"
+NO_PERMISSIONS_RULES = "reset"
 """The rules for a user that cannot log in and has no permissions."""
 
 
-class ClosingEngine(AclEngine, Protocol):
+class UserConnectionsEngine(AclEngine, Protocol):
     """The subset of the engine API that manages users and their connections. See ``Engine``."""
 
     def close_clients_of(self, user: bytes) -> None:
@@ -40,7 +40,7 @@ class ClusterUsers:
         versions: The version of each cluster-wide user at node startup, by its name in the cluster map.
     """
 
-    def __init__(self, engine: ClosingEngine, versions: Mapping[str, int]) -> None:
+    def __init__(self, engine: UserConnectionsEngine, versions: Mapping[str, int]) -> None:
         self._engine = engine
         self._versions = dict(versions)
 
@@ -63,7 +63,7 @@ class ClusterUsers:
         # rules are rejected.
         is_default_changed = bool(rules.get(DEFAULT_USER))
         self._set_rules(
-            dict.fromkeys(rules, "") | ({DEFAULT_USER: NO_PERMISSIONS} if is_default_changed else {})
+            dict.fromkeys(rules, "") | ({DEFAULT_USER: NO_PERMISSIONS_RULES} if is_default_changed else {})
         )
         if is_default_changed:
             self._engine.close_clients_of(DEFAULT_USER.encode())

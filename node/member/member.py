@@ -23,7 +23,7 @@ from pycluster.cluster.view import AnnouncedAddress, ClusterView, NodeId, NodeRe
 from pycluster.files.lease_page import PAGE_FILE_NAME
 from pycluster.node.commands.cluster import ClusterState
 from pycluster.node.commands.cluster_replies import ClusterReplies, LinkCounters
-from pycluster.node.file_names import RECORD_NAME
+from pycluster.node.file_names import NODE_RECORD_FILE_NAME
 from pycluster.node.replication.import_link import MigrationTarget
 from pycluster.node.replication.primary_link import PrimaryAddress
 from pycluster.node.replication.unix_link import LocalPeer
@@ -90,7 +90,7 @@ class ShardState(Protocol):
     def is_fenced(self) -> bool:
         """Whether the node is fenced, so that it must not replicate from any primary."""
 
-    def handle_entry(
+    def apply_shard_entry(
         self, entry_version: int, primary_run_id: RunId | None, in_sync_set: Sequence[RunId]
     ) -> None:
         """Apply the primary and the in-sync set from the cluster map."""
@@ -192,18 +192,20 @@ class Member:
     def cluster_state(self, counters: LinkCounters) -> ClusterState:
         """Return the state from which ``CLUSTER`` commands reply. ``counters`` come from the bus link."""
         return ClusterState(
-            replies=self._replies,
+            replies=self._cluster_replies,
             has_view=self._has_view,
             serving=self._topology.down_reason is None,
             counters=counters,
-            offsets=self._offsets,
+            offsets=self._replication_offsets,
             has_left=self._has_left,
         )
 
     def shard_peers(self) -> dict[NodeId, tuple[str, int]]:
         """Return the replication addresses of the other nodes in this shard."""
         peers = (
-            node for node in self._view.shard_nodes(self._me.shard_id) if node.node_id != self._spec.node_id
+            node
+            for node in self._view.shard_nodes(self._own_record.shard_id)
+            if node.node_id != self._spec.node_id
         )
         return {node.node_id: (reachable_host(node), node.port) for node in peers}
 
@@ -214,7 +216,7 @@ class Member:
         if self._endpoint_type is before or not self._has_view:
             return
         self._cached_replies = None
-        self._view_topology = self._topology_of(self._view.view)
+        self._view_topology = self._build_topology(self._view.view)
         self._set_topology(attrs.evolve(self._topology, endpoints=self._view_topology.endpoints))
 
     def _read_settings(self) -> None:
@@ -234,10 +236,10 @@ class Member:
             hostname=settings["cluster-announce-hostname"],
         )
 
-    def _offsets(self) -> dict[NodeId, int]:
+    def _replication_offsets(self) -> dict[NodeId, int]:
         """Return this node's offset and the offsets that its replicas have acknowledged."""
-        me, state = self._replies.me, self._engine.replication()
-        by_port = {replica.port: replica.node_id for replica in self._replies.view.replicas_of(me)}
+        me, state = self._cluster_replies.me, self._engine.replication()
+        by_port = {replica.port: replica.node_id for replica in self._cluster_replies.view.replicas_of(me)}
         offsets = {me.node_id: int(state["offset"])}
         for replica in state["replicas"]:
             node_id = by_port.get(int(str(replica["address"]).rpartition(":")[2] or 0))
@@ -246,7 +248,7 @@ class Member:
         return offsets
 
     @property
-    def _replies(self) -> ClusterReplies:
+    def _cluster_replies(self) -> ClusterReplies:
         """The replies for the current view. Built lazily, because most views are replaced before any client
         needs them.
         """
@@ -265,11 +267,13 @@ class Member:
         self._has_left = view.get(self._spec.node_id) is None
         if self._has_left:
             log.warning("this node is no longer a member of cluster %s", view.cluster_id)
-            view = attrs.evolve(view, nodes=(*view.nodes, _without_slots(self._spec, view.current_epoch)))
+            view = attrs.evolve(
+                view, nodes=(*view.nodes, _slotless_node_record(self._spec, view.current_epoch))
+            )
         self._view, self._cached_replies = CachedView(view), None
         if not self._has_left:
             self._on_new_version(self._view)
-        self._view_topology = self._topology_of(view)
+        self._view_topology = self._build_topology(view)
         self._apply_role()
 
     def update(self, update: TopologyUpdate) -> None:
@@ -281,9 +285,9 @@ class Member:
             self.apply(self._view.view)
             return
         if is_routing_changed or self._needs_full_coverage:
-            self._view_topology = self._topology_of(self._view.view)
+            self._view_topology = self._build_topology(self._view.view)
             self._apply_role()
-        elif any(node.shard_id == self._me.shard_id for node in update.nodes):
+        elif any(node.shard_id == self._own_record.shard_id for node in update.nodes):
             self._apply_role()
         if self._view.current_epoch != epoch:
             self._on_new_version(self._view)
@@ -301,7 +305,7 @@ class Member:
             os.close(descriptor)
 
     @property
-    def _me(self) -> NodeRecord:
+    def _own_record(self) -> NodeRecord:
         return self._view.node(self._spec.node_id)
 
     @property
@@ -310,7 +314,7 @@ class Member:
         # briefly down during a restart would stop the entire cluster.
         return self._spec.settings.get(FULL_COVERAGE_SETTING) == "yes"
 
-    def _topology_of(self, view: ClusterView) -> Topology:
+    def _build_topology(self, view: ClusterView) -> Topology:
         topology = build_topology(
             view,
             self._spec.node_id,
@@ -322,7 +326,7 @@ class Member:
 
     def _apply_role(self) -> None:
         """Become a primary, become a replica or wait, according to the shard's entry in the view."""
-        topology, me = self._view_topology, self._me
+        topology, me = self._view_topology, self._own_record
         members = self._view.shard_nodes(me.shard_id)
         primary = next((node for node in members if node.role is Role.PRIMARY), None)
         primary_run_id = None if primary is None else primary.run_id
@@ -341,7 +345,7 @@ class Member:
         in_sync_set = [
             replica.run_id for replica in replicas if replica.is_in_sync and replica.run_id is not None
         ]
-        self._shard_state.handle_entry(me.entry_version, primary_run_id, in_sync_set)
+        self._shard_state.apply_shard_entry(me.entry_version, primary_run_id, in_sync_set)
         # Order matters: a demoted node rejects writes before it starts replicating, and a promoted node stops
         # replicating before it accepts writes.
         if is_primary:
@@ -359,13 +363,13 @@ class Member:
         if is_primary and self._plain_port is not None:
             self._plain_port.open()
         if self._export is not None:
-            self._export.handle_imports(self._destinations() if is_primary else {})
+            self._export.handle_imports(self._migration_targets() if is_primary else {})
 
-    def _destinations(self) -> dict[int, MigrationTarget]:
+    def _migration_targets(self) -> dict[int, MigrationTarget]:
         """Return the targets of this shard's outgoing slot migrations, by import number."""
-        found = self._view.imports_from(self._me.shard_id)
+        found = self._view.imports_from(self._own_record.shard_id)
         return {
-            each.import_id: MigrationTarget(node=self._address(node), since=each.pause_version)
+            each.import_id: MigrationTarget(node=self._replication_address(node), since=each.pause_version)
             for each, node in found
         }
 
@@ -376,16 +380,16 @@ class Member:
         if primary is None or primary.node_id == self._spec.node_id or primary.run_id is None:
             self._replication.stand_by()
         else:
-            self._replication.replicate_from(self._address(primary))
+            self._replication.replicate_from(self._replication_address(primary))
 
-    def _address(self, node: NodeRecord) -> PrimaryAddress:
+    def _replication_address(self, node: NodeRecord) -> PrimaryAddress:
         """Return the replication address of another node."""
         host, spec = reachable_host(node), self._spec
-        if host != reachable_host(self._me):
+        if host != reachable_host(self._own_record):
             return PrimaryAddress(host, node.port, is_member=True)
         neighbour = LocalPeer(
             node_id=node.node_id,
-            record=spec.directory.parent / str(node.port) / RECORD_NAME,
+            record=spec.directory.parent / str(node.port) / NODE_RECORD_FILE_NAME,
             socket_path=socket_path(spec.bus_socket.parent, node.port),
         )
         return PrimaryAddress(host, node.port, is_member=True, local_peer=neighbour)
@@ -405,11 +409,11 @@ class Member:
 
 def _initial_view(spec: NodeSpec) -> ClusterView:
     """Return the placeholder view used before the bus sends one: only this node, without slots."""
-    myself = attrs.evolve(_without_slots(spec, 0), run_id=None)
+    myself = attrs.evolve(_slotless_node_record(spec, 0), run_id=None)
     return ClusterView(cluster_id=spec.node_id, version=0, current_epoch=0, nodes=(myself,))
 
 
-def _without_slots(spec: NodeSpec, entry_version: int) -> NodeRecord:
+def _slotless_node_record(spec: NodeSpec, entry_version: int) -> NodeRecord:
     """Return this node's record as the only member of a shard without slots."""
     return NodeRecord(
         node_id=spec.node_id,

@@ -22,7 +22,7 @@ from pycluster.runtime.private_socket import listen_privately
 
 log = logging.getLogger(__name__)
 
-RECONNECT_FIRST_MS = 10
+RECONNECT_INITIAL_MS = 10
 RECONNECT_MAX_MS = 1_000
 STABLE_LINK_MS = 5_000
 """If a link stayed up for this long, the reconnect backoff is reset when it closes."""
@@ -57,7 +57,7 @@ class _Link:
     connected_at_s: float = 0.0
     retry_at_s: float = 0.0
     """The time of the next connection attempt."""
-    delay_ms: int = RECONNECT_FIRST_MS
+    delay_ms: int = RECONNECT_INITIAL_MS
 
 
 def link_path(directory: Path, port: int) -> Path:
@@ -101,7 +101,7 @@ class PeerLinks:
                 tasks.start_soon(trio.serve_listeners, self._accept, [listener])
                 while True:
                     self._changed = trio.Event()
-                    with trio.move_on_at(self._connect_due()):
+                    with trio.move_on_at(self._connect_due_links()):
                         await self._changed.wait()
         finally:
             self._path.unlink(missing_ok=True)
@@ -115,7 +115,7 @@ class PeerLinks:
         link.node_ids.add(node_id)
         link.is_announced = True
 
-    def link_to(self, node_id: NodeId) -> str | None:
+    def socket_name_of(self, node_id: NodeId) -> str | None:
         """Return the name of the socket through which a node is reached, or None if the node is unknown."""
         return self._names.get(node_id)
 
@@ -162,7 +162,7 @@ class PeerLinks:
             log.info("pub/sub link to %s closed: %s", name, reason)
             link.is_connected = False
             if trio.current_time() - link.connected_at_s > STABLE_LINK_MS / 1_000:
-                link.delay_ms = RECONNECT_FIRST_MS
+                link.delay_ms = RECONNECT_INITIAL_MS
             self._schedule_retry(link)
             self._changed.set()
 
@@ -172,7 +172,7 @@ class PeerLinks:
         except (OSError, EngineError) as exc:
             log.warning("cannot accept a pub/sub link: %s", exc)
 
-    def _connect_due(self) -> float:
+    def _connect_due_links(self) -> float:
         """Connect the links that are due, and return the time of the next attempt."""
         now_s = trio.current_time()
         for name, link in tuple(self._links.items()):
@@ -203,7 +203,7 @@ class PeerLinks:
                 link.is_connected, link.connected_at_s = True, trio.current_time()
 
     def _handle_connect_error(self, name: str, link: _Link, exc: Exception) -> None:
-        level = logging.WARNING if link.delay_ms == RECONNECT_FIRST_MS else logging.DEBUG
+        level = logging.WARNING if link.delay_ms == RECONNECT_INITIAL_MS else logging.DEBUG
         log.log(level, "cannot connect to %s: %s", name, exc)
         self._schedule_retry(link)
 

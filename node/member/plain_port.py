@@ -20,7 +20,7 @@ DRAIN_TIMEOUT_S = 0.25
 NO_PORTS: Mapping[int, int] = MappingProxyType({})
 
 
-class PlainEngine(Protocol):
+class PlainPortEngine(Protocol):
     """The subset of the engine API used here. See ``Engine``."""
 
     def hold_plain_port(self, fd: int) -> None:
@@ -58,7 +58,7 @@ class PlainPort:
 
     def __init__(
         self,
-        engine: PlainEngine,
+        engine: PlainPortEngine,
         turns: TurnNotifier,
         descriptors: Sequence[int] = (),
         memcached: Mapping[int, int] = NO_PORTS,
@@ -67,7 +67,7 @@ class PlainPort:
         self._turns = turns
         self._has_sockets = bool(descriptors)
         for each in descriptors:
-            database = memcached.get(_port_at(each))
+            database = memcached.get(_port_of_fd(each))
             if database is None:
                 engine.hold_plain_port(each)
             else:
@@ -98,6 +98,6 @@ class PlainPort:
             self._engine.close_plain_port()
 
 
-def _port_at(descriptor: int) -> int:
+def _port_of_fd(descriptor: int) -> int:
     with socket.socket(fileno=os.dup(descriptor)) as listener:
         return port_of(listener)

@@ -5,7 +5,7 @@ from pycluster.cluster.wire import codec_of
 from pycluster.node.setting_facts import facts_by_name
 
 
-def prepare_members() -> None:
+def warm_startup_caches() -> None:
     """Warm the caches that each node would otherwise fill during startup."""
     facts_by_name()
     for module in (local, pubsub, incarnations):

@@ -15,11 +15,11 @@ from pycluster.node.baseline import current_settings
 from pycluster.node.commands.acl import AclFileCommands
 from pycluster.node.commands.cluster import ClusterCommands, ClusterState
 from pycluster.node.commands.config import ConfigCommands
-from pycluster.node.commands.meet import MeetCommand, request_from_supervisor
+from pycluster.node.commands.meet import MeetCommand, send_supervisor_request
 from pycluster.node.commands.members import MemberCommands
 from pycluster.node.commands.migration import MigrationCommands
 from pycluster.node.commands.replication import ReplicationCommands
-from pycluster.node.commands.sentinel import SentinelCommands, known_address, master_names
+from pycluster.node.commands.sentinel import SentinelCommands, client_independent_address, master_names
 from pycluster.node.commands.server_import import ImportCapableLink
 from pycluster.node.commands.slots import SlotCommands
 from pycluster.node.kept_settings import SettingOverrides
@@ -106,20 +106,24 @@ async def serve_member(
     replication = PrimaryLink(engine, spec.port, clock.new_rng(), run_id=spec.run_id, has_lease=holds_lease)
     turns = TurnNotifier()
     plain_port = PlainPort(engine, turns, spec.plain_sockets, spec.memcached_ports)
-    stored = loading.find(engine, spec.directory, is_member=True, former_shards=former_shards(spec.directory))
+    stored = loading.find_stored_data(
+        engine, spec.directory, is_member=True, former_shards=former_shards(spec.directory)
+    )
     origin = DataOrigin(spec.directory, stored, saved_shard_id(spec.directory, spec.node_id))
     written_ms = None if stored is None else stored.written_ms
     export = None if spec.plain_port else SlotExport(engine, turns)
     shard_state = ShardState(
         engine, replication, turns, origin, written_ms, drain_clients=plain_port.drain, export=export
     )
-    replication.on_change = shard_state.handle_change
+    replication.on_change = shard_state.report_state_change
     if export is not None:
-        export.on_change = shard_state.handle_change
+        export.on_change = shard_state.report_state_change
     replication.stand_by()
     view_saver = ViewSaver(spec.directory)
     import_link = ImportCapableLink(replication)
-    switch_notifier = SwitchMasterNotifier(spec.node_id, engine, partial(master_names, engine), known_address)
+    switch_notifier = SwitchMasterNotifier(
+        spec.node_id, engine, partial(master_names, engine), client_independent_address
+    )
 
     def on_new_version(view: CachedView) -> None:
         view_saver.schedule_save(view)
@@ -158,9 +162,9 @@ async def serve_member(
     migrations = MigrationCommands(cluster_state, link.transfer_slots)
     removal = {"t": "RemoveNode", "node": spec.node_id, "is_forced": True}
     members = MemberCommands(
-        cluster_state, engine.dbsize, link, partial(request_from_supervisor, spec.bus_socket.parent, removal)
+        cluster_state, engine.dbsize, link, partial(send_supervisor_request, spec.bus_socket.parent, removal)
     )
-    background_tasks += [migrations.run, members.run]
+    background_tasks += [migrations.run, members.shut_down_on_reset]
     cluster_table = {
         **ClusterCommands(cluster_state, link.switch_over).table(),
         **SlotCommands(cluster_state, engine, link.change_slots).table(),
@@ -175,11 +179,11 @@ async def serve_member(
         table |= {**import_link.table(), **SentinelCommands(cluster_state, engine).table()}
     core = "" if spec.cpu is None else f", core {spec.cpu}"
     log.info("node %s, run %s%s", spec.node_id, spec.run_id, core)
-    loading.begin(engine, stored)
+    loading.begin_loading(engine, stored)
 
     def apply_settings() -> None:
         member.apply_settings()
-        shard_state.handle_change()
+        shard_state.report_state_change()
 
     restart_file = RestartFile(spec.directory, engine, shard_state, turns)
     server = Server(
@@ -192,7 +196,7 @@ async def serve_member(
             replication.run,
             shard_state.run,
             shard_state.report_disk_errors,
-            partial(shard_state.reachability.run, member.shard_peers, shard_state.handle_change),
+            partial(shard_state.reachability.run, member.shard_peers, shard_state.report_state_change),
             restart_file.run,
             *(() if export is None else (export.run,)),
         ),

@@ -26,7 +26,7 @@ from pycluster.cluster.messages.pubsub import (
 from pycluster.cluster.pubsub.subscription_table import chunk_names
 from pycluster.cluster.view import NodeId
 
-BATCHES_PER_CHECK = 16
+BATCHES_PER_ACK_REQUEST = 16
 """Request an acknowledgement from the bus after this many batches, even if more follow."""
 
 SubscriptionBatch: TypeAlias = tuple[bool, list[tuple[str, list[bytes], list[bytes]]], bool, int]
@@ -69,7 +69,7 @@ class Links(Protocol):
     def add_node(self, node_id: NodeId, name: str) -> None:
         """Register a node and the socket through which it is reached."""
 
-    def link_to(self, node_id: NodeId) -> str | None:
+    def socket_name_of(self, node_id: NodeId) -> str | None:
         """Return the name of the socket through which a node is reached, or None if the node is unknown."""
 
     def ensure_link(self, node_id: NodeId) -> None:
@@ -134,7 +134,7 @@ class PubSubLink:
         if pending_check is not None:
             await send(SubscriptionBarrierAck(number=pending_check))
         check = 0
-        for _ in range(BATCHES_PER_CHECK):
+        for _ in range(BATCHES_PER_ACK_REQUEST):
             batch = self._engine.take_subscriptions()
             if batch is None:
                 break
@@ -158,7 +158,7 @@ class PubSubLink:
         """Pass a message from the bus to the engine."""
         match message:
             case PeerSubscriptions(node_id=node_id, topic=topic, added=added, removed=removed):
-                link = self._links.link_to(node_id)
+                link = self._links.socket_name_of(node_id)
                 if link is None:
                     # The node's full subscription list is still to come, and will include these.
                     return

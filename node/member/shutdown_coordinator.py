@@ -12,24 +12,24 @@ import trio
 
 from pycluster.cluster.controller.switchover import SwitchoverOutcome
 from pycluster.cluster.messages.incarnations import CleanShutdown
-from pycluster.node.file_names import RESTART_NAME
-from pycluster.node.member.bus_link import BUS_DISCONNECTED
+from pycluster.node.file_names import RESTART_FILE_NAME
+from pycluster.node.member.bus_link import BUS_DISCONNECTED_ERROR
 from pycluster.runtime.shutdown_marker import is_cluster_shutdown
 
 log = logging.getLogger(__name__)
 
-SUPERVISOR_RECORD = "supervisor.lock"
+SUPERVISOR_LOCK_FILE = "supervisor.lock"
 SWITCHOVER_TIMEOUT_S = 8.0
 """Timeout for a switchover request. The coordinator gives up sooner on its own if it has a quorum."""
-SETTLE_TIMEOUT_S = 5.0
+PRIMARY_CHANGE_TIMEOUT_S = 5.0
 """Timeout for a change of primary that is already in progress."""
 REPLICA_SYNC_TIMEOUT_S = 60.0
 """How long a stopping node keeps serving while a replica syncs. The supervisor's timeout is longer."""
 CATCH_UP_TIMEOUT_S = 2.0
 """How long a replica may take to catch up after it has loaded its files."""
-RETRY_S = 0.1
+RETRY_DELAY_S = 0.1
 POLL_INTERVAL_S = 0.02
-FULL_STOP_POLLS_MAX = 15
+CLUSTER_STOP_POLLS_MAX = 15
 """How many times to poll for a full stop before concluding that there is none."""
 
 
@@ -93,16 +93,16 @@ class ShutdownCoordinator:
         return self._shard_state.is_settled
 
     @property
-    def file_name(self) -> str | None:
+    def restart_file_name(self) -> str | None:
         """The file from which the next incarnation loads data that no other node has. None means the regular
         RDB file.
         """
         try:
-            record = json.loads((self._directory / SUPERVISOR_RECORD).read_bytes())
-            return RESTART_NAME if RESTART_NAME in record["formats"] else None
+            record = json.loads((self._directory / SUPERVISOR_LOCK_FILE).read_bytes())
+            return RESTART_FILE_NAME if RESTART_FILE_NAME in record["formats"] else None
         except (OSError, ValueError, KeyError, TypeError):
             # No supervisor is running. Assume that whatever starts the node later runs this version.
-            return RESTART_NAME
+            return RESTART_FILE_NAME
 
     async def switch_over(self, *, wait_for_sync: bool) -> str:
         """Switch over to a replica. Return an error message, or an empty string on success.
@@ -131,7 +131,7 @@ class ShutdownCoordinator:
                     )
                     # Show in INFO what the shutdown is waiting for.
                     self._engine.set_failover_state("waiting-for-sync")
-                await trio.sleep(RETRY_S)
+                await trio.sleep(RETRY_DELAY_S)
         finally:
             if is_waiting:
                 self._engine.set_failover_state("no-failover")
@@ -148,19 +148,19 @@ class ShutdownCoordinator:
         problem = "the switchover request timed out"
         with trio.move_on_after(SWITCHOVER_TIMEOUT_S):
             problem = await self._link.switch_over(promote_self=False)
-        if problem == BUS_DISCONNECTED:
+        if problem == BUS_DISCONNECTED_ERROR:
             # In a full stop, the bus may have received its signal before the stop is visible here.
-            for _ in range(FULL_STOP_POLLS_MAX):
+            for _ in range(CLUSTER_STOP_POLLS_MAX):
                 if self.is_cluster_stopping:
                     break
                 await trio.sleep(POLL_INTERVAL_S)
         else:
-            await self.settle()
+            await self.wait_for_stable_primary()
         return problem
 
-    async def settle(self) -> None:
+    async def wait_for_stable_primary(self) -> None:
         """Wait for any change of primary in progress to finish."""
-        with trio.move_on_after(SETTLE_TIMEOUT_S):
+        with trio.move_on_after(PRIMARY_CHANGE_TIMEOUT_S):
             while not (self._shard_state.is_settled or self.is_cluster_stopping):
                 changed = self._shard_state.changed
                 with trio.move_on_after(POLL_INTERVAL_S):

@@ -9,7 +9,7 @@ from pycluster.cluster.messages.cached_view import CachedView
 from pycluster.cluster.view import NodeId, NodeRecord, Role
 
 CHANNEL = b"+switch-master"
-DELAY_S = 1.0
+PUBLISH_DELAY_S = 1.0
 """Gives subscribers, whose connections to the old primary were lost, time to reconnect first."""
 
 
@@ -63,7 +63,7 @@ class SwitchMasterNotifier:
         while True:
             await self._wake.wait()
             self._wake = trio.Event()
-            await trio.sleep(DELAY_S)
+            await trio.sleep(PUBLISH_DELAY_S)
             if self._replaced is not None and self._primary is not None:
                 self._publish(self._replaced, self._primary)
                 self._replaced = None

@@ -75,7 +75,7 @@ class HostLoop:
         failures: list[BaseException] = []
         finished = trio.Event()
 
-        def guarded() -> None:
+        def run_guarded_turn() -> None:
             try:
                 turn()
                 if should_continue():
@@ -89,7 +89,7 @@ class HostLoop:
         # Make the engine return from its iteration when trio has work.
         engine.watch(self._wake)
         self._poll.register(engine.fileno(), select.EPOLLIN)
-        self._turn = guarded
+        self._turn = run_guarded_turn
         try:
             await finished.wait()
         finally:

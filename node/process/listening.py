@@ -23,7 +23,7 @@ class ListenError(Exception):
         in_use = f"{host} is in use" if port is None else f"port {port} is in use"
         super().__init__(in_use if cause.errno == errno.EADDRINUSE else f"cannot listen on {host}: {reason}")
         self.port, self.reason = port, reason
-        self.address = host if port is None else _with_port(host, port)
+        self.address = host if port is None else _format_host_port(host, port)
 
 
 def listen(engine: Engine, bind: str, port: int, *, tls: bool = False) -> int:
@@ -57,7 +57,7 @@ def listen(engine: Engine, bind: str, port: int, *, tls: bool = False) -> int:
             log.info("not listening on %s: %s", host, exc.strerror)
     if len(missing) == len(addresses):
         raise ListenError(bind, port, next(iter(missing.values())))
-    bound = ", ".join(_with_port(host, port) for host in addresses if host not in missing)
+    bound = ", ".join(_format_host_port(host, port) for host in addresses if host not in missing)
     log.info("listening on %s%s", bound, " for TLS" if tls else "")
     if (clients := _maxclients(engine)) < configured_maxclients:
         files, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
@@ -79,7 +79,7 @@ def listen_memcached(engine: Engine, bind: str, port: int) -> None:
         with each:
             engine.hold_memcached_port(each.fileno())
     engine.open_plain_port()
-    log.info("listening for memcached clients on %s", _with_port(bind, port))
+    log.info("listening for memcached clients on %s", _format_host_port(bind, port))
 
 
 def listen_unix(engine: Engine) -> None:
@@ -88,7 +88,7 @@ def listen_unix(engine: Engine) -> None:
     if not path:
         return
     try:
-        _listen_at(engine, path)
+        _listen_on_unix_socket(engine, path)
     except OSError as exc:
         raise ListenError(path, None, exc) from exc
     log.info("listening on %s", path)
@@ -102,7 +102,7 @@ def listen_local_socket(engine: Engine, directory: Path, port: int) -> None:
     path = socket_path(directory, port)
     try:
         ensure_socket_folder(path.parent)
-        _listen_at(engine, str(path), mode_default=SOCKET_MODE)
+        _listen_on_unix_socket(engine, str(path), mode_default=SOCKET_MODE)
     except OSError as exc:
         text = "local clients will use TCP: cannot listen on %s: %s"
         log.warning(text, path, exc.strerror or exc)
@@ -110,14 +110,14 @@ def listen_local_socket(engine: Engine, directory: Path, port: int) -> None:
         log.info("listening on %s", path)
 
 
-def _listen_at(engine: Engine, path: str, mode_default: int | None = None) -> None:
+def _listen_on_unix_socket(engine: Engine, path: str, mode_default: int | None = None) -> None:
     """Listen on a Unix socket with the configured mode and group. Raises `OSError`."""
     settings = engine.config_get("unixsocket*")
     mode, group = int(settings["unixsocketperm"], 8), settings["unixsocketgroup"]
     engine.listen_unix(path, mode=mode or mode_default, group=group_id(group) if group else None)
 
 
-def _with_port(host: str, port: int) -> str:
+def _format_host_port(host: str, port: int) -> str:
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from pycluster.node._engine import Engine, rdb_position
-from pycluster.node.file_names import RESTART_NAME
+from pycluster.node.file_names import RESTART_FILE_NAME
 from pycluster.runtime import clock
 
 if TYPE_CHECKING:
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
-APPEND_ONLY = "the append-only file"
+AOF_DISPLAY_NAME = "the append-only file"
 
 DUMP_IGNORED_WARNING = (
     "not loading %s: the append-only file takes precedence, and the dump is not known to be newer. "
@@ -69,7 +69,7 @@ class StoredData(NamedTuple):
         return is_comparable and mine.is_ahead_of(theirs)
 
 
-def find(
+def find_stored_data(
     engine: PersistenceEngine, directory: Path, *, is_member: bool = False, former_shards: Container[str] = ()
 ) -> StoredData | None:
     """Return the data that a node must load from `directory` at startup, or None if there is none.
@@ -82,24 +82,24 @@ def find(
         OSError: a file cannot be read.
     """
     settings = engine.config_get("*")
-    dump = _stored_rdb(directory / settings["dbfilename"])
-    aof, is_aof_enabled = _stored_aof(engine), settings["appendonly"] == "yes"
-    restart_file = _stored_rdb(directory / RESTART_NAME) if is_member else None
+    dump = _inspect_rdb(directory / settings["dbfilename"])
+    aof, is_aof_enabled = _inspect_aof(engine), settings["appendonly"] == "yes"
+    restart_file = _inspect_rdb(directory / RESTART_FILE_NAME) if is_member else None
     if not is_aof_enabled and aof is not None and aof.position is None:
-        log.info("not loading %s: appendonly is no", APPEND_ONLY)
+        log.info("not loading %s: appendonly is no", AOF_DISPLAY_NAME)
         aof = None
     candidates = [restart_file, aof, dump] if is_aof_enabled else [restart_file, dump, aof]
     found = [each for each in candidates if each is not None]
-    best = newest([each for each in found if each.shard_id not in former_shards] or found)
+    best = newest_stored_data([each for each in found if each.shard_id not in former_shards] or found)
     if best is aof is not None and dump is not None:
         if dump.position is None:
             log.warning(DUMP_IGNORED_WARNING, dump.path, settings["appenddirname"])
         else:
-            log.info("not loading %s: it is not newer than %s", dump.path, APPEND_ONLY)
+            log.info("not loading %s: it is not newer than %s", dump.path, AOF_DISPLAY_NAME)
     return best
 
 
-def newest(found: Iterable[StoredData]) -> StoredData | None:
+def newest_stored_data(found: Iterable[StoredData]) -> StoredData | None:
     """Return the data with the highest replication position, or the first if positions are not comparable."""
     best: StoredData | None = None
     for each in found:
@@ -110,8 +110,8 @@ def newest(found: Iterable[StoredData]) -> StoredData | None:
     return best
 
 
-def begin(engine: Engine, stored: StoredData | None) -> None:
-    """Start loading the data chosen by :func:`find`. The engine's event loop continues the load.
+def begin_loading(engine: Engine, stored: StoredData | None) -> None:
+    """Start loading the data chosen by :func:`find_stored_data`. The engine's event loop continues the load.
 
     Raises:
         EngineError: the file cannot be read.
@@ -124,25 +124,27 @@ def begin(engine: Engine, stored: StoredData | None) -> None:
         else:
             engine.load_rdb(stored.path)
     elif stored is not None or is_aof_enabled:
-        log.info("loading %s", APPEND_ONLY)
+        log.info("loading %s", AOF_DISPLAY_NAME)
         engine.load_aof()
 
 
-def _stored_rdb(path: Path) -> StoredData | None:
+def _inspect_rdb(path: Path) -> StoredData | None:
     if not path.is_file():
         return None
-    return StoredData(name=path.name, path=path, position=rdb_position(path), written_ms=_written_ms([path]))
+    return StoredData(
+        name=path.name, path=path, position=rdb_position(path), written_ms=_latest_mtime_ms([path])
+    )
 
 
-def _stored_aof(engine: PersistenceEngine) -> StoredData | None:
+def _inspect_aof(engine: PersistenceEngine) -> StoredData | None:
     stored = engine.stored_aof()
     if stored is None:
         return None
-    written_ms = _written_ms(stored["files"])
-    return StoredData(name=APPEND_ONLY, path=None, position=stored["place"], written_ms=written_ms)
+    written_ms = _latest_mtime_ms(stored["files"])
+    return StoredData(name=AOF_DISPLAY_NAME, path=None, position=stored["place"], written_ms=written_ms)
 
 
-def _written_ms(paths: Iterable[Path]) -> int:
+def _latest_mtime_ms(paths: Iterable[Path]) -> int:
     times = [path.stat().st_mtime_ns // 1_000_000 for path in paths if path.is_file()]
     # A future timestamp means that the clock has been set back.
     return min(max(times, default=0), clock.unix_ms())

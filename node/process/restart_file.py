@@ -8,7 +8,7 @@ from typing import Any, Protocol
 
 import trio
 
-from pycluster.node.file_names import RESTART_NAME
+from pycluster.node.file_names import RESTART_FILE_NAME
 from pycluster.node.process.turns import TurnNotifier
 
 log = logging.getLogger(__name__)
@@ -46,7 +46,7 @@ class RestartFile:
     """
 
     def __init__(self, directory: Path, engine: Engine, shard_state: ShardState, turns: TurnNotifier) -> None:
-        self._path = directory / RESTART_NAME
+        self._path = directory / RESTART_FILE_NAME
         self._engine = engine
         self._shard_state = shard_state
         self._turns = turns

@@ -35,7 +35,7 @@ class Cluster(Protocol):
         """Whether the shard's primary is determined."""
 
     @property
-    def file_name(self) -> str | None:
+    def restart_file_name(self) -> str | None:
         """The file from which the next incarnation loads data that no other node has. None means the regular
         RDB file.
         """
@@ -46,7 +46,7 @@ class Cluster(Protocol):
         With ``wait_for_sync``, the node keeps serving while a replica syncs.
         """
 
-    async def settle(self) -> None:
+    async def wait_for_stable_primary(self) -> None:
         """Wait for any change of primary in progress to finish."""
 
     async def leave(self, *, offset: int, is_persisted: bool) -> None:
@@ -167,14 +167,14 @@ class Shutdown:
                 self._engine.resume_writes("shutdown")
                 return False
             if self._cluster is not None and not request.now:
-                await self._cluster.settle()
+                await self._cluster.wait_for_stable_primary()
                 if handoff is _HandoffResult.PRIMARY_ELSEWHERE and self._is_primary:
                     log.info("delaying shutdown: this node is the primary again")
                     continue
             if not is_persisted and not self.may_exit.is_set():
                 log.error("exiting without saving: writes since the last save are lost")
                 self.has_saved = False
-            await self._leave()
+            await self._report_exit_to_cluster()
             self.may_exit.set()
         return True
 
@@ -196,7 +196,7 @@ class Shutdown:
     async def _hand_off(self, request: ShutdownRequest) -> _HandoffResult:
         """Switch over to a replica, or at least let the replicas catch up."""
         if self._cluster is not None and not request.now:
-            await self._cluster.settle()
+            await self._cluster.wait_for_stable_primary()
         if not self._is_primary:
             # While the shard has no primary, this node may have the only copy of the data.
             return (
@@ -264,7 +264,7 @@ class Shutdown:
             return True
         if self._cluster is not None and self._must_persist(request):
             is_needed = partial(self._must_persist, request)
-            return await self._save(self._cluster.file_name, is_needed=is_needed)
+            return await self._save(self._cluster.restart_file_name, is_needed=is_needed)
         # If the AOF is enabled, it could not be written and lacks writes that clients saw acknowledged.
         return self._setting("appendonly") != "yes"
 
@@ -327,7 +327,7 @@ class Shutdown:
         self._has_dump = self._engine.end_final_save()
         return self._has_dump
 
-    async def _leave(self) -> None:
+    async def _report_exit_to_cluster(self) -> None:
         if self._cluster is not None:
             offset = int(self._engine.replication()["place"][2])
             await self._cluster.leave(

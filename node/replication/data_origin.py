@@ -16,7 +16,7 @@ from pycluster.runtime.files import replace_file
 
 log = logging.getLogger(__name__)
 
-ORIGIN_NAME = "moved.json"
+MOVE_RECORD_FILE_NAME = "moved.json"
 
 
 class Origin(Protocol):
@@ -26,10 +26,10 @@ class Origin(Protocol):
     def is_foreign(self) -> bool:
         """Whether the data belongs to another shard."""
 
-    def handle_shard(self, shard_id: ShardId) -> None:
+    def record_shard(self, shard_id: ShardId) -> None:
         """Record that the node belongs to this shard."""
 
-    def handle_complete_data(self) -> None:
+    def record_complete_copy(self) -> None:
         """Record that the node has a complete copy of its shard's data."""
 
 
@@ -56,8 +56,8 @@ class DataOrigin:
     """
 
     def __init__(self, directory: Path, stored: StoredData | None, shard_id: ShardId | None = None) -> None:
-        self._path = directory / ORIGIN_NAME
-        moved = _read(self._path)
+        self._path = directory / MOVE_RECORD_FILE_NAME
+        moved = _read_move_record(self._path)
         self._former_shards = set() if moved is None else set(moved.former_shards)
         stored_shard_id = "" if stored is None else stored.shard_id
         if stored_shard_id:
@@ -71,14 +71,14 @@ class DataOrigin:
             written_ms = 0 if stored is None else stored.written_ms
             self.is_foreign = moved is not None and (moved.since_ms < 0 or written_ms < moved.since_ms)
 
-    def handle_shard(self, shard_id: ShardId) -> None:
+    def record_shard(self, shard_id: ShardId) -> None:
         """Record that the node belongs to this shard."""
         if self._shard_id not in (None, shard_id):
             self._former_shards = {*self._former_shards, str(self._shard_id)} - {shard_id}
             self._set_foreign(is_foreign=True)
         self._shard_id = shard_id
 
-    def handle_complete_data(self) -> None:
+    def record_complete_copy(self) -> None:
         """Record that the node, and any file that it writes from now on, has a complete copy of its shard's
         data.
         """
@@ -97,7 +97,7 @@ class DataOrigin:
 
 def former_shards(directory: Path) -> frozenset[ShardId]:
     """Return the shards that the node has left."""
-    moved = _read(directory / ORIGIN_NAME)
+    moved = _read_move_record(directory / MOVE_RECORD_FILE_NAME)
     return frozenset() if moved is None else frozenset(moved.former_shards)
 
 
@@ -113,7 +113,7 @@ class _MoveRecord(NamedTuple):
     former_shards: tuple[ShardId, ...]
 
 
-def _read(path: Path) -> _MoveRecord | None:
+def _read_move_record(path: Path) -> _MoveRecord | None:
     """Read the record, or return None if the node has never moved."""
     try:
         record = json.loads(path.read_bytes())

@@ -84,7 +84,7 @@ class Failover:
             )
         if request.target is not None:
             states = {replica["address"]: replica["state"] for replica in state["replicas"]}
-            found = states.get(_address(request.target))
+            found = states.get(_format_address(request.target))
             if found is None:
                 raise CommandError("ERR FAILOVER target HOST and PORT is not a replica.")
             if found != "online":
@@ -125,9 +125,9 @@ class Failover:
         """Wait for a replica to catch up and return it. On timeout, return the forced target or None."""
         found: list[PrimaryAddress] = []
 
-        def is_found() -> bool:
+        def has_caught_up_replica() -> bool:
             state = self._engine.replication()
-            target_address = request.target and _address(request.target)
+            target_address = request.target and _format_address(request.target)
             found[:] = [
                 PrimaryAddress(
                     replica["address"].rpartition(":")[0], int(replica["address"].rpartition(":")[2])
@@ -139,7 +139,7 @@ class Failover:
 
         timeout_s = float("inf") if request.timeout_ms is None else request.timeout_ms / 1_000
         with trio.move_on_after(timeout_s):
-            await self._turns.wait_until(is_found)
+            await self._turns.wait_until(has_caught_up_replica)
         if found:
             return found[0]
         return request.target if request.force else None
@@ -153,5 +153,5 @@ class Failover:
         self._engine.resume_writes("handover")
 
 
-def _address(address: PrimaryAddress) -> str:
+def _format_address(address: PrimaryAddress) -> str:
     return f"{address.host}:{address.port}"

@@ -23,9 +23,9 @@ _MISCONF_ERROR = "-MISCONF"
 """The reply of a server that rejects writes because its disk is full. That makes replicating its data more
 urgent, so the handshake continues.
 """
-LOGIN = "cluster authentication"
+LOGIN_STEP_NAME = "cluster authentication"
 REPLCONF_RUN_ID = ("REPLCONF", "pycluster-run")
-REPLCONF_SINCE = ("REPLCONF", "pycluster-since")
+REPLCONF_VERSION_OFFSET = ("REPLCONF", "pycluster-since")
 RETRYABLE_ERRORS = ("-NOMASTERLINK", "-LOADING", "-BUSY", "-MASTERDOWN", "-TRYAGAIN")
 
 
@@ -103,7 +103,7 @@ class Handshake:
         self._replica_info = replica_info
         self._login = login
         self._buffer = bytearray()
-        self._steps = _steps(replica_info, version)
+        self._steps = _build_command_batches(replica_info, version)
         if login is not None:
             self._steps[0].append(login.challenge_command)
         self._pending_commands: list[str] = []
@@ -114,7 +114,7 @@ class Handshake:
 
     def begin(self) -> bytes:
         """Return the first bytes to send."""
-        return self._next_step()
+        return self._encode_next_batch()
 
     def feed(self, data: bytes) -> bytes:
         """Process a chunk of received bytes and return the bytes to send, which may be empty.
@@ -129,18 +129,18 @@ class Handshake:
             if line:
                 self._handle_reply(line)
                 if self.start is None and not self._pending_commands:
-                    output += self._next_step()
+                    output += self._encode_next_batch()
         return bytes(output)
 
-    def _next_step(self) -> bytes:
+    def _encode_next_batch(self) -> bytes:
         commands = self._steps.pop(0)
-        self._pending_commands = [_name_of(command) for command in commands]
-        return b"".join(map(pack, commands))
+        self._pending_commands = [_command_name(command) for command in commands]
+        return b"".join(map(encode_command, commands))
 
     def _next_line(self) -> str | None:
         end = self._buffer.find(b"\n")
         if (end if end >= 0 else len(self._buffer)) > LINE_BYTES_MAX:
-            raise HandshakeError(f"the server's reply to {self._waiting_for} is too long")
+            raise HandshakeError(f"the server's reply to {self._pending_command_name} is too long")
         if end < 0:
             return None
         line = bytes(self._buffer[:end]).rstrip(b"\r").decode("utf-8", "replace")
@@ -148,14 +148,14 @@ class Handshake:
         return line
 
     @property
-    def _waiting_for(self) -> str:
+    def _pending_command_name(self) -> str:
         return self._pending_commands[0] if self._pending_commands else "nothing"
 
     def _handle_reply(self, line: str) -> None:
         command = self._pending_commands.pop(0)
         if line[0] not in "+-":
             raise HandshakeError(f"the server's reply to {command} is not a valid Redis reply: {line!r:.80}")
-        if command == LOGIN:
+        if command == LOGIN_STEP_NAME:
             self._continue_login(line)
         elif command == "PSYNC":
             self._handle_psync_reply(line)
@@ -163,8 +163,8 @@ class Handshake:
             self._handle_error(command, line)
         elif command == " ".join(REPLCONF_RUN_ID):
             self._handle_run_id(line)
-        elif command == " ".join(REPLCONF_SINCE):
-            self._handle_version_since(line)
+        elif command == " ".join(REPLCONF_VERSION_OFFSET):
+            self._handle_version_offset(line)
 
     def _continue_login(self, line: str) -> None:
         assert self._login is not None, "a login reply requires a login"
@@ -175,7 +175,9 @@ class Handshake:
             self._steps.insert(0, [args])
         elif not self._login.is_authenticated:
             raise AccessRefusedError(
-                WRONG_SECRET_MESSAGE if line[0] == "+" else f"the server rejected {LOGIN}: {line[1:]}"
+                WRONG_SECRET_MESSAGE
+                if line[0] == "+"
+                else f"the server rejected {LOGIN_STEP_NAME}: {line[1:]}"
             )
 
     def _handle_run_id(self, line: str) -> None:
@@ -184,7 +186,7 @@ class Handshake:
             case [_, run_id, version] if _is_replication_id(run_id) and version.isdecimal():
                 self._run_id, self._data_version = run_id, int(version)
 
-    def _handle_version_since(self, line: str) -> None:
+    def _handle_version_offset(self, line: str) -> None:
         """Parse the offset at which the primary's data version took effect."""
         match line.split():
             case [_, offset] if offset.isdecimal():
@@ -211,14 +213,16 @@ class Handshake:
     def _handle_psync_reply(self, line: str) -> None:
         status, *rest = line.split()
         if status == "+FULLRESYNC" and len(rest) == 2 and rest[1].isdecimal():
-            self._start(full=True, replication_id=rest[0], offset=int(rest[1]))
+            self._record_sync_start(full=True, replication_id=rest[0], offset=int(rest[1]))
         elif (
             status == "+CONTINUE"
             and len(rest) <= 1
             and self._replica_info.replication_id != NO_REPLICATION_ID
         ):
             replication_id = rest[0] if rest else self._replica_info.replication_id
-            self._start(full=False, replication_id=replication_id, offset=self._replica_info.offset)
+            self._record_sync_start(
+                full=False, replication_id=replication_id, offset=self._replica_info.offset
+            )
         elif line.startswith(RETRYABLE_ERRORS):
             raise NotReadyError(line[1:])
         elif line.startswith(_AUTH_REQUIRED_ERRORS):
@@ -228,7 +232,7 @@ class Handshake:
         else:
             raise HandshakeError(f"unexpected reply to PSYNC: {line!r:.80}")
 
-    def _start(self, *, full: bool, replication_id: str, offset: int) -> None:
+    def _record_sync_start(self, *, full: bool, replication_id: str, offset: int) -> None:
         if not _is_replication_id(replication_id):
             raise HandshakeError(f"invalid replication id {replication_id!r:.60}")
         received = bytes(self._buffer)
@@ -244,7 +248,7 @@ class Handshake:
         )
 
 
-def _steps(replica_info: ReplicaInfo, version: str) -> list[list[tuple[str, ...]]]:
+def _build_command_batches(replica_info: ReplicaInfo, version: str) -> list[list[tuple[str, ...]]]:
     """Return the handshake commands in pipelined batches. Each batch is sent after all replies to the
     previous one.
     """
@@ -259,7 +263,7 @@ def _steps(replica_info: ReplicaInfo, version: str) -> list[list[tuple[str, ...]
     commands.append(("REPLCONF", "capa", "eof", "capa", "psync2", "capa", "xidmprecord"))
     if replica_info.run_id:
         commands.append((*REPLCONF_RUN_ID, replica_info.run_id))
-        commands.append((*REPLCONF_SINCE, "0"))
+        commands.append((*REPLCONF_VERSION_OFFSET, "0"))
     commands.append(("REPLCONF", "version", version))
     # PSYNC takes the offset of the first missing byte, not of the last received one.
     offset = replica_info.offset if replica_info.offset < 0 else replica_info.offset + 1
@@ -267,10 +271,10 @@ def _steps(replica_info: ReplicaInfo, version: str) -> list[list[tuple[str, ...]
     return [[("PING",)], commands, [("PSYNC", replica_info.replication_id, str(offset), *rest)]]
 
 
-def _name_of(command: Sequence[str]) -> str:
+def _command_name(command: Sequence[str]) -> str:
     """Return a command's name for error messages."""
     if command[:2] == ("AUTH", INTERNAL_USER):
-        return LOGIN
+        return LOGIN_STEP_NAME
     return " ".join(command[:2]) if command[0] == "REPLCONF" else command[0]
 
 
@@ -278,7 +282,7 @@ def _is_replication_id(text: str) -> bool:
     return len(text) == 40 and text.isascii() and text.isalnum()
 
 
-def pack(args: Sequence[str]) -> bytes:
+def encode_command(args: Sequence[str]) -> bytes:
     """Encode a command in RESP."""
     parts = [f"*{len(args)}\r\n".encode()]
     for arg in args:

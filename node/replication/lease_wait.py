@@ -14,9 +14,9 @@ import trio
 from pycluster.files.lease_page import read_page
 from pycluster.runtime import clock
 
-NO_LEASE = "this host is still waiting for a lease from the voters"
-FAST_POLL_S = 0.01
-SLOW_POLL_S = 0.2
+NO_LEASE_MESSAGE = "this host is still waiting for a lease from the voters"
+FAST_POLL_INTERVAL_S = 0.01
+SLOW_POLL_INTERVAL_S = 0.2
 EXPECTED_WAIT_S = 2.0
 """How long a starting or joining host normally needs at most to get its lease."""
 
@@ -38,10 +38,10 @@ def _is_auth_disabled(users_text: bytes) -> bool:
 async def wait_for_lease(holds_lease: Callable[[], bool], on_late: Callable[[], None]) -> None:
     """Wait until the host holds a lease. Calls ``on_late`` if that takes unusually long."""
     with trio.move_on_after(EXPECTED_WAIT_S):
-        await _poll_until(holds_lease, FAST_POLL_S)
+        await _poll_until(holds_lease, FAST_POLL_INTERVAL_S)
         return
     on_late()
-    await _poll_until(holds_lease, SLOW_POLL_S)
+    await _poll_until(holds_lease, SLOW_POLL_INTERVAL_S)
 
 
 async def _poll_until(holds_lease: Callable[[], bool], interval_s: float) -> None:

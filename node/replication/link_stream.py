@@ -13,7 +13,7 @@ from pycluster.node.replication.unix_link import LocalPeer
 if TYPE_CHECKING:
     from pycluster.node._engine import TlsLink
 
-RECORDS_BYTES = 64 * 1024
+TLS_RECEIVE_BYTES = 64 * 1024
 
 
 class TlsEngine(Protocol):
@@ -47,7 +47,7 @@ class LinkStream(trio.abc.AsyncResource):
         return self._stream.socket
 
     @property
-    def is_over_unix(self) -> bool:
+    def is_unix_socket(self) -> bool:
         """Whether this is a Unix socket connection, on which the peer sees no IP address."""
         return self.socket.family == AF_UNIX
 
@@ -71,7 +71,7 @@ class LinkStream(trio.abc.AsyncResource):
         """
         if self._tls is None:
             return bytes(await self._stream.receive_some(max_bytes))
-        while records := await self._stream.receive_some(RECORDS_BYTES):
+        while records := await self._stream.receive_some(TLS_RECEIVE_BYTES):
             data, response = self._tls.decrypt(records)
             if response:
                 await self._stream.send_all(response)

@@ -1,6 +1,6 @@
 """Authenticates to another cluster node and sends it commands that have single-line replies."""
 
-from pycluster.node.replication.handshake import LOGIN, HandshakeError, pack
+from pycluster.node.replication.handshake import LOGIN_STEP_NAME, HandshakeError, encode_command
 from pycluster.node.replication.link_stream import LinkStream
 from pycluster.runtime.member_login import WRONG_SECRET_MESSAGE, Args, new_login
 
@@ -20,13 +20,13 @@ async def send_as_member(stream: LinkStream, secret: str, command: Args) -> tupl
     login, received = new_login(secret), b""
     args: Args | None = login.challenge_command
     while args is not None:
-        await stream.send_all(pack(args))
+        await stream.send_all(encode_command(args))
         line, received = await _read_line(stream, received)
         args = login.feed(line[1:] if line.startswith("+") else "")
     if not login.is_authenticated:
-        refusal = f"the server rejected {LOGIN}: {line!r:.80}"
+        refusal = f"the server rejected {LOGIN_STEP_NAME}: {line!r:.80}"
         raise HandshakeError(refusal if line.startswith("-") else WRONG_SECRET_MESSAGE)
-    await stream.send_all(pack(command))
+    await stream.send_all(encode_command(command))
     return await _read_line(stream, received)
 
 

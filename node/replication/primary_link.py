@@ -26,7 +26,7 @@ from pycluster.node.replication.handshake import (
     ReplicaInfo,
     SyncStart,
 )
-from pycluster.node.replication.lease_wait import NO_LEASE, wait_for_lease
+from pycluster.node.replication.lease_wait import NO_LEASE_MESSAGE, wait_for_lease
 from pycluster.node.replication.link_errors import LinkErrorTracker
 from pycluster.node.replication.link_stream import LinkStream, TlsEngine, open_link
 from pycluster.node.replication.unix_link import LocalPeer
@@ -35,13 +35,13 @@ from pycluster.runtime.member_login import new_login
 
 log = logging.getLogger(__name__)
 
-RETRY_FIRST_MS = 20
+RETRY_INITIAL_MS = 20
 """The initial reconnect delay. It is short because a restarted primary is back in well under a second."""
 RETRY_MAX_MS = 1_000
 STABLE_LINK_MS = 5_000
 """If a link stayed up for this long, it is considered stable and the reconnect backoff is reset."""
 RECEIVE_BYTES = 64 * 1024
-REPLICATION_STOPPED = (
+REPLICATION_STOPPED_MESSAGE = (
     "replication from %s has stopped, because a full sync did not help: %s. The data replicated so "
     "far is kept; run REPLICAOF with the same address to retry"
 )
@@ -265,10 +265,10 @@ class PrimaryLink:
         self._changed = trio.Event()
 
     async def _maintain_link(self, primary: PrimaryAddress) -> None:
-        delay_ms = RETRY_FIRST_MS
+        delay_ms = RETRY_INITIAL_MS
         may_replicate = self._has_lease if primary.is_remote_member else lambda: True
         report_no_lease = partial(
-            self._errors.record_error, f"cannot replicate from {primary}: {NO_LEASE}", logging.INFO
+            self._errors.record_error, f"cannot replicate from {primary}: {NO_LEASE_MESSAGE}", logging.INFO
         )
         while True:
             started_ms = clock.monotonic_ms()
@@ -286,7 +286,7 @@ class PrimaryLink:
                 if not may_replicate():
                     # The host lost its lease during the handshake.
                     await stream.aclose()
-                    raise NotReadyError(NO_LEASE)
+                    raise NotReadyError(NO_LEASE_MESSAGE)
                 if self._pending_promotion is not None:
                     self._pending_promotion.decided.set()
                 reason = await self._run_link(stream, start, primary)
@@ -299,10 +299,10 @@ class PrimaryLink:
             else:
                 self._errors.record_error(f"lost the connection to primary {primary}: {reason}")
                 if self.is_stopped:
-                    self._errors.record_error(REPLICATION_STOPPED % (primary, reason), logging.ERROR)
+                    self._errors.record_error(REPLICATION_STOPPED_MESSAGE % (primary, reason), logging.ERROR)
                     await trio.sleep_forever()
                 if clock.monotonic_ms() - started_ms >= STABLE_LINK_MS:
-                    delay_ms = RETRY_FIRST_MS
+                    delay_ms = RETRY_INITIAL_MS
             # Jitter prevents all of a primary's replicas from reconnecting at the same moment.
             await trio.sleep(delay_ms * (0.5 + self._rng.random() / 2) / 1_000)
             delay_ms = min(2 * delay_ms, RETRY_MAX_MS)
@@ -401,7 +401,7 @@ async def connect(
                 engine, primary.host, primary.port, is_member=primary.is_member, local_peer=primary.local_peer
             )
         )
-    if stream.is_over_unix and not replica_info.announced_host:
+    if stream.is_unix_socket and not replica_info.announced_host:
         replica_info = attrs.evolve(replica_info, announced_host=primary.host)
     try:
         login = new_login(secret) if secret else None

@@ -20,7 +20,7 @@ CONNECT_TIMEOUT_S = 1.2
 Addresses = Mapping[NodeId, tuple[str, int]]
 
 
-class Reachability:
+class ReachabilityProber:
     """Runs one probe round at a time while :meth:`run` is running.
 
     Attributes:
@@ -32,7 +32,7 @@ class Reachability:
         self._number = 0
         self._requested = trio.Event()
 
-    def request(self, number: int) -> None:
+    def request_probe_round(self, number: int) -> None:
         """Request the round `number`. It replaces a requested round that has not begun."""
         self._number = number
         self._requested.set()

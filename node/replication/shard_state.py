@@ -23,7 +23,7 @@ from pycluster.cluster.view import ShardId
 from pycluster.node.process.turns import TurnNotifier
 from pycluster.node.replication.data_origin import Origin
 from pycluster.node.replication.misconf import write_rejection_reason
-from pycluster.node.replication.reachability import Reachability
+from pycluster.node.replication.reachability import ReachabilityProber
 from pycluster.runtime import clock
 
 if TYPE_CHECKING:
@@ -31,10 +31,10 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
-NO_FAILOVER = "cluster-replica-no-failover"
+NO_FAILOVER_SETTING = "cluster-replica-no-failover"
 DISK_CHECK_INTERVAL_S = 1.0
 """How often a node checks for disk write errors. If it has any, another node is soon promoted."""
-STREAM_IDLE_S = 0.02
+STREAM_IDLE_TIMEOUT_S = 0.02
 """A replication stream that is idle for this long is considered drained, even without EOF."""
 
 
@@ -134,9 +134,9 @@ class ShardState:
         self._next_in_sync_set: tuple[RunId, ...] = ()
         self._directive: NodeDirective | None = None
         self._directive_received = trio.Event()
-        self.reachability = Reachability()
+        self.reachability = ReachabilityProber()
         self.changed = trio.Event()
-        """Set, and then replaced, when the result of :meth:`data` may have changed."""
+        """Set, and then replaced, when the result of :meth:`replication_state` may have changed."""
 
     @property
     def is_fenced(self) -> bool:
@@ -148,7 +148,7 @@ class ShardState:
         """Whether the shard has a primary and no failover or switchover is in progress."""
         return self._primary_run_id is not None and not (self._fence_version or self._pause_version)
 
-    def data(self) -> ReplicationState | None:
+    def replication_state(self) -> ReplicationState | None:
         """Return the replication state to report to the bus, or None while files are loading."""
         if not self._is_loaded:
             return None
@@ -178,13 +178,13 @@ class ShardState:
             export=None if self._export is None else self._export.report(),
             entry_version=self._entry_version,
             write_error=write_rejection_reason(self._engine),
-            no_failover=self._engine.config_get(NO_FAILOVER)[NO_FAILOVER] == "yes",
+            no_failover=self._engine.config_get(NO_FAILOVER_SETTING)[NO_FAILOVER_SETTING] == "yes",
             up_to_date_replicas=tuple(state["counting"]) if state["role"] == "primary" else (),
             is_syncing=is_syncing,
             probe=probe,
         )
 
-    def handle_change(self) -> None:
+    def report_state_change(self) -> None:
         """Report the new state after the replication link went up or down, loading finished or settings
         changed.
         """
@@ -199,7 +199,7 @@ class ShardState:
         if self._is_loaded and (self._is_primary or is_linked_to_primary):
             self._engine.set_data_version(self._entry_version, self._shard_id)
         if is_linked and not self._is_linked:
-            self._origin.handle_complete_data()
+            self._origin.record_complete_copy()
         if self._is_linked and not is_linked:
             # The data in memory is now newer than the files that it was loaded from.
             self._written_ms = clock.unix_ms()
@@ -216,12 +216,12 @@ class ShardState:
                 self._export.handle_directive(directive)
             return
         if directive.probe:
-            self.reachability.request(directive.probe)
+            self.reachability.request_probe_round(directive.probe)
             return
         self._directive = directive
         self._directive_received.set()
 
-    def handle_entry(
+    def apply_shard_entry(
         self, entry_version: int, primary_run_id: RunId | None, in_sync_set: Sequence[RunId]
     ) -> None:
         """Apply the primary, the shard entry's version and the in-sync set from the cluster map."""
@@ -251,12 +251,12 @@ class ShardState:
         """
         was_foreign, self._is_primary, self._shard_id = self._origin.is_foreign, is_primary, shard_id
         self._engine.set_shard(shard_id)
-        self._origin.handle_shard(shard_id)
+        self._origin.record_shard(shard_id)
         if is_primary:
-            self._origin.handle_complete_data()
+            self._origin.record_complete_copy()
         self._update_from_link()
         if self._origin.is_foreign is not was_foreign:
-            self.handle_change()
+            self.report_state_change()
 
     def end_pause(self, entry_version: int) -> None:
         """Resume or redirect paused clients if the cluster map has a later version of the shard's entry."""
@@ -267,7 +267,7 @@ class ShardState:
     async def run(self) -> None:
         """Execute directives until cancelled. Start this after the node has loaded its files."""
         self._is_loaded = True
-        self.handle_change()
+        self.report_state_change()
         while True:
             await self._directive_received.wait()
             self._directive_received = trio.Event()
@@ -298,7 +298,7 @@ class ShardState:
                 if directive.fence_version >= self._entry_version:
                     self._fence_version = directive.fence_version
                     self._link.stand_by()
-            self.handle_change()
+            self.report_state_change()
 
     async def report_disk_errors(self) -> None:
         """Report whenever disk errors start or stop blocking writes, until cancelled."""
@@ -307,7 +307,7 @@ class ShardState:
             reason = write_rejection_reason(self._engine)
             if reason != last_reason:
                 last_reason = reason
-                self.handle_change()
+                self.report_state_change()
             await trio.sleep(DISK_CHECK_INTERVAL_S)
 
     async def _extend_in_sync_set(self, replicas: tuple[RunId, ...]) -> None:
@@ -341,5 +341,5 @@ class ShardState:
             if current_offset == offset and not until_offset:
                 return
             offset = current_offset
-            with trio.move_on_after(STREAM_IDLE_S):
+            with trio.move_on_after(STREAM_IDLE_TIMEOUT_S):
                 await self._turns.wait_until(is_drained)

@@ -115,7 +115,7 @@ class SlotExport:
             self._destinations = destinations
             if self._number not in destinations:
                 # End it now instead of waiting for the task to be scheduled, because clients are paused.
-                self._end()
+                self._stop_export()
             self._handle_change()
 
     async def wait_for_target(self, update: TopologyUpdate) -> None:
@@ -131,7 +131,7 @@ class SlotExport:
             and any(_took_over_slots(node, directive) for node in update.nodes)
         ):
             with trio.move_on_after(TARGET_READY_TIMEOUT_S):
-                await self._turns.wait_until(self._is_closed)
+                await self._turns.wait_until(self._is_export_stopped)
 
     async def run(self) -> None:
         """Export the requested slots until cancelled."""
@@ -142,26 +142,26 @@ class SlotExport:
                 continue
             self._number, self._active_directive = directive.import_id, directive
             async with trio.open_nursery() as tasks:
-                tasks.start_soon(self._send, directive, self._destinations[directive.import_id].node)
+                tasks.start_soon(self._run_export, directive, self._destinations[directive.import_id].node)
                 while directive.import_id in self._destinations:
                     await self._changed.wait()
                 tasks.cancel_scope.cancel()
             # Deliberately skipped on shutdown: paused writes would execute here although the slots may have
             # moved.
-            self._end()
+            self._stop_export()
             self._number = self._active_directive = None
             self._pause_version, self._error = 0, ""
             log.info("migration of slots %s has ended", _format_slots(directive))
             self._directive = None if self._directive is directive else self._directive
             self.on_change()
 
-    def _end(self) -> None:
+    def _stop_export(self) -> None:
         """Stop the export, if any, and resume writes."""
         if self._is_started:
             self._engine.end_export()
             self._is_started = False
 
-    def _is_closed(self) -> bool:
+    def _is_export_stopped(self) -> bool:
         state = self._engine.export_state()
         return state is None or state["problem"] is not None
 
@@ -183,7 +183,7 @@ class SlotExport:
         self._changed.set()
         self._changed = trio.Event()
 
-    async def _send(self, directive: ExportDirective, node: PrimaryAddress) -> None:
+    async def _run_export(self, directive: ExportDirective, node: PrimaryAddress) -> None:
         try:
             stream, received = await self._connect(directive, node)
             try:

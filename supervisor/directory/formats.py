@@ -3,7 +3,7 @@
 from typing import Any
 
 from pycluster.files.state_format import FORMAT_VERSION
-from pycluster.node.file_names import RESTART_NAME
+from pycluster.node.file_names import RESTART_FILE_NAME
 from pycluster.runtime.release import VERSION
 from pycluster.supervisor.directory.config_format import FORMAT
 
@@ -13,7 +13,7 @@ FORMATS = {
     "cluster.json": FORMAT,
     "bus.state": FORMAT_VERSION,
     "dump.rdb": DUMP_VERSION,
-    RESTART_NAME: DUMP_VERSION,
+    RESTART_FILE_NAME: DUMP_VERSION,
 }
 """The format version written for each file. This version and all earlier ones can be read."""
 

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import attrs
 
-from pycluster.node.file_names import RECORD_NAME
+from pycluster.node.file_names import NODE_RECORD_FILE_NAME
 from pycluster.runtime import clock
 from pycluster.runtime.files import make_private
 from pycluster.runtime.member_login import secrets_of
@@ -153,7 +153,7 @@ class ClusterDirectory:
 
     def node_file(self, plan: NodePlan) -> Path:
         """Return the path of the record that holds the node's id and its current process."""
-        return self.node_directory(plan) / RECORD_NAME
+        return self.node_directory(plan) / NODE_RECORD_FILE_NAME
 
     def node_log(self, plan: NodePlan) -> Path:
         return self.node_directory(plan) / "node.log"

@@ -9,7 +9,7 @@ from pathlib import Path
 import attrs
 import hiredis
 
-from pycluster.node.file_names import RESTART_NAME
+from pycluster.node.file_names import RESTART_FILE_NAME
 from pycluster.node.spec import STATUS_UNSAVED
 from pycluster.runtime import clock
 from pycluster.runtime.processes import ProcessIdentity
@@ -173,7 +173,7 @@ def stage_restart_snapshot(path: Path, config: ClusterConfig) -> None:
     not.
     """
     with contextlib.suppress(FileNotFoundError):
-        (path / config.settings.get("dbfilename", "dump.rdb")).replace(path / RESTART_NAME)
+        (path / config.settings.get("dbfilename", "dump.rdb")).replace(path / RESTART_FILE_NAME)
 
 
 def shutdown_refusal_message(directory: ClusterDirectory, plan: NodePlan, error: str) -> str:

@@ -8,7 +8,7 @@ import logging
 
 import hiredis
 
-from pycluster.node.file_names import RESTART_NAME
+from pycluster.node.file_names import RESTART_FILE_NAME
 from pycluster.supervisor.connections.probe import Target, execute
 from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
@@ -26,7 +26,7 @@ REDIRECT_GRACE_S = 1.0
 
 def runs_legacy_version(directory: ClusterDirectory, plan: NodePlan) -> bool:
     """True if the node runs a version that exits without waiting for pending acknowledgements."""
-    return RESTART_NAME not in read_record(directory.node_file(plan)).get("formats", ())
+    return RESTART_FILE_NAME not in read_record(directory.node_file(plan)).get("formats", ())
 
 
 def switch_over_early(directory: ClusterDirectory, config: ClusterConfig, plan: NodePlan) -> bool:

@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Container, Sequence
 
 import trio
 
-from pycluster.node.file_names import RESTART_NAME
+from pycluster.node.file_names import RESTART_FILE_NAME
 from pycluster.runtime import clock
 from pycluster.runtime.processes import ProcessIdentity
 from pycluster.runtime.shutdown_marker import create_shutdown_marker, remove_shutdown_marker
@@ -220,7 +220,7 @@ class ProcessTree:
             # snapshot.
             for each in self.nodes:
                 if each.plan and each.serving_since_ms is not None:
-                    (self.directory.node_directory(each.plan) / RESTART_NAME).unlink(missing_ok=True)
+                    (self.directory.node_directory(each.plan) / RESTART_FILE_NAME).unlink(missing_ok=True)
         remove_shutdown_marker(self.directory.path)
         return problems
 

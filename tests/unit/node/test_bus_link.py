@@ -101,7 +101,7 @@ async def listen(path: Path, nursery: trio.Nursery, script: BusScript) -> None:
 
 @pytest.fixture
 def socket_path(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    monkeypatch.setattr(bus_link, "RECONNECT_FIRST_MS", 1)
+    monkeypatch.setattr(bus_link, "RECONNECT_INITIAL_MS", 1)
     monkeypatch.setattr(bus_link, "RECONNECT_MAX_MS", 4)
     monkeypatch.setattr(bus_link, "STATUS_INTERVAL_MS", 1)
     return tmp_path / "bus.sock"
@@ -132,7 +132,7 @@ class FakeShardState:
         self.changed = trio.Event()
         self._send, self.directives = trio.open_memory_channel[NodeDirective | ExportDirective](10)
 
-    def data(self) -> ReplicationState:
+    def replication_state(self) -> ReplicationState:
         return DATA
 
     def handle_directive(self, directive: NodeDirective | ExportDirective) -> None:

@@ -169,7 +169,7 @@ async def test_async_handler_does_not_block_other_requests(make: MakeControl, re
 async def test_pending_async_handlers_are_bounded(
     make: MakeControl, replies: Replies, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(control, "PENDING_MAX", 2)
+    monkeypatch.setattr(control, "PENDING_HANDLERS_MAX", 2)
     gate = trio.Event()
 
     async def wait(_call: CommandCall) -> CommandReply:

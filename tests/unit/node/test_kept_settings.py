@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from pycluster.node._engine import Engine
-from pycluster.node.baseline import Baseline
+from pycluster.node.baseline import SettingsBaseline
 from pycluster.node.kept_settings import drop_kept, follow_password, read_kept, save
 from pycluster.runtime.redis_conf import KEPT_NAME, ConfigFileError
 
@@ -16,14 +16,14 @@ from pycluster.runtime.redis_conf import KEPT_NAME, ConfigFileError
 def test_only_settings_changed_by_clients_differ_from_the_baseline() -> None:
     engine = Engine(config={"maxmemory": "1mb", "hz": "20"})
     initial = engine.config_get("*")
-    baseline = Baseline(initial, initial)
+    baseline = SettingsBaseline(initial, initial)
     baseline.record_startup_adjustments({**initial, "maxclients": "4000"})
-    assert baseline.differences({**engine.config_get("*"), "maxclients": "4000"}) == {}
+    assert baseline.changed_settings({**engine.config_get("*"), "maxclients": "4000"}) == {}
     engine.config_set({"slave-priority": "7", "maxmemory": "2mb", "hz": "10", "requirepass": "a\0b\udcff"})
     changed = {"replica-priority": "7", "maxmemory": "2097152", "hz": "10", "requirepass": "a\0b\udcff"}
-    assert baseline.differences({**engine.config_get("*"), "maxclients": "4000"}) == changed
+    assert baseline.changed_settings({**engine.config_get("*"), "maxclients": "4000"}) == changed
     engine.config_set({"maxmemory": "1mb", "slave-priority": "100", "requirepass": "", "maxclients": "9"})
-    assert baseline.differences(engine.config_get("*")) == {"hz": "10", "maxclients": "9"}
+    assert baseline.changed_settings(engine.config_get("*")) == {"hz": "10", "maxclients": "9"}
 
 
 def test_settings_file_is_saved_updated_and_pruned_by_name_or_alias(tmp_path: Path) -> None:

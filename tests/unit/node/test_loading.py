@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 import attrs
 import pytest
 
-from pycluster.node.file_names import RESTART_NAME
+from pycluster.node.file_names import RESTART_FILE_NAME
 from pycluster.node.process import loading
 
 if TYPE_CHECKING:
@@ -43,15 +43,20 @@ def write_snapshot(path: Path, position: "ReplicationPosition | None") -> None:
     [
         # With the same replication id, the higher offset wins regardless of the settings.
         ((3, FIRST, 9, SHARD), (3, FIRST, 8, SHARD), DUMP, DUMP),
-        ((3, FIRST, 8, SHARD), (3, FIRST, 9, SHARD), loading.APPEND_ONLY, loading.APPEND_ONLY),
+        ((3, FIRST, 8, SHARD), (3, FIRST, 9, SHARD), loading.AOF_DISPLAY_NAME, loading.AOF_DISPLAY_NAME),
         # A newer data version wins even with a lower offset.
         ((4, SECOND, 1, SHARD), (3, FIRST, 9, SHARD), DUMP, DUMP),
         # If the positions are not comparable, `appendonly` decides.
-        ((0, SECOND, 9, ""), (3, FIRST, 1, SHARD), loading.APPEND_ONLY, DUMP),
-        (None, (3, FIRST, 1, SHARD), loading.APPEND_ONLY, DUMP),
-        ((3, FIRST, 1, SHARD), None, loading.APPEND_ONLY, DUMP),
+        ((0, SECOND, 9, ""), (3, FIRST, 1, SHARD), loading.AOF_DISPLAY_NAME, DUMP),
+        (None, (3, FIRST, 1, SHARD), loading.AOF_DISPLAY_NAME, DUMP),
+        ((3, FIRST, 1, SHARD), None, loading.AOF_DISPLAY_NAME, DUMP),
         # The snapshot is from a shard that the node has left.
-        ((9, SECOND, 9, FORMER_SHARD), (3, FIRST, 1, SHARD), loading.APPEND_ONLY, loading.APPEND_ONLY),
+        (
+            (9, SECOND, 9, FORMER_SHARD),
+            (3, FIRST, 1, SHARD),
+            loading.AOF_DISPLAY_NAME,
+            loading.AOF_DISPLAY_NAME,
+        ),
     ],
 )
 def test_the_latest_data_is_loaded(
@@ -64,26 +69,28 @@ def test_the_latest_data_is_loaded(
     write_snapshot(tmp_path / DUMP, dump)
     for appendonly, expected in {"yes": expected_with_aof, "no": expected_without_aof}.items():
         engine = FakeEngine(appendonly, {"files": [], "place": aof})
-        found = loading.find(engine, tmp_path, is_member=True, former_shards={FORMER_SHARD})
+        found = loading.find_stored_data(engine, tmp_path, is_member=True, former_shards={FORMER_SHARD})
         assert found is not None
         assert found.name == expected
 
 
 def test_only_a_cluster_member_loads_the_restart_file(tmp_path: Path) -> None:
-    assert loading.find(FakeEngine(), tmp_path) is None
+    assert loading.find_stored_data(FakeEngine(), tmp_path) is None
     write_snapshot(tmp_path / DUMP, (3, FIRST, 9, SHARD))
-    write_snapshot(tmp_path / RESTART_NAME, (3, FIRST, 9, SHARD))
-    found = [loading.find(FakeEngine(), tmp_path, is_member=is_member) for is_member in (True, False)]
-    assert [each and each.name for each in found] == [RESTART_NAME, DUMP]
+    write_snapshot(tmp_path / RESTART_FILE_NAME, (3, FIRST, 9, SHARD))
+    found = [
+        loading.find_stored_data(FakeEngine(), tmp_path, is_member=is_member) for is_member in (True, False)
+    ]
+    assert [each and each.name for each in found] == [RESTART_FILE_NAME, DUMP]
     # A stale restart file that could not be deleted loses to a newer snapshot.
     write_snapshot(tmp_path / DUMP, (3, FIRST, 10, SHARD))
-    last = loading.find(FakeEngine(), tmp_path, is_member=True)
+    last = loading.find_stored_data(FakeEngine(), tmp_path, is_member=True)
     assert last is not None
     assert last.name == DUMP
 
 
 def test_data_of_a_former_shard_is_loaded_if_there_is_nothing_else(tmp_path: Path) -> None:
     write_snapshot(tmp_path / DUMP, (3, FIRST, 9, FORMER_SHARD))
-    found = loading.find(FakeEngine(), tmp_path, is_member=True, former_shards={FORMER_SHARD})
+    found = loading.find_stored_data(FakeEngine(), tmp_path, is_member=True, former_shards={FORMER_SHARD})
     assert found is not None
     assert found.shard_id == FORMER_SHARD

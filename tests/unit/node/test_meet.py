@@ -5,7 +5,7 @@ from pathlib import Path
 
 import trio.testing
 
-from pycluster.node.commands.meet import request_from_supervisor
+from pycluster.node.commands.meet import send_supervisor_request
 from pycluster.runtime.supervisor_request import SUPERVISOR_SOCKET
 
 
@@ -15,5 +15,5 @@ async def test_request_to_a_hung_or_missing_supervisor_returns_an_error(
     with socket.socket(socket.AF_UNIX) as server:
         server.bind(str(tmp_path / SUPERVISOR_SOCKET))
         server.listen()
-        assert "is not responding" in await request_from_supervisor(tmp_path, {"t": "Meet"})
-    assert "no supervisor" in await request_from_supervisor(tmp_path, {"t": "Meet"})
+        assert "is not responding" in await send_supervisor_request(tmp_path, {"t": "Meet"})
+    assert "no supervisor" in await send_supervisor_request(tmp_path, {"t": "Meet"})

@@ -51,7 +51,7 @@ class FakeShardState:
         self.roles: list[tuple[str, bool]] = []
         self.in_sync_sets: list[list[str]] = []
 
-    def handle_entry(
+    def apply_shard_entry(
         self, entry_version: int, primary_run_id: str | None, in_sync_set: Sequence[str]
     ) -> None:
         self.entries.append((entry_version, primary_run_id))

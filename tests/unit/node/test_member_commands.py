@@ -45,7 +45,7 @@ class FakeNode:
             has_left=self.has_left,
         )
 
-    async def move(self, shard_id: str) -> str:
+    async def move_to_shard(self, shard_id: str) -> str:
         return self._record("move", shard_id)
 
     async def create_shard(self, shard_id: str) -> str:
@@ -112,7 +112,7 @@ async def test_reset_removes_the_node_from_the_cluster_and_stops_it(
 ) -> None:
     node = FakeNode(index=3, keys_count=5, has_left=has_left)
     commands = node.commands()
-    nursery.start_soon(commands.run)
+    nursery.start_soon(commands.shut_down_on_reset)
     assert await run(commands, "RESET SOFT") == OK
     await trio.testing.wait_all_tasks_blocked()
     assert node.requests == [*([] if has_left else [("forget", node_id(3))]), ("end", "")]

@@ -67,7 +67,7 @@ class RecordingLinks:
     def add_node(self, node_id: str, name: str) -> None:
         self.calls.append(("add", node_id, name))
 
-    def link_to(self, node_id: str) -> str | None:
+    def socket_name_of(self, node_id: str) -> str | None:
         return f"to-{node_id}" if ("add", node_id, "node-7001.sock") in self.calls else None
 
     def ensure_link(self, node_id: str) -> None:

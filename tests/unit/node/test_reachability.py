@@ -5,14 +5,14 @@ import socket
 import trio
 
 from pycluster.cluster.messages.incarnations import ProbeReport
-from pycluster.node.replication.reachability import Reachability
+from pycluster.node.replication.reachability import ReachabilityProber
 
 
 def test_probe_reaches_a_node_that_is_too_busy_to_accept_but_not_a_closed_port() -> None:
-    reachability = Reachability()
+    reachability = ReachabilityProber()
 
     async def probe(peers: dict[str, tuple[str, int]]) -> None:
-        reachability.request(7)
+        reachability.request_probe_round(7)
         with trio.CancelScope() as scope:
             await reachability.run(lambda: peers, scope.cancel)
 

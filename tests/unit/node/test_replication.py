@@ -154,7 +154,7 @@ async def stay_silent(stream: trio.SocketStream) -> None:
 
 @pytest.fixture
 def engine(monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeReplicaEngine]:
-    monkeypatch.setattr(primary_link, "RETRY_FIRST_MS", 1)
+    monkeypatch.setattr(primary_link, "RETRY_INITIAL_MS", 1)
     monkeypatch.setattr(primary_link, "RETRY_MAX_MS", 4)
     engine = FakeReplicaEngine()
     yield engine

@@ -13,8 +13,8 @@ from pycluster.cluster.view import AnnouncedAddress, ClusterView, Health, NodeRe
 from pycluster.node.commands.cluster import ClusterState
 from pycluster.node.commands.cluster_replies import ClusterReplies, LinkCounters
 from pycluster.node.commands.handling import CommandCall
-from pycluster.node.commands.sentinel import SentinelCommands, known_address
-from pycluster.node.member.switch_master import DELAY_S, SwitchMasterNotifier
+from pycluster.node.commands.sentinel import SentinelCommands, client_independent_address
+from pycluster.node.member.switch_master import PUBLISH_DELAY_S, SwitchMasterNotifier
 from pycluster.node.replies import CommandError, CommandReply, SimpleString
 
 PORT = 6379
@@ -168,14 +168,14 @@ async def test_new_primary_publishes_switch_master(
     mock_clock: trio.testing.MockClock, node: int, views: list[ClusterView], expected: list[bytes]
 ) -> None:
     published = RecordingPublisher()
-    notifier = SwitchMasterNotifier(node_id(node), published, lambda: ["a", "b"], known_address)
+    notifier = SwitchMasterNotifier(node_id(node), published, lambda: ["a", "b"], client_independent_address)
     async with trio.open_nursery() as tasks:
         tasks.start_soon(notifier.run)
         for each in views:
             notifier.handle_view(CachedView(each))
         await wait_all_tasks_blocked()
         assert published.messages == []
-        mock_clock.jump(DELAY_S)
+        mock_clock.jump(PUBLISH_DELAY_S)
         await wait_all_tasks_blocked()
         assert published.messages == expected
         tasks.cancel_scope.cancel()
@@ -185,7 +185,7 @@ async def test_switch_master_is_not_published_for_a_wildcard_address(
     mock_clock: trio.testing.MockClock,
 ) -> None:
     published = RecordingPublisher()
-    notifier = SwitchMasterNotifier(node_id(1), published, lambda: ["a"], known_address)
+    notifier = SwitchMasterNotifier(node_id(1), published, lambda: ["a"], client_independent_address)
     wildcard_views = [
         view(record(0, host="0.0.0.0", is_primary=first), record(1, host="0.0.0.0", is_primary=not first))
         for first in (True, False)
@@ -195,7 +195,7 @@ async def test_switch_master_is_not_published_for_a_wildcard_address(
         for each in wildcard_views:
             notifier.handle_view(CachedView(each))
         await wait_all_tasks_blocked()
-        mock_clock.jump(DELAY_S)
+        mock_clock.jump(PUBLISH_DELAY_S)
         await wait_all_tasks_blocked()
         assert published.messages == []
         tasks.cancel_scope.cancel()

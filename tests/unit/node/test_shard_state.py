@@ -15,7 +15,7 @@ from pycluster.node import _engine
 from pycluster.node.process.loading import StoredData
 from pycluster.node.process.turns import TurnNotifier
 from pycluster.node.replication.data_origin import DataOrigin
-from pycluster.node.replication.shard_state import NO_FAILOVER, ShardState
+from pycluster.node.replication.shard_state import NO_FAILOVER_SETTING, ShardState
 from pycluster.runtime import clock
 
 SHARD, OTHER_SHARD = "5" * 40, "6" * 40
@@ -30,7 +30,7 @@ class FakeEngine:
         self.role = "replica"
         self.offset = 7
         self.data_version, self.shard_id = 0, ""
-        self.settings = {"save": "3600 1", "stop-writes-on-bgsave-error": "yes", NO_FAILOVER: "no"}
+        self.settings = {"save": "3600 1", "stop-writes-on-bgsave-error": "yes", NO_FAILOVER_SETTING: "no"}
         self.persistence_info = {"rdb_last_bgsave_status": "ok", "aof_last_write_status": "ok"}
 
     def config_get(self, pattern: str) -> dict[str, str]:
@@ -94,20 +94,20 @@ class NodeHarness:
         self.shard_state._is_loaded = True
 
     def report(self) -> ReplicationState:
-        data = self.shard_state.data()
+        data = self.shard_state.replication_state()
         assert data is not None
         return data
 
     def assign(self, shard_id: str, *, is_primary: bool = False) -> None:
         """Assign the node to a shard. Its link to the previous primary is already down at that point."""
-        self.shard_state.handle_entry(1, PRIMARY_RUN_ID, ())
+        self.shard_state.apply_shard_entry(1, PRIMARY_RUN_ID, ())
         self.engine.link, self.link.linked_run_id = "down", None
         self.shard_state.handle_role(shard_id, is_primary=is_primary)
 
     def sync(self, run_id: str = PRIMARY_RUN_ID) -> None:
         """Complete a sync with the primary."""
         self.engine.link, self.link.linked_run_id = "up", run_id
-        self.shard_state.handle_change()
+        self.shard_state.report_state_change()
 
 
 def test_data_of_a_previous_shard_is_not_reported_until_the_node_has_synced(tmp_path: Path) -> None:
@@ -186,11 +186,11 @@ def test_engine_and_controller_use_the_same_lag_limit() -> None:
 
 def test_only_a_changed_entry_triggers_a_new_report(tmp_path: Path) -> None:
     shard_state = NodeHarness(tmp_path, None).shard_state
-    shard_state.handle_entry(1, PRIMARY_RUN_ID, [PRIMARY_RUN_ID])
+    shard_state.apply_shard_entry(1, PRIMARY_RUN_ID, [PRIMARY_RUN_ID])
     before = shard_state.changed
-    shard_state.handle_entry(1, PRIMARY_RUN_ID, [PRIMARY_RUN_ID])
+    shard_state.apply_shard_entry(1, PRIMARY_RUN_ID, [PRIMARY_RUN_ID])
     assert not before.is_set()
-    shard_state.handle_entry(2, PRIMARY_RUN_ID, [PRIMARY_RUN_ID])
+    shard_state.apply_shard_entry(2, PRIMARY_RUN_ID, [PRIMARY_RUN_ID])
     assert before.is_set()
 
 
@@ -208,7 +208,7 @@ def test_persistence_failures_are_reported_as_write_errors(tmp_path: Path) -> No
 def test_no_failover_setting_is_reported(tmp_path: Path) -> None:
     node = NodeHarness(tmp_path, None)
     assert not node.report().no_failover
-    node.engine.settings[NO_FAILOVER] = "yes"
+    node.engine.settings[NO_FAILOVER_SETTING] = "yes"
     assert node.report().no_failover
 
 
@@ -219,11 +219,11 @@ def test_position_has_the_last_version_in_which_the_data_matched_the_primary(tmp
     node.sync()
     assert node.report().position.version == 1
     # The same primary continues under a later version.
-    node.shard_state.handle_entry(2, PRIMARY_RUN_ID, ())
+    node.shard_state.apply_shard_entry(2, PRIMARY_RUN_ID, ())
     node.shard_state.handle_role(SHARD, is_primary=False)
     assert node.report().position.version == 2
     # Another node becomes primary while the link is still to the previous one.
-    node.shard_state.handle_entry(3, "e" * 40, ())
+    node.shard_state.apply_shard_entry(3, "e" * 40, ())
     node.shard_state.handle_role(SHARD, is_primary=False)
     assert node.report().position.version == 2
     node.shard_state.handle_role(SHARD, is_primary=True)

@@ -65,7 +65,7 @@ class FakeCluster:
     problem: str = "no replica is up to date"
     is_cluster_stopping: bool = False
     has_primary: bool = True
-    file_name: str | None = "restart.rdb"
+    restart_file_name: str | None = "restart.rdb"
     exit_notices: list[tuple[int, bool]] = attrs.field(factory=list)
     on_settle: Callable[[], None] = lambda: None
 
@@ -74,7 +74,7 @@ class FakeCluster:
             self.engine.role = "replica"
         return self.problem
 
-    async def settle(self) -> None:
+    async def wait_for_stable_primary(self) -> None:
         self.on_settle()
 
     async def leave(self, *, offset: int, is_persisted: bool) -> None:

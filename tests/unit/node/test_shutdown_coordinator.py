@@ -9,7 +9,7 @@ import trio
 
 from pycluster.cluster.controller.switchover import SwitchoverOutcome
 from pycluster.cluster.messages.incarnations import CleanShutdown
-from pycluster.node.member.bus_link import BUS_DISCONNECTED
+from pycluster.node.member.bus_link import BUS_DISCONNECTED_ERROR
 from pycluster.node.member.shutdown_coordinator import (
     CATCH_UP_TIMEOUT_S,
     REPLICA_SYNC_TIMEOUT_S,
@@ -99,9 +99,9 @@ async def test_switchover_fails_quickly_without_a_bus(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, autojump_clock: trio.testing.MockClock
 ) -> None:
     async def disconnected(*, promote_self: bool) -> str:
-        return BUS_DISCONNECTED
+        return BUS_DISCONNECTED_ERROR
 
     shard = FakeShard()
     monkeypatch.setattr(FakeShard, "switch_over", staticmethod(disconnected))
-    assert await coordinator_for(shard, tmp_path).switch_over(wait_for_sync=True) == BUS_DISCONNECTED
+    assert await coordinator_for(shard, tmp_path).switch_over(wait_for_sync=True) == BUS_DISCONNECTED_ERROR
     assert shard.now_s < 1
