@@ -187,7 +187,7 @@ class Bus:
                 incarnation = Incarnation(node_id=message.node_id, run_id=message.run_id)
                 with self.runner.handling_events() as host:
                     host.nodes.handle_started(incarnation, message.pid, unix_ms=unix_ms)
-                if (process := ProcessIdentity.of(message.pid)) is not None:
+                if (process := ProcessIdentity.from_pid(message.pid)) is not None:
                     # If the process has already exited, `NodeExited` will follow.
                     self.runner.watch_process(incarnation, process)
             case NodeExited():

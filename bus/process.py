@@ -31,7 +31,7 @@ from pycluster.files.state_file import StateFile, load
 from pycluster.files.state_format import StateFileError, to_persistent_state
 from pycluster.runtime import clock, logs
 from pycluster.runtime.private_socket import listen_privately
-from pycluster.runtime.shared_sockets import offer, offer_path
+from pycluster.runtime.shared_sockets import offer_socket_path, offer_sockets
 
 log = logging.getLogger(__name__)
 
@@ -54,7 +54,7 @@ def run(spec: BusSpec) -> ExecRequest | None:
 
     Returns the program that must replace this process, if a replacement was requested.
     """
-    logs.setup("bus", log_format=spec.log_format, file=spec.log_file, output=logs.STD_OUTPUT_FDS)
+    logs.setup("bus", log_format=spec.log_format, file=spec.log_file, output=logs.STDOUT_STDERR_FDS)
     # Keep running when the terminal closes.
     signal.signal(signal.SIGHUP, signal.SIG_IGN)
     try:
@@ -99,7 +99,7 @@ async def serve(
             await tasks.start(bus.conversations.handler.run)
             memcached = {port: plain_port for port, (plain_port, _) in spec.memcached_ports.items()}
             if spec.plain_sockets:
-                tasks.start_soon(offer, offer_path(spec.directory, "bus"), spec.plain_sockets)
+                tasks.start_soon(offer_sockets, offer_socket_path(spec.directory, "bus"), spec.plain_sockets)
                 responder = LoadingResponder(
                     spec.plain_sockets,
                     lambda: bus.runner.published.view,

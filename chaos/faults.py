@@ -118,7 +118,7 @@ class ProcessFaults(FaultInjector):
         return self._rng.choice(nodes) if nodes else None
 
     def _signal(self, node: NodeReport | None, signum: signal.Signals, description: str) -> str:
-        process = ProcessIdentity.of(node.pid) if node is not None and node.pid is not None else None
+        process = ProcessIdentity.from_pid(node.pid) if node is not None and node.pid is not None else None
         if node is None or process is None or not process.send_signal(signum):
             return f"{description}: skipped, no such node is running"
         return f"{description} {node.name}"

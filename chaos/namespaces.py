@@ -68,7 +68,7 @@ class Machine:
         """Return all processes in this machine's namespace, except the current process."""
         found = []
         for pid in psutil.pids():
-            process = ProcessIdentity.of(pid)
+            process = ProcessIdentity.from_pid(pid)
             with suppress(OSError):
                 if process is not None and pid != os.getpid() and self._contains(pid):
                     found.append(process)

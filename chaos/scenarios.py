@@ -211,7 +211,7 @@ SCENARIOS: Mapping[str, Callable[[ScenarioContext], None]] = {
 
 def process_of(node: NodeReport) -> ProcessIdentity:
     """Return a node's running process, or raise `UnexpectedBehaviorError`."""
-    process = None if node.pid is None else ProcessIdentity.of(node.pid)
+    process = None if node.pid is None else ProcessIdentity.from_pid(node.pid)
     if process is None:
         raise UnexpectedBehaviorError(f"{node.name} has no process")
     return process

@@ -105,7 +105,7 @@ class Topology:
         """Return a local node's process, or None if it is not running."""
         nodes = control.request_report(self.directory(node_id).control_socket).nodes
         pid = next((each.pid for each in nodes if each.node_id == node_id), None)
-        return None if pid is None else ProcessIdentity.of(pid)
+        return None if pid is None else ProcessIdentity.from_pid(pid)
 
     def _shared_ports(self, host_id: str) -> list[Endpoint]:
         config = self._configs[host_id]

@@ -4,7 +4,7 @@ import re
 
 from pycluster.node._engine import read_setting
 from pycluster.node.setting_facts import facts_by_name
-from pycluster.runtime.units import MICROSECONDS, format_size, parse_duration_us, parse_size
+from pycluster.runtime.units import MICROSECONDS_PER_UNIT, format_size, parse_duration_us, parse_size
 
 _REDIS_SIZE_PATTERN = re.compile(r"[0-9]+[kmg]?b?", re.IGNORECASE)
 _BUFFER_LIMIT_SETTING = "client-output-buffer-limit"
@@ -30,7 +30,7 @@ def to_engine_units(name: str, value: str) -> str:
         # Pairs of SECONDS CHANGES.
         fields = enumerate(value.split(" "))
         return " ".join(field if index % 2 else _convert_duration(field, "s") for index, field in fields)
-    if unit in MICROSECONDS:
+    if unit in MICROSECONDS_PER_UNIT:
         return _convert_duration(value, unit)
     if unit == "bytes" and (size_bytes := parse_size(value)) is not None:
         return _convert_size(value) if _accepts_size_units(name) else str(size_bytes)
@@ -46,7 +46,7 @@ def _convert_duration(text: str, unit: str) -> str:
     duration_us = parse_duration_us(text)
     if duration_us is None:
         return text
-    count, remainder = divmod(duration_us, MICROSECONDS[unit])
+    count, remainder = divmod(duration_us, MICROSECONDS_PER_UNIT[unit])
     if remainder:
         raise ValueError(f"the duration must be a multiple of 1{unit}")
     return str(count)

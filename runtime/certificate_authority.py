@@ -23,7 +23,7 @@ HOST_COMMON_NAME = "pycluster host"
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 # The RFC 5280 (4.1.2.5) value for a certificate without an expiration date.
-_NO_EXPIRY = datetime(9999, 12, 31, 23, 59, 59, tzinfo=UTC)
+_NO_EXPIRY_DATE = datetime(9999, 12, 31, 23, 59, 59, tzinfo=UTC)
 
 
 @attrs.frozen
@@ -57,7 +57,7 @@ class CertificateAuthority:
         public_key = self.key.public_key()
         usage = _key_usage(signs_certificates=True)
         certificate = (
-            _builder(self._name, self._name, public_key, _EPOCH, _NO_EXPIRY)
+            _certificate_builder(self._subject_name, self._subject_name, public_key, _EPOCH, _NO_EXPIRY_DATE)
             .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
             .add_extension(usage, critical=True)
             .sign(self.key, hashes.SHA256())
@@ -70,7 +70,7 @@ class CertificateAuthority:
             certificate = x509.load_pem_x509_certificate(certificate_pem)
         except ValueError:
             return False
-        return certificate.subject == self._name and certificate.public_key() == self.key.public_key()
+        return certificate.subject == self._subject_name and certificate.public_key() == self.key.public_key()
 
     def issue(
         self,
@@ -84,7 +84,9 @@ class CertificateAuthority:
         usages = [ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH]
         issuer_key = x509.AuthorityKeyIdentifier.from_issuer_public_key(self.key.public_key())
         certificate = (
-            _builder(subject, self._name, key.public_key(), not_before, not_before + valid_for)
+            _certificate_builder(
+                subject, self._subject_name, key.public_key(), not_before, not_before + valid_for
+            )
             .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
             .add_extension(_key_usage(signs_certificates=False), critical=True)
             .add_extension(x509.ExtendedKeyUsage(usages), critical=False)
@@ -95,7 +97,7 @@ class CertificateAuthority:
         return certificate.public_bytes(serialization.Encoding.PEM)
 
     @property
-    def _name(self) -> x509.Name:
+    def _subject_name(self) -> x509.Name:
         digest = x509.SubjectKeyIdentifier.from_public_key(self.key.public_key()).digest
         return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, f"pycluster authority {digest.hex()[:8]}")])
 
@@ -117,7 +119,7 @@ def key_to_pem(key: ec.EllipticCurvePrivateKey) -> bytes:
     )
 
 
-def _builder(
+def _certificate_builder(
     subject: x509.Name,
     issuer: x509.Name,
     public_key: ec.EllipticCurvePublicKey,

@@ -22,7 +22,7 @@ shorter.
 """
 
 # OpenSSL's X509_V_FLAG_NO_CHECK_TIME, which has no name in Python.
-_NO_CHECK_TIME = 0x200000
+_X509_V_FLAG_NO_CHECK_TIME = 0x200000
 
 
 class CertificateError(ValueError):
@@ -40,8 +40,8 @@ class Validity:
     def problem(self, now_s: float) -> str:
         """Return why the certificate is invalid at `now_s`, or "" if it is valid."""
         if now_s < self.begins_s:
-            return f"is not valid before {_date(self.begins_s)}"
-        return f"expired on {_date(self.ends_s)}" if now_s >= self.ends_s else ""
+            return f"is not valid before {_format_date(self.begins_s)}"
+        return f"expired on {_format_date(self.ends_s)}" if now_s >= self.ends_s else ""
 
     def ends_soon(self, now_s: float) -> bool:
         """Return whether the certificate is due for renewal."""
@@ -51,7 +51,9 @@ class Validity:
 
     def warning(self, now_s: float) -> str:
         """Return a warning if the certificate is invalid or expires soon, otherwise ""."""
-        return self.problem(now_s) or (f"expires on {_date(self.ends_s)}" if self.ends_soon(now_s) else "")
+        return self.problem(now_s) or (
+            f"expires on {_format_date(self.ends_s)}" if self.ends_soon(now_s) else ""
+        )
 
 
 @attrs.frozen(kw_only=True)
@@ -75,7 +77,10 @@ class KeyPair:
         """Load the certificate and key into `context`. Raises CertificateError."""
         certificate, key = map(_read, (self.cert_file, self.key_file))
         try:
-            with _without_boms(self.cert_file) as cert_file, _without_boms(self.key_file) as key_file:
+            with (
+                _path_without_boms(self.cert_file) as cert_file,
+                _path_without_boms(self.key_file) as key_file,
+            ):
                 # Passing a password callback keeps OpenSSL from prompting on the terminal.
                 context.load_cert_chain(cert_file, key_file, lambda: self.key_pass)
         except ssl.SSLError as exc:
@@ -136,7 +141,7 @@ class TlsFiles:
         """The mtime, inode and size of each file, to detect that one was modified or replaced."""
         pairs = (self.pair, self.client_pair)
         paths = [path for pair in pairs for path in (pair.cert_file, pair.key_file)]
-        return tuple(_stamp(path) for path in (*paths, self.ca_cert_file, self.ca_cert_dir) if path)
+        return tuple(_file_stamp(path) for path in (*paths, self.ca_cert_file, self.ca_cert_dir) if path)
 
     def context(self, *, server_side: bool) -> ssl.SSLContext:
         """Build the context for inter-host links: mutual TLS that verifies the chain but not the hostname.
@@ -148,7 +153,7 @@ class TlsFiles:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER if server_side else ssl.PROTOCOL_TLS_CLIENT)
         context.check_hostname = False
         context.verify_mode = ssl.CERT_REQUIRED
-        context.minimum_version, context.maximum_version = self._versions()
+        context.minimum_version, context.maximum_version = self._tls_version_range()
         context.options |= ssl.OP_NO_RENEGOTIATION
         if server_side:
             # Sessions are never resumed.
@@ -175,9 +180,9 @@ class TlsFiles:
             client.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
             _load_ca_certificates(client, self.pair.cert_file, "")
         for context in (server, client):
-            context.verify_flags |= ssl.VerifyFlags(_NO_CHECK_TIME)
+            context.verify_flags |= ssl.VerifyFlags(_X509_V_FLAG_NO_CHECK_TIME)
         try:
-            return _validity(server, client)
+            return _validity_from_handshake(server, client)
         except ssl.SSLCertVerificationError as exc:
             reason = exc.verify_message
             if "purpose" in reason:
@@ -187,7 +192,7 @@ class TlsFiles:
         except ssl.SSLError as exc:
             raise CertificateError(f"{self.pair.cert_file} is unusable: {ssl_error_reason(exc)}") from exc
 
-    def _versions(self) -> tuple[ssl.TLSVersion, ssl.TLSVersion]:
+    def _tls_version_range(self) -> tuple[ssl.TLSVersion, ssl.TLSVersion]:
         """Return the minimum and maximum protocol versions. Inter-host links require at least TLS 1.2."""
         known = {"tlsv1.2": ssl.TLSVersion.TLSv1_2, "tlsv1.3": ssl.TLSVersion.TLSv1_3}
         wanted = [known[name] for name in self.protocols.lower().split() if name in known] or known.values()
@@ -201,7 +206,7 @@ def ssl_error_reason(error: ssl.SSLError) -> str:
 
 def _load_ca_certificates(context: ssl.SSLContext, file: str, directory: str) -> None:
     for each in [*([file] if file else []), *(_ca_files_in(directory) if directory else [])]:
-        with _without_boms(each) as path:
+        with _path_without_boms(each) as path:
             try:
                 context.load_verify_locations(path)
             except ssl.SSLError as exc:
@@ -227,7 +232,7 @@ def _ca_files_in(directory: str) -> list[str]:
 
 
 @contextmanager
-def _without_boms(path: str) -> Iterator[str]:
+def _path_without_boms(path: str) -> Iterator[str]:
     """Yield the path of the file, or of a copy without BOMs: OpenSSL skips a certificate that follows a
     BOM.
     """
@@ -261,7 +266,7 @@ def _read(path: str) -> bytes:
     return text.replace(codecs.BOM_UTF8, b"\n")
 
 
-def _validity(server_context: ssl.SSLContext, client_context: ssl.SSLContext) -> Validity:
+def _validity_from_handshake(server_context: ssl.SSLContext, client_context: ssl.SSLContext) -> Validity:
     """Run a handshake and return the period in which both peers' certificates are valid. Raises SSLError."""
     to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
     client = client_context.wrap_bio(to_client, to_server)
@@ -278,10 +283,12 @@ def _validity(server_context: ssl.SSLContext, client_context: ssl.SSLContext) ->
         [ssl.cert_time_to_seconds(str(certificate[name])) for certificate in peer_certificates]
         for name in ("notBefore", "notAfter")
     )
-    return Validity(begins_s=max(begins), ends_s=min(ends), names=_names(client.getpeercert() or {}))
+    return Validity(
+        begins_s=max(begins), ends_s=min(ends), names=_subject_alt_names(client.getpeercert() or {})
+    )
 
 
-def _names(certificate: Mapping[str, Any]) -> frozenset[str]:
+def _subject_alt_names(certificate: Mapping[str, Any]) -> frozenset[str]:
     """Return the subject alternative names: DNS names in lowercase, IP addresses in canonical form."""
     names = set()
     for kind, name in certificate.get("subjectAltName", ()):
@@ -292,7 +299,7 @@ def _names(certificate: Mapping[str, Any]) -> frozenset[str]:
     return frozenset(names)
 
 
-def _stamp(path: str) -> tuple[int, int, int] | None:
+def _file_stamp(path: str) -> tuple[int, int, int] | None:
     try:
         found = Path(path).stat()
     except OSError:
@@ -300,5 +307,5 @@ def _stamp(path: str) -> tuple[int, int, int] | None:
     return found.st_mtime_ns, found.st_ino, found.st_size
 
 
-def _date(unix_s: float) -> str:
+def _format_date(unix_s: float) -> str:
     return f"{datetime.fromtimestamp(unix_s, UTC):%Y-%m-%d %H:%M} UTC"

@@ -16,26 +16,26 @@ from pathlib import Path
 
 from pycluster.runtime.listeners import BACKLOG
 
-PARENT = Path("/tmp")
-NAME_DIGITS = 10
+SOCKET_BASE_DIRECTORY = Path("/tmp")
+DIRECTORY_HASH_DIGITS = 10
 INVALID_GID = (1 << 32) - 1
 """Valid group IDs are below this value."""
-FOLDER_MODE = 0o755
+DIRECTORY_MODE = 0o755
 SOCKET_MODE = 0o777
 """By default any local user may connect, as with a TCP port. ``unixsocketperm`` overrides this."""
 
-_CREDENTIALS = struct.Struct("3i")
+_UCRED_STRUCT = struct.Struct("3i")
 
 
-def socket_folder(directory: Path) -> Path:
+def socket_directory(directory: Path) -> Path:
     """Return the socket directory of the cluster in `directory`."""
     digest = hashlib.sha256(os.fsencode(os.path.realpath(directory))).hexdigest()
-    return PARENT / f"pycluster-{digest[:NAME_DIGITS]}"
+    return SOCKET_BASE_DIRECTORY / f"pycluster-{digest[:DIRECTORY_HASH_DIGITS]}"
 
 
 def socket_path(directory: Path, port: int) -> Path:
     """Return the Unix socket path for a port of the cluster in `directory`."""
-    return socket_folder(directory) / f"{port}.sock"
+    return socket_directory(directory) / f"{port}.sock"
 
 
 def port_of(listener: socket.socket) -> int:
@@ -46,12 +46,12 @@ def port_of(listener: socket.socket) -> int:
 
 def listening_pid(link: socket.socket) -> int:
     """Return the pid of the process that called `listen` on the Unix socket that `link` is connected to."""
-    found = link.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
-    pid, _user, _group = _CREDENTIALS.unpack(found)
+    found = link.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _UCRED_STRUCT.size)
+    pid, _user, _group = _UCRED_STRUCT.unpack(found)
     return int(pid)
 
 
-def are_own_sockets(directory: Path, pids: Mapping[int, int | None]) -> bool:
+def listeners_match_pids(directory: Path, pids: Mapping[int, int | None]) -> bool:
     """Return whether at least one socket is listening and every listener is the expected process.
 
     Args:
@@ -68,7 +68,7 @@ def are_own_sockets(directory: Path, pids: Mapping[int, int | None]) -> bool:
     return bool(are_own) and all(are_own)
 
 
-def ensure_socket_folder(folder: Path) -> None:
+def ensure_socket_directory(folder: Path) -> None:
     """Create the socket directory if it does not exist.
 
     Raises OSError if that fails, or if another user owns the path and could therefore replace the sockets.
@@ -79,8 +79,8 @@ def ensure_socket_folder(folder: Path) -> None:
     if not stat.S_ISDIR(found.st_mode) or found.st_uid != os.geteuid():
         raise PermissionError(errno.EPERM, "the socket directory's path is already taken by another user")
     # Set the mode explicitly: the umask or another program may have changed it.
-    if stat.S_IMODE(found.st_mode) != FOLDER_MODE:
-        folder.chmod(FOLDER_MODE)
+    if stat.S_IMODE(found.st_mode) != DIRECTORY_MODE:
+        folder.chmod(DIRECTORY_MODE)
 
 
 def listen_unix(directory: Path, port: int, *, mode: int, group: str) -> socket.socket:
@@ -95,7 +95,7 @@ def listen_unix(directory: Path, port: int, *, mode: int, group: str) -> socket.
     Raises OSError.
     """
     path = socket_path(directory, port)
-    ensure_socket_folder(path.parent)
+    ensure_socket_directory(path.parent)
     if _is_stale(path):
         path.unlink()
     listener = socket.socket(socket.AF_UNIX)
@@ -113,9 +113,9 @@ def listen_unix(directory: Path, port: int, *, mode: int, group: str) -> socket.
     return listener
 
 
-def change_access(path: Path, *, mode: int, group: str) -> None:
+def set_socket_permissions(path: Path, *, mode: int, group: str) -> None:
     """Change the mode and group of a listening socket (see :func:`listen_unix`). Raises OSError."""
-    ensure_socket_folder(path.parent)
+    ensure_socket_directory(path.parent)
     try:
         os.chown(path, -1, group_id(group) if group else os.getegid())
     finally:
@@ -150,7 +150,7 @@ def remove_stale_sockets(directory: Path, ports: Iterable[int] | None = None) ->
 
     Sockets that have a listener are kept. Errors are ignored, because leftover files are harmless.
     """
-    folder = socket_folder(directory)
+    folder = socket_directory(directory)
     paths = folder.glob("*.sock") if ports is None else (socket_path(directory, port) for port in ports)
     with suppress(OSError):
         for path in tuple(paths):

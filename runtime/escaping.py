@@ -7,9 +7,9 @@ from typing import Any, TextIO, cast
 
 # C0 controls except tab and newline, DEL, C1 controls, bidirectional controls, Unicode line separators, and
 # the surrogates that stand for undecodable bytes.
-_CONTROLS = r"\x00-\x08\x0b-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069\ud800-\udfff"
-_UNSAFE_IN_TEXT = re.compile(f"[{_CONTROLS}]")
-_UNSAFE_IN_LINE = re.compile(f"[\n{_CONTROLS}]")
+_CONTROL_CHAR_RANGES = r"\x00-\x08\x0b-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069\ud800-\udfff"
+_UNSAFE_TEXT_PATTERN = re.compile(f"[{_CONTROL_CHAR_RANGES}]")
+_UNSAFE_LINE_PATTERN = re.compile(f"[\n{_CONTROL_CHAR_RANGES}]")
 
 
 def escape_line(text: str) -> str:
@@ -18,22 +18,22 @@ def escape_line(text: str) -> str:
     The function is idempotent. It does not change the value of a line of JSON: JSON has no raw C0 controls,
     and all other characters get JSON's own escape.
     """
-    return _UNSAFE_IN_LINE.sub(_escape, text)
+    return _UNSAFE_LINE_PATTERN.sub(_escape, text)
 
 
 def escape_text(text: str) -> str:
     """Like :func:`escape_line`, but keep newlines."""
-    return _UNSAFE_IN_TEXT.sub(_escape, text)
+    return _UNSAFE_TEXT_PATTERN.sub(_escape, text)
 
 
 def escape_standard_streams() -> None:
     """Apply :func:`escape_text` to all text written to standard output and standard error."""
     sys.stdout, sys.stderr = (
-        cast(TextIO, _EscapingStream(unescaped(stream))) for stream in (sys.stdout, sys.stderr)
+        cast(TextIO, _EscapingStream(unwrap_stream(stream))) for stream in (sys.stdout, sys.stderr)
     )
 
 
-def unescaped(stream: TextIO) -> TextIO:
+def unwrap_stream(stream: TextIO) -> TextIO:
     """Return the underlying stream, for code that writes its own terminal control sequences."""
     return stream.target if isinstance(stream, _EscapingStream) else stream
 

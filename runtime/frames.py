@@ -147,7 +147,7 @@ def decode_body(body: bytes) -> dict[str, Any]:
     try:
         message = cbor2.CBORDecoder(
             source,
-            semantic_decoders=_NO_TAGS,
+            semantic_decoders=_REJECTING_TAG_DECODERS,
             max_depth=NESTING_MAX,
             allow_indefinite=False,
             allow_duplicate_keys=False,
@@ -179,4 +179,4 @@ class _RejectAllTags(Mapping[int, Any]):
         return 0
 
 
-_NO_TAGS = _RejectAllTags()
+_REJECTING_TAG_DECODERS = _RejectAllTags()

@@ -7,35 +7,35 @@ from pycluster.runtime.text import split_lines
 PARSE_ERRORS = (ArithmeticError, LookupError, TypeError, ValueError)
 """The exceptions that parsing a malformed field or reply can raise."""
 
-_REPLICA_END = r",port=\d{1,5},state=[\w-]+,offset=-?\d{1,20},lag=-?\d{1,20},type=[\w-]+"
-_ENDS_REPLICA = re.compile(rf"{_REPLICA_END}\Z", re.ASCII)
-_REPLICA = re.compile(rf"(slave\d+):ip=[!-+\--~]*{_REPLICA_END}", re.ASCII)
-_REPLICA_LAG = re.compile(r"(slave\d+)_behind:seconds=\d{1,20},bytes=\d{1,20}", re.ASCII)
+_REPLICA_SUFFIX_REGEX = r",port=\d{1,5},state=[\w-]+,offset=-?\d{1,20},lag=-?\d{1,20},type=[\w-]+"
+_REPLICA_SUFFIX_PATTERN = re.compile(rf"{_REPLICA_SUFFIX_REGEX}\Z", re.ASCII)
+_REPLICA_LINE_PATTERN = re.compile(rf"(slave\d+):ip=[!-+\--~]*{_REPLICA_SUFFIX_REGEX}", re.ASCII)
+_REPLICA_LAG_PATTERN = re.compile(r"(slave\d+)_behind:seconds=\d{1,20},bytes=\d{1,20}", re.ASCII)
 
 
-def info_fields(info: str) -> dict[str, str]:
+def parse_info_fields(info: str) -> dict[str, str]:
     """Parse INFO into a dict, dropping any fields that a replica injected through its announced address."""
-    return dict(line.partition(":")[::2] for line in _without_injected(split_lines(info)))
+    return dict(line.partition(":")[::2] for line in _drop_injected_lines(split_lines(info)))
 
 
-def _without_injected(lines: list[str]) -> list[str]:
+def _drop_injected_lines(lines: list[str]) -> list[str]:
     """Drop every line in the list of replicas that is not a well-formed replica field.
 
     Earlier releases copy ``REPLCONF ip-address`` into ``slaveN:ip=...`` verbatim, newlines included.
     The server writes the start of the first entry and the end of the last, so injected text lies in between.
     """
     start = next((index for index, line in enumerate(lines) if line.startswith("slave0:ip=")), len(lines))
-    ends = [index for index in range(start, len(lines)) if _ENDS_REPLICA.search(lines[index])]
+    ends = [index for index in range(start, len(lines)) if _REPLICA_SUFFIX_PATTERN.search(lines[index])]
     if not ends:
         return lines
     end = ends[-1] + 1
-    if end < len(lines) and _REPLICA_LAG.fullmatch(lines[end]):
+    if end < len(lines) and _REPLICA_LAG_PATTERN.fullmatch(lines[end]):
         end += 1
     valid, replica = [], ""
     for line in lines[start:end]:
-        if found := _REPLICA.fullmatch(line):
+        if found := _REPLICA_LINE_PATTERN.fullmatch(line):
             valid.append(line)
             replica = found[1]
-        elif (found := _REPLICA_LAG.fullmatch(line)) and found[1] == replica:
+        elif (found := _REPLICA_LAG_PATTERN.fullmatch(line)) and found[1] == replica:
             valid.append(line)
     return [*lines[:start], *valid, *lines[end:]]

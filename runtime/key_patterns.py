@@ -4,14 +4,14 @@ import re
 from collections.abc import Callable, Iterator
 
 
-def matcher(pattern: bytes, *others: bytes) -> Callable[[bytes], object]:
+def compile_matcher(pattern: bytes, *others: bytes) -> Callable[[bytes], object]:
     """Return a predicate that is true for keys that match any of the patterns."""
     return re.compile(b"|".join(map(_translate, (pattern, *others))), re.DOTALL).fullmatch
 
 
 def _translate(pattern: bytes) -> bytes:
     """Translate a pattern to a regular expression that matches in O(len(key) * len(pattern)) time."""
-    first, *others = _segments(pattern)
+    first, *others = _translate_segments(pattern)
     if not others:
         return first
     *middle, last = others
@@ -20,7 +20,7 @@ def _translate(pattern: bytes) -> bytes:
     return first + b"".join(b"(?>.*?%b)" % segment for segment in middle if segment) + b".*" + last
 
 
-def _segments(pattern: bytes) -> Iterator[bytes]:
+def _translate_segments(pattern: bytes) -> Iterator[bytes]:
     """Split a pattern at its stars, and yield a regular expression for each segment."""
     parts: list[bytes] = []
     index = 0

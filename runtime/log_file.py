@@ -26,7 +26,7 @@ class LogFileHandler(logging.StreamHandler[TextIO]):
     def emit(self, record: logging.LogRecord) -> None:
         """Write a record. If the path cannot be reopened, write to the old file."""
         with contextlib.suppress(OSError):
-            if not self._is_current():
+            if not self._is_same_file():
                 old = self.stream
                 self.setStream(self._open())
                 old.close()
@@ -37,7 +37,7 @@ class LogFileHandler(logging.StreamHandler[TextIO]):
         super().close()
         self.stream.close()
 
-    def _is_current(self) -> bool:
+    def _is_same_file(self) -> bool:
         try:
             named = self._path.stat()
         except FileNotFoundError:

@@ -18,7 +18,7 @@ from pycluster.runtime.log_file import LogFileHandler
 from pycluster.runtime.text import split_lines
 
 # The file descriptors of stdout and stderr.
-STD_OUTPUT_FDS = (1, 2)
+STDOUT_STDERR_FDS = (1, 2)
 
 LogFormat = Literal["text", "json", "redis"]
 # The user-selectable formats. "redis" is only used by the drop-in replacement for redis-server.
@@ -91,11 +91,11 @@ class _TextFormatter(logging.Formatter):
         self._source = process if port is None else f"{process}:{port}"
 
     def format(self, record: logging.LogRecord) -> str:
-        line = f"{_timestamp(record)} {record.levelname} {self._source} {record.getMessage()}"
+        line = f"{_format_timestamp(record)} {record.levelname} {self._source} {record.getMessage()}"
         extra = _extra_fields(record)
         if extra:
             line += "".join(f" {name}={value}" for name, value in extra.items())
-        return _safe_entry(line, self.formatException(record.exc_info) if record.exc_info else "")
+        return _format_escaped_entry(line, self.formatException(record.exc_info) if record.exc_info else "")
 
 
 class _JsonFormatter(logging.Formatter):
@@ -107,7 +107,7 @@ class _JsonFormatter(logging.Formatter):
 
     def format(self, record: logging.LogRecord) -> str:
         fields: dict[str, object] = {
-            "time": _timestamp(record),
+            "time": _format_timestamp(record),
             "level": record.levelname.lower(),
             **self._source,
             "logger": record.name,
@@ -135,7 +135,7 @@ class _RedisFormatter(logging.Formatter):
         time = f"{created:%d %b %Y %H:%M:%S}.{created.microsecond // 1000:03d}"
         marker = "#" if record.levelno >= logging.WARNING else "*" if record.levelno >= logging.INFO else "-"
         line = f"{os.getpid()}:{self.role} {time} {marker} {record.getMessage()}"
-        return _safe_entry(line, self.formatException(record.exc_info) if record.exc_info else "")
+        return _format_escaped_entry(line, self.formatException(record.exc_info) if record.exc_info else "")
 
 
 _FORMATTERS: dict[LogFormat, Callable[[str, int | None], logging.Formatter]] = {
@@ -145,12 +145,12 @@ _FORMATTERS: dict[LogFormat, Callable[[str, int | None], logging.Formatter]] = {
 }
 
 
-def _safe_entry(line: str, traceback: str) -> str:
+def _format_escaped_entry(line: str, traceback: str) -> str:
     """Escape a log line and append its traceback, so that no text in either can pass for another entry."""
     return f"{escape_line(line)}\n{indent_traceback(traceback)}" if traceback else escape_line(line)
 
 
-def _timestamp(record: logging.LogRecord) -> str:
+def _format_timestamp(record: logging.LogRecord) -> str:
     created = datetime.fromtimestamp(record.created, UTC)
     return f"{created:%Y-%m-%dT%H:%M:%S}.{created.microsecond // 1000:03d}Z"
 

@@ -67,10 +67,10 @@ class MemberLogin:
         if len(reply) != NONCE_DIGITS:
             return None
         nonces = self._nonce + reply
-        self._expected = self._proof("login of the node", nonces)
-        return ("AUTH", INTERNAL_USER, "PROOF", self._proof("login of who calls", nonces))
+        self._expected = self._compute_proof("login of the node", nonces)
+        return ("AUTH", INTERNAL_USER, "PROOF", self._compute_proof("login of who calls", nonces))
 
-    def _proof(self, purpose: str, nonces: str) -> str:
+    def _compute_proof(self, purpose: str, nonces: str) -> str:
         # Imported lazily to keep startup fast: most clients and commands do not need it.
         import hmac
 

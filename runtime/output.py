@@ -17,16 +17,16 @@ WRITE_TIMEOUT_MS = 200
 def ignore_hangup() -> None:
     """Keep running if the terminal closes, or if the reader of the output (head, less) exits or stalls."""
     signal.signal(signal.SIGHUP, signal.SIG_IGN)
-    drop_unread_output()
+    enable_output_dropping()
 
 
-def drop_unread_output() -> None:
+def enable_output_dropping() -> None:
     """Make stdout and stderr drop output that is not being read, instead of blocking or failing."""
-    sys.stdout, sys.stderr = _dropping(1, sys.stdout), _dropping(2, sys.stderr)
+    sys.stdout, sys.stderr = _open_dropping_stream(1, sys.stdout), _open_dropping_stream(2, sys.stderr)
     escape_standard_streams()
 
 
-def _dropping(descriptor: int, original: TextIO) -> TextIO:
+def _open_dropping_stream(descriptor: int, original: TextIO) -> TextIO:
     output = io.BufferedWriter(DroppingFile(descriptor, "w", closefd=False))
     return io.TextIOWrapper(output, original.encoding, original.errors, line_buffering=True)
 

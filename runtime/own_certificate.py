@@ -35,12 +35,12 @@ RENEW_AFTER_S = 30 * 86_400
 """Renew the certificate once the clock differs from the time of issue by more than this."""
 WILDCARD_ADDRESSES = ("0.0.0.0", "::", "*")
 
-_HOST_NAME = re.compile(r"(\*\.)?[A-Za-z0-9_]([A-Za-z0-9._-]{0,250}[A-Za-z0-9_])?")
+_HOSTNAME_PATTERN = re.compile(r"(\*\.)?[A-Za-z0-9_]([A-Za-z0-9._-]{0,250}[A-Za-z0-9_])?")
 
 
 def is_certifiable(name: str) -> bool:
     """Return whether `name` is a hostname or IP address that a certificate can contain."""
-    return _parse_ip(name) is not None or _HOST_NAME.fullmatch(name) is not None
+    return _parse_ip(name) is not None or _HOSTNAME_PATTERN.fullmatch(name) is not None
 
 
 @attrs.define(kw_only=True)
@@ -68,7 +68,7 @@ class OwnCertificate:
         if self._is_up_to_date(now_ms):
             return False
         self.folder.mkdir(mode=0o700, exist_ok=True)
-        with _locked(self.folder):
+        with _lock_directory(self.folder):
             # Another process may have renewed the files in the meantime.
             if self._is_up_to_date(now_ms):
                 return False
@@ -100,7 +100,7 @@ class OwnCertificate:
         # Imported lazily: it is slow to load and only needed once a month.
         from pycluster.runtime.certificate_authority import key_to_pem, new_key, read_key
 
-        authority = self._authority()
+        authority = self._load_or_create_ca()
         files = {name: Path(path) for name, path in files_in(self.folder).items()}
         try:
             key = read_key(files["tls-key-file"].read_bytes())
@@ -112,7 +112,7 @@ class OwnCertificate:
         certificate = authority.issue(key, sorted(self._required_names()), not_before, valid_for)
         replace_file(files["tls-cert-file"], certificate, mode=0o600)
 
-    def _authority(self) -> "CertificateAuthority":
+    def _load_or_create_ca(self) -> "CertificateAuthority":
         """Load the cluster's CA, recreating its files if they are missing or corrupt."""
         from pycluster.runtime.certificate_authority import CertificateAuthority
 
@@ -150,7 +150,7 @@ def local_addresses() -> frozenset[str]:
 
 
 @contextlib.contextmanager
-def _locked(folder: Path) -> Iterator[None]:
+def _lock_directory(folder: Path) -> Iterator[None]:
     descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX)

@@ -39,7 +39,7 @@ class ProcessIdentity:
     start_ticks: int
 
     @classmethod
-    def of(cls, pid: int) -> Self | None:
+    def from_pid(cls, pid: int) -> Self | None:
         """Return the process that currently has this pid, or None if there is none or it is a zombie."""
         start_ticks = _start_ticks(pid)
         return None if start_ticks is None else cls(pid, start_ticks)
@@ -65,19 +65,19 @@ class ProcessIdentity:
 
     def is_suspended(self) -> bool:
         """Return whether the process is alive but stopped, for example by Ctrl-Z or SIGSTOP."""
-        state, start_ticks = _state_of(self.pid)
+        state, start_ticks = _state_and_start_ticks(self.pid)
         return state in (b"T", b"t") and start_ticks == self.start_ticks
 
     def is_running(self) -> bool:
         """Return whether the process is alive and not stopped."""
-        state, start_ticks = _state_of(self.pid)
+        state, start_ticks = _state_and_start_ticks(self.pid)
         return state not in (b"", b"Z", b"X", b"T", b"t") and start_ticks == self.start_ticks
 
     def is_in_disk_wait(self) -> bool:
         """Return whether the process is in uninterruptible sleep (state D), typically waiting for disk
         I/O.
         """
-        return _state_of(self.pid)[0] == b"D"
+        return _state_and_start_ticks(self.pid)[0] == b"D"
 
     def sched_times_ms(self) -> tuple[int, int]:
         """Return the main thread's CPU time and run-queue wait time in milliseconds.
@@ -92,7 +92,7 @@ class ProcessIdentity:
 
     def is_runnable(self) -> bool:
         """Return whether the process is running or runnable (state R)."""
-        return _state_of(self.pid)[0] == b"R"
+        return _state_and_start_ticks(self.pid)[0] == b"R"
 
     def cpu_ticks(self) -> int:
         """Return the user plus system CPU time in clock ticks, or 0 if the process does not exist."""
@@ -157,11 +157,11 @@ class ProcessIdentity:
 
 def _start_ticks(pid: int) -> int | None:
     """Return the start time of process `pid`, or None if it does not exist or is a zombie."""
-    state, start_ticks = _state_of(pid)
+    state, start_ticks = _state_and_start_ticks(pid)
     return None if state in (b"", b"Z", b"X") else start_ticks
 
 
-def _state_of(pid: int) -> tuple[bytes, int]:
+def _state_and_start_ticks(pid: int) -> tuple[bytes, int]:
     """Return the state letter, as in ps, and the start time. Returns ``(b"", 0)`` if the process does not
     exist.
     """

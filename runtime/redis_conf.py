@@ -41,9 +41,12 @@ CUMULATIVE_SETTINGS = frozenset({"client-output-buffer-limit", "eviction-protect
 _WHITESPACE = " \t\r\n\v\f\u00a0"
 _TYPOGRAPHIC_QUOTES = "\u201c\u201d\u201e\u201f\u2018\u2019\u201a\u201b\u00ab\u00bb\u2039\u203a"
 _ESCAPES = {"n": "\n", "r": "\r", "t": "\t", "b": "\b", "a": "\a"}
-_ESCAPED = {character: f"\\{letter}" for letter, character in _ESCAPES.items()} | {'"': '\\"', "\\": "\\\\"}
+_ESCAPE_BY_CHAR = {character: f"\\{letter}" for letter, character in _ESCAPES.items()} | {
+    '"': '\\"',
+    "\\": "\\\\",
+}
 _HEX_ESCAPE = re.compile(r"x([0-9a-fA-F]{2})")
-_PLAIN = re.compile(r"[!$-&(-\[\]-~]+")
+_UNQUOTED_ARG_PATTERN = re.compile(r"[!$-&(-\[\]-~]+")
 
 
 class ConfigFileError(Exception):
@@ -169,7 +172,9 @@ def format_line(name: str, value: str) -> str:
     if name == USERS:
         return "\n".join(f"{USERS} {line}" for line in each_line(value))
     args = value.split(" ") if name in MULTI_VALUE_SETTINGS and value else [value]
-    return " ".join([name, *(word if _PLAIN.fullmatch(word) else quote(word) for word in args)])
+    return " ".join(
+        [name, *(word if _UNQUOTED_ARG_PATTERN.fullmatch(word) else quote(word) for word in args)]
+    )
 
 
 def quote(word: str) -> str:
@@ -230,6 +235,6 @@ def _parse_escape(line: str, index: int, quote: str) -> tuple[str, int]:
 
 def _escape_char(character: str) -> str:
     if character.isprintable():
-        return _ESCAPED.get(character, character)
+        return _ESCAPE_BY_CHAR.get(character, character)
     raw = character.encode("utf-8", "surrogateescape")
-    return _ESCAPED.get(character) or "".join(f"\\x{byte:02x}" for byte in raw)
+    return _ESCAPE_BY_CHAR.get(character) or "".join(f"\\x{byte:02x}" for byte in raw)

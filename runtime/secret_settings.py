@@ -26,10 +26,10 @@ SECRET_ENV_VARS = {f"PYCLUSTER_{name.upper().replace('-', '_')}": name for name 
 REDACTED = b"***"
 CLIENT_PASSWORD_ENV_VAR = "REDISCLI_AUTH"
 """The environment variable from which redis-cli reads its password."""
-FILE_BYTES_MAX = 1 << 20
+SECRET_FILE_BYTES_MAX = 1 << 20
 
-_UNDECODED_BYTE = re.compile("[\udc80-\udcff]")
-_OPTION = re.compile(rb"--([a-z-]+)(?:[= ](.*))?", re.IGNORECASE | re.DOTALL)
+_SURROGATE_ESCAPE_PATTERN = re.compile("[\udc80-\udcff]")
+_OPTION_PATTERN = re.compile(rb"--([a-z-]+)(?:[= ](.*))?", re.IGNORECASE | re.DOTALL)
 # USER:PASSWORD@HOST, alone or in a URL.
 _URL_CREDENTIALS = re.compile(rb"((?:^|=|://)[^:/@\s]*:(?!//)).*(@)", re.DOTALL)
 # >PASSWORD in a user's ACL rules. If quoted, it may contain spaces.
@@ -84,7 +84,7 @@ def read_password(path: str | Path) -> str:
     # These are valid passwords, but more often an accident of the editor or shell.
     if first != first.strip():
         _warn(f"the password in {path} begins or ends with whitespace, which is part of the password")
-    if _UNDECODED_BYTE.search(first):
+    if _SURROGATE_ESCAPE_PATTERN.search(first):
         _warn(f"the password in {path} is not valid UTF-8; its bytes are used as they are")
     return first
 
@@ -93,9 +93,11 @@ def read_secret_text(path: str | Path) -> str:
     """Read and decode a file that holds a password or secret; raises SecretFileError."""
     try:
         with Path(path).open("rb") as file:
-            data = file.read(FILE_BYTES_MAX + 1)
-        if len(data) > FILE_BYTES_MAX:
-            raise SecretFileError(f"cannot read {path}: a password file has at most {FILE_BYTES_MAX} bytes")
+            data = file.read(SECRET_FILE_BYTES_MAX + 1)
+        if len(data) > SECRET_FILE_BYTES_MAX:
+            raise SecretFileError(
+                f"cannot read {path}: a password file has at most {SECRET_FILE_BYTES_MAX} bytes"
+            )
         return decode_text(data)
     except OSError as exc:
         raise SecretFileError(f"cannot read {path}: {exc.strerror}") from exc
@@ -144,7 +146,7 @@ def redact_args(args: Sequence[bytes]) -> Iterator[bytes]:
     """Yield the command-line arguments with passwords redacted."""
     name, expects_value = "", False
     for arg in args:
-        option = None if expects_value else _OPTION.fullmatch(arg)
+        option = None if expects_value else _OPTION_PATTERN.fullmatch(arg)
         if option is None:
             yield _redact_value(name, arg) if name else _redact_credentials(arg)
             # Only the ``user`` setting takes multiple arguments.

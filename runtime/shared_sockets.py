@@ -20,19 +20,19 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
-HELD_SOCKETS = "held-*.sock"
+OFFER_SOCKET_GLOB = "held-*.sock"
 """The glob pattern for these Unix sockets in the cluster directory."""
 DESCRIPTORS_MAX = 253
 """The kernel's limit on descriptors per message."""
 FETCH_TIMEOUT_S = 1.0
 
 
-def offer_path(directory: Path, holder: str) -> Path:
+def offer_socket_path(directory: Path, holder: str) -> Path:
     """Return the path at which the process `holder` offers its sockets."""
-    return directory / HELD_SOCKETS.replace("*", holder)
+    return directory / OFFER_SOCKET_GLOB.replace("*", holder)
 
 
-async def offer(path: Path, descriptors: Sequence[int]) -> None:
+async def offer_sockets(path: Path, descriptors: Sequence[int]) -> None:
     """Send duplicates of the descriptors to every process that connects, until cancelled.
 
     Raises OSError if it cannot listen on `path`.
@@ -58,7 +58,7 @@ def _remove(path: Path) -> None:
     path.unlink(missing_ok=True)
 
 
-def fetch(path: Path) -> list[socket.socket]:
+def fetch_sockets(path: Path) -> list[socket.socket]:
     """Fetch the sockets offered at `path`, or return [] if no process is offering any."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as connection:
         connection.settimeout(FETCH_TIMEOUT_S)

@@ -17,7 +17,7 @@ def create_shutdown_marker(directory: Path) -> None:
 
     Failure is only logged: without the marker, nodes write more data than necessary.
     """
-    identity = ProcessIdentity.of(os.getpid())
+    identity = ProcessIdentity.from_pid(os.getpid())
     assert identity is not None, "a running process has a start time"
     path = directory / MARKER_NAME
     try:

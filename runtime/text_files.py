@@ -24,7 +24,7 @@ def decode_text(data: bytes) -> str:
     Raises:
         TextEncodingError: the file is truncated, or text in another encoding was appended to it.
     """
-    encoding = wide_encoding(data)
+    encoding = detect_wide_encoding(data)
     try:
         text = data.decode(encoding) if encoding else data.decode("utf-8", "surrogateescape")
     except UnicodeDecodeError:
@@ -39,7 +39,7 @@ def decode_text(data: bytes) -> str:
     return text.replace("\r\n", "\n") if "\n" in text else text.replace("\r", "\n")
 
 
-def wide_encoding(data: bytes) -> str:
+def detect_wide_encoding(data: bytes) -> str:
     """Return the codec name for UTF-16 or UTF-32 text, or "" for any other data."""
     for bom, encoding in _BOMS:
         if data.startswith(bom):

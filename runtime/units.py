@@ -3,17 +3,17 @@
 import re
 
 # The digit limits keep the arithmetic cheap for any input.
-QUANTITY = re.compile(r"([0-9]{1,20})(?:\.([0-9]{1,20}))?([a-zA-Zµ]+)")
+QUANTITY_PATTERN = re.compile(r"([0-9]{1,20})(?:\.([0-9]{1,20}))?([a-zA-Zµ]+)")
 """A number with an optional fraction, directly followed by a unit."""
 
 # As in redis.conf, `k` is 1000 bytes and `kb` is 1024. `KiB` and Kubernetes's `Ki` are 1024 as well.
-_BYTES = {"b": 1} | {
+_BYTES_PER_UNIT = {"b": 1} | {
     prefix + suffix: (1_024 if suffix else 1_000) ** power
     for power, prefix in enumerate("kmgt", 1)
     for suffix in ("", "b", "i", "ib")
 }
 SECOND_US = 1_000_000
-MICROSECONDS = {
+MICROSECONDS_PER_UNIT = {
     "us": 1,
     "µs": 1,
     "ms": 1_000,
@@ -29,17 +29,17 @@ MICROSECONDS = {
 
 def parse_size(text: str) -> int | None:
     """Parse a size such as `2GiB` or `1.5gb` into bytes. Return None if `text` has no size unit."""
-    found = QUANTITY.fullmatch(text)
-    if found is None or found[3].lower() not in _BYTES:
+    found = QUANTITY_PATTERN.fullmatch(text)
+    if found is None or found[3].lower() not in _BYTES_PER_UNIT:
         return None
-    return _scaled(found, _BYTES[found[3].lower()])
+    return _scale_quantity(found, _BYTES_PER_UNIT[found[3].lower()])
 
 
 def format_size(size_bytes: int) -> str:
     """Format a size exactly, in the largest redis.conf unit that divides it."""
     for unit in ("gb", "mb", "kb"):
-        if size_bytes and size_bytes % _BYTES[unit] == 0:
-            return f"{size_bytes // _BYTES[unit]}{unit}"
+        if size_bytes and size_bytes % _BYTES_PER_UNIT[unit] == 0:
+            return f"{size_bytes // _BYTES_PER_UNIT[unit]}{unit}"
     return str(size_bytes)
 
 
@@ -49,15 +49,15 @@ def parse_duration_us(text: str) -> int | None:
     Raises:
         ValueError: the unit is a capital `M`, which means months in systemd and other tools.
     """
-    found = QUANTITY.fullmatch(text)
-    if found is None or found[3].lower() not in MICROSECONDS:
+    found = QUANTITY_PATTERN.fullmatch(text)
+    if found is None or found[3].lower() not in MICROSECONDS_PER_UNIT:
         return None
     if found[3] == "M":
         raise ValueError(f"M could mean minutes or months: write {text[:-1]}m for minutes, or use d for days")
-    return _scaled(found, MICROSECONDS[found[3].lower()])
+    return _scale_quantity(found, MICROSECONDS_PER_UNIT[found[3].lower()])
 
 
-def _scaled(quantity: re.Match[str], unit: int) -> int:
+def _scale_quantity(quantity: re.Match[str], unit: int) -> int:
     """Multiply a number by its unit and round to the nearest integer, without floating-point error."""
     fraction = quantity[2] or ""
     divisor: int = 10 ** len(fraction)

@@ -18,7 +18,7 @@ USER_SETTING_PREFIX = "user "
 _PASSWORD_SUFFIX = re.compile(r" resetpass \S+$")
 """Matches the suffix that an earlier call to `with_password` appended to a user's line."""
 
-_PLAIN = re.compile(r"[!#-&(-\[\]-~]+")
+_UNQUOTED_ARG_PATTERN = re.compile(r"[!#-&(-\[\]-~]+")
 
 
 def user_line(args: Sequence[str]) -> str:
@@ -32,7 +32,7 @@ def user_line(args: Sequence[str]) -> str:
 
 def join_args(args: Iterable[str]) -> str:
     """Join arguments with spaces, quoting them where necessary."""
-    return " ".join(map(_quoted, args))
+    return " ".join(map(_quote_arg, args))
 
 
 def add_user(lines: str, line: str) -> str:
@@ -71,7 +71,7 @@ def users_in_setting_names(names: Iterable[str]) -> frozenset[str]:
 
 def with_rules(lines: str, rules: Mapping[str, str]) -> str:
     """Add or replace the rules of the given users. A user with empty rules is removed."""
-    new_rules = {_quoted(name): each for name, each in rules.items()}
+    new_rules = {_quote_arg(name): each for name, each in rules.items()}
     unchanged = [line for line in each_line(lines) if user_name(line) not in new_rules]
     return "\n".join([*unchanged, *(f"{name} {each}" for name, each in new_rules.items() if each)])
 
@@ -86,8 +86,8 @@ def unquote_name(name: str) -> str:
     return re.sub(r"\\(.)", r"\1", name[1:-1]) if name.startswith('"') else name
 
 
-def _quoted(word: str) -> str:
-    if _PLAIN.fullmatch(word):
+def _quote_arg(word: str) -> str:
+    if _UNQUOTED_ARG_PATTERN.fullmatch(word):
         return word
     escaped = re.sub(r'(["\\])', r"\\\1", word)
     return f'"{escaped}"'

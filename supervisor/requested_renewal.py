@@ -18,7 +18,7 @@ from pycluster.supervisor.rolling_restart.host import rolling_restart_host
 
 def main(path: Path) -> None:
     """Restart all processes of the cluster in `path`, and record the progress."""
-    identity = ProcessIdentity.of(os.getpid())
+    identity = ProcessIdentity.from_pid(os.getpid())
     assert identity is not None, "a running process has a start time"
     record = RestartRecord(path, identity)
     try:

@@ -8,7 +8,7 @@ from rich.console import Console, ConsoleOptions, RenderableType
 from rich.segment import Segment
 from rich.text import Text
 
-from pycluster.runtime.escaping import escape_text, unescaped
+from pycluster.runtime.escaping import escape_text, unwrap_stream
 
 
 class Terminal(Console):
@@ -18,7 +18,7 @@ class Terminal(Console):
     """
 
     def __init__(self, *, stderr: bool = False, width: int | None = None, soft_wrap: bool = False) -> None:
-        file = unescaped(sys.stderr if stderr else sys.stdout)
+        file = unwrap_stream(sys.stderr if stderr else sys.stdout)
         super().__init__(
             file=file, width=width, soft_wrap=soft_wrap, markup=False, emoji=False, highlight=False
         )

@@ -8,7 +8,7 @@ from typing import Any, NoReturn
 
 import click
 
-from pycluster.runtime.output import drop_unread_output
+from pycluster.runtime.output import enable_output_dropping
 from pycluster.runtime.secret_settings import client_password, read_password
 from pycluster.supervisor.commands.options import directory_option
 from pycluster.supervisor.commands.quantities import Seconds
@@ -90,7 +90,7 @@ def import_command(
       pycluster import redis://10.0.0.5:6379 --plain-port 6379
     """
     # Keep importing even if the progress output is no longer being read.
-    drop_unread_output()
+    enable_output_dropping()
     import trio
 
     from pycluster.client.errors import UsageError

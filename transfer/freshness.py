@@ -22,7 +22,7 @@ from pycluster.client import Address, ClusterError, ResponseError
 from pycluster.client.connections.connection import Connection
 from pycluster.client.options import ClientOptions
 from pycluster.runtime import clock
-from pycluster.supervisor.report.node_replies import info_fields
+from pycluster.supervisor.report.node_replies import parse_info_fields
 from pycluster.transfer.errors import StaleError
 from pycluster.transfer.slot_ownership import SlotOwnership, slots_text
 
@@ -227,7 +227,7 @@ class _Node:
         raise StaleError(self.address, str(reply)) from reply
 
     def info(self) -> Mapping[str, str]:
-        return info_fields(self.call("INFO"))
+        return parse_info_fields(self.call("INFO"))
 
 
 def _is_member(info_map: Mapping[str, str]) -> bool:
@@ -244,7 +244,7 @@ def _check_quorum(node: _Node, info_map: Mapping[str, str]) -> None:
     elif info_map.get("role") == "master" and info_map.get("min_slaves_good_slaves") == "0":
         raise StaleError(node.address, "it has lost all replicas, and min-replicas-to-write has fenced it")
     elif info_map.get("cluster_enabled") == "1":
-        state = info_fields(node.call("CLUSTER", "INFO")).get("cluster_state")
+        state = parse_info_fields(node.call("CLUSTER", "INFO")).get("cluster_state")
         if state != "ok":
             raise StaleError(node.address, f"its cluster_state is {state}")
 

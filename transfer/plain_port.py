@@ -15,7 +15,7 @@ from pycluster.client import Address, ClusterError
 from pycluster.client.options import ClientOptions
 from pycluster.runtime.member_login import INTERNAL_USER
 from pycluster.supervisor.connections.probe import Target, execute
-from pycluster.supervisor.report.node_replies import info_fields
+from pycluster.supervisor.report.node_replies import parse_info_fields
 from pycluster.transfer.errors import SourceError, TargetError, TransferError, VerificationError
 from pycluster.transfer.freshness import Position, Verifier, verify
 
@@ -64,7 +64,7 @@ class Server:
     def info(self) -> dict[str, str]:
         """Return the fields of INFO."""
         [text] = self.call(("INFO",))
-        return info_fields(str(text))
+        return parse_info_fields(str(text))
 
 
 @attrs.frozen(kw_only=True)

@@ -96,7 +96,7 @@ class HostRestarter:
                 # Use a new session, so that the child survives this process.
                 start_new_session=True,
             )
-        identity = ProcessIdentity.of(self._process.pid)
+        identity = ProcessIdentity.from_pid(self._process.pid)
         if identity is not None:
             RestartRecord(self._directory, identity).write()
         return RestartStatus()

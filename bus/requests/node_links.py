@@ -84,7 +84,7 @@ class NodeLinks:
         incarnation = Incarnation(node_id=hello.node_id, run_id=hello.run_id)
         try:
             # The process may have exited while its hello was waiting in the socket buffer.
-            process = ProcessIdentity.of(hello.pid)
+            process = ProcessIdentity.from_pid(hello.pid)
             if process is None:
                 raise HelloRefusedError(f"process {hello.pid} has exited")
             self._handle_hello(incarnation, hello)

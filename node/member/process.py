@@ -47,7 +47,7 @@ from pycluster.node.server import Server, prepare_process
 from pycluster.node.spec import STATUS_UNSAVED, NodeSpec
 from pycluster.runtime import clock, logs
 from pycluster.runtime.redis_conf import KEPT_NAME, ConfigFileError
-from pycluster.runtime.shared_sockets import offer, offer_path
+from pycluster.runtime.shared_sockets import offer_socket_path, offer_sockets
 
 log = logging.getLogger(__name__)
 
@@ -67,7 +67,7 @@ def run_member(spec: NodeSpec) -> None:
         log_format=spec.log_format,
         level=level,
         file=spec.log_file,
-        output=logs.STD_OUTPUT_FDS,
+        output=logs.STDOUT_STDERR_FDS,
     )
     prepare_process()
     try:
@@ -138,8 +138,8 @@ async def serve_member(
     background_tasks: list[Callable[[], Awaitable[None]]] = [view_saver.run]
     pubsub: PubSubLink | None = None
     if spec.plain_port:
-        offer_socket = offer_path(spec.bus_socket.parent, spec.name)
-        background_tasks += [partial(offer, offer_socket, spec.plain_sockets), switch_notifier.run]
+        offer_socket = offer_socket_path(spec.bus_socket.parent, spec.name)
+        background_tasks += [partial(offer_sockets, offer_socket, spec.plain_sockets), switch_notifier.run]
     else:
         peers = PeerLinks(engine, link_path(spec.bus_socket.parent, spec.port), clock.new_rng())
         pubsub = PubSubLink(engine, peers)

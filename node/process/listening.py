@@ -7,7 +7,7 @@ from pathlib import Path
 
 from pycluster.node._engine import Engine
 from pycluster.runtime.bind import ADDRESS_UNAVAILABLE_ERRNOS, resolve_bind
-from pycluster.runtime.client_sockets import SOCKET_MODE, ensure_socket_folder, group_id, socket_path
+from pycluster.runtime.client_sockets import SOCKET_MODE, ensure_socket_directory, group_id, socket_path
 from pycluster.runtime.listeners import open_listeners
 
 log = logging.getLogger(__name__)
@@ -101,7 +101,7 @@ def listen_local_socket(engine: Engine, directory: Path, port: int) -> None:
     """
     path = socket_path(directory, port)
     try:
-        ensure_socket_folder(path.parent)
+        ensure_socket_directory(path.parent)
         _listen_on_unix_socket(engine, str(path), mode_default=SOCKET_MODE)
     except OSError as exc:
         text = "local clients will use TCP: cannot listen on %s: %s"

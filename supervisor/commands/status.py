@@ -11,7 +11,7 @@ import attrs
 import click
 
 from pycluster.cluster.slots import SLOT_COUNT, SlotRange, from_bitset, to_bitset
-from pycluster.runtime.client_sockets import are_own_sockets, socket_folder
+from pycluster.runtime.client_sockets import listeners_match_pids, socket_directory
 from pycluster.runtime.escaping import escape_line
 from pycluster.runtime.processes import ProcessIdentity
 from pycluster.supervisor.backups.schedule import last_backup_error
@@ -144,7 +144,7 @@ def cluster_report(directory: ClusterDirectory, config: ClusterConfig) -> Cluste
         report = with_remote_nodes(report, records)
     history = collect_history(directory, bytes_max=HISTORY_BYTES_MAX, voters_only=True)
     known = with_history((*report.nodes, *report.elsewhere), history.failovers)
-    has_sockets = are_own_sockets(directory.path, {node.port: node.pid for node in report.nodes})
+    has_sockets = listeners_match_pids(directory.path, {node.port: node.pid for node in report.nodes})
     return attrs.evolve(
         report,
         nodes=known[: len(report.nodes)],
@@ -154,7 +154,7 @@ def cluster_report(directory: ClusterDirectory, config: ClusterConfig) -> Cluste
         versions=known_versions(directory, config),
         backup_problem=last_backup_error(directory.path, config.cluster_id),
         hosts_away=fenced_hosts(directory) if config.bus_port else (),
-        unix_sockets=str(socket_folder(directory.path)) if has_sockets else "",
+        unix_sockets=str(socket_directory(directory.path)) if has_sockets else "",
     )
 
 

@@ -412,7 +412,7 @@ def serve(
 
     from pycluster.supervisor.directory.formats import release_record
 
-    identity = ProcessIdentity.of(os.getpid())
+    identity = ProcessIdentity.from_pid(os.getpid())
     assert identity is not None, "a running process has a start time"
     claimed.lock.write({**release_record(), **identity.to_record()})
 

@@ -120,7 +120,7 @@ def witness(
         write_joined_state(directory, config, cluster_map, joiner.identity.host_id)
     elif config != stored_config:
         directory.write(config)
-    identity = ProcessIdentity.of(os.getpid())
+    identity = ProcessIdentity.from_pid(os.getpid())
     assert identity is not None, "a running process has a start time"
     lock.write({**bus_startup_settings(config), **release_record(), **identity.to_record()})
     # Reap children automatically: one may exit after this process has exec'd a new version, which would not

@@ -87,7 +87,7 @@ async def watch_bus(identity: ProcessIdentity, socket: Path) -> None:
     """Monitor this bus process. If it hangs, kill it and return."""
     detector = BusHangDetector(now_ms=clock.monotonic_ms())
     # Monitor this process too: if it is starved, it reads a timely reply too late.
-    watched = (identity, ProcessIdentity.of(os.getpid()))
+    watched = (identity, ProcessIdentity.from_pid(os.getpid()))
     meters = [StarvationMeter(each, now_ms=clock.monotonic_ms()) for each in watched if each is not None]
     has_answered = False
     while True:

@@ -17,7 +17,7 @@ from pycluster.files.state_file import load
 from pycluster.files.state_format import to_persistent_state
 from pycluster.files.view_file import VIEW_FILE_NAME, load_view
 from pycluster.runtime import clock
-from pycluster.runtime.client_sockets import socket_folder, socket_path
+from pycluster.runtime.client_sockets import socket_directory, socket_path
 from pycluster.runtime.redis_conf import ConfigFileError
 from pycluster.runtime.text import split_lines
 from pycluster.runtime.user_lines import USER_SETTING_PREFIX
@@ -177,7 +177,7 @@ def _check_sockets(
     directory: ClusterDirectory, config: ClusterConfig, answers: ClusterProbe, format_cmd: CommandFormatter
 ) -> list[Finding]:
     """Report ports whose Unix socket was deleted, for example by a /tmp cleaner."""
-    if not socket_folder(directory.path).is_dir():
+    if not socket_directory(directory.path).is_dir():
         return []
     serving = [plan for plan in config.active_nodes if answers.nodes.get(plan.node_id)]
     remedies = {plan.port: restart_node(plan.name, format_cmd) for plan in serving}

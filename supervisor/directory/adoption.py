@@ -120,7 +120,7 @@ def with_deleted_records(directory: ClusterDirectory) -> dict[str, ProcessIdenti
         for file in _open_files(process):
             name = file.removeprefix(prefix).removesuffix(suffix)
             if name.endswith(records) and file == f"{prefix}{name}{suffix}":
-                identity = ProcessIdentity.of(int(process.name))
+                identity = ProcessIdentity.from_pid(int(process.name))
                 found |= {name: identity} if identity else {}
     return found
 

@@ -18,7 +18,7 @@ from pycluster.runtime import clock
 from pycluster.runtime.files import make_private
 from pycluster.runtime.member_login import secrets_of
 from pycluster.runtime.own_tls_files import FOLDER_NAME
-from pycluster.runtime.shared_sockets import HELD_SOCKETS
+from pycluster.runtime.shared_sockets import OFFER_SOCKET_GLOB
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan, from_plain, to_plain
 from pycluster.supervisor.directory.records import lock_holder, write_atomically
 from pycluster.supervisor.errors import InputError, file_error
@@ -145,7 +145,7 @@ class ClusterDirectory:
 
     def fd_passing_sockets(self) -> Iterator[Path]:
         """Yield the Unix sockets over which processes pass on the listening sockets of plain ports."""
-        return self.path.glob(HELD_SOCKETS)
+        return self.path.glob(OFFER_SOCKET_GLOB)
 
     def node_directory(self, plan: NodePlan) -> Path:
         """Return the node's data directory."""

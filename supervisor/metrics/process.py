@@ -55,7 +55,7 @@ class MetricsSpec:
 
 def run(spec: MetricsSpec) -> None:
     """Serve until SIGTERM. If serving fails, log one line and exit with status 1."""
-    logs.setup("metrics", log_format=spec.log_format, file=spec.log_file, output=logs.STD_OUTPUT_FDS)
+    logs.setup("metrics", log_format=spec.log_format, file=spec.log_file, output=logs.STDOUT_STDERR_FDS)
     signal.signal(signal.SIGHUP, signal.SIG_IGN)
     try:
         trio.run(_serve, spec)

@@ -32,7 +32,7 @@ def run_child(request: dict[str, Any], sockets: list[int], entry_points: EntryPo
     if not lock.acquire():
         print(f"{lock.path} is locked by a running process", file=sys.stderr)
         return STATUS_RECORD_LOCKED
-    identity = ProcessIdentity.of(os.getpid())
+    identity = ProcessIdentity.from_pid(os.getpid())
     assert identity is not None, "a running process has a start time"
     lock.write({**request["fields"], **release_record(), **identity.to_record()})
     _set_name(request["name"])

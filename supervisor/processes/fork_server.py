@@ -60,7 +60,7 @@ class ForkServer:
                 self._run_child(request, sockets)
             for descriptor in sockets:
                 os.close(descriptor)
-            identity = ProcessIdentity.of(pid)
+            identity = ProcessIdentity.from_pid(pid)
             self._send({"t": "Forked", "pid": pid, "start_ticks": identity.start_ticks if identity else 0})
         return bool(data)
 

@@ -11,9 +11,9 @@ import socket
 from collections.abc import Collection
 from pathlib import Path
 
-from pycluster.runtime.client_sockets import change_access, listen_unix, port_of
+from pycluster.runtime.client_sockets import listen_unix, port_of, set_socket_permissions
 from pycluster.runtime.listeners import open_listeners
-from pycluster.runtime.shared_sockets import fetch
+from pycluster.runtime.shared_sockets import fetch_sockets
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError, port_error
@@ -41,7 +41,7 @@ class PlainSockets:
         wanted = set(config.shared_ports) - self._by_port.keys()
         for path in sorted(directory.fd_passing_sockets()) if wanted else ():
             found: dict[int, list[socket.socket]] = {}
-            for each in fetch(path):
+            for each in fetch_sockets(path):
                 found.setdefault(port_of(each), []).append(each)
             for port, sockets in found.items():
                 if port in wanted:
@@ -99,7 +99,7 @@ def _update_permissions(sockets: list[socket.socket], config: ClusterConfig) -> 
     mode, group = _socket_permissions(config)
     for path in (Path(each.getsockname()) for each in sockets if each.family == socket.AF_UNIX):
         try:
-            change_access(path, mode=mode, group=group)
+            set_socket_permissions(path, mode=mode, group=group)
         except OSError as exc:
             log.warning("cannot change the permissions of %s: %s", path, exc)
 

@@ -8,7 +8,7 @@ import attrs
 
 from pycluster.cluster.map.cluster_map import ClusterMap
 from pycluster.cluster.view import WILDCARD_HOSTS
-from pycluster.runtime.info import PARSE_ERRORS, info_fields
+from pycluster.runtime.info import PARSE_ERRORS, parse_info_fields
 from pycluster.supervisor.confirmation import Impact
 from pycluster.supervisor.connections.probe import CONCURRENT_PROBES_MAX, Target, execute
 from pycluster.supervisor.directory import adoption
@@ -158,7 +158,7 @@ def _usage(directory: ClusterDirectory, config: ClusterConfig, node: _Node) -> _
     command = ("INFO", "memory", "persistence", "replication", "keyspace")
     try:
         [reply] = execute(node.target, [command], timeout_s=QUERY_TIMEOUT_S)
-        info = info_fields(str(reply))
+        info = parse_info_fields(str(reply))
         databases = (value for name, value in info.items() if re.fullmatch(r"db[0-9]+", name))
         usage = _Usage(
             is_primary=info["role"] == "master",

@@ -15,7 +15,7 @@ from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePla
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.processes.stopping import disk_problem
 from pycluster.supervisor.progress import make_progress
-from pycluster.supervisor.report.node_replies import info_fields
+from pycluster.supervisor.report.node_replies import parse_info_fields
 
 POLL_INTERVAL_S = 0.05
 # How long a node may be unresponsive, for example while it runs a script or restarts. There is no timeout
@@ -145,7 +145,7 @@ class InitialFile(abc.ABC):
         """Retry the write if the file is incomplete. Return True if it has to be waited for. Blocks."""
         try:
             [info] = execute(self.target, [("INFO", "persistence")])
-            if not isinstance(info, str) or not self.is_missing(info_fields(info)):
+            if not isinstance(info, str) or not self.is_missing(parse_info_fields(info)):
                 return False
             if self.COMMANDS:
                 execute(self.target, self.COMMANDS)
@@ -162,7 +162,7 @@ class InitialFile(abc.ABC):
     def _query_progress(self) -> bool:
         """True if the node is writing the file or has finished. Raises `OSError`."""
         [info] = execute(self.target, [("INFO", "persistence")])
-        return isinstance(info, str) and self.handle_info(info_fields(info))
+        return isinstance(info, str) and self.handle_info(parse_info_fields(info))
 
     @abc.abstractmethod
     def handle_info(self, fields: Mapping[str, str]) -> bool:
@@ -230,7 +230,7 @@ class InitialSnapshot(InitialFile):
         if self.awaited_save:
             return super()._query_progress()
         reply, info = execute(self.target, [("BGSAVE", "SCHEDULE"), ("INFO", "persistence")])
-        fields = info_fields(info) if isinstance(info, str) else {}
+        fields = parse_info_fields(info) if isinstance(info, str) else {}
         if not fields or fields.get("loading") == "1":
             return bool(fields)
         # An RDB save that is already running is sufficient. Any other kind of save has to finish first.

@@ -15,7 +15,7 @@ from pycluster.supervisor.directory.node_settings import NOEVICTION, POLICY, che
 from pycluster.supervisor.errors import NOTHING_CHANGED, InputError
 from pycluster.supervisor.provisioning.eviction_policies import check_no_new_eviction
 from pycluster.supervisor.provisioning.machine import memory_warnings
-from pycluster.supervisor.report.node_replies import info_fields
+from pycluster.supervisor.report.node_replies import parse_info_fields
 from pycluster.supervisor.settings.memory import check_node_limit, parse_size
 from pycluster.supervisor.settings.settings import (
     MAXCLIENTS_DEFAULT,
@@ -180,7 +180,7 @@ def _node_problem(after: ClusterConfig, plan: NodePlan, pid: int, names: Sequenc
         current = int(str(reply_to_dict(known[names.index(MAXCLIENTS)])[MAXCLIENTS]))
         if wanted > current and (supported := max_clients_for_fd_limit(pid, wanted)) < wanted:
             return f"the open file limit is too low for {wanted} clients; use at most {supported}"
-    settings, memory = effective_settings(after, plan), info_fields(info)
+    settings, memory = effective_settings(after, plan), parse_info_fields(info)
     used_bytes = int(memory.get("used_memory", "0")) - int(memory.get("mem_not_counted_for_evict", "0"))
     limit_bytes = parse_size(settings.get("maxmemory", "0"))
     # A node that is already full must not block a change that leaves it no worse off.

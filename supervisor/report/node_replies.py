@@ -6,7 +6,7 @@ import attrs
 import hiredis
 
 from pycluster.runtime.info import PARSE_ERRORS
-from pycluster.runtime.info import info_fields as info_fields
+from pycluster.runtime.info import parse_info_fields as parse_info_fields
 from pycluster.runtime.text import split_lines
 from pycluster.supervisor.report.databases import DatabaseState, parse_databases
 from pycluster.supervisor.report.node_problems import (
@@ -172,9 +172,11 @@ def parse_reply(info: str, nodes: str, replication: str) -> NodeReply:
     myself = next((role.node_id for role in roles.values() if "myself" in role.flags), None)
     if myself is None:
         raise ProbeError("the node does not list itself")
-    node_reply = _node_reply("cluster_state:ok" in info.split(), myself, roles, info_fields(replication))
+    node_reply = _node_reply(
+        "cluster_state:ok" in info.split(), myself, roles, parse_info_fields(replication)
+    )
     return attrs.evolve(
-        node_reply, cluster_map_version=int(info_fields(info).get("cluster_current_epoch", "0"))
+        node_reply, cluster_map_version=int(parse_info_fields(info).get("cluster_current_epoch", "0"))
     )
 
 
@@ -182,7 +184,7 @@ def parse_plain(info: str) -> NodeReply:
     """Parse the INFO of a node behind a plain port, which knows only itself and its primary. Raise
     `ProbeError` if it is malformed.
     """
-    fields = info_fields(info)
+    fields = parse_info_fields(info)
     try:
         node_id, is_primary = fields["node_id"], fields["role"] == "master"
         primary_port = 0 if is_primary else int(fields["master_port"])

@@ -4,7 +4,7 @@ import functools
 from collections.abc import Collection, Mapping
 
 from pycluster.runtime.redis_conf import split_args
-from pycluster.runtime.units import QUANTITY
+from pycluster.runtime.units import QUANTITY_PATTERN
 from pycluster.runtime.user_lines import USERS, each_line, user_line
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.settings.users import removed_users
@@ -66,7 +66,7 @@ def merge_partial_settings(before: Mapping[str, str], given: Mapping[str, str]) 
 
 
 def _normalize_value(name: str, value: str) -> str:
-    if QUANTITY.search(value) is None:
+    if QUANTITY_PATTERN.search(value) is None:
         return value
     # Imported lazily, because most commands do not need the engine.
     from pycluster.node.setting_units import to_engine_units

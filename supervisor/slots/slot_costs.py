@@ -11,7 +11,7 @@ from pycluster.cluster.slots import SLOT_COUNT, SlotRange
 from pycluster.cluster.view import ShardId
 from pycluster.supervisor.diagnostics.shards import Shard, query_primary
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.report.node_replies import info_fields
+from pycluster.supervisor.report.node_replies import parse_info_fields
 
 MEASUREMENT_S = 2.0
 """The duration of the load measurement."""
@@ -113,4 +113,4 @@ def key_count(slots: Sequence[SlotRange], keys: Sequence[int]) -> int:
 
 def _info(shard: Shard, *sections: str) -> dict[str, str]:
     [info] = query_primary(shard, [("INFO", *sections)])
-    return info_fields(str(info))
+    return parse_info_fields(str(info))

@@ -14,7 +14,7 @@ import attrs
 from pycluster.cluster.map.rebalancing import Transfer
 from pycluster.cluster.slots import SlotRange
 from pycluster.cluster.view import ShardId
-from pycluster.runtime.key_patterns import matcher
+from pycluster.runtime.key_patterns import compile_matcher
 from pycluster.runtime.redis_conf import split_args
 from pycluster.supervisor.connections.probe import reply_to_dict
 from pycluster.supervisor.diagnostics.shards import Shard, query_primary
@@ -77,7 +77,8 @@ def _unevictable_predicate(shard: Shard, memory: MemoryUsage) -> Callable[[str, 
     """
     [reply] = query_primary(shard, [("CONFIG", "GET", PROTECT_SETTING)])
     patterns = [
-        matcher(_bytes(word)) for word in split_args(str(reply_to_dict(reply).get(PROTECT_SETTING, "")))
+        compile_matcher(_bytes(word))
+        for word in split_args(str(reply_to_dict(reply).get(PROTECT_SETTING, "")))
     ]
     if not (patterns or memory.evicts_only_expiring):
         return None

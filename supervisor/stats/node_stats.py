@@ -6,7 +6,7 @@ from typing import Self
 
 import attrs
 
-from pycluster.runtime.info import info_fields
+from pycluster.runtime.info import parse_info_fields
 from pycluster.supervisor.connections.probe import reply_to_dict
 from pycluster.supervisor.report.node_replies import ProbeError, pack_command
 
@@ -107,7 +107,9 @@ class StatsQuery:
             raise ProbeError(str(info))
         cluster = "" if self.is_plain else str(rest.pop())
         stats = NodeStats(
-            info=info_fields(info), cluster=info_fields(cluster), histograms=_histograms(histograms)
+            info=parse_info_fields(info),
+            cluster=parse_info_fields(cluster),
+            histograms=_histograms(histograms),
         )
         if not rest:
             return stats

@@ -23,7 +23,7 @@ from support.real_server import server
 from support.waiting import wait_until
 
 from pycluster.node._engine import check_rdb
-from pycluster.runtime.key_patterns import matcher
+from pycluster.runtime.key_patterns import compile_matcher
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 from pycluster.transfer.backup.reader import Backup, open_backup
 from pycluster.transfer.backup.restore_run import RestorePlan, RestoreRun
@@ -391,7 +391,7 @@ def test_match_patterns_agree_with_the_keys_command(source: LocalCluster) -> Non
             pipeline.keys(pattern)
         all_keys = {key.encode() for key in keys} | {b"database"}
         for pattern, found in zip(patterns, pipeline.execute(), strict=True):
-            matches = matcher(pattern)
+            matches = compile_matcher(pattern)
             assert {key for key in all_keys if matches(key)} == set(found), pattern
         client.delete(*keys)
 

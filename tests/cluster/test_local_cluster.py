@@ -34,7 +34,7 @@ def test_context_manager_starts_a_cluster_and_cleans_up() -> None:
         cluster.restart(1)
         assert cluster.status().nodes[0].pid == pids[0]
     assert not directory.exists()
-    assert not any(pid and ProcessIdentity.of(pid) for pid in pids)
+    assert not any(pid and ProcessIdentity.from_pid(pid) for pid in pids)
 
 
 @pytest.mark.parametrize("replicas", [0, 1])

@@ -27,7 +27,7 @@ def _fork_server_of(supervisor: ProcessIdentity) -> ProcessIdentity:
     """Return the fork server, which is the supervisor's only child."""
     children = Path(f"/proc/{supervisor.pid}/task/{supervisor.pid}/children").read_text()
     (pid,) = map(int, children.split())
-    fork_server = ProcessIdentity.of(pid)
+    fork_server = ProcessIdentity.from_pid(pid)
     assert fork_server is not None
     return fork_server
 
@@ -95,7 +95,7 @@ def test_new_supervisor_starts_only_missing_nodes(up: Up, command_line: CommandL
     port = up()
     before = command_line.pids()
     _kill(command_line.supervisor)
-    identity = ProcessIdentity.of(before[str(port)])
+    identity = ProcessIdentity.from_pid(before[str(port)])
     assert identity is not None
     _kill(identity)
     command_line.succeed("up", "--detach")

@@ -14,7 +14,7 @@ from support.waiting import wait_until
 
 from pycluster.client import Address, AsyncCluster, Cluster
 from pycluster.node.replication.unix_link import SEND_BUFFER_BYTES
-from pycluster.runtime.client_sockets import socket_folder, socket_path
+from pycluster.runtime.client_sockets import socket_directory, socket_path
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
 PASSWORD = "secret"
@@ -63,7 +63,7 @@ def test_replica_uses_a_unix_socket_but_is_listed_by_its_tcp_address(cluster: Lo
         assert client.wait(1, 30_000) == 1
         (link,) = client.client_list(_type="replica")
         assert link["addr"].startswith(
-            str(socket_folder(cluster.directory)) if has_large_send_buffer else "127.0.0.1:"
+            str(socket_directory(cluster.directory)) if has_large_send_buffer else "127.0.0.1:"
         )
         listed = client.info("replication")["slave0"]
         assert (listed["ip"], listed["port"]) == ("127.0.0.1", replica.port)
@@ -154,7 +154,7 @@ def test_third_party_clients_can_connect_by_socket_path(cluster: LocalCluster) -
         with pytest.raises(redis.AuthenticationError):
             unauthenticated.get("key")
     done = CommandLine(cluster.directory).run("status")
-    assert f"redis-cli -s {socket_folder(cluster.directory)}/PORT.sock" in done.stdout
+    assert f"redis-cli -s {socket_directory(cluster.directory)}/PORT.sock" in done.stdout
 
 
 def test_plain_port_socket_follows_the_primary_after_failover(cluster: LocalCluster) -> None:
@@ -180,7 +180,7 @@ def test_clients_do_not_bypass_a_proxy(cluster: LocalCluster) -> None:
 
 def test_cluster_serves_over_tcp_if_the_socket_directory_is_unusable(tmp_path: Path) -> None:
     data = tmp_path / "data"
-    folder = socket_folder(data)
+    folder = socket_directory(data)
     folder.write_text("not ours")
     try:
         with LocalCluster(nodes=1, replicas=0, plain_port=0, directory=data) as cluster:
@@ -195,7 +195,7 @@ def test_cluster_serves_over_tcp_if_the_socket_directory_is_unusable(tmp_path: P
 
 def test_stopped_cluster_leaves_no_sockets() -> None:
     with LocalCluster(nodes=1, replicas=0, plain_port=0) as cluster:
-        folder = socket_folder(cluster.directory)
+        folder = socket_directory(cluster.directory)
         assert len(list(folder.iterdir())) == 3
         with socket.socket(socket.AF_UNIX) as idle:
             idle.connect(str(next(folder.iterdir())))

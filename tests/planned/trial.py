@@ -151,7 +151,7 @@ class Trial:
 
     def send_signal(self, node: Node, signal_number: signal.Signals) -> None:
         """Send a signal to a node's process. Raises `NoSuchNodeError` if it has exited."""
-        process = ProcessIdentity.of(node.pid) if node.pid is not None else None
+        process = ProcessIdentity.from_pid(node.pid) if node.pid is not None else None
         if process is None or not process.send_signal(signal_number):
             raise NoSuchNodeError(f"{node.name} has exited")
         self.log.append(f"{signal_number.name} to {node.name}")

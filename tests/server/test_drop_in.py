@@ -65,7 +65,7 @@ proc-title-template "{{title}} {{listen-addr}} {{server-mode}}"
     )
     subprocess.run([*COMMAND, str(config)], check=True, timeout=EXIT_TIMEOUT_S, cwd="/")
     pid = int((tmp_path / "data" / "redis.pid").read_text())
-    daemon = ProcessIdentity.of(pid)
+    daemon = ProcessIdentity.from_pid(pid)
     assert daemon is not None
     try:
         with unix_client(tmp_path / "data" / "redis.sock") as client:

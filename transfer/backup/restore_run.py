@@ -10,7 +10,7 @@ import attrs
 
 from pycluster.client import Cluster, ClusterError
 from pycluster.runtime import clock
-from pycluster.runtime.key_patterns import matcher
+from pycluster.runtime.key_patterns import compile_matcher
 from pycluster.runtime.text import split_on_spaces
 from pycluster.runtime.user_lines import user_name
 from pycluster.supervisor.directory.opening import open_cluster
@@ -120,7 +120,7 @@ class RestoreRun:
         self.warnings: list[str] = []
         patterns = [each.encode("utf-8", "surrogateescape") for each in plan.patterns]
         options = RestoreOptions(
-            matches=matcher(*patterns) if patterns else None,
+            matches=compile_matcher(*patterns) if patterns else None,
             existing="replaced" if plan.replace else "kept",
             dry_run=plan.dry_run,
         )

@@ -12,7 +12,7 @@ from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import Operation, Part, Request, Topology
 from pycluster.cluster.slots import SLOT_COUNT, SlotRange, from_bitset, to_bitset
 from pycluster.runtime import clock
-from pycluster.supervisor.report.node_replies import info_fields
+from pycluster.supervisor.report.node_replies import parse_info_fields
 from pycluster.transfer.backup.coverage import MigrationCounters, PrimaryState
 from pycluster.transfer.errors import SourceError
 from pycluster.transfer.freshness import Position, Verifier, online_replicas
@@ -119,7 +119,7 @@ def info(client: Cluster[bytes], node: Address, *sections: str) -> Mapping[str, 
     """Return the fields of a node's INFO. Raises ClusterError."""
     # Servers before Redis 7 accept only one section per call.
     texts: list[bytes] = [client.execute("INFO", section, node=node) for section in sections]
-    return info_fields(b"".join(texts).decode("utf-8", "replace"))
+    return parse_info_fields(b"".join(texts).decode("utf-8", "replace"))
 
 
 def slot_owners(client: Cluster[bytes]) -> dict[Address, int]:

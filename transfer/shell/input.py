@@ -8,7 +8,7 @@ from typing import BinaryIO
 import click
 
 from pycluster.runtime.redis_conf import split_args
-from pycluster.runtime.text_files import wide_encoding
+from pycluster.runtime.text_files import detect_wide_encoding
 from pycluster.supervisor.errors import InputError
 
 LINE_LENGTH_MAX = 4 * 1024 * 1024
@@ -22,7 +22,7 @@ def read_commands(stream: BinaryIO) -> Iterator[list[bytes]]:
         InputError: a line is too long, is badly quoted, or is not valid in the stream's encoding.
     """
     assert isinstance(stream, io.BufferedReader)
-    encoding = wide_encoding(stream.peek(4)[:4]) or "utf-8"
+    encoding = detect_wide_encoding(stream.peek(4)[:4]) or "utf-8"
     errors = "surrogateescape" if encoding == "utf-8" else "strict"
     text = io.TextIOWrapper(stream, encoding=encoding, errors=errors)
     for number in itertools.count(1):

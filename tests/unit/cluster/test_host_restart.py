@@ -12,7 +12,7 @@ from pycluster.runtime.processes import ProcessIdentity
 
 
 def test_request_during_a_restart_joins_it(tmp_path: Path) -> None:
-    identity = ProcessIdentity.of(os.getpid())
+    identity = ProcessIdentity.from_pid(os.getpid())
     assert identity is not None
     record = RestartRecord(tmp_path, identity)
     record.add_line("bus restarted")

@@ -23,7 +23,7 @@ class FakeNode:
         self.process = subprocess.Popen(argv)
         self.page = os.memfd_create("page")
         os.write(self.page, bytes(64) + COMMAND_NAMES)
-        identity = ProcessIdentity.of(self.process.pid)
+        identity = ProcessIdentity.from_pid(self.process.pid)
         assert identity is not None
         self.watched = WatchedProcess(identity, HeartbeatPage(os.getpid(), self.page))
 

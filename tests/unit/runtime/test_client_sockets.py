@@ -6,11 +6,11 @@ import pytest
 
 from pycluster.runtime import client_sockets
 from pycluster.runtime.client_sockets import (
-    ensure_socket_folder,
+    ensure_socket_directory,
     listen_unix,
     port_of,
     remove_stale_sockets,
-    socket_folder,
+    socket_directory,
     socket_path,
 )
 
@@ -18,7 +18,7 @@ from pycluster.runtime.client_sockets import (
 @pytest.fixture(autouse=True)
 def parent(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """Create the socket folders in `tmp_path` instead of /tmp."""
-    monkeypatch.setattr(client_sockets, "PARENT", tmp_path)
+    monkeypatch.setattr(client_sockets, "SOCKET_BASE_DIRECTORY", tmp_path)
     return tmp_path
 
 
@@ -26,7 +26,7 @@ def test_socket_folder_is_short_and_unique_per_resolved_directory(tmp_path: Path
     data = tmp_path / ("long" * 50)
     data.mkdir()
     (tmp_path / "link").symlink_to(data)
-    assert socket_folder(tmp_path / "link") == socket_folder(data) != socket_folder(tmp_path)
+    assert socket_directory(tmp_path / "link") == socket_directory(data) != socket_directory(tmp_path)
     assert len(socket_path(data, 65_535).relative_to(tmp_path).parts[0]) < 30
 
 
@@ -35,7 +35,7 @@ def test_socket_is_world_accessible_unless_mode_is_set(tmp_path: Path) -> None:
         listen_unix(tmp_path, 1, mode=0, group="") as open_to_all,
         listen_unix(tmp_path, 2, mode=0o700, group=str(os.getegid())) as private,
     ):
-        assert socket_folder(tmp_path).stat().st_mode & 0o777 == 0o755
+        assert socket_directory(tmp_path).stat().st_mode & 0o777 == 0o755
         modes = [Path(each.getsockname()).stat().st_mode & 0o777 for each in (open_to_all, private)]
         assert modes == [0o777, 0o700]
         assert [port_of(each) for each in (open_to_all, private)] == [1, 2]
@@ -48,13 +48,13 @@ def test_stale_sockets_are_replaced_or_removed_and_live_ones_kept(tmp_path: Path
             listen_unix(tmp_path, 1, mode=0, group="")
         listen_unix(tmp_path, 2, mode=0, group="").close()
         remove_stale_sockets(tmp_path)
-        assert [each.name for each in socket_folder(tmp_path).iterdir()] == ["1.sock"]
+        assert [each.name for each in socket_directory(tmp_path).iterdir()] == ["1.sock"]
         with socket.socket(socket.AF_UNIX) as client:
             client.connect(live.getsockname())
     remove_stale_sockets(tmp_path, [1])
-    assert list(socket_folder(tmp_path).iterdir()) == []
+    assert list(socket_directory(tmp_path).iterdir()) == []
     remove_stale_sockets(tmp_path)
-    assert not socket_folder(tmp_path).exists()
+    assert not socket_directory(tmp_path).exists()
     remove_stale_sockets(tmp_path)
 
 
@@ -62,4 +62,4 @@ def test_symlink_at_socket_folder_path_is_rejected(tmp_path: Path) -> None:
     (tmp_path / "theirs").mkdir()
     (tmp_path / "folder").symlink_to(tmp_path / "theirs")
     with pytest.raises(PermissionError, match="another user"):
-        ensure_socket_folder(tmp_path / "folder")
+        ensure_socket_directory(tmp_path / "folder")

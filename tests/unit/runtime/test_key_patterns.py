@@ -3,12 +3,12 @@
 import fnmatch
 import random
 
-from pycluster.runtime.key_patterns import matcher
+from pycluster.runtime.key_patterns import compile_matcher
 
 
 def test_many_stars_do_not_backtrack() -> None:
     # With backtracking, the first check would try about 10**90 splits of the key.
-    matches = matcher(b"*a" * 30 + b"*b")
+    matches = compile_matcher(b"*a" * 30 + b"*b")
     assert not matches(b"a" * 10_000)
     assert matches(b"a" * 10_000 + b"b")
 
@@ -18,4 +18,4 @@ def test_patterns_with_several_stars_match_like_fnmatch() -> None:
     keys = [bytes(rng.choices(b"ab\n", k=rng.randrange(9))) for _ in range(100)]
     for _ in range(300):
         pattern = bytes(rng.choices(b"ab?**", k=rng.randrange(9)))
-        assert list(filter(matcher(pattern), keys)) == fnmatch.filter(keys, pattern), pattern
+        assert list(filter(compile_matcher(pattern), keys)) == fnmatch.filter(keys, pattern), pattern

@@ -7,7 +7,7 @@ import pytest
 from pycluster.client.commands import info
 from pycluster.runtime.secret_settings import read_password
 from pycluster.runtime.text import split_lines, split_on_spaces
-from pycluster.supervisor.report.node_replies import info_fields
+from pycluster.supervisor.report.node_replies import parse_info_fields
 
 UNICODE_SEPARATORS = "a\x0b\x0c\x1c\x85\xa0\u2028\u2029b"
 
@@ -23,7 +23,7 @@ def test_split_on_spaces_ignores_other_whitespace() -> None:
 
 def test_info_error_name_with_unicode_separators_is_not_split() -> None:
     text = f"errorstat_{UNICODE_SEPARATORS}:count=1\r\n"
-    assert info_fields(text) == {f"errorstat_{UNICODE_SEPARATORS}": "count=1"}
+    assert parse_info_fields(text) == {f"errorstat_{UNICODE_SEPARATORS}": "count=1"}
     assert info.parse(text.encode()) == {f"errorstat_{UNICODE_SEPARATORS}": {"count": 1}}
 
 

@@ -20,7 +20,7 @@ CONFIG = UpOptions(nodes=1, replicas=0).new_config()
 @pytest.fixture
 def directory(tmp_path: Path) -> Iterator[ClusterDirectory]:
     """A cluster directory that records this process as its supervisor, bus and only node."""
-    directory, myself = ClusterDirectory(tmp_path / "data"), ProcessIdentity.of(os.getpid())
+    directory, myself = ClusterDirectory(tmp_path / "data"), ProcessIdentity.from_pid(os.getpid())
     assert myself is not None
     directory.make()
     directory.create(CONFIG)

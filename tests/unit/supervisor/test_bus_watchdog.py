@@ -120,7 +120,7 @@ async def test_bus_survives_move_of_its_directory(
 ) -> None:
     monkeypatch.setattr(bus_watchdog, "CHECK_INTERVAL_MS", 5)
     monkeypatch.setattr(bus_watchdog, "UNRESPONSIVE_MS_MAX", 10)
-    identity = ProcessIdentity.of(sleeping.pid)
+    identity = ProcessIdentity.from_pid(sleeping.pid)
     assert identity is not None
     replies = iter([True, *[False] * 20])
 
@@ -144,7 +144,7 @@ async def test_bus_is_killed_if_only_its_socket_was_deleted(
     monkeypatch.setattr(bus_watchdog, "CHECK_INTERVAL_MS", 5)
     monkeypatch.setattr(bus_watchdog, "UNRESPONSIVE_MS_MAX", 10)
     (tmp_path / BUS_PID_NAME).touch()
-    identity = ProcessIdentity.of(sleeping.pid)
+    identity = ProcessIdentity.from_pid(sleeping.pid)
     assert identity is not None
     replies = iter([True])
 
@@ -163,7 +163,7 @@ async def test_a_stopped_bus_is_killed(
 ) -> None:
     monkeypatch.setattr(bus_watchdog, "CHECK_INTERVAL_MS", 5)
     monkeypatch.setattr(bus_watchdog, "STOPPED_MS_MAX", 10)
-    identity = ProcessIdentity.of(stopped.pid)
+    identity = ProcessIdentity.from_pid(stopped.pid)
     assert identity is not None
     with trio.fail_after(WAIT_TIMEOUT_S):
         await watch_bus(identity, tmp_path / "bus.sock")

@@ -101,7 +101,7 @@ def test_machine_memory_applies_without_a_lower_limit(system: FakeSystem) -> Non
 @pytest.fixture
 def supervisor_lock(tmp_path: Path) -> Iterator[FileLock]:
     """The lock of a cluster directory, held by this process as if it were the supervisor."""
-    directory, identity = ClusterDirectory(tmp_path / "data"), ProcessIdentity.of(os.getpid())
+    directory, identity = ClusterDirectory(tmp_path / "data"), ProcessIdentity.from_pid(os.getpid())
     directory.make()
     lock = FileLock(directory.lock_file)
     assert identity is not None

@@ -6,7 +6,7 @@ import json
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from pycluster.runtime.info import info_fields
+from pycluster.runtime.info import parse_info_fields
 from pycluster.supervisor.console.timeline import Timeline, point_between
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.metrics.exposition import MetricsPage
@@ -62,19 +62,19 @@ def text_of(fields):
     ],
 )
 def test_replica_address_cannot_inject_fields(replica, address):
-    injected = info_fields(text_of({**FIELDS, replica: f"ip={address}{END}"}))
+    injected = parse_info_fields(text_of({**FIELDS, replica: f"ip={address}{END}"}))
     assert injected == {name: value for name, value in FIELDS.items() if not name.startswith(replica)}
 
 
 def test_forged_end_of_a_replica_field_does_not_end_the_injection():
-    injected = info_fields(text_of({**FIELDS, "slave1": f"ip=x{END}\r\nloading:1\r\nslave1:ip=x{END}"}))
+    injected = parse_info_fields(text_of({**FIELDS, "slave1": f"ip=x{END}\r\nloading:1\r\nslave1:ip=x{END}"}))
     assert injected == {**FIELDS, "slave1": f"ip=x{END}"}
 
 
 @pytest.mark.parametrize("replica", [FIELDS["slave0"], "ip=10.0.0.1,port=1,state=online,offset=5,lag=0"])
 def test_well_formed_fields_are_unchanged(replica):
     fields = {**FIELDS, "slave0": replica, "slave1": replica}
-    assert info_fields(text_of(fields)) == fields
+    assert parse_info_fields(text_of(fields)) == fields
 
 
 @pytest.mark.parametrize("field", FIELDS)
@@ -84,7 +84,7 @@ def test_malformed_field_crashes_no_reader(field):
         with contextlib.suppress(ProbeError):
             StatusProbe(is_plain=True).feed(b"$%d\r\n%s\r\n" % (len(info.encode()), info.encode()))
 
-        stats = NodeStats(info=info_fields(info), cluster={}, histograms={})
+        stats = NodeStats(info=parse_info_fields(info), cluster={}, histograms={})
         result = NodeResult(plan=CONFIG.nodes[0], host="h", value=stats)
         now = Sample(config=CONFIG, results=(result,), bus=None)
         summary, timeline = overview({}, now, 1), Timeline()

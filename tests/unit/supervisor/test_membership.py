@@ -47,7 +47,7 @@ class SleepingForker:
         process = subprocess.Popen(["sleep", "600"])  # noqa: ASYNC220 - it starts at once
         self.processes[process.pid] = process
         self.names.append(request["name"])
-        identity = ProcessIdentity.of(process.pid)
+        identity = ProcessIdentity.from_pid(process.pid)
         assert identity is not None
         return identity
 

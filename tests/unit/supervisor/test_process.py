@@ -41,19 +41,19 @@ def _start(processes: list[subprocess.Popen[bytes]], code: str) -> ProcessIdenti
     processes.append(process)
     assert process.stdout is not None
     process.stdout.readline()
-    identity = ProcessIdentity.of(process.pid)
+    identity = ProcessIdentity.from_pid(process.pid)
     assert identity is not None
     return identity
 
 
 def test_identity_round_trips_through_record() -> None:
-    identity = ProcessIdentity.of(os.getpid())
+    identity = ProcessIdentity.from_pid(os.getpid())
     assert identity is not None
     assert ProcessIdentity.from_record({**identity.to_record(), "node_id": "x"}) == identity
 
 
 def test_record_with_reused_pid_matches_no_process() -> None:
-    identity = ProcessIdentity.of(os.getpid())
+    identity = ProcessIdentity.from_pid(os.getpid())
     assert identity is not None
     earlier_process = ProcessIdentity(identity.pid, identity.start_ticks - 1)
     assert ProcessIdentity.from_record(earlier_process.to_record()) is None
@@ -73,7 +73,7 @@ def test_zombie_is_not_alive(processes: list[subprocess.Popen[bytes]]) -> None:
     processes[0].kill()
     assert wait_for_exit([identity], timeout_ms=WAIT_TIMEOUT_MS) == []
     assert not identity.is_alive()
-    assert ProcessIdentity.of(identity.pid) is None
+    assert ProcessIdentity.from_pid(identity.pid) is None
 
 
 def test_processes_that_exit_on_sigterm_are_not_killed(processes: list[subprocess.Popen[bytes]]) -> None:

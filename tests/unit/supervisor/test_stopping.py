@@ -36,7 +36,7 @@ def sent_commands(
     directory.write(config)
     lock = FileLock(directory.node_file(config.nodes[0]))
     assert lock.acquire()
-    identity = ProcessIdentity.of(os.getpid())
+    identity = ProcessIdentity.from_pid(os.getpid())
     assert identity is not None
     lock.write({"node_id": config.nodes[0].node_id, "run_id": "a" * 40, **identity.to_record()})
     received: list[tuple[str, ...]] = []
