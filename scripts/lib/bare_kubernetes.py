@@ -10,7 +10,7 @@ from typing import Any
 
 import attrs
 
-WAIT_S = 180
+WAIT_TIMEOUT_S = 180
 CONTROLLERS = "statefulset,disruption,job,cronjob,serviceaccount,persistentvolume-binder,garbagecollector"
 ADDRESS = "127.0.0.1"
 
@@ -44,7 +44,7 @@ class Kubernetes:
 
 
 @contextmanager
-def running(directory: Path, port: int) -> Iterator[Kubernetes]:
+def run_control_plane(directory: Path, port: int) -> Iterator[Kubernetes]:
     """Run the control plane, with its files in ``directory`` and five consecutive ports starting at
     ``port``.
     """
@@ -66,7 +66,7 @@ def running(directory: Path, port: int) -> Iterator[Kubernetes]:
     with ExitStack() as stack:
 
         def start(name: str, *options: str) -> None:
-            stack.enter_context(_process([name, *options], directory / f"{name}.log"))
+            stack.enter_context(_run_process([name, *options], directory / f"{name}.log"))
 
         start(
             "etcd",
@@ -105,16 +105,16 @@ def running(directory: Path, port: int) -> Iterator[Kubernetes]:
 
 
 def wait_until(condition: Callable[[], bool], what: str) -> None:
-    """Poll until ``condition`` returns true. Exits the program after ``WAIT_S``."""
-    end_s = time.monotonic() + WAIT_S
+    """Poll until ``condition`` returns true. Exits the program after ``WAIT_TIMEOUT_S``."""
+    end_s = time.monotonic() + WAIT_TIMEOUT_S
     while not condition():
         if time.monotonic() > end_s:
-            raise SystemExit(f"timed out after {WAIT_S} s waiting for {what}")
+            raise SystemExit(f"timed out after {WAIT_TIMEOUT_S} s waiting for {what}")
         time.sleep(0.2)
 
 
 @contextmanager
-def _process(args: Sequence[str], log: Path) -> Iterator[None]:
+def _run_process(args: Sequence[str], log: Path) -> Iterator[None]:
     with log.open("w") as output:
         process = subprocess.Popen(args, stdout=output, stderr=output)
     try:

@@ -13,10 +13,10 @@ import sys
 from pathlib import Path
 from typing import Final
 
-CLIENT: Final = Path(__file__).parents[2] / "client"
+CLIENT_DIR: Final = Path(__file__).parents[2] / "client"
 RUFF: Final = Path(sys.executable).parent / "ruff"
 
-MODULES: Final = {
+BLOCKING_MODULES: Final = {
     "async_cluster.py": "cluster.py",
     "connections/async_dedicated.py": "connections/dedicated.py",
     "commands/async_iteration.py": "commands/iteration.py",
@@ -33,7 +33,7 @@ MODULES: Final = {
 }
 """Maps each async module to the blocking module generated from it, relative to ``client/``."""
 
-NAMES: Final = {
+NAME_REPLACEMENTS: Final = {
     "__aenter__": "__enter__",
     "__aexit__": "__exit__",
     "aclose": "close",
@@ -45,7 +45,7 @@ NAMES: Final = {
 }
 """Names whose blocking counterpart differs by more than the "async" prefix."""
 
-WORDS: Final = {
+REGEX_REPLACEMENTS: Final = {
     r"\ban (?=``async with)": "a ",
     r"\basync (?=def|for|with)": "",
     r"\bawait ": "",
@@ -67,20 +67,20 @@ WORDS: Final = {
 }
 """Regular expressions and their replacements."""
 
-ASYNC_ONLY: Final = "  # async only"
+ASYNC_ONLY_MARKER: Final = "  # async only"
 
 
-def blocking(source: str) -> str:
+def to_blocking_source(source: str) -> str:
     """Convert an async module's source to its blocking counterpart. Unused imports are not removed here."""
     generated = re.sub(r"\w+", lambda word: blocking_name(word[0]), without_async_only(source))
-    for pattern, replacement in WORDS.items():
+    for pattern, replacement in REGEX_REPLACEMENTS.items():
         generated = re.sub(pattern, replacement, generated)
     return generated
 
 
 def blocking_name(name: str) -> str:
     """Return the blocking counterpart of an identifier. Most are unchanged."""
-    return NAMES.get(name) or re.sub(r"^(_?)(Async|async_)(?=\w)", r"\1", name)
+    return NAME_REPLACEMENTS.get(name) or re.sub(r"^(_?)(Async|async_)(?=\w)", r"\1", name)
 
 
 def without_async_only(source: str) -> str:
@@ -90,7 +90,7 @@ def without_async_only(source: str) -> str:
         ValueError: A marker is on a line where no statement begins.
     """
     lines = source.splitlines(keepends=True)
-    marked = {number for number, line in enumerate(lines, 1) if line.rstrip().endswith(ASYNC_ONLY)}
+    marked = {number for number, line in enumerate(lines, 1) if line.rstrip().endswith(ASYNC_ONLY_MARKER)}
     omitted: set[int] = set()
     for node in ast.walk(ast.parse(source)):
         if isinstance(node, ast.stmt) and node.lineno in marked:
@@ -99,7 +99,7 @@ def without_async_only(source: str) -> str:
             omitted.update(range(first, (node.end_lineno or first) + 1))
     if misplaced := marked - omitted:
         raise ValueError(
-            f"line {min(misplaced)} ends with {ASYNC_ONLY.strip()}, but no statement begins on it"
+            f"line {min(misplaced)} ends with {ASYNC_ONLY_MARKER.strip()}, but no statement begins on it"
         )
     return "".join(line for number, line in enumerate(lines, 1) if number not in omitted)
 
@@ -110,7 +110,7 @@ def format_source(source: str, name: str) -> str:
     Async generators cannot use ``yield from``, so Ruff also converts the equivalent loops (UP028).
     """
     for command in (["check", "--fix-only", "--unsafe-fixes", "--select=F401,I,UP028"], ["format"]):
-        arguments = [str(RUFF), *command, "--quiet", f"--stdin-filename={CLIENT / name}", "-"]
+        arguments = [str(RUFF), *command, "--quiet", f"--stdin-filename={CLIENT_DIR / name}", "-"]
         source = subprocess.run(arguments, input=source, capture_output=True, text=True, check=True).stdout
     return source
 
@@ -118,10 +118,10 @@ def format_source(source: str, name: str) -> str:
 def main(*, check: bool) -> int:
     """Regenerate outdated modules, or only list them if ``check`` is set. Return the exit status."""
     status = 0
-    for origin, name in MODULES.items():
+    for origin, name in BLOCKING_MODULES.items():
         header = f"# Made from {Path(origin).name} by scripts/blocking: change that file instead.\n"
-        generated = format_source(header + blocking((CLIENT / origin).read_text()), name)
-        target = CLIENT / name
+        generated = format_source(header + to_blocking_source((CLIENT_DIR / origin).read_text()), name)
+        target = CLIENT_DIR / name
         if target.exists() and target.read_text() == generated:
             continue
         if check:

@@ -16,7 +16,7 @@ from pycluster.chaos.counterexample import shrink
 from pycluster.chaos.history import INDETERMINATE_END_TIME, Transaction, partition_by_key_group, write_history
 from pycluster.chaos.linearizability import Result, check
 
-RESULTS = {"Ok": Result.LINEARIZABLE, "Illegal": Result.NOT_LINEARIZABLE, "Unknown": Result.UNKNOWN}
+PORCUPINE_RESULTS = {"Ok": Result.LINEARIZABLE, "Illegal": Result.NOT_LINEARIZABLE, "Unknown": Result.UNKNOWN}
 
 Case = tuple[str, str, Sequence[Transaction]]
 """A category, a name that identifies the history, and the history."""
@@ -36,7 +36,7 @@ def main() -> int:
     command = [options.porcupine, f"-timeout={options.timeout}s"]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as porcupine:
         for category, name, history in (case for source in cases for case in source):
-            ours, theirs = check(history, timeout_s=options.timeout), check_with(porcupine, history)
+            ours, theirs = check(history, timeout_s=options.timeout), check_with_porcupine(porcupine, history)
             if Result.UNKNOWN in (ours, theirs):
                 outcome = "unknown to " + (
                     "both" if ours is theirs else "us" if ours is Result.UNKNOWN else "Porcupine"
@@ -89,14 +89,14 @@ def read_history(path: Path) -> Iterator[Transaction]:
             )
 
 
-def check_with(porcupine: "subprocess.Popen[str]", history: Sequence[Transaction]) -> Result:
+def check_with_porcupine(porcupine: "subprocess.Popen[str]", history: Sequence[Transaction]) -> Result:
     """Return Porcupine's result for one history."""
     assert porcupine.stdin is not None
     assert porcupine.stdout is not None
     lines = io.StringIO()
     write_history(history, lines)
     print(f"[{','.join(lines.getvalue().splitlines())}]", file=porcupine.stdin, flush=True)
-    return RESULTS[porcupine.stdout.readline().strip()]
+    return PORCUPINE_RESULTS[porcupine.stdout.readline().strip()]
 
 
 if __name__ == "__main__":

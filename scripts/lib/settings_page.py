@@ -13,34 +13,39 @@ from pycluster.node._engine import settings
 if TYPE_CHECKING:
     from pycluster.node._engine import SettingFacts
 
-PAGE: Final = Path(__file__).parents[2] / "docs/reference/settings.md"
-HEAD: Final = "| Setting | Default | Unit | Values | Change | Description |\n|---|---|---|---|---|---|\n"
+PAGE_PATH: Final = Path(__file__).parents[2] / "docs/reference/settings.md"
+TABLE_HEADER: Final = (
+    "| Setting | Default | Unit | Values | Change | Description |\n|---|---|---|---|---|---|\n"
+)
 LIVE, AT_START = "runtime", "startup"
-_ROW: Final = re.compile(r"^\| `([^`]+)`(?:[^|\n]*\|){5}(.*)\|$", re.MULTILINE)
+_ROW_PATTERN: Final = re.compile(r"^\| `([^`]+)`(?:[^|\n]*\|){5}(.*)\|$", re.MULTILINE)
 """Matches a table row, and captures the setting's name and its description."""
 
 
 def page_with_table(page: str) -> str:
     """Return ``page`` with its table regenerated. The text before the table and the descriptions are kept."""
-    known = _descriptions(page)
+    known = _parse_descriptions(page)
     rows = (
-        _row(facts, known.get(facts["name"], ""))
+        _format_row(facts, known.get(facts["name"], ""))
         for facts in sorted(settings(), key=lambda facts: facts["name"])
         if facts["has_effect"]
     )
-    return f"{page.partition(HEAD)[0]}{HEAD}{''.join(rows)}"
+    return f"{page.partition(TABLE_HEADER)[0]}{TABLE_HEADER}{''.join(rows)}"
 
 
-def undescribed(page: str) -> list[str]:
+def undocumented_settings(page: str) -> list[str]:
     """Return the names of the settings in ``page`` whose description is empty."""
-    return [name for name, description in _descriptions(page).items() if not description]
+    return [name for name, description in _parse_descriptions(page).items() if not description]
 
 
-def _descriptions(page: str) -> dict[str, str]:
-    return {name: description.strip() for name, description in _ROW.findall(page.partition(HEAD)[2])}
+def _parse_descriptions(page: str) -> dict[str, str]:
+    return {
+        name: description.strip()
+        for name, description in _ROW_PATTERN.findall(page.partition(TABLE_HEADER)[2])
+    }
 
 
-def _row(facts: "SettingFacts", description: str) -> str:
+def _format_row(facts: "SettingFacts", description: str) -> str:
     name = ", ".join(f"`{each}`" for each in (facts["name"], *facts["aliases"]))
     # Omit a default that is just the working directory of this script.
     default = "" if facts["default"] == str(Path.cwd()) else facts["default"]
@@ -55,7 +60,7 @@ def _row(facts: "SettingFacts", description: str) -> str:
     return f"| {' | '.join(cells)} |\n"
 
 
-def main(page: Path = PAGE, *, check: bool = False) -> int:
+def main(page: Path = PAGE_PATH, *, check: bool = False) -> int:
     """Update ``page``, or with ``check`` only verify it. Return 1 if the check fails or a
     description is missing.
     """
@@ -67,7 +72,7 @@ def main(page: Path = PAGE, *, check: bool = False) -> int:
             return 1
         page.write_text(after)
         print(f"updated {page.name}")
-    if missing := undescribed(after):
+    if missing := undocumented_settings(after):
         print(
             f"{page.name} has no description for {', '.join(missing)}: fill in the last column",
             file=sys.stderr,

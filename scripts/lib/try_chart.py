@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
-from bare_kubernetes import Kubernetes, running, wait_until
+from bare_kubernetes import Kubernetes, run_control_plane, wait_until
 
 CHART = str(Path(__file__).parents[2] / "deploy" / "chart")
 NAMESPACE_OPTION = "--namespace=shop"
@@ -30,20 +30,22 @@ def object_schema(**properties: Any) -> dict[str, Any]:
     return {"type": "object", "properties": properties}
 
 
-ISSUER = object_schema(name=STRING, kind=STRING, group=STRING)
-SECRET_KEY = object_schema(name=STRING, key=STRING)
-FILE = object_schema(secret=SECRET_KEY)
-KEY = object_schema(
+ISSUER_SCHEMA = object_schema(name=STRING, kind=STRING, group=STRING)
+SECRET_KEY_SCHEMA = object_schema(name=STRING, key=STRING)
+SECRET_FILE_SCHEMA = object_schema(secret=SECRET_KEY_SCHEMA)
+PRIVATE_KEY_SCHEMA = object_schema(
     algorithm={"enum": ["RSA", "ECDSA"], **STRING}, size={"type": "integer"}, rotationPolicy=STRING
 )
-ENDPOINT = object_schema(
+ENDPOINT_SCHEMA = object_schema(
     port=STRING,
     path=STRING,
     interval=STRING,
     honorLabels=BOOLEAN,
     scheme=STRING,
-    basicAuth=object_schema(username=SECRET_KEY, password=SECRET_KEY),
-    tlsConfig=object_schema(serverName=STRING, ca=FILE, cert=FILE, keySecret=SECRET_KEY),
+    basicAuth=object_schema(username=SECRET_KEY_SCHEMA, password=SECRET_KEY_SCHEMA),
+    tlsConfig=object_schema(
+        serverName=STRING, ca=SECRET_FILE_SCHEMA, cert=SECRET_FILE_SCHEMA, keySecret=SECRET_KEY_SCHEMA
+    ),
 )
 ANY_OBJECT = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
 CRDS = {
@@ -55,14 +57,14 @@ CRDS = {
         commonName=STRING,
         secretName=STRING,
         duration=STRING,
-        privateKey=KEY,
+        privateKey=PRIVATE_KEY_SCHEMA,
         usages=STRINGS,
         dnsNames=STRINGS,
         ipAddresses=STRINGS,
-        issuerRef=ISSUER,
+        issuerRef=ISSUER_SCHEMA,
     ),
     ("monitoring.coreos.com", "v1", "PodMonitor"): object_schema(
-        selector=ANY_OBJECT, podMetricsEndpoints={"type": "array", "items": ENDPOINT}
+        selector=ANY_OBJECT, podMetricsEndpoints={"type": "array", "items": ENDPOINT_SCHEMA}
     ),
     ("monitoring.coreos.com", "v1", "PrometheusRule"): object_schema(
         groups={"type": "array", "items": ANY_OBJECT}
@@ -137,19 +139,19 @@ class ChartTest:
 
     def upgrade_noop(self) -> None:
         """A no-op upgrade restarts no pod and keeps the secrets."""
-        before, secrets = self._generation(), self._secrets()
+        before, secrets = self._statefulset_generation(), self._secrets()
         self._helm("upgrade", "pycluster", "--reset-values")
-        assert (self._generation(), self._secrets()) == (before, secrets)
+        assert (self._statefulset_generation(), self._secrets()) == (before, secrets)
 
     def upgrade(self) -> None:
         """A new password and image, and a new memory limit, each update the pods once and keep the hosts'
         secret.
         """
-        before, secrets = self._generation(), self._secrets()
+        before, secrets = self._statefulset_generation(), self._secrets()
         self._helm("upgrade", "pycluster", "--set", "auth.aclUsers.default.password=new,image.tag=v2")
         self._helm("upgrade", "pycluster", "--reuse-values", "--set", "resources.limits.memory=2Gi")
         after = self._secrets()
-        assert self._generation() == before + 2
+        assert self._statefulset_generation() == before + 2
         assert after["pycluster"]["default"] == "new"
         assert after["pycluster-hosts"] == secrets["pycluster-hosts"]
 
@@ -168,12 +170,12 @@ class ChartTest:
             each["metadata"]["uid"] for each in self._kubernetes.get("pods", NAMESPACE_OPTION)["items"]
         } == {each["metadata"]["uid"] for each in pods}, "the pods were recreated"
 
-    def install_again(self) -> None:
+    def reinstall(self) -> None:
         """Reinstalling after an uninstall keeps the volumes and passwords."""
-        secrets, claims = self._secrets(), self._claims()
+        secrets, claims = self._secrets(), self._pvc_uids()
         self._kubernetes.check_output("helm", "uninstall", "pycluster", NAMESPACE_OPTION)
         self._helm("install", "pycluster")
-        assert (self._secrets(), self._claims()) == (secrets, claims)
+        assert (self._secrets(), self._pvc_uids()) == (secrets, claims)
 
     def enable_tls(self) -> None:
         """Enabling TLS on running pods is rejected unless plaintext remains allowed."""
@@ -193,7 +195,7 @@ class ChartTest:
         )
         assert "keeps them" in refused.stderr, refused.stderr
 
-    def install_everything(self) -> None:
+    def install_with_all_options(self) -> None:
         """A second release with every option enabled installs alongside the first."""
         self._helm("install", "all", "--set", ALL_OPTIONS)
         endpoint = self._kubernetes.get("podmonitor", "all-pycluster", NAMESPACE_OPTION)["spec"][
@@ -231,12 +233,12 @@ class ChartTest:
         pods = self._kubernetes.get("pods", *selector)["items"]
         return [each["spec"]["nodeName"] for each in pods if each["spec"].get("nodeName")]
 
-    def _generation(self) -> int:
+    def _statefulset_generation(self) -> int:
         return int(
             self._kubernetes.get("statefulset", "pycluster", NAMESPACE_OPTION)["metadata"]["generation"]
         )
 
-    def _claims(self) -> set[str]:
+    def _pvc_uids(self) -> set[str]:
         return {each["metadata"]["uid"] for each in self._kubernetes.get("pvc", NAMESPACE_OPTION)["items"]}
 
     def _secrets(self) -> dict[str, dict[str, str]]:
@@ -251,7 +253,10 @@ class ChartTest:
 
 def main() -> None:
     """Run all steps."""
-    with tempfile.TemporaryDirectory() as directory, running(Path(directory), int(sys.argv[1])) as kubernetes:
+    with (
+        tempfile.TemporaryDirectory() as directory,
+        run_control_plane(Path(directory), int(sys.argv[1])) as kubernetes,
+    ):
         chart_test = ChartTest(kubernetes)
         steps = [step for name, step in vars(ChartTest).items() if not name.startswith("_")]
         for step in steps:

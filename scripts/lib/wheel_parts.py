@@ -18,7 +18,7 @@ CRATES = {
 """The crates in the wheel, with their cargo feature flags."""
 
 
-def libraries(crate: str, features: list[str], target: str) -> set[tuple[str, str, str]]:
+def linked_libraries(crate: str, features: list[str], target: str) -> set[tuple[str, str, str]]:
     """Return the name, version and licence of every library that a crate links."""
     # Exclude build-only dependencies, except `*-src` packages, which vendor C libraries.
     edges = {"normal,no-proc-macro": "", "normal,build": "-src"}
@@ -43,7 +43,7 @@ def libraries(crate: str, features: list[str], target: str) -> set[tuple[str, st
 def bill_of_materials(target: str) -> dict[str, Any]:
     """Return the SBOM document. Raises `CalledProcessError` if `cargo tree` fails."""
     found = set[tuple[str, str, str]]().union(
-        *(libraries(crate, features, target) for crate, features in CRATES.items())
+        *(linked_libraries(crate, features, target) for crate, features in CRATES.items())
     )
     return {
         "bomFormat": "CycloneDX",
