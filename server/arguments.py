@@ -5,9 +5,9 @@ from typing import NamedTuple
 
 from pycluster.runtime.redis_conf import quote, split_args
 
-STDIN = "-"
+STDIN_ARG = "-"
 # Options whose value may be omitted and then defaults to "".
-EMPTY_BY_DEFAULT = frozenset({"--save"})
+OPTIONS_DEFAULTING_TO_EMPTY = frozenset({"--save"})
 
 
 class Arguments(NamedTuple):
@@ -35,9 +35,9 @@ def parse_arguments(args: Sequence[str]) -> Arguments:
     # An empty argument, for example from an unset shell variable, is not a file name.
     file = (rest.pop(0) or None) if rest and not rest[0].startswith("-") else None
     has_stdin = False
-    if rest and rest[0] == STDIN:
+    if rest and rest[0] == STDIN_ARG:
         has_stdin = bool(rest.pop(0))
-    elif rest and rest[-1] == STDIN:
+    elif rest and rest[-1] == STDIN_ARG:
         has_stdin = bool(rest.pop())
     lines: list[str] = []
     has_value = True
@@ -49,15 +49,15 @@ def parse_arguments(args: Sequence[str]) -> Arguments:
             has_value = True
             continue
         lines.append(f"{arg[2:]} ")
-        has_value = _has_values(arg)
+        has_value = _has_inline_values(arg)
         is_last = index + 1 == len(rest)
-        if arg.lower() in EMPTY_BY_DEFAULT and (is_last or rest[index + 1].startswith("--")):
+        if arg.lower() in OPTIONS_DEFAULTING_TO_EMPTY and (is_last or rest[index + 1].startswith("--")):
             lines[-1] += '""'
             has_value = True
     return Arguments(file, has_stdin, "\n".join(lines))
 
 
-def _has_values(arg: str) -> bool:
+def _has_inline_values(arg: str) -> bool:
     try:
         return len(split_args(arg)) > 1
     except ValueError:

@@ -21,7 +21,7 @@ log = logging.getLogger(__name__)
 INCLUDES_DEPTH_MAX = 16
 
 # The surrogates that ``surrogateescape`` produces for bytes that are not valid UTF-8.
-_UNDECODED_BYTE = re.compile("[\udc80-\udcff]")
+_SURROGATE_ESCAPE_PATTERN = re.compile("[\udc80-\udcff]")
 
 
 class UnreadableFileError(Exception):
@@ -71,7 +71,7 @@ class Configuration:
 
     def apply_directive(self, line: Directive) -> None:
         """Apply one directive other than ``include``. Raises ConfigFileError."""
-        if _UNDECODED_BYTE.search(line.line):
+        if _SURROGATE_ESCAPE_PATTERN.search(line.line):
             log.warning("configuration line %d is not valid UTF-8: its bytes are used unchanged", line.number)
         if apply_directive := _DIRECTIVE_HANDLERS.get(line.name):
             apply_directive(self, line)
@@ -95,7 +95,7 @@ class Configuration:
 
     def _set(self, line: Directive) -> None:
         setting_info = facts_by_name().get(line.name)
-        if setting_info is None and len(line.values) == 1 and (found := self._from_file(line)):
+        if setting_info is None and len(line.values) == 1 and (found := self._read_secret_file(line)):
             # Treat it like an included file, so that CONFIG REWRITE does not copy the value into the main
             # file.
             line = Directive(line.number, line.line, found[0], (found[1],), file=line.values[0])
@@ -126,7 +126,7 @@ class Configuration:
         except ValueError as exc:
             raise line.error(str(exc)) from exc
 
-    def _from_file(self, line: Directive) -> tuple[str, str] | None:
+    def _read_secret_file(self, line: Directive) -> tuple[str, str] | None:
         try:
             return read_secret_option(line.name, str(self.directory / line.values[0]))
         except SecretFileError as exc:
@@ -155,7 +155,7 @@ class Configuration:
             raise line.error(f"argument must be between 0 and {PORT_MAX} inclusive")
         self.memcached_port = int(port)
 
-    def _rename(self, line: Directive) -> None:
+    def _rename_command(self, line: Directive) -> None:
         if len(line.values) != 2:
             raise line.error("Bad directive or wrong number of arguments")
         old, new = (name.lower() for name in line.values)
@@ -198,7 +198,7 @@ class Configuration:
         raise line.error("sentinel directive while not in sentinel mode")
 
 
-_ONLY_IN_REDIS = (
+_REDIS_ONLY_SETTINGS = (
     "aof-load-corrupt-tail-max-size",
     "array-slice-size",
     "array-sparse-kmax",
@@ -222,12 +222,12 @@ _DIRECTIVE_HANDLERS: dict[str, Callable[[Configuration, Directive], None]] = {
     "loadmodule": Configuration._reject_module,
     "lua-replicate-commands": Configuration._ignore,
     "memcached-port": Configuration._set_memcached_port,
-    "rename-command": Configuration._rename,
+    "rename-command": Configuration._rename_command,
     "replicaof": Configuration._set_primary,
     "sentinel": Configuration._reject_sentinel,
     "slaveof": Configuration._set_primary,
     "user": Configuration._add_user,
-} | dict.fromkeys(_ONLY_IN_REDIS, Configuration._ignore_with_warning)
+} | dict.fromkeys(_REDIS_ONLY_SETTINGS, Configuration._ignore_with_warning)
 """Handlers for directives that are not engine settings. Those passed to `_ignore` are obsolete, and Redis
 ignores them too.
 """

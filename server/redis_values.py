@@ -1,6 +1,6 @@
 """Maps Redis 8-only values of supported settings to their closest supported equivalents."""
 
-_REPLACEMENTS = {
+_VALUE_REPLACEMENTS = {
     ("repl-diskless-load", "flushdb"): "flush-before-load",
 }
 """Replacement values by (setting, value)."""
@@ -25,4 +25,4 @@ def nearest_supported_value(name: str, value: str) -> str:
         case "notify-keyspace-events":
             return value.translate(_STRIP_UNSUPPORTED_EVENTS)
         case _:
-            return _REPLACEMENTS.get((name, value.lower()), value)
+            return _VALUE_REPLACEMENTS.get((name, value.lower()), value)
