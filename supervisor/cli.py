@@ -15,11 +15,11 @@ import click
 
 from pycluster.runtime.escaping import escape_standard_streams
 from pycluster.runtime.secret_settings import SecretFileError, redact_command_line
-from pycluster.supervisor.completion import COMPLETE_VARIABLE
+from pycluster.supervisor.completion import COMPLETION_ENV_VAR
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.help_format import summary_of, write_groups
-from pycluster.supervisor.hints import program
-from pycluster.supervisor.wording import suggest
+from pycluster.supervisor.hints import program_name
+from pycluster.supervisor.wording import did_you_mean_suffix
 
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
@@ -102,7 +102,10 @@ class LazyGroup(click.Group):
                 return None
             if cmd_name in COMMAND_HINTS:
                 raise click.UsageError(f"unknown command {cmd_name!r}: {COMMAND_HINTS[cmd_name]}")
-            hint = suggest(cmd_name, [*COMMANDS, "--help"]) or f"; the commands are {', '.join(COMMANDS)}"
+            hint = (
+                did_you_mean_suffix(cmd_name, [*COMMANDS, "--help"])
+                or f"; the commands are {', '.join(COMMANDS)}"
+            )
             raise click.UsageError(f"unknown command {cmd_name!r}{hint}")
         module, attribute = COMMANDS[cmd_name]
         command = getattr(importlib.import_module(module), attribute)
@@ -196,7 +199,7 @@ def main(arguments: Sequence[str] | None = None) -> NoReturn:
     escape_standard_streams()
     try:
         result = cli.main(
-            args=arguments, prog_name=program(), complete_var=COMPLETE_VARIABLE, standalone_mode=False
+            args=arguments, prog_name=program_name(), complete_var=COMPLETION_ENV_VAR, standalone_mode=False
         )
     except (click.UsageError, InputError, SecretFileError) as exc:
         _print_error(exc.format_message() if isinstance(exc, click.UsageError) else str(exc))

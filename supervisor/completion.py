@@ -9,19 +9,19 @@ if TYPE_CHECKING:
     import click
 
 SHELLS = ("bash", "zsh", "fish")
-COMPLETE_VARIABLE = "_PYCLUSTER_COMPLETE"
+COMPLETION_ENV_VAR = "_PYCLUSTER_COMPLETE"
 """The environment variable through which the shell requests completions. It does not depend on the program
 name.
 """
 
 
-def script(command: "click.Command", shell: str) -> str:
+def completion_script(command: "click.Command", shell: str) -> str:
     """Return the script that a shell sources to enable completion for `pycluster`."""
     from click.shell_completion import get_completion_class
 
     found = get_completion_class(shell)
     assert found is not None
-    return found(command, {}, "pycluster", COMPLETE_VARIABLE).source()
+    return found(command, {}, "pycluster", COMPLETION_ENV_VAR).source()
 
 
 def complete_node(ctx: "click.Context", param: "click.Parameter", incomplete: str) -> list[str]:
@@ -30,7 +30,7 @@ def complete_node(ctx: "click.Context", param: "click.Parameter", incomplete: st
     from pycluster.supervisor.errors import SupervisorError
 
     try:
-        config = ClusterDirectory(Path(ctx.params.get("path") or DIRECTORY_DEFAULT)).load()
+        config = ClusterDirectory(Path(ctx.params.get("path") or DIRECTORY_DEFAULT)).load_config()
     except SupervisorError:
         # Completion has no way to display an error.
         return []

@@ -18,7 +18,7 @@ DIRECTORY_DEFAULT = "pycluster-data"
 BIND_DEFAULT = "127.0.0.1"
 
 
-def program() -> str:
+def program_name() -> str:
     """Return the program name as the user typed it. Wrapper scripts pass it in `PYCLUSTER_PROGRAM`."""
     return shlex.quote(os.environ.get("PYCLUSTER_PROGRAM", "pycluster"))
 
@@ -28,10 +28,10 @@ def format_command(command: str, path: Path) -> str:
     dir_option = (
         "" if path.absolute() == Path(DIRECTORY_DEFAULT).absolute() else f" --dir {shlex.quote(str(path))}"
     )
-    return f"{program()} {command}{dir_option}"
+    return f"{program_name()} {command}{dir_option}"
 
 
-def plain_url(host: str, plain_port: int, *, tls: bool = False) -> str:
+def plain_port_url(host: str, plain_port: int, *, tls: bool = False) -> str:
     """Return the URL of a plain port, for clients without cluster support."""
     return f"redis{'s' if tls else ''}://{url_host(host)}:{plain_port}/0"
 
@@ -60,7 +60,7 @@ def save_points_hint(path: Path) -> str:
     )
 
 
-def ack_warnings(config: "ClusterConfig", replicas: int) -> list[str]:
+def ack_replicas_warnings(config: "ClusterConfig", replicas: int) -> list[str]:
     """Warn if acknowledged writes need all of a primary's `replicas`, or more than it has."""
     if config.settings.get("consistency") != "acknowledged":
         return []

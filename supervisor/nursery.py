@@ -21,7 +21,7 @@ from typing import Any, NoReturn
 from pycluster.supervisor.processes.lean_imports import lean_imports
 from pycluster.supervisor.processes.shared_pages import keep_pages_shared
 
-PRELOADED = (
+PRELOADED_MODULES = (
     "pycluster.supervisor.processes.fork_server",
     "pycluster.bus.process",
     "pycluster.node.member.process",
@@ -38,7 +38,7 @@ def main() -> NoReturn:
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     try:
         # Imported here, so that a failure such as an unbuilt engine can be reported to the supervisor.
-        load()
+        preload()
     except Exception as exc:
         traceback.print_exc()
         from pycluster.runtime.frames import encode_frame
@@ -52,10 +52,10 @@ def main() -> NoReturn:
     os._exit(0)
 
 
-def load() -> None:
+def preload() -> None:
     """Import and precompute everything that the children share."""
     with lean_imports():
-        for module in PRELOADED:
+        for module in PRELOADED_MODULES:
             importlib.import_module(module)
         from pycluster.node.member.preparation import warm_startup_caches
     warm_startup_caches()

@@ -32,7 +32,7 @@ def group_by_problem(problems: Iterable[tuple[str, str]], separator: str) -> lis
     return [f"{join_truncated(each)}{separator}{problem}" for problem, each in names.items()]
 
 
-def suggest(typed: str, known: Iterable[str], prefix: str = "") -> str:
+def did_you_mean_suffix(typed: str, known: Iterable[str], prefix: str = "") -> str:
     """Return the message suffix `; did you mean NAME?`, or an empty string if there is no close match."""
     matches = get_close_matches(typed.lower(), list(known), n=1, cutoff=0.8)
     return f"; did you mean {prefix}{matches[0]}?" if matches else ""

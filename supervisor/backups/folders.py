@@ -11,17 +11,17 @@ from typing import Self
 _METADATA_FILES = ("backup.json", "SHA256SUMS")
 
 
-class ForeignFolderError(OSError):
+class ForeignDirectoryError(OSError):
     """A path is not a backup folder of this user, and must be left alone."""
 
 
-class LockedFolder:
+class LockedDirectory:
     """An exclusively locked directory of this user. Use it as a context manager.
 
     File operations go through `descriptor`, so replacing the path with a symlink cannot redirect them.
 
     Raises:
-        ForeignFolderError: the path is a symlink, is not a directory, or belongs to another user.
+        ForeignDirectoryError: the path is a symlink, is not a directory, or belongs to another user.
         BlockingIOError: another process holds the lock.
     """
 
@@ -57,10 +57,10 @@ class LockedFolder:
         self._path = self._path.rename(path)
 
     def check_only_backup_files(self) -> None:
-        """Raise `ForeignFolderError` if the directory has an entry that no backup writes."""
+        """Raise `ForeignDirectoryError` if the directory has an entry that no backup writes."""
         for name in os.listdir(self.descriptor):  # noqa: PTH208
             if name not in _METADATA_FILES and not name.endswith(".rdb"):
-                raise ForeignFolderError(f"{self._path} contains {name!r}, which is not part of a backup")
+                raise ForeignDirectoryError(f"{self._path} contains {name!r}, which is not part of a backup")
 
     def remove(self) -> None:
         """Delete the directory with its contents, without following symlinks."""
@@ -72,20 +72,20 @@ class LockedFolder:
         self._path.rmdir()
 
 
-def is_own_folder(path: Path) -> bool:
+def is_owned_directory(path: Path) -> bool:
     """True if `path` is a directory of this user, and not a symlink."""
     try:
         _check_owner(path, path.lstat())
-    except (ForeignFolderError, FileNotFoundError):
+    except (ForeignDirectoryError, FileNotFoundError):
         return False
     return True
 
 
 def _check_owner(path: Path, status: os.stat_result) -> None:
     if not stat.S_ISDIR(status.st_mode):
-        raise ForeignFolderError(f"{path} is a symlink or not a directory")
+        raise ForeignDirectoryError(f"{path} is a symlink or not a directory")
     if status.st_uid != os.geteuid() and status.st_uid != _owner_of_new_files(path.parent):
-        raise ForeignFolderError(f"{path} belongs to another user")
+        raise ForeignDirectoryError(f"{path} belongs to another user")
 
 
 def _owner_of_new_files(directory: Path) -> int:

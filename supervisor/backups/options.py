@@ -8,7 +8,7 @@ from typing import Any, TypeVar
 import attrs
 import click
 
-from pycluster.supervisor.backups.schedule import EVERY_DEFAULT, KEEP_DEFAULT, Schedule
+from pycluster.supervisor.backups.schedule import INTERVAL_DEFAULT, KEEP_COUNT_DEFAULT, Schedule
 from pycluster.supervisor.connections import control
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError, NotRunningError, SupervisorError
@@ -16,7 +16,7 @@ from pycluster.supervisor.errors import InputError, NotRunningError, SupervisorE
 F = TypeVar("F", bound=Callable[..., Any])
 
 
-def _absolute(folder: str | None) -> str | None:
+def _absolute_path(folder: str | None) -> str | None:
     """Make a path absolute. None and the empty string are returned unchanged."""
     return folder and str(Path(folder).absolute())
 
@@ -25,7 +25,7 @@ def _absolute(folder: str | None) -> str | None:
 class BackupOptions:
     """The backup options from the command line. An omitted option is None."""
 
-    folder: str | None = attrs.field(converter=_absolute)
+    folder: str | None = attrs.field(converter=_absolute_path)
     every: str | None
     keep: int | None
 
@@ -43,7 +43,7 @@ class BackupOptions:
         """
         schedule = self.applied_to(directory)
         if self.folder:
-            _check_folder(Path(self.folder))
+            _check_backup_dir(Path(self.folder))
         try:
             control.request(directory.control_socket, {"t": "ScheduleBackups", **attrs.asdict(self)})
         except NotRunningError:
@@ -62,7 +62,7 @@ class BackupOptions:
         return before.with_options(folder=self.folder, every=self.every, keep=self.keep)
 
 
-def _check_folder(folder: Path) -> None:
+def _check_backup_dir(folder: Path) -> None:
     """Raise `SupervisorError` if the folder is not writable or cannot be created."""
     existing = next(path for path in (folder, *folder.parents) if path.exists())
     if not existing.is_dir():
@@ -77,12 +77,12 @@ def backup_options(command: F) -> F:
         click.option(
             "--backup-keep",
             type=click.IntRange(1),
-            help=f"Number of backups to keep.  [default: {KEEP_DEFAULT}]",
+            help=f"Number of backups to keep.  [default: {KEEP_COUNT_DEFAULT}]",
         ),
         click.option(
             "--backup-every",
             metavar="TIME",
-            help=f"Interval between backups, such as 6h.  [default: {EVERY_DEFAULT}]",
+            help=f"Interval between backups, such as 6h.  [default: {INTERVAL_DEFAULT}]",
         ),
         click.option(
             "--backup-dir", metavar="FOLDER", help='Write scheduled backups to this folder; "" disables them.'

@@ -12,16 +12,16 @@ from pycluster.runtime.units import SECOND_US, parse_duration_us
 from pycluster.supervisor.directory.records import write_atomically
 from pycluster.supervisor.errors import InputError
 
-FILE_NAME = "backups.json"
-EVERY_DEFAULT = "24h"
-KEEP_DEFAULT = 7
-EVERY_S_MIN = 60
-FAILURES_MAX = 100
+SCHEDULE_FILE_NAME = "backups.json"
+INTERVAL_DEFAULT = "24h"
+KEEP_COUNT_DEFAULT = 7
+INTERVAL_S_MIN = 60
+STORED_FAILURES_MAX = 100
 """Number of failures that are stored; older ones are dropped."""
 PARTIAL_SUFFIX = ".partial"
 """Suffix of a backup folder that is being written or deleted."""
 
-_SECONDS = {"s": 1, "m": 60, "h": 3_600, "d": 86_400, "w": 604_800}
+_SECONDS_PER_UNIT = {"s": 1, "m": 60, "h": 3_600, "d": 86_400, "w": 604_800}
 _TIME_FORMAT = "%Y%m%dT%H%M%SZ"
 
 
@@ -51,20 +51,24 @@ class Schedule:
 
     folder: str = ""
     every_s: int = 0
-    keep: int = KEEP_DEFAULT
+    keep: int = KEEP_COUNT_DEFAULT
     failures: tuple[Failure, ...] = ()
 
     def __str__(self) -> str:
         if not self.folder:
             return "scheduled backups are disabled"
-        units = ((self.every_s // size, unit) for unit, size in _SECONDS.items() if not self.every_s % size)
+        units = (
+            (self.every_s // size, unit)
+            for unit, size in _SECONDS_PER_UNIT.items()
+            if not self.every_s % size
+        )
         count, unit = min(units)
         return f"backing up every {count}{unit} to {self.folder}, keeping the last {self.keep}"
 
     @classmethod
     def load(cls, directory: Path) -> Self:
         """Read the schedule from a cluster directory. Raises `InputError` if the file is corrupt."""
-        path = directory / FILE_NAME
+        path = directory / SCHEDULE_FILE_NAME
         try:
             fields: dict[str, Any] = json.loads(path.read_text())
             failures = tuple(Failure(each["unix_ms"], each["problem"]) for each in fields["failures"])
@@ -80,7 +84,9 @@ class Schedule:
 
     def store(self, directory: Path) -> None:
         """Write the schedule atomically. Raises `OSError`."""
-        write_atomically(directory / FILE_NAME, json.dumps(attrs.asdict(self), indent=2) + "\n", mode=0o600)
+        write_atomically(
+            directory / SCHEDULE_FILE_NAME, json.dumps(attrs.asdict(self), indent=2) + "\n", mode=0o600
+        )
 
     def with_options(self, *, folder: str | None, every: str | None, keep: int | None) -> Self:
         """Return the schedule with `up` options applied; None leaves a value unchanged. Raises
@@ -89,16 +95,18 @@ class Schedule:
         chosen = self.folder if folder is None else folder
         if not chosen and (every is not None or keep is not None):
             raise InputError("--backup-every and --backup-keep require --backup-dir")
-        every_s = self.every_s or _seconds(EVERY_DEFAULT) if every is None else _seconds(every)
+        every_s = (
+            self.every_s or _parse_interval_s(INTERVAL_DEFAULT) if every is None else _parse_interval_s(every)
+        )
         return attrs.evolve(self, folder=chosen, every_s=every_s, keep=self.keep if keep is None else keep)
 
     def with_failure(self, problem: str) -> Self:
         """Return the schedule with a failure recorded at the current time."""
-        failures = (*self.failures, Failure(clock.unix_ms(), problem))[-FAILURES_MAX:]
+        failures = (*self.failures, Failure(clock.unix_ms(), problem))[-STORED_FAILURES_MAX:]
         return attrs.evolve(self, failures=failures)
 
 
-def _seconds(text: str) -> int:
+def _parse_interval_s(text: str) -> int:
     try:
         duration_us = parse_duration_us(text)
     except ValueError as exc:
@@ -106,7 +114,7 @@ def _seconds(text: str) -> int:
     if duration_us is None:
         raise InputError(f"--backup-every {text!r} is not a duration; use a value such as 6h, 30m or 1d")
     seconds = duration_us // SECOND_US
-    if seconds < EVERY_S_MIN:
+    if seconds < INTERVAL_S_MIN:
         raise InputError(f"--backup-every {text}: the interval must be at least one minute")
     return seconds
 

@@ -10,13 +10,13 @@ import trio
 
 from pycluster.runtime import clock
 from pycluster.runtime.text import split_lines
-from pycluster.supervisor.backups.folders import ForeignFolderError, LockedFolder, is_own_folder
+from pycluster.supervisor.backups.folders import ForeignDirectoryError, LockedDirectory, is_owned_directory
 from pycluster.supervisor.backups.schedule import PARTIAL_SUFFIX, Schedule, backup_name, list_backups
 from pycluster.supervisor.errors import InputError
 
 log = logging.getLogger(__name__)
 
-RETRY_S = 600
+RETRY_DELAY_S = 600
 """Delay before a failed backup is retried, unless the backup interval is shorter."""
 CHECK_INTERVAL_S_MAX = 60
 """Longest single sleep, because the wall clock can be changed and the machine can be suspended."""
@@ -42,7 +42,7 @@ class BackupScheduler:
     ) -> None:
         self._directory = directory
         self._cluster_id = cluster_id
-        self._take_backup = take_backup or self._run_command
+        self._take_backup = take_backup or self._run_backup_command
         self._changed = trio.Event()
         self._retry_now = False
 
@@ -73,7 +73,7 @@ class BackupScheduler:
         retry_now, self._retry_now = self._retry_now, False
         due_ms = max(_own_backups(folder, cluster_id).values(), default=0) + schedule.every_s * 1_000
         if schedule.failures and not retry_now:
-            due_ms = max(due_ms, schedule.failures[-1].unix_ms + min(schedule.every_s, RETRY_S) * 1_000)
+            due_ms = max(due_ms, schedule.failures[-1].unix_ms + min(schedule.every_s, RETRY_DELAY_S) * 1_000)
         if (delay_s := (due_ms - clock.unix_ms()) / 1_000) > 0:
             return delay_s
         if not await trio.to_thread.run_sync(_remove_partial_backups, folder, cluster_id):
@@ -85,10 +85,10 @@ class BackupScheduler:
             Schedule.load(self._directory).with_failure(problem).store(self._directory)
         else:
             log.info("backup %s is complete", destination)
-            await trio.to_thread.run_sync(_remove_old, folder, cluster_id, schedule.keep)
+            await trio.to_thread.run_sync(_remove_old_backups, folder, cluster_id, schedule.keep)
         return 0
 
-    async def _run_command(self, destination: Path) -> str:
+    async def _run_backup_command(self, destination: Path) -> str:
         """Run `pycluster backup` in a subprocess, which exits cleanly when it is signalled."""
         args = (sys.executable, "-m", "pycluster.supervisor", "backup", str(destination))
         result = await trio.run_process(
@@ -118,7 +118,7 @@ def _remove_partial_backups(folder: Path, cluster_id: str) -> bool:
     return True
 
 
-def _remove_old(folder: Path, cluster_id: str, keep: int) -> None:
+def _remove_old_backups(folder: Path, cluster_id: str, keep: int) -> None:
     """Remove all but the newest `keep` backups. Raises `OSError`."""
     for path in list(_own_backups(folder, cluster_id))[:-keep]:
         # Rename first, so that a folder with a backup's name is always complete.
@@ -128,16 +128,18 @@ def _remove_old(folder: Path, cluster_id: str, keep: int) -> None:
 def _remove(path: Path, *, rename_to: Path | None = None) -> None:
     """Remove a backup folder, skipping it if it does not belong to this user. Raises `OSError`."""
     try:
-        with LockedFolder(path) as backup:
+        with LockedDirectory(path) as backup:
             if rename_to is not None:
                 backup.rename(rename_to)
             backup.remove()
-    except ForeignFolderError as exc:
+    except ForeignDirectoryError as exc:
         log.warning("skipped while pruning backups: %s", exc)
 
 
 def _own_backups(folder: Path, cluster_id: str) -> dict[Path, int]:
     """Like `list_backups`, without entries of other users, which must not postpone or displace a backup."""
     return {
-        path: unix_ms for path, unix_ms in list_backups(folder, cluster_id).items() if is_own_folder(path)
+        path: unix_ms
+        for path, unix_ms in list_backups(folder, cluster_id).items()
+        if is_owned_directory(path)
     }

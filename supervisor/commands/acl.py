@@ -69,18 +69,18 @@ def acl(*, action: str, words: tuple[str, ...], as_json: bool, path: Path) -> No
 
 def _set(path: Path, name: str, rules: Sequence[str]) -> None:
     from pycluster.cluster.map.setting_changes import ChangeSettings
-    from pycluster.supervisor.provisioning.cluster_wide_change import change_cluster_wide
+    from pycluster.supervisor.provisioning.cluster_wide_change import change_cluster_settings
 
     directory, config = open_running_cluster(path)
     check_no_acl_file(config.settings)
 
     def build_change(common: "ClusterSettings") -> "ChangeSettings":
-        line = apply_user_rules(config.with_cluster_wide(common).settings, name, rules)
+        line = apply_user_rules(config.with_cluster_wide_settings(common).settings, name, rules)
         return ChangeSettings(
             since=common.version, given={USER_SETTING_PREFIX + name: line.partition(" ")[2]}
         )
 
-    warnings = change_cluster_wide(directory, build_change)
+    warnings = change_cluster_settings(directory, build_change)
     click.echo(f"updated user {name} on all nodes")
     for line in warnings:
         click.echo(line, err=True)
@@ -89,14 +89,15 @@ def _set(path: Path, name: str, rules: Sequence[str]) -> None:
 def _delete(path: Path, names: Sequence[str]) -> None:
     from pycluster.cluster.map.setting_changes import ChangeSettings
     from pycluster.supervisor.diagnostics.cluster_settings import query_users
-    from pycluster.supervisor.provisioning.cluster_wide_change import change_cluster_wide
+    from pycluster.supervisor.provisioning.cluster_wide_change import change_cluster_settings
 
     directory, config = open_running_cluster(path)
     check_no_acl_file(config.settings)
 
     def build_change(common: "ClusterSettings") -> "ChangeSettings":
         known = {
-            user_name(line) for line in each_line(config.with_cluster_wide(common).settings.get(USERS, ""))
+            user_name(line)
+            for line in each_line(config.with_cluster_wide_settings(common).settings.get(USERS, ""))
         }
         if not known.issuperset(join_args([name]) for name in names):
             # The users may have been created on individual nodes with ACL SETUSER.
@@ -106,7 +107,7 @@ def _delete(path: Path, names: Sequence[str]) -> None:
         # An empty rule list deletes the user, even on a host where `up` defined it.
         return ChangeSettings(since=common.version, given={USER_SETTING_PREFIX + name: "" for name in names})
 
-    warnings = change_cluster_wide(directory, build_change)
+    warnings = change_cluster_settings(directory, build_change)
     click.echo(f"deleted {join_truncated(names)} from all nodes")
     for line in warnings:
         click.echo(line, err=True)

@@ -16,15 +16,15 @@ from pycluster.supervisor.connections import control
 from pycluster.supervisor.directory.bus_state import has_other_hosts, load_cluster_map
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.node_settings import check_share
+from pycluster.supervisor.directory.node_settings import check_maxmemory_share
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import SupervisorError
-from pycluster.supervisor.hints import format_command, program
+from pycluster.supervisor.hints import format_command, program_name
 from pycluster.supervisor.progress import make_progress
 from pycluster.supervisor.provisioning.data_loss import predict_impact
 from pycluster.supervisor.provisioning.machine import memory_warnings
-from pycluster.supervisor.provisioning.new_nodes import NewNodes
-from pycluster.supervisor.provisioning.settings_validation import check_shares
+from pycluster.supervisor.provisioning.new_nodes import AddNodesOptions
+from pycluster.supervisor.provisioning.settings_validation import check_maxmemory_shares
 from pycluster.supervisor.report.report import SERVING
 from pycluster.supervisor.wording import join_with_and
 
@@ -83,8 +83,8 @@ def add_node(
     directory, config = open_cluster(path)
     with control.require_supervisor(path, "nodes cannot be added"):
         control.request(directory.control_socket, {"t": "Ping"})
-    new_nodes = NewNodes(count=count, replicas=replicas, replica_of=replica_of, port=port)
-    confirm_impact(_impact(directory, config, new_nodes), assume_yes=yes)
+    new_nodes = AddNodesOptions(count=count, replicas=replicas, replica_of=replica_of, port=port)
+    confirm_impact(_predict_memory_impact(directory, config, new_nodes), assume_yes=yes)
     request = {
         "t": "AddNodes",
         "count": count,
@@ -117,27 +117,29 @@ def add_node(
     elif replica_of is not None:
         # Older supervisors do not report which primary the new nodes replicate.
         click.echo(
-            f"{join_with_and(joined)} {_conjugate(joined, 'replicates')} "
+            f"{join_with_and(joined)} {_conjugate_verb(joined, 'replicates')} "
             f"{reply.get('replicated', replica_of)}"
         )
     else:
-        click.echo(f"{join_with_and(joined)} {_conjugate(joined, 'has')} joined")
+        click.echo(f"{join_with_and(joined)} {_conjugate_verb(joined, 'has')} joined")
         click.echo(f"run `{format_command('rebalance', path)}` to move slots to the new primaries")
         if has_other_hosts(directory):
-            command = f"{program()} add-node --replica-of {config.public_host}:{joined[0]}"
+            command = f"{program_name()} add-node --replica-of {config.public_host}:{joined[0]}"
             click.echo(f"to survive the loss of this host, add a replica on another host: `{command}`")
 
 
-def _impact(directory: ClusterDirectory, config: ClusterConfig, new_nodes: NewNodes) -> Impact:
+def _predict_memory_impact(
+    directory: ClusterDirectory, config: ClusterConfig, new_nodes: AddNodesOptions
+) -> Impact:
     """Predict the effect on memory. Raise `InputError` if the supervisor would reject the new nodes."""
-    after = config.with_nodes(new_nodes.plans(config, load_cluster_map(directory)))
-    check_share(after)
-    check_shares(directory, config, after)
+    after = config.with_nodes(new_nodes.plan_nodes(config, load_cluster_map(directory)))
+    check_maxmemory_share(after)
+    check_maxmemory_shares(directory, config, after)
     impact, known = predict_impact(directory, config, after), memory_warnings(config)
     new_notes = [note for note in memory_warnings(after) if note not in known]
     return Impact(notes=[*impact.notes, *new_notes], losses=impact.losses)
 
 
-def _conjugate(names: Sequence[str], singular: str) -> str:
+def _conjugate_verb(names: Sequence[str], singular: str) -> str:
     plurals = {"has": "have", "replicates": "replicate"}
     return singular if len(names) == 1 else plurals[singular]

@@ -73,7 +73,7 @@ def check_rdb_file(path: Path) -> CheckResult:
     rows = [
         ("format", version),
         ("bytes", f"{report['total_bytes']:,}"),
-        ("checksum", _checksum(report)),
+        ("checksum", _checksum_status(report)),
         ("expired keys", str(report["expired"])),
     ]
     skipped = {
@@ -86,7 +86,7 @@ def check_rdb_file(path: Path) -> CheckResult:
     tables = [
         _table(("RDB", str(path)), rows),
         _position_table(position),
-        _table(("says", ""), ((_text(name), _text(value)) for name, value in report["aux"])),
+        _table(("says", ""), ((_decode(name), _decode(value)) for name, value in report["aux"])),
         _table(("type", "keys"), ((name, str(count)) for name, count in report["types"].items() if count)),
         _table(
             ("database", "keys", "with expiry"),
@@ -99,7 +99,7 @@ def check_rdb_file(path: Path) -> CheckResult:
         "file": str(path),
         "kind": "rdb",
         "place": _position_fields(position),
-        "aux": {_text(name): _text(value) for name, value in report["aux"]},
+        "aux": {_decode(name): _decode(value) for name, value in report["aux"]},
         "damage": None if damage is None else {"offset": damage[0], "reason": damage[1]},
     }
     verdict = "the file is intact"
@@ -122,7 +122,7 @@ def check_aof_files(path: Path, *, fix: bool) -> CheckResult:
             file["path"].name,
             f"{file['total_bytes']:,}",
             str(file["commands"]),
-            _period(file["seconds"]),
+            _format_time_span(file["seconds"]),
             "whole" if file["damage"] is None else "cut" if file["is_fixed"] else "damaged",
         )
         for file in files
@@ -161,7 +161,7 @@ def _position_table(position: "ReplicationPosition | None") -> Table:
     return _table(("place", ""), ((name, str(value)) for name, value in rows.items() if value != ""))
 
 
-def _period(seconds: tuple[int, int] | None) -> str:
+def _format_time_span(seconds: tuple[int, int] | None) -> str:
     """Format the time span from the first to the last command, if the file has timestamps."""
     if seconds is None:
         return "-"
@@ -184,7 +184,7 @@ def _check_file(path: Path, *, fix: bool) -> CheckResult:
     raise InputError(f"{path} is neither an RDB file nor an append-only file: unrecognized header")
 
 
-def _checksum(report: "RdbReport") -> str:
+def _checksum_status(report: "RdbReport") -> str:
     if report["damage"] is not None:
         return "not checked" if "checksum" not in report["damage"][1] else "wrong"
     return "right" if report["has_checksum"] else "none"
@@ -197,5 +197,5 @@ def _table(titles: Iterable[str], rows: Iterable[tuple[str, ...]]) -> Table:
     return table
 
 
-def _text(value: bytes) -> str:
+def _decode(value: bytes) -> str:
     return value.decode("utf-8", "backslashreplace")

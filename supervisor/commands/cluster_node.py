@@ -16,7 +16,7 @@ from pycluster.supervisor.hints import format_command
 from pycluster.supervisor.provisioning.exposure import exposure_warnings
 from pycluster.supervisor.provisioning.host_options import BUS_PORT_OFFSET, HostOptions
 from pycluster.supervisor.provisioning.up_options import UpOptions
-from pycluster.supervisor.startup.claim import Claim, claim
+from pycluster.supervisor.startup.claim import DirectoryClaim, claim_directory
 from pycluster.supervisor.supervision.display_options import DisplayOptions
 
 CLUSTER_SETTINGS = ("cluster-enabled", "cluster-port", "cluster-config-file")
@@ -53,7 +53,7 @@ def run_cluster_node(
     )
     set_private_umask()
     started_ms = clock.monotonic_ms()
-    claimed = _claim(directory, up_options)
+    claimed = _claim_directory(directory, up_options)
     assert claimed is not None, "claim() with may_be_up=False either succeeds or raises"
     for note in exposure_warnings(directory, claimed.config):
         click.echo(note, err=True)
@@ -71,9 +71,9 @@ def run_cluster_node(
         claimed.lock.release()
 
 
-def _claim(directory: ClusterDirectory, up_options: UpOptions) -> Claim | None:
-    """Call `claim`, replacing `--bus-port` in its errors with this command's `--cluster-port`."""
+def _claim_directory(directory: ClusterDirectory, up_options: UpOptions) -> DirectoryClaim | None:
+    """Call `claim_directory`, replacing `--bus-port` in its errors with this command's `--cluster-port`."""
     try:
-        return claim(directory, up_options, allow_running=False)
+        return claim_directory(directory, up_options, allow_running=False)
     except InputError as exc:
         raise InputError(str(exc).replace("--bus-port", "--cluster-port")) from exc

@@ -2,7 +2,7 @@
 
 import click
 
-from pycluster.supervisor.completion import SHELLS, script
+from pycluster.supervisor.completion import SHELLS, completion_script
 
 
 @click.command()
@@ -20,4 +20,4 @@ def completion(ctx: click.Context, *, shell: str) -> None:
       eval "$(pycluster completion zsh)"
       pycluster completion fish > ~/.config/fish/completions/pycluster.fish
     """
-    click.echo(script(ctx.find_root().command, shell), nl=False)
+    click.echo(completion_script(ctx.find_root().command, shell), nl=False)

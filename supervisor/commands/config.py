@@ -17,7 +17,7 @@ from pycluster.supervisor.confirmation import confirm_impact, yes_option
 from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.directory.opening import open_running_cluster
 from pycluster.supervisor.errors import InputError, SupervisorError
-from pycluster.supervisor.wording import join_truncated, join_with_and, suggest
+from pycluster.supervisor.wording import did_you_mean_suffix, join_truncated, join_with_and
 
 if TYPE_CHECKING:
     from pycluster.cluster.map.cluster_settings import ClusterSettings
@@ -58,12 +58,12 @@ def config(*, action: str, words: tuple[str, ...], as_json: bool, yes: bool, pat
     if not words:
         raise InputError(f"`config {action}` needs a setting name")
     if action == "unset":
-        _change(path, {}, words, assume_yes=yes)
+        _change_settings(path, {}, words, assume_yes=yes)
         return
     words = _join_multi_value(words)
     if len(words) % 2:
         raise InputError(f"`config set` takes NAME VALUE pairs, but {words[-1]!r} has no value")
-    _change(path, dict(_pairs(words)), (), assume_yes=yes)
+    _change_settings(path, dict(_parse_setting_pairs(words)), (), assume_yes=yes)
 
 
 def _join_multi_value(args: tuple[str, ...]) -> tuple[str, ...]:
@@ -77,7 +77,7 @@ def _join_multi_value(args: tuple[str, ...]) -> tuple[str, ...]:
     return (name, " ".join(values)) if is_multi_value and values else args
 
 
-def _pairs(args: Sequence[str]) -> list[tuple[str, str]]:
+def _parse_setting_pairs(args: Sequence[str]) -> list[tuple[str, str]]:
     pairs = [(_canonical_name(name), value) for name, value in zip(args[::2], args[1::2], strict=True)]
     names = [name for name, _value in pairs]
     if duplicates := [name for name in names if names.count(name) > 1]:
@@ -91,16 +91,16 @@ def _canonical_name(name: str) -> str:
 
     known = facts_by_name()
     if name.lower() not in known:
-        raise InputError(f"unknown setting {name!r}{suggest(name.lower(), known)}")
+        raise InputError(f"unknown setting {name!r}{did_you_mean_suffix(name.lower(), known)}")
     return known[name.lower()]["name"]
 
 
-def _change(path: Path, given: dict[str, str], to_unset: Sequence[str], *, assume_yes: bool) -> None:
+def _change_settings(path: Path, given: dict[str, str], to_unset: Sequence[str], *, assume_yes: bool) -> None:
     from pycluster.cluster.map.setting_changes import ChangeSettings
-    from pycluster.supervisor.directory.node_settings import describe_exceptions
+    from pycluster.supervisor.directory.node_settings import describe_override_conflicts
     from pycluster.supervisor.provisioning.cluster_wide_change import (
-        change_cluster_wide,
-        validate_cluster_wide,
+        change_cluster_settings,
+        validate_cluster_settings,
     )
     from pycluster.supervisor.provisioning.data_loss import predict_impact
     from pycluster.supervisor.settings.settings import merge_partial_settings, normalize_units
@@ -115,24 +115,24 @@ def _change(path: Path, given: dict[str, str], to_unset: Sequence[str], *, assum
         if missing := [name for name in names if name not in before]:
             hint = f"; the cluster-wide settings are {join_truncated([*before])}" if before else ""
             raise InputError(f"cannot unset {join_with_and(missing)}: not set cluster-wide{hint}")
-        given.update(merge_partial_settings(config.with_cluster_wide(common).settings, given))
+        given.update(merge_partial_settings(config.with_cluster_wide_settings(common).settings, given))
         return ChangeSettings(since=common.version, given=given, taken_back=tuple(names))
 
     if "maxmemory" in (*given, *names):
         cluster_map = load_cluster_map(directory)
-        validate_cluster_wide(directory, cluster_map, build_change(cluster_map.settings))
+        validate_cluster_settings(directory, cluster_map, build_change(cluster_map.settings))
         after = config.with_cluster_wide_change(given, names)
         impact = predict_impact(
             directory, config, after, all_hosts=cluster_map if "maxmemory" in given else None
         )
         confirm_impact(impact, assume_yes=assume_yes)
-    warnings = change_cluster_wide(directory, build_change)
+    warnings = change_cluster_settings(directory, build_change)
     for name, value in given.items():
         was = f" (was {before[name] or 'none'})" if before.get(name, value) != value else ""
         click.echo(escape_line(f"set {name} to {value or 'none'} on all hosts{was}"))
     for name in names:
         click.echo(f"unset {name}: each host uses its value from `up` again")
-    for line in (*describe_exceptions(config, given), *warnings):
+    for line in (*describe_override_conflicts(config, given), *warnings):
         click.echo(line, err=True)
 
 
@@ -144,7 +144,9 @@ def _get(path: Path, patterns: Sequence[str], *, as_json: bool) -> None:
         config, load_cluster_map(directory), [each.lower() for each in patterns]
     )
     if as_json:
-        click.echo(json.dumps({each.name: _fields(each) for each in found}, indent=2, ensure_ascii=False))
+        click.echo(
+            json.dumps({each.name: _setting_to_json(each) for each in found}, indent=2, ensure_ascii=False)
+        )
     else:
         width = max((len(each.name) for each in found), default=0)
         for each in found:
@@ -155,7 +157,7 @@ def _get(path: Path, patterns: Sequence[str], *, as_json: bool) -> None:
         raise SupervisorError(f"no setting matches {join_truncated(patterns)}")
 
 
-def _fields(setting: "ObservedSetting") -> dict[str, object]:
+def _setting_to_json(setting: "ObservedSetting") -> dict[str, object]:
     return attrs.asdict(setting, filter=attrs.filters.exclude("name"))
 
 

@@ -18,12 +18,12 @@ from pycluster.runtime.secret_settings import (
 )
 from pycluster.runtime.text_files import TextEncodingError, decode_text
 from pycluster.runtime.user_lines import USERS
-from pycluster.supervisor.commands.option_parser import ParsedOption, joined_values
+from pycluster.supervisor.commands.option_parser import ParsedOption, join_values
 from pycluster.supervisor.errors import InputError, file_error
 from pycluster.supervisor.settings.memcached_ports import parse_memcached_ports
-from pycluster.supervisor.settings.memory import parse_cache, parse_plain_ports, split_closed
-from pycluster.supervisor.settings.settings import EXAMPLES, SECRETS, normalize_units
-from pycluster.supervisor.wording import suggest
+from pycluster.supervisor.settings.memory import parse_cache_size, parse_plain_ports, split_closed_ports
+from pycluster.supervisor.settings.settings import EXAMPLE_VALUES, SECRET_SETTING_NAMES, normalize_units
+from pycluster.supervisor.wording import did_you_mean_suffix
 
 INCLUDES_DEPTH_MAX = 16
 UNSUPPORTED_DIRECTIVES = {
@@ -36,9 +36,9 @@ UNSUPPORTED_DIRECTIVES = {
 }
 """Directives that are not allowed in the file, with the error message for each."""
 _VALIDATORS: Mapping[str, Callable[[str], object]] = {
-    "cache": parse_cache,
+    "cache": parse_cache_size,
     "memcached-port": lambda value: parse_memcached_ports([value]),
-    "plain-port": lambda value: parse_plain_ports(split_closed([value])[0]),
+    "plain-port": lambda value: parse_plain_ports(split_closed_ports([value])[0]),
 }
 """Validators for command options that click accepts as arbitrary strings."""
 
@@ -67,7 +67,7 @@ def _error(file: Path, number: int, reason: str, line: Directive | None = None) 
     if line is not None:
         shown = (
             ""
-            if line.name in SECRETS or is_secret_file_option(line.name)
+            if line.name in SECRET_SETTING_NAMES or is_secret_file_option(line.name)
             else "".join(f" {value}" for value in line.values)
         )
         prefix = f"{line.name}{shown}: "
@@ -152,14 +152,14 @@ def _check_setting(name: str, values: Sequence[str], names: Sequence[str]) -> No
     from pycluster.node.setting_facts import facts_by_name
 
     if name not in facts_by_name():
-        raise InputError(f"unknown setting{suggest(name, [*names, *facts_by_name()])}")
+        raise InputError(f"unknown setting{did_you_mean_suffix(name, [*names, *facts_by_name()])}")
     if name == USERS:
         return
     if name in SECRET_SETTINGS and len(values) > 1:
         raise InputError("expected a single value; quote it if it contains spaces")
-    value = normalize_units({name: joined_values(name, values)})[name]
+    value = normalize_units({name: join_values(name, values)})[name]
     try:
         read_setting(name, value)
     except ValueError as exc:
-        example = f", such as {EXAMPLES[name]}" if name in EXAMPLES else ""
+        example = f", such as {EXAMPLE_VALUES[name]}" if name in EXAMPLE_VALUES else ""
         raise InputError(f"{exc}{example}") from exc

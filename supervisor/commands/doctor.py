@@ -13,7 +13,7 @@ import trio
 from pycluster.cluster.messages.requests import ChangeSlots, RequestDone
 from pycluster.runtime.escaping import escape_line
 from pycluster.supervisor.commands.options import directory_option
-from pycluster.supervisor.connections.bus_watchdog import NoStatusError, query_bus
+from pycluster.supervisor.connections.bus_watchdog import BusUnresponsiveError, query_bus
 from pycluster.supervisor.diagnostics.checks import run_checks
 from pycluster.supervisor.diagnostics.findings import Finding, persistent_findings
 from pycluster.supervisor.diagnostics.remedies import CommandFormatter, Remedy
@@ -73,7 +73,7 @@ def doctor(*, fix: bool, path: Path, as_json: bool) -> None:
         lists = {"findings": _to_json(findings), "fixed": repairs, "notes": _to_json([*notes, *exposure])}
         click.echo(json.dumps(lists, indent=2))
     else:
-        is_up = adoption.is_up(directory, config) or adoption.in_other_namespace(directory, config)
+        is_up = adoption.is_up(directory, config) or adoption.processes_in_other_namespace(directory, config)
         ok_message = "no problems found" if is_up else "the cluster is down; no problems found in its files"
         problems = [*repairs, *map(str, findings)] or [ok_message]
         for line in [*problems, *map(str, notes)]:
@@ -125,14 +125,14 @@ def _format_command(path: Path, command: str) -> str:
 def repair(directory: ClusterDirectory, config: ClusterConfig, findings: Sequence[Finding]) -> list[str]:
     """Apply the safe repairs and return a description of each."""
     repairs = [
-        f"{each.where}: closed" for each in findings if each.auto_fix and _close_slots(directory, each)
+        f"{each.where}: closed" for each in findings if each.auto_fix and _close_open_slots(directory, each)
     ]
     if any(each.kind == "state" for each in findings) and _rebuild_state(directory, config):
         repairs.append("bus.state: rebuilt from the nodes' files")
     return repairs
 
 
-def _close_slots(directory: ClusterDirectory, finding: Finding) -> bool:
+def _close_open_slots(directory: ClusterDirectory, finding: Finding) -> bool:
     """Request that the bus close a finding's open slots. On failure, print the reason and return False."""
     assert finding.auto_fix is not None, "the finding has no slots to close"
     request = ChangeSlots(request_id=1, close=(finding.auto_fix,))
@@ -141,7 +141,7 @@ def _close_slots(directory: ClusterDirectory, finding: Finding) -> bool:
             partial(query_bus, directory.bus_socket, request, RequestDone, timeout_s=CHANGE_TIMEOUT_S)
         )
         problem = answer.problem
-    except NoStatusError as exc:
+    except BusUnresponsiveError as exc:
         problem = f"the bus is not responding: {exc}"
     if problem:
         click.echo(f"{finding.where}: cannot close the slots: {problem}", err=True)
@@ -154,12 +154,14 @@ def _rebuild_state(directory: ClusterDirectory, config: ClusterConfig) -> bool:
         # The rebuilt state would contain only this host, which could cause a split brain.
         click.echo("bus.state: not rebuilt, because other hosts may be running without this one", err=True)
         return False
-    lock = FileLock(directory.lock_file)
+    lock = FileLock(directory.supervisor_lock_path)
     if not lock.acquire():
         click.echo("bus.state: not rebuilt, because the cluster is running; stop it first", err=True)
         return False
     try:
-        if adoption.running_bus(directory) is not None or adoption.in_other_namespace(directory, config):
+        if adoption.running_bus(directory) is not None or adoption.processes_in_other_namespace(
+            directory, config
+        ):
             click.echo("bus.state: not rebuilt, because the bus is running; stop the cluster first", err=True)
             return False
         prepare_state(directory, config, rebuild=True)

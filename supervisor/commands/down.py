@@ -50,7 +50,7 @@ def down(*, path: Path) -> None:
       pycluster down --dir /var/lib/pycluster
     """
     ignore_hangup()
-    stop_deleted(ClusterDirectory(path))
+    stop_deleted_cluster(ClusterDirectory(path))
     directory, config = open_cluster(path)
     notes = shutdown_warnings(directory, config)
     stopped = stop_cluster(directory, config)
@@ -64,16 +64,18 @@ def down(*, path: Path) -> None:
     click.echo("stopped")
 
 
-def stop_deleted(directory: ClusterDirectory) -> None:
+def stop_deleted_cluster(directory: ClusterDirectory) -> None:
     """Stop a cluster whose files were deleted while it was running, and raise `SupervisorError` if there was
     one.
     """
-    if directory.config_file.exists() or not (processes := adoption.with_deleted_records(directory)):
+    if directory.config_file.exists() or not (
+        processes := adoption.processes_with_deleted_records(directory)
+    ):
         return
-    supervisor = processes.get(directory.lock_file.name)
+    supervisor = processes.get(directory.supervisor_lock_path.name)
     # The supervisor stops its children, giving each the time that it needs.
     stop_all([supervisor] if supervisor else [], timeout_ms=2 * (STOP_TIMEOUT_MS + KILL_TIMEOUT_MS))
-    stop_all(adoption.with_deleted_records(directory).values())
+    stop_all(adoption.processes_with_deleted_records(directory).values())
     raise SupervisorError(
         f"stopped without saving data: the files in {directory.path} were deleted while the cluster was "
         "running"
@@ -91,7 +93,7 @@ def stop_cluster(directory: ClusterDirectory, config: ClusterConfig) -> list[str
     Raises:
         SupervisorError: some processes are not reachable from this PID namespace.
     """
-    if config.has_legacy_no_persistence and not has_other_hosts(directory):
+    if config.is_persistence_implicitly_off and not has_other_hosts(directory):
         # The supervisor may be from the release that created such clusters, which exits without saving.
         enable_save_on_sigterm(directory, config)
     progress = ShutdownProgress(directory, config)
@@ -99,7 +101,7 @@ def stop_cluster(directory: ClusterDirectory, config: ClusterConfig) -> list[str
     supervisor = adoption.running_supervisor(directory)
     problems: list[str] | None = None
     try:
-        is_running = supervisor is not None or is_locked(directory.lock_file)
+        is_running = supervisor is not None or is_locked(directory.supervisor_lock_path)
         if is_running or control.is_listening(directory.control_socket):
             problems = _stop_supervisor(directory, supervisor, progress)
     except NoAnswerError as exc:
@@ -122,8 +124,8 @@ def _wait_for_lock_owner(directory: ClusterDirectory) -> None:
     """
     deadline_ms = clock.monotonic_ms() + STOP_TIMEOUT_MS
     while (
-        is_locked(directory.lock_file)
-        and not read_record(directory.lock_file)
+        is_locked(directory.supervisor_lock_path)
+        and not read_record(directory.supervisor_lock_path)
         and clock.monotonic_ms() < deadline_ms
     ):
         time.sleep(LOCK_POLL_INTERVAL_S)
@@ -142,7 +144,7 @@ class ShutdownProgress:
         alive = adoption.running_nodes(self._directory, self._config)
         names = [plan.name for plan in self._config.nodes if plan.node_id in alive]
         if names:
-            reason = "to save and exit" if self._config.saves_on_stop else "to exit"
+            reason = "to save and exit" if self._config.saves_on_shutdown else "to exit"
             self.report(f"waiting for {join_truncated(names)} {reason}")
 
     def report(self, text: str) -> None:
@@ -178,7 +180,7 @@ def _stop_supervisor(
     except SupervisorError as exc:
         if supervisor is None:
             raise NoAnswerError(
-                f"{adoption.OTHER_NAMESPACE} has locked {directory.lock_file}, and {exc}"
+                f"{adoption.OTHER_NAMESPACE_LABEL} has locked {directory.supervisor_lock_path}, and {exc}"
             ) from exc
         # The supervisor is starting, is already stopping, or is another version. SIGTERM has the same effect.
         supervisor.send_signal(signal.SIGTERM)
@@ -191,7 +193,7 @@ def _wait_for_exit(
     """Wait for the supervisor to exit and return its shutdown problems. Raise `NoAnswerError` if it hangs."""
     problems: list[str] = []
     answered_ms = polled_ms = clock.monotonic_ms()
-    while supervisor.is_alive() if supervisor else is_locked(directory.lock_file):
+    while supervisor.is_alive() if supervisor else is_locked(directory.supervisor_lock_path):
         time.sleep(LOCK_POLL_INTERVAL_S)
         if clock.monotonic_ms() - polled_ms < PROGRESS_INTERVAL_MS:
             continue
@@ -212,7 +214,7 @@ def _stop_orphans(
     directory: ClusterDirectory, config: ClusterConfig, progress: ShutdownProgress
 ) -> list[str] | None:
     """Stop processes that have no supervisor. The bus stops first, so that it does not detect failures."""
-    lock = FileLock(directory.lock_file)
+    lock = FileLock(directory.supervisor_lock_path)
     if not lock.acquire():
         _wait_for_lock_owner(directory)
         if not lock.acquire():
@@ -227,9 +229,9 @@ def _stop_orphans(
         problems = stop_nodes(config, nodes, on_progress=progress.show)
         plans = [plan for plan in config.nodes if plan.node_id in nodes]
         problems += filter(None, (unsaved_data_message(directory, config, plan, None) for plan in plans))
-        if hidden := adoption.in_other_namespace(directory, config):
+        if hidden := adoption.processes_in_other_namespace(directory, config):
             raise SupervisorError(
-                f"cannot stop {join_truncated(hidden)}: run by {adoption.OTHER_NAMESPACE}; run "
+                f"cannot stop {join_truncated(hidden)}: run by {adoption.OTHER_NAMESPACE_LABEL}; run "
                 "`down` in that namespace"
             )
         return problems if bus or helpers or nodes else None

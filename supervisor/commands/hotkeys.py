@@ -23,7 +23,7 @@ KEY_WIDTH_PADDED_MAX = 60
 """Maximum padding of the key column when names are not truncated, so that one long key does not widen every
 row.
 """
-TITLES = ("key", "reads/s", "writes/s", "size", "slot", "owner")
+COLUMN_TITLES = ("key", "reads/s", "writes/s", "size", "slot", "owner")
 
 
 @click.command()
@@ -55,7 +55,7 @@ def hotkeys(*, path: Path, big: bool, count: int, as_json: bool) -> None:
     from pycluster.supervisor.stats.hot_keys import HotKeysQuery, merge_hot_keys
 
     directory, _config = open_running_cluster(path)
-    query = HotKeysQuery.for_lists(["MEMORY"] if big else ["READS", "WRITES"], count)
+    query = HotKeysQuery.for_top_lists(["MEMORY"] if big else ["READS", "WRITES"], count)
     collector = Collector(directory, lambda *, is_plain: query, timeout_s=NODE_TIMEOUT_S, include_remote=True)
     sample = trio.run(collector.collect)
     errors = [f"{answer.plan.name}: {answer.problem}" for answer in sample.results if answer.value is None]
@@ -87,26 +87,26 @@ def format_table(keys: Sequence["ClusterKey"], *, width: int | None) -> list[str
             format_number(each.key.reads_per_s),
             format_number(each.key.writes_per_s),
             format_number(each.key.size_bytes, 1024) if each.key.size_bytes else "-",
-            _location(each),
+            _format_key_location(each),
             each.owner,
         )
         for each in keys
     ]
-    widths = [max(map(len, column)) for column in zip(TITLES[1:], *rows, strict=True)]
+    widths = [max(map(len, column)) for column in zip(COLUMN_TITLES[1:], *rows, strict=True)]
     name_width_max = None if width is None else max(width - sum(widths) - 2 * len(widths), KEY_WIDTH_MIN)
     names = [format_key(each.key.name, width=name_width_max) for each in keys]
-    name_width = max(map(cell_len, (TITLES[0], *names)))
+    name_width = max(map(cell_len, (COLUMN_TITLES[0], *names)))
     if width is None:
         name_width = min(name_width, KEY_WIDTH_PADDED_MAX)
     return [
         "  ".join(
             [set_cell_size(name, max(name_width, cell_len(name))), *map(str.ljust, cells, widths)]
         ).rstrip()
-        for name, cells in zip((TITLES[0], *names), (TITLES[1:], *rows), strict=True)
+        for name, cells in zip((COLUMN_TITLES[0], *names), (COLUMN_TITLES[1:], *rows), strict=True)
     ]
 
 
-def _location(each: "ClusterKey") -> str:
+def _format_key_location(each: "ClusterKey") -> str:
     """Format a key's slot, or its plain port and database."""
     if not each.plain_port:
         return str(each.key.slot)

@@ -23,8 +23,8 @@ LINES_DEFAULT = 20
 # Polling interval for new lines with `--follow`.
 FOLLOW_INTERVAL_MS = 200
 # Matches the leading timestamp in both log formats. Timestamps are fixed-width UTC, so they sort as text.
-_TIME = re.compile(r'(?:\{"time": ")?(\d{4}-\d\d-\d\dT[\d:.]+Z)')
-_SOURCE = re.compile(r"^(\S+ [A-Z]+ )(?:node:\d+|bus|supervisor) ")
+_TIMESTAMP_PATTERN = re.compile(r'(?:\{"time": ")?(\d{4}-\d\d-\d\dT[\d:.]+Z)')
+_PROCESS_NAME_PATTERN = re.compile(r"^(\S+ [A-Z]+ )(?:node:\d+|bus|supervisor) ")
 
 
 @click.command()
@@ -72,7 +72,7 @@ def log_files(directory: ClusterDirectory, config: ClusterConfig, name: str | No
         if name == host_name:
             return [(name, file)]
     try:
-        plan = config.node(name)
+        plan = config.find_node(name)
     except InputError as exc:
         raise InputError(f"{exc}; `bus` and `supervisor` also have logs") from exc
     return [(plan.name, directory.node_log(plan))]
@@ -96,7 +96,7 @@ def merge_by_time(lines_by_log: Mapping[str, Sequence[str]]) -> Iterator[tuple[s
 def _with_timestamps(name: str, lines: Sequence[str]) -> Iterator[tuple[str, str, str]]:
     time = ""
     for line in lines:
-        if found := _TIME.match(line):
+        if found := _TIMESTAMP_PATTERN.match(line):
             time = found[1]
         yield time, name, line
 
@@ -104,5 +104,7 @@ def _with_timestamps(name: str, lines: Sequence[str]) -> Iterator[tuple[str, str
 def _print_lines(lines_by_log: Mapping[str, Sequence[str]], width: int) -> None:
     for name, line in merge_by_time(lines_by_log):
         # The first column names the process.
-        click.echo(escape_line(f"{name:{width}} | " + _SOURCE.sub(r"\1", line) if width else line))
+        click.echo(
+            escape_line(f"{name:{width}} | " + _PROCESS_NAME_PATTERN.sub(r"\1", line) if width else line)
+        )
     sys.stdout.flush()

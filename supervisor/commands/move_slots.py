@@ -49,7 +49,7 @@ def move_slots(*, slots: tuple[str, ...], node: str, path: Path, as_json: bool) 
         transfers, resume_command=format_command(f"move-slots {slot_args} --to {node}", path)
     )
     if as_json:
-        click.echo(change.to_plain(transfers, moved=moved))
+        click.echo(change.format_plan_json(transfers, moved=moved))
     elif moved:
         click.echo(f"{target.primary} now owns {format_slots(wanted)}")
     else:

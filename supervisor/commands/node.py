@@ -13,7 +13,7 @@ from pycluster.runtime.escaping import escape_standard_streams
 from pycluster.runtime.output import ignore_hangup
 from pycluster.runtime.secret_settings import pop_secrets_from_env
 from pycluster.supervisor.commands.option_parser import parse_options
-from pycluster.supervisor.commands.options import read_bind
+from pycluster.supervisor.commands.options import validate_bind
 from pycluster.supervisor.commands.settings_command import SettingsCommand
 from pycluster.supervisor.errors import InputError, SupervisorError, file_error
 from pycluster.supervisor.hints import BIND_DEFAULT
@@ -22,7 +22,7 @@ from pycluster.supervisor.settings.open_users import (
     open_access_warning,
     passwordless_users,
 )
-from pycluster.supervisor.settings.settings import check_settings, normalize_units, saving_defaults
+from pycluster.supervisor.settings.settings import check_settings, normalize_units, snapshot_defaults
 
 log = logging.getLogger(__name__)
 
@@ -54,7 +54,7 @@ _FOREGROUND_VALUES = {
 )
 @click.option(
     "--bind",
-    callback=read_bind,
+    callback=validate_bind,
     default=BIND_DEFAULT,
     show_default=True,
     help="Addresses to listen on.",
@@ -119,7 +119,7 @@ def node(
     _check_process_options(settings, level)
     check_settings(settings)
     saves_by_default = "save" not in settings
-    settings = {**saving_defaults(settings), **settings}
+    settings = {**snapshot_defaults(settings), **settings}
     if path is not None and not path.is_dir():
         raise InputError(f"directory {path} does not exist")
     log_file = settings.get("logfile", "")

@@ -9,10 +9,10 @@ from pycluster.runtime.redis_conf import CUMULATIVE_SETTINGS, split_value
 from pycluster.runtime.secret_settings import SECRET_SETTINGS
 from pycluster.runtime.user_lines import USERS, add_user, user_line
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.wording import suggest
+from pycluster.supervisor.wording import did_you_mean_suffix
 
 # The pseudo option name for arguments that belong to no option.
-STRAY = ""
+STRAY_ARGS_NAME = ""
 
 
 @attrs.frozen
@@ -35,7 +35,7 @@ def split_options(args: Sequence[str], *, flags: Collection[str] = ()) -> list[P
         flags: Names of options that take no value. A single letter stands for `-x`.
 
     Returns:
-        The options in order. Arguments that belong to no option are values of `STRAY`.
+        The options in order. Arguments that belong to no option are values of `STRAY_ARGS_NAME`.
 
     Raises:
         InputError: quotes are unbalanced.
@@ -56,7 +56,7 @@ def split_options(args: Sequence[str], *, flags: Collection[str] = ()) -> list[P
             options.append(ParsedOption(arg[1]))
         elif arg != "--":
             if not options or options[-1].name in flags:
-                options.append(ParsedOption(STRAY))
+                options.append(ParsedOption(STRAY_ARGS_NAME))
             options[-1].values.append(arg)
     if expects_value and options[-1].name == "save":
         options[-1].values.append("")
@@ -74,8 +74,8 @@ def parse_options(args: Sequence[str]) -> dict[str, str]:
     """
     settings: dict[str, str] = {}
     for option in split_options(args):
-        if option.name == STRAY:
-            raise unexpected_argument(option.values[0])
+        if option.name == STRAY_ARGS_NAME:
+            raise unexpected_argument_error(option.values[0])
         if not option.values:
             raise InputError(f"option --{option.name} needs a value")
         if option.name == USERS and option.values in ([""], ['""']):
@@ -85,14 +85,14 @@ def parse_options(args: Sequence[str]) -> dict[str, str]:
         if option.name == USERS:
             settings[USERS] = add_user(settings.get(USERS, ""), user_line(option.values))
             continue
-        value = joined_values(option.name, option.values)
+        value = join_values(option.name, option.values)
         if option.name in CUMULATIVE_SETTINGS and value and settings.get(option.name):
             value = f"{settings[option.name]} {value}"
         settings[option.name] = value
     return settings
 
 
-def joined_values(name: str, values: Sequence[str]) -> str:
+def join_values(name: str, values: Sequence[str]) -> str:
     """Join a setting's values into the format of CONFIG SET.
 
     Raises:
@@ -100,16 +100,16 @@ def joined_values(name: str, values: Sequence[str]) -> str:
     """
     if name in SECRET_SETTINGS and len(values) > 1:
         # Joining the values would silently set a different password.
-        raise unexpected_argument(values[1])
+        raise unexpected_argument_error(values[1])
     try:
         return " ".join(split_value(name, values))
     except ValueError as exc:
         raise InputError(f"--{name}: unbalanced quotes") from exc
 
 
-def unexpected_argument(arg: str, names: Collection[str] = ()) -> InputError:
+def unexpected_argument_error(arg: str, names: Collection[str] = ()) -> InputError:
     """Build the error for an argument that belongs to no option, suggesting a close match from `names`."""
-    hint = suggest(arg.lstrip("-"), names, "--") if arg.startswith("-") else ""
+    hint = did_you_mean_suffix(arg.lstrip("-"), names, "--") if arg.startswith("-") else ""
     if arg.isdecimal() and len(arg) in (4, 5):
         hint = f"; did you mean --port {arg}?"
     elif arg.endswith(".conf") and "config" in names:

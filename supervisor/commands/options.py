@@ -76,7 +76,7 @@ def tls_options(command: F) -> F:
         "tls_names",
         metavar="NAME",
         multiple=True,
-        callback=_read_tls_names,
+        callback=_validate_tls_names,
         help="With --tls: an additional host name or address for the certificate. May be repeated.",
     )(command)
     command = click.option(
@@ -94,7 +94,7 @@ def tls_options(command: F) -> F:
     return command
 
 
-def _read_tls_names(
+def _validate_tls_names(
     _ctx: click.Context, _option: click.Parameter, values: tuple[str, ...]
 ) -> tuple[str, ...] | None:
     """Validate the `--tls-name` values; None if there are none. An empty value clears the stored names and is
@@ -134,7 +134,7 @@ def host_options(command: F) -> F:
         click.option(
             "--bind",
             metavar="ADDRESS...",
-            callback=read_bind,
+            callback=validate_bind,
             help=f"Addresses to listen on.  [default: {BIND_DEFAULT}]",
         ),
         directory_option,
@@ -147,7 +147,7 @@ def host_options(command: F) -> F:
     return command
 
 
-def read_bind(_ctx: click.Context, _option: click.Parameter, value: str | None) -> str | None:
+def validate_bind(_ctx: click.Context, _option: click.Parameter, value: str | None) -> str | None:
     """Validate `--bind`, which holds one or more addresses as in redis.conf, and normalize its whitespace."""
     if value is None or not value.strip():
         return None if value is None else BIND_DEFAULT

@@ -13,7 +13,7 @@ from pycluster.supervisor.diagnostics.shards import Shard, ShardNode, query_node
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.hints import format_command
 from pycluster.supervisor.slots.resharding import Resharding, open_resharding
-from pycluster.supervisor.slots.slot_costs import costs_of_keys, costs_of_load
+from pycluster.supervisor.slots.slot_costs import costs_by_cpu_load, costs_by_key_count
 
 TOLERANCES = {"slots": 0.0, "keys": 0.02, "load": 0.1}
 """Relative imbalance that is tolerated before slots move, as measured values are never exactly even."""
@@ -65,7 +65,7 @@ def rebalance_command(*, by: str, weights: tuple[str, ...], dry_run: bool, path:
             query_node(node, [("CLUSTER", "FAILOVER")])
     if as_json:
         promotions = {before.name: node.name for node, before in switchovers}
-        click.echo(change.to_plain(transfers, moved=moved, takeovers=promotions))
+        click.echo(change.format_plan_json(transfers, moved=moved, takeovers=promotions))
         return
     for line in change.format_plan(transfers):
         click.echo(line)
@@ -127,9 +127,9 @@ def _plan(change: Resharding, by: str, weights: Sequence[str]) -> tuple[Transfer
     chosen = dict(_parse_weight(each, change) for each in weights)
     costs = UNIFORM_COSTS
     if by == "keys":
-        costs = costs_of_keys(change.keys)
+        costs = costs_by_key_count(change.keys)
     elif by == "load":
-        costs = costs_of_load(change.shards, change.keys)
+        costs = costs_by_cpu_load(change.shards, change.keys)
     try:
         return rebalance(change.weighted_shards(chosen), costs, tolerance=TOLERANCES[by])
     except NoRecipientError as exc:

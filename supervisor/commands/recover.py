@@ -20,7 +20,7 @@ from pycluster.supervisor.wording import join_truncated
 if TYPE_CHECKING:
     from pycluster.cluster.map.cluster_map import ClusterMap, HostRecord
 
-ID_DIGITS_MIN = 4
+ID_PREFIX_LENGTH_MIN = 4
 LEASE_POLL_INTERVAL_S = 0.02
 REMOVE_TIMEOUT_S = 30.0
 """Timeout for a request to the bus; longer than the bus needs for any reply."""
@@ -69,7 +69,7 @@ def recover(*, names: tuple[str, ...], yes: bool, path: Path) -> None:
             "the remaining hosts can form a quorum without the lost ones: start them, or check the "
             "network between them"
         )
-    for line in _consequences(cluster_map, lost):
+    for line in _describe_consequences(cluster_map, lost):
         click.echo(line, err=True)
     if has_quorum:
         if not yes:
@@ -113,7 +113,7 @@ def _remove_hosts(directory: ClusterDirectory, lost: Sequence["HostRecord"]) -> 
 
     from pycluster.bus.runner.shared_lease import host_display_name
     from pycluster.cluster.messages.membership import MembershipReply, RemoveHostRequest
-    from pycluster.supervisor.connections.bus_watchdog import NoStatusError, query_bus
+    from pycluster.supervisor.connections.bus_watchdog import BusUnresponsiveError, query_bus
 
     for host in lost:
         request = RemoveHostRequest(host_id=host.host_id)
@@ -121,7 +121,7 @@ def _remove_hosts(directory: ClusterDirectory, lost: Sequence["HostRecord"]) -> 
             answer = trio.run(
                 partial(query_bus, directory.bus_socket, request, MembershipReply, timeout_s=REMOVE_TIMEOUT_S)
             )
-        except NoStatusError as exc:
+        except BusUnresponsiveError as exc:
             raise SupervisorError(f"the bus is not responding: {exc}") from exc
         if answer.problem:
             raise SupervisorError(f"cannot remove host {host_display_name(host)}: {answer.problem}")
@@ -136,7 +136,7 @@ def _force_recovery(directory: ClusterDirectory, path: Path, lost: Sequence[str]
         ) from exc
 
 
-def _consequences(cluster_map: "ClusterMap", lost: Sequence["HostRecord"]) -> list[str]:
+def _describe_consequences(cluster_map: "ClusterMap", lost: Sequence["HostRecord"]) -> list[str]:
     from pycluster.bus.runner.shared_lease import host_display_name
 
     lines = []
@@ -153,7 +153,7 @@ def _find_host(name: str, cluster_map: "ClusterMap", host_id: str) -> "HostRecor
         host
         for host in cluster_map.hosts
         if name in (host.bus_host, f"{host.bus_host}:{host.bus_port}")
-        or (len(name) >= ID_DIGITS_MIN and host.host_id.startswith(name))
+        or (len(name) >= ID_PREFIX_LENGTH_MIN and host.host_id.startswith(name))
     ]
     if len(found) != 1:
         from pycluster.bus.runner.shared_lease import host_display_name

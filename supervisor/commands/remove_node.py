@@ -40,7 +40,7 @@ def remove_node(*, node: str, force: bool, path: Path, as_json: bool) -> None:
     """
     ignore_hangup()
     directory, config = open_cluster(path)
-    plan = config.node(node)
+    plan = config.find_node(node)
     resume_command, moved_count = format_command(f"remove-node {node}{' --force' if force else ''}", path), 0
     with control.require_supervisor(path, "nodes cannot be removed"):
         control.request(directory.control_socket, {"t": "Ping"})

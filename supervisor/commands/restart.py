@@ -14,7 +14,7 @@ from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import InputError, SupervisorError
-from pycluster.supervisor.hints import ack_warnings
+from pycluster.supervisor.hints import ack_replicas_warnings
 from pycluster.supervisor.settings.settings import check_combination
 
 
@@ -68,10 +68,10 @@ def restart(*, node: str | None, rolling: bool, all_hosts: bool, force: bool, pa
         raise InputError(
             f"restart refused, because the nodes would fail to start with the current settings: {exc}"
         ) from exc
-    for warn in ack_warnings(config, min_replica_count(directory, config)):
+    for warn in ack_replicas_warnings(config, min_replica_count(directory, config)):
         click.echo(warn, err=True)
     if node is not None:
-        plan = config.node(node)
+        plan = config.find_node(node)
         with control.require_supervisor(path, f"{plan.name} cannot be restarted"):
             request = {"t": "Restart", "node": plan.node_id, "force": force}
             reply = control.request(directory.control_socket, request)

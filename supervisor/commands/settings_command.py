@@ -8,11 +8,11 @@ import click
 from pycluster.runtime.secret_settings import is_secret_file_option, read_secret_option
 from pycluster.runtime.user_lines import USERS, user_line
 from pycluster.supervisor.commands.option_parser import (
-    STRAY,
+    STRAY_ARGS_NAME,
     ParsedOption,
-    joined_values,
+    join_values,
     split_options,
-    unexpected_argument,
+    unexpected_argument_error,
 )
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.help_format import GroupedOptionsCommand
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 # The command's own options that take multiple values, as settings do.
 MULTI_VALUE_OPTIONS = frozenset({"bind"})
 
-USED_CONFIG_FILE = "pycluster.has_files"
+USED_CONFIG_FILE_KEY = "pycluster.has_files"
 """Key in the click context's `meta` that is set if options were read from a config file."""
 
 
@@ -55,11 +55,11 @@ class SettingsCommand(GroupedOptionsCommand):
             if name in ("help", "h"):
                 own_args = ["--help"]
                 break
-            if name == STRAY:
-                raise unexpected_argument(values[0], names)
+            if name == STRAY_ARGS_NAME:
+                raise unexpected_argument_error(values[0], names)
             if values and (found := read_secret_option(name, values[0])):
                 if len(values) > 1:
-                    raise unexpected_argument(values[1], names)
+                    raise unexpected_argument_error(values[1], names)
                 settings += [f"--{found[0]}", found[1]]
                 continue
             if name not in own and not is_secret_file_option(name):
@@ -67,13 +67,13 @@ class SettingsCommand(GroupedOptionsCommand):
             if not values and name not in flags:
                 raise InputError(f"option --{name} needs a value")
             if name not in own:
-                value = user_line(values) if name == USERS else joined_values(name, values)
+                value = user_line(values) if name == USERS else join_values(name, values)
                 settings += [f"--{name}", value]
                 continue
             if name in MULTI_VALUE_OPTIONS:
                 values = [" ".join(values)]
             if len(values) > 1:
-                raise unexpected_argument(values[1], names)
+                raise unexpected_argument_error(values[1], names)
             dashes = "-" if len(name) == 1 else "--"
             own_args.append("=".join([dashes + name, *values]))
         return super().parse_args(ctx, [*own_args, "--", *settings])
@@ -110,7 +110,7 @@ def _merge_config_files(
     # Imported lazily, as few invocations use config files.
     from pycluster.supervisor.commands.config_file import read_config_file
 
-    ctx.meta[USED_CONFIG_FILE] = True
+    ctx.meta[USED_CONFIG_FILE_KEY] = True
     from_command_line = [option for option in given if option not in files]
     names = {option.name for option in from_command_line}
     found: list[ParsedOption] = []

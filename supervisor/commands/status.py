@@ -34,9 +34,9 @@ from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import NoAnswerError, NotRunningError
-from pycluster.supervisor.hints import ack_warnings, format_command, memcached_address
+from pycluster.supervisor.hints import ack_replicas_warnings, format_command, memcached_address
 from pycluster.supervisor.provisioning.exposure import exposure_warnings
-from pycluster.supervisor.report.databases import LoadMeter, describe_database
+from pycluster.supervisor.report.databases import CommandRateMeter, describe_database
 from pycluster.supervisor.report.node_replies import NodeReply
 from pycluster.supervisor.report.report import (
     CUT_OFF,
@@ -47,8 +47,8 @@ from pycluster.supervisor.report.report import (
     ClusterReport,
     NodeReport,
     ProcessReport,
+    UnavailableShardReport,
     UsageMeter,
-    WaitReport,
     node_reports,
     remote_node_reports,
 )
@@ -92,7 +92,7 @@ def status(*, path: Path, as_json: bool) -> None:
     else:
         up = format_command("up", path)
         notes = [
-            *ack_warnings(config, min_replica_count(directory, config)),
+            *ack_replicas_warnings(config, min_replica_count(directory, config)),
             *unassigned_slot_warnings(report, path),
             *missing_replica_warnings(report, config, path),
             *certificate_warnings(config.settings, has_hosts=bool(config.bus_port)),
@@ -163,19 +163,21 @@ def _query_bus(directory: ClusterDirectory, *, with_nodes: bool) -> "BusStatus |
     import trio
 
     from pycluster.cluster.messages.local import BusStatus, BusStatusRequest
-    from pycluster.supervisor.connections.bus_watchdog import NoStatusError, query_bus
+    from pycluster.supervisor.connections.bus_watchdog import BusUnresponsiveError, query_bus
 
     request = BusStatusRequest(with_nodes=with_nodes)
     try:
         return trio.run(partial(query_bus, directory.bus_socket, request, BusStatus, timeout_s=BUS_TIMEOUT_S))
-    except NoStatusError:
+    except BusUnresponsiveError:
         return None
 
 
-def _unavailable_shards(status: "BusStatus") -> tuple[WaitReport, ...]:
+def _unavailable_shards(status: "BusStatus") -> tuple[UnavailableShardReport, ...]:
     """Return the shards that cannot accept writes."""
     return tuple(
-        WaitReport(slots=" ".join(map(str, each.slots)), waits_for=each.waits_for, plain_port=each.plain_port)
+        UnavailableShardReport(
+            slots=" ".join(map(str, each.slots)), waits_for=each.waits_for, plain_port=each.plain_port
+        )
         for each in status.waits
         # A newly created shard has no slots or port yet, so no writes are affected.
         if each.slots or each.plain_port
@@ -270,7 +272,7 @@ def _report_without_supervisor(
     meter = UsageMeter()
     bus = adoption.running_bus(directory)
     alive = adoption.running_nodes(directory, config)
-    hidden = adoption.in_other_namespace(directory, config)
+    hidden = adoption.processes_in_other_namespace(directory, config)
     plans = [plan for plan in config.nodes if plan.node_id in alive or plan.name in hidden]
     targets = [Target.for_local_node(config, plan) for plan in plans]
     answers = dict(zip((plan.node_id for plan in plans), probe_nodes(targets), strict=True))
@@ -293,7 +295,7 @@ def _report_without_supervisor(
         supervisor_pid=hung_supervisor.pid if hung_supervisor else None,
         supervisor_answers=hung_supervisor is None,
         bus=_process_report(bus, _bus_state(directory, config, bus), meter),
-        nodes=node_reports(config, processes, node_replies, LoadMeter()),
+        nodes=node_reports(config, processes, node_replies, CommandRateMeter()),
         elsewhere=remote_node_reports(config, node_replies),
         memcached_ports=config.open_memcached_ports,
     )

@@ -19,7 +19,7 @@ from pycluster.supervisor.errors import InputError
 # The long-running commands and their service types. `notify` is for those that signal readiness.
 SERVICE_TYPES = {"up": "notify", "node": "notify", "witness": "exec"}
 
-UNIT = """\
+UNIT_TEMPLATE = """\
 [Unit]
 Description={description}
 Wants=network-online.target
@@ -73,12 +73,12 @@ def systemd(*, user: str, command: tuple[str, ...]) -> None:
             f"cannot generate a unit for {name!r}: COMMAND must be one of {', '.join(SERVICE_TYPES)}"
         )
     validate_options(name, options)
-    for note in (*cache_warnings(Path(sys.prefix)), *password_warnings(name, options)):
+    for note in (*cache_dir_warnings(Path(sys.prefix)), *password_warnings(name, options)):
         click.echo(note, err=True)
     program, *arguments = program_args()
     folder = _directory_value(Path.cwd())
     click.echo(
-        UNIT.format(
+        UNIT_TEMPLATE.format(
             description=f"pycluster {name} in {folder}",
             type=SERVICE_TYPES[name],
             user=_user_value(user),
@@ -104,7 +104,7 @@ def validate_options(name: str, options: list[str]) -> None:
             command.invoke(context)
 
 
-def cache_warnings(environment: Path) -> list[str]:
+def cache_dir_warnings(environment: Path) -> list[str]:
     """Warn if the Python environment is inside a cache directory, as with `uvx` and `pipx run`."""
     # Both tools mark their caches with this file. uv also puts one in every environment, so check only the
     # parents.
@@ -159,52 +159,52 @@ def _directory_value(path: Path) -> str:
     impossible.
     """
     text = str(path)
-    if not _is_literal(text):
+    if not _needs_no_escaping(text):
         raise InputError(
             f"a systemd unit cannot name the directory {text!r}, which contains a control character or "
             "invalid UTF-8: run this command in another directory"
         )
     # systemd strips trailing spaces, and a trailing backslash continues the line.
-    return _escaped(f"{text}/" if text.endswith((" ", "\\")) else text)
+    return _escape_specifiers(f"{text}/" if text.endswith((" ", "\\")) else text)
 
 
 def _user_value(user: str) -> str:
     """Format the value of `User=`. Raise `InputError` if it is invalid or empty, which would run the service
     as root.
     """
-    if not user or user != user.strip() or user.endswith("\\") or not _is_literal(user):
+    if not user or user != user.strip() or user.endswith("\\") or not _needs_no_escaping(user):
         raise InputError(f"--user {user!r} is not a valid user name")
-    return _escaped(user)
+    return _escape_specifiers(user)
 
 
 def _quote_executable(path: str) -> str:
     """Format the executable of `ExecStart=`, where systemd expands no variables. Raise `InputError` if
     systemd would reject it.
     """
-    if not _is_literal(path) or re.search(r"[\"'\\]", path):
+    if not _needs_no_escaping(path) or re.search(r"[\"'\\]", path):
         raise InputError(
             f"systemd refuses to run {path!r}, which contains a quote, a backslash or a control character: "
             "install pycluster in another directory"
         )
-    return _quoted(path)
+    return _quote(path)
 
 
 def _quote_argument(word: str) -> str:
     """Format an argument of `ExecStart=`."""
-    return _quoted(word.replace("$", "$$"))
+    return _quote(word.replace("$", "$$"))
 
 
-def _is_literal(text: str) -> bool:
+def _needs_no_escaping(text: str) -> bool:
     """Whether ``text`` can appear in a unit without escapes."""
     return all(each.isprintable() or unicodedata.category(each) == "Zs" for each in text)
 
 
-def _escaped(text: str) -> str:
+def _escape_specifiers(text: str) -> str:
     """Escape `%`, so that systemd expands no specifiers."""
     return text.replace("%", "%%")
 
 
-def _quoted(word: str) -> str:
+def _quote(word: str) -> str:
     """Quote a command-line argument. systemd uses the same quoting and C escapes as redis.conf."""
-    word = _escaped(word)
+    word = _escape_specifiers(word)
     return word if re.fullmatch(r"[\w@%+=:,./$-]+", word, re.ASCII) else quote(word)

@@ -79,7 +79,7 @@ async def _refresh(directory: ClusterDirectory, interval_s: float, show: "Show",
     # Imported lazily, as other commands do not need these modules.
     from pycluster.supervisor.stats.collector import Collector
     from pycluster.supervisor.stats.node_stats import StatsQuery
-    from pycluster.supervisor.stats.overview import overview
+    from pycluster.supervisor.stats.overview import build_overview
 
     collector = Collector(directory, StatsQuery.brief, timeout_s=NODE_TIMEOUT_S, include_remote=True)
     watcher = EventWatcher(directory)
@@ -92,7 +92,7 @@ async def _refresh(directory: ClusterDirectory, interval_s: float, show: "Show",
         events.extend(await watcher.poll())
         # If no node responds, there is no point in waiting for a second sample.
         if not is_first or not any(answer.value for answer in sample.results):
-            show(overview(before, sample, (now_ms - sampled_ms) / 1_000), tuple(events))
+            show(build_overview(before, sample, (now_ms - sampled_ms) / 1_000), tuple(events))
             wait_s = interval_s
             if once:
                 return
@@ -104,7 +104,9 @@ async def _refresh(directory: ClusterDirectory, interval_s: float, show: "Show",
 def _print_text(summary: "Overview", events: "tuple[ClusterEvent, ...]") -> None:
     columns, height = shutil.get_terminal_size() if sys.stdout.isatty() else (1_000, 1_000)
     click.echo(
-        "\n".join(summary.lines([f"{each.time}  {each}" for each in events], width=columns, height=height))
+        "\n".join(
+            summary.render_lines([f"{each.time}  {each}" for each in events], width=columns, height=height)
+        )
     )
 
 

@@ -8,7 +8,7 @@ import trio
 from rich.live import Live
 from rich.text import Text
 
-from pycluster.supervisor.commands.keyboard import STDIN, Keyboard
+from pycluster.supervisor.commands.keyboard import STDIN_FD, Keyboard
 from pycluster.supervisor.commands.until_signal import run_until_signal
 from pycluster.supervisor.diagnostics.events import ClusterEvent
 from pycluster.supervisor.errors import SupervisorError
@@ -21,7 +21,7 @@ class TopScreen:
 
     def __init__(self) -> None:
         self._live = Live(console=Terminal(), screen=True, auto_refresh=False)
-        self._keyboard = Keyboard() if os.isatty(STDIN) else None
+        self._keyboard = Keyboard() if os.isatty(STDIN_FD) else None
         self._shown: tuple[Overview, Sequence[ClusterEvent]] | None = None
 
     async def run(self, refresh: Callable[[], Awaitable[None]]) -> None:
@@ -31,14 +31,14 @@ class TopScreen:
             # The terminal is modified only while the signal handlers are installed.
             errors: Sequence[Exception] = ()
             try:
-                self._acquire()
+                self._acquire_terminal()
                 async with trio.open_nursery() as tasks:
                     tasks.start_soon(self._cancel_on_quit, tasks.cancel_scope)
                     await refresh()
             except* (OSError, SupervisorError) as group:
                 errors = group.exceptions
             finally:
-                self._release()
+                self._release_terminal()
             if errors:
                 raise errors[0]
 
@@ -58,7 +58,7 @@ class TopScreen:
         if self._shown is None or not self._live.is_started:
             return
         (summary, events), size = self._shown, self._live.console.size
-        lines = summary.lines(
+        lines = summary.render_lines(
             [f"{each.time}  {each}" for each in events], width=size.width, height=size.height
         )
         self._live.update(Text("\n".join(lines), no_wrap=True), refresh=True)
@@ -71,20 +71,20 @@ class TopScreen:
     def _suspend(self) -> None:
         if not self._live.is_started:
             return
-        self._release()
+        self._release_terminal()
         handler = signal.signal(signal.SIGTSTP, signal.SIG_DFL)
         # Returns after SIGCONT.
         signal.raise_signal(signal.SIGTSTP)
         signal.signal(signal.SIGTSTP, handler)
-        self._acquire()
+        self._acquire_terminal()
         self._draw()
 
-    def _acquire(self) -> None:
+    def _acquire_terminal(self) -> None:
         if self._keyboard is not None:
-            self._keyboard.acquire()
+            self._keyboard.enter_cbreak_mode()
         self._live.start()
 
-    def _release(self) -> None:
+    def _release_terminal(self) -> None:
         if self._keyboard is not None:
-            self._keyboard.release()
+            self._keyboard.restore_mode()
         self._live.stop()

@@ -27,14 +27,14 @@ from pycluster.supervisor.commands.options import (
     tls_options,
 )
 from pycluster.supervisor.commands.process_options import ProcessOptions
-from pycluster.supervisor.commands.settings_command import USED_CONFIG_FILE, SettingsCommand
+from pycluster.supervisor.commands.settings_command import USED_CONFIG_FILE_KEY, SettingsCommand
 from pycluster.supervisor.confirmation import yes_option
 from pycluster.supervisor.diagnostics.hosts import multi_host_warnings
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import min_replica_count
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
-from pycluster.supervisor.hints import ack_warnings, format_command
+from pycluster.supervisor.hints import ack_replicas_warnings, format_command
 from pycluster.supervisor.processes.plain_sockets import PlainSockets
 from pycluster.supervisor.provisioning.exposure import (
     exposure_warnings,
@@ -42,7 +42,11 @@ from pycluster.supervisor.provisioning.exposure import (
     password_warnings,
 )
 from pycluster.supervisor.provisioning.host_options import HostOptions, read_secret
-from pycluster.supervisor.provisioning.machine import check_open_files, memory_warnings, ownership_warnings
+from pycluster.supervisor.provisioning.machine import (
+    check_open_file_limit,
+    memory_warnings,
+    ownership_warnings,
+)
 from pycluster.supervisor.provisioning.ports import console_url, parse_console_port
 from pycluster.supervisor.provisioning.start_users import config_file_user_notes
 from pycluster.supervisor.provisioning.up_options import (
@@ -53,11 +57,11 @@ from pycluster.supervisor.provisioning.up_options import (
     UpOptions,
 )
 from pycluster.supervisor.settings.memcached_ports import parse_memcached_ports
-from pycluster.supervisor.settings.memory import parse_cache, parse_plain_ports, split_closed
+from pycluster.supervisor.settings.memory import parse_cache_size, parse_plain_ports, split_closed_ports
 from pycluster.supervisor.settings.settings import MAXCLIENTS_DEFAULT, check_settings, normalize_units
-from pycluster.supervisor.settings.tls_settings import client_files, with_absolute_files
+from pycluster.supervisor.settings.tls_settings import client_files, with_absolute_paths
 from pycluster.supervisor.startup.change_messages import describe_running_limits, print_notes
-from pycluster.supervisor.startup.claim import Claim, claim
+from pycluster.supervisor.startup.claim import DirectoryClaim, claim_directory
 from pycluster.supervisor.supervision.display_options import DisplayOptions
 from pycluster.supervisor.wording import join_truncated
 
@@ -257,11 +261,11 @@ def up(
         "ack-replicas": None if ack_replicas is None else str(ack_replicas),
     }
     settings |= {name: value for name, value in named.items() if value is not None}
-    settings = with_absolute_files(normalize_units(settings))
+    settings = with_absolute_paths(normalize_units(settings))
     if aclfile := settings.get("aclfile"):
         # Resolve a relative path now, because each node runs in its own directory.
         settings["aclfile"] = str(Path(aclfile).absolute())
-    wanted_ports, closed_ports = split_closed(plain_ports)
+    wanted_ports, closed_ports = split_closed_ports(plain_ports)
     ports, memcached = parse_plain_ports(wanted_ports), parse_memcached_ports(memcached_ports)
     up_options = UpOptions(
         nodes=nodes,
@@ -275,7 +279,7 @@ def up(
         closed_ports=closed_ports,
         memcached_ports=memcached.ports,
         port_settings={**ports, **memcached.settings},
-        cache=None if cache is None else parse_cache(cache),
+        cache=None if cache is None else parse_cache_size(cache),
         settings=settings,
         makes_certificates=makes_certificates,
         tls_names=tls_names,
@@ -294,14 +298,14 @@ def up(
     set_private_umask()
     for note in process.notes:
         click.echo(note, err=True)
-    check_open_files()
+    check_open_file_limit()
     directory = ClusterDirectory(path)
     for note in ownership_warnings(directory.path):
         click.echo(note, err=True)
     backups = BackupOptions(backup_dir, backup_every, backup_keep)
     if backups.any_given and backups.apply_to_running(directory) and up_options == UpOptions():
         return
-    claimed = claim(
+    claimed = claim_directory(
         directory,
         up_options,
         allow_running=lifeline is None,
@@ -309,8 +313,8 @@ def up(
         is_replacement=is_successor,
         assume_yes=yes or lifeline is not None,
     )
-    config = directory.load() if claimed is None else claimed.config
-    if _stdout_is(directory.supervisor_log):
+    config = directory.load_config() if claimed is None else claimed.config
+    if _is_stdout_redirected_to(directory.supervisor_log):
         # This process replaced a daemonized supervisor. The logger already writes every line to the log file.
         sys.stdout = Path(os.devnull).open("w")  # noqa: SIM115 - it stays open
     elif config is not None:
@@ -320,12 +324,12 @@ def up(
             *exposure_warnings(directory, config),
         ]
         if claimed is not None or settings.keys() & {"consistency", "ack-replicas"}:
-            notes += ack_warnings(config, min_replica_count(directory, config))
+            notes += ack_replicas_warnings(config, min_replica_count(directory, config))
         if settings.get("requirepass"):
             notes += password_warnings(config)
         if memcached.ports or settings.keys() & {"requirepass", "aclfile", USERS}:
             notes += memcached_auth_notes(config)
-        if USED_CONFIG_FILE in click.get_current_context().meta:
+        if USED_CONFIG_FILE_KEY in click.get_current_context().meta:
             notes += config_file_user_notes(path, config, settings)
         for note in notes:
             click.echo(note, err=True)
@@ -362,7 +366,7 @@ def _validate(directory: ClusterDirectory, up_options: UpOptions, backups: Backu
     directory.check_socket_paths()
     # The cluster may belong to another user.
     is_denied = os.access(directory.path, os.F_OK) and not os.access(directory.path, os.X_OK)
-    config = None if is_denied else directory.load()
+    config = None if is_denied else directory.load_config()
     if config is not None:
         up_options.applied_to(directory, config)
     elif is_denied or up_options.hosts.join:
@@ -373,7 +377,7 @@ def _validate(directory: ClusterDirectory, up_options: UpOptions, backups: Backu
         backups.applied_to(directory)
 
 
-def _stdout_is(log_file: Path) -> bool:
+def _is_stdout_redirected_to(log_file: Path) -> bool:
     """Return whether standard output is redirected to `log_file`."""
     try:
         return os.path.samestat(os.fstat(1), log_file.stat())
@@ -386,7 +390,7 @@ def _notify_ready(_is_healthy: bool) -> None:
 
 
 def serve(
-    claimed: Claim,
+    claimed: DirectoryClaim,
     audience: DisplayOptions,
     *,
     lifeline: int | None,

@@ -30,7 +30,7 @@ from pycluster.supervisor.provisioning.joining import JoiningHost, write_joined_
 from pycluster.supervisor.provisioning.ports import check_bus_port
 from pycluster.supervisor.provisioning.up_options import UpOptions
 from pycluster.supervisor.rolling_restart.reexec import ReexecCommand
-from pycluster.supervisor.settings.tls_settings import check_tls, with_absolute_files
+from pycluster.supervisor.settings.tls_settings import check_tls, with_absolute_paths
 
 BUS_PORT_DEFAULT = 17_000
 
@@ -81,11 +81,11 @@ def witness(
     set_private_umask()
     directory = ClusterDirectory(path)
     directory.check_socket_paths()
-    stored_config = directory.load()
+    stored_config = directory.load_config()
     # Only the first start reads the secret file; the user may have deleted it but kept the option.
     secret = read_secret(secret_file) if stored_config is None else ""
     given = {name.replace("_", "-"): value for name, value in tls.items() if value is not None}
-    settings = with_absolute_files(given)
+    settings = with_absolute_paths(given)
     up_options = HostOptions(join=join, secret=secret, bus_port=bus_port, announce_host=announce_host)
     joiner = None
     if stored_config is None:
@@ -104,12 +104,12 @@ def witness(
         if bind is not None:
             config = attrs.evolve(config, bind=bind, host=main_host(bind))
     options = UpOptions(settings=settings, makes_certificates=makes_certificates, tls_names=tls_names)
-    config = options.with_certificate(config).in_folder(directory.path)
+    config = options.with_certificate(config).with_tls_directory(directory.path)
     config = attrs.evolve(config, log_format=log_format or config.log_format)
     has_files = not config.makes_certificates
     for note in check_tls(config.settings, has_hosts=True, is_new=bool(settings), has_files=has_files):
         click.echo(note, err=True)
-    directory.make()
+    directory.make_directory()
     lock = FileLock(directory.bus_pid_file)
     if not lock.acquire():
         raise InputError(f"another witness is already running in {directory.path}")
@@ -119,7 +119,7 @@ def witness(
         cluster_map, config = joiner.join(config)
         write_joined_state(directory, config, cluster_map, joiner.identity.host_id)
     elif config != stored_config:
-        directory.write(config)
+        directory.write_config(config)
     identity = ProcessIdentity.from_pid(os.getpid())
     assert identity is not None, "a running process has a start time"
     lock.write({**bus_startup_settings(config), **release_record(), **identity.to_record()})
@@ -173,7 +173,7 @@ def _witness_config(
         port=0,
         replicas=joiner.cluster.replicas,
         nodes=(),
-        settings=joiner.settings(settings),
+        settings=joiner.merge_settings(settings),
         bus_port=joiner.identity.bus_port,
         announce_host="" if bus_host == host else bus_host,
     )

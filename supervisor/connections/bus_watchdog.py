@@ -22,18 +22,18 @@ A = TypeVar("A")
 
 CHECK_INTERVAL_MS = 500
 """Interval between health checks of the bus, and the timeout of each check."""
-STOPPED_MS_MAX = 1_000
+SUSPENDED_MS_MAX = 1_000
 UNRESPONSIVE_MS_MAX = 5_000
 STARTING_MS_MAX = 30_000
 """How long the bus may be suspended, be unresponsive, or take to send its first reply. Time during which it
 is starved of CPU is excluded.
 """
-RECONNECT_S = 0.02
+RECONNECT_DELAY_S = 0.02
 RETRY_DELAY_S = 0.1
 ATTEMPTS_MAX = 5
 
 
-class NoStatusError(Exception):
+class BusUnresponsiveError(Exception):
     """The bus did not reply."""
 
 
@@ -59,7 +59,7 @@ class BusHangDetector:
         else:
             self._unresponsive_ms += max(elapsed_ms - starved_ms, 0)
         self._stopped_ms = self._stopped_ms + elapsed_ms if is_stopped else 0
-        if self._stopped_ms >= STOPPED_MS_MAX:
+        if self._stopped_ms >= SUSPENDED_MS_MAX:
             return "is suspended"
         return "is not responding" if self._unresponsive_ms >= self._unresponsive_ms_max else ""
 
@@ -94,7 +94,7 @@ async def watch_bus(identity: ProcessIdentity, socket: Path) -> None:
         next_check = trio.current_time() + CHECK_INTERVAL_MS / 1_000
         try:
             await query_bus_status(socket)
-        except NoStatusError:
+        except BusUnresponsiveError:
             # Moving or deleting the directory removes the socket, but the nodes stay connected to the bus. If
             # only the socket was deleted, the next bus recreates it.
             directory_moved = not await trio.Path(socket.with_name(BUS_PID_NAME)).exists()
@@ -116,14 +116,14 @@ async def watch_bus(identity: ProcessIdentity, socket: Path) -> None:
 
 
 async def query_bus_status(socket: Path) -> BusStatus:
-    """Query the bus for the overall cluster status. Raises `NoStatusError` on timeout."""
+    """Query the bus for the overall cluster status. Raises `BusUnresponsiveError` on timeout."""
     return await query_bus(
         socket, BusStatusRequest(with_nodes=False), BusStatus, timeout_s=CHECK_INTERVAL_MS / 1_000
     )
 
 
 async def query_bus(socket: Path, request: object, kind: type[A], *, timeout_s: float) -> A:
-    """Send a request to the bus. Raises `NoStatusError` on timeout or if the reply is not of type `kind`.
+    """Send a request to the bus. Raises `BusUnresponsiveError` on timeout or if the reply is not of type `kind`.
 
     If the bus is down and a supervisor is running, this waits for the restarted bus. Settings queries are
     read-only, so they are retried if the bus exits before replying.
@@ -137,11 +137,11 @@ async def query_bus(socket: Path, request: object, kind: type[A], *, timeout_s: 
                 frame = await _query_once(socket, request)
         reply = None if frame is None else decode(frame)
     except trio.TooSlowError as exc:
-        raise NoStatusError(f"no reply within {timeout_s:g} s") from exc
+        raise BusUnresponsiveError(f"no reply within {timeout_s:g} s") from exc
     except (OSError, trio.BrokenResourceError, FrameError, MessageError) as exc:
-        raise NoStatusError(str(exc)) from exc
+        raise BusUnresponsiveError(str(exc)) from exc
     if not isinstance(reply, kind):
-        raise NoStatusError("the bus closed the connection")
+        raise BusUnresponsiveError("the bus closed the connection")
     return reply
 
 
@@ -163,6 +163,6 @@ async def _connect(socket: Path) -> trio.SocketStream:
         try:
             return await trio.open_unix_socket(socket)
         except (FileNotFoundError, ConnectionRefusedError):
-            if not is_locked(ClusterDirectory(socket.parent).lock_file):
+            if not is_locked(ClusterDirectory(socket.parent).supervisor_lock_path):
                 raise
-        await trio.sleep(RECONNECT_S)
+        await trio.sleep(RECONNECT_DELAY_S)

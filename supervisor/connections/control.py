@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
-VERSION = 2
+PROTOCOL_VERSION = 2
 RECEIVE_BYTES = 64 * 1024
 # How long the supervisor waits for a connected client to send its request.
 REQUEST_TIMEOUT_S = 5
@@ -43,7 +43,7 @@ HEARTBEAT_TIMEOUT_S = 10
 # How often the supervisor checks whether its socket still exists.
 SOCKET_CHECK_INTERVAL_S = 1
 # How long an exiting supervisor waits for pending replies to be sent.
-FINISH_TIMEOUT_S = 1
+DRAIN_TIMEOUT_S = 1
 
 Handler = Callable[[dict[str, Any]], Awaitable[dict[str, Any]]]
 
@@ -88,12 +88,12 @@ class ControlServer:
                         self._handle_connection,
                         [listener],
                     )
-                    await self._wait_deleted()
+                    await self._wait_socket_deleted()
                     log.warning("%s was deleted; recreating it", self._path)
                     listener = self.listen()
                     tasks.cancel_scope.cancel()
 
-    async def _wait_deleted(self) -> None:
+    async def _wait_socket_deleted(self) -> None:
         """Wait until the socket alone is deleted. If the whole directory was moved, the socket still exists
         there.
         """
@@ -104,12 +104,12 @@ class ControlServer:
             if not self._is_stopping and not self._path.exists() and self._marker_file.exists():
                 return
 
-    async def finish(self) -> None:
-        """Wait up to `FINISH_TIMEOUT_S` for the requests in progress to complete."""
+    async def drain(self) -> None:
+        """Wait up to `DRAIN_TIMEOUT_S` for the requests in progress to complete."""
         import trio
 
         self._is_stopping = True
-        with trio.move_on_after(FINISH_TIMEOUT_S):
+        with trio.move_on_after(DRAIN_TIMEOUT_S):
             while self._active_requests:
                 await self._request_done.wait()
 
@@ -122,7 +122,9 @@ class ControlServer:
             with trio.fail_after(REQUEST_TIMEOUT_S):
                 request = await stream.receive()
             if request is not None:
-                await stream.send({"v": VERSION, **await self._reply_with_heartbeats(request, stream)})
+                await stream.send(
+                    {"v": PROTOCOL_VERSION, **await self._reply_with_heartbeats(request, stream)}
+                )
         except (trio.TooSlowError, trio.BrokenResourceError, FrameError) as exc:
             log.warning("dropped a control connection: %r", exc)
         finally:
@@ -141,7 +143,7 @@ class ControlServer:
             with contextlib.suppress(trio.BrokenResourceError):
                 while True:
                     await trio.sleep(HEARTBEAT_INTERVAL_S)
-                    await stream.send({"v": VERSION, "t": "Working"})
+                    await stream.send({"v": PROTOCOL_VERSION, "t": "Working"})
 
         async with trio.open_nursery() as tasks:
             tasks.start_soon(send_heartbeats)
@@ -150,7 +152,7 @@ class ControlServer:
         return reply
 
     async def _reply(self, request: dict[str, Any]) -> dict[str, Any]:
-        if request.get("v") != VERSION:
+        if request.get("v") != PROTOCOL_VERSION:
             return {
                 "t": "Refused",
                 "reason": "the running supervisor uses a different control protocol version",
@@ -186,7 +188,7 @@ def request(
         with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as connection:
             connection.settimeout(HEARTBEAT_TIMEOUT_S)
             connection.connect(os.fspath(path))
-            connection.sendall(encode_frame({"v": VERSION, **message}))
+            connection.sendall(encode_frame({"v": PROTOCOL_VERSION, **message}))
             reply = _receive_reply(connection, on_heartbeat)
     except (TimeoutError, BlockingIOError) as exc:
         # `BlockingIOError` means that the listen backlog is full.

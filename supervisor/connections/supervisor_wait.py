@@ -20,7 +20,7 @@ def wait_for_supervisor(directory: ClusterDirectory) -> bool:
         try:
             return bool(control.request(directory.control_socket, {"t": "Ping"}).get("is_coming_up"))
         except NotRunningError as exc:
-            if not is_locked(directory.lock_file):
+            if not is_locked(directory.supervisor_lock_path):
                 raise SupervisorError("the cluster was just stopped or failed to start") from exc
         time.sleep(POLL_INTERVAL_S)
 

@@ -31,16 +31,18 @@ def keyspaces(rows: Sequence[NodeRow], memcached_ports: Collection[int]) -> list
         # Without the bus, the role of a node that does not answer is unknown.
         if row.role != "replica":
             primaries[row.plain_port].append(row)
-    return [_total(_name(port, memcached_ports), primaries[port]) for port in sorted(primaries)]
+    return [
+        _keyspace_totals(_keyspace_name(port, memcached_ports), primaries[port]) for port in sorted(primaries)
+    ]
 
 
-def _name(port: int, memcached_ports: Collection[int]) -> str:
+def _keyspace_name(port: int, memcached_ports: Collection[int]) -> str:
     if not port:
         return "cluster"
     return f"memcached port {port}" if port in memcached_ports else f"port {port}"
 
 
-def _total(name: str, primaries: Sequence[NodeRow]) -> Keyspace:
+def _keyspace_totals(name: str, primaries: Sequence[NodeRow]) -> Keyspace:
     rates = [row.rates for row in primaries if row.rates is not None]
     if not primaries or len(rates) < len(primaries):
         return Keyspace(name=name)

@@ -9,12 +9,12 @@ from pycluster.supervisor.report.key_names import format_key
 from pycluster.supervisor.report.node_replies import ProbeError, pack_command
 from pycluster.supervisor.stats.collector import NodeResult, Sample
 from pycluster.supervisor.stats.hot_keys import HotKey, HotKeysQuery, merge_hot_keys
-from pycluster.supervisor.web.credentials import is_denial
+from pycluster.supervisor.web.credentials import is_auth_error
 
 ROWS_MAX = 10
 SLOWLOG_FETCH_COUNT = 20
-NAME_WIDTH = 100
-CALL_WIDTH = 200
+KEY_NAME_WIDTH = 100
+COMMAND_LINE_WIDTH = 200
 
 
 @attrs.frozen(kw_only=True)
@@ -27,7 +27,7 @@ class SlowLogEntry:
 
 
 @attrs.frozen(kw_only=True)
-class NodeLists:
+class NodeTopLists:
     """The slow log, hot keys and big keys of one node. A field is None if the user lacks permission for its
     command.
     """
@@ -37,28 +37,28 @@ class NodeLists:
     big: tuple[HotKey, ...] | None = None
 
 
-class ListsQuery:
+class TopListsQuery:
     """A pipelined query for a node's slow log, hot keys and big keys."""
 
     decode_errors = "surrogateescape"
 
     def __init__(self) -> None:
-        self._hot = HotKeysQuery.for_lists(["READS", "WRITES"], ROWS_MAX)
-        self._big = HotKeysQuery.for_lists(["MEMORY"], ROWS_MAX)
+        self._hot = HotKeysQuery.for_top_lists(["READS", "WRITES"], ROWS_MAX)
+        self._big = HotKeysQuery.for_top_lists(["MEMORY"], ROWS_MAX)
         slow = pack_command(("SLOWLOG", "GET", str(SLOWLOG_FETCH_COUNT)))
         self.request = slow + self._hot.request + self._big.request
         self.reply_count = 1 + self._hot.reply_count + self._big.reply_count
 
-    def parse(self, replies: Sequence[object]) -> NodeLists:
+    def parse(self, replies: Sequence[object]) -> NodeTopLists:
         """Parse the replies. Older nodes do not support hot keys."""
         slow, *rest = replies
         hot, big = rest[: self._hot.reply_count], rest[self._hot.reply_count :]
-        return NodeLists(
+        return NodeTopLists(
             slow=_parse_slowlog(slow), hot=_parse_keys(self._hot, hot), big=_parse_keys(self._big, big)
         )
 
 
-def slow_calls(sample: Sample[NodeLists | None]) -> list[dict[str, Any]] | None:
+def slowlog_entries(sample: Sample[NodeTopLists | None]) -> list[dict[str, Any]] | None:
     """Return the newest slow log entries of all nodes, or None if the user may not read them."""
     if _is_denied(sample, lambda lists: lists.slow):
         return None
@@ -71,50 +71,50 @@ def slow_calls(sample: Sample[NodeLists | None]) -> list[dict[str, Any]] | None:
             "node": node,
             "unix_s": call.unix_s,
             "took_us": call.took_us,
-            "call": format_key(call.command_line, width=CALL_WIDTH),
+            "call": format_key(call.command_line, width=COMMAND_LINE_WIDTH),
         }
         for node, call in newest
     ]
 
 
-def hot_keys(sample: Sample[NodeLists | None]) -> list[dict[str, Any]] | None:
+def hot_keys(sample: Sample[NodeTopLists | None]) -> list[dict[str, Any]] | None:
     """Return the most frequently accessed keys, formatted for the page."""
     return _key_rows(sample, lambda lists: lists.hot, by_size=False)
 
 
-def big_keys(sample: Sample[NodeLists | None]) -> list[dict[str, Any]] | None:
+def big_keys(sample: Sample[NodeTopLists | None]) -> list[dict[str, Any]] | None:
     """Return the largest keys, formatted for the page."""
     return _key_rows(sample, lambda lists: lists.big, by_size=True)
 
 
 def _key_rows(
-    sample: Sample[NodeLists | None],
-    select: Callable[[NodeLists], tuple[HotKey, ...] | None],
+    sample: Sample[NodeTopLists | None],
+    select: Callable[[NodeTopLists], tuple[HotKey, ...] | None],
     *,
     by_size: bool,
 ) -> list[dict[str, Any]] | None:
     if _is_denied(sample, select):
         return None
     answers = tuple(
-        NodeResult(plan=answer.plan, host=answer.host, value=select(answer.value or NodeLists()))
+        NodeResult(plan=answer.plan, host=answer.host, value=select(answer.value or NodeTopLists()))
         for answer in sample.results
     )
     keys = merge_hot_keys(Sample(config=sample.config, results=answers, bus=sample.bus), by_size=by_size)
     return [
-        {**each.to_plain(), "key": format_key(each.key.name, width=NAME_WIDTH)}
+        {**each.to_plain(), "key": format_key(each.key.name, width=KEY_NAME_WIDTH)}
         for each in keys[:ROWS_MAX]
         if each.key.size_bytes or not by_size
     ]
 
 
-def _is_denied(sample: Sample[NodeLists | None], select: Callable[[NodeLists], object]) -> bool:
+def _is_denied(sample: Sample[NodeTopLists | None], select: Callable[[NodeTopLists], object]) -> bool:
     """True if every responding node denied access to a list."""
-    answered = [answer.value or NodeLists() for answer in sample.results if not answer.problem]
+    answered = [answer.value or NodeTopLists() for answer in sample.results if not answer.problem]
     return bool(answered) and all(select(lists) is None for lists in answered)
 
 
 def _parse_slowlog(reply: object) -> tuple[SlowLogEntry, ...] | None:
-    if is_denial(reply):
+    if is_auth_error(reply):
         return None
     if not isinstance(reply, list):
         return ()
@@ -125,7 +125,7 @@ def _parse_slowlog(reply: object) -> tuple[SlowLogEntry, ...] | None:
 
 
 def _parse_keys(query: HotKeysQuery, replies: Sequence[object]) -> tuple[HotKey, ...] | None:
-    if any(map(is_denial, replies)):
+    if any(map(is_auth_error, replies)):
         return None
     try:
         return query.parse(replies)

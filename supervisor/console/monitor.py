@@ -16,7 +16,7 @@ from pycluster.runtime import clock
 from pycluster.runtime.info import PARSE_ERRORS
 from pycluster.runtime.limited_log import LimitedLog
 from pycluster.supervisor.console.keyspaces import keyspaces
-from pycluster.supervisor.console.lists import ListsQuery, big_keys, hot_keys, slow_calls
+from pycluster.supervisor.console.lists import TopListsQuery, big_keys, hot_keys, slowlog_entries
 from pycluster.supervisor.console.problems import describe_problems
 from pycluster.supervisor.console.timeline import STEP_S, Timeline, point_between
 from pycluster.supervisor.diagnostics.event_watcher import EventWatcher
@@ -26,8 +26,8 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.stats.collector import Collector, NodeConnections, Sample, endpoints
 from pycluster.supervisor.stats.node_stats import NodeStats, StatsQuery
-from pycluster.supervisor.stats.overview import overview
-from pycluster.supervisor.web.credentials import AsUser, Credentials
+from pycluster.supervisor.stats.overview import build_overview
+from pycluster.supervisor.web.credentials import AuthenticatedQuery, Credentials
 
 log = logging.getLogger(__name__)
 
@@ -85,7 +85,7 @@ class ClusterMonitor:
                 with trio.move_on_after(STEP_S):
                     await self._page_requested.wait()
 
-    async def latest(self) -> dict[str, Any]:
+    async def latest_stats(self) -> dict[str, Any]:
         """Return the latest node stats, the events and the last hour of chart data."""
         self._last_request_s = trio.current_time()
         self._page_requested.set()
@@ -97,13 +97,13 @@ class ClusterMonitor:
             "points": self._timeline.to_plain(),
         }
 
-    async def lists(self, credentials: Credentials) -> dict[str, Any]:
+    async def query_top_lists(self, credentials: Credentials) -> dict[str, Any]:
         """Query the slow log and the hot and big keys as this user, so that each node applies its own ACL."""
-        config, query = self._collector.config, AsUser(credentials, ListsQuery())
+        config, query = self._collector.config, AuthenticatedQuery(credentials, TopListsQuery())
         nodes = endpoints(config, self._bus, as_member=False)
         answers = await self._user_links.query(nodes, lambda _plan: query)
         sample = Sample(config=config, results=answers, bus=self._bus)
-        return {"slow": slow_calls(sample), "hot": hot_keys(sample), "big": big_keys(sample)}
+        return {"slow": slowlog_entries(sample), "hot": hot_keys(sample), "big": big_keys(sample)}
 
     async def _poll(self) -> None:
         sample, sampled_s = await self._collector.collect(), trio.current_time()
@@ -117,7 +117,7 @@ class ClusterMonitor:
                 return
             # No node responded, so there is no point in waiting for a second sample.
             before = self._previous_sample
-        summary = overview(before[1], sample, sampled_s - before[0])
+        summary = build_overview(before[1], sample, sampled_s - before[0])
         has_supervisor = adoption.running_supervisor(self._directory) is not None
         problems = list(describe_problems(summary, has_supervisor=has_supervisor))
         self._page_data = {

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from pycluster.cluster.slots import SLOT_COUNT
 from pycluster.supervisor.stats.overview import DOWN, LOADING, OK, SILENT, SYNCING, NodeRow, Overview
 
-_STATES = {
+_STATE_DESCRIPTIONS = {
     DOWN: "is down",
     SILENT: "is not responding",
     LOADING: "is loading its data from disk",
@@ -32,7 +32,7 @@ def describe_problems(summary: Overview, *, has_supervisor: bool) -> Iterator[st
 
 
 def _describe_node(row: NodeRow) -> str:
-    state = _STATES.get(row.state)
+    state = _STATE_DESCRIPTIONS.get(row.state)
     return f"{row.name} {state or row.problem}" + (f" ({row.problem})" if state and row.problem else "")
 
 

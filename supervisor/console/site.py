@@ -42,7 +42,7 @@ class ConsoleSite:
 
     async def respond(self, request: Request) -> Response:
         """Handle one request."""
-        if not is_own_host(request.headers.get("host", ""), self._own_names()):
+        if not is_allowed_host_header(request.headers.get("host", ""), self._allowed_hostnames()):
             # Prevent DNS rebinding, where another site points its name at this address to read the page
             # through its visitors' browsers. Requests with credentials are not exempt, because a user without
             # a password accepts any password.
@@ -64,16 +64,16 @@ class ConsoleSite:
                 return self._response(text, status=HTTPStatus.SERVICE_UNAVAILABLE, Refresh="2")
         if request.path == "/":
             return self._response(self._page, content_type="text/html; charset=utf-8")
-        return self._response(await self._data(authorization), content_type="application/json")
+        return self._response(await self._page_data_json(authorization), content_type="application/json")
 
-    def _own_names(self) -> list[str]:
+    def _allowed_hostnames(self) -> list[str]:
         config = self._config()
         return [socket.gethostname(), config.public_host, config.console_bind, *config.certificate_names]
 
-    async def _data(self, authorization: str) -> bytes:
-        data = await self._monitor.latest()
+    async def _page_data_json(self, authorization: str) -> bytes:
+        data = await self._monitor.latest_stats()
         # Always send AUTH, or a remote node might derive the user from this host's TLS certificate.
-        data |= await self._monitor.lists(Credentials.parse(authorization) or Credentials())
+        data |= await self._monitor.query_top_lists(Credentials.parse(authorization) or Credentials())
         return json.dumps(data, separators=(",", ":")).encode()
 
     def _response(
@@ -92,7 +92,7 @@ class ConsoleSite:
 def content_security_policy(page: str) -> str:
     """Return a Content-Security-Policy that allows only the page's own inline scripts and styles."""
     sources = {
-        f"{kind}-src": " ".join(_digest(text) for text in re.findall(rf"<{tag}>(.*?)</{tag}>", page, re.S))
+        f"{kind}-src": " ".join(_csp_hash(text) for text in re.findall(rf"<{tag}>(.*?)</{tag}>", page, re.S))
         for kind, tag in (("script", "script"), ("style", "style"))
     }
     allowed = {"default-src": "'none'", **sources, "connect-src": "'self'", "img-src": "data:"}
@@ -100,7 +100,7 @@ def content_security_policy(page: str) -> str:
     return "; ".join(f"{name} {value}" for name, value in {**allowed, **denied}.items())
 
 
-def is_own_host(host: str, own_names: Iterable[str] = ()) -> bool:
+def is_allowed_host_header(host: str, own_names: Iterable[str] = ()) -> bool:
     """True if a `Host` header is an IP address, `localhost` or one of `own_names`."""
     name = host if host.endswith("]") else re.sub(r":\d*$", "", host)
     if name and name.lower() in ("localhost", *map(str.lower, own_names)):
@@ -112,5 +112,5 @@ def is_own_host(host: str, own_names: Iterable[str] = ()) -> bool:
     return True
 
 
-def _digest(text: str) -> str:
+def _csp_hash(text: str) -> str:
     return f"'sha256-{base64.b64encode(hashlib.sha256(text.encode()).digest()).decode()}'"

@@ -54,12 +54,12 @@ def point_between(
             histogram_delta(earlier.histograms if earlier and same_process else {}, later.histograms)
         )
     ascending = dict(sorted(calls.items()))
-    limits = [later.number("maxmemory") for _, later in samples]
+    limits = [later.numeric_field("maxmemory") for _, later in samples]
     return Point(
         unix_s=unix_s,
         ops_per_s=sum(each.ops_per_s for each in rates),
         hit_share=hits / reads if reads else None,
-        memory_bytes=sum(later.number("used_memory") for _, later in samples),
+        memory_bytes=sum(later.numeric_field("used_memory") for _, later in samples),
         p50_us=percentile(ascending, 0.5),
         p99_us=percentile(ascending, 0.99),
         maxmemory_bytes=sum(limits) if all(limits) else None,
@@ -80,8 +80,8 @@ class Timeline:
     def to_plain(self) -> dict[str, list[Any]]:
         """Return one list per field, rounded to the precision that a chart displays."""
         names = [field.name for field in attrs.fields(Point)]
-        return {name: [_rounded(getattr(point, name)) for point in self._points] for name in names}
+        return {name: [_round_value(getattr(point, name)) for point in self._points] for name in names}
 
 
-def _rounded(value: float | None) -> float | None:
+def _round_value(value: float | None) -> float | None:
     return value if value is None else float(f"{value:.4g}") if value < 1_000 else round(value)

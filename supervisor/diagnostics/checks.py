@@ -21,7 +21,7 @@ from pycluster.runtime.client_sockets import socket_directory, socket_path
 from pycluster.runtime.redis_conf import ConfigFileError
 from pycluster.runtime.text import split_lines
 from pycluster.runtime.user_lines import USER_SETTING_PREFIX
-from pycluster.supervisor.connections.bus_watchdog import NoStatusError, query_bus_status
+from pycluster.supervisor.connections.bus_watchdog import BusUnresponsiveError, query_bus_status
 from pycluster.supervisor.connections.probe import (
     CONCURRENT_PROBES_MAX,
     Target,
@@ -42,15 +42,19 @@ from pycluster.supervisor.diagnostics.cluster_checks import (
 from pycluster.supervisor.diagnostics.cluster_settings import query_settings
 from pycluster.supervisor.diagnostics.findings import ClusterFiles, Finding, check_files
 from pycluster.supervisor.diagnostics.hosts import fenced_hosts
-from pycluster.supervisor.diagnostics.process_checks import SUPERVISOR, check_processes, recovery_remedies
+from pycluster.supervisor.diagnostics.process_checks import (
+    SUPERVISOR_NAME,
+    check_processes,
+    recovery_remedies,
+)
 from pycluster.supervisor.diagnostics.rejected_settings import hosts_rejecting_settings
 from pycluster.supervisor.diagnostics.remedies import (
     CommandFormatter,
     Remedy,
-    redis_cli,
-    restart_cluster,
-    restart_node,
-    start_cluster,
+    redis_cli_command,
+    restart_cluster_remedy,
+    restart_node_remedy,
+    start_cluster_remedy,
 )
 from pycluster.supervisor.diagnostics.replication_checks import check_replication
 from pycluster.supervisor.diagnostics.resource_checks import check_resources
@@ -63,10 +67,10 @@ from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.member_names import member_display_name
 from pycluster.supervisor.directory.node_settings import effective_settings
-from pycluster.supervisor.hints import program
+from pycluster.supervisor.hints import program_name
 from pycluster.supervisor.processes.stopping import disk_problem
 from pycluster.supervisor.report.node_replies import NodeReply
-from pycluster.supervisor.settings.tls_settings import FILES, certificate_warnings
+from pycluster.supervisor.settings.tls_settings import TLS_FILE_SETTINGS, certificate_warnings
 from pycluster.supervisor.wording import join_truncated
 
 
@@ -81,10 +85,13 @@ def run_checks(
         )
         return [
             Finding(
-                kind="version", where=join_truncated(old), problem=problem, remedy=restart_cluster(format_cmd)
+                kind="version",
+                where=join_truncated(old),
+                problem=problem,
+                remedy=restart_cluster_remedy(format_cmd),
             )
         ]
-    files = read_files(directory, config)
+    files = read_cluster_files(directory, config)
     findings = [*check_files(files, format_cmd), *_check_host(directory, config, format_cmd)]
     if files.newest_view is None:
         return findings
@@ -95,13 +102,13 @@ def run_checks(
         names={plan.node_id: plan.name for plan in config.nodes},
         wants_replicas=config.replicas > 0,
         ack_replicas=spec_fields_from_settings(config.settings)["ack_replicas"],
-        cli=redis_cli(config.settings),
+        cli=redis_cli_command(config.settings),
     )
     findings += [*check_shards(cluster, format_cmd), *processes]
     if files.is_up:
         findings += _check_running_cluster(directory, config, cluster, format_cmd, supervisor)
     return [
-        attrs.evolve(each, remedy=each.remedy.after(supervisor))
+        attrs.evolve(each, remedy=each.remedy.preceded_by(supervisor))
         if supervisor is not None and each.remedy.needs_supervisor
         else each
         for each in findings
@@ -113,12 +120,12 @@ def _supervisor_remedy(
 ) -> Remedy | None:
     """Return the remedy that gets a supervisor running, or None if one is running already."""
     by_kind = {each.kind: each.remedy for each in findings}
-    if files.is_up and SUPERVISOR not in by_kind:
+    if files.is_up and SUPERVISOR_NAME not in by_kind:
         return None
     if not files.config.nodes:
         return Remedy(f"start the witness with `{format_cmd('witness')}`")
     # `up` refuses to start without a valid state.
-    return by_kind.get("state") or by_kind.get(SUPERVISOR) or start_cluster(format_cmd)
+    return by_kind.get("state") or by_kind.get(SUPERVISOR_NAME) or start_cluster_remedy(format_cmd)
 
 
 def _check_host(
@@ -130,10 +137,12 @@ def _check_host(
         yield Finding(kind="disk", where="disk", problem=problem, remedy=remedy)
     for problem in certificate_warnings(config.settings, has_hosts=bool(config.bus_port)):
         if config.makes_certificates:
-            remedy = Remedy(f"check the clock and that {directory.certificates} is writable")
-            remedy = restart_cluster(format_cmd).after(remedy)
+            remedy = Remedy(f"check the clock and that {directory.certificate_dir} is writable")
+            remedy = restart_cluster_remedy(format_cmd).preceded_by(remedy)
         else:
-            files = join_truncated([config.settings[name] for name in FILES if config.settings.get(name)])
+            files = join_truncated(
+                [config.settings[name] for name in TLS_FILE_SETTINGS if config.settings.get(name)]
+            )
             remedy = Remedy(
                 f"put a valid certificate and its key in place ({files}); running nodes reload them"
             )
@@ -150,7 +159,7 @@ def _check_running_cluster(
     """Query the bus and the nodes, and check their replies."""
     for host in fenced_hosts(directory):
         remedy = Remedy(
-            f"start that host with `{program()} up --detach` or `{program()} witness`, or repair "
+            f"start that host with `{program_name()} up --detach` or `{program_name()} witness`, or repair "
             "the network; if it is permanently lost, run "
             f"`{format_cmd(f'recover --lost {host.split()[0]}')}`"
         )
@@ -180,8 +189,8 @@ def _check_sockets(
     if not socket_directory(directory.path).is_dir():
         return []
     serving = [plan for plan in config.active_nodes if answers.nodes.get(plan.node_id)]
-    remedies = {plan.port: restart_node(plan.name, format_cmd) for plan in serving}
-    remedies |= {plan.plain_port: restart_cluster(format_cmd) for plan in serving if plan.plain_port}
+    remedies = {plan.port: restart_node_remedy(plan.name, format_cmd) for plan in serving}
+    remedies |= {plan.plain_port: restart_cluster_remedy(format_cmd) for plan in serving if plan.plain_port}
     return [
         Finding(
             kind="socket",
@@ -231,7 +240,7 @@ def _configured_users(directory: ClusterDirectory, config: ClusterConfig, name: 
     from pycluster.node.kept_settings import read_kept
 
     try:
-        plan = config.node(name)
+        plan = config.find_node(name)
         saved_settings = read_kept(directory.node_directory(plan))
         engine = Engine(config={**effective_settings(config, plan), **saved_settings})
         load_acl_file(engine)
@@ -242,7 +251,7 @@ def _configured_users(directory: ClusterDirectory, config: ClusterConfig, name: 
     return frozenset(split_lines(users))
 
 
-def read_files(directory: ClusterDirectory, config: ClusterConfig) -> ClusterFiles:
+def read_cluster_files(directory: ClusterDirectory, config: ClusterConfig) -> ClusterFiles:
     """Read the files in the cluster directory, recording any that are damaged or inaccessible."""
     folders = {plan.name: directory.node_directory(plan) for plan in config.active_nodes}
     files = ClusterFiles(
@@ -257,14 +266,14 @@ def read_files(directory: ClusterDirectory, config: ClusterConfig) -> ClusterFil
         problem = state_file_problem(directory, config)
         if problem or not files.state_path.exists():
             return attrs.evolve(files, state_problem=problem)
-        return _with_state(files)
+        return _with_bus_state(files)
     except OSError as exc:
         return attrs.evolve(
             files, state_problem=f"cannot be accessed: {exc.strerror}", is_state_accessible=False
         )
 
 
-def _with_state(files: ClusterFiles) -> ClusterFiles:
+def _with_bus_state(files: ClusterFiles) -> ClusterFiles:
     _state_file, saved = load(files.state_path)
     state = to_persistent_state(saved, clock.new_node_id)
     cluster_map = state.committed_map
@@ -282,7 +291,7 @@ def probe_cluster(directory: ClusterDirectory, config: ClusterConfig, view: Clus
     status: BusStatus | None
     try:
         status = trio.run(query_bus_status, directory.bus_socket)
-    except NoStatusError:
+    except BusUnresponsiveError:
         status = None
     targets = [_target(config, node) for node in view.nodes]
     node_replies = probe_nodes(targets)
@@ -328,7 +337,7 @@ def _target(config: ClusterConfig, node: NodeRecord) -> Target:
     return Target.for_node(config, host, node.port, is_plain=bool(node.plain_port))
 
 
-def _has_only_its_slots(target: Target) -> bool:
+def _has_no_stray_keys(target: Target) -> bool:
     """Return whether all keys of a primary are in its own slots. If not, or if unknown, each slot must be
     counted.
     """
@@ -346,7 +355,7 @@ def _stray_slots(target: Target, node_reply: NodeReply) -> frozenset[int]:
     own_role = node_reply.roles[node_reply.myself]
     if own_role.role != "primary":
         return frozenset()
-    if _has_only_its_slots(target):
+    if _has_no_stray_keys(target):
         return frozenset()
     owned = {slot for start, end in own_role.slots for slot in range(start, end + 1)}
     others = [slot for slot in range(SLOT_COUNT) if slot not in owned]

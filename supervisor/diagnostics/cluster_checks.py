@@ -15,19 +15,19 @@ from pycluster.supervisor.diagnostics.findings import Finding
 from pycluster.supervisor.diagnostics.remedies import (
     CommandFormatter,
     Remedy,
-    on_other_host,
-    restart_cluster,
-    restart_node,
-    start_cluster,
+    remote_host_remedy,
+    restart_cluster_remedy,
+    restart_node_remedy,
+    start_cluster_remedy,
 )
 from pycluster.supervisor.diagnostics.slot_ranges import format_slots
-from pycluster.supervisor.hints import program, url_host
+from pycluster.supervisor.hints import program_name, url_host
 from pycluster.supervisor.report.node_replies import NodeReply
 from pycluster.supervisor.wording import join_truncated
 
 Users: TypeAlias = frozenset[str]
 """The lines of ACL LIST."""
-BUS = "bus"
+BUS_NAME = "bus"
 
 
 @attrs.frozen(kw_only=True)
@@ -73,7 +73,7 @@ class CheckContext:
     Attributes:
         names: The names of this host's nodes, by id.
         wants_replicas: Whether the cluster was created with replicas.
-        recovery_remedies: The remedy for each local process if it is unresponsive, by node id or `BUS`.
+        recovery_remedies: The remedy for each local process if it is unresponsive, by node id or `BUS_NAME`.
         ack_replicas: The number of acknowledgements per write; 0 in eventual mode.
         cli: The `redis-cli` command with the options that this cluster requires.
     """
@@ -85,14 +85,14 @@ class CheckContext:
     ack_replicas: int = 0
     cli: str = "redis-cli"
 
-    def name(self, node: NodeRecord) -> str:
+    def node_name(self, node: NodeRecord) -> str:
         """Return a node's display name, which is its address for a node on another host."""
         return self.names.get(node.node_id) or f"{node.host}:{node.port}"
 
-    def name_of(self, node_id: NodeId) -> str:
+    def node_name_by_id(self, node_id: NodeId) -> str:
         """Return the display name of a node that may have left the cluster."""
         node = self.view.get(node_id)
-        return f"node {node_id:.8}, which has left the cluster" if node is None else self.name(node)
+        return f"node {node_id:.8}, which has left the cluster" if node is None else self.node_name(node)
 
     @property
     def fix_slots_remedy(self) -> Remedy:
@@ -104,15 +104,15 @@ class CheckContext:
     def restart_remedy(self, node: NodeRecord, format_cmd: CommandFormatter) -> Remedy:
         """Return the remedy that restarts a local or remote node."""
         if node.node_id in self.names:
-            return restart_node(self.name(node), format_cmd)
-        return on_other_host(node.bus_host, f"restart {node.port}")
+            return restart_node_remedy(self.node_name(node), format_cmd)
+        return remote_host_remedy(node.bus_host, f"restart {node.port}")
 
     def recovery_remedy(self, node: NodeRecord, format_cmd: CommandFormatter) -> Remedy:
         """Return the remedy for an unresponsive local or remote node."""
         if node.node_id in self.names:
             return self.recovery_remedies.get(node.node_id) or self.restart_remedy(node, format_cmd)
         return Remedy(
-            f"run `{program()} up --detach` on {node.bus_host}; if the node is running there, allow "
+            f"run `{program_name()} up --detach` on {node.bus_host}; if the node is running there, allow "
             f"connections to {address_of(node)} in firewalls and routes"
         )
 
@@ -120,7 +120,7 @@ class CheckContext:
         """Return the remedy that adds a replica to a local or remote primary."""
         command = f"add-node --replica-of {self.names.get(primary.node_id) or address_of(primary)}"
         if not self.names:
-            return on_other_host("a host with nodes", command)
+            return remote_host_remedy("a host with nodes", command)
         return Remedy("add a replica", format_cmd(command), needs_supervisor=True)
 
 
@@ -145,13 +145,13 @@ def check_shards(cluster: CheckContext, format_cmd: CommandFormatter) -> Iterato
     wants_replicas = cluster.wants_replicas or any(node.role is Role.REPLICA for node in view.nodes)
     has_other_hosts = len({(node.bus_host, node.bus_port) for node in view.nodes if node.bus_port}) > 1
     for primary in primaries:
-        name, replicas = cluster.name(primary), view.replicas_of(primary)
+        name, replicas = cluster.node_name(primary), view.replicas_of(primary)
         if not replicas and wants_replicas:
             remedy = cluster.add_replica_remedy(primary, format_cmd)
             yield Finding(kind="no-copy", where=name, problem="this primary has no replica", remedy=remedy)
         elif replicas and has_other_hosts and all(_on_same_host(primary, each) for each in replicas):
             problem = "this primary and all its replicas are on the same host"
-            remedy = on_other_host(
+            remedy = remote_host_remedy(
                 f"a host other than {primary.bus_host}", f"add-node --replica-of {address_of(primary)}"
             )
             yield Finding(kind="one-host", where=name, problem=problem, remedy=remedy)
@@ -164,10 +164,10 @@ def check_replies(
     versions = [answer.version for answer in probe.nodes.values() if answer is not None]
     newest = max([cluster.view.current_epoch, probe.bus_version or 0, *versions])
     if probe.bus_version is None:
-        remedy = cluster.recovery_remedies.get(BUS) or start_cluster(format_cmd)
+        remedy = cluster.recovery_remedies.get(BUS_NAME) or start_cluster_remedy(format_cmd)
         yield Finding(kind="silent", where="bus", problem="not responding", remedy=remedy)
     elif probe.bus_version < newest:
-        remedy = restart_cluster(format_cmd)
+        remedy = restart_cluster_remedy(format_cmd)
         if any(node.node_id not in cluster.names for node in cluster.view.nodes):
             remedy = Remedy("allow connections between the bus ports of all hosts in firewalls and routes")
         problem = _outdated_message(probe.bus_version, newest)
@@ -198,7 +198,7 @@ def check_users(
     }
     if len(set(users_by_node.values())) < 2:
         if local := next((node_id for node_id in cluster.names if node_id in users_by_node), None):
-            yield from _missing_users(
+            yield from _check_missing_users(
                 users_by_node[local], configured_users(cluster.names[local]), format_cmd
             )
         return
@@ -211,7 +211,7 @@ def check_users(
     for node in cluster.view.nodes:
         if (users := users_by_node.get(node.node_id, expected)) != expected:
             names = sorted({line.split(" ", 2)[1] for line in users ^ expected})
-            name = cluster.name(node)
+            name = cluster.node_name(node)
             if node.node_id not in cluster.names or configured_users(name) == expected:
                 remedy = cluster.restart_remedy(node, format_cmd)
             elif has_file:
@@ -228,7 +228,9 @@ def check_users(
             )
 
 
-def _missing_users(running: Users, configured: Users, format_cmd: CommandFormatter) -> Iterator[Finding]:
+def _check_missing_users(
+    running: Users, configured: Users, format_cmd: CommandFormatter
+) -> Iterator[Finding]:
     """Report configured users that all nodes lack, as after a change that every node refused."""
     present, wanted = (
         {line.split(" ", 2)[1] for line in lines if line.startswith("user ")}
@@ -271,13 +273,13 @@ def check_open_slots(
                 yield Finding(
                     kind="import",
                     where=format_slots(each.slots),
-                    problem=f"the migration to {cluster.name(node)} is stalled: no response from "
-                    f"{join_truncated([cluster.name(one) for one in unreachable])}",
+                    problem=f"the migration to {cluster.node_name(node)} is stalled: no response from "
+                    f"{join_truncated([cluster.node_name(one) for one in unreachable])}",
                     remedy=cluster.recovery_remedy(unreachable[0], format_cmd),
                 )
         groups: dict[tuple[NodeId, bool, bool], list[int]] = {}
         for opened in node.open_slots:
-            is_safe = _can_close(view, node, opened, probe)
+            is_safe = _can_close_slot(view, node, opened, probe)
             groups.setdefault((opened.peer_id, opened.is_import, is_safe), []).append(opened.slot)
         for (other, is_import, is_safe), slots in groups.items():
             yield _open_slots_finding(
@@ -298,7 +300,7 @@ def _check_node(
     newest: int,
     format_cmd: CommandFormatter,
 ) -> Iterator[Finding]:
-    name, view = cluster.name(node), cluster.view
+    name, view = cluster.node_name(node), cluster.view
     restart = cluster.restart_remedy(node, format_cmd)
     if answer is None:
         yield Finding(
@@ -314,7 +316,7 @@ def _check_node(
     # A node on another cluster map version may legitimately report different slots.
     if answer.version == view.current_epoch:
         differing = [
-            cluster.name(each)
+            cluster.node_name(each)
             for each in view.nodes
             if not each.plain_port and to_bitset(answer.slots.get(each.node_id, ())) != to_bitset(each.slots)
         ]
@@ -339,7 +341,7 @@ def _on_same_host(one: NodeRecord, other: NodeRecord) -> bool:
     return (one.bus_host, one.bus_port) == (other.bus_host, other.bus_port)
 
 
-def _can_close(view: ClusterView, node: NodeRecord, opened: OpenSlot, probe: ClusterProbe) -> bool:
+def _can_close_slot(view: ClusterView, node: NodeRecord, opened: OpenSlot, probe: ClusterProbe) -> bool:
     """Return whether a slot is open on this side only and can be closed without losing keys.
 
     Only the importing side accepts keys for the slot, and it deletes them when the slot is closed.
@@ -370,8 +372,8 @@ def _open_slots_finding(
     close = Remedy("close the slots", format_cmd("doctor --fix"), needs_supervisor=True)
     return Finding(
         kind="open-slots",
-        where=f"{cluster.name(node)}, {format_slots(slots)}",
-        problem=f"{state} {cluster.name_of(other)}{detail}",
+        where=f"{cluster.node_name(node)}, {format_slots(slots)}",
+        problem=f"{state} {cluster.node_name_by_id(other)}{detail}",
         remedy=close if is_safe else cluster.fix_slots_remedy,
         auto_fix=CloseSlots(shard_id=node.shard_id, slots=slots) if is_safe else None,
     )

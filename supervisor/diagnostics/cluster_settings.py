@@ -18,13 +18,13 @@ from pycluster.runtime.user_lines import (
 from pycluster.supervisor.connections.probe import CONCURRENT_PROBES_MAX, Target, execute, reply_to_dict
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.member_names import member_display_name
-from pycluster.supervisor.settings.settings import SECRETS
+from pycluster.supervisor.settings.settings import SECRET_SETTING_NAMES
 
 PER_NODE_SETTINGS = frozenset(
     {"port", "dir", "logfile", "pidfile", "cluster-announce-port", "replica-announce-port"}
 )
 """Settings that differ on every node. They are shown only when requested by exact name."""
-HIDDEN = "(hidden)"
+REDACTED_VALUE = "(hidden)"
 
 
 @attrs.frozen(kw_only=True)
@@ -96,8 +96,11 @@ def _summarize(
     [(most_common, _count)] = Counter(values.values()).most_common(1)
     value = common.get(name, most_common)
     others = {node: own for node, own in values.items() if own != value}
-    if name in SECRETS:
-        value, others = value and HIDDEN, {node: own and HIDDEN for node, own in others.items()}
+    if name in SECRET_SETTING_NAMES:
+        value, others = (
+            value and REDACTED_VALUE,
+            {node: own and REDACTED_VALUE for node, own in others.items()},
+        )
     return ObservedSetting(name=name, value=value, is_common=name in common, others=others)
 
 

@@ -16,7 +16,7 @@ from pycluster.supervisor.diagnostics.events import (
     events_between,
     failover_event,
     hang_event,
-    new_primaries,
+    new_primary_events,
     restart_event,
 )
 from pycluster.supervisor.diagnostics.history import query_other_hosts, with_address
@@ -52,7 +52,7 @@ class EventWatcher:
 
     async def poll(self) -> list[ClusterEvent]:
         """Return the events since the previous poll, oldest first."""
-        found = [*self._cluster_map_events(), *self._failed_backups()]
+        found = [*self._cluster_map_events(), *self._failed_backup_events()]
         lines = (
             read_last_lines(self._directory.path / name, TAIL_BYTES_MAX)
             for name in (HISTORY_FILE_NAME, RESTARTS_FILE_NAME)
@@ -101,7 +101,7 @@ class EventWatcher:
             *(failover_event(with_address(each, host)) for each in failovers),
         ]
 
-    def _failed_backups(self) -> list[ClusterEvent]:
+    def _failed_backup_events(self) -> list[ClusterEvent]:
         """Return events for the scheduled backups that have failed since the last poll."""
         try:
             failures = Schedule.load(self._directory.path).failures
@@ -130,6 +130,6 @@ class EventWatcher:
             return []
         unix_ms, due_ms = clock.unix_ms(), clock.monotonic_ms() + HISTORY_WAIT_MS
         self._pending_promotions |= {
-            name: (due_ms, event) for name, event in new_primaries(before, cluster_map, unix_ms=unix_ms)
+            name: (due_ms, event) for name, event in new_primary_events(before, cluster_map, unix_ms=unix_ms)
         }
         return list(events_between(before, cluster_map, unix_ms=unix_ms))

@@ -91,7 +91,7 @@ def events_between(before: ClusterMap, after: ClusterMap, *, unix_ms: int) -> It
         yield event("member", f"{after.display_names_by_id[node_id]} joined the cluster")
     for node_id in before.members_by_id.keys() - after.members_by_id.keys():
         yield event("member", f"{before.display_names_by_id[node_id]} left the cluster")
-    yield from (event("move", text) for text in _moves(before, after))
+    yield from (event("move", text) for text in _describe_slot_moves(before, after))
     for host_id, host in after.hosts_by_id.items():
         old = before.hosts_by_id.get(host_id)
         if old is not None and old.is_fenced is not host.is_fenced:
@@ -104,7 +104,7 @@ def events_between(before: ClusterMap, after: ClusterMap, *, unix_ms: int) -> It
         yield event("vote", f"the voters are now {names}", f"removed {', '.join(removed)}" if removed else "")
 
 
-def new_primaries(
+def new_primary_events(
     before: ClusterMap, after: ClusterMap, *, unix_ms: int
 ) -> Iterator[tuple[str, ClusterEvent]]:
     """Yield the name of each new primary with a fallback event, for use if no failover record arrives."""
@@ -126,7 +126,7 @@ def new_primaries(
             )
 
 
-def _moves(before: ClusterMap, after: ClusterMap) -> Iterator[str]:
+def _describe_slot_moves(before: ClusterMap, after: ClusterMap) -> Iterator[str]:
     """Describe the slots that moved between shards."""
     for shard in after.shards:
         for source in before.shards:

@@ -11,12 +11,12 @@ from pycluster.supervisor.diagnostics.remedies import (
     CommandFormatter,
     Remedy,
     redis_cli_for_node,
-    restart_cluster,
-    restart_node,
-    start_cluster,
+    restart_cluster_remedy,
+    restart_node_remedy,
+    start_cluster_remedy,
 )
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
-from pycluster.supervisor.hints import program
+from pycluster.supervisor.hints import program_name
 from pycluster.supervisor.wording import join_truncated
 
 
@@ -101,7 +101,9 @@ def check_files(files: ClusterFiles, format_cmd: CommandFormatter) -> Iterator[F
                 kind="kept-view",
                 where=name,
                 problem="its cluster.view file is damaged; that file is needed to rebuild a lost bus.state",
-                remedy=restart_node(name, format_cmd) if files.is_up else start_cluster(format_cmd),
+                remedy=restart_node_remedy(name, format_cmd)
+                if files.is_up
+                else start_cluster_remedy(format_cmd),
             )
 
 
@@ -120,7 +122,7 @@ def _check_node_lists(
             kind="nodes",
             where="bus.state",
             problem=f"does not list {join_truncated(unknown)}, although cluster.json does",
-            remedy=restart_cluster(format_cmd) if files.is_up else start_cluster(format_cmd),
+            remedy=restart_cluster_remedy(format_cmd) if files.is_up else start_cluster_remedy(format_cmd),
         )
     surplus = [node for node in committed_view.nodes if node.node_id in files.local_ids - planned.keys()]
     if surplus:
@@ -149,7 +151,7 @@ def _rebuild_remedy(files: ClusterFiles, format_cmd: CommandFormatter) -> Remedy
     if files.config.bus_port:
         return Remedy(
             f"if other hosts are running without this one, run `{format_cmd('down')}`, delete this "
-            f"host's directory and rejoin with `{program()} up --join HOST`; only if this is the "
+            f"host's directory and rejoin with `{program_name()} up --join HOST`; only if this is the "
             f"sole host, run `{format_cmd('down')}` and `{format_cmd('up --detach --rebuild-state')}`"
         )
     stop = [format_cmd("down")] if files.is_up else []

@@ -71,7 +71,7 @@ async def query_other_hosts(
     import trio
 
     from pycluster.cluster.messages.host_requests import HistoryReply, HistoryRequest
-    from pycluster.supervisor.connections.bus_watchdog import NoStatusError, query_bus
+    from pycluster.supervisor.connections.bus_watchdog import BusUnresponsiveError, query_bus
     from pycluster.supervisor.directory.bus_state import own_host_id
 
     own_id = own_host_id(directory)
@@ -87,7 +87,7 @@ async def query_other_hosts(
         request = HistoryRequest(host_id=host.host_id, bytes_max=bytes_max, with_restarts=with_restarts)
         try:
             answer = await query_bus(directory.bus_socket, request, HistoryReply, timeout_s=BUS_TIMEOUT_S)
-        except NoStatusError:
+        except BusUnresponsiveError:
             answer = HistoryReply(problem="the local bus is not responding")
         answers[host.host_id] = answer
 

@@ -49,7 +49,7 @@ def lease_problem(directory: ClusterDirectory) -> str:
 def shutdown_warnings(directory: ClusterDirectory, config: ClusterConfig) -> list[str]:
     """Warn about the effects of stopping this host: unsaved data, or loss of the quorum."""
     if not has_other_hosts(directory):
-        if config.has_legacy_no_persistence:
+        if config.is_persistence_implicitly_off:
             return [
                 f"data is saved at this shutdown, but not periodically: {save_points_hint(directory.path)}"
             ]
@@ -113,7 +113,7 @@ def describe_hosts(directory: ClusterDirectory, config: ClusterConfig, *, is_up:
         return []
     problem = lease_problem(directory) if is_up else ""
     answer = query_versions(directory) if is_up else None
-    lines = host_lines(state.committed_map, state.host_id, {} if answer is None else answer.problems)
+    lines = format_host_lines(state.committed_map, state.host_id, {} if answer is None else answer.problems)
     if is_up and spec_fields_from_settings(config.settings)["ack_replicas"]:
         lines += single_host_ack_warnings(state.committed_map)
     return [*lines, *([problem] if problem else [])]
@@ -137,7 +137,7 @@ def single_host_ack_warnings(cluster_map: "ClusterMap") -> list[str]:
     return lines
 
 
-def host_lines(cluster_map: "ClusterMap", host_id: str, problems: Mapping[str, str]) -> list[str]:
+def format_host_lines(cluster_map: "ClusterMap", host_id: str, problems: Mapping[str, str]) -> list[str]:
     """Describe the hosts as seen by `host_id`. `problems` holds its connection errors by host id."""
     from pycluster.bus.runner.shared_lease import host_display_name
 

@@ -3,14 +3,14 @@
 from pycluster.runtime.processes import ProcessIdentity
 from pycluster.supervisor.connections import control
 from pycluster.supervisor.connections.probe import Target, execute
-from pycluster.supervisor.diagnostics.cluster_checks import BUS, ClusterProbe
+from pycluster.supervisor.diagnostics.cluster_checks import BUS_NAME, ClusterProbe
 from pycluster.supervisor.diagnostics.findings import Finding
 from pycluster.supervisor.diagnostics.remedies import (
     CommandFormatter,
     Remedy,
     redis_cli_for_node,
-    restart_cluster,
-    start_cluster,
+    restart_cluster_remedy,
+    start_cluster_remedy,
 )
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
@@ -18,7 +18,7 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import NotRunningError, SupervisorError
 from pycluster.supervisor.report.report import FAILED_COMMANDS_PREFIX, NodeReport
 
-SUPERVISOR = "supervisor"
+SUPERVISOR_NAME = "supervisor"
 
 
 def check_processes(
@@ -27,22 +27,22 @@ def check_processes(
     """Report a missing or hung supervisor, or else the nodes that it has had to restart. Blocks."""
     supervisor = adoption.running_supervisor(directory)
     if supervisor is not None and supervisor.is_suspended():
-        return [_supervisor_finding("suspended", _resume(SUPERVISOR, supervisor))]
+        return [_supervisor_finding("suspended", _resume_remedy(SUPERVISOR_NAME, supervisor))]
     try:
         report = control.request_report(directory.control_socket)
     except NotRunningError:
         if not config.nodes:
             return []
         problem = "not running, so crashed processes are not restarted"
-        remedy = start_cluster(format_cmd, "start a supervisor")
+        remedy = start_cluster_remedy(format_cmd, "start a supervisor")
         if supervisor is not None:
             problem, remedy = (
                 "its control socket refuses connections",
-                _replace_supervisor(supervisor, format_cmd),
+                _replace_supervisor_remedy(supervisor, format_cmd),
             )
         return [_supervisor_finding(problem, remedy)]
     except SupervisorError as exc:
-        return [_supervisor_finding(str(exc), _replace_supervisor(supervisor, format_cmd))]
+        return [_supervisor_finding(str(exc), _replace_supervisor_remedy(supervisor, format_cmd))]
     return [
         Finding(
             kind="trouble", where=node.name, problem=node.trouble, remedy=_node_error_remedy(node, format_cmd)
@@ -59,7 +59,7 @@ def recovery_remedies(
     format_cmd: CommandFormatter,
     supervisor: Remedy | None,
 ) -> dict[str, Remedy]:
-    """Return the remedies for the unresponsive local nodes, by node id, and for `BUS`. Blocks.
+    """Return the remedies for the unresponsive local nodes, by node id, and for `BUS_NAME`. Blocks.
 
     `supervisor` is the remedy for a failed supervisor, or None if the supervisor is healthy.
     """
@@ -71,28 +71,28 @@ def recovery_remedies(
         if node is None:
             found[plan.node_id] = supervisor or _startup_failure_remedy(plan.name, format_cmd)
         elif node.identity.is_suspended():
-            found[plan.node_id] = _resume(plan.name, node.identity)
+            found[plan.node_id] = _resume_remedy(plan.name, node.identity)
         else:
-            found[plan.node_id] = _unblock(config, plan, format_cmd)
+            found[plan.node_id] = _hung_node_remedy(config, plan, format_cmd)
     bus = adoption.running_bus(directory)
     if bus is not None and bus.is_suspended():
-        found[BUS] = _resume(BUS, bus)
+        found[BUS_NAME] = _resume_remedy(BUS_NAME, bus)
     elif not config.nodes:
-        found[BUS] = Remedy(f"stop the witness and start it again with `{format_cmd('witness')}`")
+        found[BUS_NAME] = Remedy(f"stop the witness and start it again with `{format_cmd('witness')}`")
     else:
-        found[BUS] = supervisor or _startup_failure_remedy(BUS, format_cmd)
+        found[BUS_NAME] = supervisor or _startup_failure_remedy(BUS_NAME, format_cmd)
     return found
 
 
 def _supervisor_finding(problem: str, remedy: Remedy) -> Finding:
-    return Finding(kind=SUPERVISOR, where=SUPERVISOR, problem=problem, remedy=remedy)
+    return Finding(kind=SUPERVISOR_NAME, where=SUPERVISOR_NAME, problem=problem, remedy=remedy)
 
 
-def _resume(name: str, process: ProcessIdentity) -> Remedy:
+def _resume_remedy(name: str, process: ProcessIdentity) -> Remedy:
     return Remedy(f"resume {name}", f"kill -CONT {process.pid}")
 
 
-def _unblock(config: ClusterConfig, plan: NodePlan, format_cmd: CommandFormatter) -> Remedy:
+def _hung_node_remedy(config: ClusterConfig, plan: NodePlan, format_cmd: CommandFormatter) -> Remedy:
     """Return the remedy for a running but unresponsive node. `restart` refuses a node that is executing a
     script.
     """
@@ -111,11 +111,13 @@ def _unblock(config: ClusterConfig, plan: NodePlan, format_cmd: CommandFormatter
     )
 
 
-def _replace_supervisor(supervisor: ProcessIdentity | None, format_cmd: CommandFormatter) -> Remedy:
+def _replace_supervisor_remedy(supervisor: ProcessIdentity | None, format_cmd: CommandFormatter) -> Remedy:
     if supervisor is None:
-        return restart_cluster(format_cmd)
+        return restart_cluster_remedy(format_cmd)
     kill = Remedy("kill the supervisor", f"kill -KILL {supervisor.pid}")
-    return start_cluster(format_cmd, "start a new one, which adopts the running nodes").after(kill)
+    return start_cluster_remedy(format_cmd, "start a new one, which adopts the running nodes").preceded_by(
+        kill
+    )
 
 
 def _startup_failure_remedy(name: str, format_cmd: CommandFormatter) -> Remedy:

@@ -6,7 +6,7 @@ import trio
 
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId
 from pycluster.cluster.messages.settings import AwaitSettings, SettingsReply
-from pycluster.supervisor.connections.bus_watchdog import NoStatusError, query_bus
+from pycluster.supervisor.connections.bus_watchdog import BusUnresponsiveError, query_bus
 from pycluster.supervisor.directory.layout import ClusterDirectory
 
 BUS_TIMEOUT_S = 10.0
@@ -21,7 +21,7 @@ async def hosts_rejecting_settings(directory: ClusterDirectory, cluster_map: Clu
 
     async def query_host(host_id: HostId) -> None:
         request = AwaitSettings(host_id=host_id, base_version=max(cluster_map.settings.version - 1, 0))
-        with suppress(NoStatusError):
+        with suppress(BusUnresponsiveError):
             answer = await query_bus(directory.bus_socket, request, SettingsReply, timeout_s=BUS_TIMEOUT_S)
             if answer.is_failure:
                 rejecting.add(host_id)

@@ -7,7 +7,7 @@ import attrs
 
 from pycluster.runtime.user_lines import DEFAULT_USER
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
-from pycluster.supervisor.hints import program, url_host
+from pycluster.supervisor.hints import program_name, url_host
 from pycluster.supervisor.settings.open_users import passwordless_users
 from pycluster.supervisor.settings.tls_settings import client_files
 
@@ -32,35 +32,35 @@ class Remedy:
     def __str__(self) -> str:
         return f"{self.action}: `{self.command}`" if self.command else self.action
 
-    def after(self, first: "Remedy") -> "Remedy":
+    def preceded_by(self, first: "Remedy") -> "Remedy":
         """Combine `first` and this remedy, in that order."""
         command = " && ".join(filter(None, (first.command, self.command)))
         return Remedy(f"{first.action}, then {self.action}", command)
 
 
-def start_cluster(format_cmd: CommandFormatter, action: str = "start the cluster") -> Remedy:
+def start_cluster_remedy(format_cmd: CommandFormatter, action: str = "start the cluster") -> Remedy:
     """Start a supervisor, which adopts the running processes and starts the missing ones."""
     return Remedy(action, format_cmd("up --detach"))
 
 
-def restart_cluster(format_cmd: CommandFormatter) -> Remedy:
+def restart_cluster_remedy(format_cmd: CommandFormatter) -> Remedy:
     """Stop all processes of this host, saving their data, and start them again."""
     return Remedy(
         "stop and start this host's processes", f"{format_cmd('down')} && {format_cmd('up --detach')}"
     )
 
 
-def restart_node(name: str, format_cmd: CommandFormatter) -> Remedy:
+def restart_node_remedy(name: str, format_cmd: CommandFormatter) -> Remedy:
     """Restart a node of this host."""
     return Remedy(f"restart {name}", format_cmd(f"restart {name}"), needs_supervisor=True)
 
 
-def on_other_host(host: str, command: str) -> Remedy:
+def remote_host_remedy(host: str, command: str) -> Remedy:
     """Run a command on another host, whose cluster directory is not known here."""
-    return Remedy(f"run `{program()} {command}` on {host}")
+    return Remedy(f"run `{program_name()} {command}` on {host}")
 
 
-def redis_cli(settings: Mapping[str, str]) -> str:
+def redis_cli_command(settings: Mapping[str, str]) -> str:
     """`redis-cli` with the login and TLS options that nodes with these settings require."""
     args = ["redis-cli"]
     if DEFAULT_USER not in passwordless_users({**settings, "protected-mode": "no"}):
@@ -73,4 +73,4 @@ def redis_cli(settings: Mapping[str, str]) -> str:
 def redis_cli_for_node(config: ClusterConfig, plan: NodePlan) -> str:
     """`redis-cli` with the options that connect it to a node of this host."""
     host = url_host(config.host).strip("[]")
-    return f"{redis_cli(config.settings)} -h {shlex.quote(host)} -p {plan.port}"
+    return f"{redis_cli_command(config.settings)} -h {shlex.quote(host)} -p {plan.port}"

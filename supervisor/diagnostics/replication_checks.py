@@ -17,10 +17,10 @@ def check_replication(
     reported: set[NodeId] = set()
     faults: list[ShardWait | ReplicationStall] = [*probe.waits, *probe.stalls]
     for fault in faults:
-        shard = _shard_of(cluster, fault)
+        shard = _affected_shard_nodes(cluster, fault)
         reported.update(node.node_id for node in shard)
         where = f"port {fault.plain_port}" if fault.plain_port else format_slots(fault.slots)
-        remedy = _remedy(cluster, probe, shard, format_cmd)
+        remedy = _replication_remedy(cluster, probe, shard, format_cmd)
         if isinstance(fault, ShardWait):
             problem = f"cannot accept writes: waiting for {fault.waits_for}"
             if remedy is None or not ("NOACK" in fault.waits_for or _unreachable_nodes(probe, shard)):
@@ -42,13 +42,15 @@ def check_replication(
             reported.add(shard[0].node_id)
             # The replica that a primary reports may be a server outside the cluster.
             remedy = (
-                _remedy(cluster, probe, [shard[0], node], format_cmd) if node.role is Role.REPLICA else None
+                _replication_remedy(cluster, probe, [shard[0], node], format_cmd)
+                if node.role is Role.REPLICA
+                else None
             )
             remedy = remedy or Remedy(f"restart that replica, and check that it can reach {address_of(node)}")
-            yield Finding(kind="replication", where=cluster.name(node), problem=problem, remedy=remedy)
+            yield Finding(kind="replication", where=cluster.node_name(node), problem=problem, remedy=remedy)
 
 
-def _shard_of(cluster: CheckContext, fault: ShardWait | ReplicationStall) -> list[NodeRecord]:
+def _affected_shard_nodes(cluster: CheckContext, fault: ShardWait | ReplicationStall) -> list[NodeRecord]:
     """The nodes of the faulty shard, primary first; empty if its slots have changed in the meantime."""
     for node in cluster.view.nodes:
         if node.role is Role.PRIMARY and (node.slots, node.plain_port) == (fault.slots, fault.plain_port):
@@ -64,7 +66,7 @@ def _unreachable_nodes(probe: ClusterProbe, shard: Sequence[NodeRecord]) -> list
     return [node for node in shard if probe.nodes.get(node.node_id) is None]
 
 
-def _remedy(
+def _replication_remedy(
     cluster: CheckContext, probe: ClusterProbe, shard: Sequence[NodeRecord], format_cmd: CommandFormatter
 ) -> Remedy | None:
     """The remedy for broken replication between the nodes of `shard`, whose primary comes first."""
@@ -76,7 +78,7 @@ def _remedy(
     if len(cluster.view.replicas_of(primary)) < max(cluster.ack_replicas, 1):
         return cluster.add_replica_remedy(primary, format_cmd)
     # The replica that lags most comes first, and a disconnected one before any that is connected.
-    replica = min(replicas, key=lambda node: _progress(probe, node))
+    replica = min(replicas, key=lambda node: _replica_progress(probe, node))
     restart = cluster.restart_remedy(replica, format_cmd)
     if (replica.bus_host, replica.bus_port) == (primary.bus_host, primary.bus_port):
         return restart
@@ -86,7 +88,7 @@ def _remedy(
     )
 
 
-def _progress(probe: ClusterProbe, replica: NodeRecord) -> tuple[bool, int]:
+def _replica_progress(probe: ClusterProbe, replica: NodeRecord) -> tuple[bool, int]:
     answer = probe.nodes.get(replica.node_id)
     state = answer.reply.replication if answer and answer.reply else None
     return (False, 0) if state is None else (state.link == "up", state.offset)

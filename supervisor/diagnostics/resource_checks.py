@@ -9,14 +9,14 @@ from pycluster.supervisor.diagnostics.remedies import CommandFormatter, Remedy, 
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.node_settings import (
     NOEVICTION,
-    POLICY,
+    POLICY_SETTING,
     effective_settings,
     port_overrides,
 )
 from pycluster.supervisor.report.node_replies import NodeReply
 from pycluster.supervisor.settings.memory import SHARE_BYTES_MIN, cache_bytes, parse_size
 
-GROWTH_FACTOR = 1.5
+MEMORY_GROWTH_FACTOR = 1.5
 """The suggested memory limit for a full node, as a multiple of its current usage."""
 _MIB = 1 << 20
 
@@ -33,7 +33,7 @@ def check_resources(
             remedy = _retry_write_remedy(config, plan, problem, format_cmd)
             yield Finding(kind="trouble", where=plan.name, problem=problem, remedy=remedy)
         if problem := reply.memory_problem:
-            remedy = _raise_limit(config, plan, reply, format_cmd)
+            remedy = _raise_memory_limit_remedy(config, plan, reply, format_cmd)
             yield Finding(kind="trouble", where=plan.name, problem=problem, remedy=remedy)
 
 
@@ -50,19 +50,19 @@ def _retry_write_remedy(
     )
 
 
-def _raise_limit(
+def _raise_memory_limit_remedy(
     config: ClusterConfig, plan: NodePlan, reply: NodeReply, format_cmd: CommandFormatter
 ) -> Remedy:
     """Raise the limit through the setting that determines it, as other settings would have no effect."""
     action = "delete keys, choose an evicting maxmemory-policy, or"
     configured = parse_size(effective_settings(config, plan).get("maxmemory", "0"))
     suggested = _MIB * math.ceil(
-        max(GROWTH_FACTOR * max(reply.used_bytes, reply.maxmemory_bytes), SHARE_BYTES_MIN) / _MIB
+        max(MEMORY_GROWTH_FACTOR * max(reply.used_bytes, reply.maxmemory_bytes), SHARE_BYTES_MIN) / _MIB
     )
     if not configured or configured >= suggested:
         command = f"{redis_cli_for_node(config, plan)} config set maxmemory {configured}"
         return Remedy(f"{action} undo the CONFIG SET that lowered this node's limit", command)
-    size, options = _size(suggested), []
+    size, options = _format_size(suggested), []
     if plan.plain_port:
         kind = "memcached" if plan.plain_port in config.memcached_only_ports else "plain"
         options.append(f"--{kind}-port {plan.plain_port},maxmemory={size}")
@@ -72,10 +72,10 @@ def _raise_limit(
     if config.cache and (plan.plain_port or "maxmemory" not in config.common):
         # One extra MiB per node compensates for the rounding of the per-node limits.
         total = cache_bytes(config.cache) + len(grown) * (suggested - configured + _MIB)
-        options.append(f"--cache {_size(total)}")
-        if config.given.get(POLICY) == NOEVICTION and POLICY not in config.common:
+        options.append(f"--cache {_format_size(total)}")
+        if config.given.get(POLICY_SETTING) == NOEVICTION and POLICY_SETTING not in config.common:
             # `--cache` alone would make the nodes evict.
-            options.append(f"--{POLICY} {NOEVICTION}")
+            options.append(f"--{POLICY_SETTING} {NOEVICTION}")
     command = f"config set maxmemory {size}" if "maxmemory" in config.common else f"up --maxmemory {size}"
     return Remedy(
         f"{action}, if the host has enough memory, raise the limit",
@@ -84,5 +84,5 @@ def _raise_limit(
     )
 
 
-def _size(size_bytes: int) -> str:
+def _format_size(size_bytes: int) -> str:
     return f"{math.ceil(size_bytes / _MIB)}mb"

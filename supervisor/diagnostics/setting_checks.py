@@ -3,7 +3,7 @@
 import shlex
 from collections.abc import Collection, Iterable, Iterator
 
-from pycluster.supervisor.diagnostics.cluster_settings import HIDDEN, ObservedSetting
+from pycluster.supervisor.diagnostics.cluster_settings import REDACTED_VALUE, ObservedSetting
 from pycluster.supervisor.diagnostics.findings import Finding
 from pycluster.supervisor.diagnostics.remedies import CommandFormatter, Remedy
 
@@ -25,7 +25,7 @@ def check_setting_drift(
                 expected = each.value or "none"
                 command = format_cmd(f"config set {each.name} {shlex.quote(each.value)}")
                 action = "apply the cluster-wide value again"
-                if each.value == HIDDEN:
+                if each.value == REDACTED_VALUE:
                     command, action = (
                         format_cmd(f"config set {each.name} VALUE"),
                         f"{action}, replacing VALUE with it",

@@ -26,7 +26,7 @@ class Tail:
 
     def last_lines(self, count: int) -> list[str]:
         """Return the last `count` complete lines. Call `new_lines` for the lines that follow."""
-        self._offset = self._start_of_last(count)
+        self._offset = self._find_tail_offset(count)
         last: deque[str] = deque(maxlen=count)
         last.extend(self._read())
         return list(last)
@@ -35,7 +35,7 @@ class Tail:
         """Return the complete lines appended since the last call, even across truncation or rotation."""
         return [*self._read_rotated(), *self._read()]
 
-    def _start_of_last(self, count: int) -> int:
+    def _find_tail_offset(self, count: int) -> int:
         """Find an offset that is followed by at least `count` complete lines, by reading backwards."""
         try:
             with self.path.open("rb") as file:
@@ -59,7 +59,7 @@ class Tail:
         except OSError as exc:
             raise file_error(f"cannot read {self.path}", exc) from exc
         with file:
-            yield from self._lines_of(file)
+            yield from self._read_lines(file)
 
     def _read_rotated(self) -> Iterator[str]:
         """Yield the remaining lines of the previous file if the log has been rotated."""
@@ -70,9 +70,9 @@ class Tail:
             for entry in os.scandir(self.path.parent):
                 if entry.inode() == self._inode:
                     with Path(entry.path).open("rb") as file:
-                        yield from self._lines_of(file)
+                        yield from self._read_lines(file)
 
-    def _lines_of(self, file: IO[bytes]) -> Iterator[str]:
+    def _read_lines(self, file: IO[bytes]) -> Iterator[str]:
         stat = os.fstat(file.fileno())
         if stat.st_ino != self._inode or stat.st_size < self._offset:
             # The file was rotated or truncated.

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 from pycluster.runtime.release import VERSION
 from pycluster.supervisor.directory.bus_state import has_other_hosts, load_cluster_map, state_file_problem
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
-from pycluster.supervisor.directory.formats import FORMATS
+from pycluster.supervisor.directory.formats import FORMAT_VERSION_BY_FILE
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.records import is_locked, read_record
 from pycluster.supervisor.errors import InputError
@@ -28,7 +28,9 @@ def running_versions(directory: ClusterDirectory, config: ClusterConfig) -> dict
 
     The version is empty for a release that does not record it.
     """
-    return {name: str(record.get("version", "")) for name, record in _running_records(directory, config)}
+    return {
+        name: str(record.get("version", "")) for name, record in _running_process_records(directory, config)
+    }
 
 
 def known_versions(directory: ClusterDirectory, config: ClusterConfig) -> dict[str, str]:
@@ -50,12 +52,12 @@ def query_versions(directory: ClusterDirectory) -> "Versions | None":
     import trio
 
     from pycluster.cluster.messages.versions import Versions, VersionsQuestion
-    from pycluster.supervisor.connections.bus_watchdog import NoStatusError, query_bus
+    from pycluster.supervisor.connections.bus_watchdog import BusUnresponsiveError, query_bus
 
     query = partial(query_bus, directory.bus_socket, VersionsQuestion(), Versions, timeout_s=BUS_TIMEOUT_S)
     try:
         return trio.run(query)
-    except NoStatusError:
+    except BusUnresponsiveError:
         return None
 
 
@@ -77,7 +79,7 @@ def incompatible_nodes(directory: ClusterDirectory, config: ClusterConfig) -> li
 
     A shard that mixed both protocols would get two primaries. Compatible releases record their version.
     """
-    records = _running_records(directory, config)
+    records = _running_process_records(directory, config)
     return [name for name, record in records if "run_id" in record and "version" not in record]
 
 
@@ -100,17 +102,17 @@ def check_running_processes(directory: ClusterDirectory, config: ClusterConfig) 
             f"{join_truncated(old)}: running an old version that cannot be upgraded online. Run `{down}` to "
             f"save the data and stop the nodes, then `{up}` to start this version"
         )
-    for _name, record in _running_records(directory, config):
-        if problem := format_problem(record):
+    for _name, record in _running_process_records(directory, config):
+        if problem := file_format_problem(record):
             raise InputError(f"pycluster {VERSION} cannot take over this cluster: {problem}")
 
 
-def format_problem(record: Mapping[str, Any]) -> str:
+def file_format_problem(record: Mapping[str, Any]) -> str:
     """Describe a file that the recorded process writes in a format too new for this version; empty if there
     is none.
     """
     written = record.get("formats", {})
-    for file, known in FORMATS.items():
+    for file, known in FORMAT_VERSION_BY_FILE.items():
         if (version := written.get(file, 0)) > known:
             return (
                 f"version {record.get('version')} writes {file} in format {version}, but this version "
@@ -119,9 +121,9 @@ def format_problem(record: Mapping[str, Any]) -> str:
     return ""
 
 
-def _running_records(
+def _running_process_records(
     directory: ClusterDirectory, config: ClusterConfig
 ) -> Iterator[tuple[str, dict[str, Any]]]:
-    paths: dict[str, Path] = {SUPERVISOR: directory.lock_file, BUS: directory.bus_pid_file}
-    paths |= {plan.name: directory.node_file(plan) for plan in config.active_nodes}
+    paths: dict[str, Path] = {SUPERVISOR: directory.supervisor_lock_path, BUS: directory.bus_pid_file}
+    paths |= {plan.name: directory.node_record_file(plan) for plan in config.active_nodes}
     return ((name, read_record(path)) for name, path in paths.items() if is_locked(path))

@@ -17,7 +17,7 @@ from pycluster.supervisor.directory.records import is_locked, read_record
 from pycluster.supervisor.directory.records import lock_holder as lock_holder
 
 # Describes a process that holds a lock but is not visible from here.
-OTHER_NAMESPACE = "a process in another PID namespace (a container?)"
+OTHER_NAMESPACE_LABEL = "a process in another PID namespace (a container?)"
 
 
 @attrs.frozen
@@ -30,7 +30,7 @@ class RunningNode:
 
 def running_node(directory: ClusterDirectory, plan: NodePlan) -> RunningNode | None:
     """Return the node's running process, regardless of which supervisor started it, or None."""
-    path = directory.node_file(plan)
+    path = directory.node_record_file(plan)
     identity, record = lock_holder(path), read_record(path)
     run_id = record.get("run_id")
     if identity is None or record.get("node_id") != plan.node_id or not isinstance(run_id, str):
@@ -68,7 +68,7 @@ def bus_startup_settings(config: ClusterConfig) -> dict[str, Any]:
     }
 
 
-def bus_is_current(directory: ClusterDirectory, config: ClusterConfig) -> bool:
+def bus_has_current_settings(directory: ClusterDirectory, config: ClusterConfig) -> bool:
     """True if the bus was started with the current settings. Settings missing from its record are taken as
     defaults, and missing rules as matching.
     """
@@ -85,7 +85,7 @@ def running_helpers(directory: ClusterDirectory) -> list[ProcessIdentity]:
 
 def running_supervisor(directory: ClusterDirectory) -> ProcessIdentity | None:
     """Return the running supervisor process, or None."""
-    return lock_holder(directory.lock_file)
+    return lock_holder(directory.supervisor_lock_path)
 
 
 def is_up(directory: ClusterDirectory, config: ClusterConfig) -> bool:
@@ -97,7 +97,7 @@ def is_up(directory: ClusterDirectory, config: ClusterConfig) -> bool:
     )
 
 
-def in_other_namespace(directory: ClusterDirectory, config: ClusterConfig) -> list[str]:
+def processes_in_other_namespace(directory: ClusterDirectory, config: ClusterConfig) -> list[str]:
     """Return the names of running processes that are invisible here because they are in another PID
     namespace.
     """
@@ -106,15 +106,18 @@ def in_other_namespace(directory: ClusterDirectory, config: ClusterConfig) -> li
         "relay": directory.relay_pid_file,
         "metrics": directory.metrics_pid_file,
     }
-    records |= {plan.name: directory.node_file(plan) for plan in config.nodes}
+    records |= {plan.name: directory.node_record_file(plan) for plan in config.nodes}
     return [name for name, path in records.items() if lock_holder(path) is None and is_locked(path)]
 
 
-def with_deleted_records(directory: ClusterDirectory) -> dict[str, ProcessIdentity]:
+def processes_with_deleted_records(directory: ClusterDirectory) -> dict[str, ProcessIdentity]:
     """Return the running processes whose records were deleted from this directory, by record name."""
     prefix, suffix = f"{directory.path.resolve()}/", " (deleted)"
     helpers = (directory.relay_pid_file, directory.metrics_pid_file)
-    records = (*(path.name for path in (directory.lock_file, directory.bus_pid_file, *helpers)), "/node.json")
+    records = (
+        *(path.name for path in (directory.supervisor_lock_path, directory.bus_pid_file, *helpers)),
+        "/node.json",
+    )
     found: dict[str, ProcessIdentity] = {}
     for process in Path("/proc").glob("[0-9]*"):
         for file in _open_files(process):

@@ -16,7 +16,7 @@ def change_lock(directory: ClusterDirectory, on_wait: Callable[[], None]) -> Ite
 
     Raises `OSError` if the lock file cannot be created.
     """
-    lock = FileLock(directory.change_lock_file)
+    lock = FileLock(directory.change_lock_path)
     if not lock.acquire():
         on_wait()
         while not lock.acquire():

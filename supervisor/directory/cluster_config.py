@@ -13,14 +13,14 @@ from pycluster.runtime.bind import main_host, parse_bind
 from pycluster.runtime.logs import LogFormat
 from pycluster.runtime.own_tls_files import FOLDER_NAME, files_in
 from pycluster.runtime.user_lines import USER_SETTING_PREFIX, USERS, with_rules
-from pycluster.supervisor.directory.config_format import FORMAT
+from pycluster.supervisor.directory.config_format import CONFIG_FORMAT_VERSION
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.settings.memcached_ports import MemcachedPort
 from pycluster.supervisor.settings.settings import (
-    STOP_WRITES,
+    STOP_WRITES_SETTING,
     hash_passwords,
     merge_partial_settings,
-    saving_defaults,
+    snapshot_defaults,
 )
 from pycluster.supervisor.settings.users import with_users
 from pycluster.supervisor.wording import join_truncated
@@ -51,7 +51,7 @@ def _cluster_wide_values(common: Mapping[str, Any]) -> dict[str, ClusterWideValu
     }
 
 
-def _names(names: Iterable[str]) -> tuple[str, ...]:
+def _to_name_tuple(names: Iterable[str]) -> tuple[str, ...]:
     return tuple(names)
 
 
@@ -131,16 +131,16 @@ class ClusterConfig:
     port_settings: dict[int, dict[str, str]] = attrs.field(factory=dict, converter=settings_by_port)
     common: dict[str, ClusterWideValue] = attrs.field(factory=dict, converter=_cluster_wide_values)
     makes_certificates: bool = False
-    tls_names: tuple[str, ...] = attrs.field(default=(), converter=_names)
+    tls_names: tuple[str, ...] = attrs.field(default=(), converter=_to_name_tuple)
     supervisor_pid: int | None = attrs.field(default=None, eq=False)
 
     @cached_property
     def settings(self) -> dict[str, str]:
         """The effective settings of this host's nodes, excluding per-node values."""
         settings = dict(self.given)
-        if "save" in self.common and STOP_WRITES in self.defaulted:
+        if "save" in self.common and STOP_WRITES_SETTING in self.defaulted:
             # Same rule as in `with_settings`.
-            settings[STOP_WRITES] = "yes"
+            settings[STOP_WRITES_SETTING] = "yes"
         rules: dict[str, str] = {}
         for name, each in self.common.items():
             if name.startswith(USER_SETTING_PREFIX):
@@ -172,7 +172,7 @@ class ClusterConfig:
         Raises:
             PlanError: `nodes` is not a multiple of `1 + replicas`.
         """
-        defaults = saving_defaults(settings)
+        defaults = snapshot_defaults(settings)
         ids = [clock.new_node_id() for _ in range(nodes)]
         roles = assign_roles(nodes, replicas)
         plans = (
@@ -306,9 +306,9 @@ class ClusterConfig:
         """Return a copy with these settings merged in. Explicit TLS files replace a generated certificate."""
         if self.makes_certificates and "tls-cert-file" in up_options:
             return self._without_own_certificate().with_settings(up_options)
-        if "save" in up_options and STOP_WRITES in self.defaulted:
+        if "save" in up_options and STOP_WRITES_SETTING in self.defaulted:
             # Setting `save` explicitly also enables Redis's default of rejecting writes after a failed save.
-            up_options = {STOP_WRITES: "yes", **up_options}
+            up_options = {STOP_WRITES_SETTING: "yes", **up_options}
         up_options = merge_partial_settings(self.given, with_users(self.given, up_options))
         defaulted = tuple(name for name in self.defaulted if name not in up_options)
         cache = "" if "maxmemory" in up_options else self.cache
@@ -341,7 +341,7 @@ class ClusterConfig:
             tls_names=(),
         )
 
-    def in_folder(self, folder: Path) -> Self:
+    def with_tls_directory(self, folder: Path) -> Self:
         """Return a copy whose generated TLS file paths point into the cluster directory `folder`."""
         if not self.makes_certificates:
             return self
@@ -359,7 +359,7 @@ class ClusterConfig:
         names = (self.public_host, *bind_hosts, self.console_bind, *announced, *self.tls_names)
         return tuple(dict.fromkeys(name for name in names if name))
 
-    def with_cluster_wide(self, common: "ClusterSettings") -> Self:
+    def with_cluster_wide_settings(self, common: "ClusterSettings") -> Self:
         """Return a copy with the cluster-wide settings from the cluster map."""
         entries = common.entries
         return self.with_cluster_wide_values(
@@ -367,7 +367,7 @@ class ClusterConfig:
         )
 
     def with_cluster_wide_values(self, common: Mapping[str, ClusterWideValue]) -> Self:
-        """Like `with_cluster_wide`, but takes the settings in the form stored in `cluster.json`."""
+        """Like `with_cluster_wide_settings`, but takes the settings in the form stored in `cluster.json`."""
         return attrs.evolve(self, common=common)
 
     def with_cluster_wide_change(self, given: Mapping[str, str], unset: Collection[str] = ()) -> Self:
@@ -376,7 +376,7 @@ class ClusterConfig:
         new = {name: ClusterWideValue(value=value, version=0) for name, value in given.items()}
         return self.with_cluster_wide_values(remaining | new)
 
-    def with_cache(self, cache: str, *, keeps_policy: bool = False) -> Self:
+    def with_cache_budget(self, cache: str, *, keeps_policy: bool = False) -> Self:
         """Return a copy whose nodes share the memory budget `cache`, replacing `maxmemory`. "0" removes the
         budget.
 
@@ -398,23 +398,23 @@ class ClusterConfig:
         return attrs.evolve(self, port_settings=ports)
 
     @property
-    def saves_on_stop(self) -> bool:
+    def saves_on_shutdown(self) -> bool:
         """True if nodes save a snapshot on shutdown, which they do if save points are configured."""
         return bool(self.settings.get("save", "").strip())
 
     @property
     def has_persistence(self) -> bool:
         """True if nodes persist their data and load it before serving."""
-        return self.saves_on_stop or self.settings.get("appendonly") == "yes"
+        return self.saves_on_shutdown or self.settings.get("appendonly") == "yes"
 
     @property
-    def has_legacy_no_persistence(self) -> bool:
+    def is_persistence_implicitly_off(self) -> bool:
         """True if persistence is off although the user did not disable it, which was the default in older
         versions.
         """
         return "save" not in self.settings and not self.has_persistence
 
-    def node(self, name: str) -> NodePlan:
+    def find_node(self, name: str) -> NodePlan:
         """Find a node by port, address, id or id prefix.
 
         Raises:
@@ -441,7 +441,7 @@ def to_plain(config: ClusterConfig) -> dict[str, Any]:
     fields = attrs.asdict(config)
     fields["settings"] = fields.pop("given")
     del fields["supervisor_pid"]
-    return {"format": FORMAT, **_without_defaults(fields, *_OPTIONAL_FIELDS), "nodes": nodes}
+    return {"format": CONFIG_FORMAT_VERSION, **_without_defaults(fields, *_OPTIONAL_FIELDS), "nodes": nodes}
 
 
 _OPTIONAL_FIELDS = (
@@ -473,8 +473,8 @@ def from_plain(fields: Any) -> ClusterConfig:
     """Parse the contents of `cluster.json`. Raises `ValueError`, `KeyError` or `TypeError` if they are
     invalid for this version.
     """
-    if not isinstance(fields, dict) or fields.pop("format", None) != FORMAT:
-        raise ValueError(f"expected format {FORMAT}")
+    if not isinstance(fields, dict) or fields.pop("format", None) != CONFIG_FORMAT_VERSION:
+        raise ValueError(f"expected format {CONFIG_FORMAT_VERSION}")
     if unknown := sorted(fields.keys() - {field.alias for field in attrs.fields(ClusterConfig)}):
         # Fields with default values are omitted, so an unknown field is one that the cluster depends on.
         raise ValueError(f"it contains {join_truncated(unknown)}, which requires a newer version")
@@ -484,6 +484,6 @@ def from_plain(fields: Any) -> ClusterConfig:
         nodes=nodes,
         defaulted=defaulted,
         relayed_ports=relayed_ports,
-        memcached_ports=MemcachedPort.read_all(fields.pop("memcached_ports", ())) or (),
+        memcached_ports=MemcachedPort.deserialize_all(fields.pop("memcached_ports", ())) or (),
         **fields,
     )

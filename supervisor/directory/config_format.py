@@ -1,3 +1,3 @@
 """The format version of `cluster.json`, for processes that report it without reading the file."""
 
-FORMAT = 1
+CONFIG_FORMAT_VERSION = 1

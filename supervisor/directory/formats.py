@@ -5,19 +5,19 @@ from typing import Any
 from pycluster.files.state_format import FORMAT_VERSION
 from pycluster.node.file_names import RESTART_FILE_NAME
 from pycluster.runtime.release import VERSION
-from pycluster.supervisor.directory.config_format import FORMAT
+from pycluster.supervisor.directory.config_format import CONFIG_FORMAT_VERSION
 
-DUMP_VERSION = 80
+RDB_VERSION = 80
 """The highest RDB version that nodes write. Must match the engine's `rdb/opcode.rs`."""
-FORMATS = {
-    "cluster.json": FORMAT,
+FORMAT_VERSION_BY_FILE = {
+    "cluster.json": CONFIG_FORMAT_VERSION,
     "bus.state": FORMAT_VERSION,
-    "dump.rdb": DUMP_VERSION,
-    RESTART_FILE_NAME: DUMP_VERSION,
+    "dump.rdb": RDB_VERSION,
+    RESTART_FILE_NAME: RDB_VERSION,
 }
 """The format version written for each file. This version and all earlier ones can be read."""
 
 
 def release_record() -> dict[str, Any]:
     """Return the version fields for a pid record."""
-    return {"version": VERSION, "formats": FORMATS}
+    return {"version": VERSION, "formats": FORMAT_VERSION_BY_FILE}

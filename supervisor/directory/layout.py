@@ -63,7 +63,7 @@ _PRIVATE_FILES = (
 )
 
 
-def _absolute(path: Path) -> Path:
+def _absolute_path(path: Path) -> Path:
     return path.absolute()
 
 
@@ -71,24 +71,24 @@ def _absolute(path: Path) -> Path:
 class ClusterDirectory:
     """The paths of a cluster's files, and methods to read and write `cluster.json`."""
 
-    path: Path = attrs.field(converter=_absolute)
+    path: Path = attrs.field(converter=_absolute_path)
 
     @property
     def config_file(self) -> Path:
         return self.path / "cluster.json"
 
     @property
-    def lock_file(self) -> Path:
+    def supervisor_lock_path(self) -> Path:
         """Locked by the running supervisor; contains its pid."""
         return self.path / "supervisor.lock"
 
     @property
-    def rolling_restart_lock_file(self) -> Path:
+    def rolling_restart_lock_path(self) -> Path:
         """Locked by `restart --rolling` while it restarts this host's processes; contains its pid."""
         return self.path / "rolling.lock"
 
     @property
-    def change_lock_file(self) -> Path:
+    def change_lock_path(self) -> Path:
         """Locked by an `up` while it changes the cluster."""
         return self.path / "change.lock"
 
@@ -139,7 +139,7 @@ class ClusterDirectory:
         return self.path / "bus.log"
 
     @property
-    def certificates(self) -> Path:
+    def certificate_dir(self) -> Path:
         """The folder of this host's generated TLS certificate."""
         return self.path / FOLDER_NAME
 
@@ -151,14 +151,14 @@ class ClusterDirectory:
         """Return the node's data directory."""
         return self.path / "nodes" / plan.name
 
-    def node_file(self, plan: NodePlan) -> Path:
+    def node_record_file(self, plan: NodePlan) -> Path:
         """Return the path of the record that holds the node's id and its current process."""
         return self.node_directory(plan) / NODE_RECORD_FILE_NAME
 
     def node_log(self, plan: NodePlan) -> Path:
         return self.node_directory(plan) / "node.log"
 
-    def load(self) -> ClusterConfig | None:
+    def load_config(self) -> ClusterConfig | None:
         """Read `cluster.json`. Return None if the directory contains no cluster yet.
 
         Raises:
@@ -172,12 +172,12 @@ class ClusterDirectory:
         except OSError as exc:
             raise file_error(f"cannot read {self.config_file}", exc) from exc
         try:
-            config = from_plain(json.loads(text)).in_folder(self.path)
+            config = from_plain(json.loads(text)).with_tls_directory(self.path)
         except (ValueError, KeyError, TypeError) as exc:
             raise InputError(
                 f"{self.config_file} is not a valid cluster config for this version ({exc})"
             ) from exc
-        supervisor = lock_holder(self.lock_file)
+        supervisor = lock_holder(self.supervisor_lock_path)
         return attrs.evolve(config, supervisor_pid=supervisor.pid if supervisor else None)
 
     def check_empty(self) -> None:
@@ -197,7 +197,7 @@ class ClusterDirectory:
                     "choose another with --dir"
                 )
 
-    def make(self) -> None:
+    def make_directory(self) -> None:
         """Create the directory if necessary, accessible only to this user, as it holds the secret and the
         sockets.
 
@@ -217,17 +217,17 @@ class ClusterDirectory:
         except OSError as exc:
             raise file_error(f"cannot create {self.path}", exc) from exc
 
-    def create(self, config: ClusterConfig) -> None:
-        """Write a new cluster's files into the directory created by `make`, with `cluster.json` last.
+    def create_cluster_files(self, config: ClusterConfig) -> None:
+        """Write a new cluster's files into the directory created by `make_directory`, with `cluster.json` last.
 
         Raises:
             InputError: the directory contains other files.
             SupervisorError: the files cannot be written.
         """
         self.check_empty()
-        self.write(config)
+        self.write_config(config)
 
-    def write(self, config: ClusterConfig) -> None:
+    def write_config(self, config: ClusterConfig) -> None:
         """Create the folders of new nodes, then write `cluster.json`. The caller must hold the lock.
 
         Raises:
@@ -247,7 +247,7 @@ class ClusterDirectory:
             raise file_error(f"cannot write to {self.path}", exc) from exc
 
     def check_writable(self, config: ClusterConfig) -> None:
-        """Raise `SupervisorError` if `write` would fail, for example on a full disk. Changes nothing."""
+        """Raise `SupervisorError` if `write_config` would fail, for example on a full disk. Changes nothing."""
         test_file = self.path / f".trial-{clock.new_node_id()}"
         try:
             write_atomically(test_file, " " * len(json.dumps(to_plain(config), indent=2)), mode=0o600)
@@ -255,7 +255,7 @@ class ClusterDirectory:
         except OSError as exc:
             raise file_error(f"cannot write to {self.path}", exc) from exc
 
-    def remove_empty_folders(self, plans: Iterable[NodePlan]) -> None:
+    def remove_empty_node_dirs(self, plans: Iterable[NodePlan]) -> None:
         """Remove the folders of nodes that never started."""
         for plan in plans:
             # A folder that already existed may contain files.

@@ -12,7 +12,7 @@ def member_display_name(member: MemberRecord, config: ClusterConfig) -> str:
 
 
 def find_member(name: str, config: ClusterConfig, cluster_map: ClusterMap) -> MemberRecord:
-    """Find a local node like `ClusterConfig.node`, or a remote node by `HOST:PORT`.
+    """Find a local node like `ClusterConfig.find_node`, or a remote node by `HOST:PORT`.
 
     Raises:
         InputError: the node does not exist or is being removed.
@@ -20,7 +20,7 @@ def find_member(name: str, config: ClusterConfig, cluster_map: ClusterMap) -> Me
     for member in cluster_map.members:
         if name == f"{member.host}:{member.port}":
             return member
-    plan = config.node(name)
+    plan = config.find_node(name)
     if plan.is_leaving or plan.node_id not in cluster_map.members_by_id:
         raise InputError(f"node {plan.name} is being removed from the cluster")
     return cluster_map.members_by_id[plan.node_id]

@@ -7,15 +7,15 @@ from collections.abc import Mapping
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.settings.memory import (
-    CACHE_POLICY,
-    MEMCACHED_SIZE,
+    CACHE_POLICY_DEFAULT,
+    MEMCACHED_MAXMEMORY_DEFAULT,
     SHARE_BYTES_MIN,
     cache_bytes,
     parse_size,
 )
-from pycluster.supervisor.settings.settings import STOP_WRITES
+from pycluster.supervisor.settings.settings import STOP_WRITES_SETTING
 
-POLICY = "maxmemory-policy"
+POLICY_SETTING = "maxmemory-policy"
 NOEVICTION = "noeviction"
 _MIB = 1 << 20
 
@@ -31,19 +31,21 @@ def effective_settings(config: ClusterConfig, plan: NodePlan) -> dict[str, str]:
     settings = dict(config.settings)
     if plan.plain_port in config.memcached_only_ports:
         settings.pop("eviction-protect", None)
-        settings["maxmemory"] = maxmemory_share(config) if config.cache else MEMCACHED_SIZE
-        settings |= {POLICY: CACHE_POLICY, STOP_WRITES: "no"}
+        settings["maxmemory"] = maxmemory_share(config) if config.cache else MEMCACHED_MAXMEMORY_DEFAULT
+        settings |= {POLICY_SETTING: CACHE_POLICY_DEFAULT, STOP_WRITES_SETTING: "no"}
     elif config.cache:
         if "maxmemory" not in config.common:
             settings["maxmemory"] = maxmemory_share(config)
-        settings[POLICY] = NOEVICTION if plan.plain_port else settings.get(POLICY, CACHE_POLICY)
+        settings[POLICY_SETTING] = (
+            NOEVICTION if plan.plain_port else settings.get(POLICY_SETTING, CACHE_POLICY_DEFAULT)
+        )
     return {**settings, **port_overrides(config, plan)}
 
 
 def eviction_policy(config: ClusterConfig, plain_port: int) -> str:
     """Return the eviction policy of a plain port's nodes, or of the sharded nodes if `plain_port` is 0."""
     plan = NodePlan(node_id="", port=0, plain_port=plain_port)
-    return effective_settings(config, plan).get(POLICY, NOEVICTION).lower()
+    return effective_settings(config, plan).get(POLICY_SETTING, NOEVICTION).lower()
 
 
 def port_overrides(config: ClusterConfig, plan: NodePlan) -> Mapping[str, str]:
@@ -53,17 +55,17 @@ def port_overrides(config: ClusterConfig, plan: NodePlan) -> Mapping[str, str]:
 
 def maxmemory_share(config: ClusterConfig) -> str:
     """Return the `maxmemory` value that `--cache` assigns to each node without an override."""
-    return f"{max(share_bytes(config), SHARE_BYTES_MIN) // _MIB}mb"
+    return f"{max(maxmemory_share_bytes(config), SHARE_BYTES_MIN) // _MIB}mb"
 
 
-def share_bytes(config: ClusterConfig) -> int:
+def maxmemory_share_bytes(config: ClusterConfig) -> int:
     """Return the bytes of the `--cache` budget left for each node without a `maxmemory` override."""
     overrides = [port_overrides(config, plan).get("maxmemory") for plan in config.active_nodes]
     reserved = sum(parse_size(maxmemory) for maxmemory in overrides if maxmemory)
     return (cache_bytes(config.cache, config.supervisor_pid) - reserved) // max(overrides.count(None), 1)
 
 
-def describe_share(before: ClusterConfig, after: ClusterConfig) -> list[str]:
+def describe_share_change(before: ClusterConfig, after: ClusterConfig) -> list[str]:
     """Return a message if the per-node share of `--cache` has changed."""
     old, new = (
         maxmemory_share(each) if each.cache and "maxmemory" not in each.common else ""
@@ -76,7 +78,7 @@ def describe_share(before: ClusterConfig, after: ClusterConfig) -> list[str]:
     return [f"each node's share of the cache is now {new}{f' (was {old})' if old else ''}"]
 
 
-def describe_exceptions(config: ClusterConfig, given: Mapping[str, str]) -> list[str]:
+def describe_override_conflicts(config: ClusterConfig, given: Mapping[str, str]) -> list[str]:
     """Describe the local options that new cluster-wide settings override, and the ports that keep another
     value.
     """
@@ -95,9 +97,9 @@ def describe_exceptions(config: ClusterConfig, given: Mapping[str, str]) -> list
     return lines
 
 
-def check_share(config: ClusterConfig) -> None:
+def check_maxmemory_share(config: ClusterConfig) -> None:
     """Raise `InputError` if `--cache` leaves too little memory per node."""
-    if config.cache and (share := share_bytes(config)) < SHARE_BYTES_MIN:
+    if config.cache and (share := maxmemory_share_bytes(config)) < SHARE_BYTES_MIN:
         has_overrides = any(port_overrides(config, plan).get("maxmemory") for plan in config.active_nodes)
         hint = "; per-port maxmemory settings count against this budget" if has_overrides else ""
         if config.cache.isdecimal():

@@ -32,7 +32,7 @@ def open_cluster(path: Path) -> "tuple[ClusterDirectory, ClusterConfig]":
 
     directory = ClusterDirectory(path)
     wait_for_new_supervisor(directory)
-    config = directory.load()
+    config = directory.load_config()
     if config is None:
         raise InputError(
             f"there is no cluster in {directory.path}; pass its directory with --dir, or create one "

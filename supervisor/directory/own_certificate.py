@@ -18,9 +18,9 @@ def ensure_certificate(directory: ClusterDirectory, config: ClusterConfig) -> No
     from pycluster.runtime.own_certificate import OwnCertificate
 
     certificate = OwnCertificate(
-        folder=directory.certificates, secret=config.bus_secret, names=config.certificate_names
+        folder=directory.certificate_dir, secret=config.bus_secret, names=config.certificate_names
     )
     try:
         certificate.refresh(clock.unix_ms())
     except OSError as exc:
-        raise file_error(f"cannot write to {directory.certificates}", exc) from exc
+        raise file_error(f"cannot write to {directory.certificate_dir}", exc) from exc

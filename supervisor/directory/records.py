@@ -11,7 +11,7 @@ from pycluster.runtime.processes import ProcessIdentity
 
 # After this many failed attempts, the lock is really held and not just being probed.
 LOCK_ATTEMPTS_MAX = 20
-LOCK_INTERVAL_S = 0.005
+LOCK_RETRY_DELAY_S = 0.005
 
 
 class FileLock:
@@ -25,13 +25,13 @@ class FileLock:
         """Acquire the lock. Return False if another process holds it. Raises `OSError`."""
         descriptor = os.open(self.path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         for _ in range(LOCK_ATTEMPTS_MAX):
-            if _lock(descriptor, fcntl.LOCK_EX):
+            if _try_lock(descriptor, fcntl.LOCK_EX):
                 # Discard the stale record of a killed process.
                 os.ftruncate(descriptor, 0)
                 self._descriptor = descriptor
                 return True
             # A process that only checks the lock (`is_locked`) releases it at once.
-            time.sleep(LOCK_INTERVAL_S)
+            time.sleep(LOCK_RETRY_DELAY_S)
         os.close(descriptor)
         return False
 
@@ -66,12 +66,12 @@ def is_locked(path: Path) -> bool:
     except FileNotFoundError:
         return False
     try:
-        return not _lock(descriptor, fcntl.LOCK_SH)
+        return not _try_lock(descriptor, fcntl.LOCK_SH)
     finally:
         os.close(descriptor)
 
 
-def _lock(descriptor: int, kind: int) -> bool:
+def _try_lock(descriptor: int, kind: int) -> bool:
     try:
         fcntl.flock(descriptor, kind | fcntl.LOCK_NB)
     except BlockingIOError:

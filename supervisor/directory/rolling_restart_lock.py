@@ -38,7 +38,7 @@ class RollingRestartLock:
 @contextlib.contextmanager
 def rolling_restart_lock(directory: ClusterDirectory) -> Iterator[RollingRestartLock]:
     """Hold the rolling restart lock in a context. Raises `SupervisorError` if another process holds it."""
-    lock = FileLock(directory.rolling_restart_lock_file)
+    lock = FileLock(directory.rolling_restart_lock_path)
     if not lock.acquire():
         pid = read_record(lock.path).get("pid")
         pid_note = f" (pid {pid})" if pid else ""
@@ -52,6 +52,6 @@ def rolling_restart_lock(directory: ClusterDirectory) -> Iterator[RollingRestart
 
 def wait_for_new_supervisor(directory: ClusterDirectory) -> None:
     """Block while the supervisor is being replaced, for at most `WAIT_S_MAX`."""
-    path, deadline_s = directory.rolling_restart_lock_file, time.monotonic() + WAIT_S_MAX
+    path, deadline_s = directory.rolling_restart_lock_path, time.monotonic() + WAIT_S_MAX
     while read_record(path).get("replaces_supervisor") and is_locked(path) and time.monotonic() < deadline_s:
         time.sleep(POLL_INTERVAL_S)

@@ -14,12 +14,12 @@ from pycluster.supervisor.metrics.exposition import MetricsPage, format_labels
 from pycluster.supervisor.stats.collector import Sample
 from pycluster.supervisor.stats.node_stats import NodeStats
 
-REASONS = ("exited", "handed over", "hung", "not heard", "stopped", "unreachable")
+FAILOVER_REASONS = ("exited", "handed over", "hung", "not heard", "stopped", "unreachable")
 """The reasons for a failover. Each counter is exported from 0, because Prometheus sees no increase in a
 series that first appears at 1.
 """
-WAITS_MAX = 100
-WAIT_CHARS_MAX = 200
+UNAVAILABLE_SHARDS_MAX = 100
+LABEL_LENGTH_MAX = 200
 
 
 @attrs.define
@@ -27,12 +27,14 @@ class FailoverCounters:
     """Counts the primary changes that this host performed. Each host records only its own."""
 
     _tail: Tail
-    _counts: Counter[str] = attrs.field(factory=lambda: Counter(dict.fromkeys(REASONS, 0)), init=False)
+    _counts: Counter[str] = attrs.field(
+        factory=lambda: Counter(dict.fromkeys(FAILOVER_REASONS, 0)), init=False
+    )
     _lost_bytes: int = attrs.field(default=0, init=False)
     _last_unix_ms: int = attrs.field(default=0, init=False)
 
     @classmethod
-    def of(cls, directory: ClusterDirectory) -> "FailoverCounters":
+    def from_directory(cls, directory: ClusterDirectory) -> "FailoverCounters":
         """Create the counters for a cluster, initialized from its history file."""
         path = directory.path / HISTORY_FILE_NAME
         # Start tailing before reading the history, so that a concurrent entry is counted twice rather than
@@ -40,12 +42,12 @@ class FailoverCounters:
         tail = Tail(HISTORY_FILE_NAME, path)
         tail.last_lines(0)
         failovers = cls(tail)
-        failovers._count(read_history(path))
+        failovers._count_failovers(read_history(path))
         return failovers
 
     def add_to(self, page: MetricsPage) -> None:
         """Add the current failover counters to `page`."""
-        self._count(parse_failover_records(self._tail.new_lines()))
+        self._count_failovers(parse_failover_records(self._tail.new_lines()))
         name, help_text = "pycluster_failovers_total", "Primary changes performed by this host, by reason"
         for reason, count in sorted(self._counts.items()):
             page.add(name, "counter", help_text, count, format_labels(reason=reason))
@@ -57,7 +59,7 @@ class FailoverCounters:
         )
         page.add(name, "gauge", help_text, self._last_unix_ms / 1_000)
 
-    def _count(self, records: list[FailoverRecord]) -> None:
+    def _count_failovers(self, records: list[FailoverRecord]) -> None:
         for each in records:
             if each.before is None or each.reason == "started":
                 continue
@@ -66,7 +68,7 @@ class FailoverCounters:
             self._last_unix_ms = max(self._last_unix_ms, each.unix_ms)
 
 
-def add_cluster(page: MetricsPage, gathered: Sample[NodeStats]) -> None:
+def add_cluster_metrics(page: MetricsPage, gathered: Sample[NodeStats]) -> None:
     """Add the metrics that come from the bus."""
     config, bus = gathered.config, gathered.bus
     info_labels = format_labels(cluster_id=config.cluster_id, version=VERSION)
@@ -79,15 +81,15 @@ def add_cluster(page: MetricsPage, gathered: Sample[NodeStats]) -> None:
     primaries = {each.record.shard_id: each.record for each in bus.nodes if each.record.role is Role.PRIMARY}
     for each in bus.nodes:
         if each.record.node_id in local_ids:
-            _add_member(page, each.record, primaries.get(each.record.shard_id))
+            _add_member_metrics(page, each.record, primaries.get(each.record.shard_id))
     name, help_text = (
         "pycluster_waits",
         "Slots or ports that are unavailable for writes, and what they are waiting for",
     )
-    for wait in bus.waits[:WAITS_MAX]:
+    for wait in bus.waits[:UNAVAILABLE_SHARDS_MAX]:
         data = f"port {wait.plain_port}" if wait.plain_port else " ".join(map(str, wait.slots))
         if data:
-            labels = format_labels(data=data[:WAIT_CHARS_MAX], waits_for=wait.waits_for[:WAIT_CHARS_MAX])
+            labels = format_labels(data=data[:LABEL_LENGTH_MAX], waits_for=wait.waits_for[:LABEL_LENGTH_MAX])
             page.add(name, "gauge", help_text, 1, labels)
     name, help_text = "pycluster_replication_stalls", "Writable shards with running replicas out of sync"
     page.add(name, "gauge", help_text, len(bus.stalls))
@@ -100,7 +102,7 @@ def instance_label(host: str, port: int) -> str:
     return f"{socket.gethostname() if host in WILDCARD_HOSTS else host}:{port}"
 
 
-def _add_member(page: MetricsPage, node: NodeRecord, primary: NodeRecord | None) -> None:
+def _add_member_metrics(page: MetricsPage, node: NodeRecord, primary: NodeRecord | None) -> None:
     instance = format_labels(instance=instance_label(node.host, node.port))
     primary_label = instance_label(primary.host, primary.port) if primary and primary is not node else ""
     shard = f"port {node.plain_port}" if node.plain_port else node.shard_id

@@ -2,10 +2,10 @@
 
 import re
 
-_SPECIAL = re.compile(r'[\\"\n]')
+_SPECIAL_CHAR_PATTERN = re.compile(r'[\\"\n]')
 _ESCAPES = {"\\": r"\\", '"': r"\"", "\n": r"\n"}
-_NAME = re.compile(r"[a-zA-Z_]\w*", re.ASCII)
-_NUMBER = re.compile(r"-?\d{1,20}(\.\d+)?([eE][-+]?\d{1,2})?", re.ASCII)
+_METRIC_NAME_PATTERN = re.compile(r"[a-zA-Z_]\w*", re.ASCII)
+_NUMBER_PATTERN = re.compile(r"-?\d{1,20}(\.\d+)?([eE][-+]?\d{1,2})?", re.ASCII)
 
 CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 
@@ -17,12 +17,12 @@ def format_labels(**labels: str) -> str:
 
 def escape(value: str) -> str:
     """Escape a label value."""
-    return _SPECIAL.sub(lambda found: _ESCAPES[found[0]], value)
+    return _SPECIAL_CHAR_PATTERN.sub(lambda found: _ESCAPES[found[0]], value)
 
 
 def is_number(text: str) -> bool:
     """True if `text` is a valid Prometheus sample value."""
-    return _NUMBER.fullmatch(text) is not None
+    return _NUMBER_PATTERN.fullmatch(text) is not None
 
 
 class MetricsPage:
@@ -31,7 +31,7 @@ class MetricsPage:
     def __init__(self) -> None:
         self._metrics: dict[str, list[str]] = {}
 
-    def metric(self, name: str, kind: str, help_text: str) -> list[str]:
+    def metric_lines(self, name: str, kind: str, help_text: str) -> list[str]:
         """Return a metric's list of lines, to append samples to. `kind` is its type, such as `counter` or
         `gauge`.
         """
@@ -44,9 +44,9 @@ class MetricsPage:
         """Add a sample. It is skipped if `name` is invalid or `value` is not numeric."""
         if isinstance(value, str) and not is_number(value):
             return
-        if name not in self._metrics and not _NAME.fullmatch(name):
+        if name not in self._metrics and not _METRIC_NAME_PATTERN.fullmatch(name):
             return
-        self.metric(name, kind, help_text).append(
+        self.metric_lines(name, kind, help_text).append(
             f"{name}{{{labels}}} {value}" if labels else f"{name} {value}"
         )
 

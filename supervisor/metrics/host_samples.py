@@ -7,7 +7,7 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.metrics.exposition import MetricsPage, format_labels
 
 
-def add_hosts(page: MetricsPage, directory: ClusterDirectory) -> None:
+def add_host_metrics(page: MetricsPage, directory: ClusterDirectory) -> None:
     """Add whether this host has a quorum, and the state of every host and witness in the cluster map.
 
     Raises:

@@ -16,18 +16,18 @@ ERRORS_MAX = 50
 DATABASES_MAX = 100
 REPLICAS_MAX = 100
 
-BOUNDS_US = tuple(((1 << bits) + (1 << (bits - 7)) - 1) // 1_000 for bits in range(10, 31))
+BUCKET_BOUNDS_US = tuple(((1 << bits) + (1 << (bits - 7)) - 1) // 1_000 for bits in range(10, 31))
 """The bucket bounds of LATENCY HISTOGRAM, up to one second. The command omits empty buckets, but Prometheus
 queries need a stable set.
 """
 
 _STATUS_VALUES = {"ok": "1", "true": "1", "err": "0", "fail": "0", "false": "0"}
-_FIELDS = {
+_METRIC_BY_INFO_FIELD = {
     **{field: (f"redis_{name}", "gauge", f"The INFO field {field}") for field, name in GAUGES.items()},
     **{field: (f"redis_{name}", "counter", f"The INFO field {field}") for field, name in COUNTERS.items()},
 }
-_LIMITS = ("io-threads", "maxclients", "maxmemory", "repl-backlog-size")
-_IDENTITY = (
+_LIMIT_SETTINGS = ("io-threads", "maxclients", "maxmemory", "repl-backlog-size")
+_IDENTITY_FIELDS = (
     "role",
     "redis_version",
     "redis_build_id",
@@ -42,7 +42,7 @@ _IDENTITY = (
 )
 
 
-def add_node(page: MetricsPage, stats: NodeStats, instance: str) -> list[str]:
+def add_node_metrics(page: MetricsPage, stats: NodeStats, instance: str) -> list[str]:
     """Add all metrics of a node, labelled with `instance`.
 
     Returns:
@@ -50,13 +50,13 @@ def add_node(page: MetricsPage, stats: NodeStats, instance: str) -> list[str]:
     """
     node = format_labels(instance=instance)
     groups = (
-        partial(_add_fields, page, stats.info),
+        partial(_add_info_fields, page, stats.info),
         partial(_add_identity, page, stats.info),
         partial(_add_replication, page, stats.info),
         partial(_add_databases, page, stats.info),
         partial(_add_commands, page, stats),
         partial(_add_errors, page, stats.info),
-        partial(_add_logs, page, stats),
+        partial(_add_slowlog_and_latency, page, stats),
         partial(_add_limits, page, stats.limits),
         partial(_add_cluster, page, stats),
     )
@@ -87,10 +87,10 @@ def _add_cluster(page: MetricsPage, stats: NodeStats, node: str) -> None:
 @lru_cache(maxsize=1_000)
 def _line_prefixes(node: str) -> dict[str, tuple[tuple[str, str, str], str]]:
     """Map each INFO field to its metric and to this node's sample line up to the value."""
-    return {field: (metric, f"{metric[0]}{{{node}}} ") for field, metric in _FIELDS.items()}
+    return {field: (metric, f"{metric[0]}{{{node}}} ") for field, metric in _METRIC_BY_INFO_FIELD.items()}
 
 
-def _add_fields(page: MetricsPage, info: Mapping[str, str], node: str) -> None:
+def _add_info_fields(page: MetricsPage, info: Mapping[str, str], node: str) -> None:
     """Add the INFO fields that map directly to one sample each."""
     known = _line_prefixes(node)
     for field, value in info.items():
@@ -98,7 +98,7 @@ def _add_fields(page: MetricsPage, info: Mapping[str, str], node: str) -> None:
             metric, prefix = known[field]
             value = _STATUS_VALUES.get(value, value)
             if is_number(value):
-                page.metric(*metric).append(prefix + value)
+                page.metric_lines(*metric).append(prefix + value)
         elif field.startswith("cluster_"):
             page.add(
                 f"redis_{field}", "gauge", f"The INFO field {field}", _STATUS_VALUES.get(value, value), node
@@ -116,7 +116,7 @@ def _add_fields(page: MetricsPage, info: Mapping[str, str], node: str) -> None:
 
 
 def _add_identity(page: MetricsPage, info: Mapping[str, str], node: str) -> None:
-    labels = format_labels(**{name: info[name] for name in _IDENTITY if name in info})
+    labels = format_labels(**{name: info[name] for name in _IDENTITY_FIELDS if name in info})
     page.add("redis_instance_info", "gauge", "Version, role and identity of the node", 1, f"{node},{labels}")
     if info.get("role") == "slave":
         sample_labels = format_labels(
@@ -216,12 +216,14 @@ def _add_commands(page: MetricsPage, stats: NodeStats, node: str) -> None:
             key=lambda command: int(_parse_pairs(command_stats[command])["calls"]),
         )
         command_stats = {command: command_stats[command] for command in most_called}
-    metrics = [page.metric(*each) for each in _COMMAND_METRICS]
+    metrics = [page.metric_lines(*each) for each in _COMMAND_METRICS]
     for command, counts in command_stats.items():
         percentiles = info.get(f"latency_percentiles_usec_{command}", "")
         labels = f'{node},cmd="{escape(command)}"'
         for lines, text in zip(
-            metrics, _command_lines(labels, counts, percentiles, stats.histograms.get(command)), strict=True
+            metrics,
+            _render_command_metrics(labels, counts, percentiles, stats.histograms.get(command)),
+            strict=True,
         ):
             if text:
                 lines.append(text)
@@ -238,7 +240,9 @@ _COMMAND_METRICS = (
 
 
 @lru_cache(maxsize=10_000)
-def _command_lines(labels: str, stats: str, percentiles: str, histogram: Histogram | None) -> tuple[str, ...]:
+def _render_command_metrics(
+    labels: str, stats: str, percentiles: str, histogram: Histogram | None
+) -> tuple[str, ...]:
     """Render a command's lines for each per-command metric. Cached, as most commands are idle between
     scrapes.
     """
@@ -254,19 +258,19 @@ def _command_lines(labels: str, stats: str, percentiles: str, histogram: Histogr
             if is_number(each[1:]) and is_number(value):
                 summary.append(f'{name}{{{labels},quantile="{each[1:]}"}} {value}')
         summary += [f"{name}_sum{{{labels}}} {usec}", f"{name}_count{{{labels}}} {calls}"]
-    buckets = _histogram(histogram, usec, labels) if histogram else ""
+    buckets = _render_histogram(histogram, usec, labels) if histogram else ""
     return (*lines, buckets, "\n".join(summary))
 
 
-def _histogram(histogram: Histogram, usec: int, labels: str) -> str:
+def _render_histogram(histogram: Histogram, usec: int, labels: str) -> str:
     counts, cumulative = dict(histogram.buckets), 0
-    bounds = (*BOUNDS_US, *(bound for bound in counts if bound > BOUNDS_US[-1]))
+    bounds = (*BUCKET_BOUNDS_US, *(bound for bound in counts if bound > BUCKET_BOUNDS_US[-1]))
     values = [cumulative := counts.get(bound, cumulative) for bound in bounds]
-    return _histogram_text(labels, bounds) % (*values, histogram.calls, usec, histogram.calls)
+    return _histogram_template(labels, bounds) % (*values, histogram.calls, usec, histogram.calls)
 
 
 @lru_cache(maxsize=10_000)
-def _histogram_text(labels: str, bounds: tuple[int, ...]) -> str:
+def _histogram_template(labels: str, bounds: tuple[int, ...]) -> str:
     """Return a template for a command's histogram, with `%s` for each value."""
     name, labels = "redis_commands_latencies_usec", labels.replace("%", "%%")
     buckets = [f'{name}_bucket{{{labels},le="{bound}"}} %s' for bound in (*bounds, "+Inf")]
@@ -284,7 +288,7 @@ def _add_errors(page: MetricsPage, info: Mapping[str, str], node: str) -> None:
         page.add("redis_errors_total", "counter", "Error replies by error prefix", counts[error], labels)
 
 
-def _add_logs(page: MetricsPage, stats: NodeStats, node: str) -> None:
+def _add_slowlog_and_latency(page: MetricsPage, stats: NodeStats, node: str) -> None:
     number, usec = stats.last_slow
     page.add("redis_slowlog_last_id", "gauge", "Id of the newest slow log entry", number, node)
     name = "redis_last_slow_execution_duration_seconds"
@@ -310,7 +314,7 @@ def _add_logs(page: MetricsPage, stats: NodeStats, node: str) -> None:
 def _add_limits(page: MetricsPage, limits: Mapping[str, str], node: str) -> None:
     for setting, value in limits.items():
         name = setting.replace("-", "_")
-        if setting in _LIMITS:
+        if setting in _LIMIT_SETTINGS:
             page.add(f"redis_config_{name}", "gauge", f"Value of the {setting} setting", value, node)
         elif setting.startswith("commandlog-"):
             page.add(f"redis_{name}", "gauge", f"Value of the {setting} setting", value, node)

@@ -17,10 +17,10 @@ from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.metrics.certificate import CertificateExpiry
-from pycluster.supervisor.metrics.cluster_samples import FailoverCounters, add_cluster, instance_label
+from pycluster.supervisor.metrics.cluster_samples import FailoverCounters, add_cluster_metrics, instance_label
 from pycluster.supervisor.metrics.exposition import CONTENT_TYPE, MetricsPage, format_labels
-from pycluster.supervisor.metrics.host_samples import add_hosts
-from pycluster.supervisor.metrics.node_samples import add_node
+from pycluster.supervisor.metrics.host_samples import add_host_metrics
+from pycluster.supervisor.metrics.node_samples import add_node_metrics
 from pycluster.supervisor.metrics.readiness import Readiness
 from pycluster.supervisor.stats.collector import Collector
 from pycluster.supervisor.stats.node_stats import StatsQuery
@@ -97,7 +97,7 @@ class MetricsHandler:
     def __init__(self, directory: ClusterDirectory) -> None:
         self._directory = directory
         self._collector = Collector(directory, StatsQuery.full, timeout_s=NODE_TIMEOUT_S)
-        self._failovers = FailoverCounters.of(directory)
+        self._failovers = FailoverCounters.from_directory(directory)
         self._certificate = CertificateExpiry()
         self._readiness = Readiness(directory)
         self.auth = BasicAuth(self.config)
@@ -178,12 +178,12 @@ class MetricsHandler:
             )
             page.add(name, "gauge", help_text, certificate_left_s, node)
             if answer.value is not None:
-                for parse_error in add_node(page, answer.value, instance):
+                for parse_error in add_node_metrics(page, answer.value, instance):
                     self._limited_log.warning("skipped unparsable stats of %s: %s", instance, parse_error)
-        add_cluster(page, gathered)
+        add_cluster_metrics(page, gathered)
         if gathered.bus is not None:
             try:
-                add_hosts(page, self._directory)
+                add_host_metrics(page, self._directory)
             except (SupervisorError, OSError) as exc:
                 self._limited_log.warning("cannot report the state of the hosts: %s", exc)
         self._failovers.add_to(page)

@@ -10,7 +10,7 @@ from pycluster.cluster.messages.local import BusStatus, BusStatusRequest
 from pycluster.cluster.view import Health, NodeId, NodeRecord, Role, ShardId
 from pycluster.files.lease_page import read_page
 from pycluster.runtime import clock
-from pycluster.supervisor.connections.bus_watchdog import NoStatusError, query_bus
+from pycluster.supervisor.connections.bus_watchdog import BusUnresponsiveError, query_bus
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import file_error
 
@@ -52,7 +52,7 @@ class Readiness:
             bus = await query_bus(
                 self._directory.bus_socket, BusStatusRequest(), BusStatus, timeout_s=BUS_TIMEOUT_S
             )
-        except NoStatusError as exc:
+        except BusUnresponsiveError as exc:
             return [f"the bus is not responding: {exc}"]
         return list(readiness_problems({node.record.node_id: node.record for node in bus.nodes}, local_ids))
 

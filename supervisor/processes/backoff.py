@@ -3,7 +3,7 @@
 import attrs
 
 # The first crash after a stable period is restarted immediately. Repeated crashes double the delay.
-DELAY_FIRST_MS = 100
+INITIAL_DELAY_MS = 100
 DELAY_MAX_MS = 10_000
 STABLE_AFTER_MS = 3_000
 
@@ -25,7 +25,7 @@ class Backoff:
             return 0
         # Cap the exponent, because the failure count is unbounded.
         doublings = min(self.failures - 2, 32)
-        return min(DELAY_FIRST_MS << doublings, DELAY_MAX_MS)
+        return min(INITIAL_DELAY_MS << doublings, DELAY_MAX_MS)
 
     def reset(self) -> None:
         """Reset the backoff, after a requested restart or when the process is known to be healthy."""

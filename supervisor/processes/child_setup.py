@@ -15,7 +15,7 @@ from pycluster.supervisor.directory.records import FileLock
 from pycluster.supervisor.processes.cpu_affinity import pin_to_core
 
 # The exit status of a child whose pid record is locked by a running process (EX_TEMPFAIL in sysexits.h).
-STATUS_RECORD_LOCKED = 75
+STATUS_PID_FILE_LOCKED = 75
 
 EntryPoints = Mapping[str, Callable[[dict[str, Any], Path, int | None], None]]
 """The entry point for each kind of process, called with its spec, log file and CPU core."""
@@ -31,11 +31,11 @@ def run_child(request: dict[str, Any], sockets: list[int], entry_points: EntryPo
     lock = FileLock(Path(request["record"]))
     if not lock.acquire():
         print(f"{lock.path} is locked by a running process", file=sys.stderr)
-        return STATUS_RECORD_LOCKED
+        return STATUS_PID_FILE_LOCKED
     identity = ProcessIdentity.from_pid(os.getpid())
     assert identity is not None, "a running process has a start time"
     lock.write({**request["fields"], **release_record(), **identity.to_record()})
-    _set_name(request["name"])
+    _set_process_name(request["name"])
     _disable_core_dumps()
     if request["kind"] == "relay":
         _exec_relay(request["spec"], [lock.descriptor, *sockets])
@@ -62,7 +62,7 @@ def _disable_core_dumps() -> None:
     resource.setrlimit(resource.RLIMIT_CORE, (0 if hard == 0 else 1, hard))
 
 
-def _set_name(name: str) -> None:
+def _set_process_name(name: str) -> None:
     # The name shown by ps and top is limited to 15 characters.
     with contextlib.suppress(OSError):
         Path("/proc/self/comm").write_text(name[:15])

@@ -10,12 +10,12 @@ import attrs
 
 from pycluster.runtime import clock
 
-PROCESSES = Path("/proc")
+PROC_DIR = Path("/proc")
 INITIAL_PID_NAMESPACE = Path("pid:[4026531836]")
 """The initial PID namespace, whose inode number is fixed in Linux."""
 
 
-def cores_for(node_count: int, cores: Sequence[int]) -> tuple[int, ...]:
+def candidate_cores(node_count: int, cores: Sequence[int]) -> tuple[int, ...]:
     """Return the cores from which each node claims one. Empty leaves the scheduling to the kernel.
 
     With fewer cores than nodes, pinned nodes that share a core would wait for each other while another core
@@ -35,10 +35,10 @@ def core_claims_are_shared() -> bool:
     another is idle.
     """
     try:
-        if PROCESSES.joinpath("self/ns/pid").readlink() != INITIAL_PID_NAMESPACE:
+        if PROC_DIR.joinpath("self/ns/pid").readlink() != INITIAL_PID_NAMESPACE:
             return False
         # Only root may inspect PID 1. Outside a container, the network namespace is shared anyway.
-        first, own = (PROCESSES.joinpath(process, "ns/net") for process in ("1", "self"))
+        first, own = (PROC_DIR.joinpath(process, "ns/net") for process in ("1", "self"))
         return first.readlink() == own.readlink()
     except PermissionError:
         return True

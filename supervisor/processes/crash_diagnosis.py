@@ -4,7 +4,7 @@ import signal
 from pathlib import Path
 
 from pycluster.supervisor.processes.log_tail import last_log_message
-from pycluster.supervisor.processes.process import describe_status
+from pycluster.supervisor.processes.process import describe_exit_status
 
 VMSTAT = Path("/proc/vmstat")
 CRASH_LOOP_THRESHOLD = 3
@@ -17,7 +17,7 @@ class CrashDiagnoser:
     def __init__(self) -> None:
         self._oom_kills = oom_kill_count()
 
-    def reason(self, exit_status: int | None, failures: int, log: Path) -> str:
+    def diagnose(self, exit_status: int | None, failures: int, log: Path) -> str:
         """Return a diagnosis of a crash for the user, or an empty string if a restart is likely to succeed.
 
         Args:
@@ -30,7 +30,7 @@ class CrashDiagnoser:
             return "killed by the OOM killer: limit its memory with --maxmemory"
         if failures < CRASH_LOOP_THRESHOLD:
             return ""
-        return f"crashing repeatedly: {last_log_message(log) or describe_status(exit_status)} ({log})"
+        return f"crashing repeatedly: {last_log_message(log) or describe_exit_status(exit_status)} ({log})"
 
 
 def oom_kill_count() -> int:

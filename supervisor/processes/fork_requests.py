@@ -9,7 +9,7 @@ from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import effective_settings
-from pycluster.supervisor.processes.cpu_affinity import core_claims_are_shared, cores_for
+from pycluster.supervisor.processes.cpu_affinity import candidate_cores, core_claims_are_shared
 
 
 def node_request(
@@ -19,9 +19,11 @@ def node_request(
     return {
         "kind": "node",
         "name": f"node:{plan.name}",
-        "cores": cores_for(nodes_count, sorted(os.sched_getaffinity(0))) if core_claims_are_shared() else (),
+        "cores": candidate_cores(nodes_count, sorted(os.sched_getaffinity(0)))
+        if core_claims_are_shared()
+        else (),
         "log": str(directory.node_log(plan)),
-        "record": str(directory.node_file(plan)),
+        "record": str(directory.node_record_file(plan)),
         "fields": {"node_id": plan.node_id, "port": plan.port, "run_id": run_id},
         "spec": {
             "node_id": plan.node_id,

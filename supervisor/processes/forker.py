@@ -25,7 +25,7 @@ EXIT_STATUSES_MAX = 4_096
 # Give up after this many consecutive fork servers exit before becoming ready.
 FORK_SERVER_FAILURES_MAX = 5
 # The fork server's exit report may arrive this long after the child's pidfd has signalled the exit.
-STATUS_WAIT_S = 0.2
+EXIT_STATUS_TIMEOUT_S = 0.2
 
 
 class ForkServerProcess:
@@ -135,7 +135,7 @@ class Forker:
         """Return an exited child's status, negative for a signal. None if no fork server of this process
         reported it.
         """
-        with trio.move_on_after(STATUS_WAIT_S):
+        with trio.move_on_after(EXIT_STATUS_TIMEOUT_S):
             async with self._reported:
                 while pid in self._children:
                     await self._reported.wait()

@@ -17,7 +17,7 @@ from pycluster.supervisor.directory.records import read_record
 from pycluster.supervisor.errors import StartError
 from pycluster.supervisor.processes.backoff import Backoff
 from pycluster.supervisor.processes.forker import Forker
-from pycluster.supervisor.processes.process import describe_status, stop_all
+from pycluster.supervisor.processes.process import describe_exit_status, stop_all
 
 log = logging.getLogger(__name__)
 
@@ -51,7 +51,7 @@ class HelperManager(ABC):
         """Keep the process running until cancelled. Cancellation does not stop the process."""
         backoff = Backoff()
         while not self._is_stopping:
-            changed, request = self._changed, self._config and self._request(self._config)
+            changed, request = self._changed, self._config and self._fork_request(self._config)
             self.identity = adoption.lock_holder(self._record_file)
             record = read_record(self._record_file)
             wanted = {**request["fields"], "version": VERSION} if request else {}
@@ -81,7 +81,7 @@ class HelperManager(ABC):
             await self._terminate(self.identity)
 
     @abstractmethod
-    def _request(self, config: ClusterConfig) -> dict[str, Any] | None:
+    def _fork_request(self, config: ClusterConfig) -> dict[str, Any] | None:
         """Return the fork request, or None if `config` does not need the process."""
 
     def _descriptors(self) -> Sequence[int]:
@@ -104,7 +104,7 @@ class HelperManager(ABC):
             tasks.start_soon(cancel_on_change)
             await identity.wait_for_exit()
             self.identity = None
-            status = describe_status(await self._forker.exit_status(identity.pid))
+            status = describe_exit_status(await self._forker.exit_status(identity.pid))
             log.log(
                 logging.INFO if self._is_stopping else logging.WARNING,
                 "%s exited (%s), pid %d",

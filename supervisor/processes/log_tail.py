@@ -7,7 +7,7 @@ from pathlib import Path
 from pycluster.runtime.text import split_lines
 
 READ_BYTES = 64 * 1024
-_OS_ERROR = re.compile(r"([^:]+) \(os error \d+\)")
+_OS_ERROR_PATTERN = re.compile(r"([^:]+) \(os error \d+\)")
 _LOG_PREFIX = re.compile(r"^\d{4}-\S+Z [A-Z]+ \S+ ")
 
 
@@ -22,7 +22,7 @@ def last_log_message(path: Path, *, since_bytes: int = 0) -> str:
 
 def last_os_error(path: Path) -> str:
     """Return the last OS error in a log, such as `No space left on device`, or an empty string."""
-    found = (_OS_ERROR.search(line) for line in reversed(_last_lines(path)))
+    found = (_OS_ERROR_PATTERN.search(line) for line in reversed(_last_lines(path)))
     return next((match[1].strip() for match in found if match), "")
 
 

@@ -16,7 +16,7 @@ class MetricsManager(HelperManager):
         super().__init__("metrics server", directory.metrics_pid_file, forker)
         self._directory = directory
 
-    def _request(self, config: ClusterConfig) -> dict[str, Any] | None:
+    def _fork_request(self, config: ClusterConfig) -> dict[str, Any] | None:
         if not (config.metrics_port or config.console_port):
             return None
         parameters = {

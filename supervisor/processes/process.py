@@ -95,7 +95,7 @@ def _wait_by_polling(
     return waiting
 
 
-def describe_status(status: int | None) -> str:
+def describe_exit_status(status: int | None) -> str:
     """Describe an exit status, which is negative for a signal and None if unknown."""
     if status is None:
         return "exit status unknown"

@@ -20,7 +20,7 @@ from pycluster.supervisor.processes.plain_sockets import PlainSockets
 
 DRAIN_TIMEOUT_S = 2.0
 """An upper bound on the time that a relay needs to drain its clients."""
-PROGRAM = Path(pycluster.node.__path__[0]) / "pycluster-relay"
+RELAY_EXECUTABLE = Path(pycluster.node.__path__[0]) / "pycluster-relay"
 
 
 class RelayManager(HelperManager):
@@ -38,8 +38,8 @@ class RelayManager(HelperManager):
         self._sockets = sockets
 
     def _descriptors(self) -> Sequence[int]:
-        if not PROGRAM.exists():
-            raise StartError(f"{PROGRAM} is missing; reinstall pycluster")
+        if not RELAY_EXECUTABLE.exists():
+            raise StartError(f"{RELAY_EXECUTABLE} is missing; reinstall pycluster")
         return self._sockets.descriptors()
 
     async def _terminate(self, identity: ProcessIdentity) -> None:
@@ -53,7 +53,7 @@ class RelayManager(HelperManager):
             await identity.wait_for_exit()
         await super()._terminate(identity)
 
-    def _request(self, config: ClusterConfig) -> dict[str, Any] | None:
+    def _fork_request(self, config: ClusterConfig) -> dict[str, Any] | None:
         ports = sorted(config.shared_ports) if config.bus_port else []
         if not ports:
             return None
@@ -64,5 +64,8 @@ class RelayManager(HelperManager):
             "log": str(self._directory.relay_log),
             "record": str(self._directory.relay_pid_file),
             "fields": {"ports": ports},
-            "spec": {"program": str(PROGRAM), "control": str(self._directory.path / CONTROL_SOCKET_NAME)},
+            "spec": {
+                "program": str(RELAY_EXECUTABLE),
+                "control": str(self._directory.path / CONTROL_SOCKET_NAME),
+            },
         }

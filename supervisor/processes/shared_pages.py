@@ -21,7 +21,7 @@ itself.
 """
 CONTIGUOUS_BYTES_MIN = 4_096
 """A run of adjacent blocks this long means that the allocator has reached unused memory."""
-PLUGS_MAX = 10_000
+FILLER_BLOCKS_MAX = 10_000
 """Limit per block size, which ends the search if the allocator never returns adjacent blocks."""
 
 
@@ -39,13 +39,13 @@ def keep_pages_shared() -> None:
     for name, sizes in (("PyObject_Malloc", PYTHON_BLOCK_SIZES), ("PyMem_RawMalloc", MALLOC_BLOCK_SIZES)):
         allocate = ctypes.PYFUNCTYPE(ctypes.c_size_t, ctypes.c_size_t)((name, ctypes.pythonapi))
         for size_bytes in sizes:
-            plug_holes(allocate, size_bytes)
+            fill_heap_holes(allocate, size_bytes)
 
 
-def plug_holes(allocate: Callable[[int], int], size_bytes: int) -> None:
+def fill_heap_holes(allocate: Callable[[int], int], size_bytes: int) -> None:
     """Leak blocks of this size until they come from unused memory. `allocate` returns a block's address."""
     previous = contiguous_bytes = 0
-    for _ in range(PLUGS_MAX):
+    for _ in range(FILLER_BLOCKS_MAX):
         address = allocate(size_bytes)
         is_adjacent = abs(address - previous) <= size_bytes + GAP_BYTES_MAX
         contiguous_bytes = contiguous_bytes + size_bytes if is_adjacent else 0

@@ -151,7 +151,7 @@ def unsaved_data_message(
 ) -> str | None:
     """Return a message if a node is known to have exited without saving its data, otherwise None."""
     is_unsaved = exit_status == STATUS_UNSAVED
-    if (exit_status is None or exit_status < 0) and config.saves_on_stop:
+    if (exit_status is None or exit_status < 0) and config.saves_on_shutdown:
         # The node was killed, or its exit status is unknown because another supervisor started it.
         is_unsaved = bool(disk_problem(directory.node_directory(plan)))
     return save_failure_message(directory, plan) if is_unsaved else None

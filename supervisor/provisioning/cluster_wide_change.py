@@ -19,7 +19,7 @@ from pycluster.cluster.messages.settings import (
     SettingsRequest,
     ValidateSettings,
 )
-from pycluster.supervisor.connections.bus_watchdog import NoStatusError, query_bus
+from pycluster.supervisor.connections.bus_watchdog import BusUnresponsiveError, query_bus
 from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import NOTHING_CHANGED, InputError, SupervisorError
@@ -44,7 +44,7 @@ class _ConcurrentChangeError(SupervisorError):
     """The settings were changed concurrently after this change was computed."""
 
 
-def change_cluster_wide(
+def change_cluster_settings(
     directory: ClusterDirectory, build_change: Callable[[ClusterSettings], ChangeSettings]
 ) -> list[str]:
     """Change the cluster-wide settings, and block until the nodes have applied them.
@@ -61,7 +61,7 @@ def change_cluster_wide(
         change = build_change(cluster_map.settings)
         _check_utf8(change)
         try:
-            return trio.run(_change, directory, cluster_map, change)
+            return trio.run(_commit_change, directory, cluster_map, change)
         except _ConcurrentChangeError:
             if not attempts_left:
                 raise
@@ -69,10 +69,10 @@ def change_cluster_wide(
     raise AssertionError("the last attempt returns or raises")
 
 
-def validate_cluster_wide(
+def validate_cluster_settings(
     directory: ClusterDirectory, cluster_map: ClusterMap, change: ChangeSettings
 ) -> None:
-    """Run the checks of `change_cluster_wide` on every host without changing anything; raises the same
+    """Run the checks of `change_cluster_settings` on every host without changing anything; raises the same
     errors.
     """
     _check_utf8(change)
@@ -97,13 +97,15 @@ async def _validate(directory: ClusterDirectory, cluster_map: ClusterMap, change
         raise error
 
 
-async def _change(directory: ClusterDirectory, cluster_map: ClusterMap, change: ChangeSettings) -> list[str]:
+async def _commit_change(
+    directory: ClusterDirectory, cluster_map: ClusterMap, change: ChangeSettings
+) -> list[str]:
     await _validate(directory, cluster_map, change)
     hosts = [host for host in cluster_map.hosts if not host.is_fenced]
     request = ChangeSettingsRequest(request_id=0, change=change)
     try:
         reply = await query_bus(directory.bus_socket, request, RequestDone, timeout_s=REPLY_TIMEOUT_S)
-    except NoStatusError as exc:
+    except BusUnresponsiveError as exc:
         raise SupervisorError(f"this host's bus is not responding: {exc}") from exc
     if reply.problem.startswith(NOT_COMMITTED_ERROR):
         # The coordinator keeps trying to commit it.
@@ -175,7 +177,7 @@ async def _query_hosts(
         )
         try:
             replies[host.host_id] = await query()
-        except NoStatusError as exc:
+        except BusUnresponsiveError as exc:
             problem = f"this host's bus is not responding ({exc}) or runs an older version"
             replies[host.host_id] = SettingsReply(problem=problem, is_failure=True)
 

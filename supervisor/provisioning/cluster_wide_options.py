@@ -23,7 +23,7 @@ from pycluster.supervisor.errors import NOTHING_CHANGED, SupervisorError
 from pycluster.supervisor.provisioning.cluster_wide_change import (
     PartiallyAppliedError,
     UnresponsiveHostsError,
-    change_cluster_wide,
+    change_cluster_settings,
 )
 from pycluster.supervisor.provisioning.joining import UNIFORM_SETTINGS
 from pycluster.supervisor.provisioning.settings_validation import cluster_wide_restriction
@@ -48,17 +48,19 @@ def apply_to_all_hosts(
     """
     cluster_map = load_cluster_map(directory)
     others = {name: value for name, value in given.items() if name not in (USERS, "requirepass")}
-    settings = {name: others[name] for name in sorted(cluster_wide_names(config, cluster_map, others))}
+    settings = {
+        name: others[name] for name in sorted(cluster_wide_setting_names(config, cluster_map, others))
+    }
     users = _changed_users(config, given, has_hosts=len(cluster_map.hosts) > 1)
     if not settings and not users:
         return []
 
     def build_change(common: ClusterSettings) -> ChangeSettings:
-        parts = merge_partial_settings(config.with_cluster_wide(common).settings, settings)
+        parts = merge_partial_settings(config.with_cluster_wide_settings(common).settings, settings)
         return ChangeSettings(since=common.version, given={**parts, **users})
 
     try:
-        pending_notes = change_cluster_wide(directory, build_change)
+        pending_notes = change_cluster_settings(directory, build_change)
     except PartiallyAppliedError:
         raise
     except SupervisorError as exc:
@@ -118,7 +120,9 @@ def _parse_users(lines: str) -> Iterable[list[str]]:
     return map(split_args, each_line(lines))
 
 
-def cluster_wide_names(config: ClusterConfig, cluster_map: ClusterMap, given: Mapping[str, str]) -> set[str]:
+def cluster_wide_setting_names(
+    config: ClusterConfig, cluster_map: ClusterMap, given: Mapping[str, str]
+) -> set[str]:
     """Return the names of the changed settings that should be applied cluster-wide."""
     changed = {name for name, value in given.items() if config.settings.get(name) != value}
     common = changed & config.common.keys()
@@ -127,7 +131,7 @@ def cluster_wide_names(config: ClusterConfig, cluster_map: ClusterMap, given: Ma
     others = {name for name in changed - common if not cluster_wide_restriction(name)}
     if _affects_bus(config, {name: given[name] for name in others}):
         others -= BUS_SETTINGS
-    return common | (others - _differing_between_hosts(config, cluster_map, others))
+    return common | (others - _settings_differing_by_host(config, cluster_map, others))
 
 
 def _affects_bus(config: ClusterConfig, settings: Mapping[str, str]) -> bool:
@@ -135,7 +139,7 @@ def _affects_bus(config: ClusterConfig, settings: Mapping[str, str]) -> bool:
     return spec_fields_from_settings(after.settings) != spec_fields_from_settings(config.settings)
 
 
-def _differing_between_hosts(
+def _settings_differing_by_host(
     config: ClusterConfig, cluster_map: ClusterMap, names: Collection[str]
 ) -> set[str]:
     """Return the settings whose values differ between hosts."""

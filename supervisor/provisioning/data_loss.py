@@ -27,7 +27,9 @@ from pycluster.supervisor.wording import join_truncated, pluralize
 QUERY_TIMEOUT_S = 2.0
 _RDB_HEADER_BYTES = 512
 # The `used-mem` field of an RDB header: an integer of 1, 2 or 4 bytes, or a length and decimal digits.
-_USED_MEMORY = re.compile(rb"\xfa\x08used-mem(?:\xc0(.)|\xc1(..)|\xc2(....)|[\x01-\x14]([0-9]+))", re.DOTALL)
+_RDB_USED_MEM_PATTERN = re.compile(
+    rb"\xfa\x08used-mem(?:\xc0(.)|\xc1(..)|\xc2(....)|[\x01-\x14]([0-9]+))", re.DOTALL
+)
 
 
 @attrs.frozen(kw_only=True)
@@ -40,7 +42,7 @@ class _Node:
 
 
 @attrs.frozen(kw_only=True)
-class _Usage:
+class _MemoryUsage:
     """A node's memory use. `used_bytes` counts towards `maxmemory`; `keys` is None for a stopped node."""
 
     is_primary: bool
@@ -66,7 +68,9 @@ def predict_impact(
     plans = [plan for plan in after.nodes if plan.node_id in existing]
     # All nodes of a port have the same settings.
     ports = {plan.plain_port: plan for plan in plans if not plan.is_leaving}
-    limits = {port: (_limit(before, plan), _limit(after, plan)) for port, plan in ports.items()}
+    limits = {
+        port: (_maxmemory_bytes(before, plan), _maxmemory_bytes(after, plan)) for port, plan in ports.items()
+    }
     changed = {port for port, (old, new) in limits.items() if new not in (0, old)}
     closed = {plan.plain_port for plan in plans if plan.plain_port} - ports.keys()
     nodes = [
@@ -75,24 +79,26 @@ def predict_impact(
     if not nodes:
         return Impact()
     with ThreadPoolExecutor(CONCURRENT_PROBES_MAX) as pool:
-        usage = dict(zip(nodes, pool.map(lambda node: _usage(directory, before, node), nodes), strict=True))
+        usage = dict(
+            zip(nodes, pool.map(lambda node: _measure_memory(directory, before, node), nodes), strict=True)
+        )
 
     notes, losses = [], []
     for port in sorted({node.plan.plain_port for node in nodes}):
         port_usage = {node: usage[node] for node in nodes if node.plan.plain_port == port}
         label = describe_ports([node.name for node in port_usage], before.client_ports(port))
         if port in closed:
-            losses += _deletion(label, list(port_usage.values()))
+            losses += _describe_deletion(label, list(port_usage.values()))
             continue
-        limit = _limit(after, next(iter(port_usage)).plan)
+        limit = _maxmemory_bytes(after, next(iter(port_usage)).plan)
         old = limits[port][0] if port in limits else 0
         is_lower = not 0 < old <= limit
         if eviction_policy(after, port) == NOEVICTION:
             # Other hosts may have another policy.
             remote = (each for node, each in port_usage.items() if node.plan.node_id not in existing)
-            evictions = _evictions(label, limit, (each for each in remote if each and each.evicts))
+            evictions = _describe_evictions(label, limit, (each for each in remote if each and each.evicts))
         else:
-            evictions = _evictions(label, limit, port_usage.values())
+            evictions = _describe_evictions(label, limit, port_usage.values())
             if is_lower and (unknown := [node.name for node, each in port_usage.items() if each is None]):
                 evictions.append(
                     f"cannot measure {join_truncated(unknown)}: any data above the limit will be evicted"
@@ -104,15 +110,19 @@ def predict_impact(
     return Impact(notes=notes, losses=losses)
 
 
-def _evictions(label: str, limit_bytes: int, usage: Iterable[_Usage | None]) -> list[str]:
+def _describe_evictions(label: str, limit_bytes: int, usage: Iterable[_MemoryUsage | None]) -> list[str]:
     # Only primaries count: a replica deletes the keys that its primary evicts.
     primaries = [each for each in usage if each is not None and each.is_primary and each.keys != 0]
     excess = sum(min(max(each.used_bytes - limit_bytes, 0), each.data_bytes) for each in primaries)
     total = sum(each.data_bytes for each in primaries)
-    return [f"{label}: up to {_amount(excess)} of {_amount(total)} of data will be evicted"] if excess else []
+    return (
+        [f"{label}: up to {_format_mib(excess)} of {_format_mib(total)} of data will be evicted"]
+        if excess
+        else []
+    )
 
 
-def _deletion(label: str, usage: Sequence[_Usage | None]) -> list[str]:
+def _describe_deletion(label: str, usage: Sequence[_MemoryUsage | None]) -> list[str]:
     known = [each for each in usage if each is not None]
     if keys := max((each.keys or 0 for each in known), default=0):
         return [f"closing {label} deletes {pluralize(keys, 'key')}"]
@@ -122,7 +132,7 @@ def _deletion(label: str, usage: Sequence[_Usage | None]) -> list[str]:
     return []
 
 
-def _limit(config: ClusterConfig, plan: NodePlan) -> int:
+def _maxmemory_bytes(config: ClusterConfig, plan: NodePlan) -> int:
     return parse_size(effective_settings(config, plan).get("maxmemory", "0"))
 
 
@@ -142,25 +152,25 @@ def _remote_nodes(config: ClusterConfig, cluster_map: ClusterMap) -> list[_Node]
         if primary is None or primary.node_id in local or shard.plain_port in config.memcached_only_ports:
             continue
         plan = NodePlan(node_id=primary.node_id, port=primary.port, plain_port=shard.plain_port)
-        if "maxmemory" not in port_overrides(config, plan) and _limit(config, plan):
+        if "maxmemory" not in port_overrides(config, plan) and _maxmemory_bytes(config, plan):
             host = primary.bus_host if primary.host in WILDCARD_HOSTS else primary.host
             target = Target.for_node(config, host, primary.port, is_plain=bool(shard.plain_port))
             nodes.append(_Node(name=f"{host}:{primary.port}", plan=plan, target=target))
     return nodes
 
 
-def _usage(directory: ClusterDirectory, config: ClusterConfig, node: _Node) -> _Usage | None:
+def _measure_memory(directory: ClusterDirectory, config: ClusterConfig, node: _Node) -> _MemoryUsage | None:
     """Measure a node's memory use. Return None if that is not possible, for example while it is busy or
     loading.
     """
     if node.target is None:
-        return _saved_usage(directory, config, node.plan)
+        return _memory_from_snapshot(directory, config, node.plan)
     command = ("INFO", "memory", "persistence", "replication", "keyspace")
     try:
         [reply] = execute(node.target, [command], timeout_s=QUERY_TIMEOUT_S)
         info = parse_info_fields(str(reply))
         databases = (value for name, value in info.items() if re.fullmatch(r"db[0-9]+", name))
-        usage = _Usage(
+        usage = _MemoryUsage(
             is_primary=info["role"] == "master",
             used_bytes=int(info["used_memory"]) - int(info["mem_not_counted_for_evict"]),
             data_bytes=int(info["used_memory_dataset"]),
@@ -172,23 +182,25 @@ def _usage(directory: ClusterDirectory, config: ClusterConfig, node: _Node) -> _
     return None if info.get("loading") == "1" else usage
 
 
-def _saved_usage(directory: ClusterDirectory, config: ClusterConfig, plan: NodePlan) -> _Usage | None:
+def _memory_from_snapshot(
+    directory: ClusterDirectory, config: ClusterConfig, plan: NodePlan
+) -> _MemoryUsage | None:
     """Estimate a stopped node's memory use from the header of the snapshot that it will load."""
     if config.settings.get("appendonly") == "yes":
         return None
     snapshot = directory.node_directory(plan) / config.settings.get("dbfilename", "dump.rdb")
     try:
         with snapshot.open("rb") as file:
-            found = _USED_MEMORY.search(file.read(_RDB_HEADER_BYTES))
+            found = _RDB_USED_MEM_PATTERN.search(file.read(_RDB_HEADER_BYTES))
     except FileNotFoundError:
-        return _Usage(is_primary=False, used_bytes=0, data_bytes=0, keys=0)
+        return _MemoryUsage(is_primary=False, used_bytes=0, data_bytes=0, keys=0)
     except OSError:
         return None
     if found is None:
         return None
     used = int(found[4]) if found[4] else int.from_bytes(found[1] or found[2] or found[3], "little")
-    return _Usage(is_primary=plan.replica_of is None, used_bytes=used, data_bytes=used, keys=None)
+    return _MemoryUsage(is_primary=plan.replica_of is None, used_bytes=used, data_bytes=used, keys=None)
 
 
-def _amount(size_bytes: int) -> str:
+def _format_mib(size_bytes: int) -> str:
     return f"{max(size_bytes / 2**20, 0.1):.1f} MiB"

@@ -39,11 +39,13 @@ def check_databases(directory: ClusterDirectory, before: ClusterConfig, after: C
                 f"--databases {count}: cannot check which databases node {plan.name} uses, because it "
                 "is loading or not responding; try again later"
             )
-        _check(plan, count, {number: state.keys_count for number, state in reply.databases.items()})
+        _check_keys_in_range(
+            plan, count, {number: state.keys_count for number, state in reply.databases.items()}
+        )
     for plan in plans:
         if plan.node_id not in alive:
             for dump in directory.node_directory(plan).rglob("*.rdb"):
-                _check(plan, count, _keys_in(dump))
+                _check_keys_in_range(plan, count, _rdb_keys_by_database(dump))
 
 
 def databases_count(settings: Mapping[str, str]) -> int:
@@ -51,7 +53,7 @@ def databases_count(settings: Mapping[str, str]) -> int:
     return int(settings.get("databases", DATABASES_DEFAULT))
 
 
-def _keys_in(dump: Path) -> dict[int, int]:
+def _rdb_keys_by_database(dump: Path) -> dict[int, int]:
     from pycluster.node._engine import check_rdb
 
     try:
@@ -60,7 +62,7 @@ def _keys_in(dump: Path) -> dict[int, int]:
         raise file_error(f"cannot read {dump}", exc) from exc
 
 
-def _check(plan: NodePlan, count: int, keys: Mapping[int, int]) -> None:
+def _check_keys_in_range(plan: NodePlan, count: int, keys: Mapping[int, int]) -> None:
     highest = max((number for number, keys_count in keys.items() if keys_count), default=0)
     if highest >= count:
         raise InputError(

@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterable, Mapping
 from pycluster.cluster.map.cluster_map import MemberRecord
 from pycluster.supervisor.connections.probe import Target, execute, reply_to_dict
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
-from pycluster.supervisor.directory.node_settings import NOEVICTION, POLICY, eviction_policy
+from pycluster.supervisor.directory.node_settings import NOEVICTION, POLICY_SETTING, eviction_policy
 from pycluster.supervisor.errors import InputError
 
 
@@ -45,7 +45,7 @@ def with_noeviction(
     overrides: Mapping[int, Mapping[str, str]], ports: Iterable[int]
 ) -> dict[int, Mapping[str, str]]:
     """Return the per-port settings with a `noeviction` override added for `ports`."""
-    return {**overrides, **{port: {**overrides.get(port, {}), POLICY: NOEVICTION} for port in ports}}
+    return {**overrides, **{port: {**overrides.get(port, {}), POLICY_SETTING: NOEVICTION} for port in ports}}
 
 
 def check_no_new_eviction(
@@ -56,19 +56,19 @@ def check_no_new_eviction(
         if port not in exempt and eviction_policy(before, port) == NOEVICTION != eviction_policy(after, port):
             raise InputError(
                 f"port {port} would start evicting keys under {eviction_policy(after, port)}; set its "
-                f"policy explicitly first with `up --plain-port {port},{POLICY}=POLICY`"
+                f"policy explicitly first with `up --plain-port {port},{POLICY_SETTING}=POLICY`"
             )
 
 
 def describe_policies(before: ClusterConfig, after: ClusterConfig) -> list[str]:
     """Return a message for each eviction policy that changes as a side effect of other settings."""
-    named = after.settings.get(POLICY)
-    is_explicit = named is not None and named != before.settings.get(POLICY)
+    named = after.settings.get(POLICY_SETTING)
+    is_explicit = named is not None and named != before.settings.get(POLICY_SETTING)
     labels = {port: f"port {port}" for port in _ports_inheriting_policy(before, after)}
     if not is_explicit and after.sharded_nodes:
         labels = {0: "sharded nodes", **labels}
     return [
-        f"{label}: {POLICY} is now {new} (was {old})"
+        f"{label}: {POLICY_SETTING} is now {new} (was {old})"
         for port, label in labels.items()
         if (new := eviction_policy(after, port)) != (old := eviction_policy(before, port))
     ]
@@ -78,7 +78,7 @@ def describe_noeviction_overrides(ports: Iterable[int]) -> list[str]:
     """Return a message for each port that was given a `noeviction` override."""
     return [
         f"port {port} keeps {NOEVICTION} as a per-port override; remove it with `--plain-port "
-        f"{port},{POLICY}=`"
+        f"{port},{POLICY_SETTING}=`"
         for port in ports
     ]
 
@@ -89,19 +89,19 @@ def _ports_inheriting_policy(before: ClusterConfig, after: ClusterConfig) -> lis
         port
         for port in after.open_plain_ports
         if port in before.open_plain_ports
-        and not any(POLICY in each.port_settings.get(port, {}) for each in (before, after))
+        and not any(POLICY_SETTING in each.port_settings.get(port, {}) for each in (before, after))
     ]
 
 
 def _query_policy(config: ClusterConfig, port: int, primary: MemberRecord) -> str:
     target = Target.for_node(config, primary.host, primary.port, is_plain=True)
     try:
-        [reply] = execute(target, [("CONFIG", "GET", POLICY)])
+        [reply] = execute(target, [("CONFIG", "GET", POLICY_SETTING)])
     except OSError:
         reply = None
-    if (policy := reply_to_dict(reply).get(POLICY)) is None:
+    if (policy := reply_to_dict(reply).get(POLICY_SETTING)) is None:
         raise InputError(
             f"cannot get the eviction policy from the primary of port {port}; set it for this host "
-            f"with `--plain-port {port},{POLICY}=POLICY`"
+            f"with `--plain-port {port},{POLICY_SETTING}=POLICY`"
         )
     return str(policy)

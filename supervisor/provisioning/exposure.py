@@ -61,7 +61,7 @@ def _open_access_warnings(directory: ClusterDirectory, config: ClusterConfig) ->
     if not addresses or not config.nodes or _requires_client_certificate(config):
         return []
     note = open_access_warning(
-        addresses, _open_users(directory, config), _password_command(directory, config)
+        addresses, _passwordless_users(directory, config), _set_password_command(directory, config)
     )
     return [note] if note else []
 
@@ -71,12 +71,12 @@ def _console_warnings(directory: ClusterDirectory, config: ClusterConfig) -> lis
     addresses = external_addresses(config.console_bind) if config.console_port and config.console_bind else []
     if not addresses or not config.nodes or _requires_client_certificate(config):
         return []
-    users = _open_users(directory, config)
+    users = _passwordless_users(directory, config)
     if not users:
         return []
     remedy = f"require a password for {join_truncated(users)}"
     if users == [DEFAULT_USER]:
-        remedy = f"set a password with {_password_command(directory, config)}"
+        remedy = f"set a password with {_set_password_command(directory, config)}"
     loopback = format_command(f"up --console-port {config.console_port}", directory.path)
     return [
         f"the console at {join_truncated(addresses)} port {config.console_port} needs no password, "
@@ -85,7 +85,7 @@ def _console_warnings(directory: ClusterDirectory, config: ClusterConfig) -> lis
     ]
 
 
-def _password_command(directory: ClusterDirectory, config: ClusterConfig) -> str:
+def _set_password_command(directory: ClusterDirectory, config: ClusterConfig) -> str:
     """Return the command that sets the default user's password, in backticks."""
     if USER_SETTING_PREFIX + DEFAULT_USER in config.common:
         return "`" + format_command("acl set default resetpass '>PASSWORD'", directory.path) + "`"
@@ -98,7 +98,7 @@ def _requires_client_certificate(config: ClusterConfig) -> bool:
     return requires_tls and settings.get("tls-auth-clients", "yes") == "yes"
 
 
-def _open_users(directory: ClusterDirectory, config: ClusterConfig) -> list[str]:
+def _passwordless_users(directory: ClusterDirectory, config: ClusterConfig) -> list[str]:
     """Return the users without a password, according to a running node or, failing that, the settings."""
     running = next((plan for plan in config.nodes if adoption.running_node(directory, plan)), None)
     if running is not None:

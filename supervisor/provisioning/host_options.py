@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 BUS_PORT_OFFSET = 10_000
 """Default offset of a joining host's bus port from its first node's port, as in Redis."""
-SECRET_CHARS_MIN = 16
+SECRET_LENGTH_MIN = 16
 
 
 @attrs.frozen(kw_only=True)
@@ -111,8 +111,8 @@ def read_secret(path: Path | None) -> str:
         secret = read_secret_text(path).strip()
     except SecretFileError as exc:
         raise InputError(f"--secret-file: {exc}") from exc
-    if len(secret) < SECRET_CHARS_MIN or not secret.isprintable():
+    if len(secret) < SECRET_LENGTH_MIN or not secret.isprintable():
         raise InputError(
-            f"--secret-file {path} must contain one line of at least {SECRET_CHARS_MIN} characters"
+            f"--secret-file {path} must contain one line of at least {SECRET_LENGTH_MIN} characters"
         )
     return secret

@@ -107,7 +107,7 @@ def _required_file_kind(config: ClusterConfig) -> "type[InitialFile] | None":
     """Return the kind of file that a node would load after a crash."""
     if config.settings.get("appendonly") == "yes":
         return InitialAof
-    return InitialSnapshot if config.saves_on_stop else None
+    return InitialSnapshot if config.saves_on_shutdown else None
 
 
 @attrs.define(kw_only=True)
@@ -120,7 +120,7 @@ class InitialFile(abc.ABC):
 
     SETTING: ClassVar[str]
     """The setting that enables this kind of file."""
-    COMMANDS: ClassVar[Sequence[tuple[str, ...]]] = ()
+    RETRY_COMMANDS: ClassVar[Sequence[tuple[str, ...]]] = ()
     """Commands that retry the write, if polling the progress does not trigger it."""
 
     target: Target
@@ -147,8 +147,8 @@ class InitialFile(abc.ABC):
             [info] = execute(self.target, [("INFO", "persistence")])
             if not isinstance(info, str) or not self.is_missing(parse_info_fields(info)):
                 return False
-            if self.COMMANDS:
-                execute(self.target, self.COMMANDS)
+            if self.RETRY_COMMANDS:
+                execute(self.target, self.RETRY_COMMANDS)
         except OSError:
             # The wait loop polls the node again and applies the usual timeout.
             return True
@@ -162,10 +162,10 @@ class InitialFile(abc.ABC):
     def _query_progress(self) -> bool:
         """True if the node is writing the file or has finished. Raises `OSError`."""
         [info] = execute(self.target, [("INFO", "persistence")])
-        return isinstance(info, str) and self.handle_info(parse_info_fields(info))
+        return isinstance(info, str) and self.update_from_info(parse_info_fields(info))
 
     @abc.abstractmethod
-    def handle_info(self, fields: Mapping[str, str]) -> bool:
+    def update_from_info(self, fields: Mapping[str, str]) -> bool:
         """Update the state from INFO persistence. Return True if the node is writing the file or has
         finished.
         """
@@ -186,7 +186,7 @@ class InitialAof(InitialFile):
     """An AOF, which is unusable until its first base file is complete."""
 
     SETTING = "appendonly"
-    COMMANDS = (("BGREWRITEAOF",),)
+    RETRY_COMMANDS = (("BGREWRITEAOF",),)
 
     @staticmethod
     def is_missing(fields: Mapping[str, str]) -> bool:
@@ -195,7 +195,7 @@ class InitialAof(InitialFile):
         is_first = fields.get("aof_base_size") == "0" and fields.get("aof_rewrite_in_progress") == "1"
         return is_first or fields.get("aof_last_bgrewrite_status") == "err"
 
-    def handle_info(self, fields: Mapping[str, str]) -> bool:
+    def update_from_info(self, fields: Mapping[str, str]) -> bool:
         if fields.get("loading") == "1":
             return True
         if fields.get("aof_enabled") != "1":
@@ -236,9 +236,9 @@ class InitialSnapshot(InitialFile):
         # An RDB save that is already running is sufficient. Any other kind of save has to finish first.
         is_scheduled = isinstance(reply, str) and "scheduled" in reply
         self.awaited_save = int(fields["rdb_saves"]) + is_scheduled
-        return self.handle_info(fields)
+        return self.update_from_info(fields)
 
-    def handle_info(self, fields: Mapping[str, str]) -> bool:
+    def update_from_info(self, fields: Mapping[str, str]) -> bool:
         if fields.get("rdb_bgsave_in_progress") == "1":
             self._record_progress(fields)
         elif int(fields["rdb_saves"]) < self.awaited_save:
@@ -253,14 +253,14 @@ class InitialSnapshot(InitialFile):
 def _wait(files: Sequence[InitialFile]) -> None:
     """Wait until every file is complete or has failed."""
     with make_progress("writing") as progress:
-        while pending := unwritten(files):
+        while pending := pending_files(files):
             poll_all(pending)
             written, total = (sum(counts) for counts in zip(*(file.keys for file in files), strict=True))
             progress.show(written, total, "keys written to disk")
             time.sleep(POLL_INTERVAL_S)
 
 
-def unwritten(files: Iterable[InitialFile]) -> list[InitialFile]:
+def pending_files(files: Iterable[InitialFile]) -> list[InitialFile]:
     """Return the files that are still being written."""
     return [file for file in files if not (file.is_complete or file.problem)]
 

@@ -130,7 +130,7 @@ class JoiningHost:
         host = announce_host or (local_host if bind_host in WILDCARD_HOSTS else bind_host)
         return cls(target, attrs.evolve(new_identity, bus_host=host, bus_port=bus_port), cluster)
 
-    def settings(self, up_options: Mapping[str, str]) -> dict[str, str]:
+    def merge_settings(self, up_options: Mapping[str, str]) -> dict[str, str]:
         """Merge the cluster's settings with this host's options. Raises `InputError` if they conflict."""
         shared = self.cluster.settings
         for name, default in UNIFORM_SETTINGS.items():
@@ -159,7 +159,7 @@ class JoiningHost:
             return config
         return config.with_own_certificate(self.cluster.tls_names)
 
-    def plan(self, *, port: int, nodes: int | None, primaries: int) -> tuple[NodePlan, ...]:
+    def plan_nodes(self, *, port: int, nodes: int | None, primaries: int) -> tuple[NodePlan, ...]:
         """Plan this host's nodes: new primaries without slots first, then replicas of existing primaries.
 
         If `nodes` is None, there is one replica for each shard that can be replicated.
@@ -265,7 +265,7 @@ def write_joined_state(
         StateFile(directory.path / STATE_FILE_NAME).save(initial_state(cluster_map, host_id))
     except OSError as exc:
         raise file_error(f"cannot write to {directory.path}", exc) from exc
-    directory.write(config)
+    directory.write_config(config)
 
 
 def fetch_secrets(peer: JoinTarget) -> "ClusterSecrets | None":

@@ -18,9 +18,9 @@ from pycluster.supervisor.settings.user_rules import apply_user_rules
 from pycluster.supervisor.wording import group_by_problem
 
 # The error text for a setting that is only read at startup.
-_IMMUTABLE = "can't set immutable config"
+_IMMUTABLE_CONFIG_ERROR = "can't set immutable config"
 # The error prefix of a node that is running a script.
-_BUSY = "BUSY"
+_BUSY_ERROR = "BUSY"
 
 
 @attrs.frozen
@@ -102,15 +102,19 @@ def apply_to_running_nodes(
                 *_change_users(target, lines, after.settings, selected_users),
             ]
         except OSError as exc:
-            errors = [f"{_BUSY} {exc}"]
-        if busy := [text for text in errors if text.startswith(_BUSY)]:
-            reason = busy[0].removeprefix(_BUSY).strip()
+            errors = [f"{_BUSY_ERROR} {exc}"]
+        if busy := [text for text in errors if text.startswith(_BUSY_ERROR)]:
+            reason = busy[0].removeprefix(_BUSY_ERROR).strip()
             errors = [f"not responding ({reason}); the settings will be applied once it responds"]
             unapplied_settings[plan.node_id] = names
-        if address_changed or plan in ports_changed or any(_IMMUTABLE in text for text in errors):
+        if (
+            address_changed
+            or plan in ports_changed
+            or any(_IMMUTABLE_CONFIG_ERROR in text for text in errors)
+        ):
             to_restart.append(plan)
-        settings_rejected |= not busy and any(_IMMUTABLE not in text for text in errors)
-        problems += [(plan.name, text) for text in errors if _IMMUTABLE not in text]
+        settings_rejected |= not busy and any(_IMMUTABLE_CONFIG_ERROR not in text for text in errors)
+        problems += [(plan.name, text) for text in errors if _IMMUTABLE_CONFIG_ERROR not in text]
     return ApplyResult(
         tuple(to_restart), tuple(group_by_problem(problems, ": ")), unapplied_settings, settings_rejected
     )
@@ -171,7 +175,7 @@ def drop_node_overrides(
     return dropped
 
 
-def user_commands(lines: str, password: str) -> list[tuple[str, ...]]:
+def acl_user_commands(lines: str, password: str) -> list[tuple[str, ...]]:
     """Return the ACL commands that define these users. The default user is reset to its defaults unless it is
     listed.
     """
@@ -194,7 +198,7 @@ def _change_users(
     try:
         commands = [
             _with_stored_rules(command, settings)
-            for command in user_commands(lines, settings.get("requirepass", ""))
+            for command in acl_user_commands(lines, settings.get("requirepass", ""))
             if not selected_users or command[2] in selected_users
         ]
     except InputError as exc:

@@ -14,15 +14,15 @@ from pycluster.supervisor.settings.memory import (
     BACKLOG_DEFAULT,
     DATA_BYTES_MIN,
     backlog_bytes,
-    memory_bytes,
     parse_size,
+    total_memory_bytes,
 )
 
 OPEN_FILES_MIN = 256
 """Below this limit, a node has almost no descriptors left for clients."""
 
 
-def check_open_files() -> None:
+def check_open_file_limit() -> None:
     """Raise `InputError` if the open file limit is too low to run a node."""
     _soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if hard != resource.RLIM_INFINITY and hard < OPEN_FILES_MIN:
@@ -91,14 +91,14 @@ def _overcommit_warnings(limits: Sequence[str], supervisor_pid: int | None) -> l
     total_limit = sum(
         size * limits.count(limit) for limit in set(limits) if limit and (size := parse_size(limit))
     )
-    if total_limit <= (available := memory_bytes(supervisor_pid)):
+    if total_limit <= (available := total_memory_bytes(supervisor_pid)):
         return []
     each = f" with maxmemory {limits[0]}" if len(set(limits)) == 1 else ""
     return [
-        f"{len(limits)} nodes{each} may use {_gib(total_limit)}, but only {_gib(available)} is available, "
+        f"{len(limits)} nodes{each} may use {_format_gib(total_limit)}, but only {_format_gib(available)} is available, "
         "so the OOM killer may terminate some of them"
     ]
 
 
-def _gib(size: int) -> str:
+def _format_gib(size: int) -> str:
     return f"{size / (1 << 30):.1f} GiB"

@@ -12,13 +12,13 @@ from pycluster.runtime.bind import PORT_MAX
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.member_names import find_member
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.provisioning.ports import bind_errno, free_ports
+from pycluster.supervisor.provisioning.ports import bind_errno, find_free_ports
 from pycluster.supervisor.provisioning.up_options import PORT_DEFAULT
 from pycluster.supervisor.wording import join_truncated
 
 
 @attrs.frozen(kw_only=True)
-class NewNodes:
+class AddNodesOptions:
     """A request to add nodes.
 
     Attributes:
@@ -43,7 +43,7 @@ class NewNodes:
         others = {name: fields.get(name) for name in ("replicas", "replica_of", "port")}
         return cls(count=count, **others)
 
-    def plans(self, config: ClusterConfig, cluster_map: ClusterMap) -> tuple[NodePlan, ...]:
+    def plan_nodes(self, config: ClusterConfig, cluster_map: ClusterMap) -> tuple[NodePlan, ...]:
         """Plan the nodes, primaries first.
 
         Args:
@@ -66,7 +66,7 @@ class NewNodes:
                     replica_of=shard.primary_id,
                     plain_port=shard.plain_port,
                 )
-                for port in self._ports(config, self.count)
+                for port in self._choose_ports(config, self.count)
             )
         required = spec_fields_from_settings(config.settings)["ack_replicas"]
         replicas = max(config.replicas, required) if self.replicas is None else self.replicas
@@ -76,7 +76,7 @@ class NewNodes:
                 f"writes must be acknowledged by {required} of the replicas, but each new primary would "
                 f"have {replicas}; increase --replicas"
             )
-        ports = self._ports(config, self.count * (1 + replicas))
+        ports = self._choose_ports(config, self.count * (1 + replicas))
         primaries = [NodePlan(node_id=clock.new_node_id(), port=port) for port in ports[: self.count]]
         replica_plans = (
             NodePlan(node_id=clock.new_node_id(), port=port, replica_of=primaries[index % self.count].node_id)
@@ -84,14 +84,14 @@ class NewNodes:
         )
         return (*primaries, *replica_plans)
 
-    def _ports(self, config: ClusterConfig, count: int) -> list[int]:
+    def _choose_ports(self, config: ClusterConfig, count: int) -> list[int]:
         if len(config.nodes) + count > NODE_COUNT_MAX:
             raise InputError(f"a cluster can have at most {NODE_COUNT_MAX} nodes")
         taken = {*(plan.port for plan in config.nodes), *config.shared_ports}
         if self.port is None:
             first = config.port or PORT_DEFAULT
             after = max((plan.port for plan in config.nodes), default=first - 1)
-            return free_ports(count, config.bind, after=after, taken=taken)
+            return find_free_ports(count, config.bind, after=after, taken=taken)
         ports = list(range(self.port, self.port + count))
         if ports[-1] > PORT_MAX:
             raise InputError(f"{count} nodes starting at port {self.port} would need ports above {PORT_MAX}")

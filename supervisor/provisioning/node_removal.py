@@ -96,6 +96,6 @@ def _check_replica_count(
         )
 
 
-def names(plans: Sequence[NodePlan]) -> list[str]:
+def node_names(plans: Sequence[NodePlan]) -> list[str]:
     """Return the display names of the nodes."""
     return [plan.name for plan in plans]

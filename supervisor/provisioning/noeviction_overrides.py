@@ -10,7 +10,7 @@ from pycluster.cluster.map.cluster_map import MemberRecord
 from pycluster.supervisor.directory.bus_state import has_other_hosts, load_cluster_map
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.node_settings import POLICY
+from pycluster.supervisor.directory.node_settings import POLICY_SETTING
 from pycluster.supervisor.provisioning.eviction_policies import (
     describe_noeviction_overrides,
     describe_policies,
@@ -51,7 +51,9 @@ def preserve_noeviction(
         *ports_needing_noeviction(before, after),
         *replica_ports_needing_noeviction(after, remote_primaries(directory, before, up_options)),
     ]
-    protected_ports = [port for port in needing if POLICY not in up_options.port_settings.get(port, {})]
+    protected_ports = [
+        port for port in needing if POLICY_SETTING not in up_options.port_settings.get(port, {})
+    ]
     return attrs.evolve(
         up_options, port_settings=with_noeviction(up_options.port_settings, protected_ports)
     ), protected_ports
@@ -64,12 +66,12 @@ def preserve_noeviction_on_join(
     config and messages.
     """
     common = cluster.cluster_map.settings
-    remote_config = attrs.evolve(config, settings=cluster.settings, cache=cluster.cache).with_cluster_wide(
-        common
-    )
-    protected_ports = ports_needing_noeviction(remote_config, config.with_cluster_wide(common))
+    remote_config = attrs.evolve(
+        config, settings=cluster.settings, cache=cluster.cache
+    ).with_cluster_wide_settings(common)
+    protected_ports = ports_needing_noeviction(remote_config, config.with_cluster_wide_settings(common))
     config = config.with_port_settings(with_noeviction({}, protected_ports))
-    differing = describe_policies(remote_config, config.with_cluster_wide(common))
+    differing = describe_policies(remote_config, config.with_cluster_wide_settings(common))
     return config, [
         *describe_noeviction_overrides(protected_ports),
         *(f"on this host, {line}" for line in differing),

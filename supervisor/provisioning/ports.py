@@ -20,11 +20,11 @@ from pycluster.supervisor.hints import BIND_DEFAULT
 from pycluster.supervisor.wording import join_truncated
 
 # Above the common service ports and below Linux's ephemeral range, which starts at 32768.
-FREE_PORTS = range(20_000, 32_000)
+AUTO_PORT_RANGE = range(20_000, 32_000)
 
 
 class _PortCursor:
-    """A cursor that cycles through `FREE_PORTS`, one range at a time."""
+    """A cursor that cycles through `AUTO_PORT_RANGE`, one range at a time."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -34,11 +34,11 @@ class _PortCursor:
         """Return the start of the next range of `count` ports. The first range is chosen at random."""
         with self._lock:
             # A random start makes concurrent processes try different ports.
-            index = clock.new_rng().randrange(len(FREE_PORTS)) if self._next is None else self._next
-            if index + count > len(FREE_PORTS):
+            index = clock.new_rng().randrange(len(AUTO_PORT_RANGE)) if self._next is None else self._next
+            if index + count > len(AUTO_PORT_RANGE):
                 index = 0
             self._next = index + count
-            return FREE_PORTS[index]
+            return AUTO_PORT_RANGE[index]
 
 
 _port_cursor = _PortCursor()
@@ -159,7 +159,7 @@ def _listen_error(config: ClusterConfig, port: int, problem: int) -> SupervisorE
     return port_error(f"cannot listen on {config.bind} port {port}: {os.strerror(problem)}{advice}", problem)
 
 
-def free_ports(count: int, bind: str, *, after: int, taken: Collection[int]) -> list[int]:
+def find_free_ports(count: int, bind: str, *, after: int, taken: Collection[int]) -> list[int]:
     """Return the next `count` free ports above `after`, skipping `taken`. Raises `InputError`."""
     free: list[int] = []
     for port in range(after + 1, PORT_MAX + 1):
@@ -170,7 +170,7 @@ def free_ports(count: int, bind: str, *, after: int, taken: Collection[int]) -> 
     raise InputError(f"cannot find {count} free ports above {after}")
 
 
-def free_port_range(count: int, host: str = "127.0.0.1") -> int:
+def find_free_port_range(count: int, host: str = "127.0.0.1") -> int:
     """Return the first of `count` consecutive free ports.
 
     A port is reused only after this process has cycled through all others, so that two servers that are about
@@ -179,12 +179,12 @@ def free_port_range(count: int, host: str = "127.0.0.1") -> int:
     Raises:
         StartError: there is no such range.
     """
-    for _ in range(len(FREE_PORTS) if count <= len(FREE_PORTS) else 0):
+    for _ in range(len(AUTO_PORT_RANGE) if count <= len(AUTO_PORT_RANGE) else 0):
         start = _port_cursor.next_start(count)
         if all(bind_errno(host, port) is None for port in range(start, start + count)):
             return start
     raise StartError(
-        f"cannot find {count} consecutive free ports between {FREE_PORTS[0]} and {FREE_PORTS[-1]}"
+        f"cannot find {count} consecutive free ports between {AUTO_PORT_RANGE[0]} and {AUTO_PORT_RANGE[-1]}"
     )
 
 

@@ -33,7 +33,9 @@ def without_weak_secrets(
     If other hosts share the secrets, the config is only marked for rotation, and the running hosts rotate
     them together. `takes_guests` means that the host was started as a node that accepts joins by password.
     """
-    if not config.takes_guests and (takes_guests or before.secret == _derived_from_password(before.settings)):
+    if not config.takes_guests and (
+        takes_guests or before.secret == _legacy_password_secret(before.settings)
+    ):
         secrets = Secrets(config.bus_secret, config.secret)
         config = attrs.evolve(_with_secrets(config, secrets, before=secrets), takes_guests=True)
     if len(secrets_of(config.secret)) > 1 and not (
@@ -112,7 +114,7 @@ def _new_secrets() -> Secrets:
     return Secrets(clock.new_secret(), clock.new_secret())
 
 
-def _derived_from_password(settings: Mapping[str, str]) -> str:
+def _legacy_password_secret(settings: Mapping[str, str]) -> str:
     """Return the secret that older versions derived from the password of individually started nodes."""
     password = settings.get("primaryauth") or settings.get("masterauth") or settings.get("requirepass") or ""
     return sha256(f"pycluster node {password}".encode()).hexdigest()

@@ -11,7 +11,12 @@ from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.adoption import bus_startup_settings
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.node_settings import NOEVICTION, POLICY, check_share, effective_settings
+from pycluster.supervisor.directory.node_settings import (
+    NOEVICTION,
+    POLICY_SETTING,
+    check_maxmemory_share,
+    effective_settings,
+)
 from pycluster.supervisor.errors import NOTHING_CHANGED, InputError
 from pycluster.supervisor.provisioning.eviction_policies import check_no_new_eviction
 from pycluster.supervisor.provisioning.machine import memory_warnings
@@ -19,7 +24,7 @@ from pycluster.supervisor.report.node_replies import parse_info_fields
 from pycluster.supervisor.settings.memory import check_node_limit, parse_size
 from pycluster.supervisor.settings.settings import (
     MAXCLIENTS_DEFAULT,
-    SECRETS,
+    SECRET_SETTING_NAMES,
     check_combination,
     check_names,
     check_settings,
@@ -39,7 +44,7 @@ PER_HOST_PREFIXES = (
     "availability-zone",
 )
 """Name prefixes of the settings that are specific to one host."""
-_CLUSTER_MANAGED = {
+_CLUSTER_MANAGED_SETTINGS = {
     "dir": "each node has its own folder inside the cluster directory",
     "port": "a cluster keeps the ports that it was created with",
     "replicaof": "the cluster manages replication; use CLUSTER REPLICATE to move a replica",
@@ -65,7 +70,7 @@ def check_change(
         check_no_acl_file(config.settings)
     after = config.with_cluster_wide_change(given, unset)
     check_combination(after.settings)
-    if POLICY not in given:
+    if POLICY_SETTING not in given:
         check_no_new_eviction(config, after)
     if bus_startup_settings(after) != bus_startup_settings(config):
         options = " ".join(f"--{name} {value}" for name, value in given.items()) or "--NAME VALUE"
@@ -76,7 +81,7 @@ def check_change(
     if notes := [note for note in memory_warnings(after) if note not in memory_warnings(config)]:
         raise InputError("; ".join(notes))
     if "maxmemory" in (*given, *unset):
-        _check_limit(after, given.get("maxmemory"))
+        _check_maxmemory(after, given.get("maxmemory"))
     names = [each for each in (*given, *unset) if not each.startswith(USER_SETTING_PREFIX)]
     check_nodes(directory, after, names)
     # Skip the check for user changes: a full disk must not prevent revoking access.
@@ -84,12 +89,12 @@ def check_change(
         directory.check_writable(after)
 
 
-def _check_limit(after: ClusterConfig, maxmemory: str | None) -> None:
+def _check_maxmemory(after: ClusterConfig, maxmemory: str | None) -> None:
     """Raise InputError for a cluster-wide limit (None: unset) that `up` or a running node would refuse."""
     from pycluster.node._engine import Engine, EngineError
 
     if maxmemory is None:
-        check_share(after)
+        check_maxmemory_share(after)
         return
     if after.cache:
         check_node_limit(maxmemory)
@@ -125,12 +130,12 @@ def check_nodes(
         raise InputError("; ".join(problems))
 
 
-def check_shares(directory: ClusterDirectory, before: ClusterConfig, after: ClusterConfig) -> None:
+def check_maxmemory_shares(directory: ClusterDirectory, before: ClusterConfig, after: ClusterConfig) -> None:
     """Raise `InputError` if `--cache` would give a running `noeviction` node less memory than it uses."""
     if not (before.cache or after.cache):
         return
     plans = [
-        plan for plan in after.active_nodes if plan in before.nodes and _lowers_limit(before, after, plan)
+        plan for plan in after.active_nodes if plan in before.nodes and _lowers_maxmemory(before, after, plan)
     ]
     try:
         check_nodes(directory, after, ["maxmemory"], only=plans)
@@ -138,7 +143,7 @@ def check_shares(directory: ClusterDirectory, before: ClusterConfig, after: Clus
         raise InputError(f"{exc}{NOTHING_CHANGED}") from exc
 
 
-def _lowers_limit(before: ClusterConfig, after: ClusterConfig, plan: NodePlan) -> bool:
+def _lowers_maxmemory(before: ClusterConfig, after: ClusterConfig, plan: NodePlan) -> bool:
     old, new = (parse_size(effective_settings(each, plan).get("maxmemory", "0")) for each in (before, after))
     return new > 0 and not 0 < old <= new
 
@@ -149,11 +154,11 @@ def cluster_wide_restriction(name: str) -> str:
 
     if name == "aclfile":
         return "this is a per-host setting; run `up --aclfile FILE` on each host"
-    if name in _CLUSTER_MANAGED:
-        return _CLUSTER_MANAGED[name]
+    if name in _CLUSTER_MANAGED_SETTINGS:
+        return _CLUSTER_MANAGED_SETTINGS[name]
     if name in ("requirepass", USERS):
         return f"use `pycluster acl` or `up --{name}` to change users and passwords on all hosts"
-    if name in SECRETS:
+    if name in SECRET_SETTING_NAMES:
         return f"this is a per-host setting; run `up --{name} VALUE` on each host"
     if name.startswith(PER_HOST_PREFIXES):
         return f"this is a per-host setting; run `up --{name} VALUE` on each host"
@@ -214,4 +219,4 @@ def max_clients_for_fd_limit(pid: int, wanted: int) -> int:
 
 
 def _is_noeviction(settings: Mapping[str, str]) -> bool:
-    return settings.get(POLICY, NOEVICTION).lower() == NOEVICTION
+    return settings.get(POLICY_SETTING, NOEVICTION).lower() == NOEVICTION

@@ -9,13 +9,13 @@ from pycluster.cluster.view import NODE_COUNT_MAX
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.provisioning.databases import databases_count
-from pycluster.supervisor.provisioning.ports import free_ports
+from pycluster.supervisor.provisioning.ports import find_free_ports
 from pycluster.supervisor.settings.memcached_ports import MemcachedPort
 from pycluster.supervisor.wording import join_with_and
 
 PORTS_MAX = 15
 """Each port listens on up to 16 addresses, and all sockets are passed to a process in one message."""
-OPTION = "--memcached-port"
+MEMCACHED_PORT_OPTION = "--memcached-port"
 
 
 def with_plain_ports(
@@ -33,7 +33,7 @@ def with_plain_ports(
     for plain_port in plain_ports:
         if plain_port in config.plain_ports and plain_port not in config.memcached_only_ports:
             continue
-        _check_free(config, plain_port, "--plain-port")
+        _check_port_free(config, plain_port, "--plain-port")
         config = _with_shard(config, plain_port, remote_primaries.get(plain_port))
     return config
 
@@ -46,7 +46,9 @@ def without_plain_ports(config: ClusterConfig, ports: Collection[int]) -> Cluste
     """
     for port in ports:
         if memcached := [str(memcached_port) for memcached_port in config.memcached_databases(port)]:
-            close_hint = " ".join(f"{OPTION} {memcached_port}=0" for memcached_port in memcached)
+            close_hint = " ".join(
+                f"{MEMCACHED_PORT_OPTION} {memcached_port}=0" for memcached_port in memcached
+            )
             raise InputError(
                 f"--plain-port {port}=0: memcached clients still use this data; close their ports with "
                 f"`{close_hint}`"
@@ -74,17 +76,21 @@ def with_memcached_ports(
         before = next((each for each in config.memcached_ports if each.port == given.port), None)
         if given == before:
             continue
-        if given.is_closed:
+        if given.is_close_request:
             if given.port in config.plain_ports and before is None:
-                raise InputError(f"{OPTION} {given}: that is a plain port, not a memcached port")
+                raise InputError(
+                    f"{MEMCACHED_PORT_OPTION} {given}: that is a plain port, not a memcached port"
+                )
             config = _without_memcached(config, [given.port])
             continue
         if before is not None and (given.has_own_shard or before.has_own_shard):
             loss = ", which deletes its data" if before.has_own_shard else ""
-            close_hint = f"close it first with `{OPTION} {given.port}=0`{loss}"
-            raise InputError(f"{OPTION} {given}: the port is already configured as {before}; {close_hint}")
+            close_hint = f"close it first with `{MEMCACHED_PORT_OPTION} {given.port}=0`{loss}"
+            raise InputError(
+                f"{MEMCACHED_PORT_OPTION} {given}: the port is already configured as {before}; {close_hint}"
+            )
         if before is None:
-            _check_free(config, given.port, OPTION)
+            _check_port_free(config, given.port, MEMCACHED_PORT_OPTION)
         if given.has_own_shard:
             config = _with_shard(config, given.port, remote_primaries.get(given.port))
         others = (each for each in config.memcached_ports if each != before)
@@ -128,13 +134,15 @@ def _check_memcached_targets(config: ClusterConfig) -> None:
         if not each.has_own_shard and each.plain_port not in plain_ports:
             available = join_with_and(list(map(str, plain_ports))) or "none"
             raise InputError(
-                f"{OPTION} {each}: the cluster has no plain port {each.plain_port} (plain ports: {available})"
+                f"{MEMCACHED_PORT_OPTION} {each}: the cluster has no plain port {each.plain_port} (plain ports: {available})"
             )
         if each.database >= count:
-            raise InputError(f"{OPTION} {each}: the database must be between 0 and {count - 1}")
+            raise InputError(
+                f"{MEMCACHED_PORT_OPTION} {each}: the database must be between 0 and {count - 1}"
+            )
 
 
-def _check_free(config: ClusterConfig, port: int, option: str) -> None:
+def _check_port_free(config: ClusterConfig, port: int, option: str) -> None:
     """Raise `InputError` if the port is already assigned in the cluster, or would exceed `PORTS_MAX`."""
     if port in config.shared_ports:
         kind = "plain" if port not in (each.port for each in config.memcached_ports) else "memcached"
@@ -154,5 +162,5 @@ def _with_shard(config: ClusterConfig, plain_port: int, remote_primary: str | No
         raise InputError(f"a cluster can have at most {NODE_COUNT_MAX} nodes")
     taken = {plain_port, *config.shared_ports}
     after = max(plan.port for plan in config.nodes)
-    ports = free_ports(count, config.bind, after=after, taken=taken)
+    ports = find_free_ports(count, config.bind, after=after, taken=taken)
     return config.with_plain_port(plain_port, ports, primary_id=remote_primary)

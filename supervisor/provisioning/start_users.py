@@ -41,7 +41,7 @@ def without_user_changes(
     if omitted := [name for name in _previously_defined_users(before) if name not in named]:
         notes.append(
             "starting one host of a multi-host cluster does not delete users: "
-            f"{_describe_remaining(path, omitted)}"
+            f"{_describe_remaining_users(path, omitted)}"
         )
     settings = {name: value for name, value in given.items() if name != USERS}
     if new:
@@ -59,7 +59,9 @@ def config_file_user_notes(path: Path, config: ClusterConfig, given: Mapping[str
     """Return a note if a config file defines no users although an earlier `up` defined some."""
     names = [] if USERS in given else _previously_defined_users(config)
     return (
-        [f"a config file without `user` lines does not delete users: {_describe_remaining(path, names)}"]
+        [
+            f"a config file without `user` lines does not delete users: {_describe_remaining_users(path, names)}"
+        ]
         if names
         else []
     )
@@ -75,7 +77,7 @@ def _lines_by_name(settings: Mapping[str, str]) -> dict[str, str]:
     return {unquote_name(user_name(line)): line for line in each_line(settings.get(USERS, ""))}
 
 
-def _describe_remaining(path: Path, names: Sequence[str]) -> str:
+def _describe_remaining_users(path: Path, names: Sequence[str]) -> str:
     return (
         f"{join_with_and(names)} {'stays' if len(names) == 1 else 'stay'} until you run "
         f"`{_acl_command(path, 'delete', names)}`"

@@ -11,7 +11,7 @@ from pycluster.runtime import logs
 from pycluster.runtime.bind import PORT_MAX, main_host
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan, settings_by_port
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.node_settings import check_share
+from pycluster.supervisor.directory.node_settings import check_maxmemory_share
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.hints import BIND_DEFAULT, format_command
 from pycluster.supervisor.provisioning.host_options import HostOptions, check_bus_port_conflict
@@ -25,7 +25,7 @@ from pycluster.supervisor.provisioning.shared_ports import (
 )
 from pycluster.supervisor.settings.memcached_ports import MemcachedPort
 from pycluster.supervisor.settings.settings import check_combination, check_settings
-from pycluster.supervisor.settings.tls_settings import FILES
+from pycluster.supervisor.settings.tls_settings import TLS_FILE_SETTINGS
 from pycluster.supervisor.settings.users import check_password
 
 NODES_DEFAULT = 6
@@ -93,8 +93,8 @@ class UpOptions:
         except ValueError as exc:
             raise InputError(f"invalid cluster layout: {exc.args[0]}") from exc
         config = self.with_certificate(attrs.evolve(config, takes_guests=self.hosts.takes_guests))
-        config = self.hosts.applied_to(self.with_ports(self.with_memory(config)))
-        check_share(config)
+        config = self.hosts.applied_to(self.with_ports(self.with_memory_settings(config)))
+        check_maxmemory_share(config)
         return with_http_ports(config, self.metrics_port, self.console)
 
     def contact_cluster(self) -> JoiningHost | None:
@@ -116,7 +116,7 @@ class UpOptions:
         self._check_settings()
         port = PORT_DEFAULT if self.port is None else self.port
         bind = self.bind or BIND_DEFAULT
-        nodes = joiner.plan(port=port, nodes=self.nodes, primaries=self.hosts.primaries)
+        nodes = joiner.plan_nodes(port=port, nodes=self.nodes, primaries=self.hosts.primaries)
         if not nodes:
             raise InputError("--join needs at least one node")
         if port + len(nodes) - 1 > PORT_MAX:
@@ -130,16 +130,16 @@ class UpOptions:
             port=port,
             replicas=joiner.cluster.replicas,
             nodes=nodes,
-            settings=joiner.settings(self.settings),
+            settings=joiner.merge_settings(self.settings),
             log_format=self.log_format or LOG_FORMAT_DEFAULT,
             bus_port=joiner.identity.bus_port,
             relayed_ports=tuple(set(joiner.plain_ports) - {plan.plain_port for plan in nodes}),
             cache="" if "maxmemory" in self.settings else joiner.cluster.cache,
             port_settings=joiner.cluster.port_settings,
-            memcached_ports=MemcachedPort.read_all(joiner.cluster.memcached_ports) or (),
+            memcached_ports=MemcachedPort.deserialize_all(joiner.cluster.memcached_ports) or (),
         )
-        config = self.with_certificate(joiner.with_certificate(self.with_memory(config)))
-        check_share(config)
+        config = self.with_certificate(joiner.with_certificate(self.with_memory_settings(config)))
+        check_maxmemory_share(config)
         check_socket_group(config.settings)
         for plan in nodes:
             if plan.port in config.shared_ports:
@@ -179,7 +179,7 @@ class UpOptions:
                     f"cannot be changed to {requested}"
                 )
         self._check_settings()
-        changed = self.with_certificate(self.with_memory(config).with_settings(self.settings))
+        changed = self.with_certificate(self.with_memory_settings(config).with_settings(self.settings))
         if self.settings:
             check_password(changed.settings, self.settings)
             check_combination(changed.settings)
@@ -190,7 +190,7 @@ class UpOptions:
             changed = attrs.evolve(changed, bind=self.bind, host=main_host(self.bind))
         changed = self.hosts.applied_to(self.with_ports(changed, remote_primaries))
         if self.cache or self.port_settings or self.plain_ports or self.memcached_ports:
-            check_share(changed)
+            check_maxmemory_share(changed)
         return with_http_ports(changed, self.metrics_port, self.console)
 
     def with_ports(
@@ -203,16 +203,16 @@ class UpOptions:
         config = with_memcached_ports(config, self.memcached_ports, remote_primaries)
         return without_plain_ports(config, self.closed_ports)
 
-    def with_memory(self, config: ClusterConfig) -> ClusterConfig:
+    def with_memory_settings(self, config: ClusterConfig) -> ClusterConfig:
         """Return `config` with `--cache` and the per-port settings applied, but not the general settings."""
         if self.cache is not None:
-            config = config.with_cache(self.cache, keeps_policy="maxmemory-policy" in self.settings)
+            config = config.with_cache_budget(self.cache, keeps_policy="maxmemory-policy" in self.settings)
         return config.with_port_settings(self.port_settings)
 
     def with_certificate(self, config: ClusterConfig) -> ClusterConfig:
         """Return `config` with `--tls` and `--tls-name` applied. Raises `InputError`."""
         if self.makes_certificates:
-            if any(self.settings.get(name) for name in FILES):
+            if any(self.settings.get(name) for name in TLS_FILE_SETTINGS):
                 raise InputError(
                     "--tls generates a certificate, so it cannot be combined with --tls-cert-file"
                 )

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 
 import attrs
 
-from pycluster.supervisor.hints import memcached_address, plain_url, url_host
+from pycluster.supervisor.hints import memcached_address, plain_port_url, url_host
 from pycluster.supervisor.report.report import ClusterReport
 
 _PYTHON_TLS_ARGUMENTS = {"cacert": "ssl_ca_certs", "cert": "ssl_certfile", "key": "ssl_keyfile"}
@@ -54,7 +54,7 @@ def connection_instructions(report: ClusterReport, credentials: Credentials) -> 
             f'cluster = RedisCluster(host="{client_host}", port={port}{password}{tls_arguments})'
         )
     lines += [
-        f"plain     {plain_url(report.host, port, tls=files is not None)}" for port in report.redis_ports
+        f"plain     {plain_port_url(report.host, port, tls=files is not None)}" for port in report.redis_ports
     ]
     lines += [memcached_address(report.host, each) for each in report.memcached_ports]
     if files is not None and credentials.metrics_port:

@@ -42,7 +42,7 @@ def parse_databases(fields: Mapping[str, str]) -> dict[int, DatabaseState]:
     return dict(sorted(found.items()))
 
 
-class LoadMeter:
+class CommandRateMeter:
     """Computes per-database command rates from consecutive samples. The first covers the node's uptime."""
 
     def __init__(self) -> None:

@@ -3,17 +3,17 @@
 import re
 from collections.abc import Iterator, Mapping
 
-_DATABASE = re.compile(r"db\d+")
+_DB_FIELD_PATTERN = re.compile(r"db\d+")
 FULL_MARGIN_BYTES = 1024 * 1024
 FULL_MARGIN_RATIO = 0.01
 """A full node may have up to this fraction of its limit free, as client buffers also count towards the
 limit.
 """
-EVICTING_MS_MAX = 1_000
+OVER_LIMIT_MS_MAX = 1_000
 """How long a node with an evicting policy may exceed its limit before it is considered unable to evict."""
 HIT_RATE_GAIN_MIN = 3.0
 """The minimum hit rate gain, in percentage points, for which a change is recommended."""
-_ADVICE = "advice_hit_rate_"
+_ADVICE_FIELD_PREFIX = "advice_hit_rate_"
 LINK_GRACE_S = 5
 """How long a replica may lag or be disconnected unreported, as happens after a restart or with a large
 value.
@@ -36,12 +36,12 @@ def memory_problem(fields: Mapping[str, str]) -> str:
     has_expiring = any(
         int(_parse_pairs(value).get("expires", "0"))
         for name, value in fields.items()
-        if _DATABASE.fullmatch(name)
+        if _DB_FIELD_PATTERN.fullmatch(name)
     )
     if policy.startswith("allkeys-") or (policy.startswith("volatile-") and has_expiring):
         # Only the node knows which keys are protected. Evicting down to a lowered limit also takes time, but
         # causes no OOM errors.
-        is_stuck = int(fields.get("current_eviction_exceeded_time", "0")) >= EVICTING_MS_MAX
+        is_stuck = int(fields.get("current_eviction_exceeded_time", "0")) >= OVER_LIMIT_MS_MAX
         is_full, reason = is_stuck and "errorstat_OOM" in fields, "no evictable keys remain"
     else:
         left_bytes = limit_bytes - int(fields.get("used_memory", "0"))
@@ -62,7 +62,9 @@ def memory_advice(fields: Mapping[str, str]) -> str:
         return ""
     current_rate = float(fields["advice_hit_rate"])
     rates = {
-        name.removeprefix(_ADVICE): float(rate) for name, rate in fields.items() if name.startswith(_ADVICE)
+        name.removeprefix(_ADVICE_FIELD_PREFIX): float(rate)
+        for name, rate in fields.items()
+        if name.startswith(_ADVICE_FIELD_PREFIX)
     }
     policies = {name: rate for name, rate in rates.items() if not name.startswith("memory_")}
     options = [(rate, f"with maxmemory-policy {name}") for name, rate in policies.items()]

@@ -18,8 +18,8 @@ from pycluster.supervisor.report.node_problems import (
 
 # Larger than any valid CLUSTER NODES reply, even with a thousand nodes and fragmented slots.
 REPLY_BYTES_MAX = 4 * 1024 * 1024
-REPLY_COUNT = 3
-_INFO = (
+PROBE_REPLY_COUNT = 3
+_INFO_COMMAND = (
     "INFO",
     "server",
     "clients",
@@ -31,7 +31,7 @@ _INFO = (
     "errorstats",
     "advice",
 )
-_INFO_PLAIN = (*_INFO, "databases")
+_PLAIN_PORT_INFO_COMMAND = (*_INFO_COMMAND, "databases")
 
 
 class ProbeError(Exception):
@@ -39,7 +39,7 @@ class ProbeError(Exception):
 
 
 @attrs.frozen(kw_only=True)
-class NodeRole:
+class ClusterNodesEntry:
     """One line of CLUSTER NODES. A replica behind a plain port knows only its primary's port.
 
     `address` is the `host:port` advertised to clients. `is_connected` is False if the node's link is
@@ -98,7 +98,7 @@ class NodeReply:
 
     state_ok: bool
     myself: str
-    roles: dict[str, NodeRole]
+    roles: dict[str, ClusterNodesEntry]
     replication: ReplicationState | None = None
     is_loading: bool = False
     is_saving: bool = False
@@ -129,7 +129,11 @@ class StatusProbe:
         self._reader = hiredis.Reader(encoding="utf-8", errors="replace")
         self._replies: list[str] = []
         self._received_bytes = 0
-        commands = [_INFO_PLAIN] if is_plain else [("CLUSTER", "INFO"), ("CLUSTER", "NODES"), _INFO]
+        commands = (
+            [_PLAIN_PORT_INFO_COMMAND]
+            if is_plain
+            else [("CLUSTER", "INFO"), ("CLUSTER", "NODES"), _INFO_COMMAND]
+        )
         self.request = b"".join(map(pack_command, commands))
 
     def feed(self, data: bytes) -> NodeReply | None:
@@ -145,10 +149,10 @@ class StatusProbe:
                 self._add_reply(reply)
         except hiredis.ProtocolError as exc:
             raise ProbeError(str(exc)) from exc
-        if len(self._replies) < (1 if self._is_plain else REPLY_COUNT):
+        if len(self._replies) < (1 if self._is_plain else PROBE_REPLY_COUNT):
             return None
         try:
-            return parse_plain(self._replies[0]) if self._is_plain else parse_reply(*self._replies)
+            return parse_plain_port_reply(self._replies[0]) if self._is_plain else parse_reply(*self._replies)
         except PARSE_ERRORS as exc:
             raise ProbeError(f"malformed INFO field: {exc!r:.200}") from exc
 
@@ -168,7 +172,7 @@ def parse_reply(info: str, nodes: str, replication: str) -> NodeReply:
     Raises:
         ProbeError: a reply is malformed.
     """
-    roles = {role.node_id: role for role in map(_parse_line, split_lines(nodes))}
+    roles = {role.node_id: role for role in map(_parse_cluster_nodes_line, split_lines(nodes))}
     myself = next((role.node_id for role in roles.values() if "myself" in role.flags), None)
     if myself is None:
         raise ProbeError("the node does not list itself")
@@ -180,7 +184,7 @@ def parse_reply(info: str, nodes: str, replication: str) -> NodeReply:
     )
 
 
-def parse_plain(info: str) -> NodeReply:
+def parse_plain_port_reply(info: str) -> NodeReply:
     """Parse the INFO of a node behind a plain port, which knows only itself and its primary. Raise
     `ProbeError` if it is malformed.
     """
@@ -191,7 +195,7 @@ def parse_plain(info: str) -> NodeReply:
         databases = parse_databases(fields)
     except (KeyError, ValueError) as exc:
         raise ProbeError(f"not a node behind a plain port: {info!s:.200}") from exc
-    role = NodeRole(
+    role = ClusterNodesEntry(
         node_id=node_id,
         role="primary" if is_primary else "replica",
         primary_id=None,
@@ -205,7 +209,7 @@ def parse_plain(info: str) -> NodeReply:
 
 
 def _node_reply(
-    state_ok: bool, myself: str, roles: dict[str, NodeRole], fields: Mapping[str, str]
+    state_ok: bool, myself: str, roles: dict[str, ClusterNodesEntry], fields: Mapping[str, str]
 ) -> NodeReply:
     return NodeReply(
         state_ok=state_ok,
@@ -246,7 +250,7 @@ def pack_command(args: tuple[str, ...]) -> bytes:
     return packed
 
 
-def _parse_line(line: str) -> NodeRole:
+def _parse_cluster_nodes_line(line: str) -> ClusterNodesEntry:
     fields = line.split(" ")
     try:
         node_id, flags, primary_id = fields[0], frozenset(fields[2].split(",")), fields[3]
@@ -254,7 +258,7 @@ def _parse_line(line: str) -> NodeRole:
         slots = tuple(_parse_range(text) for text in fields[8:] if text and not text.startswith("["))
     except (IndexError, ValueError) as exc:
         raise ProbeError(f"malformed CLUSTER NODES line: {line!r}") from exc
-    return NodeRole(
+    return ClusterNodesEntry(
         node_id=node_id,
         role="primary" if "master" in flags else "replica",
         primary_id=None if primary_id == "-" else primary_id,

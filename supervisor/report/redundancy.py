@@ -30,7 +30,7 @@ class ClusterState:
     has_coordinator: bool = True
 
 
-def not_ready(state: ClusterState) -> list[str]:
+def unready_components(state: ClusterState) -> list[str]:
     """Return the names of the components that are not ready: unsynced nodes, unreachable hosts and the
     coordinator.
     """

@@ -10,7 +10,7 @@ import attrs
 from pycluster.cluster.view import Health, NodeRecord, Role
 from pycluster.supervisor.report.report import FAILED, SERVING, SILENT, ClusterReport, NodeReport
 
-_STATES = {Health.ONLINE: SERVING, Health.LOADING: SILENT, Health.PFAIL: FAILED, Health.FAIL: FAILED}
+_STATE_BY_HEALTH = {Health.ONLINE: SERVING, Health.LOADING: SILENT, Health.PFAIL: FAILED, Health.FAIL: FAILED}
 
 
 def with_remote_nodes(report: ClusterReport, records: Sequence[NodeRecord]) -> ClusterReport:
@@ -32,7 +32,7 @@ def with_remote_nodes(report: ClusterReport, records: Sequence[NodeRecord]) -> C
             primary=primary_of.get(each.node_id),
             slots=tuple((slots.start, slots.end) for slots in each.slots),
             pid=None,
-            state=_STATES[each.health],
+            state=_STATE_BY_HEALTH[each.health],
             restarts=0,
             cpu_percent=None,
             memory_bytes=None,

@@ -9,8 +9,8 @@ import psutil
 from pycluster.cluster.slots import SLOT_COUNT
 from pycluster.runtime import clock
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
-from pycluster.supervisor.report.databases import DatabaseReport, LoadMeter
-from pycluster.supervisor.report.node_replies import NodeReply, NodeRole, ReplicationState
+from pycluster.supervisor.report.databases import CommandRateMeter, DatabaseReport
+from pycluster.supervisor.report.node_replies import ClusterNodesEntry, NodeReply, ReplicationState
 from pycluster.supervisor.settings.memcached_ports import MemcachedPort
 
 SERVING, SILENT, STARTING, RESTARTING, STOPPED = "serving", "silent", "starting", "restarting", "stopped"
@@ -114,7 +114,7 @@ class NodeReport:
 
 
 @attrs.frozen(kw_only=True)
-class WaitReport:
+class UnavailableShardReport:
     """Slots (such as `0-5460`) or a plain port that cannot accept writes, and the event that they are waiting
     for.
     """
@@ -153,7 +153,7 @@ class ClusterReport:
     bus: ProcessReport
     nodes: tuple[NodeReport, ...]
     supervisor_answers: bool = True
-    waits: tuple[WaitReport, ...] = ()
+    waits: tuple[UnavailableShardReport, ...] = ()
     elsewhere: tuple[NodeReport, ...] = ()
     versions: Mapping[str, str] = attrs.field(factory=dict)
     hosts_away: tuple[str, ...] = ()
@@ -185,10 +185,10 @@ class ClusterReport:
         all_healthy = all_serving and not any(
             node.disk_problem or node.memory_problem or node.link_problem for node in serving
         )
-        return "ok" if all_healthy and self.is_served else "degraded"
+        return "ok" if all_healthy and self.is_fully_served else "degraded"
 
     @property
-    def is_served(self) -> bool:
+    def is_fully_served(self) -> bool:
         """Whether every slot and plain port has a serving primary."""
         primaries = [
             node
@@ -215,28 +215,33 @@ class ClusterReport:
     @classmethod
     def from_plain(cls, fields: Mapping[str, Any]) -> Self:
         """Build a report from the output of `to_plain`."""
-        values = _known(cls, fields)
-        bus = _known(ProcessReport, values.pop("bus"))
+        values = _known_fields(cls, fields)
+        bus = _known_fields(ProcessReport, values.pop("bus"))
         usage = bus.pop("usage")
         return cls(
-            waits=tuple(WaitReport(**_known(WaitReport, each)) for each in values.pop("waits", ())),
-            bus=ProcessReport(**bus, usage=usage and Usage(**_known(Usage, usage))),
+            waits=tuple(
+                UnavailableShardReport(**_known_fields(UnavailableShardReport, each))
+                for each in values.pop("waits", ())
+            ),
+            bus=ProcessReport(**bus, usage=usage and Usage(**_known_fields(Usage, usage))),
             nodes=tuple(map(_node_from_plain, values.pop("nodes"))),
             elsewhere=tuple(map(_node_from_plain, values.pop("elsewhere", ()))),
             hosts_away=tuple(values.pop("hosts_away", ())),
             replication_stalls=tuple(values.pop("replication_stalls", ())),
-            memcached_ports=MemcachedPort.read_all(values.pop("memcached_ports", ())) or (),
+            memcached_ports=MemcachedPort.deserialize_all(values.pop("memcached_ports", ())) or (),
             **values,
         )
 
 
 def _node_from_plain(fields: Mapping[str, Any]) -> NodeReport:
     slots = tuple((start, end) for start, end in fields["slots"])
-    databases = tuple(DatabaseReport(**_known(DatabaseReport, each)) for each in fields.get("databases", ()))
-    return NodeReport(**{**_known(NodeReport, fields), "slots": slots, "databases": databases})
+    databases = tuple(
+        DatabaseReport(**_known_fields(DatabaseReport, each)) for each in fields.get("databases", ())
+    )
+    return NodeReport(**{**_known_fields(NodeReport, fields), "slots": slots, "databases": databases})
 
 
-def _known(kind: type[attrs.AttrsInstance], fields: Mapping[str, Any]) -> dict[str, Any]:
+def _known_fields(kind: type[attrs.AttrsInstance], fields: Mapping[str, Any]) -> dict[str, Any]:
     """Drop the fields that `kind` does not define, as a newer supervisor may send more."""
     names = {field.name for field in attrs.fields(kind)}
     return {name: value for name, value in fields.items() if name in names}
@@ -246,7 +251,7 @@ def node_reports(
     config: ClusterConfig,
     processes: Mapping[str, ProcessReport],
     node_replies: Mapping[str, NodeReply],
-    loads: LoadMeter,
+    loads: CommandRateMeter,
 ) -> tuple[NodeReport, ...]:
     """Build the report of every local node that is not being removed.
 
@@ -298,7 +303,7 @@ def remote_node_reports(
     return tuple(sorted(reports, key=lambda node: (node.host, node.port)))
 
 
-def _remote_state(role: NodeRole) -> str:
+def _remote_state(role: ClusterNodesEntry) -> str:
     if role.flags & {"fail", "fail?"}:
         return FAILED
     return SERVING if role.is_connected else SILENT
@@ -309,12 +314,12 @@ def _node_report(
     plan: NodePlan,
     process: ProcessReport,
     node_replies: Mapping[str, NodeReply],
-    loads: LoadMeter,
+    loads: CommandRateMeter,
 ) -> NodeReport:
     role = _role_of(plan.node_id, node_replies)
-    replication = _replication_of(plan.node_id, node_replies)
+    replication = _replication_state(plan.node_id, node_replies)
     primary_plan = _primary_of(config, role)
-    primary = _replication_of(primary_plan.node_id, node_replies) if primary_plan else None
+    primary = _replication_state(primary_plan.node_id, node_replies) if primary_plan else None
     node_reply = node_replies.get(plan.node_id)
     is_comparable = replication is not None and primary is not None and replication.link == "up"
     return NodeReport(
@@ -323,7 +328,7 @@ def _node_report(
         host=config.host,
         port=plan.port,
         role=role.role if role else None,
-        primary=primary_plan.name if primary_plan else _address_of(role, node_replies),
+        primary=primary_plan.name if primary_plan else _primary_address(role, node_replies),
         slots=role.slots if role else (),
         pid=process.pid,
         state=process.state,
@@ -339,7 +344,7 @@ def _node_report(
         if is_comparable and primary and replication
         else None,
         plain_port=plan.plain_port,
-        databases=_databases(node_reply, process, loads),
+        databases=_database_reports(node_reply, process, loads),
         **({name: getattr(node_reply, name) for name in _COPIED_FIELDS} if node_reply else {}),
     )
 
@@ -367,8 +372,8 @@ def _failed_commands_message(node_reply: NodeReply | None) -> str:
     )
 
 
-def _databases(
-    node_reply: NodeReply | None, process: ProcessReport, loads: LoadMeter
+def _database_reports(
+    node_reply: NodeReply | None, process: ProcessReport, loads: CommandRateMeter
 ) -> tuple[DatabaseReport, ...]:
     """Return the database reports of a primary behind a plain port."""
     if (
@@ -380,7 +385,7 @@ def _databases(
     return loads.read(f"{process.pid} {node_reply.myself}", node_reply.databases, node_reply.uptime_s)
 
 
-def _primary_of(config: ClusterConfig, role: NodeRole | None) -> NodePlan | None:
+def _primary_of(config: ClusterConfig, role: ClusterNodesEntry | None) -> NodePlan | None:
     """Return a replica's primary if it is on this host."""
     if role is None or role.role == "primary":
         return None
@@ -388,7 +393,7 @@ def _primary_of(config: ClusterConfig, role: NodeRole | None) -> NodePlan | None
     return next((plan for plan in config.nodes if plan.node_id == named[0] or plan.port == named[1]), None)
 
 
-def _address_of(role: NodeRole | None, node_replies: Mapping[str, NodeReply]) -> str | None:
+def _primary_address(role: ClusterNodesEntry | None, node_replies: Mapping[str, NodeReply]) -> str | None:
     """Return the address of a replica's remote primary, or its id if the address is unknown."""
     if role is None or role.primary_id is None:
         return None
@@ -396,11 +401,11 @@ def _address_of(role: NodeRole | None, node_replies: Mapping[str, NodeReply]) ->
     return next((each.address for each in named if each is not None and each.address), role.primary_id)
 
 
-def _replication_of(node_id: str, node_replies: Mapping[str, NodeReply]) -> ReplicationState | None:
+def _replication_state(node_id: str, node_replies: Mapping[str, NodeReply]) -> ReplicationState | None:
     return node_replies[node_id].replication if node_id in node_replies else None
 
 
-def _role_of(node_id: str, node_replies: Mapping[str, NodeReply]) -> NodeRole | None:
+def _role_of(node_id: str, node_replies: Mapping[str, NodeReply]) -> ClusterNodesEntry | None:
     if node_id in node_replies:
         return node_replies[node_id].roles.get(node_id)
     return next((view.roles[node_id] for view in node_replies.values() if node_id in view.roles), None)

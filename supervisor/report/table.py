@@ -10,7 +10,7 @@ from pycluster.runtime import clock
 from pycluster.supervisor.report.report import NodeReport
 
 # Slot ranges that are longer than this are shown as a count.
-SLOT_TEXT_MAX = 24
+SLOT_TEXT_LENGTH_MAX = 24
 
 
 @attrs.frozen
@@ -25,34 +25,34 @@ class Column:
     drop_priority: int = 0
 
 
-def _role(node: NodeReport) -> str:
+def _format_role(node: NodeReport) -> str:
     if node.role == "replica" and node.primary:
         return f"replica of {node.primary if ':' in node.primary else node.primary[:8]}"
     return node.role or "-"
 
 
-def _slots(node: NodeReport) -> str:
+def _format_slots(node: NodeReport) -> str:
     text = node.slot_text or "-"
-    if len(text) <= SLOT_TEXT_MAX:
+    if len(text) <= SLOT_TEXT_LENGTH_MAX:
         return text
     return f"{sum(end - start + 1 for start, end in node.slots)} in {len(node.slots)} ranges"
 
 
-def _lag(node: NodeReport) -> str:
+def _format_lag(node: NodeReport) -> str:
     if node.lag_bytes is None:
         return "-"
     return f"{node.lag_bytes} B" if node.lag_bytes < 10_000 else f"{node.lag_bytes / 1_000:.0f} kB"
 
 
-def _cpu(node: NodeReport) -> str:
+def _format_cpu(node: NodeReport) -> str:
     return "-" if node.cpu_percent is None else f"{node.cpu_percent:.1f} %"
 
 
-def _memory(node: NodeReport) -> str:
+def _format_memory(node: NodeReport) -> str:
     return "-" if node.memory_bytes is None else f"{node.memory_bytes / 2**20:.1f} MiB"
 
 
-def _limit(node: NodeReport) -> str:
+def _format_maxmemory(node: NodeReport) -> str:
     if not node.maxmemory_bytes:
         return "-"
     size = node.maxmemory_bytes / 2**20
@@ -60,18 +60,18 @@ def _limit(node: NodeReport) -> str:
     return f"{100 * node.used_bytes / node.maxmemory_bytes:.0f} % of {limit}"
 
 
-def _uptime(node: NodeReport) -> str:
-    return "-" if node.uptime_s is None else _duration(node.uptime_s)
+def _format_uptime(node: NodeReport) -> str:
+    return "-" if node.uptime_s is None else _format_duration(node.uptime_s)
 
 
-def _primary_since(node: NodeReport) -> str:
+def _format_primary_since(node: NodeReport) -> str:
     if node.leads_since_unix_ms is None:
         return "-"
     ago_s = max(clock.unix_ms() - node.leads_since_unix_ms, 0) / 1_000
-    return f"{_duration(ago_s)} ({node.leads_because})"
+    return f"{_format_duration(ago_s)} ({node.leads_because})"
 
 
-def _duration(seconds: float) -> str:
+def _format_duration(seconds: float) -> str:
     minutes, seconds = divmod(int(seconds), 60)
     hours, minutes = divmod(minutes, 60)
     days, hours = divmod(hours, 24)
@@ -84,25 +84,25 @@ def _duration(seconds: float) -> str:
 
 COLUMNS = (
     Column("port", lambda node: node.name),
-    Column("role", _role),
-    Column("slots", _slots, 1),
+    Column("role", _format_role),
+    Column("slots", _format_slots, 1),
     Column("pid", lambda node: "-" if node.pid is None else str(node.pid), 6),
     Column("state", lambda node: node.state),
 )
 REPLICATION_COLUMNS = (
     Column("link", lambda node: node.link or "-", 2),
-    Column("lag", _lag, 3),
+    Column("lag", _format_lag, 3),
 )
 LIMIT_COLUMNS = (
-    Column("maxmemory", _limit, 4),
+    Column("maxmemory", _format_maxmemory, 4),
     Column("policy", lambda node: node.maxmemory_policy or "-", 6),
 )
-FAILOVER_COLUMNS = (Column("leads since", _primary_since, 3),)
+FAILOVER_COLUMNS = (Column("leads since", _format_primary_since, 3),)
 USAGE_COLUMNS = (
-    Column("cpu", _cpu, 7),
-    Column("memory", _memory, 4),
+    Column("cpu", _format_cpu, 7),
+    Column("memory", _format_memory, 4),
     Column("restarts", lambda node: str(node.restarts), 5),
-    Column("uptime", _uptime, 8),
+    Column("uptime", _format_uptime, 8),
 )
 # The initial widths of `COLUMNS`, before roles and slots are known: the widest values of a new cluster.
 INITIAL_WIDTHS = (5, 16, 11, 7, 8)

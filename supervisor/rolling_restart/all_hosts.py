@@ -10,7 +10,7 @@ from pycluster.bus.requests.query_handler import OLDER_VERSION_ERROR
 from pycluster.bus.runner.shared_lease import host_display_name
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId, HostRecord
 from pycluster.cluster.messages.host_requests import RestartHost, RestartStatus, RestartStatusRequest
-from pycluster.supervisor.connections.bus_watchdog import NoStatusError, query_bus
+from pycluster.supervisor.connections.bus_watchdog import BusUnresponsiveError, query_bus
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
 
@@ -84,5 +84,5 @@ def send_via_bus(directory: ClusterDirectory, message: RestartHost | RestartStat
         return trio.run(
             partial(query_bus, directory.bus_socket, message, RestartStatus, timeout_s=REPLY_TIMEOUT_S)
         )
-    except NoStatusError:
+    except BusUnresponsiveError:
         return RestartStatus(problem="this host's bus is not responding")

@@ -4,7 +4,7 @@ import time
 from collections.abc import Callable, Iterator
 
 from pycluster.supervisor.errors import SupervisorError
-from pycluster.supervisor.report.redundancy import ClusterState, not_ready
+from pycluster.supervisor.report.redundancy import ClusterState, unready_components
 from pycluster.supervisor.report.report import NodeReport
 from pycluster.supervisor.wording import join_truncated
 
@@ -53,7 +53,7 @@ def wait_until_healthy(get_state: Callable[[], ClusterState], notify: Callable[[
             missing.
     """
     started_s, last_message = time.monotonic(), ""
-    while names := not_ready(state := get_state()):
+    while names := unready_components(state := get_state()):
         waited_s = time.monotonic() - started_s
         if waited_s >= HEALTHY_TIMEOUT_S:
             raise SupervisorError(

@@ -14,8 +14,8 @@ import attrs
 
 from pycluster.supervisor.errors import InputError
 
-SEARCH_PATH = "PYTHONPATH"
-STOPPED_DURING_REPLACEMENT = "the cluster was stopped while its supervisor was being replaced"
+PYTHONPATH_ENV_VAR = "PYTHONPATH"
+STOPPED_DURING_REEXEC_ERROR = "the cluster was stopped while its supervisor was being replaced"
 
 
 @attrs.frozen(kw_only=True)
@@ -35,7 +35,7 @@ class ReexecCommand:
         """Build the command for a supervisor or `witness` from this process's Python environment."""
         words = (sys.executable, "-m", "pycluster.supervisor", command, "--dir", str(directory))
         flag = ("--successor",) if command == "up" else ()
-        return cls(words=(*words, *flag), search_path=os.environ.get(SEARCH_PATH, ""))
+        return cls(words=(*words, *flag), search_path=os.environ.get(PYTHONPATH_ENV_VAR, ""))
 
     def to_plain(self) -> dict[str, Any]:
         """Serialize the command for a request."""
@@ -60,9 +60,9 @@ class ReexecCommand:
             words += ["--lifeline", str(lifeline)]
         if pid_file:
             words += ["--pidfile", pid_file]
-        environment = {name: value for name, value in os.environ.items() if name != SEARCH_PATH}
+        environment = {name: value for name, value in os.environ.items() if name != PYTHONPATH_ENV_VAR}
         if self.search_path:
-            environment[SEARCH_PATH] = self.search_path
+            environment[PYTHONPATH_ENV_VAR] = self.search_path
         sys.stdout.flush()
         sys.stderr.flush()
         os.execve(words[0], words, environment)

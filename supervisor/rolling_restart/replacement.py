@@ -12,7 +12,7 @@ from pycluster.files.initial_state import STATE_FILE_NAME
 from pycluster.files.state_file import load
 from pycluster.files.state_format import StateFileError
 from pycluster.supervisor.connections import control
-from pycluster.supervisor.connections.bus_watchdog import NoStatusError, query_bus
+from pycluster.supervisor.connections.bus_watchdog import BusUnresponsiveError, query_bus
 from pycluster.supervisor.diagnostics.versions import query_versions
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import load_persistent_state
@@ -24,7 +24,7 @@ from pycluster.supervisor.hints import format_command
 from pycluster.supervisor.processes.log_tail import last_log_message
 from pycluster.supervisor.report.redundancy import ClusterState
 from pycluster.supervisor.report.report import SERVING, ClusterReport, ProcessReport
-from pycluster.supervisor.rolling_restart.reexec import STOPPED_DURING_REPLACEMENT, ReexecCommand
+from pycluster.supervisor.rolling_restart.reexec import STOPPED_DURING_REEXEC_ERROR, ReexecCommand
 
 REPLACE_TIMEOUT_S = 120.0
 """Timeout for the new supervisor. It exceeds Python's startup time even on a busy machine."""
@@ -53,11 +53,11 @@ def replace_supervisor(directory: ClusterDirectory) -> None:
         socket_path, {"t": "GiveWay", **ReexecCommand.from_current_environment(directory.path).to_plain()}
     )
     deadline_s = time.monotonic() + REPLACE_TIMEOUT_S
-    while _token(directory) in (None, before):
+    while _incarnation_token(directory) in (None, before):
         # The supervisor execs its replacement, so the pid stays the same.
         has_exited = process is not None and not process.is_alive()
         if has_exited and _is_stopped(directory):
-            raise SupervisorError(STOPPED_DURING_REPLACEMENT)
+            raise SupervisorError(STOPPED_DURING_REEXEC_ERROR)
         if has_exited or time.monotonic() >= deadline_s:
             raise SupervisorError(
                 f"the new supervisor {'has exited' if has_exited else 'is not responding'}: "
@@ -81,7 +81,7 @@ def replace_witness(directory: ClusterDirectory) -> None:
         trio.run(
             partial(query_bus, directory.bus_socket, request, RequestDone, timeout_s=WITNESS_REPLY_TIMEOUT_S)
         )
-    except NoStatusError as exc:
+    except BusUnresponsiveError as exc:
         raise SupervisorError(
             "cannot replace the witness, because it is hung or runs an older version; stop it and "
             "start it again"
@@ -137,11 +137,13 @@ def _witness_report(directory: ClusterDirectory, config: ClusterConfig) -> Clust
 
 def _is_stopped(directory: ClusterDirectory) -> bool:
     """True if `down` has stopped all processes on this host, or is about to."""
-    config = directory.load()
-    return is_locked(directory.lock_file) or config is None or not adoption.is_up(directory, config)
+    config = directory.load_config()
+    return (
+        is_locked(directory.supervisor_lock_path) or config is None or not adoption.is_up(directory, config)
+    )
 
 
-def _token(directory: ClusterDirectory) -> str | None:
+def _incarnation_token(directory: ClusterDirectory) -> str | None:
     """Return the token that identifies the supervisor's incarnation, or None if no supervisor responds."""
     try:
         token = control.request(directory.control_socket, {"t": "Ping"}).get("token")

@@ -28,17 +28,17 @@ def memory_limit_bytes(pid: int | None = None) -> int | None:
     Without `pid`, or if that process has exited, the result is for the calling process.
     """
     membership = _read(PROC / str(pid or "self") / "cgroup") or _read(PROC / "self" / "cgroup")
-    groups = _memory_groups(membership)
+    groups = _parse_memory_cgroups(membership)
     limits = (
         limit
         for mount in _mounts(PROC)
         if mount.file_system in groups
-        for limit in _limits(mount, groups[mount.file_system])
+        for limit in _memory_limits(mount, groups[mount.file_system])
     )
     return min(limits, default=None)
 
 
-def _memory_groups(membership: str) -> dict[str, PurePosixPath]:
+def _parse_memory_cgroups(membership: str) -> dict[str, PurePosixPath]:
     """Parse `/proc/PID/cgroup` into the process's cgroup in each hierarchy that can limit memory."""
     groups = {}
     for line in membership.split("\n"):
@@ -60,12 +60,14 @@ def _mounts(proc: Path) -> tuple[_Mount, ...]:
             case [_, _, _, root, directory, *_], [file_system, _, options]:
                 if file_system == _V2 or (file_system == _V1 and "memory" in options.split(",")):
                     mounts.append(
-                        _Mount(file_system, PurePosixPath(_unescaped(root)), Path(_unescaped(directory)))
+                        _Mount(
+                            file_system, PurePosixPath(_unescape_path(root)), Path(_unescape_path(directory))
+                        )
                     )
     return tuple(mounts)
 
 
-def _limits(mount: _Mount, group: PurePosixPath) -> Iterator[int]:
+def _memory_limits(mount: _Mount, group: PurePosixPath) -> Iterator[int]:
     """Yield the limits on the path from `group` up to the top of the mount."""
     if not group.is_relative_to(mount.root) or ".." in group.relative_to(mount.root).parts:
         # The mount shows another part of the hierarchy.
@@ -80,7 +82,7 @@ def _limits(mount: _Mount, group: PurePosixPath) -> Iterator[int]:
         yield from map(int, _HIERARCHICAL_LIMIT.findall(_read(mount.directory / relative / "memory.stat")))
 
 
-def _unescaped(path: str) -> str:
+def _unescape_path(path: str) -> str:
     return _OCTAL_ESCAPE.sub(lambda escape: chr(int(escape[1], 8)), path)
 
 

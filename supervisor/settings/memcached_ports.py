@@ -6,9 +6,14 @@ from typing import Any, Self
 import attrs
 
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.settings.memory import is_port, merge_repeated, parse_port_overrides, split_port
+from pycluster.supervisor.settings.memory import (
+    is_port,
+    merge_repeated_settings,
+    parse_port_overrides,
+    split_port_settings,
+)
 
-OPTION = "--memcached-port"
+MEMCACHED_PORT_OPTION = "--memcached-port"
 SYNTAX_HINT = (
     "expected PORT, PORT,maxmemory=2gb or PORT=PLAINPORT/DATABASE; PORT=0 closes one port, and 0 closes all"
 )
@@ -32,23 +37,23 @@ class MemcachedPort:
         return self.port == self.plain_port
 
     @property
-    def is_closed(self) -> bool:
+    def is_close_request(self) -> bool:
         """True if this entry requests that the port be closed."""
         return not self.plain_port
 
     @classmethod
-    def read_all(cls, plain: Iterable[Mapping[str, Any]] | None) -> tuple[Self, ...] | None:
+    def deserialize_all(cls, plain: Iterable[Mapping[str, Any]] | None) -> tuple[Self, ...] | None:
         """Deserialize the ports from a message or file. None stays None."""
         return None if plain is None else tuple(cls(**each) for each in plain)
 
     @staticmethod
-    def write_all(ports: "Iterable[MemcachedPort] | None") -> list[dict[str, Any]] | None:
-        """Serialize the ports; the inverse of `read_all`."""
+    def serialize_all(ports: "Iterable[MemcachedPort] | None") -> list[dict[str, Any]] | None:
+        """Serialize the ports; the inverse of `deserialize_all`."""
         return None if ports is None else [attrs.asdict(each) for each in ports]
 
     def __str__(self) -> str:
         """Format the port in the syntax of `--memcached-port`."""
-        if self.has_own_shard or self.is_closed:
+        if self.has_own_shard or self.is_close_request:
             return str(self.port) if self.has_own_shard else f"{self.port}=0"
         return f"{self.port}={self.plain_port}/{self.database}"
 
@@ -70,27 +75,31 @@ def parse_memcached_ports(values: Sequence[str]) -> MemcachedPortOptions:
     if "0" in values:
         if len(values) > 1:
             raise InputError(
-                f"{OPTION} 0 closes all memcached ports, so it cannot be combined with other values"
+                f"{MEMCACHED_PORT_OPTION} 0 closes all memcached ports, so it cannot be combined with other values"
             )
         return MemcachedPortOptions(())
     ports: dict[int, MemcachedPort] = {}
     overrides: dict[int, dict[str, str]] = {}
     for text in values:
-        target, given = split_port(text)
+        target, given = split_port_settings(text)
         each = _parse_port(target)
-        if each is None or (given and each.is_closed):
-            raise InputError(f"{OPTION} {text!r}: {SYNTAX_HINT}")
+        if each is None or (given and each.is_close_request):
+            raise InputError(f"{MEMCACHED_PORT_OPTION} {text!r}: {SYNTAX_HINT}")
         if given and not each.has_own_shard:
             raise InputError(
-                f"{OPTION} {text!r}: this port shares the data and memory of port "
+                f"{MEMCACHED_PORT_OPTION} {text!r}: this port shares the data and memory of port "
                 f"{each.plain_port}; change the setting with --plain-port "
                 f"{each.plain_port},{next(iter(given))}=..."
             )
         if ports.setdefault(each.port, each) != each:
-            raise InputError(f"{OPTION} {each.port} was given more than once with different targets")
+            raise InputError(
+                f"{MEMCACHED_PORT_OPTION} {each.port} was given more than once with different targets"
+            )
         if given:
-            settings = parse_port_overrides(f"{OPTION} {each.port}", given)
-            overrides[each.port] = merge_repeated([*overrides.get(each.port, {}).items(), *settings.items()])
+            settings = parse_port_overrides(f"{MEMCACHED_PORT_OPTION} {each.port}", given)
+            overrides[each.port] = merge_repeated_settings(
+                [*overrides.get(each.port, {}).items(), *settings.items()]
+            )
     return MemcachedPortOptions(tuple(ports.values()), overrides)
 
 

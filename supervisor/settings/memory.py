@@ -9,11 +9,11 @@ from pycluster.runtime.redis_conf import CUMULATIVE_SETTINGS
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.settings.cgroups import memory_limit_bytes
 from pycluster.supervisor.settings.settings import check_settings, normalize_units
-from pycluster.supervisor.wording import join_with_and, suggest
+from pycluster.supervisor.wording import did_you_mean_suffix, join_with_and
 
-CACHE_POLICY = "allkeys-s3fifo"
+CACHE_POLICY_DEFAULT = "allkeys-s3fifo"
 """The default eviction policy with `--cache`."""
-MEMCACHED_SIZE = "64mb"
+MEMCACHED_MAXMEMORY_DEFAULT = "64mb"
 """The default memory limit of a memcached port, the same as memcached's."""
 BACKLOG_DEFAULT = "10mb"
 """The default `repl-backlog-size`. The backlog counts towards `maxmemory`."""
@@ -32,10 +32,10 @@ PER_PORT_SETTINGS = (
     "sentinel-master-names",
 )
 """The settings that can be overridden per plain port."""
-_SETTING_START = re.compile(r",(?=[\w-]+=)")
+_SETTING_SEPARATOR_PATTERN = re.compile(r",(?=[\w-]+=)")
 
 
-def memory_bytes(pid: int | None = None) -> int:
+def total_memory_bytes(pid: int | None = None) -> int:
     """Return the machine's memory, or the cgroup limit of a process (by default this one) if that is
     lower.
     """
@@ -52,7 +52,7 @@ def parse_size(maxmemory: str) -> int:
 
 
 def cache_bytes(cache: str, pid: int | None = None) -> int:
-    """Convert a `--cache` value to bytes, 0 for none. A percentage refers to `memory_bytes(pid)`.
+    """Convert a `--cache` value to bytes, 0 for none. A percentage refers to `total_memory_bytes(pid)`.
 
     Raises `InputError` if the value is invalid.
     """
@@ -64,10 +64,10 @@ def cache_bytes(cache: str, pid: int | None = None) -> int:
         percent = 0.0
     if not 0 < percent <= 100:
         raise InputError(f"--cache {cache!r}: expected a size or a percentage of memory, such as 8gb or 60%")
-    return int(memory_bytes(pid) * percent / 100)
+    return int(total_memory_bytes(pid) * percent / 100)
 
 
-def parse_cache(text: str) -> str:
+def parse_cache_size(text: str) -> str:
     """Normalize a `--cache` value to units that older releases can parse, "0" for none. Raises
     `InputError`.
     """
@@ -81,17 +81,17 @@ def parse_plain_ports(values: Sequence[str]) -> dict[int, dict[str, str]]:
     """
     ports: dict[int, dict[str, str]] = {}
     for text in values:
-        port, given = split_port(text)
+        port, given = split_port_settings(text)
         if not is_port(port):
             raise InputError(
                 f"--plain-port {text!r}: expected PORT or PORT,maxmemory=2gb; PORT=0 closes the port"
             )
         overrides = parse_port_overrides(f"--plain-port {port}", given)
-        ports[int(port)] = merge_repeated([*ports.get(int(port), {}).items(), *overrides.items()])
+        ports[int(port)] = merge_repeated_settings([*ports.get(int(port), {}).items(), *overrides.items()])
     return ports
 
 
-def split_closed(values: Sequence[str]) -> tuple[list[str], tuple[int, ...]]:
+def split_closed_ports(values: Sequence[str]) -> tuple[list[str], tuple[int, ...]]:
     """Split `--plain-port` values into those that open a port, and the ports that `PORT=0` closes.
 
     Raises `InputError` if a port is in both groups.
@@ -99,19 +99,19 @@ def split_closed(values: Sequence[str]) -> tuple[list[str], tuple[int, ...]]:
     closed = {text: text.removesuffix("=0") for text in values if text.endswith("=0") and "," not in text}
     ports = {text: int(port) for text, port in closed.items() if is_port(port)}
     wanted = [text for text in values if text not in ports]
-    if both := {split_port(text)[0] for text in wanted} & set(map(str, ports.values())):
+    if both := {split_port_settings(text)[0] for text in wanted} & set(map(str, ports.values())):
         raise InputError(f"--plain-port {min(both)} cannot be both opened and closed")
     return wanted, tuple(ports.values())
 
 
-def split_port(text: str) -> tuple[str, dict[str, str]]:
+def split_port_settings(text: str) -> tuple[str, dict[str, str]]:
     """Split `PORT,NAME=VALUE...` into the port part and the settings."""
-    port, *settings = _SETTING_START.split(text)
+    port, *settings = _SETTING_SEPARATOR_PATTERN.split(text)
     parts = (each.partition("=") for each in settings)
-    return port, merge_repeated((name.lower(), value) for name, _, value in parts)
+    return port, merge_repeated_settings((name.lower(), value) for name, _, value in parts)
 
 
-def merge_repeated(given: Iterable[tuple[str, str]]) -> dict[str, str]:
+def merge_repeated_settings(given: Iterable[tuple[str, str]]) -> dict[str, str]:
     """Collect settings by name. The last value of a repeated setting wins, unless the setting is
     cumulative.
     """
@@ -133,7 +133,7 @@ def parse_port_overrides(option: str, settings: Mapping[str, str]) -> dict[str, 
         if name not in PER_PORT_SETTINGS:
             candidate = next((each for each in PER_PORT_SETTINGS if each.endswith(f"-{name}")), name)
             hint = (
-                suggest(candidate, PER_PORT_SETTINGS)
+                did_you_mean_suffix(candidate, PER_PORT_SETTINGS)
                 or f"; the per-port settings are {join_with_and(PER_PORT_SETTINGS)}"
             )
             raise InputError(f"{option}: {name} cannot be set per port{hint}")

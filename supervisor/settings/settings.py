@@ -8,37 +8,37 @@ from pycluster.runtime.units import QUANTITY_PATTERN
 from pycluster.runtime.user_lines import USERS, each_line, user_line
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.settings.users import removed_users
-from pycluster.supervisor.wording import join_truncated, suggest
+from pycluster.supervisor.wording import did_you_mean_suffix, join_truncated
 
 # Redis's default: save after an hour with 1 change, five minutes with 100, or a minute with 10,000.
 SAVE_POINTS_DEFAULT = "3600 1 300 100 60 10000"
-STOP_WRITES = "stop-writes-on-bgsave-error"
+STOP_WRITES_SETTING = "stop-writes-on-bgsave-error"
 # The engine's default, which matches Redis.
 MAXCLIENTS_DEFAULT = 10_000
 # Example values for error messages.
-EXAMPLES = {
+EXAMPLE_VALUES = {
     "save": '"900 1 300 10" (pairs of seconds and changes)',
     "maxmemory": "100mb or 2gb",
     "bind": '"127.0.0.1 -::1"',
     "client-output-buffer-limit": '"replica 256mb 64mb 60"',
     "replicaof": '"HOST PORT"',
 }
-PARTIAL_SETTING = "client-output-buffer-limit"
+OUTPUT_BUFFER_SETTING = "client-output-buffer-limit"
 """The setting for which CONFIG SET only changes the client classes that the value names."""
 # Settings whose values are never shown.
-SECRETS = frozenset(
+SECRET_SETTING_NAMES = frozenset(
     {"requirepass", "primaryauth", "masterauth", "primaryuser", "masteruser", "tls-key-file-pass", USERS}
 )
 
 
-def saving_defaults(settings: Mapping[str, str]) -> dict[str, str]:
+def snapshot_defaults(settings: Mapping[str, str]) -> dict[str, str]:
     """Return the default settings to add for a new cluster or node if `save` was not given.
 
     Unless saving was requested explicitly, a failed save does not make the node reject writes.
     """
     if "save" in settings:
         return {}
-    return {"save": SAVE_POINTS_DEFAULT, STOP_WRITES: "no"}
+    return {"save": SAVE_POINTS_DEFAULT, STOP_WRITES_SETTING: "no"}
 
 
 def normalize_units(settings: Mapping[str, str]) -> dict[str, str]:
@@ -48,21 +48,21 @@ def normalize_units(settings: Mapping[str, str]) -> dict[str, str]:
 
 def merge_partial_settings(before: Mapping[str, str], given: Mapping[str, str]) -> dict[str, str]:
     """Return `given` with a partial `client-output-buffer-limit` merged into the previous value."""
-    if not before.get(PARTIAL_SETTING) or not given.get(PARTIAL_SETTING):
+    if not before.get(OUTPUT_BUFFER_SETTING) or not given.get(OUTPUT_BUFFER_SETTING):
         return dict(given)
     from pycluster.node._engine import Engine, EngineError
 
-    engine = Engine(config={PARTIAL_SETTING: before[PARTIAL_SETTING]})
+    engine = Engine(config={OUTPUT_BUFFER_SETTING: before[OUTPUT_BUFFER_SETTING]})
     try:
-        old = engine.config_get(PARTIAL_SETTING)[PARTIAL_SETTING]
-        engine.config_set({PARTIAL_SETTING: given[PARTIAL_SETTING]})
-        new = engine.config_get(PARTIAL_SETTING)[PARTIAL_SETTING]
+        old = engine.config_get(OUTPUT_BUFFER_SETTING)[OUTPUT_BUFFER_SETTING]
+        engine.config_set({OUTPUT_BUFFER_SETTING: given[OUTPUT_BUFFER_SETTING]})
+        new = engine.config_get(OUTPUT_BUFFER_SETTING)[OUTPUT_BUFFER_SETTING]
     except EngineError:
         # Validation reports the invalid value later.
         return dict(given)
     finally:
         engine.close()
-    return {**given, PARTIAL_SETTING: before[PARTIAL_SETTING] if new == old else new}
+    return {**given, OUTPUT_BUFFER_SETTING: before[OUTPUT_BUFFER_SETTING] if new == old else new}
 
 
 def _normalize_value(name: str, value: str) -> str:
@@ -81,10 +81,10 @@ def hash_passwords(settings: Mapping[str, str]) -> dict[str, str]:
     """Return the settings with users' passwords replaced by hashes, as in ACL files."""
     if USERS not in settings:
         return dict(settings)
-    return {**settings, USERS: "\n".join(map(_with_hashes, each_line(settings[USERS])))}
+    return {**settings, USERS: "\n".join(map(_hash_line_passwords, each_line(settings[USERS])))}
 
 
-def _with_hashes(line: str) -> str:
+def _hash_line_passwords(line: str) -> str:
     """Replace `>PASSWORD` with `#HASH` in an ACL line. An invalid line is left for the engine to reject."""
     try:
         name, *rules = split_args(line)
@@ -92,10 +92,10 @@ def _with_hashes(line: str) -> str:
         return line
     if not any(rule.startswith((">", "<")) for rule in rules) or "\n" in "".join([name, *rules]):
         return line
-    return user_line([name, *map(_hashed, rules)])
+    return user_line([name, *map(_hash_password_rule, rules)])
 
 
-def _hashed(rule: str) -> str:
+def _hash_password_rule(rule: str) -> str:
     sign = {">": "#", "<": "!"}.get(rule[:1])
     if sign is None:
         return rule
@@ -111,7 +111,7 @@ def describe_changes(before: Mapping[str, str], after: Mapping[str, str]) -> lis
     for name, value in after.items():
         if before.get(name) == value:
             continue
-        if name in SECRETS:
+        if name in SECRET_SETTING_NAMES:
             lines.append(f"{name} has changed")
             if name == USERS and (deleted := removed_users(before.get(name, ""), value)):
                 lines.append(f"deleted users: {join_truncated(deleted)}")
@@ -127,7 +127,9 @@ def check_names(names: Collection[str], *, others: Collection[str] = ()) -> None
         if name == "loadmodule":
             raise InputError("--loadmodule: pycluster does not support modules")
         if name not in known_names():
-            raise InputError(f"unknown option --{name}{suggest(name, [*others, *known_names()], '--')}")
+            raise InputError(
+                f"unknown option --{name}{did_you_mean_suffix(name, [*others, *known_names()], '--')}"
+            )
 
 
 def check_settings(settings: Mapping[str, str]) -> None:
@@ -150,8 +152,8 @@ def check_settings(settings: Mapping[str, str]) -> None:
             engine.close()
         except EngineError as exc:
             # The engine formats the error like CONFIG SET, with the cause after the last dash.
-            shown = "" if name in SECRETS else f" {value!r}"
-            example = f", such as {EXAMPLES[name]}" if name in EXAMPLES else ""
+            shown = "" if name in SECRET_SETTING_NAMES else f" {value!r}"
+            example = f", such as {EXAMPLE_VALUES[name]}" if name in EXAMPLE_VALUES else ""
             raise InputError(f"--{name}{shown}: {str(exc).rpartition(' - ')[2]}{example}") from exc
 
 

@@ -6,7 +6,7 @@ from pathlib import Path
 from pycluster.runtime import clock
 from pycluster.supervisor.errors import InputError
 
-FILES = (
+TLS_FILE_SETTINGS = (
     "tls-cert-file",
     "tls-key-file",
     "tls-client-cert-file",
@@ -14,13 +14,13 @@ FILES = (
     "tls-ca-cert-file",
     "tls-ca-cert-dir",
 )
-PER_HOST_SETTINGS = (*FILES, "tls-key-file-pass", "tls-client-key-file-pass")
+PER_HOST_SETTINGS = (*TLS_FILE_SETTINGS, "tls-key-file-pass", "tls-client-key-file-pass")
 """The per-host TLS settings; each host has its own certificate."""
 
 
-def with_absolute_files(settings: Mapping[str, str]) -> dict[str, str]:
+def with_absolute_paths(settings: Mapping[str, str]) -> dict[str, str]:
     """Return the settings with absolute file paths, because each node runs in its own directory."""
-    files = {name: str(Path(settings[name]).absolute()) for name in FILES if settings.get(name)}
+    files = {name: str(Path(settings[name]).absolute()) for name in TLS_FILE_SETTINGS if settings.get(name)}
     return {**settings, **files}
 
 
@@ -44,7 +44,7 @@ def check_tls(
             "--tls-port is only for a standalone node; with --tls-cert-file, all ports of a "
             "cluster accept TLS"
         )
-    given = [name for name in FILES if settings.get(name)]
+    given = [name for name in TLS_FILE_SETTINGS if settings.get(name)]
     maps_users = settings.get("tls-auth-clients-user", "off").lower() != "off"
     if maps_users and is_new and (not given or settings.get("tls-auth-clients") == "no"):
         raise InputError(

@@ -7,7 +7,7 @@ from pycluster.runtime.user_lines import DEFAULT_USER, USERS, each_line, join_ar
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.settings.settings import hash_passwords
 
-HINT = (
+RULE_SYNTAX_HINT = (
     "use '>PASSWORD' for a password, '~PATTERN' for keys, '&PATTERN' for channels, and +NAME or "
     "+@CATEGORY for commands"
 )
@@ -70,5 +70,5 @@ def _explain_error(name: str, before: str, rules: Sequence[str], problem: str) -
     number = next(end for end in range(1, len(rules) + 1) if _try_rules(name, before, rules[:end])[1])
     rule = rules[number - 1]
     shown = f" ({rule})" if rule.startswith(_DISPLAYABLE_PREFIXES) else ""
-    hint = f": {HINT}" if problem == "Syntax error" else ""
+    hint = f": {RULE_SYNTAX_HINT}" if problem == "Syntax error" else ""
     return f"{name}: {problem} in rule {number}{shown}{hint}"

@@ -28,17 +28,26 @@ def with_users(before: Mapping[str, str], up_options: Mapping[str, str]) -> dict
     if up_options.get(USERS):
         if before.get("aclfile"):
             up_options.setdefault("aclfile", "")
-        if default_user_line := None if default_line(up_options) else default_line(before):
+        if (
+            default_user_line := None
+            if find_default_user_line(up_options)
+            else find_default_user_line(before)
+        ):
             default_user_line = (
                 default_user_line if password is None else with_password(default_user_line, password)
             )
             up_options[USERS] = add_user(default_user_line, up_options[USERS])
-    elif USERS not in up_options and password is not None and default_line(before) and before.get(USERS):
+    elif (
+        USERS not in up_options
+        and password is not None
+        and find_default_user_line(before)
+        and before.get(USERS)
+    ):
         up_options[USERS] = with_password(before[USERS], password)
     return up_options
 
 
-def default_line(settings: Mapping[str, str]) -> str:
+def find_default_user_line(settings: Mapping[str, str]) -> str:
     """Return the default user's line from the settings or the ACL file, or an empty string."""
     lines = settings.get(USERS, "")
     if path := settings.get("aclfile"):
@@ -52,7 +61,7 @@ def default_line(settings: Mapping[str, str]) -> str:
 
 def check_password(settings: Mapping[str, str], up_options: Mapping[str, str]) -> None:
     """Raise `InputError` for a new password that the ACL file would override at the next start."""
-    if "requirepass" in up_options and settings.get("aclfile") and default_line(settings):
+    if "requirepass" in up_options and settings.get("aclfile") and find_default_user_line(settings):
         raise InputError(
             f"the default user is defined in {settings['aclfile']}; change its password there and "
             "run `ACL LOAD` on the nodes"
@@ -62,7 +71,7 @@ def check_password(settings: Mapping[str, str], up_options: Mapping[str, str]) -
 def accepts_password(settings: Mapping[str, str], password: str) -> bool:
     """True if the default user's line has this password. An empty password matches `nopass`."""
     login = with_password(f"{DEFAULT_USER} ", password).rpartition(" ")[2]
-    return login in default_line(settings).rpartition(" resetpass ")[2].split(" ")
+    return login in find_default_user_line(settings).rpartition(" resetpass ")[2].split(" ")
 
 
 def check_no_acl_file(settings: Mapping[str, str]) -> None:

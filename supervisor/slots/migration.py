@@ -144,7 +144,7 @@ class _MigrationRequest:
                 match decode(frame):
                     case TransferProgress(states=states):
                         self._states = states
-                        self._show()
+                        self._show_progress()
                     case RequestDone(problem=problem):
                         self._problem = problem
                         return
@@ -152,7 +152,7 @@ class _MigrationRequest:
         except (trio.BrokenResourceError, FrameError, MessageError) as exc:
             self._connection_error = str(exc)
 
-    def _show(self) -> None:
+    def _show_progress(self) -> None:
         total = sum(transfer.slot_count for transfer in self._transfers)
         done, in_flight = 0.0, []
         for transfer, state in zip(self._transfers, self._states, strict=True):

@@ -57,20 +57,20 @@ class Resharding:
         ]
 
     @property
-    def names(self) -> dict[str, str]:
+    def primary_names(self) -> dict[str, str]:
         """The name of each shard's primary, by shard id."""
         return {shard.shard_id: shard.primary for shard in self.shards}
 
     def format_plan(self, transfers: Sequence[Transfer]) -> list[str]:
         """Format a plan as text, one line per transfer."""
-        names = self.names
+        names = self.primary_names
         return [
             f"{names[each.source]} to {names[each.target]}: {format_slots(each.slots)}" for each in transfers
         ]
 
-    def to_plain(self, transfers: Sequence[Transfer], **extra_fields: Any) -> str:
+    def format_plan_json(self, transfers: Sequence[Transfer], **extra_fields: Any) -> str:
         """Format a plan as JSON, with the additional fields in `extra_fields`."""
-        names = self.names
+        names = self.primary_names
         plan = [
             {
                 "from": names[each.source],
@@ -101,14 +101,16 @@ class Resharding:
             if shard.shard_id not in excess:
                 continue
             if not memory[shard.shard_id].evicts:
-                size = _mib(excess[shard.shard_id])
+                size = _format_mib(excess[shard.shard_id])
                 raise InputError(
                     f"{shard.primary} would exceed its maxmemory by {size}: raise the limit first"
                 )
             self._check_evictable(shard, transfers, memory)
         for shard_id, excess_bytes in excess.items():
-            name = self.names[shard_id]
-            click.echo(f"{name} will evict about {_mib(excess_bytes)} to stay within its maxmemory", err=True)
+            name = self.primary_names[shard_id]
+            click.echo(
+                f"{name} will evict about {_format_mib(excess_bytes)} to stay within its maxmemory", err=True
+            )
 
     def _check_evictable(
         self, shard: Shard, transfers: Sequence[Transfer], memory: Mapping[ShardId, MemoryUsage]
@@ -120,8 +122,8 @@ class Resharding:
         if required.total > (limit := memory[shard.shard_id].limit):
             raise InputError(
                 f"{shard.primary} cannot evict enough to stay within its maxmemory of "
-                f"{_mib(limit)}: it needs about {_mib(required.unevictable)} for non-evictable keys, "
-                f"{_mib(required.importing)} for keys being imported and {_mib(required.backlog)} for the "
+                f"{_format_mib(limit)}: it needs about {_format_mib(required.unevictable)} for non-evictable keys, "
+                f"{_format_mib(required.importing)} for keys being imported and {_format_mib(required.backlog)} for the "
                 "replication backlog; raise the limit or move fewer slots"
             )
 
@@ -143,7 +145,7 @@ class Resharding:
         self.check_replicas(transfers)
         self.check_memory(transfers)
         with make_progress("moving") as progress:
-            outcome = migrate(self.directory.bus_socket, transfers, progress, self.names)
+            outcome = migrate(self.directory.bus_socket, transfers, progress, self.primary_names)
         done = f"moved {outcome.moved_count} of {outcome.total_count} slots"
         if outcome.is_cancelled:
             click.echo(f"cancelled: {done}; resume with `{resume_command}`", err=True)
@@ -161,5 +163,5 @@ def open_resharding(path: Path) -> tuple[Resharding, ClusterConfig]:
     return Resharding.begin(directory, config), config
 
 
-def _mib(count: int) -> str:
+def _format_mib(count: int) -> str:
     return f"{count / 2**20:.1f} MiB"

@@ -13,18 +13,18 @@ from pycluster.supervisor.diagnostics.shards import Shard, query_primary
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.report.node_replies import parse_info_fields
 
-MEASUREMENT_S = 2.0
+LOAD_SAMPLE_DURATION_S = 2.0
 """The duration of the load measurement."""
 IDLE_CPU_FRACTION = 0.01
 """Below this average fraction of a core, the nodes are idle and their load cannot be measured."""
 
 
-def costs_of_keys(keys: Sequence[int]) -> list[int]:
+def costs_by_key_count(keys: Sequence[int]) -> list[int]:
     """Use each slot's key count as its cost, plus one, as an empty slot may receive keys later."""
     return [count + 1 for count in keys]
 
 
-def costs_of_load(shards: Sequence[Shard], keys: Sequence[int]) -> list[int]:
+def costs_by_cpu_load(shards: Sequence[Shard], keys: Sequence[int]) -> list[int]:
     """Measure each primary's CPU time and distribute it over its slots by key count. Blocks.
 
     Raises:
@@ -32,10 +32,10 @@ def costs_of_load(shards: Sequence[Shard], keys: Sequence[int]) -> list[int]:
         SupervisorError: a primary does not respond.
     """
     before = [_cpu_seconds(shard) for shard in shards]
-    time.sleep(MEASUREMENT_S)
+    time.sleep(LOAD_SAMPLE_DURATION_S)
     # The counter restarts from zero if the process restarts during the measurement.
     used_s = [max(_cpu_seconds(shard) - initial, 0.0) for shard, initial in zip(shards, before, strict=True)]
-    if sum(used_s) < IDLE_CPU_FRACTION * MEASUREMENT_S * len(shards):
+    if sum(used_s) < IDLE_CPU_FRACTION * LOAD_SAMPLE_DURATION_S * len(shards):
         raise InputError("cannot balance by load because the cluster is idle: use --by keys or --by slots")
     costs = [0] * SLOT_COUNT
     for shard, load_s in zip(shards, used_s, strict=True):

@@ -77,14 +77,14 @@ def _unevictable_predicate(shard: Shard, memory: MemoryUsage) -> Callable[[str, 
     """
     [reply] = query_primary(shard, [("CONFIG", "GET", PROTECT_SETTING)])
     patterns = [
-        compile_matcher(_bytes(word))
+        compile_matcher(_encode(word))
         for word in split_args(str(reply_to_dict(reply).get(PROTECT_SETTING, "")))
     ]
     if not (patterns or memory.evicts_only_expiring):
         return None
 
     def is_unevictable(name: str, expires: bool) -> bool:
-        is_protected = any(matches(_bytes(name)) for matches in patterns)
+        is_protected = any(matches(_encode(name)) for matches in patterns)
         return is_protected or (memory.evicts_only_expiring and not expires)
 
     return is_unevictable
@@ -122,5 +122,5 @@ def _sample_counts(slots: Sequence[SlotRange], keys: Sequence[int]) -> dict[int,
     }
 
 
-def _bytes(text: str) -> bytes:
+def _encode(text: str) -> bytes:
     return text.encode("utf-8", "surrogateescape")

@@ -18,8 +18,8 @@ from pycluster.supervisor.directory.bus_state import (
 )
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, ClusterWideValue
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.node_settings import describe_share, effective_settings
-from pycluster.supervisor.hints import format_command, memcached_address, plain_url, program
+from pycluster.supervisor.directory.node_settings import describe_share_change, effective_settings
+from pycluster.supervisor.hints import format_command, memcached_address, plain_port_url, program_name
 from pycluster.supervisor.provisioning.eviction_policies import describe_policies
 from pycluster.supervisor.provisioning.live_settings import (
     setting_default,
@@ -30,7 +30,7 @@ from pycluster.supervisor.settings.settings import describe_changes
 
 
 def describe_config_changes(before: ClusterConfig, after: ClusterConfig) -> list[str]:
-    served, closed = plain_addresses(after), plain_addresses(before)
+    served, closed = plain_port_addresses(after), plain_port_addresses(before)
     removed_ports = [port for port in closed if port not in served]
     port_prefixes = tuple(f"port {port}: " for port in removed_ports)
     old, new = (
@@ -52,7 +52,7 @@ def describe_config_changes(before: ClusterConfig, after: ClusterConfig) -> list
         *describe_policies(before, after),
         *added,
         *closed_lines,
-        *describe_share(before, after),
+        *describe_share_change(before, after),
     ]
 
 
@@ -68,11 +68,11 @@ def describe_running_limits(config: ClusterConfig) -> list[str]:
     return describe_limits(limits, config.memcached_ports)
 
 
-def plain_addresses(config: ClusterConfig) -> dict[int, str]:
+def plain_port_addresses(config: ClusterConfig) -> dict[int, str]:
     """Map each plain or memcached port to the address that non-cluster clients connect to."""
     has_tls = "tls-cert-file" in config.settings
     memcached = {each.port: memcached_address(config.host, each) for each in config.open_memcached_ports}
-    plain = {port: plain_url(config.host, port, tls=has_tls) for port in config.open_plain_ports}
+    plain = {port: plain_port_url(config.host, port, tls=has_tls) for port in config.open_plain_ports}
     return plain | memcached
 
 
@@ -90,7 +90,7 @@ def multi_host_advice(directory: ClusterDirectory, before: ClusterConfig, after:
     ]
 
 
-def describe_overridden(
+def describe_overridden_options(
     config: ClusterConfig, up_options: UpOptions, common_before: Mapping[str, ClusterWideValue]
 ) -> list[str]:
     """Return a line for each option that is ignored because a cluster-wide setting overrides it.
@@ -103,17 +103,17 @@ def describe_overridden(
     named = {user_name(line) for line in each_line(up_options.settings.get(USERS, ""))}
     return [
         f"{name} remains {value}, because it is set cluster-wide; remove that override with "
-        f"`{program()} config unset {name}`"
+        f"`{program_name()} config unset {name}`"
         for name, value in cluster_values.items()
         if value != given[name]
     ] + [
-        f"user {name} is unchanged, because it is defined cluster-wide; change it with `{program()} "
+        f"user {name} is unchanged, because it is defined cluster-wide; change it with `{program_name()} "
         f"acl set {name}`"
         for name in sorted(named & users_in_setting_names(unchanged))
     ]
 
 
-def describe_dropped(names: Mapping[str, str]) -> list[str]:
+def describe_dropped_overrides(names: Mapping[str, str]) -> list[str]:
     return [f"removed the per-node override of {name} on {nodes}" for name, nodes in names.items()]
 
 

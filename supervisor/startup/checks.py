@@ -22,7 +22,7 @@ def validated_config(
 ) -> ClusterConfig:
     """Return the config with the options applied. Raises `InputError` if the change is not possible now."""
     primaries = {port: each.node_id for port, each in remote_primaries(directory, before, up_options).items()}
-    config = up_options.applied_to(directory, before, primaries).in_folder(directory.path)
+    config = up_options.applied_to(directory, before, primaries).with_tls_directory(directory.path)
     if config.makes_certificates and not before.settings.get("tls-cert-file") and has_other_hosts(directory):
         _check_staged_tls_rollout(config)
     if config.bind != before.bind and adoption.is_up(directory, before):
@@ -49,7 +49,7 @@ def validated_config(
 
 def check_new_ports(directory: ClusterDirectory, config: ClusterConfig, *, plain_advice: str) -> None:
     holder, advice = "", "; choose other ports with --port"
-    if adoption.with_deleted_records(directory):
+    if adoption.processes_with_deleted_records(directory):
         stop = format_command("down", directory.path)
         holder, advice = (
             " by a cluster whose files were deleted from this directory",
@@ -71,9 +71,9 @@ def check_maxclients(directory: ClusterDirectory, config: ClusterConfig) -> None
 
 def check_memory_shares(directory: ClusterDirectory, before: ClusterConfig, config: ClusterConfig) -> None:
     """Raise `InputError` if a running node would reject writes under its new memory share."""
-    from pycluster.supervisor.provisioning.settings_validation import check_shares
+    from pycluster.supervisor.provisioning.settings_validation import check_maxmemory_shares
 
-    check_shares(directory, before, config)
+    check_maxmemory_shares(directory, before, config)
 
 
 def confirm_data_loss(
@@ -91,13 +91,13 @@ def confirm_data_loss(
     if (after == before and maxmemory is None) or (up_options.closed_ports and not is_running):
         return
     # Imported late, because a start without changes does not need them.
-    from pycluster.supervisor.provisioning.cluster_wide_options import cluster_wide_names
+    from pycluster.supervisor.provisioning.cluster_wide_options import cluster_wide_setting_names
     from pycluster.supervisor.provisioning.data_loss import predict_impact
 
     all_hosts = None
     if maxmemory is not None and is_running and (before.common or has_other_hosts(directory)):
         cluster_map = load_cluster_map(directory)
-        if cluster_wide_names(before, cluster_map, {"maxmemory": maxmemory}):
+        if cluster_wide_setting_names(before, cluster_map, {"maxmemory": maxmemory}):
             all_hosts = cluster_map
             after = after.with_cluster_wide_change({"maxmemory": maxmemory})
     confirm_impact(predict_impact(directory, before, after, all_hosts=all_hosts), assume_yes=assume_yes)

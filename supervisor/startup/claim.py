@@ -30,7 +30,7 @@ from pycluster.supervisor.directory.own_certificate import ensure_certificate
 from pycluster.supervisor.directory.records import FileLock
 from pycluster.supervisor.directory.rolling_restart_lock import wait_for_new_supervisor
 from pycluster.supervisor.errors import InputError, SupervisorError
-from pycluster.supervisor.hints import program, save_points_hint
+from pycluster.supervisor.hints import program_name, save_points_hint
 from pycluster.supervisor.processes.process import stop_all
 from pycluster.supervisor.provisioning.eviction_policies import describe_noeviction_overrides
 from pycluster.supervisor.provisioning.joining import JoiningHost, write_joined_state
@@ -48,14 +48,14 @@ from pycluster.supervisor.provisioning.ports import check_ports
 from pycluster.supervisor.provisioning.secrets import without_weak_secrets
 from pycluster.supervisor.provisioning.start_users import without_user_changes
 from pycluster.supervisor.provisioning.up_options import UpOptions
-from pycluster.supervisor.rolling_restart.reexec import STOPPED_DURING_REPLACEMENT
+from pycluster.supervisor.rolling_restart.reexec import STOPPED_DURING_REEXEC_ERROR
 from pycluster.supervisor.settings.tls_settings import check_tls
 from pycluster.supervisor.settings.users import accepts_password
 from pycluster.supervisor.startup.change_messages import (
     already_running_message,
     describe_config_changes,
-    describe_dropped,
-    describe_overridden,
+    describe_dropped_overrides,
+    describe_overridden_options,
     multi_host_advice,
     print_notes,
 )
@@ -66,7 +66,7 @@ from pycluster.supervisor.startup.checks import (
     confirm_data_loss,
     validated_config,
 )
-from pycluster.supervisor.startup.reconfigure import apply_cluster_wide, reconfigure_running
+from pycluster.supervisor.startup.reconfigure import apply_cluster_wide_options, reconfigure_running_cluster
 from pycluster.supervisor.wording import join_truncated
 
 if TYPE_CHECKING:
@@ -76,7 +76,7 @@ Origin = Literal["created", "joined", "loaded", "adopted"]
 
 
 @attrs.frozen(kw_only=True)
-class Claim:
+class DirectoryClaim:
     """A cluster that this process supervises for as long as it holds `lock`.
 
     Attributes:
@@ -108,7 +108,7 @@ class Claim:
         }[self.origin]
 
 
-def claim(
+def claim_directory(
     directory: ClusterDirectory,
     up_options: UpOptions,
     *,
@@ -116,7 +116,7 @@ def claim(
     rebuild_state: bool = False,
     is_replacement: bool = False,
     assume_yes: bool = True,
-) -> Claim | None:
+) -> DirectoryClaim | None:
     """Become the supervisor of a directory by creating a cluster, joining a remote one, or loading the
     existing one.
 
@@ -134,12 +134,16 @@ def claim(
     directory.check_socket_paths()
     if not is_replacement:
         wait_for_new_supervisor(directory)
-    if directory.load() is None:
+    if directory.load_config() is None:
         directory.check_empty()
         joiner = up_options.contact_cluster()
-        return _create(directory, up_options) if joiner is None else _join(directory, up_options, joiner)
+        return (
+            _create_cluster(directory, up_options) if joiner is None else _join(directory, up_options, joiner)
+        )
     # The holder of the change lock may be waiting for this replacement supervisor, so locking could deadlock.
-    change_guard = contextlib.nullcontext() if is_replacement else change_lock(directory, _print_waiting)
+    change_guard = (
+        contextlib.nullcontext() if is_replacement else change_lock(directory, _print_lock_wait_note)
+    )
     with change_guard:
         return _claim_existing(
             directory,
@@ -159,9 +163,9 @@ def _claim_existing(
     rebuild_state: bool,
     is_replacement: bool,
     assume_yes: bool,
-) -> Claim | None:
-    """Implement `claim` for a directory that already contains a cluster."""
-    before = directory.load()
+) -> DirectoryClaim | None:
+    """Implement `claim_directory` for a directory that already contains a cluster."""
+    before = directory.load_config()
     if before is None:
         raise InputError(f"the cluster in {directory.path} has just been deleted")
     config = validated_config(directory, before, up_options)
@@ -174,9 +178,9 @@ def _claim_existing(
     is_start = adoption.running_supervisor(directory) is None
     common = before.common
     if allow_running and up_options.settings and not is_start:
-        before = apply_cluster_wide(directory, before, up_options)
+        before = apply_cluster_wide_options(directory, before, up_options)
     up_options = _without_overridden_password(before, up_options)
-    override_notes = describe_overridden(before, up_options, common)
+    override_notes = describe_overridden_options(before, up_options, common)
     if is_start and USERS in up_options.settings and has_other_hosts(directory):
         settings, notes = without_user_changes(directory.path, before, up_options.settings)
         up_options, override_notes = attrs.evolve(up_options, settings=settings), [*override_notes, *notes]
@@ -193,42 +197,42 @@ def _claim_existing(
         if not allow_running:
             raise _already_running_error(directory)
         wait_for_supervisor(directory)
-        reconfigure_running(directory, before, config, up_options)
+        reconfigure_running_cluster(directory, before, config, up_options)
         return None
     with _release_on_error(lock):
         if is_replacement and not adoption.is_up(directory, before):
-            raise SupervisorError(STOPPED_DURING_REPLACEMENT)
+            raise SupervisorError(STOPPED_DURING_REEXEC_ERROR)
         check_running_processes(directory, before)
         if adoption.running_bus(directory) is None:
             prepare_state(directory, config, rebuild=rebuild_state)
         if missing_nodes := nodes_missing_from_config(directory, config):
             before, config = before.with_nodes(missing_nodes), config.with_nodes(missing_nodes)
-            directory.write(before)
+            directory.write_config(before)
             print_notes(
                 [
                     "cluster.json was out of date; added the nodes that joined since: "
                     f"{join_truncated([plan.name for plan in missing_nodes])}"
                 ]
             )
-        return _resume(directory, before, config, lock, up_options)
+        return _resume_cluster(directory, before, config, lock, up_options)
 
 
-def _create(directory: ClusterDirectory, up_options: UpOptions) -> Claim:
+def _create_cluster(directory: ClusterDirectory, up_options: UpOptions) -> DirectoryClaim:
     """Create a new cluster."""
-    config = up_options.new_config().in_folder(directory.path)
+    config = up_options.new_config().with_tls_directory(directory.path)
     check_new_ports(directory, config, plain_advice="; choose another port with {option}")
     lock = _lock_directory(directory, config, is_new=True)
     if lock is None:
         raise _already_running_error(directory)
     with _release_on_error(lock):
         write_initial_state(directory, config, has_slots=up_options.has_slots)
-        directory.create(config)
-        return Claim(directory=directory, config=config, lock=lock, origin="created")
+        directory.create_cluster_files(config)
+        return DirectoryClaim(directory=directory, config=config, lock=lock, origin="created")
 
 
-def _join(directory: ClusterDirectory, up_options: UpOptions, joiner: JoiningHost) -> Claim:
+def _join(directory: ClusterDirectory, up_options: UpOptions, joiner: JoiningHost) -> DirectoryClaim:
     """Add this host to a cluster that runs on other hosts."""
-    config = up_options.config_for_join(joiner).in_folder(directory.path)
+    config = up_options.config_for_join(joiner).with_tls_directory(directory.path)
     config, notes = preserve_noeviction_on_join(config, joiner.cluster)
     plain_advice = "; it is a plain port of the cluster, so it must be free on every host"
     check_new_ports(directory, config, plain_advice=plain_advice)
@@ -237,10 +241,10 @@ def _join(directory: ClusterDirectory, up_options: UpOptions, joiner: JoiningHos
         raise _already_running_error(directory)
     with _release_on_error(lock):
         cluster_map, config = joiner.join(config)
-        config = config.with_cluster_wide(cluster_map.settings)
+        config = config.with_cluster_wide_settings(cluster_map.settings)
         write_joined_state(directory, config, cluster_map, joiner.identity.host_id)
         print_notes(notes)
-        return Claim(directory=directory, config=config, lock=lock, origin="joined")
+        return DirectoryClaim(directory=directory, config=config, lock=lock, origin="joined")
 
 
 def _lock_directory(directory: ClusterDirectory, config: ClusterConfig, *, is_new: bool) -> FileLock | None:
@@ -249,8 +253,8 @@ def _lock_directory(directory: ClusterDirectory, config: ClusterConfig, *, is_ne
     print_notes(
         check_tls(config.settings, has_hosts=bool(config.bus_port), is_new=is_new, has_files=has_files)
     )
-    directory.make()
-    lock = FileLock(directory.lock_file)
+    directory.make_directory()
+    lock = FileLock(directory.supervisor_lock_path)
     if not lock.acquire():
         return None
     if control.is_listening(directory.control_socket):
@@ -271,19 +275,19 @@ def _release_on_error(lock: FileLock) -> Iterator[None]:
         raise
 
 
-def _resume(
+def _resume_cluster(
     directory: ClusterDirectory,
     before: ClusterConfig,
     config: ClusterConfig,
     lock: FileLock,
     up_options: UpOptions,
-) -> Claim:
+) -> DirectoryClaim:
     """Resume an existing cluster, some of whose nodes may still be running."""
     from pycluster.supervisor.provisioning.initial_persistence import start_initial_files
 
-    if hidden := adoption.in_other_namespace(directory, config):
+    if hidden := adoption.processes_in_other_namespace(directory, config):
         raise InputError(
-            f"{join_truncated(hidden)}: running as {adoption.OTHER_NAMESPACE}; run `up` in that namespace"
+            f"{join_truncated(hidden)}: running as {adoption.OTHER_NAMESPACE_LABEL}; run `up` in that namespace"
         )
     if config.nodes != before.nodes and has_other_hosts(directory):
         raise InputError(
@@ -301,18 +305,24 @@ def _resume(
     outcome = ApplyResult()
     initial_files: Mapping[NodePlan, InitialFile] = {}
     if config != before or dropped:
-        directory.write(config)
+        directory.write_config(config)
         if ack_replicas_delta(before, config) < 0 and (bus := adoption.running_bus(directory)) is not None:
             # Stop the bus so that its replacement loads the new settings. Nodes keep serving meanwhile.
             stop_all([bus])
         outcome = apply_to_running_nodes(directory, before, config, dropped=dropped)
         # The nodes are not supervised yet, so the supervisor waits for these files later.
         initial_files = start_initial_files(directory, before, config, dropped=dropped)
-        print_notes([*describe_config_changes(before, config), *describe_dropped(dropped), *outcome.problems])
+        print_notes(
+            [
+                *describe_config_changes(before, config),
+                *describe_dropped_overrides(dropped),
+                *outcome.problems,
+            ]
+        )
         print_notes(multi_host_advice(directory, before, config))
-    if config.has_legacy_no_persistence:
+    if config.is_persistence_implicitly_off:
         print_notes([f"persistence is off while the cluster runs: {save_points_hint(directory.path)}"])
-    return Claim(
+    return DirectoryClaim(
         directory=directory,
         config=attrs.evolve(config, supervisor_pid=None),
         lock=lock,
@@ -335,14 +345,14 @@ def _without_overridden_password(before: ClusterConfig, up_options: UpOptions) -
     if not accepts_password(before.settings, password):
         text = (
             "ignoring the given password, because the default user is defined cluster-wide; to "
-            f"change it, run `{program()} acl set {DEFAULT_USER} resetpass '>PASSWORD'`"
+            f"change it, run `{program_name()} acl set {DEFAULT_USER} resetpass '>PASSWORD'`"
         )
         print_notes([text])
     remaining = {name: value for name, value in up_options.settings.items() if name != "requirepass"}
     return attrs.evolve(up_options, settings=remaining)
 
 
-def _print_waiting() -> None:
+def _print_lock_wait_note() -> None:
     print_notes(["another `up` is changing this cluster; waiting for it to finish"])
 
 

@@ -15,19 +15,19 @@ from pycluster.supervisor.provisioning.live_settings import (
 )
 from pycluster.supervisor.provisioning.up_options import UpOptions
 from pycluster.supervisor.settings.memcached_ports import MemcachedPort
-from pycluster.supervisor.settings.tls_settings import FILES, client_files
+from pycluster.supervisor.settings.tls_settings import TLS_FILE_SETTINGS, client_files
 from pycluster.supervisor.startup.change_messages import (
     already_running_message,
     describe_config_changes,
-    describe_dropped,
+    describe_dropped_overrides,
     multi_host_advice,
-    plain_addresses,
+    plain_port_addresses,
     print_notes,
 )
 from pycluster.supervisor.wording import join_truncated, pluralize
 
 
-def reconfigure_running(
+def reconfigure_running_cluster(
     directory: ClusterDirectory, before: ClusterConfig, config: ClusterConfig, up_options: UpOptions
 ) -> None:
     """Apply the new settings through the running supervisor. Raises `SupervisorError` on failure."""
@@ -35,7 +35,7 @@ def reconfigure_running(
 
     dropped = drop_node_overrides(directory, before, up_options.settings_for)
     # The certificate files may have been replaced even though their paths are unchanged.
-    reloaded_files = [name for name in FILES if name in up_options.settings]
+    reloaded_files = [name for name in TLS_FILE_SETTINGS if name in up_options.settings]
     is_new = config != before or dropped or reloaded_files
     if not (is_new or up_options.has_settings):
         _print_already_running(directory)
@@ -49,7 +49,7 @@ def reconfigure_running(
         "closed_ports": up_options.closed_ports,
         "cache": up_options.cache,
         "port_settings": {str(port): dict(own) for port, own in up_options.port_settings.items()},
-        "memcached_ports": MemcachedPort.write_all(up_options.memcached_ports),
+        "memcached_ports": MemcachedPort.serialize_all(up_options.memcached_ports),
         "bus_port": config.bus_port,
         "bus_secret": config.bus_secret,
         "announce_host": config.announce_host,
@@ -65,7 +65,7 @@ def reconfigure_running(
     if has_output:
         changes = [
             *describe_config_changes(before, config),
-            *describe_dropped(dropped),
+            *describe_dropped_overrides(dropped),
             *reply["problems"],
         ]
         print_notes(changes or (["the nodes have reloaded their certificate"] if reloaded_files else []))
@@ -75,7 +75,7 @@ def reconfigure_running(
             )
         print_notes(multi_host_advice(directory, before, config))
         if config.makes_certificates and not before.makes_certificates:
-            print_notes(_how_to_connect(directory, config))
+            print_notes(_connection_instructions(directory, config))
     unwritten = write_initial_files(directory, before, config, given=up_options.settings, dropped=dropped)
     if unwritten:
         raise SupervisorError(join_truncated(unwritten))
@@ -89,7 +89,7 @@ def reconfigure_running(
         raise SupervisorError("some nodes did not apply these settings")
 
 
-def apply_cluster_wide(
+def apply_cluster_wide_options(
     directory: ClusterDirectory, before: ClusterConfig, up_options: UpOptions
 ) -> ClusterConfig:
     """Apply the cluster-wide options to all hosts of a running cluster, and return the updated config."""
@@ -99,10 +99,10 @@ def apply_cluster_wide(
 
     wait_for_supervisor(directory)
     print_notes(apply_to_all_hosts(directory, before, up_options.settings))
-    return directory.load() or before
+    return directory.load_config() or before
 
 
-def _how_to_connect(directory: ClusterDirectory, config: ClusterConfig) -> list[str]:
+def _connection_instructions(directory: ClusterDirectory, config: ClusterConfig) -> list[str]:
     """Return the connection instructions that `up` prints at startup, because clients now need TLS."""
     from pycluster.supervisor.report.connection_help import Credentials, connection_instructions
 
@@ -117,13 +117,13 @@ def _how_to_connect(directory: ClusterDirectory, config: ClusterConfig) -> list[
 
 def _check_options_applied(directory: ClusterDirectory, wanted: ClusterConfig) -> None:
     """Raise `InputError` if an older supervisor ignored the memory, memcached or certificate options."""
-    after = directory.load()
+    after = directory.load_config()
     if after and any(
         one != other
         for one, other in (
             (after.cache, wanted.cache),
             (after.port_settings, wanted.port_settings),
-            (plain_addresses(after), plain_addresses(wanted)),
+            (plain_port_addresses(after), plain_port_addresses(wanted)),
             (after.certificate_names, wanted.certificate_names),
         )
     ):

@@ -9,7 +9,7 @@ import trio
 from pycluster.cluster.messages.local import BusStatus, BusStatusRequest
 from pycluster.runtime import clock
 from pycluster.runtime.info import PARSE_ERRORS
-from pycluster.supervisor.connections.bus_watchdog import NoStatusError, query_bus
+from pycluster.supervisor.connections.bus_watchdog import BusUnresponsiveError, query_bus
 from pycluster.supervisor.connections.node_connection import NodeConnection
 from pycluster.supervisor.connections.probe import Target
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
@@ -184,7 +184,7 @@ class Collector(Generic[F]):
         except OSError:
             stamp = None
         if self._config is None or stamp not in (None, self._stamp):
-            loaded = self._directory.load()
+            loaded = self._directory.load_config()
             if loaded is None:
                 raise SupervisorError(f"no cluster found in {self._directory.path}")
             self._config, self._stamp = loaded, stamp
@@ -216,7 +216,7 @@ class Collector(Generic[F]):
                 status = await self._query_bus(with_nodes=True)
             else:
                 status = attrs.evolve(status, nodes=self._bus.nodes)
-        except NoStatusError:
+        except BusUnresponsiveError:
             self._bus = None
         else:
             self._bus = status

@@ -37,7 +37,7 @@ class HotKeysQuery:
     decode_errors: str = "surrogateescape"
 
     @classmethod
-    def for_lists(cls, lists: Sequence[str], count: int) -> Self:
+    def for_top_lists(cls, lists: Sequence[str], count: int) -> Self:
         """Build a query for the top `count` keys of each of `lists`: `READS`, `WRITES` or `MEMORY`."""
         commands = [("HOTKEYS", "TOP", each, "COUNT", str(count)) for each in lists]
         return cls(b"".join(map(pack_command, commands)), len(commands))

@@ -21,8 +21,8 @@ LIMIT_SETTINGS = (
 """The settings that define limits for the measured values."""
 COMMANDLOG_TYPES = ("slow", "large-request", "large-reply")
 """The log types of COMMANDLOG."""
-_DATABASE = re.compile(r"db[0-9]+")
-_KEYS = re.compile(r"keys=([0-9]{1,20})(?:,|$)")
+_DB_FIELD_PATTERN = re.compile(r"db[0-9]+")
+_KEY_COUNT_PATTERN = re.compile(r"keys=([0-9]{1,20})(?:,|$)")
 
 
 @attrs.frozen
@@ -59,7 +59,7 @@ class NodeStats:
     last_slow: tuple[int, int] = (0, 0)
     """The id and the duration in microseconds of the newest slow log entry."""
 
-    def number(self, field: str) -> float:
+    def numeric_field(self, field: str) -> float:
         """Return a numeric INFO field, or 0 if it is missing, malformed or out of range."""
         try:
             value = float(self.info.get(field, "0"))
@@ -70,8 +70,8 @@ class NodeStats:
     @property
     def keys_count(self) -> int:
         """The number of keys in all databases; a malformed field counts as 0."""
-        databases = (value for name, value in self.info.items() if _DATABASE.fullmatch(name))
-        return sum(int(found[1]) for value in databases if (found := _KEYS.match(value)))
+        databases = (value for name, value in self.info.items() if _DB_FIELD_PATTERN.fullmatch(name))
+        return sum(int(found[1]) for value in databases if (found := _KEY_COUNT_PATTERN.match(value)))
 
 
 @attrs.frozen
@@ -109,7 +109,7 @@ class StatsQuery:
         stats = NodeStats(
             info=parse_info_fields(info),
             cluster=parse_info_fields(cluster),
-            histograms=_histograms(histograms),
+            histograms=_parse_histograms(histograms),
         )
         if not rest:
             return stats
@@ -127,7 +127,7 @@ class StatsQuery:
         )
 
 
-def _histograms(reply: object) -> dict[str, Histogram]:
+def _parse_histograms(reply: object) -> dict[str, Histogram]:
     found: dict[str, Histogram] = {}
     for command, entry in reply_to_dict(reply).items():
         fields = reply_to_dict(entry)

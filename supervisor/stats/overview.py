@@ -11,7 +11,7 @@ from pycluster.cluster.view import Health, NodeRecord
 from pycluster.runtime.escaping import escape_line
 from pycluster.runtime.info import PARSE_ERRORS
 from pycluster.supervisor.report.node_problems import disk_problem, link_problem, memory_problem
-from pycluster.supervisor.report.report import WaitReport
+from pycluster.supervisor.report.report import UnavailableShardReport
 from pycluster.supervisor.report.table import format_row
 from pycluster.supervisor.stats.collector import NodeResult, Sample
 from pycluster.supervisor.stats.node_stats import NodeStats
@@ -113,7 +113,7 @@ class Overview:
         ]
         return "  ".join(parts)
 
-    def lines(self, events: Sequence[str], *, width: int, height: int) -> list[str]:
+    def render_lines(self, events: Sequence[str], *, width: int, height: int) -> list[str]:
         """Render one screen. If not all nodes fit, unhealthy nodes come first, then the busiest."""
         problems = [f"{row.name} {row.problem}" for row in self.rows if row.state == TROUBLED]
         footer = [*self.waits, *self.replication_stalls, *problems, *events[-EVENTS_MAX:]]
@@ -127,7 +127,7 @@ class Overview:
         lines = [
             self.headline,
             "",
-            *_table(rows, width=width),
+            *_format_table(rows, width=width),
             *([overflow_line] if overflow_line else []),
             *footer,
         ]
@@ -135,12 +135,14 @@ class Overview:
         return [line if len(line) <= width else f"{line[: width - 1]}…" for line in escaped]
 
 
-def overview(before: Mapping[str, NodeStats], sample: Sample[NodeStats], seconds: float) -> Overview:
+def build_overview(before: Mapping[str, NodeStats], sample: Sample[NodeStats], seconds: float) -> Overview:
     """Build the overview from two samples taken `seconds` apart. `before` is the earlier one, by node id."""
-    records = _records(sample.bus)
+    records = _node_records_by_id(sample.bus)
     hosts = {answer.host for answer in sample.results}
     rows = [
-        _row(answer, records, before.get(answer.plan.node_id), seconds, sample, is_multi_host=len(hosts) > 1)
+        _build_node_row(
+            answer, records, before.get(answer.plan.node_id), seconds, sample, is_multi_host=len(hosts) > 1
+        )
         for answer in sample.results
     ]
     rows.sort(key=lambda row: (row.shard, row.role != "primary", row.name))
@@ -151,7 +153,7 @@ def overview(before: Mapping[str, NodeStats], sample: Sample[NodeStats], seconds
         cluster_id=sample.config.cluster_id,
         rows=tuple(rows),
         waits=tuple(
-            str(WaitReport(slots=slots, waits_for=each.waits_for, plain_port=each.plain_port))
+            str(UnavailableShardReport(slots=slots, waits_for=each.waits_for, plain_port=each.plain_port))
             for each in (sample.bus.waits if sample.bus else ())
             if (slots := " ".join(map(str, each.slots))) or each.plain_port
         ),
@@ -160,7 +162,7 @@ def overview(before: Mapping[str, NodeStats], sample: Sample[NodeStats], seconds
     )
 
 
-def _table(rows: Sequence[NodeRow], *, width: int) -> list[str]:
+def _format_table(rows: Sequence[NodeRow], *, width: int) -> list[str]:
     """Format the header and rows, with as many columns as fit."""
     columns = dict(zip(COLUMNS, zip(COLUMNS, *(row.cells for row in rows), strict=True), strict=True))
     widths = {title: max(map(len, cells)) for title, cells in columns.items()}
@@ -170,7 +172,7 @@ def _table(rows: Sequence[NodeRow], *, width: int) -> list[str]:
     return [format_row(cells, [*widths.values()]) for cells in zip(*columns.values(), strict=True)]
 
 
-def _row(
+def _build_node_row(
     answer: NodeResult[NodeStats],
     records: Mapping[str, NodeRecord],
     before: NodeStats | None,
@@ -194,8 +196,10 @@ def _row(
     lag_bytes = None
     if role == "replica":
         primary = _primary_stats(record, records, sample)
-        replica_offset = stats.number("slave_repl_offset")
-        lag_bytes = int(max(primary.number("master_repl_offset") - replica_offset, 0)) if primary else None
+        replica_offset = stats.numeric_field("slave_repl_offset")
+        lag_bytes = (
+            int(max(primary.numeric_field("master_repl_offset") - replica_offset, 0)) if primary else None
+        )
     state = OK
     if stats.info.get("loading") == "1":
         state = LOADING
@@ -211,17 +215,17 @@ def _row(
         state=TROUBLED if problem and state == OK else state,
         problem=problem,
         rates=Rates.between(before, stats, seconds),
-        memory_bytes=int(stats.number("used_memory")),
-        clients=int(stats.number("connected_clients")),
+        memory_bytes=int(stats.numeric_field("used_memory")),
+        clients=int(stats.numeric_field("connected_clients")),
         lag_bytes=lag_bytes,
-        maxmemory_bytes=int(stats.number("maxmemory")),
+        maxmemory_bytes=int(stats.numeric_field("maxmemory")),
         maxmemory_policy=stats.info.get("maxmemory_policy", ""),
         keys=stats.keys_count,
-        evicted_keys=int(stats.number("evicted_keys")),
+        evicted_keys=int(stats.numeric_field("evicted_keys")),
     )
 
 
-def _records(bus: BusStatus | None) -> dict[str, NodeRecord]:
+def _node_records_by_id(bus: BusStatus | None) -> dict[str, NodeRecord]:
     return {each.record.node_id: each.record for each in bus.nodes} if bus else {}
 
 

@@ -42,11 +42,11 @@ class Rates:
         If `before` is None or the node has restarted since, the rates cover the lifetime of the process.
         """
         if before is None or before.info.get("run_id") != after.info.get("run_id"):
-            before, seconds = None, after.number("uptime_in_seconds")
+            before, seconds = None, after.numeric_field("uptime_in_seconds")
 
         def delta(field: str) -> float:
             # CONFIG RESETSTAT may have reset the counter.
-            return max(after.number(field) - (before.number(field) if before else 0), 0)
+            return max(after.numeric_field(field) - (before.numeric_field(field) if before else 0), 0)
 
         hits, misses = delta("keyspace_hits"), delta("keyspace_misses")
         calls = histogram_delta(before.histograms if before else {}, after.histograms)

@@ -15,8 +15,8 @@ from pycluster.runtime.frames import FrameError, FrameStream
 
 log = logging.getLogger(__name__)
 
-RECONNECT_FIRST_S = 0.005
-RECONNECT_MAX_S = 0.05
+RECONNECT_DELAY_INITIAL_S = 0.005
+RECONNECT_DELAY_MAX_S = 0.05
 
 
 class BusLink:
@@ -47,15 +47,15 @@ class BusLink:
 
     async def run(self) -> None:
         """Maintain the connection until cancelled."""
-        delay_s = RECONNECT_FIRST_S
+        delay_s = RECONNECT_DELAY_INITIAL_S
         while True:
             try:
                 stream = FrameStream(await trio.open_unix_socket(self._path))
             except OSError:
                 await trio.sleep(delay_s)
-                delay_s = min(2 * delay_s, RECONNECT_MAX_S)
+                delay_s = min(2 * delay_s, RECONNECT_DELAY_MAX_S)
                 continue
-            delay_s = RECONNECT_FIRST_S
+            delay_s = RECONNECT_DELAY_INITIAL_S
             self._on_connect()
             self._unsent = dict.fromkeys(self._latest)
             async with stream, trio.open_nursery() as tasks:

@@ -16,20 +16,20 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import StartError
 from pycluster.supervisor.processes.crash_diagnosis import CrashDiagnoser
 from pycluster.supervisor.processes.forker import Forker
-from pycluster.supervisor.processes.process import describe_status
+from pycluster.supervisor.processes.process import describe_exit_status
 from pycluster.supervisor.report.node_replies import ProbeError
 from pycluster.supervisor.supervision.bus_link import BusLink
 from pycluster.supervisor.supervision.children import Child, ChildEvent, Listener, State
-from pycluster.supervisor.supervision.starter import Starter
+from pycluster.supervisor.supervision.starter import ChildLauncher
 
 log = logging.getLogger(__name__)
 
 # The bus watchdog is disabled while nodes start, for at most this long.
 BUS_WATCHDOG_DELAY_S = 60
 # Backoff for probing whether a newly started node is serving.
-PROBE_FIRST_S = 0.01
-PROBE_MAX_S = 0.5
-PROBE_GROWTH = 1.25
+PROBE_INTERVAL_INITIAL_S = 0.01
+PROBE_INTERVAL_MAX_S = 0.5
+PROBE_BACKOFF_FACTOR = 1.25
 
 
 class ChildManager:
@@ -50,7 +50,7 @@ class ChildManager:
         directory: ClusterDirectory,
         config: ClusterConfig,
         forker: Forker,
-        starter: Starter,
+        starter: ChildLauncher,
         link: BusLink,
         listener: Listener,
         wait_serving: Callable[[], Awaitable[None]],
@@ -84,7 +84,9 @@ class ChildManager:
             if self.is_stopping or child.removed.is_set():
                 break
             delay_ms = (
-                0 if child.restart_requested else child.backoff.next_delay_ms(served_ms=child.served_ms)
+                0
+                if child.restart_requested
+                else child.backoff.next_delay_ms(served_ms=child.serving_duration_ms)
             )
             child.crash_reason = self._diagnose_crash(child)
             self._record_restart(child)
@@ -113,7 +115,7 @@ class ChildManager:
         reason = (
             "as asked for"
             if child.restart_requested
-            else child.crash_reason or describe_status(child.exit_status)
+            else child.crash_reason or describe_exit_status(child.exit_status)
         )
         self._restarts.append(RestartRecord(unix_ms=clock.unix_ms(), process=child.name, reason=reason))
 
@@ -121,7 +123,7 @@ class ChildManager:
         if child.plan is None or child.restart_requested:
             return ""
         log_file = self._directory.node_log(child.plan)
-        return self._crash_diagnoser.reason(child.exit_status, child.backoff.failures, log_file)
+        return self._crash_diagnoser.diagnose(child.exit_status, child.backoff.failures, log_file)
 
     async def _adopt_or_start(self, child: Child) -> None:
         """Adopt the child's process if it is already running, or start one."""
@@ -160,7 +162,9 @@ class ChildManager:
         child.exit_status = await self._forker.exit_status(identity.pid)
         is_expected = self.is_stopping or child.restart_requested or child.removed.is_set()
         level = logging.INFO if is_expected else logging.WARNING
-        log.log(level, "%s exited (%s), pid %d", child.name, describe_status(child.exit_status), identity.pid)
+        log.log(
+            level, "%s exited (%s), pid %d", child.name, describe_exit_status(child.exit_status), identity.pid
+        )
         child.exited.set()
         if child.removed.is_set():
             return
@@ -179,7 +183,7 @@ class ChildManager:
 
     async def _probe_until_serving(self, child: Child, plan: NodePlan) -> None:
         target = Target.for_local_node(self.config, plan)
-        delay_s = PROBE_FIRST_S
+        delay_s = PROBE_INTERVAL_INITIAL_S
         while True:
             try:
                 node_reply = await probe_node(target)
@@ -196,7 +200,7 @@ class ChildManager:
                 if is_node and node_reply.state_ok and not node_reply.is_loading:
                     break
             await trio.sleep(delay_s)
-            delay_s = min(PROBE_GROWTH * delay_s, PROBE_MAX_S)
+            delay_s = min(PROBE_BACKOFF_FACTOR * delay_s, PROBE_INTERVAL_MAX_S)
         log.info("%s is serving as %s", child.name, node_reply.roles[plan.node_id].role)
         child.state = State.SERVING
         child.serving_since_ms = clock.monotonic_ms()

@@ -60,7 +60,7 @@ class Child:
     serving: trio.Event = attrs.field(factory=trio.Event)
 
     @property
-    def served_ms(self) -> int:
+    def serving_duration_ms(self) -> int:
         """How long the process has been serving."""
         return 0 if self.serving_since_ms is None else clock.monotonic_ms() - self.serving_since_ms
 

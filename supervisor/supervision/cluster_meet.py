@@ -14,7 +14,7 @@ from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.provisioning.joining import JoiningHost, JoinTarget
-from pycluster.supervisor.supervision.join_password import join_password
+from pycluster.supervisor.supervision.join_password import current_join_password
 
 
 @attrs.frozen
@@ -40,7 +40,7 @@ def meet(directory: ClusterDirectory, config: ClusterConfig, host: str, bus_port
     if not config.bus_port:
         raise InputError("this cluster has no --bus-port, so other hosts could not reach it")
     uses_password = config.takes_guests
-    secret = join_password(config) if uses_password else config.bus_secret
+    secret = current_join_password(config) if uses_password else config.bus_secret
     joiner = JoiningHost.contact(
         JoinTarget(
             host=host, port=bus_port, secret=secret, uses_password=uses_password, settings=config.settings

@@ -10,7 +10,7 @@ from datetime import datetime
 from typing import TYPE_CHECKING
 
 from pycluster.runtime import clock
-from pycluster.supervisor.processes.process import describe_status
+from pycluster.supervisor.processes.process import describe_exit_status
 from pycluster.supervisor.report.connection_help import Credentials, connection_instructions
 from pycluster.supervisor.report.limits import NodeLimit, describe_limits
 from pycluster.supervisor.report.report import SERVING, ClusterReport
@@ -38,11 +38,11 @@ class Display(ABC):
             # Clients do not need the bus, so only its restarts are shown, not its first start.
             return
         if self._is_ready:
-            self._print_if_watched(f"{_wall_time()}  {describe(child, event)}")
+            self._print_unless_detached(f"{_wall_time()}  {describe_event(child, event)}")
         else:
-            self._progress(child, event, report)
+            self._show_progress(child, event, report)
 
-    def ready(
+    def show_ready(
         self,
         report: ClusterReport,
         *,
@@ -97,23 +97,23 @@ class Display(ABC):
             self._print(f"\nthe open file limit restricts a node to {clients} clients instead of {wanted}")
             self._print("(raise it with ulimit -n before the next start)")
 
-    def stopping(self, *, saves: bool, notes: Sequence[str] = ()) -> None:
+    def show_stopping(self, *, saves: bool, notes: Sequence[str] = ()) -> None:
         """Announce the shutdown. With `saves`, the nodes write their data to disk first."""
         detail = "; nodes are saving their data (press Ctrl-C again to kill them)" if saves else ""
         self.close()
-        self._print_if_watched(f"stopping{detail}")
+        self._print_unless_detached(f"stopping{detail}")
         for note in notes:
-            self._print_if_watched(note)
+            self._print_unless_detached(note)
 
-    def stopped(self) -> None:
+    def show_stopped(self) -> None:
         """Announce that all processes have exited."""
-        self._print_if_watched("stopped")
+        self._print_unless_detached("stopped")
 
     def close(self) -> None:  # noqa: B027 - only the live display needs cleanup
         """Restore the terminal. Idempotent."""
 
     @abstractmethod
-    def _progress(self, child: "Child", event: "ChildEvent", report: ClusterReport) -> None: ...
+    def _show_progress(self, child: "Child", event: "ChildEvent", report: ClusterReport) -> None: ...
 
     @abstractmethod
     def _finish_table(self, report: ClusterReport) -> None: ...
@@ -121,7 +121,7 @@ class Display(ABC):
     def _print(self, text: str) -> None:
         print(text, flush=True)
 
-    def _print_if_watched(self, text: str) -> None:
+    def _print_unless_detached(self, text: str) -> None:
         if self._options.is_foreground or not self._is_ready:
             self._print(text)
 
@@ -134,11 +134,11 @@ class PlainDisplay(Display):
         self._shown: set[str] = set()
         self._widths: Sequence[int] = INITIAL_WIDTHS
 
-    def _progress(self, child: "Child", event: "ChildEvent", report: ClusterReport) -> None:
+    def _show_progress(self, child: "Child", event: "ChildEvent", report: ClusterReport) -> None:
         if child.plan is None:
             return
         if event.name in ("EXITED", "FAILED", "LOADING"):
-            self._print(describe(child, event))
+            self._print(describe_event(child, event))
         elif event.name == "SERVING" and child.name not in self._shown:
             node = next(node for node in report.nodes if node.name == child.name)
             # Remote primaries have longer names, and migrated slots form several ranges. Both are usually
@@ -172,7 +172,7 @@ class LiveDisplay(Display):
     def close(self) -> None:
         self._live.stop()
 
-    def _progress(self, child: "Child", event: "ChildEvent", report: ClusterReport) -> None:
+    def _show_progress(self, child: "Child", event: "ChildEvent", report: ClusterReport) -> None:
         self._live.update(rich_table(report, width=self._live.console.width), refresh=True)
 
     def _finish_table(self, report: ClusterReport) -> None:
@@ -185,7 +185,7 @@ def make_display(options: DisplayOptions) -> Display:
     return LiveDisplay(options) if sys.stdout.isatty() else PlainDisplay(options)
 
 
-def describe(child: "Child", event: "ChildEvent") -> str:
+def describe_event(child: "Child", event: "ChildEvent") -> str:
     """Describe a child's lifecycle event in one line."""
     match event.name:
         case "STARTED":
@@ -199,7 +199,7 @@ def describe(child: "Child", event: "ChildEvent") -> str:
         case "LEFT":
             text = "has left the cluster"
         case "EXITED":
-            text = f"exited ({describe_status(child.exit_status)})"
+            text = f"exited ({describe_exit_status(child.exit_status)})"
         case _:
             text = "could not be started"
     return f"{child.name} {text}"

@@ -26,7 +26,7 @@ REDIRECT_GRACE_S = 1.0
 
 def runs_legacy_version(directory: ClusterDirectory, plan: NodePlan) -> bool:
     """True if the node runs a version that exits without waiting for pending acknowledgements."""
-    return RESTART_FILE_NAME not in read_record(directory.node_file(plan)).get("formats", ())
+    return RESTART_FILE_NAME not in read_record(directory.node_record_file(plan)).get("formats", ())
 
 
 def switch_over_early(directory: ClusterDirectory, config: ClusterConfig, plan: NodePlan) -> bool:

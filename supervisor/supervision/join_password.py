@@ -8,15 +8,15 @@ from pycluster.supervisor.connections.probe import Target, execute, reply_to_dic
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.errors import InputError, SupervisorError
 
-NOT_BY_PASSWORD = "this cluster can only be joined with `pycluster up --join` and its secret"
-NO_PASSWORD = (
+SECRET_REQUIRED_ERROR = "this cluster can only be joined with `pycluster up --join` and its secret"
+PASSWORD_REQUIRED_ERROR = (
     "joining requires a password: set --primaryauth, or --requirepass if the default user has full "
     "permissions"
 )
-PROTECTED = "a node in protected mode without a password can only be joined from its own host"
+PROTECTED_MODE_ERROR = "a node in protected mode without a password can only be joined from its own host"
 
 
-def join_password(config: ClusterConfig, address: str = "") -> str:
+def current_join_password(config: ClusterConfig, address: str = "") -> str:
     """Return the current join password of this host's nodes, or an empty string if none is needed. Blocks.
 
     A node that joins gains full access to the cluster, so the password of a restricted user is not accepted.
@@ -30,7 +30,7 @@ def join_password(config: ClusterConfig, address: str = "") -> str:
         SupervisorError: the node does not respond.
     """
     if not config.takes_guests:
-        raise InputError(NOT_BY_PASSWORD)
+        raise InputError(SECRET_REQUIRED_ERROR)
     names = ("requirepass", "primaryauth", "protected-mode")
     commands = [("CONFIG", "GET", *names), ("ACL", "GETUSER", "default")]
     try:
@@ -52,14 +52,14 @@ def derive_join_password(settings: Mapping[str, object], user: Mapping[str, obje
     has_full_access = "on" in flags and (user.get("commands"), user.get("keys")) == ("+@all", "~*")
     if has_full_access and "nopass" in flags:
         if address and settings.get("protected-mode") == "yes" and not is_loopback(address):
-            raise InputError(PROTECTED)
+            raise InputError(PROTECTED_MODE_ERROR)
         return ""
     requirepass, primaryauth = (str(settings.get(name) or "") for name in ("requirepass", "primaryauth"))
     if has_full_access and is_default_user_password(requirepass):
         return requirepass
     if primaryauth and (has_full_access or not is_default_user_password(primaryauth)):
         return primaryauth
-    raise InputError(NO_PASSWORD)
+    raise InputError(PASSWORD_REQUIRED_ERROR)
 
 
 def _as_strings(items: object) -> list[str]:

@@ -23,19 +23,19 @@ from pycluster.cluster.messages.membership import (
     RemoveNodesRequest,
 )
 from pycluster.runtime.client_sockets import remove_stale_sockets
-from pycluster.supervisor.connections.bus_watchdog import NoStatusError, query_bus
+from pycluster.supervisor.connections.bus_watchdog import BusUnresponsiveError, query_bus
 from pycluster.supervisor.connections.probe import Target, execute
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import load_cluster_map, to_planned_nodes
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.member_names import member_display_name
-from pycluster.supervisor.directory.node_settings import check_share
+from pycluster.supervisor.directory.node_settings import check_maxmemory_share
 from pycluster.supervisor.errors import StartError, SupervisorError
 from pycluster.supervisor.processes.stopping import shutdown_nosave
-from pycluster.supervisor.provisioning.new_nodes import NewNodes
-from pycluster.supervisor.provisioning.node_removal import names, plan_removal
-from pycluster.supervisor.provisioning.settings_validation import check_shares
+from pycluster.supervisor.provisioning.new_nodes import AddNodesOptions
+from pycluster.supervisor.provisioning.node_removal import node_names, plan_removal
+from pycluster.supervisor.provisioning.settings_validation import check_maxmemory_shares
 from pycluster.supervisor.settings.memcached_ports import MemcachedPort
 from pycluster.supervisor.supervision.process_tree import ProcessTree
 from pycluster.supervisor.wording import join_truncated, join_with_and
@@ -74,28 +74,30 @@ class Membership:
 
     async def handle_add(self, request: dict[str, Any]) -> dict[str, Any]:
         """Handle `add-node`: plan the nodes and add them."""
-        new_nodes, config = NewNodes.from_plain(request), self._tree.config
+        new_nodes, config = AddNodesOptions.from_plain(request), self._tree.config
         cluster_map = await trio.to_thread.run_sync(load_cluster_map, self._directory)
-        plans = await trio.to_thread.run_sync(new_nodes.plans, config, cluster_map)
-        check_share(config.with_nodes(plans))
-        await trio.to_thread.run_sync(check_shares, self._directory, config, config.with_nodes(plans))
+        plans = await trio.to_thread.run_sync(new_nodes.plan_nodes, config, cluster_map)
+        check_maxmemory_share(config.with_nodes(plans))
+        await trio.to_thread.run_sync(
+            check_maxmemory_shares, self._directory, config, config.with_nodes(plans)
+        )
         await self.add(plans)
         primary = cluster_map.members_by_id.get(plans[0].replica_of or "")
         replicated = None if primary is None else member_display_name(primary, config)
-        return {"t": "Done", "joined": names(plans), "replicated": replicated}
+        return {"t": "Done", "joined": node_names(plans), "replicated": replicated}
 
     async def handle_remove(self, request: dict[str, Any]) -> dict[str, Any]:
         """Handle `remove-node` for a node without slots. Its replicas move to other shards or are removed
         too.
         """
         config = self._tree.config
-        plan = config.node(str(request.get("node")))
+        plan = config.find_node(str(request.get("node")))
         cluster_map = await trio.to_thread.run_sync(load_cluster_map, self._directory)
         removal = plan_removal(config, cluster_map, plan, is_forced=request.get("is_forced") is True)
         moved: dict[str, str] = {}
         try:
             for replica, primary in removal.moves:
-                await self._move(
+                await self._move_replica(
                     replica, primary, is_host_fenced=cluster_map.hosts_by_id[replica.host_id].is_fenced
                 )
                 moved[member_display_name(replica, config)] = member_display_name(primary, config)
@@ -107,9 +109,11 @@ class Membership:
                 [f"{replica} now replicates {primary}" for replica, primary in moved.items()]
             )
             raise SupervisorError(f"{exc}; already applied: {done}") from exc
-        return {"t": "Done", "left": names(removal.leaving), "moved": moved}
+        return {"t": "Done", "left": node_names(removal.leaving), "moved": moved}
 
-    async def _move(self, replica: MemberRecord, primary: MemberRecord, *, is_host_fenced: bool) -> None:
+    async def _move_replica(
+        self, replica: MemberRecord, primary: MemberRecord, *, is_host_fenced: bool
+    ) -> None:
         """Assign a replica to another primary. With `is_host_fenced`, this takes effect when its host
         returns.
 
@@ -119,7 +123,7 @@ class Membership:
         if is_host_fenced:
             await self._request_change(MoveReplica(node_id=replica.node_id, shard_id=primary.shard_id))
         else:
-            await trio.to_thread.run_sync(replicate, self._tree.config, replica, primary)
+            await trio.to_thread.run_sync(reassign_replica, self._tree.config, replica, primary)
 
     async def add(
         self,
@@ -142,12 +146,12 @@ class Membership:
             after = attrs.evolve(after, memcached_ports=memcached_ports)
         self._tree.open_ports(after)
         try:
-            self._directory.write(after)
+            self._directory.write_config(after)
             await self._request_change(AddNodesRequest(nodes=tuple(to_planned_nodes(after, plans))))
         except SupervisorError:
             self._tree.open_ports(before)
-            self._directory.remove_empty_folders(plans)
-            self._directory.write(before)
+            self._directory.remove_empty_node_dirs(plans)
+            self._directory.write_config(before)
             raise
         self._tree.apply_config(after)
         self._tree.start_added_nodes()
@@ -162,7 +166,7 @@ class Membership:
             return
         await self.remove(plans)
         timeout_s = f"{START_TIMEOUT_S:.0f} s"
-        raise StartError(f"removed {join_truncated(names(plans))} again: not serving after {timeout_s}")
+        raise StartError(f"removed {join_truncated(node_names(plans))} again: not serving after {timeout_s}")
 
     async def remove(self, plans: Sequence[NodePlan], *, drops_data: bool = False) -> None:
         """Remove nodes and delete their files. Removing a plain port's shard requires `drops_data`.
@@ -172,7 +176,7 @@ class Membership:
             SupervisorError: the bus does not respond. The next supervisor resumes the removal.
         """
         leaving = [attrs.evolve(plan, is_leaving=True) for plan in plans]
-        self._directory.write(self._tree.config.with_nodes(leaving))
+        self._directory.write_config(self._tree.config.with_nodes(leaving))
         await self._complete_removal(leaving, drops_data=drops_data)
 
     async def complete_joins(self) -> None:
@@ -187,13 +191,13 @@ class Membership:
             status = await query_bus(
                 self._directory.bus_socket, BusStatusRequest(), BusStatus, timeout_s=DECISION_TIMEOUT_S
             )
-        except NoStatusError as exc:
+        except BusUnresponsiveError as exc:
             # The bus that replaces this one will know the nodes from its state file.
             log.info("cannot get the member list from the bus: %s", exc)
             return
         members = {each.record.node_id for each in status.nodes}
         if missing := [plan for plan in config.active_nodes if plan.node_id not in members]:
-            log.info("resuming the addition of %s", join_truncated(names(missing)))
+            log.info("resuming the addition of %s", join_truncated(node_names(missing)))
             await self._request_change(AddNodesRequest(nodes=tuple(to_planned_nodes(config, missing))))
             await self._rebalance_memory(config.without_nodes([plan.node_id for plan in missing]))
 
@@ -204,7 +208,7 @@ class Membership:
             SupervisorError: the cluster now needs the nodes.
         """
         if leaving := [plan for plan in self._tree.config.nodes if plan.is_leaving]:
-            log.info("resuming the removal of %s", join_truncated(names(leaving)))
+            log.info("resuming the removal of %s", join_truncated(node_names(leaving)))
             await self._complete_removal(leaving)
 
     async def _complete_removal(self, leaving: Sequence[NodePlan], *, drops_data: bool = False) -> None:
@@ -216,7 +220,7 @@ class Membership:
         except RefusedError:
             restored = [attrs.evolve(plan, is_leaving=False) for plan in leaving]
             config = self._tree.config.with_nodes(restored)
-            self._directory.write(config)
+            self._directory.write_config(config)
             self._tree.apply_config(config)
             self._tree.start_added_nodes()
             raise
@@ -231,7 +235,7 @@ class Membership:
         if ports := {plan.plain_port for plan in leaving if plan.plain_port}:
             cluster_map = await trio.to_thread.run_sync(load_cluster_map, self._directory)
             config = config.without_shards(ports - {shard.plain_port for shard in cluster_map.shards})
-        self._directory.write(config)
+        self._directory.write_config(config)
         self._tree.apply_config(config)
         if adoption.bus_startup_settings(before) != adoption.bus_startup_settings(config):
             # Close the sockets of the removed ports.
@@ -264,12 +268,12 @@ class Membership:
         """
         try:
             reply = await self._request_once(request)
-        except NoStatusError as exc:
+        except BusUnresponsiveError as exc:
             log.warning("restarting the bus, which is not responding: %s", exc)
             await self._tree.restart_bus()
             try:
                 reply = await self._request_once(request)
-            except NoStatusError as retry_error:
+            except BusUnresponsiveError as retry_error:
                 raise SupervisorError(f"the bus is not responding: {retry_error}") from retry_error
         if reply.problem:
             raise RefusedError(reply.problem)
@@ -281,7 +285,7 @@ class Membership:
         return await query_bus(socket, request, MembershipReply, timeout_s=DECISION_TIMEOUT_S)
 
 
-def replicate(config: ClusterConfig, replica: MemberRecord, primary: MemberRecord) -> None:
+def reassign_replica(config: ClusterConfig, replica: MemberRecord, primary: MemberRecord) -> None:
     """Assign a replica to another primary, and block until the change is committed. Raises
     `SupervisorError`.
     """

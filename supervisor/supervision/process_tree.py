@@ -30,7 +30,7 @@ from pycluster.supervisor.supervision.bus_link import BusLink
 from pycluster.supervisor.supervision.child_manager import ChildManager
 from pycluster.supervisor.supervision.children import Child, ChildEvent, Listener, State
 from pycluster.supervisor.supervision.restart_shutdown import shut_down_for_restart
-from pycluster.supervisor.supervision.starter import Starter
+from pycluster.supervisor.supervision.starter import ChildLauncher
 
 log = logging.getLogger(__name__)
 
@@ -61,7 +61,7 @@ class ProcessTree:
             helper.apply_config(config)
         self._link = BusLink(directory.bus_socket, on_connect=self._on_bus_connected)
         self._added: list[Child] = []
-        self._starter = Starter(directory, forker, sockets)
+        self._starter = ChildLauncher(directory, forker, sockets)
         self._children = ChildManager(
             directory, config, forker, self._starter, self._link, listener, self.wait_serving
         )
@@ -212,7 +212,7 @@ class ProcessTree:
             return problems
         await trio.to_thread.run_sync(stop_all, bus)
         await self._stop_helpers()
-        if self.config.has_legacy_no_persistence:
+        if self.config.is_persistence_implicitly_off:
             await trio.to_thread.run_sync(enable_save_on_sigterm, self.directory, self.config)
         problems = await self._stop_nodes(self.nodes)
         if not self.config.has_persistence:

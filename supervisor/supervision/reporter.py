@@ -7,7 +7,7 @@ import trio
 
 from pycluster.supervisor.connections.probe import Target, probe_node
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.report.databases import LoadMeter
+from pycluster.supervisor.report.databases import CommandRateMeter
 from pycluster.supervisor.report.node_replies import NodeReply, ProbeError
 from pycluster.supervisor.report.report import (
     SILENT,
@@ -34,7 +34,7 @@ class ClusterReporter:
         self._directory = directory
         self._tree = tree
         self._meter = UsageMeter()
-        self._loads = LoadMeter()
+        self._loads = CommandRateMeter()
 
     async def report(self, *, measures_usage: bool) -> ClusterReport:
         """Return the current cluster state. Takes as long as the slowest node's reply, up to the probe
@@ -51,16 +51,16 @@ class ClusterReporter:
                 tasks.start_soon(trio.sleep, USAGE_INTERVAL_S)
         for each in children:
             each.usage = self._meter.read(each.identity.pid) if each.identity else None
-        return self._compose(node_replies, marks_unresponsive=True)
+        return self._build_report(node_replies, marks_unresponsive=True)
 
-    def quick_report(self) -> ClusterReport:
+    def cached_report(self) -> ClusterReport:
         """Return the last known state without probing any node."""
         known = {
             each.plan.node_id: each.node_reply for each in self._tree.nodes if each.plan and each.node_reply
         }
-        return self._compose(known, marks_unresponsive=False)
+        return self._build_report(known, marks_unresponsive=False)
 
-    def _compose(self, node_replies: dict[str, NodeReply], *, marks_unresponsive: bool) -> ClusterReport:
+    def _build_report(self, node_replies: dict[str, NodeReply], *, marks_unresponsive: bool) -> ClusterReport:
         """Build a report. With `marks_unresponsive`, a serving node without a reply is reported as
         unresponsive.
         """
@@ -103,5 +103,5 @@ def _process_report(each: Child, state: str) -> ProcessReport:
         state=state,
         restarts=each.restarts,
         usage=each.usage if pid else None,
-        trouble=each.crash_reason if each.served_ms < CRASH_REPORT_TTL_MS else "",
+        trouble=each.crash_reason if each.serving_duration_ms < CRASH_REPORT_TTL_MS else "",
     )

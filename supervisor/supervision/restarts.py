@@ -61,7 +61,7 @@ class NodeRestarter:
                 come back.
         """
         async with self._lock:
-            node = self._child_of(self._tree.config.node(name))
+            node = self._child_of(self._tree.config.find_node(name))
             has_no_replica = await self._wait_for_replicas(node, is_forced=is_forced) and not is_forced
             # The node may have to save its data and then load it again.
             timeout_s = SERVE_TIMEOUT_S + 2 * SAVING_TIMEOUT_MS // 1_000
@@ -105,7 +105,9 @@ class NodeRestarter:
         Returns True if no replica can take over from the node.
         """
         timeout_ms = FORCED_TIMEOUT_MS if is_forced else SYNC_TIMEOUT_MS
-        state, lagging = await self._wait(node, unsynced_peers, "before restarting it", timeout_ms=timeout_ms)
+        state, lagging = await self._wait_for_catch_up(
+            node, unsynced_peers, "before restarting it", timeout_ms=timeout_ms
+        )
         if lagging:
             log.warning("restarting %s without waiting any longer for %s", node.name, join_truncated(lagging))
             return True
@@ -113,12 +115,12 @@ class NodeRestarter:
 
     async def _wait_in_sync(self, node: Child) -> str:
         """Wait until a restarted node is in sync. Return a warning if it stops making progress."""
-        _cluster_state, lagging = await self._wait(
+        _cluster_state, lagging = await self._wait_for_catch_up(
             node, unsynced_self, "to finish syncing", timeout_ms=SYNC_TIMEOUT_MS
         )
         return f"{node.name} has not finished syncing; check its progress with `status`" if lagging else ""
 
-    async def _wait(
+    async def _wait_for_catch_up(
         self,
         node: Child,
         missing: Callable[[ClusterState, str], Mapping[str, bool]],

@@ -44,8 +44,8 @@ from pycluster.supervisor.settings.memcached_ports import MemcachedPort
 from pycluster.supervisor.supervision.children import Child, ChildEvent
 from pycluster.supervisor.supervision.cluster_meet import meet
 from pycluster.supervisor.supervision.display import Display
-from pycluster.supervisor.supervision.initial_persistence import wait_written
-from pycluster.supervisor.supervision.join_password import join_password
+from pycluster.supervisor.supervision.initial_persistence import wait_for_initial_files
+from pycluster.supervisor.supervision.join_password import current_join_password
 from pycluster.supervisor.supervision.membership import Membership
 from pycluster.supervisor.supervision.process_tree import ProcessTree
 from pycluster.supervisor.supervision.reporter import ClusterReporter
@@ -146,7 +146,7 @@ class SupervisorRun:
 
     async def _run(self, signals: AsyncIterator[int]) -> list[str]:
         control = ControlServer(
-            self._directory.control_socket, self._handle, marker_file=self._directory.config_file
+            self._directory.control_socket, self._handle_request, marker_file=self._directory.config_file
         )
         listener = control.listen()
         async with trio.open_nursery() as tasks:
@@ -162,30 +162,30 @@ class SupervisorRun:
                 tasks.start_soon(self._resume_change, self._membership.complete_removals)
                 tasks.start_soon(self._restarter.restart_each, self._options.to_restart)
                 tasks.start_soon(self._secrets.rotate_weak_secrets)
-                self._settings_retrier.record(self._options.unapplied_settings)
+                self._settings_retrier.record_pending(self._options.unapplied_settings)
                 tasks.start_soon(self._settings_retrier.run)
                 tasks.start_soon(self._settings_sync.run)
                 tasks.start_soon(self._backups.run)
                 await self._stop_requested.wait()
             if self.replacement is not None:
                 # Until this returns, a `Down` request or a signal can still cancel the replacement.
-                await control.finish()
+                await control.drain()
             if self.replacement is None and (failure is None or not self._options.keep_on_failure):
                 if failure is None:
                     notes = shutdown_warnings(self._directory, self._config)
-                    self._display.stopping(saves=self._config.saves_on_stop, notes=notes)
+                    self._display.show_stopping(saves=self._config.saves_on_shutdown, notes=notes)
                 self._problems = await self._tree.stop()
             self._stopped.set()
             self._directory.control_socket.unlink(missing_ok=True)
             if self.replacement is None:
-                await control.finish()
+                await control.drain()
             tasks.cancel_scope.cancel()
         if self.replacement is not None:
             return []
         log.info("stopped")
         if failure is not None:
             raise failure
-        self._display.stopped()
+        self._display.show_stopped()
         if self._is_interrupted:
             raise KeyboardInterrupt
         return self._problems
@@ -206,17 +206,19 @@ class SupervisorRun:
             return exc
         if self._tree.is_serving or problem or self._startup.awaited_hosts:
             self._serving = True
-            await self._announce(problem)
+            await self._announce_startup(problem)
         return None
 
-    async def _announce(self, problem: str) -> None:
+    async def _announce_startup(self, problem: str) -> None:
         for note in await trio.to_thread.run_sync(exposure_warnings, self._directory, self._config):
             log.warning("%s", note)
-        unwritten = await wait_written(self._directory, self._options.initial_files, self._stop_requested)
+        unwritten = await wait_for_initial_files(
+            self._directory, self._options.initial_files, self._stop_requested
+        )
         for line in unwritten:
             log.error("%s", line)
         report = await self.report()
-        self._display.ready(
+        self._display.show_ready(
             report, problem=problem, awaited_hosts=self._startup.awaited_hosts, unwritten=unwritten
         )
         if self._options.lifeline is not None:
@@ -229,7 +231,7 @@ class SupervisorRun:
     def _on_child_event(self, each: Child, event: ChildEvent) -> None:
         if not self._serving:
             self._startup.handle(each, event)
-        self._display.show_event(each, event, self._reporter.quick_report())
+        self._display.show_event(each, event, self._reporter.cached_report())
 
     async def _watch_signals(self, signals: AsyncIterator[int]) -> None:
         async for signum in signals:
@@ -258,7 +260,7 @@ class SupervisorRun:
                 self._stop_requested.set()
                 return
 
-    async def _handle(self, request: dict[str, Any]) -> dict[str, Any]:
+    async def _handle_request(self, request: dict[str, Any]) -> dict[str, Any]:
         match request.get("t"):
             case "Ping":
                 return {"t": "Done", "token": self._token, "is_coming_up": not self._serving}
@@ -276,7 +278,7 @@ class SupervisorRun:
             case "GiveWay":
                 return await self._handle_replace(ReexecCommand.from_plain(request))
             case "Wait":
-                return await self._wait(request.get("without_pids"))
+                return await self._handle_wait(request.get("without_pids"))
             case "Configure":
                 return await self._configure(request)
             case "TrySettings":
@@ -300,7 +302,7 @@ class SupervisorRun:
                 return await self._meet(str(request["host"]), int(request["bus_port"]))
             case "GuestPassword":
                 address = str(request["address"])
-                password = await trio.to_thread.run_sync(join_password, self._config, address)
+                password = await trio.to_thread.run_sync(current_join_password, self._config, address)
                 return {"t": "Done", "password": password}
             case "Recover":
                 return await self._recover([str(each) for each in request["lost"]])
@@ -367,12 +369,12 @@ class SupervisorRun:
                 port_settings=request.get("port_settings", {}),
                 plain_ports=tuple(request.get("plain_ports", ())),
                 closed_ports=tuple(request.get("closed_ports", ())),
-                memcached_ports=MemcachedPort.read_all(request.get("memcached_ports")),
+                memcached_ports=MemcachedPort.deserialize_all(request.get("memcached_ports")),
                 makes_certificates=request.get("makes_certificates", False),
                 tls_names=request.get("tls_names"),
             )
             after = attrs.evolve(
-                given.with_certificate(given.with_memory(before).with_settings(given.settings)),
+                given.with_certificate(given.with_memory_settings(before).with_settings(given.settings)),
                 log_format=request["log_format"],
                 bus_port=request.get("bus_port", before.bus_port),
                 bus_secret=request.get("bus_secret", before.bus_secret),
@@ -381,7 +383,7 @@ class SupervisorRun:
                 console_port=request.get("console_port", before.console_port),
                 console_bind=request.get("console_bind", before.console_bind),
             )
-            after = after.in_folder(self._directory.path)
+            after = after.with_tls_directory(self._directory.path)
             await trio.to_thread.run_sync(ensure_certificate, self._directory, after)
             cluster_map = await trio.to_thread.run_sync(load_cluster_map, self._directory)
             primaries = {
@@ -392,7 +394,7 @@ class SupervisorRun:
                 after, memcached_ports=ports_with_existing_shards(wanted.memcached_ports, after)
             )
             self._tree.open_ports(after)
-            self._directory.write(after)
+            self._directory.write_config(after)
             self._tree.apply_config(after)
             change = partial(apply_to_running_nodes, self._directory, dropped=request.get("dropped", ()))
             outcome: ApplyResult | None = None
@@ -417,7 +419,7 @@ class SupervisorRun:
                 outcome = await trio.to_thread.run_sync(change, before, self._config)
             failures += await self._restarter.restart_each(outcome.to_restart)
             problems = [*outcome.problems, *failures]
-            self._settings_retrier.record(outcome.unapplied_settings)
+            self._settings_retrier.record_pending(outcome.unapplied_settings)
             if not outcome.unapplied_settings:
                 problems += await self._settings_retrier.retry_once()
         restarted = 0 if failures else len(outcome.to_restart)
@@ -432,15 +434,15 @@ class SupervisorRun:
         outcome = await trio.to_thread.run_sync(change)
         for problem in outcome.problems:
             log.warning("%s", problem)
-        self._settings_retrier.record(outcome.unapplied_settings)
+        self._settings_retrier.record_pending(outcome.unapplied_settings)
 
-    async def _wait(self, without_pids: object) -> dict[str, Any]:
+    async def _handle_wait(self, without_pids: object) -> dict[str, Any]:
         if not isinstance(without_pids, list):
             raise InputError("without_pids must be a list")
         with trio.move_on_after(start_timeout_s(len(self._config.nodes))) as scope:
             await self._tree.wait_serving(without_pids=without_pids)
         if scope.cancelled_caught:
-            raise self._startup.error()
+            raise self._startup.startup_error()
         return {"t": "Done"}
 
     async def report(self) -> ClusterReport:

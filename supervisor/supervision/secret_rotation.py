@@ -80,7 +80,7 @@ class SecretRotation:
                 after = await trio.to_thread.run_sync(next_rotation_step, self._directory, before)
                 async with self._change_lock:
                     if after is not None and self._tree.config is before:
-                        await self.switch_to(after, partial(self._directory.write, after))
+                        await self.switch_to(after, partial(self._directory.write_config, after))
                         log.info("rotated the cluster secret")
                         interval_s = INTERVAL_FIRST_S
             except SupervisorError as exc:

@@ -14,7 +14,7 @@ from pycluster.supervisor.supervision.process_tree import ProcessTree
 
 log = logging.getLogger(__name__)
 
-RETRY_S = 0.5
+RETRY_DELAY_S = 0.5
 """Delay between attempts on a busy node."""
 
 
@@ -43,7 +43,7 @@ class SettingsRetrier:
         self._pending: dict[tuple[str, ProcessIdentity], frozenset[str]] = {}
         self._has_pending = trio.Event()
 
-    def record(self, missed: Mapping[str, Iterable[str]]) -> None:
+    def record_pending(self, missed: Mapping[str, Iterable[str]]) -> None:
         """Record, by node id, the names of the settings that each node's current process has not applied."""
         for each in self._tree.nodes:
             if each.plan and each.identity and (names := missed.get(each.plan.node_id)):
@@ -56,7 +56,7 @@ class SettingsRetrier:
         """Retry the pending settings until cancelled."""
         while True:
             await self._has_pending.wait()
-            await trio.sleep(RETRY_S)
+            await trio.sleep(RETRY_DELAY_S)
             async with self._change_lock:
                 for line in await self.retry_once():
                     log.info("%s", line)
@@ -72,7 +72,7 @@ class SettingsRetrier:
                 continue
             if names := pending.get((each.plan.node_id, each.identity)):
                 outcome = await self._apply(each.plan, names)
-                self.record(outcome.unapplied_settings)
+                self.record_pending(outcome.unapplied_settings)
                 if not outcome.unapplied_settings:
                     lines.append(f"{each.name} has applied its pending settings")
                 lines += [*outcome.problems, *await self._restart_each(outcome.to_restart)]

@@ -29,8 +29,8 @@ from pycluster.supervisor.supervision.settings_retry import SettingsRetrier
 
 log = logging.getLogger(__name__)
 
-RECONNECT_S = 0.1
-RETRY_S = 5.0
+RECONNECT_DELAY_S = 0.1
+RETRY_DELAY_S = 5.0
 """Delay before retrying a change that failed, for example on a full disk."""
 APPLY_TIMEOUT_S = 3.0
 """How long the author of a change waits for this host's nodes. Busy nodes may apply it later."""
@@ -66,7 +66,7 @@ class SettingsSync:
                     await self._listen(frames)
             except (OSError, trio.BrokenResourceError, FrameError, MessageError) as exc:
                 log.debug("waiting for settings updates from the bus: %s", exc)
-            await trio.sleep(RECONNECT_S)
+            await trio.sleep(RECONNECT_DELAY_S)
 
     async def wait_applied(self, since: int) -> tuple[str, bool]:
         """Wait up to `APPLY_TIMEOUT_S` for the nodes to apply settings newer than version `since`.
@@ -98,12 +98,12 @@ class SettingsSync:
         while True:
             async with self._change_lock:
                 try:
-                    self._problems = await self._apply(self._tree.config.with_cluster_wide(common))
+                    self._problems = await self._apply(self._tree.config.with_cluster_wide_settings(common))
                     break
                 except (SupervisorError, OSError) as exc:
                     log.error("cannot apply the cluster-wide settings: %s", exc)
                     self._problems, self._settings_rejected = [str(exc)], True
-            await trio.sleep(RETRY_S)
+            await trio.sleep(RETRY_DELAY_S)
         self._version = common.version
         self._applied.set()
         self._applied = trio.Event()
@@ -130,11 +130,11 @@ class SettingsSync:
             outcome = await trio.to_thread.run_sync(change)
             start_files = partial(start_initial_files, self._directory, before, after, dropped=names)
             await trio.to_thread.run_sync(start_files)
-            await trio.to_thread.run_sync(self._directory.write, after)
+            await trio.to_thread.run_sync(self._directory.write_config, after)
         except BaseException:
             self._tree.apply_config(before)
             raise
-        self._retrier.record(outcome.unapplied_settings)
+        self._retrier.record_pending(outcome.unapplied_settings)
         for problem in outcome.problems:
             log.warning("%s", problem)
         self._settings_rejected = outcome.settings_rejected

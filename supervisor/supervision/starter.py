@@ -20,7 +20,7 @@ from pycluster.supervisor.supervision.children import Child
 log = logging.getLogger(__name__)
 
 
-class Starter:
+class ChildLauncher:
     """Adopts and starts the bus and the nodes of one directory."""
 
     def __init__(self, directory: ClusterDirectory, forker: Forker, sockets: PlainSockets) -> None:
@@ -43,7 +43,7 @@ class Starter:
         """
         if child.plan is None:
             child.identity = adoption.running_bus(self._directory)
-            if child.identity is None or adoption.bus_is_current(self._directory, config):
+            if child.identity is None or adoption.bus_has_current_settings(self._directory, config):
                 return child.identity is not None
             log.info("restarting the bus to apply its new settings")
             await trio.to_thread.run_sync(stop_all, [child.identity])

@@ -31,7 +31,7 @@ STARTUP_CRASHES_MAX = 4
 FAILOVER_GRACE_S = 5
 POLL_INTERVAL_S = 0.25
 # Enough time for hosts that start together to find each other.
-HOST_DISCOVERY_S = 10
+HOST_DISCOVERY_GRACE_S = 10
 
 
 class StartupMonitor:
@@ -88,10 +88,10 @@ class StartupMonitor:
             self._tree.is_serving or stop_requested.is_set() or self._crash_looping.is_set()
         ):
             await _wait_any(remaining_s, *conditions)
-            remaining_s = 0 if self.awaited_hosts else self._extension_s()
+            remaining_s = 0 if self.awaited_hosts else self._timeout_extension_s()
         if self._tree.is_serving or self.awaited_hosts or stop_requested.is_set():
             return ""
-        error = self.error()
+        error = self.startup_error()
         if (
             self._was_up_before
             and self._crash_looping.is_set()
@@ -102,7 +102,7 @@ class StartupMonitor:
 
     async def _wait_blocked_on_hosts(self) -> None:
         """Return once all local processes are running and only other hosts are missing."""
-        await trio.sleep(HOST_DISCOVERY_S)
+        await trio.sleep(HOST_DISCOVERY_GRACE_S)
         while True:
             if self._all_processes_running() and (awaited_hosts := lease_problem(self._directory)):
                 self.awaited_hosts = awaited_hosts
@@ -114,9 +114,9 @@ class StartupMonitor:
             each.identity is not None for each in (self._tree.bus, *self._tree.nodes)
         )
 
-    def error(self) -> StartError:
+    def startup_error(self) -> StartError:
         """Build the error that names the processes that are not serving, with the cause if it is known."""
-        not_serving = self._not_serving()
+        not_serving = self._children_not_serving()
         problem = next((each.problem for each in not_serving if each.problem), None)
         if problem is not None:
             return StartError(f"cannot start processes: {problem} (see {self._directory.supervisor_log})")
@@ -132,10 +132,10 @@ class StartupMonitor:
             f"{reason}{self._failure_detail(not_serving)}"
         )
 
-    def _not_serving(self) -> list[Child]:
+    def _children_not_serving(self) -> list[Child]:
         return [each for each in (self._tree.bus, *self._tree.nodes) if each.state is not State.SERVING]
 
-    def _extension_s(self) -> float:
+    def _timeout_extension_s(self) -> float:
         """Return how much longer to wait after the startup timeout has expired; 0 gives up."""
         if self._tree.is_loading:
             # Loading time depends on the size of the data, so it has no limit.
@@ -151,7 +151,7 @@ class StartupMonitor:
         )
         deadline_s = trio.current_time() + timeout_s
         while any(each.serving.is_set() for each in self._tree.nodes) and not stop_requested.is_set():
-            if (await self._get_report()).is_served:
+            if (await self._get_report()).is_fully_served:
                 return True
             if trio.current_time() >= deadline_s and not self._tree.is_loading:
                 return False

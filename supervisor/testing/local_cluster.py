@@ -18,9 +18,9 @@ from pycluster.runtime import clock
 from pycluster.supervisor.connections import control
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError, StartError, SupervisorError
-from pycluster.supervisor.hints import plain_url
+from pycluster.supervisor.hints import plain_port_url
 from pycluster.supervisor.processes.lifeline import last_error_line, start_with_lifeline
-from pycluster.supervisor.provisioning.ports import free_port_range
+from pycluster.supervisor.provisioning.ports import find_free_port_range
 from pycluster.supervisor.report.report import ClusterReport, NodeReport
 from pycluster.supervisor.testing.port_retries import PortRetries
 
@@ -111,7 +111,7 @@ class LocalCluster:
         report = self._require_started()
         if not report.redis_ports:
             raise SupervisorError("this cluster has no plain port: pass plain_port=0 to create one")
-        return plain_url(report.host, report.redis_ports[0], tls=self._uses_tls)
+        return plain_port_url(report.host, report.redis_ports[0], tls=self._uses_tls)
 
     @property
     def memcached_address(self) -> tuple[str, int]:
@@ -152,7 +152,7 @@ class LocalCluster:
             except subprocess.TimeoutExpired:
                 # The supervisor may be waiting for a save. If it is hung, it is killed and its nodes are
                 # stopped directly.
-                _stop_like_down(self._require_directory())
+                _stop_cluster_processes(self._require_directory())
                 self._supervisor.kill()
                 self._supervisor.communicate()
             self._supervisor = None
@@ -224,14 +224,14 @@ class LocalCluster:
         node_count = self._nodes + extra_shards * (1 + self._replicas)
         while True:
             try:
-                self._report = self._launch(self._port or free_port_range(node_count))
+                self._report = self._launch(self._port or find_free_port_range(node_count))
             except InputError as exc:
-                if not retries.allow(exc):
+                if not retries.should_retry(exc):
                     raise
             except StartError as exc:
                 # The ports have been written to the directory by now, so a retry needs a new directory.
                 has_exited = self._supervisor is None
-                if not (has_exited and self._is_temporary and retries.allow(exc)):
+                if not (has_exited and self._is_temporary and retries.should_retry(exc)):
                     raise
                 shutil.rmtree(self._require_directory().path, ignore_errors=True)
                 self._directory = _temporary_directory()
@@ -239,7 +239,10 @@ class LocalCluster:
                 return
 
     def _launch(self, port: int) -> ClusterReport:
-        settings = {**({"save": ""} if self._require_directory().load() is None else {}), **self._settings}
+        settings = {
+            **({"save": ""} if self._require_directory().load_config() is None else {}),
+            **self._settings,
+        }
         self._supervisor, self._lifeline = start_with_lifeline(
             lambda lifeline: [
                 *(
@@ -258,12 +261,12 @@ class LocalCluster:
             stdout=subprocess.DEVNULL,
             stderr=subprocess.PIPE,
         )
-        line = self._read_line()
+        line = self._read_ready_message()
         if line:
             return ClusterReport.from_plain(json.loads(line)["report"])
         self._raise_failure()
 
-    def _read_line(self) -> bytes:
+    def _read_ready_message(self) -> bytes:
         """Read the supervisor's readiness message. Return empty bytes if it exits first."""
         assert self._lifeline is not None
         received = b""
@@ -310,13 +313,13 @@ class LocalCluster:
 
 
 def _port_args(option: str, port: int | None) -> tuple[str, ...]:
-    return () if port is None else (option, str(port or free_port_range(1)))
+    return () if port is None else (option, str(port or find_free_port_range(1)))
 
 
-def _stop_like_down(directory: ClusterDirectory) -> None:
+def _stop_cluster_processes(directory: ClusterDirectory) -> None:
     from pycluster.supervisor.commands.down import stop_cluster
 
-    config = directory.load()
+    config = directory.load_config()
     if config is not None:
         stop_cluster(directory, config)
 

@@ -16,7 +16,7 @@ from pycluster.supervisor.processes.lifeline import start_with_lifeline
 from pycluster.supervisor.testing.port_retries import PortRetries
 
 HOST = "127.0.0.1"
-READY = "Ready to accept connections"
+READY_LOG_MESSAGE = "Ready to accept connections"
 STOP_TIMEOUT_S = 10
 TIMEOUT_S = 30
 # How many ports are tried, as another process may take a free port before the server binds it.
@@ -70,7 +70,7 @@ class LocalServer:
                 self._launch()
             except InputError as exc:
                 self.stop()
-                if not retries.allow(exc):
+                if not retries.should_retry(exc):
                     raise
             except BaseException:
                 self.stop()
@@ -101,7 +101,7 @@ class LocalServer:
             connection.connect(str(self.unix_socket))
             password = self._settings.get("requirepass")
             for command in [*([["AUTH", password]] if password else []), ["FLUSHALL"]]:
-                if not _execute_ok(connection, command):
+                if not _execute_expecting_ok(connection, command):
                     raise SupervisorError(f"the server on port {self._port} rejected {command[0]}")
 
     def __enter__(self) -> Self:
@@ -129,7 +129,7 @@ class LocalServer:
         assert self._process.stdout is not None
         output = []
         for line in self._process.stdout:
-            if READY in line:
+            if READY_LOG_MESSAGE in line:
                 return
             output.append(line)
         raise (InputError if output else StartError)(
@@ -153,7 +153,7 @@ def _free_port() -> int:
         return port
 
 
-def _execute_ok(connection: socket.socket, args: list[str]) -> bool:
+def _execute_expecting_ok(connection: socket.socket, args: list[str]) -> bool:
     encoded = [arg.encode() for arg in args]
     parts = [b"*%d\r\n" % len(encoded), *(b"$%d\r\n%b\r\n" % (len(arg), arg) for arg in encoded)]
     connection.sendall(b"".join(parts))

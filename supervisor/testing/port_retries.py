@@ -14,7 +14,7 @@ class PortRetries:
         self._retries_left = 0 if is_port_fixed else ATTEMPTS_MAX - 1
         self._last_failure: str | None = None
 
-    def allow(self, failure: Exception) -> bool:
+    def should_retry(self, failure: Exception) -> bool:
         """Record a failure, and return whether to try again."""
         is_repeated = str(failure) == self._last_failure
         self._last_failure = str(failure)

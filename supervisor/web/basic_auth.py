@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.report.node_replies import ProbeError, pack_command
 from pycluster.supervisor.stats.collector import NodeConnections, endpoints
-from pycluster.supervisor.web.credentials import AsUser, Credentials, is_denial
+from pycluster.supervisor.web.credentials import AuthenticatedQuery, Credentials, is_auth_error
 
 TIMEOUT_S = 2.0
 
@@ -49,7 +49,7 @@ class BasicAuth:
 
     async def _check(self, credentials: Credentials | None) -> AuthResult:
         """A page combines the data of all nodes, so every node that answers must grant access."""
-        query = AsUser(credentials, _InfoCheck())
+        query = AuthenticatedQuery(credentials, _InfoCheck())
         nodes = endpoints(self._config(), None, as_member=False)
         answers = await self._links.query(nodes, lambda _plan: query)
         granted = [answer.value for answer in answers if not answer.problem]
@@ -67,6 +67,6 @@ class _InfoCheck:
 
     def parse(self, replies: Sequence[object]) -> bool:
         [reply] = replies
-        if not isinstance(reply, str) and not is_denial(reply):
+        if not isinstance(reply, str) and not is_auth_error(reply):
             raise ProbeError(str(reply))
         return isinstance(reply, str)

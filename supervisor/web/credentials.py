@@ -33,7 +33,7 @@ class Credentials:
         return cls(name or DEFAULT_USER, password)
 
 
-class AsUser(Generic[F]):
+class AuthenticatedQuery(Generic[F]):
     """Runs ``query`` as the user of ``credentials``, or without AUTH if they are None.
 
     RESET comes first, so nothing remains of the connection's previous user. The result is None if the node
@@ -54,13 +54,13 @@ class AsUser(Generic[F]):
         """Parse the replies; raises ProbeError if the login fails for a reason other than access control."""
         # After a failed AUTH the remaining commands have run as the default user: discard their replies.
         for reply in replies[: self._login_count]:
-            if is_denial(reply):
+            if is_auth_error(reply):
                 return None
             if isinstance(reply, hiredis.ReplyError):
                 raise ProbeError(str(reply))
         return self._query.parse(replies[self._login_count :])
 
 
-def is_denial(reply: object) -> bool:
+def is_auth_error(reply: object) -> bool:
     """True if a reply is an authentication or ACL error."""
     return isinstance(reply, hiredis.ReplyError) and str(reply).startswith(("NOAUTH", "NOPERM", "WRONGPASS"))

@@ -91,7 +91,9 @@ class HttpServer:
                 return False
             with_body = head.method != b"HEAD"
             if not isinstance(connection.next_event(), h11.EndOfMessage):
-                response = _final_error(HTTPStatus.BAD_REQUEST, "a request must not have a body")
+                response = _error_response_with_close(
+                    HTTPStatus.BAD_REQUEST, "a request must not have a body"
+                )
             elif head.method in (b"GET", b"HEAD"):
                 response = await self._response_to(_to_request(head, is_local=is_local))
             else:
@@ -99,7 +101,7 @@ class HttpServer:
         except h11.RemoteProtocolError as exc:
             # h11's message quotes the request, which may contain a password.
             text = f"expected an HTTP/1.1 request of at most {HEAD_BYTES_MAX} bytes"
-            response = _final_error(HTTPStatus(exc.error_status_hint), text)
+            response = _error_response_with_close(HTTPStatus(exc.error_status_hint), text)
         with trio.fail_after(SEND_TIMEOUT_S):
             await stream.send_all(response.encode(connection, with_body=with_body))
         return connection.our_state is h11.DONE and connection.their_state is h11.DONE
@@ -143,6 +145,6 @@ def _to_request(head: h11.Request, *, is_local: bool) -> Request:
     )
 
 
-def _final_error(status: HTTPStatus, text: str) -> Response:
+def _error_response_with_close(status: HTTPStatus, text: str) -> Response:
     """Build an error response that closes the connection."""
     return Response(status=status, body=f"{text}\n".encode(), headers={"Connection": "close"})

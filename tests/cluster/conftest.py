@@ -8,7 +8,7 @@ import pytest
 import redis
 from support.command_line import CommandLine
 
-from pycluster.supervisor.provisioning.ports import free_port_range
+from pycluster.supervisor.provisioning.ports import find_free_port_range
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
 
@@ -27,7 +27,7 @@ def up(command_line: CommandLine) -> Callable[..., int]:
 
     def bring_up(*, nodes: int = 2, replicas: int = 0) -> int:
         # Leave free ports after the last node for nodes that a test adds.
-        port = free_port_range(2 * nodes + 2)
+        port = find_free_port_range(2 * nodes + 2)
         command_line.succeed(
             *("up", "--detach", "--nodes", str(nodes), "--replicas", str(replicas), "--port", str(port))
         )

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import pytest
 from support.command_line import CommandLine, pycluster
 
-from pycluster.supervisor.provisioning.ports import free_port_range
+from pycluster.supervisor.provisioning.ports import find_free_port_range
 from pycluster.transfer.shell.output import format_readable
 
 PASSWORD = "s3cret"
@@ -33,7 +33,7 @@ class Shell:
 
 @pytest.fixture(scope="module")
 def shell(tmp_path_factory) -> Iterator[Shell]:
-    cli, port = CommandLine(tmp_path_factory.mktemp("cli") / "data"), free_port_range(6)
+    cli, port = CommandLine(tmp_path_factory.mktemp("cli") / "data"), find_free_port_range(6)
     try:
         cli.succeed(
             *("up", "--detach", "--nodes", "3", "--replicas", "0", "--port", str(port)),

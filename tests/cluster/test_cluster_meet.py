@@ -13,7 +13,7 @@ from support.single_node import accepts_secret, legacy_secret, single_node_clust
 from support.waiting import wait_until
 
 from pycluster.runtime.member_login import INTERNAL_USER
-from pycluster.supervisor.provisioning.ports import free_port_range
+from pycluster.supervisor.provisioning.ports import find_free_port_range
 
 PASSWORD = "a password"
 
@@ -21,7 +21,7 @@ PASSWORD = "a password"
 @pytest.fixture
 def nodes(tmp_path: Path) -> Iterator[list[tuple[Any, int, int]]]:
     """Two separate nodes, each as (client, port, bus port)."""
-    port = free_port_range(4)
+    port = find_free_port_range(4)
     with ExitStack() as stack:
         yield [
             (stack.enter_context(single_node_cluster(tmp_path, at, bus_port=at + 2)), at, at + 2)
@@ -57,7 +57,7 @@ def secrets_in(directory: Path, port: int) -> dict[str, str]:
 
 
 def test_internal_secret_cannot_be_derived_from_the_password(tmp_path: Path) -> None:
-    port = free_port_range(2)
+    port = find_free_port_range(2)
     with single_node_cluster(tmp_path, port, bus_port=port + 1) as node:
         for password in ("", PASSWORD):
             node.config_set("requirepass", password)
@@ -69,7 +69,7 @@ def test_internal_secret_cannot_be_derived_from_the_password(tmp_path: Path) -> 
 
 
 def test_cluster_meet_requires_the_same_password(tmp_path: Path) -> None:
-    port = free_port_range(6)
+    port = find_free_port_range(6)
     with ExitStack() as stack:
         first, second, other = (
             stack.enter_context(
@@ -95,7 +95,7 @@ def test_cluster_meet_requires_the_same_password(tmp_path: Path) -> None:
 
 
 def test_guessable_secrets_are_rotated_at_startup(tmp_path: Path) -> None:
-    port = free_port_range(4)
+    port = find_free_port_range(4)
 
     def start_both(stack: ExitStack) -> list[Any]:
         return [

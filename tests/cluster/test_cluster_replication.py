@@ -160,7 +160,7 @@ def test_cluster_options_reach_nodes_and_persist_across_restarts(command_line: C
     command_line.succeed("up", "--detach")
     report = command_line.succeed("status", "--json")
     assert '"link": "up"' in report
-    config = command_line.directory.load()
+    config = command_line.directory.load_config()
     assert config is not None
     with redis.Redis(port=config.port, decode_responses=True) as client:
         assert client.config_get("save") == {"save": "900 1 300 10"}

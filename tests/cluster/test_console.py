@@ -19,7 +19,7 @@ from pycluster.files.history import read_last_lines
 from pycluster.files.restarts import RESTARTS_FILE_NAME, SPARED, parse_hangs
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import load_cluster_map
-from pycluster.supervisor.provisioning.ports import free_port_range
+from pycluster.supervisor.provisioning.ports import find_free_port_range
 
 HTML_KEY = "<img src=x onerror=alert(1)>"
 
@@ -28,7 +28,7 @@ HTML_KEY = "<img src=x onerror=alert(1)>"
 def cli(tmp_path_factory: pytest.TempPathFactory) -> Iterator[CommandLine]:
     """A primary and its replica, with the console on the next port."""
     cli = CommandLine(tmp_path_factory.mktemp("console") / "data")
-    port = free_port_range(3)
+    port = find_free_port_range(3)
     args = ("--port", str(port), "--console-port", str(port + 2))
     output = cli.succeed("up", "--detach", "--nodes", "2", *args)
     assert f"http://127.0.0.1:{port + 2}/\n" in output

@@ -9,7 +9,7 @@ from support.command_line import COMMAND_TIMEOUT_S, CommandLine, pycluster
 from support.ports import free_port
 from support.waiting import wait_until
 
-from pycluster.supervisor.provisioning.ports import free_port_range
+from pycluster.supervisor.provisioning.ports import find_free_port_range
 
 MIB = 1 << 20
 PROMPT = "Continue? [y/N]"
@@ -43,7 +43,7 @@ def fill(client: redis.Redis, mebibytes: int) -> int:
 
 
 def start(cli: CommandLine, *options: str) -> tuple[int, str]:
-    port = free_port_range(6)
+    port = find_free_port_range(6)
     return port, cli.succeed("up", "-d", "--nodes", "1", "--replicas", "0", "--port", str(port), *options)
 
 

@@ -19,7 +19,7 @@ from pycluster.supervisor.diagnostics.checks import run_checks
 from pycluster.supervisor.diagnostics.findings import Finding
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.hints import format_command
-from pycluster.supervisor.provisioning.ports import free_port_range
+from pycluster.supervisor.provisioning.ports import find_free_port_range
 
 
 def test_doctor_fix_closes_an_open_slot_and_rebuilds_lost_state(
@@ -127,7 +127,7 @@ def fill(client: redis.Redis) -> None:
 
 
 def test_remedies_make_full_nodes_accept_writes(command_line: CommandLine) -> None:
-    port = free_port_range(4)
+    port = find_free_port_range(4)
     plain_port = port + 3
     command_line.succeed(
         *("up", "--detach", "--nodes", "1", "--replicas", "0", "--port", str(port), "--save", ""),

@@ -18,7 +18,7 @@ from pycluster.files.history import HISTORY_FILE_NAME, FailoverRecord, read_hist
 from pycluster.supervisor.connections.bus_watchdog import query_bus_status
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import load_cluster_map
-from pycluster.supervisor.provisioning.ports import free_port_range
+from pycluster.supervisor.provisioning.ports import find_free_port_range
 from pycluster.supervisor.report.report import ClusterReport, NodeReport
 
 Up = Callable[..., int]
@@ -228,7 +228,7 @@ def test_rolling_restart_replaces_all_processes_without_data_loss(
 
 
 def test_short_chaos_run_violates_no_guarantee(command_line: CommandLine) -> None:
-    port = free_port_range(6)
+    port = find_free_port_range(6)
     options = ("--consistency", "acknowledged", "--cluster-node-timeout", "1000", "--save", "")
     command_line.succeed("up", "--detach", "--nodes", "6", "--replicas", "1", "--port", str(port), *options)
     page = command_line.directory.path / "run.html"
@@ -249,7 +249,7 @@ def test_short_chaos_run_violates_no_guarantee(command_line: CommandLine) -> Non
 
 
 def test_shard_waits_when_primary_and_replica_hang_together(command_line: CommandLine) -> None:
-    port = free_port_range(2)
+    port = find_free_port_range(2)
     command_line.succeed("up", "-d", "--nodes", "2", "--port", str(port), "--cluster-node-timeout", "500")
     wait_until(lambda: is_healthy(command_line), "the initial sync")
     wait_until(

@@ -5,14 +5,14 @@ import subprocess
 
 from support.command_line import CommandLine, pycluster
 
-from pycluster.supervisor.provisioning.ports import free_port_range
+from pycluster.supervisor.provisioning.ports import find_free_port_range
 
 
 def test_sockets_and_data_are_inaccessible_to_other_users(command_line: CommandLine) -> None:
     folder = command_line.path
     folder.mkdir()
     folder.chmod(0o777)
-    port = free_port_range(4)
+    port = find_free_port_range(4)
     port_args = ("--port", str(port), "--plain-port", str(port + 2), "--bus-port", str(port + 3))
     args = ("up", "--dir", str(folder), "--detach", "--nodes", "1", "--replicas", "0", *port_args)
     subprocess.run([*pycluster(), *args], umask=0, check=True, capture_output=True)

@@ -16,7 +16,7 @@ import yaml
 from support.command_line import CommandLine
 from support.waiting import wait_until
 
-from pycluster.supervisor.provisioning.ports import free_port_range
+from pycluster.supervisor.provisioning.ports import find_free_port_range
 
 FOLDER = Path(__file__).parents[2] / "deploy" / "grafana"
 RULES = FOLDER / "alerts.yml"
@@ -33,7 +33,7 @@ def program(name: str) -> str:
 def query(command_line: CommandLine, tmp_path: Path) -> Iterator[Callable[[str], list[Any]]]:
     """A function that queries a Prometheus server which scrapes a primary and its replica."""
     prometheus = program("prometheus")
-    port = free_port_range(4)
+    port = find_free_port_range(4)
     metrics_port, web_port = port + 2, port + 3
     command_line.succeed(
         *("up", "--detach", "--nodes", "2", "--port", str(port), "--metrics-port", str(metrics_port))

@@ -16,7 +16,7 @@ from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.processes.process import wait_for_exit
-from pycluster.supervisor.provisioning.ports import free_port_range
+from pycluster.supervisor.provisioning.ports import find_free_port_range
 from pycluster.supervisor.provisioning.up_options import UpOptions
 
 pytest_plugins = ["pytester"]
@@ -56,9 +56,11 @@ def test_async_context_manager_starts_a_cluster(backend: str, tmp_path: Path) ->
 
 
 def test_existing_cluster_keeps_its_save_points(tmp_path: Path) -> None:
-    port, directory = free_port_range(1), ClusterDirectory(tmp_path / "data")
-    directory.make()
-    directory.create(UpOptions(nodes=1, replicas=0, port=port, settings={"save": "900 1"}).new_config())
+    port, directory = find_free_port_range(1), ClusterDirectory(tmp_path / "data")
+    directory.make_directory()
+    directory.create_cluster_files(
+        UpOptions(nodes=1, replicas=0, port=port, settings={"save": "900 1"}).new_config()
+    )
     with (
         LocalCluster(nodes=1, replicas=0, port=port, directory=directory.path) as cluster,
         redis.Redis(*cluster.address, decode_responses=True) as client,
@@ -95,7 +97,7 @@ def test_cluster_stops_when_its_parent_process_is_killed(tmp_path: Path) -> None
         assert parent.stdout is not None
         assert parent.stdout.readline() == "up\n"
         directory = ClusterDirectory(tmp_path / "data")
-        config = directory.load()
+        config = directory.load_config()
         assert config is not None
         nodes = [node.identity for node in adoption.running_nodes(directory, config).values()]
         assert len(nodes) == 2

@@ -14,7 +14,7 @@ from packages.memcached_server import MemcachedCluster
 from support.command_line import CommandLine
 from support.waiting import wait_until
 
-from pycluster.supervisor.provisioning.ports import free_port_range
+from pycluster.supervisor.provisioning.ports import find_free_port_range
 from pycluster.supervisor.wording import pluralize
 
 
@@ -27,7 +27,7 @@ def test_memcached_port_can_be_added_to_and_removed_from_a_running_cluster(
     up: Callable[..., int], command_line: CommandLine, tmp_path: Path
 ) -> None:
     first = up(nodes=2, replicas=1)
-    port = free_port_range(1)
+    port = find_free_port_range(1)
     result = command_line.run("up", "--memcached-port", f"{port},maxmemory=100mb")
     served = f"port {port}: maxmemory is now 100mb\nnow serving memcached 127.0.0.1:{port}\n"
     limits = (
@@ -75,7 +75,7 @@ def test_concurrent_configuration_changes_are_serialized(
     up: Callable[..., int], command_line: CommandLine
 ) -> None:
     up(nodes=1)
-    port, other, metrics_port = (free_port_range(1) for _ in range(3))
+    port, other, metrics_port = (find_free_port_range(1) for _ in range(3))
     changes = [
         ("up", "--memcached-port", str(port)),
         ("up", "--memcached-port", str(other), "--metrics-port", str(metrics_port)),
@@ -98,7 +98,7 @@ def test_memcached_port_can_share_a_database_of_a_plain_port(
     up: Callable[..., int], command_line: CommandLine
 ) -> None:
     up(nodes=2, replicas=1)
-    plain_port, port = (free_port_range(1) for _ in range(2))
+    plain_port, port = (find_free_port_range(1) for _ in range(2))
     command_line.succeed("up", "--plain-port", str(plain_port), "--memcached-port", f"{port}={plain_port}/1")
     client = client_of(port)
     with redis.Redis(port=plain_port, db=1) as first, redis.Redis(port=plain_port, db=2) as second:
@@ -138,7 +138,9 @@ def test_delayed_flush_all_survives_a_failover() -> None:
 def test_memcached_port_in_use_is_reported_and_nothing_is_created(command_line: CommandLine) -> None:
     with socket.create_server(("127.0.0.1", 0)) as other:
         port = other.getsockname()[1]
-        refused = command_line.run("up", "--port", str(free_port_range(6)), "--memcached-port", str(port))
+        refused = command_line.run(
+            "up", "--port", str(find_free_port_range(6)), "--memcached-port", str(port)
+        )
     assert refused.returncode == 2
     assert refused.stderr.startswith(f"pycluster: port {port} is in use by ")
     assert refused.stderr.endswith(f", pid {os.getpid()}; choose another port with --memcached-port\n")

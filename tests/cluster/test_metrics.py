@@ -19,7 +19,7 @@ from support.command_line import CommandLine
 from support.waiting import wait_until
 
 from pycluster.supervisor.directory import adoption
-from pycluster.supervisor.provisioning.ports import free_port_range
+from pycluster.supervisor.provisioning.ports import find_free_port_range
 
 EXPORTER_SERIES = Path(__file__).parents[1] / "data" / "redis_exporter.txt"
 """The series, with label names, that redis_exporter 1.99 exports for Valkey 9.1 in cluster mode."""
@@ -40,7 +40,7 @@ VALKEY_ONLY_LABELS = {"valkey_release_stage"}
 def cli(tmp_path_factory: pytest.TempPathFactory) -> Iterator[CommandLine]:
     """A primary and its replica, with the metrics endpoint on the next port."""
     cli = CommandLine(tmp_path_factory.mktemp("metrics") / "data")
-    port = free_port_range(3)
+    port = find_free_port_range(3)
     args = ("--port", str(port), "--metrics-port", str(port + 2), "--appendonly", "yes")
     cli.succeed("up", "--detach", "--nodes", "2", *args)
     wait_until(lambda: is_served(port + 2), "the metrics server's startup")
@@ -211,7 +211,7 @@ def test_metrics_server_can_be_disabled_and_reenabled(cli: CommandLine) -> None:
 def test_metrics_server_uses_the_nodes_tls_settings(command_line: CommandLine, tmp_path: Path) -> None:
     authority = Authority.make(tmp_path / "ca")
     settings, client_files = authority.issue("server"), authority.issue("client")
-    port = free_port_range(2)
+    port = find_free_port_range(2)
     args = [word for name, value in settings.items() for word in (f"--{name}", value)]
     ports = ("--port", str(port), "--metrics-port", str(port + 1))
     command_line.succeed("up", "--detach", "--nodes", "1", "--replicas", "0", *ports, *args)

@@ -15,12 +15,12 @@ from support.command_line import COMMAND_TIMEOUT_S, CommandLine, pycluster
 from support.processes import running
 
 from pycluster.node.spec import STATUS_UNSAVED
-from pycluster.supervisor.provisioning.ports import free_port_range
+from pycluster.supervisor.provisioning.ports import find_free_port_range
 
 
 @contextmanager
 def _node(*args: str) -> Iterator[tuple[subprocess.Popen[str], redis.Redis]]:
-    port = free_port_range(1)
+    port = find_free_port_range(1)
     command = [*pycluster(), "node", "--port", str(port), *args]
     with running(command, stderr=subprocess.PIPE) as process:
         assert process.stderr is not None
@@ -103,7 +103,7 @@ def test_loglevel_can_be_changed_at_runtime(tmp_path: Path) -> None:
 
 
 def test_logfile_and_log_format_apply_and_survive_log_rotation(tmp_path: Path) -> None:
-    log_file, port = tmp_path / "node.log", free_port_range(1)
+    log_file, port = tmp_path / "node.log", find_free_port_range(1)
     home = tmp_path / "home"
     home.mkdir()
     args = ["node", "--port", str(port), "--dir", str(home), "--save", ""]

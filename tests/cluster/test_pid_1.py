@@ -13,7 +13,7 @@ from support.command_line import CommandLine, pycluster
 from support.processes import running
 from support.waiting import wait_until
 
-from pycluster.supervisor.provisioning.ports import free_port_range
+from pycluster.supervisor.provisioning.ports import find_free_port_range
 
 CONTAINER = ["unshare", "--map-root-user", "--pid", "--fork", "--kill-child", "--mount-proc"]
 
@@ -48,7 +48,7 @@ def children(parent: int) -> dict[int, bytes]:
 def test_supervisor_as_pid_1_reaps_orphans(command_line: CommandLine) -> None:
     if shutil.which("unshare") is None or subprocess.run([*CONTAINER, "true"], check=False).returncode:
         pytest.skip("PID namespaces are not permitted here")
-    args = ["up", "--nodes", "1", "--replicas", "0", "--port", str(free_port_range(1))]
+    args = ["up", "--nodes", "1", "--replicas", "0", "--port", str(find_free_port_range(1))]
     with running([*CONTAINER, *pycluster(), *args, "--dir", str(command_line.path)]) as container:
         wait_until(lambda: command_line.run("status").returncode == 0, "the cluster's startup")
         [supervisor] = children(container.pid)

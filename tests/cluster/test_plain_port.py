@@ -20,7 +20,7 @@ from support.ports import free_port
 from support.processes import running
 from support.waiting import WAIT_TIMEOUT_S, wait_until
 
-from pycluster.supervisor.provisioning.ports import free_port_range
+from pycluster.supervisor.provisioning.ports import find_free_port_range
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
 
@@ -116,7 +116,7 @@ def test_plain_port_can_be_added_to_and_removed_from_a_running_cluster(
     up: Callable[..., int], command_line: CommandLine
 ) -> None:
     port = up(nodes=2, replicas=1)
-    plain_port = free_port_range(1)
+    plain_port = find_free_port_range(1)
     result = command_line.run("up", "--plain-port", str(plain_port))
     assert result.returncode == 0
     assert result.stderr.splitlines() == [
@@ -145,7 +145,7 @@ def test_plain_port_can_be_added_to_and_removed_from_a_running_cluster(
 
 
 def test_databases_cannot_be_reduced_below_a_database_with_keys(command_line: CommandLine) -> None:
-    port, plain_port = free_port_range(4), free_port()
+    port, plain_port = find_free_port_range(4), free_port()
     port_args = ("--port", str(port), "--plain-port", str(plain_port))
     command_line.succeed(
         *("up", "--detach", "--nodes", "1", "--replicas", "0", "--databases", "4096", *port_args)
@@ -166,7 +166,7 @@ def test_databases_cannot_be_reduced_below_a_database_with_keys(command_line: Co
 def test_plain_port_in_use_is_reported_and_nothing_is_created(command_line: CommandLine) -> None:
     with socket.create_server(("127.0.0.1", 0)) as other:
         port = other.getsockname()[1]
-        refused = command_line.run("up", "--port", str(free_port_range(6)), "--plain-port", str(port))
+        refused = command_line.run("up", "--port", str(find_free_port_range(6)), "--plain-port", str(port))
     assert refused.returncode == 2
     assert refused.stderr.startswith(f"pycluster: port {port} is in use by ")
     assert refused.stderr.endswith(f", pid {os.getpid()}; choose another port with --plain-port\n")

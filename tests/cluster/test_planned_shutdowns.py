@@ -10,7 +10,7 @@ import redis
 from support.command_line import CommandLine
 from support.waiting import wait_until
 
-from pycluster.supervisor.provisioning.ports import free_port_range
+from pycluster.supervisor.provisioning.ports import find_free_port_range
 
 
 def _node(port: int) -> Any:
@@ -26,7 +26,7 @@ def _has(port: int, key: str) -> bool:
 
 
 def test_unreplicated_data_survives_node_restarts_but_not_cluster_shutdown(command_line: CommandLine) -> None:
-    port = free_port_range(2)
+    port = find_free_port_range(2)
     args = ("--nodes", "1", "--replicas", "0", "--port", str(port))
     command_line.succeed("up", "--detach", *args, "--save", "")
     _node(port).set("key", "value")
@@ -45,7 +45,7 @@ def test_unreplicated_data_survives_node_restarts_but_not_cluster_shutdown(comma
 
 
 def test_primary_and_replica_terminated_together_lose_nothing(command_line: CommandLine) -> None:
-    port = free_port_range(4)
+    port = find_free_port_range(4)
     args = ("--nodes", "2", "--replicas", "1", "--port", str(port))
     command_line.succeed("up", "--detach", *args, "--save", "")
     _node(port).set("key", "value")
@@ -60,7 +60,7 @@ def test_primary_and_replica_terminated_together_lose_nothing(command_line: Comm
 def test_newest_data_file_is_loaded_when_appendonly_is_toggled(
     command_line: CommandLine, first: str, then: str
 ) -> None:
-    port = free_port_range(2)
+    port = find_free_port_range(2)
     args = ("--nodes", "1", "--replicas", "0", "--port", str(port))
     command_line.succeed("up", "--detach", *args, "--appendonly", first)
     _node(port).set("key", "old")
@@ -73,7 +73,7 @@ def test_newest_data_file_is_loaded_when_appendonly_is_toggled(
 
 
 def test_down_warns_that_the_next_start_loads_an_older_snapshot(command_line: CommandLine) -> None:
-    port = free_port_range(2)
+    port = find_free_port_range(2)
     command_line.succeed(
         "up", "--detach", "--nodes", "1", "--replicas", "0", "--port", str(port), "--save", ""
     )
@@ -86,7 +86,7 @@ def test_down_warns_that_the_next_start_loads_an_older_snapshot(command_line: Co
 
 
 def test_primary_that_cannot_save_switches_over_to_a_replica_that_can(command_line: CommandLine) -> None:
-    port = free_port_range(4)
+    port = find_free_port_range(4)
     args = ("--nodes", "2", "--replicas", "1", "--port", str(port))
     command_line.succeed("up", "--detach", *args, "--save", "3600 1000000")
     # A non-empty directory cannot be replaced by the dump file, so saving fails.

@@ -10,7 +10,7 @@ import redis
 from support.command_line import CommandLine
 from support.waiting import wait_until
 
-from pycluster.supervisor.provisioning.ports import free_port_range
+from pycluster.supervisor.provisioning.ports import find_free_port_range
 
 KEYS = 100
 
@@ -39,7 +39,7 @@ def recovered(tmp_path: Path) -> Iterator[CommandLine]:
 def test_deleted_keys_are_not_resurrected_by_a_replica_that_was_offline(
     command_line: CommandLine, recovered: CommandLine, tmp_path: Path
 ) -> None:
-    port = free_port_range(2)
+    port = find_free_port_range(2)
     aof_args = ("--appendonly", "yes", "--appendfsync", "always")
     command_line.succeed("up", "--detach", "--nodes", "2", "--replicas", "1", "--port", str(port), *aof_args)
     primary, replica = node(port), node(port + 1)

@@ -18,7 +18,7 @@ from support.single_node import single_node_cluster
 from support.waiting import wait_until
 
 from pycluster.client import Cluster
-from pycluster.supervisor.provisioning.ports import free_port_range
+from pycluster.supervisor.provisioning.ports import find_free_port_range
 
 KEYS = 2_000
 
@@ -94,7 +94,7 @@ def load(port: int) -> Iterator[dict[str, int]]:
 @pytest.fixture
 def port(command_line: CommandLine) -> int:
     """The first port of a cluster of three primaries with one replica each, populated with keys."""
-    port = free_port_range(6)
+    port = find_free_port_range(6)
     command_line.succeed("up", "--detach", "--nodes", "6", "--replicas", "1", "--port", str(port))
     with Cluster("127.0.0.1", port) as client, client.pipeline() as pipeline:
         for number in range(KEYS):
@@ -174,7 +174,7 @@ def test_del_node_removes_a_replica_and_an_empty_primary(port: int) -> None:
 
 
 def test_create_and_add_node_work_on_separately_started_nodes(tmp_path: Path) -> None:
-    first = free_port_range(8)
+    first = find_free_port_range(8)
     ports = [first + index for index in range(4)]
     addresses = [f"127.0.0.1:{port}" for port in ports]
     with ExitStack() as nodes:

@@ -21,7 +21,7 @@ from pycluster.client import Cluster
 from pycluster.cluster.slots import SLOT_COUNT, key_slot
 from pycluster.supervisor.connections import control
 from pycluster.supervisor.directory import adoption
-from pycluster.supervisor.provisioning.ports import free_port_range
+from pycluster.supervisor.provisioning.ports import find_free_port_range
 
 Up = Callable[..., int]
 
@@ -169,7 +169,7 @@ def test_interrupted_move_slots_keeps_one_owner_per_slot_and_can_be_resumed(
 def small_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[CommandLine]:
     """Two primaries with one replica each, and a third without slots. Invalid input must not change them."""
     cli = CommandLine(tmp_path_factory.mktemp("small_cluster") / "data")
-    port = free_port_range(8)
+    port = find_free_port_range(8)
     cli.succeed("up", "--detach", "--nodes", "4", "--replicas", "1", "--port", str(port), "--save", "")
     cli.succeed("add-node", "--replicas", "0", "--port", str(port + 4))
     client = redis.Redis(port=port + 4)

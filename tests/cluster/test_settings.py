@@ -15,7 +15,7 @@ from pycluster.bus.spec import spec_fields_from_settings
 from pycluster.files.initial_state import STATE_FILE_NAME
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.records import read_record
-from pycluster.supervisor.provisioning.ports import free_port_range
+from pycluster.supervisor.provisioning.ports import find_free_port_range
 from pycluster.supervisor.provisioning.up_options import UpOptions
 
 Up = Callable[..., int]
@@ -64,11 +64,11 @@ def test_lost_state_is_rebuilt_from_the_nodes_files(up: Up, command_line: Comman
 
 
 def test_cluster_without_save_points_warns_until_saving_is_enabled(command_line: CommandLine) -> None:
-    port = free_port_range(1)
+    port = find_free_port_range(1)
     # Earlier releases created clusters without save points by default.
     config = attrs.evolve(UpOptions(nodes=1, replicas=0, port=port).new_config(), settings={}, defaulted=())
-    command_line.directory.make()
-    command_line.directory.create(config)
+    command_line.directory.make_directory()
+    command_line.directory.create_cluster_files(config)
     assert "persistence is off" in command_line.run("up", "--detach").stderr
     assert _node(port).config_get("save") == {"save": ""}
     _node(port).set("old", "value")
@@ -102,7 +102,7 @@ def test_up_applies_settings_to_a_running_cluster(up: Up, command_line: CommandL
     command_line.succeed("up", "--cluster-node-timeout", "1500")
     assert adoption.running_bus(command_line.directory) not in (None, bus)
     assert spec_fields_from_settings(command_line.config.settings)["node_timeout_ms"] == 1_500
-    assert adoption.bus_is_current(command_line.directory, command_line.config)
+    assert adoption.bus_has_current_settings(command_line.directory, command_line.config)
     # A setting that nodes only read at startup.
     result = command_line.run("up", "--tcp-backlog", "100")
     assert (result.returncode, "clients must reconnect" in result.stderr) == (0, True)
@@ -194,6 +194,6 @@ def test_bus_never_assumes_more_acks_than_nodes_require(
                 command_line.kill_supervisor()
             command_line.succeed("up", "--ack-replicas", str(count), *([] if is_supervised else ["--detach"]))
             wait_until(
-                lambda: adoption.bus_is_current(command_line.directory, command_line.config),
+                lambda: adoption.bus_has_current_settings(command_line.directory, command_line.config),
                 "the bus's settings update",
             )

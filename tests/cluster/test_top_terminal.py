@@ -15,7 +15,7 @@ from support.command_line import COMMAND_TIMEOUT_S, pycluster
 from support.waiting import wait_until
 
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.provisioning.ports import free_port_range
+from pycluster.supervisor.provisioning.ports import find_free_port_range
 from pycluster.supervisor.provisioning.up_options import UpOptions
 
 HEADLINE = b" is down "
@@ -61,7 +61,9 @@ class Session:
 
 @contextlib.contextmanager
 def running_top(path: Path, *, stdin: int | None = None) -> Iterator[Session]:
-    ClusterDirectory(path).write(UpOptions(nodes=1, replicas=0, port=free_port_range(1)).new_config())
+    ClusterDirectory(path).write_config(
+        UpOptions(nodes=1, replicas=0, port=find_free_port_range(1)).new_config()
+    )
     with contextlib.ExitStack() as stack:
         session = Session(stack, path, stdin=stdin)
         session.expect(HEADLINE)

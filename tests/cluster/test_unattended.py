@@ -16,13 +16,13 @@ from support.processes import running
 from support.waiting import wait_until
 
 from pycluster.supervisor.connections import control
-from pycluster.supervisor.provisioning.ports import free_port_range
+from pycluster.supervisor.provisioning.ports import find_free_port_range
 
 Up = Callable[..., int]
 
 
 def test_cluster_survives_a_closed_pipe_and_sighup(command_line: CommandLine) -> None:
-    port = free_port_range(1)
+    port = find_free_port_range(1)
     args = ["up", "--nodes", "1", "--replicas", "0", "--port", str(port), "--dir", str(command_line.path)]
     pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
     with running([*pycluster(), *args], **pipes) as process:
@@ -71,7 +71,7 @@ def test_supervisor_is_found_after_its_lock_and_socket_are_deleted(up: Up, comma
     up(nodes=1)
     before = command_line.pids()
     directory = command_line.directory
-    directory.lock_file.unlink()
+    directory.supervisor_lock_path.unlink()
     directory.control_socket.unlink()
     wait_until(directory.control_socket.exists, "re-creation of the socket")
     assert "is already running" in command_line.run("up", "--detach").stderr

@@ -10,7 +10,7 @@ from support.command_line import CommandLine
 from support.forked_commands import run_command
 from support.waiting import wait_until
 
-from pycluster.supervisor.provisioning.ports import free_port_range
+from pycluster.supervisor.provisioning.ports import find_free_port_range
 
 HOSTILE = "\x1b]0;title\x07\x9b2J\u202e[/x]"
 ESCAPED = r"\x1b]0;title\x07\u009b2J\u202e[/x]"
@@ -21,7 +21,7 @@ TWO_LINES = f"{HOSTILE}\nforged"
 def cli(tmp_path_factory):
     """One node with hostile text in a user, a setting, a key, its log and a replica's address."""
     cli = CommandLine(tmp_path_factory.mktemp("untrusted") / "data")
-    port = free_port_range(1)
+    port = find_free_port_range(1)
     cli.succeed("up", "--detach", "--nodes", "1", "--replicas", "0", "--port", str(port))
     with contextlib.ExitStack() as stack:
         stack.callback(cli.run, "down")

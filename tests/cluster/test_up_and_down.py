@@ -16,7 +16,7 @@ from support.waiting import wait_until
 from pycluster.supervisor.connections import control
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.errors import SupervisorError
-from pycluster.supervisor.provisioning.ports import free_port_range
+from pycluster.supervisor.provisioning.ports import find_free_port_range
 from pycluster.supervisor.rolling_restart.reexec import ReexecCommand
 from pycluster.supervisor.rolling_restart.replacement import replace_supervisor
 
@@ -53,7 +53,7 @@ def test_down_stops_every_process_and_a_later_up_needs_no_options(up: Up, comman
 def test_signal_to_foreground_up_stops_the_cluster_cleanly(
     command_line: CommandLine, signum: signal.Signals
 ) -> None:
-    port = free_port_range(2)
+    port = find_free_port_range(2)
     words = ["up", "--nodes", "2", "--replicas", "0", "--port", str(port), "--dir", str(command_line.path)]
     with running([*pycluster(), *words], stdout=subprocess.PIPE) as process:
         assert process.stdout is not None
@@ -68,7 +68,7 @@ def test_signal_to_foreground_up_stops_the_cluster_cleanly(
 
 
 def test_interrupt_during_startup_leaves_no_processes(command_line: CommandLine) -> None:
-    port = free_port_range(2)
+    port = find_free_port_range(2)
     words = ["up", "--nodes", "2", "--replicas", "0", "--port", str(port), "--dir", str(command_line.path)]
     pipes = {"stdout": subprocess.DEVNULL, "stderr": subprocess.PIPE}
     with running([*pycluster(), *words], **pipes) as process:
@@ -111,7 +111,7 @@ def test_logs_shows_one_node_or_all_processes(up: Up, command_line: CommandLine)
 
 
 def test_setting_passed_to_up_reaches_every_node(command_line: CommandLine) -> None:
-    port = free_port_range(2)
+    port = find_free_port_range(2)
     command_line.succeed(
         *("up", "--detach", "--nodes", "2", "--replicas", "0", "--port", str(port)),
         *("--maxmemory", "50mb", "--maxmemory-policy", "allkeys-lru", "--hz", "20"),

@@ -10,7 +10,7 @@ import redis
 from support.command_line import CommandLine
 from support.waiting import wait_until
 
-from pycluster.supervisor.provisioning.ports import free_port_range
+from pycluster.supervisor.provisioning.ports import find_free_port_range
 
 Up = Callable[..., int]
 
@@ -27,7 +27,7 @@ def test_cluster_works_with_the_default_user_disabled(command_line: CommandLine,
     """Replication, the supervisor's queries and switchovers all work, with real processes."""
     users = tmp_path / "users.acl"
     users.write_text("user default off\r\nuser ada on >secret ~* &* +@all\r\n")
-    port = free_port_range(2)
+    port = find_free_port_range(2)
     options = ("--nodes", "2", "--replicas", "1", "--port", str(port), "--aclfile", str(users))
     command_line.succeed("up", "--detach", *options)
     for node_port in (port, port + 1):
@@ -116,7 +116,7 @@ def test_config_rewrite_persists_users_until_up_replaces_them(up: Up, command_li
 
 
 def test_busy_node_receives_user_changes_once_it_responds(command_line: CommandLine) -> None:
-    port = free_port_range(2)
+    port = find_free_port_range(2)
     command_line.succeed(
         *("up", "--detach", "--nodes", "2", "--replicas", "1", "--port", str(port)),
         *("--user", "eve on >secret ~* +@all", "--busy-reply-threshold", "100"),

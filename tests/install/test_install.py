@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 import redis
 
-from pycluster.supervisor.provisioning.ports import free_port_range
+from pycluster.supervisor.provisioning.ports import find_free_port_range
 
 CHECKOUT = Path(__file__).resolve().parents[2]
 # A command takes minutes if cargo has anything left to compile.
@@ -65,7 +65,7 @@ def _latest_python() -> tuple[str, str]:
 
 def _smoke_test_cluster(*program: str | Path, cwd: Path, **variables: str) -> None:
     """Start and stop a cluster twice, and check that a value survives the restart."""
-    port = free_port_range(1)
+    port = find_free_port_range(1)
     options = ("--detach", "--nodes", "1", "--replicas", "0", "--port", str(port), "--appendonly", "yes")
     with redis.Redis(port=port, decode_responses=True) as client:
         for run in range(2):

@@ -22,7 +22,7 @@ from pycluster.cluster.slots import key_slot
 from pycluster.runtime.processes import ProcessIdentity
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.processes.process import wait_for_exit
-from pycluster.supervisor.provisioning.ports import free_port_range
+from pycluster.supervisor.provisioning.ports import find_free_port_range
 
 TIMEOUT_S = 60
 SPARE_PORTS = 6
@@ -84,7 +84,7 @@ class Trial:
         self.cli = CommandLine(folder / "data")
         self.log: list[str] = []
         self._nodes_count = plan.shards * (plan.replicas + 1)
-        self.port = free_port_range(2 + 2 * self._nodes_count + SPARE_PORTS)
+        self.port = find_free_port_range(2 + 2 * self._nodes_count + SPARE_PORTS)
         self.plain_port = self.port + 2 * self._nodes_count + SPARE_PORTS
         self.spare_port = self.plain_port + 1
         ports = [self.plain_port] if plan.is_plain else range(self.port, self.port + self._nodes_count)
@@ -166,7 +166,7 @@ class Trial:
 
     def processes(self) -> list[ProcessIdentity]:
         """Return the running supervisor, bus and node processes."""
-        directory, config = self.cli.directory, self.cli.directory.load()
+        directory, config = self.cli.directory, self.cli.directory.load_config()
         if config is None:
             return []
         others = (adoption.running_supervisor(directory), adoption.running_bus(directory))

@@ -15,7 +15,7 @@ from support.server_program import COMMAND, EXIT_TIMEOUT_S, READY, executable, r
 from support.waiting import wait_until
 
 from pycluster.runtime.processes import ProcessIdentity
-from pycluster.supervisor.provisioning.ports import free_port_range
+from pycluster.supervisor.provisioning.ports import find_free_port_range
 
 pytest_plugins = ["pytester"]
 
@@ -107,7 +107,7 @@ def test_redis_cli_connects_over_the_unix_socket(tmp_path: Path) -> None:
 
 
 def test_sigint_saves_the_data_for_the_next_start(tmp_path: Path) -> None:
-    port = str(free_port_range(1))
+    port = str(find_free_port_range(1))
     args = ["--dir", str(tmp_path), "--port", port, "--bind", "127.0.0.1", "-::1", "--save 900 1"]
     for _ in range(2):
         with running_server(*args) as process, redis.Redis(port=int(port), decode_responses=True) as client:

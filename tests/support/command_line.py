@@ -70,7 +70,7 @@ class CommandLine:
     @property
     def config(self) -> ClusterConfig:
         """The cluster's stored configuration."""
-        config = self.directory.load()
+        config = self.directory.load_config()
         assert config is not None
         return config
 

@@ -23,7 +23,7 @@ from upgrade.programs import VenvCommandLine, builds_of_nodes
 from pycluster.chaos.namespaces import Lan
 from pycluster.chaos.workload import client_factory
 from pycluster.supervisor.diagnostics.versions import incompatible_nodes
-from pycluster.supervisor.provisioning.ports import free_port_range
+from pycluster.supervisor.provisioning.ports import find_free_port_range
 
 NODES, REPLICAS = 4, 1
 PASSWORD = "a password"
@@ -86,7 +86,7 @@ def test_incompatible_nodes_refuse_online_upgrade_and_keep_their_data(before: Pa
 def test_individually_started_nodes_rotate_secrets_once_all_are_upgraded(
     before: Path, tmp_path: Path
 ) -> None:
-    port = free_port_range(4)
+    port = find_free_port_range(4)
     old = (str(before / ".venv/bin/python"), "-m", "pycluster.supervisor")
     ada = ("--user", "ada", "on", ">secret", "~*", "+@all")
 
@@ -133,7 +133,7 @@ def is_replica_connected(node: Any) -> bool:
 def start(before: Path, folder: Path, *settings: str) -> tuple[VenvCommandLine, VenvCommandLine, Writer]:
     """Start a cluster of the old version. Return the old CLI, the new CLI and a writer."""
     old = VenvCommandLine(folder / "data", environment=before / ".venv")
-    port = free_port_range(NODES)
+    port = find_free_port_range(NODES)
     shape = ("--nodes", str(NODES), "--replicas", str(REPLICAS), "--port", str(port))
     old.succeed("up", "--detach", *shape, *settings)
     addresses = [("127.0.0.1", port + index) for index in range(NODES)]

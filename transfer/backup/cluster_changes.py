@@ -11,7 +11,7 @@ from pycluster.runtime.user_lines import USER_SETTING_PREFIX, user_name
 from pycluster.supervisor.connections import control
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.opening import open_cluster
-from pycluster.supervisor.provisioning.cluster_wide_change import change_cluster_wide
+from pycluster.supervisor.provisioning.cluster_wide_change import change_cluster_settings
 from pycluster.supervisor.provisioning.eviction_policies import (
     check_no_new_eviction,
     ports_needing_noeviction,
@@ -20,7 +20,7 @@ from pycluster.supervisor.provisioning.noeviction_overrides import preserve_noev
 from pycluster.supervisor.provisioning.settings_validation import check_nodes
 from pycluster.supervisor.settings.user_rules import apply_user_rules
 from pycluster.supervisor.startup.checks import check_maxclients, check_memory_shares, validated_config
-from pycluster.supervisor.startup.claim import claim
+from pycluster.supervisor.startup.claim import claim_directory
 from pycluster.transfer.backup.saved_settings import Settings
 
 
@@ -80,7 +80,9 @@ def set_cluster_users(path: Path, users: Sequence[str]) -> list[str]:
     """
     directory, _config = open_cluster(path)
     given = {USER_SETTING_PREFIX + user_name(line): stored_user(line).partition(" ")[2] for line in users}
-    return change_cluster_wide(directory, lambda common: ChangeSettings(since=common.version, given=given))
+    return change_cluster_settings(
+        directory, lambda common: ChangeSettings(since=common.version, given=given)
+    )
 
 
 def apply_settings(path: Path, settings: Settings) -> None:
@@ -91,4 +93,4 @@ def apply_settings(path: Path, settings: Settings) -> None:
     """
     if settings.names:
         directory, _config = open_cluster(path)
-        claim(directory, settings.options(), allow_running=True)
+        claim_directory(directory, settings.options(), allow_running=True)

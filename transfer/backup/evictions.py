@@ -3,7 +3,7 @@
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.node_settings import (
     NOEVICTION,
-    POLICY,
+    POLICY_SETTING,
     effective_settings,
     eviction_policy,
 )
@@ -30,7 +30,7 @@ def eviction_exposure_error(
     if new != old and _eviction_scope(new) > min(
         _eviction_scope(old), _eviction_scope(running_policy or old)
     ):
-        detail, name, value = f"under {new}", POLICY, new
+        detail, name, value = f"under {new}", POLICY_SETTING, new
     elif unprotected := [pattern for pattern in was_protected if pattern not in protected]:
         detail, name, value = f"matching {' '.join(unprotected)}", _PROTECT, f"'{' '.join(protected)}'"
     else:
@@ -48,7 +48,7 @@ def changes_eviction(before: ClusterConfig, after: ClusterConfig, port: int) -> 
     keyspace).
     """
     old, new = _settings(before, port), _settings(after, port)
-    return any(old.get(name) != new.get(name) for name in ("maxmemory", POLICY, _PROTECT))
+    return any(old.get(name) != new.get(name) for name in ("maxmemory", POLICY_SETTING, _PROTECT))
 
 
 def _settings(config: ClusterConfig, port: int) -> dict[str, str]:

@@ -7,7 +7,7 @@ import attrs
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.provisioning.settings_validation import PER_HOST_PREFIXES
 from pycluster.supervisor.provisioning.up_options import UpOptions
-from pycluster.supervisor.settings.settings import SECRETS, STOP_WRITES
+from pycluster.supervisor.settings.settings import SECRET_SETTING_NAMES, STOP_WRITES_SETTING
 from pycluster.transfer.backup.manifest import DataSet, Manifest
 
 _HOST_SPECIFIC_PREFIXES = (*PER_HOST_PREFIXES, "slave-announce-", "unixsocket", "socket-")
@@ -54,11 +54,11 @@ def portable_settings(config: ClusterConfig) -> dict[str, str]:
     defaulted = {*config.defaulted} - config.common.keys()
     if "save" in config.common:
         # Configuring `save` implies the setting for failed saves, so it no longer counts as a default.
-        defaulted.discard(STOP_WRITES)
+        defaulted.discard(STOP_WRITES_SETTING)
     return {
         name: value
         for name, value in config.settings.items()
-        if name not in defaulted and name not in SECRETS and not _is_host_specific(name)
+        if name not in defaulted and name not in SECRET_SETTING_NAMES and not _is_host_specific(name)
     }
 
 
@@ -79,7 +79,7 @@ def differing_settings(config: ClusterConfig, manifest: Manifest, data: Iterable
     shared = _differing(manifest.settings, config.settings)
     # A backup has both if `config set maxmemory` overrode `--cache`.
     restores_cache = manifest.cache not in ("", config.cache) and "maxmemory" not in manifest.settings
-    side_effects = {STOP_WRITES: "save" in shared, _POLICY: restores_cache}
+    side_effects = {STOP_WRITES_SETTING: "save" in shared, _POLICY: restores_cache}
     return Settings(
         shared=shared,
         cache=manifest.cache if restores_cache else None,
@@ -98,7 +98,7 @@ def describe_changes(config: ClusterConfig, settings: Settings) -> list[str]:
     options = settings.options()
     before, after = (
         _settings_by_display_name(config),
-        _settings_by_display_name(options.with_memory(config).with_settings(options.settings)),
+        _settings_by_display_name(options.with_memory_settings(config).with_settings(options.settings)),
     )
     # Cluster-wide settings override this host's settings, and would be changed too.
     after |= settings.shared
@@ -115,7 +115,7 @@ def _settings_by_display_name(config: ClusterConfig) -> dict[str, str]:
     port_settings = {
         f"{name} of port {port}": value for port, settings in ports for name, value in settings.items()
     }
-    public = {name: value for name, value in config.settings.items() if name not in SECRETS}
+    public = {name: value for name, value in config.settings.items() if name not in SECRET_SETTING_NAMES}
     return {**public, "cache": config.cache, **port_settings}
 
 

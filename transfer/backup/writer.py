@@ -14,7 +14,7 @@ from typing import IO, BinaryIO, Protocol, cast
 import attrs
 
 from pycluster.runtime.files import sync_directory
-from pycluster.supervisor.backups.folders import ForeignFolderError, LockedFolder
+from pycluster.supervisor.backups.folders import ForeignDirectoryError, LockedDirectory
 from pycluster.supervisor.backups.schedule import PARTIAL_SUFFIX
 from pycluster.transfer.backup.manifest import MANIFEST_NAME, BackupError, Manifest
 
@@ -120,15 +120,15 @@ class FolderWriter(BackupWriter):
             self._partial = self.path.with_name(self.path.name + PARTIAL_SUFFIX)
             self.path.parent.mkdir(parents=True, exist_ok=True)
         try:
-            with contextlib.suppress(FileNotFoundError), LockedFolder(self._partial) as leftover:
+            with contextlib.suppress(FileNotFoundError), LockedDirectory(self._partial) as leftover:
                 leftover.check_only_backup_files()
                 # The leftover folder is not reused, because other users may have access to it.
                 leftover.remove()
             self._partial.mkdir(mode=0o700)
-            self._folder = LockedFolder(self._partial)
+            self._folder = LockedDirectory(self._partial)
         except (BlockingIOError, FileExistsError):
             raise BackupError(f"another backup is being written to {path}") from None
-        except ForeignFolderError as exc:
+        except ForeignDirectoryError as exc:
             raise BackupError(f"{exc}: remove it, or choose another name for the backup") from exc
 
     def __enter__(self) -> "FolderWriter":

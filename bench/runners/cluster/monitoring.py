@@ -11,7 +11,7 @@ from pycluster.bench.runners.durability import wait_for
 from pycluster.bench.servers import BenchError
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.provisioning.ports import free_port_range
+from pycluster.supervisor.provisioning.ports import find_free_port_range
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
 TIMEOUT_S = 20.0
@@ -30,7 +30,7 @@ class MonitoredCluster:
 @contextlib.contextmanager
 def monitored_cluster(*, nodes: int, replicas: int) -> Iterator[MonitoredCluster]:
     """Start a monitored cluster and wait for its console to respond. Raises `BenchError` on timeout."""
-    port = free_port_range(nodes + 2)
+    port = find_free_port_range(nodes + 2)
     metrics_port, console_port = port + nodes, port + nodes + 1
     # `LocalCluster` passes settings to `up` as options.
     options = {"metrics-port": str(metrics_port), "console-port": str(console_port)}

@@ -14,7 +14,7 @@ from pycluster.bench.runners.cluster.plain_port import plain_port_cluster
 from pycluster.bench.servers import BenchError, ServerKind, info
 from pycluster.bus.plain.relay import relay_token
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.processes.relay import PROGRAM
+from pycluster.supervisor.processes.relay import RELAY_EXECUTABLE
 
 PASSES_PER_ROUND = 3
 """Alternations between relayed and direct load per round."""
@@ -92,7 +92,7 @@ def _run_redis_benchmark(
 @contextlib.contextmanager
 def _running_relay(port: int, directory: ClusterDirectory) -> Iterator[tuple[int, int]]:
     """Run a relay that forwards to the plain port's primary as if it were remote. Yield its port and pid."""
-    config, primary_info = directory.load(), info(port, "server")
+    config, primary_info = directory.load_config(), info(port, "server")
     assert config is not None, "a running cluster must have a configuration"
     token = relay_token(config.secret, primary_info["run_id"])
     ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_DGRAM)
@@ -100,7 +100,7 @@ def _running_relay(port: int, directory: ClusterDirectory) -> Iterator[tuple[int
         listener.setblocking(False)
         relayed = int(listener.getsockname()[1])
         descriptors = (theirs.fileno(), listener.fileno())
-        with subprocess.Popen([PROGRAM, *map(str, descriptors)], pass_fds=descriptors) as process:
+        with subprocess.Popen([RELAY_EXECUTABLE, *map(str, descriptors)], pass_fds=descriptors) as process:
             try:
                 ours.send(f"{relayed} away 127.0.0.1 {primary_info['tcp_port']} {token}\n".encode())
                 yield relayed, process.pid

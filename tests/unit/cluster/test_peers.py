@@ -25,7 +25,7 @@ from pycluster.files.state_file import StateFile, load
 from pycluster.files.state_format import to_persistent_state
 from pycluster.runtime.release import VERSION
 from pycluster.supervisor.connections.bus_watchdog import query_bus
-from pycluster.supervisor.provisioning.ports import free_port_range
+from pycluster.supervisor.provisioning.ports import find_free_port_range
 
 SECRET = "of all hosts"
 NO_TLS = HostTls({})
@@ -35,7 +35,7 @@ HOSTS = tuple(digit * 40 for digit in "abc")
 @pytest.fixture
 def specs(tmp_path: Path) -> tuple[BusSpec, ...]:
     """Three voting hosts. Only the address of the first is in the initial cluster map."""
-    port = free_port_range(len(HOSTS))
+    port = find_free_port_range(len(HOSTS))
     records = [HostRecord(host_id=host_id) for host_id in HOSTS]
     records[0] = attrs.evolve(records[0], bus_host="127.0.0.1", bus_port=port)
     cluster_map = attrs.evolve(
@@ -133,7 +133,7 @@ async def test_host_keeps_its_identity_when_its_address_changes(specs: tuple[Bus
     async with running_bus(specs[0]), running_bus(specs[1]):
         async with running_bus(specs[2]):
             await until(lambda: have_converged(specs))
-        moved = attrs.evolve(specs[2], bus_port=free_port_range(1))
+        moved = attrs.evolve(specs[2], bus_port=find_free_port_range(1))
         async with running_bus(moved):
             await until(lambda: cluster_map_in(specs[0]).hosts_by_id[HOSTS[2]].bus_port == moved.bus_port)
 

@@ -22,9 +22,9 @@ def directory(tmp_path: Path) -> Iterator[ClusterDirectory]:
     """A cluster directory that records this process as its supervisor, bus and only node."""
     directory, myself = ClusterDirectory(tmp_path / "data"), ProcessIdentity.from_pid(os.getpid())
     assert myself is not None
-    directory.make()
-    directory.create(CONFIG)
-    records = (directory.lock_file, directory.bus_pid_file, directory.node_file(NODE))
+    directory.make_directory()
+    directory.create_cluster_files(CONFIG)
+    records = (directory.supervisor_lock_path, directory.bus_pid_file, directory.node_record_file(NODE))
     locks = [FileLock(path) for path in records]
     for lock in locks:
         assert lock.acquire()
@@ -53,10 +53,10 @@ def test_processes_are_found_after_directory_is_moved(directory: ClusterDirector
 def test_copied_directory_has_no_processes(directory: ClusterDirectory) -> None:
     copy = ClusterDirectory(Path(shutil.copytree(directory.path, directory.path.with_name("copy"))))
     assert _pids(copy) == []
-    assert adoption.in_other_namespace(copy, CONFIG) == []
+    assert adoption.processes_in_other_namespace(copy, CONFIG) == []
 
 
 def test_lock_holder_without_local_pid_is_in_another_namespace(directory: ClusterDirectory) -> None:
-    assert adoption.in_other_namespace(directory, CONFIG) == []
-    directory.node_file(NODE).write_text('{"pid": 1, "start_ticks": 0}')
-    assert adoption.in_other_namespace(directory, CONFIG) == [NODE.name]
+    assert adoption.processes_in_other_namespace(directory, CONFIG) == []
+    directory.node_record_file(NODE).write_text('{"pid": 1, "start_ticks": 0}')
+    assert adoption.processes_in_other_namespace(directory, CONFIG) == [NODE.name]

@@ -20,10 +20,10 @@ from pycluster.supervisor.connections import bus_watchdog
 from pycluster.supervisor.connections.bus_watchdog import (
     CHECK_INTERVAL_MS,
     STARTING_MS_MAX,
-    STOPPED_MS_MAX,
+    SUSPENDED_MS_MAX,
     UNRESPONSIVE_MS_MAX,
     BusHangDetector,
-    NoStatusError,
+    BusUnresponsiveError,
     StarvationMeter,
     query_bus,
     watch_bus,
@@ -51,7 +51,7 @@ def test_unresponsive_or_stopped_bus_is_declared_hung_after_its_timeout() -> Non
         "is not responding",
     )
     detector = BusHangDetector(now_ms=0)
-    assert _first_problem(detector, is_stopped=True, begin_ms=0) == (STOPPED_MS_MAX, "is suspended")
+    assert _first_problem(detector, is_stopped=True, begin_ms=0) == (SUSPENDED_MS_MAX, "is suspended")
 
 
 def test_supervisor_suspension_does_not_count_as_bus_hang() -> None:
@@ -129,7 +129,7 @@ async def test_bus_survives_move_of_its_directory(
         if is_responsive is None:
             scope.cancel()
         if not is_responsive:
-            raise bus_watchdog.NoStatusError("no such file")
+            raise bus_watchdog.BusUnresponsiveError("no such file")
 
     monkeypatch.setattr(bus_watchdog, "query_bus_status", query_status)
     with trio.fail_after(WAIT_TIMEOUT_S), trio.CancelScope() as scope:
@@ -150,7 +150,7 @@ async def test_bus_is_killed_if_only_its_socket_was_deleted(
 
     async def query_status(_socket: Path) -> None:
         if not next(replies, False):
-            raise bus_watchdog.NoStatusError("no such file")
+            raise bus_watchdog.BusUnresponsiveError("no such file")
 
     monkeypatch.setattr(bus_watchdog, "query_bus_status", query_status)
     with trio.fail_after(20):
@@ -162,7 +162,7 @@ async def test_a_stopped_bus_is_killed(
     stopped: subprocess.Popen[bytes], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(bus_watchdog, "CHECK_INTERVAL_MS", 5)
-    monkeypatch.setattr(bus_watchdog, "STOPPED_MS_MAX", 10)
+    monkeypatch.setattr(bus_watchdog, "SUSPENDED_MS_MAX", 10)
     identity = ProcessIdentity.from_pid(stopped.pid)
     assert identity is not None
     with trio.fail_after(WAIT_TIMEOUT_S):
@@ -180,9 +180,9 @@ async def test_settings_query_is_retried_across_bus_restart(tmp_path: Path) -> N
             await query_bus(directory.bus_socket, request, SettingsReply, timeout_s=WAIT_TIMEOUT_S)
         )
 
-    with pytest.raises(NoStatusError, match="No such file"):
+    with pytest.raises(BusUnresponsiveError, match="No such file"):
         await query_once()
-    supervisor = FileLock(directory.lock_file)
+    supervisor = FileLock(directory.supervisor_lock_path)
     assert supervisor.acquire()
     async with trio.open_nursery() as tasks:
         tasks.start_soon(query_once)

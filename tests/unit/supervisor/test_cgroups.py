@@ -13,7 +13,7 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import maxmemory_share
 from pycluster.supervisor.directory.records import FileLock
 from pycluster.supervisor.settings import cgroups
-from pycluster.supervisor.settings.memory import memory_bytes
+from pycluster.supervisor.settings.memory import total_memory_bytes
 
 MIB = 1 << 20
 V1_UNLIMITED = 9223372036854771712
@@ -95,15 +95,15 @@ def test_lowest_limit_on_the_path_applies(
 
 def test_machine_memory_applies_without_a_lower_limit(system: FakeSystem) -> None:
     system.write(V1, "4:memory:/", {"memory/memory.limit_in_bytes": V1_UNLIMITED})
-    assert memory_bytes() == os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
+    assert total_memory_bytes() == os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
 
 
 @pytest.fixture
 def supervisor_lock(tmp_path: Path) -> Iterator[FileLock]:
     """The lock of a cluster directory, held by this process as if it were the supervisor."""
     directory, identity = ClusterDirectory(tmp_path / "data"), ProcessIdentity.from_pid(os.getpid())
-    directory.make()
-    lock = FileLock(directory.lock_file)
+    directory.make_directory()
+    lock = FileLock(directory.supervisor_lock_path)
     assert identity is not None
     assert lock.acquire()
     lock.write(identity.to_record())
@@ -117,13 +117,13 @@ def test_percentage_refers_to_the_cgroup_of_the_running_supervisor(
     system.write(V2, "0::/shell", {"shell/memory.max": 800 * MIB})
     system.write(V2, "0::/service", {"service/memory.max": 400 * MIB}, pid=str(os.getpid()))
     directory = ClusterDirectory(supervisor_lock.path.parent)
-    directory.write(make_config(cache="50%"))
-    running = directory.load()
+    directory.write_config(make_config(cache="50%"))
+    running = directory.load_config()
     assert running is not None
-    assert (maxmemory_share(running), maxmemory_share(running.with_cache("60%"))) == ("50mb", "60mb")
-    directory.write(running)
+    assert (maxmemory_share(running), maxmemory_share(running.with_cache_budget("60%"))) == ("50mb", "60mb")
+    directory.write_config(running)
     assert "supervisor_pid" not in directory.config_file.read_text()
     supervisor_lock.release()
-    stopped = directory.load()
+    stopped = directory.load_config()
     assert stopped is not None
     assert maxmemory_share(stopped) == "100mb"

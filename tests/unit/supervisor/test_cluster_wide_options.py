@@ -33,7 +33,7 @@ def requested(monkeypatch: pytest.MonkeyPatch) -> list[dict[str, str]]:
     cluster_map = SimpleNamespace(hosts=("one", "two"), members=(), shards_by_id={})
     monkeypatch.setattr(cluster_wide_options, "load_cluster_map", lambda _directory: cluster_map)
     monkeypatch.setattr(cluster_wide_options, "query_settings", lambda *_: ([], []))
-    monkeypatch.setattr(cluster_wide_options, "change_cluster_wide", change_all)
+    monkeypatch.setattr(cluster_wide_options, "change_cluster_settings", change_all)
     return changes
 
 
@@ -88,7 +88,7 @@ def test_change_falls_back_to_local_host_if_another_host_rejects_it(
     def reject(*_: object) -> list[str]:
         raise SupervisorError("host two is of an earlier version. Nothing has changed")
 
-    monkeypatch.setattr(cluster_wide_options, "change_cluster_wide", reject)
+    monkeypatch.setattr(cluster_wide_options, "change_cluster_settings", reject)
     [messages] = apply_options(config_with(), hz="20")
     assert messages == (
         "applying hz to this host only, because the cluster-wide change failed: host two is of an "
@@ -105,7 +105,7 @@ def test_password_change_has_no_local_fallback_if_a_host_is_unresponsive(
     def time_out(*_: object) -> list[str]:
         raise UnresponsiveHostsError("no answer from host two")
 
-    monkeypatch.setattr(cluster_wide_options, "change_cluster_wide", time_out)
+    monkeypatch.setattr(cluster_wide_options, "change_cluster_settings", time_out)
     with pytest.raises(UnresponsiveHostsError):
         apply_options(config_with(requirepass="old"), requirepass="new")
 
@@ -114,6 +114,6 @@ def test_committed_change_has_no_local_fallback(monkeypatch: pytest.MonkeyPatch,
     def apply_partially(*_: object) -> list[str]:
         raise PartiallyAppliedError("not all nodes can follow")
 
-    monkeypatch.setattr(cluster_wide_options, "change_cluster_wide", apply_partially)
+    monkeypatch.setattr(cluster_wide_options, "change_cluster_settings", apply_partially)
     with pytest.raises(PartiallyAppliedError):
         apply_options(config_with(), hz="20")

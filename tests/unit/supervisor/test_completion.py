@@ -9,7 +9,7 @@ import click
 import pytest
 
 from pycluster.supervisor.cli import COMMANDS, cli, main
-from pycluster.supervisor.completion import COMPLETE_VARIABLE, SHELLS
+from pycluster.supervisor.completion import COMPLETION_ENV_VAR, SHELLS
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 
@@ -19,7 +19,7 @@ def complete(monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str])
     """A function that returns the bash completions for a line, with the cursor at its end."""
 
     def completions(line: str) -> list[str]:
-        monkeypatch.setenv(COMPLETE_VARIABLE, "bash_complete")
+        monkeypatch.setenv(COMPLETION_ENV_VAR, "bash_complete")
         monkeypatch.setenv("COMP_WORDS", line)
         monkeypatch.setenv("COMP_CWORD", str(len(line.split(" ")) - 1))
         with pytest.raises(SystemExit):
@@ -34,11 +34,11 @@ def complete(monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str])
 @pytest.fixture
 def cluster(tmp_path: Path) -> Path:
     directory = ClusterDirectory(tmp_path / "cluster")
-    directory.make()
+    directory.make_directory()
     config = ClusterConfig.new(
         host="127.0.0.1", port=7000, nodes=3, replicas=0, settings={}, log_format="text"
     )
-    directory.write(config)
+    directory.write_config(config)
     return directory.path
 
 
@@ -78,7 +78,7 @@ def test_each_shell_has_a_completion_script(capfd: pytest.CaptureFixture[str], s
     with pytest.raises(SystemExit) as exited:
         main(["completion", shell])
     assert exited.value.code == 0
-    assert f"{COMPLETE_VARIABLE}={shell}_complete" in capfd.readouterr().out
+    assert f"{COMPLETION_ENV_VAR}={shell}_complete" in capfd.readouterr().out
 
 
 def test_bash_script_completes_command(capfd: pytest.CaptureFixture[str], tmp_path: Path) -> None:

@@ -8,10 +8,16 @@ import pytest
 from unit.cluster.plans import CLUSTER_ID
 
 from pycluster.supervisor.console.keyspaces import Keyspace, keyspaces
-from pycluster.supervisor.console.lists import ListsQuery, NodeLists, big_keys, hot_keys, slow_calls
+from pycluster.supervisor.console.lists import (
+    NodeTopLists,
+    TopListsQuery,
+    big_keys,
+    hot_keys,
+    slowlog_entries,
+)
 from pycluster.supervisor.console.monitor import event_fields
 from pycluster.supervisor.console.problems import describe_problems
-from pycluster.supervisor.console.site import content_security_policy, is_own_host
+from pycluster.supervisor.console.site import content_security_policy, is_allowed_host_header
 from pycluster.supervisor.console.timeline import POINTS_MAX, Point, Timeline, point_between
 from pycluster.supervisor.diagnostics.events import ClusterEvent
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
@@ -112,22 +118,24 @@ def test_keyspaces_aggregate_their_primaries() -> None:
 
 
 def test_lists_escape_unprintable_keys_and_commands() -> None:
-    query = ListsQuery()
+    query = TopListsQuery()
     key = ["key", HOSTILE_KEY, "db", 0, "slot", 1, "reads-per-second", 5, "writes-per-second", 1, "bytes", 9]
     replies = [[[1, 50, 20_000, ["get", HOSTILE_KEY], "127.0.0.1:5", ""]], [key], [], [key]]
-    now: Sample[NodeLists | None] = Sample(
+    now: Sample[NodeTopLists | None] = Sample(
         config=CONFIG,
         results=(NodeResult(plan=CONFIG.nodes[0], host="h", value=query.parse(replies)),),
         bus=None,
     )
     expected = r"<img src=x onerror=alert(1)>\x0a\xff"
-    assert slow_calls(now) == [{"node": "7000", "unix_s": 50, "took_us": 20_000, "call": f"get {expected}"}]
+    assert slowlog_entries(now) == [
+        {"node": "7000", "unix_s": 50, "took_us": 20_000, "call": f"get {expected}"}
+    ]
     assert [each["key"] for each in (*(hot_keys(now) or ()), *(big_keys(now) or ()))] == [expected, expected]
 
 
 def test_older_node_provides_only_slow_log() -> None:
     unknown = "ERR unknown command"
-    lists = ListsQuery().parse([[[1, 50, 20_000, ["get", "a"]]], unknown, unknown, unknown])
+    lists = TopListsQuery().parse([[[1, 50, 20_000, ["get", "a"]]], unknown, unknown, unknown])
     assert (len(lists.slow or ()), lists.hot, lists.big) == (1, (), ())
 
 
@@ -170,7 +178,7 @@ def test_the_page_is_small_and_runs_only_its_own_script() -> None:
     ],
 )
 def test_host_header_check_rejects_dns_rebinding(host: str, is_own: bool) -> None:
-    assert is_own_host(host, ["", "cache-1.example"]) is is_own
+    assert is_allowed_host_header(host, ["", "cache-1.example"]) is is_own
 
 
 @pytest.mark.parametrize(

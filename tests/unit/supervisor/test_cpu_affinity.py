@@ -6,16 +6,16 @@ from pathlib import Path
 import pytest
 
 from pycluster.supervisor.processes import cpu_affinity
-from pycluster.supervisor.processes.cpu_affinity import claim_core, cores_for
+from pycluster.supervisor.processes.cpu_affinity import candidate_cores, claim_core
 
 
 def test_nodes_are_not_pinned_with_fewer_cores_than_nodes() -> None:
-    assert cores_for(3, [0, 2, 3]) == (0, 2, 3)
-    assert cores_for(4, [0, 2, 3]) == ()
+    assert candidate_cores(3, [0, 2, 3]) == (0, 2, 3)
+    assert candidate_cores(4, [0, 2, 3]) == ()
 
 
 def test_node_is_not_pinned_on_single_core() -> None:
-    assert cores_for(1, [4]) == ()
+    assert candidate_cores(1, [4]) == ()
 
 
 @pytest.mark.parametrize(
@@ -33,7 +33,7 @@ def test_core_claims_are_not_shared_inside_container(
         link = tmp_path / name
         link.parent.mkdir(parents=True, exist_ok=True)
         link.symlink_to(target)
-    monkeypatch.setattr(cpu_affinity, "PROCESSES", tmp_path)
+    monkeypatch.setattr(cpu_affinity, "PROC_DIR", tmp_path)
     assert cpu_affinity.core_claims_are_shared() is is_shared
 
 

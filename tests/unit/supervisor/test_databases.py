@@ -4,8 +4,8 @@ import pytest
 
 from pycluster.runtime import clock
 from pycluster.supervisor.report.databases import (
+    CommandRateMeter,
     DatabaseState,
-    LoadMeter,
     describe_database,
     parse_databases,
 )
@@ -22,7 +22,7 @@ def test_databases_are_parsed_with_or_without_keys() -> None:
 def test_command_rate_is_measured_since_previous_sample(monkeypatch: pytest.MonkeyPatch) -> None:
     now_ms = 100_000
     monkeypatch.setattr(clock, "monotonic_ms", lambda: now_ms)
-    meter = LoadMeter()
+    meter = CommandRateMeter()
     [first] = meter.read("a", {0: DatabaseState(keys_count=1, commands_count=500)}, uptime_s=50)
     assert first.commands_per_s == 10
     now_ms += 2_000

@@ -50,12 +50,12 @@ def test_reduced_maxclients_is_reported(
     capsys: pytest.CaptureFixture[str], maxclients: int, is_reported: bool
 ) -> None:
     report = attrs.evolve(REPORT, nodes=(attrs.evolve(PRIMARY, maxclients=maxclients),))
-    PlainDisplay(attrs.evolve(DISPLAY_OPTIONS, maxclients=10_000)).ready(report)
+    PlainDisplay(attrs.evolve(DISPLAY_OPTIONS, maxclients=10_000)).show_ready(report)
     assert ("896 clients instead of 10000" in capsys.readouterr().out) is is_reported
 
 
 def test_host_without_nodes_prints_no_connection_instructions(capsys: pytest.CaptureFixture[str]) -> None:
-    PlainDisplay(DISPLAY_OPTIONS).ready(REPORT)
+    PlainDisplay(DISPLAY_OPTIONS).show_ready(REPORT)
     output = capsys.readouterr().out
     assert "this host has no nodes" in output
     assert "redis-cli" not in output
@@ -74,7 +74,7 @@ def test_host_waiting_for_lease_reports_the_awaited_hosts(
     awaited = lease_problem(directory)
     page.close()
     report = attrs.evolve(REPORT, nodes=(PRIMARY,))
-    PlainDisplay(DISPLAY_OPTIONS).ready(report, awaited_hosts=awaited)
+    PlainDisplay(DISPLAY_OPTIONS).show_ready(report, awaited_hosts=awaited)
     output = capsys.readouterr().out
     assert (
         "this host is up and will serve once the other hosts are reachable\nhost 12345678 decides\n" in output

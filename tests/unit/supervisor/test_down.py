@@ -22,7 +22,7 @@ def test_down_waits_for_concurrent_down(tmp_path: Path, monkeypatch: pytest.Monk
 
     monkeypatch.setattr(down, "read_record", read_record)
     directory, config = ClusterDirectory(tmp_path), UpOptions(nodes=1, replicas=0).new_config()
-    other = FileLock(directory.lock_file)
+    other = FileLock(directory.supervisor_lock_path)
     assert other.acquire()
     with ThreadPoolExecutor(1) as pool:
         stopped = pool.submit(stop_cluster, directory, config)

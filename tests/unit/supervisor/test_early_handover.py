@@ -23,9 +23,9 @@ PRIMARY, REPLICA = CONFIG.nodes
 @pytest.fixture
 def directory(tmp_path: Path) -> ClusterDirectory:
     directory = ClusterDirectory(tmp_path / "data")
-    directory.make()
+    directory.make_directory()
     write_initial_state(directory, CONFIG)
-    directory.create(CONFIG)
+    directory.create_cluster_files(CONFIG)
     return directory
 
 
@@ -64,7 +64,7 @@ def test_switchover_promotes_only_an_in_sync_replica_of_a_primary(
 
 
 def test_node_record_without_current_formats_means_legacy_version(directory: ClusterDirectory) -> None:
-    record = directory.node_file(PRIMARY)
+    record = directory.node_record_file(PRIMARY)
     record.write_text('{"formats": {"bus.state": 1}}')
     assert runs_legacy_version(directory, PRIMARY)
     record.write_text(json.dumps(release_record()))

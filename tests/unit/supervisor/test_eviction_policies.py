@@ -12,7 +12,7 @@ from pycluster.runtime import clock
 from pycluster.supervisor.directory.bus_state import to_planned_nodes
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, ClusterWideValue
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.node_settings import POLICY, eviction_policy
+from pycluster.supervisor.directory.node_settings import POLICY_SETTING, eviction_policy
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.provisioning import eviction_policies
 from pycluster.supervisor.provisioning.noeviction_overrides import (
@@ -25,7 +25,7 @@ from pycluster.transfer.backup import cluster_changes
 from pycluster.transfer.backup.saved_settings import Settings
 
 QUEUE_PORT = 6379
-LRU = {POLICY: "allkeys-lru"}
+LRU = {POLICY_SETTING: "allkeys-lru"}
 
 
 def make_config(cache: str | None, settings: dict[str, str]) -> ClusterConfig:
@@ -66,7 +66,7 @@ def test_explicit_port_policy_applies(tmp_path: Path) -> None:
         == "allkeys-lru"
     )
     for own, policy in (("allkeys-lfu", "allkeys-lfu"), ("", "allkeys-lru")):
-        options = UpOptions(cache="0", port_settings={QUEUE_PORT: {POLICY: own}})
+        options = UpOptions(cache="0", port_settings={QUEUE_PORT: {POLICY_SETTING: own}})
         assert eviction_policy(up(tmp_path, make_config("120mb", LRU), options), QUEUE_PORT) == policy
 
 
@@ -78,7 +78,7 @@ def test_indirect_policy_change_is_reported(tmp_path: Path) -> None:
         "sharded nodes: maxmemory-policy is now noeviction (was allkeys-s3fifo)"
     ]
     before = make_config(None, LRU)
-    assert eviction_policies.describe_policies(before, before.with_cache("120mb")) == [
+    assert eviction_policies.describe_policies(before, before.with_cache_budget("120mb")) == [
         "port 6379: maxmemory-policy is now noeviction (was allkeys-lru)"
     ]
 
@@ -95,7 +95,7 @@ def test_host_joining_without_cache_keeps_noeviction(settings: dict[str, str]) -
         cache="120mb",
     )
     local, lines = preserve_noeviction_on_join(attrs.evolve(remote, cache="", bus_port=17000), reply)
-    assert local.port_settings == {QUEUE_PORT: {POLICY: "noeviction"}}
+    assert local.port_settings == {QUEUE_PORT: {POLICY_SETTING: "noeviction"}}
     assert lines[0].startswith("port 6379 keeps noeviction")
     assert preserve_noeviction_on_join(remote, reply) == (remote, [])
 
@@ -105,7 +105,7 @@ def test_new_replica_inherits_noeviction_from_its_primary(
     policy: str, kept: list[int], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     config = make_config(None, LRU)
-    monkeypatch.setattr(eviction_policies, "execute", lambda _target, _commands: [[POLICY, policy]])
+    monkeypatch.setattr(eviction_policies, "execute", lambda _target, _commands: [[POLICY_SETTING, policy]])
     assert (
         eviction_policies.replica_ports_needing_noeviction(
             config, {QUEUE_PORT: cluster_map_of(config).members[0]}
@@ -116,13 +116,13 @@ def test_new_replica_inherits_noeviction_from_its_primary(
 
 def test_config_unset_is_rejected_if_plain_port_would_start_evicting(tmp_path: Path) -> None:
     config = make_config(None, LRU).with_cluster_wide_values(
-        {POLICY: ClusterWideValue(value="noeviction", version=1)}
+        {POLICY_SETTING: ClusterWideValue(value="noeviction", version=1)}
     )
     with pytest.raises(InputError, match="port 6379 would start evicting keys under allkeys-lru"):
-        check_change(ClusterDirectory(tmp_path), config, {}, [POLICY])
+        check_change(ClusterDirectory(tmp_path), config, {}, [POLICY_SETTING])
 
 
 def test_restored_policy_is_rejected_if_another_port_would_start_evicting(tmp_path: Path) -> None:
-    ClusterDirectory(tmp_path).write(make_config(None, {}))
+    ClusterDirectory(tmp_path).write_config(make_config(None, {}))
     with pytest.raises(InputError, match="port 6379 would start evicting"):
         cluster_changes.check_settings_change(tmp_path, Settings(shared=LRU))

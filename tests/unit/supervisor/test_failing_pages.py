@@ -50,7 +50,7 @@ async def test_metrics_report_only_the_outage_when_no_node_can_authenticate(tmp_
     config = ClusterConfig.new(
         host="127.0.0.1", port=7000, nodes=1, replicas=0, settings={}, log_format="text"
     )
-    monkeypatch.setattr(ClusterDirectory, "load", lambda _directory: config)
+    monkeypatch.setattr(ClusterDirectory, "load_config", lambda _directory: config)
     monkeypatch.setattr(NodeConnection, "query", failing_query)
     request = Request(method="GET", path="/metrics", headers={}, is_local=True)
     response = await MetricsHandler(ClusterDirectory(tmp_path)).respond(request)

@@ -17,7 +17,7 @@ from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.provisioning.host_options import read_secret
 from pycluster.supervisor.settings.open_users import passwordless_users
 from pycluster.supervisor.settings.settings import check_settings
-from pycluster.supervisor.settings.users import default_line
+from pycluster.supervisor.settings.users import find_default_user_line
 
 Save = Callable[[str], Path]
 ENCODINGS = [
@@ -47,7 +47,7 @@ def test_password_secret_and_configuration_are_independent_of_the_encoding(save:
 
 def test_engine_and_supervisor_read_the_same_users_from_an_acl_file(save: Save) -> None:
     settings = {"aclfile": str(save("user default on >x\n# user old on nopass\n  user guest on nopass\n"))}
-    assert default_line(settings) == "default on >x"
+    assert find_default_user_line(settings) == "default on >x"
     assert passwordless_users(settings) == ["guest"]
     engine = Engine(config=settings)
     try:

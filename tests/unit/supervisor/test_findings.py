@@ -9,9 +9,9 @@ import pytest
 from pycluster.files.initial_state import STATE_FILE_NAME
 from pycluster.files.view_file import VIEW_FILE_NAME
 from pycluster.supervisor.commands.doctor import repair
-from pycluster.supervisor.diagnostics.checks import read_files, run_checks
+from pycluster.supervisor.diagnostics.checks import read_cluster_files, run_checks
 from pycluster.supervisor.diagnostics.findings import ClusterFiles, Finding, check_files, persistent_findings
-from pycluster.supervisor.diagnostics.remedies import Remedy, redis_cli
+from pycluster.supervisor.diagnostics.remedies import Remedy, redis_cli_command
 from pycluster.supervisor.directory.bus_state import write_initial_state
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.provisioning.up_options import UpOptions
@@ -29,7 +29,7 @@ def directory(tmp_path: Path) -> ClusterDirectory:
     """The directory of a cluster that has run before."""
     directory = ClusterDirectory(tmp_path)
     write_initial_state(directory, CONFIG)
-    directory.write(CONFIG)
+    directory.write_config(CONFIG)
     directory.bus_log.touch()
     return directory
 
@@ -66,7 +66,7 @@ def test_missing_state_is_not_rebuilt_if_other_hosts_may_be_running(
     directory: ClusterDirectory, capsys: pytest.CaptureFixture[str]
 ) -> None:
     config = attrs.evolve(CONFIG, bus_port=17000, bus_secret="secret")
-    directory.write(config)
+    directory.write_config(config)
     (directory.path / STATE_FILE_NAME).unlink()
     [finding] = run_checks(directory, config, format_command)
     assert (finding.command, "up --join HOST" in finding.remedy.action) == ("", True)
@@ -83,7 +83,7 @@ def test_unreadable_state_is_reported(directory: ClusterDirectory) -> None:
 
 
 def test_node_mismatch_between_config_and_state_is_reported(directory: ClusterDirectory) -> None:
-    files = read_files(directory, CONFIG)
+    files = read_cluster_files(directory, CONFIG)
     fewer = CONFIG.without_nodes([CONFIG.nodes[3].node_id])
     assert finding_locations(attrs.evolve(files, config=fewer)) == [("nodes", "cluster.json")]
     [finding] = check_files(attrs.evolve(files, config=fewer, is_up=True), format_command)
@@ -95,7 +95,7 @@ def test_node_mismatch_between_config_and_state_is_reported(directory: ClusterDi
 
 
 def test_remote_nodes_need_not_be_in_local_config(directory: ClusterDirectory) -> None:
-    files = read_files(directory, CONFIG)
+    files = read_cluster_files(directory, CONFIG)
     remote_id = CONFIG.nodes[3].node_id
     fewer = CONFIG.without_nodes([remote_id])
     assert finding_locations(attrs.evolve(files, config=fewer, local_ids=files.local_ids - {remote_id})) == []
@@ -103,7 +103,7 @@ def test_remote_nodes_need_not_be_in_local_config(directory: ClusterDirectory) -
 
 def test_corrupt_saved_view_is_reported(directory: ClusterDirectory) -> None:
     (directory.node_directory(CONFIG.nodes[1]) / VIEW_FILE_NAME).write_bytes(b"bytes")
-    assert finding_locations(read_files(directory, CONFIG)) == [("kept-view", "7001")]
+    assert finding_locations(read_cluster_files(directory, CONFIG)) == [("kept-view", "7001")]
 
 
 def test_only_findings_from_both_passes_are_persistent() -> None:
@@ -142,4 +142,4 @@ def test_redis_cli_gets_the_login_and_tls_options() -> None:
         "tls-key-file": "/k",
         "tls-ca-cert-file": "/a b",
     }
-    assert redis_cli(settings) == "redis-cli --askpass --tls --cacert '/a b' --cert /c --key /k"
+    assert redis_cli_command(settings) == "redis-cli --askpass --tls --cacert '/a b' --cert /c --key /k"

@@ -22,7 +22,7 @@ def test_lost_hosts_and_an_expired_lease_are_reported(tmp_path, monkeypatch, lea
     monkeypatch.setattr(host_samples, "load_persistent_state", lambda _directory: state)
     monkeypatch.setattr(host_samples, "read_page", lambda _path: (lease_until_ms, ""))
     page = MetricsPage()
-    host_samples.add_hosts(page, ClusterDirectory(tmp_path))
+    host_samples.add_host_metrics(page, ClusterDirectory(tmp_path))
     assert [line for line in page.encode().decode().splitlines() if not line.startswith("#")] == [
         f"pycluster_has_quorum {has_quorum}",
         f'pycluster_host_up{{host_id="{UP}",address="one:17000"}} 1',

@@ -24,7 +24,7 @@ def test_rates_are_summed_within_a_shard_but_not_across_shards() -> None:
         NodePlan(node_id="b", port=7001, replica_of="a"),
         NodePlan(node_id="c", port=7002, plain_port=6379),
     ]
-    query = HotKeysQuery.for_lists(["READS", "WRITES"], 5)
+    query = HotKeysQuery.for_top_lists(["READS", "WRITES"], 5)
     node_replies = [
         [[reply("k", 100, 9)], [reply("k", 100, 9)]],
         [[reply("k", 50)], []],
@@ -46,7 +46,7 @@ def test_rates_are_summed_within_a_shard_but_not_across_shards() -> None:
 
 def test_error_reply_raises_with_its_message() -> None:
     with pytest.raises(ProbeError, match="unknown subcommand"):
-        HotKeysQuery.for_lists(["READS"], 5).parse([Exception("ERR unknown subcommand 'TOP'")])
+        HotKeysQuery.for_top_lists(["READS"], 5).parse([Exception("ERR unknown subcommand 'TOP'")])
 
 
 def test_json_adds_base64_for_binary_key_names() -> None:

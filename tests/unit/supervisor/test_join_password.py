@@ -5,7 +5,11 @@ from hashlib import sha256
 import pytest
 
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.supervision.join_password import NO_PASSWORD, PROTECTED, derive_join_password
+from pycluster.supervisor.supervision.join_password import (
+    PASSWORD_REQUIRED_ERROR,
+    PROTECTED_MODE_ERROR,
+    derive_join_password,
+)
 
 
 def user(*passwords: str, flags: tuple[str, ...] = ("on",), commands: str = "+@all") -> dict[str, object]:
@@ -48,7 +52,7 @@ def test_join_is_refused_without_a_full_access_password(
 ) -> None:
     with pytest.raises(InputError) as caught:
         derive_join_password(settings, default, "10.0.0.2")
-    assert str(caught.value) == NO_PASSWORD
+    assert str(caught.value) == PASSWORD_REQUIRED_ERROR
 
 
 def test_protected_mode_without_password_allows_only_local_join() -> None:
@@ -57,4 +61,4 @@ def test_protected_mode_without_password_allows_only_local_join() -> None:
     assert derive_join_password(settings, NOPASS_USER, "") == ""
     with pytest.raises(InputError, match="protected mode") as caught:
         derive_join_password(settings, NOPASS_USER, "10.0.0.2")
-    assert str(caught.value) == PROTECTED
+    assert str(caught.value) == PROTECTED_MODE_ERROR

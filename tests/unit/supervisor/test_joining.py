@@ -11,7 +11,7 @@ from pycluster.bus.peers.handshake import PeerIdentity
 from pycluster.bus.runner.runner import NO_QUORUM_ERROR
 from pycluster.cluster.map.cluster_map import HostRecord
 from pycluster.cluster.messages.join import ClusterInfoReply, JoinReply, JoinRequest
-from pycluster.supervisor.diagnostics.hosts import host_lines, is_needed_for_quorum
+from pycluster.supervisor.diagnostics.hosts import format_host_lines, is_needed_for_quorum
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.provisioning.host_options import HostOptions, read_secret
 from pycluster.supervisor.provisioning.joining import JoiningHost, JoinTarget, UnreachableError
@@ -73,21 +73,21 @@ def test_joining_host_replicates_and_serves_plain_port() -> None:
 
 
 def test_joining_host_replicates_every_shard_by_default() -> None:
-    replicated = {plan.replica_of for plan in joining_host().plan(port=7000, nodes=None, primaries=0)}
+    replicated = {plan.replica_of for plan in joining_host().plan_nodes(port=7000, nodes=None, primaries=0)}
     assert replicated == {node_id(index) for index in range(3)}
-    plans = joining_host().plan(port=7000, nodes=3, primaries=1)
+    plans = joining_host().plan_nodes(port=7000, nodes=3, primaries=1)
     assert [plan.port for plan in plans] == [7000, 7001, 7002]
     assert [plan.replica_of is None for plan in plans] == [True, False, False]
 
 
 def test_settings_are_inherited_except_paths_and_explicit_overrides() -> None:
-    settings = joining_host().settings({"maxmemory": "50mb"})
+    settings = joining_host().merge_settings({"maxmemory": "50mb"})
     assert settings == {"maxmemory": "50mb", "consistency": "acknowledged"}
     with pytest.raises(InputError, match="must be the same on all hosts, and the cluster uses --consistency"):
-        joining_host().settings({"consistency": "eventual"})
+        joining_host().merge_settings({"consistency": "eventual"})
     with pytest.raises(InputError, match="the cluster uses --appendonly no"):
-        joining_host().settings({"appendonly": "yes"})
-    assert joining_host().settings({"appendonly": "no"})["appendonly"] == "no"
+        joining_host().merge_settings({"appendonly": "yes"})
+    assert joining_host().merge_settings({"appendonly": "no"})["appendonly"] == "no"
 
 
 def test_joining_host_config_is_derived_from_cluster() -> None:
@@ -137,7 +137,7 @@ def test_short_or_missing_secret_is_rejected(tmp_path: Path, text: str | None, m
 def test_status_warns_about_the_only_voter() -> None:
     other = HostRecord(host_id="b" * 40, bus_host="10.0.0.2", bus_port=17000)
     cluster_map = attrs.evolve(planned_cluster_map(), hosts=(HostRecord(host_id=HOST_ID), other))
-    assert host_lines(cluster_map, HOST_ID, {other.host_id: "cannot talk to it"}) == [
+    assert format_host_lines(cluster_map, HOST_ID, {other.host_id: "cannot talk to it"}) == [
         "host aaaaaaaa: this host, 6 nodes, voter",
         "host bbbbbbbb at 10.0.0.2:17000: no nodes, cannot talk to it",
         "host aaaaaaaa is the only voter: if it is lost, the cluster refuses writes (add a third "
@@ -196,7 +196,7 @@ def test_join_retries_at_new_coordinator_if_old_one_is_unreachable(
 def test_joining_host_merges_cluster_users_with_its_own() -> None:
     joining = joining_host()
     joining = attrs.evolve(joining, cluster=attrs.evolve(joining.cluster, settings={"user": "bob on\ncy on"}))
-    assert joining.settings({"user": "bob off\neve on"})["user"] == "cy on\nbob off\neve on"
+    assert joining.merge_settings({"user": "bob off\neve on"})["user"] == "cy on\nbob off\neve on"
 
 
 def test_join_retries_at_new_coordinator_after_no_quorum(

@@ -12,9 +12,9 @@ from pycluster.supervisor.directory.cluster_config import ClusterWideValue
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.provisioning import live_settings
 from pycluster.supervisor.provisioning.live_settings import (
+    acl_user_commands,
     apply_to_running_nodes,
     changed_settings,
-    user_commands,
 )
 from pycluster.supervisor.provisioning.up_options import UpOptions
 
@@ -26,8 +26,8 @@ def test_every_user_is_reset_and_default_user_follows_settings() -> None:
         ("ACL", "SETUSER", "ada", "reset", "on", ">a b", "~*"),
         ("ACL", "SETUSER", "bob", "reset", "off"),
     ]
-    assert user_commands(lines, "secret") == [default, *users]
-    assert user_commands("default off", "") == [("ACL", "SETUSER", "default", "reset", "off")]
+    assert acl_user_commands(lines, "secret") == [default, *users]
+    assert acl_user_commands("default off", "") == [("ACL", "SETUSER", "default", "reset", "off")]
 
 
 def test_failed_acl_users_marks_change_as_unapplied(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

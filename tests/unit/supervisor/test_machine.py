@@ -21,7 +21,7 @@ def config(maxmemory: str | None) -> ClusterConfig:
 
 
 def test_total_maxmemory_above_physical_memory_causes_warning(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(machine, "memory_bytes", lambda _pid: 8 << 30)
+    monkeypatch.setattr(machine, "total_memory_bytes", lambda _pid: 8 << 30)
     assert machine.memory_warnings(config("1gb")) == machine.memory_warnings(config(None)) == []
     [note] = machine.memory_warnings(config("2gb"))
     assert note.startswith("6 nodes with maxmemory 2gb may use 12.0 GiB, but only 8.0 GiB")
@@ -41,9 +41,9 @@ def test_maxmemory_too_small_for_backlog_causes_warning() -> None:
 def test_too_low_open_file_limit_is_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(resource, "getrlimit", lambda _which: (128, 128))
     with pytest.raises(InputError, match="open file limit of 128"):
-        machine.check_open_files()
+        machine.check_open_file_limit()
     monkeypatch.setattr(resource, "getrlimit", lambda _which: (128, 4_096))
-    machine.check_open_files()
+    machine.check_open_file_limit()
 
 
 def test_inaccessible_directory_error_names_its_owner(

@@ -10,11 +10,11 @@ from pycluster.runtime.info import parse_info_fields
 from pycluster.supervisor.console.timeline import Timeline, point_between
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.metrics.exposition import MetricsPage
-from pycluster.supervisor.metrics.node_samples import add_node
+from pycluster.supervisor.metrics.node_samples import add_node_metrics
 from pycluster.supervisor.report.node_replies import ProbeError, StatusProbe
 from pycluster.supervisor.stats.collector import NodeResult, Sample
 from pycluster.supervisor.stats.node_stats import NodeStats
-from pycluster.supervisor.stats.overview import overview
+from pycluster.supervisor.stats.overview import build_overview
 
 CONFIG = ClusterConfig.new(host="127.0.0.1", port=7000, nodes=1, replicas=0, settings={}, log_format="text")
 END = ",port=7001,state=online,offset=5,lag=0,type=replica"
@@ -87,12 +87,12 @@ def test_malformed_field_crashes_no_reader(field):
         stats = NodeStats(info=parse_info_fields(info), cluster={}, histograms={})
         result = NodeResult(plan=CONFIG.nodes[0], host="h", value=stats)
         now = Sample(config=CONFIG, results=(result,), bus=None)
-        summary, timeline = overview({}, now, 1), Timeline()
-        assert summary.lines([], width=100, height=20)
+        summary, timeline = build_overview({}, now, 1), Timeline()
+        assert summary.render_lines([], width=100, height=20)
         timeline.add(point_between({}, now, 1, unix_s=1))
         json.dumps([summary.to_plain(), timeline.to_plain()], allow_nan=False)
 
         page = MetricsPage()
-        add_node(page, stats, "h:7000")
+        add_node_metrics(page, stats, "h:7000")
         assert page.encode().isascii() or field == "role"
         assert list(text_string_to_metric_families(page.encode().decode()))

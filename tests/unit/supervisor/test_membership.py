@@ -27,8 +27,8 @@ from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePla
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.processes.plain_sockets import PlainSockets
-from pycluster.supervisor.provisioning.ports import bind_errno, free_port_range
-from pycluster.supervisor.report.node_replies import NodeReply, NodeRole
+from pycluster.supervisor.provisioning.ports import bind_errno, find_free_port_range
+from pycluster.supervisor.report.node_replies import ClusterNodesEntry, NodeReply
 from pycluster.supervisor.supervision import child_manager, membership, process_tree
 from pycluster.supervisor.supervision.membership import Membership, RefusedError
 
@@ -66,7 +66,7 @@ class Host:
     @asynccontextmanager
     async def supervised(self) -> AsyncIterator[tuple[Membership, process_tree.ProcessTree]]:
         """Run a supervisor's process tree for the duration of the block."""
-        config = self.directory.load()
+        config = self.directory.load_config()
         assert config is not None
         sockets = PlainSockets()
         processes = process_tree.ProcessTree(
@@ -98,29 +98,31 @@ class Host:
     @property
     def configured(self) -> list[str]:
         """The node names in `cluster.json`."""
-        config = self.directory.load()
+        config = self.directory.load_config()
         assert config is not None
         return [plan.name for plan in config.nodes]
 
 
 @pytest.fixture
 async def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Host]:
-    port = free_port_range(8)
+    port = find_free_port_range(8)
     config = ClusterConfig.new(
         host="127.0.0.1", port=port, nodes=2, replicas=0, settings={}, log_format="text"
     )
     directory = ClusterDirectory(tmp_path / "data")
-    directory.make()
+    directory.make_directory()
     write_initial_state(directory, config)
-    directory.create(config)
+    directory.create_cluster_files(config)
     forker = SleepingForker()
 
     async def fake_probe(target: Target) -> NodeReply:
         """Report every node as serving."""
-        loaded = directory.load()
+        loaded = directory.load_config()
         assert loaded is not None
-        node_id = loaded.node(str(target.port)).node_id
-        role = NodeRole(node_id=node_id, role="primary", primary_id=None, slots=(), flags=frozenset())
+        node_id = loaded.find_node(str(target.port)).node_id
+        role = ClusterNodesEntry(
+            node_id=node_id, role="primary", primary_id=None, slots=(), flags=frozenset()
+        )
         return NodeReply(state_ok=True, myself=node_id, roles={node_id: role})
 
     def fake_shutdown(_target: Target, identity: ProcessIdentity) -> None:
@@ -175,7 +177,7 @@ async def test_full_disk_aborts_add_without_changes_and_is_not_input_error(
             with pytest.raises(SupervisorError, match=r"cannot write to .*: No space left") as refused:
                 await membership.add([plain])
         assert not isinstance(refused.value, InputError)
-        assert (host.directory.load(), len(processes.nodes)) == (host.config, 2)
+        assert (host.directory.load_config(), len(processes.nodes)) == (host.config, 2)
         assert not host.directory.node_directory(plain).exists()
         # The plain port's listener was closed, so clients cannot hang on it.
         assert bind_errno(host.config.bind, plain.plain_port) is None
@@ -185,13 +187,13 @@ async def test_node_that_owns_slots_is_not_removed(host: Host) -> None:
     async with host.supervised() as (membership, processes):
         with pytest.raises(RefusedError, match="still holds 0-8191"):
             await membership.remove(host.config.nodes[:1])
-        assert host.directory.load() == host.config
+        assert host.directory.load_config() == host.config
         assert len(processes.nodes) == 2
 
 
 async def test_next_supervisor_completes_join_interrupted_by_crash(host: Host) -> None:
     plans = new_node_plans(host)
-    host.directory.write(host.config.with_nodes(plans))
+    host.directory.write_config(host.config.with_nodes(plans))
     async with host.supervised() as (membership, _processes):
         await membership.complete_joins()
         assert host.members == {*host.configured}
@@ -202,12 +204,12 @@ async def test_next_supervisor_completes_removal_interrupted_by_crash(host: Host
     plans = new_node_plans(host)
     async with host.supervised() as (membership, _processes):
         await membership.add(plans)
-    config = host.directory.load()
+    config = host.directory.load_config()
     assert config is not None
-    host.directory.write(config.with_nodes(attrs.evolve(plan, is_leaving=True) for plan in plans))
+    host.directory.write_config(config.with_nodes(attrs.evolve(plan, is_leaving=True) for plan in plans))
     started = len(host.forker.names)
     async with host.supervised() as (membership, processes):
         assert len(processes.nodes) == 2
         await membership.complete_removals()
-    assert (host.directory.load(), host.members) == (host.config, {*host.configured})
+    assert (host.directory.load_config(), host.members) == (host.config, {*host.configured})
     assert not any(plans[0].name in name for name in host.forker.names[started:])

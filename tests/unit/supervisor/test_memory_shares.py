@@ -15,7 +15,12 @@ from pycluster.supervisor.provisioning import settings_validation
 from pycluster.supervisor.provisioning.live_settings import changed_settings
 from pycluster.supervisor.provisioning.up_options import UpOptions
 from pycluster.supervisor.settings import memory
-from pycluster.supervisor.settings.memory import cache_bytes, parse_cache, parse_plain_ports, split_closed
+from pycluster.supervisor.settings.memory import (
+    cache_bytes,
+    parse_cache_size,
+    parse_plain_ports,
+    split_closed_ports,
+)
 
 
 def make_config(*, cache: str | None = None, ports: str = "", **settings: str) -> ClusterConfig:
@@ -41,20 +46,24 @@ def test_cache_is_split_across_nodes_and_plain_ports_default_to_noeviction() -> 
     assert limits(make_config()) == {0: (None, None)}
     config = make_config(cache="800mb", ports="6379 6380,maxmemory=100mb,maxmemory-policy=allkeys-lfu")
     assert limits(config) == {
-        0: ("100mb", memory.CACHE_POLICY),
+        0: ("100mb", memory.CACHE_POLICY_DEFAULT),
         6379: ("100mb", "noeviction"),
         6380: ("100mb", "allkeys-lfu"),
     }
     grown = config.with_plain_port(6381, [7100, 7101])
-    assert limits(grown)[0] == (limits(grown)[6381][0], memory.CACHE_POLICY) == ("75mb", "allkeys-s3fifo")
+    assert (
+        limits(grown)[0]
+        == (limits(grown)[6381][0], memory.CACHE_POLICY_DEFAULT)
+        == ("75mb", "allkeys-s3fifo")
+    )
     assert limits(make_config(cache="400mb", maxmemory_policy="allkeys-lfu")) == {0: ("100mb", "allkeys-lfu")}
 
 
 def test_port_equals_zero_closes_port() -> None:
-    assert split_closed(["6379=0", "6380,maxmemory=0"]) == (["6380,maxmemory=0"], (6379,))
-    assert split_closed(["x=0", "6379"]) == (["x=0", "6379"], ())
+    assert split_closed_ports(["6379=0", "6380,maxmemory=0"]) == (["6380,maxmemory=0"], (6379,))
+    assert split_closed_ports(["x=0", "6379"]) == (["x=0", "6379"], ())
     with pytest.raises(InputError, match="6379 cannot be both opened and closed"):
-        split_closed(["6379=0", "6379,maxmemory=1gb"])
+        split_closed_ports(["6379=0", "6379,maxmemory=1gb"])
 
 
 def test_without_cache_plain_ports_inherit_global_settings_unless_overridden() -> None:
@@ -65,11 +74,11 @@ def test_without_cache_plain_ports_inherit_global_settings_unless_overridden() -
 
 
 def test_later_options_override_earlier_ones() -> None:
-    config = make_config(maxmemory="50mb", maxmemory_policy="noeviction").with_cache("400mb")
+    config = make_config(maxmemory="50mb", maxmemory_policy="noeviction").with_cache_budget("400mb")
     assert limits(config) == {0: ("100mb", "allkeys-s3fifo")}
     assert limits(config.with_settings({"maxmemory": "50mb"})) == {0: ("50mb", None)}
-    assert limits(config.with_cache("0")) == {0: (None, None)}
-    assert limits(make_config(maxmemory="50mb").with_cache("0")) == {0: ("50mb", None)}
+    assert limits(config.with_cache_budget("0")) == {0: (None, None)}
+    assert limits(make_config(maxmemory="50mb").with_cache_budget("0")) == {0: ("50mb", None)}
     ports = make_config(ports="6380,maxmemory=100mb,maxmemory-policy=allkeys-lru")
     ports = ports.with_port_settings({6380: {"maxmemory": "", "maxmemory-samples": "10"}})
     assert ports.port_settings == {6380: {"maxmemory-policy": "allkeys-lru", "maxmemory-samples": "10"}}
@@ -77,7 +86,7 @@ def test_later_options_override_earlier_ones() -> None:
 
 def test_running_nodes_receive_only_their_changed_settings() -> None:
     before = make_config(ports="6379 6380,maxmemory=100mb")
-    after = before.with_cache("400mb").with_port_settings({6380: {"maxmemory": ""}})
+    after = before.with_cache_budget("400mb").with_port_settings({6380: {"maxmemory": ""}})
     sharded, *_, plain, _ = before.nodes
     assert changed_settings(before, after, sharded) == {
         "maxmemory": "50mb",
@@ -97,15 +106,15 @@ def test_config_file_omits_unused_fields_for_older_versions() -> None:
 
 
 def test_percentage_refers_to_available_memory(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(memory, "memory_bytes", lambda _pid: 1_000)
+    monkeypatch.setattr(memory, "total_memory_bytes", lambda _pid: 1_000)
     assert [cache_bytes(text) for text in ("60%", "12.5%", "8gb", "1.5gb")] == [600, 125, 8 << 30, 3 << 29]
-    assert [parse_cache(text) for text in ("60%", "0", "0mb")] == ["60%", "0", "0"]
+    assert [parse_cache_size(text) for text in ("60%", "0", "0mb")] == ["60%", "0", "0"]
 
 
 @pytest.mark.parametrize("text", ["", "lots", "0%", "101%", "%", "-1gb", "8 gb", "nan%"])
 def test_invalid_cache_size_is_rejected_with_example(text: str) -> None:
     with pytest.raises(InputError, match="such as 8gb or 60%"):
-        parse_cache(text)
+        parse_cache_size(text)
 
 
 @pytest.mark.parametrize(
@@ -161,21 +170,23 @@ def test_share_below_unevictable_memory_is_rejected(tmp_path: Path, monkeypatch:
         settings_validation, "execute", lambda *_: [f"used_memory:{80 << 20}", ["maxmemory", "1"]]
     )
     queue = ", ".join(plan.name for plan in before.nodes if plan.plain_port)
-    for after in (before.with_cache("450mb"), before.with_plain_port(6381, [7100, 7101])):
+    for after in (before.with_cache_budget("450mb"), before.with_plain_port(6381, [7100, 7101])):
         with pytest.raises(
             InputError, match=f"^{queue}: .* 75mb would make the node reject writes. Nothing has changed"
         ):
-            settings_validation.check_shares(directory, before, after)
-    after = before.with_cache("540mb")
-    settings_validation.check_shares(directory, before, after)
+            settings_validation.check_maxmemory_shares(directory, before, after)
+    after = before.with_cache_budget("540mb")
+    settings_validation.check_maxmemory_shares(directory, before, after)
     # A node that is already full may get any increase, however small.
-    settings_validation.check_shares(directory, before.with_cache("300mb"), before.with_cache("360mb"))
-    assert node_settings.describe_share(before, after) == [
+    settings_validation.check_maxmemory_shares(
+        directory, before.with_cache_budget("300mb"), before.with_cache_budget("360mb")
+    )
+    assert node_settings.describe_share_change(before, after) == [
         "each node's share of the cache is now 90mb (was 100mb)"
     ]
-    assert node_settings.describe_share(before, before) == []
-    assert node_settings.describe_share(before, before.with_cache("0")) == [
+    assert node_settings.describe_share_change(before, before) == []
+    assert node_settings.describe_share_change(before, before.with_cache_budget("0")) == [
         "nodes now have no memory limit (was 100mb each); set one with --maxmemory"
     ]
     with pytest.raises(InputError, match="add a unit, such as 60mb"):
-        node_settings.check_share(before.with_cache("60"))
+        node_settings.check_maxmemory_share(before.with_cache_budget("60"))

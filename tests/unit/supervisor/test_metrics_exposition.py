@@ -7,7 +7,12 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from pycluster.supervisor.metrics.cluster_samples import instance_label
 from pycluster.supervisor.metrics.exposition import MetricsPage, format_labels
-from pycluster.supervisor.metrics.node_samples import BOUNDS_US, COMMANDS_MAX, ERRORS_MAX, add_node
+from pycluster.supervisor.metrics.node_samples import (
+    BUCKET_BOUNDS_US,
+    COMMANDS_MAX,
+    ERRORS_MAX,
+    add_node_metrics,
+)
 from pycluster.supervisor.stats.node_stats import Histogram, NodeStats
 
 
@@ -42,17 +47,17 @@ def test_samples_are_grouped_by_metric_and_non_numeric_values_dropped():
 def test_histogram_always_has_all_buckets():
     page = MetricsPage()
     stats = "calls=5,usec=300,usec_per_call=60,rejected_calls=0,failed_calls=0"
-    histogram = Histogram(5, ((BOUNDS_US[1], 2), (BOUNDS_US[4], 5)))
-    add_node(page, node_stats({"cmdstat_get": stats}, {"get": histogram}), "node")
+    histogram = Histogram(5, ((BUCKET_BOUNDS_US[1], 2), (BUCKET_BOUNDS_US[4], 5)))
+    add_node_metrics(page, node_stats({"cmdstat_get": stats}, {"get": histogram}), "node")
     buckets = [value for _, value in parse_page(page)["redis_commands_latencies_usec_bucket"]]
-    assert buckets == [0, 2, 2, 2, *[5] * (len(BOUNDS_US) - 4), 5]
+    assert buckets == [0, 2, 2, 2, *[5] * (len(BUCKET_BOUNDS_US) - 4), 5]
 
 
 def test_percentile_names_match_redis_exporter():
     page = MetricsPage()
     stats = "calls=5,usec=300,usec_per_call=60,rejected_calls=0,failed_calls=0"
     info = {"cmdstat_get": stats, "latency_percentiles_usec_get": "p50=1.5,p99.9=20.2"}
-    add_node(page, node_stats(info), "node")
+    add_node_metrics(page, node_stats(info), "node")
     samples = parse_page(page)["redis_latency_percentiles_usec"]
     assert [(labels["quantile"], value) for labels, value in samples] == [("50", 1.5), ("99.9", 20.2)]
 
@@ -62,7 +67,7 @@ def test_series_per_node_are_bounded():
     stats = "calls={},usec=1,usec_per_call=1,rejected_calls=0,failed_calls=0"
     commands = {f"cmdstat_c{number}": stats.format(number) for number in range(1_000)}
     errors = {f"errorstat_E{number}": f"count={number}" for number in range(1_000)}
-    add_node(page, node_stats({**commands, **errors}), "node")
+    add_node_metrics(page, node_stats({**commands, **errors}), "node")
     samples = parse_page(page)
     assert len(samples["redis_commands_total"]) == COMMANDS_MAX
     assert {labels["err"] for labels, _ in samples["redis_errors_total"]} == {
@@ -73,7 +78,7 @@ def test_series_per_node_are_bounded():
 def test_unparsable_fields_drop_only_their_own_samples():
     page = MetricsPage()
     odd = {"errorstat_a": "", "cmdstat_get": "calls=1", "db0": "avg_ttl=x", "connected_slaves": "many"}
-    assert len(add_node(page, node_stats({**odd, "connected_clients": "3"}), "node")) == len(odd)
+    assert len(add_node_metrics(page, node_stats({**odd, "connected_clients": "3"}), "node")) == len(odd)
     samples = parse_page(page)
     assert samples["redis_connected_clients"] == [({"instance": "node"}, 3)]
     assert "redis_slowlog_last_id" in samples

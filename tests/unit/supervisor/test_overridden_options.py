@@ -4,13 +4,16 @@ import attrs
 
 from pycluster.supervisor.directory.cluster_config import ClusterWideValue
 from pycluster.supervisor.provisioning.up_options import UpOptions
-from pycluster.supervisor.startup.change_messages import describe_overridden
+from pycluster.supervisor.startup.change_messages import describe_overridden_options
 
 
 def test_user_is_reported_as_unchanged_only_if_this_up_did_not_change_it() -> None:
     common = {"user ada": ClusterWideValue(value="on nopass +get", version=2)}
     config = attrs.evolve(UpOptions(nodes=1, replicas=0).new_config(), common=common)
     options = UpOptions(settings={"user": "ada on nopass +get"})
-    [line] = describe_overridden(config, options, common)
+    [line] = describe_overridden_options(config, options, common)
     assert line.startswith("user ada is unchanged, because it is defined cluster-wide")
-    assert describe_overridden(config, options, {"user ada": ClusterWideValue(value="off", version=1)}) == []
+    assert (
+        describe_overridden_options(config, options, {"user ada": ClusterWideValue(value="off", version=1)})
+        == []
+    )

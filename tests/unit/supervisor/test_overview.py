@@ -5,7 +5,13 @@ import pytest
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.stats.collector import NodeResult, Sample
 from pycluster.supervisor.stats.node_stats import Histogram, NodeStats
-from pycluster.supervisor.stats.overview import NodeRow, Overview, format_latency, format_number, overview
+from pycluster.supervisor.stats.overview import (
+    NodeRow,
+    Overview,
+    build_overview,
+    format_latency,
+    format_number,
+)
 from pycluster.supervisor.stats.rates import Rates, percentile
 
 
@@ -47,7 +53,7 @@ def test_small_screen_shows_unhealthy_and_busiest_nodes_first():
         *(node_row(str(port), 0) for port in range(7002, 7100)),
     )
     summary = Overview(cluster_id="c" * 40, rows=(*rows, node_row("7100", 0, state="down")))
-    lines = summary.lines(["10:00:00  7000 leads"], width=40, height=10)
+    lines = summary.render_lines(["10:00:00  7000 leads"], width=40, height=10)
     assert lines == [
         "cluster cccccccc is degraded  30 ops/s …",
         "",
@@ -67,9 +73,9 @@ def test_node_that_refuses_writes_is_unhealthy():
     full = {"role": "master", "maxmemory": "100", "used_memory": "100", "maxmemory_policy": "noeviction"}
     result = NodeResult(plan=plan, host="::1", value=NodeStats(info=full, cluster={}, histograms={}))
     config = ClusterConfig(cluster_id="c" * 40, secret="", host="::1", port=7000, replicas=0, nodes=(plan,))
-    summary = overview({}, Sample(config=config, results=(result,), bus=None), 1)
+    summary = build_overview({}, Sample(config=config, results=(result,), bus=None), 1)
     assert (summary.state, summary.rows[0].state) == ("degraded", "trouble")
-    assert summary.lines([], width=200, height=20)[-1].startswith("7000 refuses writes with OOM")
+    assert summary.render_lines([], width=200, height=20)[-1].startswith("7000 refuses writes with OOM")
 
 
 @pytest.mark.parametrize(

@@ -11,16 +11,16 @@ from pycluster.supervisor.provisioning import ports
 
 
 def test_ports_are_not_reused_until_range_is_exhausted(monkeypatch):
-    monkeypatch.setattr(ports, "FREE_PORTS", ports.FREE_PORTS[:300])
+    monkeypatch.setattr(ports, "AUTO_PORT_RANGE", ports.AUTO_PORT_RANGE[:300])
     monkeypatch.setattr(ports, "_port_cursor", ports._PortCursor())
     allocated = [port for count in [1, 4, 1, 8] * 10 for port in _allocate(count)]
     assert len(allocated) == len(set(allocated)) == 140
-    assert set(allocated) <= set(ports.FREE_PORTS)
+    assert set(allocated) <= set(ports.AUTO_PORT_RANGE)
 
 
 def test_request_larger_than_range_is_rejected():
     with pytest.raises(StartError, match="20000 consecutive free ports"):
-        ports.free_port_range(20_000)
+        ports.find_free_port_range(20_000)
 
 
 def test_port_owner_is_identified_by_pid_or_cluster_directory(tmp_path, monkeypatch):
@@ -36,5 +36,5 @@ def test_port_owner_is_identified_by_pid_or_cluster_directory(tmp_path, monkeypa
 
 
 def _allocate(count):
-    start = ports.free_port_range(count)
+    start = ports.find_free_port_range(count)
     return range(start, start + count)

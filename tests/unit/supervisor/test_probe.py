@@ -8,7 +8,7 @@ from pycluster.supervisor.report.node_replies import (
     ProbeError,
     ReplicationState,
     StatusProbe,
-    parse_plain,
+    parse_plain_port_reply,
     parse_reply,
 )
 
@@ -163,10 +163,10 @@ def test_plain_port_node_is_probed_with_info_only() -> None:
         7006,
     )
     # A replica that has just started has no primary yet.
-    assert not parse_plain(replica.replace("7006", "0")).state_ok
-    assert parse_plain(f"node_id:{A}\r\nrole:master\r\nmaster_repl_offset:4\r\n").state_ok
+    assert not parse_plain_port_reply(replica.replace("7006", "0")).state_ok
+    assert parse_plain_port_reply(f"node_id:{A}\r\nrole:master\r\nmaster_repl_offset:4\r\n").state_ok
     with pytest.raises(ProbeError):
-        parse_plain("role:master\r\n")
+        parse_plain_port_reply("role:master\r\n")
 
 
 def test_memory_advice_is_given_only_for_clearly_higher_hit_rate() -> None:

@@ -11,7 +11,7 @@ import pytest
 from pycluster.runtime.processes import ProcessIdentity
 from pycluster.supervisor.processes.process import (
     PROGRESS_INTERVAL_MS,
-    describe_status,
+    describe_exit_status,
     stop_all,
     wait_for_exit,
 )
@@ -117,4 +117,4 @@ def test_progress_callback_receives_remaining_processes(processes: list[subproce
     ],
 )
 def test_exit_status_descriptions(status: int | None, description: str) -> None:
-    assert describe_status(status) == description
+    assert describe_exit_status(status) == description

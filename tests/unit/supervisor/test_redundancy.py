@@ -6,7 +6,7 @@ from unit.cluster.plans import incarnation_of, node_id, planned_cluster_map, run
 from pycluster.cluster.map.cluster_map import HostRecord
 from pycluster.supervisor.report.redundancy import (
     ClusterState,
-    not_ready,
+    unready_components,
     unreplicated_primaries,
     unsynced_peers,
 )
@@ -59,43 +59,43 @@ CLUSTER_MAP = STATE.cluster_map
 
 
 def test_cluster_is_ready_when_all_replicas_are_in_sync() -> None:
-    assert not_ready(STATE) == []
+    assert unready_components(STATE) == []
     assert unreplicated_primaries(STATE) == []
 
 
 def test_out_of_sync_remote_replica_is_not_ready() -> None:
     shards = (attrs.evolve(CLUSTER_MAP.shards[0], in_sync_set=()),)
     state = attrs.evolve(STATE, cluster_map=attrs.evolve(CLUSTER_MAP, shards=shards))
-    assert not_ready(state) == ["10.0.0.2:7001"]
+    assert unready_components(state) == ["10.0.0.2:7001"]
     assert unreplicated_primaries(state) == ["7000"]
 
 
 def test_restarted_node_is_not_ready_until_map_has_its_new_incarnation() -> None:
-    assert not_ready(attrs.evolve(STATE, incarnations={node_id(0): run_id(0, 2)})) == ["7000"]
+    assert unready_components(attrs.evolve(STATE, incarnations={node_id(0): run_id(0, 2)})) == ["7000"]
 
 
 def test_fenced_host_is_listed_instead_of_its_nodes() -> None:
     hosts = (CLUSTER_MAP.hosts[0], attrs.evolve(CLUSTER_MAP.hosts[1], is_fenced=True))
     state = attrs.evolve(STATE, cluster_map=attrs.evolve(CLUSTER_MAP, hosts=hosts))
-    assert not_ready(state) == ["host ffffffff at 10.0.0.2:17000"]
+    assert unready_components(state) == ["host ffffffff at 10.0.0.2:17000"]
 
 
 def test_cluster_without_coordinator_is_not_ready() -> None:
-    assert not_ready(attrs.evolve(STATE, has_coordinator=False)) == ["a coordinator"]
+    assert unready_components(attrs.evolve(STATE, has_coordinator=False)) == ["a coordinator"]
 
 
 def test_syncing_replica_is_not_ready() -> None:
     report = attrs.evolve(STATE.report, nodes=(node(0, "primary"), node(1, "replica", "sync")))
-    assert not_ready(ClusterState(report=report)) == ["7001"]
+    assert unready_components(ClusterState(report=report)) == ["7001"]
 
 
 def test_local_replica_is_not_required_while_remote_replica_is_in_sync() -> None:
     second = attrs.evolve(CLUSTER_MAP.members[0], node_id=node_id(2), port=7002)
     cluster_map = attrs.evolve(CLUSTER_MAP, members=(*CLUSTER_MAP.members, second))
-    assert not_ready(attrs.evolve(STATE, cluster_map=cluster_map)) == []
+    assert unready_components(attrs.evolve(STATE, cluster_map=cluster_map)) == []
     (shard,) = cluster_map.shards
     out_of_sync = attrs.evolve(cluster_map, shards=(attrs.evolve(shard, in_sync_set=()),))
-    assert len(not_ready(attrs.evolve(STATE, cluster_map=out_of_sync))) == 2
+    assert len(unready_components(attrs.evolve(STATE, cluster_map=out_of_sync))) == 2
 
 
 def test_unsynced_peers_lists_only_other_members_of_the_shard() -> None:

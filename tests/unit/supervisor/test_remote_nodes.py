@@ -15,7 +15,7 @@ from pycluster.supervisor.report.report import (
     ClusterReport,
     NodeReport,
     ProcessReport,
-    WaitReport,
+    UnavailableShardReport,
 )
 
 
@@ -105,7 +105,7 @@ def test_partitioned_witness_is_down_regardless_of_last_view() -> None:
 
 def test_blocked_writes_and_stalled_replication_degrade_the_cluster() -> None:
     report = with_remote_nodes(HOST, _records())
-    blocked = attrs.evolve(report, waits=(WaitReport(slots="0-16383", waits_for="replicas"),))
+    blocked = attrs.evolve(report, waits=(UnavailableShardReport(slots="0-16383", waits_for="replicas"),))
     stalled = attrs.evolve(report, replication_stalls=("slots 0-16383: blocked",))
     assert (blocked.state, stalled.state) == ("degraded", "degraded")
     assert ClusterReport.from_plain(stalled.to_plain()) == stalled

@@ -14,8 +14,8 @@ from pycluster.supervisor.commands.status import (
     unassigned_slot_warnings,
 )
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
-from pycluster.supervisor.report.databases import LoadMeter
-from pycluster.supervisor.report.node_replies import NodeReply, NodeRole, ReplicationState
+from pycluster.supervisor.report.databases import CommandRateMeter
+from pycluster.supervisor.report.node_replies import ClusterNodesEntry, NodeReply, ReplicationState
 from pycluster.supervisor.report.report import (
     CUT_OFF,
     SERVING,
@@ -31,10 +31,10 @@ from pycluster.supervisor.report.report import (
 CONFIG = ClusterConfig.new(host="127.0.0.1", port=7000, nodes=2, replicas=1, settings={}, log_format="text")
 PRIMARY, REPLICA = (plan.node_id for plan in CONFIG.nodes)
 ROLES = {
-    PRIMARY: NodeRole(
+    PRIMARY: ClusterNodesEntry(
         node_id=PRIMARY, role="primary", primary_id=None, slots=((0, 16383),), flags=frozenset({"master"})
     ),
-    REPLICA: NodeRole(
+    REPLICA: ClusterNodesEntry(
         node_id=REPLICA, role="replica", primary_id=PRIMARY, slots=(), flags=frozenset({"slave"})
     ),
 }
@@ -49,11 +49,11 @@ def _report(states: dict[str, str], node_replies: dict[str, NodeReply]) -> Clust
         port=CONFIG.port,
         supervisor_pid=1,
         bus=ProcessReport(pid=2, state=SERVING, usage=UsageMeter().read(os.getpid())),
-        nodes=node_reports(CONFIG, processes, node_replies, LoadMeter()),
+        nodes=node_reports(CONFIG, processes, node_replies, CommandRateMeter()),
     )
 
 
-def _node_reply(myself: str, roles: dict[str, NodeRole]) -> NodeReply:
+def _node_reply(myself: str, roles: dict[str, ClusterNodesEntry]) -> NodeReply:
     return NodeReply(state_ok=True, myself=myself, roles=roles)
 
 
@@ -215,4 +215,4 @@ def test_primary_without_replica_causes_warning(tmp_path: Path) -> None:
 def test_node_being_removed_is_omitted() -> None:
     leaving = CONFIG.with_nodes([attrs.evolve(CONFIG.nodes[1], is_leaving=True)])
     processes = {PRIMARY: ProcessReport(pid=1, state=SERVING)}
-    assert [node.node_id for node in node_reports(leaving, processes, {}, LoadMeter())] == [PRIMARY]
+    assert [node.node_id for node in node_reports(leaving, processes, {}, CommandRateMeter())] == [PRIMARY]

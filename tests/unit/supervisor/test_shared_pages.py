@@ -4,20 +4,24 @@ import itertools
 import subprocess
 import sys
 
-from pycluster.supervisor.processes.shared_pages import CONTIGUOUS_BYTES_MIN, PLUGS_MAX, plug_holes
+from pycluster.supervisor.processes.shared_pages import (
+    CONTIGUOUS_BYTES_MIN,
+    FILLER_BLOCKS_MAX,
+    fill_heap_holes,
+)
 
 
 def test_hole_filling_stops_once_allocations_are_contiguous() -> None:
     holes, free_start = range(10_000, 5_000_000, 10_000), 9_000_000
     addresses = itertools.chain(holes, itertools.count(free_start, 64))
-    plug_holes(lambda _size: next(addresses), 64)
+    fill_heap_holes(lambda _size: next(addresses), 64)
     assert free_start + CONTIGUOUS_BYTES_MIN <= next(addresses) < free_start + 2 * CONTIGUOUS_BYTES_MIN
 
 
 def test_hole_filling_is_bounded_if_allocations_are_never_contiguous() -> None:
     pages = itertools.count(1)
-    plug_holes(lambda _size: 4_096 * next(pages), 64)
-    assert next(pages) == PLUGS_MAX + 1
+    fill_heap_holes(lambda _size: 4_096 * next(pages), 64)
+    assert next(pages) == FILLER_BLOCKS_MAX + 1
 
 
 def test_new_objects_are_allocated_on_fresh_pages() -> None:

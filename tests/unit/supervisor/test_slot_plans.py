@@ -11,7 +11,7 @@ from pycluster.supervisor.connections.probe import Target
 from pycluster.supervisor.diagnostics.shards import Shard, ShardNode, shard_of
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.slots.slot_costs import MemoryUsage, costs_of_keys, memory_excess
+from pycluster.supervisor.slots.slot_costs import MemoryUsage, costs_by_key_count, memory_excess
 
 A, B, C = (letter * 40 for letter in "abc")
 
@@ -99,7 +99,7 @@ def test_memory_estimate_includes_backlog_growth() -> None:
 
 
 def test_empty_slot_has_nonzero_cost() -> None:
-    assert costs_of_keys([0, 5]) == [1, 6]
+    assert costs_by_key_count([0, 5]) == [1, 6]
 
 
 def test_switchovers_balance_primaries_across_hosts() -> None:

@@ -8,10 +8,10 @@ from pycluster.runtime import clock
 from pycluster.supervisor.commands.status import status_text
 from pycluster.supervisor.diagnostics.history import with_history
 from pycluster.supervisor.diagnostics.hosts import multi_host_warnings
-from pycluster.supervisor.hints import ack_warnings
+from pycluster.supervisor.hints import ack_replicas_warnings
 from pycluster.supervisor.provisioning.host_options import HostOptions
 from pycluster.supervisor.provisioning.up_options import UpOptions
-from pycluster.supervisor.report.report import SERVING, ClusterReport, ProcessReport, WaitReport
+from pycluster.supervisor.report.report import SERVING, ClusterReport, ProcessReport, UnavailableShardReport
 
 STARTED = FailoverRecord(
     unix_ms=1_000,
@@ -25,7 +25,7 @@ STARTED = FailoverRecord(
 )
 
 
-def _text(*records: FailoverRecord, waits: tuple[WaitReport, ...] = ()) -> str:
+def _text(*records: FailoverRecord, waits: tuple[UnavailableShardReport, ...] = ()) -> str:
     report = ClusterReport(
         cluster_id="a" * 40,
         directory="/data",
@@ -89,27 +89,27 @@ def test_no_history_is_shown_without_a_failover() -> None:
 
 
 def test_shard_without_primary_shows_what_it_waits_for() -> None:
-    text = _text(waits=(WaitReport(slots="0-5460", waits_for="the offsets of 7003"),))
+    text = _text(waits=(UnavailableShardReport(slots="0-5460", waits_for="the offsets of 7003"),))
     assert text.endswith("slots 0-5460 cannot accept writes: waiting for the offsets of 7003")
 
 
 def test_requiring_acks_from_all_replicas_causes_warning() -> None:
     settings = {"consistency": "acknowledged"}
-    (note,) = ack_warnings(UpOptions(nodes=6, replicas=1, settings=settings).new_config(), 1)
+    (note,) = ack_replicas_warnings(UpOptions(nodes=6, replicas=1, settings=settings).new_config(), 1)
     assert note.startswith(
         "each write must be acknowledged by the only replica: writes fail with NOACK while a replica is down"
     )
-    assert ack_warnings(UpOptions(nodes=6, replicas=2, settings=settings).new_config(), 2) == []
-    assert ack_warnings(UpOptions(nodes=6, replicas=1).new_config(), 1) == []
+    assert ack_replicas_warnings(UpOptions(nodes=6, replicas=2, settings=settings).new_config(), 2) == []
+    assert ack_replicas_warnings(UpOptions(nodes=6, replicas=1).new_config(), 1) == []
 
 
 def test_ack_warning_counts_replicas_on_other_hosts() -> None:
     hosts = HostOptions(bus_port=17000)
     settings = {"consistency": "acknowledged"}
     config = UpOptions(nodes=3, replicas=0, settings=settings, hosts=hosts).new_config()
-    assert "until more hosts join" in ack_warnings(config, 0)[0]
-    assert "writes fail with NOACK while a replica is down" in ack_warnings(config, 1)[0]
-    assert ack_warnings(config, 2) == []
+    assert "until more hosts join" in ack_replicas_warnings(config, 0)[0]
+    assert "writes fail with NOACK while a replica is down" in ack_replicas_warnings(config, 1)[0]
+    assert ack_replicas_warnings(config, 2) == []
 
 
 def test_too_short_multi_host_node_timeout_causes_warning() -> None:

@@ -33,8 +33,8 @@ def sent_commands(
         host="127.0.0.1", port=port, nodes=1, replicas=0, settings=settings, log_format="text"
     )
     directory = ClusterDirectory(folder)
-    directory.write(config)
-    lock = FileLock(directory.node_file(config.nodes[0]))
+    directory.write_config(config)
+    lock = FileLock(directory.node_record_file(config.nodes[0]))
     assert lock.acquire()
     identity = ProcessIdentity.from_pid(os.getpid())
     assert identity is not None

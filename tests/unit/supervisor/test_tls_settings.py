@@ -6,7 +6,7 @@ import pytest
 from support.certificates import Authority
 
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.settings.tls_settings import certificate_warnings, check_tls, with_absolute_files
+from pycluster.supervisor.settings.tls_settings import certificate_warnings, check_tls, with_absolute_paths
 
 
 @pytest.fixture(scope="module")
@@ -68,5 +68,5 @@ def test_relative_paths_resolve_against_working_directory(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
-    settings = with_absolute_files({"tls-cert-file": "server.crt", "maxmemory": "1gb"})
+    settings = with_absolute_paths({"tls-cert-file": "server.crt", "maxmemory": "1gb"})
     assert settings == {"tls-cert-file": str(tmp_path / "server.crt"), "maxmemory": "1gb"}

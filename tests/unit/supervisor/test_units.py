@@ -11,7 +11,7 @@ from pycluster.server.configuration import Configuration
 from pycluster.supervisor.backups.schedule import Schedule
 from pycluster.supervisor.commands.quantities import Bytes, Seconds, WholeSeconds
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.settings.memory import parse_cache, parse_plain_ports
+from pycluster.supervisor.settings.memory import parse_cache_size, parse_plain_ports
 from pycluster.supervisor.settings.settings import normalize_units
 
 
@@ -57,7 +57,7 @@ def test_ambiguous_or_inexact_duration_is_refused(typed: str, cause: str) -> Non
 
 
 def test_stored_sizes_use_units_that_earlier_releases_parse() -> None:
-    assert parse_cache("2GiB") == "2gb"
+    assert parse_cache_size("2GiB") == "2gb"
     assert parse_plain_ports(["6379,maxmemory=64MiB"]) == {6379: {"maxmemory": "64mb"}}
 
 

@@ -9,7 +9,7 @@ from pycluster.runtime.release import VERSION
 from pycluster.supervisor.diagnostics.versions import check_upgrade, mixed_version_notes, running_versions
 from pycluster.supervisor.directory.bus_state import write_initial_state
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
-from pycluster.supervisor.directory.formats import DUMP_VERSION, FORMATS, release_record
+from pycluster.supervisor.directory.formats import FORMAT_VERSION_BY_FILE, RDB_VERSION, release_record
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.records import FileLock
 from pycluster.supervisor.errors import InputError
@@ -23,7 +23,7 @@ def config() -> ClusterConfig:
 @pytest.fixture
 def directory(tmp_path: Path, config: ClusterConfig) -> ClusterDirectory:
     directory = ClusterDirectory(tmp_path)
-    directory.write(config)
+    directory.write_config(config)
     write_initial_state(directory, config)
     return directory
 
@@ -31,7 +31,7 @@ def directory(tmp_path: Path, config: ClusterConfig) -> ClusterDirectory:
 def test_process_without_version_record_blocks_online_upgrade(
     directory: ClusterDirectory, config: ClusterConfig
 ) -> None:
-    bus, node = FileLock(directory.bus_pid_file), FileLock(directory.node_file(config.nodes[0]))
+    bus, node = FileLock(directory.bus_pid_file), FileLock(directory.node_record_file(config.nodes[0]))
     assert bus.acquire()
     bus.write(release_record())
     assert node.acquire()
@@ -52,8 +52,10 @@ def test_version_that_cannot_read_stored_format_is_rejected(
 ) -> None:
     bus = FileLock(directory.bus_pid_file)
     assert bus.acquire()
-    later = FORMATS["bus.state"] + 1
-    bus.write({"version": "99.0", "formats": {**FORMATS, "bus.state": later, "another.file": 5}})
+    later = FORMAT_VERSION_BY_FILE["bus.state"] + 1
+    bus.write(
+        {"version": "99.0", "formats": {**FORMAT_VERSION_BY_FILE, "bus.state": later, "another.file": 5}}
+    )
     try:
         with pytest.raises(
             InputError, match=f"99.0 writes bus.state in format {later}, but this version reads"
@@ -76,4 +78,4 @@ def test_versions_are_listed_only_when_mixed() -> None:
 def test_dump_version_matches_engine() -> None:
     source = Path(__file__).parents[3] / "node/engine/src/rdb/opcode.rs"
     versions = re.findall(r"VERSION: u16 = (\d+);", source.read_text())
-    assert max(map(int, versions)) == DUMP_VERSION
+    assert max(map(int, versions)) == RDB_VERSION

@@ -1,11 +1,11 @@
 """Formatting of names and suggestions in error messages."""
 
-from pycluster.supervisor.wording import join_truncated, join_with_and, suggest
+from pycluster.supervisor.wording import did_you_mean_suffix, join_truncated, join_with_and
 
 
 def test_only_similar_name_is_suggested() -> None:
-    assert suggest("statsu", ["up", "status"]) == "; did you mean status?"
-    assert suggest("dance", ["up", "status"]) == ""
+    assert did_you_mean_suffix("statsu", ["up", "status"]) == "; did you mean status?"
+    assert did_you_mean_suffix("dance", ["up", "status"]) == ""
 
 
 def test_long_name_list_is_truncated() -> None:

@@ -1,7 +1,7 @@
 """Saving a cluster's settings in a backup and restoring them to another cluster."""
 
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, ClusterWideValue
-from pycluster.supervisor.settings.settings import STOP_WRITES
+from pycluster.supervisor.settings.settings import STOP_WRITES_SETTING
 from pycluster.transfer.backup.manifest import DataSet, Manifest
 from pycluster.transfer.backup.saved_settings import (
     Settings,
@@ -28,13 +28,13 @@ def settings_to_restore(source: ClusterConfig, target: ClusterConfig, *data: Dat
 
 def restored(source: ClusterConfig, target: ClusterConfig) -> ClusterConfig:
     options = settings_to_restore(source, target).options()
-    return options.with_memory(target).with_settings(options.settings)
+    return options.with_memory_settings(target).with_settings(options.settings)
 
 
 def test_config_set_overrides_of_defaults_are_saved() -> None:
     assert portable_settings(cluster({})) == {}
-    assert portable_settings(cluster({}, {"save": "900 1"})) == {"save": "900 1", STOP_WRITES: "yes"}
-    assert portable_settings(cluster({}, {STOP_WRITES: "yes"})) == {STOP_WRITES: "yes"}
+    assert portable_settings(cluster({}, {"save": "900 1"})) == {"save": "900 1", STOP_WRITES_SETTING: "yes"}
+    assert portable_settings(cluster({}, {STOP_WRITES_SETTING: "yes"})) == {STOP_WRITES_SETTING: "yes"}
 
 
 def test_only_secrets_and_per_host_settings_are_omitted() -> None:
@@ -44,20 +44,20 @@ def test_only_secrets_and_per_host_settings_are_omitted() -> None:
 
 
 def test_matching_setting_is_not_changed_as_side_effect_of_restore() -> None:
-    saving = cluster({"save": "900 1", STOP_WRITES: "no"})
+    saving = cluster({"save": "900 1", STOP_WRITES_SETTING: "no"})
     assert restored(saving, cluster({})).settings == saving.settings
     policy = {"maxmemory-policy": "noeviction"}
-    cache = cluster(policy).with_cache("64mb", keeps_policy=True)
+    cache = cluster(policy).with_cache_budget("64mb", keeps_policy=True)
     assert restored(cache, cluster(policy)).settings == cache.settings
 
 
 def test_maxmemory_that_overrode_cache_is_restored_without_cache() -> None:
-    settings = settings_to_restore(cluster({}, {"maxmemory": "80mb"}).with_cache("64mb"), cluster({}))
+    settings = settings_to_restore(cluster({}, {"maxmemory": "80mb"}).with_cache_budget("64mb"), cluster({}))
     assert (settings.shared, settings.cache) == ({"maxmemory": "80mb"}, None)
 
 
 def test_dry_run_lists_each_change_with_old_and_new_value() -> None:
-    target = cluster({}, {"timeout": "5"}).with_cache("64mb")
+    target = cluster({}, {"timeout": "5"}).with_cache_budget("64mb")
     port = DataSet(plain_port=6379, parts=(), settings={"maxmemory": "20mb"})
     settings = settings_to_restore(cluster({"timeout": "77", "maxmemory": "80mb"}, {}), target, port)
     assert sorted(describe_changes(target, settings)) == [
